@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// clientCommands is CLIENT: what a connection says about itself, and who is connected.
+// clientCommands defines CLIENT, which lists, configures and closes connections.
 func (s *Server) clientCommands() []command.Command {
 	return []command.Command{{
 		Name: "client", Group: "connection", Since: "0.1.0",
@@ -92,7 +92,8 @@ func (s *Server) clientCommands() []command.Command {
 // long as the connection.
 const maxConnName = 1024
 
-// validateClientName returns an error line if a name cannot be shown in a list, or "". what begins the sentence.
+// validateClientName returns an error reply if name is too long or would break the format of CLIENT LIST, and ""
+// otherwise. what is the subject of the error message.
 func validateClientName(what string, name []byte) string {
 	if len(name) > maxConnName {
 		return "ERR " + what + " cannot be longer than " + strconv.Itoa(maxConnName) + " bytes"
@@ -142,8 +143,9 @@ func (s *Server) runClientList(c *command.ConnCtx) {
 	c.W.Verbatim("txt", s.formatClientList(c, f.matcher(c.Conn, s.Now())))
 }
 
-// runClientKill closes connections at once, even in the middle of a pipeline. What was decided stays decided.
-// The caller's own connection is closed after the reply, and only by its bare address or with SKIPME no.
+// runClientKill closes connections immediately, even in the middle of a pipeline. Commands that have already run
+// are not undone. The calling connection is closed only by the ip:port form or with SKIPME no, and only after the
+// reply.
 func (s *Server) runClientKill(c *command.ConnCtx) {
 	args := c.Args[2:]
 	if len(args) == 1 {
@@ -184,7 +186,8 @@ func (s *Server) killClients(c *command.ConnCtx, match func(*Client) bool) (n in
 	return n
 }
 
-// setOnOffFlag sets the field from ON or OFF, replies, and reports whether the argument was valid.
+// setOnOffFlag sets *field from an ON or OFF argument and writes the reply. It reports whether the argument was
+// valid.
 func setOnOffFlag(c *command.ConnCtx, field *bool) bool {
 	switch {
 	case command.EqualFold(c.Args[2], "ON"):
@@ -199,8 +202,8 @@ func setOnOffFlag(c *command.ConnCtx, field *bool) bool {
 	return true
 }
 
-// We can promise only opt-in tracking: nothing is cached without CLIENT CACHING YES, and that is refused. So
-// there is never a change to report.
+// Only opt-in tracking is supported. In that mode a client caches nothing without CLIENT CACHING YES, which is
+// rejected, so the server never has to send an invalidation.
 const (
 	errTracking = "ERR CLIENT TRACKING ON needs OPTIN: this server does not announce changed keys"
 	errCaching  = "ERR CLIENT CACHING YES is refused: the replies of a limiter must not be cached"

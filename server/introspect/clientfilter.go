@@ -11,13 +11,13 @@ import (
 
 // clientFilter selects connections for CLIENT LIST and CLIENT KILL. All conditions must hold.
 type clientFilter struct {
-	ids         map[uint64]bool // nil: any
-	user        string          // "": any
-	addr, laddr string          // "": any
-	minAge      time.Duration   // MAXAGE selects the connections that have reached it; 0: any
+	ids         map[uint64]bool // nil matches any ID
+	user        string          // empty matches any user
+	addr, laddr string          // empty matches any address
+	minAge      time.Duration   // from MAXAGE, which selects connections at least this old; 0 matches any age
 	subscribed  bool
 	skipMe      bool
-	matchesNone bool // a condition that no connection can meet
+	matchesNone bool // the filter has a condition that no connection can meet
 }
 
 // matcher returns the filter as a predicate. me is the calling connection.
@@ -75,7 +75,7 @@ func parseClientListFilter(args [][]byte) (f clientFilter, errLine string) {
 	return f, errLine
 }
 
-// parseClientKillFilter reads the arguments of CLIENT KILL, in the form with filters.
+// parseClientKillFilter parses the filter-value pairs of CLIENT KILL.
 func parseClientKillFilter(args [][]byte, users *acl.Set) (f clientFilter, errLine string) {
 	f.skipMe = true
 	if len(args)%2 != 0 {

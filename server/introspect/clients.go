@@ -15,22 +15,23 @@ import (
 	"github.com/stint-dev/stint/server/pubsub"
 )
 
-// Client is what other connections may know of one. Only the goroutine of a connection may read its state, so
-// a copy is published whenever it has changed. What changes with each batch fits into one word.
+// Client is the view of a connection that other connections can read, as for CLIENT LIST. Only a connection's own
+// goroutine may read its live state, so that goroutine publishes a snapshot after each change. The values that
+// change with every batch are packed into one atomic word.
 type Client struct {
 	id       uint64
-	snapshot atomic.Pointer[connState] // the copy
-	last     atomic.Uint64             // ms of Ticks when its last command began, and the index of that command plus 1; 0: none yet
-	killed   atomic.Bool               // by CLIENT KILL, and about to end
+	snapshot atomic.Pointer[connState] // the latest published state
+	last     atomic.Uint64             // packs the last command's start time (Ticks, in ms) and its index plus 1; 0 before the first command
+	killed   atomic.Bool               // the connection is being closed, by CLIENT KILL or an ACL reload
 }
 
 // connState is a copy of a connection's state that any goroutine may read.
 type connState struct {
 	command.Conn
-	channels, patterns int // subscriptions
+	channels, patterns int // subscription counts
 }
 
-// snapshotConn copies the state of conn, on its own goroutine.
+// snapshotConn copies the state of conn. It must run on the connection's goroutine.
 func snapshotConn(conn *command.Conn) connState {
 	state := connState{Conn: *conn}
 	if sub, ok := conn.Inbox.(*pubsub.Subscriber); ok {
@@ -41,7 +42,7 @@ func snapshotConn(conn *command.Conn) connState {
 
 func (c *connState) isSubscribed() bool { return c.channels+c.patterns > 0 }
 
-// flags returns Redis's letters for the connection.
+// flags returns the connection's flag letters for CLIENT LIST.
 func (c *connState) flags() string {
 	flags := ""
 	for _, f := range []struct {
@@ -55,11 +56,11 @@ func (c *connState) flags() string {
 	return cmp.Or(flags, "N")
 }
 
-// commandIndexBits is how many bits of Client.last the index of a command takes.
+// commandIndexBits is the number of low bits in Client.last that hold the command index.
 const commandIndexBits = 16
 
-// clientRegistry are the connections that have a session. The zero value is ready. Any number of goroutines may use
-// one.
+// clientRegistry holds the connections that have a session. The zero value is ready to use, and is safe for
+// concurrent use.
 type clientRegistry struct {
 	mu  sync.Mutex
 	all map[uint64]*Client
@@ -78,7 +79,7 @@ func (s *Server) Join(c *command.Conn) *Client {
 	return client
 }
 
-// Leave removes a connection from the list. It may be called if it is not in the list.
+// Leave removes a connection from the client list. It is safe to call for a connection that is not in the list.
 func (s *Server) Leave(c *Client) {
 	s.endBackup(c.id)
 	s.endRestoreUpload(c.id)
@@ -105,8 +106,8 @@ func (s *Server) ClientIDs() []uint64 {
 	return slices.Collect(maps.Keys(s.clients.all))
 }
 
-// killRevokedClients closes the connections that a reload of the ACL file no longer allows. Their sessions would notice it
-// too, but only at the next command.
+// killRevokedClients closes the connections that a reload of the ACL file no longer allows. Their sessions would
+// otherwise notice the change only at their next command.
 func (s *Server) killRevokedClients(old *acl.Set) {
 	now := s.Users.Current()
 	for _, client := range s.clients.list() {
@@ -118,16 +119,16 @@ func (s *Server) killRevokedClients(old *acl.Set) {
 	}
 }
 
-// publishSnapshot shows the state of the connection to others, if it has changed.
+// publishSnapshot makes the connection's state visible to other goroutines, if the state has changed.
 func (c *Client) publishSnapshot(conn *command.Conn) {
 	if shown, state := c.snapshot.Load(), snapshotConn(conn); shown == nil || *shown != state {
-		now := state // escapes, so only a change allocates
+		now := state // only this copy escapes to the heap, so an unchanged state does not allocate
 		c.snapshot.Store(&now)
 	}
 }
 
-// Begin records for CLIENT LIST that the connection starts the command with that index at the time at
-// (Ticks). For a batch it is the last command. It costs one atomic store.
+// Begin records for CLIENT LIST that the connection has started the command with index cmd. at is the start time,
+// from Ticks. For a batch, cmd is the last command. Begin costs one atomic store.
 func (c *Client) Begin(cmd int32, at int64) {
 	c.last.Store(uint64(at/1e6)<<commandIndexBits | uint64(cmd+1))
 }
@@ -143,9 +144,9 @@ func (s *Server) formatClientList(c *command.ConnCtx, match func(*Client) bool) 
 	return b.String()
 }
 
-// formatClientLine describes a connection for CLIENT LIST and CLIENT INFO, or returns "" if it has just ended. me is the
-// connection that asks, which sees its own latest changes. Times are in whole seconds. Fields of Redis that
-// have no value here are left out.
+// formatClientLine returns c's line for CLIENT LIST and CLIENT INFO, or "" if c has just closed. me is the calling
+// connection, whose live state is used instead of its snapshot. Times are in whole seconds. Redis fields that do
+// not apply to stint are omitted.
 func (s *Server) formatClientLine(c *Client, me *command.Conn) string {
 	conn := *c.snapshot.Load()
 	if c.id == me.ID {

@@ -8,7 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// Wall is the unix time that clients are told, ns: the wall clock, in a cluster that of a majority, or the test clock.
+// Wall returns the time that is reported to clients, in Unix nanoseconds. It comes from the wall clock, from the
+// clocks of a majority of nodes in a cluster, or from the debug clock.
 func (s *Server) Wall() int64 {
 	if s.ClockAhead == nil {
 		return s.Clock()
@@ -21,7 +22,7 @@ func (s *Server) Wall() int64 {
 	}
 }
 
-// clockCommands show the time, and set it in tests.
+// clockCommands defines TIME and DEBUG.
 func (s *Server) clockCommands() []command.Command {
 	return []command.Command{
 		{
@@ -104,8 +105,8 @@ func (s *Server) runDebugClock(c *command.ConnCtx) {
 	c.W.OK()
 }
 
-// setDebugClock tells the keyspace whether the clock is stopped. The flag is set first and cleared last, so that a stopped
-// time in the future does not enter the keyspace's sequence of unique times.
+// setDebugClock tells the keyspace whether the clock is frozen. Set the flag before freezing the clock and clear it
+// after resuming, so that a frozen time in the future never enters the keyspace's sequence of unique timestamps.
 func (s *Server) setDebugClock(stopped bool) {
 	if s.Asker.State != nil {
 		s.Asker.State.SetDebugClock(stopped)

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// commandInfoCommands is COMMAND: the table, in the form that clients read.
+// commandInfoCommands defines COMMAND, which describes the command table to clients.
 func (s *Server) commandInfoCommands() []command.Command {
 	return []command.Command{{
 		Name: "command", Group: "server", Since: "0.1.0",
@@ -56,7 +56,8 @@ func commandInfoReplies(commands []*command.Command, clusterPort bool) []any {
 // tips (none), key specifications, subcommands.
 func commandInfoReply(c *command.Command, clusterPort bool) []any {
 	if clusterPort && c.Group == "limits" && c.LastKey != c.FirstKey {
-		// Cluster clients refuse a command whose keys are in several slots. The server routes each limit itself.
+		// Advertise only the first key, because cluster clients reject a command whose keys span several slots. The
+		// server routes each limit itself.
 		first := *c
 		first.LastKey, first.Step, first.Keys = c.FirstKey, 1, nil
 		c = &first
@@ -72,10 +73,10 @@ func commandInfoReply(c *command.Command, clusterPort bool) []any {
 	return []any{c.FullName(), c.Arity, flags, c.FirstKey, c.LastKey, c.Step, resp.Words(acl.Categories(c)), []any{}, keySpecs(c), subs}
 }
 
-// maxNames limits how many commands one call may ask about, because a few bytes ask for kilobytes.
+// maxNames limits the command names in one call, because each short name can produce kilobytes of reply.
 const maxNames = 1024
 
-// rejectTooManyNames replies an error if there are more than maxNames.
+// rejectTooManyNames writes an error reply and returns true if there are more than maxNames names.
 func rejectTooManyNames(c *command.ConnCtx, names [][]byte) bool {
 	if len(names) > maxNames {
 		c.W.Error("ERR too many command names: want at most " + strconv.Itoa(maxNames))
@@ -124,7 +125,7 @@ func (s *Server) runCommandDocs(c *command.ConnCtx) {
 	c.W.Value(docs)
 }
 
-// commandDocsReply returns the documentation of a command, as COMMAND DOCS replies it.
+// commandDocsReply returns a command's entry in the COMMAND DOCS reply.
 func commandDocsReply(c *command.Command) resp.Map {
 	doc := resp.Map{"summary", c.Summary, "since", c.Since, "group", c.Group}
 	if c.Syntax != "" && c.Sub == nil {
@@ -140,7 +141,8 @@ func commandDocsReply(c *command.Command) resp.Map {
 	return doc
 }
 
-// runCommandList lists subcommands only with a filter, so that the plain list has COMMAND COUNT names.
+// runCommandList implements COMMAND LIST. It includes subcommands only with a filter, so that the length of the
+// unfiltered list equals COMMAND COUNT.
 func (s *Server) runCommandList(c *command.ConnCtx) {
 	args := c.Args[2:]
 	keep := func(*command.Command) bool { return true }

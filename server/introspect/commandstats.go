@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// Usage counts how often one command ran and how long it took. times has a bucket for each range of times,
-// and their sum is the number of calls. The zero value is ready. Any number of goroutines may use one.
+// Usage holds the call statistics of one command. times is a latency histogram, whose buckets sum to the number of
+// calls. The zero value is ready to use, and is safe for concurrent use.
 type Usage struct {
 	times    [timeBuckets]atomic.Int64
-	Time     atomic.Int64 // ns, of all calls
-	Failed   atomic.Int64 // calls that replied an error
-	Rejected atomic.Int64 // refused before they ran, so they are not calls
+	Time     atomic.Int64 // total duration of all calls, in ns
+	Failed   atomic.Int64 // calls that returned an error reply
+	Rejected atomic.Int64 // commands rejected before running; not counted as calls
 }
 
-// Usage returns each command that was called or refused, by its name.
+// Usage yields the name and statistics of each command that has been called or rejected.
 func (s *Server) Usage() iter.Seq2[string, *Usage] {
 	return func(yield func(string, *Usage) bool) {
 		s.mergeUsageStripes()
@@ -28,16 +28,16 @@ func (s *Server) Usage() iter.Seq2[string, *Usage] {
 	}
 }
 
-// recordCalls counts n calls that took share ns each.
+// recordCalls counts n calls that took nsPerCall each.
 func (u *Usage) recordCalls(n, nsPerCall int64) {
 	u.times[latencyBucketIndex(nsPerCall)].Add(n)
 	u.Time.Add(n * nsPerCall)
 }
 
-// reset forgets everything. Calls at the same moment may be lost.
+// reset zeroes the statistics. Concurrent calls may go uncounted.
 func (u *Usage) reset() {
 	if u.Time.Swap(0)+u.Failed.Swap(0)+u.Rejected.Swap(0) == 0 && u.Calls() == 0 {
-		return // memory that was never written to needs no space
+		return // avoid writing to untouched pages, which use no physical memory
 	}
 	for b := range u.times {
 		u.times[b].Store(0)
@@ -47,7 +47,8 @@ func (u *Usage) reset() {
 // Calls is how often the command ran.
 func (u *Usage) Calls() int64 { return u.Within(1<<63 - 1) }
 
-// Within counts the calls that took at most this long. It may miss some that took only a little less.
+// Within returns the number of calls that took at most limit. It counts whole buckets, so it may miss calls just
+// below limit.
 func (u *Usage) Within(limit time.Duration) (n int64) {
 	for b := range u.times {
 		if bucketUpperBound(b) <= int64(limit) {
@@ -57,14 +58,14 @@ func (u *Usage) Within(limit time.Duration) (n int64) {
 	return n
 }
 
-// Times are counted in buckets of 1, 2, 4, 8 … ns, each divided into eight. So a time is known to an eighth
-// of itself. The last bucket has all times from two minutes on.
+// The latency histogram has power-of-two ranges (1, 2, 4, 8 … ns), each split into eight buckets, so the relative
+// error is at most 1/8. The last bucket holds all durations above about two minutes.
 const (
 	subBuckets  = 8
 	timeBuckets = 34*subBuckets + subBuckets
 )
 
-// latencyBucketIndex returns the bucket of a time in ns, from 0.
+// latencyBucketIndex returns the zero-based histogram bucket for a duration in ns.
 func latencyBucketIndex(ns int64) int {
 	v := uint64(max(ns, 0))
 	if v < 2*subBuckets {
@@ -74,7 +75,7 @@ func latencyBucketIndex(ns int64) int {
 	return min(e*subBuckets+int(v>>e), timeBuckets-1)
 }
 
-// bucketUpperBound returns the longest time in ns of the bucket. The last one also has longer times.
+// bucketUpperBound returns a bucket's inclusive upper bound in ns. The last bucket also counts longer durations.
 func bucketUpperBound(bucket int) int64 {
 	if bucket < 2*subBuckets {
 		return int64(bucket)
@@ -83,18 +84,18 @@ func bucketUpperBound(bucket int) int64 {
 	return int64(bucket%subBuckets+subBuckets+1)<<e - 1
 }
 
-// latencyQuantile returns a time in ns that the fraction q of all calls, 0 to 1, did not exceed. It is the end of a
-// bucket, so it may be an eighth too long, but never too short.
+// latencyQuantile returns the q-quantile of the latency in ns, for q from 0 to 1. The result is a bucket's upper
+// bound, so it overestimates by up to 1/8.
 func (u *Usage) latencyQuantile(q float64) int64 {
 	var t Times
 	t.add(u)
 	return t.Quantile(q)
 }
 
-// Times counts calls by how long they took.
+// Times is a latency histogram.
 type Times [timeBuckets]int64
 
-// DecisionTimes returns those of all decisions since the start, by commands and over HTTP.
+// DecisionTimes returns the latency histogram of all checks since startup, from both commands and HTTP.
 func (s *Server) DecisionTimes() (t Times) {
 	s.mergeUsageStripes()
 	for i := range s.usage {
@@ -112,15 +113,15 @@ func (t *Times) add(u *Usage) {
 	}
 }
 
-// Since returns the calls that are not in before.
+// Since returns the histogram of the calls made since the snapshot before was taken.
 func (t *Times) Since(before *Times) (since Times) {
 	for b := range t {
-		since[b] = max(0, t[b]-before[b]) // CONFIG RESETSTAT starts again at 0
+		since[b] = max(0, t[b]-before[b]) // the difference can be negative after CONFIG RESETSTAT
 	}
 	return since
 }
 
-// Quantile returns a time in ns that the fraction q of the calls, 0 to 1, did not exceed, or 0 without calls.
+// Quantile returns the q-quantile of the latency in ns, for q from 0 to 1. It returns 0 if there were no calls.
 func (t *Times) Quantile(q float64) int64 {
 	calls := int64(0)
 	for _, n := range t {

@@ -6,27 +6,27 @@ import (
 	"unsafe"
 )
 
-// Each batch adds to the count of commands and to a Usage. If all event loops wrote the same words, three cache lines
-// would move between processors for each batch. So goroutines count in lanes, and whoever reads the totals first moves
-// the lanes' counts there.
+// Each batch updates the command count and a Usage. If all event loops shared these counters, three cache lines
+// would bounce between CPUs on every batch. The counters are therefore striped, and a reader first merges the
+// stripes into the totals.
 
-// stripeBits gives 32 lanes. Goroutines that share one are slower, but still count correctly.
+// stripeBits gives 32 stripes. Goroutines that share a stripe are slower, but still count correctly.
 const stripeBits = 5
 
 type statsStripes struct {
-	gathering sync.Mutex // or a reader could miss counts that another is moving
+	gathering sync.Mutex // serializes merges, so that a reader cannot miss counts that another reader is moving
 	all       [1 << stripeBits]statsStripe
 }
 
-// statsStripe has counts that are not in the totals yet.
+// statsStripe holds counts that have not been merged into the totals yet.
 type statsStripe struct {
-	_        [96]byte // separates neighbours in the cache
+	_        [96]byte // padding against false sharing
 	commands atomic.Int64
 	usage    []atomic.Pointer[Usage] // by the command's index; nil until its first call
 }
 
-// stripeForGoroutine returns the lane of the calling goroutine, by the address of its stack. That rarely changes, and costs less to find
-// than the processor does through a sync.Pool.
+// stripeForGoroutine picks a stripe by hashing the calling goroutine's stack address. The address rarely changes,
+// and is cheaper to get than a per-processor value from a sync.Pool.
 func (s *statsStripes) stripeForGoroutine() *statsStripe {
 	var local byte
 	const smallestStack = 2 << 10 // bytes
@@ -76,7 +76,7 @@ func (u *Usage) moveCallsFrom(part *Usage) {
 }
 
 func moveCount(to, from *atomic.Int64) {
-	if from.Load() != 0 { // a write would take the cache line from the lane's goroutine
+	if from.Load() != 0 { // avoid a needless write, which would invalidate the cache line for the stripe's goroutine
 		to.Add(from.Swap(0))
 	}
 }

@@ -14,17 +14,17 @@ type Param struct {
 	Name   string        // lower case; Redis's name if it has one
 	Flag   string        // the command line flag without dashes, or ""
 	Secret bool          // SLOWLOG must not show its value
-	Get    func() string // the value now
+	Get    func() string // returns the current value
 
-	// Set checks a new value and returns a function that applies it, or an error that says what is allowed.
-	// nil: it cannot change while the server runs.
+	// Set checks a new value and returns a function that applies it, or an error that says what is allowed. Set is
+	// nil if the setting cannot change at run time.
 	Set func(value string) (apply func(), err error)
-	// Share, if not nil, passes a checked value to the nodes on which it takes effect. It runs before any value is
-	// applied here, and after an error none is.
+	// Share, if not nil, sends a validated value to the nodes on which the setting takes effect. It runs before
+	// CONFIG SET applies any value locally. If Share fails, no value is applied locally.
 	Share func(value string) error
 }
 
-// findConfigParam returns the setting with that name, in any case, or nil.
+// findConfigParam looks up a setting by name, ignoring case. It returns nil if there is none.
 func (s *Server) findConfigParam(name []byte) *Param {
 	for i := range s.Config {
 		if command.EqualFold(name, s.Config[i].Name) {
@@ -34,7 +34,7 @@ func (s *Server) findConfigParam(name []byte) *Param {
 	return nil
 }
 
-// configCommands is CONFIG.
+// configCommands defines CONFIG.
 func (s *Server) configCommands() []command.Command {
 	return []command.Command{{
 		Name: "config", Group: "server", Since: "0.1.0",
@@ -51,7 +51,8 @@ func (s *Server) configCommands() []command.Command {
 			{
 				Name: "set", Syntax: "parameter value [parameter value ...]",
 				Summary: "Changes settings until the next start", Arity: -4, Flags: command.Admin, Conn: s.runConfigSet,
-				// An unknown name may be a mistyped requirepass, or the password itself.
+				// Unknown names and their values are secret too: such a name may be a mistyped requirepass, or the
+				// password itself.
 				Secret: func(args [][]byte, i int) bool {
 					if i < 2 {
 						return false
@@ -138,7 +139,7 @@ func (s *Server) runConfigSet(c *command.ConnCtx) {
 }
 
 func (s *Server) runConfigResetStat(c *command.ConnCtx) {
-	s.TotalCommands() // empties the lanes
+	s.TotalCommands() // drains the stripes into the total
 	s.Counters.Commands.Store(0)
 	s.Counters.AuthFailures.Store(0)
 	s.Users.Log.ResetCounts()

@@ -12,7 +12,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// connectionCommands are the commands that a client sends first.
+// connectionCommands defines the commands that set up and manage a connection, such as HELLO, AUTH and SELECT.
 func (s *Server) connectionCommands() []command.Command {
 	return []command.Command{
 		{
@@ -72,7 +72,7 @@ func (s *Server) connectionCommands() []command.Command {
 	}
 }
 
-// Errors of these commands, in Redis's words, because people look them up.
+// These errors use Redis's exact wording, because users search for it.
 const (
 	errProtocolVersion = "ERR Protocol version is not an integer or out of range"
 	errHelloNoAuth     = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
@@ -89,7 +89,7 @@ func (s *Server) NewConn(id uint64, addr, local string) command.Conn {
 	}
 }
 
-// authenticate makes the connection that of a user. If the password is wrong, it replies the error.
+// authenticate logs the connection in as the named user. On failure, it writes an error reply and returns false.
 func (s *Server) authenticate(c *command.ConnCtx, name, password []byte) bool {
 	user, err := s.Users.Login(name, password, c.Conn.Addr, acl.ClientOf(c.Conn))
 	if err != nil {
@@ -101,8 +101,8 @@ func (s *Server) authenticate(c *command.ConnCtx, name, password []byte) bool {
 	return true
 }
 
-// runHello checks everything before it changes anything. A refused HELLO leaves the connection as it was, except
-// that a correct AUTH counts.
+// runHello validates all arguments before it changes anything. A rejected HELLO leaves the connection unchanged,
+// except that a successful AUTH takes effect.
 func (s *Server) runHello(c *command.ConnCtx) {
 	proto := c.Conn.Proto
 	args := c.Args[1:]
@@ -158,7 +158,7 @@ func (s *Server) runHello(c *command.ConnCtx) {
 	})
 }
 
-// redisMode is what HELLO and INFO say of a port.
+// redisMode returns the server mode that HELLO and INFO report.
 func redisMode(cluster bool) string {
 	if cluster {
 		return "cluster"
@@ -166,8 +166,8 @@ func redisMode(cluster bool) string {
 	return "standalone"
 }
 
-// isSecretHelloArg reports whether word i may be a password. Only the version and the names of options cannot be a
-// misplaced one, unless they follow AUTH.
+// isSecretHelloArg reports whether args[i] may be a password, even a misplaced one. Only the protocol version and
+// the keywords AUTH and SETNAME are safe to show, and only if no AUTH precedes them.
 func isSecretHelloArg(args [][]byte, i int) bool {
 	isAuth := func(arg []byte) bool { return command.EqualFold(arg, "AUTH") }
 	version := i == 1 && len(args[i]) == 1
@@ -183,7 +183,7 @@ func (s *Server) runAuth(c *command.ConnCtx) {
 	if len(c.Args) == 3 {
 		user, password = c.Args[1], c.Args[2]
 	} else if s.Users.Open() {
-		// A client that sends a password thinks that there is one.
+		// Report an error, because the client wrongly assumes that the server has a password.
 		c.W.Error(command.ErrNoPassword)
 		return
 	}
@@ -212,7 +212,7 @@ func (s *Server) runPing(c *command.ConnCtx) {
 		return
 	}
 	if in := c.Conn.Inbox; in != nil && in.Count() > 0 && c.W.Proto == resp.RESP2 && len(c.Args) < 3 {
-		c.W.Array(2) // a client that listens takes it for a message
+		c.W.Array(2) // a subscribed RESP2 client parses every reply as a pub/sub message
 		c.W.BulkString("pong")
 		c.W.Bulk(bytes.Join(c.Args[1:], nil))
 		return

@@ -4,5 +4,5 @@ package introspect
 
 import "time"
 
-// cpuTime is not known here.
+// cpuTime returns zeros, because CPU time is not measured on this platform.
 func cpuTime() (sys, user time.Duration) { return 0, 0 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// cpuTime returns how long the process ran in the kernel and in its own code.
+// cpuTime returns the system and user CPU time of the process.
 func cpuTime() (sys, user time.Duration) {
 	var usage syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) != nil {

@@ -6,18 +6,18 @@ import (
 	"sync"
 )
 
-// maxErrorKinds limits how many first words of errors are counted separately. There are about ten. More would
-// mean that an error begins with a client's text.
+// maxErrorKinds caps the number of distinct error codes that are counted. Only about ten exist; the cap guards
+// against an error that starts with client-supplied text.
 const maxErrorKinds = 64
 
-// errorCounts counts the errors that were replied, by their first word. The zero value is ready. Any number of
-// goroutines may use one.
+// errorCounts counts error replies by their code, which is their first word. The zero value is ready to use, and is
+// safe for concurrent use.
 type errorCounts struct {
 	mu    sync.Mutex
 	kinds map[string]int64
 }
 
-// add counts an error; line is the reply without its sign.
+// add counts an error reply. errLine excludes the leading '-'.
 func (e *errorCounts) add(errLine string) {
 	word := errLine
 	if i := strings.IndexAny(errLine, " \r\n"); i >= 0 {
@@ -33,7 +33,7 @@ func (e *errorCounts) add(errLine string) {
 	}
 }
 
-// Errors counts the errors that were replied, by their first word.
+// Errors returns the number of error replies for each error code, such as ERR.
 func (s *Server) Errors() map[string]int64 {
 	s.errors.mu.Lock()
 	defer s.errors.mu.Unlock()

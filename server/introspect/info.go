@@ -31,8 +31,8 @@ func (s *Server) infoCommands() []command.Command {
 	}}
 }
 
-// infoSections are the headings of INFO in order. As in Redis, sections with a line for each command appear
-// only if they are named, or with all.
+// infoSections lists the sections of INFO in order. As in Redis, the per-command sections are opt-in: they appear
+// only if requested by name or with "all".
 var infoSections = []struct {
 	title string
 	optIn bool
@@ -57,12 +57,12 @@ var infoSections = []struct {
 // infoWriter collects the lines of INFO.
 type infoWriter struct {
 	strings.Builder
-	stats *engine.Stats // nil until a section asks
+	stats *engine.Stats // cached by keyspaceStats; nil until first used
 
 	clusterPort bool
 }
 
-// keyspaceStats counts the keyspace once for all sections, because that reads every stripe.
+// keyspaceStats computes the keyspace's stats once per INFO call, because doing so reads every stripe.
 func (w *infoWriter) keyspaceStats(s *Server) engine.Stats {
 	if w.stats == nil {
 		stats := s.Keyspace()
@@ -78,7 +78,7 @@ func (s *Server) receiptEvictionStats() (settled, lastOpenEviction int64) {
 	return s.Asker.State.ReceiptPressure()
 }
 
-// writeField writes name:value. A value cannot break the line. Truth values are 1 and 0.
+// writeField writes a name:value line. Line breaks in the value become spaces, and booleans become 1 or 0.
 func (w *infoWriter) writeField(name string, value any) {
 	switch value {
 	case true:
@@ -90,8 +90,8 @@ func (w *infoWriter) writeField(name string, value any) {
 	w.WriteString(name + ":" + text + "\r\n")
 }
 
-// Info returns the text of INFO for these sections, in any case. all and everything mean all of them.
-// default, or no name, means all except those with a line for each command.
+// Info returns the INFO text for the given sections, whose names are case-insensitive. "all" and "everything"
+// select every section. "default", or no name, selects all but the per-command sections.
 func (s *Server) Info(sections [][]byte) string { return s.formatInfo(sections, false) }
 
 func (s *Server) formatInfo(sections [][]byte, clusterPort bool) string {
@@ -174,9 +174,9 @@ const (
 	metricObjects  = "/memory/classes/heap/objects:bytes"
 )
 
-// writeMemoryInfo distinguishes two figures: used_memory is the tables of keys, which maxmemory limits, and
-// used_memory_rss is the memory of the whole process. If the system does not tell that, it is roughly what
-// the runtime has.
+// writeMemoryInfo writes the Memory section. used_memory is the size of the key tables, which maxmemory limits.
+// used_memory_rss covers the whole process, and is estimated from the Go runtime's metrics if the OS does not
+// report it.
 func writeMemoryInfo(w *infoWriter, s *Server) {
 	stats := w.keyspaceStats(s)
 	samples := []metrics.Sample{{Name: metricTotal}, {Name: metricReleased}, {Name: metricObjects}}
@@ -212,7 +212,7 @@ func writeMemoryInfo(w *infoWriter, s *Server) {
 	writeRuntimeInfo(w)
 }
 
-// humanBytes writes a size for people, in Redis's units.
+// humanBytes formats a size in Redis's human-readable units, as in 1.50M.
 func humanBytes(n int64) string {
 	const units = "BKMGTP"
 	f, u := float64(n), 0
@@ -342,7 +342,8 @@ func writeStatsInfo(w *infoWriter, s *Server) {
 }
 
 func writeReplicationInfo(w *infoWriter, _ *Server) {
-	// Clients look for a master and send it all commands. Every node accepts them.
+	// Every node reports itself as a master, because clients send their commands to a master and every node accepts
+	// commands.
 	w.writeField("role", "master")
 	w.writeField("connected_slaves", 0)
 	w.writeField("master_repl_offset", 0)
@@ -355,7 +356,7 @@ func writeCPUInfo(w *infoWriter, _ *Server) {
 }
 
 func writeClusterInfo(w *infoWriter, s *Server) {
-	w.writeField("cluster_enabled", w.clusterPort) // Redis Cluster
+	w.writeField("cluster_enabled", w.clusterPort) // refers to the Redis Cluster protocol, not to Raft
 	w.writeSidecarFields(s)
 	w.writeSplitBrainField(s)
 	if s.Cluster == nil {
@@ -374,7 +375,8 @@ func writeClusterInfo(w *infoWriter, s *Server) {
 	w.writeShardFields(s)
 }
 
-// writeKeyspaceInfo counts the keys that are not full. Limits always expire, Redis values only with a TTL.
+// writeKeyspaceInfo writes the key count of each database, excluding limits that have fully refilled. Limits count
+// as expiring keys, and Redis values only if they have a TTL.
 func writeKeyspaceInfo(w *infoWriter, s *Server) {
 	w.writeSidecarKeyspaceNote(s)
 	for db, n := range w.keyspaceStats(s).Keys {
@@ -384,7 +386,7 @@ func writeKeyspaceInfo(w *infoWriter, s *Server) {
 	}
 }
 
-// writeErrorStats counts the errors that were replied, by their first word.
+// writeErrorStats writes the number of error replies for each error code.
 func writeErrorStats(w *infoWriter, s *Server) {
 	counts := s.Errors()
 	for _, word := range slices.Sorted(maps.Keys(counts)) {
@@ -392,8 +394,8 @@ func writeErrorStats(w *infoWriter, s *Server) {
 	}
 }
 
-// writeCommandStats shows how often each command was called or refused, and its share of the time of its
-// batches.
+// writeCommandStats writes each command's call counts and time. A batch's time is divided equally among its
+// commands.
 func writeCommandStats(w *infoWriter, s *Server) {
 	for name, u := range s.Usage() {
 		calls, ns := u.Calls(), u.Time.Load()
@@ -402,8 +404,7 @@ func writeCommandStats(w *infoWriter, s *Server) {
 	}
 }
 
-// writeLatencyStats shows for each command the microseconds that half of the calls, 99 % and 99.9 % did not
-// exceed.
+// writeLatencyStats writes each command's p50, p99 and p99.9 latency in microseconds.
 func writeLatencyStats(w *infoWriter, s *Server) {
 	for name, u := range s.Usage() {
 		if u.Calls() > 0 {
@@ -413,7 +414,7 @@ func writeLatencyStats(w *infoWriter, s *Server) {
 	}
 }
 
-// writeRuntimeInfo shows the cost of Go's runtime: its collector sometimes stops everything else.
+// writeRuntimeInfo writes stats of the Go runtime, including the garbage collector's stop-the-world pauses.
 func writeRuntimeInfo(w *infoWriter) {
 	var gc debug.GCStats
 	debug.ReadGCStats(&gc)
@@ -423,11 +424,12 @@ func writeRuntimeInfo(w *infoWriter) {
 	}
 	w.writeField("gc_runs", gc.NumGC)
 	w.writeField("gc_pause_total_us", gc.PauseTotal.Microseconds())
-	w.writeField("gc_pause_max_us", worst.Microseconds()) // of the last 256, which Go remembers
+	w.writeField("gc_pause_max_us", worst.Microseconds()) // covers only the last 256 pauses, which the runtime keeps
 	w.writeField("goroutines", runtime.NumGoroutine())
 }
 
-// writeTLSInfo shows what a monitor must know of the certificate: when it expires. Without TLS all fields are 0.
+// writeTLSInfo writes the TLS section, which lets monitoring track the certificate's expiry. Without TLS, all
+// fields are 0.
 func writeTLSInfo(w *infoWriter, s *Server) {
 	var from, until int64
 	var i transport.CertificateInfo

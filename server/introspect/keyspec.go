@@ -7,7 +7,8 @@ import (
 
 func hasKeys(c *command.Command) bool { return c.FirstKey > 0 || c.Keys != nil }
 
-// keySpecs returns the key specifications of Redis 7: where the search for keys begins, and how it goes on.
+// keySpecs returns a command's Redis 7 key specifications, which tell clients how to find the keys among the
+// arguments.
 func keySpecs(c *command.Command) []any {
 	if !hasKeys(c) {
 		return nil
@@ -26,14 +27,14 @@ func keySpecs(c *command.Command) []any {
 	default:
 		last := c.LastKey
 		if last > 0 {
-			last -= c.FirstKey // here it is relative to the first key
+			last -= c.FirstKey // in a key specification, lastkey is relative to the first key
 		}
 		begin, find = step("index", "index", c.FirstKey), step("range", "lastkey", last, "keystep", c.Step, "limit", 0)
 	}
 	return []any{resp.Map{"flags", flags, "begin_search", begin, "find_keys", find}}
 }
 
-// runCommandGetKeys is COMMAND GETKEYS. Its errors are those of Redis, which clients match.
+// runCommandGetKeys implements COMMAND GETKEYS. Its errors use Redis's wording, which clients match.
 func (s *Server) runCommandGetKeys(c *command.ConnCtx) {
 	args := c.Args[2:]
 	switch cmd := s.Commands.Called(args); {
@@ -56,7 +57,7 @@ func (s *Server) runCommandGetKeys(c *command.ConnCtx) {
 	}
 }
 
-// extractKeys is Command.Keys for any command that has keys.
+// extractKeys returns the key arguments of a command, which must have keys.
 func extractKeys(c *command.Command, args [][]byte) (keys [][]byte) {
 	if c.Keys != nil {
 		return c.Keys(args)

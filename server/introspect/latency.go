@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// latencyCommands is LATENCY: what was slow. docs/reference/info.md explains each event.
+// latencyCommands defines LATENCY, which reports slow events. docs/reference/info.md explains each event.
 func (s *Server) latencyCommands() []command.Command {
 	return []command.Command{{
 		Name: "latency", Group: "server", Since: "0.1.0",
@@ -74,8 +74,8 @@ func (s *Server) runLatencyHistory(c *command.ConnCtx) {
 // graphWidth is the longest bar of a graph, in characters.
 const graphWidth = 50
 
-// runLatencyGraph draws a bar for each sample, the latest first: lines are easier
-// to read, and to read out, than Redis's columns of a character.
+// runLatencyGraph draws one horizontal bar per sample, latest first. Rows are easier to read, and to read aloud,
+// than Redis's one-character columns.
 func (s *Server) runLatencyGraph(c *command.ConnCtx) {
 	e := s.Latency.find(c.Args[2])
 	if len(e.samples) == 0 {
@@ -98,8 +98,8 @@ func (s *Server) runLatencyGraph(c *command.ConnCtx) {
 	c.W.Verbatim("txt", b.String())
 }
 
-// runLatencyHistogram omits unknown commands and those without calls, as Redis does. A container stands for its
-// subcommands too.
+// runLatencyHistogram omits unknown commands and those without calls, as Redis does. Naming a container command,
+// such as CLIENT, includes its subcommands.
 func (s *Server) runLatencyHistogram(c *command.ConnCtx) {
 	names := c.Args[2:]
 	if rejectTooManyNames(c, names) {
@@ -123,8 +123,8 @@ func (s *Server) runLatencyHistogram(c *command.ConnCtx) {
 	c.W.Value(rows)
 }
 
-// latencyHistogram returns the cumulative calls up to 1, 2, 4 … µs, of 1,024 ns each as in Redis. It omits buckets
-// that add no call.
+// latencyHistogram returns the cumulative call counts for the bounds 1, 2, 4 … µs. As in Redis, 1 µs is taken
+// as 1,024 ns. Buckets that add no calls are omitted.
 func (u *Usage) latencyHistogram() (calls int64, buckets resp.Map) {
 	for b, us := 0, int64(1); b < timeBuckets; us *= 2 {
 		before := calls

@@ -10,23 +10,24 @@ import (
 	"github.com/stint-dev/stint/server/internal/checkerr"
 )
 
-// A command takes a fraction of a microsecond, so reading the clock for each would be too expensive. We
-// measure what runs without a pause: a batch of neighbouring store commands in a pipeline, or one command
-// about the connection. A command flagged Slow is a batch of its own. The clock is read before and after, and
-// the time is divided equally among the commands.
+// A command takes a fraction of a microsecond, so reading the clock for each would be too expensive. The unit of
+// measurement is therefore a batch of consecutive store commands in a pipeline, or a single connection command. A
+// command flagged Slow is a batch of its own. The clock is read before and after, and the time is divided equally
+// among the commands.
 
 // epoch is the zero of Ticks.
 var epoch = time.Now()
 
-// Ticks is the time since the program began, on the monotonic clock, ns.
+// Ticks returns the nanoseconds since the program started, on the monotonic clock.
 func Ticks() int64 { return int64(time.Since(epoch)) }
 
-// Observe records that the store decided the requests of c, at least one, between start and end (Ticks).
+// Observe records the latency of a non-empty batch that the store ran for connection c. start and end come from
+// Ticks.
 func (s *Server) Observe(c *command.Conn, requests []store.Request, start, end int64) {
 	took := end - start
 	nsPerCall, stripe := took/int64(len(requests)), s.stripes.stripeForGoroutine()
 	for i := 0; i < len(requests); {
-		// Neighbours with the same name are counted together, because a pipeline usually repeats one command.
+		// Count each run of the same command in one update, because a pipeline usually repeats one command.
 		cmd, from := requests[i].Cmd, i
 		for i++; i < len(requests) && requests[i].Cmd == cmd; i++ {
 		}
@@ -37,17 +38,18 @@ func (s *Server) Observe(c *command.Conn, requests []store.Request, start, end i
 	}
 }
 
-// Replied records the errors among the replies to a batch of c, which begin at from in its Out.
+// Replied counts the errors in b.Out[from:], which holds the replies to a batch from connection c.
 func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 	replies := b.Out[from:]
 	if !checkerr.MayHave(replies) {
 		return
 	}
-	// Failed has seen the errors of a single node, of a sidecar, and of the Asker.
+	// Only errors that come from a cluster still need a call to Failed. A single node, a sidecar and the Asker have
+	// already reported theirs.
 	remote := s.Cluster != nil && b.Outcome == store.Decided
 	for i := 0; i < len(b.Requests) && len(replies) > 0; i++ {
 		cmd, reply := b.Requests[i].Cmd, replies
-		if i < len(b.Requests)-1 { // a script or EXEC is a batch of its own, and its reply need not be read
+		if i < len(b.Requests)-1 { // the last reply need not be parsed; this covers scripts and EXEC, which run alone in a batch
 			reply = replies[:check.ReplySize(replies)]
 		}
 		replies = replies[len(reply):]
@@ -61,8 +63,8 @@ func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 	}
 }
 
-// ObserveConn records that a connection ran the connection command of c between start and end (Ticks), with
-// this reply. It also publishes what the command has changed about the connection.
+// ObserveConn records the latency of a connection command, and any error in its reply. start and end come from
+// Ticks. It also publishes the command's changes to the connection's state.
 func (s *Server) ObserveConn(client *Client, c *command.ConnCtx, reply []byte, start, end int64) {
 	took, cmd := end-start, c.Cmd.Index()
 	client.publishSnapshot(c.Conn)
@@ -76,7 +78,7 @@ func (s *Server) ObserveConn(client *Client, c *command.ConnCtx, reply []byte, s
 	}
 }
 
-// Failed counts a command that has replied an error. reply begins with the sign of an error.
+// Failed counts a command's error reply. reply includes the leading '-'.
 func (s *Server) Failed(cmd int32, reply []byte) {
 	s.errors.add(string(reply[1:]))
 	if uint(cmd) < uint(len(s.usage)) && !s.countsFailuresFromReply(cmd) {
@@ -84,15 +86,15 @@ func (s *Server) Failed(cmd int32, reply []byte) {
 	}
 }
 
-// countsFailuresFromReply reports whether Replied counts the failed calls of a command instead of Failed. A store gets CHECK as
-// LIMITALL, so it cannot tell which of them has failed.
+// countsFailuresFromReply reports whether a command's failures are counted in Replied rather than in Failed. The
+// store receives CHECK as LIMITALL, so it cannot tell which of the two has failed.
 func (s *Server) countsFailuresFromReply(cmd int32) bool {
 	name := s.Commands.All[cmd].Name
 	return name == "check" || name == "limitall"
 }
 
-// Refused counts a command that a session has refused with this error line and not run: unknown, with wrong
-// arguments, or before authentication.
+// Refused counts a command that a session rejected without running it, such as an unknown command, one with wrong
+// arguments, or one sent before authentication. line is the error reply.
 func (s *Server) Refused(args [][]byte, line string) {
 	s.errors.add(line)
 	if c := s.Commands.Called(args); c != nil {
@@ -100,13 +102,13 @@ func (s *Server) Refused(args [][]byte, line string) {
 	}
 }
 
-// isSlow reports whether something that took so many ns belongs into SLOWLOG or LATENCY.
+// isSlow reports whether a duration in ns reaches the threshold of SLOWLOG or LATENCY.
 func (s *Server) isSlow(took int64) bool {
 	return s.Slowlog.meetsThreshold(took) || s.Latency.meetsThreshold(took)
 }
 
-// recordSlowCommands adds n commands that ran together to SLOWLOG and LATENCY, if they took long enough. cmd and args
-// are the first of them. took is in ns.
+// recordSlowCommands adds n commands that ran together to SLOWLOG and LATENCY, if they took long enough. cmd and
+// args describe the first command. took is in ns.
 func (s *Server) recordSlowCommands(c *command.Conn, cmd int32, args [][]byte, n int, took int64) {
 	if s.Slowlog.meetsThreshold(took) {
 		s.Slowlog.add(slowEntry{
@@ -117,15 +119,16 @@ func (s *Server) recordSlowCommands(c *command.Conn, cmd int32, args [][]byte, n
 	s.NoteEvent("command", time.Duration(took))
 }
 
-// NoteEvent records an event, such as a sweep, if it took as long as LATENCY asks for.
+// NoteEvent records an event, such as an expiry sweep, for LATENCY if its duration reaches
+// latency-monitor-threshold.
 func (s *Server) NoteEvent(event string, took time.Duration) {
 	if s.Latency.meetsThreshold(int64(took)) {
 		s.Latency.add(event, s.Now().Unix(), took.Milliseconds())
 	}
 }
 
-// Sample computes for INFO how many commands a second ran since the last call, and records the last flush as
-// an event if it is new. One goroutine calls it once a second.
+// Sample updates INFO's commands-per-second rate, and records the latest flush as a latency event if that flush is
+// new. A single goroutine calls Sample once a second.
 func (s *Server) Sample() {
 	at, commands := Ticks(), s.TotalCommands()
 	if took := at - s.sampled.at; s.sampled.at != 0 && took > 0 {

@@ -5,13 +5,11 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// Password is the password of a server, or none, which is the zero value. Any number of goroutines may use
-// one.
+// Password holds a server's password. The zero value means no password. It is safe for concurrent use.
 //
-// It keeps only a digest, so nothing that prints a Password shows the password. (The memory of the process
-// may still contain it, in the options and in what clients have sent.) All digests have the same length, and
-// comparing them always takes the same time. So the time of a refusal does not tell how much of a guess was
-// right, or how long the password is.
+// Only a digest is stored, so printing a Password does not reveal the password. (The process's memory may still
+// contain the plaintext, in the options and in client input.) Digests have a fixed length and are compared in
+// constant time, so timing reveals neither the password's length nor how much of a guess was right.
 type Password credential.Set
 
 func (p *Password) secrets() *credential.Set { return (*credential.Set)(p) }
@@ -22,8 +20,8 @@ func (p *Password) Set(plain []byte) { p.secrets().Replace(plain) }
 // Required reports whether there is a password.
 func (p *Password) Required() bool { return !p.secrets().Empty() }
 
-// Check reports whether plain is the password. Without a password, everything is. The password may also be
-// the undecoded first line of a UTF-16 file, as earlier releases of the CLI send it.
+// Check reports whether plain is the password. If no password is set, it accepts any value. The password may also
+// be the undecoded first line of a UTF-16 file, as earlier releases of the CLI send it.
 func (p *Password) Check(plain []byte) bool {
 	if p.secrets().Accepts(plain) {
 		return true

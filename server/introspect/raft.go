@@ -15,9 +15,9 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Cluster is what commands about the cluster need. Any goroutine may call the methods, which wait. If an
-// error has a method NotLeader that returns true, nothing was done because there is no leader. If Unknown
-// returns true, it may have been done, or may still happen.
+// Cluster is the interface that the RAFT commands use. Its methods block, and are safe for concurrent use. An error
+// whose NotLeader method returns true means that nothing was done, because there is no leader. An error whose
+// Unknown method returns true means that the operation may have taken effect, or may still do so.
 type Cluster interface {
 	Status() store.ClusterStatus
 	StateHash() (hash string, index uint64)
@@ -25,7 +25,7 @@ type Cluster interface {
 	Remove(node string) error
 	Promote(node string) error
 	Demote(node string) error
-	Transfer(node string) error // "": to any
+	Transfer(node string) error // transfers leadership; an empty node means any node
 	Snapshot() error
 }
 
@@ -42,7 +42,7 @@ func (s *Server) raftCommands() []command.Command {
 				Name:    "leader",
 				Summary: "Shows the leader, or nil if there is none",
 				Arity:   2, Flags: command.Fast, Conn: s.requireCluster(s.runRaftLeader),
-				// Applications use it to find the leader.
+				// Applications use RAFT LEADER to find the leader, so it is in the @connection category.
 				Traits: traits.Set{Categories: "+@connection"},
 			},
 			{
@@ -95,7 +95,7 @@ func (s *Server) raftCommands() []command.Command {
 				Name: "recover", Since: "0.4.0", Syntax: "<PLAN | CONFIRM> [node ...]",
 				Summary: "Cuts a cluster that has lost its quorum down to the survivors, as stint recover needs it",
 				Arity:   -3, Flags: command.Admin | command.Slow, Conn: s.requireCluster(s.runRaftRecover),
-				// A recovery can give up any key.
+				// The scope is EveryKey because a recovery can lose any key.
 				Traits: traits.Set{
 					Access: traits.Read, Scope: traits.EveryKey,
 					Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return command.EqualFold(args[2], "CONFIRM") },
@@ -105,7 +105,7 @@ func (s *Server) raftCommands() []command.Command {
 	}}
 }
 
-// requireCluster runs f if there is a cluster.
+// requireCluster wraps the handler f so that it replies with an error if the server is not in a cluster.
 func (s *Server) requireCluster(f func(*command.ConnCtx)) func(*command.ConnCtx) {
 	return func(c *command.ConnCtx) {
 		if s.Cluster == nil {
@@ -116,7 +116,7 @@ func (s *Server) requireCluster(f func(*command.ConnCtx)) func(*command.ConnCtx)
 	}
 }
 
-// replyOKOrError replies OK, or what went wrong.
+// replyOKOrError replies OK if err is nil, and otherwise reports err to the client.
 func replyOKOrError(c *command.ConnCtx, err error) {
 	var down interface{ NotLeader() bool }
 	var unclear interface{ Unknown() bool }
@@ -177,7 +177,8 @@ func (w *infoWriter) writeClusterStatus(prefix string, s store.ClusterStatus) {
 	w.writeNodes(prefix, s.Nodes)
 }
 
-// writeSplitBrainField writes the one line of RAFT INFO that a single server with a members file has too.
+// writeSplitBrainField writes raft_second_limiter, the only Raft field that a standalone server with a members file
+// also reports.
 func (w *infoWriter) writeSplitBrainField(s *Server) {
 	if s.Cluster == nil && s.SecondLimiter != nil {
 		w.writeField("raft_second_limiter", s.SecondLimiter())
@@ -210,7 +211,7 @@ func formatNodeCatchingUp(n store.ClusterNode) string {
 	return "0"
 }
 
-// lastContactMs returns how long ago the node last answered the leader, ms, or -1 if this node cannot know.
+// lastContactMs returns the time since n last replied to the leader, or -1 if the local node does not know.
 func lastContactMs(n store.ClusterNode) int64 {
 	if n.Contact < 0 {
 		return -1
@@ -274,7 +275,7 @@ type recoverer interface {
 	Recover(keep []string, confirmed bool) (plan []string, err error)
 }
 
-// runRaftRecover replies the plan, a line for each member.
+// runRaftRecover implements RAFT RECOVER. The reply is the recovery plan, with one line per member.
 func (s *Server) runRaftRecover(c *command.ConnCtx) {
 	g, ok := s.Cluster.(recoverer)
 	confirmed := command.EqualFold(c.Args[2], "CONFIRM")
@@ -301,11 +302,11 @@ func (s *Server) runRaftRecover(c *command.ConnCtx) {
 	}
 }
 
-// backupChunkSize is how many bytes RAFT BACKUP READ replies at a time.
+// backupChunkSize is the maximum size of a RAFT BACKUP READ reply, in bytes.
 const backupChunkSize = 512 << 10
 
-// runRaftBackup replies the state in parts, because it can be larger than any reply. The backup belongs to the
-// connection, and ends with it.
+// runRaftBackup streams a backup in chunks, because the state can be too large for one reply. The backup is tied to
+// the connection, and ends when the connection closes.
 func (s *Server) runRaftBackup(c *command.ConnCtx) {
 	word := ""
 	if len(c.Args) > 2 {

@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// replicaCommands are about replicas and slots, which the ordinary port does not have. On the Cluster port,
-// discovery.Client answers instead.
+// replicaCommands defines stubs for Redis's replica and slot commands, because the ordinary port exposes neither
+// replicas nor slots. On the Cluster port, discovery.Client replies instead.
 func replicaCommands() []command.Command {
 	ok := func(c *command.ConnCtx) { c.W.OK() }
 	reject := func(c *command.ConnCtx) { c.W.Error(command.ErrNoCluster) }
@@ -55,7 +55,7 @@ func replicaCommands() []command.Command {
 			},
 		},
 		{
-			// Clients look for these words to find out that there are no slots.
+			// Clients match the text of command.ErrNoCluster to detect that cluster mode is off.
 			Name: "cluster", Group: "cluster", Since: "0.3.0",
 			Syntax:  "subcommand [argument ...]",
 			Summary: "Describes the shards to Redis Cluster clients on the port of --cluster-addr, and replies an error on others",

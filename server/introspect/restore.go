@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// restorer is a Cluster that can begin with a backup, as cluster.Group can.
+// restorer is a Cluster that can be initialized from a backup, such as cluster.Group.
 type restorer interface {
 	BeginRestore() (upload io.WriteCloser, commit func() error, err error)
 }
@@ -21,8 +21,8 @@ type upload struct {
 	commit func() error
 }
 
-// runRaftRestore receives a backup in parts, because it can be larger than any command. The upload belongs to the
-// connection, and is discarded with it or after any error.
+// runRaftRestore receives a backup in chunks, because a backup can be too large for one command. The upload is tied
+// to the connection, and is discarded when the connection closes or a write or commit fails.
 func (s *Server) runRaftRestore(c *command.ConnCtx) {
 	word := ""
 	if len(c.Args) > 2 {
@@ -74,7 +74,7 @@ func (s *Server) endRestoreUpload(id uint64) {
 	}
 }
 
-// replyRestoreResult is done, with the codes that stint restore acts on.
+// replyRestoreResult is like replyOKOrError, but adds the error codes that `stint restore` acts on.
 func replyRestoreResult(c *command.ConnCtx, err error) {
 	switch {
 	case errors.Is(err, store.ErrNotAwaited):

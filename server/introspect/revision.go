@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision/drift"
 )
 
-// writeRevisionInfo shows the revision in force, and the drift of all nodes. Users' text has lines of its own, where it cannot
-// be mistaken for a field.
+// writeRevisionInfo writes the current revision and the configuration drift of all nodes. User-supplied text goes
+// on separate lines, where it cannot be mistaken for a name=value pair.
 func writeRevisionInfo(w *infoWriter, s *Server) {
 	status := new(drift.Status)
 	if s.Drift != nil {

@@ -5,7 +5,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// saveCommands write the state file.
+// saveCommands defines SAVE, BGSAVE and LASTSAVE.
 func (s *Server) saveCommands() []command.Command {
 	return []command.Command{
 		{
@@ -45,7 +45,8 @@ func (s *Server) saveCommands() []command.Command {
 	}
 }
 
-// saveOrReplyError runs f if there is a state file. If there is none, or f fails, it replies the reason.
+// saveOrReplyError runs f and reports whether it succeeded. If there is no state file, or f fails, it writes an
+// error reply.
 func (s *Server) saveOrReplyError(c *command.ConnCtx, f func(Persister) error) bool {
 	switch {
 	case s.Persist != nil:

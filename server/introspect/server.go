@@ -1,6 +1,6 @@
-// Package introspect has the commands about the server and its connections: INFO, CLIENT, CONFIG, COMMAND,
-// SLOWLOG, LATENCY, RAFT, SAVE, HELLO and AUTH. It counts what sessions run, and has the table of all
-// commands. It decides nothing, does I/O only through the functions that it gets, and starts no goroutine.
+// Package introspect has the commands about the server and its connections: INFO, CLIENT, CONFIG, COMMAND, SLOWLOG,
+// LATENCY, RAFT, SAVE, HELLO and AUTH. It also keeps the command statistics, and builds the table of all commands.
+// It makes no rate limit decisions, does I/O only through injected functions, and starts no goroutine.
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 package introspect
@@ -37,13 +37,14 @@ import (
 // RedisVersion is the version of Redis whose protocol this server speaks. Clients check it.
 const RedisVersion = "7.4.0"
 
-// Server is what commands about the server need. Fill it before the first connection; after that only the
-// counters change. If a field is nil, the thing does not exist. Many goroutines call the functions at once.
+// Server holds the state and dependencies of the server commands. Set its fields before the first connection; after
+// that only the counters change. A nil field means that the feature is absent. The function fields are called
+// concurrently.
 type Server struct {
-	Version string    // of stint; if empty, Init uses BuildVersion
+	Version string    // stint's version; if empty, Init uses BuildVersion
 	RunID   string    // 40 hexadecimal digits, new for each run
 	Started time.Time // start of the process
-	Port    int       // of the first TCP listener, or 0
+	Port    int       // the port of the first TCP listener, or 0
 
 	Commands *command.Table // set by Init
 	Password Password
@@ -56,67 +57,70 @@ type Server struct {
 	Counters Counters
 	Slowlog  SlowLog
 	Latency  SlowEvents
-	Pauses   pause.Watch         // in Ticks
-	Scripts  *scripts.Library    // made by Init, unless it is that of another Server
+	Pauses   pause.Watch         // detects pauses of the process, with times from Ticks
+	Scripts  *scripts.Library    // created by Init, unless shared with another Server
 	Messages *pubsub.Hub         // made by Init if it is nil
 	Sentinel *discovery.Sentinel // answers SENTINEL; made by Init
 
-	// Asker decides commands, and counts those that were not decided.
+	// Asker dispatches commands to the store, and counts the commands that the store could not decide.
 	Asker ask.Asker
-	HTTP  Usage // decisions over HTTP
+	HTTP  Usage // latency of HTTP checks
 
 	// If these are nil, Init uses the wall clock and empty counts.
 	Now      func() time.Time
-	Clock    func() int64                // of decisions, unix ns
-	Keyspace func() engine.Stats         // counts at the clock's time
-	Counts   func() engine.Stats         // the same without the keys, which need not be read for it
-	Policies func() []engine.PolicyStats // of this process
-	// AskNodes asks every node of the cluster for its counts. Without a cluster there is one answer.
+	Clock    func() int64                // the clock used for decisions, in Unix ns
+	Keyspace func() engine.Stats         // the keyspace's stats as of Clock
+	Counts   func() engine.Stats         // like Keyspace, but cheaper because it does not count keys
+	Policies func() []engine.PolicyStats // per-policy stats of this process only
+	// AskNodes queries every cluster node for its stats. Without a cluster, it returns one result.
 	AskNodes func(context.Context, store.Query) []store.NodeCounts
-	Traffic  func() transport.Stats // since the start or the last CONFIG RESETSTAT
+	Traffic  func() transport.Stats // network stats since startup or the last CONFIG RESETSTAT
 
-	ClockAhead func() time.Duration // how far Clock is ahead of Now; nil: not at all
-	// PolicyFile returns when the policies file was last read without a mistake, and whether the last reading
-	// had one; nil: there is no file.
+	ClockAhead func() time.Duration // the offset of Clock from Now; nil means no offset
+	// PolicyFile returns when the policies file was last loaded successfully, and whether the latest attempt
+	// failed. It is nil if there is no policies file.
 	PolicyFile func() (read time.Time, failing bool)
-	PolicyAt   func(name string) string                         // where that file has a policy: path:line
-	RuleFiles  map[string]func() (read time.Time, failing bool) // the same for every other reloadable file, by its option
-	Persist    Persister                                        // nil: nothing is saved
-	TLS        func() transport.CertificateInfo                 // nil: no address has TLS
-	Debug      Debugger                                         // nil: DEBUG is refused
-	Cluster    Cluster                                          // nil: there is no cluster
-	Sidecar    *upstream.Store                                  // nil: this is no sidecar
-	Router     *router.Router                                   // nil: there is no Raft log
+	PolicyAt   func(name string) string                         // a policy's position in the policies file, as path:line
+	RuleFiles  map[string]func() (read time.Time, failing bool) // like PolicyFile, for each other reloadable file, by option name
+	Persist    Persister                                        // nil if there is no state file
+	TLS        func() transport.CertificateInfo                 // nil if no listener uses TLS
+	Debug      Debugger                                         // nil if DEBUG is disabled
+	Cluster    Cluster                                          // nil if there is no cluster
+	Sidecar    *upstream.Store                                  // nil unless this server is a sidecar
+	Router     *router.Router                                   // nil if there is no Raft log
 
-	Grants *grantflush.Barrier // set by Init; nil: there is no state file
+	Grants *grantflush.Barrier // set by Init; nil if there is no state file
 
-	Revisions *control.Controller // of the configuration; nil in a sidecar, and in a server that package embedded does not run
+	Revisions *control.Controller // manages configuration revisions; nil in a sidecar, or if not run by package embedded
 
-	// Drift compares the files of all nodes with the revision; nil in a server that package embedded does not run.
+	// Drift compares all nodes' configuration files with the current revision. It is nil unless package embedded
+	// runs the server.
 	Drift func() *drift.Status
 
-	// AwaitShard says that the cluster is meant to be added as a shard, and must decide nothing by itself.
+	// AwaitShard means that this cluster is waiting to be added as a shard, and must not decide requests until
+	// then.
 	AwaitShard bool
 
-	// SecondLimiter is that field of store.ClusterStatus for a single server with a members file; nil for others.
+	// SecondLimiter reports a split brain, like store.ClusterStatus.SecondLimiter. It is set only on a standalone
+	// server with a members file.
 	SecondLimiter func() string
 
-	// PolicyMismatch reports whether this node's policies file has differed from the one in force for minutes; nil: no.
+	// PolicyMismatch reports whether this node's policies file has differed from the active file for several
+	// minutes. A nil function means no mismatch.
 	PolicyMismatch func() bool
 
-	// RuleMatches lists how often each rule has matched, by the same options as RuleFiles.
+	// RuleMatches lists how often each rule has matched. Like RuleFiles, it is keyed by option name.
 	RuleMatches map[string]func(each func(name, match string, n int64))
 
-	// DescribeRules lists the rules in force with their counters; nil: there are none.
+	// DescribeRules lists the active rules with their counters. It is nil if there are no rules.
 	DescribeRules func() []rulestats.Rule
 
-	// Backup copies the whole state as it is at one instant; nil: there are no backups.
+	// Backup returns a point-in-time copy of the whole state. It is nil if backups are unavailable.
 	Backup func() (io.ReadCloser, error)
 
-	// ConnTraffic returns what the connection with that ID has sent and received, and whether it still
-	// exists; nil: unknown. Kill closes a connection and reports whether it existed; nil: none can be closed.
-	// Killed is called after a CLIENT KILL that has closed n connections, at least one, with its words,
-	// quoted, and the address of the client that has sent it.
+	// ConnTraffic returns a connection's traffic counters, and whether the connection still exists. Kill closes a
+	// connection, and reports whether it existed. Killed is called after CLIENT KILL has closed n > 0 connections,
+	// with the command's quoted args and the sender's address. Each of the three may be nil.
 	ConnTraffic func(id uint64) (transport.Traffic, bool)
 	Kill        func(id uint64) bool
 	Killed      func(n int64, which, by string)
@@ -125,31 +129,31 @@ type Server struct {
 	ResetTraffic func()
 
 	clients clientRegistry
-	backups sync.Map // by the ID of the connection that reads one: io.ReadCloser
-	uploads sync.Map // by the ID of the connection that sends a backup: upload
+	backups sync.Map // backups being read: connection ID to io.ReadCloser
+	uploads sync.Map // backups being received: connection ID to upload
 	usage   []Usage  // by the command's index; see mergeUsageStripes
 	stripes statsStripes
 	errors  errorCounts
 
 	perSecond atomic.Int64                          // commands a second
-	sampled   struct{ at, commands, flushes int64 } // when Sample was last called
+	sampled   struct{ at, commands, flushes int64 } // the time and counts at the last call of Sample
 }
 
-// Counters count what sessions do.
+// Counters holds totals across all sessions.
 type Counters struct {
-	Commands     atomic.Int64 // commands run, errors included, as of the last second or call of TotalCommands
+	Commands     atomic.Int64 // commands run, including failed ones; updated every second and by TotalCommands
 	AuthFailures atomic.Int64 // wrong passwords
 }
 
-// NewTable returns the table of all commands. Those about the server use s, which is nil for a table that is
-// only read.
+// NewTable returns the table of all commands. The server commands are bound to s, which may be nil if the table is
+// used only for lookups.
 func NewTable(s *Server) (t *command.Table) {
 	library, messages := scripts.New(), new(pubsub.Hub)
 	if s != nil && s.Messages != nil {
 		messages = s.Messages
 	}
 	if s != nil && s.Scripts != nil {
-		library = s.Scripts // it may be running scripts already, with an equal table
+		library = s.Scripts // a shared library may already be running scripts, so it keeps its own, equivalent table
 	} else {
 		library.Messages = messages
 		defer func() { library.Table = t }()
@@ -165,7 +169,8 @@ func NewTable(s *Server) (t *command.Table) {
 		s.shardCommands(), respapi.Commands(func() *control.Controller { return s.Revisions }), sentinel.Commands(), users.Commands())...)
 }
 
-// Init makes the table of commands and their counts. Call it once, before the first connection.
+// Init fills in defaults, and builds the command table and its statistics. Call it once, before the first
+// connection.
 func (s *Server) Init() {
 	if s.Version == "" {
 		s.Version = BuildVersion()
@@ -215,9 +220,9 @@ type Persister interface {
 	Info() store.SaveStatus
 }
 
-// Debugger has the test clock, and can reset everything.
+// Debugger implements DEBUG CLOCK and DEBUG RESET.
 type Debugger interface {
-	FreezeClock(ns int64) // unix ns; the clock stands still there
+	FreezeClock(ns int64) // stops the clock at the given Unix time
 	RunClock()            // the clock runs again
-	Reset() error         // empties everything and forgets the latest time seen
+	Reset() error         // clears the state and the latest observed time
 }

@@ -32,7 +32,7 @@ func (s *Server) describeAsSingleShard() store.Shard {
 	return shard
 }
 
-// Shards returns the shards as this node has last heard of them, or nil if none was ever added.
+// Shards returns this node's latest view of the shard map, or nil if no shard was ever added.
 func (s *Server) Shards() *store.ShardMap {
 	if s.Router == nil {
 		return nil
@@ -40,8 +40,8 @@ func (s *Server) Shards() *store.ShardMap {
 	return s.Router.Shards()
 }
 
-// Awaited reports whether this node is meant to be part of a shard, and its cluster has not been added yet. That ends
-// only with the copy of the catalog, since the node would otherwise enforce its own rules and policies.
+// Awaited reports whether this node's cluster is still waiting to be added as a shard. It stays true until the
+// catalog has been copied, because the node would otherwise enforce its own rules and policies.
 func (s *Server) Awaited() bool {
 	if !s.AwaitShard {
 		return false
@@ -50,7 +50,7 @@ func (s *Server) Awaited() bool {
 	return m == nil || m.LacksCatalog
 }
 
-// writeShardFields writes the fields that only a node of a shard has. It asks no other node.
+// writeShardFields writes the INFO fields of a sharded cluster, without querying other nodes.
 func (w *infoWriter) writeShardFields(s *Server) {
 	if s.Awaited() {
 		w.writeField("shard_awaited", true)

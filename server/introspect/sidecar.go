@@ -2,7 +2,8 @@ package introspect
 
 import "github.com/stint-dev/stint/engine/policy"
 
-// writeSidecarFields writes the fields that only a sidecar has, and those of failure modes as a cluster does.
+// writeSidecarFields writes a sidecar's INFO fields, including the failure mode fields that a cluster node also
+// reports.
 func (w *infoWriter) writeSidecarFields(s *Server) {
 	if s.Sidecar == nil {
 		return
@@ -37,7 +38,8 @@ func (w *infoWriter) writeSidecarFields(s *Server) {
 	w.writeField("commands_resent", s.Asker.Resent.Load())
 }
 
-// writeSidecarKeyspaceNote says why a sidecar lists no keys. It is a comment, because programs expect only databases here.
+// writeSidecarKeyspaceNote explains why a sidecar lists no keys. The note is a "#" comment line, because parsers
+// expect only databases in the Keyspace section.
 func (w *infoWriter) writeSidecarKeyspaceNote(s *Server) {
 	if s.Sidecar != nil {
 		w.writeField("# This is a sidecar", " the keys are at its upstream "+s.Sidecar.Name())

@@ -8,18 +8,18 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// SlowEvents has the events that LATENCY shows. Any number of goroutines may use one.
+// SlowEvents stores the events that LATENCY reports. It is safe for concurrent use.
 type SlowEvents struct {
-	From atomic.Int64 // ms from which an event is recorded; 0: none is
+	From atomic.Int64 // the threshold in ms; 0 disables recording
 
 	mu     sync.Mutex
 	events []slowEvent // at most one for each kind of event
 }
 
-// slowEvent is one kind of event.
+// slowEvent is the latency history of one kind of event.
 type slowEvent struct {
 	name    string
-	worst   int64    // ms, since the last reset
+	worst   int64    // the longest duration since the last reset, in ms
 	samples []sample // 1 to maxSamples, the oldest first
 }
 
@@ -31,7 +31,7 @@ const maxSamples = 160
 
 func (e *slowEvent) latest() sample { return e.samples[len(e.samples)-1] }
 
-// meetsThreshold reports whether an event that took so many ns is recorded.
+// meetsThreshold reports whether an event that took ns nanoseconds should be recorded.
 func (s *SlowEvents) meetsThreshold(ns int64) bool {
 	from := s.From.Load()
 	return from > 0 && ns/1e6 >= from
@@ -69,8 +69,7 @@ func (s *SlowEvents) list() []slowEvent {
 	return out
 }
 
-// find is a copy of the event of that name, in any case; without samples if
-// there is none.
+// find returns a copy of the named event, ignoring case, or the zero value if there is none.
 func (s *SlowEvents) find(name []byte) slowEvent {
 	for _, e := range s.list() {
 		if command.EqualFold(name, e.name) {
@@ -80,7 +79,7 @@ func (s *SlowEvents) find(name []byte) slowEvent {
 	return slowEvent{}
 }
 
-// reset forgets the events named, all if none is, and returns how many.
+// reset deletes the named events, or all events if names is empty. It returns the number deleted.
 func (s *SlowEvents) reset(names [][]byte) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

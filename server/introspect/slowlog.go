@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// slowlogCommands is SLOWLOG: the latest slow commands.
+// slowlogCommands defines SLOWLOG, which reports the latest slow commands.
 func (s *Server) slowlogCommands() []command.Command {
 	return []command.Command{{
 		Name: "slowlog", Group: "server", Since: "0.1.0",
@@ -44,29 +44,29 @@ func (s *Server) slowlogCommands() []command.Command {
 	}}
 }
 
-// MaxSlowLog is the largest slowlog-max-len. An entry has at most 32 words of about 150 bytes, and its reply
-// also has the name of the client: 5 KB and a little more. So all of them are at most 63 MB, and SLOWLOG GET
-// -1 stays within the default of --max-output.
+// MaxSlowLog is the maximum value of slowlog-max-len. An entry has up to 32 args of about 150 bytes (5 KB), plus
+// the client's name. A full log is thus at most 63 MB, so the reply to SLOWLOG GET -1 fits in the default
+// --max-output.
 const MaxSlowLog = 10_000
 
-// SlowLog has the latest slow commands. Any number of goroutines may use one.
+// SlowLog stores the latest slow commands. It is safe for concurrent use.
 type SlowLog struct {
-	From   atomic.Int64 // µs from which a command is slow; below 0: none is
+	From   atomic.Int64 // the threshold in µs; a negative value disables logging
 	MaxLen atomic.Int64 // entries kept, at most MaxSlowLog
 
 	mu      sync.Mutex
 	entries []slowEntry // the oldest first
-	id      int64       // of the next entry
+	id      int64       // the ID of the next entry
 }
 
-// slowEntry is a slow command, or the first of several that were slow together.
+// slowEntry is a slow command, or the first command of a slow batch.
 type slowEntry struct {
 	id, unix, us int64
 	args         []string
 	addr, name   string
 }
 
-// meetsThreshold reports whether a command that took so many ns is slow.
+// meetsThreshold reports whether a command that took ns nanoseconds should be logged.
 func (l *SlowLog) meetsThreshold(ns int64) bool {
 	from := l.From.Load()
 	return from >= 0 && ns/1e3 >= from
@@ -127,7 +127,7 @@ func (s *Server) runSlowlogGet(c *command.ConnCtx) {
 		}
 	}
 	user := s.Users.Current().Find(c.Conn.User)
-	rows, hidden := []any{}, user == nil || !user.ReadsAll() // arguments have the keys and values of others
+	rows, hidden := []any{}, user == nil || !user.ReadsAll() // the arguments can contain other users' keys and values
 	for _, e := range s.Slowlog.latest(int(n)) {
 		args := make([]any, len(e.args))
 		for i, arg := range e.args {
@@ -141,14 +141,14 @@ func (s *Server) runSlowlogGet(c *command.ConnCtx) {
 	c.W.Value(rows)
 }
 
-// What an entry shows of a command, as in Redis.
+// Size limits of a SLOWLOG entry, as in Redis.
 const (
-	maxSlowArgs = 32  // words, with our own remarks
-	maxSlowArg  = 128 // bytes of a word
+	maxSlowArgs = 32  // args per entry, including the "..." notes
+	maxSlowArg  = 128 // bytes per arg
 )
 
-// formatSlowlogArgs returns the words of a command for SLOWLOG: shortened, and without secrets. If n is above 1, it is
-// the first of so many that ran together, and the last word says so.
+// formatSlowlogArgs returns a command's args for SLOWLOG, truncated and with secrets redacted. If n > 1, the
+// command was the first in a batch of n, and a final note says so.
 func formatSlowlogArgs(cmd *command.Command, args [][]byte, n int) []string {
 	maxArgs := maxSlowArgs
 	if n > 1 {

@@ -7,14 +7,15 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// argument is a node of a command's syntax, as COMMAND DOCS replies it. redis-cli builds its hints from it.
+// argument is a node in a command's syntax tree. COMMAND DOCS returns the tree, from which redis-cli builds its
+// hints.
 type argument struct {
 	name     string
 	kind     string // string, key, pattern, pure-token, oneof or block
 	token    string // the keyword before the value, or the whole of a pure-token
 	optional bool
 	multiple bool
-	inner    []argument // of oneof and block
+	inner    []argument // the children of a oneof or a block
 }
 
 // parseSyntax parses Command.Syntax. Upper-case words are tokens and others are values. [a] is optional;
@@ -26,7 +27,7 @@ func parseSyntax(syntax string) []argument {
 
 var spaceBrackets = strings.NewReplacer("[", " [ ", "]", " ] ", "<", " < ", ">", " > ")
 
-// syntaxParser holds the words that are left.
+// syntaxParser holds the words of a syntax string that have not been parsed yet.
 type syntaxParser struct{ words []string }
 
 // next consumes a word, or returns "" after the last.
@@ -58,7 +59,7 @@ func (p *syntaxParser) parseList(end string) []argument {
 	return []argument{groupArguments("oneof", append(choices, newAlternative(args)))}
 }
 
-// newAlternative makes one choice of its arguments. It repeats if they end with "...".
+// newAlternative combines args into one alternative of a oneof. A trailing "..." makes the alternative repeatable.
 func newAlternative(args []argument) argument {
 	last := len(args) - 1
 	if last < 1 || args[last].name != "..." {
@@ -69,7 +70,8 @@ func newAlternative(args []argument) argument {
 	return a
 }
 
-// appendOptional appends what stood in square brackets. If that repeats the end of args, the two are merged.
+// appendOptional appends inner, the contents of square brackets, as an optional argument. If inner repeats the end
+// of args, as in "key [key ...]", both become one repeatable argument.
 func appendOptional(args, inner []argument) []argument {
 	repeats := len(inner) > 1 && inner[len(inner)-1].name == "..."
 	if repeats {
@@ -111,7 +113,7 @@ func newValueArgument(token, name string) argument {
 	return argument{name: name, kind: kind, token: token}
 }
 
-// groupArguments wraps several arguments in one. A single one needs no wrapper.
+// groupArguments wraps several arguments in a node of the given kind. A single argument is returned unchanged.
 func groupArguments(kind string, inner []argument) argument {
 	if len(inner) == 1 {
 		return inner[0]
@@ -119,7 +121,7 @@ func groupArguments(kind string, inner []argument) argument {
 	return argument{name: kind, kind: kind, inner: inner}
 }
 
-// argumentDocsReply returns args as COMMAND DOCS replies them. keySpec says whether the command has a key
+// argumentDocsReply returns args in the format of COMMAND DOCS. keySpec says whether the command has a key
 // specification that its keys can refer to.
 func argumentDocsReply(args []argument, keySpec bool) []any {
 	docs := make([]any, len(args))

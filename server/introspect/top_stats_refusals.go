@@ -16,11 +16,11 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// This file has TOP, STATS and REFUSALS. Each node of a cluster counts what it has decided, and only the
-// leader decides. So all nodes are asked and their answers merged; otherwise a change of the leader would
-// hide something. If a node does not answer, the reply names it, without changing its structure.
+// This file implements TOP, STATS and REFUSALS. Each cluster node counts only the decisions that it made as leader.
+// These commands therefore query all nodes and merge the results, so that a leader change hides no counts. The
+// reply names any node that did not respond, but keeps its usual structure.
 
-// statsCommands show what was requested of keys and policies.
+// statsCommands defines TOP, STATS and REFUSALS.
 func (s *Server) statsCommands() []command.Command {
 	return []command.Command{
 		{
@@ -49,13 +49,13 @@ func (s *Server) statsCommands() []command.Command {
 	}
 }
 
-// Everywhere returns what every node of the cluster has counted for each policy that it has used. A node that does
-// not answer within half a second has an Err. A server without a cluster is one node without a name.
+// Everywhere returns each cluster node's counts for the policies that the node has used. A node that does not reply
+// within half a second has Err set. A standalone server returns one unnamed node.
 func (s *Server) Everywhere(ctx context.Context) []store.NodeCounts {
 	return s.AskNodes(ctx, store.Query{Policies: true, Used: true})
 }
 
-// queryAllNodes asks all nodes. It returns the answers, and a sentence about each node that has not answered.
+// queryAllNodes returns the nodes' replies to q, and a message for each node that did not reply.
 func (s *Server) queryAllNodes(q store.Query) (all []store.NodeCounts, missing []any) {
 	missing = []any{}
 	for _, n := range s.AskNodes(context.Background(), q) {
@@ -68,13 +68,13 @@ func (s *Server) queryAllNodes(q store.Query) (all []store.NodeCounts, missing [
 	return all, missing
 }
 
-// readableKeyFilter returns which keys the user of a connection may learn of.
+// readableKeyFilter returns a predicate that reports whether the connection's user may read a key.
 func (s *Server) readableKeyFilter(c *command.Conn) func(key []byte) bool {
 	user := s.Users.Current().Find(c.User)
 	return func(key []byte) bool { return user != nil && user.MayRead(key) }
 }
 
-// Limits of the count of TOP.
+// The default and maximum of TOP's count argument.
 const (
 	defaultTopCount = 10
 	maxTopCount     = 1000
@@ -99,7 +99,8 @@ func (s *Server) runTop(c *command.ConnCtx) {
 		c.W.Error(command.ErrArity(c.Cmd))
 		return
 	}
-	// A key may be among the first few in total, but not on any single node.
+	// Request the maximum from each node, because a key can rank high overall without ranking high on any single
+	// node.
 	nodes, missing := s.queryAllNodes(store.Query{DB: c.Conn.DB, Top: maxTopCount, Denied: denied})
 	canRead := s.readableKeyFilter(c.Conn)
 	all := slices.DeleteFunc(mergeTopKeys(nodes), func(k engine.Heavy) bool { return !canRead(k.Key) })
@@ -171,13 +172,14 @@ func policyCountsReply(n engine.PolicyCounts) resp.Map {
 		"allowed", n.Allowed, "refused", n.Refused, "reduced", n.Reduced, "banned", n.Banned,
 		"shadow", n.Shadowed, "units", n.Units, "near_limit", n.Near, "bans", n.Bans,
 	}
-	if max(n.Lent, n.Spent, n.Returned, n.Local, n.Lost) > 0 { // Borrows also counts clients that were told to use LIMIT
+	if max(n.Lent, n.Spent, n.Returned, n.Local, n.Lost) > 0 { // Borrows is not tested, because it also counts clients that were told to use LIMIT instead
 		all = append(all, "local", n.Local, "borrows", n.Borrows, "lost", n.Lost, "lent", n.Lent, "spent", n.Spent, "returned", n.Returned)
 	}
 	return all
 }
 
-// REFUSALS shows this many minutes or keys, unless COUNT asks for more minutes, up to a week.
+// The default number of rows (minutes or keys) in a REFUSALS reply, and the maximum COUNT, which is a week of
+// minutes.
 const (
 	defaultDenialRows = 100
 	maxDenialRows     = 7 * 24 * 60
@@ -216,7 +218,7 @@ func (s *Server) runRefusals(c *command.ConnCtx) {
 	}
 	for _, r := range mergeDenialHistories(nodes) {
 		if len(rows) == q.Refusals-1 {
-			since = max(since, r.Minute) // this is the last row
+			since = max(since, r.Minute) // the reply is truncated after this row
 		}
 		rows = append(rows, denialsReply(r))
 	}
@@ -226,7 +228,7 @@ func (s *Server) runRefusals(c *command.ConnCtx) {
 			continue
 		}
 		if len(rows) == q.Refusals-1 {
-			since = max(since, r.Minute+60*second) // other keys of this minute may follow
+			since = max(since, r.Minute+60*second) // truncation may drop other keys of this minute
 		}
 		rows = append(rows, append(resp.Map{"key", string(r.Key)}, denialsReply(r.Refusals)...))
 	}
@@ -237,7 +239,8 @@ func denialsReply(r engine.Refusals) resp.Map {
 	return resp.Map{"minute", r.Minute / second, "refused", r.Refused, "reason", r.Reason.String(), "wait_ms", r.WaitMs}
 }
 
-// mergeDeniedKeys returns each key once, with its last minute.
+// mergeDeniedKeys merges the nodes' results of REFUSALS FIND. Each key appears once, with the minute of its latest
+// denial.
 func mergeDeniedKeys(nodes []store.NodeCounts) (all []engine.Refused) {
 	last := map[string]engine.Refused{}
 	for _, n := range nodes {
@@ -256,7 +259,7 @@ func mergeDeniedKeys(nodes []store.NodeCounts) (all []engine.Refused) {
 	return all
 }
 
-// mergeDenialHistories adds up the minutes of all nodes, the latest first.
+// mergeDenialHistories sums the per-minute denials of all nodes, latest minute first.
 func mergeDenialHistories(nodes []store.NodeCounts) (all []engine.Refusals) {
 	for _, n := range nodes {
 		all = append(all, n.Refusals...)
@@ -274,7 +277,8 @@ func mergeDenialHistories(nodes []store.NodeCounts) (all []engine.Refusals) {
 	return merged
 }
 
-// mergeDenialMinute adds up what two nodes have of one minute. As on a single node, real denials prevail over shadow mode.
+// mergeDenialMinute combines two nodes' denials for the same minute. As on a single node, enforced denials replace
+// those in shadow mode.
 func mergeDenialMinute(a, b engine.Refusals) engine.Refusals {
 	aShadow, bShadow := a.Reason == engine.ReasonShadow, b.Reason == engine.ReasonShadow
 	switch {

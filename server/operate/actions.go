@@ -8,24 +8,26 @@ import (
 	"strings"
 )
 
-// Rule is an exception to be made for a key.
+// Rule specifies an override to set on a key.
 type Rule struct {
-	Words []string // as OVERRIDE SET has them: OPEN, BLOCK, x10, +500 or a limit; or only the first number of a limit
-	For   string   // a period; empty: until somebody ends it
+	Words []string // the args of OVERRIDE SET: OPEN, BLOCK, x10, +500 or a limit; or only a limit's first number
+	For   string   // the duration, such as 12h; empty for no expiry
 	Note  string
 
-	KeepBlock bool // it goes beneath a block that the key has, as a raise always does
+	KeepBlock bool // put the override beneath the key's block, which stays in force; implied for a raise
 }
 
-// parseRaise is parseRaise of the rule's words.
+// parseRaise parses r.Words as a raise, such as x10 or +500. sign is 0 for any other override.
 func (r Rule) parseRaise() (sign byte, n int64) {
 	return parseRaise(strings.TrimSpace(strings.Join(r.Words, " ")))
 }
 
-// offerActions says what an operator can do about the key. It offers nothing that would have no effect, and marks the remedies.
+// offerActions fills k.Actions with the actions that an operator can take on the key. It omits actions without
+// effect, and sets Remedy on those that let a denied key pass.
 func (k *keyInspector) offerActions() {
 	grantable := k.checkGrantable() == nil && k.checkOverrideHasEffect() == nil
-	// Far above its limit, a key is likelier to be checked under the wrong tier than to be owed units.
+	// If usage is far above the limit, the last check probably named the wrong tier, so grants and resets are
+	// offered later in the list.
 	wrongTier := len(k.findTiersCoveringUsage()) > 0 && k.debt > k.Limit/10
 	grantFirst := grantable && !wrongTier && (k.verdict.isOverLimit() || (k.isPrepaid() && k.Allowed))
 	if grantFirst {
@@ -67,10 +69,11 @@ func (k *keyInspector) newOverrideAction(word, length string) actionFunc {
 	}
 }
 
-// hasOwnBlock reports whether the key has a block of its own, even one that is covered.
+// hasOwnBlock reports whether the key has a block that is not inherited, even if a higher override layer hides that
+// block.
 func (k *keyInspector) hasOwnBlock() bool { return hasBlock(k.override) && !k.isOverrideInherited() }
 
-// blockStaysNote ends the effect of an action on a key with a block.
+// blockStaysNote returns the sentence to append to Action.Effect if the key has its own block, or "".
 func (k *keyInspector) blockStaysNote() string {
 	if k.hasOwnBlock() {
 		return " The block stays."
@@ -78,7 +81,7 @@ func (k *keyInspector) blockStaysNote() string {
 	return ""
 }
 
-// keepBlockFlag ends the command of such an action.
+// keepBlockFlag returns the flag to append to Action.Command if the key has its own block, or "".
 func (k *keyInspector) keepBlockFlag() string {
 	if k.hasOwnBlock() {
 		return " --keep-block"
@@ -132,13 +135,15 @@ func (k *keyInspector) offerReset() {
 	}
 }
 
-// isDeniedBeneathBlock reports whether the key has a block of its own, and ending that may not let it pass.
+// isDeniedBeneathBlock reports whether the key has its own block, and might still be denied once that block is
+// removed.
 func (k *keyInspector) isDeniedBeneathBlock() bool {
 	p := k.stateAfterUnblock(false)
 	return !k.Allowed && k.hasOwnBlock() && len(k.findPassingTiers(p)) < len(p.tiers)
 }
 
-// offerUnblockWithReset is for a key whose limit denies it beneath its block.
+// offerUnblockWithReset offers to unblock the key and reset its usage, for a blocked key that is also over its
+// limit.
 func (k *keyInspector) offerUnblockWithReset() {
 	both := k.markIfRemedy(Action{
 		ID: "unblock-reset", Label: "Unblock and reset", Command: "stint unblock " + shellQuoteKey(k.id) + " --reset", do: k.runReset,
@@ -149,7 +154,8 @@ func (k *keyInspector) offerUnblockWithReset() {
 	}
 }
 
-// offerTemporaryUnblock offers an exemption on top of the key's own block, if ending that is not enough.
+// offerTemporaryUnblock offers a one-hour exemption on top of the key's own block, if removing the block might
+// leave the key denied.
 func (k *keyInspector) offerTemporaryUnblock(who string) {
 	if !k.isDeniedBeneathBlock() {
 		return
@@ -163,7 +169,7 @@ func (k *keyInspector) offerTemporaryUnblock(who string) {
 	})
 }
 
-// offerEndOverride offers to end the highest layer that is no block.
+// offerEndOverride offers to end the highest override layer that is not a block.
 func (k *keyInspector) offerEndOverride() {
 	layers := overrideLayers(k.override)
 	i := slices.IndexFunc(layers, func(layer fields) bool { return !isBlock(layer) })
@@ -180,7 +186,7 @@ func (k *keyInspector) offerEndOverride() {
 }
 
 func (k *keyInspector) offerRaise() {
-	if k.isPrepaid() || (k.blocked && k.isOverrideInherited()) { // a balance is raised by grants, and a raise lifts no block
+	if k.isPrepaid() || (k.blocked && k.isOverrideInherited()) { // a prepaid key needs a grant, and a raise does not lift a block
 		return
 	}
 	factor, suffices := k.chooseRaiseFactor()
@@ -207,9 +213,11 @@ func (k *keyInspector) offerRaise() {
 	k.Actions = append(k.Actions, raise)
 }
 
-// chooseRaiseFactor returns the lowest of the usual factors that lets a denied key pass, or else 10.
+// chooseRaiseFactor returns the lowest of the factors 10, 100 and 1000 that lets a denied key pass. If it finds
+// none, it returns 10 and false.
 func (k *keyInspector) chooseRaiseFactor() (factor int64, suffices bool) {
-	// The server rejects a raise that would outlast a limit above an exemption, or above the block of a network.
+	// A limit override can hide an exemption or a network's block. The server rejects a raise that would outlast
+	// such a limit.
 	mayBeRejected := isBlock(findDecidingLayer(k.outerLayers)) || slices.ContainsFunc(slices.Concat(overrideLayers(k.override), k.outerLayers), isExemption)
 	if k.Allowed || mayBeRejected {
 		return 10, false
@@ -222,7 +230,9 @@ func (k *keyInspector) chooseRaiseFactor() (factor int64, suffices bool) {
 	return 10, false
 }
 
-// hasTemporaryFactor reports whether the server would only extend that factor. Without tiers it has stored the product.
+// hasTemporaryFactor reports whether the key already has a temporary raise by the factor n, so that repeating the
+// raise would only extend it. Under a policy without tiers, the server stores the multiplied limit instead of the
+// factor.
 func (k *keyInspector) hasTemporaryFactor(n int64) bool {
 	layers := slices.DeleteFunc(overrideLayers(k.override), isBlock)
 	switch {
@@ -258,19 +268,20 @@ func (k *keyInspector) offerExemption(who string) {
 	})
 }
 
-// Raise is the action raise with any limit, written as in a Rule, and for any period. Without one it does not end.
+// Raise runs the "raise" action with a custom limit and duration. to has the syntax of Rule.Words. An empty period
+// means no expiry.
 func (k *Key) Raise(ctx context.Context, s Server, to, period string) error {
 	if !slices.ContainsFunc(k.Actions, func(a Action) bool { return a.ID == "raise" }) {
 		return ErrAction
 	}
-	if strings.IndexAny(to, "0123456789xX+") != 0 { // OPEN, BLOCK and DAY are no raise
+	if strings.IndexAny(to, "0123456789xX+") != 0 { // rejects OPEN, BLOCK and DAY
 		return fmt.Errorf("%.40q is no limit: want a factor like x3, an addition like +500, or the new limit", to)
 	}
 	return k.inspector.applyOverride(ctx, s, Rule{Words: []string{to}, For: period, KeepBlock: true})
 }
 
-// overrideArgs are the limit as OVERRIDE SET has it. They leave out a billing day, and the time zone that goes with the
-// key's: the server keeps both.
+// overrideArgs returns the limit as args of OVERRIDE SET. It omits the billing day, and also the time zone if the
+// key has its own billing day, because the server preserves both.
 func (s limitSpec) overrideArgs() []string {
 	args := append([]string{s.first}, strings.Fields(s.second)...)
 	if s.zone != "" && !s.ownDay {
@@ -279,8 +290,8 @@ func (s limitSpec) overrideArgs() []string {
 	return args
 }
 
-// expandOverrideArgs turns what people write into the words of OVERRIDE SET: after a number alone, the rest is as in the
-// policy. Whatever is wrong, the server says.
+// expandOverrideArgs expands an operator's shorthand into args of OVERRIDE SET: "exempt" becomes OPEN, and a lone
+// number takes the remaining args from s. Validation is left to the server.
 func (s limitSpec) expandOverrideArgs(given []string) []string {
 	given = strings.Fields(strings.Join(given, " "))
 	if len(given) != 1 {

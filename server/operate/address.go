@@ -22,7 +22,8 @@ var (
 	leadingZeros = regexp.MustCompile(`\b0+(\d)`)
 )
 
-// parseAddress reads an address or a network as it is copied from a log. For any other key both results are zero.
+// parseAddress parses an IP address or network as copied from a log, possibly with a port or an "ip=" prefix. If
+// the text does not look like an address, both results are zero.
 func parseAddress(typed string) (netip.Prefix, error) {
 	text := strings.TrimPrefix(strings.TrimSpace(typed), "ip=")
 	if m := withPort.FindStringSubmatch(text); m != nil {
@@ -37,7 +38,8 @@ func parseAddress(typed string) (netip.Prefix, error) {
 	return netip.Prefix{}, nil
 }
 
-// parseNetwork is the address or network that the server takes a key for, or zero.
+// parseNetwork parses a key as an IP address or network, as the server does. It returns the zero Prefix for any
+// other key.
 func parseNetwork(text string) netip.Prefix {
 	n, _ := policy.ParseNetwork([]byte(text))
 	return n
@@ -50,7 +52,8 @@ func isSubnet(inner, outer netip.Prefix) bool {
 	return outer.Contains(inner.Addr()) && inner.Bits() >= outer.Bits()
 }
 
-// suggestAddressFix returns the right spelling of what was meant as an address, or "" if it was not.
+// suggestAddressFix returns advice on how to correct a malformed address, or "" if text does not look like an
+// address.
 func suggestAddressFix(text string) string {
 	if m := wildcardIPv4.FindStringSubmatch(text); m != nil && (strings.Count(text, ".") == 3 || strings.HasSuffix(text, "*")) {
 		return formatAddressHint(fmt.Sprintf("%s/%d", padIPv4(m[1]), 8+8*strings.Count(m[1], ".")))
@@ -84,11 +87,11 @@ func suggestAddressFix(text string) string {
 	return formatAddressHint(leadingZeros.ReplaceAllString(text, "$1"))
 }
 
-// suggestRangeOrListFix is misspelled for a range or a list.
+// suggestRangeOrListFix is like suggestAddressFix, for an address range (a-b) or list (a,b).
 func suggestRangeOrListFix(from string, separator byte, to string) string {
 	to, _, _ = strings.Cut(to, ",")
 	first, last := parseNetwork(from), parseNetwork(to)
-	if !last.IsValid() && separator == '-' { // 198.51.100.1-20
+	if !last.IsValid() && separator == '-' { // an abbreviated range, such as 198.51.100.1-20
 		last = parseNetwork(from[:strings.LastIndexAny(from, ".:")+1] + to)
 	}
 	if !first.IsValid() || !last.IsValid() {
@@ -102,7 +105,7 @@ func suggestRangeOrListFix(from string, separator byte, to string) string {
 	return "give one address or network at a time, such as " + formatNetwork(first)
 }
 
-// padIPv4 completes the first bytes of an IPv4 address with zeros.
+// padIPv4 pads a partial IPv4 address with zero octets.
 func padIPv4(start string) string { return start + strings.Repeat(".0", 3-strings.Count(start, ".")) }
 
 func formatAddressHint(text string) string {
@@ -112,8 +115,9 @@ func formatAddressHint(text string) string {
 	return "write one like 203.0.113.9, 198.51.100.0/24 or 2001:db8::/48"
 }
 
-// isBareAddress reports whether a key is an address without a name before it. A name such as "db" is also a
-// group of IPv6, so db:2001:db8::1 can be read both ways: the reading that is in an assigned range wins.
+// isBareAddress reports whether key is an IP address without a policy prefix. A key such as db:2001:db8::1 is
+// ambiguous, because "db" is also a valid IPv6 group. The interpretation that lies in an assigned address range
+// wins.
 func isBareAddress(key string) bool {
 	assigned := func(n netip.Prefix) bool {
 		a := n.Addr()

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// withOverride returns the limit of a key under s. f has the fields of its override, as in INSPECT or OVERRIDE GET.
+// withOverride returns s with the limit and billing day of an override applied. f holds the override's fields from
+// INSPECT or OVERRIDE GET.
 func (s limitSpec) withOverride(f fields) limitSpec {
 	if args := strings.Fields(f.text("override")); len(args) > 1 && !isBillingDayOnly(f) {
 		limit, _, _ := strings.Cut(strings.Join(args[1:], " "), " DAY ")
@@ -17,7 +18,8 @@ func (s limitSpec) withOverride(f fields) limitSpec {
 	return s.withBillingDay(f)
 }
 
-// withBillingDay is withOverride for the billing day alone, which is what stays when the override's rule ends.
+// withBillingDay returns s with only the billing day and time zone of override f applied. These two remain when the
+// rest of the override ends.
 func (s limitSpec) withBillingDay(f fields) limitSpec {
 	if day := f.number("override_day"); day > 0 {
 		s.day, s.zone, s.ownDay = day, cmp.Or(f.text("override_tz"), s.zone), true
@@ -28,11 +30,13 @@ func (s limitSpec) withBillingDay(f fields) limitSpec {
 // isBillingDayOnly reports whether an override gives a billing day and nothing else.
 func isBillingDayOnly(f fields) bool { return strings.HasPrefix(f.text("override"), "DAY ") }
 
-// dayOption finds the option DAY in the words of a calendar window. The period day is followed by no number.
+// dayOption matches the DAY option in the args of a calendar window. The digit distinguishes it from the period
+// "day".
 var dayOption = regexp.MustCompile(`(?i)(^| )day [0-9]`)
 
-// deleteOverrideCommand returns the command that ends the override f of a key. A billing day outlasts a limit, an exemption or a
-// block. Servers without billing days do not know KEEPDAY.
+// deleteOverrideCommand returns the command that deletes override f from a key. Deleting a limit, an exemption or a
+// block preserves the key's billing day. KEEPDAY is sent only when needed, because servers that predate billing
+// days reject it.
 func deleteOverrideCommand(name, key string, f fields) []string {
 	if f.number("override_day") == 0 || isBillingDayOnly(f) {
 		return []string{"OVERRIDE", "DEL", name, key}
@@ -40,13 +44,14 @@ func deleteOverrideCommand(name, key string, f fields) []string {
 	return []string{"OVERRIDE", "DEL", name, key, "KEEPDAY"}
 }
 
-// OnlyDay reports whether the rule gives a billing day and nothing else, which leaves all other exceptions as they are.
+// OnlyDay reports whether r sets only a billing day, which leaves the key's other overrides unchanged.
 func (r Rule) OnlyDay() bool {
 	args := strings.Fields(strings.Join(r.Words, " "))
 	return len(args) > 0 && strings.EqualFold(args[0], "DAY")
 }
 
-// billingDay is the day on which the limit's months begin, or 0 if that is the 1st or it has no months.
+// billingDay returns the day of the month on which a monthly quota renews. It returns 0 for the 1st, and for limits
+// that are not monthly.
 func (s limitSpec) billingDay() int64 {
 	if s.second != "month" || s.day < 2 {
 		return 0
@@ -68,7 +73,7 @@ func (s limitSpec) describePeriodStart() string {
 	return strings.Join(words, " ")
 }
 
-// ordinal writes a day of the month as 1st or 12th.
+// ordinal formats a day of the month, as in "1st" or "12th".
 func ordinal(day int64) string {
 	suffix := "th"
 	if last := day % 10; last >= 1 && last <= 3 && day/10 != 1 {

@@ -14,11 +14,11 @@ import (
 	"github.com/stint-dev/stint/server/internal/policylint"
 )
 
-// ErrNoPolicy says that a key can have no exception.
+// ErrNoPolicy is returned for a key that belongs to no policy, and therefore cannot have overrides.
 var ErrNoPolicy = errors.New("the key belongs to no policy, and only those of policies can have overrides: its limit is in the callers' requests")
 
-// Except sets an override of a key, a caller, an address or a network, as OVERRIDE SET does. It is an error if that can
-// change no decision.
+// Except sets an override on a key, a caller, an address or a network, as OVERRIDE SET does. It returns an error if
+// the override could not affect any request.
 func Except(ctx context.Context, s Server, key string, r Rule) error {
 	k, err := Look(ctx, s, key)
 	if err != nil {
@@ -27,7 +27,7 @@ func Except(ctx context.Context, s Server, key string, r Rule) error {
 	return k.Except(ctx, s, r)
 }
 
-// Except is the function Except for a key that has just been looked at.
+// Except sets an override like the function Except, on a Key that Look has just returned.
 func (k *Key) Except(ctx context.Context, s Server, r Rule) error {
 	if k.Policy == "" {
 		return ErrNoPolicy
@@ -48,7 +48,7 @@ func (k *keyInspector) applyOverride(ctx context.Context, s Server, r Rule) erro
 		return k.writeOverrides(ctx, s, r)
 	}
 	var banned []string
-	spent := map[string]fields{} // read first, because the next request converts them
+	spent := map[string]fields{} // empty buckets, read now because the next request converts them to the new limit
 	err := k.forEachStoredCounter(ctx, s, k.key, func(key string, f fields) {
 		if k.tiers == nil && isEmptyBucket(f) {
 			spent[key] = f
@@ -61,7 +61,7 @@ func (k *keyInspector) applyOverride(ctx context.Context, s Server, r Rule) erro
 		err = k.writeOverrides(ctx, s, r)
 	}
 	if err == nil {
-		err = k.unban(ctx, s, banned, false) // or the new limit would not help
+		err = k.unban(ctx, s, banned, false) // a ban would deny the key despite its new limit
 	}
 	for key, before := range spent {
 		if err == nil {
@@ -71,13 +71,15 @@ func (k *keyInspector) applyOverride(ctx context.Context, s Server, r Rule) erro
 	return err
 }
 
-// isEmptyBucket reports whether a reply of INSPECT shows a bucket without tokens, even if all loans were returned.
+// isEmptyBucket reports whether an INSPECT reply shows a bucket that would have no tokens even if all loans were
+// returned.
 func isEmptyBucket(f fields) bool {
 	return parseLimitSpec(algorithmByType[f.text("kind")], f).isBucket() && f.number("remaining")+f.number("lent") <= 0
 }
 
-// refundAddedCapacity gives a spent bucket the capacity that its override adds. Without tiers it would keep its used fraction, and so
-// stay spent. One unit under the new capacity converts it, and a refund brings it back to the count that it had.
+// refundAddedCapacity credits an empty bucket with the capacity that its override has added. Without tiers, a
+// resized bucket keeps its used fraction, so it would stay empty. Charging one unit under the new capacity resizes
+// the bucket, and a refund then restores the previous number of used tokens.
 func (k *keyInspector) refundAddedCapacity(ctx context.Context, s Server, key string, before fields) error {
 	r, err := sendCommands(ctx, s, k.peekCommand(key, ""), []string{"INSPECT", key})
 	if err != nil {
@@ -94,7 +96,7 @@ func (k *keyInspector) refundAddedCapacity(ctx context.Context, s Server, key st
 	if algorithmByType[before.text("kind")] == "leaky-bucket" {
 		convert = append([]string{"LEAK"}, convert[1:5]...)
 	}
-	if r, err = sendCommands(ctx, s, convert); err != nil || r[0].Kind == '-' { // then it is left to the next request
+	if r, err = sendCommands(ctx, s, convert); err != nil || r[0].Kind == '-' { // after an error reply, the next request resizes the bucket
 		return err
 	}
 	added := capacity - replyInt(itemAt(r[0], 2)) - before.number("used")
@@ -102,7 +104,7 @@ func (k *keyInspector) refundAddedCapacity(ctx context.Context, s Server, key st
 	return err
 }
 
-// writeOverrides sets r on all keys on which it must be to reach the target's requests.
+// writeOverrides sets override r on every key that needs it in order to cover the target's requests.
 func (k *keyInspector) writeOverrides(ctx context.Context, s Server, r Rule) error {
 	keys := k.keysToOverride()
 	competing, err := k.findCompetingOverrides(ctx, s, r)
@@ -115,7 +117,7 @@ func (k *keyInspector) writeOverrides(ctx context.Context, s Server, r Rule) err
 	for _, other := range competing {
 		if replacesAll {
 			deletions = append(deletions, deleteOverrideCommand(k.name, k.trimPolicy(other.key), other.fields))
-		} else { // what r covers there must come back too
+		} else { // layer r on top, so that the competing override applies again when r ends
 			keys = append(keys, other.key)
 		}
 	}
@@ -136,7 +138,7 @@ func (k *keyInspector) writeOverrides(ctx context.Context, s Server, r Rule) err
 	return runUntilError(ctx, s, deletions)
 }
 
-// writeOverride sets r on one key, whose limit is own without overrides.
+// writeOverride sets override r on one key. own is the key's limit without overrides.
 func (k *keyInspector) writeOverride(ctx context.Context, s Server, key string, own limitSpec, r Rule) error {
 	r.Words = own.withBillingDay(k.override).expandOverrideArgs(r.Words)
 	_, err := runCommands(ctx, s, k.setOverrideCommand(key, r))
@@ -160,7 +162,8 @@ func (t *target) setOverrideCommand(key string, r Rule) []string {
 	return set
 }
 
-// findCompetingOverrides returns the overrides under other keys of the target's address that would come before r.
+// findCompetingOverrides returns the overrides that would take precedence over r, and are stored under other keys
+// for the target's address.
 func (k *keyInspector) findCompetingOverrides(ctx context.Context, s Server, r Rule) ([]keyOverride, error) {
 	if !k.network.IsValid() || k.legacy || r.OnlyDay() {
 		return nil, nil
@@ -174,13 +177,13 @@ func (k *keyInspector) findCompetingOverrides(ctx context.Context, s Server, r R
 	})
 }
 
-// keyOverride is a key with its reply of OVERRIDE GET.
+// keyOverride is a key with its OVERRIDE GET reply.
 type keyOverride struct {
 	key string
 	fields
 }
 
-// readOverrides returns those of the target's own overrides that pick accepts.
+// readOverrides returns the target's own (not inherited) overrides for which pick returns true.
 func (t *target) readOverrides(ctx context.Context, s Server, pick func(key string, f fields) bool) (picked []keyOverride, err error) {
 	keys := t.ownOverrideKeys()
 	var commands [][]string
@@ -201,7 +204,7 @@ func (t *target) deleteOverrideLayers(ctx context.Context, s Server, all []keyOv
 	for _, o := range all {
 		whole := deleteOverrideCommand(t.name, t.trimPolicy(o.key), o.fields)
 		command := append([]string{"OVERRIDE", "DEL", t.name, t.trimPolicy(o.key)}, options...)
-		if isBillingDayOnly(o.fields) { // a billing day is no layer
+		if isBillingDayOnly(o.fields) { // a billing day is not a layer, so the options do not apply
 			command = whole
 		}
 		_, err := runCommands(ctx, s, command)
@@ -222,7 +225,8 @@ func deleteCommands(keys []string) (commands [][]string) {
 	return commands
 }
 
-// checkNoInheritedBlock returns an error if ending the target's own block has uncovered another.
+// checkNoInheritedBlock returns an error if the target is still blocked by an inherited block after its own
+// override has ended.
 func (k *keyInspector) checkNoInheritedBlock(ctx context.Context, s Server) error {
 	if !k.blocked || (!k.from.IsValid() && len(k.forms) == 0) { // only addresses and rules' callers inherit overrides
 		return nil
@@ -234,8 +238,9 @@ func (k *keyInspector) checkNoInheritedBlock(ctx context.Context, s Server) erro
 	return err
 }
 
-// End ends the override that applies to a key, a caller, an address or a network, so that what it covered applies again.
-// It is an error if that has only an inherited one, or was blocked and still is by another's block.
+// End removes the top override of a key, a caller, an address or a network, so that the override or limit beneath
+// applies again. It returns an error if the only override is inherited, or if the key was blocked and an inherited
+// block still applies.
 func End(ctx context.Context, s Server, key string) error {
 	k, err := Look(ctx, s, key)
 	if err != nil {
@@ -244,8 +249,8 @@ func End(ctx context.Context, s Server, key string) error {
 	return k.End(ctx, s, false)
 }
 
-// End is the function End for a key that has just been looked at. With keepBlock it ends the highest override that is no
-// block.
+// End is like the function End, for a Key that Look has just returned. With keepBlock, it removes the highest
+// override that is not a block.
 func (k *Key) End(ctx context.Context, s Server, keepBlock bool) error {
 	if k.Policy == "" {
 		return ErrNoPolicy
@@ -267,7 +272,7 @@ func (k *keyInspector) endOverride(ctx context.Context, s Server, keepBlock bool
 	case keepBlock:
 		return k.deleteOverrideLayers(ctx, s, own, "TOP", "KEEPBLOCK")
 	}
-	// Where only some of the target's keys have the block that applies, the others keep their limits.
+	// When ending a block, skip the target's keys that are not blocked, so that they keep their limit overrides.
 	if k.blocked && !k.isOverrideInherited() {
 		own = slices.DeleteFunc(own, func(o keyOverride) bool { return !isBlock(o.fields) })
 	}
@@ -277,10 +282,11 @@ func (k *keyInspector) endOverride(ctx context.Context, s Server, keepBlock bool
 	return k.checkNoInheritedBlock(ctx, s)
 }
 
-// warnOfShorterPeriod says how much usage an override forgets by counting in a shorter window than its policy.
+// warnOfShorterPeriod warns that the key will lose its usage count if its override has a shorter window than its
+// policy.
 func (k *keyInspector) warnOfShorterPeriod() {
 	if k.policyLimit.algorithm == "calendar-window" {
-		return // its count is saved
+		return // the server saves a calendar quota's count
 	}
 	own, overridden := k.policyLimit.windowNs(), k.spec.windowNs()
 	if used := k.state.number("used"); used > 0 && overridden < own {
@@ -289,7 +295,8 @@ func (k *keyInspector) warnOfShorterPeriod() {
 	}
 }
 
-// addLimitLintWarning says why the key's limit may not do what its numbers suggest.
+// addLimitLintWarning adds policylint's warning, if any, that the key's limit may not behave as its numbers
+// suggest.
 func (k *keyInspector) addLimitLintWarning() {
 	var p policy.Policy
 	if policy.ParseInline([]byte(k.spec.formatInline()), &p) != nil {

@@ -24,7 +24,7 @@ type Counter struct {
 const (
 	maxCounters      = 20 // how many counters a Key shows
 	scanStep         = 10_000
-	maxLookScanSteps = 5 // of a scan that only looks, which the admin UI repeats every second
+	maxLookScanSteps = 5 // bounds a read-only scan, because the admin UI repeats it every second
 )
 
 // needsCounterScan reports whether the target can have counters that only a scan finds.
@@ -37,11 +37,11 @@ func (t *target) needsCounterScan() bool {
 	})
 }
 
-// counterKeySubstring is a text that all counters of the target contain.
+// counterKeySubstring returns a substring that all of the target's counter keys contain.
 func (t *target) counterKeySubstring() string {
 	switch a := t.network.Addr(); {
 	case !t.network.IsValid() && t.forms.canonicalizesValue(t.caller):
-	case !t.network.IsValid() && len(t.caller) <= 64 && !strings.ContainsAny(t.caller, ",=%"): // else hashed or escaped
+	case !t.network.IsValid() && len(t.caller) <= 64 && !strings.ContainsAny(t.caller, ",=%"): // other values are stored hashed or escaped
 		return t.caller
 	case t.network.IsSingleIP() && !t.forms.hasCustomIPPrefix():
 		return strings.TrimSuffix(rulekey.Address(a), "::/64")
@@ -77,7 +77,8 @@ func (t *target) isCountedAt(key string) bool {
 	return false
 }
 
-// scanCounters finds scattered counters in at most so many steps.
+// scanCounters finds the target's counters with at most maxSteps SCAN calls. It does nothing unless
+// needsCounterScan is true.
 func (t *target) scanCounters(ctx context.Context, s Server, maxSteps int) (keys []string, complete bool, err error) {
 	complete = !t.needsCounterScan()
 	for cursor := "0"; !complete && maxSteps > 0; maxSteps-- {
@@ -96,7 +97,8 @@ func (t *target) filterCounterKeys(keys []string) []string {
 	return slices.DeleteFunc(keys, func(key string) bool { return !t.isCountedAt(key) })
 }
 
-// forEachStoredCounter calls f with each of the target's counters that has state, and with the one that is described.
+// forEachStoredCounter calls f for each of the target's counters, including the key described, but skips keys
+// without stored state.
 func (t *target) forEachStoredCounter(ctx context.Context, s Server, described string, f func(key string, inspected fields)) error {
 	keys, _, err := t.scanCounters(ctx, s, math.MaxInt)
 	if err != nil {
@@ -116,7 +118,7 @@ func (t *target) forEachStoredCounter(ctx context.Context, s Server, described s
 	return nil
 }
 
-// findCandidateCounters returns the counters that a look considers.
+// findCandidateCounters returns the keys that may count the target's requests.
 func (k *keyInspector) findCandidateCounters(ctx context.Context, s Server, withEvents bool) ([]string, error) {
 	if k.isMultiCallerNetwork() || !k.needsCounterScan() {
 		return k.knownCounterKeys(), nil
@@ -133,7 +135,8 @@ func (k *keyInspector) findCandidateCounters(ctx context.Context, s Server, with
 	return distinct(append(found, k.knownCounterKeys()...)), err
 }
 
-// chooseCounter finds the target's counters, and makes the one that is closest to refusing the key to be described.
+// chooseCounter finds the target's counters, and sets k.key to the counter that is closest to denying requests. The
+// report describes that counter.
 func (k *keyInspector) chooseCounter(ctx context.Context, s Server, withEvents bool) error {
 	keys, err := k.findCandidateCounters(ctx, s, withEvents)
 	k.key, k.counters = k.id, []string{k.id}
@@ -151,12 +154,12 @@ func (k *keyInspector) chooseCounter(ctx context.Context, s Server, withEvents b
 	idle := map[string]int{}
 	for i, key := range keys {
 		d, state := verdicts[i].Reply, states[i]
-		if key == k.id && state == nil { // a value of Redis
+		if key == k.id && state == nil { // the key holds a Redis value, not a limit
 			k.Counters = nil
 			return nil
 		}
 		c := Counter{Key: Escape(key), Allowed: replyInt(itemAt(d, 0)) > 0, Limit: replyInt(itemAt(d, 1)), Remaining: max(0, replyInt(itemAt(d, 2)))}
-		if applies := state.text("applies"); applies != "" && verdicts[i].reason() == "exempt" { // that reply lacks the overrides
+		if applies := state.text("applies"); applies != "" && verdicts[i].reason() == "exempt" { // the limit in an "exempt" reply ignores overrides
 			c.Limit = scaleLimit(limitSpec{}.withParams(applies).limit(), k.policyScale)
 			c.Remaining = c.Limit
 		}
@@ -164,7 +167,7 @@ func (k *keyInspector) chooseCounter(ctx context.Context, s Server, withEvents b
 		if state.text("limit") == "" && state.number("granted") == 0 {
 			idle[c.Key] = 1
 		}
-		// A key that only might be counted is left out until it has something to show.
+		// A key that is only a guess at a counter is omitted unless it has usage, grants or an override.
 		maybe := (key == k.id) != k.legacy
 		if d.Kind != '-' && (!maybe || idle[c.Key] == 0 || (hasOwnOverride(state) && (k.legacy || !k.network.IsValid()))) {
 			k.Counters = append(k.Counters, c)

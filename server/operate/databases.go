@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// OtherDatabases returns the databases besides db that have keys. It returns none if the server does not tell.
+// OtherDatabases returns the databases other than db that have keys. It returns nil if INFO fails.
 func OtherDatabases(ctx context.Context, s Server, db int) (others []int) {
 	replies, err := sendBestEffort(ctx, s, []string{"INFO", "keyspace"})
 	if err != nil {
@@ -26,8 +26,8 @@ func OtherDatabases(ctx context.Context, s Server, db int) (others []int) {
 	return others
 }
 
-// LookInOtherDatabases warns of each database that has usage of the key too. Policies hold in all databases, but each
-// has its own counters, so a key can look unused in db, where it was looked at, while its caller is denied.
+// LookInOtherDatabases adds a warning for each database other than db in which the key has usage. Databases share
+// policies but not counters, so a key can look unused in db while its caller is denied in another database.
 func (k *Key) LookInOtherDatabases(ctx context.Context, s Server, db int) {
 	for _, other := range OtherDatabases(ctx, s, db) {
 		there, err := Glance(ctx, inDatabase{s, other, db}, k.Key)
@@ -42,7 +42,7 @@ func (k *Key) LookInOtherDatabases(ctx context.Context, s Server, db int) {
 	}
 }
 
-// inDatabase is a Server whose commands run in db. It leaves the connection in home.
+// inDatabase is a Server that runs commands in database db, and then selects database home again.
 type inDatabase struct {
 	Server
 	db, home int

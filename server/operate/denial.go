@@ -6,15 +6,16 @@ import (
 	"slices"
 )
 
-// findEndOfDenial corrects UntilMs of a denied key whose limit changes when a layer ends. points is the forecast under the
-// limit of now.
+// findEndOfDenial corrects UntilMs for a denied key whose limit will change when an override expires. points is the
+// forecast under the current limit.
 func (k *keyInspector) findEndOfDenial(ctx context.Context, s Server, points []Point) error {
 	layers := overrideLayers(k.override)
 	changesLimit := func(layer fields) bool { return isTemporary(layer) && !isBlock(layer) }
 	if k.Allowed || !slices.ContainsFunc(layers, changesLimit) {
 		return nil
 	}
-	// A whole limit hides the tier, which matters again when that ends.
+	// An override with an absolute limit hides the key's tier, but the tier matters again once the override
+	// expires.
 	hidden := k.tiers != nil && slices.ContainsFunc(layers, isAbsoluteLimit)
 	assumed := k.verdict.tier
 	if i := slices.IndexFunc(k.tiers, func(t tier) bool { return t.name == k.typedTier }); hidden && i >= 0 {
@@ -38,11 +39,13 @@ func (k *keyInspector) findEndOfDenial(ctx context.Context, s Server, points []P
 	return nil
 }
 
-// slackMs is by how much two forecasts of one moment can differ, because each is counted from a reply.
+// slackMs is the tolerance for comparing two forecast times, which differ slightly because each is relative to a
+// different reply.
 const slackMs = 1000
 
-// predictDenialEnd returns when a request under a tier passes, from one end of a layer to the next, or 0 for never. atLeast
-// says that a limit begins then under which the usage cannot be foreseen.
+// predictDenialEnd returns the time at which a request under the given tier will be allowed, or 0 for never. It
+// steps through the expiries of the key's override layers. atLeast means that untilMs is only a lower bound,
+// because usage cannot be predicted under the limit that starts then.
 func (k *keyInspector) predictDenialEnd(ctx context.Context, s Server, in tier, points []Point) (untilMs int64, atLeast bool, err error) {
 	limitNow, banned := k.limitForTier(in, overrideLayers(k.override)), k.remainingBanMs(k.override)
 	for from, to := int64(0), int64(0); to != math.MaxInt64; from = to {
@@ -59,7 +62,7 @@ func (k *keyInspector) predictDenialEnd(ctx context.Context, s Server, in tier, 
 		q, forecast := k.forecaster, points
 		switch next := k.limitForTier(in, left); {
 		case next == limitNow:
-		case next.isBucket() || next.second != limitNow.second || next.zone != limitNow.zone: // the next check converts the usage
+		case next.isBucket() || next.second != limitNow.second || next.zone != limitNow.zone: // the next check converts the usage to the new limit
 			return k.TimeMs + start, q.remainingAt(points, start) < k.nextPeriodLimit, nil
 		default:
 			q.spec = next.loweredBy(-k.Granted)

@@ -5,16 +5,17 @@ import (
 	"context"
 )
 
-// Period is a time in which a key was refused again and again, for one reason.
+// Period is an interval in which a key was repeatedly denied for the same reason.
 type Period struct {
-	FromMs, ToMs int64 // the beginning of its first and of its last minute
+	FromMs, ToMs int64 // the start of the first minute and of the last minute
 	Text         string
 }
 
-// maxDenialGapMs is how long it takes after a refusal until the next one is another story.
+// maxDenialGapMs is the longest gap between two denials that belong to the same Period.
 const maxDenialGapMs = 10 * minuteMs
 
-// Refusals joins events that are close to each other. The latest period comes first.
+// Refusals returns the key's denials, with events that are close in time merged into periods. The latest period
+// comes first.
 func (k *Key) Refusals() []Period {
 	var all []Period
 	var joined denialMinute
@@ -31,13 +32,13 @@ func (k *Key) Refusals() []Period {
 	return all
 }
 
-// How many minutes Look asks for, and Recall, which has those of a week.
+// The number of per-minute denial records that Look and Recall request. Recall covers a week.
 const (
 	lookMinutes   = 100
 	recallMinutes = 7 * 24 * 60
 )
 
-// Recall looks further back: then Events has the refusals of a week.
+// Recall reloads Events with a week of denials, which is more than Look loads.
 func (k *Key) Recall(ctx context.Context, s Server) error {
 	replies, err := runCommands(ctx, s, k.inspector.denialHistoryCommands(recallMinutes)...)
 	if err == nil {
@@ -46,8 +47,8 @@ func (k *Key) Recall(ctx context.Context, s Server) error {
 	return err
 }
 
-// RefusedAt says what happened to the key in the minute of a moment. known is false for a time that the server does
-// not remember.
+// RefusedAt returns the denial event for the minute that contains Unix time ms, or nil. known is false if the
+// denial history does not cover that time.
 func (k *Key) RefusedAt(ms int64) (event *Event, known bool) {
 	for i := range k.Events {
 		if e := &k.Events[i]; ms >= e.TimeMs && ms < e.TimeMs+minuteMs {
@@ -60,7 +61,7 @@ func (k *Key) RefusedAt(ms int64) (event *Event, known bool) {
 	return event, event != nil || (k.Since != 0 && ms >= k.RememberedMs())
 }
 
-// RememberedMs is the moment after which every refusal is in Events.
+// RememberedMs returns the time after which Events includes every denial.
 func (k *Key) RememberedMs() int64 {
 	if n := len(k.Events); n > 0 && n >= k.inspector.maxDenials {
 		return max(k.Since, k.Events[n-1].TimeMs)
@@ -68,12 +69,12 @@ func (k *Key) RememberedMs() int64 {
 	return k.Since
 }
 
-// Known says whether the key holds anything, has an exception or grants, was refused, or was asked for lately.
+// Known reports whether the key has stored state, an override, grants, recorded denials or recent checks.
 func (k *Key) Known() bool {
 	return k.Type != "" || k.Exception != nil || k.Granted > 0 || k.Kept != nil || len(k.Events) > 0 || k.inspector.recentlyChecked
 }
 
-// LimitText is the limit that holds for the key now, in words. It is empty if there is none.
+// LimitText describes the key's current limit in English. It returns "" if the key has no limit.
 func (k *Key) LimitText() string {
 	if k.Algorithm == "" {
 		return ""

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// describe is the limit in words: a burst of 20, then 100 a minute.
+// describe returns the limit in English, such as "a burst of 20, then 100 a minute".
 func (s limitSpec) describe() string {
 	n := formatNumber(s.limit())
 	count, ms := s.rate()
@@ -32,7 +32,7 @@ func (s limitSpec) describe() string {
 	return fmt.Sprintf("%s %s", n, formatRatePeriod(ms))
 }
 
-// describe is a line of what happened.
+// describe returns a one-line summary of the denials.
 func (r denialMinute) describe() string {
 	text := "Denied " + formatOccurrences(r.count)
 	switch r.reason {
@@ -61,7 +61,7 @@ func (r denialMinute) describe() string {
 	return text
 }
 
-// explainDecision says in a sentence or two why a request passes or does not.
+// explainDecision sets k.Why to a few sentences that explain why a request would be allowed or denied.
 func (k *keyInspector) explainDecision() {
 	var sentences []string
 	say := func(format string, args ...any) { sentences = append(sentences, fmt.Sprintf(format, args...)) }
@@ -103,7 +103,7 @@ func (k *keyInspector) explainDecision() {
 		if last >= 0 && !k.hasBalance() && k.denials[last].reason == "quota" && k.denials[last].wait < 0 && k.denials[last].minute*1000 > k.TimeMs-2*minuteMs {
 			say("A request that costs more than the whole limit was denied: it can never pass.")
 		}
-	default: // open, closed, local
+	default: // the failure modes: open, closed and local
 		say("The server cannot decide now, so the failure mode applies.")
 	}
 	if !k.Allowed && len(k.denials) > 0 && k.denials[0].reason == "shadow" {
@@ -147,7 +147,8 @@ func (k *keyInspector) explainOverride(say func(string, ...any), whom string) {
 	}
 }
 
-// describeRemainingLayers says what applies when only these layers are left beneath one that ends.
+// describeRemainingLayers describes the override or limit that applies once an override ends. left holds the layers
+// beneath the ending override.
 func (k *keyInspector) describeRemainingLayers(left []fields) string {
 	switch {
 	case len(left) > 0:
@@ -165,10 +166,11 @@ const (
 	hourMs   = 60 * minuteMs
 )
 
-// nothingUsed begins the sentence about an unused key. It holds only for one database.
+// nothingUsed begins the sentence about an unused key. LookInOtherDatabases replaces it if another database has
+// usage.
 const nothingUsed = "Nothing is used"
 
-// countDenialsSince counts the refusals of all minutes that began after a moment.
+// countDenialsSince counts the denials in all minutes that began after Unix time ms, excluding shadow mode.
 func (k *keyInspector) countDenialsSince(ms int64) (n int64) {
 	for _, r := range k.denials {
 		if r.minute*1000 > ms && r.reason != "shadow" {
@@ -187,7 +189,7 @@ func (k *keyInspector) explainBan(say func(string, ...any)) {
 	length := parsePeriodMs(args[2])
 	before, _ := strconv.ParseInt(args[0], 10, 64)
 	say("Denied %s within %s, so policy %s banned it for %s.", formatOccurrences(before), formatPeriod(parsePeriodMs(args[1])), k.Policy, formatPeriod(length))
-	// The minute in which the ban began has the refusals that led to it.
+	// The minute in which the ban began also includes the denials that triggered the ban, so subtract those.
 	if more := k.countDenialsSince(k.TimeMs+k.state.number("banned_ms")-length-minuteMs) - before; more > 0 {
 		say("It has sent at least %s more requests since: the caller ignores the wait it is told.", formatNumber(more))
 	}

@@ -14,35 +14,35 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// TopKeys are the keys to look at first.
+// TopKeys lists the most denied keys, the busiest keys and the overrides.
 type TopKeys struct {
 	TimeMs     int64       `json:"time_ms"`
-	Denied     []Rate      `json:"denied"`            // refused most, or would be: see Rate.Shadow
-	Cut        bool        `json:"cut,omitempty"`     // keys that are refused less often were not looked at
-	Busy       []Rate      `json:"busy"`              // asked for most
-	Exceptions []Exception `json:"exceptions"`        // made by operators; nil: not known
-	Missing    []string    `json:"missing,omitempty"` // nodes of a cluster that have not said what they know of
+	Denied     []Rate      `json:"denied"`            // the most denied keys, including those in shadow mode (see Rate.Shadow)
+	Cut        bool        `json:"cut,omitempty"`     // Denied is truncated: keys with fewer denials were not examined
+	Busy       []Rate      `json:"busy"`              // the most checked keys
+	Exceptions []Exception `json:"exceptions"`        // the overrides; nil if unknown
+	Missing    []string    `json:"missing,omitempty"` // cluster nodes that did not reply, and shards that are down
 }
 
-// Rate is how often a key is refused or asked for, within an error.
+// Rate is a key's estimated rate of denials or checks, with an error bound.
 type Rate struct {
 	Key            string `json:"key"`
 	PerMinute      int64  `json:"per_minute"`
 	ErrorPerMinute int64  `json:"error_per_minute"`
 	BlockedUntilMs int64  `json:"blocked_until_ms,omitempty"`
-	Shadow         bool   `json:"shadow,omitempty"` // its policy is in shadow mode, or all its recent checks above the limit were
+	Shadow         bool   `json:"shadow,omitempty"` // the key's policy is in shadow mode, or all its recent over-limit checks used shadow mode
 }
 
-// topCount is how many keys each list of Top has, and overrideCount how many exceptions. The denied keys and those in
-// shadow mode are topCount each, from among the first deniedCount.
+// Top returns up to topCount busy keys and overrideCount overrides. From the first deniedCount rows of TOP DENIED,
+// it returns up to topCount denied keys, plus up to topCount keys in shadow mode.
 const (
 	topCount      = 20
 	deniedCount   = 100
 	overrideCount = 100
 )
 
-// Top shows the keys that are refused and asked for most, and the exceptions that operators have made. If
-// some shards are down, it shows what the others know.
+// Top returns the most denied keys, the busiest keys and the overrides. If some shards are down, it returns the
+// keys of the remaining shards.
 func Top(ctx context.Context, s Server) (*TopKeys, error) {
 	top, err := readTopKeys(ctx, s)
 	if partial := newPartialServer(ctx, s, err); partial != nil {
@@ -83,7 +83,7 @@ func readTopKeys(ctx context.Context, s Server) (*TopKeys, error) {
 	return top, nil
 }
 
-// parseTopRates reads a reply of TOP. missing are the nodes that have not answered.
+// parseTopRates parses a TOP reply. missing lists the nodes that did not reply.
 func parseTopRates(r resp.Reply) (rates []Rate, missing []string) {
 	rates = []Rate{}
 	for _, row := range r.Items {
@@ -97,7 +97,8 @@ func parseTopRates(r resp.Reply) (rates []Rate, missing []string) {
 	return rates, missing
 }
 
-// restoreKeysAndMarkShadow restores the keys that TOP has cut off, and marks those whose policy or rule is in shadow mode.
+// restoreKeysAndMarkShadow restores the full names of keys that TOP has truncated, and marks the keys whose policy
+// or rule is in shadow mode.
 func restoreKeysAndMarkShadow(ctx context.Context, s Server, rates []Rate) error {
 	keys := make([]string, len(rates))
 	for i := range rates {
@@ -105,7 +106,7 @@ func restoreKeysAndMarkShadow(ctx context.Context, s Server, rates []Rate) error
 		if len(keys[i]) < maxTopKeyLen {
 			continue
 		}
-		if whole, err := findDeniedKeys(ctx, s, keys[i]); err == nil && len(whole) > 0 { // else nobody could look at it
+		if whole, err := findDeniedKeys(ctx, s, keys[i]); err == nil && len(whole) > 0 { // a truncated key cannot be inspected
 			keys[i], rates[i].Key = whole[0], Escape(whole[0])
 		}
 	}
@@ -116,7 +117,8 @@ func restoreKeysAndMarkShadow(ctx context.Context, s Server, rates []Rate) error
 	return err
 }
 
-// markBlockedRates notes until when keys are banned or blocked. In shadow mode neither denies a key.
+// markBlockedRates sets BlockedUntilMs for banned or blocked keys. It skips keys in shadow mode, where bans and
+// blocks deny nothing.
 func markBlockedRates(ctx context.Context, s Server, rates []Rate, nowMs int64) error {
 	keys := make([]string, len(rates))
 	for i, r := range rates {
@@ -131,7 +133,7 @@ func markBlockedRates(ctx context.Context, s Server, rates []Rate, nowMs int64) 
 	return err
 }
 
-// Exceptions are those that operators have made for keys that contain part. nowMs is the server's clock.
+// Exceptions returns the overrides of all keys that contain part. nowMs is the server's time.
 func Exceptions(ctx context.Context, s Server, part string) (all []Exception, nowMs int64, err error) {
 	replies, err := runCommands(ctx, s, []string{"TIME"})
 	if err != nil {
@@ -144,13 +146,13 @@ func Exceptions(ctx context.Context, s Server, part string) (all []Exception, no
 	return parseOverrideList(overrides, parseTimeMs(replies[0])), parseTimeMs(replies[0]), nil
 }
 
-// scanOverrides returns at most so many overrides of keys that contain part, sorted. It reads them in steps, so that
-// no reply is too large and no decision waits for long.
+// scanOverrides returns up to maxCount overrides of keys that contain part, sorted by key. It scans incrementally,
+// to keep replies small and to avoid delaying checks.
 func scanOverrides(ctx context.Context, s Server, part string, maxCount int) (all resp.Reply, err error) {
 	for cursor := "0"; ; {
 		r, err := sendCommands(ctx, s, []string{"OVERRIDE", "SCAN", cursor, "MATCH", substringPattern(part), "COUNT", "2000"})
 		if denied := Error(""); (err == nil && r[0].Kind == '-') || (errors.As(err, &denied) && strings.HasPrefix(string(denied), "NOPERM")) {
-			// An older release lacks the command, and a user from then may lack the permission.
+			// Older releases lack OVERRIDE SCAN, and an ACL written for such a release may not permit it.
 			if r, err = runCommands(ctx, s, []string{"OVERRIDE", "FIND", substringPattern(part), "COUNT", strconv.Itoa(maxCount)}); err == nil {
 				return r[0], nil
 			}
@@ -195,7 +197,8 @@ func estimateToPerMinute(estimate resp.Reply) int64 {
 	return int64(math.Round(float64(replyInt(estimate)) * math.Ln2))
 }
 
-// inspectKeys shows several keys. The fields of a key that holds nothing are empty, and those of a value of Redis are nil.
+// inspectKeys runs INSPECT on each key. The fields are empty for a missing key, and nil after an error reply, as
+// for a key that holds a Redis value.
 func inspectKeys(ctx context.Context, s Server, keys []string) ([]fields, error) {
 	if len(keys) == 0 {
 		return nil, nil
@@ -217,7 +220,8 @@ func inspectKeys(ctx context.Context, s Server, keys []string) ([]fields, error)
 	return states, nil
 }
 
-// remainingBlockMs is how long a key is still banned or blocked, 0 if it is not or without end.
+// remainingBlockMs returns the time left on a key's block or ban. It returns 0 if there is neither, or if the block
+// has no expiry.
 func remainingBlockMs(f fields) int64 {
 	if f.text("override") == "BLOCK" {
 		return max(0, msUntilUnblocked(f, 0))
@@ -225,30 +229,30 @@ func remainingBlockMs(f fields) int64 {
 	return f.number("banned_ms")
 }
 
-// Found are keys with a part in common.
+// Found is one page of results from Search.
 type Found struct {
 	Keys     []FoundKey `json:"keys"`
-	Searched int64      `json:"searched"` // keys looked at, about
+	Searched int64      `json:"searched"` // approximate number of keys scanned so far
 	Total    int64      `json:"total"`
-	SinceMs  int64      `json:"since_ms,omitempty"` // refused keys are known since then. Only the first call says so
-	Next     string     `json:"next,omitempty"`     // where to search on; empty: that was all
-	Missing  []string   `json:"missing,omitempty"`  // shards that are down, and were left out. Then Searched and Total are 0
+	SinceMs  int64      `json:"since_ms,omitempty"` // start of the denial history; set only on the first page
+	Next     string     `json:"next,omitempty"`     // cursor for the next page; empty on the last page
+	Missing  []string   `json:"missing,omitempty"`  // shards that were skipped because they are down; Searched and Total are then 0
 }
 
-// FoundKey is one of them.
+// FoundKey is a key that Search has found.
 type FoundKey struct {
 	Key            string `json:"key"`
 	Limit          int64  `json:"limit,omitempty"`
 	Remaining      int64  `json:"remaining"`
-	Refused        bool   `json:"refused,omitempty"`   // now
-	DeniedMs       int64  `json:"denied_ms,omitempty"` // the minute of its last denial. Only the first call says so
-	Shadow         bool   `json:"shadow,omitempty"`    // it would be refused, but passes in shadow mode
-	Value          bool   `json:"value,omitempty"`     // it holds no limit but a value of Redis
-	Unused         bool   `json:"unused,omitempty"`    // nothing is known of it: it is listed so that it can be given an override
+	Refused        bool   `json:"refused,omitempty"`   // the key is currently denied
+	DeniedMs       int64  `json:"denied_ms,omitempty"` // the minute of the last denial; set only on the first page
+	Shadow         bool   `json:"shadow,omitempty"`    // the key would be denied, but shadow mode allows it
+	Value          bool   `json:"value,omitempty"`     // the key holds a Redis value, not a limit
+	Unused         bool   `json:"unused,omitempty"`    // the key is unknown to the server, and is listed so that it can be given an override
 	BlockedUntilMs int64  `json:"blocked_until_ms,omitempty"`
 }
 
-// Some returns any key, as an example. It is empty if none was found at once.
+// Some returns an arbitrary key for use as an example, or "" if a single SCAN call finds none.
 func Some(ctx context.Context, s Server) (string, error) {
 	r, err := runCommands(ctx, s, []string{"SCAN", "0", "COUNT", "100"})
 	if err != nil || len(itemAt(r[0], 1).Items) == 0 {
@@ -260,26 +264,27 @@ func Some(ctx context.Context, s Server) (string, error) {
 // Bounds of one call of Search.
 const (
 	searchTimeBudget = 200 * time.Millisecond
-	foundCount       = 100 // it ends sooner with so many
+	foundCount       = 100 // the search stops early once it has this many keys
 	scanCount        = 1000
 	maxScanCount     = 50_000
-	maxSearchLen     = 512 // bytes: a pattern has four for each letter
+	maxSearchLen     = 512 // in bytes; each letter takes four bytes in the SCAN pattern
 )
 
-// ErrPart says that nothing can be searched for.
+// ErrPart is returned for a search text that is empty or too long.
 var ErrPart = errors.New("give a part of a key, up to 512 bytes")
 
-// Search finds keys that contain part, in upper or lower case. It looks first where a key is found at once: the key
-// itself, the same under each policy, and the keys in TOP. Then it walks over all keys for a fifth of a second. from
-// is where the last call ended, empty to begin. If some shards are down, it searches the others.
+// Search finds keys that contain part, ignoring ASCII case. It first tries cheap lookups: part as a key, part under
+// each policy, and the keys in TOP. Then it scans the keyspace for about 200 ms at most. from is Found.Next of the
+// previous call, or empty for the first call. If some shards are down, Search covers the others.
 //
-// Keys that were denied come first, then those that shadow mode would have denied, each with the latest first.
+// Keys that were denied come first, then keys that shadow mode would have denied. Each group has the latest denial
+// first.
 func Search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	found, err := searchKeys(ctx, s, part, from)
 	if partial := newPartialServer(ctx, s, err); partial != nil {
 		if found, err = searchKeys(ctx, partial, part, from); err == nil {
 			found.Missing = partial.missing
-			found.Keys = slices.DeleteFunc(found.Keys, func(k FoundKey) bool { return partial.isShardDown(Unescape(k.Key)) }) // known from TOP alone
+			found.Keys = slices.DeleteFunc(found.Keys, func(k FoundKey) bool { return partial.isShardDown(Unescape(k.Key)) }) // TOP can still list the keys of a shard that is down
 		}
 	}
 	return found, err
@@ -304,7 +309,7 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 		if names, err = findKeysWithoutScan(ctx, s, part); err != nil {
 			return nil, err
 		}
-		r, err := runCommands(ctx, s, []string{"REFUSALS", "FIND", part}) // some of these hold nothing any more
+		r, err := runCommands(ctx, s, []string{"REFUSALS", "FIND", part}) // also finds denied keys that no longer exist
 		if err != nil {
 			return nil, err
 		}
@@ -319,7 +324,7 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 				continue
 			}
 			shadowRank[f.text("key")] = len(rows) - i
-			if len(itemAt(r[0], 2).Items) == 0 { // else each question would wait for a missing node
+			if len(itemAt(r[0], 2).Items) == 0 { // skip if a node is missing, because each REFUSALS query would wait for it
 				shadowed = append(shadowed, f.text("key"))
 			}
 		}
@@ -365,7 +370,7 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 	for i, f := range states {
 		k := FoundKey{Key: Escape(names[i]), DeniedMs: deniedMs[names[i]], Value: f == nil, Limit: f.number("limit"), Remaining: max(0, f.number("remaining"))}
 		applies := f.text("applies")
-		if applies != "" && !parseLimitSpec(algorithmByType[f.text("kind")], f).isBucket() { // the counter may not have met its raises and grants yet
+		if applies != "" && !parseLimitSpec(algorithmByType[f.text("kind")], f).isBucket() { // the stored limit may not include recent raises and grants yet
 			k.Limit = limitSpec{}.withParams(applies).limit()
 			k.Remaining = max(0, k.Limit-usageAgainstLimit(f, k.Limit))
 		}
@@ -379,7 +384,8 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 	if err = found.markBlocked(ctx, s); err == nil && from == "" {
 		err = found.addResolvedKeys(ctx, s, part)
 	}
-	// What is malformed as an address can still be a part of keys.
+	// A malformed address can still be a substring of keys, so ErrAddress is returned only if a complete search
+	// found nothing.
 	if err != nil && (!errors.Is(err, ErrAddress) || (len(found.Keys) == 0 && found.Next == "")) {
 		return nil, err
 	}
@@ -389,10 +395,10 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 	return found, nil
 }
 
-// maxTopKeyLen is how many bytes TOP tells of a key at most. One that long may be cut off.
+// maxTopKeyLen is the maximum length of a key in a TOP reply, in bytes. A key of this length may be truncated.
 const maxTopKeyLen = 256
 
-// findKeysWithoutScan are keys that contain part and can be found without a walk.
+// findKeysWithoutScan returns the keys that contain part and can be found without scanning the keyspace.
 func findKeysWithoutScan(ctx context.Context, s Server, part string) (names []string, err error) {
 	replies, err := runCommands(ctx, s, []string{"POLICY", "LIST"}, []string{"TOP", "DENIED", "1000"}, []string{"TOP", "BUSY", "1000"})
 	if err != nil {
@@ -418,7 +424,7 @@ func findKeysWithoutScan(ctx context.Context, s Server, part string) (names []st
 	return names, nil
 }
 
-// isAnyKeyBusy says whether any of the keys is among those that are asked for most.
+// isAnyKeyBusy reports whether TOP BUSY lists any of the keys.
 func isAnyKeyBusy(ctx context.Context, s Server, keys ...string) (bool, error) {
 	replies, err := runCommands(ctx, s, []string{"TOP", "BUSY", "1000"})
 	if err != nil {
@@ -429,7 +435,7 @@ func isAnyKeyBusy(ctx context.Context, s Server, keys ...string) (bool, error) {
 	}), nil
 }
 
-// prefixWithEachPolicy is a key under each policy. policies is the reply of POLICY LIST.
+// prefixWithEachPolicy returns "policy:rest" for each policy in a POLICY LIST reply.
 func prefixWithEachPolicy(policies resp.Reply, rest string) (names []string) {
 	for _, p := range policies.Items {
 		names = append(names, parseFields(p).text("name")+":"+rest)
@@ -437,7 +443,7 @@ func prefixWithEachPolicy(policies resp.Reply, rest string) (names []string) {
 	return names
 }
 
-// filterExistingKeys are those of the keys that hold the state of a limit or have an exception.
+// filterExistingKeys returns the keys that have limiter state or an override.
 func filterExistingKeys(ctx context.Context, s Server, keys []string) (existing []string, err error) {
 	states, err := inspectKeys(ctx, s, keys)
 	for i, f := range states {
@@ -448,7 +454,7 @@ func filterExistingKeys(ctx context.Context, s Server, keys []string) (existing 
 	return existing, err
 }
 
-// findDeniedKeys are the keys that contain part and whose refusals the server remembers.
+// findDeniedKeys returns the keys in the server's denial history that contain part.
 func findDeniedKeys(ctx context.Context, s Server, part string) (names []string, err error) {
 	replies, err := runCommands(ctx, s, []string{"REFUSALS", "FIND", part})
 	if err != nil {

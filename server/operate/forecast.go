@@ -8,27 +8,30 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// forecastSamples is how many amounts a forecast asks for. Each is two points where the limit comes back in steps.
+// forecastSamples is the number of costs that a forecast queries with PEEK. For a limit that refills in steps, each
+// sample yields two points.
 const forecastSamples = 12
 
-// forecaster is what a forecast is made for.
+// forecaster predicts how one counter refills over time.
 type forecaster struct {
-	key         string    // bytes
-	spec        limitSpec // that holds for the key
-	scaledLimit int64     // less than the spec's limit under SCALE
-	scale       int64     // percent; 0: none
-	state       fields    // the reply of INSPECT, empty if the key holds nothing
+	key         string    // the raw, unescaped key
+	spec        limitSpec // the key's effective limit
+	scaledLimit int64     // spec's limit, reduced by SCALE
+	scale       int64     // SCALE in percent; 0 if unscaled
+	state       fields    // the INSPECT reply; empty if the key has no counter
 
-	nextPeriodLimit int64 // admit in the next period, when only kept grants are left
+	nextPeriodLimit int64 // scaledLimit in the next period, in which only kept grants remain
 	askedMs         int64 // the server's time after the last reply that the forecast has used
 
-	recounted bool // the usage in held was worked out from a reply of LIMIT
+	recounted bool // the usage in state was derived from a LIMIT reply
 }
 
-// forecastRefill says how what is left comes back if nobody asks, by the limit alone.
+// forecastRefill predicts how the remaining units grow if no requests arrive. It ignores bans, blocks and
+// exemptions.
 //
-// It knows no algorithm: a PEEK of n units replies how long it is until n units are there, and that is a point. Only
-// leases and windows of the calendar have no PEEK of their own; of those INSPECT tells all.
+// It does not reimplement the algorithms: a PEEK with cost n returns the wait until n units are available, which
+// gives one point. Concurrency limits and calendar windows have no PEEK command of their own, but their INSPECT
+// reply suffices.
 func (q *forecaster) forecastRefill(ctx context.Context, s Server) ([]Point, error) {
 	if len(q.state) == 0 {
 		return []Point{{Left: q.scaledLimit, Label: "now"}}, nil
@@ -36,7 +39,7 @@ func (q *forecaster) forecastRefill(ctx context.Context, s Server) ([]Point, err
 	if q.spec.peekCommand(q.key, 0) == nil {
 		return q.forecastFromInspect(), nil
 	}
-	// Against the full limit, because SCALE leaves the count as it is.
+	// Peek against the unscaled limit, because SCALE does not change the stored count.
 	hidden, slowed := q.spec.limit()-q.scaledLimit, q.spec.withScaledRate(q.scale)
 	now, err := sendCommands(ctx, s, slowed.peekCommand(q.key, 0))
 	if err != nil {
@@ -49,7 +52,7 @@ func (q *forecaster) forecastRefill(ctx context.Context, s Server) ([]Point, err
 	points := []Point{{Left: left, Label: "now"}}
 	var amounts []int64
 	for i := int64(0); i < forecastSamples && left < q.scaledLimit; i++ {
-		// From the next unit to all of them. The distance is below 2^53.
+		// Sample evenly from left+1 to scaledLimit. The range is below 2^53.
 		n := left + 1 + (q.scaledLimit-left-1)/(forecastSamples-1)*i + (q.scaledLimit-left-1)%(forecastSamples-1)*i/(forecastSamples-1)
 		if len(amounts) == 0 || n > amounts[len(amounts)-1] {
 			amounts = append(amounts, n)
@@ -76,8 +79,9 @@ func (q *forecaster) forecastRefill(ctx context.Context, s Server) ([]Point, err
 	return points, nil
 }
 
-// forecastAfterConversion is the forecast for a key whose stored algorithm, scaled rate or tier is not yet the one that applies.
-// Only LIMIT converts those as the next request will, so the points come from its reply. It is nil for other keys.
+// forecastAfterConversion returns the forecast for a key whose stored algorithm, scaled rate or tier is out of
+// date, and nil for other keys. The points come from decision, a LIMIT reply, because only LIMIT converts the
+// stored state as the next request will.
 func (q *forecaster) forecastAfterConversion(stored string, decision resp.Reply, tiered bool) []Point {
 	otherRate := q.state.text("rate") != q.spec.withScaledRate(q.scale).second
 	otherTier := tiered && (otherRate || q.state.number("limit") != q.spec.limit())
@@ -98,8 +102,8 @@ func (q *forecaster) forecastAfterConversion(stored string, decision resp.Reply,
 	return points
 }
 
-// findLoanPlateaus are the amounts above left at which the refill can stall until a loan expires, and those just above them.
-// Without them, the line would promise tokens that are on loan.
+// findLoanPlateaus returns extra amounts to sample: each level above left at which the refill can stall until a
+// loan expires, and that level plus one. Without these samples, the forecast would show lent tokens as available.
 func (q *forecaster) findLoanPlateaus(left int64) (amounts []int64) {
 	ceiling, holders := q.scaledLimit-q.state.number("lent"), q.state["holders"].Items
 	for _, h := range holders[:min(len(holders), forecastSamples)] {
@@ -111,15 +115,15 @@ func (q *forecaster) findLoanPlateaus(left int64) (amounts []int64) {
 	return amounts
 }
 
-// retryAfterMs is how long a decision says to wait, ms.
+// retryAfterMs returns the wait in the reply to a check.
 func retryAfterMs(r resp.Reply) int64 { return replyInt(itemAt(r, 3)) }
 
-// refillsInSteps says whether units come back all at once, not little by little.
+// refillsInSteps reports whether units return in discrete steps rather than continuously.
 func (q *forecaster) refillsInSteps() bool {
 	return !q.spec.isBucket() && q.spec.algorithm != "sliding-window"
 }
 
-// appendPoint adds that in so many ms left units are there.
+// appendPoint extends the forecast with a point at which left units are available, inMs from now.
 func (q *forecaster) appendPoint(points []Point, inMs, left int64) []Point {
 	last := &points[len(points)-1]
 	if last.InMs == inMs && len(points) > 1 {
@@ -132,14 +136,15 @@ func (q *forecaster) appendPoint(points []Point, inMs, left int64) []Point {
 	return append(points, Point{InMs: inMs, Left: left})
 }
 
-// forecastFromInspect is the forecast of what INSPECT tells all about: leases, and a window that begins anew.
+// forecastFromInspect computes the forecast for a concurrency limit or a calendar window from the INSPECT reply
+// alone.
 func (q *forecaster) forecastFromInspect() []Point {
 	free := q.scaledLimit - q.chargedUnits()
 	points := []Point{{Left: max(free, 0), Label: "now"}}
 	holders := q.state["holders"].Items
 	for i, h := range holders {
 		free += replyInt(itemAt(h, 1))
-		// Of many holders some are left out, never the last.
+		// With many lease holders, plot only a sample, which always includes the last holder.
 		if (len(holders)-1-i)%(len(holders)/forecastSamples+1) == 0 {
 			points = q.appendPoint(points, replyInt(itemAt(h, 2)), max(free, 0))
 		}
@@ -150,7 +155,7 @@ func (q *forecaster) forecastFromInspect() []Point {
 	return points
 }
 
-// remainingAt is what a forecast says is left in so many ms.
+// remainingAt returns the units that the forecast predicts to be available inMs from now.
 func (q *forecaster) remainingAt(points []Point, inMs int64) int64 {
 	i := slices.IndexFunc(points, func(p Point) bool { return p.InMs > inMs })
 	switch {
@@ -165,14 +170,15 @@ func (q *forecaster) remainingAt(points []Point, inMs int64) int64 {
 	return a.Left + int64(more)
 }
 
-// truncateForecast cuts a forecast off where an exception ends: then another limit holds.
+// truncateForecast ends the forecast at endMs, when an override expires and another limit takes over.
 func (q *forecaster) truncateForecast(points []Point, endMs int64) []Point {
 	left := q.remainingAt(points, endMs)
 	i := slices.IndexFunc(points, func(p Point) bool { return p.InMs >= endMs })
 	return append(points[:i], Point{InMs: endMs, Left: left, Label: "override ends"})
 }
 
-// replaceForecastStart changes the beginning of a forecast: until in ms have passed, left units pass whatever the limit says.
+// replaceForecastStart replaces the first inMs of the forecast with the constant amount left, as during a ban, a
+// block or an exemption.
 func (q *forecaster) replaceForecastStart(points []Point, inMs, left int64, label string) []Point {
 	out := []Point{{Left: left, Label: "now"}, {InMs: inMs, Left: left}, {InMs: inMs, Left: q.remainingAt(points, inMs), Label: label}}
 	for _, p := range points {

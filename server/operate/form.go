@@ -17,19 +17,20 @@ func (p keyPart) isAddress() bool {
 	return rulekey.NamesAddress(strings.TrimPrefix(string(p.Key), "header:"))
 }
 
-// isCanonicalAddress reports of a form's address whether requests are counted under this spelling of a network.
+// isCanonicalAddress reports whether value is exactly the address or network text under which the rule counts
+// requests. p must be an address part of a keyForm.
 func (p keyPart) isCanonicalAddress(value string) bool {
 	counted, _ := rulekey.Network(rulekey.ParsePrefix(p.Value), parseNetwork(value))
 	return value == counted
 }
 
-// isWildcard reports of a form's part whether requests choose its value.
+// isWildcard reports whether this part of a keyForm takes its value from the request.
 func (p keyPart) isWildcard() bool { return slices.Contains(p.Value, '*') }
 
-// keyForm is what a rule counts by: an element of RULES FORMS.
+// keyForm is the pattern of a rule's counter keys. It is one element of a RULES FORMS reply.
 type keyForm struct {
 	text   string
-	domain string // empty: the rule is one of /check
+	domain string // the Envoy domain; empty for an HTTP /check rule
 	parts  []keyPart
 }
 
@@ -46,7 +47,8 @@ func parseKeyForm(text string) keyForm {
 	return f
 }
 
-// hasMultipleWildcards reports whether one caller can have many keys of this form, which RULES KEYS cannot list.
+// hasMultipleWildcards reports whether the form has two or more wildcard parts. One caller can then have many keys,
+// which RULES KEYS cannot list.
 func (f keyForm) hasMultipleWildcards() bool {
 	i := slices.IndexFunc(f.parts, keyPart.isWildcard)
 	return i >= 0 && slices.ContainsFunc(f.parts[i+1:], keyPart.isWildcard)
@@ -57,11 +59,11 @@ func (f keyForm) hasClientAddress() bool {
 	return f.domain == "" || slices.ContainsFunc(f.parts, keyPart.isAddress)
 }
 
-// match returns the parts of a key, which is given without its policy's name, or nil if it has another form.
+// match splits key, given without its policy prefix, into parts. It returns nil if the key does not have this form.
 func (f keyForm) match(key string) (parts []keyPart) {
 	if f.domain != "" {
 		domain, parts, _ := rulekey.ParseDescriptor[keyPart]([]byte(key))
-		if strings.LastIndex(key, ",") > strings.LastIndex(key, "=") { // the period of a limit that the request brought
+		if strings.LastIndex(key, ",") > strings.LastIndex(key, "=") { // drop the period that ends the key when the request supplies the limit
 			parts = parts[:len(parts)-1]
 		}
 		same := func(want, got keyPart) bool {
@@ -90,7 +92,7 @@ func (f keyForm) match(key string) (parts []keyPart) {
 	return parts
 }
 
-// keyForms are those of one policy or rule.
+// keyForms holds the key patterns of one policy or rule.
 type keyForms []keyForm
 
 func parseKeyForms(r resp.Reply) (all keyForms) {
@@ -100,7 +102,7 @@ func parseKeyForms(r resp.Reply) (all keyForms) {
 	return all
 }
 
-// match returns the parts of a key by the first form that it has.
+// match returns the first form that matches key, and the key's parts.
 func (all keyForms) match(key string) (keyForm, []keyPart) {
 	for _, f := range all {
 		if parts := f.match(key); parts != nil {
@@ -110,7 +112,8 @@ func (all keyForms) match(key string) (keyForm, []keyPart) {
 	return keyForm{}, nil
 }
 
-// canonicalizesValue reports whether some form stores a value otherwise than it is typed, as a query's in lower case.
+// canonicalizesValue reports whether any form stores value in a different spelling. For example, query values are
+// lowercased.
 func (all keyForms) canonicalizesValue(value string) bool {
 	return slices.ContainsFunc(all, func(f keyForm) bool {
 		return slices.ContainsFunc(f.parts, func(p keyPart) bool {
@@ -119,12 +122,12 @@ func (all keyForms) canonicalizesValue(value string) bool {
 	})
 }
 
-// hasCustomIPPrefix reports whether some form counts addresses by a prefix of its own.
+// hasCustomIPPrefix reports whether any HTTP rule groups addresses by a custom prefix length.
 func (all keyForms) hasCustomIPPrefix() bool {
 	return slices.ContainsFunc(all, func(f keyForm) bool { return strings.Contains(f.text, "=*/") && f.domain == "" })
 }
 
-// extractAddress returns the address that a key is or contains, or zero.
+// extractAddress returns the IP address or network in key, or the zero Prefix.
 func (all keyForms) extractAddress(key string) netip.Prefix {
 	_, parts := all.match(key)
 	for _, p := range parts {
@@ -135,7 +138,8 @@ func (all keyForms) extractAddress(key string) netip.Prefix {
 	return parseNetwork(key)
 }
 
-// looksLikeFullKey reports whether a text is meant as a whole key, rightly spelled or not, rather than as a value.
+// looksLikeFullKey reports whether text looks like a rule's complete key, possibly misspelled, rather than a bare
+// value.
 func (all keyForms) looksLikeFullKey(text string) bool {
 	head, _, found := strings.Cut(lowerASCII(text), "=")
 	return found && (strings.ContainsAny(head, ":,(") || slices.ContainsFunc(all, func(f keyForm) bool {
@@ -151,7 +155,7 @@ func (all keyForms) String() string {
 	return formatShortList(texts)
 }
 
-// formatShortList writes the first few of some keys.
+// formatShortList escapes and joins the first five keys, and adds an ellipsis if there are more.
 func formatShortList(keys []string) string {
 	if len(keys) > 5 {
 		keys = append(keys[:5:5], "…")

@@ -12,11 +12,12 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Grant adds units to the calendar quota of the key for its current period, or takes grants back if they are negative.
-// It returns a sentence that says what has happened. repeat is true if the ID was used before, so that nothing changed.
+// Grant adds units to the key's calendar quota for the current period. Negative units revoke earlier grants. It
+// returns a sentence that describes the result. repeat is true if the ID was used before, so that nothing changed.
 //
-// The counter is the key as it was given to Look, without a tier. For 32 days an ID counts once for each counter, so a
-// choice by which counters exist would pay a retry to another one in the next period.
+// The grant always goes to the key that was passed to Look, without its tier. IDs are deduplicated per counter for
+// 32 days. If Grant chose among the existing counters instead, a retry in the next period could credit a second
+// counter.
 func (k *Key) Grant(ctx context.Context, s Server, units int64, id string) (said string, repeat bool, err error) {
 	return k.sendGrant(ctx, s, units, id, false)
 }
@@ -61,7 +62,7 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 		said = fmt.Sprintf("Took %s off the kept units of %s.", formatNumber(-units), Escape(key))
 	case units > 0:
 		said = fmt.Sprintf("Granted %s to %s%s.", formatNumber(units), Escape(key), k.inspector.spec.describeGrantPeriod())
-	case hasKept: // granted includes them
+	case hasKept: // granted includes the kept units, so the revoked amount is unknown
 		said = fmt.Sprintf("Took back up to %s of what %s was granted%s only. Kept units are taken back with --keep and a new ID.", formatNumber(-units), Escape(key), k.inspector.spec.describeGrantPeriod())
 	case granted == 0:
 		said = fmt.Sprintf("Took nothing back: %s has no grants%s.", Escape(key), k.inspector.spec.describeGrantPeriod())
@@ -71,7 +72,8 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 	return said + k.inspector.describeOtherCounters(key, units), false, nil
 }
 
-// describeOtherCounters says, after a blank, which counters of the caller a grant to key has missed.
+// describeOtherCounters returns a note, with a leading space, that lists the caller's counters which a grant to key
+// did not affect.
 func (k *keyInspector) describeOtherCounters(key string, units int64) string {
 	others := slices.DeleteFunc(distinct(append(k.knownCounterKeys(), k.counters...)), func(other string) bool { return other == key })
 	switch {
@@ -102,7 +104,7 @@ func (k *keyInspector) checkGrantable() error {
 	return nil
 }
 
-// describeGrantPeriod says for how long a grant lasts, after a blank.
+// describeGrantPeriod returns a phrase such as " for this month", or "" for a lifetime quota.
 func (s limitSpec) describeGrantPeriod() string {
 	if s.isLifetime() {
 		return ""
@@ -110,8 +112,8 @@ func (s limitSpec) describeGrantPeriod() string {
 	return " for this " + s.second
 }
 
-// newGrantActions proposes a grant to the counter that is described, and one to the target's own key if that is another.
-// Each names its counter.
+// newGrantActions proposes a grant to the described counter and, if the target's own key differs, a second grant to
+// that key. Each action names its counter.
 func (k *keyInspector) newGrantActions() []Action {
 	if k.key == k.id {
 		return []Action{k.newGrantAction(k.id)}
@@ -123,8 +125,8 @@ func (k *keyInspector) newGrantActions() []Action {
 	return []Action{counted, own}
 }
 
-// newGrantAction proposes a tenth of the limit on top of a debt. The command's ID has the time, so that it counts once
-// if it is pasted twice.
+// newGrantAction proposes a grant of a tenth of the allowance, plus any debt. The grant ID in the command is a
+// timestamp, so pasting the command twice grants only once.
 func (k *keyInspector) newGrantAction(key string) Action {
 	base := k.allowance()
 	units := cmp.Or(base/10, base, 100)
@@ -137,7 +139,8 @@ func (k *keyInspector) newGrantAction(key string) Action {
 	if k.isPrepaid() {
 		effect = "Adds " + formatNumber(units) + " to its balance."
 	}
-	// Grants do not follow the period of a network's override, not even of a standing one.
+	// A network's override with a shorter period may pause the grant. Grants do not adopt such an override's
+	// period, even if the override is permanent.
 	mayPause := k.grantsPaused || (k.from.IsValid() && k.spec.windowNs() < k.policyLimit.windowNs())
 	return Action{
 		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockStaysNote(),
@@ -145,10 +148,10 @@ func (k *keyInspector) newGrantAction(key string) Action {
 	}
 }
 
-// grantSizeAfterDebts returns the grant after which the key has so many units left.
+// grantSizeAfterDebts returns the size of the grant that pays the key's debts and leaves the given units available.
 func (k *keyInspector) grantSizeAfterDebts(units int64) int64 {
 	units += k.owed
-	if k.scale > 0 { // only a part of it is admitted
+	if k.scale > 0 { // SCALE reduces granted units too
 		units = ((k.Limit+units)*100+k.scale-1)/k.scale - k.spec.limit()
 	}
 	if k.keepGrantFlag() != "" && k.Kept != nil {
@@ -157,7 +160,7 @@ func (k *keyInspector) grantSizeAfterDebts(units int64) int64 {
 	return units
 }
 
-// keepGrantFlag ends the command of a grant to a balance, if that would otherwise end with the period.
+// keepGrantFlag returns " --keep" for a prepaid key whose grants would otherwise expire with the period, or "".
 func (k *keyInspector) keepGrantFlag() string {
 	if k.isPrepaid() && !k.spec.isLifetime() {
 		return " --keep"
@@ -165,7 +168,7 @@ func (k *keyInspector) keepGrantFlag() string {
 	return ""
 }
 
-// balanceResetError is the reply to a request to forget the usage of a prepaid balance, which would not refill it.
+// balanceResetError returns the error for an attempt to reset a prepaid balance, which a reset would not refill.
 func (k *keyInspector) balanceResetError() error {
 	if !k.policyLimit.isLifetime() {
 		return fmt.Errorf("%s has no allowance, and a reset gives no spent grants back; nothing was changed. To raise its balance: stint grant %s UNITS --id ID --keep", k.Key.Key, shellQuoteKey(k.key))

@@ -6,10 +6,10 @@ import (
 	"unicode/utf8"
 )
 
-// Keys are bytes, chosen by strangers. People see and type them as text: what is printable stands as it is, any
-// other byte as \xNN, and a backslash as \\.
+// Keys are arbitrary, untrusted bytes. Operators see and type them in escaped form: printable characters are
+// unchanged, any other byte becomes \xNN, and a backslash becomes \\.
 
-// Escape writes a key for people.
+// Escape returns the printable form of a key.
 func Escape(key string) string {
 	var b strings.Builder
 	for len(key) > 0 {
@@ -30,7 +30,7 @@ func Escape(key string) string {
 	return b.String()
 }
 
-// Unescape reads what Escape has written. A backslash that begins neither form stands for itself.
+// Unescape reverses Escape. A backslash that does not start a valid escape sequence is kept literally.
 func Unescape(text string) string {
 	var b strings.Builder
 	for {
@@ -53,18 +53,18 @@ func Unescape(text string) string {
 	}
 }
 
-// shellQuoteKey writes a key as one word of a shell.
+// shellQuoteKey escapes a raw key and quotes it as one shell argument.
 func shellQuoteKey(key string) string { return Word(Escape(key)) }
 
-// Word writes a key, which Escape has written, as one word of a shell that a command of stint takes for a key.
+// Word quotes an already escaped key as one shell argument for the stint CLI.
 func Word(key string) string {
 	if strings.HasPrefix(key, "-") {
-		key = `\x2d` + key[1:] // else it is taken for a flag
+		key = `\x2d` + key[1:] // a leading dash would be parsed as a flag
 	}
 	return Quote(key)
 }
 
-// Quote writes a text as one word of a shell.
+// Quote quotes text as one shell argument.
 func Quote(text string) string {
 	special := func(r rune) bool {
 		return !((r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("_-.:/@,+=%", r))
@@ -75,7 +75,7 @@ func Quote(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// substringPattern is the pattern of SCAN for keys that contain part, in upper or lower case.
+// substringPattern returns a SCAN pattern that matches keys containing part, ignoring ASCII case.
 func substringPattern(part string) string {
 	var b strings.Builder
 	b.WriteByte('*')
@@ -95,10 +95,10 @@ func substringPattern(part string) string {
 	return b.String()
 }
 
-// containsFold says whether a key matches containing(part).
+// containsFold reports whether key contains part, ignoring ASCII case, like substringPattern.
 func containsFold(key, part string) bool { return strings.Contains(lowerASCII(key), lowerASCII(part)) }
 
-// lowerASCII changes ASCII letters only, as the pattern does.
+// lowerASCII lowercases only ASCII letters, to agree with substringPattern.
 func lowerASCII(s string) string {
 	b := []byte(s)
 	for i, c := range b {

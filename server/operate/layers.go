@@ -8,15 +8,15 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Layer is one of the overrides of a key. When it ends, what it covers applies again.
+// Layer is one override in a key's stack of overrides. When a layer ends, the layer beneath applies again.
 type Layer struct {
-	Override string `json:"override"` // in the words of OVERRIDE SET
+	Override string `json:"override"` // in the syntax of OVERRIDE SET
 	Text     string `json:"text"`
 	Note     string `json:"note,omitempty"`
-	UntilMs  int64  `json:"until_ms,omitempty"` // 0: until somebody ends it
+	UntilMs  int64  `json:"until_ms,omitempty"` // 0 for no expiry
 }
 
-// overrideLayers returns the overrides in a reply of INSPECT or OVERRIDE GET, the one that applies first.
+// overrideLayers returns the overrides in an INSPECT or OVERRIDE GET reply, top layer first.
 func overrideLayers(f fields) (all []fields) {
 	for _, item := range f["layers"].Items {
 		layer := parseFields(item)
@@ -29,7 +29,7 @@ func overrideLayers(f fields) (all []fields) {
 	return all
 }
 
-// describeLayers describes the overrides in f, of a key under s.
+// describeLayers converts the overrides in f to Layers. s is the key's limit without overrides.
 func describeLayers(s limitSpec, f fields, nowMs int64) (all []Layer) {
 	for _, layer := range overrideLayers(f) {
 		one := Layer{Override: layer.text("override"), Text: describeOverride(s, layer), Note: Escape(layer.text("note"))}
@@ -65,15 +65,17 @@ func isExemption(layer fields) bool { return layer.text("override") == "OPEN" }
 
 func isTemporary(layer fields) bool { return layer.number("override_ms") > 0 }
 
+// isAbsoluteLimit reports whether an override layer replaces the limit, rather than raising it, blocking or
+// exempting.
 func isAbsoluteLimit(layer fields) bool {
 	return strings.Contains(layer.text("override"), " ") && !isBillingDayOnly(layer)
 }
 
-// hasBlock reports whether any layer is a block, even one that is covered.
+// hasBlock reports whether any layer is a block, even if a higher layer hides it.
 func hasBlock(f fields) bool { return slices.ContainsFunc(overrideLayers(f), isBlock) }
 
-// limitingLayers returns the layers that make up the limit beneath any block or exemption: the raises, and last the
-// whole limit that they raise, if there is one.
+// limitingLayers returns the layers that determine the limit, ignoring blocks and exemptions: the raises, followed
+// by the absolute limit that they apply to, if any.
 func limitingLayers(layers []fields) (all []fields) {
 	for _, layer := range layers {
 		if isAbsoluteLimit(layer) {
@@ -86,7 +88,7 @@ func limitingLayers(layers []fields) (all []fields) {
 	return all
 }
 
-// withLayers returns the limit that layers make of s, without grants.
+// withLayers returns s with the override layers applied. It does not add grants.
 func (s limitSpec) withLayers(layers []fields) limitSpec {
 	for _, layer := range slices.Backward(limitingLayers(layers)) {
 		switch sign, n := parseRaise(layer.text("override")); sign {
@@ -101,7 +103,8 @@ func (s limitSpec) withLayers(layers []fields) limitSpec {
 	return s
 }
 
-// layersRemainingAfter returns the layers that are left in so many ms, and when the first of those ends, or math.MaxInt64.
+// layersRemainingAfter returns the override layers that are still active inMs from now. next is their earliest
+// expiry in ms from now, or math.MaxInt64 if none expires.
 func layersRemainingAfter(f fields, inMs int64) (left []fields, next int64) {
 	next = math.MaxInt64
 	for _, layer := range overrideLayers(f) {
@@ -115,7 +118,7 @@ func layersRemainingAfter(f fields, inMs int64) (left []fields, next int64) {
 	return left, next
 }
 
-// msUntilLimitChange returns in how many ms the first of the limiting layers ends, or 0 if none does.
+// msUntilLimitChange returns the time until the first of the limitingLayers expires, or 0 if none expires.
 func msUntilLimitChange(f fields) (ms int64) {
 	for _, layer := range limitingLayers(overrideLayers(f)) {
 		if left := layer.number("override_ms"); left > 0 && (ms == 0 || left < ms) {
@@ -125,8 +128,8 @@ func msUntilLimitChange(f fields) (ms int64) {
 	return ms
 }
 
-// msUntilUnblocked returns in how many ms the key is no longer blocked, counting from in ms. That is in itself if it is not
-// blocked then, and -1 if only an operator ends the block.
+// msUntilUnblocked returns the first time at or after fromMs at which the key is not blocked, or -1 if the block
+// has no expiry. Both times are in ms from now.
 func msUntilUnblocked(f fields, fromMs int64) int64 {
 	for _, layer := range overrideLayers(f) {
 		switch left := layer.number("override_ms"); {

@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// fields are a map of a reply: in RESP2 it is an array.
+// fields is a map reply, which RESP2 sends as an array of names and values.
 type fields map[string]resp.Reply
 
 func parseFields(r resp.Reply) fields {
@@ -31,12 +31,12 @@ func replyInt(r resp.Reply) int64 {
 	return n
 }
 
-// parseTimeMs is the reply of TIME in ms.
+// parseTimeMs converts a TIME reply to Unix milliseconds.
 func parseTimeMs(r resp.Reply) int64 {
 	return replyInt(itemAt(r, 0))*1000 + replyInt(itemAt(r, 1))/1000
 }
 
-// itemAt is an element of an array, nothing if it is too short.
+// itemAt returns element i of an array reply, or a null reply if the array is too short.
 func itemAt(r resp.Reply, i int) resp.Reply {
 	if i < len(r.Items) {
 		return r.Items[i]
@@ -44,7 +44,7 @@ func itemAt(r resp.Reply, i int) resp.Reply {
 	return resp.Reply{Kind: '_'}
 }
 
-// replyStrings are the elements of an array.
+// replyStrings returns the elements of an array reply as strings.
 func replyStrings(r resp.Reply) (all []string) {
 	for _, item := range r.Items {
 		all = append(all, item.Text)
@@ -52,17 +52,17 @@ func replyStrings(r resp.Reply) (all []string) {
 	return all
 }
 
-// limitSpec is a limit as commands have it: an algorithm and its two words.
+// limitSpec is a limit in command syntax: an algorithm and its two parameters.
 type limitSpec struct {
 	algorithm     string
 	first, second string // capacity and rate, limit and period, or limit and time to live
 
-	zone   string // of a calendar window; empty: UTC
+	zone   string // time zone of a calendar window; empty for UTC
 	day    int64  // billing day of a calendar window; 0: the 1st
-	ownDay bool   // day is the key's, not the policy's
+	ownDay bool   // day comes from the key's override, not from the policy
 }
 
-// algorithmByType are the algorithms by the word of TYPE.
+// algorithmByType maps a TYPE reply to the algorithm's name.
 var algorithmByType = func() map[string]string {
 	all := map[string]string{}
 	for _, a := range policy.Algorithms() {
@@ -71,7 +71,7 @@ var algorithmByType = func() map[string]string {
 	return all
 }()
 
-// parseLimitSpec reads the limit out of what POLICY GET or INSPECT replies. It tries the parameters of all algorithms,
+// parseLimitSpec extracts the limit from a POLICY GET or INSPECT reply. It tries the parameters of all algorithms,
 // because INSPECT calls a capacity "limit" too.
 func parseLimitSpec(algorithm string, f fields) limitSpec {
 	s := limitSpec{algorithm: algorithm}
@@ -90,7 +90,7 @@ func (s limitSpec) isBucket() bool { return strings.HasSuffix(s.algorithm, "buck
 // isLifetime reports whether the limit is a balance, which never renews.
 func (s limitSpec) isLifetime() bool { return s.second == "lifetime" }
 
-// withParams returns s with the two words of INSPECT's field applies, unless that is empty.
+// withParams returns s with the two parameters in INSPECT's "applies" field. If the field is empty, s is unchanged.
 func (s limitSpec) withParams(applies string) limitSpec {
 	if first, second, ok := strings.Cut(applies, " "); ok {
 		s.first, s.second = first, second
@@ -98,13 +98,13 @@ func (s limitSpec) withParams(applies string) limitSpec {
 	return s
 }
 
-// loweredBy returns s with a limit that is so many units lower.
+// loweredBy returns s with units subtracted from its limit.
 func (s limitSpec) loweredBy(units int64) limitSpec {
 	s.first = strconv.FormatInt(s.limit()-units, 10)
 	return s
 }
 
-// scaleLimit is what SCALE admits of a limit. 0 is no scale.
+// scaleLimit returns a limit reduced to the SCALE percentage. A percent of 0 means unscaled.
 func scaleLimit(units, percent int64) int64 {
 	if percent == 0 || units == 0 {
 		return units
@@ -118,8 +118,8 @@ func (s limitSpec) limit() int64 {
 	return n
 }
 
-// rate is how many units flow in how many ms; of a window and of leases only the period is known, and not of a
-// window that follows the calendar.
+// rate returns a bucket's refill rate as count units per periodMs. For windows and leases, count is 0. For calendar
+// windows, both results are 0.
 func (s limitSpec) rate() (count, periodMs int64) {
 	if s.isBucket() {
 		r, _ := limit.ParseRate([]byte(s.second))
@@ -132,10 +132,10 @@ func (s limitSpec) rate() (count, periodMs int64) {
 	return 0, ns / 1_000_000
 }
 
-// formatInline is the limit as LIMIT takes it in place of a policy's name.
+// formatInline returns s as an inline limit, which LIMIT accepts in place of a policy name.
 func (s limitSpec) formatInline() string { return s.algorithm + ":" + s.first + ":" + s.second }
 
-// windowNs is the usual length of a window, ns. It is 0 for buckets and leases.
+// windowNs returns the nominal length of the window, or 0 for buckets and leases.
 func (s limitSpec) windowNs() int64 {
 	var p policy.Policy
 	s.first = "1" // an inline limit cannot be 0
@@ -145,7 +145,8 @@ func (s limitSpec) windowNs() int64 {
 	return limitview.Period(p.Limit)
 }
 
-// withScaledRate is the limit at the rate that SCALE leaves a bucket. 0 is no scale.
+// withScaledRate returns s with a bucket's refill rate reduced to the SCALE percentage. A percent of 0 means
+// unscaled.
 func (s limitSpec) withScaledRate(percent int64) limitSpec {
 	if r, ok := limit.ParseRate([]byte(s.second)); ok && s.isBucket() && percent > 0 {
 		s.second = limit.BucketLimit{Capacity: s.limit(), Rate: r}.Slowed(percent).Rate.String()
@@ -153,7 +154,8 @@ func (s limitSpec) withScaledRate(percent int64) limitSpec {
 	return s
 }
 
-// multipliedBy is the limit so many times as high, or as high as there can be one.
+// multipliedBy returns s with its limit, and a bucket's rate, multiplied by factor and capped at the algorithm's
+// maximum.
 func (s limitSpec) multipliedBy(factor int64) limitSpec {
 	maxUnits := int64(limit.MaxUnits)
 	if s.algorithm == "sliding-log" {
@@ -175,8 +177,8 @@ func (s limitSpec) multipliedBy(factor int64) limitSpec {
 	return s
 }
 
-// peekCommand asks how long until cost units pass, whatever stands in the way beside the limit itself: a ban, or an
-// operator. It is nil if there is no such command.
+// peekCommand returns a command that queries the wait until cost units are available, ignoring bans and overrides.
+// It returns nil if the algorithm has no such command.
 func (s limitSpec) peekCommand(key string, cost int64) []string {
 	n := strconv.FormatInt(cost, 10)
 	switch s.algorithm {

@@ -7,9 +7,10 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// readLoans takes the loans from the reply of INSPECT. free is what is neither used nor lent, below 0 in debt.
+// readLoans sets the loan fields from the INSPECT reply. free is the number of tokens that are neither used nor
+// lent, and is negative if the key is in debt.
 func (k *keyInspector) readLoans(free int64) {
-	if k.Algorithm != "token-bucket" { // the next request converts the key
+	if k.Algorithm != "token-bucket" { // any loans date from before a change of algorithm, and the next request converts the key
 		if k.state.number("loans") > 0 {
 			delete(k.state, "holders")
 		}
@@ -20,7 +21,8 @@ func (k *keyInspector) readLoans(free int64) {
 	k.deniedByLoans = k.Lent > 0 && (k.Reason == "quota" || k.Reason == "reduced") && free+k.Lent > 0
 }
 
-// describeLoans begins a sentence about the loans. of follows the number of tokens.
+// describeLoans returns a clause such as "5 tokens are on loan to 2 borrowers". ofLimit, such as " of its 20", is
+// inserted after the number of tokens.
 func (k *keyInspector) describeLoans(ofLimit string) string {
 	tokens, borrowers := "tokens are", formatNumber(k.Loans)+" borrowers"
 	if k.Lent == 1 && ofLimit == "" {
@@ -34,7 +36,7 @@ func (k *keyInspector) describeLoans(ofLimit string) string {
 	return fmt.Sprintf("%s%s %s on loan to %s", formatNumber(k.Lent), ofLimit, tokens, borrowers)
 }
 
-// explainLoans explains a refusal that is due to loans, and names the way out.
+// explainLoans explains a denial that is caused by loans, and suggests a fix.
 func (k *keyInspector) explainLoans(say func(string, ...any)) {
 	switch of := " of its " + formatNumber(k.Limit); {
 	case k.Lent < k.Limit:
@@ -55,7 +57,7 @@ func (k *keyInspector) explainLoans(say func(string, ...any)) {
 	}
 }
 
-// describeBorrowHorizon is how soon borrowers learn of a change.
+// describeBorrowHorizon describes the time within which borrowers learn of a change.
 func (k *keyInspector) describeBorrowHorizon() string {
 	if ms := parsePeriodMs(k.policy.text("borrow")); ms > 0 {
 		return "one horizon (" + Span(ms) + ")"
@@ -72,7 +74,8 @@ func (k *Key) LoansWarning() string {
 		"one that cannot reach the server, until its loan expires."
 }
 
-// addLoanNotes adds the delay of borrowers to each action, and to a block or ban that they may not know of yet.
+// addLoanNotes notes in each action that borrowers learn of changes late. For a blocked or banned key, it also adds
+// a warning.
 func (k *keyInspector) addLoanNotes() {
 	if !k.borrowed {
 		return

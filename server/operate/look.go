@@ -11,57 +11,58 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// keyInspector gathers what is said about one key.
+// keyInspector queries the server to build the report on one key, and carries out the operator's actions on that
+// key.
 type keyInspector struct {
 	*Key
 	target
-	forecaster // of the counter that is described
+	forecaster // for the counter that the report describes
 
-	typed          string   // the key as it was given
-	counters       []string // whose refusals are the target's
+	typed          string   // the key as the operator typed it, unescaped
+	counters       []string // the keys whose denials are reported for the target
 	scanIncomplete bool     // the scan for counters was cut short
-	overrideKey    string   // the key of the override that applies, empty if none does
-	blocked        bool     // that override is a block, also in shadow mode
-	override       fields   // the reply of INSPECT, with the fields of that override
+	overrideKey    string   // the key that holds the effective override; empty if there is none
+	blocked        bool     // the effective override is a block; true in shadow mode too
+	override       fields   // the INSPECT reply, with the fields of the effective override
 
-	stored      fields   // the reply of INSPECT as it came
-	outerLayers []fields // of a denied key: the overrides of the networks around under, the smallest first
+	stored      fields   // the unmodified INSPECT reply
+	outerLayers []fields // overrides of the networks that enclose overrideKey, smallest first; read only for a denied key
 
 	confirmReset func() error // see Key.ConfirmQuotaReset
 
-	byAddress bool       // that override is one of the caller's address, of which INSPECT of the counter does not know
-	verdict   peekResult // of a request now
+	byAddress bool       // the effective override is on the caller's address, so the counter's INSPECT reply lacks it
+	verdict   peekResult // how a request would be decided now
 
 	policy          fields    // the reply of POLICY GET, empty if there is no such policy
-	policyLimit     limitSpec // the policy's limit
+	policyLimit     limitSpec // the limit without tiers, overrides or grants
 	debt            int64     // units that were charged beyond the limit
-	owed            int64     // those of them that a grant would pay first
+	owed            int64     // the part of debt that a grant would pay off first
 	denials         []denialMinute
-	maxDenials      int  // as many are in runs at most
-	recentlyChecked bool // it was asked for lately, though it holds nothing and was not refused
+	maxDenials      int  // the maximum length of denials
+	recentlyChecked bool // TOP BUSY lists the key, although it has no state and no denials
 
-	grantsPaused bool // by a temporary override with a shorter period
+	grantsPaused bool // a temporary override with a shorter period has paused the grants
 
 	borrowed      bool // one of the counters has loans
-	deniedByLoans bool // the limit refuses, and would not if all loans were returned
+	deniedByLoans bool // the limit denies requests, but would allow them if all loans were returned
 }
 
-// denialMinute are those of one minute for one reason.
+// denialMinute counts a key's denials within one minute that had the same reason.
 type denialMinute struct {
-	minute, count int64 // unix seconds; how many
+	minute, count int64 // start of the minute in Unix seconds; number of denials
 	reason        string
-	wait          int64 // ms, told last; below 0: never
+	wait          int64 // the last denial's retry-after in ms; negative if waiting cannot help
 	balance       bool  // see hasBalance
 }
 
-// Look says all there is to say of a key, written as Escape does. Of a key that holds nothing under no policy, and
-// was not asked for lately, only Key is set. After the name of a policy or rule, an address, a network or a value that
-// rules count by can stand for the key: see Key.Counters.
+// Look returns the full report on a key, which is given in escaped form (see Escape). If the key has no state, no
+// policy and no recent checks, only Key.Key is set. After a policy or rule prefix, key may also have an address, a
+// network, or a value that rules count by; see Key.Counters.
 func Look(ctx context.Context, s Server, key string) (*Key, error) {
 	return describeKey(ctx, s, key, true)
 }
 
-// Glance is Look without Events, for which every node of a cluster has to be asked.
+// Glance is like Look, but omits Events, which require a query to every node of a cluster.
 func Glance(ctx context.Context, s Server, key string) (*Key, error) {
 	return describeKey(ctx, s, key, false)
 }
@@ -96,7 +97,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	}
 	k.TimeMs = parseTimeMs(first[0])
 	k.Type = first[1].Text
-	if parseFields(first[3]).text("kind") == "calendar" { // only INSPECT shows a saved count to which the key has returned
+	if parseFields(first[3]).text("kind") == "calendar" { // TYPE misses a saved calendar count that applies again, but INSPECT shows it
 		k.Type = "calendar"
 	}
 	if k.Type == "none" {
@@ -107,7 +108,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 		k.policyLimit = parseLimitSpec(k.policy.text("algorithm"), k.policy)
 	}
 	if withEvents {
-		k.parseDenialHistory(first[described:], lookMinutes) // the rest of a look is of use if they are errors
+		k.parseDenialHistory(first[described:], lookMinutes) // error replies are ignored, because the rest of the report is still useful
 		if k.Type == "" && len(k.Events) == 0 {
 			k.recentlyChecked, err = isAnyKeyBusy(ctx, s, k.counters...)
 			if err != nil {
@@ -127,7 +128,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	if err := k.evaluateLimit(ctx, s, first[3]); err != nil {
 		return nil, err
 	}
-	if withEvents && k.hasBalance() { // only now is that known
+	if withEvents && k.hasBalance() { // parse again, because hasBalance is valid only after evaluateLimit
 		k.parseDenialHistory(first[described:], lookMinutes)
 	}
 	if err := k.readBillingPeriods(ctx, s); err != nil {
@@ -149,7 +150,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	return k.Key, nil
 }
 
-// denialHistoryCommands ask for the refusals of all counters, for at most so many minutes.
+// denialHistoryCommands returns a REFUSALS command for each counter, requesting up to maxMinutes records.
 func (k *keyInspector) denialHistoryCommands(maxMinutes int) (commands [][]string) {
 	for _, key := range k.counters {
 		commands = append(commands, []string{"REFUSALS", key, "COUNT", strconv.Itoa(maxMinutes)})
@@ -157,7 +158,7 @@ func (k *keyInspector) denialHistoryCommands(maxMinutes int) (commands [][]strin
 	return commands
 }
 
-// parseDenialHistory reads the replies to denialHistoryCommands.
+// parseDenialHistory parses the replies to denialHistoryCommands.
 func (k *keyInspector) parseDenialHistory(replies []resp.Reply, maxMinutes int) {
 	k.Since, k.maxDenials, k.Events, k.denials, k.Missing = 0, maxMinutes, []Event{}, nil, nil
 	for _, r := range replies {
@@ -171,7 +172,7 @@ func (k *keyInspector) parseDenialHistory(replies []resp.Reply, maxMinutes int) 
 		}
 	}
 	if k.isMultiCallerNetwork() && len(k.denials) == 0 {
-		k.Since = 0 // refusals are kept by key, so the network's callers may have some
+		k.Since = 0 // unknown: denials are recorded per key, so the network's callers may have been denied
 	}
 	slices.SortStableFunc(k.denials, func(a, b denialMinute) int { return cmp.Compare(b.minute, a.minute) })
 	k.denials, k.Missing = k.denials[:min(len(k.denials), maxMinutes)], distinct(k.Missing)
@@ -180,7 +181,8 @@ func (k *keyInspector) parseDenialHistory(replies []resp.Reply, maxMinutes int) 
 	}
 }
 
-// describeRedisValue describes a key that holds a value of Redis: a limiter library has its own idea of a limit.
+// describeRedisValue fills in the report for a key that holds a plain Redis value. Only the limiter library that
+// wrote the value knows the limit.
 func (k *keyInspector) describeRedisValue(ctx context.Context, s Server, ttl int64) error {
 	size := map[string][]string{"string": {"GETRANGE", k.key, "0", "31"}, "hash": {"HLEN", k.key}, "list": {"LLEN", k.key}, "set": {"SCARD", k.key}, "zset": {"ZCARD", k.key}}[k.Type]
 	if size == nil {
@@ -215,7 +217,7 @@ func (k *keyInspector) describeRedisValue(ctx context.Context, s Server, ttl int
 	return nil
 }
 
-// evaluateLimit finds out whether a request would pass now, and when. state is the reply of INSPECT.
+// evaluateLimit determines whether a request would be allowed now, and if not, when. state is the INSPECT reply.
 func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.Reply) (err error) {
 	if state.Kind == '-' {
 		return Error(state.Text)
@@ -253,7 +255,8 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 		k.Period, k.BillingDay = k.spec.second, k.spec.billingDay()
 	}
 	if k.Period != "" && len(k.state) > 0 && (k.verdict.reason() == "ok" || k.verdict.isOverLimit()) {
-		// An exception may count in other windows than the policy, which INSPECT tells of.
+		// Take the usage and reset time from the LIMIT reply. INSPECT reports the policy's window, but an override
+		// may use a different window.
 		used := k.scaledLimit - replyInt(itemAt(decision, 2))
 		if used != k.chargedUnits() {
 			k.state["used"] = resp.Reply{Kind: ':', Text: strconv.FormatInt(used, 10)}
@@ -268,11 +271,11 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 			return err
 		}
 	}
-	// Waits count from when the server was asked. Counted from after that, their ends are a little late, and a request
-	// then passes.
+	// Waits are relative to when the server ran the query. Adding them to a later timestamp errs on the late side,
+	// so a request at the reported time is allowed.
 	k.TimeMs = k.askedMs
 	maxUnits := k.state.number("limit")
-	if k.Policy != "" && (k.spec.windowNs() > 0 || k.spec.isLifetime()) { // a window keeps its count under another limit, which it may not have met yet
+	if k.Policy != "" && (k.spec.windowNs() > 0 || k.spec.isLifetime()) { // a window keeps its count when its limit changes, and the stored limit may be stale
 		maxUnits = k.scaledLimit
 	}
 	k.debt = max(0, k.chargedUnits()-k.state.number("lent")-maxUnits)
@@ -285,7 +288,7 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 	}
 	free := k.state.number("remaining")
 	if k.Policy != "" {
-		free = replyInt(itemAt(decision, 2)) // under the limit of now, which the key may not have met yet
+		free = replyInt(itemAt(decision, 2)) // LIMIT uses the current limit, whereas the stored limit may be stale
 	}
 	k.readLoans(free)
 	k.applyBanAndOverrides(slices.Clone(points), inspected)
@@ -298,8 +301,9 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 	return nil
 }
 
-// resolveInheritedOverride puts the override that applies into k.held. INSPECT of a counter does not know the caller's address,
-// whose override applies if the counter has none but a billing day, or if it is the block that has decided. reason is that of LIMIT.
+// resolveInheritedOverride puts the effective override into k.state. A counter's INSPECT reply omits any override
+// on the caller's address. The address's override applies if the counter has no override other than a billing day,
+// or if it is the block that denied the request. reason comes from the LIMIT reply.
 func (k *keyInspector) resolveInheritedOverride(ctx context.Context, s Server, reason string) error {
 	key := k.key
 	if address := k.name + ":" + formatNetwork(k.from); k.from.IsValid() && !k.legacy && address != key {
@@ -322,7 +326,8 @@ func (k *keyInspector) resolveInheritedOverride(ctx context.Context, s Server, r
 	return nil
 }
 
-// applyBanAndOverrides makes the forecast of the key from that of its limit: a ban and an exception come first.
+// applyBanAndOverrides adds the key's overrides to the report, and sets k.Forecast. points is the forecast for the
+// limit alone, over which bans and overrides take precedence.
 func (k *keyInspector) applyBanAndOverrides(points []Point, inspected fields) {
 	ends, banned := inspected.number("override_ms"), k.remainingBanMs(inspected)
 	if inspected.text("override") != "" {
@@ -350,7 +355,7 @@ func (k *keyInspector) applyBanAndOverrides(points []Point, inspected fields) {
 	case k.Reason != "blocked" && k.Reason != "exempt":
 	case ends <= 0:
 		points = []Point{{Left: left, Label: "now"}}
-	case msUntilUnblocked(inspected, ends) != ends: // the exemption covers a block
+	case msUntilUnblocked(inspected, ends) != ends: // a block applies again when the exemption expires
 		points = k.replaceForecastStart([]Point{{}}, ends, left, "blocked again")
 	default:
 		points = k.replaceForecastStart(points, ends, left, "override ends")
@@ -371,12 +376,12 @@ func (k *keyInspector) applyBanAndOverrides(points []Point, inspected fields) {
 		}
 	}
 	if last := points[len(points)-1]; !k.Allowed && !passes && last.InMs > 0 && !k.isPrepaid() {
-		k.UntilMs = k.TimeMs + last.InMs // another limit holds then: see findEndOfDenial
+		k.UntilMs = k.TimeMs + last.InMs // the limit changes at that time; findEndOfDenial refines this estimate
 	}
 	k.Forecast = points
 }
 
-// remainingBanMs is for how long the key's ban still denies it.
+// remainingBanMs returns the time left on the key's ban.
 func (k *keyInspector) remainingBanMs(inspected fields) int64 {
 	if k.policy.text("ban") == "no" { // the policy does not ban any more
 		return 0
@@ -384,7 +389,7 @@ func (k *keyInspector) remainingBanMs(inspected fields) int64 {
 	return inspected.number("banned_ms")
 }
 
-// describeOverride says what an operator has set for a key under s. f has the fields of the override.
+// describeOverride describes override f in English. s is the key's limit without overrides.
 func describeOverride(s limitSpec, f fields) string {
 	switch text := f.text("override"); {
 	case text == "OPEN":
@@ -406,7 +411,7 @@ func describeOverride(s limitSpec, f fields) string {
 	}
 }
 
-// parsePeriodMs turns a period as commands have it into ms.
+// parsePeriodMs converts a period in command syntax, such as 15m, to milliseconds.
 func parsePeriodMs(word string) int64 {
 	ns, _ := limit.ParsePeriod([]byte(word))
 	return ns / 1_000_000

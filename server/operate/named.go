@@ -10,9 +10,10 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Named are the keys that an operator can mean by a name. Where one is to be changed, a part is not enough. That is
-// the key itself if it holds anything or begins with the name of a policy or rule. Else it is the key under each
-// policy and rule that knows it, and if none does, under each that could. Addresses get their canonical spelling.
+// Named returns the keys that an operator may mean by name. It is for commands that change a key, so it does not
+// match substrings. If name is an existing key, or starts with a policy or rule prefix, that key is the only
+// result. Otherwise Named returns name under each policy and rule that has seen it, or, failing that, under each
+// that could count it. Addresses are canonicalized.
 func Named(ctx context.Context, s Server, name string) ([]string, error) {
 	key := Unescape(name)
 	t, err := resolveTarget(ctx, s, key)
@@ -48,7 +49,8 @@ func Named(ctx context.Context, s Server, name string) ([]string, error) {
 	return all, nil
 }
 
-// findCanonicalCandidateKeys is choices for a key that nobody knows as it was typed. literal are the choices for that spelling.
+// findCanonicalCandidateKeys retries findCandidateKeys with the canonical form of an address, for a key that is
+// unknown as typed. literal holds the candidates for the key as typed.
 func findCanonicalCandidateKeys(ctx context.Context, s Server, key string, literal []string) (all, known []string, err error) {
 	name, rest, _ := strings.Cut(key, ":")
 	n, parseErr := parseAddress(key)
@@ -59,7 +61,7 @@ func findCanonicalCandidateKeys(ctx context.Context, s Server, key string, liter
 	case parseErr != nil:
 		return nil, nil, parseErr
 	case len(literal) > 0 && (after.IsValid() || parseErrAfter != nil || (policy.IsRule(name) && rest != "")):
-		// More likely a mistyped name than a key of the only policy.
+		// The prefix is more likely a mistyped policy name than part of a key under the only policy.
 		if all, _, err = findCandidateKeys(ctx, s, rest); err != nil {
 			return nil, nil, err
 		}
@@ -68,8 +70,8 @@ func findCanonicalCandidateKeys(ctx context.Context, s Server, key string, liter
 	return literal, nil, nil
 }
 
-// findCandidateKeys returns a caller under each policy and each rule that can count it, and those of them where it has
-// state, an override or refusals.
+// findCandidateKeys returns "name:caller" for each policy and rule that can count the caller. known is the subset
+// that has state, an override or denials.
 func findCandidateKeys(ctx context.Context, s Server, caller string) (all, known []string, err error) {
 	replies, err := runCommands(ctx, s, []string{"POLICY", "LIST"})
 	if err != nil {
@@ -114,7 +116,8 @@ func findCandidateKeys(ctx context.Context, s Server, caller string) (all, known
 	return all, distinct(known), err
 }
 
-// Elsewhere returns a warning if an address was given without a name, so that Named chose one of several, or "".
+// Elsewhere returns a warning that lists the policies and rules which a change does not cover, if name is a bare
+// address and chosen is only one of its possible keys. Otherwise it returns "".
 func Elsewhere(ctx context.Context, s Server, name, chosen string) (string, error) {
 	name = Unescape(name)
 	if !isBareAddress(name) {
@@ -130,8 +133,8 @@ func Elsewhere(ctx context.Context, s Server, name, chosen string) (string, erro
 	return fmt.Sprintf("This applies only under %s. Unchanged: %s.", prefix, formatShortList(all)), err
 }
 
-// addResolvedKeys adds what a search text names, if a search for its letters has missed that: an address in another
-// spelling or inside a network, a caller under a rule's key, or one that has sent no request yet.
+// addResolvedKeys adds the keys that text refers to but that the substring search has missed: an address in another
+// spelling or inside a network, a caller under a rule's key, or a caller that has sent no request yet.
 func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) error {
 	t, err := resolveTarget(ctx, s, text)
 	if err != nil {
@@ -153,7 +156,7 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 	for _, key := range keys[:min(len(keys), maxCounters)] {
 		k, err := Glance(ctx, s, Escape(key))
 		if replyErr := Error(""); (errors.As(err, &replyErr) && policy.IsRule(key) && t.name == "") || replyErr == errNoKeyPermission {
-			continue // during an upgrade, rules cannot be named yet; and a user may read only some keys
+			continue // during an upgrade, commands cannot name rules yet; and the ACL may hide some keys
 		} else if err != nil {
 			return err
 		}
@@ -171,7 +174,8 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 	return nil
 }
 
-// markBlocked marks the found keys of rules that contain a blocked address, of which INSPECT does not tell.
+// markBlocked marks a found rule key as denied if it contains a blocked address. The key's own INSPECT reply does
+// not show such a block.
 func (f *Found) markBlocked(ctx context.Context, s Server) error {
 	byName := map[string]keyForms{}
 	var rows []*FoundKey

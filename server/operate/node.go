@@ -13,19 +13,19 @@ import (
 	"github.com/stint-dev/stint/server/session"
 )
 
-// Node is the server of this process as a Server, for callers that do not come over the Redis protocol.
+// Node implements Server by calling the server in this process, for callers that do not use the Redis protocol.
 type Node struct {
 	Server   *introspect.Server
-	Addr     string // of who asks, for CLIENT LIST
-	User     string // "": default
-	Password string // if the server wants one
-	DB       int    // of the keys
+	Addr     string // the client's address, for CLIENT LIST
+	User     string // empty for the default user
+	Password string // needed only if the server requires authentication
+	DB       int    // the database to select
 }
 
 // Do runs commands as a client's connection would.
 func (n Node) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, err // nobody waits for the rest of a search
+		return nil, err // stops a search whose caller has gone
 	}
 	s := session.New(n.Server, session.Info{Addr: n.Addr, Via: "admin-ui"})
 	defer s.Closed()
@@ -34,7 +34,7 @@ func (n Node) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error
 		s.Command([][]byte{[]byte("AUTH"), []byte(cmp.Or(n.User, "default")), []byte(n.Password)}, true)
 		skip = 1
 	}
-	if n.DB != 0 { // on its own, because nothing may run in database 0 if it fails
+	if n.DB != 0 { // SELECT runs separately, so that no command runs in database 0 if SELECT fails
 		s.Command([][]byte{[]byte("SELECT"), []byte(strconv.Itoa(n.DB))}, true)
 		out, _, end := s.Flush(nil, false)
 		if end != nil {

@@ -20,70 +20,70 @@ type Server interface {
 	Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error)
 }
 
-// Key is all there is to say of one key. Fields named Ms are milliseconds; those that name a moment are unix time by
-// the server's clock. Keys are written as Escape does.
+// Key is the full report on one key. Fields ending in Ms are in milliseconds, and timestamps are Unix time by the
+// server's clock. Keys are in escaped form (see Escape).
 type Key struct {
 	Key    string `json:"key"`
-	Policy string `json:"policy,omitempty"` // empty: the limit is in the callers' requests, or it is a value of Redis
-	Type   string `json:"type,omitempty"`   // the word of TYPE, empty if the key holds nothing
+	Policy string `json:"policy,omitempty"` // empty for an inline limit or a Redis value
+	Type   string `json:"type,omitempty"`   // the TYPE reply; empty if the key does not exist
 	TimeMs int64  `json:"time_ms,omitempty"`
 
 	Algorithm string `json:"algorithm,omitempty"`
-	Limit     int64  `json:"limit,omitempty"`     // what holds for this key now: an exception or SCALE is in it
-	Rate      int64  `json:"rate,omitempty"`      // of buckets, units for each PeriodMs
-	PeriodMs  int64  `json:"period_ms,omitempty"` // of the rate, the window or the lease
-	Period    string `json:"period,omitempty"`    // of a calendar window: day, week, month, year or lifetime
+	Limit     int64  `json:"limit,omitempty"`     // the current effective limit, including overrides and SCALE
+	Rate      int64  `json:"rate,omitempty"`      // a bucket's refill, in units per PeriodMs
+	PeriodMs  int64  `json:"period_ms,omitempty"` // the rate's period, the window's length or the lease's TTL
+	Period    string `json:"period,omitempty"`    // a calendar window's period: day, week, month, year or lifetime
 	Remaining int64  `json:"remaining"`
 
-	BillingDay int64 `json:"billing_day,omitempty"` // on which a month begins, unless that is the 1st
+	BillingDay int64 `json:"billing_day,omitempty"` // the day on which a monthly quota renews; 0 for the 1st
 
-	Tier        string `json:"tier,omitempty"`         // that the figures are for; empty: the policy's own limit, or a whole override
-	TierUnknown bool   `json:"tier_unknown,omitempty"` // the counter does not tell the tier of the last check, so Tier is assumed
-	Granted     int64  `json:"granted,omitempty"`      // units in this period, which are in Limit
-	Kept        *int64 `json:"kept,omitempty"`         // what is left of its kept grants, perhaps below 0; nil: it has none in this period
+	Tier        string `json:"tier,omitempty"`         // the tier that the report is for; empty for the policy's own limit or an absolute override
+	TierUnknown bool   `json:"tier_unknown,omitempty"` // the counter does not identify the tier of the last check, so Tier is assumed
+	Granted     int64  `json:"granted,omitempty"`      // units granted for this period; included in Limit
+	Kept        *int64 `json:"kept,omitempty"`         // remaining units of kept grants, possibly negative; nil if there are none in this period
 
-	EqualTiers []string `json:"equal_tiers,omitempty"` // Tier and the others with its limit, if there are any: the counter does not tell them apart
+	EqualTiers []string `json:"equal_tiers,omitempty"` // all tiers with the same limit as Tier, if several; the counter cannot distinguish them
 
 	Lent  int64 `json:"lent,omitempty"`  // tokens on loan (BORROW), which are not in Remaining
-	Loans int64 `json:"loans,omitempty"` // how many borrowers have them. Holders lists up to 100
+	Loans int64 `json:"loans,omitempty"` // the number of borrowers; Holders lists up to 100
 
 	Allowed bool   `json:"allowed"`                  // a request of one unit would pass now
-	Shadow  bool   `json:"shadow,omitempty"`         // its limit would deny it, but its policy or rule is in shadow mode
-	Reason  string `json:"reason,omitempty"`         // the word of LIMIT
-	UntilMs int64  `json:"until_ms,omitempty"`       // when a request of one unit passes again; 0: at once, or never by itself
-	AtLeast bool   `json:"until_at_least,omitempty"` // an override ends at UntilMs, and the limit after it may deny too
+	Shadow  bool   `json:"shadow,omitempty"`         // the key would be denied, but its policy or rule is in shadow mode
+	Reason  string `json:"reason,omitempty"`         // the reason in the LIMIT reply
+	UntilMs int64  `json:"until_ms,omitempty"`       // when a request of one unit is allowed again; 0 if it is allowed now, or if waiting cannot help
+	AtLeast bool   `json:"until_at_least,omitempty"` // UntilMs is a lower bound: an override ends then, and the next limit may deny too
 	Why     string `json:"why,omitempty"`
 
-	Forgot int64 `json:"forgot,omitempty"` // used units that the change which this follows has forgotten
+	Forgot int64 `json:"forgot,omitempty"` // units of usage that the preceding change has reset
 
-	Periods  []BillingPeriod `json:"periods,omitempty"`   // under a policy with HISTORY: the current one, then the past ones
-	DeniedMs int64           `json:"denied_ms,omitempty"` // that of FoundKey, if a search has led here
+	Periods  []BillingPeriod `json:"periods,omitempty"`   // the current period, then past periods; only for a policy with HISTORY
+	DeniedMs int64           `json:"denied_ms,omitempty"` // copied from FoundKey.DeniedMs, if a search found this key
 
 	Forecast  []Point    `json:"forecast,omitempty"`
 	Holders   []Holder   `json:"holders,omitempty"`
 	Exception *Exception `json:"exception,omitempty"`
-	Layers    []Layer    `json:"layers,omitempty"`    // all overrides of Exception's key, the one that applies first
+	Layers    []Layer    `json:"layers,omitempty"`    // all overrides of Exception.Key, top layer first
 	Inherited bool       `json:"inherited,omitempty"` // Exception was set for another key, such as the network of an address
-	Restore   string     `json:"restore,omitempty"`   // the command that sets Exception again, if it is the key's own
+	Restore   string     `json:"restore,omitempty"`   // the shell command that recreates Exception, unless that override is inherited
 	Events    []Event    `json:"events"`
-	Since     int64      `json:"events_since_ms,omitempty"` // every refusal after this moment is in Events, if there are fewer than the most it has
-	Missing   []string   `json:"missing,omitempty"`         // nodes of a cluster that have not said what they know of Events
+	Since     int64      `json:"events_since_ms,omitempty"` // Events includes every denial after this time, unless Events is truncated
+	Missing   []string   `json:"missing,omitempty"`         // cluster nodes that did not reply, so that Events lacks their denials
 	Actions   []Action   `json:"actions"`
 
-	// Counters are the keys at which rules count the caller that Key names. The fields above describe the first,
-	// which is the closest to refusing. Empty: Key itself is the only one.
+	// Counters are the keys at which rules count this caller. The fields above describe the first counter, which is
+	// the closest to denying requests. Counters is empty if Key itself is the only counter.
 	Counters []Counter `json:"counters,omitempty"`
-	Warnings []string  `json:"warnings,omitempty"` // which requests an override or a ban of Key misses, or may miss
+	Warnings []string  `json:"warnings,omitempty"` // caveats, such as requests that an override or a ban of Key may not cover
 
-	OtherDatabases []int `json:"other_databases,omitempty"` // that have usage of the key too, after LookInOtherDatabases
+	OtherDatabases []int `json:"other_databases,omitempty"` // other databases in which the key has usage; set by LookInOtherDatabases
 
-	Shard int `json:"shard,omitempty"` // that has the counter which is described; 0 without shards, and before Locate
+	Shard int `json:"shard,omitempty"` // the shard that owns the described counter; set by Locate, and 0 without shards
 
 	inspector *keyInspector
 }
 
-// Point says that in InMs from now Left units pass, if nobody asks before and no borrower reports. Two points of one
-// moment are a step.
+// Point is one point of a forecast: Left units are available InMs from now, assuming no requests or borrower
+// reports until then. Two points with the same time form a step.
 type Point struct {
 	InMs  int64  `json:"in_ms"`
 	Left  int64  `json:"left"`
@@ -97,18 +97,19 @@ type Holder struct {
 	UntilMs int64  `json:"until_ms"`
 }
 
-// Exception is what an operator has set for a single key.
+// Exception describes an override that an operator has set on one key.
 type Exception struct {
 	Key     string `json:"key"`
 	Text    string `json:"text"`
 	Note    string `json:"note,omitempty"`
-	UntilMs int64  `json:"until_ms,omitempty"` // 0: until somebody ends it
+	UntilMs int64  `json:"until_ms,omitempty"` // 0 for no expiry
 
-	// Layers is nil unless the key of a listing has several: all, beginning with this one. A pointer keeps the type comparable.
+	// Layers holds all of the key's overrides, starting with this one. It is set only in listings, for keys with
+	// several overrides. The pointer keeps the type comparable.
 	Layers *[]Layer `json:"layers,omitempty"`
 }
 
-// Event is something that happened to a key. TimeMs is the beginning of its minute.
+// Event summarizes a key's denials within the minute that starts at TimeMs.
 type Event struct {
 	TimeMs  int64  `json:"time_ms"`
 	Text    string `json:"text"`
@@ -117,18 +118,18 @@ type Event struct {
 	Reason  string `json:"reason,omitempty"`
 }
 
-// Action is something that an operator can do about a key. Key.Act does it.
+// Action is an operation that an operator can perform on a key. Key.Act runs it.
 type Action struct {
 	ID      string `json:"id"` // grant, reset, raise, exempt, block, end, unblock-reset, suspend, rollback (only a Command), grant:KEY for a rule's counter, or unblock:KEY for an inherited block
 	Label   string `json:"label"`
 	Effect  string `json:"effect"`
-	Command string `json:"command"` // that does the same in a shell
+	Command string `json:"command"` // the equivalent shell command
 	Danger  bool   `json:"danger,omitempty"`
-	Remedy  bool   `json:"remedy,omitempty"` // the key is denied, and passes after it
-	Limit   string `json:"limit,omitempty"`  // that raise gives, in whose place Key.Raise takes any other
-	Units   int64  `json:"units,omitempty"`  // that grant proposes. Only Key.Grant carries it out, because it needs an ID
-	Key     string `json:"key,omitempty"`    // the counter that gets that grant
-	Keep    bool   `json:"keep,omitempty"`   // it proposes Key.GrantKept instead
+	Remedy  bool   `json:"remedy,omitempty"` // the key is denied now, and would be allowed after this action
+	Limit   string `json:"limit,omitempty"`  // the proposed raise; Key.Raise accepts a different limit
+	Units   int64  `json:"units,omitempty"`  // the proposed grant; use Key.Grant instead of Key.Act, because a grant needs an ID
+	Key     string `json:"key,omitempty"`    // the counter that receives the grant
+	Keep    bool   `json:"keep,omitempty"`   // use Key.GrantKept instead of Key.Grant
 
 	do actionFunc
 }
@@ -136,7 +137,7 @@ type Action struct {
 // actionFunc carries out an action.
 type actionFunc func(context.Context, Server) error
 
-// ErrAction says that an action does not exist for a key.
+// ErrAction is returned for an action that is not available for the key.
 var ErrAction = errors.New("there is no such action for this key now: look at it again")
 
 // Act runs the action that has this ID.
@@ -149,7 +150,7 @@ func (k *Key) Act(ctx context.Context, s Server, id string) error {
 	return ErrAction
 }
 
-// runUntilError runs commands up to the first that fails: a ban must not end because the new limit has a mistake.
+// runUntilError runs the commands one at a time, and stops at the first failure.
 func runUntilError(ctx context.Context, s Server, commands [][]string) error {
 	for _, c := range commands {
 		if _, err := runCommands(ctx, s, c); err != nil {
@@ -159,12 +160,13 @@ func runUntilError(ctx context.Context, s Server, commands [][]string) error {
 	return nil
 }
 
-// Error is a reply that is an error.
+// Error is an error reply from the server.
 type Error string
 
 func (e Error) Error() string { return string(e) }
 
-// sendCommands is Do, with an error if no reply can be of use: the server cannot decide, or denies access.
+// sendCommands calls s.Do, and returns an error if the server is unavailable or denies access. Other error replies
+// are left to the caller.
 func sendCommands(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
 	replies, err := sendAllowingForbiddenKeys(ctx, s, commands...)
 	for _, r := range replies {
@@ -179,7 +181,8 @@ var errMissingReply = errors.New("the server has not replied to every command")
 
 const errNoKeyPermission = "NOPERM No permissions to access a key"
 
-// sendAllowingForbiddenKeys is ask for keys that were guessed, some of which the user may not read.
+// sendAllowingForbiddenKeys is like sendCommands, but does not fail if the ACL forbids a key. It is for guessed
+// keys, some of which the user may not read.
 func sendAllowingForbiddenKeys(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
 	replies, err := s.Do(ctx, commands...)
 	if err != nil {
@@ -199,7 +202,7 @@ func sendAllowingForbiddenKeys(ctx context.Context, s Server, commands ...[]stri
 	return replies, nil
 }
 
-// runCommands is ask for commands of which none may fail.
+// runCommands is like sendCommands, but turns any error reply into an error.
 func runCommands(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
 	replies, err := sendCommands(ctx, s, commands...)
 	for _, r := range replies {

@@ -1,16 +1,19 @@
 package operate
 
-// Grants pay only for overage, so what a key has left need not be its limit less its usage.
+// Grants pay only for overage, so a key's remaining units can differ from its limit minus its usage.
 
-// grantsCoverOnlyOverage reports whether a reply of INSPECT shows that. Servers before 0.6 add grants to the limit and know no more.
+// grantsCoverOnlyOverage reports whether an INSPECT reply shows grants that pay only for overage. Servers before
+// 0.6 simply add grants to the limit.
 func grantsCoverOnlyOverage(f fields) bool {
 	return f.number("granted") > 0 && (f.number("overage") > 0 || f.number("used")+f.number("remaining") > f.number("limit"))
 }
 
-// usedAboveAllowance is the usage that a former, higher allowance has covered. It takes nothing from grants.
+// usedAboveAllowance returns the usage above the current allowance that an earlier, higher allowance covered. Such
+// usage does not consume grants.
 func usedAboveAllowance(used, overage, allowance int64) int64 { return max(0, used-overage-allowance) }
 
-// usageAgainstLimit returns the usage in a reply of INSPECT that counts against a limit, which includes the key's grants.
+// usageAgainstLimit returns the part of the usage in an INSPECT reply that counts against limit. limit includes the
+// key's grants.
 func usageAgainstLimit(f fields, limit int64) int64 {
 	used := f.number("used")
 	if !grantsCoverOnlyOverage(f) {
@@ -19,7 +22,7 @@ func usageAgainstLimit(f fields, limit int64) int64 {
 	return used - usedAboveAllowance(used, f.number("overage"), max(0, limit-f.number("granted")))
 }
 
-// chargedUnits is the usage that counts against the limit of the question.
+// chargedUnits returns the usage that counts against q.spec's limit.
 func (q *forecaster) chargedUnits() int64 {
 	if q.recounted {
 		return q.state.number("used")
@@ -27,10 +30,10 @@ func (q *forecaster) chargedUnits() int64 {
 	return usageAgainstLimit(q.state, q.spec.limit())
 }
 
-// allowance is what the key's tier and overrides give it in each period.
+// allowance returns the key's units per period from its tier and overrides, excluding grants.
 func (k *keyInspector) allowance() int64 { return k.spec.limit() - k.Granted }
 
-// carriedOverUnits is how many units of the limit last into the next period.
+// carriedOverUnits returns the kept grant units that carry over into the next period.
 func (k *keyInspector) carriedOverUnits() int64 {
 	if k.Kept == nil {
 		return 0
@@ -43,10 +46,11 @@ func (k *keyInspector) isPrepaid() bool {
 	return k.spec.isLifetime() || (k.spec.algorithm == "calendar-window" && k.allowance() == 0)
 }
 
-// hasBalance reports whether a request within the key's limit can be denied without a wait.
+// hasBalance reports whether the key is prepaid or has kept grants. Even a request within the limit can then be
+// denied with no retry time.
 func (k *keyInspector) hasBalance() bool { return k.isPrepaid() || k.Kept != nil }
 
-// describeGranted is the key's grants in words.
+// describeGranted returns a phrase such as "500 granted for this month".
 func (k *keyInspector) describeGranted() string {
 	if k.Kept != nil && *k.Kept >= 0 {
 		return formatNumber(k.Granted) + " granted"

@@ -14,11 +14,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// This file has the fallbacks for a server before 0.5 and for a cluster that is being upgraded. There a key has one
-// override, which the next one replaces.
+// This file has the fallbacks for a server before 0.5 and for a cluster that is being upgraded. These have no
+// override layers: setting an override replaces the key's previous override.
 
-// isUnsupportedByServer reports whether err is that of a cluster that cannot keep layers yet, or begins with one of the complaints
-// with which an older server rejects the command's new words. The rest of an error may quote the caller.
+// isUnsupportedByServer reports whether err means that the server is too old for a command. That is either
+// engine.ErrLevel, from a cluster that is being upgraded, or an ERR reply that starts with one of errPrefixes. Only
+// prefixes are compared, because the rest of an error may quote user input.
 func isUnsupportedByServer(err error, errPrefixes ...string) bool {
 	var reply Error
 	if !errors.As(err, &reply) {
@@ -29,7 +30,8 @@ func isUnsupportedByServer(err error, errPrefixes ...string) bool {
 	})
 }
 
-// legacyErrorPrefixes returns those that an older server has of r. It returns nil if r has only words that it knows.
+// legacyErrorPrefixes returns the prefixes of the errors with which an older server rejects r. It returns nil if r
+// uses no newer syntax.
 func legacyErrorPrefixes(r Rule) (errPrefixes []string) {
 	if sign, _ := r.parseRaise(); sign != 0 {
 		for _, takenFor := range []string{"override", "limit", "capacity"} {
@@ -42,7 +44,8 @@ func legacyErrorPrefixes(r Rule) (errPrefixes []string) {
 	return errPrefixes
 }
 
-// replaceOverride sets r, whose words are expanded, as the only override of a key. own is the key's limit without one.
+// replaceOverride sets r as the key's only override. r.Words must already be expanded. own is the key's limit
+// without overrides.
 func (k *keyInspector) replaceOverride(ctx context.Context, s Server, key string, own limitSpec, r Rule) error {
 	replies, err := runCommands(ctx, s, []string{"OVERRIDE", "GET", k.name, k.trimPolicy(key)})
 	if err != nil {
@@ -61,7 +64,7 @@ func (k *keyInspector) replaceOverride(ctx context.Context, s Server, key string
 	case sign == 0:
 	case old.text("override") == "OPEN":
 		return fmt.Errorf("%s is exempt, so it has no limit to raise: give the whole limit instead", k.Key.Key)
-	case sign == 'x' && isTemporary(old): // as on the server, a second run does not compound
+	case sign == 'x' && isTemporary(old): // as on newer servers, repeating a factor does not compound it
 		r.Words = own.withBillingDay(old).multipliedBy(n).overrideArgs()
 	case sign == 'x':
 		r.Words = current.multipliedBy(n).overrideArgs()
@@ -91,7 +94,7 @@ func (k *keyInspector) restoreOverrideCommand() string {
 	default:
 		command += lowerASCII(args)
 	}
-	if end := k.Exception.UntilMs; end > 0 { // it is a little late, so rounding down finds the second that was given
+	if end := k.Exception.UntilMs; end > 0 { // end is slightly late, so truncating to seconds recovers the original time
 		command += " --until " + time.UnixMilli(end).UTC().Format(time.RFC3339)
 	}
 	if note := k.Exception.Note; note != "" {

@@ -2,9 +2,9 @@ package operate
 
 import "context"
 
-// BillingPeriod is what a key has used in one period of a calendar quota, as USAGE replies it.
+// BillingPeriod is a key's usage in one period of a calendar quota, from a USAGE reply.
 type BillingPeriod struct {
-	Period  string `json:"period"` // the local date on which it began
+	Period  string `json:"period"` // the local date on which the period began
 	StartMs int64  `json:"start_ms"`
 	EndMs   int64  `json:"end_ms"`
 	Used    int64  `json:"used"`
@@ -12,10 +12,11 @@ type BillingPeriod struct {
 	Exempt  int64  `json:"exempt"`
 }
 
-// readBillingPeriods sets Periods, and corrects owed. The rest of a look is of use to a user who may not run USAGE.
+// readBillingPeriods sets k.Periods and corrects k.owed. An error reply is not fatal, so that a user who may not
+// run USAGE still gets the rest of the report.
 func (k *keyInspector) readBillingPeriods(ctx context.Context, s Server) error {
 	hasHistory := k.policy.number("history") > 0
-	lacksOverage := k.debt > 0 && k.Granted == 0 && k.checkGrantable() == nil // INSPECT has it only with grants
+	lacksOverage := k.debt > 0 && k.Granted == 0 && k.checkGrantable() == nil // INSPECT reports overage only for keys with grants
 	if (!hasHistory && !lacksOverage) || k.isMultiCallerNetwork() {
 		return nil
 	}

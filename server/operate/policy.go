@@ -12,9 +12,9 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// SetPolicy sends a POLICY SET, which must have at least the policy's name, and returns its reply. If that is no error,
-// warnings has what the server only logs, such as the options that the policy has lost. A user who may not read the
-// policy is not told of those.
+// SetPolicy sends a POLICY SET command, which must include at least the policy's name, and returns the reply. On
+// success, it also returns the warnings that the server only logs, such as options that the edit has dropped.
+// Warnings about the previous version require permission to read the policy.
 func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Reply, warnings []string, err error) {
 	name := command[2]
 	replies, err := s.Do(ctx, []string{"TIME"}, []string{"POLICY", "GET", name}, command)
@@ -41,7 +41,7 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 		return reply, warnings, nil
 	}
 	next, invalid = policy.ParseEdit([]byte(name), args, &old)
-	if invalid != nil { // somebody else has changed it in between
+	if invalid != nil { // the policy was changed concurrently
 		return reply, warnings, nil
 	}
 	if dropped := policylint.DroppedTiers(&old, &next); dropped != "" {

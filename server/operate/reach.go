@@ -13,7 +13,8 @@ func (k *keyInspector) hasActivity() bool {
 	return k.Type != "" || k.Granted > 0 || len(k.Events) > 0 || k.recentlyChecked
 }
 
-// matchesNoRule reports whether no rule has a key for the target, and no request has used the key as it is.
+// matchesNoRule reports whether rules use the target's policy but none has a key for the target, and no request has
+// used the literal key either.
 func (k *keyInspector) matchesNoRule() bool {
 	_, parts := k.forms.match(k.caller)
 	return len(k.forms) > 0 && parts == nil && !k.network.IsValid() && len(k.ruleKeys) == 0 && !k.isLiteralKeyUsed()
@@ -23,7 +24,7 @@ func (k *keyInspector) isLiteralKeyUsed() bool {
 	return k.hasActivity() && (k.Counters == nil || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Key == k.Key.Key }))
 }
 
-// checkOverrideHasEffect returns an error if an override of the target would change no decision.
+// checkOverrideHasEffect returns an error if an override on the target could not affect any request.
 func (k *keyInspector) checkOverrideHasEffect() error {
 	switch {
 	case k.legacy && k.network.IsValid() && !k.network.IsSingleIP() && k.network.Bits() != 64 && !k.hasActivity():
@@ -37,23 +38,26 @@ func (k *keyInspector) checkOverrideHasEffect() error {
 	return nil
 }
 
-// isOverrideInherited reports whether the override that applies is that of another target, such as a network.
+// isOverrideInherited reports whether the effective override belongs to another target, such as an enclosing
+// network.
 func (k *keyInspector) isOverrideInherited() bool {
 	return k.overrideKey != "" && !slices.Contains(k.ownOverrideKeys(), k.overrideKey)
 }
 
-// canSupersedeOverride reports whether an override of the target would come before the one that applies now.
+// canSupersedeOverride reports whether a new override on the target would take precedence over the current
+// effective override.
 func (k *keyInspector) canSupersedeOverride() bool {
 	if !k.isOverrideInherited() {
 		return true
 	}
-	if k.overrideKey == k.key { // a counter's own override comes first, but the target may have other counters
+	if k.overrideKey == k.key { // a counter's own override takes precedence, but the target may have other counters
 		return !k.blocked && (k.needsCounterScan() || len(k.Counters) > 1)
 	}
 	return k.network.IsValid() || !k.blocked
 }
 
-// inheritedOverrideError says whose override applies to the target, and what to do about it.
+// inheritedOverrideError returns an error that names the source of the inherited override, and the command that
+// ends that override.
 func (k *keyInspector) inheritedOverrideError() error {
 	if !k.blocked {
 		return fmt.Errorf("%s is under the override of %s. To end that: stint override %s --end", k.Key.Key, Escape(k.overrideKey), shellQuoteKey(k.overrideKey))
@@ -69,7 +73,7 @@ func (k *keyInspector) warn(format string, args ...any) {
 	k.Warnings = append(k.Warnings, fmt.Sprintf(format, args...))
 }
 
-// warnOfOverrideScope says which requests an override of the target misses, or may miss.
+// warnOfOverrideScope warns of requests that an override on the target does not cover, or may not cover.
 func (k *keyInspector) warnOfOverrideScope() {
 	isAddress, caller := k.network.IsValid(), Escape(k.caller)
 	composite := slices.DeleteFunc(slices.Clone(k.forms), func(f keyForm) bool { return !f.hasMultipleWildcards() })
@@ -84,7 +88,7 @@ func (k *keyInspector) warnOfOverrideScope() {
 	case k.legacy, k.isFullKey:
 	case len(k.forms) == 0 && policy.IsRule(k.name):
 		k.warn("The rules have no inline limit under %s, so an override applies only to limits that Envoy sends with a request. For a descriptor with a policy, give the policy's name.", k.Policy)
-	case isAddress && len(k.forms) == 0 && !k.hasActivity() && k.Exception != nil && !k.blocked: // middleware sends the address for blocks
+	case isAddress && len(k.forms) == 0 && !k.hasActivity() && k.Exception != nil && !k.blocked: // blocks need no warning, because middleware sends the address for them
 		k.warn("No rule uses policy %s, so an override applies only where callers send the address as the key or with FROM.", k.Policy)
 	case isAddress && len(blind) > 0:
 		k.warn("The descriptors %s carry no address. An override applies to them only if Envoy sends remote_address in the same request.", blind)

@@ -8,18 +8,19 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// An action is a remedy if a denied key passes after it. The server has no dry run of a change, so that is worked out
-// here. Where the replies do not tell, as under a bucket in place of a window, an action is no remedy.
+// An action is a remedy if it lets a denied key pass. The server has no dry run for these changes, so this file
+// predicts their outcome. If the outcome cannot be predicted, as when a bucket replaces a window, the action is not
+// marked as a remedy.
 
 // predictedState is the state of a key after an action.
 type predictedState struct {
-	policyLimit     limitSpec // the policy's limit
-	tiers           []tier    // that the key's next check may name
-	scale           int64     // percent; 0: none
-	layers          []fields  // of the override that applies now, the first on top
+	policyLimit     limitSpec // the limit without tiers, overrides or grants
+	tiers           []tier    // the tiers that the key's next check may name
+	scale           int64     // SCALE in percent; 0 if unscaled
+	layers          []fields  // the layers of the effective override, top layer first
 	banned          bool
-	reset           bool // the usage is forgotten
-	refundsCapacity bool // a spent bucket gets the added capacity: see widen
+	reset           bool // the usage is reset
+	refundsCapacity bool // an empty bucket gets the added capacity; see refundAddedCapacity
 }
 
 // currentState is the state of the key if nothing is done.
@@ -47,7 +48,8 @@ func (k *keyInspector) stateAfterRaise(word string) predictedState {
 	return p
 }
 
-// readSupernetOverrides reads the overrides of the networks around the one that applies, which INSPECT leaves out.
+// readSupernetOverrides reads the overrides of the enclosing networks into k.outerLayers. INSPECT reports only the
+// effective override.
 func (k *keyInspector) readSupernetOverrides(ctx context.Context, s Server) error {
 	if k.Allowed || k.overrideKey == "" || !k.from.IsValid() || k.legacy {
 		return nil
@@ -70,8 +72,8 @@ func (k *keyInspector) readSupernetOverrides(ctx context.Context, s Server) erro
 	return nil
 }
 
-// markIfRemedy marks an action as a remedy if the key is denied now and passes in p. If that depends on a tier which
-// stint cannot know, the effect says so.
+// markIfRemedy sets a.Remedy if the key is denied now and would be allowed in state p. If only some of the key's
+// possible tiers would allow it, a.Effect names those tiers.
 func (k *keyInspector) markIfRemedy(a Action, p predictedState) Action {
 	passing := k.findPassingTiers(p)
 	a.Remedy = !k.Allowed && len(passing) > 0
@@ -116,8 +118,8 @@ func (k *keyInspector) wouldAllow(p predictedState, t tier) bool {
 	return usageAgainstLimit(k.stored, limit) < scaleLimit(limit, p.scale)
 }
 
-// maxRestoredQuotaUsage returns the most that the key has used if it returns to a calendar quota. Overage that it has run up
-// meanwhile comes on top of its saved count.
+// maxRestoredQuotaUsage returns an upper bound on the key's usage if its limit changes back to a calendar quota.
+// Overage incurred in the meantime is added to the saved count.
 func (k *keyInspector) maxRestoredQuotaUsage() int64 {
 	used, saved := k.stored.number("used"), k.stored.number("saved")
 	if saved == 0 || used == saved {
@@ -126,7 +128,7 @@ func (k *keyInspector) maxRestoredQuotaUsage() int64 {
 	return max(used, saved+max(k.stored.number("overage"), -k.stored.number("remaining"), 0))
 }
 
-// findDecidingLayer returns the first layer that is a block, an exemption or a whole limit, or nil.
+// findDecidingLayer returns the first layer that is a block, an exemption or an absolute limit, or nil.
 func findDecidingLayer(layers []fields) fields {
 	for _, layer := range layers {
 		if !isRaise(layer) && !isBillingDayOnly(layer) {
@@ -136,8 +138,9 @@ func findDecidingLayer(layers []fields) fields {
 	return nil
 }
 
-// wouldResizedBucketAllow is wouldAllow for a bucket without tiers, which keeps the fraction that it has used. An empty one
-// thus stays empty, but a higher rate is a remedy if it brings a token within a second.
+// wouldResizedBucketAllow implements wouldAllow for a bucket without tiers, which keeps its used fraction when
+// resized. An empty bucket therefore stays empty, but a higher rate counts as a remedy if it yields a token within
+// a second.
 func (k *keyInspector) wouldResizedBucketAllow(next limitSpec, scale int64) bool {
 	used := float64(k.stored.number("used")) * float64(next.limit()) / float64(k.stored.number("limit"))
 	free := float64(scaleLimit(next.limit(), scale)) - used

@@ -12,11 +12,11 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// policyEdit is what a revision has done to a policy.
+// policyEdit is one revision's change to a policy.
 type policyEdit struct {
 	revision      int64
 	timeMs        int64
-	before, after string // in the words of POLICY SET
+	before, after string // in the syntax of POLICY SET
 }
 
 func (e policyEdit) changesAlgorithm() bool {
@@ -24,11 +24,13 @@ func (e policyEdit) changesAlgorithm() bool {
 	return !strings.HasPrefix(e.after, algorithm+" ")
 }
 
-// comparedRevisions is how many revisions are compared at most, because the server parses the files of each.
+// comparedRevisions is the maximum number of revisions to diff. It is small because the server parses the files of
+// each revision.
 const comparedRevisions = 8
 
-// LookForRevision names the revision that has lately changed the policy of a denied key, and offers its rollback first
-// if that lets the key pass. It says nothing to a user who may not read revisions.
+// LookForRevision adds to a denied key's explanation the revision that recently changed its policy. If a rollback
+// would let the key pass, the rollback becomes the first action. Nothing is added if the user may not read
+// revisions.
 func (k *Key) LookForRevision(ctx context.Context, s Server) {
 	l := k.inspector
 	denied := !k.Allowed || l.countDenialsSince(k.TimeMs-2*minuteMs) > 0
@@ -47,20 +49,21 @@ func (k *Key) LookForRevision(ctx context.Context, s Server) {
 			break
 		}
 		if edit.changesAlgorithm() {
-			break // what came before says nothing of the limit that the key has now
+			break // older edits concern another algorithm, so they cannot explain the current limit
 		}
 	}
 	k.Why += fmt.Sprintf(" Revision %d changed policy %s %s ago, from %q to %q.", named.revision, k.Policy, Span(k.TimeMs-named.timeMs), named.before, named.after)
 }
 
-// readPolicyEdits returns the edits of the key's policy within the last day, the latest first, and the revision in force.
-// Usage above the limit can be as old as its window, so then it looks that far back.
+// readPolicyEdits returns the last day's edits of the key's policy, latest first, and the current revision number.
+// If the key is above its limit, the search covers at least one window, because the usage can be that old.
 func (k *keyInspector) readPolicyEdits(ctx context.Context, s Server) (edits []policyEdit, current int64) {
 	sinceMs := k.TimeMs - 24*hourMs
 	if k.debt > 0 {
 		sinceMs = min(sinceMs, k.TimeMs-k.spec.windowNs()/1_000_000)
 	}
-	// INFO comes first, so that a user without REVISION seldom gets into the ACL log.
+	// Check INFO first to avoid needless REVISION calls, which add an ACL log entry if the user lacks the
+	// permission.
 	replies, err := runCommands(ctx, s, []string{"INFO", "revision"})
 	if err != nil {
 		return nil, 0
@@ -95,7 +98,8 @@ func (k *keyInspector) readPolicyEdits(ctx context.Context, s Server) (edits []p
 	return edits, current
 }
 
-// proposeRollback returns the rollback to the revision before an edit. It may be no remedy.
+// proposeRollback returns an action that rolls back to the revision before edit. Action.Remedy tells whether the
+// rollback would help.
 func (k *keyInspector) proposeRollback(edit policyEdit, current int64) Action {
 	old, invalid := policy.Parse([]byte(k.Policy), toByteSlices(strings.Fields(edit.before)))
 	if invalid != nil {
@@ -114,7 +118,8 @@ func (k *keyInspector) proposeRollback(edit policyEdit, current int64) Action {
 		return rollback
 	}
 	p := k.stateAfterRollback(&old)
-	// A key that has used exactly what one of its possible tiers allowed before is explained without the edit.
+	// If the usage equals the old limit of one of the key's possible tiers, the denial need not be due to the edit,
+	// so the rollback is not marked as a remedy.
 	for _, t := range p.tiers {
 		if !k.wouldAllow(p, t) && k.stored.number("used") == scaleLimit(k.predictLimit(p, t).limit()+k.Granted, p.scale) {
 			return rollback
@@ -136,7 +141,7 @@ func (k *keyInspector) stateAfterRollback(old *policy.Policy) predictedState {
 	if !old.HasTiers() {
 		return p
 	}
-	// A check that names a tier which its policy lacks gets the policy's own limit, now as well as then.
+	// Under both versions of the policy, a check that names an unknown tier gets the policy's own limit.
 	then := listTiers(old)
 	p.tiers = slices.DeleteFunc(slices.Clone(then), func(t tier) bool {
 		if t.name == "" && slices.ContainsFunc(candidates, func(c tier) bool { return !hasTier(then, c.name) }) {

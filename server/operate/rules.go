@@ -8,11 +8,11 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// sendRulesCommands sends subcommands of RULES. If the server or its leader is too old for them, legacy is true and the
-// replies are empty.
+// sendRulesCommands sends RULES subcommands. If the server or its leader is too old for them, legacy is true and
+// the replies are empty.
 //
-// An old leader refuses the whole batch that has an unknown command, with other clients' checks in it. So the
-// probe is RULES LIST, which is always a batch of its own.
+// An old leader rejects a whole batch that contains an unknown command, including other clients' checks. Support is
+// therefore probed with RULES LIST, which always runs in a batch of its own.
 func sendRulesCommands(ctx context.Context, s Server, commands ...[]string) (replies []resp.Reply, legacy bool, err error) {
 	probe, err := sendCommands(ctx, s, []string{"RULES", "LIST"})
 	var replyErr Error

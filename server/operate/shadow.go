@@ -10,27 +10,28 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// This file tells keys that are denied from those that shadow mode lets pass. TOP and INSPECT do not.
+// This file distinguishes denied keys from keys that shadow mode allows, which TOP and INSPECT do not.
 //
-// A key is said to pass only if its policy, or its rule with an inline limit, is in shadow mode. A single check can ask
-// for that mode too, as LIMIT … SHADOW and a shadow rule with a named policy do. REFUSALS has the trace of that, but it
-// tells only of the past: the next check may be enforced.
+// A key is reported as allowed only if its policy, or its rule with an inline limit, is in shadow mode. A single
+// check can also request shadow mode, as LIMIT … SHADOW and a shadow rule with a named policy do. REFUSALS
+// records such checks, but the next check may still be enforced.
 
-// recentMinutes is for how long a real denial keeps a key among the denied ones of Top, whatever passes in shadow mode.
+// recentMinutes is how long after an enforced denial Top still lists a key as denied, even if later checks used
+// shadow mode.
 const recentMinutes = 10
 
-// findShadowModeKeys returns those of the keys whose policy or rule is in shadow mode. An error reply, as for a user who
-// may not read policies, counts as no.
+// findShadowModeKeys reports for each key whether its policy or rule is in shadow mode. An error reply, as for a
+// user who may not read policies, counts as false.
 func findShadowModeKeys(ctx context.Context, s Server, keys []string) (map[string]bool, error) {
 	var commands [][]string
-	commandOf := map[string]int{} // by key
-	askedFor := map[string]int{}  // by the name of a policy
+	commandOf := map[string]int{} // index into commands, by key
+	askedFor := map[string]int{}  // index into commands, by policy name
 	for _, key := range keys {
 		name, rest, named := strings.Cut(key, ":")
 		i, asked := askedFor[name]
 		switch {
 		case !named:
-		case policy.IsRule(name): // the descriptors of an Envoy domain differ
+		case policy.IsRule(name): // query each key, because shadow mode can differ between an Envoy domain's descriptors
 			commandOf[key] = len(commands)
 			commands = append(commands, []string{"RULES", "GET", name, rest})
 		case asked:
@@ -58,13 +59,15 @@ func findShadowModeKeys(ctx context.Context, s Server, keys []string) (map[strin
 	return shadow, nil
 }
 
-// selectTopDenied returns the first rows of TOP DENIED, up to topCount that are denied and as many in shadow mode, so that
-// the trial of a tight limit does not hide the real denials. degraded says that a node does not respond.
+// selectTopDenied selects from the rows of TOP DENIED up to topCount denied keys and up to topCount keys in shadow
+// mode, so that trying out a tight limit does not hide the real denials. degraded means that a node is not
+// responding.
 func selectTopDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, degraded bool) ([]Rate, error) {
 	if len(rates) == 0 {
 		return rates, nil
 	}
-	// One search saves a question for each key that was last denied. Every key under a policy contains a colon.
+	// One REFUSALS FIND saves a query for each key whose latest denial was enforced. The colon matches every key
+	// under a policy.
 	recent, err := sendBestEffort(ctx, s, []string{"REFUSALS", "FIND", ":"})
 	if err != nil {
 		return nil, err
@@ -81,7 +84,8 @@ func selectTopDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, d
 		}
 		var unclear []string
 		for _, r := range chunk {
-			// A missing node may have the real denials, and each question would wait for it.
+			// Skip the per-key queries if a node is missing: that node may hold the real denials, and each query
+			// would wait for it.
 			if !degraded && !r.Shadow && !denied[r.Key] && strings.Contains(r.Key, ":") {
 				unclear = append(unclear, Unescape(r.Key))
 			}
@@ -105,8 +109,8 @@ func selectTopDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, d
 	return kept, nil
 }
 
-// readLastDenials returns the minute of each key's last real denial among its latest count minutes on record, or 0 if
-// all of those were in shadow mode. It leaves out keys of which nothing is on record.
+// readLastDenials returns the minute of each key's last enforced denial, in Unix ms. It reads the latest count
+// records per key, and gives 0 if all of them were in shadow mode. Keys without records are omitted.
 func readLastDenials(ctx context.Context, s Server, keys []string, count int) (map[string]int64, error) {
 	var commands [][]string
 	for _, key := range keys {
@@ -145,7 +149,8 @@ func (f *Found) markShadow(ctx context.Context, s Server) error {
 	return err
 }
 
-// sendBestEffort is Do for details that an answer can do without. The caller takes an error reply for an empty one.
+// sendBestEffort calls s.Do for optional details. Error replies are passed through, and callers treat them as
+// empty.
 func sendBestEffort(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
 	if len(commands) == 0 {
 		return nil, nil

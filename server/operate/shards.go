@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Locate notes which shard has the key, and each of its counters. shardOf takes a stored key.
+// Locate sets the Shard field of k and of each of its counters. shardOf takes an unescaped key.
 func (k *Key) Locate(shardOf func(key string) int) {
 	k.Shard = shardOf(k.inspector.key)
 	for i := range k.Counters {
@@ -27,8 +27,8 @@ func Undecided(err error) bool {
 	return errors.As(err, &reply) && (strings.HasPrefix(string(reply), "CLUSTERDOWN") || strings.HasPrefix(string(reply), "INDETERMINATE"))
 }
 
-// partialServer is a server of which some shards are down, for listings: it answers as if those had no keys. Whoever uses
-// it says what is missing, and changes nothing.
+// partialServer wraps a Server that has some shards down, and replies as if those shards had no keys. It is only
+// for read-only listings, which must report the missing shards.
 type partialServer struct {
 	Server
 	shardOf func(key string) int
@@ -36,7 +36,8 @@ type partialServer struct {
 	missing []string
 }
 
-// newPartialServer returns the shards that are left, if err is due to the others. Otherwise it returns nil.
+// newPartialServer returns a partialServer if err is an availability error and some, but not all, shards are down.
+// Otherwise it returns nil.
 func newPartialServer(ctx context.Context, s Server, err error) *partialServer {
 	if !Undecided(err) {
 		return nil
@@ -87,7 +88,8 @@ func (s *partialServer) Do(ctx context.Context, commands ...[]string) ([]resp.Re
 	return replies, nil
 }
 
-// placeholderReply returns the reply to a command that needs a shard which is down, and otherwise one without a Kind.
+// placeholderReply returns an empty result for a command that needs an unavailable shard. For other commands, it
+// returns the zero Reply.
 func (s *partialServer) placeholderReply(c []string) resp.Reply {
 	switch {
 	case c[0] == "DBSIZE":

@@ -10,27 +10,27 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// target is what an operator means by NAME:CALLER. The caller is a key, an address, a network, or a value such as
-// an API key that rules count under keys of their own.
+// target is the resolved form of an operator's NAME:CALLER argument. The caller is a key, an address, a network, or
+// a value such as an API key that rules count under keys of their own.
 type target struct {
 	id     string // NAME:CALLER in its canonical spelling
-	name   string // of the policy or rule; empty if there is none
+	name   string // the name of the policy or rule; empty if there is none
 	caller string
 
 	network      netip.Prefix // valid if the caller is an address or a network
-	from         netip.Prefix // the same, or the address within a rule's key
-	isFullKey    bool         // the caller is written as a rule's key, so it stands for no others
+	from         netip.Prefix // equal to network, or the address inside a rule's key
+	isFullKey    bool         // caller is a rule's complete key, so it is not expanded to other keys
 	forms        keyForms
 	ruleKeys     []string // the keys at which rules count this caller alone
 	legacy       bool     // the server has no RULES, FROM or networks
-	sameNameRule string   // a rule that has the name too, and was not chosen
+	sameNameRule string   // a rule that has the same name, but was not chosen
 
-	tiers       []tier // of the policy; nil if it has none
-	typedTier   string // as in quota@pro:acme, for a counter that does not tell its own
-	policyScale int64  // percent; 0: none
+	tiers       []tier // the policy's tiers; nil if it has none
+	typedTier   string // "pro" in quota@pro:acme; used if the counter does not identify its tier
+	policyScale int64  // SCALE in percent; 0 if unscaled
 }
 
-// resolveTarget finds the target of a key as it was typed. A key that is in use always stands for itself.
+// resolveTarget resolves a key that an operator has typed. If exactly that key is in use, it is taken literally.
 func resolveTarget(ctx context.Context, s Server, typed string) (target, error) {
 	literal := target{id: typed}
 	name, caller, _ := strings.Cut(typed, ":")
@@ -88,7 +88,7 @@ func resolveTarget(ctx context.Context, s Server, typed string) (target, error) 
 	return t, err
 }
 
-// canonicalizeAddress gives an address its canonical spelling.
+// canonicalizeAddress rewrites t.caller in canonical form if it is an address, and updates t.id.
 func (t *target) canonicalizeAddress() error {
 	n, err := parseAddress(t.caller)
 	if _, parts := t.forms.match(t.caller); n.IsValid() && parts == nil && !(t.legacy && t.caller == ipRuleKey(n)) {
@@ -137,7 +137,7 @@ func hasOwnOverride(inspected fields) bool {
 	return inspected.text("override") != "" && inspected.text("override_key") == ""
 }
 
-// trimPolicy is a key of the target's policy without the name.
+// trimPolicy returns key without the target's policy or rule prefix.
 func (t *target) trimPolicy(key string) string { return strings.TrimPrefix(key, t.name+":") }
 
 // isMultiCallerNetwork reports whether the target is a network whose addresses are counted separately.
@@ -145,8 +145,8 @@ func (t *target) isMultiCallerNetwork() bool {
 	return t.network.IsValid() && !t.network.IsSingleIP() && !t.isFullKey && len(t.ruleKeys) == 0 && !t.legacy
 }
 
-// ownOverrideKeys returns the keys whose overrides are the target's own. That excludes the /64 in which an IPv6
-// address is counted.
+// ownOverrideKeys returns the keys whose overrides belong to the target rather than being inherited. They exclude
+// the /64 in which an IPv6 address is counted.
 func (t *target) ownOverrideKeys() []string {
 	keys := []string{t.id}
 	if t.network.IsValid() && !t.legacy {
@@ -160,7 +160,7 @@ func (t *target) ownOverrideKeys() []string {
 	return distinct(keys)
 }
 
-// keysToOverride returns the keys on which an override is set so that it applies to the target's requests.
+// keysToOverride returns the keys on which an override must be set to cover the target's requests.
 func (t *target) keysToOverride() []string {
 	if t.network.IsValid() && !t.legacy {
 		return []string{t.id} // the server matches addresses itself
@@ -168,8 +168,8 @@ func (t *target) keysToOverride() []string {
 	return t.knownCounterKeys()
 }
 
-// knownCounterKeys returns the target's counters that are known without a scan. Those of a policy include the key as it
-// is, for callers of LIMIT.
+// knownCounterKeys returns the target's counters that are known without a scan. Under a policy, they include the
+// literal key, which callers of LIMIT use.
 func (t *target) knownCounterKeys() []string {
 	if policy.IsRule(t.name) && len(t.ruleKeys) > 0 {
 		return slices.Clone(t.ruleKeys)
@@ -177,7 +177,7 @@ func (t *target) knownCounterKeys() []string {
 	return append(slices.Clone(t.ruleKeys), t.id)
 }
 
-// peekCommand is the command that decides a request of the target at one of its counters, without charging it.
+// peekCommand returns the LIMIT … PEEK command that checks one of the target's counters without charging it.
 func (t *target) peekCommand(key, tier string) []string {
 	c := []string{"LIMIT", t.name, t.trimPolicy(key), "1", "PEEK"}
 	if tier != "" {
@@ -197,7 +197,7 @@ func (t *target) getLimitCommand(key string) []string {
 	return []string{"POLICY", "GET", t.name}
 }
 
-// distinct drops repetitions and keeps the order.
+// distinct removes duplicates in place, preserving order.
 func distinct(keys []string) []string {
 	seen := map[string]bool{}
 	return slices.DeleteFunc(keys, func(key string) bool {

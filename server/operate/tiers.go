@@ -13,10 +13,11 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// tier is a tier of a policy. The one without a name is the policy's own limit.
+// tier is a policy's tier. An empty name stands for the policy's own limit.
 type tier struct{ name, first, second string }
 
-// parseTiers reads the tiers out of the reply of POLICY GET, after the policy's own limit. It returns nil if there are none.
+// parseTiers returns the policy's own limit followed by its tiers, from a POLICY GET reply. It returns nil if the
+// policy has no tiers.
 func parseTiers(described fields) []tier {
 	own := parseLimitSpec(described.text("algorithm"), described)
 	args := append([]string{own.algorithm, own.first, own.second}, strings.Fields(described.text("tiers"))...)
@@ -37,8 +38,8 @@ func listTiers(p *policy.Policy) []tier {
 	return all
 }
 
-// resolveTieredTarget is resolve for a key that is typed as a check names it: quota@pro:acme is counted at quota:acme. found is
-// false if there is no such policy, or if the typed key is in use, since q@example.com:login is a legal key.
+// resolveTieredTarget resolves a key that is typed with a tier: quota@pro:acme is counted at quota:acme. found is
+// false if there is no such policy, or if the typed key itself is in use, since q@example.com:login is a legal key.
 func resolveTieredTarget(ctx context.Context, s Server, typed string) (t target, found bool, err error) {
 	word, caller, _ := strings.Cut(typed, ":")
 	name, tier, found := policy.CutTier([]byte(word))
@@ -46,7 +47,7 @@ func resolveTieredTarget(ctx context.Context, s Server, typed string) (t target,
 		return t, false, nil
 	}
 	used, err := isKeyInUse(ctx, s, typed)
-	if used || (err != nil && err != Error(errNoKeyPermission)) { // no ACL pattern contains a tier
+	if used || (err != nil && err != Error(errNoKeyPermission)) { // a permission error is expected, because ACL key patterns contain no tiers
 		return t, false, err
 	}
 	t, err = resolveTarget(ctx, s, string(name)+":"+caller)
@@ -54,12 +55,12 @@ func resolveTieredTarget(ctx context.Context, s Server, typed string) (t target,
 	return t, t.name == string(name), err
 }
 
-// peekResult is how a request at a counter would be decided under the tier of its last check.
+// peekResult is the decision that a request at a counter would get, under the tier of the counter's last check.
 type peekResult struct {
-	resp.Reply        // of LIMIT
+	resp.Reply        // the LIMIT reply
 	tier       tier   // zero without tiers
-	assumed    bool   // the counter does not tell the tier
-	deniedBy   []tier // those of the possible tiers that would deny it
+	assumed    bool   // tier is a guess, because the counter does not identify it
+	deniedBy   []tier // the possible tiers that would deny the request
 }
 
 func (v *peekResult) reason() string { return itemAt(v.Reply, 5).Text }
@@ -67,12 +68,14 @@ func (v *peekResult) reason() string { return itemAt(v.Reply, 5).Text }
 // isOverLimit reports whether the limit itself denies the request.
 func (v *peekResult) isOverLimit() bool { return v.reason() == "quota" || v.reason() == "reduced" }
 
-// hasEffectiveLimit reports whether the key's limit has decided. The reply to an exempt or blocked request lacks its raises.
+// hasEffectiveLimit reports whether the reply holds the key's effective limit. For an exempt or blocked key, the
+// limit in the reply omits raises.
 func (v *peekResult) hasEffectiveLimit() bool {
 	return v.reason() == "ok" || v.reason() == "shadow" || v.isOverLimit()
 }
 
-// possibleTiers returns the tiers under which a counter may be checked next. assumed is true unless that is certain.
+// possibleTiers returns the tiers under which a counter may be checked next. assumed is true if the tier is
+// uncertain.
 func (t *target) possibleTiers(inspected fields) (possible []tier, assumed bool) {
 	if t.tiers == nil {
 		return []tier{{}}, false
@@ -81,7 +84,7 @@ func (t *target) possibleTiers(inspected fields) (possible []tier, assumed bool)
 		return t.tiers[:1], false // the tier does not matter
 	}
 	last, told := inspected["tier"]
-	known := told && (last.Text != "" || inspected.text("limit") != "") // without a counter, the server says "" too
+	known := told && (last.Text != "" || inspected.text("limit") != "") // the server also reports an empty tier for a key without a counter
 	name := t.typedTier
 	if known {
 		name = last.Text
@@ -93,9 +96,10 @@ func (t *target) possibleTiers(inspected fields) (possible []tier, assumed bool)
 	return t.tiers, true
 }
 
-// peekAll decides a request at each of the counters, whose states are replies of INSPECT, and returns the server's
-// time after that. If the tier of one is unknown, it takes the lowest that has the limit of the last check, or else the
-// highest. So no paying customer is judged by the free plan.
+// peekAll checks each counter without charging it, and also returns the server's time afterwards. states holds the
+// counters' INSPECT replies. If a counter's tier is unknown, peekAll assumes the lowest tier whose limit is at
+// least the last check's limit, or else the highest tier. This avoids evaluating a paying customer under the free
+// plan.
 func (t *target) peekAll(ctx context.Context, s Server, keys []string, states []fields) (all []peekResult, nowMs int64, err error) {
 	var commands [][]string
 	for i, key := range keys {
@@ -138,7 +142,8 @@ func (t *target) peekAll(ctx context.Context, s Server, keys []string, states []
 	return all, parseTimeMs(replies[0]), nil
 }
 
-// computeEffectiveLimit finds the limit that the key has beneath any block: with its tier, raises and grants.
+// computeEffectiveLimit sets k.spec to the key's limit including its tier, raises and grants, and ignoring any
+// block.
 func (k *keyInspector) computeEffectiveLimit() {
 	inspected, v := k.override, &k.verdict
 	k.Tier, k.TierUnknown, k.Granted = v.tier.name, v.assumed, inspected.number("granted")
@@ -174,14 +179,14 @@ func (k *keyInspector) limitForTier(t tier, layers []fields) limitSpec {
 	return s.withLayers(layers)
 }
 
-// sortTiers returns the tiers from the lowest limit up, and so the policy's own first.
+// sortTiers returns the tiers in ascending order of limit, which puts the policy's own limit first.
 func (t *target) sortTiers() []tier {
 	return slices.SortedStableFunc(slices.Values(t.tiers), func(a, b tier) int {
 		return cmp.Compare(limitSpec{first: a.first}.limit(), limitSpec{first: b.first}.limit())
 	})
 }
 
-// findEqualTiers returns the tiers that have the limit of the one which the figures are for.
+// findEqualTiers returns all tiers that have the same limit as the reported tier.
 func (k *keyInspector) findEqualTiers() []tier {
 	last := k.verdict.tier
 	return slices.DeleteFunc(slices.Clone(k.tiers), func(t tier) bool { return t.first != last.first || t.second != last.second })
@@ -224,7 +229,7 @@ func tierNames(all []tier) (names []string) {
 	return names
 }
 
-// describeTiers names alternatives within a sentence: tier pro or team.
+// describeTiers returns a phrase such as "tier pro or team".
 func describeTiers(all []tier) string { return "tier " + strings.Join(tierNames(all), " or ") }
 
 // String names the tier within a sentence.
@@ -236,7 +241,7 @@ func (t tier) String() string {
 }
 
 // LookForUnknownTiers warns if the key is denied by its policy's own limit while checks name a tier that the policy
-// lacks. The server keeps one recent sample of those, and not its key.
+// lacks. The server keeps one recent sample of such checks, without the key.
 func (k *Key) LookForUnknownTiers(ctx context.Context, s Server) {
 	if !k.inspector.verdict.isOverLimit() || k.Tier != "" || slices.ContainsFunc(overrideLayers(k.inspector.override), isAbsoluteLimit) {
 		return
@@ -252,7 +257,8 @@ func (k *Key) LookForUnknownTiers(ctx context.Context, s Server) {
 	}
 }
 
-// warnOfUnknownTier says what the figures assume, and under which tiers the key is denied if that differs.
+// warnOfUnknownTier warns that the report assumes a tier. If only some tiers would deny the key, the warning lists
+// them.
 func (k *keyInspector) warnOfUnknownTier() {
 	if !k.TierUnknown || k.isMultiCallerNetwork() {
 		return

@@ -9,15 +9,16 @@ import (
 	"strings"
 )
 
-// Unblock ends the blocks and bans of a key, a caller, an address or a network. Unless it has a block, it also resets
-// those of its counters that would still deny, but never a prepaid balance. It is an error if nothing is known of it, or
-// if the block of another, such as its network, still applies.
+// Unblock ends the blocks and bans of a key, a caller, an address or a network. If there was no block, it also
+// resets the counters that would still deny requests, but never a prepaid balance. It returns an error if the key
+// is unknown, or if an inherited block, such as a network's, still applies.
 func Unblock(ctx context.Context, s Server, key string) error {
 	_, err := Lift(ctx, s, key, false)
 	return err
 }
 
-// Lift is Unblock, and returns how many used units it has forgotten. With reset it forgets those of all counters.
+// Lift is like Unblock, but also returns the units of usage that were reset. If reset is true, it resets all of the
+// key's counters.
 func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, err error) {
 	k, err := Look(ctx, s, key)
 	if err != nil {
@@ -26,7 +27,7 @@ func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, 
 	return k.Lift(ctx, s, reset)
 }
 
-// Lift is the function Lift for a key that has just been looked at.
+// Lift unblocks like the function Lift, for a Key that Look has just returned.
 func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err error) {
 	found, err := k.inspector.unblock(ctx, s, reset)
 	if err == nil && !found && !k.Known() {
@@ -35,16 +36,17 @@ func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err
 	return k.Forgot, err
 }
 
-// ConfirmQuotaReset makes Lift call confirm before it forgets the usage of a calendar quota. If that returns an error,
-// the usage stays, and Lift returns the error.
+// ConfirmQuotaReset makes Lift call confirm before resetting the usage of a calendar quota. If confirm returns an
+// error, Lift keeps the usage and returns that error.
 func (k *Key) ConfirmQuotaReset(confirm func() error) { k.inspector.confirmReset = confirm }
 
-// hasCalendarQuota reports whether a reset would forget the count of a calendar quota, even one that an edit has converted.
+// hasCalendarQuota reports whether a reset would discard a calendar quota's count, including a count that was saved
+// when an edit changed the limit.
 func (k *keyInspector) hasCalendarQuota() bool {
 	return k.Algorithm == "calendar-window" || k.stored.number("saved") > 0
 }
 
-// SayForgotten adds to the explanation of a key that a change has just forgotten so many used units.
+// SayForgotten records in k.Forgot and k.Why that a change has just reset the given units of usage.
 func (k *Key) SayForgotten(units int64) {
 	k.Forgot = units
 	if units > 0 {
@@ -62,9 +64,10 @@ func (k *keyInspector) runReset(ctx context.Context, s Server) error {
 	return err
 }
 
-// unblock reports whether it has found a block or a counter, and adds what it forgets to k.Forgot.
+// unblock implements Lift. It reports whether it found a block or a counter, and adds the usage that it resets to
+// k.Forgot.
 func (k *keyInspector) unblock(ctx context.Context, s Server, reset bool) (found bool, err error) {
-	if k.Algorithm == "" { // the limit of a value of Redis is unknown, so only deleting it is sure to help
+	if k.Algorithm == "" { // a Redis value has no known limit, so only deleting the value is sure to help
 		return false, runUntilError(ctx, s, deleteCommands([]string{k.key}))
 	}
 	if k.Policy == "" {
@@ -115,13 +118,14 @@ func (k *keyInspector) unblock(ctx context.Context, s Server, reset bool) (found
 	return found, k.checkNoInheritedBlock(ctx, s)
 }
 
-// isResetIneffective reports whether a reset would give the target nothing back.
+// isResetIneffective reports whether the target has a prepaid balance, which a reset would not refill.
 func (k *keyInspector) isResetIneffective() bool {
 	return k.policyLimit.isLifetime() || (k.isPrepaid() && len(k.Counters) <= 1)
 }
 
-// unban ends the bans of counters. An older server, or an ACL written for one, ends a ban only with its key. Usage is
-// then charged again. Leases cannot be, so their ban stays unless freeLeases is set. Nor can the grants of a balance.
+// unban ends the bans of the given counters. If an older server or ACL rejects UNBAN, it deletes the key instead
+// and charges the usage again. Leases cannot be restored this way, so a concurrency limit stays banned unless
+// freeLeases is set. A lifetime balance stays banned too, because its grants cannot be restored.
 func (k *keyInspector) unban(ctx context.Context, s Server, banned []string, freeLeases bool) (err error) {
 	for i := 0; err == nil && i < len(banned); i++ {
 		_, err = runCommands(ctx, s, []string{"UNBAN", banned[i]})
@@ -140,7 +144,7 @@ func (k *keyInspector) unban(ctx context.Context, s Server, banned []string, fre
 	return err
 }
 
-// recreateCounter deletes a counter and charges what it had used again.
+// recreateCounter deletes a counter, and then charges its previous usage again.
 func (k *keyInspector) recreateCounter(ctx context.Context, s Server, key string) error {
 	states, err := inspectKeys(ctx, s, []string{key})
 	if err != nil {
@@ -154,11 +158,11 @@ func (k *keyInspector) recreateCounter(ctx context.Context, s Server, key string
 		return fmt.Errorf("the ban of %s stays, because without UNBAN its saved count would be reset: give this user +unban", Escape(key))
 	}
 	charge := parseLimitSpec(algorithmByType[f.text("kind")], f).peekCommand(key, f.number("used"))
-	if charge == nil { // a calendar window has no command but LIMIT
+	if charge == nil { // only LIMIT can charge a calendar window
 		charge = k.peekCommand(key, "")
 		charge[3] = strconv.FormatInt(f.number("used"), 10)
 	}
-	if mode := 3 + slices.Index(charge[3:], "PEEK"); charge[0] == "LEAK" { // it has no FORCE
+	if mode := 3 + slices.Index(charge[3:], "PEEK"); charge[0] == "LEAK" { // LEAK has no FORCE option
 		charge = charge[:mode]
 	} else {
 		charge[mode] = "FORCE"
@@ -166,7 +170,8 @@ func (k *keyInspector) recreateCounter(ctx context.Context, s Server, key string
 	return runUntilError(ctx, s, [][]string{{"DEL", key}, charge})
 }
 
-// resetExhaustedCounters forgets those of the counters whose limit denies a request now. states are their replies of INSPECT.
+// resetExhaustedCounters resets the counters whose limit would deny a request now. states holds their INSPECT
+// replies.
 func (k *keyInspector) resetExhaustedCounters(ctx context.Context, s Server, keys []string, states []fields) error {
 	var spent []string
 	for from := 0; from < len(keys); from += scanCount {
@@ -184,7 +189,7 @@ func (k *keyInspector) resetExhaustedCounters(ctx context.Context, s Server, key
 	return k.resetCounters(ctx, s, spent)
 }
 
-// resetCounters deletes counters, and adds what they had used to k.Forgot.
+// resetCounters deletes the counters, and adds their usage to k.Forgot.
 func (k *keyInspector) resetCounters(ctx context.Context, s Server, keys []string) error {
 	if len(keys) > 0 && k.confirmReset != nil && k.hasCalendarQuota() {
 		if err := k.confirmReset(); err != nil {

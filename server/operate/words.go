@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// formatNumber writes n with commas: 24,180.
+// formatNumber formats n with thousands separators, as in 24,180.
 func formatNumber(n int64) string {
 	text := strconv.FormatInt(n, 10)
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
@@ -15,7 +15,7 @@ func formatNumber(n int64) string {
 	return text
 }
 
-// formatOccurrences writes how often something happened.
+// formatOccurrences returns "once", "twice" or "n times".
 func formatOccurrences(n int64) string {
 	switch n {
 	case 1:
@@ -38,7 +38,7 @@ var timeUnits = []struct {
 	{1, "ms", "a millisecond", "milliseconds"},
 }
 
-// Span writes how long something takes in its two largest units: 7 min 10 s.
+// Span formats a duration in its two largest units, as in "7 min 10 s".
 func Span(ms int64) string {
 	if ms >= 10_000 {
 		ms = (ms + 500) / 1000 * 1000
@@ -60,7 +60,7 @@ func Span(ms int64) string {
 	return fmt.Sprintf("%d ms", max(ms, 0))
 }
 
-// formatPeriod writes a length that somebody has chosen: a minute, 10 minutes, 90 seconds.
+// formatPeriod formats a configured period exactly, as in "a minute", "10 minutes" or "90 seconds".
 func formatPeriod(ms int64) string {
 	for _, u := range timeUnits {
 		if ms >= u.ms && ms%u.ms == 0 {
@@ -73,7 +73,7 @@ func formatPeriod(ms int64) string {
 	return Span(ms)
 }
 
-// formatRatePeriod writes the period of a rate: "a minute", "in 250 milliseconds".
+// formatRatePeriod formats the period of a rate, as in "a minute" or "in 250 milliseconds".
 func formatRatePeriod(ms int64) string {
 	if text := formatPeriod(ms); strings.HasPrefix(text, "a") {
 		return text
@@ -81,7 +81,7 @@ func formatRatePeriod(ms int64) string {
 	return "in " + formatPeriod(ms)
 }
 
-// formatInterval writes how long it takes each time: "minute", "600 ms".
+// formatInterval formats a duration to follow the word "every", as in "minute" or "600 ms".
 func formatInterval(ms int64) string {
 	if text, one := strings.CutPrefix(strings.Replace(formatPeriod(ms), "an ", "a ", 1), "a "); one {
 		return text

@@ -24,11 +24,11 @@ type visitor struct {
 	password string
 }
 
-// authenticate returns who may look at keys, and try to change one if it is a POST. Its commands are then checked like any
-// client's. If ok is false, it has sent the answer.
+// authenticate returns the user who may read keys or, for a POST, attempt a change. The ACL still checks each of
+// the user's commands. If ok is false, an error response has been written.
 func (a *accessControl) authenticate(w http.ResponseWriter, r *http.Request, mounted bool) (v visitor, ok bool) {
 	if r.Method == http.MethodPost {
-		// A page of another site can send neither this type nor our origin.
+		// CSRF protection: a cross-site page can send neither this content type nor our origin.
 		if kind, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";"); strings.TrimSpace(kind) != "application/json" {
 			writeError(w, http.StatusUnsupportedMediaType, "A change needs the header Content-Type: application/json.")
 			return v, false
@@ -47,7 +47,7 @@ func (a *accessControl) authenticate(w http.ResponseWriter, r *http.Request, mou
 		writeError(w, http.StatusUnauthorized, "Keys need the password.")
 		return v, false
 	}
-	// All browsers take turns together, because a proxy would hide their addresses anyway.
+	// All browsers share one login throttle, because a proxy would hide their addresses anyway.
 	user, err := users.Login([]byte(name), []byte(password), "admin UI", acl.Client{Addr: r.RemoteAddr, User: acl.Default})
 	if err == nil {
 		return visitor{user, password}, !user.NoPass() || a.allowWithoutPassword(w, r, mounted)
@@ -61,7 +61,8 @@ func (a *accessControl) authenticate(w http.ResponseWriter, r *http.Request, mou
 	return v, false
 }
 
-// allowWithoutPassword is allow for a request that has proved nothing.
+// allowWithoutPassword reports whether an unauthenticated request may access keys. If not, it writes an error
+// response.
 func (a *accessControl) allowWithoutPassword(w http.ResponseWriter, r *http.Request, mounted bool) bool {
 	switch {
 	case !mounted && isLocalRequest(r), a.node.Unprotected.Load() && hostHeaderAddr(r).IsValid():
@@ -74,7 +75,7 @@ func (a *accessControl) allowWithoutPassword(w http.ResponseWriter, r *http.Requ
 	return false
 }
 
-// parseCredentials returns those of Basic authentication, or a Bearer token as the default user's password.
+// parseCredentials returns the request's Basic credentials, or its Bearer token as the default user's password.
 func parseCredentials(r *http.Request) (name, password string, given bool) {
 	if name, password, ok := r.BasicAuth(); ok {
 		return cmp.Or(name, acl.Default), password, true
@@ -88,7 +89,8 @@ func (a *accessControl) needsLogin() bool {
 	return !a.node.Users.Open() || a.node.Users.Current().Find(acl.Default).Rights() != nil
 }
 
-// isLocalRequest says whether a request comes from a browser on this machine, and not from a proxy here, which adds headers.
+// isLocalRequest reports whether r comes directly from a browser on this machine. A local proxy is recognized by
+// its forwarding headers.
 func isLocalRequest(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || !from.Addr().Unmap().IsLoopback() || !r.ProtoAtLeast(1, 1) {
@@ -102,8 +104,8 @@ func isLocalRequest(r *http.Request) bool {
 	return hostHeaderAddr(r).IsLoopback()
 }
 
-// hostHeaderAddr is the address in the browser's address bar. It is not valid for a name other than localhost: a website could
-// otherwise point its own name at this server and read the answers.
+// hostHeaderAddr returns the IP address in the Host header. For any host name other than localhost, it returns the
+// zero Addr, to prevent DNS rebinding attacks.
 func hostHeaderAddr(r *http.Request) netip.Addr {
 	host := (&url.URL{Host: r.Host}).Hostname()
 	if strings.EqualFold(host, "localhost") {

@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// diffCache keeps the replies of REVISION DIFF for a minute. The page of a denied key asks every second, and for each
+// diffCache keeps the replies of REVISION DIFF for a minute. The UI polls a denied key every second, and for each
 // reply the server parses the files of two revisions.
 type diffCache struct {
 	mu      sync.Mutex

@@ -15,10 +15,11 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// maxBody is the longest question that is read, bytes: a key has 4 KiB, and four letters for a byte at most.
+// maxBody is the maximum size of a request body, in bytes. A key has up to 4 KiB, and escaping expands each byte to
+// at most four characters.
 const maxBody = 32 << 10
 
-// serveKeys answers those who may see keys.
+// serveKeys serves /api/top, /api/keys and /api/key to an authenticated visitor.
 func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 	server := operate.Node{Server: p.node, Addr: r.RemoteAddr, Password: who.password}
 	if who.Name != acl.Default {
@@ -33,7 +34,7 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 		return
 	}
 	switch {
-	case r.URL.Path == "/api/top" && (who.Rights() != nil || server.DB != 0): // the shared answer has everybody's keys of database 0
+	case r.URL.Path == "/api/top" && (who.Rights() != nil || server.DB != 0): // bypass the cache, which holds the unfiltered keys of database 0
 		if !p.work.runExclusive(r, func() { v, err = operate.Top(r.Context(), server) }) {
 			return
 		}
@@ -76,15 +77,15 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 	writeJSON(w, v)
 }
 
-// keyView is a key, and whether the visitor may only look at it.
+// keyView is the JSON response for a key. ReadOnly means that the visitor may not change the key.
 type keyView struct {
 	*operate.Key
 	ReadOnly bool   `json:"read_only,omitempty"`
-	Said     string `json:"said,omitempty"` // what a grant has done
+	Said     string `json:"said,omitempty"` // the result message of a grant
 }
 
-// addKeyDiagnostics looks for unknown tiers, for revisions and in other databases. It skips a visitor who lacks the commands for that, because
-// the page asks every second and would fill the ACL log.
+// addKeyDiagnostics adds hints about unknown tiers, recent revisions and usage in other databases. It skips any
+// command that the visitor may not run, because the UI polls every second and would flood the ACL log.
 func (p *Page) addKeyDiagnostics(ctx context.Context, k *operate.Key, server operate.Node, who visitor) {
 	if !who.Runs(p.node.Commands.Named([]byte("info"))) {
 		return
@@ -98,13 +99,14 @@ func (p *Page) addKeyDiagnostics(ctx context.Context, k *operate.Key, server ope
 	}
 }
 
-// mayReadRevisions is false too on a server that has no REVISION.
+// mayReadRevisions reports whether the visitor may run REVISION LIST and REVISION DIFF. It returns false if the
+// server lacks these commands.
 func (p *Page) mayReadRevisions(who visitor) bool {
 	list := p.node.Commands.Named([]byte("revision|list"))
 	return list != nil && who.Runs(list) && who.Runs(p.node.Commands.Named([]byte("revision|diff")))
 }
 
-// newKeyView leaves out the actions that cannot be of use to the visitor.
+// newKeyView returns the response for k, with its actions filtered by the visitor's permissions.
 func (p *Page) newKeyView(k *operate.Key, who visitor) *keyView {
 	runs := func(name string) bool {
 		return who.MayWrite([]byte(k.Key)) && who.Runs(p.node.Commands.Named([]byte(name)))
@@ -119,17 +121,18 @@ func (p *Page) newKeyView(k *operate.Key, who visitor) *keyView {
 	return &keyView{Key: k, ReadOnly: !changes && (!grants || len(k.Actions) == 0)}
 }
 
-// errChanged keeps one operator from ending the block of another without knowing of it.
+// errChanged rejects an action that is based on a stale view, so that an operator cannot unknowingly end another
+// operator's block.
 var errChanged = errors.New("somebody else has changed this key meanwhile: look at it again")
 
-// handleKeyAction changes a key and shows it as it is afterwards.
+// handleKeyAction runs the action in the request body, and returns the updated key.
 func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server operate.Node, who visitor) (*keyView, error) {
 	var change struct {
 		Key, Action string
-		Limit, For  string  // of a raise; without Limit, the one that the action describes
-		Units, ID   string  // of a grant. Units are text, as they were typed
-		Keep        bool    // of a grant
-		Exception   *string // the texts of the layers that whoever presses the button sees, one a line
+		Limit, For  string  // for a raise; if both are empty, the proposed raise is used
+		Units, ID   string  // for a grant; Units is the text as typed
+		Keep        bool    // for a grant: keep the units until they are spent
+		Exception   *string // the overrides that the user saw, one per line, to detect concurrent changes
 	}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&change); err != nil {
 		return nil, errors.New(`the body must be {"key": …, "action": …}`)
@@ -142,14 +145,14 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 		attrs = append(attrs, "units", change.Units, "id", change.ID, "keep", change.Keep)
 	}
 	if via := r.Header.Get("X-Forwarded-For"); via != "" {
-		attrs = append(attrs, "forwarded_for", via) // as the proxy says, or whoever wrote it
+		attrs = append(attrs, "forwarded_for", via) // untrusted: any client can set this header
 	}
-	ctx := context.WithoutCancel(r.Context()) // a change has several steps
+	ctx := context.WithoutCancel(r.Context()) // a change has several steps, and must finish even if the client disconnects
 	k, err := operate.Look(ctx, server, change.Key)
 	said := ""
 	switch {
 	case err != nil:
-	case change.Action == "grant": // it changes no override, and a retry must get through
+	case change.Action == "grant": // no staleness check: a grant changes no override, and a retry must not be rejected
 		said, err = applyGrant(ctx, server, k, change.Units, change.ID, change.Keep)
 	case change.Exception != nil && *change.Exception != joinOverrideTexts(k):
 		err = errChanged
@@ -177,7 +180,7 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 	return shown, nil
 }
 
-// joinOverrideTexts returns the texts of a key's overrides, one a line.
+// joinOverrideTexts returns the texts of a key's overrides, one per line.
 func joinOverrideTexts(k *operate.Key) string {
 	var texts []string
 	for _, l := range k.Layers {
@@ -186,7 +189,7 @@ func joinOverrideTexts(k *operate.Key) string {
 	return strings.Join(texts, "\n")
 }
 
-// applyGrant carries out the form of a grant, and says what has happened.
+// applyGrant runs the grant that the UI's form has submitted, and returns the result message.
 func applyGrant(ctx context.Context, server operate.Node, k *operate.Key, amount, id string, keep bool) (said string, err error) {
 	units, err := strconv.ParseInt(amount, 10, 64)
 	if err != nil {

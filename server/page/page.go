@@ -1,6 +1,6 @@
-// Package page serves the admin UI: its static assets and the JSON API behind them. The server's status, policies and
-// rules need no authentication. Reading or changing a key needs the password, or a browser on this machine if there is
-// none.
+// Package page serves the admin UI: its static assets and the JSON API behind them. The server's status, policies
+// and rules need no authentication. Reading or changing a key needs the password, or a browser on this machine if
+// no password is set.
 //
 // Applications should not import it: use AdminHandler of package embedded.
 //
@@ -24,7 +24,7 @@ import (
 //go:embed assets
 var embedded embed.FS
 
-// assets are the files by their paths.
+// assets holds the UI's static files.
 var assets = func() fs.FS {
 	f, err := fs.Sub(embedded, "assets")
 	if err != nil {
@@ -33,7 +33,8 @@ var assets = func() fs.FS {
 	return f
 }()
 
-// securityHeaders allow the page its own files and nothing else: a key that is a piece of HTML can do nothing.
+// securityHeaders restrict the page to its own resources, so that a key containing HTML cannot inject scripts
+// (XSS).
 var securityHeaders = map[string]string{
 	"Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 		"base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -41,31 +42,32 @@ var securityHeaders = map[string]string{
 	"Referrer-Policy":              "no-referrer",
 }
 
-// Page answers browsers. Make one with New.
+// Page is the HTTP handler of the admin UI. Create one with New.
 type Page struct {
 	// Mounted says that the page shares another program's HTTP server. A sidecar or TCP proxy in front of that
-	// connects from loopback and adds no header, so no request counts as local. Set it before serving.
+	// server connects from loopback and adds no header, so no request counts as local. Set it before serving.
 	Mounted bool
 
 	node   *introspect.Server
 	log    *slog.Logger
 	access accessControl
-	begun  time.Time // as now tells it
+	begun  time.Time // the start time, by Page.now
 
 	mu       sync.Mutex
 	history  *history
-	problems map[string]time.Time // since when, by name and title
+	problems map[string]time.Time // when each problem was first seen, by name and title
 	keys     cachedKeyCount
 
 	status, top responseCache
 	diffs       diffCache
-	work        semaphore // searches and lists of policies or rules, which can take all processors from decisions
+	work        semaphore // serializes searches and listings, which could otherwise starve checks of CPU
 }
 
-// semaphore has requests do something one after the other. Its capacity is 1.
+// semaphore serializes work across HTTP requests. Its capacity is 1.
 type semaphore chan struct{}
 
-// runExclusive calls f, unless the client is gone before it is its turn. Then it returns false.
+// runExclusive calls f while holding the semaphore. It returns false without calling f if the request is canceled
+// first.
 func (t semaphore) runExclusive(r *http.Request, f func()) bool {
 	select {
 	case t <- struct{}{}:
@@ -77,7 +79,7 @@ func (t semaphore) runExclusive(r *http.Request, f func()) bool {
 	}
 }
 
-// New makes the page of a node.
+// New returns the admin UI for a node.
 func New(node *introspect.Server, log *slog.Logger) *Page {
 	p := &Page{node: node, log: log, access: accessControl{node: node}, work: make(semaphore, 1), problems: map[string]time.Time{}}
 	p.begun = p.now()
@@ -86,15 +88,15 @@ func New(node *introspect.Server, log *slog.Logger) *Page {
 	return p
 }
 
-// now is the time that TIME tells.
+// now returns the server's time, as the TIME command reports it.
 func (p *Page) now() time.Time { return time.Unix(0, p.node.Wall()) }
 
-// Run takes samples until stop is closed. The caller gives it a goroutine.
+// Run samples the stats periodically until stop is closed. It blocks, so call it in its own goroutine.
 func (p *Page) Run(stop <-chan struct{}) {
 	for n := 0; ; n++ {
 		wait := stepLength
 		if n < 15 {
-			wait = time.Second // a node that has just started finds the others soon, and only counts what they do after that
+			wait = time.Second // sample often at startup, because a peer's decisions are counted only from its first sample on
 		}
 		select {
 		case <-stop:
@@ -106,7 +108,7 @@ func (p *Page) Run(stop <-chan struct{}) {
 	}
 }
 
-// Has says whether the page answers a request. At / it leaves programs that do not ask for HTML to the caller.
+// Has reports whether the admin UI handles r. It handles "/" only if the client accepts HTML.
 func Has(r *http.Request) bool {
 	switch path := r.URL.Path; path {
 	case "/":
@@ -169,7 +171,7 @@ func writeJSON(w http.ResponseWriter, v any) {
 	writeJSONBody(w, http.StatusOK, body)
 }
 
-// writeError writes a sentence that the page shows.
+// writeError writes a JSON error response, whose message the UI displays.
 func writeError(w http.ResponseWriter, status int, message string) {
 	if status == http.StatusUnauthorized { // RFC 9110 requires a challenge; Bearer opens no dialog in browsers
 		w.Header().Set("WWW-Authenticate", `Bearer realm="stint"`)
@@ -181,14 +183,14 @@ func writeError(w http.ResponseWriter, status int, message string) {
 func writeJSONBody(w http.ResponseWriter, status int, body []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // a browser that is gone needs no answer
+	_, _ = w.Write(body) // nothing can be done if the client has disconnected
 }
 
-// minCacheTTL is for how long several tabs get the same answer. One that took long to make is kept for ten times as long
-// as that: with 100,000 exceptions, the list takes 100 ms.
+// minCacheTTL is the minimum time for which a response is cached. A slow response is cached for ten times as long
+// as it took to compute. For example, the listing takes 100 ms with 100,000 overrides.
 const minCacheTTL = 200 * time.Millisecond
 
-// responseCache is an answer that is made once for all tabs that ask at about the same time.
+// responseCache briefly caches one JSON response, so that all polling browser tabs share it.
 type responseCache struct {
 	mu      sync.Mutex
 	expires time.Time
@@ -222,7 +224,7 @@ func (s *responseCache) get(compute func() (any, error)) ([]byte, error) {
 	return s.body, nil
 }
 
-// invalidate has the next one who asks get a new answer.
+// invalidate makes the next request recompute the response.
 func (s *responseCache) invalidate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,21 +13,21 @@ import (
 	"github.com/stint-dev/stint/server/internal/policylint"
 )
 
-// policyList is what the page shows of the policies.
+// policyList is the response of /api/policies.
 type policyList struct {
 	Total    int          `json:"total"`
 	Matched  int          `json:"matched"`
 	Policies []policyView `json:"policies"`
 }
 
-// policyView is a policy with what it did in each of the last minutes.
+// policyView is a policy with its per-minute counts for the last 15 minutes.
 type policyView struct {
 	Name      string `json:"name"`
 	Algorithm string `json:"algorithm"`
-	Spec      string `json:"spec"` // what POLICY SET needs to make the same again
+	Spec      string `json:"spec"` // the POLICY SET args that recreate the policy
 	Limit     int64  `json:"limit"`
-	Rate      int64  `json:"rate,omitempty"` // of buckets, units for each PeriodMs
-	PeriodMs  int64  `json:"period_ms"`      // of the rate, the window or the lease
+	Rate      int64  `json:"rate,omitempty"` // a bucket's refill, in units per PeriodMs
+	PeriodMs  int64  `json:"period_ms"`      // the rate's period, the window's length or the lease's TTL
 	Unit      string `json:"unit"`
 	Shadow    bool   `json:"shadow,omitempty"`
 	Source    string `json:"source"`            // file:line, or POLICY SET
@@ -36,13 +36,13 @@ type policyView struct {
 	Tiers []tierView `json:"tiers,omitempty"`
 
 	Allowed   []int64 `json:"allowed"`
-	Refused   []int64 `json:"refused"`  // under shadow: what would have been
-	Shadowed  []int64 `json:"shadowed"` // those of Refused that passed in shadow mode, which a single check can ask for too
+	Refused   []int64 `json:"refused"`  // denials, including would-be denials in shadow mode
+	Shadowed  []int64 `json:"shadowed"` // the part of Refused that was allowed because the policy or the check was in shadow mode
 	NearLimit int64   `json:"near_limit"`
 	Bans      int64   `json:"bans"`
 }
 
-// tierView is a tier, whose fields take the place of its policy's.
+// tierView is a policy's tier. Its fields replace the corresponding fields of the policyView.
 type tierView struct {
 	Name     string `json:"name"`
 	Limit    int64  `json:"limit"`
@@ -50,11 +50,11 @@ type tierView struct {
 	PeriodMs int64  `json:"period_ms"`
 }
 
-// maxPolicies is how many one answer has at most.
+// maxPolicies caps the "count" parameter of /api/policies.
 const maxPolicies = 1000
 
-// listPolicies are those with match in their names, in the order of sort (refused, near or name), at most count. The one
-// that is open is always among them.
+// listPolicies returns up to "count" policies whose names contain "match", ordered by "sort" (refused, near or
+// name). The policy named by the query parameter "open" is always included.
 func (p *Page) listPolicies(query url.Values) *policyList {
 	p.sampleStats()
 	list := &policyList{Policies: []policyView{}}
@@ -97,7 +97,7 @@ func (p *Page) listPolicies(query url.Values) *policyList {
 		}
 		found = append(found, r)
 	}
-	// They are sorted by name already.
+	// The policies are already sorted by name, and the stable sort keeps that order for ties.
 	slices.SortStableFunc(found, func(a, b ranked) int { return int(min(1, max(-1, b.rank-a.rank))) })
 	list.Matched = len(found)
 	for _, one := range found[:min(len(found), count, maxPolicies)] {
@@ -112,7 +112,7 @@ func (p *Page) listPolicies(query url.Values) *policyList {
 	return list
 }
 
-// newPolicyView describes a policy. p.mu is locked.
+// newPolicyView builds the view of a policy. The caller must hold p.mu.
 func (p *Page) newPolicyView(pol *engine.Policy) policyView {
 	s := policyView{
 		Name: pol.Name, Algorithm: pol.Algorithm(), Spec: strings.Join(pol.Words(), " "),
@@ -141,7 +141,7 @@ func (p *Page) newPolicyView(pol *engine.Policy) policyView {
 		}
 	}
 	if counts := p.history.policies[pol.Name]; counts != nil {
-		first := p.history.minuteIndex() + 1 // the oldest stands behind the newest
+		first := p.history.minuteIndex() + 1 // in the ring buffer, the oldest minute follows the newest
 		for i := range minutes {
 			s.Allowed[i], s.Refused[i] = counts.allowed[(first+i)%minutes], counts.denied[(first+i)%minutes]
 			s.Shadowed[i] = counts.shadowed[(first+i)%minutes]

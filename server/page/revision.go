@@ -6,17 +6,18 @@ import (
 	"github.com/stint-dev/stint/server/health"
 )
 
-// The status needs no password, so it lacks what could tell a secret: an error can quote any part of a file, and the author
-// of a command has the name of a user. Those who may see keys and run INFO get both from /api/revision.
+// /api/status needs no password, so it omits two details that could leak secrets: errors, which can quote any part
+// of a file, and the author of a revision made by a command, which includes a user name. Users who may see keys and
+// run INFO get both from /api/revision.
 
 type revisionView struct {
 	Number int64  `json:"number"`
 	TimeMs int64  `json:"time_ms"`
 	Source string `json:"source"`           // files, apply or rollback
-	Author string `json:"author,omitempty"` // only of files, where it names nodes
+	Author string `json:"author,omitempty"` // set only for the source "files", whose author names nodes rather than users
 }
 
-// redactInfo removes from INFO what the status must not show.
+// redactInfo removes the INFO fields that /api/status must not expose.
 func redactInfo(info health.Info) {
 	for name, detail := range info {
 		if finding, ok := strings.CutSuffix(name, "_detail"); ok && detail != "" && strings.HasPrefix(name, "drift") {
@@ -40,14 +41,14 @@ func (s *status) addRevision(info health.Info) {
 	}
 }
 
-// revisionDetails is what the status withholds.
+// revisionDetails is the response of /api/revision: the details that /api/status redacts.
 type revisionDetails struct {
 	Number int64             `json:"number,omitempty"`
 	Author string            `json:"author,omitempty"`
-	Texts  map[string]string `json:"texts,omitempty"` // of problems and notes, by their titles
+	Texts  map[string]string `json:"texts,omitempty"` // the full texts of problems and notes, by title
 }
 
-// readRevisionDetails is empty for a user who may not run INFO.
+// readRevisionDetails returns the details that /api/status redacts, or the zero value if the user may not run INFO.
 func (p *Page) readRevisionDetails(who visitor) (all revisionDetails) {
 	if !who.Runs(p.node.Commands.Named([]byte("info"))) {
 		return all

@@ -12,7 +12,7 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// ruleList is what the page shows of the rules in force.
+// ruleList is the response of /api/rules.
 type ruleList struct {
 	Total int        `json:"total"`
 	Rules []ruleView `json:"rules"`
@@ -40,10 +40,11 @@ type ruleView struct {
 type ruleLimitView struct {
 	Text string `json:"text"`
 	Fail string `json:"fail,omitempty"` // the failure mode that applies, whether the rule, the policy or --fail sets it
-	Keys string `json:"keys,omitempty"` // the search that finds the keys
+	Keys string `json:"keys,omitempty"` // the search text that finds this limit's keys
 }
 
-// listRules returns the rules in order. With the parameter top, it returns so many of those that have denied most.
+// listRules returns the rules in order. With the query parameter top=N, it returns the N rules with the most
+// denials.
 func (p *Page) listRules(query url.Values) *ruleList {
 	list := &ruleList{Rules: []ruleView{}}
 	if p.node.DescribeRules == nil {

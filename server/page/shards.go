@@ -14,9 +14,9 @@ type shard struct {
 	Slots          int        `json:"slots"`
 	PlannedSlots   int        `json:"planned_slots"`
 	Nodes          int        `json:"nodes"`
-	Leader         string     `json:"leader"` // empty: not known
+	Leader         string     `json:"leader"` // empty if unknown
 	MemoryMiB      chartValue `json:"memory_mib"`
-	MemoryLimitMiB chartValue `json:"memory_limit_mib"` // 0: none
+	MemoryLimitMiB chartValue `json:"memory_limit_mib"` // 0 for no limit
 }
 
 // addShards adds the shards to a status, if there are any.
@@ -52,7 +52,7 @@ func (p *Page) addShards(s *status) {
 	}
 }
 
-// setKeyShard notes which shard has a key.
+// setKeyShard records in k which shard owns the key.
 func (p *Page) setKeyShard(k *operate.Key) {
 	if m := p.node.Shards(); m != nil {
 		k.Locate(func(key string) int { return int(m.Owner[slot.Of([]byte(key))]) })

@@ -12,31 +12,32 @@ import (
 	"github.com/stint-dev/stint/server/health"
 )
 
-// status is what the first screen shows. The names of fields end with their unit. A null in a series means that nothing is known.
+// status is the response of /api/status, which the overview screen shows. Field names end with their unit. A null
+// in a series means no data.
 type status struct {
-	TimeMs  int64  `json:"time_ms"` // unix, as all moments
+	TimeMs  int64  `json:"time_ms"` // Unix time, like all timestamps
 	Node    string `json:"node"`    // empty on a single server
 	Version string `json:"version"`
 	UptimeS int64  `json:"uptime_s"`
 
-	Password bool        `json:"password"`        // is needed to see keys
-	Users    bool        `json:"users,omitempty"` // and a user
-	Deciding bool        `json:"deciding"`        // through this node
+	Password bool        `json:"password"`        // viewing keys requires a password
+	Users    bool        `json:"users,omitempty"` // the login form also asks for a user name
+	Deciding bool        `json:"deciding"`        // checks sent to this node can be decided
 	Problems []problem   `json:"problems"`
 	History  historyView `json:"history"`
 
-	MemoryLimitMiB chartValue `json:"memory_limit_mib"` // 0: none
+	MemoryLimitMiB chartValue `json:"memory_limit_mib"` // 0 for no limit
 	Keys           int64      `json:"keys"`
 	Clients        int        `json:"clients"`
 	ClientsLimit   int        `json:"clients_limit"`
 	Durability     string     `json:"durability"`
-	FlushedMs      int64      `json:"flushed_ms"` // how long ago, with durability interval
+	FlushedMs      int64      `json:"flushed_ms"` // time since the last flush; only with --durability interval
 	Nodes          []node     `json:"nodes"`      // none on a single server
 
 	Revision *revisionView `json:"revision,omitempty"`
-	Notes    []problem     `json:"notes,omitempty"` // drift that is no problem, or none yet
+	Notes    []problem     `json:"notes,omitempty"` // configuration drift that is not, or not yet, a problem
 
-	Shards []shard `json:"shards,omitempty"` // Keys and Nodes are those of this node's
+	Shards []shard `json:"shards,omitempty"` // with shards, Keys and Nodes cover only this node's shard
 }
 
 type problem struct {
@@ -54,20 +55,20 @@ type historyView struct {
 	P50Us         []chartValue `json:"p50_us"`
 	P99Us         []chartValue `json:"p99_us"`
 	MemoryMiB     []chartValue `json:"memory_mib"`
-	Allowed       int64        `json:"allowed"` // in all of this time
+	Allowed       int64        `json:"allowed"` // the total over the whole history
 	Refused       int64        `json:"refused"`
 }
 
 type node struct {
 	Name          string `json:"name"`
 	Addr          string `json:"addr"`
-	Role          string `json:"role"` // leader, voter, non-voter, joining; of this node also candidate
+	Role          string `json:"role"` // leader, voter, non-voter or joining; the local node can also be a candidate
 	Alive         bool   `json:"alive"`
 	BehindEntries uint64 `json:"behind_entries"`
-	HeardMs       int64  `json:"heard_ms"` // at least how long ago; -1: unknown, and so is Alive
+	HeardMs       int64  `json:"heard_ms"` // a lower bound on the time since the last contact; -1 if both this and Alive are unknown
 }
 
-// chartValue is a number of a chart, with six digits at most.
+// chartValue is a number in a chart. It is encoded with at most six significant digits, and NaN as null.
 type chartValue float64
 
 var unknown = chartValue(math.NaN())
@@ -82,8 +83,8 @@ func (f chartValue) MarshalJSON() ([]byte, error) {
 
 func mebibytes(bytes int64) chartValue { return chartValue(float64(bytes) / (1 << 20)) }
 
-// sampleStats adds what has happened lately to the history. It holds p.mu while other nodes answer, for at most half a second,
-// because whoever needs p.mu needs the new sample too.
+// sampleStats adds the latest counts to the history. It holds p.mu while waiting up to half a second for other
+// nodes, because the goroutines that wait for p.mu need the new sample too.
 func (p *Page) sampleStats() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,12 +99,13 @@ func (p *Page) sampleStats() {
 	p.history.add(now, &r)
 }
 
-// detectProblems finds the problems as `stint status` does, and notes since when each is there. It also returns their source.
+// detectProblems finds the same problems as `stint status`, and tracks when each first appeared. It also returns
+// the INFO fields that it examined.
 func (p *Page) detectProblems() ([]problem, health.Info) {
 	now := p.now()
 	info := health.Parse(p.node.Info([][]byte{[]byte("server"), []byte("clients"), []byte("persistence"), []byte("tls"), []byte("cluster"), []byte("revision")}))
 	redactInfo(info)
-	// The sections with these would count all keys.
+	// Fill in these fields directly, because their INFO sections would count all keys.
 	all := p.node.Counts()
 	info["used_memory"], info["maxmemory"] = strconv.FormatInt(all.Memory, 10), strconv.FormatInt(all.MaxMemory, 10)
 	info["used_memory_forecast"] = strconv.FormatInt(all.Memory+all.HistoryGrowth, 10)
@@ -132,7 +134,7 @@ func (p *Page) detectProblems() ([]problem, health.Info) {
 	return found, info
 }
 
-// currentStatus is the status at this moment.
+// currentStatus builds the response of /api/status.
 func (p *Page) currentStatus() *status {
 	now := p.now()
 	p.sampleStats()
@@ -159,7 +161,7 @@ func (p *Page) currentStatus() *status {
 	return s
 }
 
-// singleNodeAddr is the address of a node that keeps a log and is alone.
+// singleNodeAddr is the placeholder Raft address of a standalone node that has a Raft log.
 const singleNodeAddr = "local"
 
 func (s *status) addClusterNodes(c *store.ClusterStatus) {
@@ -184,7 +186,7 @@ func (s *status) addClusterNodes(c *store.ClusterStatus) {
 	slices.SortFunc(s.Nodes, func(a, b node) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// cachedKeyCount is how many keys there were at a time.
+// cachedKeyCount is the result of the latest key count.
 type cachedKeyCount struct {
 	at   time.Time
 	took time.Duration
@@ -192,10 +194,11 @@ type cachedKeyCount struct {
 	n    int64
 }
 
-// Counting walks over all keys, so it may take a hundredth of the time: after 10 ms of counting comes a second without.
+// recountDelayFactor limits key counting, which scans all keys, to about 1% of the time: a 10 ms count is cached
+// for a second.
 const recountDelayFactor = 100
 
-// countKeys counts all keys, unless that was done lately.
+// countKeys returns the number of keys, from the cache if the last count is recent.
 func (p *Page) countKeys() int64 {
 	p.mu.Lock()
 	last, begun := p.keys, time.Now()
@@ -215,7 +218,7 @@ func (p *Page) countKeys() int64 {
 	return total
 }
 
-// toSentence turns the text after a colon into a sentence of its own.
+// toSentence capitalizes text, and ends it with a period unless it is a question.
 func toSentence(text string) string {
 	if text == "" {
 		return ""

@@ -8,58 +8,58 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// The history is 60 points of 15 s, and 15 minutes for each policy.
+// The history has 60 points of 15 s for the totals, and 15 one-minute counts for each policy.
 const (
 	stepLength     = 15 * time.Second
 	steps          = 60
 	minutes        = 15
 	stepsPerMinute = steps / minutes
-	// Until the newest point has lasted this long, it is shown together with the one before: a rate over
-	// 200 ms says little.
+	// Until the newest point has lasted this long, it is merged with the previous point for display, because a rate
+	// over a very short interval is noisy.
 	minPointDuration = 5 * time.Second
-	// A node is asked once a step, or more often. After a longer time without an answer, what it decided
-	// meanwhile would look like a peak.
+	// Each node is sampled at least once per step. After a gap longer than this, the node's counts for the gap are
+	// dropped, because they would show up as a false spike.
 	maxSampleGap = stepLength * 3 / 2
 )
 
-// statsSample is everything that is read for one point.
+// statsSample is one reading of the stats that feed the history.
 type statsSample struct {
 	nodes []store.NodeCounts
 
-	// The rest is about this node.
+	// The remaining fields cover only the local node.
 	undecided int64 // requests that a failure mode answered
 	times     introspect.Times
 	memory    int64 // bytes
 }
 
-// history turns counts since the start into what happened in each step.
+// history turns cumulative counters into a time series of per-step counts.
 type history struct {
 	begun, last time.Time
-	step        int // since begun, the one that the newest point is about
+	step        int // the step of the newest point, counted from begun
 	points      [steps]point
 	policies    map[string]*series
 
 	seen      map[string]nodeSample // by node
 	undecided int64
-	times     introspect.Times    // as they were last
-	before    [2]introspect.Times // when the newest point began, and the one before it
+	times     introspect.Times    // the latency histogram at the last sample
+	before    [2]introspect.Times // the latency histograms at the start of the newest point and of the previous point
 }
 
-// nodeSample is the last answer of a node.
+// nodeSample is a node's latest reply, with the time of the sample.
 type nodeSample struct {
 	*store.NodeCounts
 	at time.Time
 }
 
-// point is what happened within one step.
+// point holds the stats of one step.
 type point struct {
-	took                       time.Duration // that was watched; 0: nothing is known
+	took                       time.Duration // the time that the samples cover; 0 if there is no data
 	allowed, denied, undecided int64
-	p50, p99                   int64 // ns, 0: no decision
+	p50, p99                   int64 // latency in ns; 0 if there were no decisions
 	memory                     int64 // bytes
 }
 
-// series has what a policy did in each of the last minutes. Minute n is at n modulo 15.
+// series holds a policy's per-minute counts in ring buffers. Minute n is at index n modulo 15.
 type series struct {
 	allowed, denied, shadowed, near, bans [minutes]int64
 }
@@ -68,7 +68,7 @@ func newHistory(now time.Time) *history {
 	return &history{begun: now, last: now, policies: map[string]*series{}, seen: map[string]nodeSample{}}
 }
 
-// add takes a reading. What has happened since the last one belongs to the step of the last one.
+// add records a sample. The counts since the previous sample are attributed to the previous sample's step.
 func (h *history) add(now time.Time, r *statsSample) {
 	p := h.pointAt(h.step)
 	if len(h.seen) == 0 {
@@ -85,7 +85,7 @@ func (h *history) add(now time.Time, r *statsSample) {
 	p.p50, p.p99 = latencyQuantiles(&r.times, &h.before[0])
 	h.last, h.undecided, h.times = now, r.undecided, r.times
 	to := int(now.Sub(h.begun) / stepLength)
-	for h.step = max(h.step, to-2*steps); h.step < to; { // after a long sleep of the machine, what was before is gone
+	for h.step = max(h.step, to-2*steps); h.step < to; { // skip ahead after a long suspend, since all older points are discarded anyway
 		h.advanceStep()
 		h.pointAt(h.step).memory = r.memory
 	}
@@ -100,7 +100,7 @@ func (h *history) pointAt(step int) *point { return &h.points[(step+steps)%steps
 
 func (h *history) minuteIndex() int { return h.step / stepsPerMinute % minutes }
 
-// advanceStep begins a point, and a minute if it is time.
+// advanceStep starts a new point and, at a minute boundary, a new minute in each policy's series.
 func (h *history) advanceStep() {
 	h.step++
 	*h.pointAt(h.step) = point{}
@@ -117,8 +117,8 @@ func (h *history) advanceStep() {
 	}
 }
 
-// addNodeCounts adds what a node has decided since its last answer. If that is long ago, or there was none, it adds
-// nothing, because nobody knows when the node decided all that.
+// addNodeCounts adds a node's decisions since its previous sample. If that sample is missing or older than
+// maxSampleGap, it adds nothing, because the time of those decisions is unknown.
 func (h *history) addNodeCounts(p *point, at time.Time, now *store.NodeCounts) {
 	last := h.seen[now.Node]
 	h.seen[now.Node] = nodeSample{now, at}
@@ -128,7 +128,7 @@ func (h *history) addNodeCounts(p *point, at time.Time, now *store.NodeCounts) {
 	d := countsDelta(engine.PolicyCounts{Allowed: now.Unnamed[0], Refused: now.Unnamed[1]}, engine.PolicyCounts{Allowed: last.Unnamed[0], Refused: last.Unnamed[1]})
 	p.allowed, p.denied = p.allowed+d.Allowed, p.denied+d.Refused
 	i := 0
-	for _, n := range now.Policies { // both are sorted by name
+	for _, n := range now.Policies { // now.Policies and last.Policies are both sorted by name
 		for i < len(last.Policies) && last.Policies[i].Name < n.Name {
 			i++
 		}
@@ -154,7 +154,8 @@ func (h *history) addNodeCounts(p *point, at time.Time, now *store.NodeCounts) {
 	}
 }
 
-// countsDelta is what was counted between two readings. If a count is lower than before, the node was restarted.
+// countsDelta returns the difference between two samples. If any counter has decreased, the node has restarted, so
+// it returns now unchanged.
 func countsDelta(now, before engine.PolicyCounts) engine.PolicyCounts {
 	d := engine.PolicyCounts{
 		Allowed: now.Allowed - before.Allowed, Refused: now.Refused - before.Refused, Reduced: now.Reduced - before.Reduced, Banned: now.Banned - before.Banned,
@@ -166,13 +167,13 @@ func countsDelta(now, before engine.PolicyCounts) engine.PolicyCounts {
 	return d
 }
 
-// toView is the history as the page has it: the oldest point first, the last is now.
+// toView returns the history in the UI's format, oldest point first.
 func (h *history) toView() (s historyView) {
 	s.StepS = int(stepLength / time.Second)
 	for i := h.step - steps + 1; i <= h.step; i++ {
 		p := *h.pointAt(i)
 		s.Allowed, s.Refused = s.Allowed+p.allowed, s.Refused+p.denied
-		if i == h.step && p.took < minPointDuration && i > 0 { // so little says nothing of a rate
+		if i == h.step && p.took < minPointDuration && i > 0 { // too short for a meaningful rate, so merge it with the previous point
 			before := h.pointAt(i - 1)
 			p.took += before.took
 			p.allowed, p.denied, p.undecided = p.allowed+before.allowed, p.denied+before.denied, p.undecided+before.undecided
@@ -185,7 +186,7 @@ func (h *history) toView() (s historyView) {
 			return chartValue(float64(n) / max(p.took, time.Second).Seconds())
 		}
 		micros := func(ns int64) chartValue {
-			if ns == 0 || p.allowed+p.denied+p.undecided == 0 { // what operators look up is no decision
+			if ns == 0 || p.allowed+p.denied+p.undecided == 0 { // operators' lookups record latency, but are not decisions
 				return unknown
 			}
 			return chartValue(float64(ns) / 1e3)
