@@ -205,7 +205,7 @@ func setOnOffFlag(c *command.ConnCtx, field *bool) bool {
 // Only opt-in tracking is supported. In that mode a client caches nothing without CLIENT CACHING YES, which is
 // rejected, so the server never has to send an invalidation.
 const (
-	errTracking = "ERR CLIENT TRACKING ON needs OPTIN: this server does not announce changed keys"
+	errTracking = "ERR CLIENT TRACKING ON needs OPTIN: this server does not send invalidation messages"
 	errCaching  = "ERR CLIENT CACHING YES is refused: the replies of a limiter must not be cached"
 )
 

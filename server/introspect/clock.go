@@ -66,7 +66,7 @@ func (s *Server) clockCommands() []command.Command {
 				},
 				{
 					Name:    "reset",
-					Summary: "Deletes everything, policies too; for tests, with --enable-debug-command",
+					Summary: "Deletes everything except limits from configuration files; needs --enable-debug-command",
 					Arity:   2, Flags: command.Admin,
 					Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 					Conn: func(c *command.ConnCtx) {

@@ -145,7 +145,7 @@ func TestHelpListsTheSubcommands(t *testing.T) {
 	const want = "*7\r\n+DEBUG <subcommand> [<arg> ...]. Subcommands are:\r\n+CLOCK <ns | REAL>\r\n" +
 		"+    Stops the clock at a time in Unix nanoseconds, or lets it run again; for tests, with --enable-debug-command.\r\n" +
 		"+STAMP\r\n+    Shows the time of the current decisions, in Unix nanoseconds.\r\n" +
-		"+RESET\r\n+    Deletes everything, policies too; for tests, with --enable-debug-command.\r\n"
+		"+RESET\r\n+    Deletes everything except limits from configuration files; needs --enable-debug-command.\r\n"
 	if got != want {
 		t.Errorf("got %q", got)
 	}

@@ -142,7 +142,7 @@ func TestSlowLogShowsOneOfAPipeline(t *testing.T) {
 	s := slowWatcher(1000, 0)
 	conn := newConn(s)
 	s.Observe(conn, requests(t, "THROTTLE a 10 1", "EXISTS b", "EXISTS c"), 0, 2e6)
-	if got, want := strings.Join(s.Slowlog.latest(1)[0].args, "|"), "THROTTLE|a|10|1|... (the first of 3 commands of a pipeline; the time is of all)"; got != want {
+	if got, want := strings.Join(s.Slowlog.latest(1)[0].args, "|"), "THROTTLE|a|10|1|... (the first of 3 commands of a pipeline; the duration is their total)"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
@@ -163,8 +163,8 @@ func TestSlowLogCutsWordsAsRedisDoes(t *testing.T) {
 		len  int
 	}{
 		{32, 1, "30|31", 32}, {33, 1, "30|... (2 more arguments)", 32}, {1000, 1, "30|... (969 more arguments)", 32}, {2, 1, "EXISTS|1", 2},
-		{31, 2, "30|... (the first of 2 commands of a pipeline; the time is of all)", 32},
-		{32, 2, "... (2 more arguments)|... (the first of 2 commands of a pipeline; the time is of all)", 32},
+		{31, 2, "30|... (the first of 2 commands of a pipeline; the duration is their total)", 32},
+		{32, 2, "... (2 more arguments)|... (the first of 2 commands of a pipeline; the duration is their total)", 32},
 	} {
 		got := formatSlowlogArgs(exists, many(c.args), c.n)
 		if len(got) != c.len || strings.Join(got[len(got)-2:], "|") != c.want {

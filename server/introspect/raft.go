@@ -284,7 +284,7 @@ func (s *Server) runRaftRecover(c *command.ConnCtx) {
 		c.W.Error(command.ErrInvalid("action", c.Args[2], "PLAN or CONFIRM"))
 		return
 	case !ok:
-		c.W.Error("ERR this cluster has no quorum recovery")
+		c.W.Error("ERR this cluster does not support quorum recovery")
 		return
 	}
 	var keep []string

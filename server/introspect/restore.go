@@ -39,7 +39,7 @@ func (s *Server) runRaftRestore(c *command.ConnCtx) {
 	case (word == "write") != (len(c.Args) > 3):
 		c.W.Error(command.ErrArity(c.Cmd))
 	case !begun:
-		c.W.Error("ERR no backup is being sent: begin with RAFT RESTORE")
+		c.W.Error("ERR no restore is in progress on this connection: start one with RAFT RESTORE")
 	case word == "commit":
 		replyRestoreResult(c, u.commit())
 		s.endRestoreUpload(id)

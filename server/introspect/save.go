@@ -56,7 +56,7 @@ func (s *Server) saveOrReplyError(c *command.ConnCtx, f func(Persister) error) b
 		}
 		return true
 	case s.Cluster != nil:
-		c.W.Error("ERR there is nothing to save: all that was answered is in the log on disk already. RAFT SNAPSHOT shortens the log")
+		c.W.Error("ERR there is nothing to save: every acknowledged write is already in the Raft log on disk. Use RAFT SNAPSHOT to compact the log")
 	default:
 		c.W.Error("ERR nothing is saved: the server runs with --durability none")
 	}

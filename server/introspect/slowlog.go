@@ -170,7 +170,7 @@ func formatSlowlogArgs(cmd *command.Command, args [][]byte, n int) []string {
 		}
 	}
 	if n > 1 {
-		out = append(out, "... (the first of "+strconv.Itoa(n)+" commands of a pipeline; the time is of all)")
+		out = append(out, "... (the first of "+strconv.Itoa(n)+" commands of a pipeline; the duration is their total)")
 	}
 	return out
 }

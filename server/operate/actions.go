@@ -275,7 +275,7 @@ func (k *Key) Raise(ctx context.Context, s Server, to, period string) error {
 		return ErrAction
 	}
 	if strings.IndexAny(to, "0123456789xX+") != 0 { // rejects OPEN, BLOCK and DAY
-		return fmt.Errorf("%.40q is no limit: want a factor like x3, an addition like +500, or the new limit", to)
+		return fmt.Errorf("invalid limit %.40q: want a factor like x3, an addition like +500, or the new limit", to)
 	}
 	return k.inspector.applyOverride(ctx, s, Rule{Words: []string{to}, For: period, KeepBlock: true})
 }

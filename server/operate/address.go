@@ -112,7 +112,7 @@ func formatAddressHint(text string) string {
 	if n := parseNetwork(text); n.IsValid() {
 		return "write " + formatNetwork(n)
 	}
-	return "write one like 203.0.113.9, 198.51.100.0/24 or 2001:db8::/48"
+	return "write an address or network like 203.0.113.9, 198.51.100.0/24 or 2001:db8::/48"
 }
 
 // isBareAddress reports whether key is an IP address without a policy prefix. A key such as db:2001:db8::1 is

@@ -65,7 +65,7 @@ func findCanonicalCandidateKeys(ctx context.Context, s Server, key string, liter
 		if all, _, err = findCandidateKeys(ctx, s, rest); err != nil {
 			return nil, nil, err
 		}
-		return nil, nil, fmt.Errorf("no policy, inline limit or Envoy domain is named %s; nothing was changed. It can be %s", Escape(name), formatShortList(append(all, literal...)))
+		return nil, nil, fmt.Errorf("no policy, inline limit or Envoy domain is named %s; nothing was changed. Possible keys: %s", Escape(name), formatShortList(append(all, literal...)))
 	}
 	return literal, nil, nil
 }

@@ -93,11 +93,11 @@ func (k *keyInspector) describeOtherCounters(key string, units int64) string {
 func (k *keyInspector) checkGrantable() error {
 	switch {
 	case k.Policy == "":
-		return fmt.Errorf("%s names no policy; nothing was changed. A grant needs the whole key, like quota:acme: stint why finds it", k.Key.Key)
+		return fmt.Errorf("%s names no policy; nothing was changed. A grant needs the whole key, like quota:acme. Use stint why to find the key", k.Key.Key)
 	case policy.IsRule(k.Policy):
 		return fmt.Errorf("%s belongs to no policy, and only a calendar-window policy has grants", k.Key.Key)
 	case k.policyLimit.algorithm != "calendar-window":
-		return fmt.Errorf("%s is no calendar quota, so it has no grants: stint override raises its limit", k.Key.Key)
+		return fmt.Errorf("%s is not a calendar quota, so it cannot receive grants: use stint override to raise its limit", k.Key.Key)
 	case k.isMultiCallerNetwork():
 		return fmt.Errorf("%s is a network, whose callers are counted separately: give one address", k.Key.Key)
 	}
@@ -171,7 +171,7 @@ func (k *keyInspector) keepGrantFlag() string {
 // balanceResetError returns the error for an attempt to reset a prepaid balance, which a reset would not refill.
 func (k *keyInspector) balanceResetError() error {
 	if !k.policyLimit.isLifetime() {
-		return fmt.Errorf("%s has no allowance, and a reset gives no spent grants back; nothing was changed. To raise its balance: stint grant %s UNITS --id ID --keep", k.Key.Key, shellQuoteKey(k.key))
+		return fmt.Errorf("%s has a limit of 0 plus grants, and a reset does not restore spent grants; nothing was changed. To raise its balance: stint grant %s UNITS --id ID --keep", k.Key.Key, shellQuoteKey(k.key))
 	}
-	return fmt.Errorf("%s has a lifetime quota, whose usage is never forgotten; nothing was changed. To raise its balance: stint grant %s UNITS --id ID", k.Key.Key, shellQuoteKey(k.key))
+	return fmt.Errorf("%s has a lifetime quota, whose usage cannot be reset; nothing was changed. To raise its balance: stint grant %s UNITS --id ID", k.Key.Key, shellQuoteKey(k.key))
 }

@@ -20,7 +20,7 @@ func TestEveryAlgorithmIsExplained(t *testing.T) {
 			t.Errorf("%s: a spent limit is shown as %+v", a.Word, k)
 		}
 		if last := len(k.Forecast) - 1; last < 1 || k.Forecast[0].Left != 0 || k.Forecast[last].Left != 2 {
-			t.Errorf("%s: the forecast is %+v: add it to spec.peek or question.steps", a.Word, k.Forecast)
+			t.Errorf("%s: the forecast is %+v: add it to limitSpec.peekCommand or forecaster.forecastFromInspect", a.Word, k.Forecast)
 		}
 		said := false
 		l := keyInspector{Key: k, forecaster: forecaster{spec: limitSpec{algorithm: a.Word, first: "2", second: pace}}}

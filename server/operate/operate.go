@@ -138,7 +138,7 @@ type Action struct {
 type actionFunc func(context.Context, Server) error
 
 // ErrAction is returned for an action that is not available for the key.
-var ErrAction = errors.New("there is no such action for this key now: look at it again")
+var ErrAction = errors.New("this action is not available in the key's current state: reload the key and try again")
 
 // Act runs the action that has this ID.
 func (k *Key) Act(ctx context.Context, s Server, id string) error {

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNoPolicy is returned for a key that belongs to no policy, and therefore cannot have overrides.
-var ErrNoPolicy = errors.New("the key belongs to no policy, and only those of policies can have overrides: its limit is in the callers' requests")
+var ErrNoPolicy = errors.New("the key belongs to no policy, so it cannot have overrides: callers send its limit inline with each request")
 
 // Except sets an override on a key, a caller, an address or a network, as OVERRIDE SET does. It returns an error if
 // the override could not affect any request.
@@ -233,7 +233,7 @@ func (k *keyInspector) checkNoInheritedBlock(ctx context.Context, s Server) erro
 	}
 	now, err := Glance(ctx, s, k.Key.Key)
 	if err == nil && now.inspector.blocked && now.inspector.isOverrideInherited() {
-		return fmt.Errorf("its own override has ended, but %w", now.inspector.inheritedOverrideError())
+		return fmt.Errorf("the key's own override has ended, but %w", now.inspector.inheritedOverrideError())
 	}
 	return err
 }
@@ -268,7 +268,7 @@ func (k *keyInspector) endOverride(ctx context.Context, s Server, keepBlock bool
 	case len(own) == 0 && k.isOverrideInherited():
 		return k.inheritedOverrideError()
 	case len(own) == 0 && k.blocked:
-		return fmt.Errorf("%s has no override but its block. To end that: stint unblock %s", k.Key.Key, shellQuoteKey(k.id))
+		return fmt.Errorf("%s has no override other than a block. To end the block: stint unblock %s", k.Key.Key, shellQuoteKey(k.id))
 	case keepBlock:
 		return k.deleteOverrideLayers(ctx, s, own, "TOP", "KEEPBLOCK")
 	}
@@ -290,8 +290,8 @@ func (k *keyInspector) warnOfShorterPeriod() {
 	}
 	own, overridden := k.policyLimit.windowNs(), k.spec.windowNs()
 	if used := k.state.number("used"); used > 0 && overridden < own {
-		k.warn("The override has a shorter period than its policy, and a key has one count, so its usage of %s is forgotten when that period ends. "+
-			"To keep it, give the override the policy's period: %s.", formatNumber(used), k.policyLimit.second)
+		k.warn("The override has a shorter period than the policy. Both share one counter, so the key's usage of %s is forgotten when the shorter period ends. "+
+			"To keep the usage, give the override the policy's period: %s.", formatNumber(used), k.policyLimit.second)
 	}
 }
 

@@ -53,7 +53,7 @@ func (k *keyInspector) replaceOverride(ctx context.Context, s Server, key string
 	}
 	old := parseFields(replies[0])
 	if isBlock(old) {
-		return fmt.Errorf("%s is blocked, and the server cannot keep a limit beneath a block until all nodes are upgraded: unblock it first", k.Key.Key)
+		return fmt.Errorf("%s is blocked, and the server cannot store both a block and a limit override until all nodes are upgraded: unblock the key first", k.Key.Key)
 	}
 	current := own.withOverride(old)
 	if key == k.key && k.isOverrideInherited() {
@@ -63,14 +63,14 @@ func (k *keyInspector) replaceOverride(ctx context.Context, s Server, key string
 	switch length, timed := limit.ParsePeriod([]byte(r.For)); {
 	case sign == 0:
 	case old.text("override") == "OPEN":
-		return fmt.Errorf("%s is exempt, so it has no limit to raise: give the whole limit instead", k.Key.Key)
+		return fmt.Errorf("%s is exempt, so it has no limit to raise: give an absolute limit instead", k.Key.Key)
 	case sign == 'x' && isTemporary(old): // as on newer servers, repeating a factor does not compound it
 		r.Words = own.withBillingDay(old).multipliedBy(n).overrideArgs()
 	case sign == 'x':
 		r.Words = current.multipliedBy(n).overrideArgs()
 	case timed && isAbsoluteLimit(old) && (!isTemporary(old) || length/1e6 < old.number("override_ms")):
-		return fmt.Errorf("%s has an override of %s, which would end with the addition until all nodes are upgraded: "+
-			"leave the time out, or give the whole limit to replace it", k.Key.Key, current.describe())
+		return fmt.Errorf("%s has an override of %s, which would be lost when this temporary raise expires, because overrides cannot stack until all nodes are upgraded: "+
+			"omit the duration, or give an absolute limit to replace the override", k.Key.Key, current.describe())
 	default:
 		if r.For == "" && isTemporary(old) {
 			r.For = old.text("override_ms") + "ms"

@@ -31,9 +31,9 @@ func (k *keyInspector) checkOverrideHasEffect() error {
 		return fmt.Errorf("%s is a network, and this server is too old to match networks: upgrade it, or give single addresses", k.Key.Key)
 	case !k.matchesNoRule():
 	case len(k.Counters) > 0:
-		return fmt.Errorf("the rules count %s only together with other values: give a whole key, such as %s", Escape(k.caller), shellQuoteKey(k.key))
+		return fmt.Errorf("the rules use %s only as part of composite keys: give a whole key, such as %s", Escape(k.caller), shellQuoteKey(k.key))
 	case policy.IsRule(k.name):
-		return fmt.Errorf("no request has the key %s: %s counts by %s", k.Key.Key, k.Policy, k.forms)
+		return fmt.Errorf("no request can match the key %s: the keys of %s have the form %s", k.Key.Key, k.Policy, k.forms)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (k *keyInspector) canSupersedeOverride() bool {
 // ends that override.
 func (k *keyInspector) inheritedOverrideError() error {
 	if !k.blocked {
-		return fmt.Errorf("%s is under the override of %s. To end that: stint override %s --end", k.Key.Key, Escape(k.overrideKey), shellQuoteKey(k.overrideKey))
+		return fmt.Errorf("%s inherits its override from %s. To end that override: stint override %s --end", k.Key.Key, Escape(k.overrideKey), shellQuoteKey(k.overrideKey))
 	}
 	exempt := ""
 	if address := k.name + ":" + formatNetwork(k.from); k.overrideKey != k.key && k.overrideKey != address {

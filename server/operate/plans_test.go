@@ -247,11 +247,11 @@ func TestAServerWithoutLayersGetsNumbers(t *testing.T) {
 		n.ok(Except(ctx, old, "p:k", Rule{Words: []string{"x10"}, Note: "deal"}))
 		n.ok(Except(ctx, old, "p:k", Rule{Words: []string{"+5"}, KeepBlock: true}))
 		n.has(n.look("p:k").Layers, "[{1005 month 1,005 a month deal 0}]")
-		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"+5"}, For: "1h"}), "would end with the addition")
+		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"+5"}, For: "1h"}), "would be lost when this temporary raise expires")
 		n.has(fmt.Sprint(n.look("p:k").Grant(ctx, old, 5, "a")), "0.5 on all nodes")
 		n.ok(End(ctx, old, "p:k"))
 		n.ok(Except(ctx, old, "p:k", block))
-		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"open"}, KeepBlock: true}), "unblock it first")
+		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"open"}, KeepBlock: true}), "unblock the key first")
 		n.ok(Unblock(ctx, old, "p:k"))
 		n.has(n.look("p:k").Why, "all 100 are left")
 	}

@@ -271,7 +271,7 @@ const (
 )
 
 // ErrPart is returned for a search text that is empty or too long.
-var ErrPart = errors.New("give a part of a key, up to 512 bytes")
+var ErrPart = errors.New("the search text must be 1 to 512 bytes long")
 
 // Search finds keys that contain part, ignoring ASCII case. It first tries cheap lookups: part as a key, part under
 // each policy, and the keys in TOP. Then it scans the keyspace for about 200 ms at most. from is Found.Next of the

@@ -22,7 +22,7 @@ func TestOnlyTheNameAllReachesARoutesSharedCounter(t *testing.T) {
 	n := newNodeWith(t, &rules.Catalog{Requests: web})
 	ctx := t.Context()
 
-	n.has(Except(ctx, n, "route:alice", block), "@route counts by all")
+	n.has(Except(ctx, n, "route:alice", block), "the keys of @route have the form all")
 	n.ok(Except(ctx, n, "route:"+caller, block))
 	n.has(n.request("@route:all", caller), "blocked")
 	n.has(n.request("@route:all", other), "ok")

@@ -171,7 +171,7 @@ func TestInheritedBlock(t *testing.T) {
 		n.has(End(ctx, n, key), advice...)
 	}
 	n.ok(Except(ctx, n, address, block))
-	n.has(Unblock(ctx, n, address), "its own override has ended", net)
+	n.has(Unblock(ctx, n, address), "the key's own override has ended", net)
 	n.ok(Except(ctx, n, address, exempt))
 	n.has(n.request(counter, "198.51.100.7"), "exempt")
 	n.ok(End(ctx, n, address))
@@ -197,7 +197,7 @@ func TestOverridesThatMiss(t *testing.T) {
 	n, ctx := newRulesNode(t), t.Context()
 	n.request("@files:header:X-Api-Key(3)=ann path=/", "::1")
 	for key, want := range map[string]string{
-		"login:alice": "counts by ip=*", "shop:user=7": "shop,user=*", "files:bob": "path=*", "files:ann": "'@files:header:X-Api-Key(3)=ann path=/'",
+		"login:alice": "have the form ip=*", "shop:user=7": "shop,user=*", "files:bob": "path=*", "files:ann": "'@files:header:X-Api-Key(3)=ann path=/'",
 		"api:198.51.100.*": "write 198.51.100.0/24",
 	} {
 		n.has(Except(ctx, n, key, block), want)
@@ -295,5 +295,5 @@ func TestAValueFromTheURIIsFoundAsCallersSpellIt(t *testing.T) {
 	for _, typed := range []string{"users:007", "users:Alice"} {
 		n.has(n.look(typed).inspector.key, key)
 	}
-	n.has(Except(t.Context(), n, "find:query:k=Alice", block), "no request has the key")
+	n.has(Except(t.Context(), n, "find:query:k=Alice", block), "no request can match the key")
 }

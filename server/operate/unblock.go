@@ -31,7 +31,7 @@ func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, 
 func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err error) {
 	found, err := k.inspector.unblock(ctx, s, reset)
 	if err == nil && !found && !k.Known() {
-		err = fmt.Errorf("%s is not denied, and has used nothing: is it the right key? stint why searches for a part of one", k.Key)
+		err = fmt.Errorf("%s is not denied, and has used nothing: is it the right key? Use stint why to search by part of a key", k.Key)
 	}
 	return k.Forgot, err
 }
@@ -152,10 +152,10 @@ func (k *keyInspector) recreateCounter(ctx context.Context, s Server, key string
 	}
 	f := states[0]
 	if grantsCoverOnlyOverage(f) {
-		return fmt.Errorf("the ban of %s stays, because without UNBAN its grants would pay for its usage twice: give this user +unban", Escape(key))
+		return fmt.Errorf("cannot unban %s without the UNBAN command, because recreating the key would charge its grants twice: give this user +unban", Escape(key))
 	}
 	if f.number("saved") > 0 {
-		return fmt.Errorf("the ban of %s stays, because without UNBAN its saved count would be reset: give this user +unban", Escape(key))
+		return fmt.Errorf("cannot unban %s without the UNBAN command, because recreating the key would reset its saved quota usage: give this user +unban", Escape(key))
 	}
 	charge := parseLimitSpec(algorithmByType[f.text("kind")], f).peekCommand(key, f.number("used"))
 	if charge == nil { // only LIMIT can charge a calendar window

@@ -34,7 +34,7 @@ func (a *accessControl) authenticate(w http.ResponseWriter, r *http.Request, mou
 			return v, false
 		}
 		if a.origin.Check(r) != nil {
-			writeError(w, http.StatusForbidden, "Pages of other sites may not change anything here.")
+			writeError(w, http.StatusForbidden, "Cross-origin requests may not change keys.")
 			return v, false
 		}
 	}
@@ -44,7 +44,7 @@ func (a *accessControl) authenticate(w http.ResponseWriter, r *http.Request, mou
 	case users.Open() && !(given && set.FromFile()):
 		return visitor{User: set.Find(acl.Default)}, a.allowWithoutPassword(w, r, mounted)
 	case !given:
-		writeError(w, http.StatusUnauthorized, "Keys need the password.")
+		writeError(w, http.StatusUnauthorized, "A password is required to view or change keys.")
 		return v, false
 	}
 	// All browsers share one login throttle, because a proxy would hide their addresses anyway.
@@ -68,9 +68,9 @@ func (a *accessControl) allowWithoutPassword(w http.ResponseWriter, r *http.Requ
 	case !mounted && isLocalRequest(r), a.node.Unprotected.Load() && hostHeaderAddr(r).IsValid():
 		return true
 	case mounted:
-		writeError(w, http.StatusForbidden, "Inside another application, keys are shown only with a password, because a request through a local proxy looks like a local one. Set one in the embedded server's configuration.")
+		writeError(w, http.StatusForbidden, "When the admin UI is mounted in another application, keys are shown only with a password, because a request through a local proxy looks like a local request. Set a password in the embedded server's configuration.")
 	default:
-		writeError(w, http.StatusForbidden, "Without a password, keys are shown only to a browser on the server's own machine, and a container is another machine. Set one with --requirepass-file or STINT_REQUIREPASS.")
+		writeError(w, http.StatusForbidden, "Without a password, keys are shown only to a browser on the server's own machine, and a container counts as a separate machine. Set a password with --requirepass-file or STINT_REQUIREPASS.")
 	}
 	return false
 }

@@ -123,7 +123,7 @@ func (p *Page) newKeyView(k *operate.Key, who visitor) *keyView {
 
 // errChanged rejects an action that is based on a stale view, so that an operator cannot unknowingly end another
 // operator's block.
-var errChanged = errors.New("somebody else has changed this key meanwhile: look at it again")
+var errChanged = errors.New("somebody else has changed this key since you loaded it: review the key and try again")
 
 // handleKeyAction runs the action in the request body, and returns the updated key.
 func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server operate.Node, who visitor) (*keyView, error) {
@@ -162,10 +162,10 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 		err = k.Act(ctx, server, change.Action)
 	}
 	if err != nil {
-		p.log.Warn("a change on the operator's page has failed", append(attrs, "error", err)...)
+		p.log.Warn("failed to change a key from the admin UI", append(attrs, "error", err)...)
 		return nil, err
 	}
-	p.log.Info("a key was changed on the operator's page", attrs...)
+	p.log.Info("a key was changed from the admin UI", attrs...)
 	p.top.invalidate()
 	forgot := k.Forgot
 	k, err = operate.Look(ctx, server, change.Key)
@@ -193,7 +193,7 @@ func joinOverrideTexts(k *operate.Key) string {
 func applyGrant(ctx context.Context, server operate.Node, k *operate.Key, amount, id string, keep bool) (said string, err error) {
 	units, err := strconv.ParseInt(amount, 10, 64)
 	if err != nil {
-		return "", fmt.Errorf("%.40q is no amount: want a whole number like 5000, or -5000 to take grants back", amount)
+		return "", fmt.Errorf("invalid amount %.40q: want a whole number like 5000, or -5000 to take grants back", amount)
 	}
 	send := k.Grant
 	if keep {

@@ -15,7 +15,7 @@ func TestTheFormOfAGrantCountsOnce(t *testing.T) {
 	}
 	for _, c := range []struct{ fields, want string }{
 		{`"units": "50"`, "invalid id"},
-		{`"units": "5k", "id": "a"`, "is no amount"},
+		{`"units": "5k", "id": "a"`, "invalid amount"},
 		{`"units": "50", "id": "a"`, "Granted 50"},
 		{`"units": "50", "id": "a", "exception": "stale"`, "This is a repeat"},
 	} {
