@@ -13,20 +13,20 @@ import (
 func bitLibrary() lua.Library {
 	give := func(m *lua.Machine, from int, n uint32) { m.Give(from, lua.Number(float64(int32(n)))) }
 	one := func(name string, f func(x uint32) uint32) lua.Builtin {
-		return lua.Builtin{Name: name, Run: func(m *lua.Machine, from int) { give(m, from, f(bitsArgument(m, from, 0))) }}
+		return lua.Builtin{Name: name, Run: func(m *lua.Machine, from int) { give(m, from, f(uint32Argument(m, from, 0))) }}
 	}
 	all := func(name string, f func(x, y uint32) uint32) lua.Builtin {
 		return lua.Builtin{Name: name, Run: func(m *lua.Machine, from int) {
-			x := bitsArgument(m, from, 0)
+			x := uint32Argument(m, from, 0)
 			for i := len(m.Stack) - from - 1; i > 0; i-- {
-				x = f(x, bitsArgument(m, from, i))
+				x = f(x, uint32Argument(m, from, i))
 			}
 			give(m, from, x)
 		}}
 	}
 	shift := func(name string, f func(x uint32, n int) uint32) lua.Builtin {
 		return lua.Builtin{Name: name, Run: func(m *lua.Machine, from int) {
-			give(m, from, f(bitsArgument(m, from, 0), int(bitsArgument(m, from, 1)&31)))
+			give(m, from, f(uint32Argument(m, from, 0), int(uint32Argument(m, from, 1)&31)))
 		}}
 	}
 	return lua.Library{
@@ -40,9 +40,9 @@ func bitLibrary() lua.Library {
 			shift("rol", bits.RotateLeft32), shift("ror", func(x uint32, n int) uint32 { return bits.RotateLeft32(x, -n) }),
 			one("bswap", bits.ReverseBytes32),
 			{Name: "tohex", Run: func(m *lua.Machine, from int) {
-				x, n := bitsArgument(m, from, 0), int32(8)
+				x, n := uint32Argument(m, from, 0), int32(8)
 				if len(m.Stack)-from > 1 {
-					n = int32(bitsArgument(m, from, 1))
+					n = int32(uint32Argument(m, from, 1))
 				}
 				digits := "0000000" + strconv.FormatUint(uint64(x), 16)
 				if n < 0 {
@@ -57,8 +57,8 @@ func bitLibrary() lua.Library {
 	}
 }
 
-// bitsArgument is a number modulo 2^32, rounded to a whole one.
-func bitsArgument(m *lua.Machine, from, i int) uint32 {
+// uint32Argument is a number modulo 2^32, rounded to a whole one.
+func uint32Argument(m *lua.Machine, from, i int) uint32 {
 	// 2^52 + 2^51 pushes what is behind the point out of the number.
 	return uint32(math.Float64bits(m.FloatArgument(from, i) + (1<<52 + 1<<51)))
 }

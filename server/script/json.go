@@ -36,19 +36,19 @@ func jsonLibrary() lua.Library {
 				if len(text) >= 2 && (text[0] == 0 || text[1] == 0) {
 					m.Fail(m.At, "JSON parser does not support UTF-16 or UTF-32")
 				}
-				d := decoder{m: m, settings: s, text: text}
-				d.next()
-				v := d.value()
-				d.next()
+				d := jsonDecoder{m: m, settings: s, text: text}
+				d.nextToken()
+				v := d.parseValue()
+				d.nextToken()
 				if d.token != jsonEnd {
-					d.expected("the end")
+					d.failExpected("the end")
 				}
 				m.Give(from, v)
 			}},
-			jsonSetter("encode_sparse_array", sparseConvert, sparseRatio, sparseSafe),
-			jsonSetter("encode_max_depth", encodeDepth), jsonSetter("decode_max_depth", decodeDepth),
-			jsonSetter("encode_number_precision", numberPrecision), jsonSetter("encode_keep_buffer", keepBuffer),
-			jsonSetter("encode_invalid_numbers", encodeInvalid), jsonSetter("decode_invalid_numbers", decodeInvalid),
+			newJSONOptionSetter("encode_sparse_array", sparseConvert, sparseRatio, sparseSafe),
+			newJSONOptionSetter("encode_max_depth", encodeDepth), newJSONOptionSetter("decode_max_depth", decodeDepth),
+			newJSONOptionSetter("encode_number_precision", numberPrecision), newJSONOptionSetter("encode_keep_buffer", keepBuffer),
+			newJSONOptionSetter("encode_invalid_numbers", encodeInvalid), newJSONOptionSetter("decode_invalid_numbers", decodeInvalid),
 			{Name: "new", Run: func(m *lua.Machine, from int) {
 				lua.Settings(m) // a new instance does not inherit them
 				m.Give(from, lua.NewInstance(m, "cjson"))
@@ -58,8 +58,8 @@ func jsonLibrary() lua.Library {
 	}
 }
 
-func cannotEncode(m *lua.Machine, v lua.Value, why string) {
-	m.Fail(m.At, "Cannot serialise %s: %s", v.TypeName(), why)
+func failJSONEncode(m *lua.Machine, v lua.Value, reason string) {
+	m.Fail(m.At, "Cannot serialise %s: %s", v.TypeName(), reason)
 }
 
 // encode appends a value.
@@ -86,7 +86,7 @@ func (s *jsonSettings) encode(m *lua.Machine, out []byte, v lua.Value, depth int
 		}
 		return s.encodeTable(m, out, v, depth)
 	}
-	cannotEncode(m, v, "type not supported")
+	failJSONEncode(m, v, "type not supported")
 	return nil
 }
 
@@ -94,7 +94,7 @@ func (s *jsonSettings) encodeNumber(m *lua.Machine, out []byte, v lua.Value) []b
 	f := v.Float()
 	switch invalid := math.IsInf(f, 0) || math.IsNaN(f); {
 	case invalid && s[encodeInvalid] == jsonOff:
-		cannotEncode(m, v, "must not be NaN or Inf")
+		failJSONEncode(m, v, "must not be NaN or Inf")
 	case invalid && s[encodeInvalid] == jsonAsNull:
 		return append(out, "null"...)
 	case math.IsNaN(f):
@@ -107,7 +107,7 @@ func (s *jsonSettings) encodeNumber(m *lua.Machine, out []byte, v lua.Value) []b
 
 func (s *jsonSettings) encodeTable(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	t := &m.Tables[v.Bits]
-	if n := s.jsonLength(m, t, v); n > 0 {
+	if n := s.arrayLength(m, t, v); n > 0 {
 		out = append(out, '[')
 		for i := 1; i <= n; i++ {
 			if i > 1 {
@@ -118,9 +118,9 @@ func (s *jsonSettings) encodeTable(m *lua.Machine, out []byte, v lua.Value, dept
 		return append(out, ']')
 	}
 	out = append(out, '{')
-	for place, first := 0, true; ; first = false {
+	for cursor, first := 0, true; ; first = false {
 		var k, val lua.Value
-		k, val, place = t.From(place)
+		k, val, cursor = t.From(cursor)
 		if k.Kind == lua.KindNil {
 			return append(out, '}')
 		}
@@ -133,18 +133,18 @@ func (s *jsonSettings) encodeTable(m *lua.Machine, out []byte, v lua.Value, dept
 		case lua.KindString:
 			out = appendJSONString(m, out, m.Bytes(k))
 		default:
-			cannotEncode(m, k, "table key must be a number or string")
+			failJSONEncode(m, k, "table key must be a number or string")
 		}
 		out = s.encode(m, append(out, ':'), val, depth)
 	}
 }
 
-// jsonLength is how long a list a table is; 0 for what is none.
-func (s *jsonSettings) jsonLength(m *lua.Machine, t *lua.Table, v lua.Value) int {
-	most, n := 0.0, 0
-	for place := 0; ; n++ {
+// arrayLength is how long a list a table is; 0 for what is none.
+func (s *jsonSettings) arrayLength(m *lua.Machine, t *lua.Table, v lua.Value) int {
+	maxKey, n := 0.0, 0
+	for cursor := 0; ; n++ {
 		var k lua.Value
-		k, _, place = t.From(place)
+		k, _, cursor = t.From(cursor)
 		if k.Kind == lua.KindNil {
 			break
 		}
@@ -152,18 +152,18 @@ func (s *jsonSettings) jsonLength(m *lua.Machine, t *lua.Table, v lua.Value) int
 		if k.Kind != lua.KindNumber || f < 1 || f != math.Floor(f) {
 			return 0
 		}
-		most = max(most, f)
+		maxKey = max(maxKey, f)
 	}
-	if s[sparseRatio] > 0 && most > float64(s[sparseSafe]) && most > float64(s[sparseRatio])*float64(n) {
+	if s[sparseRatio] > 0 && maxKey > float64(s[sparseSafe]) && maxKey > float64(s[sparseRatio])*float64(n) {
 		if s[sparseConvert] == jsonOn {
 			return 0
 		}
-		cannotEncode(m, v, "excessively sparse array")
+		failJSONEncode(m, v, "excessively sparse array")
 	}
-	if most > float64(m.Room) {
+	if maxKey > float64(m.Room) {
 		lua.OutOfMemory()
 	}
-	return int(most)
+	return int(maxKey)
 }
 
 func appendJSONString(m *lua.Machine, out, s []byte) []byte {
@@ -208,56 +208,56 @@ const (
 	jsonBadUnicode jsonToken = "invalid unicode escape code"
 )
 
-// decoder reads JSON.
-type decoder struct {
+// jsonDecoder reads JSON.
+type jsonDecoder struct {
 	m        *lua.Machine
 	settings *jsonSettings
 	text     []byte
-	at       int // what comes next
+	pos      int // what comes next
 	depth    int
 
-	token jsonToken
-	from  int       // where the token begins
-	is    lua.Value // of a string, a number or a boolean
+	token      jsonToken
+	tokenStart int       // where the token begins
+	tokenValue lua.Value // of a string, a number or a boolean
 }
 
-func (d *decoder) expected(what string) {
-	d.m.Fail(d.m.At, "Expected %s but found %s at character %d", what, string(d.token), d.from+1)
+func (d *jsonDecoder) failExpected(what string) {
+	d.m.Fail(d.m.At, "Expected %s but found %s at character %d", what, string(d.token), d.tokenStart+1)
 }
 
-// next reads a token.
-func (d *decoder) next() {
+// nextToken reads a token.
+func (d *jsonDecoder) nextToken() {
 	d.m.Work(1)
-	for d.at < len(d.text) && bytes.IndexByte([]byte(" \t\n\r"), d.text[d.at]) >= 0 {
-		d.at++
+	for d.pos < len(d.text) && bytes.IndexByte([]byte(" \t\n\r"), d.text[d.pos]) >= 0 {
+		d.pos++
 	}
-	d.from = d.at
-	if d.at == len(d.text) || d.text[d.at] == 0 {
+	d.tokenStart = d.pos
+	if d.pos == len(d.text) || d.text[d.pos] == 0 {
 		d.token = jsonEnd
 		return
 	}
-	switch c := d.text[d.at]; c {
+	switch c := d.text[d.pos]; c {
 	case '{', '}', '[', ']', ',', ':':
-		d.at++
+		d.pos++
 		d.token = map[byte]jsonToken{'{': jsonObject, '}': jsonObjectEnd, '[': jsonArray, ']': jsonArrayEnd, ',': jsonComma, ':': jsonColon}[c]
 	case '"':
-		d.string()
+		d.scanString()
 	default:
-		d.word(c)
+		d.scanLiteral(c)
 	}
 }
 
-// word reads a number, true, false or null.
-func (d *decoder) word(c byte) {
-	rest := d.text[d.at:]
+// scanLiteral reads a number, true, false or null.
+func (d *jsonDecoder) scanLiteral(c byte) {
+	rest := d.text[d.pos:]
 	for _, w := range []struct {
 		text  string
 		token jsonToken
 		is    lua.Value
 	}{{"true", jsonBoolean, lua.Value{Kind: lua.KindTrue}}, {"false", jsonBoolean, lua.Value{Kind: lua.KindFalse}}, {"null", jsonNull, lua.Value{Kind: lua.KindPointer}}} {
 		if bytes.HasPrefix(rest, []byte(w.text)) {
-			d.token, d.is = w.token, w.is
-			d.at += len(w.text)
+			d.token, d.tokenValue = w.token, w.is
+			d.pos += len(w.text)
 			return
 		}
 	}
@@ -277,8 +277,8 @@ func (d *decoder) word(c byte) {
 			return
 		}
 		f, _, _ := syntax.ScanNumber(string(rest[:n]))
-		d.token, d.is = jsonNumber, lua.Number(f)
-		d.at += n
+		d.token, d.tokenValue = jsonNumber, lua.Number(f)
+		d.pos += n
 	}
 }
 
@@ -291,40 +291,40 @@ func beginsStrictNumber(b []byte) bool {
 	return len(b) > 0 && (syntax.IsDigit(b[0]) || b[0] == '.')
 }
 
-// string reads a string.
-func (d *decoder) string() {
-	d.at++
+// scanString reads a string.
+func (d *jsonDecoder) scanString() {
+	d.pos++
 	begin := len(d.m.Text)
 	for {
 		c := byte(0)
-		if d.at < len(d.text) {
-			c = d.text[d.at]
+		if d.pos < len(d.text) {
+			c = d.text[d.pos]
 		}
 		switch c {
 		case 0:
-			d.token, d.from = jsonOpenString, d.at
+			d.token, d.tokenStart = jsonOpenString, d.pos
 			return
 		case '"':
-			d.at++
-			d.token, d.is = jsonString, d.m.Finish(begin)
+			d.pos++
+			d.token, d.tokenValue = jsonString, d.m.Finish(begin)
 			return
 		case '\\':
-			if !d.escape() {
-				d.from = d.at
+			if !d.scanEscape() {
+				d.tokenStart = d.pos
 				return
 			}
 		default:
 			d.m.AppendByte(c)
-			d.at++
+			d.pos++
 		}
 	}
 }
 
-// escape reads what a backslash begins.
-func (d *decoder) escape() bool {
+// scanEscape reads what a backslash begins.
+func (d *jsonDecoder) scanEscape() bool {
 	c := byte(0)
-	if d.at+1 < len(d.text) {
-		c = d.text[d.at+1]
+	if d.pos+1 < len(d.text) {
+		c = d.text[d.pos+1]
 	}
 	if c != 'u' {
 		i := bytes.IndexByte([]byte(`btnfr"\/`), c)
@@ -333,17 +333,17 @@ func (d *decoder) escape() bool {
 			return false
 		}
 		d.m.AppendByte("\b\t\n\f\r\"\\/"[i])
-		d.at += 2
+		d.pos += 2
 		return true
 	}
 	d.token = jsonBadUnicode
-	r, ok := d.hex(d.at + 2)
+	r, ok := d.parseHex4(d.pos + 2)
 	size := 6
 	if ok && r&0xf800 == 0xd800 {
 		// Half of a character; the other half must follow.
 		low, more := rune(0), false
-		if d.at+8 <= len(d.text) && string(d.text[d.at+6:d.at+8]) == `\u` {
-			low, more = d.hex(d.at + 8)
+		if d.pos+8 <= len(d.text) && string(d.text[d.pos+6:d.pos+8]) == `\u` {
+			low, more = d.parseHex4(d.pos + 8)
 		}
 		ok = more && r&0x400 == 0 && low&0xfc00 == 0xdc00
 		r, size = (r&0x3ff)<<10+low&0x3ff+0x10000, 12
@@ -352,12 +352,12 @@ func (d *decoder) escape() bool {
 		return false
 	}
 	d.m.Write(utf8.AppendRune(nil, r))
-	d.at += size
+	d.pos += size
 	return true
 }
 
-// hex reads four digits.
-func (d *decoder) hex(at int) (r rune, ok bool) {
+// parseHex4 reads four digits.
+func (d *jsonDecoder) parseHex4(at int) (r rune, ok bool) {
 	if at+4 > len(d.text) {
 		return 0, false
 	}
@@ -374,26 +374,26 @@ func (d *decoder) hex(at int) (r rune, ok bool) {
 	return r, true
 }
 
-// value is the value that the token at hand begins.
-func (d *decoder) value() lua.Value {
+// parseValue is the value that the token at hand begins.
+func (d *jsonDecoder) parseValue() lua.Value {
 	switch d.token {
 	case jsonString, jsonNumber, jsonBoolean, jsonNull:
-		return d.is
+		return d.tokenValue
 	case jsonObject, jsonArray:
 	default:
-		d.expected("value")
+		d.failExpected("value")
 	}
 	list := d.token == jsonArray
 	d.depth++
 	if d.depth > min(d.settings[decodeDepth], maxJSONDepth) {
-		d.m.Fail(d.m.At, "Found too many nested data structures (%d) at character %d", d.depth, d.at)
+		d.m.Fail(d.m.At, "Found too many nested data structures (%d) at character %d", d.depth, d.pos)
 	}
 	o := d.m.NewTable(0, 0)
 	end, name := jsonObjectEnd, "comma or object end"
 	if list {
 		end, name = jsonArrayEnd, "comma or array end"
 	}
-	d.next()
+	d.nextToken()
 	if d.token == end {
 		d.depth--
 		return o
@@ -402,25 +402,25 @@ func (d *decoder) value() lua.Value {
 		key := lua.Number(float64(i))
 		if !list {
 			if d.token != jsonString {
-				d.expected("object key string")
+				d.failExpected("object key string")
 			}
-			key = d.is
-			d.next()
+			key = d.tokenValue
+			d.nextToken()
 			if d.token != jsonColon {
-				d.expected("colon")
+				d.failExpected("colon")
 			}
-			d.next()
+			d.nextToken()
 		}
-		v := d.value() // may make tables, which moves those there are
+		v := d.parseValue() // may make tables, which moves those there are
 		d.m.Set(&d.m.Tables[o.Bits], key, v)
-		d.next()
+		d.nextToken()
 		if d.token == end {
 			d.depth--
 			return o
 		}
 		if d.token != jsonComma {
-			d.expected(name)
+			d.failExpected(name)
 		}
-		d.next()
+		d.nextToken()
 	}
 }

@@ -62,8 +62,8 @@ func jsonSettingsOf(m *lua.Machine) *jsonSettings {
 	return &jsonDefaults
 }
 
-// jsonSetter makes a function that sets an option for each argument that is not nil, and returns them all.
-func jsonSetter(name string, options ...jsonOption) lua.Builtin {
+// newJSONOptionSetter makes a function that sets an option for each argument that is not nil, and returns them all.
+func newJSONOptionSetter(name string, options ...jsonOption) lua.Builtin {
 	return lua.Builtin{Name: name, Run: func(m *lua.Machine, from int) {
 		kept := lua.Settings(m)
 		if *kept == nil {
@@ -76,17 +76,17 @@ func jsonSetter(name string, options ...jsonOption) lua.Builtin {
 		}
 		for i, o := range options {
 			if m.Result(from, i).Kind != lua.KindNil {
-				s[o] = o.argument(m, from, i)
+				s[o] = o.parseArgument(m, from, i)
 			}
 		}
 		m.Give(from)
 		for _, o := range options {
-			m.Stack = append(m.Stack, o.value(m, s[o]))
+			m.Stack = append(m.Stack, o.toLuaValue(m, s[o]))
 		}
 	}}
 }
 
-func (o jsonOption) argument(m *lua.Machine, from, i int) int {
+func (o jsonOption) parseArgument(m *lua.Machine, from, i int) int {
 	switch valid, kind := jsonOptions[o], m.Result(from, i).Kind; {
 	case !valid.choice:
 		n := m.IntArgument(from, i)
@@ -108,7 +108,7 @@ func (o jsonOption) argument(m *lua.Machine, from, i int) int {
 	}
 }
 
-func (o jsonOption) value(m *lua.Machine, n int) lua.Value {
+func (o jsonOption) toLuaValue(m *lua.Machine, n int) lua.Value {
 	switch {
 	case !jsonOptions[o].choice:
 		return lua.Number(float64(n))

@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/lua"
 )
 
-// maxPacked is how deep tables are packed; what lies deeper becomes nil.
-const maxPacked = 16
+// maxPackDepth is how deep tables are packed; what lies deeper becomes nil.
+const maxPackDepth = 16
 
 // msgpackLibrary is MessagePack, https://msgpack.org, without its newer types.
 func msgpackLibrary() lua.Library {
@@ -21,39 +21,39 @@ func msgpackLibrary() lua.Library {
 				}
 				out := m.Borrow()
 				for i := from; i < len(m.Stack); i++ {
-					out = pack(m, out, m.Stack[i], 0)
+					out = appendMsgpackValue(m, out, m.Stack[i], 0)
 				}
 				result := m.NewString(out)
 				m.GiveBack(out)
 				m.Give(from, result)
 			}},
-			{Name: "unpack", Run: func(m *lua.Machine, from int) { unpackAll(m, from, math.MaxInt, 0, false) }},
-			{Name: "unpack_one", Run: func(m *lua.Machine, from int) { unpackAll(m, from, 1, m.OptionalInt(from, 1, 0), true) }},
+			{Name: "unpack", Run: func(m *lua.Machine, from int) { unpackMsgpack(m, from, math.MaxInt, 0, false) }},
+			{Name: "unpack_one", Run: func(m *lua.Machine, from int) { unpackMsgpack(m, from, 1, m.OptionalInt(from, 1, 0), true) }},
 			{Name: "unpack_limit", Run: func(m *lua.Machine, from int) {
 				limit, offset := m.IntArgument(from, 1), m.OptionalInt(from, 2, 0)
 				if limit == 0 && offset == 0 {
-					unpackAll(m, from, math.MaxInt, 0, false)
+					unpackMsgpack(m, from, math.MaxInt, 0, false)
 					return
 				}
-				unpackAll(m, from, limit, offset, true)
+				unpackMsgpack(m, from, limit, offset, true)
 			}},
 		},
 		Constants: []lua.Constant{{Name: "_NAME", Is: "cmsgpack"}, {Name: "_VERSION", Is: "lua-cmsgpack 0.4.0"}},
 	}
 }
 
-// packHead appends what begins a string, a list or a map: small sizes are in the first byte.
-func packHead(out []byte, n, small int, fixed, wide, wider byte) []byte {
+// appendMsgpackHeader appends what begins a string, a list or a map: small sizes are in the first byte.
+func appendMsgpackHeader(out []byte, n, fixLimit int, fixTag, tag16, tag32 byte) []byte {
 	switch {
-	case n < small:
-		return append(out, fixed|byte(n))
+	case n < fixLimit:
+		return append(out, fixTag|byte(n))
 	case n <= math.MaxUint16:
-		return binary.BigEndian.AppendUint16(append(out, wide), uint16(n))
+		return binary.BigEndian.AppendUint16(append(out, tag16), uint16(n))
 	}
-	return binary.BigEndian.AppendUint32(append(out, wider), uint32(n))
+	return binary.BigEndian.AppendUint32(append(out, tag32), uint32(n))
 }
 
-func packInt(out []byte, n int64) []byte {
+func appendMsgpackInt(out []byte, n int64) []byte {
 	big := binary.BigEndian
 	switch {
 	case n >= -32 && n <= 127:
@@ -76,8 +76,8 @@ func packInt(out []byte, n int64) []byte {
 	return big.AppendUint64(append(out, 0xd3), uint64(n))
 }
 
-// pack appends a value.
-func pack(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
+// appendMsgpackValue appends a value.
+func appendMsgpackValue(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	m.Work(1)
 	if len(out) > m.Room {
 		lua.OutOfMemory()
@@ -87,7 +87,7 @@ func pack(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 		if n := v.Size(); n >= 32 && n < 256 {
 			out = append(out, 0xd9, byte(n))
 		} else {
-			out = packHead(out, n, 32, 0xa0, 0xda, 0xdb)
+			out = appendMsgpackHeader(out, n, 32, 0xa0, 0xda, 0xdb)
 		}
 		return append(out, m.Bytes(v)...)
 	case lua.KindTrue:
@@ -97,54 +97,54 @@ func pack(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	case lua.KindNumber:
 		f := v.Float()
 		if n := lua.ToInt64(f); float64(n) == f {
-			return packInt(out, n)
+			return appendMsgpackInt(out, n)
 		}
 		if single := float32(f); float64(single) == f {
 			return binary.BigEndian.AppendUint32(append(out, 0xca), math.Float32bits(single))
 		}
 		return binary.BigEndian.AppendUint64(append(out, 0xcb), math.Float64bits(f))
 	case lua.KindTable:
-		if depth < maxPacked {
-			return packTable(m, out, v, depth+1)
+		if depth < maxPackDepth {
+			return appendMsgpackTable(m, out, v, depth+1)
 		}
 	}
 	return append(out, 0xc0)
 }
 
-func packTable(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
+func appendMsgpackTable(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	t := &m.Tables[v.Bits]
-	n, most, list := 0, 0.0, true
-	for place := 0; ; n++ {
+	n, maxKey, list := 0, 0.0, true
+	for cursor := 0; ; n++ {
 		var k lua.Value
-		k, _, place = t.From(place)
+		k, _, cursor = t.From(cursor)
 		if k.Kind == lua.KindNil {
 			break
 		}
 		f := k.Float()
 		list = list && k.Kind == lua.KindNumber && f > 0 && f == float64(int32(lua.ToInt64(f)))
-		most = max(most, f)
+		maxKey = max(maxKey, f)
 	}
-	if list && most == float64(n) {
-		out = packHead(out, n, 16, 0x90, 0xdc, 0xdd)
+	if list && maxKey == float64(n) {
+		out = appendMsgpackHeader(out, n, 16, 0x90, 0xdc, 0xdd)
 		for i := 1; i <= n; i++ {
-			out = pack(m, out, m.Item(t, i), depth)
+			out = appendMsgpackValue(m, out, m.Item(t, i), depth)
 		}
 		return out
 	}
-	out = packHead(out, n, 16, 0x80, 0xde, 0xdf)
-	for place := 0; ; {
+	out = appendMsgpackHeader(out, n, 16, 0x80, 0xde, 0xdf)
+	for cursor := 0; ; {
 		var k, v lua.Value
-		k, v, place = t.From(place)
+		k, v, cursor = t.From(cursor)
 		if k.Kind == lua.KindNil {
 			return out
 		}
-		out = pack(m, pack(m, out, k, depth), v, depth)
+		out = appendMsgpackValue(m, appendMsgpackValue(m, out, k, depth), v, depth)
 	}
 }
 
-// unpackAll is unpack and its kin: up to limit values from an offset on. If counted is
+// unpackMsgpack is unpack and its kin: up to limit values from an offset on. If counted is
 // set, the first result is where to go on, -1 at the end.
-func unpackAll(m *lua.Machine, from, limit, offset int, counted bool) {
+func unpackMsgpack(m *lua.Machine, from, limit, offset int, returnOffset bool) {
 	data := m.StringArgument(from, 0)
 	if offset < 0 || limit < 0 {
 		m.Fail(m.At, "Invalid request to unpack with offset of %d and limit of %d.", offset, len(data))
@@ -152,19 +152,19 @@ func unpackAll(m *lua.Machine, from, limit, offset int, counted bool) {
 	if offset > len(data) {
 		m.Fail(m.At, "Start offset %d greater than input length %d.", offset, len(data))
 	}
-	u := unpacker{m, data[offset:]}
+	u := msgpackDecoder{m, data[offset:]}
 	m.Stack = m.Stack[:from]
-	if counted {
+	if returnOffset {
 		m.Stack = append(m.Stack, lua.Value{})
 	}
 	for n := 0; n < limit && len(u.data) > 0; n++ {
 		if n == lua.MaxStack {
 			m.Fail(m.At, "too many return values at once; use unpack_one or unpack_limit instead.")
 		}
-		v := u.value(0)
+		v := u.readValue(0)
 		m.Stack = append(m.Stack, v)
 	}
-	if counted {
+	if returnOffset {
 		next := -1
 		if len(u.data) > 0 {
 			next = len(data) - len(u.data)
@@ -173,13 +173,13 @@ func unpackAll(m *lua.Machine, from, limit, offset int, counted bool) {
 	}
 }
 
-type unpacker struct {
+type msgpackDecoder struct {
 	m    *lua.Machine
 	data []byte
 }
 
-// take is the next n bytes.
-func (u *unpacker) take(n int) []byte {
+// readBytes is the next n bytes.
+func (u *msgpackDecoder) readBytes(n int) []byte {
 	if n > len(u.data) {
 		u.m.Fail(u.m.At, "Missing bytes in input.")
 	}
@@ -188,30 +188,30 @@ func (u *unpacker) take(n int) []byte {
 	return b
 }
 
-// uint is a number of n bytes.
-func (u *unpacker) uint(n int) (x uint64) {
-	for _, c := range u.take(n) {
+// readUint is a number of n bytes.
+func (u *msgpackDecoder) readUint(n int) (x uint64) {
+	for _, c := range u.readBytes(n) {
 		x = x<<8 | uint64(c)
 	}
 	return x
 }
 
-func (u *unpacker) string(n int) lua.Value { return u.m.NewString(u.take(n)) }
+func (u *msgpackDecoder) readString(n int) lua.Value { return u.m.NewString(u.readBytes(n)) }
 
-func (u *unpacker) value(depth int) lua.Value {
+func (u *msgpackDecoder) readValue(depth int) lua.Value {
 	u.m.Work(1)
 	if depth > lua.MaxNested {
 		u.m.Fail(u.m.At, "too many nested tables in input")
 	}
-	switch c := u.take(1)[0]; {
+	switch c := u.readBytes(1)[0]; {
 	case c < 0x80:
 		return lua.Number(float64(c))
 	case c < 0x90:
-		return u.table(int(c&0x0f), true, depth)
+		return u.readTable(int(c&0x0f), true, depth)
 	case c < 0xa0:
-		return u.table(int(c&0x0f), false, depth)
+		return u.readTable(int(c&0x0f), false, depth)
 	case c < 0xc0:
-		return u.string(int(c & 0x1f))
+		return u.readString(int(c & 0x1f))
 	case c >= 0xe0:
 		return lua.Number(float64(int8(c)))
 	case c == 0xc0:
@@ -219,33 +219,33 @@ func (u *unpacker) value(depth int) lua.Value {
 	case c == 0xc2, c == 0xc3:
 		return lua.Boolean(c == 0xc3)
 	case c == 0xca:
-		return lua.Number(float64(math.Float32frombits(uint32(u.uint(4)))))
+		return lua.Number(float64(math.Float32frombits(uint32(u.readUint(4)))))
 	case c == 0xcb:
-		return lua.Number(math.Float64frombits(u.uint(8)))
+		return lua.Number(math.Float64frombits(u.readUint(8)))
 	case c >= 0xcc && c <= 0xcf:
 		// Of 64 bits it is signed, as the original has it.
-		return lua.Number(float64(int64(u.uint(1 << (c - 0xcc)))))
+		return lua.Number(float64(int64(u.readUint(1 << (c - 0xcc)))))
 	case c >= 0xd0 && c <= 0xd3:
 		size := 1 << (c - 0xd0)
 		shift := 64 - 8*size
-		return lua.Number(float64(int64(u.uint(size)<<shift) >> shift))
+		return lua.Number(float64(int64(u.readUint(size)<<shift) >> shift))
 	case c >= 0xd9 && c <= 0xdb:
-		return u.string(int(u.uint(1 << (c - 0xd9))))
+		return u.readString(int(u.readUint(1 << (c - 0xd9))))
 	case c >= 0xdc:
-		return u.table(int(u.uint(2<<((c-0xdc)&1))), c >= 0xde, depth)
+		return u.readTable(int(u.readUint(2<<((c-0xdc)&1))), c >= 0xde, depth)
 	}
 	u.m.Fail(u.m.At, "Bad data format in input.")
 	return lua.Value{}
 }
 
-func (u *unpacker) table(n int, pairs bool, depth int) lua.Value {
+func (u *msgpackDecoder) readTable(n int, isMap bool, depth int) lua.Value {
 	o := u.m.NewTable(0, 0)
 	for i := 1; i <= n; i++ {
 		k := lua.Number(float64(i))
-		if pairs {
-			k = u.value(depth + 1)
+		if isMap {
+			k = u.readValue(depth + 1)
 		}
-		u.m.SetNew(o, k, u.value(depth+1), u.m.At)
+		u.m.SetNew(o, k, u.readValue(depth+1), u.m.At)
 	}
 	return o
 }

@@ -41,18 +41,18 @@ func (p *matcher) match(s, at int) int {
 		switch c := p.pattern[at]; {
 		case c == '(':
 			if at+1 < len(p.pattern) && p.pattern[at+1] == ')' {
-				return p.open(s, at+2, capturePosition)
+				return p.openCapture(s, at+2, capturePosition)
 			}
-			return p.open(s, at+1, captureOpen)
+			return p.openCapture(s, at+1, captureOpen)
 		case c == ')':
-			return p.close(s, at+1)
+			return p.closeCapture(s, at+1)
 		case c == '$' && at+1 == len(p.pattern):
 			if s == len(p.text) {
 				return s
 			}
 			return -1
 		case c == '%' && at+1 < len(p.pattern) && p.pattern[at+1] == 'b':
-			s = p.balance(s, at+2)
+			s = p.matchBalanced(s, at+2)
 			if s < 0 {
 				return -1
 			}
@@ -77,7 +77,7 @@ func (p *matcher) match(s, at int) int {
 			at = end
 			continue
 		case c == '%' && at+1 < len(p.pattern) && syntax.IsDigit(p.pattern[at+1]):
-			n := p.finished(p.pattern[at+1])
+			n := p.backReference(p.pattern[at+1])
 			p.m.Work(n.size >> 3)
 			if len(p.text)-s < n.size || string(p.text[n.from:n.from+n.size]) != string(p.text[s:s+n.size]) {
 				return -1
@@ -93,17 +93,17 @@ func (p *matcher) match(s, at int) int {
 		}
 		switch repeat {
 		case '?':
-			if s < len(p.text) && p.one(s, at, end) {
+			if s < len(p.text) && p.matchesByte(s, at, end) {
 				if r := p.match(s+1, end+1); r >= 0 {
 					return r
 				}
 			}
 			at = end + 1
 		case '*':
-			return p.longest(s, at, end)
+			return p.matchGreedy(s, at, end)
 		case '+':
-			if s < len(p.text) && p.one(s, at, end) {
-				return p.longest(s+1, at, end)
+			if s < len(p.text) && p.matchesByte(s, at, end) {
+				return p.matchGreedy(s+1, at, end)
 			}
 			return -1
 		case '-':
@@ -111,13 +111,13 @@ func (p *matcher) match(s, at int) int {
 				if r := p.match(s, end+1); r >= 0 {
 					return r
 				}
-				if s >= len(p.text) || !p.one(s, at, end) {
+				if s >= len(p.text) || !p.matchesByte(s, at, end) {
 					return -1
 				}
 				s++
 			}
 		default:
-			if s >= len(p.text) || !p.one(s, at, end) {
+			if s >= len(p.text) || !p.matchesByte(s, at, end) {
 				return -1
 			}
 			s++
@@ -127,10 +127,10 @@ func (p *matcher) match(s, at int) int {
 	return s
 }
 
-// longest matches as many of the item at at as possible, then fewer, until the rest of the pattern matches.
-func (p *matcher) longest(s, at, end int) int {
+// matchGreedy matches as many of the item at at as possible, then fewer, until the rest of the pattern matches.
+func (p *matcher) matchGreedy(s, at, end int) int {
 	n := 0
-	for s+n < len(p.text) && p.one(s+n, at, end) {
+	for s+n < len(p.text) && p.matchesByte(s+n, at, end) {
 		n++
 	}
 	p.m.Work(n)
@@ -142,7 +142,7 @@ func (p *matcher) longest(s, at, end int) int {
 	return -1
 }
 
-func (p *matcher) open(s, at, size int) int {
+func (p *matcher) openCapture(s, at, size int) int {
 	if p.level == maxCaptures {
 		p.fail("too many captures")
 	}
@@ -155,7 +155,7 @@ func (p *matcher) open(s, at, size int) int {
 	return r
 }
 
-func (p *matcher) close(s, at int) int {
+func (p *matcher) closeCapture(s, at int) int {
 	i := p.level - 1
 	for i >= 0 && p.captures[i].size != captureOpen {
 		i--
@@ -171,8 +171,8 @@ func (p *matcher) close(s, at int) int {
 	return r
 }
 
-// finished returns the capture that %1 to %9 means.
-func (p *matcher) finished(digit byte) capture {
+// backReference returns the capture that %1 to %9 means.
+func (p *matcher) backReference(digit byte) capture {
 	i := int(digit) - '1'
 	if i < 0 || i >= p.level || p.captures[i].size == captureOpen {
 		p.fail("invalid capture index")
@@ -182,8 +182,8 @@ func (p *matcher) finished(digit byte) capture {
 	return c
 }
 
-// balance matches %bxy: from an x to the matching y.
-func (p *matcher) balance(s, at int) int {
+// matchBalanced matches %bxy: from an x to the matching y.
+func (p *matcher) matchBalanced(s, at int) int {
 	if at+1 >= len(p.pattern) {
 		p.fail("unbalanced pattern")
 	}
@@ -236,8 +236,8 @@ func (p *matcher) itemEnd(at int) int {
 	return at + 1
 }
 
-// one reports whether the byte at s matches the item between at and end.
-func (p *matcher) one(s, at, end int) bool {
+// matchesByte reports whether the byte at s matches the item between at and end.
+func (p *matcher) matchesByte(s, at, end int) bool {
 	c := p.text[s]
 	switch p.pattern[at] {
 	case '.':
@@ -309,8 +309,8 @@ func inClass(c, class byte) bool {
 	return in != (class-'A' < 26)
 }
 
-// value returns a capture as a value. Without captures, it is the whole match, from s to end.
-func (p *matcher) value(i, s, end int) lua.Value {
+// captureValue returns a capture as a value. Without captures, it is the whole match, from s to end.
+func (p *matcher) captureValue(i, s, end int) lua.Value {
 	if i >= p.level {
 		if i > 0 {
 			p.fail("invalid capture index")
@@ -327,14 +327,14 @@ func (p *matcher) value(i, s, end int) lua.Value {
 	return p.m.NewString(p.text[c.from : c.from+c.size])
 }
 
-// push pushes all captures. If there are none and whole is set, it pushes the whole match.
-func (p *matcher) push(s, end int, whole bool) {
+// pushCaptures pushes all captures. If there are none and whole is set, it pushes the whole match.
+func (p *matcher) pushCaptures(s, end int, whole bool) {
 	n := p.level
 	if n == 0 && whole {
 		n = 1
 	}
 	for i := range n {
-		v := p.value(i, s, end)
+		v := p.captureValue(i, s, end)
 		p.m.Stack = append(p.m.Stack, v)
 	}
 }

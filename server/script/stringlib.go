@@ -24,8 +24,8 @@ func stringLibrary() lua.Library {
 		Functions: []lua.Builtin{
 			{Name: "byte", Run: func(m *lua.Machine, from int) {
 				s := m.StringArgument(from, 0)
-				first := position(m.OptionalInt(from, 1, 1), len(s))
-				last := min(position(m.OptionalInt(from, 2, first), len(s)), len(s))
+				first := absoluteIndex(m.OptionalInt(from, 1, 1), len(s))
+				last := min(absoluteIndex(m.OptionalInt(from, 2, first), len(s)), len(s))
 				first = max(first, 1)
 				if last-first+1 >= lua.MaxStack {
 					m.Fail(m.At, "string slice too long")
@@ -47,11 +47,11 @@ func stringLibrary() lua.Library {
 				m.Give(from, m.Finish(begin))
 			}},
 			{Name: "dump", Run: func(m *lua.Machine, from int) { m.Fail(m.At, "unable to dump given function") }},
-			{Name: "find", Run: func(m *lua.Machine, from int) { find(m, from, true) }},
-			{Name: "format", Run: format},
+			{Name: "find", Run: func(m *lua.Machine, from int) { stringFindOrMatch(m, from, true) }},
+			{Name: "format", Run: stringFormat},
 			{Name: "gfind", Run: func(m *lua.Machine, from int) { m.Fail(m.At, "'string.gfind' was renamed to 'string.gmatch'") }},
-			{Name: "gmatch", Run: eachMatch},
-			{Name: "gsub", Run: replaceAll},
+			{Name: "gmatch", Run: stringGmatch},
+			{Name: "gsub", Run: stringGsub},
 			{Name: "len", Run: func(m *lua.Machine, from int) { m.Give(from, lua.Number(float64(len(m.StringArgument(from, 0))))) }},
 			convert("lower", func(s []byte) {
 				for i, c := range s {
@@ -60,7 +60,7 @@ func stringLibrary() lua.Library {
 					}
 				}
 			}),
-			{Name: "match", Run: func(m *lua.Machine, from int) { find(m, from, false) }},
+			{Name: "match", Run: func(m *lua.Machine, from int) { stringFindOrMatch(m, from, false) }},
 			{Name: "rep", Run: func(m *lua.Machine, from int) {
 				s, n := m.StringArgument(from, 0), m.IntArgument(from, 1)
 				begin := len(m.Text)
@@ -81,8 +81,8 @@ func stringLibrary() lua.Library {
 			}),
 			{Name: "sub", Run: func(m *lua.Machine, from int) {
 				s := m.StringArgument(from, 0)
-				first := max(position(m.IntArgument(from, 1), len(s)), 1)
-				last := min(position(m.OptionalInt(from, 2, -1), len(s)), len(s))
+				first := max(absoluteIndex(m.IntArgument(from, 1), len(s)), 1)
+				last := min(absoluteIndex(m.OptionalInt(from, 2, -1), len(s)), len(s))
 				if first > last {
 					m.Give(from, lua.StringAt(0, 0))
 					return
@@ -100,8 +100,8 @@ func stringLibrary() lua.Library {
 	}
 }
 
-// position counts from the end if i is below 0.
-func position(i, size int) int {
+// absoluteIndex counts from the end if i is below 0.
+func absoluteIndex(i, size int) int {
 	if i < 0 {
 		return max(i+size+1, 0)
 	}
@@ -111,10 +111,10 @@ func position(i, size int) int {
 // specials are the bytes that make a text a pattern.
 const specials = "^$*+?.([%-"
 
-// find is string.find, or string.match.
-func find(m *lua.Machine, from int, positions bool) {
+// stringFindOrMatch is string.find, or string.match.
+func stringFindOrMatch(m *lua.Machine, from int, positions bool) {
 	s, pattern := m.StringArgument(from, 0), m.StringArgument(from, 1)
-	init := min(max(position(m.OptionalInt(from, 2, 1), len(s))-1, 0), len(s))
+	init := min(max(absoluteIndex(m.OptionalInt(from, 2, 1), len(s))-1, 0), len(s))
 	if positions && (m.Result(from, 3).Truth() || !bytes.ContainsAny(pattern, specials)) {
 		m.Work((len(s) - init) >> 4)
 		i := bytes.Index(s[init:], pattern)
@@ -137,7 +137,7 @@ func find(m *lua.Machine, from int, positions bool) {
 			if positions {
 				m.Stack = append(m.Stack, lua.Number(float64(init+1)), lua.Number(float64(end)))
 			}
-			p.push(init, end, !positions)
+			p.pushCaptures(init, end, !positions)
 			return
 		}
 		if start == 1 {
@@ -147,19 +147,19 @@ func find(m *lua.Machine, from int, positions bool) {
 	m.Give(from, lua.Value{})
 }
 
-// eachMatch is string.gmatch: it returns a function of the script's own kind, whose state
+// stringGmatch is string.gmatch: it returns a function of the script's own kind, whose state
 // is in two variables.
-func eachMatch(m *lua.Machine, from int) {
+func stringGmatch(m *lua.Machine, from int) {
 	s, pattern := m.NewString(m.StringArgument(from, 0)), m.NewString(m.StringArgument(from, 1))
 	state := m.NewCell(lua.Number(0))
 	m.Take(lua.ClosureBytes)
-	m.Closures = append(m.Closures, lua.Closure{Function: matchFunction, Up: []uint32{
+	m.Closures = append(m.Closures, lua.Closure{Function: gmatchIterator, Up: []uint32{
 		uint32(state.Bits), uint32(m.NewCell(s).Bits), uint32(m.NewCell(pattern).Bits),
 	}})
 	m.Give(from, lua.Value{Kind: lua.KindFunction, Bits: uint64(len(lua.Libraries.Functions) + len(m.Closures) - 1)})
 }
 
-var matchFunction = &lua.Function{Body: []lua.Statement{func(m *lua.Machine) lua.Signal {
+var gmatchIterator = &lua.Function{Body: []lua.Statement{func(m *lua.Machine) lua.Signal {
 	state := m.Up[0]
 	text, pattern := m.Bytes(m.Cells[m.Up[1]]), m.Bytes(m.Cells[m.Up[2]])
 	p := matcher{m: m, text: text, pattern: pattern}
@@ -171,7 +171,7 @@ var matchFunction = &lua.Function{Body: []lua.Statement{func(m *lua.Machine) lua
 				next++ // an empty match: go on behind it
 			}
 			m.Cells[state] = lua.Number(float64(next))
-			p.push(s, end, true)
+			p.pushCaptures(s, end, true)
 			return lua.Returns
 		}
 	}
@@ -179,8 +179,8 @@ var matchFunction = &lua.Function{Body: []lua.Statement{func(m *lua.Machine) lua
 	return lua.GoOn
 }}}
 
-// replaceAll is string.gsub.
-func replaceAll(m *lua.Machine, from int) {
+// stringGsub is string.gsub.
+func stringGsub(m *lua.Machine, from int) {
 	s, pattern := m.StringArgument(from, 0), m.StringArgument(from, 1)
 	by := m.Result(from, 2)
 	switch by.Kind {
@@ -190,7 +190,7 @@ func replaceAll(m *lua.Machine, from int) {
 	default:
 		m.FailArg(2, "string/function/table expected")
 	}
-	most := m.OptionalInt(from, 3, len(s)+1)
+	maxReplacements := m.OptionalInt(from, 3, len(s)+1)
 	p := matcher{m: m, text: s, pattern: pattern}
 	anchor := len(pattern) > 0 && pattern[0] == '^'
 	if anchor {
@@ -198,12 +198,12 @@ func replaceAll(m *lua.Machine, from int) {
 	}
 	out := m.Borrow()
 	at, n := 0, 0
-	for n < most {
+	for n < maxReplacements {
 		p.level = 0
 		end := p.match(at, 0)
 		if end >= 0 {
 			n++
-			out = p.replacement(out, by, at, end)
+			out = p.appendReplacement(out, by, at, end)
 		}
 		switch {
 		case end > at:
@@ -229,8 +229,8 @@ func replaceAll(m *lua.Machine, from int) {
 	m.Give(from, result, lua.Number(float64(n)))
 }
 
-// replacement appends what a match is replaced by.
-func (p *matcher) replacement(out []byte, by lua.Value, s, end int) []byte {
+// appendReplacement appends what a match is replaced by.
+func (p *matcher) appendReplacement(out []byte, by lua.Value, s, end int) []byte {
 	m := p.m
 	var v lua.Value
 	switch by.Kind {
@@ -253,7 +253,7 @@ func (p *matcher) replacement(out []byte, by lua.Value, s, end int) []byte {
 			case c == '0':
 				out = append(out, p.text[s:end]...)
 			default:
-				if v := p.value(int(c-'1'), s, end); v.Kind == lua.KindNumber {
+				if v := p.captureValue(int(c-'1'), s, end); v.Kind == lua.KindNumber {
 					out = syntax.AppendNumber(out, v.Float())
 				} else {
 					out = append(out, m.Bytes(v)...)
@@ -266,10 +266,10 @@ func (p *matcher) replacement(out []byte, by lua.Value, s, end int) []byte {
 		return out
 	case lua.KindTable:
 		m.Take(len(out)) // the script may call gsub again meanwhile
-		v = m.Index(by, p.value(0, s, end), m.At)
+		v = m.Index(by, p.captureValue(0, s, end), m.At)
 	default:
 		from := len(m.Stack)
-		p.push(s, end, true)
+		p.pushCaptures(s, end, true)
 		args := append([]lua.Value(nil), m.Stack[from:]...)
 		m.Stack = m.Stack[:from]
 		m.Take(len(out))
@@ -287,14 +287,14 @@ func (p *matcher) replacement(out []byte, by lua.Value, s, end int) []byte {
 	return append(out, m.Bytes(v)...)
 }
 
-// layout is a part of a format such as %-5.2f.
-type layout struct {
+// formatSpec is a part of a format such as %-5.2f.
+type formatSpec struct {
 	flags            string // some of "-+ #0"
 	width, precision int    // precision below 0: none is given
 }
 
-// format is string.format, which is C's printf.
-func format(m *lua.Machine, from int) {
+// stringFormat is string.format, which is C's printf.
+func stringFormat(m *lua.Machine, from int) {
 	text := m.StringArgument(from, 0)
 	out := m.Borrow()
 	arg := 0
@@ -308,8 +308,8 @@ func format(m *lua.Machine, from int) {
 			out = append(out, '%')
 			continue
 		}
-		var l layout
-		l, i = parseLayout(m, text, i)
+		var l formatSpec
+		l, i = parseFormatSpec(m, text, i)
 		c := byte(0)
 		if i < len(text) {
 			c = text[i]
@@ -317,17 +317,17 @@ func format(m *lua.Machine, from int) {
 		arg++
 		switch c {
 		case 'c':
-			text := l.pad(nil, []byte{byte(m.IntArgument(from, arg))}, false)
+			text := l.appendPadded(nil, []byte{byte(m.IntArgument(from, arg))}, false)
 			if end := bytes.IndexByte(text, 0); end >= 0 {
 				text = text[:end] // as in C, where a zero byte ends a text
 			}
 			out = append(out, text...)
 		case 'd', 'i':
-			out = l.integer(out, lua.ToInt64(m.FloatArgument(from, arg)))
+			out = l.appendInt(out, lua.ToInt64(m.FloatArgument(from, arg)))
 		case 'o', 'u', 'x', 'X':
-			out = l.unsigned(out, m.FloatArgument(from, arg), c)
+			out = l.appendUnsigned(out, m.FloatArgument(from, arg), c)
 		case 'e', 'E', 'f', 'g', 'G':
-			out = l.float(out, m.FloatArgument(from, arg), c)
+			out = l.appendFloat(out, m.FloatArgument(from, arg), c)
 		case 'q':
 			out = appendQuoted(m, out, m.StringArgument(from, arg))
 		case 's':
@@ -340,7 +340,7 @@ func format(m *lua.Machine, from int) {
 			if l.precision >= 0 && l.precision < len(s) {
 				s = s[:l.precision]
 			}
-			out = l.pad(out, s, false)
+			out = l.appendPadded(out, s, false)
 		default:
 			m.Fail(m.At, "invalid option '%%%s' to 'format'", strings.TrimRight(string(c), "\x00"))
 		}
@@ -355,7 +355,7 @@ func format(m *lua.Machine, from int) {
 }
 
 // layout reads flags, width and precision.
-func parseLayout(m *lua.Machine, text []byte, i int) (l layout, next int) {
+func parseFormatSpec(m *lua.Machine, text []byte, i int) (l formatSpec, next int) {
 	begin := i
 	for i < len(text) && strings.IndexByte("-+ #0", text[i]) >= 0 {
 		i++
@@ -384,19 +384,19 @@ func parseLayout(m *lua.Machine, text []byte, i int) (l layout, next int) {
 	return l, i
 }
 
-func (l *layout) has(flag byte) bool { return strings.IndexByte(l.flags, flag) >= 0 }
+func (l *formatSpec) hasFlag(flag byte) bool { return strings.IndexByte(l.flags, flag) >= 0 }
 
-// pad appends text within the width; with zeros between a sign or 0x and the digits if
+// appendPadded appends text within the width; with zeros between a sign or 0x and the digits if
 // zeros is set and the flags say so.
-func (l *layout) pad(out, text []byte, zeros bool) []byte {
+func (l *formatSpec) appendPadded(out, text []byte, zeros bool) []byte {
 	missing := l.width - len(text)
 	if missing <= 0 {
 		return append(out, text...)
 	}
 	switch {
-	case l.has('-'):
+	case l.hasFlag('-'):
 		return append(append(out, text...), strings.Repeat(" ", missing)...)
-	case zeros && l.has('0'):
+	case zeros && l.hasFlag('0'):
 		n := 0
 		if len(text) > 0 && strings.IndexByte("+- ", text[0]) >= 0 {
 			n = 1
@@ -410,8 +410,8 @@ func (l *layout) pad(out, text []byte, zeros bool) []byte {
 	return append(append(out, strings.Repeat(" ", missing)...), text...)
 }
 
-// digits is a whole number with at least as many digits as the precision says.
-func (l *layout) digits(n uint64, base int) string {
+// formatDigits is a whole number with at least as many digits as the precision says.
+func (l *formatSpec) formatDigits(n uint64, base int) string {
 	if l.precision == 0 && n == 0 {
 		return ""
 	}
@@ -419,27 +419,27 @@ func (l *layout) digits(n uint64, base int) string {
 	return strings.Repeat("0", max(0, l.precision-len(s))) + s
 }
 
-func (l *layout) sign(negative bool) string {
+func (l *formatSpec) signPrefix(negative bool) string {
 	switch {
 	case negative:
 		return "-"
-	case l.has('+'):
+	case l.hasFlag('+'):
 		return "+"
-	case l.has(' '):
+	case l.hasFlag(' '):
 		return " "
 	}
 	return ""
 }
 
-func (l *layout) integer(out []byte, n int64) []byte {
+func (l *formatSpec) appendInt(out []byte, n int64) []byte {
 	size := uint64(n)
 	if n < 0 {
 		size = -size
 	}
-	return l.pad(out, []byte(l.sign(n < 0)+l.digits(size, 10)), l.precision < 0)
+	return l.appendPadded(out, []byte(l.signPrefix(n < 0)+l.formatDigits(size, 10)), l.precision < 0)
 }
 
-func (l *layout) unsigned(out []byte, f float64, form byte) []byte {
+func (l *formatSpec) appendUnsigned(out []byte, f float64, form byte) []byte {
 	n := uint64(lua.ToInt64(f))
 	if f >= 1<<63 { // what does not fit becomes 0
 		n = uint64(lua.ToInt64(f-1<<63)) ^ 1<<63
@@ -447,15 +447,15 @@ func (l *layout) unsigned(out []byte, f float64, form byte) []byte {
 	s, prefix := "", ""
 	switch form {
 	case 'o':
-		s = l.digits(n, 8)
-		if l.has('#') && (s == "" || s[0] != '0') {
+		s = l.formatDigits(n, 8)
+		if l.hasFlag('#') && (s == "" || s[0] != '0') {
 			s = "0" + s
 		}
 	case 'u':
-		s = l.digits(n, 10)
+		s = l.formatDigits(n, 10)
 	default:
-		s = l.digits(n, 16)
-		if l.has('#') && n != 0 {
+		s = l.formatDigits(n, 16)
+		if l.hasFlag('#') && n != 0 {
 			prefix = "0x"
 		}
 	}
@@ -463,10 +463,10 @@ func (l *layout) unsigned(out []byte, f float64, form byte) []byte {
 	if form == 'X' {
 		s = strings.ToUpper(s)
 	}
-	return l.pad(out, []byte(s), l.precision < 0)
+	return l.appendPadded(out, []byte(s), l.precision < 0)
 }
 
-func (l *layout) float(out []byte, f float64, form byte) []byte {
+func (l *formatSpec) appendFloat(out []byte, f float64, form byte) []byte {
 	precision := l.precision
 	if precision < 0 {
 		precision = 6
@@ -477,19 +477,19 @@ func (l *layout) float(out []byte, f float64, form byte) []byte {
 	s := string(syntax.AppendFloat(nil, f, form|0x20, precision))
 	size := strings.TrimPrefix(s, "-")
 	finite := syntax.IsDigit(size[0])
-	if finite && l.has('#') {
-		size = alternate(size, form|0x20, precision)
+	if finite && l.hasFlag('#') {
+		size = alternateFloatForm(size, form|0x20, precision)
 	}
-	s = l.sign(len(size) < len(s) && s[0] == '-') + size
+	s = l.signPrefix(len(size) < len(s) && s[0] == '-') + size
 	if form < 'a' {
 		s = strings.ToUpper(s)
 	}
-	return l.pad(out, []byte(s), finite)
+	return l.appendPadded(out, []byte(s), finite)
 }
 
-// alternate is a number as the flag # wants it: always with a point, and with %g all
+// alternateFloatForm is a number as the flag # wants it: always with a point, and with %g all
 // digits of the precision.
-func alternate(s string, form byte, precision int) string {
+func alternateFloatForm(s string, form byte, precision int) string {
 	digits, exponent := s, ""
 	if i := strings.IndexByte(s, 'e'); i >= 0 {
 		digits, exponent = s[:i], s[i:]

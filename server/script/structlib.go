@@ -15,7 +15,7 @@ func structLibrary() lua.Library {
 		{Name: "pack", Run: packStruct}, {Name: "unpack", Run: unpackStruct},
 		{Name: "size", Run: func(m *lua.Machine, from int) {
 			f, total := structFormat{m: m, text: m.StringArgument(from, 0), align: 1}, 0
-			for f.next(total) {
+			for f.nextField(total) {
 				if f.option == 's' {
 					m.FailArg(0, "variable-size format in 'size'")
 				}
@@ -31,18 +31,18 @@ func structLibrary() lua.Library {
 
 // structFormat reads a format such as >I2c0: next reads one option after the other.
 type structFormat struct {
-	m     *lua.Machine
-	text  []byte
-	big   bool // the most significant byte comes first
-	align int  // the most that a field is aligned to
+	m         *lua.Machine
+	text      []byte
+	bigEndian bool // the most significant byte comes first
+	align     int  // the most that a field is aligned to
 
 	option  byte
 	size    int // of the field
 	padding int // before it
 }
 
-// next reads the next option that is a field; total is how long the fields before are.
-func (f *structFormat) next(total int) bool {
+// nextField reads the next option that is a field; total is how long the fields before are.
+func (f *structFormat) nextField(total int) bool {
 	for len(f.text) > 0 {
 		f.m.Work(1)
 		f.option, f.text = f.text[0], f.text[1:]
@@ -51,10 +51,10 @@ func (f *structFormat) next(total int) bool {
 		case ' ':
 			continue
 		case '>', '<':
-			f.big = f.option == '>'
+			f.bigEndian = f.option == '>'
 			continue
 		case '!':
-			f.align = f.number(8)
+			f.align = f.parseOptionalSize(8)
 			if f.align <= 0 || f.align&(f.align-1) != 0 {
 				f.m.Fail(f.m.At, "alignment %d is not a power of 2", f.align)
 			}
@@ -71,10 +71,10 @@ func (f *structFormat) next(total int) bool {
 			f.size = 8
 		case 's':
 		case 'c':
-			f.size = f.number(1)
+			f.size = f.parseOptionalSize(1)
 			return true // never aligned
 		case 'i', 'I':
-			f.size = f.number(4)
+			f.size = f.parseOptionalSize(4)
 			if f.size > 32 {
 				f.m.Fail(f.m.At, "integral size %d is larger than limit of %d", f.size, 32)
 			} else if f.size <= 0 || f.size&(f.size-1) != 0 {
@@ -91,10 +91,10 @@ func (f *structFormat) next(total int) bool {
 	return false
 }
 
-// number is the number that follows an option.
-func (f *structFormat) number(otherwise int) int {
+// parseOptionalSize is the number that follows an option.
+func (f *structFormat) parseOptionalSize(defaultSize int) int {
 	if len(f.text) == 0 || !syntax.IsDigit(f.text[0]) {
-		return otherwise
+		return defaultSize
 	}
 	n := 0
 	for len(f.text) > 0 && syntax.IsDigit(f.text[0]) {
@@ -107,29 +107,29 @@ func (f *structFormat) number(otherwise int) int {
 	return n
 }
 
-// order puts bytes, the least significant first, into the order of the format, and back.
-func (f *structFormat) order(b []byte) {
-	if f.big {
+// reverseIfBigEndian puts bytes, the least significant first, into the order of the format, and back.
+func (f *structFormat) reverseIfBigEndian(b []byte) {
+	if f.bigEndian {
 		for i, j := 0, len(b)-1; i < j; i, j = i+1, j-1 {
 			b[i], b[j] = b[j], b[i]
 		}
 	}
 }
 
-// put appends the bytes of an integer.
-func (f *structFormat) put(out []byte, n uint64) []byte {
+// appendUint appends the bytes of an integer.
+func (f *structFormat) appendUint(out []byte, n uint64) []byte {
 	begin := len(out)
 	for i := range f.size {
 		out = append(out, byte(n>>min(8*i, 63)>>max(8*i-63, 0)))
 	}
-	f.order(out[begin:])
+	f.reverseIfBigEndian(out[begin:])
 	return out
 }
 
 func packStruct(m *lua.Machine, from int) {
 	f := structFormat{m: m, text: m.StringArgument(from, 0), align: 1}
 	out := m.Borrow()
-	for arg := 1; f.next(len(out)); {
+	for arg := 1; f.nextField(len(out)); {
 		if f.padding+f.size > m.Room {
 			lua.OutOfMemory()
 		}
@@ -139,9 +139,9 @@ func packStruct(m *lua.Machine, from int) {
 			out = append(out, 0)
 			continue
 		case 'f':
-			out = f.put(out, uint64(math.Float32bits(float32(m.FloatArgument(from, arg)))))
+			out = f.appendUint(out, uint64(math.Float32bits(float32(m.FloatArgument(from, arg)))))
 		case 'd':
-			out = f.put(out, math.Float64bits(m.FloatArgument(from, arg)))
+			out = f.appendUint(out, math.Float64bits(m.FloatArgument(from, arg)))
 		case 'c', 's':
 			s := m.StringArgument(from, arg)
 			size := f.size
@@ -158,9 +158,9 @@ func packStruct(m *lua.Machine, from int) {
 		default:
 			n := m.FloatArgument(from, arg)
 			if n < math.MaxInt64 {
-				out = f.put(out, uint64(lua.ToInt64(n)))
+				out = f.appendUint(out, uint64(lua.ToInt64(n)))
 			} else {
-				out = f.put(out, uint64(n))
+				out = f.appendUint(out, uint64(n))
 			}
 		}
 		arg++
@@ -180,7 +180,7 @@ func unpackStruct(m *lua.Machine, from int) {
 		m.FailArg(2, "offset must be 1 or greater")
 	}
 	begin := len(m.Stack)
-	for f.next(at) {
+	for f.nextField(at) {
 		at += f.padding
 		size := f.size
 		if f.option == 'c' && size == 0 {
@@ -211,17 +211,17 @@ func unpackStruct(m *lua.Machine, from int) {
 			m.Stack = append(m.Stack, m.NewString(data[at:at+end]))
 			at += end + 1
 		default:
-			m.Stack = append(m.Stack, lua.Number(f.read(field)))
+			m.Stack = append(m.Stack, lua.Number(f.decodeNumber(field)))
 		}
 	}
 	n := copy(m.Stack[from:], m.Stack[begin:])
 	m.Stack = append(m.Stack[:from+n], lua.Number(float64(at+1)))
 }
 
-// read is the number in a field.
-func (f *structFormat) read(field []byte) float64 {
+// decodeNumber is the number in a field.
+func (f *structFormat) decodeNumber(field []byte) float64 {
 	b := append(make([]byte, 0, 32), field...)
-	f.order(b)
+	f.reverseIfBigEndian(b)
 	n := uint64(0)
 	for i, c := range b[:min(len(b), 8)] {
 		n |= uint64(c) << (8 * i)

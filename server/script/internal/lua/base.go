@@ -10,18 +10,18 @@ import (
 // baseFunctions are those without a table.
 func baseFunctions() []Builtin {
 	return []Builtin{
-		{"assert", assert},
+		{"assert", builtinAssert},
 		{"collectgarbage", func(m *Machine, from int) {
 			if option := m.Result(from, 0); option.Kind == KindString && string(m.Bytes(option)) == "count" {
-				m.Give(from, Number(float64(m.taken())/1024))
+				m.Give(from, Number(float64(m.usedMemory())/1024))
 				return
 			}
 			m.Give(from, Number(0)) // there is nothing to collect
 		}},
-		{"error", throw},
-		{"gcinfo", func(m *Machine, from int) { m.Give(from, Number(float64(m.taken()/1024))) }},
+		{"error", builtinError},
+		{"gcinfo", func(m *Machine, from int) { m.Give(from, Number(float64(m.usedMemory()/1024))) }},
 		{"getmetatable", func(m *Machine, from int) {
-			v := m.argument(from, 0)
+			v := m.requireArgument(from, 0)
 			if hidden := m.metamethod(v, "__metatable"); hidden.Kind != KindNil {
 				m.Give(from, hidden)
 				return
@@ -41,7 +41,7 @@ func baseFunctions() []Builtin {
 		{"load", func(m *Machine, from int) {
 			f := m.Result(from, 0)
 			if f.Kind != KindFunction {
-				m.failKind(from, 0, "function")
+				m.failArgType(from, 0, "function")
 			}
 			name := "=(load)"
 			if m.Result(from, 1).Kind != KindNil {
@@ -59,7 +59,7 @@ func baseFunctions() []Builtin {
 				m.Take(part.Size())
 				text.Write(m.Bytes(part))
 			}
-			m.load(from, text.String(), name)
+			m.loadChunk(from, text.String(), name)
 		}},
 		{"loadstring", func(m *Machine, from int) {
 			text := string(m.StringArgument(from, 0))
@@ -67,15 +67,15 @@ func baseFunctions() []Builtin {
 			if m.Result(from, 1).Kind != KindNil {
 				name = string(m.StringArgument(from, 1))
 			}
-			m.load(from, text, name)
+			m.loadChunk(from, text, name)
 		}},
 		{"next", func(m *Machine, from int) {
 			t := &m.Tables[m.tableArgument(from, 0).Bits]
-			place, ok := m.next(t, m.Result(from, 1))
+			cursor, ok := m.cursorAfterKey(t, m.Result(from, 1))
 			if !ok {
 				m.Fail(m.At, "invalid key to 'next'")
 			}
-			if k, v, _ := t.From(place); k.Kind == KindNil {
+			if k, v, _ := t.From(cursor); k.Kind == KindNil {
 				m.Give(from, Value{})
 			} else {
 				m.Give(from, k, v)
@@ -85,11 +85,11 @@ func baseFunctions() []Builtin {
 			m.Give(from, Libraries.next, m.tableArgument(from, 0), Value{})
 		}},
 		{"pcall", func(m *Machine, from int) {
-			f := m.argument(from, 0)
-			if err, failed := m.protect(f, from+1); failed {
+			f := m.requireArgument(from, 0)
+			if err, failed := m.protectedCall(f, from+1); failed {
 				// What redis.call throws is a table; here its text is enough.
 				if err.Kind == KindTable {
-					if text := m.field(&m.Tables[err.Bits], "err"); textual(text) {
+					if text := m.rawField(&m.Tables[err.Bits], "err"); isStringOrNumber(text) {
 						err = text
 					}
 				}
@@ -99,16 +99,16 @@ func baseFunctions() []Builtin {
 			m.Stack[from] = Value{Kind: KindTrue}
 		}},
 		{"rawequal", func(m *Machine, from int) {
-			m.argument(from, 1)
+			m.requireArgument(from, 1)
 			m.Give(from, Boolean(m.Equal(m.Stack[from], m.Stack[from+1])))
 		}},
 		{"rawget", func(m *Machine, from int) {
 			t := m.tableArgument(from, 0)
-			m.Give(from, m.get(&m.Tables[t.Bits], m.argument(from, 1)))
+			m.Give(from, m.rawGet(&m.Tables[t.Bits], m.requireArgument(from, 1)))
 		}},
 		{"rawset", func(m *Machine, from int) {
 			t := m.tableArgument(from, 0)
-			m.argument(from, 2)
+			m.requireArgument(from, 2)
 			if m.Tables[t.Bits].readOnly {
 				m.Fail(m.At, errReadOnly)
 			}
@@ -146,15 +146,15 @@ func baseFunctions() []Builtin {
 			m.Tables[t.Bits].meta = meta
 			m.Give(from, t)
 		}},
-		{"tonumber", toNumberFunction},
-		{"tostring", func(m *Machine, from int) { m.Give(from, m.ToText(m.argument(from, 0))) }},
-		{"type", func(m *Machine, from int) { m.Give(from, m.NewString([]byte(m.argument(from, 0).TypeName()))) }},
-		{"unpack", unpack},
+		{"tonumber", builtinToNumber},
+		{"tostring", func(m *Machine, from int) { m.Give(from, m.ToText(m.requireArgument(from, 0))) }},
+		{"type", func(m *Machine, from int) { m.Give(from, m.NewString([]byte(m.requireArgument(from, 0).TypeName()))) }},
+		{"unpack", builtinUnpack},
 		{"xpcall", func(m *Machine, from int) {
-			handler := m.argument(from, 1)
+			handler := m.requireArgument(from, 1)
 			f := m.Stack[from]
 			m.Stack = m.Stack[:from+1]
-			if err, failed := m.protect(f, from+1); failed {
+			if err, failed := m.protectedCall(f, from+1); failed {
 				m.Stack = m.Stack[:from]
 				result := m.CallBack(handler, err)
 				m.Give(from, Value{Kind: KindFalse}, result)
@@ -165,8 +165,8 @@ func baseFunctions() []Builtin {
 	}
 }
 
-// nextItem is the function that ipairs returns.
-func nextItem(m *Machine, from int) {
+// ipairsNext is the function that ipairs returns.
+func ipairsNext(m *Machine, from int) {
 	i := m.IntArgument(from, 1) + 1
 	t := m.tableArgument(from, 0)
 	if v := m.Item(&m.Tables[t.Bits], i); v.Kind != KindNil {
@@ -176,8 +176,8 @@ func nextItem(m *Machine, from int) {
 	}
 }
 
-func assert(m *Machine, from int) {
-	if m.argument(from, 0).Truth() {
+func builtinAssert(m *Machine, from int) {
+	if m.requireArgument(from, 0).Truth() {
 		return
 	}
 	if m.Result(from, 1).Kind == KindNil {
@@ -186,19 +186,19 @@ func assert(m *Machine, from int) {
 	m.Fail(m.At, "%s", m.StringArgument(from, 1))
 }
 
-// throw is the function error.
-func throw(m *Machine, from int) {
+// builtinError is the function error.
+func builtinError(m *Machine, from int) {
 	err := m.Result(from, 0)
 	if level := m.OptionalInt(from, 1, 1); err.Kind == KindString && level > 0 && m.At != nil {
 		m.Fail(m.At, "%s", m.Bytes(err))
 	}
-	panic(thrown{err})
+	panic(scriptError{err})
 }
 
-func toNumberFunction(m *Machine, from int) {
+func builtinToNumber(m *Machine, from int) {
 	base := m.OptionalInt(from, 1, 10)
 	if base == 10 {
-		f, ok := m.toNumber(m.argument(from, 0))
+		f, ok := m.toNumber(m.requireArgument(from, 0))
 		if !ok {
 			m.Give(from, Value{})
 			return
@@ -250,13 +250,13 @@ func toNumberFunction(m *Machine, from int) {
 	m.Give(from, Number(float64(n)))
 }
 
-func unpack(m *Machine, from int) {
+func builtinUnpack(m *Machine, from int) {
 	o := m.tableArgument(from, 0)
 	t := &m.Tables[o.Bits]
 	first := m.OptionalInt(from, 1, 1)
 	last := 0
 	if m.Result(from, 2).Kind == KindNil {
-		last = m.length(t)
+		last = m.tableLength(t)
 	} else {
 		last = m.IntArgument(from, 2)
 	}
@@ -274,12 +274,12 @@ func unpack(m *Machine, from int) {
 	}
 }
 
-// load compiles a text that the script gives, and returns its function, or nil and why not.
-func (m *Machine) load(from int, text, name string) {
+// loadChunk compiles a text that the script gives, and returns its function, or nil and why not.
+func (m *Machine) loadChunk(from int, text, name string) {
 	m.Work(len(text))
 	m.Take(loadBytes + len(name) + syntax.CompiledSize(text))
 	c := compiler{resolve: m.host.Resolve, strings: map[string]Value{}, base: len(m.Text)}
-	f, err := c.chunk(text, chunkName(name))
+	f, err := c.compileChunk(text, chunkName(name))
 	if err != nil {
 		m.Give(from, Value{}, m.NewString([]byte(err.Error())))
 		return

@@ -31,7 +31,7 @@ const (
 type Function struct {
 	params   int   // they are in the first slots
 	captured []int // slots of parameters that inner functions use
-	dots     bool
+	isVararg bool
 	arg      *syntax.Variable // see functionExpr
 	needsArg bool
 	slots    int
@@ -40,15 +40,15 @@ type Function struct {
 	weight   int // what a call of it counts as towards maxCalls
 }
 
-// place is where in a script something is done, and with what: for errors.
-type place struct {
-	chunk string
-	line  int
-	what  string // local, upvalue, field, method or global; empty: it has no name
-	name  string
+// errorSite is where in a script something is done, and with what: for errors.
+type errorSite struct {
+	chunk    string
+	line     int
+	nameKind string // local, upvalue, field, method or global; empty: it has no name
+	name     string
 }
 
-func (p *place) position() string { return p.chunk + ":" + strconv.Itoa(p.line) }
+func (p *errorSite) position() string { return p.chunk + ":" + strconv.Itoa(p.line) }
 
 type compiler struct {
 	resolve func(name []byte) int32
@@ -64,30 +64,30 @@ type compiler struct {
 // Closures call each other as deep as the syntax tree is, and Go ends the process when its stack
 // gets too large. The parser's bound does not suffice: 1+1+1… nests without it.
 const (
-	maxDepth      = 10_000
-	depthOfWeight = 20 // a deeper function counts as several calls
+	maxDepth       = 10_000
+	depthPerWeight = 20 // a deeper function counts as several calls
 )
 
-// enter bounds the depth of the syntax tree; leave undoes it.
-func (c *compiler) enter() {
+// enterNesting bounds the depth of the syntax tree; leave undoes it.
+func (c *compiler) enterNesting() {
 	c.depth++
 	if c.depth > maxDepth {
-		panic(sentence(c.chunkID + ": chunk has too many syntax levels"))
+		panic(compileError(c.chunkID + ": chunk has too many syntax levels"))
 	}
 	c.deepest = max(c.deepest, c.depth)
 }
 
-func (c *compiler) leave() { c.depth-- }
+func (c *compiler) leaveNesting() { c.depth-- }
 
-// chunk compiles a whole text.
-func (c *compiler) chunk(text, name string) (f *Function, err error) {
+// compileChunk compiles a whole text.
+func (c *compiler) compileChunk(text, name string) (f *Function, err error) {
 	main, err := syntax.Parse(text, name)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
 		if r := recover(); r != nil {
-			tooDeep, ok := r.(sentence)
+			tooDeep, ok := r.(compileError)
 			if !ok {
 				panic(r)
 			}
@@ -95,28 +95,28 @@ func (c *compiler) chunk(text, name string) (f *Function, err error) {
 		}
 	}()
 	c.chunkID = name
-	return c.function(main), nil
+	return c.compileFunction(main), nil
 }
 
-func (c *compiler) function(f *syntax.FunctionExpr) *Function {
+func (c *compiler) compileFunction(f *syntax.FunctionExpr) *Function {
 	around := c.deepest
 	c.deepest = c.depth
 	out := &Function{
-		params: len(f.Params), dots: f.Dots, arg: f.Arg, needsArg: f.NeedsArg,
-		slots: f.Slots, upvalues: f.Upvalues, Body: c.block(f.Body),
+		params: len(f.Params), isVararg: f.Dots, arg: f.Arg, needsArg: f.NeedsArg,
+		slots: f.Slots, upvalues: f.Upvalues, Body: c.compileBlock(f.Body),
 	}
 	for _, p := range f.Params {
 		if p.Captured {
 			out.captured = append(out.captured, p.Slot)
 		}
 	}
-	out.weight = 1 + (c.deepest-c.depth)/depthOfWeight
+	out.weight = 1 + (c.deepest-c.depth)/depthPerWeight
 	c.deepest = max(c.deepest, around)
 	return out
 }
 
-// constant is the value of a text in the script.
-func (c *compiler) constant(s string) Value {
+// internString is the value of a text in the script.
+func (c *compiler) internString(s string) Value {
 	v, ok := c.strings[s]
 	if !ok {
 		at := c.base + len(c.consts)
@@ -127,8 +127,8 @@ func (c *compiler) constant(s string) Value {
 	return v
 }
 
-// constantOf is the value of an expression that is a constant, other than a string.
-func constantOf(e any) (v Value, ok bool) {
+// constantValue is the value of an expression that is a constant, other than a string.
+func constantValue(e any) (v Value, ok bool) {
 	switch e := e.(type) {
 	case float64:
 		return Number(e), true
@@ -140,35 +140,35 @@ func constantOf(e any) (v Value, ok bool) {
 	return Value{}, false
 }
 
-// place is where an operation on e is done.
-func (c *compiler) place(line int, e any) *place {
-	p := &place{chunk: c.chunkID, line: line}
+// newErrorSite is where an operation on e is done.
+func (c *compiler) newErrorSite(line int, e any) *errorSite {
+	p := &errorSite{chunk: c.chunkID, line: line}
 	switch e := e.(type) {
 	case syntax.LocalExpr:
-		p.what, p.name = "local", e.Name
+		p.nameKind, p.name = "local", e.Name
 	case syntax.UpExpr:
-		p.what, p.name = "upvalue", e.Name
+		p.nameKind, p.name = "upvalue", e.Name
 	case syntax.GlobalExpr:
-		p.what, p.name = "global", e.Name
+		p.nameKind, p.name = "global", e.Name
 	case syntax.IndexExpr:
-		p.what, p.name = "field", "?"
+		p.nameKind, p.name = "field", "?"
 		if name, ok := e.Key.(string); ok {
 			p.name = name
 		}
 	case syntax.ParenExpr:
-		return c.place(line, e.Of)
+		return c.newErrorSite(line, e.Of)
 	case syntax.BinaryExpr:
 		// The original leaves out the condition if it is a constant.
-		a, constant := constantOf(e.A)
+		a, constant := constantValue(e.A)
 		if _, text := e.A.(string); e.Op == syntax.TokenAnd && (text || (constant && a.Truth())) {
-			return c.place(line, e.B)
+			return c.newErrorSite(line, e.B)
 		}
 	}
 	return p
 }
 
-// load is the value of a local variable.
-func load(v *syntax.Variable) expression {
+// compileLoadLocal is the value of a local variable.
+func compileLoadLocal(v *syntax.Variable) expression {
 	slot := v.Slot
 	if v.Captured {
 		return func(m *Machine) Value { return m.Cells[m.frame[slot].Bits] }
@@ -176,8 +176,8 @@ func load(v *syntax.Variable) expression {
 	return func(m *Machine) Value { return m.frame[slot] }
 }
 
-// store changes a local variable.
-func store(v *syntax.Variable) setter {
+// compileStoreLocal changes a local variable.
+func compileStoreLocal(v *syntax.Variable) setter {
 	slot := v.Slot
 	if v.Captured {
 		return func(m *Machine, to Value) { m.Cells[m.frame[slot].Bits] = to }
@@ -185,8 +185,8 @@ func store(v *syntax.Variable) setter {
 	return func(m *Machine, to Value) { m.frame[slot] = to }
 }
 
-// begin makes a local variable. One that was captured is another in each turn of a loop.
-func begin(v *syntax.Variable) setter {
+// compileInitLocal makes a local variable. One that was captured is another in each turn of a loop.
+func compileInitLocal(v *syntax.Variable) setter {
 	slot := v.Slot
 	if v.Captured {
 		return func(m *Machine, to Value) { m.frame[slot] = m.NewCell(to) }

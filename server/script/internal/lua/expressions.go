@@ -6,72 +6,72 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// expression compiles what has one value.
-func (c *compiler) expression(e any) expression {
-	c.enter()
-	defer c.leave()
-	if v, ok := constantOf(e); ok {
+// compileExpr compiles what has one value.
+func (c *compiler) compileExpr(e any) expression {
+	c.enterNesting()
+	defer c.leaveNesting()
+	if v, ok := constantValue(e); ok {
 		return func(*Machine) Value { return v }
 	}
 	switch e := e.(type) {
 	case string:
-		v := c.constant(e)
+		v := c.internString(e)
 		return func(*Machine) Value { return v }
 	case syntax.LocalExpr:
-		return load(e.Variable)
+		return compileLoadLocal(e.Variable)
 	case syntax.UpExpr:
 		i := e.Index
 		return func(m *Machine) Value { return m.Cells[m.Up[i]] }
 	case syntax.GlobalExpr:
-		return c.global(e)
+		return c.compileGlobal(e)
 	case syntax.DotsExpr:
 		return func(m *Machine) Value {
-			if len(m.dots) == 0 {
+			if len(m.varargs) == 0 {
 				return Value{}
 			}
-			return m.dots[0]
+			return m.varargs[0]
 		}
 	case syntax.ParenExpr:
-		return c.expression(e.Of)
+		return c.compileExpr(e.Of)
 	case *syntax.FunctionExpr:
-		return c.closure(e)
+		return c.compileClosure(e)
 	case syntax.IndexExpr:
-		return c.index(e)
+		return c.compileIndex(e)
 	case syntax.TableExpr:
-		return c.table(e)
+		return c.compileTable(e)
 	case syntax.CallExpr:
-		if x := c.intrinsic(e); x != nil {
+		if x := c.compileIntrinsic(e); x != nil {
 			return x
 		}
-		call := c.call(e)
+		call := c.compileCall(e)
 		return func(m *Machine) Value {
 			at := len(m.Stack)
 			call(m)
-			return m.first(at)
+			return m.popFirstResult(at)
 		}
 	case syntax.UnaryExpr:
-		return c.unary(e)
+		return c.compileUnary(e)
 	case syntax.BinaryExpr:
-		return c.binary(e)
+		return c.compileBinary(e)
 	}
 	panic("script: an expression that the compiler does not know")
 }
 
-// global is a value of the libraries, KEYS or ARGV: scripts can make no others.
-func (c *compiler) global(e syntax.GlobalExpr) expression {
+// compileGlobal is a value of the libraries, KEYS or ARGV: scripts can make no others.
+func (c *compiler) compileGlobal(e syntax.GlobalExpr) expression {
 	if v, ok := Libraries.globals[e.Name]; ok {
 		return func(*Machine) Value { return v }
 	}
-	at := c.place(e.Line, nil)
+	at := c.newErrorSite(e.Line, nil)
 	return func(m *Machine) Value {
 		m.Fail(at, "Script attempted to access nonexistent global variable '%s'", e.Name)
 		return Value{}
 	}
 }
 
-// closure makes a function and binds it to the variables that it uses.
-func (c *compiler) closure(e *syntax.FunctionExpr) expression {
-	f := c.function(e)
+// compileClosure makes a function and binds it to the variables that it uses.
+func (c *compiler) compileClosure(e *syntax.FunctionExpr) expression {
+	f := c.compileFunction(e)
 	return func(m *Machine) Value {
 		m.Take(ClosureBytes + 4*len(f.upvalues))
 		var cl *Closure
@@ -93,8 +93,8 @@ func (c *compiler) closure(e *syntax.FunctionExpr) expression {
 	}
 }
 
-func (c *compiler) index(e syntax.IndexExpr) expression {
-	of, at := c.expression(e.Of), c.place(e.Line, e.Of)
+func (c *compiler) compileIndex(e syntax.IndexExpr) expression {
+	of, at := c.compileExpr(e.Of), c.newErrorSite(e.Line, e.Of)
 	switch key := e.Key.(type) {
 	case string:
 		if lib, ok := e.Of.(syntax.GlobalExpr); ok {
@@ -103,11 +103,11 @@ func (c *compiler) index(e syntax.IndexExpr) expression {
 				return func(*Machine) Value { return v }
 			}
 		}
-		k, hash := c.constant(key), hashString(key)
+		k, hash := c.internString(key), hashString(key)
 		return func(m *Machine) Value {
 			o := of(m)
 			if o.Kind == KindTable {
-				if v := m.getString(&m.Tables[o.Bits], k, hash); v.Kind != KindNil {
+				if v := m.rawGetString(&m.Tables[o.Bits], k, hash); v.Kind != KindNil {
 					return v
 				}
 			}
@@ -127,7 +127,7 @@ func (c *compiler) index(e syntax.IndexExpr) expression {
 			}
 		}
 	}
-	key := c.expression(e.Key)
+	key := c.compileExpr(e.Key)
 	return func(m *Machine) Value {
 		o := of(m)
 		return m.Index(o, key(m), at)
@@ -138,25 +138,25 @@ func (c *compiler) index(e syntax.IndexExpr) expression {
 // them: together with sizes, this decides the table's layout.
 const flushItems = 50
 
-func (c *compiler) table(e syntax.TableExpr) expression {
+func (c *compiler) compileTable(e syntax.TableExpr) expression {
 	items := len(e.Items)
 	last := pusher(nil)
-	if n := len(e.Vals); n > 0 && e.Keys[n-1] == nil && several(e.Vals[n-1]) {
+	if n := len(e.Vals); n > 0 && e.Keys[n-1] == nil && isMultiValue(e.Vals[n-1]) {
 		// The last item may be several.
-		last = c.push(e.Vals[n-1])
+		last = c.compileMultiValue(e.Vals[n-1])
 		e.Keys, e.Vals = e.Keys[:n-1], e.Vals[:n-1]
 		items--
 	}
 	keys, vals := make([]expression, len(e.Keys)), make([]expression, len(e.Vals))
-	others, at := 0, make([]*place, len(e.Vals))
+	others, at := 0, make([]*errorSite, len(e.Vals))
 	for i := range e.Vals {
 		if e.Keys[i] != nil {
-			keys[i], at[i] = c.expression(e.Keys[i]), c.place(e.Lines[i], nil)
+			keys[i], at[i] = c.compileExpr(e.Keys[i]), c.newErrorSite(e.Lines[i], nil)
 			others++
 		}
-		vals[i] = c.expression(e.Vals[i])
+		vals[i] = c.compileExpr(e.Vals[i])
 	}
-	list, others := roundSize(items), roundSize(others)
+	list, others := roundUpTableSize(items), roundUpTableSize(others)
 	return func(m *Machine) Value {
 		t := m.NewTable(list, others)
 		n, from := 0, len(m.Stack)
@@ -169,20 +169,20 @@ func (c *compiler) table(e syntax.TableExpr) expression {
 			v := val(m)
 			m.Stack = append(m.Stack, v)
 			if len(m.Stack)-from == flushItems {
-				n = m.flush(t, n, from)
+				n = m.flushListItems(t, n, from)
 			}
 		}
 		if last != nil {
 			last(m)
 		}
-		m.flush(t, n, from)
+		m.flushListItems(t, n, from)
 		return t
 	}
 }
 
-// roundSize is how a table's size is rounded up where it is written in a script: to
+// roundUpTableSize is how a table's size is rounded up where it is written in a script: to
 // three significant bits and one.
-func roundSize(n int) int {
+func roundUpTableSize(n int) int {
 	shift := 0
 	for n >= 16 {
 		n = (n + 1) >> 1
@@ -191,8 +191,8 @@ func roundSize(n int) int {
 	return n << shift
 }
 
-// several says whether an expression may have more values than one, or none.
-func several(e any) bool {
+// isMultiValue says whether an expression may have more values than one, or none.
+func isMultiValue(e any) bool {
 	switch e.(type) {
 	case syntax.CallExpr, syntax.DotsExpr:
 		return true
@@ -200,18 +200,18 @@ func several(e any) bool {
 	return false
 }
 
-// push compiles an expression all of whose values count.
-func (c *compiler) push(e any) pusher {
+// compileMultiValue compiles an expression all of whose values count.
+func (c *compiler) compileMultiValue(e any) pusher {
 	switch e := e.(type) {
 	case syntax.CallExpr:
-		if x := c.intrinsic(e); x != nil {
+		if x := c.compileIntrinsic(e); x != nil {
 			return pushOne(x)
 		}
-		return c.call(e)
+		return c.compileCall(e)
 	case syntax.DotsExpr:
-		return func(m *Machine) { m.Stack = append(m.Stack, m.dots...) }
+		return func(m *Machine) { m.Stack = append(m.Stack, m.varargs...) }
 	}
-	return pushOne(c.expression(e))
+	return pushOne(c.compileExpr(e))
 }
 
 func pushOne(x expression) pusher {
@@ -221,20 +221,20 @@ func pushOne(x expression) pusher {
 	}
 }
 
-// list compiles a list of expressions: of the last one all values count.
-func (c *compiler) list(es []any) pusher {
+// compileExprList compiles a list of expressions: of the last one all values count.
+func (c *compiler) compileExprList(es []any) pusher {
 	switch len(es) {
 	case 0:
 		return func(*Machine) {}
 	case 1:
-		return c.push(es[0])
+		return c.compileMultiValue(es[0])
 	}
 	var first []expression
 	for _, e := range es[:len(es)-1] {
-		first = append(first, c.expression(e))
+		first = append(first, c.compileExpr(e))
 	}
-	if last := es[len(es)-1]; several(last) {
-		rest := c.push(last)
+	if last := es[len(es)-1]; isMultiValue(last) {
+		rest := c.compileMultiValue(last)
 		return func(m *Machine) {
 			for _, x := range first {
 				v := x(m)
@@ -243,7 +243,7 @@ func (c *compiler) list(es []any) pusher {
 			rest(m)
 		}
 	} else {
-		first = append(first, c.expression(last))
+		first = append(first, c.compileExpr(last))
 	}
 	return func(m *Machine) {
 		for _, x := range first {
@@ -253,19 +253,19 @@ func (c *compiler) list(es []any) pusher {
 	}
 }
 
-// call compiles a call; its results are on the stack then.
-func (c *compiler) call(e syntax.CallExpr) pusher {
-	at := c.place(e.Line, e.Of)
+// compileCall compiles a call; its results are on the stack then.
+func (c *compiler) compileCall(e syntax.CallExpr) pusher {
+	at := c.newErrorSite(e.Line, e.Of)
 	if e.Method != "" {
-		return c.method(e)
+		return c.compileMethodCall(e)
 	}
-	if f, ok := c.known(e.Of); ok {
+	if f, ok := c.resolveBuiltin(e.Of); ok {
 		if (f == Libraries.call || f == Libraries.pcall) && len(e.Args) > 0 {
 			if name, ok := e.Args[0].(string); ok {
-				return c.command(name, e.Args, f == Libraries.call, at)
+				return c.compileRedisCall(name, e.Args, f == Libraries.call, at)
 			}
 		}
-		run, args := Libraries.Functions[f.Bits].Run, c.list(e.Args)
+		run, args := Libraries.Functions[f.Bits].Run, c.compileExprList(e.Args)
 		return func(m *Machine) {
 			from := len(m.Stack)
 			args(m)
@@ -273,7 +273,7 @@ func (c *compiler) call(e syntax.CallExpr) pusher {
 			run(m, from)
 		}
 	}
-	of, args := c.expression(e.Of), c.list(e.Args)
+	of, args := c.compileExpr(e.Of), c.compileExprList(e.Args)
 	return func(m *Machine) {
 		f := of(m)
 		from := len(m.Stack)
@@ -283,8 +283,8 @@ func (c *compiler) call(e syntax.CallExpr) pusher {
 	}
 }
 
-// known is the function of the libraries that an expression is, if it is one for sure.
-func (c *compiler) known(e any) (f Value, ok bool) {
+// resolveBuiltin is the function of the libraries that an expression is, if it is one for sure.
+func (c *compiler) resolveBuiltin(e any) (f Value, ok bool) {
 	switch e := e.(type) {
 	case syntax.GlobalExpr:
 		f, ok = Libraries.globals[e.Name]
@@ -298,22 +298,22 @@ func (c *compiler) known(e any) (f Value, ok bool) {
 	return f, ok && f.Kind == KindFunction
 }
 
-// command compiles redis.call with a name that is known.
-func (c *compiler) command(name string, args []any, raise bool, at *place) pusher {
+// compileRedisCall compiles redis.call with a name that is known.
+func (c *compiler) compileRedisCall(name string, args []any, raise bool, at *errorSite) pusher {
 	cmd := c.resolve([]byte(name))
-	push := c.list(args)
+	push := c.compileExprList(args)
 	return func(m *Machine) {
 		from := len(m.Stack)
 		push(m)
 		m.At = at
-		m.command(cmd, from, raise)
+		m.runCommand(cmd, from, raise)
 	}
 }
 
-func (c *compiler) method(e syntax.CallExpr) pusher {
-	of, args := c.expression(e.Of), c.list(e.Args)
-	name, looked := c.constant(e.Method), c.place(e.MethodLine, e.Of)
-	at := &place{c.chunkID, e.Line, "method", e.Method}
+func (c *compiler) compileMethodCall(e syntax.CallExpr) pusher {
+	of, args := c.compileExpr(e.Of), c.compileExprList(e.Args)
+	name, looked := c.internString(e.Method), c.newErrorSite(e.MethodLine, e.Of)
+	at := &errorSite{c.chunkID, e.Line, "method", e.Method}
 	return func(m *Machine) {
 		o := of(m)
 		f := m.Index(o, name, looked)
@@ -325,8 +325,8 @@ func (c *compiler) method(e syntax.CallExpr) pusher {
 	}
 }
 
-func (c *compiler) unary(e syntax.UnaryExpr) expression {
-	of, at := c.expression(e.Of), c.place(e.Line, e.Of)
+func (c *compiler) compileUnary(e syntax.UnaryExpr) expression {
+	of, at := c.compileExpr(e.Of), c.newErrorSite(e.Line, e.Of)
 	switch e.Op {
 	case syntax.TokenNot:
 		return func(m *Machine) Value { return Boolean(!of(m).Truth()) }
@@ -336,7 +336,7 @@ func (c *compiler) unary(e syntax.UnaryExpr) expression {
 			if v.Kind == KindNumber {
 				return Number(-v.Float())
 			}
-			return m.arithmetic('-', v, v, at, at, "__unm")
+			return m.arithmeticSlowPath('-', v, v, at, at, "__unm")
 		}
 	}
 	return func(m *Machine) Value {
@@ -344,18 +344,18 @@ func (c *compiler) unary(e syntax.UnaryExpr) expression {
 		case KindString:
 			return Number(float64(v.Size()))
 		case KindTable:
-			return Number(float64(m.length(&m.Tables[v.Bits])))
+			return Number(float64(m.tableLength(&m.Tables[v.Bits])))
 		default:
-			m.failType(at, "get length of", v)
+			m.failOperandType(at, "get length of", v)
 			return Value{}
 		}
 	}
 }
 
-func (c *compiler) binary(e syntax.BinaryExpr) expression {
+func (c *compiler) compileBinary(e syntax.BinaryExpr) expression {
 	switch e.Op {
 	case syntax.TokenAnd, syntax.TokenOr:
-		a, b, and := c.expression(e.A), c.expression(e.B), e.Op == syntax.TokenAnd
+		a, b, and := c.compileExpr(e.A), c.compileExpr(e.B), e.Op == syntax.TokenAnd
 		return func(m *Machine) Value {
 			if v := a(m); v.Truth() != and {
 				return v
@@ -363,14 +363,16 @@ func (c *compiler) binary(e syntax.BinaryExpr) expression {
 			return b(m)
 		}
 	case syntax.TokenConcat:
-		return c.concat(e)
+		return c.compileConcat(e)
 	case '<', '>', syntax.TokenLessEqual, syntax.TokenGreaterEqual, syntax.TokenEqual, syntax.TokenNotEqual:
-		holds := c.condition(e)
+		holds := c.compileCondition(e)
 		return func(m *Machine) Value { return Boolean(holds(m)) }
 	}
-	a, b := c.expression(e.A), c.expression(e.B)
-	pa, pb := c.place(e.Line, e.A), c.place(e.Line, e.B)
-	slow := func(m *Machine, x, y Value) Value { return m.arithmetic(e.Op, x, y, pa, pb, events[e.Op]) }
+	a, b := c.compileExpr(e.A), c.compileExpr(e.B)
+	pa, pb := c.newErrorSite(e.Line, e.A), c.newErrorSite(e.Line, e.B)
+	slow := func(m *Machine, x, y Value) Value {
+		return m.arithmeticSlowPath(e.Op, x, y, pa, pb, arithmeticEvents[e.Op])
+	}
 	switch e.Op {
 	case '+':
 		return func(m *Machine) Value {
@@ -415,11 +417,11 @@ func (c *compiler) binary(e syntax.BinaryExpr) expression {
 	}
 }
 
-// events are the metamethods of operators.
-var events = map[syntax.Token]string{'+': "__add", '-': "__sub", '*': "__mul", '/': "__div", '%': "__mod", '^': "__pow"}
+// arithmeticEvents are the metamethods of operators.
+var arithmeticEvents = map[syntax.Token]string{'+': "__add", '-': "__sub", '*': "__mul", '/': "__div", '%': "__mod", '^': "__pow"}
 
-// compute is an operation on numbers.
-func compute(op syntax.Token, x, y float64) float64 {
+// applyArithmetic is an operation on numbers.
+func applyArithmetic(op syntax.Token, x, y float64) float64 {
 	switch op {
 	case '+':
 		return x + y
@@ -431,69 +433,69 @@ func compute(op syntax.Token, x, y float64) float64 {
 		return x / y
 	case '%':
 		// The conversion rounds the product. Without it, arm64 fuses both operations, and 1 % 0.1 is negative.
-		return result(x-float64(math.Floor(x/y)*y), x, y)
+		return fixNaNSign(x-float64(math.Floor(x/y)*y), x, y)
 	}
-	return result(power(x, y), x, y)
+	return fixNaNSign(power(x, y), x, y)
 }
 
-// concat compiles a chain of .. as one operation: no text is copied twice.
-func (c *compiler) concat(e syntax.BinaryExpr) expression {
+// compileConcat compiles a chain of .. as one operation: no text is copied twice.
+func (c *compiler) compileConcat(e syntax.BinaryExpr) expression {
 	var parts []expression
-	var places []*place
+	var sites []*errorSite
 	for {
-		parts, places = append(parts, c.expression(e.A)), append(places, c.place(e.Line, e.A))
+		parts, sites = append(parts, c.compileExpr(e.A)), append(sites, c.newErrorSite(e.Line, e.A))
 		next, ok := e.B.(syntax.BinaryExpr)
 		if !ok || next.Op != syntax.TokenConcat {
 			break
 		}
 		e = next
 	}
-	parts, places = append(parts, c.expression(e.B)), append(places, c.place(e.Line, e.B))
+	parts, sites = append(parts, c.compileExpr(e.B)), append(sites, c.newErrorSite(e.Line, e.B))
 	return func(m *Machine) Value {
 		from := len(m.Stack)
 		for _, x := range parts {
 			v := x(m)
 			m.Stack = append(m.Stack, v)
 		}
-		return m.concat(from, places)
+		return m.concat(from, sites)
 	}
 }
 
-// condition compiles an expression of which only the truth counts.
-func (c *compiler) condition(e any) condition {
-	c.enter()
-	defer c.leave()
+// compileCondition compiles an expression of which only the truth counts.
+func (c *compiler) compileCondition(e any) condition {
+	c.enterNesting()
+	defer c.leaveNesting()
 	switch e := e.(type) {
 	case syntax.BinaryExpr:
 		switch e.Op {
 		case syntax.TokenAnd:
-			a, b := c.condition(e.A), c.condition(e.B)
+			a, b := c.compileCondition(e.A), c.compileCondition(e.B)
 			return func(m *Machine) bool { return a(m) && b(m) }
 		case syntax.TokenOr:
-			a, b := c.condition(e.A), c.condition(e.B)
+			a, b := c.compileCondition(e.A), c.compileCondition(e.B)
 			return func(m *Machine) bool { return a(m) || b(m) }
 		case syntax.TokenEqual, syntax.TokenNotEqual:
-			a, b, want := c.expression(e.A), c.expression(e.B), e.Op == syntax.TokenEqual
+			a, b, want := c.compileExpr(e.A), c.compileExpr(e.B), e.Op == syntax.TokenEqual
 			return func(m *Machine) bool {
 				x := a(m)
-				return m.same(x, b(m)) == want
+				return m.equalWithMetamethod(x, b(m)) == want
 			}
 		case '<', '>', syntax.TokenLessEqual, syntax.TokenGreaterEqual:
-			return c.comparison(e)
+			return c.compileComparison(e)
 		}
 	case syntax.UnaryExpr:
 		if e.Op == syntax.TokenNot {
-			of := c.condition(e.Of)
+			of := c.compileCondition(e.Of)
 			return func(m *Machine) bool { return !of(m) }
 		}
 	}
-	x := c.expression(e)
+	x := c.compileExpr(e)
 	return func(m *Machine) bool { return x(m).Truth() }
 }
 
-// comparison compiles < and its kin; a > b is b < a.
-func (c *compiler) comparison(e syntax.BinaryExpr) condition {
-	a, b, at := c.expression(e.A), c.expression(e.B), c.place(e.Line, nil)
+// compileComparison compiles < and its kin; a > b is b < a.
+func (c *compiler) compileComparison(e syntax.BinaryExpr) condition {
+	a, b, at := c.compileExpr(e.A), c.compileExpr(e.B), c.newErrorSite(e.Line, nil)
 	swap := e.Op == '>' || e.Op == syntax.TokenGreaterEqual
 	if e.Op == '<' || e.Op == '>' {
 		return func(m *Machine) bool {

@@ -17,12 +17,12 @@ const boundBytes = 256
 // NewInstance returns a copy of a library with its own Settings.
 func NewInstance(m *Machine, library string) Value {
 	settings, t := new(any), m.NewTable(0, 0)
-	m.each(Libraries.globals[library], func(name, member Value) {
+	m.forEachPair(Libraries.globals[library], func(name, member Value) {
 		if f := member; f.Kind == KindFunction {
 			m.Take(boundBytes)
-			m.Closures = append(m.Closures, Closure{Function: &Function{dots: true, Body: []Statement{func(m *Machine) Signal {
+			m.Closures = append(m.Closures, Closure{Function: &Function{isVararg: true, Body: []Statement{func(m *Machine) Signal {
 				from := len(m.Stack)
-				m.Stack, m.instance = append(m.Stack, m.dots...), settings
+				m.Stack, m.instance = append(m.Stack, m.varargs...), settings
 				m.call(f, from)
 				return Returns
 			}}}})

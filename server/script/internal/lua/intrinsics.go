@@ -7,18 +7,18 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// intrinsic compiles the calls that limiters make most, so that numbers bypass the stack. It returns nil for other
+// compileIntrinsic compiles the calls that limiters make most, so that numbers bypass the stack. It returns nil for other
 // calls. Unusual arguments go to the library's function, which has the rules and the errors.
-func (c *compiler) intrinsic(e syntax.CallExpr) expression {
-	f, ok := c.known(e.Of)
+func (c *compiler) compileIntrinsic(e syntax.CallExpr) expression {
+	f, ok := c.resolveBuiltin(e.Of)
 	if !ok || e.Method != "" || len(e.Args) == 0 {
 		return nil
 	}
 	lib, one := Libraries.members["math"], len(e.Args) == 1
 	switch {
-	case !c.oneResult(e.Args[len(e.Args)-1]):
+	case !c.hasOneResult(e.Args[len(e.Args)-1]):
 	case one && f == Libraries.globals["tonumber"]:
-		a, at := c.expression(e.Args[0]), c.place(e.Line, e.Of)
+		a, at := c.compileExpr(e.Args[0]), c.newErrorSite(e.Line, e.Of)
 		return func(m *Machine) Value {
 			x, ok := m.toNumber(a(m))
 			m.At = at
@@ -28,26 +28,26 @@ func (c *compiler) intrinsic(e syntax.CallExpr) expression {
 			return Number(x)
 		}
 	case one && (f == lib["floor"] || f == lib["ceil"]):
-		a, at, up := c.expression(e.Args[0]), c.place(e.Line, e.Of), f == lib["ceil"]
+		a, at, up := c.compileExpr(e.Args[0]), c.newErrorSite(e.Line, e.Of), f == lib["ceil"]
 		return func(m *Machine) Value {
 			x := a(m)
 			m.At = at
 			switch {
 			case x.Kind != KindNumber || math.IsNaN(x.Float()):
-				return m.callLibrary(f, x)
+				return m.callBuiltin(f, x)
 			case up:
 				return Number(math.Ceil(x.Float()))
 			}
 			return Number(math.Floor(x.Float()))
 		}
 	case len(e.Args) == 2 && (f == lib["min"] || f == lib["max"]):
-		a, b, at, up := c.expression(e.Args[0]), c.expression(e.Args[1]), c.place(e.Line, e.Of), f == lib["max"]
+		a, b, at, up := c.compileExpr(e.Args[0]), c.compileExpr(e.Args[1]), c.newErrorSite(e.Line, e.Of), f == lib["max"]
 		return func(m *Machine) Value {
 			x, y := a(m), b(m)
 			m.At = at
 			switch {
 			case x.Kind != KindNumber || y.Kind != KindNumber:
-				return m.callLibrary(f, x, y)
+				return m.callBuiltin(f, x, y)
 			case up && y.Float() > x.Float(), !up && y.Float() < x.Float():
 				return y
 			}
@@ -57,21 +57,21 @@ func (c *compiler) intrinsic(e syntax.CallExpr) expression {
 	return nil
 }
 
-// oneResult reports whether an expression is known to have exactly one value.
-func (c *compiler) oneResult(e any) bool {
+// hasOneResult reports whether an expression is known to have exactly one value.
+func (c *compiler) hasOneResult(e any) bool {
 	call, ok := e.(syntax.CallExpr)
 	if !ok || call.Method != "" {
-		return !several(e)
+		return !isMultiValue(e)
 	}
-	f, ok := c.known(call.Of)
+	f, ok := c.resolveBuiltin(call.Of)
 	lib := Libraries.members["math"]
 	return ok && slices.Contains([]Value{Libraries.call, Libraries.globals["tonumber"], lib["floor"], lib["ceil"], lib["min"], lib["max"]}, f)
 }
 
-// callLibrary returns the first result of a function of the libraries.
-func (m *Machine) callLibrary(f Value, args ...Value) Value {
+// callBuiltin returns the first result of a function of the libraries.
+func (m *Machine) callBuiltin(f Value, args ...Value) Value {
 	from := len(m.Stack)
 	m.Stack = append(m.Stack, args...)
 	m.call(f, from)
-	return m.first(from)
+	return m.popFirstResult(from)
 }

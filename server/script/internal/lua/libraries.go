@@ -21,9 +21,9 @@ type Constant struct {
 	Is   any // float64, string or value
 }
 
-// image is what every machine begins with: the libraries as tables. The tables and texts
+// libraryImage is what every machine begins with: the libraries as tables. The tables and texts
 // of scripts come after these. Nothing changes them; for scripts they are read-only.
-type image struct {
+type libraryImage struct {
 	text      []byte
 	tables    []Table
 	Functions []Builtin
@@ -36,7 +36,7 @@ type image struct {
 	keys, args  Value // KEYS and ARGV, which each run fills
 }
 
-var Libraries image
+var Libraries libraryImage
 
 // SetUp makes the libraries: those of this package and more. It is called once, before the first
 // machine runs.
@@ -60,7 +60,7 @@ func SetUp(more ...Library) {
 	for _, f := range baseFunctions() {
 		global(f.Name, function(f))
 	}
-	l.inext = function(Builtin{"ipairs", nextItem})
+	l.inext = function(Builtin{"ipairs", ipairsNext})
 	for _, lib := range append(more, redisLibrary()) {
 		t := m.NewTable(0, 0)
 		members := map[string]Value{}
@@ -94,7 +94,7 @@ func SetUp(more ...Library) {
 	l.stringMeta = m.NewTable(0, 0)
 	set(l.stringMeta, "__index", l.globals["string"])
 	protection := m.NewTable(0, 0)
-	set(protection, "__index", function(Builtin{"__index", noGlobal}))
+	set(protection, "__index", function(Builtin{"__index", failUndefinedGlobal}))
 	m.Tables[all.Bits].meta = protection
 
 	l.keys, l.args = Value{KindTable, uint64(m.used)}, Value{KindTable, uint64(m.used + 1)}
@@ -106,10 +106,10 @@ func SetUp(more ...Library) {
 	l.text, l.tables = m.Text, m.Tables[:m.used]
 }
 
-// noGlobal is the __index of _G: it throws the error for a global that does not exist.
-func noGlobal(m *Machine, from int) {
+// failUndefinedGlobal is the __index of _G: it throws the error for a global that does not exist.
+func failUndefinedGlobal(m *Machine, from int) {
 	name := m.Result(from, 1)
-	if !textual(name) {
+	if !isStringOrNumber(name) {
 		m.Fail(m.At, "Second argument to luaProtectedTableError must be a string or number")
 	}
 	m.Fail(m.At, "Script attempted to access nonexistent global variable '%s'", m.Bytes(m.ToText(name)))
@@ -118,23 +118,23 @@ func noGlobal(m *Machine, from int) {
 // Reading arguments: i counts from 0, errors from 1.
 
 // FailArg throws the error for an argument.
-func (m *Machine) FailArg(i int, why string) {
+func (m *Machine) FailArg(i int, reason string) {
 	name := Libraries.Functions[m.running].Name
 	if m.At == nil {
 		name = "?" // not called by the script itself
 	}
 	i++
-	if m.At != nil && m.At.what == "method" {
+	if m.At != nil && m.At.nameKind == "method" {
 		i--
 		if i == 0 {
-			m.Fail(m.At, "calling '%s' on bad self (%s)", name, why)
+			m.Fail(m.At, "calling '%s' on bad self (%s)", name, reason)
 		}
 	}
-	m.Fail(m.At, "bad argument #%d to '%s' (%s)", i, name, why)
+	m.Fail(m.At, "bad argument #%d to '%s' (%s)", i, name, reason)
 }
 
-// failKind throws the error for an argument of the wrong type.
-func (m *Machine) failKind(from, i int, want string) {
+// failArgType throws the error for an argument of the wrong type.
+func (m *Machine) failArgType(from, i int, want string) {
 	got := "no value"
 	if from+i < len(m.Stack) {
 		got = m.Stack[from+i].TypeName()
@@ -142,8 +142,8 @@ func (m *Machine) failKind(from, i int, want string) {
 	m.FailArg(i, want+" expected, got "+got)
 }
 
-// argument is any value, but there must be one.
-func (m *Machine) argument(from, i int) Value {
+// requireArgument is any value, but there must be one.
+func (m *Machine) requireArgument(from, i int) Value {
 	if from+i >= len(m.Stack) {
 		m.FailArg(i, "value expected")
 	}
@@ -153,7 +153,7 @@ func (m *Machine) argument(from, i int) Value {
 func (m *Machine) FloatArgument(from, i int) float64 {
 	f, ok := m.toNumber(m.Result(from, i))
 	if !ok {
-		m.failKind(from, i, "number")
+		m.failArgType(from, i, "number")
 	}
 	return f
 }
@@ -161,9 +161,9 @@ func (m *Machine) FloatArgument(from, i int) float64 {
 func (m *Machine) IntArgument(from, i int) int { return ToInt(m.FloatArgument(from, i)) }
 
 // OptionalInt is an argument that may be nil or missing.
-func (m *Machine) OptionalInt(from, i, otherwise int) int {
+func (m *Machine) OptionalInt(from, i, defaultValue int) int {
 	if m.Result(from, i).Kind == KindNil {
-		return otherwise
+		return defaultValue
 	}
 	return m.IntArgument(from, i)
 }
@@ -176,14 +176,14 @@ func (m *Machine) StringArgument(from, i int) []byte {
 	case KindNumber:
 		return m.Bytes(m.ToText(v))
 	}
-	m.failKind(from, i, "string")
+	m.failArgType(from, i, "string")
 	return nil
 }
 
 func (m *Machine) tableArgument(from, i int) Value {
 	v := m.Result(from, i)
 	if v.Kind != KindTable {
-		m.failKind(from, i, "table")
+		m.failArgType(from, i, "table")
 	}
 	return v
 }

@@ -28,17 +28,17 @@ type Machine struct {
 	Cells    []Value   // variables that several functions use
 
 	// The current function: its variables, those of the functions around it, and its additional arguments.
-	frame []Value
-	Up    []uint32
-	dots  []Value
+	frame   []Value
+	Up      []uint32
+	varargs []Value
 
 	Stack  []Value // arguments and results
 	locals []Value // free for the variables of called functions; part of chunks[chunk]
 	chunks [][]Value
 	chunk  int
-	depth  int    // of calls
-	nested int    // of calls by the libraries
-	At     *place // of the last call; nil: a function of the libraries made it
+	depth  int        // of calls
+	nested int        // of calls by the libraries
+	At     *errorSite // of the last call; nil: a function of the libraries made it
 
 	running uint64 // the last function of the libraries that was called
 
@@ -79,28 +79,28 @@ const (
 // MaxStack is how many values a function of the libraries can receive or return.
 const MaxStack = 8000
 
-// keptBytes is how much memory a machine keeps for the next run.
-const keptBytes = 1 << 20
+// maxRetainedBytes is how much memory a machine keeps for the next run.
+const maxRetainedBytes = 1 << 20
 
-// thrown is the panic for an error that a script can catch.
-type thrown struct{ Value }
+// scriptError is the panic for an error that a script can catch.
+type scriptError struct{ Value }
 
-// ended is the panic for an error that it cannot catch: ErrStopped or ErrMemory.
-type ended struct{ error }
+// fatalError is the panic for an error that it cannot catch: ErrStopped or ErrMemory.
+type fatalError struct{ error }
 
 // Stop ends the run with ErrStopped.
-func Stop() { panic(ended{ErrStopped}) }
+func Stop() { panic(fatalError{ErrStopped}) }
 
 // Work takes steps: about one for each turn of a loop, each call, and each dozen bytes or values that a
 // function of the libraries reads.
 func (m *Machine) Work(steps int) {
 	m.steps -= steps
 	if m.steps < 0 {
-		m.askHost()
+		m.refillStepBudget()
 	}
 }
 
-func (m *Machine) askHost() {
+func (m *Machine) refillStepBudget() {
 	for m.steps < 0 {
 		more := m.host.Continue()
 		if more <= 0 {
@@ -117,8 +117,8 @@ const (
 	stepTime   = 20 * time.Nanosecond
 )
 
-// workOfCommand takes steps for the time of commands.
-func (m *Machine) workOfCommand() {
+// chargeCommandTime takes steps for the time of commands.
+func (m *Machine) chargeCommandTime() {
 	m.calls++
 	if m.calls%timedCalls > 0 {
 		return
@@ -160,8 +160,8 @@ func (m *Machine) NewCell(v Value) Value {
 	return Value{kindCell, uint64(len(m.Cells) - 1)}
 }
 
-// first returns the first value on the stack from that height on, or nil, and removes all of them.
-func (m *Machine) first(at int) Value {
+// popFirstResult returns the first value on the stack from that height on, or nil, and removes all of them.
+func (m *Machine) popFirstResult(at int) Value {
 	if len(m.Stack) == at {
 		return Value{}
 	}
@@ -181,21 +181,21 @@ func (m *Machine) Result(from, i int) Value {
 // call calls a function. Its arguments are the stack from that height on, and its results replace them.
 func (m *Machine) call(f Value, from int) {
 	if f.Kind != KindFunction {
-		f = m.callable(f, from)
+		f = m.resolveCallMetamethod(f, from)
 	}
 	if n := len(Libraries.Functions); f.Bits >= uint64(n) {
-		m.enter(&m.Closures[f.Bits-uint64(n)], from)
+		m.callClosure(&m.Closures[f.Bits-uint64(n)], from)
 	} else {
 		m.running = f.Bits
 		Libraries.Functions[f.Bits].Run(m, from)
 	}
 }
 
-// callable returns the function that is called for a value. The value becomes its first argument.
-func (m *Machine) callable(v Value, from int) Value {
+// resolveCallMetamethod returns the function that is called for a value. The value becomes its first argument.
+func (m *Machine) resolveCallMetamethod(v Value, from int) Value {
 	f := m.metamethod(v, "__call")
 	if f.Kind != KindFunction {
-		m.failType(m.At, "call", v)
+		m.failOperandType(m.At, "call", v)
 	}
 	m.Stack = append(m.Stack, Value{})
 	copy(m.Stack[from+1:], m.Stack[from:])
@@ -203,8 +203,8 @@ func (m *Machine) callable(v Value, from int) Value {
 	return f
 }
 
-// enter runs a function of the script.
-func (m *Machine) enter(c *Closure, from int) {
+// callClosure runs a function of the script.
+func (m *Machine) callClosure(c *Closure, from int) {
 	m.Work(1)
 	f := c.Function
 	m.depth += f.weight
@@ -214,48 +214,48 @@ func (m *Machine) enter(c *Closure, from int) {
 	if len(m.Stack)*valueBytes > m.Room { // each call in progress may have many arguments there
 		OutOfMemory()
 	}
-	frame, up, dots, locals, chunk := m.frame, m.Up, m.dots, m.locals, m.chunk
+	frame, up, dots, locals, chunk := m.frame, m.Up, m.varargs, m.locals, m.chunk
 
 	given, extra := m.Stack[from:], 0
-	if f.dots {
+	if f.isVararg {
 		extra = max(0, len(given)-f.params)
 	}
 	need := f.slots + extra
 	if need > len(m.locals) {
-		m.moreLocals(need)
+		m.growLocals(need)
 	}
-	m.frame, m.dots, m.locals = m.locals[:f.slots:f.slots], m.locals[f.slots:need:need], m.locals[need:]
+	m.frame, m.varargs, m.locals = m.locals[:f.slots:f.slots], m.locals[f.slots:need:need], m.locals[need:]
 	m.Up = c.Up
-	copy(m.dots, given[len(given)-extra:])
+	copy(m.varargs, given[len(given)-extra:])
 	n := copy(m.frame[:f.params], given)
 	clear(m.frame[n:f.params])
 	for _, slot := range f.captured {
 		m.frame[slot] = m.NewCell(m.frame[slot])
 	}
 	if f.arg != nil {
-		m.fillArg(f)
+		m.initArgTable(f)
 	}
 	m.Stack = m.Stack[:from]
-	m.run(f.Body)
+	m.runBlock(f.Body)
 
-	m.frame, m.Up, m.dots, m.locals, m.chunk = frame, up, dots, locals, chunk
+	m.frame, m.Up, m.varargs, m.locals, m.chunk = frame, up, dots, locals, chunk
 	m.depth -= f.weight
 }
 
-// fillArg makes the table arg, for a function that has the parameter ... and does not use it otherwise.
-func (m *Machine) fillArg(f *Function) {
+// initArgTable makes the table arg, for a function that has the parameter ... and does not use it otherwise.
+func (m *Machine) initArgTable(f *Function) {
 	arg := Value{}
 	if f.needsArg {
-		arg = m.NewTable(len(m.dots), 1)
+		arg = m.NewTable(len(m.varargs), 1)
 		t := &m.Tables[arg.Bits]
-		copy(t.list, m.dots)
-		m.Set(t, m.NewString([]byte("n")), Number(float64(len(m.dots))))
+		copy(t.list, m.varargs)
+		m.Set(t, m.NewString([]byte("n")), Number(float64(len(m.varargs))))
 	}
-	begin(f.arg)(m, arg)
+	compileInitLocal(f.arg)(m, arg)
 }
 
-// moreLocals continues in the next, larger chunk of memory for variables.
-func (m *Machine) moreLocals(need int) {
+// growLocals continues in the next, larger chunk of memory for variables.
+func (m *Machine) growLocals(need int) {
 	m.chunk++
 	if m.chunk >= len(m.chunks) {
 		m.chunks = append(m.chunks, nil)
@@ -271,15 +271,15 @@ func (m *Machine) moreLocals(need int) {
 func (m *Machine) CallBack(f Value, args ...Value) Value {
 	at, running, from := m.At, m.running, len(m.Stack)
 	m.Stack = append(m.Stack, args...)
-	m.nest()
+	m.enterNestedCall()
 	m.call(f, from)
 	m.nested--
 	m.At, m.running = at, running
-	return m.first(from)
+	return m.popFirstResult(from)
 }
 
-// nest limits how deep libraries may call functions that call libraries.
-func (m *Machine) nest() {
+// enterNestedCall limits how deep libraries may call functions that call libraries.
+func (m *Machine) enterNestedCall() {
 	m.At = nil
 	m.nested++
 	if m.nested > MaxNested {
@@ -287,41 +287,41 @@ func (m *Machine) nest() {
 	}
 }
 
-// protect calls a function and catches its error.
-func (m *Machine) protect(f Value, from int) (err Value, failed bool) {
-	at, frame, up, dots, locals := m.At, m.frame, m.Up, m.dots, m.locals
+// protectedCall calls a function and catches its error.
+func (m *Machine) protectedCall(f Value, from int) (err Value, failed bool) {
+	at, frame, up, dots, locals := m.At, m.frame, m.Up, m.varargs, m.locals
 	chunk, depth, nested := m.chunk, m.depth, m.nested
 	defer func() {
 		if r := recover(); r != nil {
-			t, ok := r.(thrown)
+			t, ok := r.(scriptError)
 			if !ok {
 				panic(r)
 			}
-			m.frame, m.Up, m.dots, m.locals = frame, up, dots, locals
+			m.frame, m.Up, m.varargs, m.locals = frame, up, dots, locals
 			m.chunk, m.depth = chunk, depth
 			err, failed = t.Value, true
 		}
 		m.At, m.nested = at, nested
 	}()
-	m.nest()
+	m.enterNestedCall()
 	m.call(f, from)
 	return Value{}, false
 }
 
 // Fail throws an error with the place where it happened.
-func (m *Machine) Fail(at *place, format string, args ...any) {
+func (m *Machine) Fail(at *errorSite, format string, args ...any) {
 	m.At = at
 	message := fmt.Sprintf(format, args...)
 	if at != nil {
 		message = fmt.Sprintf("%s:%d: %s", at.chunk, at.line, message)
 	}
-	panic(thrown{m.NewString([]byte(message))})
+	panic(scriptError{m.NewString([]byte(message))})
 }
 
-// failType throws the error for an operation on a value of the wrong type.
-func (m *Machine) failType(at *place, operation string, v Value) {
-	if at != nil && at.what != "" {
-		m.Fail(at, "attempt to %s %s '%s' (a %s value)", operation, at.what, at.name, v.TypeName())
+// failOperandType throws the error for an operation on a value of the wrong type.
+func (m *Machine) failOperandType(at *errorSite, operation string, v Value) {
+	if at != nil && at.nameKind != "" {
+		m.Fail(at, "attempt to %s %s '%s' (a %s value)", operation, at.nameKind, at.name, v.TypeName())
 	}
 	m.Fail(at, "attempt to %s a %s value", operation, v.TypeName())
 }
@@ -335,4 +335,4 @@ func (m *Machine) Borrow() []byte {
 
 func (m *Machine) GiveBack(b []byte) { m.buffer = b }
 
-func OutOfMemory() { panic(ended{ErrMemory}) }
+func OutOfMemory() { panic(fatalError{ErrMemory}) }

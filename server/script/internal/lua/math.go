@@ -5,9 +5,9 @@ import (
 	"math/rand/v2"
 )
 
-// result is what was computed of x and y. If it is not a number, it has the sign that it has in C,
+// fixNaNSign is what was computed of x and y. If it is not a number, it has the sign that it has in C,
 // because scripts see it: that of the argument that is none, or else a minus.
-func result(f, x, y float64) float64 {
+func fixNaNSign(f, x, y float64) float64 {
 	switch {
 	case f == f:
 	case x != x:
@@ -24,7 +24,7 @@ func MathLibrary() Library {
 	one := func(name string, f func(float64) float64) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)
-			m.Give(from, Number(result(f(x), x, 0)))
+			m.Give(from, Number(fixNaNSign(f(x), x, 0)))
 		}}
 	}
 	// Some give a NaN without a sign.
@@ -43,7 +43,7 @@ func MathLibrary() Library {
 	two := func(name string, f func(x, y float64) float64) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x, y := m.FloatArgument(from, 0), m.FloatArgument(from, 1)
-			m.Give(from, Number(result(f(x, y), x, y)))
+			m.Give(from, Number(fixNaNSign(f(x, y), x, y)))
 		}}
 	}
 	// best is the largest or the smallest of its arguments.
@@ -83,7 +83,7 @@ func MathLibrary() Library {
 				m.Give(from, Number(whole), Number(part))
 			}},
 			two("pow", power), one("rad", func(x float64) float64 { return x * (math.Pi / 180) }),
-			{"random", random},
+			{"random", mathRandom},
 			{"randomseed", func(m *Machine, from int) {
 				m.random = rand.New(rand.NewPCG(uint64(m.IntArgument(from, 0)), 0))
 				m.Give(from)
@@ -94,7 +94,7 @@ func MathLibrary() Library {
 	}
 }
 
-func random(m *Machine, from int) {
+func mathRandom(m *Machine, from int) {
 	f := 0.0
 	if m.random != nil {
 		f = m.random.Float64()

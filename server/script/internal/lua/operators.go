@@ -10,8 +10,8 @@ import (
 
 const errReadOnly = "Attempt to modify a readonly table"
 
-// field is the value under a name, nil if there is none.
-func (m *Machine) field(t *Table, name string) Value {
+// rawField is the value under a name, nil if there is none.
+func (m *Machine) rawField(t *Table, name string) Value {
 	if len(t.nodes) == 0 {
 		return Value{}
 	}
@@ -31,10 +31,10 @@ func (m *Machine) metamethod(v Value, event string) Value {
 	switch v.Kind {
 	case KindTable:
 		if meta := m.Tables[v.Bits].meta; meta.Kind == KindTable {
-			return m.field(&m.Tables[meta.Bits], event)
+			return m.rawField(&m.Tables[meta.Bits], event)
 		}
 	case KindString:
-		return m.field(&m.Tables[Libraries.stringMeta.Bits], event)
+		return m.rawField(&m.Tables[Libraries.stringMeta.Bits], event)
 	}
 	return Value{}
 }
@@ -43,12 +43,12 @@ func (m *Machine) metamethod(v Value, event string) Value {
 const maxChain = 100
 
 // Index is o[k].
-func (m *Machine) Index(o, k Value, at *place) Value {
+func (m *Machine) Index(o, k Value, at *errorSite) Value {
 	for range maxChain {
 		var handler Value
 		if o.Kind == KindTable {
 			t := &m.Tables[o.Bits]
-			if v := m.get(t, k); v.Kind != KindNil || t.meta.Kind == KindNil {
+			if v := m.rawGet(t, k); v.Kind != KindNil || t.meta.Kind == KindNil {
 				return v
 			}
 			handler = m.metamethod(o, "__index")
@@ -58,7 +58,7 @@ func (m *Machine) Index(o, k Value, at *place) Value {
 		} else {
 			handler = m.metamethod(o, "__index")
 			if handler.Kind == KindNil {
-				m.failType(at, "index", o)
+				m.failOperandType(at, "index", o)
 			}
 		}
 		if handler.Kind == KindFunction {
@@ -72,7 +72,7 @@ func (m *Machine) Index(o, k Value, at *place) Value {
 }
 
 // setIndex is o[k] = v.
-func (m *Machine) setIndex(o, k, v Value, at *place) {
+func (m *Machine) setIndex(o, k, v Value, at *errorSite) {
 	for range maxChain {
 		var handler Value
 		if o.Kind == KindTable {
@@ -84,7 +84,7 @@ func (m *Machine) setIndex(o, k, v Value, at *place) {
 				t.list[i-1] = v
 				return
 			}
-			if t.meta.Kind == KindNil || m.get(t, k).Kind != KindNil {
+			if t.meta.Kind == KindNil || m.rawGet(t, k).Kind != KindNil {
 				m.SetNew(o, k, v, at)
 				return
 			}
@@ -96,7 +96,7 @@ func (m *Machine) setIndex(o, k, v Value, at *place) {
 		} else {
 			handler = m.metamethod(o, "__newindex")
 			if handler.Kind == KindNil {
-				m.failType(at, "index", o)
+				m.failOperandType(at, "index", o)
 			}
 		}
 		if handler.Kind == KindFunction {
@@ -110,7 +110,7 @@ func (m *Machine) setIndex(o, k, v Value, at *place) {
 }
 
 // SetNew stores a value in a table without asking its metatable.
-func (m *Machine) SetNew(o, k, v Value, at *place) {
+func (m *Machine) SetNew(o, k, v Value, at *errorSite) {
 	if k.Kind == KindNil {
 		m.Fail(at, "table index is nil")
 	}
@@ -120,12 +120,12 @@ func (m *Machine) SetNew(o, k, v Value, at *place) {
 	m.Set(&m.Tables[o.Bits], k, v)
 }
 
-// flush appends the stack from a height on to a list that has n items, and returns how
+// flushListItems appends the stack from a height on to a list that has n items, and returns how
 // many it has then.
-func (m *Machine) flush(o Value, n, from int) int {
+func (m *Machine) flushListItems(o Value, n, from int) int {
 	items, t := m.Stack[from:], &m.Tables[o.Bits]
 	if n+len(items) > len(t.list) {
-		m.resize(t, n+len(items), len(t.nodes))
+		m.resizeTable(t, n+len(items), len(t.nodes))
 	}
 	copy(t.list[n:], items)
 	m.Stack = m.Stack[:from]
@@ -143,15 +143,15 @@ func (m *Machine) toNumber(v Value) (f float64, ok bool) {
 	return 0, false
 }
 
-// arithmetic is an operation on values that are not both numbers, or a rare one.
-func (m *Machine) arithmetic(op syntax.Token, x, y Value, px, py *place, event string) Value {
+// arithmeticSlowPath is an operation on values that are not both numbers, or a rare one.
+func (m *Machine) arithmeticSlowPath(op syntax.Token, x, y Value, px, py *errorSite, event string) Value {
 	a, okA := m.toNumber(x)
 	b, okB := m.toNumber(y)
 	if okA && okB {
 		if event == "__unm" {
 			return Number(-a)
 		}
-		return Number(compute(op, a, b))
+		return Number(applyArithmetic(op, a, b))
 	}
 	for _, v := range [2]Value{x, y} {
 		if f := m.metamethod(v, event); f.Kind != KindNil {
@@ -162,7 +162,7 @@ func (m *Machine) arithmetic(op syntax.Token, x, y Value, px, py *place, event s
 	if okA {
 		x, px = y, py
 	}
-	m.failType(px, "perform arithmetic on", x)
+	m.failOperandType(px, "perform arithmetic on", x)
 	return Value{}
 }
 
@@ -176,9 +176,9 @@ func power(x, y float64) float64 {
 	base, rest := x, 0.0
 	for n := int(math.Abs(y)); n > 0; n >>= 1 {
 		if n&1 == 1 {
-			high, low = multiply(high, low, base, rest)
+			high, low = multiplyDoubleDouble(high, low, base, rest)
 		}
-		base, rest = multiply(base, rest, base, rest)
+		base, rest = multiplyDoubleDouble(base, rest, base, rest)
 	}
 	if math.IsInf(high, 0) || math.IsNaN(high) || high == 0 || math.IsNaN(low) {
 		return math.Pow(x, y)
@@ -190,16 +190,16 @@ func power(x, y float64) float64 {
 	return high + low
 }
 
-// multiply multiplies two numbers, each the sum of a large and a small part.
-func multiply(a, a2, b, b2 float64) (high, low float64) {
+// multiplyDoubleDouble multiplies two numbers, each the sum of a large and a small part.
+func multiplyDoubleDouble(a, a2, b, b2 float64) (high, low float64) {
 	p := a * b
 	e := math.FMA(a, b, -p) + (a*b2 + a2*b)
 	high = p + e
 	return high, e - (high - p)
 }
 
-// same is a == b.
-func (m *Machine) same(a, b Value) bool {
+// equalWithMetamethod is a == b.
+func (m *Machine) equalWithMetamethod(a, b Value) bool {
 	if a.Kind != KindTable || b.Kind != KindTable || a.Bits == b.Bits {
 		return m.Equal(a, b)
 	}
@@ -211,7 +211,7 @@ func (m *Machine) same(a, b Value) bool {
 }
 
 // less is a < b.
-func (m *Machine) less(a, b Value, at *place) bool {
+func (m *Machine) less(a, b Value, at *errorSite) bool {
 	if a.Kind == b.Kind {
 		switch a.Kind {
 		case KindNumber:
@@ -220,16 +220,16 @@ func (m *Machine) less(a, b Value, at *place) bool {
 			return string(m.Bytes(a)) < string(m.Bytes(b))
 		}
 	}
-	if f := m.orderBy(a, b, "__lt"); f.Kind != KindNil {
+	if f := m.comparisonMetamethod(a, b, "__lt"); f.Kind != KindNil {
 		m.At = at
 		return m.CallBack(f, a, b).Truth()
 	}
-	m.failOrder(a, b, at)
+	m.failComparison(a, b, at)
 	return false
 }
 
 // lessEqual is a <= b.
-func (m *Machine) lessEqual(a, b Value, at *place) bool {
+func (m *Machine) lessEqual(a, b Value, at *errorSite) bool {
 	if a.Kind == b.Kind {
 		switch a.Kind {
 		case KindNumber:
@@ -239,18 +239,18 @@ func (m *Machine) lessEqual(a, b Value, at *place) bool {
 		}
 	}
 	m.At = at
-	if f := m.orderBy(a, b, "__le"); f.Kind != KindNil {
+	if f := m.comparisonMetamethod(a, b, "__le"); f.Kind != KindNil {
 		return m.CallBack(f, a, b).Truth()
 	}
-	if f := m.orderBy(a, b, "__lt"); f.Kind != KindNil {
+	if f := m.comparisonMetamethod(a, b, "__lt"); f.Kind != KindNil {
 		return !m.CallBack(f, b, a).Truth()
 	}
-	m.failOrder(a, b, at)
+	m.failComparison(a, b, at)
 	return false
 }
 
-// orderBy is the metamethod that two values compare by: they must have the same.
-func (m *Machine) orderBy(a, b Value, event string) Value {
+// comparisonMetamethod is the metamethod that two values compare by: they must have the same.
+func (m *Machine) comparisonMetamethod(a, b Value, event string) Value {
 	if a.Kind == KindTable && b.Kind == KindTable {
 		if f := m.metamethod(a, event); f.Kind != KindNil && m.Equal(f, m.metamethod(b, event)) {
 			return f
@@ -259,7 +259,7 @@ func (m *Machine) orderBy(a, b Value, event string) Value {
 	return Value{}
 }
 
-func (m *Machine) failOrder(a, b Value, at *place) {
+func (m *Machine) failComparison(a, b Value, at *errorSite) {
 	if x, y := a.TypeName(), b.TypeName(); x == y {
 		m.Fail(at, "attempt to compare two %s values", x)
 	} else {
@@ -267,8 +267,8 @@ func (m *Machine) failOrder(a, b Value, at *place) {
 	}
 }
 
-// textual says whether a value can be joined to a string.
-func textual(v Value) bool { return v.Kind == KindString || v.Kind == KindNumber }
+// isStringOrNumber says whether a value can be joined to a string.
+func isStringOrNumber(v Value) bool { return v.Kind == KindString || v.Kind == KindNumber }
 
 // Write appends to the string at hand, which finish ends.
 func (m *Machine) Write(s []byte) {
@@ -302,11 +302,11 @@ func (m *Machine) writeValue(v Value) {
 }
 
 // concat joins the values of the stack from a height on, which it drops.
-func (m *Machine) concat(from int, places []*place) Value {
+func (m *Machine) concat(from int, sites []*errorSite) Value {
 	parts := m.Stack[from:]
 	all := true
 	for _, v := range parts {
-		all = all && textual(v)
+		all = all && isStringOrNumber(v)
 	}
 	if all {
 		begin := len(m.Text)
@@ -319,14 +319,14 @@ func (m *Machine) concat(from int, places []*place) Value {
 	// From the right, two at a time: one of them may have a metatable.
 	joined := parts[len(parts)-1]
 	for i := len(parts) - 2; i >= 0; i-- {
-		joined = m.join(m.Stack[from+i], joined, places[i], places[i+1])
+		joined = m.concatPair(m.Stack[from+i], joined, sites[i], sites[i+1])
 	}
 	m.Stack = m.Stack[:from]
 	return joined
 }
 
-func (m *Machine) join(a, b Value, pa, pb *place) Value {
-	if textual(a) && textual(b) {
+func (m *Machine) concatPair(a, b Value, pa, pb *errorSite) Value {
+	if isStringOrNumber(a) && isStringOrNumber(b) {
 		begin := len(m.Text)
 		m.writeValue(a)
 		m.writeValue(b)
@@ -338,10 +338,10 @@ func (m *Machine) join(a, b Value, pa, pb *place) Value {
 			return m.CallBack(f, a, b)
 		}
 	}
-	if textual(a) {
+	if isStringOrNumber(a) {
 		a, pa = b, pb
 	}
-	m.failType(pa, "concatenate", a)
+	m.failOperandType(pa, "concatenate", a)
 	return Value{}
 }
 

@@ -19,39 +19,39 @@ func redisLibrary() Library {
 	return Library{
 		Name: "redis",
 		Functions: []Builtin{
-			{"call", func(m *Machine, from int) { m.commandNamed(from, true) }},
-			{"pcall", func(m *Machine, from int) { m.commandNamed(from, false) }},
+			{"call", func(m *Machine, from int) { m.resolveAndRunCommand(from, true) }},
+			{"pcall", func(m *Machine, from int) { m.resolveAndRunCommand(from, false) }},
 			{"error_reply", func(m *Machine, from int) {
 				if v := m.Result(from, 0); len(m.Stack)-from != 1 || v.Kind != KindString {
-					m.Give(from, m.errorTable("ERR wrong number or type of arguments"))
+					m.Give(from, m.newErrorTable("ERR wrong number or type of arguments"))
 					return
 				}
-				m.Give(from, m.errorTable(errorReply(string(m.Bytes(m.Stack[from])))))
+				m.Give(from, m.newErrorTable(formatErrorReply(string(m.Bytes(m.Stack[from])))))
 			}},
 			{"status_reply", func(m *Machine, from int) {
 				v := m.Result(from, 0)
 				if len(m.Stack)-from != 1 || v.Kind != KindString {
-					m.Give(from, m.errorTable("ERR wrong number or type of arguments"))
+					m.Give(from, m.newErrorTable("ERR wrong number or type of arguments"))
 					return
 				}
-				m.Give(from, m.single("ok", v))
+				m.Give(from, m.newSingleFieldTable("ok", v))
 			}},
 			{"sha1hex", func(m *Machine, from int) {
 				if len(m.Stack)-from != 1 {
-					m.raise("ERR wrong number of arguments")
+					m.raiseRedisError("ERR wrong number of arguments")
 				}
 				s := m.StringArgument(from, 0)
 				m.Work(len(s) >> 3)
 				m.Give(from, m.NewString([]byte(SHA(s))))
 			}},
-			{"log", logText},
+			{"log", redisLog},
 			{"setresp", func(m *Machine, from int) {
 				if len(m.Stack)-from != 1 {
-					m.raise("ERR redis.setresp() requires one argument.")
+					m.raiseRedisError("ERR redis.setresp() requires one argument.")
 				}
 				version, _ := m.toNumber(m.Stack[from])
 				if version != 2 && version != 3 {
-					m.raise("ERR RESP version must be 2 or 3.")
+					m.raiseRedisError("ERR RESP version must be 2 or 3.")
 				}
 				m.proto = uint8(version)
 				m.Give(from)
@@ -62,12 +62,12 @@ func redisLibrary() Library {
 			{"debug", func(m *Machine, from int) { m.Give(from) }},
 			{"acl_check_cmd", func(m *Machine, from int) {
 				if len(m.Stack) == from {
-					m.raise("ERR Please specify at least one argument for this redis lib call")
+					m.raiseRedisError("ERR Please specify at least one argument for this redis lib call")
 				}
 				if m.host.Resolve(m.StringArgument(from, 0)) < 0 {
-					m.raise("ERR Invalid command passed to redis.acl_check_cmd()")
+					m.raiseRedisError("ERR Invalid command passed to redis.acl_check_cmd()")
 				}
-				if permits(m, from) {
+				if isCommandPermitted(m, from) {
 					m.Give(from, Value{Kind: KindTrue})
 				} else {
 					m.Give(from, Value{Kind: KindFalse})
@@ -82,9 +82,9 @@ func redisLibrary() Library {
 	}
 }
 
-// errorReply is the line of redis.error_reply. Since Redis 7 the first word is the error's code, and a single word is
+// formatErrorReply is the line of redis.error_reply. Since Redis 7 the first word is the error's code, and a single word is
 // a message with the code ERR.
-func errorReply(text string) string {
+func formatErrorReply(text string) string {
 	code, message, found := strings.Cut(strings.TrimPrefix(text, "-"), " ")
 	switch {
 	case found:
@@ -96,8 +96,8 @@ func errorReply(text string) string {
 	return code + " " + strings.Trim(message, "\r\n")
 }
 
-// permits asks the host whether the script's user may run the command on the stack. A host without users permits all.
-func permits(m *Machine, from int) bool {
+// isCommandPermitted asks the host whether the script's user may run the command on the stack. A host without users permits all.
+func isCommandPermitted(m *Machine, from int) bool {
 	host, ok := m.host.(interface {
 		Permits(args [][]byte) (permitted, valid bool)
 	})
@@ -111,32 +111,32 @@ func permits(m *Machine, from int) bool {
 	}
 	permitted, valid := host.Permits(args)
 	if !valid {
-		m.raise("ERR Wrong number of args for redis.acl_check_cmd()")
+		m.raiseRedisError("ERR Wrong number of args for redis.acl_check_cmd()")
 	}
 	return permitted
 }
 
-// maxLog is the most bytes of a line in the log.
-const maxLog = 16 << 10
+// maxLogBytes is the most bytes of a line in the log.
+const maxLogBytes = 16 << 10
 
-func logText(m *Machine, from int) {
+func redisLog(m *Machine, from int) {
 	if len(m.Stack)-from < 2 {
-		m.raise("ERR redis.log() requires two arguments or more.")
+		m.raiseRedisError("ERR redis.log() requires two arguments or more.")
 	}
 	number, ok := m.toNumber(m.Stack[from])
 	if !ok {
-		m.raise("ERR First argument must be a number (log level).")
+		m.raiseRedisError("ERR First argument must be a number (log level).")
 	}
 	level := ToInt64(number)
 	if level < 0 || level > 3 {
-		m.raise("ERR Invalid log level.")
+		m.raiseRedisError("ERR Invalid log level.")
 	}
 	out := m.Borrow()
 	for i, v := range m.Stack[from+1:] {
 		if i > 0 {
 			out = append(out, ' ')
 		}
-		if textual(v) {
+		if isStringOrNumber(v) {
 			text := m.Bytes(m.ToText(v))
 			if len(out)+len(text) > m.Room {
 				OutOfMemory()
@@ -145,46 +145,48 @@ func logText(m *Machine, from int) {
 		}
 	}
 	m.Work(len(out) >> 4)
-	m.host.Log(int(level), out[:min(len(out), maxLog)])
+	m.host.Log(int(level), out[:min(len(out), maxLogBytes)])
 	m.GiveBack(out)
 	m.Give(from)
 }
 
-// single is a table with one field.
-func (m *Machine) single(name string, v Value) Value {
+// newSingleFieldTable is a table with one field.
+func (m *Machine) newSingleFieldTable(name string, v Value) Value {
 	t := m.NewTable(0, 1)
 	m.Set(&m.Tables[t.Bits], m.NewString([]byte(name)), v)
 	return t
 }
 
-func (m *Machine) errorTable(line string) Value { return m.single("err", m.NewString([]byte(line))) }
+func (m *Machine) newErrorTable(line string) Value {
+	return m.newSingleFieldTable("err", m.NewString([]byte(line)))
+}
 
-// raise throws an error as redis.call does: as a table.
-func (m *Machine) raise(line string) { panic(thrown{m.errorTable(line)}) }
+// raiseRedisError throws an error as redis.call does: as a table.
+func (m *Machine) raiseRedisError(line string) { panic(scriptError{m.newErrorTable(line)}) }
 
-// commandNamed is redis.call, or redis.pcall, of a command whose name is not known before.
-func (m *Machine) commandNamed(from int, raise bool) {
+// resolveAndRunCommand is redis.call, or redis.pcall, of a command whose name is not known before.
+func (m *Machine) resolveAndRunCommand(from int, raise bool) {
 	cmd := int32(-1)
 	if v := m.Result(from, 0); v.Kind == KindString {
 		cmd = m.host.Resolve(m.Bytes(v))
 	}
-	m.command(cmd, from, raise)
+	m.runCommand(cmd, from, raise)
 }
 
-// command runs a command, whose words are the stack from a height on, and leaves its
+// runCommand runs a command, whose words are the stack from a height on, and leaves its
 // reply there.
-func (m *Machine) command(cmd int32, from int, raise bool) {
+func (m *Machine) runCommand(cmd int32, from int, raise bool) {
 	m.args, m.digits = m.args[:0], m.digits[:0]
-	wrong := ""
+	errText := ""
 	if len(m.Stack) == from {
-		wrong = "ERR Please specify at least one argument for this redis lib call"
+		errText = "ERR Please specify at least one argument for this redis lib call"
 	}
 	for i, v := range m.Stack[from:] {
 		switch v.Kind {
 		case KindString:
 			m.args = append(m.args, m.Bytes(v))
 		case KindNumber:
-			if i > 0 && v == m.Stack[from+i-1] && wrong == "" {
+			if i > 0 && v == m.Stack[from+i-1] && errText == "" {
 				m.args = append(m.args, m.args[i-1]) // limiters push a time once for each unit
 				continue
 			}
@@ -192,18 +194,18 @@ func (m *Machine) command(cmd int32, from int, raise bool) {
 			m.digits = syntax.AppendArgument(m.digits, v.Float())
 			m.args = append(m.args, m.digits[begin:len(m.digits):len(m.digits)])
 		default:
-			wrong = "ERR Lua redis lib command arguments must be strings or integers"
+			errText = "ERR Lua redis lib command arguments must be strings or integers"
 		}
 	}
-	if wrong == "" && cmd < 0 {
-		wrong = unknownCommand(m.args[0])
+	if errText == "" && cmd < 0 {
+		errText = unknownCommandError(m.args[0])
 	}
 	m.Stack = m.Stack[:from]
-	if wrong != "" {
+	if errText != "" {
 		if raise {
-			m.raise(wrong)
+			m.raiseRedisError(errText)
 		}
-		m.Stack = append(m.Stack, m.errorTable(wrong))
+		m.Stack = append(m.Stack, m.newErrorTable(errText))
 		return
 	}
 	bytes := 0
@@ -220,11 +222,11 @@ func (m *Machine) command(cmd int32, from int, raise bool) {
 		OutOfMemory()
 	}
 	m.Work(len(m.output) >> 4)
-	m.workOfCommand()
+	m.chargeCommandTime()
 	r := replyReader{m, m.output}
-	v := r.value()
+	v := r.readValue()
 	if raise && m.output[0] == '-' {
-		panic(thrown{v})
+		panic(scriptError{v})
 	}
 	m.Stack = append(m.Stack, v)
 }
@@ -235,16 +237,16 @@ type replyReader struct {
 	rest []byte
 }
 
-// line is the rest of a line.
-func (r *replyReader) line() []byte {
+// readLine is the rest of a line.
+func (r *replyReader) readLine() []byte {
 	i := bytes.IndexByte(r.rest, '\r')
 	line := r.rest[:i]
 	r.rest = r.rest[i+2:]
 	return line
 }
 
-// size is the number in the rest of a line.
-func (r *replyReader) size() int64 {
+// readInt is the number in the rest of a line.
+func (r *replyReader) readInt() int64 {
 	line, i := r.rest, 0
 	n, negative := int64(0), line[0] == '-'
 	if negative {
@@ -260,14 +262,14 @@ func (r *replyReader) size() int64 {
 	return n
 }
 
-func (r *replyReader) value() Value {
+func (r *replyReader) readValue() Value {
 	m, kind := r.m, r.rest[0]
 	r.rest = r.rest[1:]
 	switch kind {
 	case ':':
-		return Number(float64(r.size()))
+		return Number(float64(r.readInt()))
 	case '$', '=':
-		n := r.size()
+		n := r.readInt()
 		if n < 0 {
 			return Value{Kind: KindFalse}
 		}
@@ -279,58 +281,58 @@ func (r *replyReader) value() Value {
 		t := m.NewTable(0, 2)
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("string")), m.NewString(text[4:]))
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("format")), m.NewString(text[:3]))
-		return m.single("verbatim_string", t)
+		return m.newSingleFieldTable("verbatim_string", t)
 	case '+':
-		return m.single("ok", m.NewString(r.line()))
+		return m.newSingleFieldTable("ok", m.NewString(r.readLine()))
 	case '-':
 		// The second field says that the error is counted already.
 		t := m.NewTable(0, 2)
-		m.Set(&m.Tables[t.Bits], m.NewString([]byte("err")), m.NewString(r.line()))
+		m.Set(&m.Tables[t.Bits], m.NewString([]byte("err")), m.NewString(r.readLine()))
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("ignore_error_stats_update")), Value{Kind: KindTrue})
 		return t
 	case '*', '>':
-		n := int(r.size())
+		n := int(r.readInt())
 		if n < 0 {
 			return Value{Kind: KindFalse}
 		}
 		m.Work(n)
 		t := m.NewTable(n, 0)
 		for i := range n {
-			v := r.value()
+			v := r.readValue()
 			m.Tables[t.Bits].list[i] = v
 		}
 		return t
 	case '%', '~':
-		n := int(r.size())
+		n := int(r.readInt())
 		m.Work(n)
 		t := m.NewTable(0, 0)
 		for range n {
-			k, v := r.value(), Value{Kind: KindTrue}
+			k, v := r.readValue(), Value{Kind: KindTrue}
 			if kind == '%' {
-				v = r.value()
+				v = r.readValue()
 			}
 			m.Set(&m.Tables[t.Bits], k, v)
 		}
 		if kind == '%' {
-			return m.single("map", t)
+			return m.newSingleFieldTable("map", t)
 		}
-		return m.single("set", t)
+		return m.newSingleFieldTable("set", t)
 	case '#':
-		return Boolean(r.line()[0] == 't')
+		return Boolean(r.readLine()[0] == 't')
 	case ',':
-		f, err := strconv.ParseFloat(string(r.line()), 64)
+		f, err := strconv.ParseFloat(string(r.readLine()), 64)
 		_ = err // a double of our own
-		return m.single("double", Number(f))
+		return m.newSingleFieldTable("double", Number(f))
 	case '(':
-		return m.single("big_number", m.NewString(r.line()))
+		return m.newSingleFieldTable("big_number", m.NewString(r.readLine()))
 	}
-	r.line() // '_'
+	r.readLine() // '_'
 	return Value{}
 }
 
-// unknownCommand returns the error for a command that stint lacks. It names one that Redis has, so that the node of the
+// unknownCommandError returns the error for a command that stint lacks. It names one that Redis has, so that the node of the
 // client can log it. For any other name, the text is that of Redis.
-func unknownCommand(name []byte) string {
+func unknownCommandError(name []byte) string {
 	const text, maxName = "ERR Unknown Redis command called from script", 32
 	lower := strings.ToLower(string(name[:min(len(name), maxName)]))
 	if !redisnames.Has(lower) {

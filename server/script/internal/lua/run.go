@@ -15,25 +15,25 @@ func (m *Machine) Run(s *Script, keys, args [][]byte, host Host, w *resp.Writer)
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
-		case thrown:
+		case scriptError:
 			w.B = w.B[:before]
-			w.Error(m.report(s, r.Value))
-		case ended:
+			w.Error(m.formatUncaughtError(s, r.Value))
+		case fatalError:
 			w.B = w.B[:before]
 			err = r.error
 		default:
 			panic(r)
 		}
-		if max(m.taken(), m.grown, cap(m.Stack)*valueBytes, cap(m.buffer), cap(m.output)) > keptBytes {
+		if max(m.usedMemory(), m.grown, cap(m.Stack)*valueBytes, cap(m.buffer), cap(m.output)) > maxRetainedBytes {
 			*m = Machine{MaxMemory: m.MaxMemory}
 		}
 		m.host = nil
 	}()
-	m.fill(keys)
-	m.fill(args)
+	m.addStringTable(keys)
+	m.addStringTable(args)
 	main := Closure{Function: s.main}
-	m.enter(&main, 0)
-	m.reply(w, m.first(0), 0)
+	m.callClosure(&main, 0)
+	m.writeReply(w, m.popFirstResult(0), 0)
 	return nil
 }
 
@@ -51,29 +51,29 @@ func (m *Machine) reset(s *Script, host Host) {
 	m.Text, m.used = append(m.Text[:len(Libraries.text)], s.consts...), len(Libraries.tables)
 	clear(m.Closures) // they keep the code of other scripts alive
 	m.Closures, m.Cells, m.Stack = m.Closures[:0], m.Cells[:0], m.Stack[:0]
-	m.frame, m.Up, m.dots, m.locals, m.chunk = nil, nil, nil, m.chunks[0], 0
+	m.frame, m.Up, m.varargs, m.locals, m.chunk = nil, nil, nil, m.chunks[0], 0
 	m.depth, m.nested, m.At, m.proto, m.random = 0, 0, nil, resp.RESP2, nil
 	m.settings, m.instance = nil, nil
 	m.addressBase = 0
 }
 
-// taken is how many bytes the run has taken.
-func (m *Machine) taken() int { return m.MaxMemory - m.Room }
+// usedMemory is how many bytes the run has taken.
+func (m *Machine) usedMemory() int { return m.MaxMemory - m.Room }
 
-// fill makes KEYS, and then ARGV: their numbers follow those of the libraries.
-func (m *Machine) fill(list [][]byte) {
+// addStringTable makes KEYS, and then ARGV: their numbers follow those of the libraries.
+func (m *Machine) addStringTable(list [][]byte) {
 	t := m.NewTable(len(list), 0)
 	for i, s := range list {
 		m.Tables[t.Bits].list[i] = m.NewString(s)
 	}
 }
 
-// report is the line of an error that the script did not catch.
-func (m *Machine) report(s *Script, err Value) string {
+// formatUncaughtError is the line of an error that the script did not catch.
+func (m *Machine) formatUncaughtError(s *Script, err Value) string {
 	line := ""
 	switch err.Kind {
 	case KindTable:
-		if text := m.field(&m.Tables[err.Bits], "err"); textual(text) {
+		if text := m.rawField(&m.Tables[err.Bits], "err"); isStringOrNumber(text) {
 			line = string(m.Bytes(m.ToText(text)))
 		} else {
 			line = "ERR the script threw a table without a field err"
@@ -90,11 +90,11 @@ func (m *Machine) report(s *Script, err Value) string {
 	return line
 }
 
-// maxReply is how deep the arrays of a reply may be nested: a table may contain itself.
-const maxReply = 1000
+// maxReplyDepth is how deep the arrays of a reply may be nested: a table may contain itself.
+const maxReplyDepth = 1000
 
-// reply writes a value as a reply.
-func (m *Machine) reply(w *resp.Writer, v Value, depth int) {
+// writeReply writes a value as a reply.
+func (m *Machine) writeReply(w *resp.Writer, v Value, depth int) {
 	m.Work(1)
 	switch v.Kind {
 	case KindString:
@@ -111,10 +111,10 @@ func (m *Machine) reply(w *resp.Writer, v Value, depth int) {
 			w.Null()
 		}
 	case KindTable:
-		if depth > maxReply {
+		if depth > maxReplyDepth {
 			m.Fail(nil, "reached lua stack limit")
 		}
-		m.replyTable(w, v, depth+1)
+		m.writeTableReply(w, v, depth+1)
 	default:
 		w.Null()
 	}
@@ -123,10 +123,10 @@ func (m *Machine) reply(w *resp.Writer, v Value, depth int) {
 	}
 }
 
-// replyTable writes a table: a list, or what one of some fields says that it is.
-func (m *Machine) replyTable(w *resp.Writer, o Value, depth int) {
+// writeTableReply writes a table: a list, or what one of some fields says that it is.
+func (m *Machine) writeTableReply(w *resp.Writer, o Value, depth int) {
 	t := &m.Tables[o.Bits]
-	if len(t.nodes) > 0 && m.replySpecial(w, t, depth) {
+	if len(t.nodes) > 0 && m.tryWriteTypedReply(w, t, depth) {
 		return
 	}
 	n := 0
@@ -135,55 +135,55 @@ func (m *Machine) replyTable(w *resp.Writer, o Value, depth int) {
 	}
 	w.Array(n)
 	for i := 1; i <= n; i++ {
-		m.reply(w, m.Item(t, i), depth)
+		m.writeReply(w, m.Item(t, i), depth)
 	}
 }
 
-func (m *Machine) replySpecial(w *resp.Writer, t *Table, depth int) bool {
-	if v := m.field(t, "err"); v.Kind == KindString {
+func (m *Machine) tryWriteTypedReply(w *resp.Writer, t *Table, depth int) bool {
+	if v := m.rawField(t, "err"); v.Kind == KindString {
 		w.Error(strings.TrimRight(string(m.Bytes(v)), "\r\n"))
 		return true
 	}
-	if v := m.field(t, "ok"); v.Kind == KindString {
+	if v := m.rawField(t, "ok"); v.Kind == KindString {
 		w.Simple(string(m.Bytes(v)))
 		return true
 	}
-	if v := m.field(t, "double"); v.Kind == KindNumber {
+	if v := m.rawField(t, "double"); v.Kind == KindNumber {
 		w.Double(v.Float())
 		return true
 	}
-	if v := m.field(t, "big_number"); v.Kind == KindString {
+	if v := m.rawField(t, "big_number"); v.Kind == KindString {
 		w.BigNumber(strings.NewReplacer("\r", " ", "\n", " ").Replace(string(m.Bytes(v))))
 		return true
 	}
-	if v := m.field(t, "verbatim_string"); v.Kind == KindTable {
+	if v := m.rawField(t, "verbatim_string"); v.Kind == KindTable {
 		inner := &m.Tables[v.Bits]
-		if form, text := m.field(inner, "format"), m.field(inner, "string"); form.Kind == KindString && text.Kind == KindString {
+		if form, text := m.rawField(inner, "format"), m.rawField(inner, "string"); form.Kind == KindString && text.Kind == KindString {
 			w.Verbatim(string(m.Bytes(form)), string(m.Bytes(text)))
 			return true
 		}
 	}
-	if v := m.field(t, "map"); v.Kind == KindTable {
-		w.Map(m.count(v))
-		m.each(v, func(k, v Value) {
-			m.reply(w, k, depth)
-			m.reply(w, v, depth)
+	if v := m.rawField(t, "map"); v.Kind == KindTable {
+		w.Map(m.countPairs(v))
+		m.forEachPair(v, func(k, v Value) {
+			m.writeReply(w, k, depth)
+			m.writeReply(w, v, depth)
 		})
 		return true
 	}
-	if v := m.field(t, "set"); v.Kind == KindTable {
-		w.Set(m.count(v))
-		m.each(v, func(k, _ Value) { m.reply(w, k, depth) })
+	if v := m.rawField(t, "set"); v.Kind == KindTable {
+		w.Set(m.countPairs(v))
+		m.forEachPair(v, func(k, _ Value) { m.writeReply(w, k, depth) })
 		return true
 	}
 	return false
 }
 
-// each calls f with each key and value of a table.
-func (m *Machine) each(o Value, f func(k, v Value)) {
-	for place := 0; ; {
+// forEachPair calls f with each key and value of a table.
+func (m *Machine) forEachPair(o Value, f func(k, v Value)) {
+	for cursor := 0; ; {
 		var k, v Value
-		k, v, place = m.Tables[o.Bits].From(place)
+		k, v, cursor = m.Tables[o.Bits].From(cursor)
 		if k.Kind == KindNil {
 			return
 		}
@@ -191,7 +191,7 @@ func (m *Machine) each(o Value, f func(k, v Value)) {
 	}
 }
 
-func (m *Machine) count(o Value) (n int) {
-	m.each(o, func(_, _ Value) { n++ })
+func (m *Machine) countPairs(o Value) (n int) {
+	m.forEachPair(o, func(_, _ Value) { n++ })
 	return n
 }

@@ -56,52 +56,52 @@ func SHA(source []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// sentence is an error in Redis's words.
-type sentence string
+// compileError is an error in Redis's words.
+type compileError string
 
-func (s sentence) Error() string { return string(s) }
+func (s compileError) Error() string { return string(s) }
 
 // Compile compiles the text of a script. resolve finds the numbers of commands, as a Host's Resolve does. The
 // error is the sentence to reply, without its first word.
 func Compile(source []byte, resolve func(name []byte) int32) (*Script, error) {
 	s := &Script{sha: SHA(source)}
-	text, err := s.shebang(string(source))
+	text, err := s.parseShebang(string(source))
 	if err != nil {
 		return nil, err
 	}
 	s.Bytes = loadBytes + len(source) - len(text) + syntax.CompiledSize(text)
 	if s.Bytes > DefaultMemory {
-		return nil, sentence("Error compiling script (new function): it would take more than 64 MiB of memory")
+		return nil, compileError("Error compiling script (new function): it would take more than 64 MiB of memory")
 	}
 	c := compiler{resolve: resolve, strings: map[string]Value{}, base: len(Libraries.text)}
-	s.main, err = c.chunk(text, "user_script")
+	s.main, err = c.compileChunk(text, "user_script")
 	if err != nil {
-		return nil, sentence("Error compiling script (new function): " + err.Error())
+		return nil, compileError("Error compiling script (new function): " + err.Error())
 	}
 	s.consts = c.consts
 	return s, nil
 }
 
-// shebang removes a first line like #!lua flags=no-writes, and keeps its flags.
-func (s *Script) shebang(text string) (rest string, err error) {
+// parseShebang removes a first line like #!lua flags=no-writes, and keeps its flags.
+func (s *Script) parseShebang(text string) (rest string, err error) {
 	if !strings.HasPrefix(text, "#!") {
 		return text, nil
 	}
 	line, _, found := strings.Cut(text, "\n")
 	if !found {
-		return "", sentence("Invalid script shebang")
+		return "", compileError("Invalid script shebang")
 	}
-	words := strings.Fields(line)
-	if words[0] != "#!lua" {
-		return "", sentence("Unexpected engine in script shebang: " + words[0])
+	fields := strings.Fields(line)
+	if fields[0] != "#!lua" {
+		return "", compileError("Unexpected engine in script shebang: " + fields[0])
 	}
-	for _, word := range words[1:] {
+	for _, word := range fields[1:] {
 		if strings.HasPrefix(word, "script_name=") {
 			continue // Upstash's label for its metrics
 		}
 		flags, ok := strings.CutPrefix(word, "flags=")
 		if !ok {
-			return "", sentence("Unknown lua shebang option: " + word)
+			return "", compileError("Unknown lua shebang option: " + word)
 		}
 		for _, flag := range strings.Split(flags, ",") {
 			switch flag {
@@ -111,7 +111,7 @@ func (s *Script) shebang(text string) (rest string, err error) {
 					s.Flags = append(s.Flags, flag)
 				}
 			default:
-				return "", sentence("Unexpected flag in script shebang: " + flag)
+				return "", compileError("Unexpected flag in script shebang: " + flag)
 			}
 		}
 	}

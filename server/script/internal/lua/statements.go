@@ -2,16 +2,16 @@ package lua
 
 import "github.com/stint-dev/stint/server/script/internal/syntax"
 
-func (c *compiler) block(body []any) []Statement {
+func (c *compiler) compileBlock(body []any) []Statement {
 	var out []Statement
 	for _, s := range body {
-		out = append(out, c.statement(s))
+		out = append(out, c.compileStatement(s))
 	}
 	return out
 }
 
-// run runs statements until one of them leaves the block.
-func (m *Machine) run(body []Statement) Signal {
+// runBlock runs statements until one of them leaves the block.
+func (m *Machine) runBlock(body []Statement) Signal {
 	for _, s := range body {
 		if x := s(m); x != GoOn {
 			return x
@@ -20,12 +20,12 @@ func (m *Machine) run(body []Statement) Signal {
 	return GoOn
 }
 
-func (c *compiler) statement(s any) Statement {
-	c.enter()
-	defer c.leave()
+func (c *compiler) compileStatement(s any) Statement {
+	c.enterNesting()
+	defer c.leaveNesting()
 	switch s := s.(type) {
 	case syntax.CallExpr:
-		call := c.call(s)
+		call := c.compileCall(s)
 		return func(m *Machine) Signal {
 			at := len(m.Stack)
 			call(m)
@@ -33,20 +33,20 @@ func (c *compiler) statement(s any) Statement {
 			return GoOn
 		}
 	case syntax.LocalStat:
-		return c.local(s)
+		return c.compileLocal(s)
 	case syntax.AssignStat:
-		return c.assign(s)
+		return c.compileAssignment(s)
 	case syntax.DoStat:
-		body := c.block(s.Body)
-		return func(m *Machine) Signal { return m.run(body) }
+		body := c.compileBlock(s.Body)
+		return func(m *Machine) Signal { return m.runBlock(body) }
 	case syntax.IfStat:
-		return c.branch(s)
+		return c.compileIf(s)
 	case syntax.WhileStat:
-		cond, body := c.condition(s.Cond), c.block(s.Body)
+		cond, body := c.compileCondition(s.Cond), c.compileBlock(s.Body)
 		return func(m *Machine) Signal {
 			for cond(m) {
 				m.Work(1)
-				if x := m.run(body); x == breaks {
+				if x := m.runBlock(body); x == breaks {
 					break
 				} else if x == Returns {
 					return x
@@ -55,11 +55,11 @@ func (c *compiler) statement(s any) Statement {
 			return GoOn
 		}
 	case syntax.RepeatStat:
-		body, cond := c.block(s.Body), c.condition(s.Cond)
+		body, cond := c.compileBlock(s.Body), c.compileCondition(s.Cond)
 		return func(m *Machine) Signal {
 			for {
 				m.Work(1)
-				if x := m.run(body); x == breaks {
+				if x := m.runBlock(body); x == breaks {
 					return GoOn
 				} else if x == Returns {
 					return x
@@ -70,19 +70,19 @@ func (c *compiler) statement(s any) Statement {
 			}
 		}
 	case syntax.CountStat:
-		return c.count(s)
+		return c.compileNumericFor(s)
 	case syntax.EachStat:
-		return c.each(s)
+		return c.compileGenericFor(s)
 	case syntax.ReturnStat:
-		if len(s.Exprs) == 1 && !several(s.Exprs[0]) {
-			x := c.expression(s.Exprs[0])
+		if len(s.Exprs) == 1 && !isMultiValue(s.Exprs[0]) {
+			x := c.compileExpr(s.Exprs[0])
 			return func(m *Machine) Signal {
 				v := x(m)
 				m.Stack = append(m.Stack, v)
 				return Returns
 			}
 		}
-		push := c.list(s.Exprs)
+		push := c.compileExprList(s.Exprs)
 		return func(m *Machine) Signal {
 			push(m)
 			return Returns
@@ -93,14 +93,14 @@ func (c *compiler) statement(s any) Statement {
 	panic("script: a statement that the compiler does not know")
 }
 
-func (c *compiler) branch(s syntax.IfStat) Statement {
+func (c *compiler) compileIf(s syntax.IfStat) Statement {
 	var conds []condition
 	var bodies [][]Statement
 	for _, cond := range s.Conds {
-		conds = append(conds, c.condition(cond))
+		conds = append(conds, c.compileCondition(cond))
 	}
 	for _, body := range s.Bodies {
-		bodies = append(bodies, c.block(body))
+		bodies = append(bodies, c.compileBlock(body))
 	}
 	if len(conds) == 1 {
 		cond, then := conds[0], bodies[0]
@@ -110,32 +110,32 @@ func (c *compiler) branch(s syntax.IfStat) Statement {
 		}
 		return func(m *Machine) Signal {
 			if cond(m) {
-				return m.run(then)
+				return m.runBlock(then)
 			}
-			return m.run(otherwise)
+			return m.runBlock(otherwise)
 		}
 	}
 	return func(m *Machine) Signal {
 		for i, cond := range conds {
 			if cond(m) {
-				return m.run(bodies[i])
+				return m.runBlock(bodies[i])
 			}
 		}
 		if len(bodies) > len(conds) {
-			return m.run(bodies[len(conds)])
+			return m.runBlock(bodies[len(conds)])
 		}
 		return GoOn
 	}
 }
 
-func (c *compiler) local(s syntax.LocalStat) Statement {
+func (c *compiler) compileLocal(s syntax.LocalStat) Statement {
 	if len(s.Vars) == 1 && len(s.Exprs) == 1 {
 		v := s.Vars[0]
-		x, set := c.expression(s.Exprs[0]), begin(v)
+		x, set := c.compileExpr(s.Exprs[0]), compileInitLocal(v)
 		switch _, isFunction := s.Exprs[0].(*syntax.FunctionExpr); {
 		case isFunction && v.Captured:
 			// A local function may call itself: the variable must be there when it is bound.
-			again := store(v)
+			again := compileStoreLocal(v)
 			return func(m *Machine) Signal {
 				set(m, Value{})
 				again(m, x(m))
@@ -153,9 +153,9 @@ func (c *compiler) local(s syntax.LocalStat) Statement {
 	}
 	set := make([]setter, len(s.Vars))
 	for i, v := range s.Vars {
-		set[i] = begin(v)
+		set[i] = compileInitLocal(v)
 	}
-	push := c.list(s.Exprs)
+	push := c.compileExprList(s.Exprs)
 	return func(m *Machine) Signal {
 		from := len(m.Stack)
 		push(m)
@@ -167,13 +167,13 @@ func (c *compiler) local(s syntax.LocalStat) Statement {
 	}
 }
 
-// assign compiles an assignment. What is to be changed is looked up first, from left to
+// compileAssignment compiles an assignment. What is to be changed is looked up first, from left to
 // right, then the values are, and then it is changed from right to left.
-func (c *compiler) assign(s syntax.AssignStat) Statement {
+func (c *compiler) compileAssignment(s syntax.AssignStat) Statement {
 	if len(s.To) == 1 && len(s.Exprs) == 1 {
-		x := c.expression(s.Exprs[0])
+		x := c.compileExpr(s.Exprs[0])
 		if to, ok := s.To[0].(syntax.IndexExpr); ok {
-			of, key, at := c.expression(to.Of), c.expression(to.Key), c.place(s.Line, to.Of)
+			of, key, at := c.compileExpr(to.Of), c.compileExpr(to.Key), c.newErrorSite(s.Line, to.Of)
 			return func(m *Machine) Signal {
 				o := of(m)
 				k := key(m)
@@ -181,23 +181,23 @@ func (c *compiler) assign(s syntax.AssignStat) Statement {
 				return GoOn
 			}
 		}
-		set := c.setter(s.To[0], s.Line)
+		set := c.compileSetter(s.To[0], s.Line)
 		return func(m *Machine) Signal { set(m, x(m)); return GoOn }
 	}
 	type target struct {
 		of, key expression // of a table
-		at      *place
+		at      *errorSite
 		set     setter // else
 	}
 	targets := make([]target, len(s.To))
 	for i, to := range s.To {
 		if e, ok := to.(syntax.IndexExpr); ok {
-			targets[i] = target{of: c.expression(e.Of), key: c.expression(e.Key), at: c.place(s.Line, e.Of)}
+			targets[i] = target{of: c.compileExpr(e.Of), key: c.compileExpr(e.Key), at: c.newErrorSite(s.Line, e.Of)}
 		} else {
-			targets[i].set = c.setter(to, s.Line)
+			targets[i].set = c.compileSetter(to, s.Line)
 		}
 	}
-	push := c.list(s.Exprs)
+	push := c.compileExprList(s.Exprs)
 	return func(m *Machine) Signal {
 		begin := len(m.Stack)
 		for _, t := range targets {
@@ -224,27 +224,27 @@ func (c *compiler) assign(s syntax.AssignStat) Statement {
 	}
 }
 
-// setter compiles an assignment to a variable.
-func (c *compiler) setter(to any, line int) setter {
+// compileSetter compiles an assignment to a variable.
+func (c *compiler) compileSetter(to any, line int) setter {
 	switch to := to.(type) {
 	case syntax.LocalExpr:
-		return store(to.Variable)
+		return compileStoreLocal(to.Variable)
 	case syntax.UpExpr:
 		i := to.Index
 		return func(m *Machine, v Value) { m.Cells[m.Up[i]] = v }
 	}
-	at := c.place(line, nil)
+	at := c.newErrorSite(line, nil)
 	return func(m *Machine, _ Value) { m.Fail(at, errReadOnly) }
 }
 
-// count compiles for i = from, to, step.
-func (c *compiler) count(s syntax.CountStat) Statement {
-	from, to := c.expression(s.From), c.expression(s.To)
+// compileNumericFor compiles for i = from, to, step.
+func (c *compiler) compileNumericFor(s syntax.CountStat) Statement {
+	from, to := c.compileExpr(s.From), c.compileExpr(s.To)
 	step := func(*Machine) Value { return Number(1) }
 	if s.Step != nil {
-		step = c.expression(s.Step)
+		step = c.compileExpr(s.Step)
 	}
-	set, body, at := begin(s.V), c.block(s.Body), c.place(s.Line, nil)
+	set, body, at := compileInitLocal(s.V), c.compileBlock(s.Body), c.newErrorSite(s.Line, nil)
 	return func(m *Machine) Signal {
 		a := from(m)
 		b := to(m)
@@ -265,7 +265,7 @@ func (c *compiler) count(s syntax.CountStat) Statement {
 		for i := first - d + d; (d > 0 && i <= last) || (!(d > 0) && last <= i); i += d {
 			m.Work(1)
 			set(m, Number(i))
-			if x := m.run(body); x == breaks {
+			if x := m.runBlock(body); x == breaks {
 				break
 			} else if x == Returns {
 				return x
@@ -275,12 +275,12 @@ func (c *compiler) count(s syntax.CountStat) Statement {
 	}
 }
 
-// each compiles for k, v in f, state, first.
-func (c *compiler) each(s syntax.EachStat) Statement {
-	push, body, at := c.list(s.Exprs), c.block(s.Body), c.place(s.Line, nil)
+// compileGenericFor compiles for k, v in f, state, first.
+func (c *compiler) compileGenericFor(s syntax.EachStat) Statement {
+	push, body, at := c.compileExprList(s.Exprs), c.compileBlock(s.Body), c.newErrorSite(s.Line, nil)
 	set := make([]setter, len(s.Vars))
 	for i, v := range s.Vars {
-		set[i] = begin(v)
+		set[i] = compileInitLocal(v)
 	}
 	return func(m *Machine) Signal {
 		from := len(m.Stack)
@@ -288,12 +288,12 @@ func (c *compiler) each(s syntax.EachStat) Statement {
 		f, state, control := m.Result(from, 0), m.Result(from, 1), m.Result(from, 2)
 		m.Stack = m.Stack[:from]
 		quick := f == Libraries.next && state.Kind == KindTable && control.Kind == KindNil
-		for place := 0; ; {
+		for cursor := 0; ; {
 			m.Work(1)
 			if quick {
 				// pairs: the place in the table spares a search for the key.
 				var k, v Value
-				k, v, place = m.Tables[state.Bits].From(place)
+				k, v, cursor = m.Tables[state.Bits].From(cursor)
 				if k.Kind == KindNil {
 					return GoOn
 				}
@@ -312,7 +312,7 @@ func (c *compiler) each(s syntax.EachStat) Statement {
 				set(m, m.Result(from, i))
 			}
 			m.Stack = m.Stack[:from]
-			if x := m.run(body); x == breaks {
+			if x := m.runBlock(body); x == breaks {
 				return GoOn
 			} else if x == Returns {
 				return x

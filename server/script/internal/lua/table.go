@@ -31,7 +31,7 @@ const (
 const maxListBits = 26
 
 // NewTable makes a table with room for a list and for other keys.
-func (m *Machine) NewTable(list, others int) Value {
+func (m *Machine) NewTable(listSize, hashSize int) Value {
 	m.Take(tableBytes)
 	if m.used == len(m.Tables) {
 		m.Tables = append(m.Tables, Table{})
@@ -40,11 +40,11 @@ func (m *Machine) NewTable(list, others int) Value {
 	t.meta, t.readOnly = Value{}, false
 	t.list, t.nodes = t.list[:0], t.nodes[:0]
 	m.used++
-	if list > 0 {
-		m.resizeList(t, list)
+	if listSize > 0 {
+		m.resizeList(t, listSize)
 	}
-	if others > 0 {
-		m.resizeNodes(t, others)
+	if hashSize > 0 {
+		m.resizeNodes(t, hashSize)
 	}
 	return Value{KindTable, uint64(m.used - 1)}
 }
@@ -137,8 +137,8 @@ func (m *Machine) Equal(a, b Value) bool {
 	return a.Bits == b.Bits
 }
 
-// find returns the node of a key, or -1.
-func (m *Machine) find(t *Table, key Value) int {
+// findNode returns the node of a key, or -1.
+func (m *Machine) findNode(t *Table, key Value) int {
 	if len(t.nodes) == 0 {
 		return -1
 	}
@@ -153,8 +153,8 @@ func (m *Machine) find(t *Table, key Value) int {
 	}
 }
 
-// findString is find for a string whose hash is known.
-func (m *Machine) findString(t *Table, key Value, hash uint32) int {
+// findStringNode is find for a string whose hash is known.
+func (m *Machine) findStringNode(t *Table, key Value, hash uint32) int {
 	if len(t.nodes) == 0 {
 		return -1
 	}
@@ -169,20 +169,20 @@ func (m *Machine) findString(t *Table, key Value, hash uint32) int {
 	}
 }
 
-// get returns the value under a key, or nil.
-func (m *Machine) get(t *Table, key Value) Value {
+// rawGet returns the value under a key, or nil.
+func (m *Machine) rawGet(t *Table, key Value) Value {
 	if i := listIndex(key); i > 0 && i <= len(t.list) {
 		return t.list[i-1]
 	}
-	if i := m.find(t, key); i >= 0 {
+	if i := m.findNode(t, key); i >= 0 {
 		return t.nodes[i].val
 	}
 	return Value{}
 }
 
-// getString is get for a string whose hash is known.
-func (m *Machine) getString(t *Table, key Value, hash uint32) Value {
-	if i := m.findString(t, key, hash); i >= 0 {
+// rawGetString is get for a string whose hash is known.
+func (m *Machine) rawGetString(t *Table, key Value, hash uint32) Value {
+	if i := m.findStringNode(t, key, hash); i >= 0 {
 		return t.nodes[i].val
 	}
 	return Value{}
@@ -193,7 +193,7 @@ func (m *Machine) Item(t *Table, i int) Value {
 	if i >= 1 && i <= len(t.list) {
 		return t.list[i-1]
 	}
-	return m.get(t, Number(float64(i)))
+	return m.rawGet(t, Number(float64(i)))
 }
 
 // Set stores a value. The key must not be nil or NaN.
@@ -202,15 +202,15 @@ func (m *Machine) Set(t *Table, key, v Value) {
 		t.list[i-1] = v
 		return
 	}
-	if i := m.find(t, key); i >= 0 {
+	if i := m.findNode(t, key); i >= 0 {
 		t.nodes[i].val = v
 		return
 	}
-	m.insert(t, key, v) // nil too, because it may make the table grow
+	m.insertNewKey(t, key, v) // nil too, because it may make the table grow
 }
 
-// setAt stores a value under the whole number i.
-func (m *Machine) setAt(t *Table, i int, v Value) {
+// rawSetInt stores a value under the whole number i.
+func (m *Machine) rawSetInt(t *Table, i int, v Value) {
 	if i >= 1 && i <= len(t.list) {
 		t.list[i-1] = v
 		return
@@ -218,10 +218,10 @@ func (m *Machine) setAt(t *Table, i int, v Value) {
 	m.Set(t, Number(float64(i)), v)
 }
 
-// insert stores a new key.
-func (m *Machine) insert(t *Table, key, v Value) {
+// insertNewKey stores a new key.
+func (m *Machine) insertNewKey(t *Table, key, v Value) {
 	if len(t.nodes) == 0 {
-		m.grow(t, key)
+		m.rehash(t, key)
 		m.Set(t, key, v)
 		return
 	}
@@ -234,7 +234,7 @@ func (m *Machine) insert(t *Table, key, v Value) {
 		t.free = free
 		if free < 0 {
 			t.free = 0
-			m.grow(t, key)
+			m.rehash(t, key)
 			m.Set(t, key, v)
 			return
 		}
@@ -263,9 +263,9 @@ func (m *Machine) insert(t *Table, key, v Value) {
 	t.nodes[home].key, t.nodes[home].val = key, v
 }
 
-// grow makes room for one more key. The list gets the largest size, a power of two, of which more than half
+// rehash makes room for one more key. The list gets the largest size, a power of two, of which more than half
 // would be in use. The nodes get the rest.
-func (m *Machine) grow(t *Table, more Value) {
+func (m *Machine) rehash(t *Table, newKey Value) {
 	m.Work(len(t.list)>>3 + len(t.nodes))
 	var count [maxListBits + 1]int // whole numbers in 2^(i-1) < n ≤ 2^i
 	total, whole := 0, 0
@@ -288,7 +288,7 @@ func (m *Machine) grow(t *Table, more Value) {
 			add(t.nodes[i].key)
 		}
 	}
-	add(more)
+	add(newKey)
 	size, within := 0, 0
 	for i, sum := 0, 0; i <= maxListBits && 1<<i/2 < whole; i++ {
 		sum += count[i]
@@ -299,24 +299,24 @@ func (m *Machine) grow(t *Table, more Value) {
 			break
 		}
 	}
-	m.resize(t, size, total-within)
+	m.resizeTable(t, size, total-within)
 }
 
-// resize gives the table a list with this many places, and room for others.
-func (m *Machine) resize(t *Table, list, others int) {
+// resizeTable gives the table a list with this many places, and room for others.
+func (m *Machine) resizeTable(t *Table, listSize, hashSize int) {
 	m.moving = append(m.moving[:0], t.nodes...)
 	moving := m.moving
 	oldList := len(t.list)
-	if list > oldList {
-		m.resizeList(t, list)
+	if listSize > oldList {
+		m.resizeList(t, listSize)
 	}
-	m.resizeNodes(t, others)
-	if list < oldList {
-		rest := t.list[list:oldList]
-		t.list = t.list[:list]
+	m.resizeNodes(t, hashSize)
+	if listSize < oldList {
+		rest := t.list[listSize:oldList]
+		t.list = t.list[:listSize]
 		for i, v := range rest {
 			if v.Kind != KindNil {
-				m.Set(t, Number(float64(list+i+1)), v)
+				m.Set(t, Number(float64(listSize+i+1)), v)
 			}
 		}
 	}
@@ -327,8 +327,8 @@ func (m *Machine) resize(t *Table, list, others int) {
 	}
 }
 
-// length returns the result of #: an n such that t[n] exists and t[n+1] does not.
-func (m *Machine) length(t *Table) int {
+// tableLength returns the result of #: an n such that t[n] exists and t[n+1] does not.
+func (m *Machine) tableLength(t *Table) int {
 	high := len(t.list)
 	if high > 0 && t.list[high-1].Kind == KindNil {
 		low := 0
@@ -367,28 +367,28 @@ func (m *Machine) length(t *Table) int {
 	return low
 }
 
-// next returns the place after a key in the order of pairs, from 0. ok is false if the key does not exist.
+// cursorAfterKey returns the place after a key in the order of pairs, from 0. ok is false if the key does not exist.
 // The first place comes after nil.
-func (m *Machine) next(t *Table, key Value) (place int, ok bool) {
+func (m *Machine) cursorAfterKey(t *Table, key Value) (cursor int, ok bool) {
 	if key.Kind == KindNil {
 		return 0, true
 	}
 	if i := listIndex(key); i > 0 && i <= len(t.list) {
 		return i, true
 	}
-	i := m.find(t, key)
+	i := m.findNode(t, key)
 	return len(t.list) + i + 1, i >= 0
 }
 
 // From returns the first key and value at or after a place, and the place after them. At the end the key is
 // nil.
-func (t *Table) From(place int) (key, v Value, after int) {
-	for ; place < len(t.list); place++ {
-		if t.list[place].Kind != KindNil {
-			return Number(float64(place + 1)), t.list[place], place + 1
+func (t *Table) From(cursor int) (key, v Value, after int) {
+	for ; cursor < len(t.list); cursor++ {
+		if t.list[cursor].Kind != KindNil {
+			return Number(float64(cursor + 1)), t.list[cursor], cursor + 1
 		}
 	}
-	for i := place - len(t.list); i < len(t.nodes); i++ {
+	for i := cursor - len(t.list); i < len(t.nodes); i++ {
 		if t.nodes[i].val.Kind != KindNil {
 			return t.nodes[i].key, t.nodes[i].val, len(t.list) + i + 1
 		}

@@ -4,12 +4,12 @@ func TableLibrary() Library {
 	return Library{
 		Name: "table",
 		Functions: []Builtin{
-			{"concat", concatList},
+			{"concat", tableConcat},
 			{"foreach", func(m *Machine, from int) {
 				t, f := m.tableArgument(from, 0), m.functionArgument(from, 1)
-				for place := 0; ; {
+				for cursor := 0; ; {
 					var k, v Value
-					k, v, place = m.Tables[t.Bits].From(place)
+					k, v, cursor = m.Tables[t.Bits].From(cursor)
 					if k.Kind == KindNil {
 						m.Give(from)
 						return
@@ -22,7 +22,7 @@ func TableLibrary() Library {
 			}},
 			{"foreachi", func(m *Machine, from int) {
 				t, f := m.tableArgument(from, 0), m.functionArgument(from, 1)
-				n := m.length(&m.Tables[t.Bits])
+				n := m.tableLength(&m.Tables[t.Bits])
 				for i := 1; i <= n; i++ {
 					if r := m.CallBack(f, Number(float64(i)), m.Item(&m.Tables[t.Bits], i)); r.Kind != KindNil {
 						m.Give(from, r)
@@ -32,27 +32,27 @@ func TableLibrary() Library {
 				m.Give(from)
 			}},
 			{"getn", func(m *Machine, from int) {
-				m.Give(from, Number(float64(m.length(&m.Tables[m.tableArgument(from, 0).Bits]))))
+				m.Give(from, Number(float64(m.tableLength(&m.Tables[m.tableArgument(from, 0).Bits]))))
 			}},
-			{"insert", insertItem},
+			{"insert", tableInsert},
 			{"maxn", func(m *Machine, from int) {
-				t, most := &m.Tables[m.tableArgument(from, 0).Bits], 0.0
+				t, maxKey := &m.Tables[m.tableArgument(from, 0).Bits], 0.0
 				m.Work(len(t.list) + len(t.nodes))
-				for place := 0; ; {
+				for cursor := 0; ; {
 					var k Value
-					k, _, place = t.From(place)
+					k, _, cursor = t.From(cursor)
 					if k.Kind == KindNil {
 						break
 					}
 					if k.Kind == KindNumber {
-						most = max(most, k.Float())
+						maxKey = max(maxKey, k.Float())
 					}
 				}
-				m.Give(from, Number(most))
+				m.Give(from, Number(maxKey))
 			}},
-			{"remove", removeItem},
+			{"remove", tableRemove},
 			{"setn", func(m *Machine, from int) { m.Fail(m.At, "'setn' is obsolete") }},
-			{"sort", sortList},
+			{"sort", tableSort},
 		},
 	}
 }
@@ -60,22 +60,22 @@ func TableLibrary() Library {
 func (m *Machine) functionArgument(from, i int) Value {
 	v := m.Result(from, i)
 	if v.Kind != KindFunction {
-		m.failKind(from, i, "function")
+		m.failArgType(from, i, "function")
 	}
 	return v
 }
 
-// list is an argument that is a table, to be changed if write is set, and its length.
-func (m *Machine) list(from int, write bool) (t *Table, n int) {
+// listArgument is an argument that is a table, to be changed if write is set, and its length.
+func (m *Machine) listArgument(from int, write bool) (t *Table, n int) {
 	t = &m.Tables[m.tableArgument(from, 0).Bits]
 	if write && t.readOnly {
 		m.Fail(m.At, errReadOnly)
 	}
-	return t, m.length(t)
+	return t, m.tableLength(t)
 }
 
-func concatList(m *Machine, from int) {
-	t, n := m.list(from, false)
+func tableConcat(m *Machine, from int) {
+	t, n := m.listArgument(from, false)
 	var between []byte
 	if m.Result(from, 1).Kind != KindNil {
 		between = m.StringArgument(from, 1)
@@ -85,7 +85,7 @@ func concatList(m *Machine, from int) {
 	for i := first; i <= last; i++ {
 		m.Work(1)
 		v := m.Item(t, i)
-		if !textual(v) {
+		if !isStringOrNumber(v) {
 			m.Fail(m.At, "invalid value (%s) at index %d in table for 'concat'", v.TypeName(), i)
 		}
 		m.writeValue(v)
@@ -96,8 +96,8 @@ func concatList(m *Machine, from int) {
 	m.Give(from, m.Finish(begin))
 }
 
-func insertItem(m *Machine, from int) {
-	t, n := m.list(from, true)
+func tableInsert(m *Machine, from int) {
+	t, n := m.listArgument(from, true)
 	n++
 	at := n
 	switch len(m.Stack) - from {
@@ -107,17 +107,17 @@ func insertItem(m *Machine, from int) {
 		n = max(n, at)
 		for i := n; i > at; i-- { // at may be far below 1
 			m.Work(1)
-			m.setAt(t, i, m.Item(t, i-1))
+			m.rawSetInt(t, i, m.Item(t, i-1))
 		}
 	default:
 		m.Fail(m.At, "wrong number of arguments to 'insert'")
 	}
-	m.setAt(t, at, m.Stack[len(m.Stack)-1])
+	m.rawSetInt(t, at, m.Stack[len(m.Stack)-1])
 	m.Give(from)
 }
 
-func removeItem(m *Machine, from int) {
-	t, n := m.list(from, true)
+func tableRemove(m *Machine, from int) {
+	t, n := m.listArgument(from, true)
 	at := m.OptionalInt(from, 1, n)
 	if at < 1 || at > n {
 		m.Give(from)
@@ -126,9 +126,9 @@ func removeItem(m *Machine, from int) {
 	removed := m.Item(t, at)
 	for ; at < n; at++ {
 		m.Work(1)
-		m.setAt(t, at, m.Item(t, at+1))
+		m.rawSetInt(t, at, m.Item(t, at+1))
 	}
-	m.setAt(t, n, Value{})
+	m.rawSetInt(t, n, Value{})
 	m.Give(from, removed)
 }
 
@@ -138,11 +138,11 @@ type sorter struct {
 	m    *Machine
 	list Value
 	less Value // the function that compares; nil: <
-	at   *place
+	at   *errorSite
 }
 
-func sortList(m *Machine, from int) {
-	_, n := m.list(from, true)
+func tableSort(m *Machine, from int) {
+	_, n := m.listArgument(from, true)
 	s := sorter{m: m, list: m.Stack[from], at: m.At}
 	if m.Result(from, 1).Kind != KindNil {
 		s.less = m.functionArgument(from, 1)
@@ -152,9 +152,9 @@ func sortList(m *Machine, from int) {
 }
 
 func (s *sorter) get(i int) Value    { return s.m.Item(&s.m.Tables[s.list.Bits], i) }
-func (s *sorter) set(i int, v Value) { s.m.setAt(&s.m.Tables[s.list.Bits], i, v) }
+func (s *sorter) set(i int, v Value) { s.m.rawSetInt(&s.m.Tables[s.list.Bits], i, v) }
 
-func (s *sorter) before(a, b Value) bool {
+func (s *sorter) isLess(a, b Value) bool {
 	s.m.Work(1)
 	if s.less.Kind != KindNil {
 		return s.m.CallBack(s.less, a, b).Truth()
@@ -162,10 +162,10 @@ func (s *sorter) before(a, b Value) bool {
 	return s.m.less(a, b, s.at)
 }
 
-// order swaps the items at i and j, i < j, if they stand the wrong way round.
-func (s *sorter) order(i, j int) bool {
+// swapIfOutOfOrder swaps the items at i and j, i < j, if they stand the wrong way round.
+func (s *sorter) swapIfOutOfOrder(i, j int) bool {
 	a, b := s.get(i), s.get(j)
-	if !s.before(b, a) {
+	if !s.isLess(b, a) {
 		return false
 	}
 	s.set(i, b)
@@ -175,13 +175,13 @@ func (s *sorter) order(i, j int) bool {
 
 func (s *sorter) sort(low, high int) {
 	for low < high {
-		s.order(low, high)
+		s.swapIfOutOfOrder(low, high)
 		if high-low == 1 {
 			return
 		}
 		mid := (low + high) / 2
-		if !s.order(low, mid) {
-			s.order(mid, high)
+		if !s.swapIfOutOfOrder(low, mid) {
+			s.swapIfOutOfOrder(mid, high)
 		}
 		if high-low == 2 {
 			return
@@ -191,12 +191,12 @@ func (s *sorter) sort(low, high int) {
 		s.set(high-1, pivot)
 		i, j := low, high-1
 		for {
-			for i++; s.before(s.get(i), pivot); i++ {
+			for i++; s.isLess(s.get(i), pivot); i++ {
 				if i > high {
 					s.m.Fail(s.at, "invalid order function for sorting")
 				}
 			}
-			for j--; s.before(pivot, s.get(j)); j-- {
+			for j--; s.isLess(pivot, s.get(j)); j-- {
 				if j < low {
 					s.m.Fail(s.at, "invalid order function for sorting")
 				}

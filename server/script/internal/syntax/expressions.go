@@ -1,13 +1,13 @@
 package syntax
 
-// primary reads a name or an expression in parentheses.
-func (p *parser) primary() any {
+// parsePrimaryExpr reads a name or an expression in parentheses.
+func (p *parser) parsePrimaryExpr() any {
 	line := p.line
 	switch p.token {
 	case '(':
-		p.next()
-		e := p.expression()
-		p.close(')', '(', line)
+		p.nextToken()
+		e := p.parseExpr()
+		p.expectClosing(')', '(', line)
 		switch e.(type) {
 		case CallExpr, DotsExpr:
 			return ParenExpr{e}
@@ -16,68 +16,68 @@ func (p *parser) primary() any {
 		}
 		return e
 	case tokenName:
-		return p.variable(p.nameToken(), line)
+		return p.resolveVariable(p.expectName(), line)
 	}
-	p.fail("unexpected symbol", p.near())
+	p.fail("unexpected symbol", p.tokenText())
 	return nil
 }
 
-// suffixed reads a primary expression and what is called or looked up in it.
-func (p *parser) suffixed() any {
-	p.enter()
-	defer p.leave()
-	e := p.primary()
+// parseSuffixedExpr reads a primary expression and what is called or looked up in it.
+func (p *parser) parseSuffixedExpr() any {
+	p.enterNesting()
+	defer p.leaveNesting()
+	e := p.parsePrimaryExpr()
 	for {
 		line := p.line
 		switch p.token {
 		case '.':
-			p.next()
-			name := p.nameToken()
-			e = IndexExpr{e, name, p.last}
+			p.nextToken()
+			name := p.expectName()
+			e = IndexExpr{e, name, p.lastLine}
 		case '[':
-			p.next()
-			key := p.expression()
+			p.nextToken()
+			key := p.parseExpr()
 			p.expect(']')
-			e = IndexExpr{e, key, p.last}
+			e = IndexExpr{e, key, p.lastLine}
 		case ':':
-			p.next()
-			name := p.nameToken()
-			nameLine, line := p.last, p.line
+			p.nextToken()
+			name := p.expectName()
+			nameLine, line := p.lastLine, p.line
 			if p.token == '(' && line != nameLine { // Lua also refuses that after a function, but stored scripts may have it
-				p.fail("ambiguous syntax (function call x new statement)", p.near())
+				p.fail("ambiguous syntax (function call x new statement)", p.tokenText())
 			}
-			e = CallExpr{e, name, nameLine, p.arguments(line), line}
+			e = CallExpr{e, name, nameLine, p.parseCallArgs(line), line}
 		case '(', tokenString, '{':
-			e = CallExpr{e, "", 0, p.arguments(line), line}
+			e = CallExpr{e, "", 0, p.parseCallArgs(line), line}
 		default:
 			return e
 		}
 	}
 }
 
-// arguments reads those of a call that began at a line.
-func (p *parser) arguments(line int) []any {
+// parseCallArgs reads those of a call that began at a line.
+func (p *parser) parseCallArgs(line int) []any {
 	switch p.token {
 	case tokenString:
 		s := p.name
-		p.next()
+		p.nextToken()
 		return []any{s}
 	case '{':
-		return []any{p.table()}
+		return []any{p.parseTableConstructor()}
 	case '(':
-		p.next()
+		p.nextToken()
 		if p.accept(')') {
 			return nil
 		}
-		list := p.expressions()
-		p.close(')', '(', line)
+		list := p.parseExprList()
+		p.expectClosing(')', '(', line)
 		return list
 	}
-	p.fail("function arguments expected", p.near())
+	p.fail("function arguments expected", p.tokenText())
 	return nil
 }
 
-func (p *parser) table() any {
+func (p *parser) parseTableConstructor() any {
 	var t TableExpr
 	line := p.line
 	p.expect('{')
@@ -85,37 +85,37 @@ func (p *parser) table() any {
 		var key any
 		switch {
 		case p.token == '[':
-			p.next()
-			key = p.expression()
+			p.nextToken()
+			key = p.parseExpr()
 			p.expect(']')
 			p.expect('=')
-		case p.token == tokenName && p.nameAndEquals():
-			key = p.nameToken()
-			p.next()
+		case p.token == tokenName && p.isFollowedByEquals():
+			key = p.expectName()
+			p.nextToken()
 		}
-		v := p.expression()
+		v := p.parseExpr()
 		if key == nil {
 			t.Items = append(t.Items, v)
 		}
-		t.Keys, t.Vals, t.Lines = append(t.Keys, key), append(t.Vals, v), append(t.Lines, p.last)
+		t.Keys, t.Vals, t.Lines = append(t.Keys, key), append(t.Vals, v), append(t.Lines, p.lastLine)
 		if !p.accept(',') && !p.accept(';') {
 			break
 		}
 	}
-	p.close('}', '{', line)
+	p.expectClosing('}', '{', line)
 	return t
 }
 
-// nameAndEquals says whether the name at hand is followed by =.
-func (p *parser) nameAndEquals() bool {
+// isFollowedByEquals says whether the name at hand is followed by =.
+func (p *parser) isFollowedByEquals() bool {
 	ahead := p.lexer
-	ahead.next()
+	ahead.nextToken()
 	return ahead.token == '='
 }
 
-// priority is how tightly an operator binds to the left and to the right; 0 for what is
+// operatorPrecedence is how tightly an operator binds to the left and to the right; 0 for what is
 // none.
-func priority(t Token) (left, right int) {
+func operatorPrecedence(t Token) (left, right int) {
 	switch t {
 	case TokenOr:
 		return 1, 1
@@ -135,41 +135,41 @@ func priority(t Token) (left, right int) {
 	return 0, 0
 }
 
-// unaryPriority is above that of all operators but ^.
-const unaryPriority = 8
+// unaryPrecedence is above that of all operators but ^.
+const unaryPrecedence = 8
 
-func (p *parser) expression() any { return p.binary(0) }
+func (p *parser) parseExpr() any { return p.parseBinaryExpr(0) }
 
-// binary reads an expression whose operators bind more tightly than limit.
-func (p *parser) binary(limit int) any {
-	p.enter()
-	defer p.leave()
+// parseBinaryExpr reads an expression whose operators bind more tightly than limit.
+func (p *parser) parseBinaryExpr(limit int) any {
+	p.enterNesting()
+	defer p.leaveNesting()
 	var a any
 	switch op := p.token; op {
 	case TokenNot, '-', '#':
-		p.next()
-		of := p.binary(unaryPriority)
+		p.nextToken()
+		of := p.parseBinaryExpr(unaryPrecedence)
 		if f, ok := of.(float64); ok && op == '-' {
 			a = -f
 		} else {
-			a = UnaryExpr{op, of, p.last}
+			a = UnaryExpr{op, of, p.lastLine}
 		}
 	default:
-		a = p.simple()
+		a = p.parseSimpleExpr()
 	}
 	for {
 		op := p.token
-		left, right := priority(op)
+		left, right := operatorPrecedence(op)
 		if left <= limit {
 			return a
 		}
-		p.next()
-		b := p.binary(right)
-		a = BinaryExpr{op, a, b, p.last} // errors name the line where it ends
+		p.nextToken()
+		b := p.parseBinaryExpr(right)
+		a = BinaryExpr{op, a, b, p.lastLine} // errors name the line where it ends
 	}
 }
 
-func (p *parser) simple() any {
+func (p *parser) parseSimpleExpr() any {
 	var e any
 	switch p.token {
 	case tokenNumber:
@@ -184,19 +184,19 @@ func (p *parser) simple() any {
 		e = false
 	case tokenDots:
 		if !p.scope.varargs {
-			p.fail("cannot use '...' outside a vararg function", p.near())
+			p.fail("cannot use '...' outside a vararg function", p.tokenText())
 		}
 		p.scope.usesDots = true
 		e = DotsExpr{}
 	case '{':
-		return p.table()
+		return p.parseTableConstructor()
 	case tokenFunction:
 		line := p.line
-		p.next()
-		return p.function(false, line)
+		p.nextToken()
+		return p.parseFunctionBody(false, line)
 	default:
-		return p.suffixed()
+		return p.parseSuffixedExpr()
 	}
-	p.next()
+	p.nextToken()
 	return e
 }

@@ -73,16 +73,16 @@ func (t Token) String() string {
 // lexer cuts a text into tokens. It reports errors by a panic with a syntaxError, which the caller of the
 // parser recovers.
 type lexer struct {
-	chunk string // the name that errors begin with
-	text  string
-	at    int // the next byte
-	line  int
-	last  int // line where the last token ended
+	chunk    string // the name that errors begin with
+	text     string
+	pos      int // the next byte
+	line     int
+	lastLine int // line where the last token ended
 
-	token Token
-	from  int     // where the token begins
-	name  string  // of tokenName and tokenString
-	num   float64 // of tokenNumber
+	token      Token
+	tokenStart int     // where the token begins
+	name       string  // of tokenName and tokenString
+	num        float64 // of tokenNumber
 }
 
 // syntaxError is the error for a text that is not Lua.
@@ -97,68 +97,68 @@ func (l *lexer) fail(message, near string) {
 	panic(syntaxError(message))
 }
 
-// near returns the current token as written.
-func (l *lexer) near() string {
+// tokenText returns the current token as written.
+func (l *lexer) tokenText() string {
 	switch l.token {
 	case tokenName, tokenString, tokenNumber:
-		return l.text[l.from:l.at]
+		return l.text[l.tokenStart:l.pos]
 	}
 	return l.token.String()
 }
 
 // peek returns the byte at a distance from the next one, or 0 at the end.
 func (l *lexer) peek(distance int) byte {
-	if l.at+distance < len(l.text) {
-		return l.text[l.at+distance]
+	if l.pos+distance < len(l.text) {
+		return l.text[l.pos+distance]
 	}
 	return 0
 }
 
-// next reads a token.
-func (l *lexer) next() {
-	l.last = l.line
-	l.blanks()
-	l.from = l.at
-	if l.at == len(l.text) {
+// nextToken reads a token.
+func (l *lexer) nextToken() {
+	l.lastLine = l.line
+	l.skipSpaceAndComments()
+	l.tokenStart = l.pos
+	if l.pos == len(l.text) {
 		l.token = tokenEOF
 		return
 	}
-	c := l.text[l.at]
+	c := l.text[l.pos]
 	switch {
 	case isLetter(c):
-		for l.at < len(l.text) && (isLetter(l.text[l.at]) || IsDigit(l.text[l.at])) {
-			l.at++
+		for l.pos < len(l.text) && (isLetter(l.text[l.pos]) || IsDigit(l.text[l.pos])) {
+			l.pos++
 		}
-		l.name = l.text[l.from:l.at]
+		l.name = l.text[l.tokenStart:l.pos]
 		l.token = tokenName
 		if word, ok := keywords[l.name]; ok {
 			l.token = word
 		}
 		return
 	case IsDigit(c), c == '.' && IsDigit(l.peek(1)):
-		l.number()
+		l.scanNumber()
 		return
 	case c == '"', c == '\'':
-		l.quoted(c)
+		l.scanQuotedString(c)
 		return
 	case c == '[':
-		switch level := l.bracket(); {
+		switch level := l.longBracketLevel(); {
 		case level >= 0:
-			l.name = l.long(level, "string")
+			l.name = l.scanLongString(level, "string")
 			l.token = tokenString
 			return
 		case l.peek(1) == '=':
-			l.fail("invalid long string delimiter", l.text[l.at:l.at-level])
+			l.fail("invalid long string delimiter", l.text[l.pos:l.pos-level])
 		}
 	}
-	l.at++
+	l.pos++
 	l.token = Token(c)
 	for _, two := range [...]Token{TokenEqual, TokenGreaterEqual, TokenLessEqual, TokenNotEqual, TokenConcat} {
 		if s := two.String(); s[0] == c && l.peek(0) == s[1] {
-			l.at++
+			l.pos++
 			l.token = two
 			if two == TokenConcat && l.peek(0) == '.' {
-				l.at++
+				l.pos++
 				l.token = tokenDots
 			}
 			return
@@ -168,24 +168,24 @@ func (l *lexer) next() {
 
 func isLetter(c byte) bool { return (c|0x20)-'a' < 26 || c == '_' }
 
-// blanks skips white space and comments.
-func (l *lexer) blanks() {
-	for l.at < len(l.text) {
-		switch c := l.text[l.at]; {
+// skipSpaceAndComments skips white space and comments.
+func (l *lexer) skipSpaceAndComments() {
+	for l.pos < len(l.text) {
+		switch c := l.text[l.pos]; {
 		case c == '\n' || c == '\r':
-			l.newline()
+			l.skipNewline()
 		case strings.IndexByte(Blanks, c) >= 0:
-			l.at++
+			l.pos++
 		case c == '-' && l.peek(1) == '-':
-			l.at += 2
+			l.pos += 2
 			if l.peek(0) == '[' {
-				if level := l.bracket(); level >= 0 {
-					l.long(level, "comment")
+				if level := l.longBracketLevel(); level >= 0 {
+					l.scanLongString(level, "comment")
 					continue
 				}
 			}
-			for l.at < len(l.text) && l.text[l.at] != '\n' && l.text[l.at] != '\r' {
-				l.at++
+			for l.pos < len(l.text) && l.text[l.pos] != '\n' && l.text[l.pos] != '\r' {
+				l.pos++
 			}
 		default:
 			return
@@ -193,19 +193,19 @@ func (l *lexer) blanks() {
 	}
 }
 
-// newline skips a line break of one or two bytes.
-func (l *lexer) newline() {
-	c := l.text[l.at]
-	l.at++
+// skipNewline skips a line break of one or two bytes.
+func (l *lexer) skipNewline() {
+	c := l.text[l.pos]
+	l.pos++
 	if next := l.peek(0); (next == '\n' || next == '\r') && next != c {
-		l.at++
+		l.pos++
 	}
 	l.line++
 }
 
-// bracket returns how many = are between the two brackets that begin a long text, or below 0 if none begins
+// longBracketLevel returns how many = are between the two brackets that begin a long text, or below 0 if none begins
 // here.
-func (l *lexer) bracket() int {
+func (l *lexer) longBracketLevel() int {
 	level := 0
 	for l.peek(1+level) == '=' {
 		level++
@@ -216,106 +216,106 @@ func (l *lexer) bracket() int {
 	return level
 }
 
-// long reads a text between long brackets.
-func (l *lexer) long(level int, what string) string {
-	l.at += level + 2
+// scanLongString reads a text between long brackets.
+func (l *lexer) scanLongString(level int, kind string) string {
+	l.pos += level + 2
 	end := "]" + strings.Repeat("=", level) + "]"
-	if c := l.peek(0); l.at < len(l.text) && (c == '\n' || c == '\r') {
-		l.newline() // the first line break does not count
+	if c := l.peek(0); l.pos < len(l.text) && (c == '\n' || c == '\r') {
+		l.skipNewline() // the first line break does not count
 	}
 	var out strings.Builder
 	for {
 		switch {
-		case l.at >= len(l.text):
-			l.fail("unfinished long "+what, tokenEOF.String())
-		case strings.HasPrefix(l.text[l.at:], end):
-			l.at += len(end)
+		case l.pos >= len(l.text):
+			l.fail("unfinished long "+kind, tokenEOF.String())
+		case strings.HasPrefix(l.text[l.pos:], end):
+			l.pos += len(end)
 			return out.String()
-		case level == 0 && strings.HasPrefix(l.text[l.at:], "[["):
+		case level == 0 && strings.HasPrefix(l.text[l.pos:], "[["):
 			l.fail("nesting of [[...]] is deprecated", "[")
-		case l.text[l.at] == '\n' || l.text[l.at] == '\r':
-			l.newline()
+		case l.text[l.pos] == '\n' || l.text[l.pos] == '\r':
+			l.skipNewline()
 			out.WriteByte('\n')
 		default:
-			out.WriteByte(l.text[l.at])
-			l.at++
+			out.WriteByte(l.text[l.pos])
+			l.pos++
 		}
 	}
 }
 
-// quoted reads a text between quotes.
-func (l *lexer) quoted(quote byte) {
-	l.at++
+// scanQuotedString reads a text between quotes.
+func (l *lexer) scanQuotedString(quote byte) {
+	l.pos++
 	var out strings.Builder
 	for {
-		if l.at >= len(l.text) {
+		if l.pos >= len(l.text) {
 			l.fail("unfinished string", tokenEOF.String())
 		}
-		switch c := l.text[l.at]; c {
+		switch c := l.text[l.pos]; c {
 		case quote:
-			l.at++
+			l.pos++
 			l.token, l.name = tokenString, out.String()
 			return
 		case '\n', '\r':
-			l.fail("unfinished string", l.text[l.from:l.at])
+			l.fail("unfinished string", l.text[l.tokenStart:l.pos])
 		case '\\':
-			l.at++
-			l.escape(&out)
+			l.pos++
+			l.scanEscape(&out)
 		default:
 			out.WriteByte(c)
-			l.at++
+			l.pos++
 		}
 	}
 }
 
-// escape reads what follows a backslash.
-func (l *lexer) escape(out *strings.Builder) {
-	if l.at >= len(l.text) {
+// scanEscape reads what follows a backslash.
+func (l *lexer) scanEscape(out *strings.Builder) {
+	if l.pos >= len(l.text) {
 		return // the text ends within a string, which quoted reports
 	}
-	c := l.text[l.at]
+	c := l.text[l.pos]
 	switch {
 	case c == '\n' || c == '\r':
-		l.newline()
+		l.skipNewline()
 		out.WriteByte('\n')
 		return
 	case IsDigit(c):
 		n := 0
 		for i := 0; i < 3 && IsDigit(l.peek(0)); i++ {
-			n = n*10 + int(l.text[l.at]-'0')
-			l.at++
+			n = n*10 + int(l.text[l.pos]-'0')
+			l.pos++
 		}
 		if n > math.MaxUint8 {
-			l.fail("escape sequence too large", l.text[l.from:l.at])
+			l.fail("escape sequence too large", l.text[l.tokenStart:l.pos])
 		}
 		out.WriteByte(byte(n))
 		return
 	}
-	l.at++
+	l.pos++
 	if i := strings.IndexByte("abfnrtv", c); i >= 0 {
 		c = "\a\b\f\n\r\t\v"[i]
 	}
 	out.WriteByte(c)
 }
 
-// number reads a number.
-func (l *lexer) number() {
+// scanNumber reads a number.
+func (l *lexer) scanNumber() {
 	for IsDigit(l.peek(0)) || l.peek(0) == '.' {
-		l.at++
+		l.pos++
 	}
 	if l.peek(0)|0x20 == 'e' {
-		l.at++
+		l.pos++
 		if c := l.peek(0); c == '+' || c == '-' {
-			l.at++
+			l.pos++
 		}
 	}
 	for isLetter(l.peek(0)) || IsDigit(l.peek(0)) {
-		l.at++
+		l.pos++
 	}
 	ok := false
-	l.num, ok = ParseNumber([]byte(l.text[l.from:l.at]))
+	l.num, ok = ParseNumber([]byte(l.text[l.tokenStart:l.pos]))
 	if !ok {
-		l.fail("malformed number", l.text[l.from:l.at])
+		l.fail("malformed number", l.text[l.tokenStart:l.pos])
 	}
 	l.token = tokenNumber
 }

@@ -151,65 +151,65 @@ func Parse(text, chunk string) (main *FunctionExpr, err error) {
 		}
 	}()
 	p.scope = &scope{varargs: true}
-	p.next()
+	p.nextToken()
 	main = &FunctionExpr{Dots: true}
-	main.Body = p.block()
+	main.Body = p.parseBlock()
 	if p.token != tokenEOF {
-		p.expected(tokenEOF)
+		p.failExpected(tokenEOF)
 	}
 	main.Slots = p.scope.slots
 	return main, nil
 }
 
-func (p *parser) expected(t Token) { p.fail("'"+t.String()+"' expected", p.near()) }
+func (p *parser) failExpected(t Token) { p.fail("'"+t.String()+"' expected", p.tokenText()) }
 
 // accept skips a token if it is next.
 func (p *parser) accept(t Token) bool {
 	if p.token != t {
 		return false
 	}
-	p.next()
+	p.nextToken()
 	return true
 }
 
 func (p *parser) expect(t Token) {
 	if !p.accept(t) {
-		p.expected(t)
+		p.failExpected(t)
 	}
 }
 
-// close expects the end of what opened at a line.
-func (p *parser) close(what, who Token, line int) {
-	if p.accept(what) {
+// expectClosing expects the end of what opened at a line.
+func (p *parser) expectClosing(closing, opening Token, line int) {
+	if p.accept(closing) {
 		return
 	}
 	if line == p.line {
-		p.expected(what)
+		p.failExpected(closing)
 	}
-	p.fail(fmt.Sprintf("'%s' expected (to close '%s' at line %d)", what, who, line), p.near())
+	p.fail(fmt.Sprintf("'%s' expected (to close '%s' at line %d)", closing, opening, line), p.tokenText())
 }
 
-func (p *parser) nameToken() string {
+func (p *parser) expectName() string {
 	if p.token != tokenName {
-		p.fail("<name> expected", p.near())
+		p.fail("<name> expected", p.tokenText())
 	}
 	name := p.name
-	p.next()
+	p.nextToken()
 	return name
 }
 
-// enter bounds recursion; leave undoes it.
-func (p *parser) enter() {
+// enterNesting bounds recursion; leave undoes it.
+func (p *parser) enterNesting() {
 	p.depth++
 	if p.depth > maxNesting {
 		p.fail("chunk has too many syntax levels", "")
 	}
 }
 
-func (p *parser) leave() { p.depth-- }
+func (p *parser) leaveNesting() { p.depth-- }
 
-// declare makes a variable visible.
-func (p *parser) declare(name string) *Variable {
+// declareLocal makes a variable visible.
+func (p *parser) declareLocal(name string) *Variable {
 	s := p.scope
 	if len(s.active) == maxLocals {
 		p.fail(fmt.Sprintf("main function has more than %d local variables", maxLocals), "")
@@ -220,8 +220,8 @@ func (p *parser) declare(name string) *Variable {
 	return v
 }
 
-// find is the position of a variable of this function, -1 if there is none of that name.
-func (s *scope) find(name string) int {
+// findLocal is the position of a variable of this function, -1 if there is none of that name.
+func (s *scope) findLocal(name string) int {
 	for i := len(s.active) - 1; i >= 0; i-- {
 		if s.active[i].Name == name {
 			return i
@@ -230,8 +230,8 @@ func (s *scope) find(name string) int {
 	return -1
 }
 
-// upvalue is the number of a variable of a function around this one, -1 if there is none.
-func (p *parser) upvalue(s *scope, name string) int {
+// resolveUpvalue is the number of a variable of a function around this one, -1 if there is none.
+func (p *parser) resolveUpvalue(s *scope, name string) int {
 	for i := range s.upvalues {
 		if s.upvalues[i].name == name {
 			return i
@@ -241,11 +241,11 @@ func (p *parser) upvalue(s *scope, name string) int {
 		return -1
 	}
 	up := Upvalue{name: name}
-	if i := s.outer.find(name); i >= 0 {
+	if i := s.outer.findLocal(name); i >= 0 {
 		s.outer.active[i].Captured = true
 		up.Local, up.Slot = true, i
 	} else {
-		up.Index = p.upvalue(s.outer, name)
+		up.Index = p.resolveUpvalue(s.outer, name)
 		if up.Index < 0 {
 			return -1
 		}
@@ -257,19 +257,19 @@ func (p *parser) upvalue(s *scope, name string) int {
 	return len(s.upvalues) - 1
 }
 
-// variable is what a name stands for.
-func (p *parser) variable(name string, line int) any {
-	if i := p.scope.find(name); i >= 0 {
+// resolveVariable is what a name stands for.
+func (p *parser) resolveVariable(name string, line int) any {
+	if i := p.scope.findLocal(name); i >= 0 {
 		return LocalExpr{p.scope.active[i]}
 	}
-	if i := p.upvalue(p.scope, name); i >= 0 {
+	if i := p.resolveUpvalue(p.scope, name); i >= 0 {
 		return UpExpr{i, name}
 	}
 	return GlobalExpr{name, line}
 }
 
-// blockEnds says whether the token at hand ends a block.
-func (p *parser) blockEnds() bool {
+// atBlockEnd says whether the token at hand ends a block.
+func (p *parser) atBlockEnd() bool {
 	switch p.token {
 	case tokenElse, tokenElseif, tokenEnd, tokenUntil, tokenEOF:
 		return true
@@ -277,184 +277,184 @@ func (p *parser) blockEnds() bool {
 	return false
 }
 
-// block reads statements; their variables are visible until its end.
-func (p *parser) block() []any {
+// parseBlock reads statements; their variables are visible until its end.
+func (p *parser) parseBlock() []any {
 	before := len(p.scope.active)
-	body := p.statements()
+	body := p.parseStatements()
 	p.scope.active = p.scope.active[:before]
 	return body
 }
 
-func (p *parser) statements() (body []any) {
-	p.enter()
-	defer p.leave()
-	for last := false; !last && !p.blockEnds(); {
+func (p *parser) parseStatements() (body []any) {
+	p.enterNesting()
+	defer p.leaveNesting()
+	for last := false; !last && !p.atBlockEnd(); {
 		var s any
-		s, last = p.statement()
+		s, last = p.parseStatement()
 		body = append(body, s)
 		p.accept(';')
 	}
 	return body
 }
 
-// loop reads the body of a loop.
-func (p *parser) loop() []any {
+// parseLoopBody reads the body of a loop.
+func (p *parser) parseLoopBody() []any {
 	p.scope.loops++
-	body := p.block()
+	body := p.parseBlock()
 	p.scope.loops--
 	return body
 }
 
-// statement reads one statement; after the last of a block nothing else may come.
-func (p *parser) statement() (s any, last bool) {
+// parseStatement reads one statement; after the last of a block nothing else may come.
+func (p *parser) parseStatement() (s any, last bool) {
 	line := p.line
 	switch p.token {
 	case tokenIf:
-		return p.ifStatement(line), false
+		return p.parseIf(line), false
 	case tokenWhile:
-		p.next()
-		cond := p.expression()
+		p.nextToken()
+		cond := p.parseExpr()
 		p.expect(tokenDo)
-		body := p.loop()
-		p.close(tokenEnd, tokenWhile, line)
+		body := p.parseLoopBody()
+		p.expectClosing(tokenEnd, tokenWhile, line)
 		return WhileStat{cond, body}, false
 	case tokenDo:
-		p.next()
-		body := p.block()
-		p.close(tokenEnd, tokenDo, line)
+		p.nextToken()
+		body := p.parseBlock()
+		p.expectClosing(tokenEnd, tokenDo, line)
 		return DoStat{body}, false
 	case tokenFor:
-		return p.forStatement(line), false
+		return p.parseFor(line), false
 	case tokenRepeat:
 		// The condition sees the variables of the body.
-		p.next()
+		p.nextToken()
 		before := len(p.scope.active)
 		p.scope.loops++
-		body := p.statements()
+		body := p.parseStatements()
 		p.scope.loops--
-		p.close(tokenUntil, tokenRepeat, line)
-		cond := p.expression()
+		p.expectClosing(tokenUntil, tokenRepeat, line)
+		cond := p.parseExpr()
 		p.scope.active = p.scope.active[:before]
 		return RepeatStat{body, cond}, false
 	case tokenFunction:
-		return p.functionStatement(line), false
+		return p.parseFunctionStatement(line), false
 	case tokenLocal:
-		p.next()
+		p.nextToken()
 		if p.accept(tokenFunction) {
-			v := p.declare(p.nameToken()) // it may call itself
-			return LocalStat{[]*Variable{v}, []any{p.function(false, line)}}, false
+			v := p.declareLocal(p.expectName()) // it may call itself
+			return LocalStat{[]*Variable{v}, []any{p.parseFunctionBody(false, line)}}, false
 		}
-		return p.localStatement(), false
+		return p.parseLocal(), false
 	case tokenReturn:
-		p.next()
+		p.nextToken()
 		s := ReturnStat{line: line}
-		if !p.blockEnds() && p.token != ';' {
-			s.Exprs = p.expressions()
+		if !p.atBlockEnd() && p.token != ';' {
+			s.Exprs = p.parseExprList()
 		}
 		return s, true
 	case tokenBreak:
-		p.next()
+		p.nextToken()
 		if p.scope.loops == 0 {
-			p.fail("no loop to break", p.near())
+			p.fail("no loop to break", p.tokenText())
 		}
 		return BreakStat{}, true
 	}
-	return p.expressionStatement(), false
+	return p.parseCallOrAssignment(), false
 }
 
-func (p *parser) ifStatement(line int) any {
+func (p *parser) parseIf(line int) any {
 	var s IfStat
 	for {
-		p.next()
-		s.Conds = append(s.Conds, p.expression())
+		p.nextToken()
+		s.Conds = append(s.Conds, p.parseExpr())
 		p.expect(tokenThen)
-		s.Bodies = append(s.Bodies, p.block())
+		s.Bodies = append(s.Bodies, p.parseBlock())
 		if p.token != tokenElseif {
 			break
 		}
 	}
 	if p.accept(tokenElse) {
-		s.Bodies = append(s.Bodies, p.block())
+		s.Bodies = append(s.Bodies, p.parseBlock())
 	}
-	p.close(tokenEnd, tokenIf, line)
+	p.expectClosing(tokenEnd, tokenIf, line)
 	return s
 }
 
-func (p *parser) forStatement(line int) any {
-	p.next()
-	names := []string{p.nameToken()}
+func (p *parser) parseFor(line int) any {
+	p.nextToken()
+	names := []string{p.expectName()}
 	before := len(p.scope.active)
 	var s any
 	switch p.token {
 	case '=':
-		p.next()
+		p.nextToken()
 		var c CountStat
-		c.From = p.expression()
+		c.From = p.parseExpr()
 		p.expect(',')
-		c.To = p.expression()
+		c.To = p.parseExpr()
 		if p.accept(',') {
-			c.Step = p.expression()
+			c.Step = p.parseExpr()
 		}
 		p.expect(tokenDo)
-		c.Line = p.last
-		c.V = p.declare(names[0])
-		c.Body = p.loop()
+		c.Line = p.lastLine
+		c.V = p.declareLocal(names[0])
+		c.Body = p.parseLoopBody()
 		s = c
 	case ',', tokenIn:
 		for p.accept(',') {
-			names = append(names, p.nameToken())
+			names = append(names, p.expectName())
 		}
 		p.expect(tokenIn)
 		e := EachStat{Line: p.line}
-		e.Exprs = p.expressions()
+		e.Exprs = p.parseExprList()
 		p.expect(tokenDo)
 		for _, name := range names {
-			e.Vars = append(e.Vars, p.declare(name))
+			e.Vars = append(e.Vars, p.declareLocal(name))
 		}
-		e.Body = p.loop()
+		e.Body = p.parseLoopBody()
 		s = e
 	default:
-		p.fail("'=' or 'in' expected", p.near())
+		p.fail("'=' or 'in' expected", p.tokenText())
 	}
 	p.scope.active = p.scope.active[:before]
-	p.close(tokenEnd, tokenFor, line)
+	p.expectClosing(tokenEnd, tokenFor, line)
 	return s
 }
 
-func (p *parser) functionStatement(line int) any {
-	p.next()
-	to := p.variable(p.nameToken(), line)
+func (p *parser) parseFunctionStatement(line int) any {
+	p.nextToken()
+	to := p.resolveVariable(p.expectName(), line)
 	method := false
 	for p.token == '.' || p.token == ':' {
 		method = p.token == ':'
-		p.next()
-		name := p.nameToken()
-		to = IndexExpr{to, name, p.last}
+		p.nextToken()
+		name := p.expectName()
+		to = IndexExpr{to, name, p.lastLine}
 		if method {
 			break
 		}
 	}
-	return AssignStat{[]any{to}, []any{p.function(method, line)}, line}
+	return AssignStat{[]any{to}, []any{p.parseFunctionBody(method, line)}, line}
 }
 
-func (p *parser) localStatement() any {
-	names := []string{p.nameToken()}
+func (p *parser) parseLocal() any {
+	names := []string{p.expectName()}
 	for p.accept(',') {
-		names = append(names, p.nameToken())
+		names = append(names, p.expectName())
 	}
 	var s LocalStat
 	if p.accept('=') {
-		s.Exprs = p.expressions()
+		s.Exprs = p.parseExprList()
 	}
 	for _, name := range names {
-		s.Vars = append(s.Vars, p.declare(name))
+		s.Vars = append(s.Vars, p.declareLocal(name))
 	}
 	return s
 }
 
-// expressionStatement reads a call or an assignment.
-func (p *parser) expressionStatement() any {
-	e := p.suffixed()
+// parseCallOrAssignment reads a call or an assignment.
+func (p *parser) parseCallOrAssignment() any {
+	e := p.parseSuffixedExpr()
 	if _, ok := e.(CallExpr); ok {
 		return e
 	}
@@ -463,7 +463,7 @@ func (p *parser) expressionStatement() any {
 		switch s.To[len(s.To)-1].(type) {
 		case LocalExpr, UpExpr, GlobalExpr, IndexExpr:
 		default:
-			p.fail("syntax error", p.near())
+			p.fail("syntax error", p.tokenText())
 		}
 		if !p.accept(',') {
 			break
@@ -471,48 +471,48 @@ func (p *parser) expressionStatement() any {
 		if len(s.To) == maxNesting {
 			p.fail("variables in assignment", "")
 		}
-		s.To = append(s.To, p.suffixed())
+		s.To = append(s.To, p.parseSuffixedExpr())
 	}
 	p.expect('=')
-	s.Exprs = p.expressions()
-	s.Line = p.last
+	s.Exprs = p.parseExprList()
+	s.Line = p.lastLine
 	return s
 }
 
-func (p *parser) expressions() []any {
-	list := []any{p.expression()}
+func (p *parser) parseExprList() []any {
+	list := []any{p.parseExpr()}
 	for p.accept(',') {
-		list = append(list, p.expression())
+		list = append(list, p.parseExpr())
 	}
 	return list
 }
 
-// function reads parameters and body of a function.
-func (p *parser) function(method bool, line int) any {
+// parseFunctionBody reads parameters and body of a function.
+func (p *parser) parseFunctionBody(method bool, line int) any {
 	p.scope = &scope{outer: p.scope}
 	f := &FunctionExpr{line: line}
 	if method {
-		f.Params = append(f.Params, p.declare("self"))
+		f.Params = append(f.Params, p.declareLocal("self"))
 	}
 	p.expect('(')
 	for p.token != ')' {
 		if p.accept(tokenDots) {
 			// Scripts for Lua 5.0 find what is left over in a table called arg.
 			p.scope.varargs, f.Dots = true, true
-			f.Arg = p.declare("arg")
+			f.Arg = p.declareLocal("arg")
 			break
 		}
-		f.Params = append(f.Params, p.declare(p.nameToken()))
+		f.Params = append(f.Params, p.declareLocal(p.expectName()))
 		if !p.accept(',') {
 			break
 		}
 		if p.token == ')' {
-			p.fail("<name> or '...' expected", p.near())
+			p.fail("<name> or '...' expected", p.tokenText())
 		}
 	}
 	p.expect(')')
-	f.Body = p.block()
-	p.close(tokenEnd, tokenFunction, line)
+	f.Body = p.parseBlock()
+	p.expectClosing(tokenEnd, tokenFunction, line)
 	f.Slots, f.Upvalues = p.scope.slots, p.scope.upvalues
 	f.NeedsArg = f.Dots && !p.scope.usesDots
 	p.scope = p.scope.outer

@@ -18,7 +18,7 @@ func CompiledSize(text string) (bytes int) {
 	}()
 	bytes = len(text) // names point into it
 	l := lexer{text: text}
-	for l.next(); l.token != tokenEOF; l.next() {
+	for l.nextToken(); l.token != tokenEOF; l.nextToken() {
 		bytes += tokenBytes
 		switch l.token {
 		case tokenFunction:
