@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/lua"
 )
 
-// bitLibrary works on whole numbers of 32 bits, results are signed.
+// bitLibrary returns the bit library, which operates on 32-bit integers and returns signed results.
 func bitLibrary() lua.Library {
 	give := func(m *lua.Machine, from int, n uint32) { m.Give(from, lua.Number(float64(int32(n)))) }
 	one := func(name string, f func(x uint32) uint32) lua.Builtin {
@@ -57,8 +57,8 @@ func bitLibrary() lua.Library {
 	}
 }
 
-// uint32Argument is a number modulo 2^32, rounded to a whole one.
+// uint32Argument returns argument i rounded to an integer, modulo 2^32.
 func uint32Argument(m *lua.Machine, from, i int) uint32 {
-	// 2^52 + 2^51 pushes what is behind the point out of the number.
+	// Adding 2^52 + 2^51 rounds off the fraction, and leaves the integer in the low bits of the mantissa.
 	return uint32(math.Float64bits(m.FloatArgument(from, i) + (1<<52 + 1<<51)))
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// maxJSONDepth bounds the recursion, whatever a script sets.
+// maxJSONDepth limits the nesting of JSON, even if a script configures a higher maximum depth.
 const maxJSONDepth = lua.MaxStack
 
-// jsonLibrary is JSON as lua-cjson has it.
+// jsonLibrary returns the cjson library, which behaves like lua-cjson.
 func jsonLibrary() lua.Library {
 	return lua.Library{
 		Name: "cjson",
@@ -50,7 +50,7 @@ func jsonLibrary() lua.Library {
 			newJSONOptionSetter("encode_number_precision", numberPrecision), newJSONOptionSetter("encode_keep_buffer", keepBuffer),
 			newJSONOptionSetter("encode_invalid_numbers", encodeInvalid), newJSONOptionSetter("decode_invalid_numbers", decodeInvalid),
 			{Name: "new", Run: func(m *lua.Machine, from int) {
-				lua.Settings(m) // a new instance does not inherit them
+				lua.Settings(m) // discard the result: a new instance starts with the default settings
 				m.Give(from, lua.NewInstance(m, "cjson"))
 			}},
 		},
@@ -62,7 +62,7 @@ func failJSONEncode(m *lua.Machine, v lua.Value, reason string) {
 	m.Fail(m.At, "Cannot serialise %s: %s", v.TypeName(), reason)
 }
 
-// encode appends a value.
+// encode appends the JSON encoding of v to out.
 func (s *jsonSettings) encode(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	m.Work(1)
 	if len(out) > m.Room {
@@ -139,7 +139,7 @@ func (s *jsonSettings) encodeTable(m *lua.Machine, out []byte, v lua.Value, dept
 	}
 }
 
-// arrayLength is how long a list a table is; 0 for what is none.
+// arrayLength returns the length of t as a JSON array, or 0 if t must be encoded as an object.
 func (s *jsonSettings) arrayLength(m *lua.Machine, t *lua.Table, v lua.Value) int {
 	maxKey, n := 0.0, 0
 	for cursor := 0; ; n++ {
@@ -186,7 +186,7 @@ func appendJSONString(m *lua.Machine, out, s []byte) []byte {
 	return append(out, '"')
 }
 
-// jsonToken is a token of JSON; errors show the names.
+// jsonToken is the type of a JSON token. Its text appears in error messages.
 type jsonToken string
 
 const (
@@ -213,19 +213,18 @@ type jsonDecoder struct {
 	m        *lua.Machine
 	settings *jsonSettings
 	text     []byte
-	pos      int // what comes next
+	pos      int // offset of the next unread byte
 	depth    int
 
 	token      jsonToken
-	tokenStart int       // where the token begins
-	tokenValue lua.Value // of a string, a number or a boolean
+	tokenStart int       // offset of the current token
+	tokenValue lua.Value // value of a string, number, boolean or null token
 }
 
 func (d *jsonDecoder) failExpected(what string) {
 	d.m.Fail(d.m.At, "Expected %s but found %s at character %d", what, string(d.token), d.tokenStart+1)
 }
 
-// nextToken reads a token.
 func (d *jsonDecoder) nextToken() {
 	d.m.Work(1)
 	for d.pos < len(d.text) && bytes.IndexByte([]byte(" \t\n\r"), d.text[d.pos]) >= 0 {
@@ -282,7 +281,8 @@ func (d *jsonDecoder) scanLiteral(c byte) {
 	}
 }
 
-// beginsStrictNumber rules out what C reads as a number and JSON does not: +1, 01, 0x1, inf and nan.
+// beginsStrictNumber reports whether b starts like a JSON number. It rejects these forms, which C accepts: +1, 01,
+// 0x1, inf and nan.
 func beginsStrictNumber(b []byte) bool {
 	b = bytes.TrimPrefix(b, []byte("-"))
 	if len(b) > 1 && b[0] == '0' {
@@ -291,7 +291,6 @@ func beginsStrictNumber(b []byte) bool {
 	return len(b) > 0 && (syntax.IsDigit(b[0]) || b[0] == '.')
 }
 
-// scanString reads a string.
 func (d *jsonDecoder) scanString() {
 	d.pos++
 	begin := len(d.m.Text)
@@ -320,7 +319,7 @@ func (d *jsonDecoder) scanString() {
 	}
 }
 
-// scanEscape reads what a backslash begins.
+// scanEscape decodes a backslash escape, and reports whether it is valid.
 func (d *jsonDecoder) scanEscape() bool {
 	c := byte(0)
 	if d.pos+1 < len(d.text) {
@@ -340,7 +339,7 @@ func (d *jsonDecoder) scanEscape() bool {
 	r, ok := d.parseHex4(d.pos + 2)
 	size := 6
 	if ok && r&0xf800 == 0xd800 {
-		// Half of a character; the other half must follow.
+		// r is a UTF-16 surrogate. It must be a high surrogate, followed by a low one.
 		low, more := rune(0), false
 		if d.pos+8 <= len(d.text) && string(d.text[d.pos+6:d.pos+8]) == `\u` {
 			low, more = d.parseHex4(d.pos + 8)
@@ -356,7 +355,7 @@ func (d *jsonDecoder) scanEscape() bool {
 	return true
 }
 
-// parseHex4 reads four digits.
+// parseHex4 parses four hexadecimal digits at the given offset.
 func (d *jsonDecoder) parseHex4(at int) (r rune, ok bool) {
 	if at+4 > len(d.text) {
 		return 0, false
@@ -374,7 +373,7 @@ func (d *jsonDecoder) parseHex4(at int) (r rune, ok bool) {
 	return r, true
 }
 
-// parseValue is the value that the token at hand begins.
+// parseValue parses the JSON value that starts with the current token.
 func (d *jsonDecoder) parseValue() lua.Value {
 	switch d.token {
 	case jsonString, jsonNumber, jsonBoolean, jsonNull:
@@ -411,7 +410,7 @@ func (d *jsonDecoder) parseValue() lua.Value {
 			}
 			d.nextToken()
 		}
-		v := d.parseValue() // may make tables, which moves those there are
+		v := d.parseValue() // may reallocate Tables, so take the table's address afterwards
 		d.m.Set(&d.m.Tables[o.Bits], key, v)
 		d.nextToken()
 		if d.token == end {

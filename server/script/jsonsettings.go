@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/lua"
 )
 
-// jsonSettings has a value for each jsonOption. Redis keeps them until SCRIPT FLUSH. Here they end with the run,
-// or one client could change the results of another, and nodes would differ.
+// jsonSettings holds a value for each jsonOption. Redis keeps these settings until SCRIPT FLUSH, but stint resets
+// them for every run. Otherwise one client could change another's results, and nodes would behave differently.
 type jsonSettings [len(jsonOptions)]int
 
 type jsonOption int
@@ -26,7 +26,7 @@ const (
 	decodeInvalid
 )
 
-// The values of an option that is a choice, and their names.
+// The values of an enumerated option. jsonChoices holds their names.
 const (
 	jsonOff = iota
 	jsonOn
@@ -54,7 +54,7 @@ var jsonDefaults = jsonSettings{
 	sparseRatio: 2, sparseSafe: 10, encodeDepth: 1000, decodeDepth: 1000, numberPrecision: 14, keepBuffer: jsonOn, decodeInvalid: jsonOn,
 }
 
-// jsonSettingsOf returns the settings of the running function, to be read only.
+// jsonSettingsOf returns the settings of the running cjson function. The caller must not modify them.
 func jsonSettingsOf(m *lua.Machine) *jsonSettings {
 	if s, ok := (*lua.Settings(m)).(*jsonSettings); ok {
 		return s
@@ -62,7 +62,8 @@ func jsonSettingsOf(m *lua.Machine) *jsonSettings {
 	return &jsonDefaults
 }
 
-// newJSONOptionSetter makes a function that sets an option for each argument that is not nil, and returns them all.
+// newJSONOptionSetter returns a builtin that takes one argument per option. The builtin sets the options whose
+// arguments are not nil, and returns the current value of each option.
 func newJSONOptionSetter(name string, options ...jsonOption) lua.Builtin {
 	return lua.Builtin{Name: name, Run: func(m *lua.Machine, from int) {
 		kept := lua.Settings(m)
@@ -91,7 +92,7 @@ func (o jsonOption) parseArgument(m *lua.Machine, from, i int) int {
 	case !valid.choice:
 		n := m.IntArgument(from, i)
 		if n < valid.min || n > valid.max {
-			m.FailArg(0, fmt.Sprintf("expected integer between %d and %d", valid.min, valid.max)) // Redis always blames the first
+			m.FailArg(0, fmt.Sprintf("expected integer between %d and %d", valid.min, valid.max)) // Redis always reports argument #1 here
 		}
 		return n
 	case kind == lua.KindFalse:

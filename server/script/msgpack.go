@@ -7,10 +7,11 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/lua"
 )
 
-// maxPackDepth is how deep tables are packed; what lies deeper becomes nil.
+// maxPackDepth limits the nesting of packed tables. A deeper table is encoded as nil.
 const maxPackDepth = 16
 
-// msgpackLibrary is MessagePack, https://msgpack.org, without its newer types.
+// msgpackLibrary returns the cmsgpack library, which implements MessagePack (https://msgpack.org) without the bin
+// and ext types.
 func msgpackLibrary() lua.Library {
 	return lua.Library{
 		Name: "cmsgpack",
@@ -42,7 +43,8 @@ func msgpackLibrary() lua.Library {
 	}
 }
 
-// appendMsgpackHeader appends what begins a string, a list or a map: small sizes are in the first byte.
+// appendMsgpackHeader appends the header of a string, array or map of length n. A length below fixLimit is stored
+// in the tag byte.
 func appendMsgpackHeader(out []byte, n, fixLimit int, fixTag, tag16, tag32 byte) []byte {
 	switch {
 	case n < fixLimit:
@@ -76,7 +78,6 @@ func appendMsgpackInt(out []byte, n int64) []byte {
 	return big.AppendUint64(append(out, 0xd3), uint64(n))
 }
 
-// appendMsgpackValue appends a value.
 func appendMsgpackValue(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	m.Work(1)
 	if len(out) > m.Room {
@@ -142,8 +143,8 @@ func appendMsgpackTable(m *lua.Machine, out []byte, v lua.Value, depth int) []by
 	}
 }
 
-// unpackMsgpack is unpack and its kin: up to limit values from an offset on. If counted is
-// set, the first result is where to go on, -1 at the end.
+// unpackMsgpack implements unpack, unpack_one and unpack_limit. It decodes up to limit values, starting at offset.
+// If returnOffset is set, the first result is the offset of the next value, or -1 at the end of the input.
 func unpackMsgpack(m *lua.Machine, from, limit, offset int, returnOffset bool) {
 	data := m.StringArgument(from, 0)
 	if offset < 0 || limit < 0 {
@@ -178,7 +179,7 @@ type msgpackDecoder struct {
 	data []byte
 }
 
-// readBytes is the next n bytes.
+// readBytes consumes the next n bytes.
 func (u *msgpackDecoder) readBytes(n int) []byte {
 	if n > len(u.data) {
 		u.m.Fail(u.m.At, "Missing bytes in input.")
@@ -188,7 +189,7 @@ func (u *msgpackDecoder) readBytes(n int) []byte {
 	return b
 }
 
-// readUint is a number of n bytes.
+// readUint reads a big-endian unsigned integer of n bytes.
 func (u *msgpackDecoder) readUint(n int) (x uint64) {
 	for _, c := range u.readBytes(n) {
 		x = x<<8 | uint64(c)
@@ -223,7 +224,7 @@ func (u *msgpackDecoder) readValue(depth int) lua.Value {
 	case c == 0xcb:
 		return lua.Number(math.Float64frombits(u.readUint(8)))
 	case c >= 0xcc && c <= 0xcf:
-		// Of 64 bits it is signed, as the original has it.
+		// A uint64 is interpreted as signed, as in lua-cmsgpack.
 		return lua.Number(float64(int64(u.readUint(1 << (c - 0xcc)))))
 	case c >= 0xd0 && c <= 0xd3:
 		size := 1 << (c - 0xd0)

@@ -5,8 +5,8 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// matcher matches Lua patterns against a string. Each comparison takes a step, so a pattern that tries
-// everything ends when the script has used up its steps.
+// matcher matches Lua patterns against a string. Matching is charged to the script's step budget, which bounds
+// catastrophic backtracking.
 type matcher struct {
 	m        *lua.Machine
 	text     []byte
@@ -20,7 +20,7 @@ type capture struct{ from, size int }
 
 const maxCaptures = 32
 
-// Kinds of captures that have no end yet, or are only a position.
+// Special values of capture.size, for an unclosed capture and for the position capture "()".
 const (
 	captureOpen     = -1
 	capturePosition = -2
@@ -28,8 +28,7 @@ const (
 
 func (p *matcher) fail(message string) { p.m.Fail(p.m.At, "%s", message) }
 
-// match matches the pattern from p.pattern[at] on against the text from s on. It returns where the match
-// ends, or -1.
+// match matches p.pattern[at:] against p.text[s:]. It returns the offset where the match ends, or -1.
 func (p *matcher) match(s, at int) int {
 	p.depth++
 	if p.depth > lua.MaxNested {
@@ -127,7 +126,8 @@ func (p *matcher) match(s, at int) int {
 	return s
 }
 
-// matchGreedy matches as many of the item at at as possible, then fewer, until the rest of the pattern matches.
+// matchGreedy repeats the item p.pattern[at:end] as often as possible, then backtracks until the rest of the
+// pattern matches.
 func (p *matcher) matchGreedy(s, at, end int) int {
 	n := 0
 	for s+n < len(p.text) && p.matchesByte(s+n, at, end) {
@@ -171,7 +171,7 @@ func (p *matcher) closeCapture(s, at int) int {
 	return r
 }
 
-// backReference returns the capture that %1 to %9 means.
+// backReference returns the closed capture that a back-reference (%1 to %9) refers to.
 func (p *matcher) backReference(digit byte) capture {
 	i := int(digit) - '1'
 	if i < 0 || i >= p.level || p.captures[i].size == captureOpen {
@@ -207,7 +207,7 @@ func (p *matcher) matchBalanced(s, at int) int {
 	return -1
 }
 
-// itemEnd returns where the single item at at ends: a byte, a class or a set.
+// itemEnd returns the end offset of the item that starts at p.pattern[at]. An item is a byte, a class or a set.
 func (p *matcher) itemEnd(at int) int {
 	c := p.pattern[at]
 	at++
@@ -236,7 +236,7 @@ func (p *matcher) itemEnd(at int) int {
 	return at + 1
 }
 
-// matchesByte reports whether the byte at s matches the item between at and end.
+// matchesByte reports whether p.text[s] matches the item p.pattern[at:end].
 func (p *matcher) matchesByte(s, at, end int) bool {
 	c := p.text[s]
 	switch p.pattern[at] {
@@ -250,7 +250,7 @@ func (p *matcher) matchesByte(s, at, end int) bool {
 	return p.pattern[at] == c
 }
 
-// inSet reports whether c is in the set between the [ at at and the ] at end.
+// inSet reports whether c is in the character set whose brackets are p.pattern[at] and p.pattern[end].
 func (p *matcher) inSet(c byte, at, end int) bool {
 	p.m.Work((end - at) >> 3)
 	in := true
@@ -309,7 +309,8 @@ func inClass(c, class byte) bool {
 	return in != (class-'A' < 26)
 }
 
-// captureValue returns a capture as a value. Without captures, it is the whole match, from s to end.
+// captureValue returns capture i as a Lua value. If the pattern has no captures, capture 0 is the whole match,
+// p.text[s:end].
 func (p *matcher) captureValue(i, s, end int) lua.Value {
 	if i >= p.level {
 		if i > 0 {

@@ -1,16 +1,17 @@
-// Package script is the Lua 5.1 interpreter behind EVAL. It behaves like that of Redis, but has no coroutines. A
-// script is compiled once and can run many times.
+// Package script is the Lua 5.1 interpreter behind EVAL. It behaves like Redis's interpreter, but has no
+// coroutines. A script is compiled once and can run many times.
 //
-// Applications should not import it: it is a part of the server, which package embedded runs.
+// Applications should not import this package. It is part of the server, which package embedded runs.
 //
-// It knows nothing about keys or connections. redis.call reaches a Host, and the result is a RESP reply. The
-// steps and the memory of a run are limited exactly, and the host decides whether a long script may go on.
+// The interpreter knows nothing about keys or connections: redis.call invokes a Host, and a script's result is a
+// RESP reply. Each run has exact budgets for steps and memory, and the host decides whether a long script may
+// continue.
 //
-// The parser resolves every name, the compiler turns the syntax tree into Go closures, and a Machine runs
-// them. A value is a kind and 64 bits without a pointer. Strings are in one buffer, one after another, and
-// tables are numbered. So a run leaves nothing for Go's garbage collector, and its memory is the sum of a few
-// lengths. Tables have the same layout as in the original, because scripts can see it: in the order of pairs,
-// and in the length of lists with holes.
+// The parser resolves every name, the compiler turns the syntax tree into Go closures, and a Machine runs them. A
+// value consists of a kind and 64 bits, with no pointer. All strings share one buffer, and tables are referenced by
+// index. A run therefore creates no work for Go's garbage collector, and its memory use is the sum of a few slice
+// lengths. Tables have the same layout as in reference Lua, because the layout determines the iteration order of
+// pairs and the length of arrays with holes.
 package script
 
 import (
@@ -33,8 +34,8 @@ var (
 	ErrMemory  = lua.ErrMemory
 )
 
-// Compile compiles the text of a script. resolve finds the numbers of commands, as a Host's Resolve does. The
-// error is the sentence to reply, without its first word.
+// Compile compiles a script. resolve maps command names to IDs, like Host.Resolve. An error's text is meant for the
+// client, and lacks only the ERR prefix.
 func Compile(source []byte, resolve func(name []byte) int32) (*Script, error) {
 	return lua.Compile(source, resolve)
 }
@@ -42,7 +43,7 @@ func Compile(source []byte, resolve func(name []byte) int32) (*Script, error) {
 // Stop ends the run with ErrStopped. Host.Call may call it.
 func Stop() { lua.Stop() }
 
-// SHA returns the name of a script with that text.
+// SHA returns the hexadecimal SHA-1 digest of source, which identifies the script in EVALSHA.
 func SHA(source []byte) string { return lua.SHA(source) }
 
 func init() {

@@ -11,11 +11,11 @@ import (
 )
 
 func stringLibrary() lua.Library {
-	// convert is a function that makes one string of another, of the same length.
+	// convert returns a builtin that copies its string argument and applies change to the copy.
 	convert := func(name string, change func(s []byte)) lua.Builtin {
 		return lua.Builtin{Name: name, Run: func(m *lua.Machine, from int) {
 			s := m.NewString(m.StringArgument(from, 0))
-			change(m.Bytes(s)) // nobody else has seen it yet
+			change(m.Bytes(s)) // safe to modify, because the copy is not shared yet
 			m.Give(from, s)
 		}}
 	}
@@ -100,7 +100,7 @@ func stringLibrary() lua.Library {
 	}
 }
 
-// absoluteIndex counts from the end if i is below 0.
+// absoluteIndex resolves a Lua string index. A negative index counts from the end of the string.
 func absoluteIndex(i, size int) int {
 	if i < 0 {
 		return max(i+size+1, 0)
@@ -108,10 +108,10 @@ func absoluteIndex(i, size int) int {
 	return i
 }
 
-// specials are the bytes that make a text a pattern.
+// specials lists the metacharacters of Lua patterns.
 const specials = "^$*+?.([%-"
 
-// stringFindOrMatch is string.find, or string.match.
+// stringFindOrMatch implements string.find if positions is set, and string.match otherwise.
 func stringFindOrMatch(m *lua.Machine, from int, positions bool) {
 	s, pattern := m.StringArgument(from, 0), m.StringArgument(from, 1)
 	init := min(max(absoluteIndex(m.OptionalInt(from, 2, 1), len(s))-1, 0), len(s))
@@ -147,8 +147,8 @@ func stringFindOrMatch(m *lua.Machine, from int, positions bool) {
 	m.Give(from, lua.Value{})
 }
 
-// stringGmatch is string.gmatch: it returns a function of the script's own kind, whose state
-// is in two variables.
+// stringGmatch implements string.gmatch. It returns a Lua closure whose three upvalues are the next offset, the
+// string and the pattern.
 func stringGmatch(m *lua.Machine, from int) {
 	s, pattern := m.NewString(m.StringArgument(from, 0)), m.NewString(m.StringArgument(from, 1))
 	state := m.NewCell(lua.Number(0))
@@ -168,7 +168,7 @@ var gmatchIterator = &lua.Function{Body: []lua.Statement{func(m *lua.Machine) lu
 		if end := p.match(s, 0); end >= 0 {
 			next := end
 			if end == s {
-				next++ // an empty match: go on behind it
+				next++ // advance past an empty match
 			}
 			m.Cells[state] = lua.Number(float64(next))
 			p.pushCaptures(s, end, true)
@@ -229,7 +229,7 @@ func stringGsub(m *lua.Machine, from int) {
 	m.Give(from, result, lua.Number(float64(n)))
 }
 
-// appendReplacement appends what a match is replaced by.
+// appendReplacement appends gsub's replacement for the match p.text[s:end].
 func (p *matcher) appendReplacement(out []byte, by lua.Value, s, end int) []byte {
 	m := p.m
 	var v lua.Value
@@ -243,7 +243,7 @@ func (p *matcher) appendReplacement(out []byte, by lua.Value, s, end int) []byte
 				out = append(out, text[i])
 				continue
 			case i+1 == len(text):
-				out = append(out, 0) // as in C, where a zero byte ends the text
+				out = append(out, 0) // after a trailing %, C reads the terminating NUL byte
 				continue
 			}
 			i++
@@ -265,7 +265,7 @@ func (p *matcher) appendReplacement(out []byte, by lua.Value, s, end int) []byte
 		}
 		return out
 	case lua.KindTable:
-		m.Take(len(out)) // the script may call gsub again meanwhile
+		m.Take(len(out)) // charge for out during the callback, which may call gsub recursively
 		v = m.Index(by, p.captureValue(0, s, end), m.At)
 	default:
 		from := len(m.Stack)
@@ -287,13 +287,13 @@ func (p *matcher) appendReplacement(out []byte, by lua.Value, s, end int) []byte
 	return append(out, m.Bytes(v)...)
 }
 
-// formatSpec is a part of a format such as %-5.2f.
+// formatSpec holds the flags, width and precision of a conversion such as %-5.2f.
 type formatSpec struct {
 	flags            string // some of "-+ #0"
-	width, precision int    // precision below 0: none is given
+	width, precision int    // precision is negative if absent
 }
 
-// stringFormat is string.format, which is C's printf.
+// stringFormat implements string.format, which follows C's printf.
 func stringFormat(m *lua.Machine, from int) {
 	text := m.StringArgument(from, 0)
 	out := m.Borrow()
@@ -319,7 +319,7 @@ func stringFormat(m *lua.Machine, from int) {
 		case 'c':
 			text := l.appendPadded(nil, []byte{byte(m.IntArgument(from, arg))}, false)
 			if end := bytes.IndexByte(text, 0); end >= 0 {
-				text = text[:end] // as in C, where a zero byte ends a text
+				text = text[:end] // as in C, where a NUL byte ends a string
 			}
 			out = append(out, text...)
 		case 'd', 'i':
@@ -354,7 +354,7 @@ func stringFormat(m *lua.Machine, from int) {
 	m.Give(from, result)
 }
 
-// layout reads flags, width and precision.
+// parseFormatSpec parses the flags, width and precision that start at text[i].
 func parseFormatSpec(m *lua.Machine, text []byte, i int) (l formatSpec, next int) {
 	begin := i
 	for i < len(text) && strings.IndexByte("-+ #0", text[i]) >= 0 {
@@ -386,8 +386,8 @@ func parseFormatSpec(m *lua.Machine, text []byte, i int) (l formatSpec, next int
 
 func (l *formatSpec) hasFlag(flag byte) bool { return strings.IndexByte(l.flags, flag) >= 0 }
 
-// appendPadded appends text within the width; with zeros between a sign or 0x and the digits if
-// zeros is set and the flags say so.
+// appendPadded appends text, padded with spaces to the field width. If zeros is true and the spec has the 0 flag
+// but not the - flag, it pads with zeros instead, after any sign or 0x prefix.
 func (l *formatSpec) appendPadded(out, text []byte, zeros bool) []byte {
 	missing := l.width - len(text)
 	if missing <= 0 {
@@ -410,7 +410,7 @@ func (l *formatSpec) appendPadded(out, text []byte, zeros bool) []byte {
 	return append(append(out, strings.Repeat(" ", missing)...), text...)
 }
 
-// formatDigits is a whole number with at least as many digits as the precision says.
+// formatDigits formats n in the given base, with leading zeros up to the precision.
 func (l *formatSpec) formatDigits(n uint64, base int) string {
 	if l.precision == 0 && n == 0 {
 		return ""
@@ -441,7 +441,7 @@ func (l *formatSpec) appendInt(out []byte, n int64) []byte {
 
 func (l *formatSpec) appendUnsigned(out []byte, f float64, form byte) []byte {
 	n := uint64(lua.ToInt64(f))
-	if f >= 1<<63 { // what does not fit becomes 0
+	if f >= 1<<63 { // a value too large for uint64 becomes 0
 		n = uint64(lua.ToInt64(f-1<<63)) ^ 1<<63
 	}
 	s, prefix := "", ""
@@ -487,8 +487,8 @@ func (l *formatSpec) appendFloat(out []byte, f float64, form byte) []byte {
 	return l.appendPadded(out, []byte(s), finite)
 }
 
-// alternateFloatForm is a number as the flag # wants it: always with a point, and with %g all
-// digits of the precision.
+// alternateFloatForm applies printf's # flag to a formatted number: the result always has a decimal point, and %g
+// keeps its trailing zeros.
 func alternateFloatForm(s string, form byte, precision int) string {
 	digits, exponent := s, ""
 	if i := strings.IndexByte(s, 'e'); i >= 0 {

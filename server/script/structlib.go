@@ -29,19 +29,20 @@ func structLibrary() lua.Library {
 	}}
 }
 
-// structFormat reads a format such as >I2c0: next reads one option after the other.
+// structFormat is a parser for a format string such as ">I2c0". nextField iterates over the fields.
 type structFormat struct {
 	m         *lua.Machine
 	text      []byte
-	bigEndian bool // the most significant byte comes first
-	align     int  // the most that a field is aligned to
+	bigEndian bool
+	align     int // maximum alignment of a field, in bytes
 
 	option  byte
-	size    int // of the field
-	padding int // before it
+	size    int // size of the current field, in bytes
+	padding int // bytes of padding before the current field
 }
 
-// nextField reads the next option that is a field; total is how long the fields before are.
+// nextField advances to the next field, and reports whether there is one. total is the current byte offset, which
+// determines the padding.
 func (f *structFormat) nextField(total int) bool {
 	for len(f.text) > 0 {
 		f.m.Work(1)
@@ -72,7 +73,7 @@ func (f *structFormat) nextField(total int) bool {
 		case 's':
 		case 'c':
 			f.size = f.parseOptionalSize(1)
-			return true // never aligned
+			return true // character fields are never aligned
 		case 'i', 'I':
 			f.size = f.parseOptionalSize(4)
 			if f.size > 32 {
@@ -91,7 +92,7 @@ func (f *structFormat) nextField(total int) bool {
 	return false
 }
 
-// parseOptionalSize is the number that follows an option.
+// parseOptionalSize consumes the number after an option letter, or returns defaultSize if there is none.
 func (f *structFormat) parseOptionalSize(defaultSize int) int {
 	if len(f.text) == 0 || !syntax.IsDigit(f.text[0]) {
 		return defaultSize
@@ -107,7 +108,7 @@ func (f *structFormat) parseOptionalSize(defaultSize int) int {
 	return n
 }
 
-// reverseIfBigEndian puts bytes, the least significant first, into the order of the format, and back.
+// reverseIfBigEndian converts b in place between little-endian and the format's byte order.
 func (f *structFormat) reverseIfBigEndian(b []byte) {
 	if f.bigEndian {
 		for i, j := 0, len(b)-1; i < j; i, j = i+1, j-1 {
@@ -184,7 +185,7 @@ func unpackStruct(m *lua.Machine, from int) {
 		at += f.padding
 		size := f.size
 		if f.option == 'c' && size == 0 {
-			// The number read before is the length.
+			// For c0, the previously unpacked number is the string's length.
 			if len(m.Stack) == begin || m.Stack[len(m.Stack)-1].Kind != lua.KindNumber {
 				m.Fail(m.At, "format 'c0' needs a previous size")
 			}
@@ -218,7 +219,7 @@ func unpackStruct(m *lua.Machine, from int) {
 	m.Stack = append(m.Stack[:from+n], lua.Number(float64(at+1)))
 }
 
-// decodeNumber is the number in a field.
+// decodeNumber decodes the bytes of the current integer or floating-point field.
 func (f *structFormat) decodeNumber(field []byte) float64 {
 	b := append(make([]byte, 0, 32), field...)
 	f.reverseIfBigEndian(b)
@@ -231,7 +232,7 @@ func (f *structFormat) decodeNumber(field []byte) float64 {
 		return float64(math.Float32frombits(uint32(n)))
 	case f.option == 'd':
 		return math.Float64frombits(n)
-	case f.option >= 'a': // signed
+	case f.option >= 'a': // lower-case options are signed
 		if shift := 64 - 8*min(len(b), 8); shift > 0 {
 			return float64(int64(n<<shift) >> shift)
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// baseFunctions are those without a table.
+// baseFunctions returns Lua's global functions, such as assert and pairs.
 func baseFunctions() []Builtin {
 	return []Builtin{
 		{"assert", builtinAssert},
@@ -87,7 +87,7 @@ func baseFunctions() []Builtin {
 		{"pcall", func(m *Machine, from int) {
 			f := m.requireArgument(from, 0)
 			if err, failed := m.protectedCall(f, from+1); failed {
-				// What redis.call throws is a table; here its text is enough.
+				// redis.call raises errors as tables. pcall returns only the message in the err field.
 				if err.Kind == KindTable {
 					if text := m.rawField(&m.Tables[err.Bits], "err"); isStringOrNumber(text) {
 						err = text
@@ -186,7 +186,7 @@ func builtinAssert(m *Machine, from int) {
 	m.Fail(m.At, "%s", m.StringArgument(from, 1))
 }
 
-// builtinError is the function error.
+// builtinError implements Lua's error function.
 func builtinError(m *Machine, from int) {
 	err := m.Result(from, 0)
 	if level := m.OptionalInt(from, 1, 1); err.Kind == KindString && level > 0 && m.At != nil {
@@ -245,7 +245,7 @@ func builtinToNumber(m *Machine, from int) {
 		return
 	}
 	if negative {
-		n = -n // it wraps around, as in C
+		n = -n // unsigned negation wraps around, as in C
 	}
 	m.Give(from, Number(float64(n)))
 }
@@ -274,7 +274,8 @@ func builtinUnpack(m *Machine, from int) {
 	}
 }
 
-// loadChunk compiles a text that the script gives, and returns its function, or nil and why not.
+// loadChunk compiles text for Lua's load and loadstring. The script receives the compiled function, or nil and an
+// error message.
 func (m *Machine) loadChunk(from int, text, name string) {
 	m.Work(len(text))
 	m.Take(loadBytes + len(name) + syntax.CompiledSize(text))
@@ -289,10 +290,11 @@ func (m *Machine) loadChunk(from int, text, name string) {
 	m.Give(from, Value{KindFunction, uint64(len(Libraries.Functions) + len(m.Closures) - 1)})
 }
 
-// loadBytes is the memory of an empty text when it is compiled.
+// loadBytes is the fixed memory overhead of a compiled chunk.
 const loadBytes = 256
 
-// chunkName is how errors name a text: by its first line, or as it was told to.
+// chunkName formats a chunk's name for error messages. A name that starts with "=" or "@" is used without that
+// prefix. Any other name is treated as source text, and shown as [string "first line"].
 func chunkName(name string) string {
 	if name != "" && (name[0] == '=' || name[0] == '@') {
 		return name[1:]

@@ -6,9 +6,8 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// The compiler turns the syntax tree into closures. Whatever is known by then is
-// decided here: where a variable lives, which function of the libraries a name is,
-// which command redis.call calls.
+// The compiler turns the syntax tree into Go closures of these types. It resolves as much as possible at compile
+// time: where each variable is stored, which builtin a name refers to, and which command a redis.call runs.
 
 type (
 	expression func(*Machine) Value
@@ -18,7 +17,7 @@ type (
 	Statement  func(*Machine) Signal
 )
 
-// Signal is how a statement ended.
+// Signal tells the enclosing block how a statement ended: normally, with break or with return.
 type Signal uint8
 
 const (
@@ -27,24 +26,24 @@ const (
 	Returns // the results are on the stack
 )
 
-// Function is a compiled function, without the variables it is bound to.
+// Function is a compiled function prototype. A Closure binds it to its upvalues.
 type Function struct {
-	params   int   // they are in the first slots
+	params   int   // number of parameters, which occupy the first slots
 	captured []int // slots of parameters that inner functions use
 	isVararg bool
-	arg      *syntax.Variable // see functionExpr
+	arg      *syntax.Variable // see syntax.FunctionExpr.Arg
 	needsArg bool
 	slots    int
 	upvalues []syntax.Upvalue
 	Body     []Statement
-	weight   int // what a call of it counts as towards maxCalls
+	weight   int // how much one call counts towards maxCalls
 }
 
-// errorSite is where in a script something is done, and with what: for errors.
+// errorSite holds the source position of an operation and the name of its operand, for error messages.
 type errorSite struct {
 	chunk    string
 	line     int
-	nameKind string // local, upvalue, field, method or global; empty: it has no name
+	nameKind string // local, upvalue, field, method or global; empty if the operand has no name
 	name     string
 }
 
@@ -53,22 +52,22 @@ func (p *errorSite) position() string { return p.chunk + ":" + strconv.Itoa(p.li
 type compiler struct {
 	resolve func(name []byte) int32
 	chunkID string
-	base    int    // where the constants begin in Machine.text
-	consts  []byte // their texts
+	base    int    // offset of the string constants in Machine.Text
+	consts  []byte // the string constants, concatenated
 	strings map[string]Value
 
-	depth   int // of what is compiled at the moment,
-	deepest int // and the most there was in this function
+	depth   int // current depth in the syntax tree
+	deepest int // maximum depth reached in the current function
 }
 
-// Closures call each other as deep as the syntax tree is, and Go ends the process when its stack
-// gets too large. The parser's bound does not suffice: 1+1+1… nests without it.
+// The compiled closures recurse as deeply as the syntax tree nests, and a Go stack overflow kills the process. The
+// parser's nesting limit is not enough, because it parses 1+1+1… into a deep tree without recursing.
 const (
 	maxDepth       = 10_000
-	depthPerWeight = 20 // a deeper function counts as several calls
+	depthPerWeight = 20 // levels of nesting that add 1 to Function.weight
 )
 
-// enterNesting bounds the depth of the syntax tree; leave undoes it.
+// enterNesting increments the depth in the syntax tree, and fails if it exceeds maxDepth.
 func (c *compiler) enterNesting() {
 	c.depth++
 	if c.depth > maxDepth {
@@ -79,7 +78,7 @@ func (c *compiler) enterNesting() {
 
 func (c *compiler) leaveNesting() { c.depth-- }
 
-// compileChunk compiles a whole text.
+// compileChunk parses and compiles a whole script.
 func (c *compiler) compileChunk(text, name string) (f *Function, err error) {
 	main, err := syntax.Parse(text, name)
 	if err != nil {
@@ -115,7 +114,7 @@ func (c *compiler) compileFunction(f *syntax.FunctionExpr) *Function {
 	return out
 }
 
-// internString is the value of a text in the script.
+// internString returns the value of a string literal. Equal literals are stored only once.
 func (c *compiler) internString(s string) Value {
 	v, ok := c.strings[s]
 	if !ok {
@@ -127,7 +126,7 @@ func (c *compiler) internString(s string) Value {
 	return v
 }
 
-// constantValue is the value of an expression that is a constant, other than a string.
+// constantValue returns the value of e if e is a number, boolean or nil literal.
 func constantValue(e any) (v Value, ok bool) {
 	switch e := e.(type) {
 	case float64:
@@ -140,7 +139,7 @@ func constantValue(e any) (v Value, ok bool) {
 	return Value{}, false
 }
 
-// newErrorSite is where an operation on e is done.
+// newErrorSite describes an operation on the operand e at the given line. e may be nil.
 func (c *compiler) newErrorSite(line int, e any) *errorSite {
 	p := &errorSite{chunk: c.chunkID, line: line}
 	switch e := e.(type) {
@@ -158,7 +157,7 @@ func (c *compiler) newErrorSite(line int, e any) *errorSite {
 	case syntax.ParenExpr:
 		return c.newErrorSite(line, e.Of)
 	case syntax.BinaryExpr:
-		// The original leaves out the condition if it is a constant.
+		// Reference Lua folds "A and B" to B if A is a truthy constant, so its errors name B.
 		a, constant := constantValue(e.A)
 		if _, text := e.A.(string); e.Op == syntax.TokenAnd && (text || (constant && a.Truth())) {
 			return c.newErrorSite(line, e.B)
@@ -167,7 +166,7 @@ func (c *compiler) newErrorSite(line int, e any) *errorSite {
 	return p
 }
 
-// compileLoadLocal is the value of a local variable.
+// compileLoadLocal returns a closure that reads a local variable.
 func compileLoadLocal(v *syntax.Variable) expression {
 	slot := v.Slot
 	if v.Captured {
@@ -176,7 +175,7 @@ func compileLoadLocal(v *syntax.Variable) expression {
 	return func(m *Machine) Value { return m.frame[slot] }
 }
 
-// compileStoreLocal changes a local variable.
+// compileStoreLocal returns a closure that assigns to an existing local variable.
 func compileStoreLocal(v *syntax.Variable) setter {
 	slot := v.Slot
 	if v.Captured {
@@ -185,7 +184,8 @@ func compileStoreLocal(v *syntax.Variable) setter {
 	return func(m *Machine, to Value) { m.frame[slot] = to }
 }
 
-// compileInitLocal makes a local variable. One that was captured is another in each turn of a loop.
+// compileInitLocal returns a closure that initializes a local variable. A captured variable gets a new cell each
+// time, so that iterations of a loop do not share it.
 func compileInitLocal(v *syntax.Variable) setter {
 	slot := v.Slot
 	if v.Captured {

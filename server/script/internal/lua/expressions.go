@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// compileExpr compiles what has one value.
+// compileExpr compiles an expression so that it yields exactly one value.
 func (c *compiler) compileExpr(e any) expression {
 	c.enterNesting()
 	defer c.leaveNesting()
@@ -57,7 +57,8 @@ func (c *compiler) compileExpr(e any) expression {
 	panic("script: an expression that the compiler does not know")
 }
 
-// compileGlobal is a value of the libraries, KEYS or ARGV: scripts can make no others.
+// compileGlobal compiles a read of a global. Scripts cannot create globals, so only the libraries, KEYS and ARGV
+// exist.
 func (c *compiler) compileGlobal(e syntax.GlobalExpr) expression {
 	if v, ok := Libraries.globals[e.Name]; ok {
 		return func(*Machine) Value { return v }
@@ -69,7 +70,7 @@ func (c *compiler) compileGlobal(e syntax.GlobalExpr) expression {
 	}
 }
 
-// compileClosure makes a function and binds it to the variables that it uses.
+// compileClosure compiles a function expression, which captures its upvalues when it is evaluated.
 func (c *compiler) compileClosure(e *syntax.FunctionExpr) expression {
 	f := c.compileFunction(e)
 	return func(m *Machine) Value {
@@ -98,7 +99,7 @@ func (c *compiler) compileIndex(e syntax.IndexExpr) expression {
 	switch key := e.Key.(type) {
 	case string:
 		if lib, ok := e.Of.(syntax.GlobalExpr); ok {
-			// A function of a library, most often.
+			// Resolve library members, such as math.floor, at compile time.
 			if v, ok := Libraries.members[lib.Name][key]; ok {
 				return func(*Machine) Value { return v }
 			}
@@ -134,15 +135,15 @@ func (c *compiler) compileIndex(e syntax.IndexExpr) expression {
 	}
 }
 
-// flushItems is how many items of a list a table constructor collects before it stores
-// them: together with sizes, this decides the table's layout.
+// flushItems is the number of positional items that a table constructor collects before storing them. Like the
+// initial sizes, it affects the table's layout.
 const flushItems = 50
 
 func (c *compiler) compileTable(e syntax.TableExpr) expression {
 	items := len(e.Items)
 	last := pusher(nil)
 	if n := len(e.Vals); n > 0 && e.Keys[n-1] == nil && isMultiValue(e.Vals[n-1]) {
-		// The last item may be several.
+		// The last item may expand to any number of values.
 		last = c.compileMultiValue(e.Vals[n-1])
 		e.Keys, e.Vals = e.Keys[:n-1], e.Vals[:n-1]
 		items--
@@ -180,8 +181,7 @@ func (c *compiler) compileTable(e syntax.TableExpr) expression {
 	}
 }
 
-// roundUpTableSize is how a table's size is rounded up where it is written in a script: to
-// three significant bits and one.
+// roundUpTableSize rounds the initial size of a table constructor up to four significant bits.
 func roundUpTableSize(n int) int {
 	shift := 0
 	for n >= 16 {
@@ -191,7 +191,7 @@ func roundUpTableSize(n int) int {
 	return n << shift
 }
 
-// isMultiValue says whether an expression may have more values than one, or none.
+// isMultiValue reports whether e is a call or "...", which can yield any number of values.
 func isMultiValue(e any) bool {
 	switch e.(type) {
 	case syntax.CallExpr, syntax.DotsExpr:
@@ -200,7 +200,7 @@ func isMultiValue(e any) bool {
 	return false
 }
 
-// compileMultiValue compiles an expression all of whose values count.
+// compileMultiValue compiles an expression so that it pushes all of its values.
 func (c *compiler) compileMultiValue(e any) pusher {
 	switch e := e.(type) {
 	case syntax.CallExpr:
@@ -221,7 +221,8 @@ func pushOne(x expression) pusher {
 	}
 }
 
-// compileExprList compiles a list of expressions: of the last one all values count.
+// compileExprList compiles a list of expressions. The last expression pushes all of its values; the others push one
+// each.
 func (c *compiler) compileExprList(es []any) pusher {
 	switch len(es) {
 	case 0:
@@ -253,7 +254,7 @@ func (c *compiler) compileExprList(es []any) pusher {
 	}
 }
 
-// compileCall compiles a call; its results are on the stack then.
+// compileCall compiles a call that leaves its results on the stack.
 func (c *compiler) compileCall(e syntax.CallExpr) pusher {
 	at := c.newErrorSite(e.Line, e.Of)
 	if e.Method != "" {
@@ -283,7 +284,7 @@ func (c *compiler) compileCall(e syntax.CallExpr) pusher {
 	}
 }
 
-// resolveBuiltin is the function of the libraries that an expression is, if it is one for sure.
+// resolveBuiltin returns the library function that e refers to, if that is known at compile time.
 func (c *compiler) resolveBuiltin(e any) (f Value, ok bool) {
 	switch e := e.(type) {
 	case syntax.GlobalExpr:
@@ -298,7 +299,7 @@ func (c *compiler) resolveBuiltin(e any) (f Value, ok bool) {
 	return f, ok && f.Kind == KindFunction
 }
 
-// compileRedisCall compiles redis.call with a name that is known.
+// compileRedisCall compiles a redis.call or redis.pcall whose command name is a string literal.
 func (c *compiler) compileRedisCall(name string, args []any, raise bool, at *errorSite) pusher {
 	cmd := c.resolve([]byte(name))
 	push := c.compileExprList(args)
@@ -417,10 +418,10 @@ func (c *compiler) compileBinary(e syntax.BinaryExpr) expression {
 	}
 }
 
-// arithmeticEvents are the metamethods of operators.
+// arithmeticEvents maps each binary arithmetic operator to the name of its metamethod.
 var arithmeticEvents = map[syntax.Token]string{'+': "__add", '-': "__sub", '*': "__mul", '/': "__div", '%': "__mod", '^': "__pow"}
 
-// applyArithmetic is an operation on numbers.
+// applyArithmetic applies a binary arithmetic operator to two numbers.
 func applyArithmetic(op syntax.Token, x, y float64) float64 {
 	switch op {
 	case '+':
@@ -438,7 +439,7 @@ func applyArithmetic(op syntax.Token, x, y float64) float64 {
 	return fixNaNSign(power(x, y), x, y)
 }
 
-// compileConcat compiles a chain of .. as one operation: no text is copied twice.
+// compileConcat compiles a chain such as a .. b .. c as one operation, so that no string is copied twice.
 func (c *compiler) compileConcat(e syntax.BinaryExpr) expression {
 	var parts []expression
 	var sites []*errorSite
@@ -461,7 +462,7 @@ func (c *compiler) compileConcat(e syntax.BinaryExpr) expression {
 	}
 }
 
-// compileCondition compiles an expression of which only the truth counts.
+// compileCondition compiles an expression that is only tested for truthiness.
 func (c *compiler) compileCondition(e any) condition {
 	c.enterNesting()
 	defer c.leaveNesting()
@@ -493,7 +494,7 @@ func (c *compiler) compileCondition(e any) condition {
 	return func(m *Machine) bool { return x(m).Truth() }
 }
 
-// compileComparison compiles < and its kin; a > b is b < a.
+// compileComparison compiles <, <=, > and >=. It evaluates a > b as b < a.
 func (c *compiler) compileComparison(e syntax.BinaryExpr) condition {
 	a, b, at := c.compileExpr(e.A), c.compileExpr(e.B), c.newErrorSite(e.Line, nil)
 	swap := e.Op == '>' || e.Op == syntax.TokenGreaterEqual

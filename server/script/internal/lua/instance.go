@@ -1,7 +1,8 @@
 package lua
 
-// Settings returns where the running library function keeps its settings until the run ends: those of its
-// instance, or the global ones. Only cjson has any. Each of its functions must call this first, and once.
+// Settings returns a pointer to the settings of the running library function, which last until the run ends. A
+// library copy from NewInstance has its own settings; otherwise the machine's are used. Only cjson has settings.
+// Every cjson function must call Settings exactly once, before it does anything else.
 func Settings(m *Machine) *any {
 	s := m.instance
 	m.instance = nil
@@ -11,7 +12,7 @@ func Settings(m *Machine) *any {
 	return s
 }
 
-// boundBytes is the memory of one function of an instance.
+// boundBytes is the memory charged for each function that NewInstance copies.
 const boundBytes = 256
 
 // NewInstance returns a copy of a library with its own Settings.

@@ -7,8 +7,9 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// compileIntrinsic compiles the calls that limiters make most, so that numbers bypass the stack. It returns nil for other
-// calls. Unusual arguments go to the library's function, which has the rules and the errors.
+// compileIntrinsic inlines the calls that are most common in rate limit scripts, so that numbers bypass the stack.
+// It returns nil for other calls. Unusual arguments fall back to the library function, which converts them or
+// raises the error.
 func (c *compiler) compileIntrinsic(e syntax.CallExpr) expression {
 	f, ok := c.resolveBuiltin(e.Of)
 	if !ok || e.Method != "" || len(e.Args) == 0 {
@@ -68,7 +69,7 @@ func (c *compiler) hasOneResult(e any) bool {
 	return ok && slices.Contains([]Value{Libraries.call, Libraries.globals["tonumber"], lib["floor"], lib["ceil"], lib["min"], lib["max"]}, f)
 }
 
-// callBuiltin returns the first result of a function of the libraries.
+// callBuiltin calls a library function and returns its first result.
 func (m *Machine) callBuiltin(f Value, args ...Value) Value {
 	from := len(m.Stack)
 	m.Stack = append(m.Stack, args...)

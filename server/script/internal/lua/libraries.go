@@ -2,8 +2,8 @@ package lua
 
 import "math"
 
-// Builtin is a function of the libraries. Its arguments are the stack from a height on,
-// and so are its results.
+// Builtin is a library function implemented in Go. Run finds its arguments in m.Stack[from:], and replaces them
+// with its results.
 type Builtin struct {
 	Name string
 	Run  func(m *Machine, from int)
@@ -18,28 +18,29 @@ type Library struct {
 
 type Constant struct {
 	Name string
-	Is   any // float64, string or value
+	Is   any // float64, string or Value
 }
 
-// libraryImage is what every machine begins with: the libraries as tables. The tables and texts
-// of scripts come after these. Nothing changes them; for scripts they are read-only.
+// libraryImage is the initial state of every Machine: the tables and strings of the libraries. A script's own
+// tables and strings are appended after them. The image is immutable after SetUp, and its tables are read-only for
+// scripts.
 type libraryImage struct {
 	text      []byte
 	tables    []Table
 	Functions []Builtin
 	globals   map[string]Value
-	members   map[string]map[string]Value // of the libraries, by their names
+	members   map[string]map[string]Value // keyed by library name, then by member name
 
 	stringMeta  Value // metatable of strings
-	next, inext Value // what pairs and ipairs return
-	call, pcall Value // of redis
+	next, inext Value // the iterators that pairs and ipairs return
+	call, pcall Value // redis.call and redis.pcall
 	keys, args  Value // KEYS and ARGV, which each run fills
 }
 
 var Libraries libraryImage
 
-// SetUp makes the libraries: those of this package and more. It is called once, before the first
-// machine runs.
+// SetUp builds Libraries from the base functions, the redis library and the given libraries. Call it once, before
+// any Machine runs.
 func SetUp(more ...Library) {
 	m := Machine{Room: math.MaxInt, steps: math.MaxInt}
 	l := &Libraries
@@ -84,7 +85,7 @@ func SetUp(more ...Library) {
 		l.members[lib.Name] = members
 		global(lib.Name, t)
 	}
-	// Valkey's name for the same table. The compiler finds its fast paths through members.
+	// "server" is Valkey's alias for "redis". It needs an entry in members too, for the compiler's fast paths.
 	global("server", l.globals["redis"])
 	l.members["server"] = l.members["redis"]
 
@@ -115,9 +116,9 @@ func failUndefinedGlobal(m *Machine, from int) {
 	m.Fail(m.At, "Script attempted to access nonexistent global variable '%s'", m.Bytes(m.ToText(name)))
 }
 
-// Reading arguments: i counts from 0, errors from 1.
+// In the argument helpers below, i is 0-based. Error messages number arguments from 1.
 
-// FailArg throws the error for an argument.
+// FailArg raises a "bad argument" error for argument i.
 func (m *Machine) FailArg(i int, reason string) {
 	name := Libraries.Functions[m.running].Name
 	if m.At == nil {
@@ -142,7 +143,7 @@ func (m *Machine) failArgType(from, i int, want string) {
 	m.FailArg(i, want+" expected, got "+got)
 }
 
-// requireArgument is any value, but there must be one.
+// requireArgument returns argument i, of any type, and raises an error if it is missing.
 func (m *Machine) requireArgument(from, i int) Value {
 	if from+i >= len(m.Stack) {
 		m.FailArg(i, "value expected")
@@ -160,7 +161,7 @@ func (m *Machine) FloatArgument(from, i int) float64 {
 
 func (m *Machine) IntArgument(from, i int) int { return ToInt(m.FloatArgument(from, i)) }
 
-// OptionalInt is an argument that may be nil or missing.
+// OptionalInt returns argument i as an integer, or defaultValue if the argument is nil or missing.
 func (m *Machine) OptionalInt(from, i, defaultValue int) int {
 	if m.Result(from, i).Kind == KindNil {
 		return defaultValue
@@ -168,7 +169,7 @@ func (m *Machine) OptionalInt(from, i, defaultValue int) int {
 	return m.IntArgument(from, i)
 }
 
-// StringArgument is a string, or a number as one.
+// StringArgument returns argument i as a string. It converts a number, and raises an error for any other type.
 func (m *Machine) StringArgument(from, i int) []byte {
 	switch v := m.Result(from, i); v.Kind {
 	case KindString:
@@ -188,5 +189,5 @@ func (m *Machine) tableArgument(from, i int) Value {
 	return v
 }
 
-// Give replaces the arguments with results.
+// Give sets a builtin's return values: it replaces the arguments in Stack[from:] with results.
 func (m *Machine) Give(from int, results ...Value) { m.Stack = append(m.Stack[:from], results...) }

@@ -10,89 +10,89 @@ import (
 // DefaultMemory is how much memory a run may use if Machine.MaxMemory is 0, in bytes.
 const DefaultMemory = 64 << 20
 
-// Machine runs scripts, one at a time. One goroutine uses it. It keeps its memory for the next run. The zero
-// value is ready.
+// Machine runs scripts, one at a time, and reuses its memory between runs. It is not safe for concurrent use. The
+// zero value is ready to use.
 type Machine struct {
-	MaxMemory int // bytes of strings, tables and functions; 0: DefaultMemory
+	MaxMemory int // limit in bytes for strings, tables and functions; 0 means DefaultMemory
 
 	host  Host
-	steps int // left before the host is asked
-	calls int // of commands
+	steps int // steps left before the next call of Host.Continue
+	calls int // number of commands executed in this run
 	timed time.Time
-	Room  int // bytes left
+	Room  int // remaining memory budget, in bytes
 
-	Text     []byte  // all strings
-	Tables   []Table // the first used ones are in use
+	Text     []byte  // the bytes of all strings
+	Tables   []Table // only Tables[:used] are in use
 	used     int
 	Closures []Closure // functions that the script has made
-	Cells    []Value   // variables that several functions use
+	Cells    []Value   // local variables that closures capture
 
-	// The current function: its variables, those of the functions around it, and its additional arguments.
+	// The running function's locals, upvalues and variable arguments.
 	frame   []Value
 	Up      []uint32
 	varargs []Value
 
 	Stack  []Value // arguments and results
-	locals []Value // free for the variables of called functions; part of chunks[chunk]
+	locals []Value // unused tail of chunks[chunk], from which call frames are allocated
 	chunks [][]Value
 	chunk  int
-	depth  int        // of calls
-	nested int        // of calls by the libraries
-	At     *errorSite // of the last call; nil: a function of the libraries made it
+	depth  int        // call depth, weighted by Function.weight
+	nested int        // depth of nested CallBack and protectedCall calls
+	At     *errorSite // site of the latest call; nil if a builtin made the call
 
-	running uint64 // the last function of the libraries that was called
+	running uint64 // index in Libraries.Functions of the builtin called last
 
-	moving []node // for table.resize
-	buffer []byte // see borrow
+	moving []node // scratch space for resizeTable
+	buffer []byte // see Borrow
 	args   [][]byte
-	digits []byte     // of numbers in args
-	output []byte     // of redis.call
+	digits []byte     // backing buffer for the formatted numbers in args
+	output []byte     // reply buffer for redis.call
 	proto  uint8      // version of RESP that redis.call reads
-	random *rand.Rand // after math.randomseed
+	random *rand.Rand // set by math.randomseed; nil until then
 
-	addressBase uint64 // see addressOf; 0: not drawn yet in this run
+	addressBase uint64 // see addressOf; 0 until first used in a run
 
 	settings any  // see Settings
-	instance *any // the settings for the next library function; nil: the global ones
+	instance *any // settings for the next library call; nil selects the settings field
 
 	grown int // bytes allocated for tables in all runs: the next run reuses them
 }
 
 type Closure struct {
 	*Function
-	Up []uint32 // cells
+	Up []uint32 // upvalues, as indexes into Machine.Cells
 }
 
-// How much memory functions and variables count, in bytes.
+// The memory charged for a closure and for a captured variable, in bytes.
 const (
 	ClosureBytes = 64
 	cellBytes    = 16
 )
 
-// Limits of recursion: of functions of the script, and of those that the libraries call or that the structure
-// of a table needs.
+// Recursion limits. maxCalls applies to calls of Lua functions. MaxNested applies to recursion in the libraries:
+// callbacks, pattern matching and nested MessagePack input.
 const (
 	maxCalls  = 20_000
 	MaxNested = 200
 )
 
-// MaxStack is how many values a function of the libraries can receive or return.
+// MaxStack is how many values a library function can receive or return.
 const MaxStack = 8000
 
 // maxRetainedBytes is how much memory a machine keeps for the next run.
 const maxRetainedBytes = 1 << 20
 
-// scriptError is the panic for an error that a script can catch.
+// scriptError is the panic value for an error that a script can catch with pcall.
 type scriptError struct{ Value }
 
-// fatalError is the panic for an error that it cannot catch: ErrStopped or ErrMemory.
+// fatalError is the panic value for an error that a script cannot catch: ErrStopped or ErrMemory.
 type fatalError struct{ error }
 
 // Stop ends the run with ErrStopped.
 func Stop() { panic(fatalError{ErrStopped}) }
 
-// Work takes steps: about one for each turn of a loop, each call, and each dozen bytes or values that a
-// function of the libraries reads.
+// Work charges steps to the run's step budget, and asks the host for more when the budget is exhausted. A step is
+// roughly one loop iteration, one call, or a dozen bytes or values read by a library function.
 func (m *Machine) Work(steps int) {
 	m.steps -= steps
 	if m.steps < 0 {
@@ -110,14 +110,14 @@ func (m *Machine) refillStepBudget() {
 	}
 }
 
-// A script with few steps may run long commands, such as searching a list of a million. So the time for every
-// timedCalls commands also counts as steps.
+// A script can use few steps but run slow commands, such as searching a list of a million elements. So after every
+// timedCalls commands, the elapsed time is charged too, at one step per stepTime.
 const (
 	timedCalls = 8
 	stepTime   = 20 * time.Nanosecond
 )
 
-// chargeCommandTime takes steps for the time of commands.
+// chargeCommandTime counts a command, and periodically charges the elapsed time to the step budget.
 func (m *Machine) chargeCommandTime() {
 	m.calls++
 	if m.calls%timedCalls > 0 {
@@ -130,7 +130,7 @@ func (m *Machine) chargeCommandTime() {
 	m.timed = now
 }
 
-// Take uses memory.
+// Take charges bytes to the run's memory budget, and aborts the run with ErrMemory if the budget is exceeded.
 func (m *Machine) Take(bytes int) {
 	m.Room -= bytes
 	if m.Room < 0 {
@@ -151,7 +151,7 @@ func (m *Machine) NewString(s []byte) Value {
 	return m.Finish(begin)
 }
 
-// Finish makes a string of everything written since the text had length begin.
+// Finish returns the bytes written to Text since offset begin as a string value.
 func (m *Machine) Finish(begin int) Value { return StringAt(begin, len(m.Text)) }
 
 func (m *Machine) NewCell(v Value) Value {
@@ -160,7 +160,7 @@ func (m *Machine) NewCell(v Value) Value {
 	return Value{kindCell, uint64(len(m.Cells) - 1)}
 }
 
-// popFirstResult returns the first value on the stack from that height on, or nil, and removes all of them.
+// popFirstResult pops all of Stack[at:] and returns the first value, or Lua's nil if there is none.
 func (m *Machine) popFirstResult(at int) Value {
 	if len(m.Stack) == at {
 		return Value{}
@@ -170,7 +170,7 @@ func (m *Machine) popFirstResult(at int) Value {
 	return v
 }
 
-// Result returns a value of the stack, or nil if there are fewer.
+// Result returns Stack[from+i], which is an argument or a result. It returns Lua's nil past the top of the stack.
 func (m *Machine) Result(from, i int) Value {
 	if from+i < len(m.Stack) {
 		return m.Stack[from+i]
@@ -178,7 +178,7 @@ func (m *Machine) Result(from, i int) Value {
 	return Value{}
 }
 
-// call calls a function. Its arguments are the stack from that height on, and its results replace them.
+// call calls f with the arguments in Stack[from:], and replaces them with the results.
 func (m *Machine) call(f Value, from int) {
 	if f.Kind != KindFunction {
 		f = m.resolveCallMetamethod(f, from)
@@ -191,7 +191,7 @@ func (m *Machine) call(f Value, from int) {
 	}
 }
 
-// resolveCallMetamethod returns the function that is called for a value. The value becomes its first argument.
+// resolveCallMetamethod returns the __call metamethod of v, and inserts v as the first argument.
 func (m *Machine) resolveCallMetamethod(v Value, from int) Value {
 	f := m.metamethod(v, "__call")
 	if f.Kind != KindFunction {
@@ -203,7 +203,7 @@ func (m *Machine) resolveCallMetamethod(v Value, from int) Value {
 	return f
 }
 
-// callClosure runs a function of the script.
+// callClosure runs a Lua function in a new call frame.
 func (m *Machine) callClosure(c *Closure, from int) {
 	m.Work(1)
 	f := c.Function
@@ -211,7 +211,7 @@ func (m *Machine) callClosure(c *Closure, from int) {
 	if m.depth > maxCalls {
 		m.Fail(m.At, "stack overflow")
 	}
-	if len(m.Stack)*valueBytes > m.Room { // each call in progress may have many arguments there
+	if len(m.Stack)*valueBytes > m.Room { // each active call may hold many arguments on the stack
 		OutOfMemory()
 	}
 	frame, up, dots, locals, chunk := m.frame, m.Up, m.varargs, m.locals, m.chunk
@@ -242,7 +242,8 @@ func (m *Machine) callClosure(c *Closure, from int) {
 	m.depth -= f.weight
 }
 
-// initArgTable makes the table arg, for a function that has the parameter ... and does not use it otherwise.
+// initArgTable initializes the implicit local "arg" of a vararg function. It is a table of the varargs, or nil if
+// the function's body uses "...".
 func (m *Machine) initArgTable(f *Function) {
 	arg := Value{}
 	if f.needsArg {
@@ -254,7 +255,7 @@ func (m *Machine) initArgTable(f *Function) {
 	compileInitLocal(f.arg)(m, arg)
 }
 
-// growLocals continues in the next, larger chunk of memory for variables.
+// growLocals switches to the next chunk of memory for call frames, which has at least need slots.
 func (m *Machine) growLocals(need int) {
 	m.chunk++
 	if m.chunk >= len(m.chunks) {
@@ -267,7 +268,7 @@ func (m *Machine) growLocals(need int) {
 	m.locals = m.chunks[m.chunk]
 }
 
-// CallBack calls a function for one of the libraries, and returns its first result.
+// CallBack calls f from Go code, such as a library function, and returns the first result.
 func (m *Machine) CallBack(f Value, args ...Value) Value {
 	at, running, from := m.At, m.running, len(m.Stack)
 	m.Stack = append(m.Stack, args...)
@@ -278,7 +279,7 @@ func (m *Machine) CallBack(f Value, args ...Value) Value {
 	return m.popFirstResult(from)
 }
 
-// enterNestedCall limits how deep libraries may call functions that call libraries.
+// enterNestedCall counts a call made from Go code, and raises an error if such calls nest deeper than MaxNested.
 func (m *Machine) enterNestedCall() {
 	m.At = nil
 	m.nested++
@@ -308,7 +309,7 @@ func (m *Machine) protectedCall(f Value, from int) (err Value, failed bool) {
 	return Value{}, false
 }
 
-// Fail throws an error with the place where it happened.
+// Fail raises a Lua error. If at is not nil, the message starts with its source position.
 func (m *Machine) Fail(at *errorSite, format string, args ...any) {
 	m.At = at
 	message := fmt.Sprintf(format, args...)
@@ -326,7 +327,8 @@ func (m *Machine) failOperandType(at *errorSite, operation string, v Value) {
 	m.Fail(at, "attempt to %s a %s value", operation, v.TypeName())
 }
 
-// Borrow returns a buffer for text that is built while other strings are made.
+// Borrow returns a scratch buffer, for building a string while other strings are appended to Text. GiveBack
+// releases the buffer for reuse.
 func (m *Machine) Borrow() []byte {
 	b := m.buffer[:0]
 	m.buffer = nil

@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 )
 
-// fixNaNSign is what was computed of x and y. If it is not a number, it has the sign that it has in C,
-// because scripts see it: that of the argument that is none, or else a minus.
+// fixNaNSign returns f, the result of an operation on x and y. Scripts can see the sign of a NaN, so the sign must
+// match C's: a NaN operand is propagated, and a new NaN is negative.
 func fixNaNSign(f, x, y float64) float64 {
 	switch {
 	case f == f:
@@ -27,7 +27,7 @@ func MathLibrary() Library {
 			m.Give(from, Number(fixNaNSign(f(x), x, 0)))
 		}}
 	}
-	// Some give a NaN without a sign.
+	// plus wraps a function whose domain error must be a positive NaN.
 	plus := func(name string, f func(float64) float64) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)
@@ -46,7 +46,7 @@ func MathLibrary() Library {
 			m.Give(from, Number(fixNaNSign(f(x, y), x, y)))
 		}}
 	}
-	// best is the largest or the smallest of its arguments.
+	// best builds math.max or math.min.
 	best := func(name string, better func(x, y float64) bool) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)

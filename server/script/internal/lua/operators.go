@@ -10,7 +10,7 @@ import (
 
 const errReadOnly = "Attempt to modify a readonly table"
 
-// rawField is the value under a name, nil if there is none.
+// rawField returns t[name] without consulting the metatable, or nil if the key is absent.
 func (m *Machine) rawField(t *Table, name string) Value {
 	if len(t.nodes) == 0 {
 		return Value{}
@@ -39,10 +39,10 @@ func (m *Machine) metamethod(v Value, event string) Value {
 	return Value{}
 }
 
-// maxChain bounds how far __index leads from table to table.
+// maxChain limits the length of an __index or __newindex chain.
 const maxChain = 100
 
-// Index is o[k].
+// Index evaluates o[k], honouring __index.
 func (m *Machine) Index(o, k Value, at *errorSite) Value {
 	for range maxChain {
 		var handler Value
@@ -71,7 +71,7 @@ func (m *Machine) Index(o, k Value, at *errorSite) Value {
 	return Value{}
 }
 
-// setIndex is o[k] = v.
+// setIndex performs o[k] = v, honouring __newindex.
 func (m *Machine) setIndex(o, k, v Value, at *errorSite) {
 	for range maxChain {
 		var handler Value
@@ -109,7 +109,7 @@ func (m *Machine) setIndex(o, k, v Value, at *errorSite) {
 	m.Fail(at, "loop in settable")
 }
 
-// SetNew stores a value in a table without asking its metatable.
+// SetNew is a raw set: it stores o[k] = v without consulting the metatable. A nil or NaN key raises an error.
 func (m *Machine) SetNew(o, k, v Value, at *errorSite) {
 	if k.Kind == KindNil {
 		m.Fail(at, "table index is nil")
@@ -120,8 +120,8 @@ func (m *Machine) SetNew(o, k, v Value, at *errorSite) {
 	m.Set(&m.Tables[o.Bits], k, v)
 }
 
-// flushListItems appends the stack from a height on to a list that has n items, and returns how
-// many it has then.
+// flushListItems moves Stack[from:] into the array part of table o, after the first n items. It returns the new
+// number of items.
 func (m *Machine) flushListItems(o Value, n, from int) int {
 	items, t := m.Stack[from:], &m.Tables[o.Bits]
 	if n+len(items) > len(t.list) {
@@ -132,7 +132,7 @@ func (m *Machine) flushListItems(o Value, n, from int) int {
 	return n + len(items)
 }
 
-// toNumber is the number that a value is or, if it is a string, reads as.
+// toNumber converts a number or a numeric string to a float64.
 func (m *Machine) toNumber(v Value) (f float64, ok bool) {
 	switch v.Kind {
 	case KindNumber:
@@ -143,7 +143,7 @@ func (m *Machine) toNumber(v Value) (f float64, ok bool) {
 	return 0, false
 }
 
-// arithmeticSlowPath is an operation on values that are not both numbers, or a rare one.
+// arithmeticSlowPath handles the operators % and ^, and operands that need string coercion or a metamethod.
 func (m *Machine) arithmeticSlowPath(op syntax.Token, x, y Value, px, py *errorSite, event string) Value {
 	a, okA := m.toNumber(x)
 	b, okB := m.toNumber(y)
@@ -166,8 +166,8 @@ func (m *Machine) arithmeticSlowPath(op syntax.Token, x, y Value, px, py *errorS
 	return Value{}
 }
 
-// power is x to the y. Whole exponents are computed with twice the digits, so that the
-// result is rounded once: math.Pow is off in the last digit now and then.
+// power returns x raised to y. For integer exponents up to ±1024 it uses double-double arithmetic, so that the
+// result is rounded only once. math.Pow is sometimes off in the last digit.
 func power(x, y float64) float64 {
 	if y != math.Trunc(y) || math.Abs(y) > 1024 || x == 0 || math.IsInf(x, 0) || math.IsNaN(x) {
 		return math.Pow(x, y)
@@ -190,7 +190,7 @@ func power(x, y float64) float64 {
 	return high + low
 }
 
-// multiplyDoubleDouble multiplies two numbers, each the sum of a large and a small part.
+// multiplyDoubleDouble returns (a+a2) × (b+b2). Each operand and the result are the sum of a high and a low part.
 func multiplyDoubleDouble(a, a2, b, b2 float64) (high, low float64) {
 	p := a * b
 	e := math.FMA(a, b, -p) + (a*b2 + a2*b)
@@ -198,7 +198,7 @@ func multiplyDoubleDouble(a, a2, b, b2 float64) (high, low float64) {
 	return high, e - (high - p)
 }
 
-// equalWithMetamethod is a == b.
+// equalWithMetamethod evaluates a == b, honouring __eq.
 func (m *Machine) equalWithMetamethod(a, b Value) bool {
 	if a.Kind != KindTable || b.Kind != KindTable || a.Bits == b.Bits {
 		return m.Equal(a, b)
@@ -249,7 +249,7 @@ func (m *Machine) lessEqual(a, b Value, at *errorSite) bool {
 	return false
 }
 
-// comparisonMetamethod is the metamethod that two values compare by: they must have the same.
+// comparisonMetamethod returns the metamethod for event if a and b are tables that share it, and nil otherwise.
 func (m *Machine) comparisonMetamethod(a, b Value, event string) Value {
 	if a.Kind == KindTable && b.Kind == KindTable {
 		if f := m.metamethod(a, event); f.Kind != KindNil && m.Equal(f, m.metamethod(b, event)) {
@@ -267,10 +267,9 @@ func (m *Machine) failComparison(a, b Value, at *errorSite) {
 	}
 }
 
-// isStringOrNumber says whether a value can be joined to a string.
 func isStringOrNumber(v Value) bool { return v.Kind == KindString || v.Kind == KindNumber }
 
-// Write appends to the string at hand, which finish ends.
+// Write appends s to the string that is being built in Text. Finish completes the string.
 func (m *Machine) Write(s []byte) {
 	m.Take(len(s))
 	m.Text = append(m.Text, s...)
@@ -292,7 +291,7 @@ func (m *Machine) writeNumber(f float64) {
 	m.Take(len(m.Text) - before)
 }
 
-// writeValue writes a string, or a number as one.
+// writeValue appends a string or a formatted number to Text.
 func (m *Machine) writeValue(v Value) {
 	if v.Kind == KindNumber {
 		m.writeNumber(v.Float())
@@ -301,7 +300,7 @@ func (m *Machine) writeValue(v Value) {
 	}
 }
 
-// concat joins the values of the stack from a height on, which it drops.
+// concat pops the values in Stack[from:] and returns their concatenation.
 func (m *Machine) concat(from int, sites []*errorSite) Value {
 	parts := m.Stack[from:]
 	all := true
@@ -316,7 +315,7 @@ func (m *Machine) concat(from int, sites []*errorSite) Value {
 		m.Stack = m.Stack[:from]
 		return m.Finish(begin)
 	}
-	// From the right, two at a time: one of them may have a metatable.
+	// An operand may have a __concat metamethod, so concatenate pairwise, from right to left.
 	joined := parts[len(parts)-1]
 	for i := len(parts) - 2; i >= 0; i-- {
 		joined = m.concatPair(m.Stack[from+i], joined, sites[i], sites[i+1])
@@ -345,7 +344,7 @@ func (m *Machine) concatPair(a, b Value, pa, pb *errorSite) Value {
 	return Value{}
 }
 
-// ToText is the string that tostring makes of a value.
+// ToText converts v to a string, as Lua's tostring does.
 func (m *Machine) ToText(v Value) Value {
 	if f := m.metamethod(v, "__tostring"); f.Kind != KindNil {
 		return m.CallBack(f, v)
@@ -371,8 +370,8 @@ func (m *Machine) ToText(v Value) Value {
 }
 
 // addressOf returns the address that tostring shows for a table or function: 12 hex digits, aligned to 16 bytes.
-// Each run draws a new base, because in Redis tostring({}) differs between runs, so a script can use the text as
-// the member of a sliding log, or as a seed.
+// Each run picks a random base address. In Redis, tostring({}) differs between runs, and a script may rely on that
+// for a unique member of a sliding log, or for a seed.
 func (m *Machine) addressOf(v Value) uint64 {
 	if m.addressBase == 0 {
 		m.addressBase = 1<<46 + rand.Uint64N(1<<42)*16

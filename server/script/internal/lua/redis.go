@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// Version is the version of Redis that scripts are told.
+// Version is the Redis version reported to scripts.
 const (
 	Version       = "7.4.0"
 	versionNumber = 0x070400
@@ -56,7 +56,7 @@ func redisLibrary() Library {
 				m.proto = uint8(version)
 				m.Give(from)
 			}},
-			{"set_repl", func(m *Machine, from int) { m.Give(from) }}, // all that is written is replicated
+			{"set_repl", func(m *Machine, from int) { m.Give(from) }}, // a no-op: every write is replicated
 			{"replicate_commands", func(m *Machine, from int) { m.Give(from, Value{Kind: KindTrue}) }},
 			{"breakpoint", func(m *Machine, from int) { m.Give(from, Value{Kind: KindFalse}) }},
 			{"debug", func(m *Machine, from int) { m.Give(from) }},
@@ -82,21 +82,22 @@ func redisLibrary() Library {
 	}
 }
 
-// formatErrorReply is the line of redis.error_reply. Since Redis 7 the first word is the error's code, and a single word is
-// a message with the code ERR.
+// formatErrorReply builds the error text for redis.error_reply. Since Redis 7, the first word is the error code. If
+// text has only one word, that word is the message and the code is ERR.
 func formatErrorReply(text string) string {
 	code, message, found := strings.Cut(strings.TrimPrefix(text, "-"), " ")
 	switch {
 	case found:
 	case code == "SETTINGS_KEY_NOT_FOUND", code == "UNKNOWN_CLIENT", strings.HasPrefix(code, "OVERWEIGHT:"):
-		return code // bottleneck 2.19.5 recovers from expired keys only if it gets its errors as from Redis 6
+		return code // the library bottleneck 2.19.5 needs these errors in Redis 6's format to recover from expired keys
 	default:
 		code, message = "ERR", code
 	}
 	return code + " " + strings.Trim(message, "\r\n")
 }
 
-// isCommandPermitted asks the host whether the script's user may run the command on the stack. A host without users permits all.
+// isCommandPermitted asks the host whether the script's user may run the command on the stack. A host without a
+// Permits method allows every command.
 func isCommandPermitted(m *Machine, from int) bool {
 	host, ok := m.host.(interface {
 		Permits(args [][]byte) (permitted, valid bool)
@@ -116,7 +117,7 @@ func isCommandPermitted(m *Machine, from int) bool {
 	return permitted
 }
 
-// maxLogBytes is the most bytes of a line in the log.
+// maxLogBytes is the length at which a redis.log message is truncated.
 const maxLogBytes = 16 << 10
 
 func redisLog(m *Machine, from int) {
@@ -150,7 +151,6 @@ func redisLog(m *Machine, from int) {
 	m.Give(from)
 }
 
-// newSingleFieldTable is a table with one field.
 func (m *Machine) newSingleFieldTable(name string, v Value) Value {
 	t := m.NewTable(0, 1)
 	m.Set(&m.Tables[t.Bits], m.NewString([]byte(name)), v)
@@ -164,7 +164,7 @@ func (m *Machine) newErrorTable(line string) Value {
 // raiseRedisError throws an error as redis.call does: as a table.
 func (m *Machine) raiseRedisError(line string) { panic(scriptError{m.newErrorTable(line)}) }
 
-// resolveAndRunCommand is redis.call, or redis.pcall, of a command whose name is not known before.
+// resolveAndRunCommand implements redis.call and redis.pcall when the command was not resolved at compile time.
 func (m *Machine) resolveAndRunCommand(from int, raise bool) {
 	cmd := int32(-1)
 	if v := m.Result(from, 0); v.Kind == KindString {
@@ -173,8 +173,8 @@ func (m *Machine) resolveAndRunCommand(from int, raise bool) {
 	m.runCommand(cmd, from, raise)
 }
 
-// runCommand runs a command, whose words are the stack from a height on, and leaves its
-// reply there.
+// runCommand runs the command whose name and args are in Stack[from:], and replaces them with the reply. If raise
+// is set, an error reply is raised as a Lua error.
 func (m *Machine) runCommand(cmd int32, from int, raise bool) {
 	m.args, m.digits = m.args[:0], m.digits[:0]
 	errText := ""
@@ -187,7 +187,7 @@ func (m *Machine) runCommand(cmd int32, from int, raise bool) {
 			m.args = append(m.args, m.Bytes(v))
 		case KindNumber:
 			if i > 0 && v == m.Stack[from+i-1] && errText == "" {
-				m.args = append(m.args, m.args[i-1]) // limiters push a time once for each unit
+				m.args = append(m.args, m.args[i-1]) // format a repeated number once: limiters pass the same timestamp for each unit
 				continue
 			}
 			begin := len(m.digits)
@@ -212,7 +212,7 @@ func (m *Machine) runCommand(cmd int32, from int, raise bool) {
 	for _, a := range m.args {
 		bytes += len(a)
 	}
-	if bytes/2 > m.MaxMemory { // one string may be passed many times
+	if bytes/2 > m.MaxMemory { // args can exceed the memory limit by repeating one string
 		OutOfMemory()
 	}
 	m.Work(8 + len(m.args) + bytes>>4)
@@ -231,13 +231,13 @@ func (m *Machine) runCommand(cmd int32, from int, raise bool) {
 	m.Stack = append(m.Stack, v)
 }
 
-// replyReader makes values of a reply, which is well formed.
+// replyReader converts a RESP reply to Lua values. It assumes that the reply is well formed.
 type replyReader struct {
 	m    *Machine
 	rest []byte
 }
 
-// readLine is the rest of a line.
+// readLine consumes the rest of the line, and returns it without the CRLF.
 func (r *replyReader) readLine() []byte {
 	i := bytes.IndexByte(r.rest, '\r')
 	line := r.rest[:i]
@@ -245,7 +245,7 @@ func (r *replyReader) readLine() []byte {
 	return line
 }
 
-// readInt is the number in the rest of a line.
+// readInt consumes the rest of the line, and parses it as an integer.
 func (r *replyReader) readInt() int64 {
 	line, i := r.rest, 0
 	n, negative := int64(0), line[0] == '-'
@@ -285,7 +285,7 @@ func (r *replyReader) readValue() Value {
 	case '+':
 		return m.newSingleFieldTable("ok", m.NewString(r.readLine()))
 	case '-':
-		// The second field says that the error is counted already.
+		// ignore_error_stats_update marks the error as already counted in the error stats.
 		t := m.NewTable(0, 2)
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("err")), m.NewString(r.readLine()))
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("ignore_error_stats_update")), Value{Kind: KindTrue})
@@ -321,17 +321,17 @@ func (r *replyReader) readValue() Value {
 		return Boolean(r.readLine()[0] == 't')
 	case ',':
 		f, err := strconv.ParseFloat(string(r.readLine()), 64)
-		_ = err // a double of our own
+		_ = err // the server formatted this double itself, so it is valid
 		return m.newSingleFieldTable("double", Number(f))
 	case '(':
 		return m.newSingleFieldTable("big_number", m.NewString(r.readLine()))
 	}
-	r.readLine() // '_'
+	r.readLine() // '_', the RESP3 null
 	return Value{}
 }
 
-// unknownCommandError returns the error for a command that stint lacks. It names one that Redis has, so that the node of the
-// client can log it. For any other name, the text is that of Redis.
+// unknownCommandError returns the error for a command that stint lacks. If Redis has the command, the error
+// includes its name, so that the node serving the client can log it. Otherwise the error is identical to Redis's.
 func unknownCommandError(name []byte) string {
 	const text, maxName = "ERR Unknown Redis command called from script", 32
 	lower := strings.ToLower(string(name[:min(len(name), maxName)]))

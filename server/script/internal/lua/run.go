@@ -6,9 +6,9 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Run runs a script and writes its reply: the value it returns, or its error. The error
-// is ErrStopped or ErrMemory; then nothing was written, and what the script has done
-// should be undone.
+// Run runs a script, and writes the script's return value or uncaught Lua error to w as a reply. Run itself fails
+// only with ErrStopped or ErrMemory. In that case it writes no reply, and the caller should roll back the script's
+// writes.
 func (m *Machine) Run(s *Script, keys, args [][]byte, host Host, w *resp.Writer) (err error) {
 	m.reset(s, host)
 	before := len(w.B)
@@ -37,7 +37,7 @@ func (m *Machine) Run(s *Script, keys, args [][]byte, host Host, w *resp.Writer)
 	return nil
 }
 
-// reset makes the machine as new.
+// reset clears the state of the previous run, and prepares the machine to run s.
 func (m *Machine) reset(s *Script, host Host) {
 	if m.MaxMemory <= 0 {
 		m.MaxMemory = DefaultMemory
@@ -49,7 +49,7 @@ func (m *Machine) reset(s *Script, host Host) {
 	}
 	m.host, m.steps, m.calls, m.Room = host, 0, 0, m.MaxMemory
 	m.Text, m.used = append(m.Text[:len(Libraries.text)], s.consts...), len(Libraries.tables)
-	clear(m.Closures) // they keep the code of other scripts alive
+	clear(m.Closures) // stale closures would keep the code of earlier scripts alive
 	m.Closures, m.Cells, m.Stack = m.Closures[:0], m.Cells[:0], m.Stack[:0]
 	m.frame, m.Up, m.varargs, m.locals, m.chunk = nil, nil, nil, m.chunks[0], 0
 	m.depth, m.nested, m.At, m.proto, m.random = 0, 0, nil, resp.RESP2, nil
@@ -57,10 +57,11 @@ func (m *Machine) reset(s *Script, host Host) {
 	m.addressBase = 0
 }
 
-// usedMemory is how many bytes the run has taken.
+// usedMemory returns the bytes charged to the current run.
 func (m *Machine) usedMemory() int { return m.MaxMemory - m.Room }
 
-// addStringTable makes KEYS, and then ARGV: their numbers follow those of the libraries.
+// addStringTable creates a table of the given strings. Run must create KEYS first and ARGV second, because SetUp
+// assigned them the two table indexes after the libraries' tables.
 func (m *Machine) addStringTable(list [][]byte) {
 	t := m.NewTable(len(list), 0)
 	for i, s := range list {
@@ -68,7 +69,7 @@ func (m *Machine) addStringTable(list [][]byte) {
 	}
 }
 
-// formatUncaughtError is the line of an error that the script did not catch.
+// formatUncaughtError returns the text of the error reply for an error that the script did not catch.
 func (m *Machine) formatUncaughtError(s *Script, err Value) string {
 	line := ""
 	switch err.Kind {
@@ -123,7 +124,7 @@ func (m *Machine) writeReply(w *resp.Writer, v Value, depth int) {
 	}
 }
 
-// writeTableReply writes a table: a list, or what one of some fields says that it is.
+// writeTableReply writes a table as an array, unless a field such as err, ok or map selects another reply type.
 func (m *Machine) writeTableReply(w *resp.Writer, o Value, depth int) {
 	t := &m.Tables[o.Bits]
 	if len(t.nodes) > 0 && m.tryWriteTypedReply(w, t, depth) {

@@ -14,19 +14,19 @@ import (
 
 // A Host runs the commands of a script.
 type Host interface {
-	// Resolve returns the number of the command called name, or below 0 if there is none.
+	// Resolve returns the ID of the named command, or a negative number if the command is unknown.
 	Resolve(name []byte) int32
 	// Call runs a command and appends its reply, in the given version of RESP. It does not keep the
 	// arguments.
 	Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte
-	// Continue is called when a script has taken its steps. It returns how many more it may take. With 0 or
-	// less, the run ends with ErrStopped.
+	// Continue is called when a script has exhausted its step budget, and returns the number of additional steps to
+	// allow. A result of 0 or less ends the run with ErrStopped.
 	Continue() int
 	// Log receives what redis.log writes. level is 0 (debug) to 3 (warning).
 	Log(level int, text []byte)
 }
 
-// Errors of Run. A script cannot catch them, and everything that it wrote should be undone.
+// Errors returned by Run. A script cannot catch them, and the caller should roll back the script's writes.
 var (
 	// ErrStopped: the host did not let the script go on.
 	ErrStopped = errors.New("the script was stopped")
@@ -37,32 +37,32 @@ var (
 // Script is a compiled script. Any number of machines may run it at once.
 type Script struct {
 	main   *Function
-	consts []byte // texts of the constants, with which the machine's buffer begins
+	consts []byte // string constants, copied into Machine.Text after the libraries' strings
 	sha    string
 
-	// Flags are the words of its first line: #!lua flags=no-writes,…
+	// Flags lists the flags in the script's shebang line, as in "#!lua flags=no-writes".
 	Flags []string
 
-	// Bytes is an upper bound of its memory.
+	// Bytes is an upper bound on the memory of the compiled script.
 	Bytes int
 }
 
 // SHA is the script's name for EVALSHA: 40 hexadecimal digits.
 func (s *Script) SHA() string { return s.sha }
 
-// SHA returns the name of a script with that text.
+// SHA returns the hexadecimal SHA-1 digest of source, which identifies the script in EVALSHA.
 func SHA(source []byte) string {
 	sum := sha1.Sum(source)
 	return hex.EncodeToString(sum[:])
 }
 
-// compileError is an error in Redis's words.
+// compileError is an error from compiling a script, worded in Redis's style.
 type compileError string
 
 func (s compileError) Error() string { return string(s) }
 
-// Compile compiles the text of a script. resolve finds the numbers of commands, as a Host's Resolve does. The
-// error is the sentence to reply, without its first word.
+// Compile compiles a script. resolve maps command names to IDs, like Host.Resolve. An error's text is meant for the
+// client, and lacks only the ERR prefix.
 func Compile(source []byte, resolve func(name []byte) int32) (*Script, error) {
 	s := &Script{sha: SHA(source)}
 	text, err := s.parseShebang(string(source))

@@ -134,7 +134,7 @@ func (c *compiler) compileLocal(s syntax.LocalStat) Statement {
 		x, set := c.compileExpr(s.Exprs[0]), compileInitLocal(v)
 		switch _, isFunction := s.Exprs[0].(*syntax.FunctionExpr); {
 		case isFunction && v.Captured:
-			// A local function may call itself: the variable must be there when it is bound.
+			// A local function may call itself, so its variable's cell must exist before the closure is created.
 			again := compileStoreLocal(v)
 			return func(m *Machine) Signal {
 				set(m, Value{})
@@ -167,8 +167,8 @@ func (c *compiler) compileLocal(s syntax.LocalStat) Statement {
 	}
 }
 
-// compileAssignment compiles an assignment. What is to be changed is looked up first, from left to
-// right, then the values are, and then it is changed from right to left.
+// compileAssignment compiles an assignment. The targets' tables and keys are evaluated first, from left to right,
+// followed by the values. The values are then stored from right to left.
 func (c *compiler) compileAssignment(s syntax.AssignStat) Statement {
 	if len(s.To) == 1 && len(s.Exprs) == 1 {
 		x := c.compileExpr(s.Exprs[0])
@@ -185,9 +185,9 @@ func (c *compiler) compileAssignment(s syntax.AssignStat) Statement {
 		return func(m *Machine) Signal { set(m, x(m)); return GoOn }
 	}
 	type target struct {
-		of, key expression // of a table
+		of, key expression // table and key, if the target is a table field
 		at      *errorSite
-		set     setter // else
+		set     setter // non-nil if the target is a variable
 	}
 	targets := make([]target, len(s.To))
 	for i, to := range s.To {
@@ -237,7 +237,7 @@ func (c *compiler) compileSetter(to any, line int) setter {
 	return func(m *Machine, _ Value) { m.Fail(at, errReadOnly) }
 }
 
-// compileNumericFor compiles for i = from, to, step.
+// compileNumericFor compiles "for i = from, to, step".
 func (c *compiler) compileNumericFor(s syntax.CountStat) Statement {
 	from, to := c.compileExpr(s.From), c.compileExpr(s.To)
 	step := func(*Machine) Value { return Number(1) }
@@ -261,7 +261,7 @@ func (c *compiler) compileNumericFor(s syntax.CountStat) Statement {
 		if !ok {
 			m.Fail(at, "'for' step must be a number")
 		}
-		// One step back first, as Lua does: it rounds the same.
+		// Subtract the step and add it back, as Lua does, to get the same floating-point rounding.
 		for i := first - d + d; (d > 0 && i <= last) || (!(d > 0) && last <= i); i += d {
 			m.Work(1)
 			set(m, Number(i))
@@ -275,7 +275,7 @@ func (c *compiler) compileNumericFor(s syntax.CountStat) Statement {
 	}
 }
 
-// compileGenericFor compiles for k, v in f, state, first.
+// compileGenericFor compiles "for k, v in f, state, control".
 func (c *compiler) compileGenericFor(s syntax.EachStat) Statement {
 	push, body, at := c.compileExprList(s.Exprs), c.compileBlock(s.Body), c.newErrorSite(s.Line, nil)
 	set := make([]setter, len(s.Vars))
@@ -291,7 +291,7 @@ func (c *compiler) compileGenericFor(s syntax.EachStat) Statement {
 		for cursor := 0; ; {
 			m.Work(1)
 			if quick {
-				// pairs: the place in the table spares a search for the key.
+				// Fast path for pairs: a cursor avoids looking up the previous key in each iteration.
 				var k, v Value
 				k, v, cursor = m.Tables[state.Bits].From(cursor)
 				if k.Kind == KindNil {

@@ -2,14 +2,13 @@ package lua
 
 import "math/bits"
 
-// Table is a table of Lua. Lists are in list, and everything else in nodes, a hash table whose collisions are
-// chained within it. The place of each key, and how both parts grow, decide the order of pairs and the length
-// of lists with holes. So they follow Lua 5.1: Ierusalimschy, de Figueiredo, Celes, "The Implementation of
-// Lua 5.0", section 4.
+// Table is a Lua table. list is the array part, and nodes is the hash part, which chains collisions through its own
+// nodes. Key placement and growth determine the iteration order of pairs and the length of arrays with holes, so
+// both follow Lua 5.1. See Ierusalimschy, de Figueiredo, Celes, "The Implementation of Lua 5.0", section 4.
 type Table struct {
-	list  []Value // keys 1 … len(list), some of them nil
-	nodes []node  // a power of two, or none
-	free  int     // all nodes from here on were used
+	list  []Value // values of the keys 1 … len(list); some may be nil
+	nodes []node  // length is 0 or a power of two
+	free  int     // the search for a free node continues below this index
 
 	meta     Value // metatable, or nil
 	readOnly bool
@@ -17,20 +16,20 @@ type Table struct {
 
 type node struct {
 	key, val Value // a key whose value is nil counts as missing, but keeps its place
-	next     int32 // distance to the next in the chain; 0: the last one
+	next     int32 // relative index of the next node in the collision chain; 0 ends the chain
 }
 
-// How much memory a table and its parts count, in bytes.
+// The memory charged for a table, an array element and a hash node, in bytes.
 const (
 	tableBytes = 96
 	valueBytes = 16
 	nodeBytes  = 40
 )
 
-// maxListBits limits the length of list.
+// maxListBits limits the array part of a table to 2^maxListBits elements.
 const maxListBits = 26
 
-// NewTable makes a table with room for a list and for other keys.
+// NewTable creates a table with capacity for listSize array elements and hashSize other keys.
 func (m *Machine) NewTable(listSize, hashSize int) Value {
 	m.Take(tableBytes)
 	if m.used == len(m.Tables) {
@@ -49,7 +48,7 @@ func (m *Machine) NewTable(listSize, hashSize int) Value {
 	return Value{KindTable, uint64(m.used - 1)}
 }
 
-// resizeList gives the list n places. New ones are nil.
+// resizeList sets the length of the array part to n. New elements are nil.
 func (m *Machine) resizeList(t *Table, n int) {
 	m.Take((n - len(t.list)) * valueBytes)
 	if n > cap(t.list) {
@@ -66,7 +65,7 @@ func (m *Machine) resizeList(t *Table, n int) {
 	}
 }
 
-// resizeNodes empties the nodes and makes at least n of them, a power of two.
+// resizeNodes clears the hash part and resizes it to n nodes, rounded up to a power of two.
 func (m *Machine) resizeNodes(t *Table, n int) {
 	if n > 0 {
 		n = 1 << bits.Len(uint(n-1))
@@ -82,17 +81,17 @@ func (m *Machine) resizeNodes(t *Table, n int) {
 	t.free = n
 }
 
-// hashString is the hash of a string as a key.
+// hashString hashes a string for use as a table key.
 func hashString[T string | []byte](s T) uint32 {
 	h := uint32(len(s))
-	step := len(s)>>5 + 1 // not every byte of a long string counts
+	step := len(s)>>5 + 1 // a long string is only sampled
 	for i := len(s); i >= step; i -= step {
 		h ^= h<<5 + h>>2 + uint32(s[i-1])
 	}
 	return h
 }
 
-// mainPosition returns the node where a key belongs if that is free.
+// mainPosition returns the index of the node that key hashes to.
 func (m *Machine) mainPosition(t *Table, key Value) int {
 	switch key.Kind {
 	case KindString:
@@ -110,8 +109,7 @@ func (m *Machine) mainPosition(t *Table, key Value) int {
 	return int(key.Bits % uint64((len(t.nodes)-1)|1))
 }
 
-// listIndex returns the position of a key in a list, from 1, or 0 if it is not a positive whole number that
-// fits.
+// listIndex returns key as a 1-based array index, or 0 if key is not an integer from 1 to 2^maxListBits.
 func listIndex(key Value) int {
 	if key.Kind == KindNumber {
 		if f := key.Float(); f >= 1 && f <= 1<<maxListBits {
@@ -153,7 +151,7 @@ func (m *Machine) findNode(t *Table, key Value) int {
 	}
 }
 
-// findStringNode is find for a string whose hash is known.
+// findStringNode is like findNode, for a string key with a precomputed hash.
 func (m *Machine) findStringNode(t *Table, key Value, hash uint32) int {
 	if len(t.nodes) == 0 {
 		return -1
@@ -180,7 +178,7 @@ func (m *Machine) rawGet(t *Table, key Value) Value {
 	return Value{}
 }
 
-// rawGetString is get for a string whose hash is known.
+// rawGetString is like rawGet, for a string key with a precomputed hash.
 func (m *Machine) rawGetString(t *Table, key Value, hash uint32) Value {
 	if i := m.findStringNode(t, key, hash); i >= 0 {
 		return t.nodes[i].val
@@ -188,7 +186,7 @@ func (m *Machine) rawGetString(t *Table, key Value, hash uint32) Value {
 	return Value{}
 }
 
-// Item returns the value under the whole number i.
+// Item returns t[i] without consulting the metatable.
 func (m *Machine) Item(t *Table, i int) Value {
 	if i >= 1 && i <= len(t.list) {
 		return t.list[i-1]
@@ -206,10 +204,10 @@ func (m *Machine) Set(t *Table, key, v Value) {
 		t.nodes[i].val = v
 		return
 	}
-	m.insertNewKey(t, key, v) // nil too, because it may make the table grow
+	m.insertNewKey(t, key, v) // even if v is nil, because the insertion may trigger a rehash
 }
 
-// rawSetInt stores a value under the whole number i.
+// rawSetInt stores t[i] = v without consulting the metatable.
 func (m *Machine) rawSetInt(t *Table, i int, v Value) {
 	if i >= 1 && i <= len(t.list) {
 		t.list[i-1] = v
@@ -218,7 +216,6 @@ func (m *Machine) rawSetInt(t *Table, i int, v Value) {
 	m.Set(t, Number(float64(i)), v)
 }
 
-// insertNewKey stores a new key.
 func (m *Machine) insertNewKey(t *Table, key, v Value) {
 	if len(t.nodes) == 0 {
 		m.rehash(t, key)
@@ -240,7 +237,7 @@ func (m *Machine) insertNewKey(t *Table, key, v Value) {
 		}
 		there := &t.nodes[home]
 		if other := m.mainPosition(t, there.key); other != home {
-			// The key there belongs elsewhere, so it moves to the free node.
+			// The colliding key is not in its main position, so move it to the free node.
 			before := other
 			for before+int(t.nodes[before].next) != home {
 				before += int(t.nodes[before].next)
@@ -252,7 +249,7 @@ func (m *Machine) insertNewKey(t *Table, key, v Value) {
 			}
 			*there = node{}
 		} else {
-			// It belongs here, so the new key goes to the free node, next in the chain.
+			// The colliding key is in its main position, so put the new key in the free node, next in the chain.
 			if there.next != 0 {
 				t.nodes[free].next = int32(home + int(there.next) - free)
 			}
@@ -263,11 +260,11 @@ func (m *Machine) insertNewKey(t *Table, key, v Value) {
 	t.nodes[home].key, t.nodes[home].val = key, v
 }
 
-// rehash makes room for one more key. The list gets the largest size, a power of two, of which more than half
-// would be in use. The nodes get the rest.
+// rehash resizes t to fit its keys and newKey. The size of the array part becomes the largest power of two that
+// would be more than half full. The remaining keys go to the hash part.
 func (m *Machine) rehash(t *Table, newKey Value) {
 	m.Work(len(t.list)>>3 + len(t.nodes))
-	var count [maxListBits + 1]int // whole numbers in 2^(i-1) < n ≤ 2^i
+	var count [maxListBits + 1]int // count[i] is the number of integer keys n with 2^(i-1) < n ≤ 2^i
 	total, whole := 0, 0
 	add := func(key Value) {
 		total++
@@ -302,7 +299,7 @@ func (m *Machine) rehash(t *Table, newKey Value) {
 	m.resizeTable(t, size, total-within)
 }
 
-// resizeTable gives the table a list with this many places, and room for others.
+// resizeTable resizes the array part and the hash part of t, and reinserts the displaced keys.
 func (m *Machine) resizeTable(t *Table, listSize, hashSize int) {
 	m.moving = append(m.moving[:0], t.nodes...)
 	moving := m.moving
@@ -327,7 +324,7 @@ func (m *Machine) resizeTable(t *Table, listSize, hashSize int) {
 	}
 }
 
-// tableLength returns the result of #: an n such that t[n] exists and t[n+1] does not.
+// tableLength returns the result of Lua's # operator: an n such that t[n] exists and t[n+1] does not.
 func (m *Machine) tableLength(t *Table) int {
 	high := len(t.list)
 	if high > 0 && t.list[high-1].Kind == KindNil {
@@ -350,7 +347,7 @@ func (m *Machine) tableLength(t *Table) int {
 		low = high
 		high *= 2
 		if high > 1<<31-1 {
-			// The table was built to mislead the search, so count.
+			// The table is pathological for the doubling search, so fall back to a linear scan.
 			for low = 1; m.Item(t, low).Kind != KindNil; low++ {
 				m.Work(1)
 			}
@@ -367,8 +364,8 @@ func (m *Machine) tableLength(t *Table) int {
 	return low
 }
 
-// cursorAfterKey returns the place after a key in the order of pairs, from 0. ok is false if the key does not exist.
-// The first place comes after nil.
+// cursorAfterKey returns the cursor at which Table.From resumes iterating after key. A nil key yields 0, the start
+// of the table. ok is false if the key does not exist.
 func (m *Machine) cursorAfterKey(t *Table, key Value) (cursor int, ok bool) {
 	if key.Kind == KindNil {
 		return 0, true
@@ -380,8 +377,8 @@ func (m *Machine) cursorAfterKey(t *Table, key Value) (cursor int, ok bool) {
 	return len(t.list) + i + 1, i >= 0
 }
 
-// From returns the first key and value at or after a place, and the place after them. At the end the key is
-// nil.
+// From iterates over t. It returns the first key and value at or after cursor, and the cursor for the next call. At
+// the end of the table, the key is nil.
 func (t *Table) From(cursor int) (key, v Value, after int) {
 	for ; cursor < len(t.list); cursor++ {
 		if t.list[cursor].Kind != KindNil {

@@ -65,7 +65,8 @@ func (m *Machine) functionArgument(from, i int) Value {
 	return v
 }
 
-// listArgument is an argument that is a table, to be changed if write is set, and its length.
+// listArgument returns the first argument, which must be a table, and its length. If write is set, a read-only
+// table raises an error.
 func (m *Machine) listArgument(from int, write bool) (t *Table, n int) {
 	t = &m.Tables[m.tableArgument(from, 0).Bits]
 	if write && t.readOnly {
@@ -105,7 +106,7 @@ func tableInsert(m *Machine, from int) {
 	case 3:
 		at = m.IntArgument(from, 1)
 		n = max(n, at)
-		for i := n; i > at; i-- { // at may be far below 1
+		for i := n; i > at; i-- { // the index may be very negative, so each iteration is charged
 			m.Work(1)
 			m.rawSetInt(t, i, m.Item(t, i-1))
 		}
@@ -132,12 +133,12 @@ func tableRemove(m *Machine, from int) {
 	m.Give(from, removed)
 }
 
-// sorter sorts a list of Lua. Equal items end up where Lua's own quicksort has them,
-// because scripts see it when they sort tables.
+// sorter implements table.sort. It follows Lua's own quicksort, because scripts can observe the resulting order of
+// equal items.
 type sorter struct {
 	m    *Machine
 	list Value
-	less Value // the function that compares; nil: <
+	less Value // comparison function; nil means the < operator
 	at   *errorSite
 }
 
@@ -162,7 +163,7 @@ func (s *sorter) isLess(a, b Value) bool {
 	return s.m.less(a, b, s.at)
 }
 
-// swapIfOutOfOrder swaps the items at i and j, i < j, if they stand the wrong way round.
+// swapIfOutOfOrder orders the items at i and j, where i < j, and reports whether it swapped them.
 func (s *sorter) swapIfOutOfOrder(i, j int) bool {
 	a, b := s.get(i), s.get(j)
 	if !s.isLess(b, a) {
@@ -211,7 +212,7 @@ func (s *sorter) sort(low, high int) {
 		last := s.get(high - 1)
 		s.set(high-1, s.get(i))
 		s.set(i, last)
-		// The smaller part by recursion, the larger one in the next turn.
+		// Recurse into the smaller partition, and loop on the larger one.
 		if i-low < high-i {
 			s.sort(low, i-1)
 			low = i + 1

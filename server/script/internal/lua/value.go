@@ -9,18 +9,18 @@ const (
 	KindNil kind = iota
 	KindFalse
 	KindTrue
-	KindNumber   // bits of a float64
-	KindString   // place in Machine.text: offset, then length, 32 bits each
-	KindTable    // number in Machine.tables
-	KindFunction // number in Machine.closures; below len(libraries.functions) one of the libraries
-	KindPointer  // cjson.null, the only one
+	KindNumber   // Bits holds a float64
+	KindString   // Bits holds an offset into Machine.Text and a length, 32 bits each
+	KindTable    // Bits is an index into Machine.Tables
+	KindFunction // Bits is an index into Libraries.Functions followed by Machine.Closures
+	KindPointer  // userdata, used only for cjson.null
 
-	// kindCell is no value of a script: it stands in the slot of a variable that an
-	// inner function uses too, which lies in Machine.cells then.
+	// kindCell marks the frame slot of a captured variable, and is never visible to scripts. Bits is the variable's
+	// index in Machine.Cells.
 	kindCell
 )
 
-// Value is any value of Lua. It has no pointer: see the package's comment.
+// Value is any Lua value. It contains no Go pointer; the comment of package script explains why.
 type Value struct {
 	Kind kind
 	Bits uint64
@@ -35,21 +35,21 @@ func Boolean(b bool) Value {
 	return Value{Kind: KindFalse}
 }
 
-// Float is the number of a value of kindNumber.
+// Float returns the number in v, which must be of KindNumber.
 func (v Value) Float() float64 { return math.Float64frombits(v.Bits) }
 
-// Truth says whether a condition holds: for all but nil and false.
+// Truth reports whether v is truthy, that is, neither nil nor false.
 func (v Value) Truth() bool { return v.Kind > KindFalse }
 
-// Size is the length in bytes of a value of kindString.
+// Size returns the length in bytes of v, which must be of KindString.
 func (v Value) Size() int { return int(v.Bits & math.MaxUint32) }
 
-// StringAt is the value of a string in Machine.text.
+// StringAt returns the string value that refers to Machine.Text[from:to].
 func StringAt(from, to int) Value {
 	return Value{KindString, uint64(from)<<32 | uint64(to-from)}
 }
 
-// TypeName is what the function type returns.
+// TypeName returns the name of v's type, as Lua's type function does.
 func (v Value) TypeName() string {
 	switch v.Kind {
 	case KindNil:
@@ -68,8 +68,7 @@ func (v Value) TypeName() string {
 	return "userdata"
 }
 
-// ToInt64 cuts a number off towards 0. What does not fit becomes the smallest
-// integer, as on the processors that Redis runs on.
+// ToInt64 truncates f towards zero. A value out of range becomes math.MinInt64, as in Redis on x86-64.
 func ToInt64(f float64) int64 {
 	if f >= -1<<63 && f < 1<<63 {
 		return int64(f)
@@ -77,5 +76,5 @@ func ToInt64(f float64) int64 {
 	return math.MinInt64
 }
 
-// ToInt is toInt64 with 32 bits, which the libraries count with.
+// ToInt is like ToInt64, but wraps the result to 32 bits, the integer size of Lua's libraries.
 func ToInt(f float64) int { return int(int32(ToInt64(f))) }

@@ -12,7 +12,7 @@ func (p *parser) parsePrimaryExpr() any {
 		case CallExpr, DotsExpr:
 			return ParenExpr{e}
 		case LocalExpr, UpExpr, GlobalExpr, IndexExpr:
-			return ParenExpr{e} // it cannot be assigned to
+			return ParenExpr{e} // a variable in parentheses cannot be assigned to
 		}
 		return e
 	case tokenName:
@@ -22,7 +22,7 @@ func (p *parser) parsePrimaryExpr() any {
 	return nil
 }
 
-// parseSuffixedExpr reads a primary expression and what is called or looked up in it.
+// parseSuffixedExpr parses a primary expression and the field accesses, indexes and calls that follow it.
 func (p *parser) parseSuffixedExpr() any {
 	p.enterNesting()
 	defer p.leaveNesting()
@@ -43,7 +43,7 @@ func (p *parser) parseSuffixedExpr() any {
 			p.nextToken()
 			name := p.expectName()
 			nameLine, line := p.lastLine, p.line
-			if p.token == '(' && line != nameLine { // Lua also refuses that after a function, but stored scripts may have it
+			if p.token == '(' && line != nameLine { // Lua also rejects this line break in a plain call, but stored scripts may have one there
 				p.fail("ambiguous syntax (function call x new statement)", p.tokenText())
 			}
 			e = CallExpr{e, name, nameLine, p.parseCallArgs(line), line}
@@ -55,7 +55,7 @@ func (p *parser) parseSuffixedExpr() any {
 	}
 }
 
-// parseCallArgs reads those of a call that began at a line.
+// parseCallArgs parses the arguments of a call that began at the given line.
 func (p *parser) parseCallArgs(line int) []any {
 	switch p.token {
 	case tokenString:
@@ -106,15 +106,15 @@ func (p *parser) parseTableConstructor() any {
 	return t
 }
 
-// isFollowedByEquals says whether the name at hand is followed by =.
+// isFollowedByEquals reports whether the token after the current one is "=".
 func (p *parser) isFollowedByEquals() bool {
 	ahead := p.lexer
 	ahead.nextToken()
 	return ahead.token == '='
 }
 
-// operatorPrecedence is how tightly an operator binds to the left and to the right; 0 for what is
-// none.
+// operatorPrecedence returns how tightly a binary operator binds to its left and right operands. Both are 0 if t is
+// not a binary operator.
 func operatorPrecedence(t Token) (left, right int) {
 	switch t {
 	case TokenOr:
@@ -124,18 +124,18 @@ func operatorPrecedence(t Token) (left, right int) {
 	case '<', '>', TokenLessEqual, TokenGreaterEqual, TokenNotEqual, TokenEqual:
 		return 3, 3
 	case TokenConcat:
-		return 5, 4 // from the right
+		return 5, 4 // right-associative
 	case '+', '-':
 		return 6, 6
 	case '*', '/', '%':
 		return 7, 7
 	case '^':
-		return 10, 9 // from the right
+		return 10, 9 // right-associative
 	}
 	return 0, 0
 }
 
-// unaryPrecedence is above that of all operators but ^.
+// unaryPrecedence makes unary operators bind more tightly than every binary operator except ^.
 const unaryPrecedence = 8
 
 func (p *parser) parseExpr() any { return p.parseBinaryExpr(0) }
@@ -165,7 +165,7 @@ func (p *parser) parseBinaryExpr(limit int) any {
 		}
 		p.nextToken()
 		b := p.parseBinaryExpr(right)
-		a = BinaryExpr{op, a, b, p.lastLine} // errors name the line where it ends
+		a = BinaryExpr{op, a, b, p.lastLine} // errors report the line where the expression ends
 	}
 }
 

@@ -1,4 +1,5 @@
-// Package syntax reads the text of scripts: numbers, tokens, and the syntax tree with every name resolved.
+// Package syntax is the lexer and parser for Lua scripts. It builds a syntax tree with every name resolved, and
+// also parses and formats numbers.
 package syntax
 
 import (
@@ -7,7 +8,8 @@ import (
 	"strings"
 )
 
-// Token is a word of Lua: a byte for most signs, or one of these.
+// Token is a lexical token of Lua. A single-character token has the value of its byte; the others are the constants
+// below.
 type Token int
 
 const (
@@ -44,14 +46,14 @@ const (
 	tokenEOF
 )
 
-// tokenNames are the tokens from tokenAnd on, as errors show them.
+// tokenNames holds the text that error messages show for each token, starting with TokenAnd.
 var tokenNames = [...]string{
 	"and", "break", "do", "else", "elseif", "end", "false", "for", "function", "if", "in", "local", "nil", "not", "or",
 	"repeat", "return", "then", "true", "until", "while",
 	"..", "...", "==", ">=", "<=", "~=", "<number>", "<name>", "<string>", "<eof>",
 }
 
-// keywords are the tokens that look like names.
+// keywords maps Lua's reserved words to their tokens.
 var keywords = func() map[string]Token {
 	words := map[string]Token{}
 	for t := TokenAnd; t <= tokenWhile; t++ {
@@ -70,25 +72,25 @@ func (t Token) String() string {
 	return string([]byte{byte(t)})
 }
 
-// lexer cuts a text into tokens. It reports errors by a panic with a syntaxError, which the caller of the
-// parser recovers.
+// lexer splits source text into tokens. It reports an error by panicking with a syntaxError, which Parse and
+// CompiledSize recover.
 type lexer struct {
-	chunk    string // the name that errors begin with
+	chunk    string // chunk name, the prefix of error messages
 	text     string
-	pos      int // the next byte
+	pos      int // offset of the next unread byte
 	line     int
 	lastLine int // line where the last token ended
 
 	token      Token
-	tokenStart int     // where the token begins
-	name       string  // of tokenName and tokenString
-	num        float64 // of tokenNumber
+	tokenStart int     // offset of the current token
+	name       string  // value of a tokenName or tokenString
+	num        float64 // value of a tokenNumber
 }
 
-// syntaxError is the error for a text that is not Lua.
+// syntaxError is the panic value for source text that is not valid Lua.
 type syntaxError string
 
-// fail ends the compilation. near is the wrong token, as written.
+// fail aborts parsing with a syntaxError. near is the source text of the offending token.
 func (l *lexer) fail(message, near string) {
 	message = fmt.Sprintf("%s:%d: %s", l.chunk, l.line, message)
 	if near != "" {
@@ -106,7 +108,7 @@ func (l *lexer) tokenText() string {
 	return l.token.String()
 }
 
-// peek returns the byte at a distance from the next one, or 0 at the end.
+// peek returns the byte at offset pos+distance, or 0 past the end of the text.
 func (l *lexer) peek(distance int) byte {
 	if l.pos+distance < len(l.text) {
 		return l.text[l.pos+distance]
@@ -114,7 +116,6 @@ func (l *lexer) peek(distance int) byte {
 	return 0
 }
 
-// nextToken reads a token.
 func (l *lexer) nextToken() {
 	l.lastLine = l.line
 	l.skipSpaceAndComments()
@@ -168,7 +169,6 @@ func (l *lexer) nextToken() {
 
 func isLetter(c byte) bool { return (c|0x20)-'a' < 26 || c == '_' }
 
-// skipSpaceAndComments skips white space and comments.
 func (l *lexer) skipSpaceAndComments() {
 	for l.pos < len(l.text) {
 		switch c := l.text[l.pos]; {
@@ -203,8 +203,8 @@ func (l *lexer) skipNewline() {
 	l.line++
 }
 
-// longBracketLevel returns how many = are between the two brackets that begin a long text, or below 0 if none begins
-// here.
+// longBracketLevel returns the number of "=" in the opening long bracket at pos, such as 2 for [==[. The result is
+// negative if no long bracket starts there.
 func (l *lexer) longBracketLevel() int {
 	level := 0
 	for l.peek(1+level) == '=' {
@@ -216,12 +216,12 @@ func (l *lexer) longBracketLevel() int {
 	return level
 }
 
-// scanLongString reads a text between long brackets.
+// scanLongString reads a string or comment in long brackets. kind is "string" or "comment", for the error message.
 func (l *lexer) scanLongString(level int, kind string) string {
 	l.pos += level + 2
 	end := "]" + strings.Repeat("=", level) + "]"
 	if c := l.peek(0); l.pos < len(l.text) && (c == '\n' || c == '\r') {
-		l.skipNewline() // the first line break does not count
+		l.skipNewline() // Lua drops a line break right after the opening bracket
 	}
 	var out strings.Builder
 	for {
@@ -243,7 +243,6 @@ func (l *lexer) scanLongString(level int, kind string) string {
 	}
 }
 
-// scanQuotedString reads a text between quotes.
 func (l *lexer) scanQuotedString(quote byte) {
 	l.pos++
 	var out strings.Builder
@@ -268,10 +267,10 @@ func (l *lexer) scanQuotedString(quote byte) {
 	}
 }
 
-// scanEscape reads what follows a backslash.
+// scanEscape decodes the escape sequence after a backslash into out.
 func (l *lexer) scanEscape(out *strings.Builder) {
 	if l.pos >= len(l.text) {
-		return // the text ends within a string, which quoted reports
+		return // scanQuotedString reports the unfinished string
 	}
 	c := l.text[l.pos]
 	switch {
@@ -298,7 +297,6 @@ func (l *lexer) scanEscape(out *strings.Builder) {
 	out.WriteByte(c)
 }
 
-// scanNumber reads a number.
 func (l *lexer) scanNumber() {
 	for IsDigit(l.peek(0)) || l.peek(0) == '.' {
 		l.pos++

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// ParseNumber reads a number as C's strtod does, with blanks around it. Decimal and
-// hexadecimal numbers, inf and nan are numbers; what follows a zero byte is not seen.
+// ParseNumber parses a number as C's strtod does, allowing surrounding white space. It accepts decimal and
+// hexadecimal numbers, inf and nan, and ignores everything after a NUL byte.
 func ParseNumber(text []byte) (f float64, ok bool) {
 	if f, ok = parseDecimal(text); ok {
 		return f, true
@@ -20,7 +20,8 @@ func ParseNumber(text []byte) (f float64, ok bool) {
 	return f, rest == "" || rest[0] == 0
 }
 
-// parseDecimal is the fast path for up to 19 bytes of digits, with at most one point after the first.
+// parseDecimal is the fast path for text of up to 19 bytes that starts with a digit and contains only digits and at
+// most one decimal point.
 func parseDecimal(text []byte) (f float64, ok bool) {
 	if len(text) == 0 || len(text) > 19 {
 		return 0, false
@@ -48,7 +49,7 @@ func parseDecimal(text []byte) (f float64, ok bool) {
 
 const Blanks = " \t\n\v\f\r"
 
-// ScanNumber reads the number that a text begins with, after blanks.
+// ScanNumber parses the number at the start of text, after any white space, and returns the remaining text.
 func ScanNumber(text string) (f float64, rest string, ok bool) {
 	text = strings.TrimLeft(text, Blanks)
 	n := NumberLength(text)
@@ -58,18 +59,18 @@ func ScanNumber(text string) (f float64, rest string, ok bool) {
 	digits := text[:n]
 	if i := strings.IndexAny(digits, "xX"); i >= 0 {
 		f = parseHex(digits[:i-1], digits[i+1:])
-	} else if c := digits[n-1] | 0x20; c == 'n' { // nan, which ParseFloat knows without a sign only
+	} else if c := digits[n-1] | 0x20; c == 'n' { // nan: ParseFloat rejects a signed NaN
 		f = math.NaN()
 		if digits[0] == '-' {
 			f = math.Copysign(f, -1)
 		}
 	} else {
-		f, _ = strconv.ParseFloat(digits, 64) // too large is infinite, which is right
+		f, _ = strconv.ParseFloat(digits, 64) // overflow returns ±Inf, as strtod does
 	}
 	return f, text[n:], true
 }
 
-// NumberLength is how many bytes of a text are a number.
+// NumberLength returns the length in bytes of the number at the start of s, or 0 if there is none.
 func NumberLength(s string) int {
 	i := 0
 	if i < len(s) && (s[i] == '+' || s[i] == '-') {
@@ -140,7 +141,7 @@ func AppendNumber(dst []byte, f float64) []byte {
 	return AppendFloat(dst, f, 'g', 14)
 }
 
-// AppendFloat is strconv.AppendFloat with C's words for what is no number.
+// AppendFloat is like strconv.AppendFloat, but spells NaN and infinity as C does: nan and inf.
 func AppendFloat(dst []byte, f float64, form byte, digits int) []byte {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		if math.Signbit(f) {

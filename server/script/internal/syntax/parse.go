@@ -2,38 +2,38 @@ package syntax
 
 import "fmt"
 
-// Bounds of Lua's own, which also keep the parser's and compiler's recursion flat.
+// These limits match Lua's. They also bound the recursion of the parser and the compiler.
 const (
 	maxNesting  = 200
 	maxLocals   = 200
 	maxUpvalues = 60
 )
 
-// A variable is a local one. Where it lives is decided when all of its function has
-// been read: in a slot, or in a cell if an inner function uses it.
+// Variable is a local variable. It is stored in a slot of the call frame, or in a cell if an inner function
+// captures it. Captured is final only once the whole declaring function has been parsed.
 type Variable struct {
 	Name     string
 	Slot     int
 	Captured bool
 }
 
-// scope is a function while it is read.
+// scope is the parser's state for one function.
 type scope struct {
 	outer    *scope
-	active   []*Variable // in the order of their slots
+	active   []*Variable // visible locals, in slot order
 	upvalues []Upvalue
-	slots    int // the most there were at a time
-	loops    int // that break can leave
+	slots    int // maximum length of active so far
+	loops    int // number of enclosing loops, to validate break
 	varargs  bool
 	usesDots bool
 }
 
-// Upvalue is a variable of a function around this one.
+// Upvalue describes a variable that a function captures from an enclosing function.
 type Upvalue struct {
 	name  string
-	Slot  int // of the function next to this one, if local
+	Slot  int // if Local: the slot in the directly enclosing function
 	Local bool
-	Index int // else, among the upvalues of that function
+	Index int // if not Local: the index into the directly enclosing function's upvalues
 }
 
 // The syntax tree. An expression is one of these, or a constant: a float64, a string or a bool.
@@ -49,7 +49,7 @@ type (
 		Line int
 	}
 	DotsExpr  struct{}
-	ParenExpr struct{ Of any } // cuts several values to one
+	ParenExpr struct{ Of any } // truncates multiple results to one value
 	IndexExpr struct {
 		Of, Key any
 		Line    int
@@ -72,16 +72,16 @@ type (
 		Line int
 	}
 	TableExpr struct {
-		Items []any // of the list, in order
-		Keys  []any // of all, nil for those of the list
+		Items []any // values of the positional fields, in order
+		Keys  []any // key of every field; nil for a positional field
 		Vals  []any
-		Lines []int // where each value ends
+		Lines []int // line on which each value ends
 	}
 	FunctionExpr struct {
 		Params   []*Variable
 		Dots     bool
-		Arg      *Variable // with dots: the table arg of scripts for Lua 5.0,
-		NeedsArg bool      // which is nil if the function uses ... itself
+		Arg      *Variable // if Dots: the implicit local "arg", for Lua 5.0 scripts
+		NeedsArg bool      // whether Arg holds a table of the varargs; false if the body uses "..."
 		Slots    int
 		Upvalues []Upvalue
 		Body     []any
@@ -89,7 +89,7 @@ type (
 	}
 )
 
-// Statements; an expression that is a call is one too.
+// Statement nodes. A CallExpr can also be a statement.
 type (
 	LocalStat struct {
 		Vars  []*Variable
@@ -97,12 +97,12 @@ type (
 	}
 	AssignStat struct {
 		To, Exprs []any
-		Line      int // that errors name: where it ends, or where a function statement begins
+		Line      int // line for errors: the end of the assignment, or the start of a function statement
 	}
 	DoStat struct{ Body []any }
 	IfStat struct {
 		Conds  []any
-		Bodies [][]any // one more than conds if there is an else
+		Bodies [][]any // one longer than Conds if there is an else branch
 	}
 	WhileStat struct {
 		Cond any
@@ -114,7 +114,7 @@ type (
 	}
 	CountStat struct {
 		V              *Variable
-		From, To, Step any // step may be nil
+		From, To, Step any // Step may be nil
 		Body           []any
 		Line           int
 	}
@@ -138,7 +138,7 @@ type parser struct {
 	depth int
 }
 
-// Parse reads a whole text.
+// Parse parses a whole script and returns its main function. chunk names the script in error messages.
 func Parse(text, chunk string) (main *FunctionExpr, err error) {
 	p := parser{lexer: lexer{chunk: chunk, text: text, line: 1}}
 	defer func() {
@@ -178,7 +178,7 @@ func (p *parser) expect(t Token) {
 	}
 }
 
-// expectClosing expects the end of what opened at a line.
+// expectClosing consumes the closing token of a construct whose opening token is on the given line.
 func (p *parser) expectClosing(closing, opening Token, line int) {
 	if p.accept(closing) {
 		return
@@ -198,7 +198,7 @@ func (p *parser) expectName() string {
 	return name
 }
 
-// enterNesting bounds recursion; leave undoes it.
+// enterNesting increments the nesting depth, and fails if it exceeds maxNesting.
 func (p *parser) enterNesting() {
 	p.depth++
 	if p.depth > maxNesting {
@@ -208,7 +208,7 @@ func (p *parser) enterNesting() {
 
 func (p *parser) leaveNesting() { p.depth-- }
 
-// declareLocal makes a variable visible.
+// declareLocal adds a local variable to the current scope.
 func (p *parser) declareLocal(name string) *Variable {
 	s := p.scope
 	if len(s.active) == maxLocals {
@@ -220,7 +220,7 @@ func (p *parser) declareLocal(name string) *Variable {
 	return v
 }
 
-// findLocal is the position of a variable of this function, -1 if there is none of that name.
+// findLocal returns the slot of the innermost visible local with that name, or -1.
 func (s *scope) findLocal(name string) int {
 	for i := len(s.active) - 1; i >= 0; i-- {
 		if s.active[i].Name == name {
@@ -230,7 +230,8 @@ func (s *scope) findLocal(name string) int {
 	return -1
 }
 
-// resolveUpvalue is the number of a variable of a function around this one, -1 if there is none.
+// resolveUpvalue returns the index of name in s.upvalues, adding an entry if needed. It returns -1 if no enclosing
+// function has a visible local with that name.
 func (p *parser) resolveUpvalue(s *scope, name string) int {
 	for i := range s.upvalues {
 		if s.upvalues[i].name == name {
@@ -257,7 +258,7 @@ func (p *parser) resolveUpvalue(s *scope, name string) int {
 	return len(s.upvalues) - 1
 }
 
-// resolveVariable is what a name stands for.
+// resolveVariable resolves a name to a local, an upvalue or a global, in that order.
 func (p *parser) resolveVariable(name string, line int) any {
 	if i := p.scope.findLocal(name); i >= 0 {
 		return LocalExpr{p.scope.active[i]}
@@ -268,7 +269,7 @@ func (p *parser) resolveVariable(name string, line int) any {
 	return GlobalExpr{name, line}
 }
 
-// atBlockEnd says whether the token at hand ends a block.
+// atBlockEnd reports whether the current token ends a block.
 func (p *parser) atBlockEnd() bool {
 	switch p.token {
 	case tokenElse, tokenElseif, tokenEnd, tokenUntil, tokenEOF:
@@ -277,7 +278,7 @@ func (p *parser) atBlockEnd() bool {
 	return false
 }
 
-// parseBlock reads statements; their variables are visible until its end.
+// parseBlock parses a block of statements. Locals declared in the block go out of scope at its end.
 func (p *parser) parseBlock() []any {
 	before := len(p.scope.active)
 	body := p.parseStatements()
@@ -297,7 +298,6 @@ func (p *parser) parseStatements() (body []any) {
 	return body
 }
 
-// parseLoopBody reads the body of a loop.
 func (p *parser) parseLoopBody() []any {
 	p.scope.loops++
 	body := p.parseBlock()
@@ -305,7 +305,7 @@ func (p *parser) parseLoopBody() []any {
 	return body
 }
 
-// parseStatement reads one statement; after the last of a block nothing else may come.
+// parseStatement parses one statement. last is true for return and break, which must end their block.
 func (p *parser) parseStatement() (s any, last bool) {
 	line := p.line
 	switch p.token {
@@ -341,7 +341,7 @@ func (p *parser) parseStatement() (s any, last bool) {
 	case tokenLocal:
 		p.nextToken()
 		if p.accept(tokenFunction) {
-			v := p.declareLocal(p.expectName()) // it may call itself
+			v := p.declareLocal(p.expectName()) // declared before its body, so that the function can recurse
 			return LocalStat{[]*Variable{v}, []any{p.parseFunctionBody(false, line)}}, false
 		}
 		return p.parseLocal(), false
@@ -452,7 +452,6 @@ func (p *parser) parseLocal() any {
 	return s
 }
 
-// parseCallOrAssignment reads a call or an assignment.
 func (p *parser) parseCallOrAssignment() any {
 	e := p.parseSuffixedExpr()
 	if _, ok := e.(CallExpr); ok {
@@ -487,7 +486,7 @@ func (p *parser) parseExprList() []any {
 	return list
 }
 
-// parseFunctionBody reads parameters and body of a function.
+// parseFunctionBody parses the parameter list and the body of a function.
 func (p *parser) parseFunctionBody(method bool, line int) any {
 	p.scope = &scope{outer: p.scope}
 	f := &FunctionExpr{line: line}
@@ -497,7 +496,7 @@ func (p *parser) parseFunctionBody(method bool, line int) any {
 	p.expect('(')
 	for p.token != ')' {
 		if p.accept(tokenDots) {
-			// Scripts for Lua 5.0 find what is left over in a table called arg.
+			// Lua 5.0 scripts read their varargs from a table called arg.
 			p.scope.varargs, f.Dots = true, true
 			f.Arg = p.declareLocal("arg")
 			break

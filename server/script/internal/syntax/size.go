@@ -1,13 +1,13 @@
 package syntax
 
-// Upper bounds of what compiled code keeps, in bytes.
+// Upper bounds on the memory of compiled code, in bytes per token and per function.
 const (
 	tokenBytes    = 176
-	functionBytes = 3 << 10 // mostly for its upvalues, which need no token in the functions that pass them on
+	functionBytes = 3 << 10 // mostly for upvalues, which a function can pass to inner functions without naming them
 )
 
-// CompiledSize returns an upper bound of the bytes that a text takes once it is compiled, without parsing it.
-// It counts up to the first invalid token.
+// CompiledSize returns an upper bound on the memory of the compiled script, in bytes. It only tokenizes the text,
+// and stops at the first invalid token.
 func CompiledSize(text string) (bytes int) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -16,7 +16,7 @@ func CompiledSize(text string) (bytes int) {
 			}
 		}
 	}()
-	bytes = len(text) // names point into it
+	bytes = len(text) // identifiers are substrings of text, and keep it alive
 	l := lexer{text: text}
 	for l.nextToken(); l.token != tokenEOF; l.nextToken() {
 		bytes += tokenBytes
@@ -24,7 +24,7 @@ func CompiledSize(text string) (bytes int) {
 		case tokenFunction:
 			bytes += functionBytes
 		case tokenString:
-			bytes += 3 * len(l.name) // as a constant and in error messages, with spare capacity
+			bytes += 3 * len(l.name) // a string is kept as a constant and for error messages, with spare capacity
 		}
 	}
 	return bytes
