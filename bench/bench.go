@@ -24,35 +24,35 @@ type options struct {
 	tables                    []string // published ones that -only names in whole; nil: all, or another choice
 	rounds                    int      // 0: each table's own number
 	duration                  time.Duration
-	settle                    time.Duration // before memory is read
+	settleTime                time.Duration // before memory is read
 	fills                     []int64       // numbers of keys at which it is read
 	out                       string        // directory for the page and its charts; "": only print
 }
 
-// run is a comparison in progress.
-type run struct {
+// benchRun is a comparison in progress.
+type benchRun struct {
 	options
-	dir      string             // of all servers
-	cloudDir string             // of those in the cloud profile
-	kept     map[string]*server // by subject, until the end of the part
-	peer     peer
-	ratio    string // names what is divided by what
-	report   report
+	dir        string             // of all servers
+	cloudDir   string             // of those in the cloud profile
+	kept       map[string]*server // by subject, until the end of the part
+	peer       peer
+	ratioLabel string // names what is divided by what
+	report     report
 }
 
 func parseOptions(args []string) (options, error) {
-	o := options{settle: 3 * time.Second, fills: []int64{1_000_000, 10_000_000}}
+	o := options{settleTime: 3 * time.Second, fills: []int64{1_000_000, 10_000_000}}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&o.server, "peer", "redis-server", "the redis-server or valkey-server `program` to compare with")
 	f.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of a peer")
 	f.StringVar(&o.newer, "new", "", "measure this `commit` instead of the working tree")
-	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(partNames, ", ")+", or those that are only printed: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, check-cost, zset and memory, and also instructions, start and engine")
+	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(publishedNames, ", ")+", or those that are only printed: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, check-cost, zset and memory, and also instructions, start and engine")
 	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: each has its own)")
 	f.DurationVar(&o.duration, "d", standardDuration, "duration of one measurement of results; the other tables scale with it")
 	f.StringVar(&o.flags, "flags", "", "more flags for stint, separated by spaces")
-	f.StringVar(&o.out, "out", "", "write the page and charts to this `directory` (default: "+published+", if there is no flag but -peer and -only with tables)")
+	f.StringVar(&o.out, "out", "", "write the page and charts to this `directory` (default: "+publishedDir+", if there is no flag but -peer and -only with tables)")
 	short := f.Bool("short", false, "one short round, to see that everything works")
-	err := parse(f, args)
+	err := parseFlags(f, args)
 	if err != nil {
 		return o, err
 	}
@@ -60,15 +60,15 @@ func parseOptions(args []string) (options, error) {
 	among := func(known []string) bool {
 		return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(known, name) })
 	}
-	whole := *only == "" || among(partNames)
+	whole := *only == "" || among(publishedNames)
 	switch {
 	case *only == "" && o.ref != "": // every table of the comparison
 	case *only == "":
-		*only = "^(" + strings.Join(partNames, "|") + "):"
+		*only = "^(" + strings.Join(publishedNames, "|") + "):"
 	case whole:
 		o.tables = names
 		fallthrough
-	case among(slices.Concat(partNames, extraNames, commitNames)):
+	case among(slices.Concat(publishedNames, extraNames, commitNames)):
 		*only = "^(" + strings.Join(names, "|") + "):"
 	}
 	o.only, err = regexp.Compile(*only)
@@ -77,7 +77,7 @@ func parseOptions(args []string) (options, error) {
 	}
 	const shortest = 100 * time.Millisecond
 	if *short {
-		o.rounds, o.duration, o.settle, o.fills = cmp.Or(o.rounds, 1), shortest, shortest, []int64{20_000, 100_000}
+		o.rounds, o.duration, o.settleTime, o.fills = cmp.Or(o.rounds, 1), shortest, shortest, []int64{20_000, 100_000}
 	}
 	standard := whole
 	f.Visit(func(f *flag.Flag) { standard = standard && (f.Name == "peer" || f.Name == "out" || f.Name == "only") })
@@ -87,11 +87,11 @@ func parseOptions(args []string) (options, error) {
 	case o.duration < shortest:
 		return o, fmt.Errorf("-d %v is below %v: redis-benchmark times a run in whole milliseconds", o.duration, shortest)
 	case standard:
-		o.out = cmp.Or(o.out, published)
+		o.out = cmp.Or(o.out, publishedDir)
 	case o.out != "" && (!whole || o.ref != ""):
 		return o, errors.New("-out needs whole tables against a peer: leave out -ref, and give -only names of tables")
-	case sameFile(o.out, published):
-		return o, fmt.Errorf("only a run with no flag but -peer and -only may write to %s: choose another -out", published)
+	case sameFile(o.out, publishedDir):
+		return o, fmt.Errorf("only a run with no flag but -peer and -only may write to %s: choose another -out", publishedDir)
 	}
 	return o, nil
 }
@@ -105,15 +105,15 @@ func sameFile(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(x, y)
 }
 
-// sideBySide compares stint with a peer or with another commit.
-func sideBySide(ctx context.Context, args []string) error {
+// runComparison compares stint with a peer or with another commit.
+func runComparison(ctx context.Context, args []string) error {
 	o, err := parseOptions(args)
 	if err != nil {
 		return err
 	}
-	r := &run{options: o, report: report{only: o.tables}}
+	r := &benchRun{options: o, report: report{only: o.tables}}
 	if r.out != "" { // find a damaged page now, not after the run
-		if _, err := r.report.page(); err != nil {
+		if _, err := r.report.renderPage(); err != nil {
 			return err
 		}
 	}
@@ -123,16 +123,16 @@ func sideBySide(ctx context.Context, args []string) error {
 		return err
 	}
 	defer func() { _, _ = os.RemoveAll(r.dir), os.RemoveAll(r.cloudDir) }()
-	parts, err := r.prepare(ctx)
+	parts, err := r.buildAndPlan(ctx)
 	if err != nil {
 		return err
 	}
-	return r.complete(ctx, parts)
+	return r.measureAndPublish(ctx, parts)
 }
 
-// prepare finds and builds the servers, and plans the run.
-func (r *run) prepare(ctx context.Context) ([]part, error) {
-	if r.wantsCounts() {
+// buildAndPlan finds and builds the servers, and plans the run.
+func (r *benchRun) buildAndPlan(ctx context.Context) ([]tablePlan, error) {
+	if r.needsInstructionCounts() {
 		if err := findValgrind(); err != nil {
 			return nil, err
 		}
@@ -140,62 +140,62 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 	var old program
 	var err error
 	if r.ref != "" {
-		old, err = build(ctx, r.dir, r.ref)
+		old, err = buildStint(ctx, r.dir, r.ref)
 	} else {
 		r.peer, err = findPeer(r.server)
 		if err == nil {
-			err = r.peer.identify(ctx, r)
+			err = r.peer.detectVersion(ctx, r)
 		}
 	}
-	if err == nil && r.ref == "" && r.wantsCloud() {
+	if err == nil && r.ref == "" && r.needsCloudProfile() {
 		err = r.prepareCloud(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
-	r.describe()
-	if r.out == published && !r.report.fitsPage() {
+	r.recordEnvironment()
+	if r.out == publishedDir && !r.report.canUpdatePublishedPage() {
 		log.Printf("%s is of another commit or machine, so these tables are only printed", pageName)
 		r.out = ""
 	}
-	p, err := build(ctx, r.dir, r.newer)
+	p, err := buildStint(ctx, r.dir, r.newer)
 	if err != nil {
 		return nil, err
 	}
 	p.flags, old.flags = strings.Fields(r.flags), strings.Fields(r.flags)
 	if r.ref != "" {
-		return r.againstCommit(old, p), nil
+		return r.planCommitComparison(old, p), nil
 	}
-	return r.againstPeer(p), nil
+	return r.planPeerComparison(p), nil
 }
 
-// wantsCounts tells whether instructions are to be counted. That needs valgrind.
-func (r *run) wantsCounts() bool {
+// needsInstructionCounts tells whether instructions are to be counted. That needs valgrind.
+func (r *benchRun) needsInstructionCounts() bool {
 	if r.ref == "" {
 		return false
 	}
-	trial := run{options: r.options}
+	trial := benchRun{options: r.options}
 	p, old := program{name: cmp.Or(r.newer, "here")}, program{name: r.ref}
-	return len(trial.compareChecks(p, old).steps)+len(trial.instructions(p, old).steps) > 0
+	return len(trial.planCheckComparison(p, old).steps)+len(trial.planInstructionCounts(p, old).steps) > 0
 }
 
-// wantsCloud tells whether a row of the cloud profile is to be measured. Those need strace.
-func (r *run) wantsCloud() bool {
-	trial := run{options: r.options, peer: r.peer}
-	return len(trial.cloud(program{}).steps)+len(trial.denials(program{}).steps) > 0
+// needsCloudProfile tells whether a row of the cloud profile is to be measured. Those need strace.
+func (r *benchRun) needsCloudProfile() bool {
+	trial := benchRun{options: r.options, peer: r.peer}
+	return len(trial.planCloud(program{}).steps)+len(trial.planDenials(program{}).steps) > 0
 }
 
-// complete measures all parts, and prints the report. It publishes after each table, so a run that is cut short keeps
+// measureAndPublish measures all parts, and prints the report. It publishes after each table, so a run that is cut short keeps
 // the finished ones. A table that fails does not end the run: it is published as missing, and -only can fill it in.
-func (r *run) complete(ctx context.Context, parts []part) error {
-	parts = slices.DeleteFunc(parts, func(p part) bool { return len(p.steps) == 0 })
+func (r *benchRun) measureAndPublish(ctx context.Context, parts []tablePlan) error {
+	parts = slices.DeleteFunc(parts, func(p tablePlan) bool { return len(p.steps) == 0 })
 	if len(parts) == 0 {
 		return fmt.Errorf("-only %q matches no row; -h lists the tables", r.only)
 	}
-	defer func() { fmt.Print(r.report.text()) }() // of an interrupted run too: what there is may be enough
+	defer func() { fmt.Print(r.report.renderText()) }() // of an interrupted run too: what there is may be enough
 	var failed, errPublish error
 	for _, p := range parts {
-		err := p.measure(ctx, cmp.Or(r.rounds, p.rounds))
+		err := p.runRounds(ctx, cmp.Or(r.rounds, p.rounds))
 		for _, s := range r.kept {
 			s.kill()
 		}
@@ -216,8 +216,8 @@ func (r *run) complete(ctx context.Context, parts []part) error {
 	return errors.Join(failed, errPublish)
 }
 
-// measure runs the steps forwards and backwards in turn, so that drift favours none.
-func (p part) measure(ctx context.Context, rounds int) error {
+// runRounds runs the steps forwards and backwards in turn, so that drift favours none.
+func (p tablePlan) runRounds(ctx context.Context, rounds int) error {
 	steps := slices.Clone(p.steps)
 	for p.round = range rounds {
 		log.Printf("%s: round %d of %d", p.name, p.round+1, rounds)
@@ -226,7 +226,7 @@ func (p part) measure(ctx context.Context, rounds int) error {
 			case ctx.Err() != nil:
 				return ctx.Err()
 			case err != nil && s.optional:
-				p.note(s.name, err)
+				p.noteFailure(s.name, err)
 			case err != nil:
 				return fmt.Errorf("%s: %w", s.name, err)
 			}
@@ -236,13 +236,15 @@ func (p part) measure(ctx context.Context, rounds int) error {
 	return nil
 }
 
-// wants tells whether a row is to be measured.
-func (r *run) wants(table, row string) bool { return r.only.MatchString(table + ": " + row) }
+// isRowSelected tells whether a row is to be measured.
+func (r *benchRun) isRowSelected(table, row string) bool {
+	return r.only.MatchString(table + ": " + row)
+}
 
-// with runs f on new servers. So the spread of the rounds includes how much two
+// withServers runs f on new servers. So the spread of the rounds includes how much two
 // processes of one program differ, and no server's background work disturbs another.
-func (r *run) with(ctx context.Context, s side, f func(*server) error) error {
-	running, err := start(ctx, r.dirOf(s), s)
+func (r *benchRun) withServers(ctx context.Context, s deployment, f func(*server) error) error {
+	running, err := startServers(ctx, r.dataDir(s), s)
 	if err != nil {
 		return err
 	}
@@ -250,12 +252,12 @@ func (r *run) with(ctx context.Context, s side, f func(*server) error) error {
 	return f(running)
 }
 
-// keep returns the servers of a subject whose warm-up takes too long to repeat. They serve all rounds of a part.
-func (r *run) keep(ctx context.Context, s subject, warmUp func(*server) error) (*server, error) {
+// reuseOrStartServers returns the servers of a subject whose warm-up takes too long to repeat. They serve all rounds of a part.
+func (r *benchRun) reuseOrStartServers(ctx context.Context, s subject, warmUp func(*server) error) (*server, error) {
 	if on := r.kept[s.name]; on != nil {
 		return on, nil
 	}
-	on, err := start(ctx, r.dirOf(s.side), s.side)
+	on, err := startServers(ctx, r.dataDir(s.deployment), s.deployment)
 	if err != nil {
 		return nil, err
 	}

@@ -60,19 +60,19 @@ func (s subject) underCallgrind() subject {
 	return s
 }
 
-// countStep returns a step that counts the instructions of n requests, and adds the count per request to a table.
+// newInstructionCountStep returns a step that counts the instructions of n requests, and adds the count per request to a table.
 // It runs only in the first round, because counts vary far less than times: with -short on a busy machine, by up to 3 %
 // for a check and 12 % for a script.
-func (r *run) countStep(t *table, s subject, shape shape, n int64) step {
+func (r *benchRun) newInstructionCountStep(t *table, s subject, shape loadShape, n int64) step {
 	s = s.underCallgrind()
-	row := shape.row(s.name)
+	row := shape.rowName(s.name)
 	return step{row + ", under callgrind", s.optional, func(ctx context.Context) error {
 		if t.round > 0 {
 			return nil
 		}
 		t.commands = append(t.commands, "# "+row+", instructions", commandLine(s.args(0, shownAddrs)), fmt.Sprintf("#   built-in generator, %d times: %s", n, s.command))
-		return r.with(ctx, s.side, func(on *server) error {
-			count, err := countInstructions(ctx, on, job{request: s.request, shape: shape, keys: min(fewKeys, n/2), n: n})
+		return r.withServers(ctx, s.deployment, func(on *server) error {
+			count, err := countInstructions(ctx, on, job{request: s.request, loadShape: shape, keys: min(fewKeys, n/2), n: n})
 			if err == nil {
 				t.add(row, instructionsColumn, count)
 			}
@@ -98,11 +98,11 @@ func countInstructions(ctx context.Context, on *server, j job) (float64, error) 
 		return 0, err
 	}
 	base := int64(j.conns * j.depth) // one pipeline on each connection
-	short, err := countLoad(ctx, node, j, base)
+	short, err := countLoadInstructions(ctx, node, j, base)
 	if err != nil {
 		return 0, err
 	}
-	long, err := countLoad(ctx, node, j, base+j.n)
+	long, err := countLoadInstructions(ctx, node, j, base+j.n)
 	if err != nil {
 		return 0, err
 	}
@@ -112,14 +112,14 @@ func countInstructions(ctx context.Context, on *server, j job) (float64, error) 
 	return (long - short) / float64(j.n), nil
 }
 
-// countLoad sends n requests of a job, verifies them, and returns the instructions that they took in all.
-func countLoad(ctx context.Context, node *process, j job, n int64) (float64, error) {
+// countLoadInstructions sends n requests of a job, verifies them, and returns the instructions that they took in all.
+func countLoadInstructions(ctx context.Context, node *process, j job, n int64) (float64, error) {
 	// A load without a duration asks once for each of its numbers, so these repeat the keys.
 	numbers := make([]int64, n)
 	for i := range numbers {
 		numbers[i] = int64(i) % j.keys
 	}
-	before, err := node.info()
+	before, err := node.fetchInfo()
 	if err != nil {
 		return 0, err
 	}
@@ -134,11 +134,11 @@ func countLoad(ctx context.Context, node *process, j job, n int64) (float64, err
 	if err != nil {
 		return 0, err
 	}
-	after, err := node.info()
+	after, err := node.fetchInfo()
 	if err != nil {
 		return 0, err
 	}
-	return total, errors.Join(j.verifyReplies(result), j.verify(before, after, n))
+	return total, errors.Join(j.verifyReplies(result), j.verifyInfoCounters(before, after, n))
 }
 
 // dumpInstructions returns the instructions of the process since callgrind's counters were last zeroed.
@@ -156,7 +156,7 @@ func (p *process) dumpInstructions(ctx context.Context) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return numberOf(string(dump), "totals"), os.Remove(path)
+	return numericField(string(dump), "totals"), os.Remove(path)
 }
 
 // controlCallgrind sends a monitor command to the callgrind that runs the process, and waits until it is done.

@@ -29,27 +29,27 @@ var serialStages = []string{
 	module + "cluster/internal/state.(*State).Apply", // applies it
 }
 
-// ceiling measures which part of a leader's work runs in series, and derives what a shard could do with more cores.
-func (r *run) ceiling(p program) part {
-	part := part{table: r.report.table(ceilingTable), rounds: 3}
+// planCeiling measures which part of a leader's work runs in series, and derives what a shard could do with more cores.
+func (r *benchRun) planCeiling(p program) tablePlan {
+	part := tablePlan{table: r.report.getOrAddTable(ceilingTable), rounds: 3}
 	// Both shapes have as many requests in flight, so their entries can be equally large.
-	for _, shape := range []shape{{conns: 16 * conns, depth: 1}, {conns: conns, depth: 16}} {
-		for _, q := range []pair{throttleCheck, packagesCheck} {
+	for _, shape := range []loadShape{{conns: 16 * conns, depth: 1}, {conns: conns, depth: 16}} {
+		for _, q := range []requestPair{throttleCheck, packagesCheck} {
 			// Go samples 100 times a second. With less than 3 seconds, the shortest stage could get no sample.
-			j := job{request: q.stint, shape: shape, keys: manyKeys, duration: max(3*time.Second, 15*r.duration)}
-			row := shape.row(q.name)
-			if !r.wants(part.name, row) {
+			j := job{request: q.stint, loadShape: shape, keys: manyKeys, duration: max(3*time.Second, 15*r.duration)}
+			row := shape.rowName(q.name)
+			if !r.isRowSelected(part.name, row) {
 				continue
 			}
 			part.steps = append(part.steps, step{name: row, measure: func(ctx context.Context) error {
-				return r.with(ctx, p.side("strict", 3).withPprof(), func(on *server) error { return r.measureCeiling(ctx, part.table, row, on, j) })
+				return r.withServers(ctx, p.newDeployment("strict", 3).withPprof(), func(on *server) error { return r.measureCeiling(ctx, part.table, row, on, j) })
 			}})
 		}
 	}
 	return part
 }
 
-func (r *run) measureCeiling(ctx context.Context, t *table, row string, on *server, j job) error {
+func (r *benchRun) measureCeiling(ctx context.Context, t *table, row string, on *server, j job) error {
 	if _, err := load.Run(ctx, load.Config{Addr: on.addr(), Command: j.command, Conns: 8, Pipeline: 256, Keys: j.keys}); err != nil {
 		return fmt.Errorf("create the keys: %w", err)
 	}
@@ -57,7 +57,7 @@ func (r *run) measureCeiling(ctx context.Context, t *table, row string, on *serv
 	var errProfile error
 	var profiling sync.WaitGroup
 	profiling.Go(func() { samples, errProfile = on.nodes[0].profileCPU(ctx, j.duration) })
-	leader := &server{side: on.side, nodes: on.nodes[:1]}
+	leader := &server{deployment: on.deployment, nodes: on.nodes[:1]}
 	_, cpu, err := r.runJob(ctx, leader, j)
 	profiling.Wait()
 	if err := errors.Join(err, errProfile); err != nil {

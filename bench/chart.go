@@ -26,8 +26,8 @@ text{font:13px system-ui,-apple-system,"Segoe UI",sans-serif;fill:#1f2328}.head{
 // In pixels.
 const barPitch, axisWidth = 22, 216
 
-// chart draws throughput and CPU time without and with pipelining.
-func chart(t *table, title, caption string) string {
+// renderResultsChart draws throughput and CPU time without and with pipelining.
+func renderResultsChart(t *table, title, caption string) string {
 	var body, desc strings.Builder
 	y := 108
 	for _, group := range []struct {
@@ -39,19 +39,19 @@ func chart(t *table, title, caption string) string {
 		for _, row := range t.rows {
 			if name, ok := strings.CutSuffix(row, rowName("", group.depth)); ok && name != floorName {
 				fmt.Fprintf(&body, `<text x="16" y="%d">%s</text>`+"\n", y+len(rows)*barPitch+13, html.EscapeString(name))
-				fmt.Fprintf(&desc, "%s, %s: %s requests/s, %s µs of CPU. ", group.name, name, number(t.series(row, rateColumn).median()), number(t.series(row, cpuColumn).median()))
+				fmt.Fprintf(&desc, "%s, %s: %s requests/s, %s µs of CPU. ", group.name, name, formatNumber(t.series(row, rateColumn).median()), formatNumber(t.series(row, cpuColumn).median()))
 				rows = append(rows, row)
 			}
 		}
-		panel(&body, t, rows, rateColumn, 160, y)
-		panel(&body, t, rows, cpuColumn, 440, y)
+		renderBarPanel(&body, t, rows, rateColumn, 160, y)
+		renderBarPanel(&body, t, rows, cpuColumn, 440, y)
 		y += len(rows)*barPitch + 52
 	}
 	return fmt.Sprintf(chartFrame, y-22, html.EscapeString(title), html.EscapeString(desc.String()), html.EscapeString(caption), body.String())
 }
 
-// panel draws one column as bars on a linear axis from zero.
-func panel(b *strings.Builder, t *table, rows []string, column string, x, y int) {
+// renderBarPanel draws one column as bars on a linear axis from zero.
+func renderBarPanel(b *strings.Builder, t *table, rows []string, column string, x, y int) {
 	end := 0.0
 	for _, row := range rows {
 		_, high := t.series(row, column).quartiles()
@@ -69,11 +69,11 @@ func panel(b *strings.Builder, t *table, rows []string, column string, x, y int)
 		s, top := t.series(row, column), i*barPitch
 		low, high := s.quartiles()
 		fmt.Fprintf(b, `<rect class="%s" y="%d" width="%.1f" height="16"/><path class="spread" d="M%.1f %dv6m0-3H%.1fm0-3v6"/><text x="%.1f" y="%d">%s</text>`+"\n",
-			class, top, s.median()*scale, low*scale, top+5, high*scale, high*scale+6, top+13, number(s.median()))
+			class, top, s.median()*scale, low*scale, top+5, high*scale, high*scale+6, top+13, formatNumber(s.median()))
 	}
 	bottom := len(rows) * barPitch
 	fmt.Fprintf(b, `<path class="axis" d="M0 -3V%dv4m0-4h%[2]dv4m0-4h%[2]dv4"/>`, bottom, axisWidth/2)
-	for i, label := range []string{"0", number(end / 2), number(end)} {
+	for i, label := range []string{"0", formatNumber(end / 2), formatNumber(end)} {
 		fmt.Fprintf(b, `<text class="small" text-anchor="middle" x="%d" y="%d">%s</text>`, i*axisWidth/2, bottom+16, label)
 	}
 	b.WriteString("\n</g>\n")

@@ -26,9 +26,9 @@ const (
 var slowSyncs = []string{"strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", os.DevNull, "-e", "trace=fsync,fdatasync,sigaltstack,set_robust_list",
 	"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_enter=%d", cloudSync.Microseconds())}
 
-// inCloud is the side with slow syncs, and with a proxy before each port. The proxy takes the second half of the
+// withCloudLatency is the side with slow syncs, and with a proxy before each port. The proxy takes the second half of the
 // addresses, which such a side has no other use for, and forwards each to its counterpart in the first half.
-func (s side) inCloud() side {
+func (s deployment) withCloudLatency() deployment {
 	near, n := s.args, s.nodes
 	s.cloud = true
 	s.args = func(i int, addrs []string) []string {
@@ -46,7 +46,7 @@ func (s side) inCloud() side {
 }
 
 // proxyCommand is the command line of the proxy of a side in the cloud.
-func (s side) proxyCommand(addrs []string) []string {
+func (s deployment) proxyCommand(addrs []string) []string {
 	args := helperCommand("proxy")
 	for i, to := range addrs[:2*s.nodes] {
 		args = append(args, addrs[2*s.nodes+i], to)
@@ -55,23 +55,23 @@ func (s side) proxyCommand(addrs []string) []string {
 }
 
 // startProxy runs the proxy of a side in the cloud, in a new folder within dir.
-func (s side) startProxy(ctx context.Context, dir string, addrs []string) (*process, error) {
+func (s deployment) startProxy(ctx context.Context, dir string, addrs []string) (*process, error) {
 	own, err := os.MkdirTemp(dir, "proxy-")
 	if err != nil {
 		return nil, err
 	}
-	return startUntil(ctx, own, addrs[4*s.nodes-1], s.proxyCommand(addrs), func(p *process) error { return listening(p.addr) })
+	return startAndAwaitReady(ctx, own, addrs[4*s.nodes-1], s.proxyCommand(addrs), func(p *process) error { return checkListening(p.addr) })
 }
 
 // prepareCloud checks that syncs can be delayed, and makes a directory in memory, where the disk adds nothing to them.
 // The caller removes r.cloudDir.
-func (r *run) prepareCloud(ctx context.Context) (err error) {
+func (r *benchRun) prepareCloud(ctx context.Context) (err error) {
 	if _, err := exec.LookPath(slowSyncs[0]); err != nil {
 		return fmt.Errorf("the cloud profile delays syncs with strace: install it, or choose other tables with -only: %w", err)
 	}
 	dir, free := "/dev/shm", 0
-	if words := strings.Fields(said("df", "-k", "--output=fstype,avail", dir)); len(words) == 4 && words[2] == "tmpfs" {
-		free, _ = strconv.Atoi(words[3])
+	if fields := strings.Fields(commandOutput("df", "-k", "--output=fstype,avail", dir)); len(fields) == 4 && fields[2] == "tmpfs" {
+		free, _ = strconv.Atoi(fields[3])
 	}
 	if free < 1<<20 {
 		log.Printf("%s is no tmpfs with 1 GiB free, so the syncs of the cloud profile include the disk's", dir)
@@ -84,8 +84,8 @@ func (r *run) prepareCloud(ctx context.Context) (err error) {
 	return r.verifySlowSyncs(ctx)
 }
 
-// dirOf is where the servers of a side keep their data.
-func (r *run) dirOf(s side) string {
+// dataDir is where the servers of a side keep their data.
+func (r *benchRun) dataDir(s deployment) string {
 	if s.cloud {
 		return r.cloudDir
 	}
@@ -93,7 +93,7 @@ func (r *run) dirOf(s side) string {
 }
 
 // verifySlowSyncs checks that a sync in the cloud takes at least its delay.
-func (r *run) verifySlowSyncs(ctx context.Context) error {
+func (r *benchRun) verifySlowSyncs(ctx context.Context) error {
 	args := slices.Concat(slowSyncs, helperCommand("sync"))
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = r.cloudDir
@@ -108,14 +108,14 @@ func (r *run) verifySlowSyncs(ctx context.Context) error {
 	return nil
 }
 
-// cloud compares three nodes with replicated Redis, both with the delays. The floor shows the round trip alone.
-func (r *run) cloud(p program) part {
-	allowed := throttle.builtIn("")
-	limiter := r.replicatedLimiters()[0]
-	limiter.side = limiter.inCloud()
-	return r.requests("cloud", 5, fewKeys, 3*r.duration, []shape{atRate(3000), pipelines(1)[0]}, []subject{
-		{name: stintThrottle, side: p.side("strict", 3).inCloud(), request: allowed},
+// planCloud compares three nodes with replicated Redis, both with the delays. The floor shows the round trip alone.
+func (r *benchRun) planCloud(p program) tablePlan {
+	allowed := throttle.forBuiltInGenerator("")
+	limiter := r.replicatedLimiterSubjects()[0]
+	limiter.deployment = limiter.withCloudLatency()
+	return r.planRequestTable("cloud", 5, fewKeys, 3*r.duration, []loadShape{openLoopShape(3000), pipelinedShapes(1)[0]}, []subject{
+		{name: stintThrottle, deployment: p.newDeployment("strict", 3).withCloudLatency(), request: allowed},
 		limiter,
-		{name: floorName, side: floor.inCloud(), request: allowed},
+		{name: floorName, deployment: floor.withCloudLatency(), request: allowed},
 	})
 }

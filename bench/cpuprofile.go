@@ -17,7 +17,7 @@ import (
 const module = "github.com/stint-dev/stint/"
 
 // withPprof is the side with a port for profiles on each node.
-func (s side) withPprof() side {
+func (s deployment) withPprof() deployment {
 	plain := s.args
 	s.args = func(i int, addrs []string) []string {
 		return append(plain(i, addrs), "--pprof-addr", addrs[3*s.nodes+i])
@@ -27,7 +27,7 @@ func (s side) withPprof() side {
 
 // profileCPU records the CPU profile of a node that was started withPprof, for the whole seconds of a duration.
 func (p *process) profileCPU(ctx context.Context, d time.Duration) (*profile.Profile, error) {
-	data, err := fetch(ctx, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", p.option("--pprof-addr"), max(1, d/time.Second)))
+	data, err := fetch(ctx, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", p.flagValue("--pprof-addr"), max(1, d/time.Second)))
 	if err != nil {
 		return nil, err
 	}

@@ -13,18 +13,18 @@ const (
 	staleFlag = "--stale-denials"
 
 	peakColumn = "peak denials/s"
-	// nearRow ends the name of a row whose denied clients bypass the proxy, which leaves the time within the cluster.
-	nearRow = ", no client hop"
+	// noProxySuffix ends the name of a row whose denied clients bypass the proxy, which leaves the time within the cluster.
+	noProxySuffix = ", no client hop"
 )
 
-// denials measures denials beside allowed requests, in the cloud.
-func (r *run) denials(p program) part {
+// planDenials measures denials beside allowed requests, in the cloud.
+func (r *benchRun) planDenials(p program) tablePlan {
 	subjects := []subject{
-		{name: "stint", side: p.side("strict", 3).inCloud()},
-		{name: "stint " + staleFlag, side: p.side("strict", 3, staleFlag).inCloud()},
+		{name: "stint", deployment: p.newDeployment("strict", 3).withCloudLatency()},
+		{name: "stint " + staleFlag, deployment: p.newDeployment("strict", 3, staleFlag).withCloudLatency()},
 	}
-	part := r.each("denials", 3, measureDenials, subjects...)
-	for _, hop := range []string{"", nearRow} {
+	part := r.planStepPerSubject("denials", 3, measureDenials, subjects...)
+	for _, hop := range []string{"", noProxySuffix} {
 		base, row := subjects[0].name+hop, subjects[1].name+hop
 		part.rows = append(part.rows, base, row)
 		part.ratios = append(part.ratios,
@@ -34,32 +34,32 @@ func (r *run) denials(p program) part {
 	return part
 }
 
-func measureDenials(ctx context.Context, r *run, t *table, s subject) error {
+func measureDenials(ctx context.Context, r *benchRun, t *table, s subject) error {
 	const keys = 1000
 	// The keys of throttle are k:#, so these have a prefix of their own.
-	denied := request{command: "THROTTLE d:# 1 1/h", refused: true}
-	return r.with(ctx, s.side, func(on *server) error {
+	denied := request{command: "THROTTLE d:# 1 1/h", wantDenied: true}
+	return r.withServers(ctx, s.deployment, func(on *server) error {
 		for _, q := range []request{throttle, denied} {
 			if _, err := load.Run(ctx, load.Config{Addr: on.nodes[0].addr, Command: q.command, Conns: 4, Pipeline: 256, Keys: keys}); err != nil {
 				return fmt.Errorf("create the keys: %w", err)
 			}
 		}
-		for _, way := range []struct{ row, addr string }{{s.name, on.addr()}, {s.name + nearRow, on.nodes[0].addr}} {
-			beside := func(j job) (denials, allowed outcome, err error) {
+		for _, way := range []struct{ row, addr string }{{s.name, on.addr()}, {s.name + noProxySuffix, on.nodes[0].addr}} {
+			beside := func(j job) (denials, allowed jobResult, err error) {
 				var both sync.WaitGroup
 				var other error
 				both.Go(func() {
-					allowed, other = job{request: throttle, shape: atRate(1000), keys: keys, round: t.round, duration: j.duration}.runBuiltIn(ctx, on.addr())
+					allowed, other = job{request: throttle, loadShape: openLoopShape(1000), keys: keys, round: t.round, duration: j.duration}.runBuiltInGenerator(ctx, on.addr())
 				})
-				denials, err = j.runBuiltIn(ctx, way.addr)
+				denials, err = j.runBuiltInGenerator(ctx, way.addr)
 				both.Wait()
 				return denials, allowed, errors.Join(err, other)
 			}
-			paced, allowed, err := beside(job{request: denied, shape: atRate(10_000), keys: keys, round: t.round, duration: 3 * r.duration})
+			paced, allowed, err := beside(job{request: denied, loadShape: openLoopShape(10_000), keys: keys, round: t.round, duration: 3 * r.duration})
 			if err != nil {
 				return err
 			}
-			peak, _, err := beside(job{request: denied, shape: pipelines(1)[0], keys: keys, round: t.round, duration: 2 * r.duration})
+			peak, _, err := beside(job{request: denied, loadShape: pipelinedShapes(1)[0], keys: keys, round: t.round, duration: 2 * r.duration})
 			if err != nil {
 				return err
 			}

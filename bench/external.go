@@ -14,28 +14,28 @@ import (
 
 // The tables of this file are measured by other programs of the repository.
 
-// goBenchmark is a table with a row for each case of a Go benchmark. columns gives a heading for each unit to show.
-func (r *run) goBenchmark(name string, rounds int, pkg, benchmark string, columns map[string]string) part {
+// planGoBenchmark is a table with a row for each case of a Go benchmark. columns gives a heading for each unit to show.
+func (r *benchRun) planGoBenchmark(name string, rounds int, pkg, benchmark string, columns map[string]string) tablePlan {
 	binary := filepath.Join(r.dir, filepath.Base(pkg)+".test")
 	compile := []string{"go", "test", "-vet=off", "-tags", "integration,slow,stintbugs", "-c", "-o", binary, pkg}
 	flags := []string{"-test.run", "^$", "-test.bench", "^Benchmark" + benchmark + "$", "-test.benchtime", r.flushCycle().String()}
-	return r.each(name, rounds, func(ctx context.Context, r *run, t *table, _ subject) error {
+	return r.planStepPerSubject(name, rounds, func(ctx context.Context, r *benchRun, t *table, _ subject) error {
 		t.commands = []string{commandLine(append([]string{"go", "test", "-tags", compile[4], pkg}, flags...))}
 		if _, err := os.Stat(binary); err != nil {
-			if _, err := r.output(ctx, ".", compile); err != nil {
+			if _, err := r.runCommand(ctx, ".", compile); err != nil {
 				return err
 			}
 		}
-		text, err := r.output(ctx, pkg, append([]string{binary}, flags...))
+		text, err := r.runCommand(ctx, pkg, append([]string{binary}, flags...))
 		if err == nil {
-			err = t.addBenchmarks(text, benchmark, columns)
+			err = t.addGoBenchmarkOutput(text, benchmark, columns)
 		}
 		return err
 	}, subject{name: benchmark})
 }
 
-// addBenchmarks reads lines such as "BenchmarkDecision/direct/Limit-2  1000000  915 ns/op  0 allocs/op".
-func (t *table) addBenchmarks(text, benchmark string, columns map[string]string) error {
+// addGoBenchmarkOutput reads lines such as "BenchmarkDecision/direct/Limit-2  1000000  915 ns/op  0 allocs/op".
+func (t *table) addGoBenchmarkOutput(text, benchmark string, columns map[string]string) error {
 	found := false
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
@@ -59,14 +59,14 @@ func (t *table) addBenchmarks(text, benchmark string, columns map[string]string)
 	return nil
 }
 
-// printed is a table that a command prints in Markdown, with all its rounds, and perhaps a line of versions.
-func (r *run) printed(name string, command ...string) part {
-	return r.each(name, 1, func(ctx context.Context, r *run, t *table, _ subject) error {
+// planExternalTable is a table that a command prints in Markdown, with all its rounds, and perhaps a line of versions.
+func (r *benchRun) planExternalTable(name string, command ...string) tablePlan {
+	return r.planStepPerSubject(name, 1, func(ctx context.Context, r *benchRun, t *table, _ subject) error {
 		if t.printed != "" { // -rounds has asked for more
 			return nil
 		}
 		t.commands = []string{strings.ReplaceAll(strings.Join(command, " "), r.peer.server, filepath.Base(r.peer.server))}
-		text, err := r.output(ctx, ".", command)
+		text, err := r.runCommand(ctx, ".", command)
 		for line := range strings.Lines(text) {
 			if strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "Versions: ") {
 				t.printed += strings.Replace(line, "Versions: ", "\nVersions: ", 1)
@@ -80,13 +80,13 @@ func (r *run) printed(name string, command ...string) part {
 }
 
 // planClients is the table that bench/clients prints for an argument.
-func (r *run) planClients(name, argument string, rounds int) part {
-	return r.printed(name, "bench/clients", "--peer", r.peer.server, "--seconds", fmt.Sprint(r.flushCycle().Seconds()),
+func (r *benchRun) planClients(name, argument string, rounds int) tablePlan {
+	return r.planExternalTable(name, "bench/clients", "--peer", r.peer.server, "--seconds", fmt.Sprint(r.flushCycle().Seconds()),
 		"--rounds", fmt.Sprint(cmp.Or(r.rounds, rounds)), argument)
 }
 
-// output runs a command, whose temporary files go to the disk that the servers of the run use.
-func (r *run) output(ctx context.Context, dir string, args []string) (string, error) {
+// runCommand runs a command, whose temporary files go to the disk that the servers of the run use.
+func (r *benchRun) runCommand(ctx context.Context, dir string, args []string) (string, error) {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = dir
 	cmd.Env = append(cmd.Environ(), "TMPDIR="+filepath.Dir(r.dir))

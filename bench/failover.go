@@ -16,18 +16,18 @@ const (
 	killedColumn = "gap after kill -9, ms"
 	frozenColumn = "gap with a frozen leader, ms"
 
-	// recovered is how many decisions after the signal end a measurement: more than can be in flight.
-	recovered = 100
+	// decisionsAfterFailover is how many decisions after the signal end a measurement: more than can be in flight.
+	decisionsAfterFailover = 100
 )
 
 // measureFailover kills the leader of one new cluster, and freezes that of another.
-func measureFailover(ctx context.Context, r *run, t *table, s subject) error {
+func measureFailover(ctx context.Context, r *benchRun, t *table, s subject) error {
 	for _, fault := range []struct {
 		column string
 		signal syscall.Signal
 	}{{killedColumn, syscall.SIGKILL}, {frozenColumn, syscall.SIGSTOP}} {
-		if err := r.with(ctx, s.side.impatient(), func(on *server) error {
-			gap, err := failoverGap(ctx, on, fault.signal)
+		if err := r.withServers(ctx, s.deployment.withDefaultDecisionTimeout(), func(on *server) error {
+			gap, err := measureFailoverGap(ctx, on, fault.signal)
 			if err == nil {
 				t.add(s.name, fault.column, 1000*gap.Seconds())
 			}
@@ -39,9 +39,9 @@ func measureFailover(ctx context.Context, r *run, t *table, s subject) error {
 	return nil
 }
 
-// failoverGap signals the leader while each follower has two clients, and returns the longest time in which none of
+// measureFailoverGap signals the leader while each follower has two clients, and returns the longest time in which none of
 // them got a decision.
-func failoverGap(ctx context.Context, s *server, signal syscall.Signal) (time.Duration, error) {
+func measureFailoverGap(ctx context.Context, s *server, signal syscall.Signal) (time.Duration, error) {
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
@@ -56,8 +56,8 @@ func failoverGap(ctx context.Context, s *server, signal syscall.Signal) (time.Du
 		defer c.Close()
 		clients.Go(func() {
 			for ctx.Err() == nil {
-				if _, err := throttle.take(c.Do, i); err != nil {
-					_ = wait(ctx, time.Millisecond)
+				if _, err := throttle.takeToken(c.Do, i); err != nil {
+					_ = sleep(ctx, time.Millisecond)
 					continue
 				}
 				select {
@@ -70,14 +70,14 @@ func failoverGap(ctx context.Context, s *server, signal syscall.Signal) (time.Du
 	warmUp := 250*time.Millisecond + rand.N(250*time.Millisecond) // to any phase of the heartbeats
 	var times []time.Time
 	var signalled time.Time
-	for after := 0; after < recovered; {
+	for after := 0; after < decisionsAfterFailover; {
 		select {
 		case <-ctx.Done():
 			return 0, fmt.Errorf("the followers make no decisions: %w", ctx.Err())
 		case at := <-decided:
 			times = append(times, at)
 			if signalled.IsZero() && at.Sub(times[0]) > warmUp {
-				if !s.leads(leader) {
+				if !s.isLeader(leader) {
 					return 0, errors.New("the leader changed before the signal")
 				}
 				if err := leader.cmd.Process.Signal(signal); err != nil {
@@ -89,7 +89,7 @@ func failoverGap(ctx context.Context, s *server, signal syscall.Signal) (time.Du
 			}
 		}
 	}
-	if !slices.ContainsFunc(followers, s.leads) {
+	if !slices.ContainsFunc(followers, s.isLeader) {
 		return 0, errors.New("requests are allowed, but no follower has become the leader")
 	}
 	return longestGap(times, signalled), nil
@@ -106,8 +106,8 @@ func longestGap(times []time.Time, after time.Time) (gap time.Duration) {
 	return gap
 }
 
-// failoverChart draws how long a cluster makes no decisions after its leader was killed.
-func failoverChart(ms float64) string {
+// renderFailoverChart draws how long a cluster makes no decisions after its leader was killed.
+func renderFailoverChart(ms float64) string {
 	const killed, end, tickWidth = 250, 700, 100 // pixels
 	// A round tick at which the gap spans 1.5 to 3 of them, which leaves room for the labels.
 	tick := math.Pow(10, math.Floor(math.Log10(max(ms/3, 1))))

@@ -19,7 +19,7 @@ func TestAReplyInFlightDoesNotEndTheGap(t *testing.T) {
 
 func TestFailoverChartFitsTheGap(t *testing.T) {
 	for ms := 2.0; ms < 10_000; ms *= 1.1 {
-		_, bar, _ := strings.Cut(failoverChart(ms), `class="none" x="250" y="158" width="`)
+		_, bar, _ := strings.Cut(renderFailoverChart(ms), `class="none" x="250" y="158" width="`)
 		var width int
 		if _, err := fmt.Sscanf(bar, "%d", &width); err != nil || width < 150 || width > 300 {
 			t.Errorf("%.1f ms are %d pixels, %v", ms, width, err)

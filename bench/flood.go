@@ -16,7 +16,7 @@ import (
 
 // floodRun measures what one client's flood does to the others.
 type floodRun struct {
-	*run
+	*benchRun
 	stint program
 }
 
@@ -24,29 +24,29 @@ type floodRun struct {
 type floodTargets func(leader, follower, sidecar *process) (flooded, quiet *process)
 
 // plan is the table about floods.
-func (r floodRun) plan() part {
-	p := part{table: r.report.table("flood"), rounds: 3}
-	p.format = series.worst
-	add := func(name string, s side, load shape, choose floodTargets) {
-		if row := load.row(name); r.wants(p.name, row) {
+func (r floodRun) plan() tablePlan {
+	p := tablePlan{table: r.report.getOrAddTable("flood"), rounds: 3}
+	p.format = series.formatMedianAndMax
+	add := func(name string, s deployment, load loadShape, choose floodTargets) {
+		if row := load.rowName(name); r.isRowSelected(p.name, row) {
 			p.steps = append(p.steps, step{name: row, measure: func(ctx context.Context) error {
-				return r.with(ctx, s, func(on *server) error { return r.measure(ctx, p.table, row, on, load, choose) })
+				return r.withServers(ctx, s, func(on *server) error { return r.measure(ctx, p.table, row, on, load, choose) })
 			}})
 		}
 	}
-	single, cluster := r.stint.side("interval", 1, "--fail", "open"), r.stint.side("strict", 3, "--fail", "open").impatient()
+	single, cluster := r.stint.newDeployment("interval", 1, "--fail", "open"), r.stint.newDeployment("strict", 3, "--fail", "open").withDefaultDecisionTimeout()
 	atLeader := func(leader, _, _ *process) (*process, *process) { return leader, leader }
 	atFollower := func(_, follower, _ *process) (*process, *process) { return follower, follower }
-	add("one node", single, shape{conns: 9000, depth: 256}, atLeader)
-	add("leader", cluster, shape{conns: 4000, depth: 64}, atLeader)
-	add("follower", cluster, shape{conns: 4000, depth: 64}, atFollower)
-	add("sidecar", cluster, shape{conns: 4000, depth: 64}, func(_, _, sidecar *process) (*process, *process) { return sidecar, sidecar })
-	add("leader, quiet through a sidecar", cluster, shape{conns: 4000, depth: 64}, func(leader, _, sidecar *process) (*process, *process) { return leader, sidecar })
+	add("one node", single, loadShape{conns: 9000, depth: 256}, atLeader)
+	add("leader", cluster, loadShape{conns: 4000, depth: 64}, atLeader)
+	add("follower", cluster, loadShape{conns: 4000, depth: 64}, atFollower)
+	add("sidecar", cluster, loadShape{conns: 4000, depth: 64}, func(_, _, sidecar *process) (*process, *process) { return sidecar, sidecar })
+	add("leader, quiet through a sidecar", cluster, loadShape{conns: 4000, depth: 64}, func(leader, _, sidecar *process) (*process, *process) { return leader, sidecar })
 	return p
 }
 
 // measure floods one node, while quiet clients ask for a key that is spent.
-func (r floodRun) measure(ctx context.Context, t *table, row string, on *server, s shape, choose floodTargets) error {
+func (r floodRun) measure(ctx context.Context, t *table, row string, on *server, s loadShape, choose floodTargets) error {
 	addrs, err := freeAddresses(1)
 	if err != nil {
 		return err
@@ -56,8 +56,8 @@ func (r floodRun) measure(ctx context.Context, t *table, row string, on *server,
 	if err != nil {
 		return err
 	}
-	defer sidecar.end(syscall.SIGKILL)
-	if _, err := askSpent(leader.ask); err != nil {
+	defer sidecar.signalAndWait(syscall.SIGKILL)
+	if _, err := throttleExhaustedKey(leader.sendCommand); err != nil {
 		return err
 	}
 	flooded, quiet := choose(leader, on.nodes[len(on.nodes)-1], sidecar)
@@ -66,12 +66,12 @@ func (r floodRun) measure(ctx context.Context, t *table, row string, on *server,
 		watching sync.WaitGroup
 		seen     quietResult
 	)
-	watching.Go(func() { seen = watchQuietly(during, quiet) })
+	watching.Go(func() { seen = runQuietClient(during, quiet) })
 	m, err := load.Run(ctx, load.Config{Addr: flooded.addr, Command: throttle.command, Conns: s.conns, Pipeline: s.depth, Keys: manyKeys, Duration: 5 * r.flushCycle()})
 	over()
 	watching.Wait()
 	if errors.As(err, new(*load.ServerError)) {
-		t.note(row, err) // what happened until then still counts
+		t.noteFailure(row, err) // what happened until then still counts
 		err = nil
 	}
 	if err := cmp.Or(err, seen.err); err != nil {
@@ -79,11 +79,11 @@ func (r floodRun) measure(ctx context.Context, t *table, row string, on *server,
 	}
 	var undecided float64
 	for _, p := range append(on.nodes, sidecar) {
-		info, err := p.info()
+		info, err := p.fetchInfo()
 		if err != nil {
 			return err
 		}
-		undecided += numberOf(info, "failed_decisions_open")
+		undecided += numericField(info, "failed_decisions_open")
 	}
 	slices.Sort(seen.trips)
 	t.add(row, "flood, 1,000 requests/s", m.Rate()/1000)
@@ -94,8 +94,8 @@ func (r floodRun) measure(ctx context.Context, t *table, row string, on *server,
 	return nil
 }
 
-// askSpent asks for a key that allows one request.
-func askSpent(do func(string, ...any) (any, error)) (denied bool, err error) {
+// throttleExhaustedKey asks for a key that allows one request.
+func throttleExhaustedKey(do func(string, ...any) (any, error)) (denied bool, err error) {
 	reply, err := redis.Values(do("THROTTLE", "quiet", 1, "1/d"))
 	if err != nil {
 		return false, err
@@ -110,20 +110,20 @@ type quietResult struct {
 	err       error
 }
 
-// watchQuietly asks for the spent key 50 times a second until ctx ends. A request takes an idle connection or opens one,
+// runQuietClient asks for the spent key 50 times a second until ctx ends. A request takes an idle connection or opens one,
 // as a client's pool does, so a slow reply delays no later request and hides none.
-func watchQuietly(ctx context.Context, p *process) (r quietResult) {
+func runQuietClient(ctx context.Context, p *process) (r quietResult) {
 	pool := redis.Pool{Dial: p.dial, MaxIdle: 64, MaxActive: 512, Wait: true}
 	defer pool.Close()
 	var (
 		requests sync.WaitGroup
 		mu       sync.Mutex
 	)
-	for more := true; more; more = wait(ctx, 20*time.Millisecond) == nil {
+	for more := true; more; more = sleep(ctx, 20*time.Millisecond) == nil {
 		requests.Go(func() {
 			begun, c := time.Now(), pool.Get()
 			defer c.Close()
-			denied, err := askSpent(c.Do)
+			denied, err := throttleExhaustedKey(c.Do)
 			took := time.Since(begun)
 			mu.Lock()
 			defer mu.Unlock()

@@ -40,13 +40,13 @@ const (
 
 // gatewayRun measures the CPU time of stint behind real gateways.
 type gatewayRun struct {
-	run
+	benchRun
 	envoy, nginx string
 	api          string // the address of what the gateways protect
 }
 
-// gateways compares the working tree with a commit behind Envoy and nginx, and prints a table.
-func gateways(ctx context.Context, args []string) (err error) {
+// runGatewayBenchmark compares the working tree with a commit behind Envoy and nginx, and prints a table.
+func runGatewayBenchmark(ctx context.Context, args []string) (err error) {
 	var r gatewayRun
 	f := flag.NewFlagSet("bench gateways", flag.ContinueOnError)
 	f.StringVar(&r.ref, "ref", "HEAD", "compare with this `commit`, on its --http-addr")
@@ -55,7 +55,7 @@ func gateways(ctx context.Context, args []string) (err error) {
 	f.IntVar(&r.rounds, "rounds", 15, "number of rounds")
 	f.DurationVar(&r.duration, "d", 1500*time.Millisecond, "duration of one measurement")
 	f.StringVar(&r.flags, "flags", "", "more flags for the stint of the working tree, separated by spaces")
-	if err := parse(f, args); err != nil {
+	if err := parseFlags(f, args); err != nil {
 		return err
 	}
 	if r.rounds < 1 || r.duration <= 0 {
@@ -75,11 +75,11 @@ func gateways(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(r.dir)
-	old, err := build(ctx, r.dir, r.ref)
+	old, err := buildStint(ctx, r.dir, r.ref)
 	if err != nil {
 		return err
 	}
-	here, err := build(ctx, r.dir, "")
+	here, err := buildStint(ctx, r.dir, "")
 	if err != nil {
 		return err
 	}
@@ -88,12 +88,12 @@ func gateways(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer api.end(syscall.SIGKILL)
+	defer api.signalAndWait(syscall.SIGKILL)
 	r.api = api.addr
 
 	const onGRPC, onHTTP, behindNginx = "Envoy, `--grpc-addr`", "Envoy, `--http-addr`", "nginx, `--http-addr`"
 	before, after := old.name+", CPU µs", "this version, CPU µs"
-	p := part{table: r.report.table("gateways")}
+	p := tablePlan{table: r.report.getOrAddTable("gateways")}
 	for _, c := range []struct {
 		stint                   program
 		column, gateway, option string
@@ -107,37 +107,37 @@ func gateways(ctx context.Context, args []string) (err error) {
 	} {
 		name := c.stint.name + " behind " + c.rows[0]
 		log.Printf("warm up %s", name)
-		running, err := r.startFronted(ctx, c.stint, c.gateway, c.option)
+		running, err := r.startGatewayStack(ctx, c.stint, c.gateway, c.option)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		defer running.end()
+		defer running.kill()
 		p.steps = append(p.steps, step{name: name, measure: func(ctx context.Context) error {
-			cpu, err := running.stint.httpCPU(ctx, running.gateway.addr, r.duration, true)
+			cpu, err := running.stint.measureHTTPRequestCPU(ctx, running.gateway.addr, r.duration, true)
 			for i := 0; i < len(c.rows) && err == nil; i++ {
 				p.add(c.rows[i], c.column, cpu)
 			}
 			return err
 		}})
 	}
-	if err := p.measure(ctx, r.rounds); err != nil {
+	if err := p.runRounds(ctx, r.rounds); err != nil {
 		return err
 	}
-	p.divide("ratio", after, before)
-	r.describe()
+	p.addRatioColumn("ratio", after, before)
+	r.recordEnvironment()
 	setup, _, _ := strings.Cut(r.report.setup, "\n- Load:")
-	fmt.Printf("%s\n- Load: %d connections to the gateway, %s keys, %v per measurement\n\n%s", setup, conns, number(gatewayKeys), r.duration, p.text())
+	fmt.Printf("%s\n- Load: %d connections to the gateway, %s keys, %v per measurement\n\n%s", setup, conns, formatNumber(gatewayKeys), r.duration, p.renderMarkdown())
 	return nil
 }
 
-// fronted is a stint with a gateway in front.
-type fronted struct {
+// gatewayStack is a stint with a gateway in front.
+type gatewayStack struct {
 	stint   *server
 	gateway *process
 }
 
-// startFronted starts stint and a gateway that calls it at option, and warms them up.
-func (r *gatewayRun) startFronted(ctx context.Context, stint program, gateway, option string) (p fronted, err error) {
+// startGatewayStack starts stint and a gateway that calls it at option, and warms them up.
+func (r *gatewayRun) startGatewayStack(ctx context.Context, stint program, gateway, option string) (p gatewayStack, err error) {
 	config, rules, text := nginxConfig, "--rules", httpRules
 	if gateway == "envoy" {
 		config, rules, text = envoyConfig, "--envoy-rules", envoyRules
@@ -146,13 +146,13 @@ func (r *gatewayRun) startFronted(ctx context.Context, stint program, gateway, o
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return p, err
 	}
-	s := stint.side("none", 1, rules, file)
+	s := stint.newDeployment("none", 1, rules, file)
 	args, checks := s.args, ""
 	s.args = func(i int, addrs []string) []string {
 		checks = addrs[1] // a single node has no use for its Raft address
 		return append(args(i, addrs), option, checks)
 	}
-	p.stint, err = start(ctx, r.dir, s)
+	p.stint, err = startServers(ctx, r.dir, s)
 	if err != nil {
 		return p, err
 	}
@@ -162,35 +162,35 @@ func (r *gatewayRun) startFronted(ctx context.Context, stint program, gateway, o
 		return p, err
 	}
 	if err = warmUp(ctx, p.gateway.addr, true); err != nil {
-		p.end()
+		p.kill()
 	}
 	return p, err
 }
 
-// warmUp sends warmUpRequests or more, as callGateway does.
+// warmUp sends warmUpRequests or more, as sendHTTPLoad does.
 func warmUp(ctx context.Context, addr string, limited bool) (err error) {
 	for sent, n := 0, 0; sent < warmUpRequests && err == nil; sent += n {
-		n, err = callGateway(ctx, addr, time.Second, limited)
+		n, err = sendHTTPLoad(ctx, addr, time.Second, limited)
 	}
 	return err
 }
 
-func (p fronted) end() {
-	p.gateway.end(syscall.SIGKILL)
+func (p gatewayStack) kill() {
+	p.gateway.signalAndWait(syscall.SIGKILL)
 	p.stint.kill()
 }
 
-// httpCPU returns the server's CPU time for a request of callGateway, in µs.
-func (s *server) httpCPU(ctx context.Context, addr string, d time.Duration, limited bool) (cpu float64, err error) {
-	_, before, err := s.usage()
+// measureHTTPRequestCPU returns the server's CPU time for a request of sendHTTPLoad, in µs.
+func (s *server) measureHTTPRequestCPU(ctx context.Context, addr string, d time.Duration, limited bool) (cpu float64, err error) {
+	_, before, err := s.readInfoAndCPU()
 	if err != nil {
 		return 0, err
 	}
-	requests, err := callGateway(ctx, addr, d, limited)
+	requests, err := sendHTTPLoad(ctx, addr, d, limited)
 	if err != nil {
 		return 0, err
 	}
-	_, after, err := s.usage()
+	_, after, err := s.readInfoAndCPU()
 	return (after - before) / float64(requests), err
 }
 
@@ -213,11 +213,11 @@ func (r *gatewayRun) startGateway(ctx context.Context, gateway, config, stint st
 	if err := os.WriteFile(filepath.Join(dir, args[len(args)-1]), []byte(config), 0o600); err != nil {
 		return nil, err
 	}
-	return startUntil(ctx, dir, addrs[0], args, func(p *process) error { return listening(p.addr) })
+	return startAndAwaitReady(ctx, dir, addrs[0], args, func(p *process) error { return checkListening(p.addr) })
 }
 
-// listening returns why nobody accepts connections at addr.
-func listening(addr string) error {
+// checkListening returns why nobody accepts connections at addr.
+func checkListening(addr string) error {
 	c, err := net.DialTimeout("tcp", addr, time.Second)
 	if err != nil {
 		return err
@@ -225,9 +225,9 @@ func listening(addr string) error {
 	return c.Close()
 }
 
-// callGateway sends requests for d, and returns their number. If limited, each must be allowed by a limit, since a
+// sendHTTPLoad sends requests for d, and returns their number. If limited, each must be allowed by a limit, since a
 // gateway that skipped the check would look fast. stint itself accepts them too.
-func callGateway(ctx context.Context, addr string, d time.Duration, limited bool) (requests int, err error) {
+func sendHTTPLoad(ctx context.Context, addr string, d time.Duration, limited bool) (requests int, err error) {
 	var all sync.WaitGroup
 	counts, errs, end := make([]int, conns), make([]error, conns), time.Now().Add(d)
 	for i := range counts {
@@ -242,7 +242,7 @@ func callGateway(ctx context.Context, addr string, d time.Duration, limited bool
 			in := bufio.NewReader(c)
 			for ; errs[i] == nil && (counts[i] == 0 || time.Now().Before(end)); counts[i]++ {
 				_, _ = fmt.Fprintf(c, "GET /check/a HTTP/1.1\r\nHost: api\r\nX-Forwarded-For: 192.0.2.1\r\nX-Api-Key: key-%d\r\n\r\n", rand.N(gatewayKeys)) // the read fails too
-				errs[i] = errors.Join(readAllowed(in, limited), ctx.Err())
+				errs[i] = errors.Join(readAllowedResponse(in, limited), ctx.Err())
 			}
 		})
 	}
@@ -256,8 +256,8 @@ func callGateway(ctx context.Context, addr string, d time.Duration, limited bool
 	return requests, nil
 }
 
-// readAllowed reads a response without a body. net/http would take the CPU from the servers.
-func readAllowed(in *bufio.Reader, limited bool) error {
+// readAllowedResponse reads a response without a body. net/http would take the CPU from the servers.
+func readAllowedResponse(in *bufio.Reader, limited bool) error {
 	const field = "ratelimit:"
 	line, err := in.ReadSlice('\n')
 	if err == nil && !bytes.HasPrefix(line, []byte("HTTP/1.1 200 ")) {

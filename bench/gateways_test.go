@@ -20,7 +20,7 @@ func TestOnlyDecidedRequestsCountBehindAGateway(t *testing.T) {
 			w.Header().Set(c.field, `"key";r=1`)
 			w.WriteHeader(c.status)
 		}))
-		n, err := callGateway(t.Context(), gateway.Listener.Addr().String(), time.Millisecond, true)
+		n, err := sendHTTPLoad(t.Context(), gateway.Listener.Addr().String(), time.Millisecond, true)
 		gateway.Close()
 		if (err == nil) != (c.want == "") || (err == nil && int64(n) != served.Load()) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%+v: %d of %d requests, %v", c, n, served.Load(), err)

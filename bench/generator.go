@@ -16,27 +16,27 @@ import (
 
 const conns = 50
 
-// shape is the concurrency of a load.
-type shape struct {
+// loadShape is the concurrency of a load.
+type loadShape struct {
 	conns int
 	depth int // of a pipeline
 	rate  int // of an open loop, per second; 0: a closed loop
 }
 
-// atRate is an open loop with connections for the requests of 50 ms, several times the latency of any server here.
-func atRate(rate int) shape { return shape{conns: rate / 20, depth: 1, rate: rate} }
+// openLoopShape is an open loop with connections for the requests of 50 ms, several times the latency of any server here.
+func openLoopShape(rate int) loadShape { return loadShape{conns: rate / 20, depth: 1, rate: rate} }
 
-// pipelines are loads with the usual number of connections.
-func pipelines(depths ...int) (list []shape) {
+// pipelinedShapes are loads with the usual number of connections.
+func pipelinedShapes(depths ...int) (list []loadShape) {
 	for _, depth := range depths {
-		list = append(list, shape{conns: conns, depth: depth})
+		list = append(list, loadShape{conns: conns, depth: depth})
 	}
 	return list
 }
 
-func (s shape) row(subject string) string {
+func (s loadShape) rowName(subject string) string {
 	if s.rate > 0 {
-		return subject + " at " + number(float64(s.rate)) + "/s"
+		return subject + " at " + formatNumber(float64(s.rate)) + "/s"
 	}
 	if s.conns != conns {
 		subject += " -c " + strconv.Itoa(s.conns)
@@ -47,37 +47,37 @@ func (s shape) row(subject string) string {
 // job is one run of a load generator.
 type job struct {
 	request
-	shape
+	loadShape
 	keys     int64
 	duration time.Duration
 	round    int   // seeds an open loop, so that all subjects of a round get the same schedule
 	n        int64 // requests for redis-benchmark, which cannot run for a duration, or under callgrind
 }
 
-// outcome is what a generator reports.
-type outcome struct {
+// jobResult is what a generator reports.
+type jobResult struct {
 	requests int64
 	rate     float64 // per second
 	p50, p99 float64 // ms
 }
 
-// runBuiltIn sends the job with package load.
-func (j job) runBuiltIn(ctx context.Context, addr string) (outcome, error) {
+// runBuiltInGenerator sends the job with package load.
+func (j job) runBuiltInGenerator(ctx context.Context, addr string) (jobResult, error) {
 	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Denial: j.denial, Conns: j.conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration,
 		Rate: float64(j.rate), Seed: uint64(j.rate<<16 + j.round)})
 	if err != nil {
-		return outcome{}, err
+		return jobResult{}, err
 	}
 	if err := j.verifyReplies(m); err != nil {
-		return outcome{}, err
+		return jobResult{}, err
 	}
-	return outcome{m.Requests, m.Rate(), 1000 * m.Latency(50).Seconds(), 1000 * m.Latency(99).Seconds()}, nil
+	return jobResult{m.Requests, m.Rate(), 1000 * m.Latency(50).Seconds(), 1000 * m.Latency(99).Seconds()}, nil
 }
 
 // verifyReplies checks that all requests were denied, or none, as the job intends.
 func (j job) verifyReplies(m *load.Result) error {
 	var want int64
-	if j.refused {
+	if j.wantDenied {
 		want = m.Requests
 	}
 	if m.Refused != want {
@@ -86,36 +86,36 @@ func (j job) verifyReplies(m *load.Result) error {
 	return nil
 }
 
-// args is the command line of redis-benchmark. It has no --threads: with that, a
+// redisBenchmarkArgs is the command line of redis-benchmark. It has no --threads: with that, a
 // run ends only at the next tick of a 250 ms timer. Without, it is timed to 1 ms.
-func (j job) args(tool, addr string) []string {
+func (j job) redisBenchmarkArgs(tool, addr string) []string {
 	host, port, _ := strings.Cut(addr, ":")
 	line := fmt.Sprintf("-h %s -p %s -c %d -P %d -r %d -n %d --csv %s", host, port, j.conns, j.depth, j.keys, j.n, strings.ReplaceAll(j.command, "#", "__rand_int__"))
 	return append([]string{tool}, strings.Fields(line)...)
 }
 
-// runTool sends the job with redis-benchmark.
-func (j job) runTool(ctx context.Context, tool, addr string) (outcome, error) {
+// runRedisBenchmark sends the job with redis-benchmark.
+func (j job) runRedisBenchmark(ctx context.Context, tool, addr string) (jobResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute+10*j.duration) // it has no time-out of its own
 	defer cancel()
-	args := j.args(tool, addr)
+	args := j.redisBenchmarkArgs(tool, addr)
 	cmd := exec.CommandContext(ctx, tool, args[1:]...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	text, err := cmd.Output()
 	if err != nil {
-		return outcome{}, fmt.Errorf("%s: %w: %.500s", commandLine(args), err, stderr.String())
+		return jobResult{}, fmt.Errorf("%s: %w: %.500s", commandLine(args), err, stderr.String())
 	}
 	o, err := parseCSV(string(text))
 	o.requests = j.n
 	return o, err
 }
 
-// calibrate finds the number of requests that takes about the job's duration.
-func (j job) calibrate(ctx context.Context, tool, addr string) (int64, error) {
+// calibrateRequestCount finds the number of requests that takes about the job's duration.
+func (j job) calibrateRequestCount(ctx context.Context, tool, addr string) (int64, error) {
 	const step = 1600 // a multiple of every depth: redis-benchmark sends only whole pipelines
 	for j.n = step * int64(j.depth); ; j.n *= 4 {
-		o, err := j.runTool(ctx, tool, addr)
+		o, err := j.runRedisBenchmark(ctx, tool, addr)
 		if err != nil {
 			return 0, err
 		}
@@ -126,10 +126,10 @@ func (j job) calibrate(ctx context.Context, tool, addr string) (int64, error) {
 }
 
 // parseCSV reads the output of redis-benchmark --csv for one command.
-func parseCSV(text string) (outcome, error) {
+func parseCSV(text string) (jobResult, error) {
 	lines, err := csv.NewReader(strings.NewReader(text)).ReadAll()
 	if err != nil || len(lines) != 2 {
-		return outcome{}, fmt.Errorf("expected a header and one result from redis-benchmark 6.2 or later, got %.300q", text)
+		return jobResult{}, fmt.Errorf("expected a header and one result from redis-benchmark 6.2 or later, got %.300q", text)
 	}
 	var v [3]float64
 	for i, name := range []string{"rps", "p50_latency_ms", "p99_latency_ms"} {
@@ -137,15 +137,15 @@ func parseCSV(text string) (outcome, error) {
 			v[i], err = strconv.ParseFloat(lines[1][at], 64)
 		}
 		if err != nil || !(v[i] > 0) || math.IsInf(v[i], 0) {
-			return outcome{}, fmt.Errorf("redis-benchmark reported no usable %s: %.300q", name, text)
+			return jobResult{}, fmt.Errorf("redis-benchmark reported no usable %s: %.300q", name, text)
 		}
 	}
-	return outcome{rate: v[0], p50: v[1], p99: v[2]}, nil
+	return jobResult{rate: v[0], p50: v[1], p99: v[2]}, nil
 }
 
-// verify checks by the server's INFO before and after a job of n requests that it did the work.
-func (j job) verify(before, after string, n int64) error {
-	rise := func(name string) int64 { return counterOf(after, name) - counterOf(before, name) }
+// verifyInfoCounters checks by the server's INFO before and after a job of n requests that it did the work.
+func (j job) verifyInfoCounters(before, after string, n int64) error {
+	rise := func(name string) int64 { return infoCounter(after, name) - infoCounter(before, name) }
 	if failed := rise("total_error_replies"); failed != 0 {
 		return fmt.Errorf("the server sent %d error replies", failed)
 	}
@@ -156,7 +156,7 @@ func (j job) verify(before, after string, n int64) error {
 		return fmt.Errorf("%d requests were to be allowed, but %s rose by %d", n, j.counter, rise(j.counter))
 	}
 	decided := "decisions_allowed"
-	if j.refused {
+	if j.wantDenied {
 		decided = "decisions_refused"
 	}
 	if j.decisions > 0 && rise(decided) != n*j.decisions {
@@ -165,9 +165,9 @@ func (j job) verify(before, after string, n int64) error {
 	return nil
 }
 
-// counterOf reads a counter of INFO, or the calls of a cmdstat line; 0 if it is absent.
-func counterOf(info, name string) int64 {
-	text, _, _ := strings.Cut(strings.TrimPrefix(fieldOf(info, name), "calls="), ",")
+// infoCounter reads a counter of INFO, or the calls of a cmdstat line; 0 if it is absent.
+func infoCounter(info, name string) int64 {
+	text, _, _ := strings.Cut(strings.TrimPrefix(textField(info, name), "calls="), ",")
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n
 }

@@ -12,7 +12,7 @@ const toolOutput = `"test","rps","avg_latency_ms","min_latency_ms","p50_latency_
 `
 
 func TestOutputOfRedisBenchmark(t *testing.T) {
-	if got, err := parseCSV(toolOutput); err != nil || got != (outcome{rate: 533333.31, p50: 0.719, p99: 2.175}) {
+	if got, err := parseCSV(toolOutput); err != nil || got != (jobResult{rate: 533333.31, p50: 0.719, p99: 2.175}) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	header, result, _ := strings.Cut(toolOutput, "\n")
@@ -48,7 +48,7 @@ func TestLoadMustHaveDoneItsWork(t *testing.T) {
 			info(111, 3): "rose by 101",
 			info(110, 5): "2 error replies",
 		} {
-			if err := (job{request: q}).verify(info(10, 3), after, 100); !strings.Contains(fmt.Sprint(err), want) {
+			if err := (job{request: q}).verifyInfoCounters(info(10, 3), after, 100); !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("%s: %v, want %s", q.command, err, want)
 			}
 		}
@@ -56,7 +56,7 @@ func TestLoadMustHaveDoneItsWork(t *testing.T) {
 }
 
 func TestChecksMustBeDecidedAsIntended(t *testing.T) {
-	two, denied := request{decisions: 2}, request{decisions: 1, refused: true}
+	two, denied := request{decisions: 2}, request{decisions: 1, wantDenied: true}
 	for _, c := range []struct {
 		request
 		info, want string
@@ -67,7 +67,7 @@ func TestChecksMustBeDecidedAsIntended(t *testing.T) {
 		{denied, "decisions_refused:100", "<nil>"},
 		{denied, "decisions_allowed:100", "decisions_refused rose by 0"},
 	} {
-		if err := (job{request: c.request}).verify("", c.info, 100); !strings.Contains(fmt.Sprint(err), c.want) {
+		if err := (job{request: c.request}).verifyInfoCounters("", c.info, 100); !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%q: %v, want %s", c.info, err, c.want)
 		}
 	}

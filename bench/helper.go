@@ -23,17 +23,17 @@ func helperCommand(args ...string) []string {
 }
 
 // floor is a server that does no work.
-var floor = side{nodes: 1, args: func(i int, addrs []string) []string { return helperCommand("floor", addrs[i]) }}
+var floor = deployment{nodes: 1, args: func(i int, addrs []string) []string { return helperCommand("floor", addrs[i]) }}
 
-// helper is the other end of helperCommand.
-func helper(ctx context.Context, args []string) error {
+// runHelper is the other end of helperCommand.
+func runHelper(ctx context.Context, args []string) error {
 	switch n := len(args); {
 	case n == 2 && args[0] == "floor":
-		return serveFloor(ctx, args[1])
+		return serveNoOpBaseline(ctx, args[1])
 	case n%2 == 1 && args[0] == "proxy":
 		return serveProxy(ctx, args[1:])
 	case n == 1 && args[0] == "sync":
-		return timeSyncs()
+		return printMedianFsyncTime()
 	}
 	return fmt.Errorf("helper %q: want floor ADDR, proxy FROM TO [FROM TO]… or sync", args)
 }
@@ -46,7 +46,7 @@ func listenTCP(addr string) (*net.TCPListener, error) {
 	return net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at))
 }
 
-func serveFloor(ctx context.Context, addr string) error {
+func serveNoOpBaseline(ctx context.Context, addr string) error {
 	l, err := listenTCP(addr)
 	if err != nil {
 		return err
@@ -72,8 +72,8 @@ func serveProxy(ctx context.Context, pairs []string) error {
 	return rig.Proxy(ctx, cloudRoundTrip, routes)
 }
 
-// timeSyncs prints the median time of an append and its fsync, in the working directory.
-func timeSyncs() error {
+// printMedianFsyncTime prints the median time of an append and its fsync, in the working directory.
+func printMedianFsyncTime() error {
 	f, err := os.CreateTemp(".", "sync-")
 	if err != nil {
 		return err

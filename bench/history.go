@@ -30,23 +30,23 @@ const (
 // historyRun compares what a year of usage history and its first day cost on disk. The bytes a request leave out the
 // memory-mapped journal, whose records do not depend on the length of a history.
 type historyRun struct {
-	*run
+	*benchRun
 	program
 	// The load on a year-old state goes on until each node has rewritten it, but at most this long.
-	longest time.Duration
+	maxDuration time.Duration
 }
 
-func (r *run) history(p program) part {
-	h := historyRun{run: r, program: p}
+func (r *benchRun) planHistory(p program) tablePlan {
+	h := historyRun{benchRun: r, program: p}
 	if r.duration >= standardDuration {
-		h.longest = 10 * time.Minute
+		h.maxDuration = 10 * time.Minute
 	}
-	return r.each(historyTable, 1, h.measure,
-		subject{name: "one node", side: p.side("interval", 1)},
-		subject{name: "three nodes", side: p.side("strict", 3)})
+	return r.planStepPerSubject(historyTable, 1, h.measure,
+		subject{name: "one node", deployment: p.newDeployment("interval", 1)},
+		subject{name: "three nodes", deployment: p.newDeployment("strict", 3)})
 }
 
-func (h historyRun) customers() int64 { return h.fills[0] / 200 } // 5,000 in a standard run
+func (h historyRun) customerCount() int64 { return h.fills[0] / 200 } // 5,000 in a standard run
 
 // diskUse is what a load has done to the disk.
 type diskUse struct {
@@ -57,12 +57,12 @@ type diskUse struct {
 	rewrites   float64 // compactions or snapshots of the node with the fewest
 }
 
-func (h historyRun) measure(ctx context.Context, _ *run, t *table, s subject) error {
-	young, err := h.loadState(ctx, s.side, 1, 0)
+func (h historyRun) measure(ctx context.Context, _ *benchRun, t *table, s subject) error {
+	young, err := h.restoreAndMeasure(ctx, s.deployment, 1, 0)
 	if err != nil {
 		return fmt.Errorf("the first day: %w", err)
 	}
-	old, err := h.loadState(ctx, s.side, yearOfDays, h.longest)
+	old, err := h.restoreAndMeasure(ctx, s.deployment, yearOfDays, h.maxDuration)
 	if err != nil {
 		return fmt.Errorf("after a year: %w", err)
 	}
@@ -72,8 +72,8 @@ func (h historyRun) measure(ctx context.Context, _ *run, t *table, s subject) er
 	t.add(s.name, "rewrites", old.rewrites)
 	t.add(s.name, stateColumn, old.state/(1<<20))
 	t.add(s.name, directoryColumn, old.directory/(1<<20))
-	t.divide("year-old ÷ first day", yearOldColumn, firstDayColumn)
-	t.divide("directory ÷ state", directoryColumn, stateColumn)
+	t.addRatioColumn("year-old ÷ first day", yearOldColumn, firstDayColumn)
+	t.addRatioColumn("directory ÷ state", directoryColumn, stateColumn)
 	return nil
 }
 
@@ -81,8 +81,8 @@ func (h historyRun) measure(ctx context.Context, _ *run, t *table, s subject) er
 func (h historyRun) makeBackup(ctx context.Context, days int) (path string, size int64, err error) {
 	path = filepath.Join(h.dir, fmt.Sprintf("histories-%d.backup", days))
 	if _, err := os.Stat(path); err != nil {
-		args := []string{"go", "run", "./cmd/stint/e2e/histories", "-customers", fmt.Sprint(h.customers()), "-days", strconv.Itoa(days), path}
-		if err := runIn(ctx, ".", args); err != nil {
+		args := []string{"go", "run", "./cmd/stint/e2e/histories", "-customers", fmt.Sprint(h.customerCount()), "-days", strconv.Itoa(days), path}
+		if err := runInDir(ctx, ".", args); err != nil {
 			return "", 0, err
 		}
 	}
@@ -93,38 +93,38 @@ func (h historyRun) makeBackup(ctx context.Context, days int) (path string, size
 	return path, info.Size(), nil
 }
 
-// loadState restores a state of that age, and measures a steady load on it.
-func (h historyRun) loadState(ctx context.Context, s side, days int, longest time.Duration) (use diskUse, err error) {
+// restoreAndMeasure restores a state of that age, and measures a steady load on it.
+func (h historyRun) restoreAndMeasure(ctx context.Context, s deployment, days int, maxDuration time.Duration) (use diskUse, err error) {
 	backup, size, err := h.makeBackup(ctx, days)
 	if err != nil {
 		return use, err
 	}
 	s.restore = []string{h.binary, "restore", backup, "--dir", "data"}
-	err = h.with(ctx, s, func(on *server) error {
-		periods, err := redis.Values(on.nodes[0].ask("USAGE", "daily", fmt.Sprintf("u:%012d", h.customers()-1)))
+	err = h.withServers(ctx, s, func(on *server) error {
+		periods, err := redis.Values(on.nodes[0].sendCommand("USAGE", "daily", fmt.Sprintf("u:%012d", h.customerCount()-1)))
 		if err != nil || len(periods) < days {
 			return errors.Join(fmt.Errorf("the last customer has %d periods instead of %d", len(periods), days), err)
 		}
-		if err := wait(ctx, h.settle); err != nil { // followers store the state
+		if err := sleep(ctx, h.settleTime); err != nil { // followers store the state
 			return err
 		}
-		stop := on.watchDirectories()
-		use, err = h.loadSteadily(ctx, on, longest)
+		stop := on.trackPeakDirectorySize()
+		use, err = h.measureSteadyLoad(ctx, on, maxDuration)
 		use.state, use.directory = float64(size), float64(stop())
 		return err
 	})
 	return use, err
 }
 
-func (h historyRun) loadSteadily(ctx context.Context, on *server, longest time.Duration) (use diskUse, err error) {
+func (h historyRun) measureSteadyLoad(ctx context.Context, on *server, maxDuration time.Duration) (use diskUse, err error) {
 	writtenBefore, rewritesBefore, err := on.readDiskCounters()
 	if err != nil {
 		return use, err
 	}
-	c := load.Config{Addr: on.addr(), Command: "LIMIT daily u:# 1", Conns: conns, Pipeline: 1, Keys: h.customers(), Rate: historyRate, Duration: 5 * h.flushCycle()}
+	c := load.Config{Addr: on.addr(), Command: "LIMIT daily u:# 1", Conns: conns, Pipeline: 1, Keys: h.customerCount(), Rate: historyRate, Duration: 5 * h.flushCycle()}
 	var requests int64
 	var elapsed time.Duration
-	for ; elapsed < 6*c.Duration || (use.rewrites == 0 && elapsed < longest); c.Seed++ {
+	for ; elapsed < 6*c.Duration || (use.rewrites == 0 && elapsed < maxDuration); c.Seed++ {
 		result, err := load.Run(ctx, c)
 		if err != nil {
 			return use, err
@@ -146,8 +146,8 @@ func (h historyRun) loadSteadily(ctx context.Context, on *server, longest time.D
 	switch {
 	case use.perRequest <= 0:
 		return use, errors.New("the kernel has counted no writes in /proc/PID/io")
-	case use.rewrites == 0 && longest > 0:
-		return use, fmt.Errorf("the state was not rewritten within %v", longest)
+	case use.rewrites == 0 && maxDuration > 0:
+		return use, fmt.Errorf("the state was not rewritten within %v", maxDuration)
 	}
 	return use, nil
 }
@@ -160,28 +160,28 @@ func (s *server) readDiskCounters() (written float64, rewrites []float64, err er
 		if err != nil {
 			return 0, nil, fmt.Errorf("writes of a server: %w", err)
 		}
-		info, err := p.info()
+		info, err := p.fetchInfo()
 		if err != nil {
 			return 0, nil, fmt.Errorf("INFO: %w", err)
 		}
-		written += numberOf(string(counters), "wchar") - numberOf(info, "total_net_output_bytes")
-		rewrites = append(rewrites, numberOf(info, "compactions")+numberOf(info, "raft_snapshots_taken"))
+		written += numericField(string(counters), "wchar") - numericField(info, "total_net_output_bytes")
+		rewrites = append(rewrites, numericField(info, "compactions")+numericField(info, "raft_snapshots_taken"))
 	}
 	return written, rewrites, nil
 }
 
-// watchDirectories samples the data directories until stop, which returns the most bytes that one has had.
-func (s *server) watchDirectories() (stop func() int64) {
+// trackPeakDirectorySize samples the data directories until stop, which returns the most bytes that one has had.
+func (s *server) trackPeakDirectorySize() (stop func() int64) {
 	stopped, result := make(chan struct{}), make(chan int64)
 	go func() {
-		var most int64
+		var peak int64
 		for {
 			for _, p := range s.nodes {
-				most = max(most, directoryBytes(filepath.Join(p.dir, "data")))
+				peak = max(peak, directoryBytes(filepath.Join(p.dir, "data")))
 			}
 			select {
 			case <-stopped:
-				result <- most
+				result <- peak
 				return
 			case <-time.After(50 * time.Millisecond):
 			}

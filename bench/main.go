@@ -23,15 +23,15 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	command, args := sideBySide, os.Args[1:]
+	command, args := runComparison, os.Args[1:]
 	if len(args) > 0 {
 		switch args[0] {
 		case "soak":
-			command, args = soak, args[1:]
+			command, args = runSoakTest, args[1:]
 		case "gateways":
-			command, args = gateways, args[1:]
+			command, args = runGatewayBenchmark, args[1:]
 		case "helper":
-			command, args = helper, args[1:]
+			command, args = runHelper, args[1:]
 		case "profile":
 			command, args = writePGO, args[1:]
 		}
@@ -47,8 +47,8 @@ func main() {
 	}
 }
 
-// parse reads the flags of a command that takes no other arguments.
-func parse(f *flag.FlagSet, args []string) error {
+// parseFlags reads the flags of a command that takes no other arguments.
+func parseFlags(f *flag.FlagSet, args []string) error {
 	if err := f.Parse(args); err != nil {
 		return err
 	}

@@ -32,28 +32,28 @@ var shownAddrs = func() (list []string) {
 
 func rowName(subject string, depth int) string { return fmt.Sprintf("%s -P %d", subject, depth) }
 
-// requests is a part that measures each subject under each shape of load.
-func (r *run) requests(name string, rounds int, keys int64, duration time.Duration, shapes []shape, subjects []subject) part {
-	t := r.report.table(name)
-	p := part{table: t, rounds: rounds}
+// planRequestTable is a part that measures each subject under each shape of load.
+func (r *benchRun) planRequestTable(name string, rounds int, keys int64, duration time.Duration, shapes []loadShape, subjects []subject) tablePlan {
+	t := r.report.getOrAddTable(name)
+	p := tablePlan{table: t, rounds: rounds}
 	jobs := make([][]job, len(subjects))
 	for _, shape := range shapes {
 		for i, s := range subjects {
-			row := shape.row(s.name)
-			if !r.wants(name, row) {
+			row := shape.rowName(s.name)
+			if !r.isRowSelected(name, row) {
 				continue
 			}
 			t.rows = append(t.rows, row)
-			jobs[i] = append(jobs[i], job{request: s.request, shape: shape, keys: keys, duration: duration})
+			jobs[i] = append(jobs[i], job{request: s.request, loadShape: shape, keys: keys, duration: duration})
 			if s.versus != "" {
-				t.ratios = append(t.ratios, ratio{at: cell{row, "CPU, " + r.ratio}, of: cell{shape.row(s.versus), cpuColumn}, to: cell{row, cpuColumn}})
+				t.ratios = append(t.ratios, ratio{at: cell{row, "CPU, " + r.ratioLabel}, of: cell{shape.rowName(s.versus), cpuColumn}, to: cell{row, cpuColumn}})
 			}
 		}
 	}
 	for i, s := range subjects {
 		if len(jobs[i]) > 0 {
 			p.steps = append(p.steps, step{s.name, s.optional, func(ctx context.Context) error {
-				return r.with(ctx, s.side, func(on *server) error { return r.measureSubject(ctx, t, s, on, jobs[i]) })
+				return r.withServers(ctx, s.deployment, func(on *server) error { return r.measureSubject(ctx, t, s, on, jobs[i]) })
 			}})
 		}
 	}
@@ -61,7 +61,7 @@ func (r *run) requests(name string, rounds int, keys int64, duration time.Durati
 }
 
 // measureSubject runs one round of a subject's jobs. The first round calibrates them.
-func (r *run) measureSubject(ctx context.Context, t *table, s subject, on *server, jobs []job) error {
+func (r *benchRun) measureSubject(ctx context.Context, t *table, s subject, on *server, jobs []job) error {
 	addr := on.nodes[0].addr
 	if _, err := load.Run(ctx, load.Config{Addr: addr, Command: s.command, Trailer: s.trailer, Conns: 8, Pipeline: 256, Keys: jobs[0].keys}); err != nil {
 		return fmt.Errorf("create the keys: %w", err)
@@ -82,20 +82,20 @@ func (r *run) measureSubject(ctx context.Context, t *table, s subject, on *serve
 		j := &jobs[i]
 		if j.counter != "" && j.n == 0 {
 			var err error
-			j.n, err = j.calibrate(ctx, r.peer.benchmark, addr)
+			j.n, err = j.calibrateRequestCount(ctx, r.peer.benchmark, addr)
 			if err != nil {
 				return err
 			}
-			t.commands = append(t.commands, commandLine(j.args(r.peer.benchmark, shownAddrs[0])))
+			t.commands = append(t.commands, commandLine(j.redisBenchmarkArgs(r.peer.benchmark, shownAddrs[0])))
 		}
-		if err := r.measureJob(ctx, t, j.row(s.name), on, *j); err != nil {
+		if err := r.measureJob(ctx, t, j.rowName(s.name), on, *j); err != nil {
 			return fmt.Errorf("-c %d -P %d: %w", j.conns, j.depth, err)
 		}
 	}
 	return nil
 }
 
-func (r *run) measureJob(ctx context.Context, t *table, row string, on *server, j job) error {
+func (r *benchRun) measureJob(ctx context.Context, t *table, row string, on *server, j job) error {
 	j.round = t.round
 	o, cpu, err := r.runJob(ctx, on, j)
 	if err != nil {
@@ -109,24 +109,24 @@ func (r *run) measureJob(ctx context.Context, t *table, row string, on *server, 
 }
 
 // runJob sends a job and verifies its work. cpu is the time of all nodes for a request, in µs.
-func (r *run) runJob(ctx context.Context, on *server, j job) (o outcome, cpu float64, err error) {
-	before, cpuBefore, err := on.usage()
+func (r *benchRun) runJob(ctx context.Context, on *server, j job) (o jobResult, cpu float64, err error) {
+	before, cpuBefore, err := on.readInfoAndCPU()
 	if err != nil {
 		return o, 0, err
 	}
 	if j.counter == "" {
-		o, err = j.runBuiltIn(ctx, on.addr())
+		o, err = j.runBuiltInGenerator(ctx, on.addr())
 	} else {
-		o, err = j.runTool(ctx, r.peer.benchmark, on.addr())
+		o, err = j.runRedisBenchmark(ctx, r.peer.benchmark, on.addr())
 	}
 	if err != nil {
 		return o, 0, err
 	}
-	after, cpuAfter, err := on.usage()
+	after, cpuAfter, err := on.readInfoAndCPU()
 	if err != nil {
 		return o, 0, err
 	}
-	if err := j.verify(before, after, o.requests); err != nil {
+	if err := j.verifyInfoCounters(before, after, o.requests); err != nil {
 		return o, 0, err
 	}
 	if cpuAfter <= cpuBefore {
@@ -149,7 +149,7 @@ func commandLine(args []string) string {
 }
 
 // measureEngine runs the benchmarks of package engine, which need no server.
-func measureEngine(ctx context.Context, r *run, t *table, p program) error {
+func measureEngine(ctx context.Context, r *benchRun, t *table, p program) error {
 	cmd := exec.CommandContext(ctx, "go", "test", "-trimpath", "-vet=off", "-run", "^$", "-bench", ".", "-cpu", "1", "-benchtime", (r.duration / 2).String(), "./engine")
 	cmd.Dir = p.source
 	text, err := cmd.CombinedOutput()

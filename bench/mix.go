@@ -11,16 +11,16 @@ import (
 	"github.com/stint-dev/stint/bench/internal/load"
 )
 
-// mixed is one of several kinds of requests that a server gets at the same time.
-type mixed struct {
+// mixEntry is one of several kinds of requests that a server gets at the same time.
+type mixEntry struct {
 	conns, pipeline int
 	keys            int64
 	command         string
 }
 
-// send sends a mix until ctx ends, with connections that are opened anew every
+// runMixedLoad sends a mix until ctx ends, with connections that are opened anew every
 // few seconds, and returns the number of errors. It logs the first of them.
-func send(ctx context.Context, addr string, mix []mixed) int64 {
+func runMixedLoad(ctx context.Context, addr string, mix []mixEntry) int64 {
 	var all sync.WaitGroup
 	var failed atomic.Int64
 	for _, m := range mix {
@@ -36,7 +36,7 @@ func send(ctx context.Context, addr string, mix []mixed) int64 {
 				if failed.Add(1) <= 20 {
 					log.Printf("ERROR: %s: %v", m.command, err)
 				}
-				_ = wait(ctx, 100*time.Millisecond)
+				_ = sleep(ctx, 100*time.Millisecond)
 			}
 		})
 	}

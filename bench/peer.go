@@ -38,19 +38,19 @@ func findPeer(server string) (peer, error) {
 	return peer{}, fmt.Errorf("neither %s nor %s is in %s or on PATH: install one (Debian, Ubuntu: redis-tools)", own, other, dir)
 }
 
-// identify starts the server once to learn what it is.
-func (p *peer) identify(ctx context.Context, r *run) error {
-	return r.with(ctx, p.side("", 1), func(s *server) error {
-		info, err := s.nodes[0].info()
+// detectVersion starts the server once to learn what it is.
+func (p *peer) detectVersion(ctx context.Context, r *benchRun) error {
+	return r.withServers(ctx, p.newDeployment("", 1), func(s *server) error {
+		info, err := s.nodes[0].fetchInfo()
 		if err != nil {
 			return err
 		}
-		valkey := fieldOf(info, "valkey_version")
-		p.name, p.version = "Redis", cmp.Or(valkey, fieldOf(info, "redis_version"))
+		valkey := textField(info, "valkey_version")
+		p.name, p.version = "Redis", cmp.Or(valkey, textField(info, "redis_version"))
 		if valkey != "" {
 			p.name = "Valkey"
 		}
-		_, err = s.nodes[0].ask("INCREX", "k")
+		_, err = s.nodes[0].sendCommand("INCREX", "k")
 		p.increx = err == nil
 		if p.increx || strings.Contains(err.Error(), "unknown command") {
 			return nil
@@ -59,18 +59,18 @@ func (p *peer) identify(ctx context.Context, r *run) error {
 	})
 }
 
-// snapshotting is a single server that writes an RDB file when it shuts down. Of its formats, that loads fastest.
-func (p peer) snapshotting() side {
-	s := p.side("", 1)
+// rdbDeployment is a single server that writes an RDB file when it shuts down. Of its formats, that loads fastest.
+func (p peer) rdbDeployment() deployment {
+	s := p.newDeployment("", 1)
 	args := s.args
 	s.persists = true
 	s.args = func(i int, addrs []string) []string { return append(args(i, addrs), "--save", "86400", "1") }
 	return s
 }
 
-// side is a primary with nodes-1 replicas. Without an fsync policy it persists nothing.
-func (p peer) side(fsync string, nodes int) side {
-	return side{nodes: nodes, args: func(i int, addrs []string) []string {
+// newDeployment is a primary with nodes-1 replicas. Without an fsync policy it persists nothing.
+func (p peer) newDeployment(fsync string, nodes int) deployment {
+	return deployment{nodes: nodes, args: func(i int, addrs []string) []string {
 		host, port, _ := strings.Cut(addrs[i], ":")
 		args := []string{p.server, "--bind", host, "--port", port, "--save", ""}
 		if fsync != "" {

@@ -30,10 +30,10 @@ var pgoPaths = slices.Concat(serialStages, []string{
 	module + "cluster.(*Group).forwardToLeader",
 })
 
-// usual is what a server mostly does: single commands, pipelines, the checks of the packages, and a little
+// typicalMix is what a server mostly does: single commands, pipelines, the checks of the packages, and a little
 // of each other kind of limiter. The first two are what redis-benchmark sends for
 // the published results.
-var usual = []mixed{
+var typicalMix = []mixEntry{
 	{conns, 1, manyKeys, throttle.command},
 	{conns, 16, manyKeys, throttle.command},
 	{25, 1, 100_000, "THROTTLE b:# 10 20 1"},
@@ -49,16 +49,16 @@ var usual = []mixed{
 	{2, 4, 100_000, "WINDOW f:# 100 10s 1"},
 }
 
-// toLeader and toFollower are the load of a cluster. Most clients know the leader, and the others are forwarded to it.
+// leaderMix and followerMix are the load of a cluster. Most clients know the leader, and the others are forwarded to it.
 var (
-	toLeader = []mixed{
+	leaderMix = []mixEntry{
 		{conns, 1, manyKeys, throttle.command},
 		{25, 16, manyKeys, throttle.command},
 		{10, 16, 100_000, "LIMIT p1 u:#"},
 		{10, 16, 100_000, "CHECK p1 u:# 1" + requestID},
 		{5, 16, 1_000, "CHECK single u:# 1" + requestID},
 	}
-	toFollower = []mixed{
+	followerMix = []mixEntry{
 		{25, 1, manyKeys, throttle.command},
 		{5, 16, manyKeys, throttle.command},
 		{5, 16, 100_000, "CHECK p1 u:# 1" + requestID},
@@ -76,7 +76,7 @@ func writePGO(ctx context.Context, args []string) error {
 	f := flag.NewFlagSet("bench profile", flag.ContinueOnError)
 	duration := f.Duration("d", 50*time.Second, "duration of all loads together")
 	file := f.String("o", pgoFile, "`file` for the profile")
-	if err := parse(f, args); err != nil {
+	if err := parseFlags(f, args); err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-") // on a disk, so that a sync takes time
@@ -84,7 +84,7 @@ func writePGO(ctx context.Context, args []string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	p, err := build(ctx, dir, "")
+	p, err := buildStint(ctx, dir, "")
 	if err != nil {
 		return err
 	}
@@ -128,20 +128,20 @@ func (r pgoRun) profileSingleNode(ctx context.Context, d time.Duration) ([]*prof
 	if err := os.WriteFile(rules, []byte(httpRules), 0o600); err != nil {
 		return nil, err
 	}
-	s, err := start(ctx, r.dir, r.side("interval", 1, "--rules", rules).withHTTP().withPprof())
+	s, err := startServers(ctx, r.dir, r.newDeployment("interval", 1, "--rules", rules).withHTTP().withPprof())
 	if err != nil {
 		return nil, err
 	}
 	defer s.kill()
-	return profileUnder(ctx, d, s.nodes, sendMix(s.nodes[0], usual), func(context.Context) error {
-		_, err := callGateway(ctx, s.nodes[0].option("--http-addr"), d/4, true) // most of the profile stays with the Redis protocol
+	return profileUnderLoad(ctx, d, s.nodes, newMixedLoad(s.nodes[0], typicalMix), func(context.Context) error {
+		_, err := sendHTTPLoad(ctx, s.nodes[0].flagValue("--http-addr"), d/4, true) // most of the profile stays with the Redis protocol
 		return err
 	})
 }
 
 // profileSlidingLogs records the ways to keep a sliding log in a sorted set, at both sizes of the benchmark.
 func (r pgoRun) profileSlidingLogs(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
-	s, err := start(ctx, r.dir, r.side("interval", 1).withPprof())
+	s, err := startServers(ctx, r.dir, r.newDeployment("interval", 1).withPprof())
 	if err != nil {
 		return nil, err
 	}
@@ -150,36 +150,36 @@ func (r pgoRun) profileSlidingLogs(ctx context.Context, d time.Duration) ([]*pro
 	for i, way := range slidingLogs {
 		for _, members := range []int{smallSet, largeSet} {
 			loads = append(loads, func(context.Context) error {
-				_, err := measureSet(s, way.commands, members+i, d) // the size names the key
+				_, err := measureSortedSetCPU(s, way.commands, members+i, d) // the size names the key
 				return err
 			})
 		}
 	}
-	return profileUnder(ctx, d, s.nodes, loads...)
+	return profileUnderLoad(ctx, d, s.nodes, loads...)
 }
 
 // profileCluster records a leader and a follower that has clients too.
 func (r pgoRun) profileCluster(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
-	s, err := start(ctx, r.dir, r.side("strict", 3).withPprof())
+	s, err := startServers(ctx, r.dir, r.newDeployment("strict", 3).withPprof())
 	if err != nil {
 		return nil, err
 	}
 	defer s.kill()
-	return profileUnder(ctx, d, s.nodes[:2], sendMix(s.nodes[0], toLeader), sendMix(s.nodes[1], toFollower))
+	return profileUnderLoad(ctx, d, s.nodes[:2], newMixedLoad(s.nodes[0], leaderMix), newMixedLoad(s.nodes[1], followerMix))
 }
 
-// sendMix is a load for profileUnder.
-func sendMix(to *process, mix []mixed) func(context.Context) error {
+// newMixedLoad is a load for profileUnderLoad.
+func newMixedLoad(to *process, mix []mixEntry) func(context.Context) error {
 	return func(ctx context.Context) error {
-		if n := send(ctx, to.addr, mix); n > 0 {
+		if n := runMixedLoad(ctx, to.addr, mix); n > 0 {
 			return fmt.Errorf("%d errors under load: no profile is stored", n)
 		}
 		return nil
 	}
 }
 
-// profileUnder records the profiles of some nodes while loads run. Their context ends with the profiles.
-func profileUnder(ctx context.Context, d time.Duration, nodes []*process, loads ...func(context.Context) error) ([]*profile.Profile, error) {
+// profileUnderLoad records the profiles of some nodes while loads run. Their context ends with the profiles.
+func profileUnderLoad(ctx context.Context, d time.Duration, nodes []*process, loads ...func(context.Context) error) ([]*profile.Profile, error) {
 	loaded, stop := context.WithCancel(ctx)
 	var loading, profiling sync.WaitGroup
 	loadErrors := make([]error, len(loads))
@@ -197,7 +197,7 @@ func profileUnder(ctx context.Context, d time.Duration, nodes []*process, loads 
 }
 
 // withHTTP is a single node with a port for HTTP. It has no use for its Raft address, so it takes that one.
-func (s side) withHTTP() side {
+func (s deployment) withHTTP() deployment {
 	plain := s.args
 	s.args = func(i int, addrs []string) []string { return append(plain(i, addrs), "--http-addr", addrs[1]) }
 	return s

@@ -27,14 +27,14 @@ type process struct {
 
 // startProcess runs a server in a folder and waits until it answers at addr.
 func startProcess(ctx context.Context, dir, addr string, args []string) (*process, error) {
-	return startUntil(ctx, dir, addr, args, func(p *process) error {
-		_, err := p.ask("PING")
+	return startAndAwaitReady(ctx, dir, addr, args, func(p *process) error {
+		_, err := p.sendCommand("PING")
 		return err
 	})
 }
 
-// startUntil runs a server in a folder and waits until ready returns nil.
-func startUntil(ctx context.Context, dir, addr string, args []string, ready func(*process) error) (*process, error) {
+// startAndAwaitReady runs a server in a folder and waits until ready returns nil.
+func startAndAwaitReady(ctx context.Context, dir, addr string, args []string, ready func(*process) error) (*process, error) {
 	output := filepath.Join(dir, "output.log")
 	log, err := os.Create(output)
 	if err != nil {
@@ -60,18 +60,18 @@ func startUntil(ctx context.Context, dir, addr string, args []string, ready func
 			if time.Now().Before(deadline) {
 				continue
 			}
-			p.end(syscall.SIGKILL)
+			p.signalAndWait(syscall.SIGKILL)
 		}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		said, _ := os.ReadFile(output)
-		return nil, fmt.Errorf("%s did not start: %w\n%s", filepath.Base(args[0]), err, said)
+		logged, _ := os.ReadFile(output)
+		return nil, fmt.Errorf("%s did not start: %w\n%s", filepath.Base(args[0]), err, logged)
 	}
 }
 
-// end sends a signal that ends the server, and waits until it is gone.
-func (p *process) end(signal os.Signal) {
+// signalAndWait sends a signal that ends the server, and waits until it is gone.
+func (p *process) signalAndWait(signal os.Signal) {
 	_ = p.cmd.Process.Signal(signal)
 	<-p.ended
 }
@@ -80,16 +80,16 @@ func (p *process) dial() (redis.Conn, error) {
 	return redis.Dial("tcp", p.addr, redis.DialConnectTimeout(time.Second), redis.DialReadTimeout(30*time.Second))
 }
 
-// prepare loads the scripts and policies.
-func (p *process) prepare() {
-	for _, command := range setup() {
+// loadScriptsAndPolicies loads the scripts and policies.
+func (p *process) loadScriptsAndPolicies() {
+	for _, command := range setupCommands() {
 		// Redis has no policies and an old commit no scripts. A load that needs them fails.
-		_, _ = p.ask(command[0].(string), command[1:]...)
+		_, _ = p.sendCommand(command[0].(string), command[1:]...)
 	}
 }
 
-// ask sends one command on a connection of its own.
-func (p *process) ask(command string, args ...any) (any, error) {
+// sendCommand sends one command on a connection of its own.
+func (p *process) sendCommand(command string, args ...any) (any, error) {
 	conn, err := p.dial()
 	if err != nil {
 		return nil, err
@@ -98,26 +98,26 @@ func (p *process) ask(command string, args ...any) (any, error) {
 	return conn.Do(command, args...)
 }
 
-// memory is the resident set in bytes: now, and at its largest.
-func (p *process) memory() (now, most float64, err error) {
+// residentBytes is the resident set in bytes: now, and at its largest.
+func (p *process) residentBytes() (now, peak float64, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	if err != nil {
 		return 0, 0, fmt.Errorf("memory of a server: %w", err)
 	}
-	return 1024 * numberOf(string(text), "VmRSS"), 1024 * numberOf(string(text), "VmHWM"), nil
+	return 1024 * numericField(string(text), "VmRSS"), 1024 * numericField(string(text), "VmHWM"), nil
 }
 
-// info is the reply to INFO ALL.
-func (p *process) info() (string, error) { return redis.String(p.ask("INFO", "ALL")) }
+// fetchInfo is the reply to INFO ALL.
+func (p *process) fetchInfo() (string, error) { return redis.String(p.sendCommand("INFO", "ALL")) }
 
-// numberOf is fieldOf as a number, 0 if it is none.
-func numberOf(text, name string) float64 {
-	v, _ := strconv.ParseFloat(strings.TrimSuffix(fieldOf(text, name), " kB"), 64)
+// numericField is textField as a number, 0 if it is none.
+func numericField(text, name string) float64 {
+	v, _ := strconv.ParseFloat(strings.TrimSuffix(textField(text, name), " kB"), 64)
 	return v
 }
 
-// fieldOf is the value of the first line "name: value", "" if there is none.
-func fieldOf(text, name string) string {
+// textField is the value of the first line "name: value", "" if there is none.
+func textField(text, name string) string {
 	for line := range strings.Lines(text) {
 		if k, v, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(k) == name {
 			return strings.TrimSpace(v)

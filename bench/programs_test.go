@@ -27,7 +27,7 @@ func startRedis(t *testing.T) *process {
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		t.Skip("needs redis-server on PATH")
 	}
-	s, err := start(t.Context(), t.TempDir(), peer{server: "redis-server"}.side("", 1))
+	s, err := startServers(t.Context(), t.TempDir(), peer{server: "redis-server"}.newDeployment("", 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestScriptIsATokenBucket(t *testing.T) {
 	r := startRedis(t)
 	const hour = 3_600_000_000 // us
 	hit := func(cost int) []int64 {
-		reply, err := redis.Int64s(r.ask("EVALSHA", sha(bucket), 1, "k", 3, 1, hour, cost))
+		reply, err := redis.Int64s(r.sendCommand("EVALSHA", sha(bucket), 1, "k", 3, 1, hour, cost))
 		if err != nil || len(reply) != 5 {
 			t.Fatalf("%v, %v", reply, err)
 		}
@@ -67,7 +67,7 @@ func TestScriptIsATokenBucket(t *testing.T) {
 			t.Fatalf("cost %d: %v, want %+v", step.cost, got, step)
 		}
 	}
-	ttl, err := redis.Int64(r.ask("PTTL", "k"))
+	ttl, err := redis.Int64(r.sendCommand("PTTL", "k"))
 	if err != nil || ttl <= 2*hour/1000 || ttl > 3*hour/1000 {
 		t.Fatalf("the bucket is kept for %d ms, %v", ttl, err)
 	}
@@ -75,7 +75,7 @@ func TestScriptIsATokenBucket(t *testing.T) {
 	for i := range 3 {
 		var reply []int64
 		for reply == nil || reply[0] == 0 { // each refusal takes a round trip, so it ends soon
-			if reply, err = redis.Int64s(r.ask("EVALSHA", sha(bucket), 1, "fast", 1, 1, 1000, 1)); err != nil {
+			if reply, err = redis.Int64s(r.sendCommand("EVALSHA", sha(bucket), 1, "fast", 1, 1, 1000, 1)); err != nil {
 				t.Fatalf("%d: %v", i, err)
 			}
 		}
@@ -120,7 +120,7 @@ func TestScriptIsLimitAll(t *testing.T) {
 				want[0] = 0
 			}
 		}
-		reply, err := redis.Values(r.ask("EVALSHA", append(append([]any{sha(buckets), len(keys)}, keys...), numbers...)...))
+		reply, err := redis.Values(r.sendCommand("EVALSHA", append(append([]any{sha(buckets), len(keys)}, keys...), numbers...)...))
 		if err != nil || len(reply) != 4 {
 			t.Fatalf("%v, %v", reply, err)
 		}
@@ -142,7 +142,7 @@ func TestScriptIsLimitAll(t *testing.T) {
 	}
 	// What is left behind goes when the bucket is full.
 	for i := range 40 {
-		ttl, err := redis.Int64(r.ask("PTTL", fmt.Sprint("k:", i)))
+		ttl, err := redis.Int64(r.sendCommand("PTTL", fmt.Sprint("k:", i)))
 		if err != nil || ttl <= 0 || hours(ttl) > int64(3+i%7*5) {
 			t.Fatalf("k:%d is kept for %d ms, %v", i, ttl, err)
 		}
@@ -151,14 +151,14 @@ func TestScriptIsLimitAll(t *testing.T) {
 
 func TestSlidingLogsKeepTheirSize(t *testing.T) {
 	on := &server{nodes: []*process{startRedis(t)}}
-	on.nodes[0].prepare()
+	on.nodes[0].loadScriptsAndPolicies()
 	for i, way := range slidingLogs {
-		if _, err := measureSet(on, way.commands, 10+i, 0); err != nil {
+		if _, err := measureSortedSetCPU(on, way.commands, 10+i, 0); err != nil {
 			t.Errorf("%s: %v", way.name, err)
 		}
 	}
 	for i, wrong := range []string{"ZCARD sliding:#", "ZADD sliding:# NOW NOW", slide + " ; GET sliding:#"} {
-		if _, err := measureSet(on, wrong, 20+i, 0); err == nil {
+		if _, err := measureSortedSetCPU(on, wrong, 20+i, 0); err == nil {
 			t.Errorf("%s passes as a sliding log", wrong)
 		}
 	}
@@ -190,7 +190,7 @@ func TestServerOfACommitIsBuilt(t *testing.T) {
 	}
 	write("cmd/stint/main.go", "package main\n\nfunc main() { println(\"new\") }\n")
 	for ref, want := range map[string]string{"HEAD": "old\n", "": "new\n"} {
-		p, err := build(t.Context(), t.TempDir(), ref)
+		p, err := buildStint(t.Context(), t.TempDir(), ref)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -199,7 +199,7 @@ func TestServerOfACommitIsBuilt(t *testing.T) {
 		}
 	}
 	for _, ref := range []string{"--force", "no-such"} {
-		if _, err := build(t.Context(), t.TempDir(), ref); err == nil {
+		if _, err := buildStint(t.Context(), t.TempDir(), ref); err == nil {
 			t.Errorf("ref %q was accepted", ref)
 		}
 	}

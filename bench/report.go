@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// The published page, relative to the repository's root.
-const published, pageName = "docs", "benchmarks.md"
+// The publishedDir page, relative to the repository's root.
+const publishedDir, pageName = "docs", "benchmarks.md"
 
 var (
-	// partNames each have a marked part of the page, as has "setup".
-	partNames = []string{"results", "durability", "cluster", ceilingTable, "cloud", "failover", "memory", checkCostTable, "gateways", "middleware"}
+	// publishedNames each have a marked part of the page, as has "setup".
+	publishedNames = []string{"results", "durability", "cluster", ceilingTable, "cloud", "failover", "memory", checkCostTable, "gateways", "middleware"}
 	// extraNames are printed on request.
 	extraNames = []string{"commands", "limiters", "zset", loopsTable, "flood", "denials", snapshotTable, "shards", "limitall", "move", historyTable,
 		"receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "clients"}
@@ -27,8 +27,8 @@ var (
 // commandsDir has a file with the command lines of each published table.
 const commandsDir = "bench/commands"
 
-// missing begins the part of a table whose measurement has failed, or has not finished.
-const missing = "Not measured."
+// notMeasured begins the part of a table whose measurement has failed, or has not finished.
+const notMeasured = "Not measured."
 
 // report is the result of a run.
 type report struct {
@@ -38,20 +38,20 @@ type report struct {
 	only           []string // the parts that were measured; nil: all
 }
 
-// covers reports whether a part of the page belongs to the run.
-func (r *report) covers(name string) bool {
+// includesTable reports whether a part of the page belongs to the run.
+func (r *report) includesTable(name string) bool {
 	return r.only == nil || slices.Contains(r.only, name)
 }
 
-// fitsPage reports whether the run may write to the published page, whose other tables are of one commit and machine.
-func (r *report) fitsPage() bool {
-	page, _ := os.ReadFile(filepath.Join(published, pageName))
+// canUpdatePublishedPage reports whether the run may write to the published page, whose other tables are of one commit and machine.
+func (r *report) canUpdatePublishedPage() bool {
+	page, _ := os.ReadFile(filepath.Join(publishedDir, pageName))
 	_, undated, _ := strings.Cut(r.setup, "\n")
 	return r.only == nil || strings.Contains(string(page), undated)
 }
 
-// table returns the table of that name, which it creates if necessary.
-func (r *report) table(name string) *table {
+// getOrAddTable returns the table of that name, which it creates if necessary.
+func (r *report) getOrAddTable(name string) *table {
 	for _, t := range r.tables {
 		if t.name == name {
 			return t
@@ -62,11 +62,11 @@ func (r *report) table(name string) *table {
 	return t
 }
 
-// text is the report for a terminal.
-func (r *report) text() string {
+// renderText is the report for a terminal.
+func (r *report) renderText() string {
 	text := r.setup + "\nCells are the median of the rounds (quartiles). Ratios are taken round by round.\n"
 	for _, t := range r.tables {
-		if body := t.text(); body != "" {
+		if body := t.renderMarkdown(); body != "" {
 			text += "\n## " + t.name + "\n\n"
 			if len(t.commands) > 0 {
 				text += "    " + strings.Join(t.commands, "\n    ") + "\n\n"
@@ -77,68 +77,68 @@ func (r *report) text() string {
 	return text
 }
 
-// page is the published page with its marked parts replaced.
-func (r *report) page() (string, error) {
-	path := filepath.Join(published, pageName)
+// renderPage is the published page with its marked parts replaced.
+func (r *report) renderPage() (string, error) {
+	path := filepath.Join(publishedDir, pageName)
 	old, err := os.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("%w: run this in the repository's root", err)
 	}
 	parts := map[string]string{"setup": r.setup}
-	for _, name := range partNames {
-		t := r.table(name)
-		parts[name] = t.text()
+	for _, name := range publishedNames {
+		t := r.getOrAddTable(name)
+		parts[name] = t.renderMarkdown()
 		if !t.finished {
-			parts[name] = missing + " Run `make bench ARGS='-only " + name + "'`.\n"
+			parts[name] = notMeasured + " Run `make bench ARGS='-only " + name + "'`.\n"
 		}
 	}
 	page := string(old)
 	for name, text := range parts {
-		next, err := replacePart(page, name, text)
+		next, err := replaceMarkedSection(page, name, text)
 		if err != nil {
 			return "", err
 		}
-		if r.covers(name) {
+		if r.includesTable(name) {
 			page = next
 		}
 	}
 	return page, nil
 }
 
-// replacePart replaces a marked part of the published page.
-func replacePart(page, name, text string) (string, error) {
+// replaceMarkedSection replaces a marked part of the published page.
+func replaceMarkedSection(page, name, text string) (string, error) {
 	begin, end := "<!-- make bench: "+name+" -->", "<!-- end: "+name+" -->"
 	head, rest, _ := strings.Cut(page, begin)
 	_, tail, ok := strings.Cut(rest, end)
 	if !ok {
-		return "", fmt.Errorf("%s has no part from %s to %s", filepath.Join(published, pageName), begin, end)
+		return "", fmt.Errorf("%s has no part from %s to %s", filepath.Join(publishedDir, pageName), begin, end)
 	}
 	return head + begin + "\n\n" + text + "\n" + end + tail, nil
 }
 
 // publish writes the page, and the charts and command lines of the measured tables, to dir.
 func (r *report) publish(dir string) error {
-	page, err := r.page()
+	page, err := r.renderPage()
 	if err != nil {
 		return err
 	}
 	commands := filepath.Join(dir, "commands")
-	if dir == published {
+	if dir == publishedDir {
 		commands = commandsDir
 	}
 	if err := os.MkdirAll(commands, 0o755); err != nil {
 		return err
 	}
 	files := map[string]string{filepath.Join(dir, pageName): page}
-	measured := func(name string) bool { return r.covers(name) && r.table(name).finished }
+	measured := func(name string) bool { return r.includesTable(name) && r.getOrAddTable(name).finished }
 	if measured("results") {
-		files[filepath.Join(dir, "benchmarks.svg")] = chart(r.table("results"), r.title, r.caption)
+		files[filepath.Join(dir, "benchmarks.svg")] = renderResultsChart(r.getOrAddTable("results"), r.title, r.caption)
 	}
 	if measured("failover") {
-		files[filepath.Join(dir, "failover.svg")] = failoverChart(r.table("failover").series(stintCluster, killedColumn).median())
+		files[filepath.Join(dir, "failover.svg")] = renderFailoverChart(r.getOrAddTable("failover").series(stintCluster, killedColumn).median())
 	}
-	for _, name := range partNames {
-		if lines := r.table(name).commands; measured(name) && len(lines) > 0 {
+	for _, name := range publishedNames {
+		if lines := r.getOrAddTable(name).commands; measured(name) && len(lines) > 0 {
 			files[filepath.Join(commands, name+".txt")] = strings.Join(lines, "\n") + "\n"
 		}
 	}
@@ -157,35 +157,35 @@ func (r *report) publish(dir string) error {
 	return nil
 }
 
-// describe records what the numbers depend on.
-func (r *run) describe() {
+// recordEnvironment records what the numbers depend on.
+func (r *benchRun) recordEnvironment() {
 	cpu, _ := os.ReadFile("/proc/cpuinfo")
 	memory, _ := os.ReadFile("/proc/meminfo")
-	commit := said("git", "describe", "--always")
-	if said("git", "status", "--porcelain", "--", ".", ":!docs", ":!*.md", ":!"+commandsDir) != "" {
+	commit := commandOutput("git", "describe", "--always")
+	if commandOutput("git", "status", "--porcelain", "--", ".", ":!docs", ":!*.md", ":!"+commandsDir) != "" {
 		commit += "-dirty"
 	}
 	if r.newer != "" {
-		commit = said("git", "describe", "--always", r.newer)
+		commit = commandOutput("git", "describe", "--always", r.newer)
 	}
 	setup := fmt.Sprintf("- Date: %s\n- Hardware: %s, %d cores, %.0f GiB, %s, data on %s\n- Versions: stint %s (%s, PGO)",
-		time.Now().UTC().Format(time.DateOnly), fieldOf(string(cpu), "model name"), runtime.NumCPU(), numberOf(string(memory), "MemTotal")/(1<<20),
-		said("uname", "-srm"), strings.TrimPrefix(said("df", "--output=fstype", r.dir), "Type\n"), commit, runtime.Version())
+		time.Now().UTC().Format(time.DateOnly), textField(string(cpu), "model name"), runtime.NumCPU(), numericField(string(memory), "MemTotal")/(1<<20),
+		commandOutput("uname", "-srm"), strings.TrimPrefix(commandOutput("df", "--output=fstype", r.dir), "Type\n"), commit, runtime.Version())
 	if r.ref == "" {
 		peer := r.peer.name + " " + r.peer.version
-		tool, _, _ := strings.Cut(said(r.peer.benchmark, "--version"), " (")
+		tool, _, _ := strings.Cut(commandOutput(r.peer.benchmark, "--version"), " (")
 		setup += ", " + peer + ", " + tool
 		if !r.peer.increx {
 			setup += "\n- " + peer + " has no `INCREX`, so those rows are left out"
 		}
 		r.report.title = "stint and " + peer + ", one node, no persistence"
-		r.report.caption = fmt.Sprintf("%s, %d connections, %s keys, %d shared cores.", filepath.Base(r.peer.benchmark), conns, number(manyKeys), runtime.NumCPU())
+		r.report.caption = fmt.Sprintf("%s, %d connections, %s keys, %d shared cores.", filepath.Base(r.peer.benchmark), conns, formatNumber(manyKeys), runtime.NumCPU())
 	}
 	r.report.setup = setup + fmt.Sprintf("\n- Load: %d connections over loopback, about %v per measurement, unless a section says otherwise\n", conns, r.duration)
 }
 
-// said is what a program prints, "" if it cannot be run.
-func said(name string, args ...string) string {
+// commandOutput is what a program prints, "" if it cannot be run.
+func commandOutput(name string, args ...string) string {
 	text, _ := exec.Command(name, args...).Output()
 	return strings.TrimSpace(string(text))
 }

@@ -15,7 +15,7 @@ import (
 
 func read(t *testing.T, name string) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(published, name))
+	text, err := os.ReadFile(filepath.Join(publishedDir, name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,21 +24,21 @@ func read(t *testing.T, name string) string {
 
 // measured is a standard run in a directory with a copy of the real page. Its
 // figures are made up: Redis takes twice the CPU time of stint, and CHECK four times.
-func measured(t *testing.T) *run {
+func measured(t *testing.T) *benchRun {
 	t.Chdir("..")
 	page := read(t, pageName)
 	t.Chdir(t.TempDir())
-	if err := errors.Join(os.Mkdir(published, 0o755), os.WriteFile(filepath.Join(published, pageName), []byte(page), 0o644)); err != nil {
+	if err := errors.Join(os.Mkdir(publishedDir, 0o755), os.WriteFile(filepath.Join(publishedDir, pageName), []byte(page), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	o, err := parseOptions(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{options: o, peer: peer{name: "Redis"}, report: report{setup: "- today\n- an abacus\n", title: "a <b> & c"}}
-	for _, p := range r.againstPeer(program{}) {
+	r := &benchRun{options: o, peer: peer{name: "Redis"}, report: report{setup: "- today\n- an abacus\n", title: "a <b> & c"}}
+	for _, p := range r.planPeerComparison(program{}) {
 		p.finished = true
-		p.commands = []string{commandLine(r.peer.side("", 1).args(0, shownAddrs))}
+		p.commands = []string{commandLine(r.peer.newDeployment("", 1).args(0, shownAddrs))}
 		for _, row := range p.rows {
 			cpu := 1.0
 			if strings.Contains(row, "Redis") {
@@ -52,14 +52,14 @@ func measured(t *testing.T) *run {
 			p.add(row, cpuColumn, cpu)
 		}
 	}
-	r.report.table("failover").add(stintCluster, killedColumn, 32.4)
+	r.report.getOrAddTable("failover").add(stintCluster, killedColumn, 32.4)
 	return r
 }
 
 func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	r := measured(t)
 	old := read(t, pageName)
-	if err := r.report.publish(published); err != nil {
+	if err := r.report.publish(publishedDir); err != nil {
 		t.Fatal(err)
 	}
 	page := read(t, pageName)
@@ -77,10 +77,10 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 		t.Error("the page has rows for a command that the peer lacks")
 	}
 	r.report.only, r.report.setup = []string{"memory"}, "- tomorrow\n- an abacus\n"
-	if !r.report.fitsPage() {
+	if !r.report.canUpdatePublishedPage() {
 		t.Error("a table of the same machine cannot be added")
 	}
-	if again, err := r.report.page(); err != nil || again != page || !strings.HasSuffix(page, old[strings.LastIndex(old, "<!-- end: "):]) {
+	if again, err := r.report.renderPage(); err != nil || again != page || !strings.HasSuffix(page, old[strings.LastIndex(old, "<!-- end: "):]) {
 		t.Errorf("more than the marked parts changed (%v)", err)
 	}
 	var svg struct {
@@ -99,10 +99,10 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	if failover := read(t, "failover.svg"); !strings.Contains(failover, "none for 32 ms") || strings.Contains(failover, `width="-`) {
 		t.Error(failover)
 	}
-	if err := os.WriteFile(filepath.Join(published, pageName), []byte(strings.Replace(page, "<!-- end: memory -->", "", 1)), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(publishedDir, pageName), []byte(strings.Replace(page, "<!-- end: memory -->", "", 1)), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.report.publish(published); !strings.Contains(fmt.Sprint(err), "end: memory") {
+	if err := r.report.publish(publishedDir); !strings.Contains(fmt.Sprint(err), "end: memory") {
 		t.Errorf("a page without a marker: %v", err)
 	}
 }
@@ -110,7 +110,7 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 func TestOnlyAStandardRunIsPublished(t *testing.T) {
 	t.Chdir("..")
 	for args, want := range map[string]string{
-		"": published, "-peer x": published, "-short -out x": "x", "-only cloud,memory": published,
+		"": publishedDir, "-peer x": publishedDir, "-short -out x": "x", "-only cloud,memory": publishedDir,
 		"-short": "", "-only flood": "", "-only cloud,zset": "", "-only results:.*INCR": "", "-only cloud -short": "", "-rounds 1": "", "-d 1s": "", "-ref main": "", "-new main": "", "-flags x": "",
 	} {
 		if o, err := parseOptions(strings.Fields(args)); err != nil || o.out != want {
@@ -135,7 +135,7 @@ func TestFinishedTablesOutliveAFailureOrAnInterruption(t *testing.T) {
 			r.report.tables = nil
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			measure := func(_ context.Context, _ *run, to *table, s subject) error {
+			measure := func(_ context.Context, _ *benchRun, to *table, s subject) error {
 				to.add(s.name, rateColumn, 1)
 				if to.name == "cloud" && end == "failed" {
 					return errors.New(end)
@@ -145,17 +145,17 @@ func TestFinishedTablesOutliveAFailureOrAnInterruption(t *testing.T) {
 				}
 				return nil
 			}
-			var parts []part
+			var parts []tablePlan
 			for _, name := range []string{"cluster", "cloud", "memory"} {
-				parts = append(parts, r.each(name, 1, measure, subject{name: "row of " + name}))
+				parts = append(parts, r.planStepPerSubject(name, 1, measure, subject{name: "row of " + name}))
 			}
-			if err := r.complete(ctx, parts); (err == nil) != (end == "complete") {
+			if err := r.measureAndPublish(ctx, parts); (err == nil) != (end == "complete") {
 				t.Errorf("error: %v", err)
 			}
 			page := read(t, pageName)
-			for _, name := range partNames {
+			for _, name := range publishedNames {
 				written := strings.Contains(page, "| row of "+name)
-				markedMissing := strings.Contains(page, name+" -->\n\n"+missing)
+				markedMissing := strings.Contains(page, name+" -->\n\n"+notMeasured)
 				if written != slices.Contains(want, name) || written == markedMissing {
 					t.Errorf("%s: written: %v, marked as missing: %v", name, written, markedMissing)
 				}
@@ -165,21 +165,21 @@ func TestFinishedTablesOutliveAFailureOrAnInterruption(t *testing.T) {
 }
 
 func TestAPartRewritesOnlyItself(t *testing.T) {
-	for _, name := range partNames {
+	for _, name := range publishedNames {
 		t.Run(name, func(t *testing.T) {
 			r := measured(t)
 			r.options, _ = parseOptions([]string{"-only", name})
-			for _, p := range (&run{options: r.options}).againstPeer(program{}) {
+			for _, p := range (&benchRun{options: r.options}).planPeerComparison(program{}) {
 				if (len(p.steps) > 0) != (p.name == name) {
 					t.Errorf("%s has %d steps", p.name, len(p.steps))
 				}
 			}
 			old := strings.Split(read(t, pageName), "<!-- ")
 			r.report.only = r.tables
-			if r.report.fitsPage() {
+			if r.report.canUpdatePublishedPage() {
 				t.Error("published from another machine")
 			}
-			if err := r.report.publish(published); err != nil {
+			if err := r.report.publish(publishedDir); err != nil {
 				t.Fatal(err)
 			}
 			for i, text := range strings.Split(read(t, pageName), "<!-- ") {
@@ -190,7 +190,7 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 					t.Errorf("rewritten: %v: %.100s", !own, text)
 				}
 			}
-			charts, _ := filepath.Glob(filepath.Join(published, "*.svg"))
+			charts, _ := filepath.Glob(filepath.Join(publishedDir, "*.svg"))
 			if want := map[string]string{"results": "docs/benchmarks.svg", "failover": "docs/failover.svg"}[name]; strings.Join(charts, " ") != want {
 				t.Errorf("charts: %v", charts)
 			}
@@ -200,7 +200,7 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 
 func TestFlagsChooseTheTables(t *testing.T) {
 	for args, want := range map[string][]string{
-		"":                                       partNames,
+		"":                                       publishedNames,
 		"-only " + strings.Join(extraNames, ","): extraNames,
 		"-ref main":                              {"results", "durability", "failover", "commands", "limiters", checkCostTable, instructionsTable, "zset", "memory", "start", "engine"},
 		"-ref main -only instructions":           {instructionsTable},
@@ -209,12 +209,12 @@ func TestFlagsChooseTheTables(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &run{options: o}
-		var parts []part
+		r := &benchRun{options: o}
+		var parts []tablePlan
 		if o.ref == "" {
-			parts = r.againstPeer(program{})
+			parts = r.planPeerComparison(program{})
 		} else {
-			parts = r.againstCommit(program{name: o.ref}, program{name: "here"})
+			parts = r.planCommitComparison(program{name: o.ref}, program{name: "here"})
 		}
 		var got []string
 		for _, p := range parts {
@@ -222,8 +222,8 @@ func TestFlagsChooseTheTables(t *testing.T) {
 				got = append(got, p.name)
 			}
 		}
-		if !slices.Equal(got, want) || r.wantsCounts() != (o.ref != "") {
-			t.Errorf("%q measures %v, and needs valgrind: %v", args, got, r.wantsCounts())
+		if !slices.Equal(got, want) || r.needsInstructionCounts() != (o.ref != "") {
+			t.Errorf("%q measures %v, and needs valgrind: %v", args, got, r.needsInstructionCounts())
 		}
 	}
 }
@@ -241,7 +241,7 @@ func TestThePageNamesEveryTableOnRequest(t *testing.T) {
 func TestEveryPublishedTableIsMeasured(t *testing.T) {
 	t.Chdir("..")
 	parts := regexp.MustCompile(`(?s)<!-- make bench: (\S+) -->(.*?)<!-- end`).FindAllStringSubmatch(read(t, pageName), -1)
-	if want := 1 + len(partNames); len(parts) != want {
+	if want := 1 + len(publishedNames); len(parts) != want {
 		t.Errorf("the page has %d parts, want %d", len(parts), want)
 	}
 	for _, m := range parts {
@@ -252,27 +252,27 @@ func TestEveryPublishedTableIsMeasured(t *testing.T) {
 }
 
 func TestGoBenchmarksBecomeRows(t *testing.T) {
-	rows, columns := new(report).table("x"), map[string]string{"ns/op": "seconds", "peak-MiB": "MiB"}
-	if err := rows.addBenchmarks("goos: linux\nBenchmarkExport/one_node-2 \t 1 \t 4900000000 ns/op \t 33.5 peak-MiB \t 7 B/op\nPASS\n", "Export", columns); err != nil {
+	rows, columns := new(report).getOrAddTable("x"), map[string]string{"ns/op": "seconds", "peak-MiB": "MiB"}
+	if err := rows.addGoBenchmarkOutput("goos: linux\nBenchmarkExport/one_node-2 \t 1 \t 4900000000 ns/op \t 33.5 peak-MiB \t 7 B/op\nPASS\n", "Export", columns); err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(strings.Fields(rows.text()), " "); !strings.HasSuffix(got, "| one node | 4.90 | 33.5 |") {
+	if got := strings.Join(strings.Fields(rows.renderMarkdown()), " "); !strings.HasSuffix(got, "| one node | 4.90 | 33.5 |") {
 		t.Error(got)
 	}
-	if rows.addBenchmarks("PASS\n", "Export", columns) == nil {
+	if rows.addGoBenchmarkOutput("PASS\n", "Export", columns) == nil {
 		t.Error("a benchmark that has not run passes")
 	}
 }
 
 func TestRoundsAlternate(t *testing.T) {
-	p, order := part{table: &table{}}, ""
+	p, order := tablePlan{table: &table{}}, ""
 	for _, name := range []string{"a", "b"} {
 		p.steps = append(p.steps, step{measure: func(context.Context) error {
 			order += fmt.Sprint(name, p.round)
 			return nil
 		}})
 	}
-	if err := p.measure(t.Context(), 3); err != nil || order != "a0b0b1a1a2b2" {
+	if err := p.runRounds(t.Context(), 3); err != nil || order != "a0b0b1a1a2b2" {
 		t.Errorf("%s, %v", order, err)
 	}
 }

@@ -14,11 +14,11 @@ import (
 
 // request is what a load sends.
 type request struct {
-	command string // as in load.Config
-	trailer string // as in load.Config
-	prepare string // sent once for each key before instructions are counted
-	refused bool   // every measured request must be refused; otherwise none may be
-	denial  int    // as in load.Config
+	command    string // as in load.Config
+	trailer    string // as in load.Config
+	prepare    string // sent once for each key before instructions are counted
+	wantDenied bool   // every measured request must be refused; otherwise none may be
+	denial     int    // as in load.Config
 
 	// decisions, if not 0, is how many INFO must count for each request. A reply by a failure mode is not among them.
 	decisions int64
@@ -29,8 +29,8 @@ type request struct {
 	counter string
 }
 
-// builtIn is the same request, sent by package load.
-func (q request) builtIn(trailer string) request {
+// forBuiltInGenerator is the same request, sent by package load.
+func (q request) forBuiltInGenerator(trailer string) request {
 	return request{command: q.command, trailer: trailer}
 }
 
@@ -49,47 +49,47 @@ var (
 	buckets = fmt.Sprintf("EVALSHA %x ", sha1.Sum([]byte(bucketsScript)))
 )
 
-// plenty is capacity, units, period in µs and cost of a bucket that never refuses.
-const plenty = " 1000000 1 3600000000 1"
+// largeBucketArgs is capacity, units, period in µs and cost of a bucket that never refuses.
+const largeBucketArgs = " 1000000 1 3600000000 1"
 
 // No limit here is reached and no key expires during a run, so every request updates a key.
 var (
 	throttle  = request{command: "THROTTLE k:# 1000000 1/h 1", counter: "decisions_allowed"}
 	incr      = request{command: "INCR k:#", counter: "rdb_changes_since_last_save"}
 	increx    = request{command: "INCREX k:# BYINT 1 UBOUND 1000000 EX 3600 ENX", counter: "rdb_changes_since_last_save"}
-	luaBucket = request{command: bucket + "1 k:#" + plenty, counter: "cmdstat_hset"}
+	luaBucket = request{command: bucket + "1 k:#" + largeBucketArgs, counter: "cmdstat_hset"}
 )
 
 // setEx leaves the key that increx does, a number with an expiry, on any version of Redis.
 var setEx = request{command: "SET k:# 1 EX 3600"}
 
-// refusal finds its bucket emptied by the warm-up.
-var refusal = request{command: "THROTTLE k:# 1 1/h", refused: true}
+// deniedThrottle finds its bucket emptied by the warm-up.
+var deniedThrottle = request{command: "THROTTLE k:# 1 1/h", wantDenied: true}
 
-// pair is a request to stint and its equivalent on Redis, if there is one.
-type pair struct {
+// requestPair is a request to stint and its equivalent on Redis, if there is one.
+type requestPair struct {
 	name         string
 	stint, redis request
 }
 
-func same(name, command string) pair {
-	return pair{name, request{command: command}, request{command: command}}
+func newIdenticalPair(name, command string) requestPair {
+	return requestPair{name, request{command: command}, request{command: command}}
 }
 
 // commands are stint's own, beside THROTTLE.
-var commands = []pair{
-	{"THROTTLE denied", refusal, request{command: bucket + "1 k:# 1 1 3600000000 1", refused: true}},
-	{"LIMIT", request{command: "LIMIT p1 u:#"}, luaBucket.builtIn("")},
-	{"LIMITALL of 3", request{command: "LIMITALL p1 u:# 1 p2 u:# 1 p3 u:# 1"}, request{command: buckets + "3 p1:# p2:# p3:#" + strings.Repeat(plenty, 3)}},
+var commands = []requestPair{
+	{"THROTTLE denied", deniedThrottle, request{command: bucket + "1 k:# 1 1 3600000000 1", wantDenied: true}},
+	{"LIMIT", request{command: "LIMIT p1 u:#"}, luaBucket.forBuiltInGenerator("")},
+	{"LIMITALL of 3", request{command: "LIMITALL p1 u:# 1 p2 u:# 1 p3 u:# 1"}, request{command: buckets + "3 p1:# p2:# p3:#" + strings.Repeat(largeBucketArgs, 3)}},
 	{name: "WINDOW", stint: request{command: "WINDOW w:# 1000000 1h"}},
 	{name: "WINDOW LOG", stint: request{command: "WINDOW g:# 1000 1s 1 LOG"}},
 	// Its reply starts with "limited", so package load takes an allowed request for a refused one.
-	{name: "CL.THROTTLE", stint: request{command: "CL.THROTTLE c:# 1000000 1 3600", refused: true}},
+	{name: "CL.THROTTLE", stint: request{command: "CL.THROTTLE c:# 1000000 1 3600", wantDenied: true}},
 }
 
-// throttleAt returns THROTTLE with a rate, and a cost that keeps its keys from expiring.
-func throttleAt(rate string) pair {
-	return pair{name: "THROTTLE " + rate, stint: request{command: "THROTTLE k:# 1000000 " + rate + " 100"}}
+// throttleWithRate returns THROTTLE with a rate, and a cost that keeps its keys from expiring.
+func throttleWithRate(rate string) requestPair {
+	return requestPair{name: "THROTTLE " + rate, stint: request{command: "THROTTLE k:# 1000000 " + rate + " 100"}}
 }
 
 // computedRates are 100 / 60 and 1000 / 86400, as Python prints them, and the square root of 2, which is no quotient.
@@ -102,24 +102,24 @@ const requestID = " ID request-id%" + receiptTTL
 const receiptTTL = " TTL 3000ms"
 
 var (
-	packagesCheck = pair{name: "CHECK", stint: request{command: "CHECK p1 u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1}}
-	throttleCheck = pair{name: "THROTTLE", stint: request{command: throttle.command, decisions: 1}}
+	packagesCheck = requestPair{name: "CHECK", stint: request{command: "CHECK p1 u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1}}
+	throttleCheck = requestPair{name: "THROTTLE", stint: request{command: throttle.command, decisions: 1}}
 )
 
 // checks are what the packages send, and THROTTLE as the cheapest check. The warm-up empties the buckets of "single".
-var checks = []pair{
+var checks = []requestPair{
 	packagesCheck,
-	{name: "CHECK denied", stint: request{command: "CHECK single u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1, refused: true}},
+	{name: "CHECK denied", stint: request{command: "CHECK single u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1, wantDenied: true}},
 	{name: "CHECK of 2", stint: request{command: "CHECK p1 u:# 1 monthly u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 2}},
 	throttleCheck,
 }
 
 // quotaChecks returns LIMIT and CHECK on a monthly quota.
-func quotaChecks(label, policy, prepare string) []pair {
-	words := " " + policy + " u:# 1"
-	return []pair{
-		{name: "LIMIT " + label, stint: request{command: "LIMIT" + words, prepare: prepare, decisions: 1}},
-		{name: "CHECK " + label, stint: request{command: "CHECK" + words + requestID, prepare: prepare, denial: http.StatusTooManyRequests, decisions: 1}},
+func quotaChecks(label, policy, prepare string) []requestPair {
+	args := " " + policy + " u:# 1"
+	return []requestPair{
+		{name: "LIMIT " + label, stint: request{command: "LIMIT" + args, prepare: prepare, decisions: 1}},
+		{name: "CHECK " + label, stint: request{command: "CHECK" + args + requestID, prepare: prepare, denial: http.StatusTooManyRequests, decisions: 1}},
 	}
 }
 
@@ -134,20 +134,20 @@ var (
 
 // libraries are what limiter libraries for Redis send: a script for each family of
 // them, and the commands of those that need none.
-var libraries = []pair{
-	same("bucket.lua", luaBucket.command),
-	same("count.lua", runs("count")+"1 60000"),
-	same("express.lua", runs("express")+"60000"),
-	same("fastify.lua", runs("fastify")+"1000000 60000 false"),
-	same("flexible.lua", runs("flexible")+"1 60"),
-	same("gcra.lua", runs("gcra")+"1000000 1000000 60 1"),
-	same("INCR", incr.command),
-	same("SET EX", "SET s:# 12345678 EX 60"),
-	same("MULTI of 4", "MULTI ; SET m:# 0 EX 60 NX ; INCRBY m:# 1 ; GET m:# ; PTTL m:# ; EXEC"),
+var libraries = []requestPair{
+	newIdenticalPair("bucket.lua", luaBucket.command),
+	newIdenticalPair("count.lua", evalSHAPrefix("count")+"1 60000"),
+	newIdenticalPair("express.lua", evalSHAPrefix("express")+"60000"),
+	newIdenticalPair("fastify.lua", evalSHAPrefix("fastify")+"1000000 60000 false"),
+	newIdenticalPair("flexible.lua", evalSHAPrefix("flexible")+"1 60"),
+	newIdenticalPair("gcra.lua", evalSHAPrefix("gcra")+"1000000 1000000 60 1"),
+	newIdenticalPair("INCR", incr.command),
+	newIdenticalPair("SET EX", "SET s:# 12345678 EX 60"),
+	newIdenticalPair("MULTI of 4", "MULTI ; SET m:# 0 EX 60 NX ; INCRBY m:# 1 ; GET m:# ; PTTL m:# ; EXEC"),
 }
 
-// limiter is the script of that name.
-func limiter(name string) string {
+// limiterScript is the script of that name.
+func limiterScript(name string) string {
 	text, err := limiters.ReadFile("limiters/" + name + ".lua")
 	if err != nil {
 		panic(err) // it is embedded
@@ -155,16 +155,16 @@ func limiter(name string) string {
 	return string(text)
 }
 
-// runs is the beginning of a command that runs the script of that name for a key.
-func runs(name string) string {
-	return fmt.Sprintf("EVALSHA %x 1 %s:# ", sha1.Sum([]byte(limiter(name))), name)
+// evalSHAPrefix is the beginning of a command that runs the script of that name for a key.
+func evalSHAPrefix(name string) string {
+	return fmt.Sprintf("EVALSHA %x 1 %s:# ", sha1.Sum([]byte(limiterScript(name))), name)
 }
 
-// setup are the commands after which all of the above are understood.
-func setup() [][]any {
+// setupCommands are the commands after which all of the above are understood.
+func setupCommands() [][]any {
 	list := [][]any{{"SCRIPT", "LOAD", bucketScript}, {"SCRIPT", "LOAD", bucketsScript}}
 	for _, name := range []string{"count", "express", "fastify", "flexible", "gcra", "sliding"} {
-		list = append(list, []any{"SCRIPT", "LOAD", limiter(name)})
+		list = append(list, []any{"SCRIPT", "LOAD", limiterScript(name)})
 	}
 	for _, name := range []string{"p1", "p2", "p3"} {
 		list = append(list, []any{"POLICY", "SET", name, "token-bucket", 1000000, "1/h"})
@@ -176,9 +176,9 @@ func setup() [][]any {
 		[]any{"POLICY", "SET", "monthly", "calendar-window", 1000000, "month"})
 }
 
-// take sends a request to a token bucket, which must allow it, and returns how many tokens are used.
-func (q request) take(do func(string, ...any) (any, error), key int) (used int64, err error) {
-	name, args := words(strings.ReplaceAll(q.command, "#", strconv.Itoa(key)))
+// takeToken sends a request to a token bucket, which must allow it, and returns how many tokens are used.
+func (q request) takeToken(do func(string, ...any) (any, error), key int) (used int64, err error) {
+	name, args := splitCommand(strings.ReplaceAll(q.command, "#", strconv.Itoa(key)))
 	reply, err := redis.Values(do(name, args...))
 	if err != nil {
 		return 0, err
@@ -190,8 +190,8 @@ func (q request) take(do func(string, ...any) (any, error), key int) (used int64
 	return capacity - remaining, nil
 }
 
-// words splits a command for redigo.
-func words(command string) (name string, args []any) {
+// splitCommand splits a command for redigo.
+func splitCommand(command string) (name string, args []any) {
 	all := strings.Fields(command)
 	return all[0], redis.Args{}.AddFlat(all[1:])
 }

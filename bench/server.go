@@ -17,15 +17,15 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// side is a way to run stint or its peer.
-type side struct {
+// deployment is a way to run stint or its peer.
+type deployment struct {
 	nodes int
 	// args is the command line of node i. There are four addresses a node: first all for clients, then all for Raft,
 	// for Redis Cluster clients, and for metrics.
 	args     func(i int, addrs []string) []string
 	persists bool // it keeps its keys over a restart
 	raft     bool
-	cloud    bool // see inCloud
+	cloud    bool // see withCloudLatency
 	optional bool // an older commit, which may lack a flag or a command
 
 	restore []string // a command that runs in the folder of the first node, before its start
@@ -40,9 +40,9 @@ type program struct {
 	optional bool // as in side
 }
 
-func (p program) side(durability string, nodes int, flags ...string) side {
+func (p program) newDeployment(durability string, nodes int, flags ...string) deployment {
 	strict := durability == "strict"
-	return side{nodes: nodes, persists: durability != "none", raft: strict, optional: p.optional, args: func(i int, addrs []string) []string {
+	return deployment{nodes: nodes, persists: durability != "none", raft: strict, optional: p.optional, args: func(i int, addrs []string) []string {
 		args := []string{p.binary, "--addr", addrs[i], "--dir", "data", "--durability", durability}
 		if strict {
 			args = append(args, "--decision-timeout", "10s") // a slow disk is no error here
@@ -54,8 +54,8 @@ func (p program) side(durability string, nodes int, flags ...string) side {
 	}}
 }
 
-// impatient is the side with stint's default --decision-timeout, which bounds a client's wait in a failover.
-func (s side) impatient() side {
+// withDefaultDecisionTimeout is the side with stint's default --decision-timeout, which bounds a client's wait in a failover.
+func (s deployment) withDefaultDecisionTimeout() deployment {
 	patient := s.args
 	s.args = func(i int, addrs []string) []string {
 		args := patient(i, addrs)
@@ -65,17 +65,17 @@ func (s side) impatient() side {
 	return s
 }
 
-// build compiles stint as a release is: of a commit, or of the source as it is
+// buildStint compiles stint as a release is: of a commit, or of the source as it is
 // here if ref is empty.
-func build(ctx context.Context, dir, ref string) (program, error) {
+func buildStint(ctx context.Context, dir, ref string) (program, error) {
 	run := func(in, name string, args ...string) (string, error) {
 		cmd := exec.CommandContext(ctx, name, args...)
 		cmd.Dir = in
-		said, err := cmd.CombinedOutput()
+		output, err := cmd.CombinedOutput()
 		if err != nil {
-			return "", errors.Join(ctx.Err(), fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, said))
+			return "", errors.Join(ctx.Err(), fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, output))
 		}
-		return strings.TrimSpace(string(said)), nil
+		return strings.TrimSpace(string(output)), nil
 	}
 	dir, err := os.MkdirTemp(dir, "build-")
 	if err != nil {
@@ -105,7 +105,7 @@ func build(ctx context.Context, dir, ref string) (program, error) {
 
 // server is a running side.
 type server struct {
-	side
+	deployment
 	nodes []*process // the leader first
 	addrs []string   // as in side.args
 	proxy *process   // in the cloud
@@ -119,23 +119,23 @@ func (s *server) addr() string {
 	return s.nodes[0].addr
 }
 
-// start starts the servers of a side, each in a new folder within dir.
-func start(ctx context.Context, dir string, s side) (*server, error) {
-	r, err := startEmpty(ctx, dir, s)
+// startServers starts the servers of a side, each in a new folder within dir.
+func startServers(ctx context.Context, dir string, s deployment) (*server, error) {
+	r, err := startEmptyServers(ctx, dir, s)
 	if err == nil {
-		r.nodes[0].prepare()
+		r.nodes[0].loadScriptsAndPolicies()
 	}
 	return r, err
 }
 
-// startEmpty is start without scripts and policies.
-func startEmpty(ctx context.Context, dir string, s side) (*server, error) {
+// startEmptyServers is start without scripts and policies.
+func startEmptyServers(ctx context.Context, dir string, s deployment) (*server, error) {
 	n := s.nodes
 	addrs, err := freeAddresses(4 * n)
 	if err != nil {
 		return nil, err
 	}
-	r := &server{side: s, addrs: addrs}
+	r := &server{deployment: s, addrs: addrs}
 	if s.cloud {
 		r.proxy, err = s.startProxy(ctx, dir, addrs)
 		if err != nil {
@@ -145,7 +145,7 @@ func startEmpty(ctx context.Context, dir string, s side) (*server, error) {
 	for i, addr := range addrs[:n] {
 		own, err := os.MkdirTemp(dir, "server-")
 		if err == nil && i == 0 && s.restore != nil {
-			err = runIn(ctx, own, s.restore)
+			err = runInDir(ctx, own, s.restore)
 		}
 		var p *process
 		if err == nil {
@@ -164,12 +164,12 @@ func startEmpty(ctx context.Context, dir string, s side) (*server, error) {
 	return r, nil
 }
 
-// runIn runs a command in a folder.
-func runIn(ctx context.Context, dir string, args []string) error {
+// runInDir runs a command in a folder.
+func runInDir(ctx context.Context, dir string, args []string) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = dir
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", commandLine(args), err, said)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", commandLine(args), err, output)
 	}
 	return nil
 }
@@ -178,19 +178,19 @@ func runIn(ctx context.Context, dir string, args []string) error {
 func (s *server) kill() {
 	for _, p := range append(slices.Clone(s.nodes), s.proxy) {
 		if p != nil {
-			p.end(syscall.SIGKILL)
+			p.signalAndWait(syscall.SIGKILL)
 			_ = os.RemoveAll(p.dir)
 		}
 	}
 }
 
-// leads reports whether p is a serving Raft leader, or a primary with all its replicas online.
-func (s *server) leads(p *process) bool {
+// isLeader reports whether p is a serving Raft leader, or a primary with all its replicas online.
+func (s *server) isLeader(p *process) bool {
 	if s.raft {
-		text, _ := redis.String(p.ask("RAFT", "INFO"))
-		return fieldOf(text, "state") == "leader" && fieldOf(text, "serving") == "1"
+		text, _ := redis.String(p.sendCommand("RAFT", "INFO"))
+		return textField(text, "state") == "leader" && textField(text, "serving") == "1"
 	}
-	text, _ := p.info()
+	text, _ := p.fetchInfo()
 	return strings.Count(text, "state=online") == len(s.nodes)-1
 }
 
@@ -198,32 +198,32 @@ func (s *server) leads(p *process) bool {
 func (s *server) awaitLeader(ctx context.Context) error {
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
 		for i, p := range s.nodes {
-			if s.leads(p) {
+			if s.isLeader(p) {
 				s.nodes[0], s.nodes[i] = s.nodes[i], s.nodes[0]
 				return nil
 			}
 		}
-		if err := wait(ctx, 10*time.Millisecond); err != nil {
+		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return err
 		}
 	}
 	return errors.New("no node became the leader within 30 seconds")
 }
 
-// usage returns the leader's INFO, and the user and system CPU time of all nodes
+// readInfoAndCPU returns the leader's INFO, and the user and system CPU time of all nodes
 // in µs. INFO has it from getrusage; /proc/PID/stat counts in steps of 10 ms.
-func (s *server) usage() (info string, cpu float64, err error) {
+func (s *server) readInfoAndCPU() (info string, cpu float64, err error) {
 	for _, p := range slices.Backward(s.nodes) {
-		if info, err = p.info(); err != nil {
+		if info, err = p.fetchInfo(); err != nil {
 			return "", 0, fmt.Errorf("INFO: %w", err)
 		}
-		cpu += 1e6 * (numberOf(info, "used_cpu_user") + numberOf(info, "used_cpu_sys"))
+		cpu += 1e6 * (numericField(info, "used_cpu_user") + numericField(info, "used_cpu_sys"))
 	}
 	return info, cpu, nil
 }
 
-// wait waits, or returns ctx's error if that ends before.
-func wait(ctx context.Context, d time.Duration) error {
+// sleep waits, or returns ctx's error if that ends before.
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
 		return nil

@@ -19,16 +19,16 @@ import (
 	"github.com/stint-dev/stint/bench/internal/load"
 )
 
-// move fills one shard, and rebalances it with a second under load.
-func (r *shardRun) move() part {
-	p := part{table: r.report.table("move"), rounds: 3}
-	column := number(float64(r.keys)) + " keys, 1 shard to 2"
-	r.plan(&p, column, 2, func(ctx context.Context, set shardSet) error {
-		source := set.first()
+// planRebalance fills one shard, and rebalances it with a second under load.
+func (r *shardRun) planRebalance() tablePlan {
+	p := tablePlan{table: r.report.getOrAddTable("move"), rounds: 3}
+	column := formatNumber(float64(r.keys)) + " keys, 1 shard to 2"
+	r.addStep(&p, column, 2, func(ctx context.Context, set shardSet) error {
+		source := set.firstShardLeader()
 		if _, err := load.Run(ctx, load.Config{Addr: source.addr, Command: throttle.command, Conns: 4, Pipeline: 500, Keys: r.keys}); err != nil {
 			return err
 		}
-		if _, err := set.infos(ctx); err != nil {
+		if _, err := set.fetchInfoAfterCatchUp(ctx); err != nil {
 			return err
 		}
 		var (
@@ -41,7 +41,7 @@ func (r *shardRun) move() part {
 		all.Go(func() {
 			others, errLoad = load.Run(moving, load.Config{Addr: source.addr, Command: throttle.command, Conns: 16, Pipeline: 1, Keys: r.keys, Duration: time.Hour})
 		})
-		all.Go(func() { pauses, errProbe = followMove(moving, set) })
+		all.Go(func() { pauses, errProbe = measureMovePauses(moving, set) })
 		begun := time.Now()
 		err := set.rebalance(ctx)
 		took := time.Since(begun)
@@ -50,10 +50,10 @@ func (r *shardRun) move() part {
 		if errors.Is(errLoad, context.Canceled) {
 			errLoad = nil
 		}
-		if err := cmp.Or(err, errLoad, errProbe, source.holds(r.keys)); err != nil {
+		if err := cmp.Or(err, errLoad, errProbe, source.verifyKeyCount(r.keys)); err != nil {
 			return err
 		}
-		groups, paused, err := source.pauses(ctx)
+		groups, paused, err := source.readMovePauseMetrics(ctx)
 		if err != nil {
 			return err
 		}
@@ -78,19 +78,19 @@ const (
 	watchAhead = 8
 )
 
-// followMove returns the pauses of keys in ms: the longest that a client waits for a reply who asks for one key every
+// measureMovePauses returns the pauses of keys in ms: the longest that a client waits for a reply who asks for one key every
 // millisecond, from before its slot is sealed until the target has decided on it. A percentile of all requests would
 // hide the pause, since few of them meet one. Slots move in ascending order.
-func followMove(ctx context.Context, set shardSet) (pauses series, err error) {
-	source := set.first()
+func measureMovePauses(ctx context.Context, set shardSet) (pauses series, err error) {
+	source := set.firstShardLeader()
 	c, err := source.dialClusterPort()
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	var watches []*sentinel
+	var watches []*keyProbe
 	for n := slotCount/2 + watchEvery/2; n < slotCount; n += watchEvery {
-		w := &sentinel{slot: uint16(n)}
+		w := &keyProbe{slot: uint16(n)}
 		for slotOf("k:#", w.key) != w.slot {
 			w.key++
 		}
@@ -104,20 +104,20 @@ func followMove(ctx context.Context, set shardSet) (pauses series, err error) {
 			w := watches[started]
 			all.Go(func() { w.err = w.run(source) })
 		}
-		var answered []*sentinel // before this reading of the map
+		var answered []*keyProbe // before this reading of the map
 		for _, w := range watches[sealed:started] {
 			if w.answered.Load() {
 				answered = append(answered, w)
 			}
 		}
-		err = owners.read(c, set.nodes())
+		err = owners.readClusterSlots(c, set.nodes())
 		for _, w := range answered {
 			w.inTime = w.inTime || owners[w.slot] == source
 		}
 		for ; sealed < started && owners[watches[sealed].slot] != source; sealed++ {
 			watches[sealed].sealed.Store(true)
 		}
-		_ = wait(ctx, 50*time.Millisecond)
+		_ = sleep(ctx, 50*time.Millisecond)
 		if last {
 			break
 		}
@@ -139,8 +139,8 @@ func followMove(ctx context.Context, set shardSet) (pauses series, err error) {
 	return pauses, err
 }
 
-// sentinel is a client of one key.
-type sentinel struct {
+// keyProbe is a client of one key.
+type keyProbe struct {
 	slot             uint16
 	key              int64
 	answered, sealed atomic.Bool
@@ -149,13 +149,13 @@ type sentinel struct {
 	err              error
 }
 
-func (w *sentinel) run(on *process) error {
+func (w *keyProbe) run(on *process) error {
 	c, err := on.dial()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	name, args := words(strings.ReplaceAll(throttle.command, "#", fmt.Sprintf("%012d", w.key)))
+	name, args := splitCommand(strings.ReplaceAll(throttle.command, "#", fmt.Sprintf("%012d", w.key)))
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for last := false; !last; <-tick.C {
@@ -170,9 +170,9 @@ func (w *sentinel) run(on *process) error {
 	return nil
 }
 
-// pauses returns from a node's metrics how many groups of slots it has paused, and for how many seconds in all.
-func (p *process) pauses(ctx context.Context) (groups, seconds float64, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.option("--admin-addr")+"/metrics", nil)
+// readMovePauseMetrics returns from a node's metrics how many groups of slots it has paused, and for how many seconds in all.
+func (p *process) readMovePauseMetrics(ctx context.Context) (groups, seconds float64, err error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.flagValue("--admin-addr")+"/metrics", nil)
 	if err != nil {
 		return 0, 0, err
 	}

@@ -9,27 +9,27 @@ import (
 
 // shardRun measures what shards save and cost, for fixed work: on few cores throughput cannot grow.
 type shardRun struct {
-	*run
+	*benchRun
 	stint program
 	keys  int64 // of the largest load
 }
 
-// plan adds a row that is measured on n new shards.
-func (r *shardRun) plan(p *part, row string, n int, measure func(context.Context, shardSet) error) {
-	if r.wants(p.name, row) {
+// addStep adds a row that is measured on n new shards.
+func (r *shardRun) addStep(p *tablePlan, row string, n int, measure func(context.Context, shardSet) error) {
+	if r.isRowSelected(p.name, row) {
 		p.steps = append(p.steps, step{name: row, measure: func(ctx context.Context) error {
 			return withShards(ctx, r.dir, r.stint, n, func(set shardSet) error { return measure(ctx, set) })
 		}})
 	}
 }
 
-// planBalanced is plan with the slots spread evenly.
-func (r *shardRun) planBalanced(p *part, row string, n int, measure func(context.Context, shardSet, *slotMap) error) {
-	r.plan(p, row, n, func(ctx context.Context, set shardSet) error {
+// addBalancedStep is plan with the slots spread evenly.
+func (r *shardRun) addBalancedStep(p *tablePlan, row string, n int, measure func(context.Context, shardSet, *slotMap) error) {
+	r.addStep(p, row, n, func(ctx context.Context, set shardSet) error {
 		if err := set.rebalance(ctx); err != nil {
 			return err
 		}
-		owners, err := set.slots(ctx)
+		owners, err := set.awaitAgreedSlotMap(ctx)
 		if err != nil {
 			return err
 		}
@@ -46,15 +46,15 @@ const (
 	shardConns = 48
 )
 
-// loads sends one THROTTLE for each of many new keys. Routed clients send each key to its shard's leader, and the others
+// planShardLoads sends one THROTTLE for each of many new keys. Routed clients send each key to its shard's leader, and the others
 // use any node. Raft's cost is per commit, so shards save the most when each has enough clients to fill its batches.
-func (r *shardRun) loads() part {
-	p := part{table: r.report.table("shards"), rounds: 3}
+func (r *shardRun) planShardLoads() tablePlan {
+	p := tablePlan{table: r.report.getOrAddTable("shards"), rounds: 3}
 	const depth = 16
 	keys := r.keys * 24 / 100
 	add := func(name string, n, conns int, routed bool) (row string) {
 		row = fmt.Sprintf("%s -c %d -P %d", name, conns, depth)
-		r.planBalanced(&p, row, n, func(ctx context.Context, set shardSet, owners *slotMap) error {
+		r.addBalancedStep(&p, row, n, func(ctx context.Context, set shardSet, owners *slotMap) error {
 			work, nodes := map[*process][]int64{}, set.nodes()
 			for key := range keys {
 				to := nodes[key%int64(len(nodes))]
@@ -63,7 +63,9 @@ func (r *shardRun) loads() part {
 				}
 				work[to] = append(work[to], key)
 			}
-			used, err := set.footprintOf(ctx, func() error { return sendEach(ctx, throttle.command, shape{conns: conns, depth: depth}, work) })
+			used, err := set.measureResourceUsage(ctx, func() error {
+				return sendOncePerKey(ctx, throttle.command, loadShape{conns: conns, depth: depth}, work)
+			})
 			if err != nil || used.keys != keys {
 				return cmp.Or(err, fmt.Errorf("the shards have %d keys instead of %d", used.keys, keys))
 			}
@@ -85,15 +87,15 @@ func (r *shardRun) loads() part {
 	return p
 }
 
-// limitAll sends LIMITALL of two limits to the leader that has the first.
-func (r *shardRun) limitAll() part {
+// planLimitAll sends LIMITALL of two limits to the leader that has the first.
+func (r *shardRun) planLimitAll() tablePlan {
 	const within, across, cpuColumn, rateColumn = "within a shard", "across two shards", "all processes, CPU µs a request", "requests a second"
-	p := part{table: r.report.table("limitall"), rounds: 3}
+	p := tablePlan{table: r.report.getOrAddTable("limitall"), rounds: 3}
 	const depth = 16
 	name := func(where string) string { return fmt.Sprintf("%s -P %d", where, depth) }
 	for _, where := range []string{within, across} {
 		row, requests := name(where), r.keys/50
-		r.planBalanced(&p, row, 4, func(ctx context.Context, set shardSet, owners *slotMap) error {
+		r.addBalancedStep(&p, row, 4, func(ctx context.Context, set shardSet, owners *slotMap) error {
 			work := map[*process][]int64{}
 			for key, n := int64(0), int64(0); n < requests; key++ {
 				if to := owners[slotOf("p1:u:#", key)]; (to == owners[slotOf("p2:#:team", key)]) == (where == within) {
@@ -102,9 +104,9 @@ func (r *shardRun) limitAll() part {
 				}
 			}
 			var took time.Duration
-			used, err := set.footprintOf(ctx, func() error {
+			used, err := set.measureResourceUsage(ctx, func() error {
 				defer func(begun time.Time) { took = time.Since(begun) }(time.Now())
-				return sendEach(ctx, "LIMITALL p1 u:# 1 p2 #:team 1", shape{conns: shardConns, depth: depth}, work)
+				return sendOncePerKey(ctx, "LIMITALL p1 u:# 1 p2 #:team 1", loadShape{conns: shardConns, depth: depth}, work)
 			})
 			if err != nil || used.keys != 2*requests {
 				return cmp.Or(err, fmt.Errorf("the shards have %d keys instead of %d", used.keys, 2*requests))

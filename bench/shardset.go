@@ -18,9 +18,9 @@ import (
 // shardSet is running shards of three nodes each.
 type shardSet []*server
 
-// shardSide is a cluster of three with ports for Cluster clients and metrics.
-func (p program) shardSide() side {
-	s := p.side("strict", 3)
+// newShardDeployment is a cluster of three with ports for Cluster clients and metrics.
+func (p program) newShardDeployment() deployment {
+	s := p.newDeployment("strict", 3)
 	plain := s.args
 	s.args = func(i int, addrs []string) []string {
 		return append(plain(i, addrs), "--cluster-addr", addrs[2*s.nodes+i], "--admin-addr", addrs[3*s.nodes+i])
@@ -28,25 +28,25 @@ func (p program) shardSide() side {
 	return s
 }
 
-// option is the value of a flag on the process's command line.
-func (p *process) option(name string) string { return p.args[slices.Index(p.args, name)+1] }
+// flagValue is the value of a flag on the process's command line.
+func (p *process) flagValue(name string) string { return p.args[slices.Index(p.args, name)+1] }
 
 // withShards runs f on n new shards, of which the first has all slots. One shard is a cluster that knows of no shards.
 func withShards(ctx context.Context, dir string, p program, n int, f func(shardSet) error) error {
 	var set shardSet
 	for range n {
-		s, err := startEmpty(ctx, dir, p.shardSide())
+		s, err := startEmptyServers(ctx, dir, p.newShardDeployment())
 		if err != nil {
 			return err
 		}
 		defer s.kill()
 		set = append(set, s)
 	}
-	set.first().prepare()
+	set.firstShardLeader().loadScriptsAndPolicies()
 	for _, s := range set[1:] {
 		// A new cluster is refused until all its nodes vote.
 		if err := retry(ctx, func() error {
-			_, err := set.first().ask("SHARDS", "ADD", s.nodes[0].option("--raft-addr"))
+			_, err := set.firstShardLeader().sendCommand("SHARDS", "ADD", s.nodes[0].flagValue("--raft-addr"))
 			return err
 		}); err != nil {
 			return fmt.Errorf("SHARDS ADD: %w", err)
@@ -62,13 +62,13 @@ func retry(ctx context.Context, f func() error) error {
 		if err == nil || time.Now().After(deadline) {
 			return err
 		}
-		if err := wait(ctx, 50*time.Millisecond); err != nil {
+		if err := sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
 	}
 }
 
-func (set shardSet) first() *process { return set[0].nodes[0] }
+func (set shardSet) firstShardLeader() *process { return set[0].nodes[0] }
 
 func (set shardSet) nodes() (all []*process) {
 	for _, s := range set {
@@ -80,7 +80,7 @@ func (set shardSet) nodes() (all []*process) {
 // rebalance spreads the slots evenly.
 func (set shardSet) rebalance(ctx context.Context) error {
 	for deadline := time.Now().Add(10 * time.Minute); len(set) > 1; {
-		reply, err := redis.Values(set.first().ask("SHARDS", "REBALANCE", "TOKEN", "bench"))
+		reply, err := redis.Values(set.firstShardLeader().sendCommand("SHARDS", "REBALANCE", "TOKEN", "bench"))
 		if err != nil {
 			return fmt.Errorf("SHARDS REBALANCE: %w", err)
 		}
@@ -92,7 +92,7 @@ func (set shardSet) rebalance(ctx context.Context) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("the rebalance does not end: %s", reply)
 		}
-		if err := wait(ctx, 250*time.Millisecond); err != nil {
+		if err := sleep(ctx, 250*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -103,11 +103,11 @@ func (set shardSet) rebalance(ctx context.Context) error {
 type slotMap [slotCount]*process
 
 func (p *process) dialClusterPort() (redis.Conn, error) {
-	return (&process{addr: p.option("--cluster-addr")}).dial()
+	return (&process{addr: p.flagValue("--cluster-addr")}).dial()
 }
 
-// read asks a Cluster port, as a client that routes does.
-func (m *slotMap) read(c redis.Conn, nodes []*process) error {
+// readClusterSlots asks a Cluster port, as a client that routes does.
+func (m *slotMap) readClusterSlots(c redis.Conn, nodes []*process) error {
 	ranges, err := redis.Values(c.Do("CLUSTER", "SLOTS"))
 	if err != nil {
 		return fmt.Errorf("CLUSTER SLOTS: %w", err)
@@ -124,7 +124,7 @@ func (m *slotMap) read(c redis.Conn, nodes []*process) error {
 			return fmt.Errorf("CLUSTER SLOTS: %w", err)
 		}
 		addr := fmt.Sprint(host, ":", port)
-		i := slices.IndexFunc(nodes, func(p *process) bool { return p.option("--cluster-addr") == addr })
+		i := slices.IndexFunc(nodes, func(p *process) bool { return p.flagValue("--cluster-addr") == addr })
 		if i < 0 || from < 0 || to >= slotCount {
 			return fmt.Errorf("CLUSTER SLOTS gives the slots %d to %d to %s", from, to, addr)
 		}
@@ -135,8 +135,8 @@ func (m *slotMap) read(c redis.Conn, nodes []*process) error {
 	return nil
 }
 
-// slots returns the map when all nodes agree on it.
-func (set shardSet) slots(ctx context.Context) (*slotMap, error) {
+// awaitAgreedSlotMap returns the map when all nodes agree on it.
+func (set shardSet) awaitAgreedSlotMap(ctx context.Context) (*slotMap, error) {
 	var first slotMap
 	return &first, retry(ctx, func() error {
 		for i, p := range set.nodes() {
@@ -145,7 +145,7 @@ func (set shardSet) slots(ctx context.Context) (*slotMap, error) {
 				return err
 			}
 			var m slotMap
-			if err := errors.Join(m.read(c, set.nodes()), c.Close()); err != nil {
+			if err := errors.Join(m.readClusterSlots(c, set.nodes()), c.Close()); err != nil {
 				return err
 			}
 			if i == 0 {
@@ -173,8 +173,8 @@ func slotOf(key string, number int64) (sum uint16) {
 	return sum % slotCount
 }
 
-// sendEach runs a command once for each key number, on the node that has it in work. The nodes share the connections.
-func sendEach(ctx context.Context, command string, s shape, work map[*process][]int64) error {
+// sendOncePerKey runs a command once for each key number, on the node that has it in work. The nodes share the connections.
+func sendOncePerKey(ctx context.Context, command string, s loadShape, work map[*process][]int64) error {
 	var all sync.WaitGroup
 	failed := make(chan error, len(work))
 	for p, numbers := range work {
@@ -193,45 +193,45 @@ func sendEach(ctx context.Context, command string, s shape, work map[*process][]
 	return <-failed
 }
 
-// footprint is what the processes have used.
-type footprint struct {
+// resourceUsage is what the processes have used.
+type resourceUsage struct {
 	busiest, total float64 // CPU seconds
 	keyMemory      float64 // bytes, of the node with the most
 	keys           int64   // in all shards
 }
 
-// footprintOf measures f, including the time in which the followers apply its writes.
-func (set shardSet) footprintOf(ctx context.Context, f func() error) (used footprint, err error) {
-	before, err := set.infos(ctx)
+// measureResourceUsage measures f, including the time in which the followers apply its writes.
+func (set shardSet) measureResourceUsage(ctx context.Context, f func() error) (used resourceUsage, err error) {
+	before, err := set.fetchInfoAfterCatchUp(ctx)
 	if err == nil {
 		err = f()
 	}
 	if err != nil {
 		return used, err
 	}
-	after, err := set.infos(ctx)
+	after, err := set.fetchInfoAfterCatchUp(ctx)
 	for p, info := range after {
-		cpu := cpuOf(info) - cpuOf(before[p])
+		cpu := cpuSeconds(info) - cpuSeconds(before[p])
 		used.busiest, used.total = max(used.busiest, cpu), used.total+cpu
-		used.keyMemory = max(used.keyMemory, numberOf(info, "used_memory"))
+		used.keyMemory = max(used.keyMemory, numericField(info, "used_memory"))
 	}
-	keys, errKeys := redis.Int64(set.first().ask("DBSIZE"))
+	keys, errKeys := redis.Int64(set.firstShardLeader().sendCommand("DBSIZE"))
 	used.keys = keys
 	return used, cmp.Or(err, errKeys)
 }
 
-func cpuOf(info string) float64 {
-	return numberOf(info, "used_cpu_user") + numberOf(info, "used_cpu_sys")
+func cpuSeconds(info string) float64 {
+	return numericField(info, "used_cpu_user") + numericField(info, "used_cpu_sys")
 }
 
-// infos returns the INFO of each node, once it has as many keys as its leader.
-func (set shardSet) infos(ctx context.Context) (map[*process]string, error) {
+// fetchInfoAfterCatchUp returns the INFO of each node, once it has as many keys as its leader.
+func (set shardSet) fetchInfoAfterCatchUp(ctx context.Context) (map[*process]string, error) {
 	all := map[*process]string{}
 	for _, s := range set {
 		for _, p := range s.nodes {
 			if err := retry(ctx, func() (err error) {
-				keys := func(p *process) string { keys, _, _ := strings.Cut(fieldOf(all[p], "db0"), ","); return keys }
-				all[p], err = p.info()
+				keys := func(p *process) string { keys, _, _ := strings.Cut(textField(all[p], "db0"), ","); return keys }
+				all[p], err = p.fetchInfo()
 				if err == nil && keys(p) != keys(s.nodes[0]) {
 					return errors.New("a follower lacks keys")
 				}
@@ -240,7 +240,7 @@ func (set shardSet) infos(ctx context.Context) (map[*process]string, error) {
 				return nil, err
 			}
 		}
-		if !s.leads(s.nodes[0]) {
+		if !s.isLeader(s.nodes[0]) {
 			return nil, errors.New("a shard's leader has changed: the machine is too busy")
 		}
 	}

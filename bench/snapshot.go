@@ -15,14 +15,14 @@ const (
 	snapshotRate = 3000
 )
 
-// snapshot measures how long requests wait while a leader takes a snapshot and deletes its oldest one.
-func (r *run) snapshot(p program) part {
-	return r.each(snapshotTable, 7, measureSnapshot, subject{name: stintCluster, side: p.side("strict", 3), request: throttle})
+// planSnapshot measures how long requests wait while a leader takes a snapshot and deletes its oldest one.
+func (r *benchRun) planSnapshot(p program) tablePlan {
+	return r.planStepPerSubject(snapshotTable, 7, measureSnapshot, subject{name: stintCluster, deployment: p.newDeployment("strict", 3), request: throttle})
 }
 
-func measureSnapshot(ctx context.Context, r *run, t *table, s subject) error {
+func measureSnapshot(ctx context.Context, r *benchRun, t *table, s subject) error {
 	keys := 2 * r.fills[0] // 2 million in a standard run
-	on, err := r.keep(ctx, s, func(on *server) error { return on.fillForSnapshots(ctx, s.command, keys) })
+	on, err := r.reuseOrStartServers(ctx, s, func(on *server) error { return on.fillForSnapshots(ctx, s.command, keys) })
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func measureSnapshot(ctx context.Context, r *run, t *table, s subject) error {
 	c.Duration = time.Minute
 	c.During = func() error {
 		begin := time.Now()
-		_, err := on.nodes[0].ask("RAFT", "SNAPSHOT")
+		_, err := on.nodes[0].sendCommand("RAFT", "SNAPSHOT")
 		took = time.Since(begin)
 		return err
 	}
@@ -54,7 +54,7 @@ func measureSnapshot(ctx context.Context, r *run, t *table, s subject) error {
 		return err
 	case !slices.Equal(got, want):
 		return fmt.Errorf("the nodes have taken %v snapshots instead of %v", got, want)
-	case !on.leads(on.nodes[0]):
+	case !on.isLeader(on.nodes[0]):
 		return fmt.Errorf("the node at %s no longer leads", on.addr())
 	case during.Requests == 0 || during.Refused+without.Refused > 0:
 		return fmt.Errorf("%d requests were due during the snapshot, and %d were denied", during.Requests, during.Refused+without.Refused)
@@ -74,21 +74,21 @@ func (s *server) fillForSnapshots(ctx context.Context, command string, keys int6
 		return fmt.Errorf("create the keys: %w", err)
 	}
 	for _, p := range slices.Repeat(s.nodes, 2) {
-		if _, err := p.ask("RAFT", "SNAPSHOT"); err != nil {
+		if _, err := p.sendCommand("RAFT", "SNAPSHOT"); err != nil {
 			return fmt.Errorf("RAFT SNAPSHOT: %w", err)
 		}
 	}
-	return s.nodes[0].holds(keys)
+	return s.nodes[0].verifyKeyCount(keys)
 }
 
 // countSnapshots returns how many snapshots each node has taken, the leader first.
 func (s *server) countSnapshots() (counts []int64, err error) {
 	for _, p := range s.nodes {
-		info, err := p.info()
+		info, err := p.fetchInfo()
 		if err != nil {
 			return nil, fmt.Errorf("INFO: %w", err)
 		}
-		counts = append(counts, counterOf(info, "raft_snapshots_taken"))
+		counts = append(counts, infoCounter(info, "raft_snapshots_taken"))
 	}
 	return counts, nil
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// everything is each kind of request. Key numbers are bounded, so that memory
+// soakMix is each kind of request. Key numbers are bounded, so that memory
 // has an end to reach; prefixes differ where one kind of limiter may not meet
 // another.
-var everything = []mixed{
+var soakMix = []mixEntry{
 	{16, 16, 1_000_000, "THROTTLE b:# 10 20 1"},
 	{4, 8, 1_000_000, "THROTTLE b:# 10 20 2 ATMOST"},
 	{2, 4, 1_000_000, "THROTTLE b:# 10 20 1 PEEK"},
@@ -45,8 +45,8 @@ type sample struct {
 	faults                      float64 // that it has counted itself
 }
 
-func (p *process) sample() (s sample, err error) {
-	s.resident, _, err = p.memory()
+func (p *process) sampleResources() (s sample, err error) {
+	s.resident, _, err = p.residentBytes()
 	if err != nil {
 		return s, err
 	}
@@ -54,27 +54,27 @@ func (p *process) sample() (s sample, err error) {
 	if err != nil {
 		return s, err
 	}
-	info, err := redis.String(p.ask("INFO"))
+	info, err := redis.String(p.sendCommand("INFO"))
 	if err != nil {
 		return s, fmt.Errorf("INFO: %w", err)
 	}
 	s.files = float64(len(files))
-	s.used, s.heap = numberOf(info, "used_memory"), numberOf(info, "used_memory_heap")
-	s.goroutines, s.commands = numberOf(info, "goroutines"), numberOf(info, "total_commands_processed")
+	s.used, s.heap = numericField(info, "used_memory"), numericField(info, "used_memory_heap")
+	s.goroutines, s.commands = numericField(info, "goroutines"), numericField(info, "total_commands_processed")
 	for _, name := range []string{"connection_panics", "rejected_connections", "flush_failures", "client_output_buffer_limit_disconnections"} {
-		s.faults += numberOf(info, name)
+		s.faults += numericField(info, name)
 	}
 	return s, nil
 }
 
-// soak puts a server under full load for a long time and tells whether anything
+// runSoakTest puts a server under full load for a long time and tells whether anything
 // grows that should not.
-func soak(ctx context.Context, args []string) error {
+func runSoakTest(ctx context.Context, args []string) error {
 	f := flag.NewFlagSet("bench soak", flag.ContinueOnError)
 	duration := f.Duration("d", 10*time.Minute, "duration of the load")
 	durability := f.String("durability", "interval", "--durability of the server")
 	flags := f.String("flags", "", "more flags for stint, separated by spaces")
-	if err := parse(f, args); err != nil {
+	if err := parseFlags(f, args); err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp("", "stint-bench-")
@@ -82,48 +82,48 @@ func soak(ctx context.Context, args []string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	p, err := build(ctx, dir, "")
+	p, err := buildStint(ctx, dir, "")
 	if err != nil {
 		return err
 	}
 	p.flags = strings.Fields(*flags)
-	s, err := start(ctx, dir, p.side(*durability, 1))
+	s, err := startServers(ctx, dir, p.newDeployment(*durability, 1))
 	if err != nil {
 		return err
 	}
 	defer s.kill()
 	server := s.nodes[0]
-	before, err := server.sample()
+	before, err := server.sampleResources()
 	if err != nil {
 		return err
 	}
 	loaded, stop := context.WithTimeout(ctx, *duration)
 	defer stop()
 	failed := make(chan int64, 2)
-	go func() { failed <- send(loaded, server.addr, everything) }()
-	go func() { failed <- comeAndGo(loaded, server.addr) }()
-	samples, err := watch(loaded, server, *duration/60)
+	go func() { failed <- runMixedLoad(loaded, server.addr, soakMix) }()
+	go func() { failed <- churnConnections(loaded, server.addr) }()
+	samples, err := collectSamples(loaded, server, *duration/60)
 	stop()
 	failures := <-failed + <-failed
 	if err := errors.Join(ctx.Err(), err); err != nil {
 		return err
 	}
-	if err := wait(ctx, 5*time.Second); err != nil { // for the connections to go
+	if err := sleep(ctx, 5*time.Second); err != nil { // for the connections to go
 		return err
 	}
-	after, err := server.sample()
+	after, err := server.sampleResources()
 	if err != nil {
 		return err
 	}
-	return judge(before, after, samples, failures)
+	return checkSoakResults(before, after, samples, failures)
 }
 
-// watch prints a sample every so often until ctx ends.
-func watch(ctx context.Context, p *process, every time.Duration) ([]sample, error) {
+// collectSamples prints a sample every so often until ctx ends.
+func collectSamples(ctx context.Context, p *process, every time.Duration) ([]sample, error) {
 	fmt.Println("    time    RSS MB   used MB   heap MB  goroutines  files  commands")
 	var samples []sample
-	for begin := time.Now(); wait(ctx, every) == nil; {
-		s, err := p.sample()
+	for begin := time.Now(); sleep(ctx, every) == nil; {
+		s, err := p.sampleResources()
 		if err != nil {
 			return samples, err
 		}
@@ -134,9 +134,9 @@ func watch(ctx context.Context, p *process, every time.Duration) ([]sample, erro
 	return samples, nil
 }
 
-// comeAndGo is clients that connect, ask once and leave: having read the reply,
+// churnConnections is clients that connect, ask once and leave: having read the reply,
 // in the middle of a command, or by a reset while the reply is on its way.
-func comeAndGo(ctx context.Context, addr string) (failed int64) {
+func churnConnections(ctx context.Context, addr string) (failed int64) {
 	const request = "*4\r\n$8\r\nTHROTTLE\r\n$1\r\nv\r\n$2\r\n10\r\n$2\r\n20\r\n"
 	visit := func(n int) error {
 		c, err := net.DialTimeout("tcp", addr, 10*time.Second)
@@ -158,7 +158,7 @@ func comeAndGo(ctx context.Context, addr string) (failed int64) {
 		}
 		return err
 	}
-	for n := 0; wait(ctx, 10*time.Millisecond) == nil; n++ {
+	for n := 0; sleep(ctx, 10*time.Millisecond) == nil; n++ {
 		if err := visit(n); err != nil {
 			log.Printf("ERROR: a client that comes and goes: %v", err)
 			failed++
@@ -167,8 +167,8 @@ func comeAndGo(ctx context.Context, addr string) (failed int64) {
 	return failed
 }
 
-// judge prints what was found, and returns an error if something is wrong.
-func judge(before, after sample, samples []sample, failures int64) error {
+// checkSoakResults prints what was found, and returns an error if something is wrong.
+func checkSoakResults(before, after sample, samples []sample, failures int64) error {
 	var wrong []error
 	say := func(good bool, format string, args ...any) {
 		text := fmt.Sprintf(format, args...)
@@ -184,7 +184,7 @@ func judge(before, after sample, samples []sample, failures int64) error {
 		"the resident set": func(s sample) float64 { return s.resident },
 		"memory of keys":   func(s sample) float64 { return s.used },
 	} {
-		half, last := least(samples[len(samples)/2:len(samples)*3/4], of), least(samples[len(samples)*3/4:], of)
+		half, last := minOverSamples(samples[len(samples)/2:len(samples)*3/4], of), minOverSamples(samples[len(samples)*3/4:], of)
 		say(last-half <= max(0.015*half, 2<<20), "%s went from %.1f to %.1f MB in the second half", name, half/1e6, last/1e6)
 	}
 	say(failures == 0, "%d errors of clients", failures)
@@ -195,7 +195,7 @@ func judge(before, after sample, samples []sample, failures int64) error {
 	return errors.Join(wrong...)
 }
 
-func least(samples []sample, of func(sample) float64) float64 {
+func minOverSamples(samples []sample, of func(sample) float64) float64 {
 	found := math.Inf(1)
 	for _, s := range samples {
 		found = min(found, of(s))

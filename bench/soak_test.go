@@ -32,7 +32,7 @@ func TestVerdictsOfASoak(t *testing.T) {
 		}
 		before := sample{goroutines: 9, files: 12}
 		after := before
-		err := judge(before, after, samples, spoil(samples, &after))
+		err := checkSoakResults(before, after, samples, spoil(samples, &after))
 		if want == "" && err != nil {
 			t.Errorf("a steady server: %v", err)
 		}

@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// startPart compares the start of two programs with the largest configuration.
-func (r *run) startPart(p, old program) part {
-	start := part{table: r.report.table("start"), rounds: 3}
+// planStartup compares the start of two programs with the largest configuration.
+func (r *benchRun) planStartup(p, old program) tablePlan {
+	start := tablePlan{table: r.report.getOrAddTable("start"), rounds: 3}
 	for _, each := range []program{p, old} {
-		if r.wants(start.name, each.name) {
+		if r.isRowSelected(start.name, each.name) {
 			start.steps = append(start.steps, step{each.name, each.optional, func(ctx context.Context) error {
-				defer start.divide(r.ratio, p.name, old.name)
+				defer start.addRatioColumn(r.ratioLabel, p.name, old.name)
 				return measureStart(ctx, r, start.table, each)
 			}})
 		}
@@ -26,7 +26,7 @@ func (r *run) startPart(p, old program) part {
 
 // measureStart times a default node with 9,990 policies and 1,000 rules with inline limits until its first decision:
 // in an empty directory, and then with the stored state. The CPU time includes the shutdown.
-func measureStart(ctx context.Context, r *run, t *table, p program) error {
+func measureStart(ctx context.Context, r *benchRun, t *table, p program) error {
 	dir, err := os.MkdirTemp(r.dir, "start-")
 	if err != nil {
 		return err
@@ -38,18 +38,18 @@ func measureStart(ctx context.Context, r *run, t *table, p program) error {
 	if err != nil {
 		return err
 	}
-	args := p.side("interval", 1, "--policies", "policies.yaml", "--rules", "rules.yaml", "--http-addr", addrs[1]).args(0, addrs)
+	args := p.newDeployment("interval", 1, "--policies", "policies.yaml", "--rules", "rules.yaml", "--http-addr", addrs[1]).args(0, addrs)
 	for _, row := range []string{"first start", "restart"} {
 		begin := time.Now()
-		node, err := startUntil(ctx, dir, addrs[0], args, func(node *process) error {
-			_, err := node.ask("LIMIT", "tenant-9989", "alice")
+		node, err := startAndAwaitReady(ctx, dir, addrs[0], args, func(node *process) error {
+			_, err := node.sendCommand("LIMIT", "tenant-9989", "alice")
 			return err
 		})
 		if err != nil {
 			return err
 		}
 		t.add(row+", ms", p.name, 1000*time.Since(begin).Seconds())
-		node.end(syscall.SIGTERM)
+		node.signalAndWait(syscall.SIGTERM)
 		t.add(row+", CPU ms", p.name, 1000*(node.cmd.ProcessState.UserTime()+node.cmd.ProcessState.SystemTime()).Seconds())
 	}
 	return nil

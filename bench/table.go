@@ -30,7 +30,7 @@ type cell struct{ row, column string }
 // for a while slows both, so this is steadier than the ratio of two medians.
 type ratio struct{ at, of, to cell }
 
-func appendNew[T comparable](list []T, s T) []T {
+func appendUnique[T comparable](list []T, s T) []T {
 	if slices.Contains(list, s) {
 		return list
 	}
@@ -39,7 +39,7 @@ func appendNew[T comparable](list []T, s T) []T {
 
 // add records the value of this round.
 func (t *table) add(row, column string, value float64) {
-	t.rows, t.columns = appendNew(t.rows, row), appendNew(t.columns, column)
+	t.rows, t.columns = appendUnique(t.rows, row), appendUnique(t.columns, column)
 	c := cell{row, column}
 	if t.values[c] == nil {
 		t.values[c] = map[int]float64{}
@@ -47,15 +47,15 @@ func (t *table) add(row, column string, value float64) {
 	t.values[c][t.round] = value
 }
 
-// divide makes column the ratio of two others, in all rows so far.
-func (t *table) divide(column, of, to string) {
+// addRatioColumn makes column the ratio of two others, in all rows so far.
+func (t *table) addRatioColumn(column, of, to string) {
 	for _, row := range t.rows {
-		t.ratios = appendNew(t.ratios, ratio{cell{row, column}, cell{row, of}, cell{row, to}})
+		t.ratios = appendUnique(t.ratios, ratio{cell{row, column}, cell{row, of}, cell{row, to}})
 	}
 }
 
-// note says, once for each, why something was not measured.
-func (t *table) note(what string, err error) {
+// noteFailure says, once for each, why something was not measured.
+func (t *table) noteFailure(what string, err error) {
 	what += ": "
 	if !slices.ContainsFunc(t.notes, func(n string) bool { return strings.HasPrefix(n, what) }) {
 		t.notes = append(t.notes, what+err.Error())
@@ -92,17 +92,19 @@ func (s series) String() string {
 	case 0:
 		return "–"
 	case 1:
-		return number(s[0])
+		return formatNumber(s[0])
 	}
 	low, high := s.quartiles()
-	return fmt.Sprintf("%s (%s–%s)", number(s.median()), number(low), number(high))
+	return fmt.Sprintf("%s (%s–%s)", formatNumber(s.median()), formatNumber(low), formatNumber(high))
 }
 
-// worst shows the median and the maximum as whole numbers.
-func (s series) worst() string { return fmt.Sprintf("%.0f (max %.0f)", s.median(), s[len(s)-1]) }
+// formatMedianAndMax shows the median and the maximum as whole numbers.
+func (s series) formatMedianAndMax() string {
+	return fmt.Sprintf("%.0f (max %.0f)", s.median(), s[len(s)-1])
+}
 
-// number shows at most three significant digits.
-func number(v float64) string {
+// formatNumber shows at most three significant digits.
+func formatNumber(v float64) string {
 	switch {
 	case v >= 999_500:
 		return fmt.Sprintf("%.3gM", v/1e6)
@@ -120,11 +122,11 @@ func number(v float64) string {
 	return fmt.Sprintf("%.2f", v)
 }
 
-// text is the table in Markdown, "" if there is nothing to show.
-func (t *table) text() string {
+// renderMarkdown is the table in Markdown, "" if there is nothing to show.
+func (t *table) renderMarkdown() string {
 	columns := slices.Clone(t.columns)
 	for _, r := range t.ratios {
-		columns = appendNew(columns, r.at.column)
+		columns = appendUnique(columns, r.at.column)
 	}
 	var lines [][]string
 	rounds := 0
@@ -144,7 +146,7 @@ func (t *table) text() string {
 	}
 	text := t.printed
 	if rounds > 0 {
-		text = markdown(append([]string{fmt.Sprintf("rounds: %d", rounds)}, columns...), lines)
+		text = formatMarkdownTable(append([]string{fmt.Sprintf("rounds: %d", rounds)}, columns...), lines)
 	}
 	for _, n := range t.notes {
 		text += "\n" + n + "\n"
@@ -152,8 +154,8 @@ func (t *table) text() string {
 	return text
 }
 
-// markdown is a table whose columns line up in a terminal.
-func markdown(head []string, rows [][]string) string {
+// formatMarkdownTable is a table whose columns line up in a terminal.
+func formatMarkdownTable(head []string, rows [][]string) string {
 	lines := append([][]string{head, make([]string, len(head))}, rows...)
 	width := make([]int, len(head))
 	for _, line := range lines {

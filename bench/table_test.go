@@ -22,7 +22,7 @@ func TestCellIsMedianAndQuartiles(t *testing.T) {
 
 // The machine's speed varies, and one side misses a round: neither changes the ratio.
 func TestTableComparesRoundByRound(t *testing.T) {
-	p := new(report).table("results")
+	p := new(report).getOrAddTable("results")
 	for round, slow := range []float64{1, 10, 2} {
 		p.round = round
 		p.add("CPU", "here", slow)
@@ -31,9 +31,9 @@ func TestTableComparesRoundByRound(t *testing.T) {
 		}
 	}
 	p.add("new", "here", 3)
-	p.divide("ratio", "here", "old")
-	p.note("old", errors.New("does not know new"))
-	p.note("old", errors.New("does not know new again"))
+	p.addRatioColumn("ratio", "here", "old")
+	p.noteFailure("old", errors.New("does not know new"))
+	p.noteFailure("old", errors.New("does not know new again"))
 	const want = `| rounds: 3 | here             | old              | ratio            |
 | --------- | ---------------- | ---------------- | ---------------- |
 | CPU       | 2.00 (1.00–10.0) | 12.0 (4.00–20.0) | 0.50 (0.50–0.50) |
@@ -41,7 +41,7 @@ func TestTableComparesRoundByRound(t *testing.T) {
 
 old: does not know new
 `
-	if got := p.text(); got != want {
+	if got := p.renderMarkdown(); got != want {
 		t.Errorf("\n%s", got)
 	}
 }

@@ -23,51 +23,53 @@ const (
 var slidingLogs = []struct{ name, commands string }{
 	{"WATCH", "WATCH sliding:# ; ZCARD sliding:# ; " + slide},
 	{"MULTI", slide},
-	{"Lua", runs("sliding") + "OLD NOW"},
+	{"Lua", evalSHAPrefix("sliding") + "OLD NOW"},
 }
 
-func setColumn(members int) string { return "CPU at " + number(float64(members)) + " members, µs" }
+func sortedSetColumnName(members int) string {
+	return "CPU at " + formatNumber(float64(members)) + " members, µs"
+}
 
-// zset plans the comparison of small and large sorted sets, and of two servers. They take turns, so that each ratio
+// planSortedSets plans the comparison of small and large sorted sets, and of two servers. They take turns, so that each ratio
 // is of two measurements in a row.
-func (r *run) zset(rounds int, server, other subject) part {
+func (r *benchRun) planSortedSets(rounds int, server, other subject) tablePlan {
 	var subjects []subject
 	var ratios []ratio
 	for _, way := range slidingLogs {
 		row, otherRow := way.name+", "+server.name, way.name+", "+other.name
 		subjects = append(subjects,
-			subject{name: row, side: server.side, request: request{command: way.commands}},
-			subject{name: otherRow, side: other.side, request: request{command: way.commands}})
+			subject{name: row, deployment: server.deployment, request: request{command: way.commands}},
+			subject{name: otherRow, deployment: other.deployment, request: request{command: way.commands}})
 		for _, members := range []int{smallSet, largeSet} {
-			column := r.ratio + " at " + number(float64(members))
-			ratios = append(ratios, ratio{at: cell{otherRow, column}, of: cell{row, setColumn(members)}, to: cell{otherRow, setColumn(members)}})
+			column := r.ratioLabel + " at " + formatNumber(float64(members))
+			ratios = append(ratios, ratio{at: cell{otherRow, column}, of: cell{row, sortedSetColumnName(members)}, to: cell{otherRow, sortedSetColumnName(members)}})
 		}
 	}
-	p := r.each("zset", rounds, measureSets, subjects...)
+	p := r.planStepPerSubject("zset", rounds, measureSortedSets, subjects...)
 	p.ratios = append(p.ratios, ratios...)
 	return p
 }
 
-func measureSets(ctx context.Context, r *run, t *table, s subject) error {
-	return r.with(ctx, s.side, func(on *server) error {
+func measureSortedSets(ctx context.Context, r *benchRun, t *table, s subject) error {
+	return r.withServers(ctx, s.deployment, func(on *server) error {
 		// A cold process would make the small set look costly, and so flatter the ratio.
-		if _, err := measureSet(on, s.command, smallSet-1, r.duration/4); err != nil {
+		if _, err := measureSortedSetCPU(on, s.command, smallSet-1, r.duration/4); err != nil {
 			return err
 		}
 		for _, members := range []int{smallSet, largeSet} {
-			cpu, err := measureSet(on, s.command, members, r.duration/2)
+			cpu, err := measureSortedSetCPU(on, s.command, members, r.duration/2)
 			if err != nil {
 				return err
 			}
-			t.add(s.name, setColumn(members), cpu)
+			t.add(s.name, sortedSetColumnName(members), cpu)
 		}
-		t.divide("large ÷ small", setColumn(largeSet), setColumn(smallSet))
+		t.addRatioColumn("large ÷ small", sortedSetColumnName(largeSet), sortedSetColumnName(smallSet))
 		return nil
 	})
 }
 
-// measureSet returns the server's CPU time per decision, in µs. It pipelines them, or system calls would hide the growth.
-func measureSet(on *server, commands string, members int, duration time.Duration) (float64, error) {
+// measureSortedSetCPU returns the server's CPU time per decision, in µs. It pipelines them, or system calls would hide the growth.
+func measureSortedSetCPU(on *server, commands string, members int, duration time.Duration) (float64, error) {
 	c, err := on.nodes[0].dial()
 	if err != nil {
 		return 0, err
@@ -84,7 +86,7 @@ func measureSet(on *server, commands string, members int, duration time.Duration
 			return 0, err
 		}
 	}
-	before, cpuBefore, err := on.usage()
+	before, cpuBefore, err := on.readInfoAndCPU()
 	if err != nil {
 		return 0, err
 	}
@@ -93,7 +95,7 @@ func measureSet(on *server, commands string, members int, duration time.Duration
 			now++
 			text := strings.NewReplacer("sliding:#", key, "OLD", strconv.Itoa(now-members), "NOW", strconv.Itoa(now)).Replace(commands)
 			for command := range strings.SplitSeq(text, " ; ") {
-				name, args := words(command)
+				name, args := splitCommand(command)
 				_ = c.Send(name, args...) // Do returns its error
 			}
 		}
@@ -103,13 +105,13 @@ func measureSet(on *server, commands string, members int, duration time.Duration
 			return 0, errors.New("a transaction was aborted")
 		}
 	}
-	after, cpuAfter, err := on.usage()
+	after, cpuAfter, err := on.readInfoAndCPU()
 	if err != nil {
 		return 0, err
 	}
 	size, errSize := redis.Int(c.Do("ZCARD", key))
 	recent, errRecent := redis.Int(c.Do("ZCOUNT", key, now-members+1, now))
-	if err := errors.Join(errSize, errRecent, job{}.verify(before, after, 0)); err != nil {
+	if err := errors.Join(errSize, errRecent, job{}.verifyInfoCounters(before, after, 0)); err != nil {
 		return 0, err
 	}
 	if size != members || recent != members {

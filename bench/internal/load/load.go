@@ -53,10 +53,10 @@ type Config struct {
 
 // Result is what a run measured.
 type Result struct {
-	Requests int64 // that were answered
-	Refused  int64 // those in whose reply the first integer is Config.Denial
-	Elapsed  time.Duration
-	trips    []time.Duration // from when each pipeline was due to having its last reply
+	Requests  int64 // that were answered
+	Refused   int64 // those in whose reply the first integer is Config.Denial
+	Elapsed   time.Duration
+	latencies []time.Duration // from when each pipeline was due to having its last reply
 }
 
 // Rate is in requests a second.
@@ -64,11 +64,11 @@ func (r *Result) Rate() float64 { return float64(r.Requests) / r.Elapsed.Seconds
 
 // Latency is a percentile, 0 to 100, of the round trips of whole pipelines.
 func (r *Result) Latency(percentile float64) time.Duration {
-	if len(r.trips) == 0 {
+	if len(r.latencies) == 0 {
 		return 0
 	}
-	slices.Sort(r.trips)
-	return r.trips[int(percentile/100*float64(len(r.trips)-1))]
+	slices.Sort(r.latencies)
+	return r.latencies[int(percentile/100*float64(len(r.latencies)-1))]
 }
 
 // ServerError is an error reply. It ends the run.
@@ -77,11 +77,11 @@ type ServerError struct{ Text string }
 func (e *ServerError) Error() string { return "the server replied with an error: " + e.Text }
 
 var (
-	errNotReply = errors.New("the server sent bytes that are no reply")
-	errTooLong  = errors.New("the server sent a reply longer than 64 KiB")
-	errClosed   = errors.New("the server closed the connection")
-	errTimeout  = errors.New("the server has not answered for 10 seconds")
-	errOutlast  = errors.New("the measured event has outlasted the load")
+	errInvalidReply = errors.New("the server sent bytes that are no reply")
+	errTooLong      = errors.New("the server sent a reply longer than 64 KiB")
+	errClosed       = errors.New("the server closed the connection")
+	errTimeout      = errors.New("the server has not answered for 10 seconds")
+	errOutlast      = errors.New("the measured event has outlasted the load")
 )
 
 // Run makes a run. If ctx ends first, it returns what was measured until then,

@@ -26,15 +26,15 @@ func (s *schedule) advance() {
 	s.due = s.due.Add(time.Duration(s.random.ExpFloat64() / s.rate * float64(time.Second)))
 }
 
-// openLoop sends each pipeline when it is due, or as soon after that as a connection is idle.
-func (g *generator) openLoop(ctx context.Context, start time.Time) error {
+// runOpenLoop sends each pipeline when it is due, or as soon after that as a connection is idle.
+func (g *generator) runOpenLoop(ctx context.Context, start time.Time) error {
 	// The time-out of epoll is in whole milliseconds, and a timerfd has no slack.
 	timer, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC)
 	if err != nil {
 		return fmt.Errorf("create a timer: %w", err)
 	}
 	defer syscall.Close(timer)
-	if err := syscall.EpollCtl(g.epoll, syscall.EPOLL_CTL_ADD, timer, &syscall.EpollEvent{Events: syscall.EPOLLIN | edge, Fd: timerEvent}); err != nil {
+	if err := syscall.EpollCtl(g.epoll, syscall.EPOLL_CTL_ADD, timer, &syscall.EpollEvent{Events: syscall.EPOLLIN | edgeTriggered, Fd: timerEvent}); err != nil {
 		return fmt.Errorf("poll a timer: %w", err)
 	}
 	next := schedule{random: g.random, rate: g.Rate, due: start}
@@ -57,7 +57,7 @@ func (g *generator) openLoop(ctx context.Context, start time.Time) error {
 			}
 			c := idle[len(idle)-1]
 			idle = idle[:len(idle)-1]
-			if _, err := g.send(c, next.due); err != nil {
+			if _, err := g.sendNextPipeline(c, next.due); err != nil {
 				return err
 			}
 			next.advance()
@@ -66,7 +66,7 @@ func (g *generator) openLoop(ctx context.Context, start time.Time) error {
 			if !next.due.Before(g.end) {
 				return nil
 			}
-			g.heard = time.Now() // the server owes nothing
+			g.lastActivity = time.Now() // the server owes nothing
 		}
 		if err := g.poll(ctx, func(c *conn, _ time.Time) error {
 			idle = append(idle, c)
@@ -77,8 +77,8 @@ func (g *generator) openLoop(ctx context.Context, start time.Time) error {
 	}
 }
 
-// openLoopDuring is an open loop that ends with Config.During.
-func (g *generator) openLoopDuring(ctx context.Context, start time.Time) error {
+// runOpenLoopDuringEvent is an open loop that ends with Config.During.
+func (g *generator) runOpenLoopDuringEvent(ctx context.Context, start time.Time) error {
 	latest := g.end
 	g.eventEnd = make(chan time.Time, 1)
 	result := make(chan error)
@@ -91,16 +91,16 @@ func (g *generator) openLoopDuring(ctx context.Context, start time.Time) error {
 		g.eventEnd <- end
 		result <- err
 	}()
-	err := g.openLoop(ctx, start)
+	err := g.runOpenLoop(ctx, start)
 	return errors.Join(err, <-result)
 }
 
-// greet sends a pipeline on each connection and forgets what it measured, so that the
+// warmUpConnections sends a pipeline on each connection and forgets what it measured, so that the
 // schedule does not begin while the server is still accepting connections.
-func (g *generator) greet(ctx context.Context) error {
+func (g *generator) warmUpConnections(ctx context.Context) error {
 	now := time.Now()
 	g.end = now.Add(1) // after the first pipelines, and before their replies
-	err := g.closedLoop(ctx, now)
+	err := g.runClosedLoop(ctx, now)
 	g.result = Result{}
 	return err
 }

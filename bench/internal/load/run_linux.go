@@ -16,22 +16,22 @@ import (
 // work.
 type generator struct {
 	Config
-	trailer pipeline // empty if there is none
-	denial  string   // Config.Denial in decimal
-	epoll   int
-	conns   []*conn
-	next    int64     // key, when each is asked for once
-	end     time.Time // when keys are random
-	random  *rand.Rand
-	heard   time.Time // last from the server
-	events  [128]syscall.EpollEvent
-	result  Result
+	trailer      pipeline // empty if there is none
+	denial       string   // Config.Denial in decimal
+	epoll        int
+	conns        []*conn
+	next         int64     // key, when each is asked for once
+	end          time.Time // when keys are random
+	random       *rand.Rand
+	lastActivity time.Time // last from the server
+	events       [128]syscall.EpollEvent
+	result       Result
 
 	eventEnd chan time.Time // when Config.During has returned
 }
 
-// edge is EPOLLET, which package syscall has as a negative number.
-const edge = 1 << 31
+// edgeTriggered is EPOLLET, which package syscall has as a negative number.
+const edgeTriggered = 1 << 31
 
 type conn struct {
 	fd      int
@@ -53,7 +53,7 @@ func run(ctx context.Context, c Config) (*Result, error) {
 	}
 	g := &generator{Config: c, denial: strconv.Itoa(c.Denial), epoll: epoll, random: rand.New(rand.NewPCG(c.Seed, 0))}
 	if c.Trailer != "" {
-		g.trailer = *encode(c.Trailer, 1)
+		g.trailer = *encodePipeline(c.Trailer, 1)
 	}
 	defer func() {
 		for _, c := range g.conns {
@@ -66,14 +66,14 @@ func run(ctx context.Context, c Config) (*Result, error) {
 			return nil, fmt.Errorf("connect to %s: %w", c.Addr, err)
 		}
 	}
-	loop := g.closedLoop
+	loop := g.runClosedLoop
 	if c.Rate > 0 {
-		if err := g.greet(ctx); err != nil {
+		if err := g.warmUpConnections(ctx); err != nil {
 			return &g.result, err
 		}
-		loop = g.openLoop
+		loop = g.runOpenLoop
 		if c.During != nil {
-			loop = g.openLoopDuring
+			loop = g.runOpenLoopDuringEvent
 		}
 	}
 	start := time.Now()
@@ -92,12 +92,12 @@ func (g *generator) connect() error {
 	if err != nil {
 		return err
 	}
-	g.conns = append(g.conns, &conn{fd: fd, out: encode(g.Command, g.Pipeline), in: make([]byte, maxReply)})
+	g.conns = append(g.conns, &conn{fd: fd, out: encodePipeline(g.Command, g.Pipeline), in: make([]byte, maxReply)})
 	if err := syscall.Connect(fd, &syscall.SockaddrInet4{Port: addr.Port, Addr: [4]byte(addr.IP.To4())}); err != nil {
 		return err
 	}
 	// Edge-triggered, so that nothing has to be changed when a socket is full.
-	event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLOUT | edge, Fd: int32(len(g.conns) - 1)}
+	event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLOUT | edgeTriggered, Fd: int32(len(g.conns) - 1)}
 	return errors.Join(
 		syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1),
 		syscall.SetNonblock(fd, true),
@@ -105,11 +105,11 @@ func (g *generator) connect() error {
 	)
 }
 
-// closedLoop sends and receives until all that was to be sent is answered.
-func (g *generator) closedLoop(ctx context.Context, start time.Time) error {
+// runClosedLoop sends and receives until all that was to be sent is answered.
+func (g *generator) runClosedLoop(ctx context.Context, start time.Time) error {
 	busy := len(g.conns)
 	again := func(c *conn, now time.Time) error {
-		sent, err := g.send(c, now)
+		sent, err := g.sendNextPipeline(c, now)
 		if !sent {
 			busy--
 		}
@@ -120,7 +120,7 @@ func (g *generator) closedLoop(ctx context.Context, start time.Time) error {
 			return err
 		}
 	}
-	for g.heard = start; busy > 0; {
+	for g.lastActivity = start; busy > 0; {
 		if err := g.poll(ctx, again); err != nil {
 			return err
 		}
@@ -142,12 +142,12 @@ func (g *generator) poll(ctx context.Context, done func(*conn, time.Time) error)
 		if e.Fd == timerEvent {
 			continue
 		}
-		g.heard = woken
+		g.lastActivity = woken
 		c := g.conns[e.Fd]
 		if c.waiting == 0 {
 			continue // it has nothing more to send
 		}
-		answered, err := g.exchange(c)
+		answered, err := g.flushAndReadReplies(c)
 		if err != nil {
 			return err
 		}
@@ -155,19 +155,19 @@ func (g *generator) poll(ctx context.Context, done func(*conn, time.Time) error)
 			continue
 		}
 		now := time.Now()
-		g.result.trips = append(g.result.trips, now.Sub(c.due))
+		g.result.latencies = append(g.result.latencies, now.Sub(c.due))
 		if err := done(c, now); err != nil {
 			return err
 		}
 	}
-	if woken.Sub(g.heard) > 10*time.Second {
+	if woken.Sub(g.lastActivity) > 10*time.Second {
 		return errTimeout
 	}
 	return nil
 }
 
-// send begins the next pipeline of a connection; false if there is none.
-func (g *generator) send(c *conn, due time.Time) (bool, error) {
+// sendNextPipeline begins the next pipeline of a connection; false if there is none.
+func (g *generator) sendNextPipeline(c *conn, due time.Time) (bool, error) {
 	switch {
 	case g.Duration == 0:
 		c.waiting = int(min(int64(g.Pipeline), g.Keys-g.next))
@@ -210,15 +210,15 @@ func (c *conn) flush() error {
 	return nil
 }
 
-// exchange sends and receives what is possible now; true when the pipeline is
+// flushAndReadReplies sends and receives what is possible now; true when the pipeline is
 // answered.
-func (g *generator) exchange(c *conn) (bool, error) {
+func (g *generator) flushAndReadReplies(c *conn) (bool, error) {
 	if err := c.flush(); err != nil {
 		return false, err
 	}
 	for {
-		room := c.in[c.filled:]
-		n, err := syscall.Read(c.fd, room)
+		buf := c.in[c.filled:]
+		n, err := syscall.Read(c.fd, buf)
 		switch {
 		case err == syscall.EAGAIN:
 			return false, nil
@@ -228,24 +228,24 @@ func (g *generator) exchange(c *conn) (bool, error) {
 			return false, errClosed
 		}
 		c.filled += n
-		if err := g.count(c); err != nil || c.waiting == 0 {
+		if err := g.consumeReplies(c); err != nil || c.waiting == 0 {
 			return err == nil, err
 		}
-		if n < len(room) {
+		if n < len(buf) {
 			return false, nil // no more is there
 		}
 	}
 }
 
-// count counts the replies that are complete and keeps the rest.
-func (g *generator) count(c *conn) error {
+// consumeReplies counts the replies that are complete and keeps the rest.
+func (g *generator) consumeReplies(c *conn) error {
 	from := 0
 	for c.waiting > 0 {
 		commands := c.out.commands
 		if c.waiting == 1 {
 			commands += g.trailer.commands
 		}
-		size, refused, err := nextReply(c.in[from:c.filled], commands, g.denial)
+		size, denied, err := scanReply(c.in[from:c.filled], commands, g.denial)
 		if err != nil {
 			return err
 		}
@@ -255,14 +255,14 @@ func (g *generator) count(c *conn) error {
 		from += size
 		c.waiting--
 		g.result.Requests++
-		if refused {
+		if denied {
 			g.result.Refused++
 		}
 	}
 	c.filled = copy(c.in, c.in[from:c.filled])
 	switch {
 	case c.waiting == 0 && c.filled > 0:
-		return errNotReply // more than was asked for
+		return errInvalidReply // more than was asked for
 	case c.filled == len(c.in):
 		return errTooLong
 	}

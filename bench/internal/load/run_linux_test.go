@@ -172,8 +172,8 @@ func TestReplyInPiecesAndPipelineLargerThanTheSocket(t *testing.T) {
 func TestRunFailsWithTheServersWords(t *testing.T) {
 	for answer, want := range map[string]string{
 		"-ERR unknown command\r\n":         "ERR unknown command",
-		"hello\r\n":                        errNotReply.Error(),
-		":1\r\n:1\r\n":                     errNotReply.Error(),
+		"hello\r\n":                        errInvalidReply.Error(),
+		":1\r\n:1\r\n":                     errInvalidReply.Error(),
 		"$65535\r\n" + pad(65535) + "\r\n": errTooLong.Error(),
 	} {
 		s := serve(t, func(string) string { return answer })

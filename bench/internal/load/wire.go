@@ -20,17 +20,17 @@ type pipeline struct {
 	commands int   // in a request
 }
 
-func encode(request string, depth int) *pipeline {
+func encodePipeline(request string, depth int) *pipeline {
 	var one []byte
 	p := &pipeline{}
 	for command := range strings.SplitSeq(request, " ; ") {
-		words := strings.Fields(command)
+		args := strings.Fields(command)
 		p.commands++
-		one = append(one, "*"+strconv.Itoa(len(words))+"\r\n"...)
-		for _, word := range words {
-			size := len(word) + (strings.Count(word, "#")+strings.Count(word, "%"))*(keyDigits-1)
+		one = append(one, "*"+strconv.Itoa(len(args))+"\r\n"...)
+		for _, arg := range args {
+			size := len(arg) + (strings.Count(arg, "#")+strings.Count(arg, "%"))*(keyDigits-1)
 			one = append(one, "$"+strconv.Itoa(size)+"\r\n"...)
-			for _, c := range []byte(word) {
+			for _, c := range []byte(arg) {
 				switch c {
 				case '#':
 					p.slots = append(p.slots, len(one))
@@ -54,13 +54,13 @@ var serial atomic.Int64
 
 // setKey writes a key number into request i, and the next serial number.
 func (p *pipeline) setKey(i int, key int64) {
-	p.write(i, p.slots, key)
+	p.writeNumber(i, p.slots, key)
 	if p.serials != nil {
-		p.write(i, p.serials, serial.Add(1))
+		p.writeNumber(i, p.serials, serial.Add(1))
 	}
 }
 
-func (p *pipeline) write(i int, slots []int, n int64) {
+func (p *pipeline) writeNumber(i int, slots []int, n int64) {
 	for _, slot := range slots {
 		digits := p.bytes[i*p.size+slot:][:keyDigits]
 		for j, v := keyDigits-1, n; j >= 0; j-- {
@@ -70,10 +70,10 @@ func (p *pipeline) write(i int, slots []int, n int64) {
 	}
 }
 
-// nextReply measures the reply to a request of so many commands at the start of b: its
+// scanReply measures the reply to a request of so many commands at the start of b: its
 // length, 0 if it is not complete, and whether the first integer in it is denial. It does not
 // allocate.
-func nextReply(b []byte, commands int, denial string) (size int, refused bool, err error) {
+func scanReply(b []byte, commands int, denial string) (size int, denied bool, err error) {
 	integers := 0
 	for open := commands; open > 0; open-- { // values still to come: an array adds its elements
 		end := bytes.IndexByte(b[size:], '\n')
@@ -81,7 +81,7 @@ func nextReply(b []byte, commands int, denial string) (size int, refused bool, e
 			return 0, false, nil
 		}
 		if end < 2 {
-			return 0, false, errNotReply
+			return 0, false, errInvalidReply
 		}
 		kind, text := b[size], b[size+1:size+end-1]
 		size += end + 1
@@ -92,12 +92,12 @@ func nextReply(b []byte, commands int, denial string) (size int, refused bool, e
 		case ':':
 			integers++
 			if integers == 1 {
-				refused = string(text) == denial
+				denied = string(text) == denial
 			}
 		case '$', '*':
-			n, ok := length(text)
+			n, ok := parseLength(text)
 			if !ok {
-				return 0, false, errNotReply
+				return 0, false, errInvalidReply
 			}
 			if kind == '*' {
 				open += n
@@ -108,14 +108,14 @@ func nextReply(b []byte, commands int, denial string) (size int, refused bool, e
 				}
 			}
 		default:
-			return 0, false, errNotReply
+			return 0, false, errInvalidReply
 		}
 	}
-	return size, refused, nil
+	return size, denied, nil
 }
 
-// length reads the length of a string or an array, 0 for those that are not there.
-func length(text []byte) (n int, ok bool) {
+// parseLength reads the length of a string or an array, 0 for those that are not there.
+func parseLength(text []byte) (n int, ok bool) {
 	if string(text) == "-1" {
 		return 0, true
 	}

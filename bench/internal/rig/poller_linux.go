@@ -26,7 +26,7 @@ func newPoller() (*poller, error) {
 
 func (p *poller) close() {
 	for fd := range p.handlers {
-		p.drop(fd)
+		p.closeFD(fd)
 	}
 	_ = unix.Close(p.epoll)
 }
@@ -37,7 +37,7 @@ func (p *poller) watch(fd int, handle func(events uint32) error) error {
 	return unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(fd)})
 }
 
-func (p *poller) drop(fd int) {
+func (p *poller) closeFD(fd int) {
 	delete(p.handlers, fd)
 	_ = unix.Close(fd)
 }
@@ -122,10 +122,10 @@ func (p *poller) serve(s *socket, received func([]byte)) error {
 	return errors.Join(unix.SetNonblock(s.fd, true), unix.SetsockoptInt(s.fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1), p.watch(s.fd, handle))
 }
 
-// hangUp closes s, if it is open.
-func (p *poller) hangUp(s *socket) {
+// closeSocket closes s, if it is open.
+func (p *poller) closeSocket(s *socket) {
 	if s.fd >= 0 {
-		p.drop(s.fd)
+		p.closeFD(s.fd)
 		s.fd = -1
 	}
 }

@@ -47,7 +47,7 @@ func runProxy(ctx context.Context, roundTrip time.Duration, routes []Route) erro
 			return err
 		}
 	}
-	return p.run(ctx, p.deliver)
+	return p.run(ctx, p.deliverDuePackets)
 }
 
 // connect pairs a client with a new connection to a server. If that is down, the client is closed.
@@ -72,8 +72,8 @@ func (p *proxy) connect(client int, to netip.AddrPort) error {
 	return nil
 }
 
-// deliver sends the packets that are due, and sets the timer for the next.
-func (p *proxy) deliver() error {
+// deliverDuePackets sends the packets that are due, and sets the timer for the next.
+func (p *proxy) deliverDuePackets() error {
 	for ; len(p.queue) > 0; p.queue = p.queue[1:] {
 		next := p.queue[0]
 		switch wait := time.Until(next.due); {
@@ -83,8 +83,8 @@ func (p *proxy) deliver() error {
 			p.armed = next.due
 			return unix.TimerfdSettime(p.timer, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(wait))}, nil)
 		case next.data == nil:
-			p.hangUp(next.from)
-			p.hangUp(next.to)
+			p.closeSocket(next.from)
+			p.closeSocket(next.to)
 		case next.to.fd >= 0:
 			next.to.unsent = append(next.to.unsent, next.data...)
 			next.to.flush()

@@ -16,20 +16,20 @@ const (
 	configRequest = "*3\r\n$6\r\nCONFIG\r\n"
 )
 
-func respond(ctx context.Context, l *net.TCPListener) error {
+func runResponder(ctx context.Context, l *net.TCPListener) error {
 	p, err := newPoller()
 	if err != nil {
 		return err
 	}
 	defer p.close()
 	replies := 0
-	var owed []*socket
+	var pendingFlush []*socket
 	err = p.listen(l, func(fd int) error {
 		s := &socket{fd: fd}
 		return p.serve(s, func(data []byte) {
 			switch {
 			case data == nil:
-				p.hangUp(s)
+				p.closeSocket(s)
 				return
 			case string(data) == infoRequest:
 				s.unsent = appendInfo(s.unsent, replies)
@@ -42,7 +42,7 @@ func respond(ctx context.Context, l *net.TCPListener) error {
 					replies += n
 				}
 			}
-			owed = append(owed, s)
+			pendingFlush = append(pendingFlush, s)
 		})
 	})
 	if err != nil {
@@ -50,10 +50,10 @@ func respond(ctx context.Context, l *net.TCPListener) error {
 	}
 	// Writing after all reads, as Redis and stint do, wakes the client less often.
 	return p.run(ctx, func() error {
-		for _, s := range owed {
+		for _, s := range pendingFlush {
 			s.flush()
 		}
-		owed = owed[:0]
+		pendingFlush = pendingFlush[:0]
 		return nil
 	})
 }

@@ -29,4 +29,4 @@ func Proxy(ctx context.Context, roundTrip time.Duration, routes []Route) error {
 // Respond gives each command of the Redis protocol the reply of an allowed THROTTLE, until
 // ctx ends. It does not parse: it counts the character *, so no argument may have one.
 // INFO ALL, sent alone, returns the process's CPU time and the number of commands but CONFIG.
-func Respond(ctx context.Context, l *net.TCPListener) error { return respond(ctx, l) }
+func Respond(ctx context.Context, l *net.TCPListener) error { return runResponder(ctx, l) }

@@ -13,4 +13,4 @@ var errNotLinux = errors.New("the benchmark's proxy and responder need Linux (ep
 
 func runProxy(context.Context, time.Duration, []Route) error { return errNotLinux }
 
-func respond(context.Context, *net.TCPListener) error { return errNotLinux }
+func runResponder(context.Context, *net.TCPListener) error { return errNotLinux }
