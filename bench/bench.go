@@ -14,29 +14,29 @@ import (
 	"time"
 )
 
-// standardDuration is that of one measurement in a published run.
+// standardDuration is the duration of one measurement in a published run.
 const standardDuration = 400 * time.Millisecond
 
 // options are the flags of a comparison.
 type options struct {
 	server, ref, newer, flags string
 	only                      *regexp.Regexp
-	tables                    []string // published ones that -only names in whole; nil: all, or another choice
-	rounds                    int      // 0: each table's own number
+	tables                    []string // published tables selected by -only; nil unless -only is a list of their names
+	rounds                    int      // 0 uses each table's default
 	duration                  time.Duration
-	settleTime                time.Duration // before memory is read
-	fills                     []int64       // numbers of keys at which it is read
-	out                       string        // directory for the page and its charts; "": only print
+	settleTime                time.Duration // time to wait before reading memory use
+	fills                     []int64       // key counts at which memory use is read
+	out                       string        // directory for the page and its charts; if empty, results are only printed
 }
 
 // benchRun is a comparison in progress.
 type benchRun struct {
 	options
-	dir        string             // of all servers
-	cloudDir   string             // of those in the cloud profile
-	kept       map[string]*server // by subject, until the end of the part
+	dir        string             // parent of the servers' data directories
+	cloudDir   string             // like dir, for servers in the cloud profile
+	kept       map[string]*server // servers reused until the current table is done, by subject name
 	peer       peer
-	ratioLabel string // names what is divided by what
+	ratioLabel string // heading for ratio columns, such as "stint ÷ Redis"
 	report     report
 }
 
@@ -62,7 +62,7 @@ func parseOptions(args []string) (options, error) {
 	}
 	whole := *only == "" || among(publishedNames)
 	switch {
-	case *only == "" && o.ref != "": // every table of the comparison
+	case *only == "" && o.ref != "": // the empty pattern selects every table
 	case *only == "":
 		*only = "^(" + strings.Join(publishedNames, "|") + "):"
 	case whole:
@@ -96,7 +96,8 @@ func parseOptions(args []string) (options, error) {
 	return o, nil
 }
 
-// flushCycle is one second in a standard run: stint's default --interval, and the period of appendfsync everysec.
+// flushCycle returns a duration that scales with -d. In a standard run it is one second, which is both stint's
+// default --interval and the period of Redis's appendfsync everysec.
 func (o options) flushCycle() time.Duration { return o.duration * 5 / 2 }
 
 func sameFile(a, b string) bool {
@@ -105,14 +106,14 @@ func sameFile(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(x, y)
 }
 
-// runComparison compares stint with a peer or with another commit.
+// runComparison benchmarks stint against Redis or Valkey, or against another commit.
 func runComparison(ctx context.Context, args []string) error {
 	o, err := parseOptions(args)
 	if err != nil {
 		return err
 	}
 	r := &benchRun{options: o, report: report{only: o.tables}}
-	if r.out != "" { // find a damaged page now, not after the run
+	if r.out != "" { // detect a malformed page before the run, not after it
 		if _, err := r.report.renderPage(); err != nil {
 			return err
 		}
@@ -169,7 +170,7 @@ func (r *benchRun) buildAndPlan(ctx context.Context) ([]tablePlan, error) {
 	return r.planPeerComparison(p), nil
 }
 
-// needsInstructionCounts tells whether instructions are to be counted. That needs valgrind.
+// needsInstructionCounts reports whether any selected row counts instructions, which requires valgrind.
 func (r *benchRun) needsInstructionCounts() bool {
 	if r.ref == "" {
 		return false
@@ -179,20 +180,21 @@ func (r *benchRun) needsInstructionCounts() bool {
 	return len(trial.planCheckComparison(p, old).steps)+len(trial.planInstructionCounts(p, old).steps) > 0
 }
 
-// needsCloudProfile tells whether a row of the cloud profile is to be measured. Those need strace.
+// needsCloudProfile reports whether any selected row uses the cloud profile, which requires strace.
 func (r *benchRun) needsCloudProfile() bool {
 	trial := benchRun{options: r.options, peer: r.peer}
 	return len(trial.planCloud(program{}).steps)+len(trial.planDenials(program{}).steps) > 0
 }
 
-// measureAndPublish measures all parts, and prints the report. It publishes after each table, so a run that is cut short keeps
-// the finished ones. A table that fails does not end the run: it is published as missing, and -only can fill it in.
+// measureAndPublish measures all tables and prints the report. It publishes after each table, so an interrupted run
+// keeps its finished tables. A failed table does not end the run: it is published as "Not measured", and can be
+// rerun with -only.
 func (r *benchRun) measureAndPublish(ctx context.Context, parts []tablePlan) error {
 	parts = slices.DeleteFunc(parts, func(p tablePlan) bool { return len(p.steps) == 0 })
 	if len(parts) == 0 {
 		return fmt.Errorf("-only %q matches no row; -h lists the tables", r.only)
 	}
-	defer func() { fmt.Print(r.report.renderText()) }() // of an interrupted run too: what there is may be enough
+	defer func() { fmt.Print(r.report.renderText()) }() // also print the partial results of an interrupted run
 	var failed, errPublish error
 	for _, p := range parts {
 		err := p.runRounds(ctx, cmp.Or(r.rounds, p.rounds))
@@ -210,13 +212,14 @@ func (r *benchRun) measureAndPublish(ctx context.Context, parts []tablePlan) err
 		p.finished = err == nil
 		if r.out != "" {
 			log.Printf("%s: write the page and charts to %s", p.name, r.out)
-			errPublish = r.report.publish(r.out) // it writes all tables so far, so only the last error counts
+			errPublish = r.report.publish(r.out) // each call rewrites all tables so far, so only the last error matters
 		}
 	}
 	return errors.Join(failed, errPublish)
 }
 
-// runRounds runs the steps forwards and backwards in turn, so that drift favours none.
+// runRounds runs every step once per round. The order is reversed after each round, so that drift in the machine's
+// speed favours no step.
 func (p tablePlan) runRounds(ctx context.Context, rounds int) error {
 	steps := slices.Clone(p.steps)
 	for p.round = range rounds {
@@ -236,13 +239,13 @@ func (p tablePlan) runRounds(ctx context.Context, rounds int) error {
 	return nil
 }
 
-// isRowSelected tells whether a row is to be measured.
+// isRowSelected reports whether a row matches -only.
 func (r *benchRun) isRowSelected(table, row string) bool {
 	return r.only.MatchString(table + ": " + row)
 }
 
-// withServers runs f on new servers. So the spread of the rounds includes how much two
-// processes of one program differ, and no server's background work disturbs another.
+// withServers starts fresh servers, runs f and kills them. With fresh servers, the spread across rounds includes
+// the variance between processes, and no server's background work disturbs another measurement.
 func (r *benchRun) withServers(ctx context.Context, s deployment, f func(*server) error) error {
 	running, err := startServers(ctx, r.dataDir(s), s)
 	if err != nil {
@@ -252,7 +255,8 @@ func (r *benchRun) withServers(ctx context.Context, s deployment, f func(*server
 	return f(running)
 }
 
-// reuseOrStartServers returns the servers of a subject whose warm-up takes too long to repeat. They serve all rounds of a part.
+// reuseOrStartServers returns servers that stay up for all rounds of a table, and starts them on first use. It is
+// for subjects whose warm-up is too slow to repeat.
 func (r *benchRun) reuseOrStartServers(ctx context.Context, s subject, warmUp func(*server) error) (*server, error) {
 	if on := r.kept[s.name]; on != nil {
 		return on, nil

@@ -18,18 +18,19 @@ import (
 const (
 	instructionsColumn = "instructions"
 
-	// callgrindOutput and vgdbPrefix are in the server's directory.
+	// The paths in callgrindOutput and vgdbPrefix are relative to the server's directory.
 	callgrindOutput = "callgrind.out"
 	vgdbPrefix      = "--vgdb-prefix=./vgdb"
 
 	stoppedClock = "1893501000000000000" // Unix ns
 )
 
-// callgrindCommand precedes a server's command line. Callgrind cannot follow the signals with which Go preempts
-// goroutines. Garbage collection is off, because when it runs, and for how long its workers spin, changes a count by
-// 10 %. Counting starts later, which leaves out the start and the creation of keys.
+// callgrindCommand is the command prefix that runs a server under callgrind. Asynchronous preemption is off,
+// because callgrind cannot follow its signals. Garbage collection is off, because its timing and its spinning
+// workers change a count by 10 %. Instrumentation is switched on later, to exclude startup and key creation.
 //
-// Valgrind hides the processor's SHA extensions, so hashing a request ID takes more instructions than it does natively.
+// Valgrind hides the processor's SHA extensions, so hashing a request ID takes more instructions than it does
+// natively.
 var callgrindCommand = []string{"env", "GODEBUG=asyncpreemptoff=1", "GOGC=off", "valgrind", "--tool=callgrind", "--instr-atstart=no", vgdbPrefix, "--callgrind-out-file=" + callgrindOutput}
 
 // findValgrind returns an error if instructions cannot be counted on this machine.
@@ -42,14 +43,15 @@ func findValgrind() error {
 	return nil
 }
 
-// underCallgrind returns the subject, which must be a single node, as its instructions are counted.
+// underCallgrind returns a copy of s that is set up for counting instructions. s must be a single node, because a
+// cluster's heartbeats and batches depend on timing.
 //
-// Callgrind slows the server about 50 times, but not its clock. Work that follows the clock would therefore weigh that
-// much more per request, and more still on a slow machine. So flushes are put off, and the clock of decisions is stopped:
-// nothing expires, and the tracker of hot keys samples requests, as it does at full speed. Clusters cannot be counted,
-// because their heartbeats and batches depend on timing.
+// Callgrind slows the server down about 50 times, while the clock runs at normal speed. Time-driven work would be
+// overcounted per request by that factor, and by more on a slow machine. So flushes are postponed and the decision
+// clock is frozen. Nothing expires, and the hot-key tracker samples requests as it does at full speed.
 func (s subject) underCallgrind() subject {
-	// Valgrind can starve the goroutine that detects pauses, and a pause as long as a check's TTL closes its connection.
+	// Raise the TTL. Valgrind can starve the server's pause detector, and the server closes a connection after a
+	// pause as long as its check's TTL.
 	s.command = strings.Replace(s.command, receiptTTL, " TTL 30000ms", 1)
 	native := s.args
 	flags := []string{"--debug-clock", stoppedClock}
@@ -81,9 +83,9 @@ func (r *benchRun) newInstructionCountStep(t *table, s subject, shape loadShape,
 	}}
 }
 
-// countInstructions creates the job's keys on a server under callgrind, and returns the instructions per request of all
-// its threads. That is the difference between two loads that differ by j.n requests, so what a load costs once, such as
-// opening its connections, cancels out.
+// countInstructions creates the job's keys on a server under callgrind, and returns the instructions per request,
+// summed over all threads. It subtracts the counts of two loads that differ by j.n requests, so fixed costs such as
+// opening connections cancel out.
 func countInstructions(ctx context.Context, on *server, j job) (float64, error) {
 	node := on.nodes[0]
 	for _, command := range []string{j.prepare, j.command} {
@@ -114,7 +116,8 @@ func countInstructions(ctx context.Context, on *server, j job) (float64, error) 
 
 // countLoadInstructions sends n requests of a job, verifies them, and returns the instructions that they took in all.
 func countLoadInstructions(ctx context.Context, node *process, j job, n int64) (float64, error) {
-	// A load without a duration asks once for each of its numbers, so these repeat the keys.
+	// Without a Duration, load.Run sends one request per entry of Numbers, so cycle through the keys to get n
+	// requests.
 	numbers := make([]int64, n)
 	for i := range numbers {
 		numbers[i] = int64(i) % j.keys
@@ -146,7 +149,7 @@ func (p *process) dumpInstructions(ctx context.Context) (float64, error) {
 	if err := p.controlCallgrind(ctx, "dump"); err != nil {
 		return 0, err
 	}
-	// Callgrind numbers its dumps. Each is removed once it is read, so there is one.
+	// Callgrind appends a number to each dump's name. Dumps are deleted after reading, so exactly one should exist.
 	paths, err := fs.Glob(os.DirFS(p.dir), callgrindOutput+".*")
 	if err != nil || len(paths) != 1 {
 		return 0, fmt.Errorf("expected one dump of callgrind in %s, found %q", p.dir, paths)

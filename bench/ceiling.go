@@ -21,18 +21,20 @@ const (
 	coresColumn   = "cores at the ceiling"
 )
 
-// serialStages are what a leader does for an entry, one after another. It has one entry in flight, so more cores
-// shorten none of them. Raft's own goroutines are left out: they work once an entry, or beside the write of the log.
+// serialStages names the functions that a leader runs sequentially for each log entry. Only one entry is in flight,
+// so more cores do not speed them up. The Raft library's goroutines are excluded, because their work is done only
+// once per entry, or in parallel with the log write.
 var serialStages = []string{
-	module + "cluster.(*proposer).",                  // runs the requests, and later counts and answers them
+	module + "cluster.(*proposer).",                  // executes the requests, and later counts them and replies
 	module + "cluster.(*deferredLog).",               // writes and syncs the entry
-	module + "cluster/internal/state.(*State).Apply", // applies it
+	module + "cluster/internal/state.(*State).Apply", // applies the entry
 }
 
-// planCeiling measures which part of a leader's work runs in series, and derives what a shard could do with more cores.
+// planCeiling plans the table that measures the serial fraction of a leader's work, and derives a shard's maximum
+// throughput on more cores (Amdahl's law).
 func (r *benchRun) planCeiling(p program) tablePlan {
 	part := tablePlan{table: r.report.getOrAddTable(ceilingTable), rounds: 3}
-	// Both shapes have as many requests in flight, so their entries can be equally large.
+	// Both shapes have the same number of requests in flight, so their log entries can be equally large.
 	for _, shape := range []loadShape{{conns: 16 * conns, depth: 1}, {conns: conns, depth: 16}} {
 		for _, q := range []requestPair{throttleCheck, packagesCheck} {
 			// Go samples 100 times a second. With less than 3 seconds, the shortest stage could get no sample.
@@ -63,7 +65,8 @@ func (r *benchRun) measureCeiling(ctx context.Context, t *table, row string, on 
 	if err := errors.Join(err, errProfile); err != nil {
 		return err
 	}
-	// The profile gives only the share. Its total is less exact than the CPU time of INFO, and of a slightly different period.
+	// Take only the serial fraction from the profile. The profile's total is less precise than INFO's CPU time, and
+	// covers a slightly different period.
 	share, err := findSerialShare(samples)
 	if err != nil {
 		return err
@@ -75,7 +78,7 @@ func (r *benchRun) measureCeiling(ctx context.Context, t *table, row string, on 
 	return nil
 }
 
-// findSerialShare returns the part of a leader's CPU time that is in serialStages.
+// findSerialShare returns the fraction of a leader's CPU time that is in serialStages.
 func findSerialShare(p *profile.Profile) (float64, error) {
 	if err := requireSamples(p, serialStages...); err != nil {
 		return 0, err

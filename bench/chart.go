@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// The chart has its own background, so it is legible where a page's theme is not the system's.
+// chartFrame is the chart's SVG template. It paints its own background, so that the chart stays legible if the
+// page's theme differs from the system's.
 const chartFrame = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 %[1]d" width="720" height="%[1]d" role="img" aria-labelledby="title" aria-describedby="desc">
 <title id="title">%[2]s</title>
 <desc id="desc">%[3]s</desc>

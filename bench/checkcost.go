@@ -7,16 +7,17 @@ const (
 	instructionsTable = "instructions"
 )
 
-// callgrindRequestCount is the size of a load under callgrind: 32,000 requests in a standard run.
+// callgrindRequestCount returns the number of requests to send under callgrind: 32,000 in a standard run.
 func (o options) callgrindRequestCount() int64 { return int64(o.duration / (12500 * time.Nanosecond)) }
 
-// planCheckTimings plans the timed rows of the table of check costs. A measurement is longer than a receipt lives, so that it
-// includes removing some.
+// planCheckTimings plans the timed rows of the check-cost table. Each measurement outlasts the receipts' TTL, so
+// that it includes the cost of expiring receipts.
 func (r *benchRun) planCheckTimings(shape loadShape, subjects []subject) tablePlan {
 	return r.planRequestTable(checkCostTable, 5, manyKeys, 10*r.duration, pipelinedShapes(shape.depth), subjects)
 }
 
-// planCheckCost compares the checks that the packages send with THROTTLE, with the default durability.
+// planCheckCost plans the table that compares the client packages' CHECK requests against THROTTLE, at the default
+// durability.
 func (r *benchRun) planCheckCost(p program) tablePlan {
 	shape := pipelinedShapes(16)[0]
 	var subjects []subject
@@ -31,7 +32,8 @@ func (r *benchRun) planCheckCost(p program) tablePlan {
 	return part
 }
 
-// planCheckComparison compares the CPU time and the instructions of checks in two programs, with the default durability.
+// planCheckComparison plans the table that compares the CPU time and instruction counts of checks between two
+// builds, at the default durability.
 func (r *benchRun) planCheckComparison(p, old program) tablePlan {
 	shape := pipelinedShapes(16)[0]
 	var subjects []subject
@@ -46,7 +48,8 @@ func (r *benchRun) planCheckComparison(p, old program) tablePlan {
 	return part
 }
 
-// planInstructionCounts counts for the single-node rows of the tables results, commands and limiters, and for quotas.
+// planInstructionCounts plans instruction counts for quotas, and for the single-node rows of the "results",
+// "commands" and "limiters" tables.
 func (r *benchRun) planInstructionCounts(p, old program) tablePlan {
 	part := tablePlan{table: r.report.getOrAddTable(instructionsTable), rounds: 1}
 	n := r.callgrindRequestCount()
@@ -57,7 +60,7 @@ func (r *benchRun) planInstructionCounts(p, old program) tablePlan {
 		r.addInstructionCounts(&part, pipelinedShapes(16)[0], q, p, old, "none", n)
 	}
 	for _, q := range libraries {
-		r.addInstructionCounts(&part, pipelinedShapes(16)[0], q, p, old, "none", n/4) // scripts take many times the instructions
+		r.addInstructionCounts(&part, pipelinedShapes(16)[0], q, p, old, "none", n/4) // fewer requests, because scripts execute far more instructions
 	}
 	for _, q := range quotas {
 		r.addInstructionCounts(&part, pipelinedShapes(16)[0], q, p, old, "interval", n)
@@ -75,7 +78,8 @@ func (r *benchRun) planInstructionCounts(p, old program) tablePlan {
 	return part
 }
 
-// addVariantInstructionCount adds the count of a request that older commits may reject, and its ratio to the plain request.
+// addVariantInstructionCount plans the instruction count of variant, and its ratio to the count of plain. Only
+// build p is measured, because older commits may reject variant.
 func (r *benchRun) addVariantInstructionCount(to *tablePlan, shape loadShape, variant, plain requestPair, p program, durability string) {
 	p.optional = r.newer != ""
 	row := shape.rowName(variant.rowName(p))
@@ -86,7 +90,7 @@ func (r *benchRun) addVariantInstructionCount(to *tablePlan, shape loadShape, va
 	to.ratios = append(to.ratios, ratio{at: cell{row, "÷ plain"}, of: cell{row, instructionsColumn}, to: base})
 }
 
-// addInstructionCounts adds to a part the instruction counts of n requests in both programs, and their ratio.
+// addInstructionCounts plans the instruction counts of n requests on builds p and old, and their ratio.
 func (r *benchRun) addInstructionCounts(to *tablePlan, shape loadShape, q requestPair, p, old program, durability string, n int64) {
 	for _, s := range []subject{q.singleNodeSubject(p, durability), q.singleNodeSubject(old, durability)} {
 		if r.isRowSelected(to.name, shape.rowName(s.name)) {
@@ -96,14 +100,14 @@ func (r *benchRun) addInstructionCounts(to *tablePlan, shape loadShape, q reques
 	to.addRatio(shape, q, p, old, instructionsColumn, instructionsColumn)
 }
 
-// singleNodeSubject returns stint's request of the pair, sent to a single node of a program.
+// singleNodeSubject returns a subject that sends q.stint to a single node of build p.
 func (q requestPair) singleNodeSubject(p program, durability string) subject {
 	return subject{name: q.rowName(p), deployment: p.newDeployment(durability, 1), request: q.stint}
 }
 
 func (q requestPair) rowName(p program) string { return q.name + ", " + p.name }
 
-// addRatio adds to the old program's row the ratio of the two programs in a column.
+// addRatio adds the ratio p ÷ old for the given column. The ratio is shown in the old build's row.
 func (t *table) addRatio(shape loadShape, q requestPair, p, old program, column, label string) {
 	row, oldRow := shape.rowName(q.rowName(p)), shape.rowName(q.rowName(old))
 	t.ratios = append(t.ratios, ratio{at: cell{oldRow, label + ", " + p.name + " ÷ " + old.name}, of: cell{row, column}, to: cell{oldRow, column}})

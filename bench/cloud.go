@@ -12,22 +12,23 @@ import (
 	"time"
 )
 
-// What the cloud profile adds to each sync and to each hop.
+// The latency that the simulated cloud (the "cloud profile") adds to each fsync and each network round trip.
 const (
 	cloudSync      = 2 * time.Millisecond
 	cloudRoundTrip = 800 * time.Microsecond
 )
 
-// slowSyncs is a command line that delays the syncs of the command after it.
+// slowSyncs is a command prefix that uses strace to delay every fsync and fdatasync.
 //
-// With -D the tracer is a detached process that ends with the server, so the process that was started is the server.
-// With --seccomp-bpf only the traced calls stop a thread, but only once it has made one of them: before that, all do.
-// So a call is traced with which each thread begins: sigaltstack in Go, set_robust_list in glibc.
+// With -D, strace runs detached and exits with the server, so our child process is the server itself. With
+// --seccomp-bpf, a thread stops at every system call until its first traced call, and afterwards only at traced
+// calls. So the filter includes a call that each new thread makes: sigaltstack in Go, set_robust_list in glibc.
 var slowSyncs = []string{"strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", os.DevNull, "-e", "trace=fsync,fdatasync,sigaltstack,set_robust_list",
 	"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_enter=%d", cloudSync.Microseconds())}
 
-// withCloudLatency is the side with slow syncs, and with a proxy before each port. The proxy takes the second half of the
-// addresses, which such a side has no other use for, and forwards each to its counterpart in the first half.
+// withCloudLatency returns a copy of s with delayed fsyncs and a delaying proxy in front of each port. The proxy
+// listens on the otherwise unused second half of the addresses, and forwards each to the matching address in the
+// first half.
 func (s deployment) withCloudLatency() deployment {
 	near, n := s.args, s.nodes
 	s.cloud = true
@@ -45,7 +46,7 @@ func (s deployment) withCloudLatency() deployment {
 	return s
 }
 
-// proxyCommand is the command line of the proxy of a side in the cloud.
+// proxyCommand returns the command line of the delaying proxy for the cloud profile.
 func (s deployment) proxyCommand(addrs []string) []string {
 	args := helperCommand("proxy")
 	for i, to := range addrs[:2*s.nodes] {
@@ -54,7 +55,7 @@ func (s deployment) proxyCommand(addrs []string) []string {
 	return args
 }
 
-// startProxy runs the proxy of a side in the cloud, in a new folder within dir.
+// startProxy starts the delaying proxy for the cloud profile, in a new subdirectory of dir.
 func (s deployment) startProxy(ctx context.Context, dir string, addrs []string) (*process, error) {
 	own, err := os.MkdirTemp(dir, "proxy-")
 	if err != nil {
@@ -63,8 +64,8 @@ func (s deployment) startProxy(ctx context.Context, dir string, addrs []string) 
 	return startAndAwaitReady(ctx, own, addrs[4*s.nodes-1], s.proxyCommand(addrs), func(p *process) error { return checkListening(p.addr) })
 }
 
-// prepareCloud checks that syncs can be delayed, and makes a directory in memory, where the disk adds nothing to them.
-// The caller removes r.cloudDir.
+// prepareCloud creates r.cloudDir and verifies that fsyncs can be delayed. The directory is on tmpfs if possible,
+// so that the real disk adds no latency. The caller must remove it.
 func (r *benchRun) prepareCloud(ctx context.Context) (err error) {
 	if _, err := exec.LookPath(slowSyncs[0]); err != nil {
 		return fmt.Errorf("the cloud profile delays syncs with strace: install it, or choose other tables with -only: %w", err)
@@ -84,7 +85,7 @@ func (r *benchRun) prepareCloud(ctx context.Context) (err error) {
 	return r.verifySlowSyncs(ctx)
 }
 
-// dataDir is where the servers of a side keep their data.
+// dataDir returns the directory under which the servers of s store their data.
 func (r *benchRun) dataDir(s deployment) string {
 	if s.cloud {
 		return r.cloudDir
@@ -92,12 +93,12 @@ func (r *benchRun) dataDir(s deployment) string {
 	return r.dir
 }
 
-// verifySlowSyncs checks that a sync in the cloud takes at least its delay.
+// verifySlowSyncs checks that an fsync under strace takes at least cloudSync.
 func (r *benchRun) verifySlowSyncs(ctx context.Context) error {
 	args := slices.Concat(slowSyncs, helperCommand("sync"))
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = r.cloudDir
-	text, err := cmd.CombinedOutput() // with strace's warning if it cannot use seccomp, and would stop every call
+	text, err := cmd.CombinedOutput() // includes stderr, to catch strace's warning that it cannot use seccomp and would stop at every call
 	took, unread := time.ParseDuration(string(text))
 	switch {
 	case err != nil || unread != nil:
@@ -108,7 +109,8 @@ func (r *benchRun) verifySlowSyncs(ctx context.Context) error {
 	return nil
 }
 
-// planCloud compares three nodes with replicated Redis, both with the delays. The floor shows the round trip alone.
+// planCloud plans the table that compares three stint nodes with replicated Redis, both under simulated cloud
+// latency. The "floor" row, a no-op server, shows the round trip alone.
 func (r *benchRun) planCloud(p program) tablePlan {
 	allowed := throttle.forBuiltInGenerator("")
 	limiter := r.replicatedLimiterSubjects()[0]

@@ -2,8 +2,9 @@ package main
 
 const loopsTable = "loops"
 
-// planEventLoops compares two event loops with one, under loads that cost the server far more than the generator.
-// On two cores the ratio stays well below 2, because the generator and the flusher need them too.
+// planEventLoops plans the table that compares two event loops with one, under loads that cost the server far more
+// than the load generator. On two cores the speedup stays well below 2, because the generator and the flusher also
+// need CPU.
 func (r *benchRun) planEventLoops(p program) tablePlan {
 	all := tablePlan{table: r.report.getOrAddTable(loopsTable), rounds: 5}
 	for _, load := range []struct {
@@ -15,7 +16,7 @@ func (r *benchRun) planEventLoops(p program) tablePlan {
 	} {
 		one := subject{name: load.name + ", one loop", deployment: p.newDeployment("interval", 1, "--event-loops", "1"), request: load.stint}
 		two := subject{name: load.name + ", two loops", deployment: p.newDeployment("interval", 1, "--event-loops", "2"), request: load.stint}
-		// Longer than a receipt lives, so that the time includes removing some.
+		// Run for longer than the receipts' TTL, to include the cost of expiring receipts.
 		measured := r.planRequestTable(loopsTable, all.rounds, manyKeys, 10*r.duration, pipelinedShapes(load.depth), []subject{one, two})
 		all.steps = append(all.steps, measured.steps...)
 		row, base := rowName(two.name, load.depth), rowName(one.name, load.depth)

@@ -13,10 +13,10 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// module begins the name of each of stint's functions in a profile.
+// module is the prefix of stint's function names in a profile.
 const module = "github.com/stint-dev/stint/"
 
-// withPprof is the side with a port for profiles on each node.
+// withPprof returns a copy of s in which every node serves pprof.
 func (s deployment) withPprof() deployment {
 	plain := s.args
 	s.args = func(i int, addrs []string) []string {
@@ -25,7 +25,8 @@ func (s deployment) withPprof() deployment {
 	return s
 }
 
-// profileCPU records the CPU profile of a node that was started withPprof, for the whole seconds of a duration.
+// profileCPU records a CPU profile for d, rounded down to whole seconds (at least one). The node must serve pprof;
+// see withPprof.
 func (p *process) profileCPU(ctx context.Context, d time.Duration) (*profile.Profile, error) {
 	data, err := fetch(ctx, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", p.flagValue("--pprof-addr"), max(1, d/time.Second)))
 	if err != nil {
@@ -75,7 +76,8 @@ func countAllSamples(p *profile.Profile) (n int64) {
 	return n
 }
 
-// requireSamples fails if a function has no samples, so that a renamed one does not pass for one that costs nothing.
+// requireSamples fails if any of the functions has no samples. Otherwise a renamed function would appear to cost
+// nothing.
 func requireSamples(p *profile.Profile, functions ...string) error {
 	for _, name := range functions {
 		if countSamples(p, name) == 0 {

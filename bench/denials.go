@@ -13,11 +13,13 @@ const (
 	staleFlag = "--stale-denials"
 
 	peakColumn = "peak denials/s"
-	// noProxySuffix ends the name of a row whose denied clients bypass the proxy, which leaves the time within the cluster.
+	// noProxySuffix marks the rows in which denied requests bypass the proxy, so that only the latency inside the
+	// cluster is measured.
 	noProxySuffix = ", no client hop"
 )
 
-// planDenials measures denials beside allowed requests, in the cloud.
+// planDenials plans the table that measures denied requests while allowed requests run concurrently, under
+// simulated cloud latency.
 func (r *benchRun) planDenials(p program) tablePlan {
 	subjects := []subject{
 		{name: "stint", deployment: p.newDeployment("strict", 3).withCloudLatency()},
@@ -36,7 +38,7 @@ func (r *benchRun) planDenials(p program) tablePlan {
 
 func measureDenials(ctx context.Context, r *benchRun, t *table, s subject) error {
 	const keys = 1000
-	// The keys of throttle are k:#, so these have a prefix of their own.
+	// The prefix d: keeps these keys apart from the k: keys of the allowed requests.
 	denied := request{command: "THROTTLE d:# 1 1/h", wantDenied: true}
 	return r.withServers(ctx, s.deployment, func(on *server) error {
 		for _, q := range []request{throttle, denied} {

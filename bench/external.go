@@ -14,7 +14,8 @@ import (
 
 // The tables of this file are measured by other programs of the repository.
 
-// planGoBenchmark is a table with a row for each case of a Go benchmark. columns gives a heading for each unit to show.
+// planGoBenchmark plans a table with a row for each case of a Go benchmark. columns maps the units to show to their
+// column headings.
 func (r *benchRun) planGoBenchmark(name string, rounds int, pkg, benchmark string, columns map[string]string) tablePlan {
 	binary := filepath.Join(r.dir, filepath.Base(pkg)+".test")
 	compile := []string{"go", "test", "-vet=off", "-tags", "integration,slow,stintbugs", "-c", "-o", binary, pkg}
@@ -48,7 +49,7 @@ func (t *table) addGoBenchmarkOutput(text, benchmark string, columns map[string]
 			if column == "seconds" {
 				value /= 1e9
 			}
-			row, _, _ := strings.Cut(strings.TrimPrefix(fields[0], "Benchmark"), "-") // GOMAXPROCS follows
+			row, _, _ := strings.Cut(strings.TrimPrefix(fields[0], "Benchmark"), "-") // strip the -GOMAXPROCS suffix
 			t.add(strings.ReplaceAll(strings.TrimPrefix(row, benchmark+"/"), "_", " "), column, value)
 			found = true
 		}
@@ -59,10 +60,11 @@ func (t *table) addGoBenchmarkOutput(text, benchmark string, columns map[string]
 	return nil
 }
 
-// planExternalTable is a table that a command prints in Markdown, with all its rounds, and perhaps a line of versions.
+// planExternalTable plans a table that an external command produces. The command runs its own rounds, and prints a
+// Markdown table and an optional "Versions:" line.
 func (r *benchRun) planExternalTable(name string, command ...string) tablePlan {
 	return r.planStepPerSubject(name, 1, func(ctx context.Context, r *benchRun, t *table, _ subject) error {
-		if t.printed != "" { // -rounds has asked for more
+		if t.printed != "" { // run only once, even if -rounds is higher
 			return nil
 		}
 		t.commands = []string{strings.ReplaceAll(strings.Join(command, " "), r.peer.server, filepath.Base(r.peer.server))}
@@ -79,18 +81,19 @@ func (r *benchRun) planExternalTable(name string, command ...string) tablePlan {
 	}, subject{name: name})
 }
 
-// planClients is the table that bench/clients prints for an argument.
+// planClients plans the table that bench/clients prints for the given argument.
 func (r *benchRun) planClients(name, argument string, rounds int) tablePlan {
 	return r.planExternalTable(name, "bench/clients", "--peer", r.peer.server, "--seconds", fmt.Sprint(r.flushCycle().Seconds()),
 		"--rounds", fmt.Sprint(cmp.Or(r.rounds, rounds)), argument)
 }
 
-// runCommand runs a command, whose temporary files go to the disk that the servers of the run use.
+// runCommand runs a command and returns its combined output. It points TMPDIR at the disk that the run's servers
+// use.
 func (r *benchRun) runCommand(ctx context.Context, dir string, args []string) (string, error) {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = dir
 	cmd.Env = append(cmd.Environ(), "TMPDIR="+filepath.Dir(r.dir))
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // so that it ends its servers
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // SIGINT lets the command stop its servers
 	text, err := cmd.CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("%s: %w\n%s", commandLine(args), err, text)

@@ -16,11 +16,12 @@ const (
 	killedColumn = "gap after kill -9, ms"
 	frozenColumn = "gap with a frozen leader, ms"
 
-	// decisionsAfterFailover is how many decisions after the signal end a measurement: more than can be in flight.
+	// decisionsAfterFailover is the number of decisions to wait for after signalling the leader. It exceeds the
+	// number of requests that can be in flight.
 	decisionsAfterFailover = 100
 )
 
-// measureFailover kills the leader of one new cluster, and freezes that of another.
+// measureFailover measures the outage after the leader is killed, and after it is frozen, each on a fresh cluster.
 func measureFailover(ctx context.Context, r *benchRun, t *table, s subject) error {
 	for _, fault := range []struct {
 		column string
@@ -39,15 +40,15 @@ func measureFailover(ctx context.Context, r *benchRun, t *table, s subject) erro
 	return nil
 }
 
-// measureFailoverGap signals the leader while each follower has two clients, and returns the longest time in which none of
-// them got a decision.
+// measureFailoverGap signals the leader while each follower serves two clients. It returns the longest interval in
+// which no client got a decision.
 func measureFailoverGap(ctx context.Context, s *server, signal syscall.Signal) (time.Duration, error) {
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	leader, followers := s.nodes[0], s.nodes[1:]
-	decided := make(chan time.Time, 1<<14) // so that no client waits for this goroutine
+	decided := make(chan time.Time, 1<<14) // buffered, so that clients do not block on this goroutine
 	for i, p := range slices.Repeat(followers, 2) {
 		c, err := p.dial()
 		if err != nil {
@@ -67,7 +68,7 @@ func measureFailoverGap(ctx context.Context, s *server, signal syscall.Signal) (
 			}
 		})
 	}
-	warmUp := 250*time.Millisecond + rand.N(250*time.Millisecond) // to any phase of the heartbeats
+	warmUp := 250*time.Millisecond + rand.N(250*time.Millisecond) // jitter, to hit a random phase of the heartbeat cycle
 	var times []time.Time
 	var signalled time.Time
 	for after := 0; after < decisionsAfterFailover; {
@@ -95,7 +96,8 @@ func measureFailoverGap(ctx context.Context, s *server, signal syscall.Signal) (
 	return longestGap(times, signalled), nil
 }
 
-// longestGap is the longest time between consecutive decisions that ends after a moment.
+// longestGap returns the longest interval between consecutive times. It considers only intervals that end after the
+// given time.
 func longestGap(times []time.Time, after time.Time) (gap time.Duration) {
 	slices.SortFunc(times, time.Time.Compare)
 	for i := 1; i < len(times); i++ {
@@ -109,7 +111,7 @@ func longestGap(times []time.Time, after time.Time) (gap time.Duration) {
 // renderFailoverChart draws how long a cluster makes no decisions after its leader was killed.
 func renderFailoverChart(ms float64) string {
 	const killed, end, tickWidth = 250, 700, 100 // pixels
-	// A round tick at which the gap spans 1.5 to 3 of them, which leaves room for the labels.
+	// Choose a round tick interval such that the gap spans 1.5 to 3 ticks, which leaves space for the labels.
 	tick := math.Pow(10, math.Floor(math.Log10(max(ms/3, 1))))
 	for _, factor := range []float64{1, 2, 3, 5, 10} {
 		if ms <= 3*tick*factor {

@@ -14,16 +14,16 @@ import (
 	"github.com/stint-dev/stint/bench/internal/load"
 )
 
-// floodRun measures what one client's flood does to the others.
+// floodRun measures how a flood of requests from one client affects other, low-rate ("quiet") clients.
 type floodRun struct {
 	*benchRun
 	stint program
 }
 
-// floodTargets chooses the node that is flooded and the one of the quiet clients.
+// floodTargets chooses the node to flood, and the node that the quiet clients use.
 type floodTargets func(leader, follower, sidecar *process) (flooded, quiet *process)
 
-// plan is the table about floods.
+// plan plans the "flood" table.
 func (r floodRun) plan() tablePlan {
 	p := tablePlan{table: r.report.getOrAddTable("flood"), rounds: 3}
 	p.format = series.formatMedianAndMax
@@ -45,7 +45,7 @@ func (r floodRun) plan() tablePlan {
 	return p
 }
 
-// measure floods one node, while quiet clients ask for a key that is spent.
+// measure floods one node, while quiet clients send requests for a key whose limit is exhausted.
 func (r floodRun) measure(ctx context.Context, t *table, row string, on *server, s loadShape, choose floodTargets) error {
 	addrs, err := freeAddresses(1)
 	if err != nil {
@@ -71,7 +71,7 @@ func (r floodRun) measure(ctx context.Context, t *table, row string, on *server,
 	over()
 	watching.Wait()
 	if errors.As(err, new(*load.ServerError)) {
-		t.noteFailure(row, err) // what happened until then still counts
+		t.noteFailure(row, err) // keep the measurements taken before the error reply
 		err = nil
 	}
 	if err := cmp.Or(err, seen.err); err != nil {
@@ -94,7 +94,8 @@ func (r floodRun) measure(ctx context.Context, t *table, row string, on *server,
 	return nil
 }
 
-// throttleExhaustedKey asks for a key that allows one request.
+// throttleExhaustedKey sends THROTTLE for a key that allows one request a day. Every call after the first should be
+// denied.
 func throttleExhaustedKey(do func(string, ...any) (any, error)) (denied bool, err error) {
 	reply, err := redis.Values(do("THROTTLE", "quiet", 1, "1/d"))
 	if err != nil {
@@ -106,12 +107,13 @@ func throttleExhaustedKey(do func(string, ...any) (any, error)) (denied bool, er
 
 type quietResult struct {
 	trips     []time.Duration
-	notDenied int // allowed, or an error reply
+	notDenied int // requests that were allowed or failed
 	err       error
 }
 
-// runQuietClient asks for the spent key 50 times a second until ctx ends. A request takes an idle connection or opens one,
-// as a client's pool does, so a slow reply delays no later request and hides none.
+// runQuietClient sends 50 requests a second for the exhausted key until ctx ends. Each request takes an idle
+// connection from a pool or opens a new one, so a slow reply does not delay later requests (no coordinated
+// omission).
 func runQuietClient(ctx context.Context, p *process) (r quietResult) {
 	pool := redis.Pool{Dial: p.dial, MaxIdle: 64, MaxActive: 512, Wait: true}
 	defer pool.Close()

@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-// The files of the gateways and of stint, with the words FRONT, STINT and API for ports.
+// Configuration files for the gateways and stint. FRONT, STINT and API are placeholders for ports.
 var (
 	//go:embed gateways/envoy.yaml
 	envoyConfig string
@@ -34,7 +34,8 @@ const (
 	envoyRules = "{domain: api, descriptors: [{key: api_key, rate_limit: {unit: hour, requests_per_unit: 1000000}}]}\n"
 
 	gatewayKeys = 10_000
-	// warmUpRequests make the heap grow to its final size. Until then, page faults would be measured too.
+	// warmUpRequests is enough requests to grow the heap to its final size, so that measurements exclude page
+	// faults.
 	warmUpRequests = 40_000
 )
 
@@ -42,7 +43,7 @@ const (
 type gatewayRun struct {
 	benchRun
 	envoy, nginx string
-	api          string // the address of what the gateways protect
+	api          string // address of the backend behind the gateways
 }
 
 // runGatewayBenchmark compares the working tree with a commit behind Envoy and nginx, and prints a table.
@@ -130,13 +131,14 @@ func runGatewayBenchmark(ctx context.Context, args []string) (err error) {
 	return nil
 }
 
-// gatewayStack is a stint with a gateway in front.
+// gatewayStack is a running stint server and the gateway that calls it.
 type gatewayStack struct {
 	stint   *server
 	gateway *process
 }
 
-// startGatewayStack starts stint and a gateway that calls it at option, and warms them up.
+// startGatewayStack starts stint and a gateway, and warms them up. option is the stint flag for the port that the
+// gateway calls, such as --http-addr.
 func (r *gatewayRun) startGatewayStack(ctx context.Context, stint program, gateway, option string) (p gatewayStack, err error) {
 	config, rules, text := nginxConfig, "--rules", httpRules
 	if gateway == "envoy" {
@@ -149,7 +151,7 @@ func (r *gatewayRun) startGatewayStack(ctx context.Context, stint program, gatew
 	s := stint.newDeployment("none", 1, rules, file)
 	args, checks := s.args, ""
 	s.args = func(i int, addrs []string) []string {
-		checks = addrs[1] // a single node has no use for its Raft address
+		checks = addrs[1] // reuse the Raft address, which a single node does not need
 		return append(args(i, addrs), option, checks)
 	}
 	p.stint, err = startServers(ctx, r.dir, s)
@@ -167,7 +169,7 @@ func (r *gatewayRun) startGatewayStack(ctx context.Context, stint program, gatew
 	return p, err
 }
 
-// warmUp sends warmUpRequests or more, as sendHTTPLoad does.
+// warmUp calls sendHTTPLoad until at least warmUpRequests have been sent.
 func warmUp(ctx context.Context, addr string, limited bool) (err error) {
 	for sent, n := 0, 0; sent < warmUpRequests && err == nil; sent += n {
 		n, err = sendHTTPLoad(ctx, addr, time.Second, limited)
@@ -180,7 +182,7 @@ func (p gatewayStack) kill() {
 	p.stint.kill()
 }
 
-// measureHTTPRequestCPU returns the server's CPU time for a request of sendHTTPLoad, in µs.
+// measureHTTPRequestCPU runs sendHTTPLoad, and returns the server's CPU time per request, in µs.
 func (s *server) measureHTTPRequestCPU(ctx context.Context, addr string, d time.Duration, limited bool) (cpu float64, err error) {
 	_, before, err := s.readInfoAndCPU()
 	if err != nil {
@@ -194,7 +196,7 @@ func (s *server) measureHTTPRequestCPU(ctx context.Context, addr string, d time.
 	return (after - before) / float64(requests), err
 }
 
-// startGateway runs envoy or nginx with a configuration whose ports it fills in.
+// startGateway fills in the port placeholders of config, and starts Envoy or nginx with the result.
 func (r *gatewayRun) startGateway(ctx context.Context, gateway, config, stint string) (*process, error) {
 	addrs, err := freeAddresses(1)
 	if err != nil {
@@ -216,7 +218,7 @@ func (r *gatewayRun) startGateway(ctx context.Context, gateway, config, stint st
 	return startAndAwaitReady(ctx, dir, addrs[0], args, func(p *process) error { return checkListening(p.addr) })
 }
 
-// checkListening returns why nobody accepts connections at addr.
+// checkListening returns an error if addr does not accept TCP connections.
 func checkListening(addr string) error {
 	c, err := net.DialTimeout("tcp", addr, time.Second)
 	if err != nil {
@@ -225,8 +227,9 @@ func checkListening(addr string) error {
 	return c.Close()
 }
 
-// sendHTTPLoad sends requests for d, and returns their number. If limited, each must be allowed by a limit, since a
-// gateway that skipped the check would look fast. stint itself accepts them too.
+// sendHTTPLoad sends HTTP requests to a gateway, or directly to stint, for the duration d. It returns the number of
+// requests. If limited is set, every response must have a RateLimit header, because a gateway that skipped the
+// check would look fast.
 func sendHTTPLoad(ctx context.Context, addr string, d time.Duration, limited bool) (requests int, err error) {
 	var all sync.WaitGroup
 	counts, errs, end := make([]int, conns), make([]error, conns), time.Now().Add(d)
@@ -241,7 +244,7 @@ func sendHTTPLoad(ctx context.Context, addr string, d time.Duration, limited boo
 			_ = c.SetDeadline(end.Add(time.Minute))
 			in := bufio.NewReader(c)
 			for ; errs[i] == nil && (counts[i] == 0 || time.Now().Before(end)); counts[i]++ {
-				_, _ = fmt.Fprintf(c, "GET /check/a HTTP/1.1\r\nHost: api\r\nX-Forwarded-For: 192.0.2.1\r\nX-Api-Key: key-%d\r\n\r\n", rand.N(gatewayKeys)) // the read fails too
+				_, _ = fmt.Fprintf(c, "GET /check/a HTTP/1.1\r\nHost: api\r\nX-Forwarded-For: 192.0.2.1\r\nX-Api-Key: key-%d\r\n\r\n", rand.N(gatewayKeys)) // a write error also fails the read below
 				errs[i] = errors.Join(readAllowedResponse(in, limited), ctx.Err())
 			}
 		})
@@ -256,7 +259,8 @@ func sendHTTPLoad(ctx context.Context, addr string, d time.Duration, limited boo
 	return requests, nil
 }
 
-// readAllowedResponse reads a response without a body. net/http would take the CPU from the servers.
+// readAllowedResponse reads a 200 response without a body. It avoids net/http, which would take CPU time from the
+// servers under test.
 func readAllowedResponse(in *bufio.Reader, limited bool) error {
 	const field = "ratelimit:"
 	line, err := in.ReadSlice('\n')

@@ -19,14 +19,15 @@ const conns = 50
 // loadShape is the concurrency of a load.
 type loadShape struct {
 	conns int
-	depth int // of a pipeline
-	rate  int // of an open loop, per second; 0: a closed loop
+	depth int // requests per pipeline
+	rate  int // requests per second in an open loop; 0 means a closed loop
 }
 
-// openLoopShape is an open loop with connections for the requests of 50 ms, several times the latency of any server here.
+// openLoopShape returns an open-loop load of rate requests per second. It has enough connections for 50 ms of
+// requests, which is several times the latency of any measured server.
 func openLoopShape(rate int) loadShape { return loadShape{conns: rate / 20, depth: 1, rate: rate} }
 
-// pipelinedShapes are loads with the usual number of connections.
+// pipelinedShapes returns a closed-loop load for each pipeline depth, with the default number of connections.
 func pipelinedShapes(depths ...int) (list []loadShape) {
 	for _, depth := range depths {
 		list = append(list, loadShape{conns: conns, depth: depth})
@@ -51,10 +52,10 @@ type job struct {
 	keys     int64
 	duration time.Duration
 	round    int   // seeds an open loop, so that all subjects of a round get the same schedule
-	n        int64 // requests for redis-benchmark, which cannot run for a duration, or under callgrind
+	n        int64 // request count, for callgrind runs and for redis-benchmark, which cannot run for a duration
 }
 
-// jobResult is what a generator reports.
+// jobResult is the throughput and latency that a load generator reports.
 type jobResult struct {
 	requests int64
 	rate     float64 // per second
@@ -74,7 +75,7 @@ func (j job) runBuiltInGenerator(ctx context.Context, addr string) (jobResult, e
 	return jobResult{m.Requests, m.Rate(), 1000 * m.Latency(50).Seconds(), 1000 * m.Latency(99).Seconds()}, nil
 }
 
-// verifyReplies checks that all requests were denied, or none, as the job intends.
+// verifyReplies checks that every request was denied if j.wantDenied is set, and that none was denied otherwise.
 func (j job) verifyReplies(m *load.Result) error {
 	var want int64
 	if j.wantDenied {
@@ -86,8 +87,8 @@ func (j job) verifyReplies(m *load.Result) error {
 	return nil
 }
 
-// redisBenchmarkArgs is the command line of redis-benchmark. It has no --threads: with that, a
-// run ends only at the next tick of a 250 ms timer. Without, it is timed to 1 ms.
+// redisBenchmarkArgs returns the command line of redis-benchmark. It omits --threads, which would coarsen the
+// timing of a run from 1 ms to the ticks of a 250 ms timer.
 func (j job) redisBenchmarkArgs(tool, addr string) []string {
 	host, port, _ := strings.Cut(addr, ":")
 	line := fmt.Sprintf("-h %s -p %s -c %d -P %d -r %d -n %d --csv %s", host, port, j.conns, j.depth, j.keys, j.n, strings.ReplaceAll(j.command, "#", "__rand_int__"))
@@ -96,7 +97,7 @@ func (j job) redisBenchmarkArgs(tool, addr string) []string {
 
 // runRedisBenchmark sends the job with redis-benchmark.
 func (j job) runRedisBenchmark(ctx context.Context, tool, addr string) (jobResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute+10*j.duration) // it has no time-out of its own
+	ctx, cancel := context.WithTimeout(ctx, time.Minute+10*j.duration) // redis-benchmark has no timeout of its own
 	defer cancel()
 	args := j.redisBenchmarkArgs(tool, addr)
 	cmd := exec.CommandContext(ctx, tool, args[1:]...)
@@ -143,7 +144,8 @@ func parseCSV(text string) (jobResult, error) {
 	return jobResult{rate: v[0], p50: v[1], p99: v[2]}, nil
 }
 
-// verifyInfoCounters checks by the server's INFO before and after a job of n requests that it did the work.
+// verifyInfoCounters compares the server's INFO from before and after a job, to check that all n requests were
+// executed as intended.
 func (j job) verifyInfoCounters(before, after string, n int64) error {
 	rise := func(name string) int64 { return infoCounter(after, name) - infoCounter(before, name) }
 	if failed := rise("total_error_replies"); failed != 0 {
@@ -165,7 +167,7 @@ func (j job) verifyInfoCounters(before, after string, n int64) error {
 	return nil
 }
 
-// infoCounter reads a counter of INFO, or the calls of a cmdstat line; 0 if it is absent.
+// infoCounter returns an INFO counter, or the "calls" value of a cmdstat line. It returns 0 if the field is absent.
 func infoCounter(info, name string) int64 {
 	text, _, _ := strings.Cut(strings.TrimPrefix(textField(info, name), "calls="), ",")
 	n, _ := strconv.ParseInt(text, 10, 64)

@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/bench/internal/rig"
 )
 
-// helperCommand runs this program as a helper. Each is a process of its own, so that its CPU time is its own,
-// and so that it does not share a Go scheduler with the load generator.
+// helperCommand returns a command line that re-executes this program as a helper. Helpers are separate processes,
+// so that their CPU time is counted separately and they do not share a Go scheduler with the load generator.
 func helperCommand(args ...string) []string {
 	self, err := os.Executable()
 	if err != nil {
@@ -22,10 +22,10 @@ func helperCommand(args ...string) []string {
 	return append([]string{self, "helper"}, args...)
 }
 
-// floor is a server that does no work.
+// floor is the baseline: a server that replies without doing any work.
 var floor = deployment{nodes: 1, args: func(i int, addrs []string) []string { return helperCommand("floor", addrs[i]) }}
 
-// runHelper is the other end of helperCommand.
+// runHelper is the entry point of a process started with helperCommand.
 func runHelper(ctx context.Context, args []string) error {
 	switch n := len(args); {
 	case n == 2 && args[0] == "floor":

@@ -19,7 +19,7 @@ import (
 const (
 	historyTable = "history"
 	historyRate  = 5000 // requests a second
-	yearOfDays   = 366  // with today
+	yearOfDays   = 366  // including today
 
 	firstDayColumn  = "bytes a request, first day"
 	yearOldColumn   = "year-old"
@@ -27,12 +27,13 @@ const (
 	directoryColumn = "directory, MiB"
 )
 
-// historyRun compares what a year of usage history and its first day cost on disk. The bytes a request leave out the
-// memory-mapped journal, whose records do not depend on the length of a history.
+// historyRun compares the disk cost of a year of usage history with the cost of a single day. The bytes written per
+// request exclude the memory-mapped journal, whose records do not depend on the length of a history.
 type historyRun struct {
 	*benchRun
 	program
-	// The load on a year-old state goes on until each node has rewritten it, but at most this long.
+	// maxDuration limits how long the load on the year-old state is extended to wait for every node to compact or
+	// snapshot.
 	maxDuration time.Duration
 }
 
@@ -48,13 +49,13 @@ func (r *benchRun) planHistory(p program) tablePlan {
 
 func (h historyRun) customerCount() int64 { return h.fills[0] / 200 } // 5,000 in a standard run
 
-// diskUse is what a load has done to the disk.
+// diskUse holds the disk statistics of one load.
 type diskUse struct {
-	perRequest float64 // bytes that all nodes have written
+	perRequest float64 // bytes written per request, summed over all nodes
 	rate       float64 // requests a second
-	state      float64 // bytes of the backup that it began with
+	state      float64 // size in bytes of the restored backup
 	directory  float64 // bytes of the largest data directory, at its peak
-	rewrites   float64 // compactions or snapshots of the node with the fewest
+	rewrites   float64 // number of compactions and snapshots; the minimum over the nodes
 }
 
 func (h historyRun) measure(ctx context.Context, _ *benchRun, t *table, s subject) error {
@@ -77,7 +78,8 @@ func (h historyRun) measure(ctx context.Context, _ *benchRun, t *table, s subjec
 	return nil
 }
 
-// makeBackup returns the path and the size of a state of that age. All subjects share it.
+// makeBackup returns the path and size of a backup with the given days of usage history. The backup is created once
+// and shared by all subjects.
 func (h historyRun) makeBackup(ctx context.Context, days int) (path string, size int64, err error) {
 	path = filepath.Join(h.dir, fmt.Sprintf("histories-%d.backup", days))
 	if _, err := os.Stat(path); err != nil {
@@ -93,7 +95,8 @@ func (h historyRun) makeBackup(ctx context.Context, days int) (path string, size
 	return path, info.Size(), nil
 }
 
-// restoreAndMeasure restores a state of that age, and measures a steady load on it.
+// restoreAndMeasure restores a backup with the given days of usage history, and measures disk use under a steady
+// load.
 func (h historyRun) restoreAndMeasure(ctx context.Context, s deployment, days int, maxDuration time.Duration) (use diskUse, err error) {
 	backup, size, err := h.makeBackup(ctx, days)
 	if err != nil {
@@ -105,7 +108,7 @@ func (h historyRun) restoreAndMeasure(ctx context.Context, s deployment, days in
 		if err != nil || len(periods) < days {
 			return errors.Join(fmt.Errorf("the last customer has %d periods instead of %d", len(periods), days), err)
 		}
-		if err := sleep(ctx, h.settleTime); err != nil { // followers store the state
+		if err := sleep(ctx, h.settleTime); err != nil { // give the followers time to store the state
 			return err
 		}
 		stop := on.trackPeakDirectorySize()
@@ -132,7 +135,7 @@ func (h historyRun) measureSteadyLoad(ctx context.Context, on *server, maxDurati
 		if result.Refused > 0 {
 			return use, fmt.Errorf("%d requests were denied, and so not recorded", result.Refused)
 		}
-		requests += result.Requests + conns // the first of each connection is not counted
+		requests += result.Requests + conns // result.Requests omits each connection's warm-up request
 		elapsed += result.Elapsed
 		written, rewrites, err := on.readDiskCounters()
 		if err != nil {
@@ -152,8 +155,9 @@ func (h historyRun) measureSteadyLoad(ctx context.Context, on *server, maxDurati
 	return use, nil
 }
 
-// readDiskCounters returns the bytes that all nodes have written to files and to each other, and how often each has
-// rewritten its state. The kernel's write_bytes would count a whole folio of the page cache for each small append.
+// readDiskCounters returns the total bytes that the nodes have written to files and to each other, and each node's
+// number of compactions and snapshots. It reads wchar, because write_bytes counts a whole page cache folio for each
+// small append.
 func (s *server) readDiskCounters() (written float64, rewrites []float64, err error) {
 	for _, p := range s.nodes {
 		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", p.cmd.Process.Pid))
@@ -170,7 +174,8 @@ func (s *server) readDiskCounters() (written float64, rewrites []float64, err er
 	return written, rewrites, nil
 }
 
-// trackPeakDirectorySize samples the data directories until stop, which returns the most bytes that one has had.
+// trackPeakDirectorySize samples the size of each node's data directory until stop is called. stop returns the
+// largest size seen, in bytes.
 func (s *server) trackPeakDirectorySize() (stop func() int64) {
 	stopped, result := make(chan struct{}), make(chan int64)
 	go func() {
@@ -193,7 +198,7 @@ func (s *server) trackPeakDirectorySize() (stop func() int64) {
 	}
 }
 
-// directoryBytes leaves out files that are removed meanwhile.
+// directoryBytes returns the total size of the files under dir. It skips files that are deleted during the walk.
 func directoryBytes(dir string) (sum int64) {
 	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
 		if err == nil {

@@ -1,14 +1,14 @@
-// Command bench measures stint beside Redis, or beside another commit of itself.
+// Command bench benchmarks stint against Redis, or against another commit of stint.
 //
 //	go run ./bench                   against Redis; rewrites docs/benchmarks.md, its charts and bench/commands
 //	go run ./bench -only durability  measures one table
 //	go run ./bench -ref main         against the commit main
 //	go run ./bench gateways          behind Envoy and nginx, against another commit
-//	go run ./bench soak              full load for ten minutes: what grows?
+//	go run ./bench soak              full load for ten minutes, to find leaks
 //	go run ./bench profile           the PGO profile for releases
 //
-// It starts all servers itself and ends them, also on Ctrl-C. It fails if a load
-// did not do the intended work, but never because a machine is slow.
+// It starts all servers itself, and stops them even on Ctrl-C. It fails if a load did not do the intended work, but
+// never because a machine is slow.
 package main
 
 import (

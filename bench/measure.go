@@ -22,7 +22,7 @@ const (
 	cpuColumn  = "server CPU, µs"
 )
 
-// shownAddrs stand for the free ports of each round in printed command lines.
+// shownAddrs are placeholder addresses for printed command lines. The real ports change in every round.
 var shownAddrs = func() (list []string) {
 	for i := range 12 {
 		list = append(list, "127.0.0.1:"+strconv.Itoa(7001+i))
@@ -32,7 +32,7 @@ var shownAddrs = func() (list []string) {
 
 func rowName(subject string, depth int) string { return fmt.Sprintf("%s -P %d", subject, depth) }
 
-// planRequestTable is a part that measures each subject under each shape of load.
+// planRequestTable plans a table that measures each subject under each load shape.
 func (r *benchRun) planRequestTable(name string, rounds int, keys int64, duration time.Duration, shapes []loadShape, subjects []subject) tablePlan {
 	t := r.report.getOrAddTable(name)
 	p := tablePlan{table: t, rounds: rounds}
@@ -108,7 +108,8 @@ func (r *benchRun) measureJob(ctx context.Context, t *table, row string, on *ser
 	return nil
 }
 
-// runJob sends a job and verifies its work. cpu is the time of all nodes for a request, in µs.
+// runJob runs a job and verifies that the server executed it. cpu is the CPU time per request in µs, summed over
+// all nodes.
 func (r *benchRun) runJob(ctx context.Context, on *server, j job) (o jobResult, cpu float64, err error) {
 	before, cpuBefore, err := on.readInfoAndCPU()
 	if err != nil {
@@ -135,7 +136,7 @@ func (r *benchRun) runJob(ctx context.Context, on *server, j job) (o jobResult, 
 	return o, (cpuAfter - cpuBefore) / float64(o.requests), nil
 }
 
-// commandLine is args as typed in a shell, with the program on PATH.
+// commandLine formats args as a shell command, without the directory of the program.
 func commandLine(args []string) string {
 	args = slices.Clone(args)
 	for i, arg := range args {

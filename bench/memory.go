@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/bench/internal/load"
 )
 
-// planMemory compares the memory of stint and the peer, and their starts.
+// planMemory plans the table that compares the memory use and restart time of stint and Redis or Valkey.
 func (r *benchRun) planMemory(p program) tablePlan {
 	return r.planStepPerSubject("memory", 1, measureMemory,
 		subject{name: stintDefault, deployment: p.newDeployment("interval", 1), request: throttle},
@@ -25,7 +25,7 @@ func (o options) startupRowName() string {
 	return "seconds to start, " + formatNumber(float64(o.fills[len(o.fills)-1])) + " keys"
 }
 
-// measureMemory measures what connections and keys take, each on a new server.
+// measureMemory measures the memory per connection and per key, each on a fresh server.
 func measureMemory(ctx context.Context, r *benchRun, t *table, s subject) error {
 	err := r.withServers(ctx, s.deployment, func(on *server) error { return measureConnectionMemory(ctx, r, t, s.name, on) })
 	if err != nil {
@@ -34,7 +34,7 @@ func measureMemory(ctx context.Context, r *benchRun, t *table, s subject) error 
 	return r.withServers(ctx, s.deployment, func(on *server) error { return measureKeyMemory(ctx, r, t, s, on) })
 }
 
-// measureConnectionMemory opens connections that send one PING each.
+// measureConnectionMemory measures the memory per connection, after one PING on each.
 func measureConnectionMemory(ctx context.Context, r *benchRun, t *table, name string, s *server) error {
 	const many = 5000
 	before, _, err := s.nodes[0].residentBytes()
@@ -62,7 +62,8 @@ func measureConnectionMemory(ctx context.Context, r *benchRun, t *table, name st
 	return err
 }
 
-// measureKeyMemory fills a server step by step, and restarts one that persists with all keys.
+// measureKeyMemory measures the memory per key at each size in r.fills. If the server is persistent, it also times
+// a restart with all keys.
 func measureKeyMemory(ctx context.Context, r *benchRun, t *table, s subject, on *server) error {
 	p := on.nodes[0]
 	before, _, err := p.residentBytes()
@@ -87,7 +88,7 @@ func measureKeyMemory(ctx context.Context, r *benchRun, t *table, s subject, on 
 		t.add("bytes per key, "+formatNumber(float64(n))+" keys", s.name, (now-before)/float64(n))
 		t.add("peak bytes per key, "+formatNumber(float64(n))+" keys", s.name, (peak-before)/float64(n))
 		if !s.persists {
-			return nil // the larger fill takes long, and is for the restart
+			return nil // skip the larger fill, which is slow and only needed for the restart
 		}
 	}
 	n := r.fills[len(r.fills)-1]

@@ -11,15 +11,15 @@ import (
 	"github.com/stint-dev/stint/bench/internal/load"
 )
 
-// mixEntry is one of several kinds of requests that a server gets at the same time.
+// mixEntry is one kind of request in a mixed load. All entries run concurrently.
 type mixEntry struct {
 	conns, pipeline int
 	keys            int64
 	command         string
 }
 
-// runMixedLoad sends a mix until ctx ends, with connections that are opened anew every
-// few seconds, and returns the number of errors. It logs the first of them.
+// runMixedLoad sends a mixed load until ctx ends, reconnecting every few seconds. It returns the number of errors,
+// and logs the first 20.
 func runMixedLoad(ctx context.Context, addr string, mix []mixEntry) int64 {
 	var all sync.WaitGroup
 	var failed atomic.Int64

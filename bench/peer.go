@@ -11,16 +11,17 @@ import (
 
 // peer is the Redis or Valkey that stint is compared with.
 type peer struct {
-	server, benchmark string // programs
+	server, benchmark string // paths of the executables
 	name, version     string
 	increx            bool
 }
 
-// findPeer locates a server, and a benchmark tool beside it or else on PATH.
+// findPeer locates the server's executable. It looks for the benchmark tool in the same directory, and then on
+// PATH.
 func findPeer(server string) (peer, error) {
 	path, err := exec.LookPath(server)
 	if err == nil {
-		path, err = filepath.Abs(path) // it runs in another directory
+		path, err = filepath.Abs(path) // the server runs in another working directory
 	}
 	if err != nil {
 		return peer{}, fmt.Errorf("%w: install Redis or Valkey and name its server with -peer PATH, or compare with a commit with -ref", err)
@@ -38,7 +39,7 @@ func findPeer(server string) (peer, error) {
 	return peer{}, fmt.Errorf("neither %s nor %s is in %s or on PATH: install one (Debian, Ubuntu: redis-tools)", own, other, dir)
 }
 
-// detectVersion starts the server once to learn what it is.
+// detectVersion starts the server once, to learn its name and version and whether it supports INCREX.
 func (p *peer) detectVersion(ctx context.Context, r *benchRun) error {
 	return r.withServers(ctx, p.newDeployment("", 1), func(s *server) error {
 		info, err := s.nodes[0].fetchInfo()
@@ -59,7 +60,8 @@ func (p *peer) detectVersion(ctx context.Context, r *benchRun) error {
 	})
 }
 
-// rdbDeployment is a single server that writes an RDB file when it shuts down. Of its formats, that loads fastest.
+// rdbDeployment returns a single server that writes an RDB file at shutdown. RDB is the format that Redis loads
+// fastest.
 func (p peer) rdbDeployment() deployment {
 	s := p.newDeployment("", 1)
 	args := s.args
@@ -68,20 +70,22 @@ func (p peer) rdbDeployment() deployment {
 	return s
 }
 
-// newDeployment is a primary with nodes-1 replicas. Without an fsync policy it persists nothing.
+// newDeployment returns a primary with nodes-1 replicas. fsync is the appendfsync policy; if it is empty, nothing
+// is persisted.
 func (p peer) newDeployment(fsync string, nodes int) deployment {
 	return deployment{nodes: nodes, args: func(i int, addrs []string) []string {
 		host, port, _ := strings.Cut(addrs[i], ":")
 		args := []string{p.server, "--bind", host, "--port", port, "--save", ""}
 		if fsync != "" {
-			// A rewrite would hit some rounds only, in a child whose CPU time is not counted.
+			// Disable AOF rewrites. They would affect only some rounds, and run in a child process whose CPU time
+			// is not counted.
 			args = append(args, "--appendonly", "yes", "--appendfsync", fsync, "--auto-aof-rewrite-percentage", "0")
 		}
 		if i > 0 {
 			host, port, _ = strings.Cut(addrs[0], ":")
 			args = append(args, "--replicaof", host, port)
 		} else if nodes > 1 {
-			args = append(args, "--repl-diskless-sync", "no") // which would wait 5 s for more replicas
+			args = append(args, "--repl-diskless-sync", "no") // a diskless sync would wait 5 s for more replicas
 		}
 		return args
 	}}

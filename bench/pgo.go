@@ -17,7 +17,7 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// pgoFile is the profile by which Go compiles a release.
+// pgoFile is the CPU profile used for profile-guided optimization of release builds.
 const pgoFile = "cmd/stint/default.pgo"
 
 // pgoPaths are the hot paths that the profile must have samples in.
@@ -30,9 +30,8 @@ var pgoPaths = slices.Concat(serialStages, []string{
 	module + "cluster.(*Group).forwardToLeader",
 })
 
-// typicalMix is what a server mostly does: single commands, pipelines, the checks of the packages, and a little
-// of each other kind of limiter. The first two are what redis-benchmark sends for
-// the published results.
+// typicalMix models a typical workload: single commands, pipelines, the client packages' checks, and a few requests
+// for other kinds of limiter. The first two entries match the redis-benchmark load of the published results.
 var typicalMix = []mixEntry{
 	{conns, 1, manyKeys, throttle.command},
 	{conns, 16, manyKeys, throttle.command},
@@ -49,7 +48,8 @@ var typicalMix = []mixEntry{
 	{2, 4, 100_000, "WINDOW f:# 100 10s 1"},
 }
 
-// leaderMix and followerMix are the load of a cluster. Most clients know the leader, and the others are forwarded to it.
+// leaderMix and followerMix are the load on a cluster. Most clients connect to the leader; a follower forwards the
+// requests of the rest.
 var (
 	leaderMix = []mixEntry{
 		{conns, 1, manyKeys, throttle.command},
@@ -90,8 +90,8 @@ func writePGO(ctx context.Context, args []string) error {
 	}
 	r := pgoRun{p, dir}
 	var parts []*profile.Profile
-	// Go inlines the calls that make up most of the samples. So the usual load gets most of the time, or the
-	// others would push THROTTLE's calls out.
+	// PGO inlines the calls that account for most samples. The typical workload therefore gets most of the time, so
+	// that the other phases do not displace THROTTLE's calls.
 	for _, phase := range []struct {
 		name    string
 		percent time.Duration
@@ -122,7 +122,7 @@ func writePGO(ctx context.Context, args []string) error {
 	return os.WriteFile(*file, data.Bytes(), 0o644)
 }
 
-// profileSingleNode records the usual load and HTTP checks.
+// profileSingleNode profiles one node under typicalMix and HTTP checks.
 func (r pgoRun) profileSingleNode(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
 	rules := filepath.Join(r.dir, "rules.yaml")
 	if err := os.WriteFile(rules, []byte(httpRules), 0o600); err != nil {
@@ -134,12 +134,12 @@ func (r pgoRun) profileSingleNode(ctx context.Context, d time.Duration) ([]*prof
 	}
 	defer s.kill()
 	return profileUnderLoad(ctx, d, s.nodes, newMixedLoad(s.nodes[0], typicalMix), func(context.Context) error {
-		_, err := sendHTTPLoad(ctx, s.nodes[0].flagValue("--http-addr"), d/4, true) // most of the profile stays with the Redis protocol
+		_, err := sendHTTPLoad(ctx, s.nodes[0].flagValue("--http-addr"), d/4, true) // only d/4, so that the Redis protocol dominates the profile
 		return err
 	})
 }
 
-// profileSlidingLogs records the ways to keep a sliding log in a sorted set, at both sizes of the benchmark.
+// profileSlidingLogs profiles each variant in slidingLogs, on a small and a large sorted set.
 func (r pgoRun) profileSlidingLogs(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
 	s, err := startServers(ctx, r.dir, r.newDeployment("interval", 1).withPprof())
 	if err != nil {
@@ -150,7 +150,7 @@ func (r pgoRun) profileSlidingLogs(ctx context.Context, d time.Duration) ([]*pro
 	for i, way := range slidingLogs {
 		for _, members := range []int{smallSet, largeSet} {
 			loads = append(loads, func(context.Context) error {
-				_, err := measureSortedSetCPU(s, way.commands, members+i, d) // the size names the key
+				_, err := measureSortedSetCPU(s, way.commands, members+i, d) // the key is derived from the size, so +i gives each variant its own key
 				return err
 			})
 		}
@@ -158,7 +158,7 @@ func (r pgoRun) profileSlidingLogs(ctx context.Context, d time.Duration) ([]*pro
 	return profileUnderLoad(ctx, d, s.nodes, loads...)
 }
 
-// profileCluster records a leader and a follower that has clients too.
+// profileCluster profiles a leader and a follower, both under client load.
 func (r pgoRun) profileCluster(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
 	s, err := startServers(ctx, r.dir, r.newDeployment("strict", 3).withPprof())
 	if err != nil {
@@ -168,7 +168,7 @@ func (r pgoRun) profileCluster(ctx context.Context, d time.Duration) ([]*profile
 	return profileUnderLoad(ctx, d, s.nodes[:2], newMixedLoad(s.nodes[0], leaderMix), newMixedLoad(s.nodes[1], followerMix))
 }
 
-// newMixedLoad is a load for profileUnderLoad.
+// newMixedLoad wraps runMixedLoad as a load function for profileUnderLoad.
 func newMixedLoad(to *process, mix []mixEntry) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if n := runMixedLoad(ctx, to.addr, mix); n > 0 {
@@ -178,7 +178,8 @@ func newMixedLoad(to *process, mix []mixEntry) func(context.Context) error {
 	}
 }
 
-// profileUnderLoad records the profiles of some nodes while loads run. Their context ends with the profiles.
+// profileUnderLoad records a CPU profile of each node while the loads run. The loads' context is cancelled when
+// profiling ends.
 func profileUnderLoad(ctx context.Context, d time.Duration, nodes []*process, loads ...func(context.Context) error) ([]*profile.Profile, error) {
 	loaded, stop := context.WithCancel(ctx)
 	var loading, profiling sync.WaitGroup
@@ -196,7 +197,7 @@ func profileUnderLoad(ctx context.Context, d time.Duration, nodes []*process, lo
 	return profiles, errors.Join(slices.Concat(profileErrors, loadErrors)...)
 }
 
-// withHTTP is a single node with a port for HTTP. It has no use for its Raft address, so it takes that one.
+// withHTTP returns a copy of the single-node deployment s that serves HTTP on its otherwise unused Raft address.
 func (s deployment) withHTTP() deployment {
 	plain := s.args
 	s.args = func(i int, addrs []string) []string { return append(plain(i, addrs), "--http-addr", addrs[1]) }

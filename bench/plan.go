@@ -7,7 +7,7 @@ import (
 
 const (
 	manyKeys = 100_000
-	fewKeys  = 10_000 // where creating more would take longer than measuring
+	fewKeys  = 10_000 // for tables where creating manyKeys would take longer than the measurement
 )
 
 // Subjects that the charts and other tables refer to.
@@ -19,15 +19,15 @@ const (
 	floorName     = "floor"
 )
 
-// subject is a server under one kind of request.
+// subject is a benchmark case: a deployment and the request to send to it.
 type subject struct {
 	name string
 	deployment
 	request
-	versus string // the subject whose CPU time is divided by this one's
+	versus string // name of the subject to compare with; its CPU time is the ratio's numerator
 }
 
-// tablePlan is a table and the steps of each of its rounds.
+// tablePlan is a result table and the steps that fill it. Every step runs once per round.
 type tablePlan struct {
 	*table
 	rounds int
@@ -36,17 +36,18 @@ type tablePlan struct {
 
 type step struct {
 	name     string
-	optional bool // an error is noted, and the run goes on
+	optional bool // if set, an error is noted in the table and the run continues
 	measure  func(context.Context) error
 }
 
-// planPeerComparison plans the published tables, and those that only -only asks for.
+// planPeerComparison plans the published tables, and the extra tables that must be requested with -only.
 func (r *benchRun) planPeerComparison(p program) []tablePlan {
 	r.ratioLabel = "stint ÷ " + r.peer.name
 	return append(r.planPublished(p), r.planExtras(p)...)
 }
 
-// planPublished plans the tables of publishedNames. Those that install packages come last, since their time varies most.
+// planPublished plans the tables of publishedNames. Tables that install packages come last, since their time varies
+// most.
 func (r *benchRun) planPublished(p program) []tablePlan {
 	return []tablePlan{
 		r.planResults(p),
@@ -66,7 +67,7 @@ func (r *benchRun) planPublished(p program) []tablePlan {
 func (r *benchRun) planExtras(p program) []tablePlan {
 	stint := p.newDeployment("none", 1)
 	redis := r.peer.newDeployment("", 1)
-	shards := shardRun{r, p, max(r.fills[0], 200_000)} // fewer keys move too fast to be watched
+	shards := shardRun{r, p, max(r.fills[0], 200_000)} // with fewer keys, a rebalance ends too quickly to measure
 	pairs := func(list []requestPair) (subjects []subject) {
 		for _, q := range list {
 			subjects = append(subjects, subject{name: q.name + ", stint", deployment: stint, request: q.stint})
@@ -98,7 +99,7 @@ func (r *benchRun) planExtras(p program) []tablePlan {
 	}
 }
 
-// planResults compares THROTTLE with the peer's counter and limiters, without persistence.
+// planResults plans the table that compares THROTTLE with the peer's counter and limiters, without persistence.
 func (r *benchRun) planResults(p program) tablePlan {
 	redis := r.peer.newDeployment("", 1)
 	subjects := []subject{
@@ -110,7 +111,8 @@ func (r *benchRun) planResults(p program) tablePlan {
 	return r.planRequestTable("results", 15, manyKeys, r.duration, pipelinedShapes(1, 16), subjects)
 }
 
-// peerLimiterSubjects are the peer's ways to enforce a limit.
+// peerLimiterSubjects returns a subject for each way to enforce a limit in Redis or Valkey: INCREX if supported,
+// and a Lua token bucket.
 func (r *benchRun) peerLimiterSubjects(label string, s deployment, versus string) (list []subject) {
 	if r.peer.increx {
 		list = append(list, subject{name: r.peer.name + label + " INCREX", deployment: s, request: increx, versus: versus})
@@ -118,16 +120,17 @@ func (r *benchRun) peerLimiterSubjects(label string, s deployment, versus string
 	return append(list, subject{name: r.peer.name + label + " Lua bucket", deployment: s, request: luaBucket, versus: versus})
 }
 
-// replicatedLimiterSubjects are peerLimiterSubjects on a primary with two replicas.
+// replicatedLimiterSubjects is like peerLimiterSubjects, for a primary with two replicas.
 func (r *benchRun) replicatedLimiterSubjects() []subject {
 	list := r.peerLimiterSubjects("", r.peer.newDeployment("always", 3), stintThrottle)
 	for i, s := range list {
-		list[i].request = s.forBuiltInGenerator("WAIT 1 0") // without a time-out, a reply means that a replica has the writes
+		list[i].request = s.forBuiltInGenerator("WAIT 1 0") // WAIT without a timeout replies only once a replica has the writes
 	}
 	return list
 }
 
-// planDurability pairs each persistent mode of a single node with the peer's closest one.
+// planDurability plans the table that compares each persistent mode of a single node with the closest appendfsync
+// policy of Redis or Valkey.
 func (r *benchRun) planDurability(p program) tablePlan {
 	subjects := slices.Concat(
 		[]subject{{name: stintDefault, deployment: p.newDeployment("interval", 1), request: throttle}},
@@ -138,7 +141,7 @@ func (r *benchRun) planDurability(p program) tablePlan {
 	return r.planRequestTable("durability", 5, manyKeys, 3*r.duration, pipelinedShapes(1, 16), subjects)
 }
 
-// planCluster compares three nodes with a primary that has two replicas.
+// planCluster plans the table that compares three stint nodes with a Redis or Valkey primary that has two replicas.
 func (r *benchRun) planCluster(p program) tablePlan {
 	nodes := p.newDeployment("strict", 3)
 	subjects := []subject{
@@ -149,17 +152,17 @@ func (r *benchRun) planCluster(p program) tablePlan {
 	return r.planRequestTable("cluster", 5, fewKeys, 3*r.duration, shapes, append(subjects, r.replicatedLimiterSubjects()...))
 }
 
-// measurement adds one round of a subject to a table.
+// measurement measures a subject for one round, and adds the results to a table.
 type measurement func(context.Context, *benchRun, *table, subject) error
 
-// planWorstCaseTable is a part in which the worst round matters.
+// planWorstCaseTable is like planStepPerSubject, but each cell shows the median and the maximum of the rounds.
 func (r *benchRun) planWorstCaseTable(name string, rounds int, measure measurement, subjects ...subject) tablePlan {
 	p := r.planStepPerSubject(name, rounds, measure, subjects...)
 	p.format = series.formatMedianAndMax
 	return p
 }
 
-// planStepPerSubject is a part with a step for each subject.
+// planStepPerSubject plans a table that calls measure for each selected subject.
 func (r *benchRun) planStepPerSubject(name string, rounds int, measure measurement, subjects ...subject) tablePlan {
 	p := tablePlan{table: r.report.getOrAddTable(name), rounds: rounds}
 	for _, s := range subjects {
@@ -173,7 +176,7 @@ func (r *benchRun) planStepPerSubject(name string, rounds int, measure measureme
 // planCommitComparison plans a comparison of two commits, which needs no Redis.
 func (r *benchRun) planCommitComparison(old, p program) []tablePlan {
 	old.optional = true
-	if old.name == p.name { // to see the noise
+	if old.name == p.name { // comparing a commit with itself shows the measurement noise
 		old.name += " again"
 	}
 	r.ratioLabel = p.name + " ÷ " + old.name

@@ -15,8 +15,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// process is a server that this program started. It ends with the context that
-// it was started by, if not before.
+// process is a server that this program started. It is killed when the context that started it is cancelled.
 type process struct {
 	addr  string
 	dir   string
@@ -25,7 +24,7 @@ type process struct {
 	ended chan struct{}
 }
 
-// startProcess runs a server in a folder and waits until it answers at addr.
+// startProcess starts a server in dir, and waits until it replies to PING at addr.
 func startProcess(ctx context.Context, dir, addr string, args []string) (*process, error) {
 	return startAndAwaitReady(ctx, dir, addr, args, func(p *process) error {
 		_, err := p.sendCommand("PING")
@@ -33,21 +32,21 @@ func startProcess(ctx context.Context, dir, addr string, args []string) (*proces
 	})
 }
 
-// startAndAwaitReady runs a server in a folder and waits until ready returns nil.
+// startAndAwaitReady starts a server in dir, and waits until ready returns nil.
 func startAndAwaitReady(ctx context.Context, dir, addr string, args []string, ready func(*process) error) (*process, error) {
 	output := filepath.Join(dir, "output.log")
 	log, err := os.Create(output)
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close() // the server has its own
+	defer log.Close() // the child process has its own descriptor
 	p := &process{addr: addr, dir: dir, args: args, cmd: exec.CommandContext(ctx, args[0], args[1:]...), ended: make(chan struct{})}
 	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr = dir, log, log
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}
 	go func() {
-		_ = p.cmd.Wait() // its output says why it ended
+		_ = p.cmd.Wait() // output.log shows why the server exited
 		close(p.ended)
 	}()
 	for deadline := time.Now().Add(time.Minute); ; {
@@ -70,7 +69,7 @@ func startAndAwaitReady(ctx context.Context, dir, addr string, args []string, re
 	}
 }
 
-// signalAndWait sends a signal that ends the server, and waits until it is gone.
+// signalAndWait sends a signal to the server, and waits for it to exit.
 func (p *process) signalAndWait(signal os.Signal) {
 	_ = p.cmd.Process.Signal(signal)
 	<-p.ended
@@ -80,15 +79,15 @@ func (p *process) dial() (redis.Conn, error) {
 	return redis.Dial("tcp", p.addr, redis.DialConnectTimeout(time.Second), redis.DialReadTimeout(30*time.Second))
 }
 
-// loadScriptsAndPolicies loads the scripts and policies.
 func (p *process) loadScriptsAndPolicies() {
 	for _, command := range setupCommands() {
-		// Redis has no policies and an old commit no scripts. A load that needs them fails.
+		// Ignore errors: Redis has no policies, and old commits have no scripts. A load that needs them fails
+		// later.
 		_, _ = p.sendCommand(command[0].(string), command[1:]...)
 	}
 }
 
-// sendCommand sends one command on a connection of its own.
+// sendCommand sends one command on a new connection, and returns the reply.
 func (p *process) sendCommand(command string, args ...any) (any, error) {
 	conn, err := p.dial()
 	if err != nil {
@@ -98,7 +97,7 @@ func (p *process) sendCommand(command string, args ...any) (any, error) {
 	return conn.Do(command, args...)
 }
 
-// residentBytes is the resident set in bytes: now, and at its largest.
+// residentBytes returns the current and the peak resident set size of the process.
 func (p *process) residentBytes() (now, peak float64, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	if err != nil {
@@ -107,16 +106,16 @@ func (p *process) residentBytes() (now, peak float64, err error) {
 	return 1024 * numericField(string(text), "VmRSS"), 1024 * numericField(string(text), "VmHWM"), nil
 }
 
-// fetchInfo is the reply to INFO ALL.
+// fetchInfo returns the reply to INFO ALL.
 func (p *process) fetchInfo() (string, error) { return redis.String(p.sendCommand("INFO", "ALL")) }
 
-// numericField is textField as a number, 0 if it is none.
+// numericField parses the result of textField as a number. It returns 0 if the field is missing or not numeric.
 func numericField(text, name string) float64 {
 	v, _ := strconv.ParseFloat(strings.TrimSuffix(textField(text, name), " kB"), 64)
 	return v
 }
 
-// textField is the value of the first line "name: value", "" if there is none.
+// textField returns the value of the first "name: value" line in text, or "" if there is none.
 func textField(text, name string) string {
 	for line := range strings.Lines(text) {
 		if k, v, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(k) == name {
@@ -126,7 +125,7 @@ func textField(text, name string) string {
 	return ""
 }
 
-// freeAddresses are addresses of this machine at which nobody listens now.
+// freeAddresses returns n loopback addresses whose ports are currently unused.
 func freeAddresses(n int) ([]string, error) {
 	var list []string
 	for range n {
@@ -134,7 +133,7 @@ func freeAddresses(n int) ([]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("find a port: %w", err)
 		}
-		defer l.Close() // at the end, so that all are different
+		defer l.Close() // keep all listeners open until the return, so that the ports are distinct
 		list = append(list, l.Addr().String())
 	}
 	return list, nil

@@ -15,35 +15,37 @@ import (
 const publishedDir, pageName = "docs", "benchmarks.md"
 
 var (
-	// publishedNames each have a marked part of the page, as has "setup".
+	// publishedNames lists the tables of the published page. The page has a marked section for each, and one for
+	// "setup".
 	publishedNames = []string{"results", "durability", "cluster", ceilingTable, "cloud", "failover", "memory", checkCostTable, "gateways", "middleware"}
-	// extraNames are printed on request.
+	// extraNames lists the tables that must be requested with -only. They are printed but not published.
 	extraNames = []string{"commands", "limiters", "zset", loopsTable, "flood", "denials", snapshotTable, "shards", "limitall", "move", historyTable,
 		"receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "clients"}
-	// commitNames exist only with -ref.
+	// commitNames lists the tables that exist only with -ref.
 	commitNames = []string{"start", "engine", instructionsTable}
 )
 
 // commandsDir has a file with the command lines of each published table.
 const commandsDir = "bench/commands"
 
-// notMeasured begins the part of a table whose measurement has failed, or has not finished.
+// notMeasured is published in place of a table whose measurement failed or did not finish.
 const notMeasured = "Not measured."
 
 // report is the result of a run.
 type report struct {
 	setup          string // hardware and versions, in Markdown
-	title, caption string // of the chart
+	title, caption string // text for the results chart
 	tables         []*table
-	only           []string // the parts that were measured; nil: all
+	only           []string // names of the selected tables; nil means all
 }
 
-// includesTable reports whether a part of the page belongs to the run.
+// includesTable reports whether this run updates the named section of the page.
 func (r *report) includesTable(name string) bool {
 	return r.only == nil || slices.Contains(r.only, name)
 }
 
-// canUpdatePublishedPage reports whether the run may write to the published page, whose other tables are of one commit and machine.
+// canUpdatePublishedPage reports whether the run may write to the published page. A partial run must match the
+// commit and machine of the page's other tables.
 func (r *report) canUpdatePublishedPage() bool {
 	page, _ := os.ReadFile(filepath.Join(publishedDir, pageName))
 	_, undated, _ := strings.Cut(r.setup, "\n")
@@ -62,7 +64,7 @@ func (r *report) getOrAddTable(name string) *table {
 	return t
 }
 
-// renderText is the report for a terminal.
+// renderText formats the report for a terminal.
 func (r *report) renderText() string {
 	text := r.setup + "\nCells are the median of the rounds (quartiles). Ratios are taken round by round.\n"
 	for _, t := range r.tables {
@@ -77,7 +79,7 @@ func (r *report) renderText() string {
 	return text
 }
 
-// renderPage is the published page with its marked parts replaced.
+// renderPage returns the published page, with this run's results in its marked sections.
 func (r *report) renderPage() (string, error) {
 	path := filepath.Join(publishedDir, pageName)
 	old, err := os.ReadFile(path)
@@ -105,7 +107,7 @@ func (r *report) renderPage() (string, error) {
 	return page, nil
 }
 
-// replaceMarkedSection replaces a marked part of the published page.
+// replaceMarkedSection replaces the text between the named section's begin and end markers.
 func replaceMarkedSection(page, name, text string) (string, error) {
 	begin, end := "<!-- make bench: "+name+" -->", "<!-- end: "+name+" -->"
 	head, rest, _ := strings.Cut(page, begin)
@@ -116,7 +118,7 @@ func replaceMarkedSection(page, name, text string) (string, error) {
 	return head + begin + "\n\n" + text + "\n" + end + tail, nil
 }
 
-// publish writes the page, and the charts and command lines of the measured tables, to dir.
+// publish writes the page to dir. It also writes the charts and command lines of the measured tables.
 func (r *report) publish(dir string) error {
 	page, err := r.renderPage()
 	if err != nil {
@@ -142,7 +144,7 @@ func (r *report) publish(dir string) error {
 			files[filepath.Join(commands, name+".txt")] = strings.Join(lines, "\n") + "\n"
 		}
 	}
-	// All are written before one is replaced, so a full disk damages none.
+	// Write all temporary files before renaming any, so that a full disk leaves the old files intact.
 	for path, text := range files {
 		defer os.Remove(path + ".new")
 		if err := os.WriteFile(path+".new", []byte(text), 0o644); err != nil {
@@ -157,7 +159,7 @@ func (r *report) publish(dir string) error {
 	return nil
 }
 
-// recordEnvironment records what the numbers depend on.
+// recordEnvironment records the date, hardware, versions and load parameters in the report.
 func (r *benchRun) recordEnvironment() {
 	cpu, _ := os.ReadFile("/proc/cpuinfo")
 	memory, _ := os.ReadFile("/proc/meminfo")
@@ -184,7 +186,7 @@ func (r *benchRun) recordEnvironment() {
 	r.report.setup = setup + fmt.Sprintf("\n- Load: %d connections over loopback, about %v per measurement, unless a section says otherwise\n", conns, r.duration)
 }
 
-// commandOutput is what a program prints, "" if it cannot be run.
+// commandOutput returns a command's trimmed standard output, or "" if the command cannot be run.
 func commandOutput(name string, args ...string) string {
 	text, _ := exec.Command(name, args...).Output()
 	return strings.TrimSpace(string(text))

@@ -12,24 +12,26 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// request is what a load sends.
+// request describes the command that a load sends, and how to verify the results.
 type request struct {
 	command    string // as in load.Config
 	trailer    string // as in load.Config
 	prepare    string // sent once for each key before instructions are counted
-	wantDenied bool   // every measured request must be refused; otherwise none may be
+	wantDenied bool   // if set, every measured request must be denied; otherwise none may be
 	denial     int    // as in load.Config
 
-	// decisions, if not 0, is how many INFO must count for each request. A reply by a failure mode is not among them.
+	// decisions, if not 0, is the number of decisions that INFO must count per request. Replies from a failure mode
+	// do not count as decisions.
 	decisions int64
 
-	// counter is the INFO field that rises by one for each allowed request. A request
-	// that has one is sent by redis-benchmark, which does not look into replies. The
-	// others are sent by package load, which does.
+	// counter names the INFO field that increases by one per allowed request. If counter is set, the request is
+	// sent by redis-benchmark, which does not inspect replies. Otherwise it is sent by package load, which checks
+	// each reply.
 	counter string
 }
 
-// forBuiltInGenerator is the same request, sent by package load.
+// forBuiltInGenerator returns a request with the same command that is sent by package load instead of
+// redis-benchmark.
 func (q request) forBuiltInGenerator(trailer string) request {
 	return request{command: q.command, trailer: trailer}
 }
@@ -43,13 +45,14 @@ var limiters embed.FS
 //go:embed buckets.lua
 var bucketsScript string
 
-// bucket and buckets are the beginnings of commands that run the scripts.
+// bucket and buckets are the EVALSHA prefixes for the two scripts.
 var (
 	bucket  = fmt.Sprintf("EVALSHA %x ", sha1.Sum([]byte(bucketScript)))
 	buckets = fmt.Sprintf("EVALSHA %x ", sha1.Sum([]byte(bucketsScript)))
 )
 
-// largeBucketArgs is capacity, units, period in µs and cost of a bucket that never refuses.
+// largeBucketArgs holds the script arguments for a bucket that never denies: capacity, refill units, period in µs,
+// and cost.
 const largeBucketArgs = " 1000000 1 3600000000 1"
 
 // No limit here is reached and no key expires during a run, so every request updates a key.
@@ -60,10 +63,10 @@ var (
 	luaBucket = request{command: bucket + "1 k:#" + largeBucketArgs, counter: "cmdstat_hset"}
 )
 
-// setEx leaves the key that increx does, a number with an expiry, on any version of Redis.
+// setEx creates the same kind of key as increx, a number with a TTL, but works on any version of Redis.
 var setEx = request{command: "SET k:# 1 EX 3600"}
 
-// deniedThrottle finds its bucket emptied by the warm-up.
+// deniedThrottle is denied during measurements, because the warm-up empties its bucket.
 var deniedThrottle = request{command: "THROTTLE k:# 1 1/h", wantDenied: true}
 
 // requestPair is a request to stint and its equivalent on Redis, if there is one.
@@ -76,27 +79,29 @@ func newIdenticalPair(name, command string) requestPair {
 	return requestPair{name, request{command: command}, request{command: command}}
 }
 
-// commands are stint's own, beside THROTTLE.
+// commands lists the requests of the "commands" table, which covers stint's native limiter commands.
 var commands = []requestPair{
 	{"THROTTLE denied", deniedThrottle, request{command: bucket + "1 k:# 1 1 3600000000 1", wantDenied: true}},
 	{"LIMIT", request{command: "LIMIT p1 u:#"}, luaBucket.forBuiltInGenerator("")},
 	{"LIMITALL of 3", request{command: "LIMITALL p1 u:# 1 p2 u:# 1 p3 u:# 1"}, request{command: buckets + "3 p1:# p2:# p3:#" + strings.Repeat(largeBucketArgs, 3)}},
 	{name: "WINDOW", stint: request{command: "WINDOW w:# 1000000 1h"}},
 	{name: "WINDOW LOG", stint: request{command: "WINDOW g:# 1000 1s 1 LOG"}},
-	// Its reply starts with "limited", so package load takes an allowed request for a refused one.
+	// CL.THROTTLE's reply starts with 0 if the request is allowed, which package load counts as a denial.
 	{name: "CL.THROTTLE", stint: request{command: "CL.THROTTLE c:# 1000000 1 3600", wantDenied: true}},
 }
 
-// throttleWithRate returns THROTTLE with a rate, and a cost that keeps its keys from expiring.
+// throttleWithRate returns a THROTTLE request with the given rate. Its cost is high enough to keep the keys from
+// expiring.
 func throttleWithRate(rate string) requestPair {
 	return requestPair{name: "THROTTLE " + rate, stint: request{command: "THROTTLE k:# 1000000 " + rate + " 100"}}
 }
 
-// computedRates are 100 / 60 and 1000 / 86400, as Python prints them, and the square root of 2, which is no quotient.
+// computedRates holds rates with many digits: 100/60 and 1000/86400 as Python prints them, and the irrational
+// square root of 2.
 var computedRates = []string{"1.6666666666666667", "0.011574074074074073", "1.4142135623730951"}
 
-// requestID is what the Python and Node.js packages add to a check, with a timeout of one second.
-// The ID has 22 bytes, as theirs have.
+// requestID holds the ID and TTL options that the Python and Node.js clients add to a check when their timeout is
+// one second. The ID is 22 bytes long, like the clients' IDs.
 const requestID = " ID request-id%" + receiptTTL
 
 const receiptTTL = " TTL 3000ms"
@@ -106,7 +111,8 @@ var (
 	throttleCheck = requestPair{name: "THROTTLE", stint: request{command: throttle.command, decisions: 1}}
 )
 
-// checks are what the packages send, and THROTTLE as the cheapest check. The warm-up empties the buckets of "single".
+// checks lists the requests that the client packages send, and THROTTLE as the cheapest baseline. The policy
+// "single" denies, because the warm-up empties its buckets.
 var checks = []requestPair{
 	packagesCheck,
 	{name: "CHECK denied", stint: request{command: "CHECK single u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1, wantDenied: true}},
@@ -132,8 +138,8 @@ var (
 	quotas      = slices.Concat(quotaChecks("quota", "monthly", ""), quotaChecks("quota with history", "metered", ""), plainGrants)
 )
 
-// libraries are what limiter libraries for Redis send: a script for each family of
-// them, and the commands of those that need none.
+// libraries lists the requests of Redis-based rate limit libraries: one script per family of libraries, and plain
+// commands for libraries that use no script.
 var libraries = []requestPair{
 	newIdenticalPair("bucket.lua", luaBucket.command),
 	newIdenticalPair("count.lua", evalSHAPrefix("count")+"1 60000"),
@@ -146,21 +152,21 @@ var libraries = []requestPair{
 	newIdenticalPair("MULTI of 4", "MULTI ; SET m:# 0 EX 60 NX ; INCRBY m:# 1 ; GET m:# ; PTTL m:# ; EXEC"),
 }
 
-// limiterScript is the script of that name.
+// limiterScript returns the source of the named script in the limiters directory.
 func limiterScript(name string) string {
 	text, err := limiters.ReadFile("limiters/" + name + ".lua")
 	if err != nil {
-		panic(err) // it is embedded
+		panic(err) // the scripts are embedded, so the name must be wrong
 	}
 	return string(text)
 }
 
-// evalSHAPrefix is the beginning of a command that runs the script of that name for a key.
+// evalSHAPrefix returns the EVALSHA command for the named script, up to and including the key.
 func evalSHAPrefix(name string) string {
 	return fmt.Sprintf("EVALSHA %x 1 %s:# ", sha1.Sum([]byte(limiterScript(name))), name)
 }
 
-// setupCommands are the commands after which all of the above are understood.
+// setupCommands returns the commands that load the scripts and policies needed by the requests in this file.
 func setupCommands() [][]any {
 	list := [][]any{{"SCRIPT", "LOAD", bucketScript}, {"SCRIPT", "LOAD", bucketsScript}}
 	for _, name := range []string{"count", "express", "fastify", "flexible", "gcra", "sliding"} {

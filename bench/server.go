@@ -17,27 +17,27 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// deployment is a way to run stint or its peer.
+// deployment describes how to run one or more nodes of stint, Redis or Valkey.
 type deployment struct {
 	nodes int
-	// args is the command line of node i. There are four addresses a node: first all for clients, then all for Raft,
-	// for Redis Cluster clients, and for metrics.
+	// args returns the command line of node i. addrs holds four groups of addresses, each with one address per
+	// node: clients, Raft, Redis Cluster clients, and metrics.
 	args     func(i int, addrs []string) []string
-	persists bool // it keeps its keys over a restart
+	persists bool // whether keys survive a restart
 	raft     bool
 	cloud    bool // see withCloudLatency
-	optional bool // an older commit, which may lack a flag or a command
+	optional bool // tolerate failures, because an older commit may lack a flag or a command
 
-	restore []string // a command that runs in the folder of the first node, before its start
+	restore []string // command to run in the first node's directory before that node starts
 }
 
 // program is stint, built from one commit.
 type program struct {
 	name     string
 	binary   string
-	source   string // directory
+	source   string // directory of the source tree
 	flags    []string
-	optional bool // as in side
+	optional bool // see deployment.optional
 }
 
 func (p program) newDeployment(durability string, nodes int, flags ...string) deployment {
@@ -45,7 +45,7 @@ func (p program) newDeployment(durability string, nodes int, flags ...string) de
 	return deployment{nodes: nodes, persists: durability != "none", raft: strict, optional: p.optional, args: func(i int, addrs []string) []string {
 		args := []string{p.binary, "--addr", addrs[i], "--dir", "data", "--durability", durability}
 		if strict {
-			args = append(args, "--decision-timeout", "10s") // a slow disk is no error here
+			args = append(args, "--decision-timeout", "10s") // so that a slow disk does not fail the benchmark
 		}
 		if raft := addrs[nodes : 2*nodes]; nodes > 1 {
 			args = append(args, "--node-id", "n"+strconv.Itoa(i+1), "--raft-addr", raft[i], "--join", strings.Join(raft, ","), "--bootstrap-expect", strconv.Itoa(nodes))
@@ -54,7 +54,8 @@ func (p program) newDeployment(durability string, nodes int, flags ...string) de
 	}}
 }
 
-// withDefaultDecisionTimeout is the side with stint's default --decision-timeout, which bounds a client's wait in a failover.
+// withDefaultDecisionTimeout returns a copy of s that uses stint's default --decision-timeout, which bounds a
+// client's wait during a failover.
 func (s deployment) withDefaultDecisionTimeout() deployment {
 	patient := s.args
 	s.args = func(i int, addrs []string) []string {
@@ -65,8 +66,7 @@ func (s deployment) withDefaultDecisionTimeout() deployment {
 	return s
 }
 
-// buildStint compiles stint as a release is: of a commit, or of the source as it is
-// here if ref is empty.
+// buildStint compiles stint like a release. It builds the commit ref, or the working tree if ref is empty.
 func buildStint(ctx context.Context, dir, ref string) (program, error) {
 	run := func(in, name string, args ...string) (string, error) {
 		cmd := exec.CommandContext(ctx, name, args...)
@@ -103,12 +103,12 @@ func buildStint(ctx context.Context, dir, ref string) (program, error) {
 	return p, ctx.Err()
 }
 
-// server is a running side.
+// server is a running deployment.
 type server struct {
 	deployment
 	nodes []*process // the leader first
-	addrs []string   // as in side.args
-	proxy *process   // in the cloud
+	addrs []string   // see deployment.args
+	proxy *process   // the delaying proxy; nil outside the cloud profile
 }
 
 // addr is where clients reach the leader.
@@ -119,7 +119,7 @@ func (s *server) addr() string {
 	return s.nodes[0].addr
 }
 
-// startServers starts the servers of a side, each in a new folder within dir.
+// startServers starts the nodes of s, each in a new subdirectory of dir, and loads the scripts and policies.
 func startServers(ctx context.Context, dir string, s deployment) (*server, error) {
 	r, err := startEmptyServers(ctx, dir, s)
 	if err == nil {
@@ -128,7 +128,7 @@ func startServers(ctx context.Context, dir string, s deployment) (*server, error
 	return r, err
 }
 
-// startEmptyServers is start without scripts and policies.
+// startEmptyServers is like startServers, but loads no scripts or policies.
 func startEmptyServers(ctx context.Context, dir string, s deployment) (*server, error) {
 	n := s.nodes
 	addrs, err := freeAddresses(4 * n)
@@ -164,7 +164,7 @@ func startEmptyServers(ctx context.Context, dir string, s deployment) (*server, 
 	return r, nil
 }
 
-// runInDir runs a command in a folder.
+// runInDir runs a command in dir. If the command fails, the error includes its output.
 func runInDir(ctx context.Context, dir string, args []string) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = dir
@@ -174,7 +174,7 @@ func runInDir(ctx context.Context, dir string, args []string) error {
 	return nil
 }
 
-// kill ends the servers and removes what they kept.
+// kill kills all processes of the deployment, and removes their directories.
 func (s *server) kill() {
 	for _, p := range append(slices.Clone(s.nodes), s.proxy) {
 		if p != nil {
@@ -194,7 +194,7 @@ func (s *server) isLeader(p *process) bool {
 	return strings.Count(text, "state=online") == len(s.nodes)-1
 }
 
-// awaitLeader waits until a node leads, and puts it first.
+// awaitLeader waits until there is a leader, and moves it to s.nodes[0].
 func (s *server) awaitLeader(ctx context.Context) error {
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
 		for i, p := range s.nodes {
@@ -210,8 +210,8 @@ func (s *server) awaitLeader(ctx context.Context) error {
 	return errors.New("no node became the leader within 30 seconds")
 }
 
-// readInfoAndCPU returns the leader's INFO, and the user and system CPU time of all nodes
-// in µs. INFO has it from getrusage; /proc/PID/stat counts in steps of 10 ms.
+// readInfoAndCPU returns the leader's INFO, and the total user and system CPU time of all nodes in µs. INFO's
+// times come from getrusage, which is more precise than the 10 ms ticks of /proc/PID/stat.
 func (s *server) readInfoAndCPU() (info string, cpu float64, err error) {
 	for _, p := range slices.Backward(s.nodes) {
 		if info, err = p.fetchInfo(); err != nil {
@@ -222,7 +222,7 @@ func (s *server) readInfoAndCPU() (info string, cpu float64, err error) {
 	return info, cpu, nil
 }
 
-// sleep waits, or returns ctx's error if that ends before.
+// sleep waits for d. If ctx ends first, it returns ctx's error.
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

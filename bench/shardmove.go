@@ -19,7 +19,8 @@ import (
 	"github.com/stint-dev/stint/bench/internal/load"
 )
 
-// planRebalance fills one shard, and rebalances it with a second under load.
+// planRebalance plans the "move" table, which fills one shard and then moves half of its slots to a second shard
+// under load.
 func (r *shardRun) planRebalance() tablePlan {
 	p := tablePlan{table: r.report.getOrAddTable("move"), rounds: 3}
 	column := formatNumber(float64(r.keys)) + " keys, 1 shard to 2"
@@ -72,15 +73,16 @@ func (r *shardRun) planRebalance() tablePlan {
 }
 
 const (
-	// Every watchEvery-th slot of the half that moves has a key that is watched, but only watchAhead at a time: a
-	// client for each would be a larger load than all others.
+	// One in every watchEvery moving slots gets a keyProbe. Only watchAhead probes run at a time, because all of
+	// them together would exceed the main load.
 	watchEvery = 64
 	watchAhead = 8
 )
 
-// measureMovePauses returns the pauses of keys in ms: the longest that a client waits for a reply who asks for one key every
-// millisecond, from before its slot is sealed until the target has decided on it. A percentile of all requests would
-// hide the pause, since few of them meet one. Slots move in ascending order.
+// measureMovePauses returns how long each probed key was unavailable during a rebalance, in ms. A probe requests
+// its key every millisecond, from before the slot is sealed until the target shard has replied, and the pause is
+// the probe's highest latency. A percentile over all requests would hide the pauses, because few requests hit one.
+// Slots move in ascending order.
 func measureMovePauses(ctx context.Context, set shardSet) (pauses series, err error) {
 	source := set.firstShardLeader()
 	c, err := source.dialClusterPort()
@@ -104,7 +106,7 @@ func measureMovePauses(ctx context.Context, set shardSet) (pauses series, err er
 			w := watches[started]
 			all.Go(func() { w.err = w.run(source) })
 		}
-		var answered []*keyProbe // before this reading of the map
+		var answered []*keyProbe // probes that got a reply before the slot map is read below
 		for _, w := range watches[sealed:started] {
 			if w.answered.Load() {
 				answered = append(answered, w)
@@ -139,12 +141,12 @@ func measureMovePauses(ctx context.Context, set shardSet) (pauses series, err er
 	return pauses, err
 }
 
-// keyProbe is a client of one key.
+// keyProbe is a client that repeatedly requests one key, and records the highest latency.
 type keyProbe struct {
 	slot             uint16
 	key              int64
 	answered, sealed atomic.Bool
-	inTime           bool // it had a reply before the seal
+	inTime           bool // whether the probe got a reply before its slot was sealed
 	longest          time.Duration
 	err              error
 }
@@ -170,7 +172,8 @@ func (w *keyProbe) run(on *process) error {
 	return nil
 }
 
-// readMovePauseMetrics returns from a node's metrics how many groups of slots it has paused, and for how many seconds in all.
+// readMovePauseMetrics returns the number of slot groups that the node has paused, and the total pause time in
+// seconds.
 func (p *process) readMovePauseMetrics(ctx context.Context) (groups, seconds float64, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.flagValue("--admin-addr")+"/metrics", nil)
 	if err != nil {

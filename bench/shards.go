@@ -7,11 +7,12 @@ import (
 	"time"
 )
 
-// shardRun measures what shards save and cost, for fixed work: on few cores throughput cannot grow.
+// shardRun measures the savings and overhead of sharding. It uses a fixed amount of work, because sharding cannot
+// raise throughput on a machine with few cores.
 type shardRun struct {
 	*benchRun
 	stint program
-	keys  int64 // of the largest load
+	keys  int64 // number of keys in the largest load
 }
 
 // addStep adds a row that is measured on n new shards.
@@ -23,7 +24,7 @@ func (r *shardRun) addStep(p *tablePlan, row string, n int, measure func(context
 	}
 }
 
-// addBalancedStep is plan with the slots spread evenly.
+// addBalancedStep is like addStep, but first spreads the slots evenly across the shards.
 func (r *shardRun) addBalancedStep(p *tablePlan, row string, n int, measure func(context.Context, shardSet, *slotMap) error) {
 	r.addStep(p, row, n, func(ctx context.Context, set shardSet) error {
 		if err := set.rebalance(ctx); err != nil {
@@ -42,12 +43,13 @@ const (
 	totalColumn   = "all processes, CPU s"
 	memoryColumn  = "key memory a node, MB"
 
-	// shardConns can be divided among 1, 4 and 12 nodes.
+	// shardConns is a connection count that divides evenly among 1, 4 or 12 nodes.
 	shardConns = 48
 )
 
-// planShardLoads sends one THROTTLE for each of many new keys. Routed clients send each key to its shard's leader, and the others
-// use any node. Raft's cost is per commit, so shards save the most when each has enough clients to fill its batches.
+// planShardLoads plans the "shards" table, which sends one THROTTLE for each of many new keys. Routed clients send
+// each key to its shard's leader, and other clients use any node. Raft's cost is per commit, so sharding saves the
+// most when each shard has enough clients to fill its batches.
 func (r *shardRun) planShardLoads() tablePlan {
 	p := tablePlan{table: r.report.getOrAddTable("shards"), rounds: 3}
 	const depth = 16
@@ -87,7 +89,8 @@ func (r *shardRun) planShardLoads() tablePlan {
 	return p
 }
 
-// planLimitAll sends LIMITALL of two limits to the leader that has the first.
+// planLimitAll plans the table for LIMITALL with two limits. Each request goes to the leader of the first limit's
+// shard.
 func (r *shardRun) planLimitAll() tablePlan {
 	const within, across, cpuColumn, rateColumn = "within a shard", "across two shards", "all processes, CPU µs a request", "requests a second"
 	p := tablePlan{table: r.report.getOrAddTable("limitall"), rounds: 3}

@@ -15,10 +15,10 @@ import (
 	"github.com/stint-dev/stint/bench/internal/load"
 )
 
-// shardSet is running shards of three nodes each.
+// shardSet is a set of running shards, with three nodes each.
 type shardSet []*server
 
-// newShardDeployment is a cluster of three with ports for Cluster clients and metrics.
+// newShardDeployment returns a three-node cluster with ports for Redis Cluster clients and for metrics.
 func (p program) newShardDeployment() deployment {
 	s := p.newDeployment("strict", 3)
 	plain := s.args
@@ -31,7 +31,8 @@ func (p program) newShardDeployment() deployment {
 // flagValue is the value of a flag on the process's command line.
 func (p *process) flagValue(name string) string { return p.args[slices.Index(p.args, name)+1] }
 
-// withShards runs f on n new shards, of which the first has all slots. One shard is a cluster that knows of no shards.
+// withShards starts n shards and runs f. The first shard owns all slots. If n is 1, the set is a plain, unsharded
+// cluster.
 func withShards(ctx context.Context, dir string, p program, n int, f func(shardSet) error) error {
 	var set shardSet
 	for range n {
@@ -44,7 +45,7 @@ func withShards(ctx context.Context, dir string, p program, n int, f func(shardS
 	}
 	set.firstShardLeader().loadScriptsAndPolicies()
 	for _, s := range set[1:] {
-		// A new cluster is refused until all its nodes vote.
+		// Retry, because SHARDS ADD rejects a new cluster until all its nodes are voters.
 		if err := retry(ctx, func() error {
 			_, err := set.firstShardLeader().sendCommand("SHARDS", "ADD", s.nodes[0].flagValue("--raft-addr"))
 			return err
@@ -99,14 +100,14 @@ func (set shardSet) rebalance(ctx context.Context) error {
 	return nil
 }
 
-// slotMap has the node that decides on each slot.
+// slotMap maps each hash slot to the leader that serves it.
 type slotMap [slotCount]*process
 
 func (p *process) dialClusterPort() (redis.Conn, error) {
 	return (&process{addr: p.flagValue("--cluster-addr")}).dial()
 }
 
-// readClusterSlots asks a Cluster port, as a client that routes does.
+// readClusterSlots fills m from CLUSTER SLOTS, as a Redis Cluster client does.
 func (m *slotMap) readClusterSlots(c redis.Conn, nodes []*process) error {
 	ranges, err := redis.Values(c.Do("CLUSTER", "SLOTS"))
 	if err != nil {
@@ -135,7 +136,7 @@ func (m *slotMap) readClusterSlots(c redis.Conn, nodes []*process) error {
 	return nil
 }
 
-// awaitAgreedSlotMap returns the map when all nodes agree on it.
+// awaitAgreedSlotMap waits until all nodes report the same complete slot map, and returns it.
 func (set shardSet) awaitAgreedSlotMap(ctx context.Context) (*slotMap, error) {
 	var first slotMap
 	return &first, retry(ctx, func() error {
@@ -161,8 +162,8 @@ func (set shardSet) awaitAgreedSlotMap(ctx context.Context) (*slotMap, error) {
 
 const slotCount = 16384
 
-// slotOf is the slot of a key in which # stands for a number, as in package load. It is computed as a client does, by
-// CRC-16/XMODEM; the keys have no hash tags.
+// slotOf returns the hash slot of key, after replacing # with number as package load does. It uses CRC-16/XMODEM
+// like a Redis Cluster client, but does not support hash tags.
 func slotOf(key string, number int64) (sum uint16) {
 	for _, b := range []byte(strings.ReplaceAll(key, "#", fmt.Sprintf("%012d", number))) {
 		sum ^= uint16(b) << 8
@@ -173,7 +174,8 @@ func slotOf(key string, number int64) (sum uint16) {
 	return sum % slotCount
 }
 
-// sendOncePerKey runs a command once for each key number, on the node that has it in work. The nodes share the connections.
+// sendOncePerKey sends command to each node in work, once for each of the node's key numbers. The s.conns
+// connections are divided among the nodes.
 func sendOncePerKey(ctx context.Context, command string, s loadShape, work map[*process][]int64) error {
 	var all sync.WaitGroup
 	failed := make(chan error, len(work))
@@ -193,11 +195,11 @@ func sendOncePerKey(ctx context.Context, command string, s loadShape, work map[*
 	return <-failed
 }
 
-// resourceUsage is what the processes have used.
+// resourceUsage holds the CPU time, memory and key count of a shardSet.
 type resourceUsage struct {
 	busiest, total float64 // CPU seconds
-	keyMemory      float64 // bytes, of the node with the most
-	keys           int64   // in all shards
+	keyMemory      float64 // bytes; the maximum over the nodes
+	keys           int64   // total over all shards
 }
 
 // measureResourceUsage measures f, including the time in which the followers apply its writes.
@@ -224,7 +226,7 @@ func cpuSeconds(info string) float64 {
 	return numericField(info, "used_cpu_user") + numericField(info, "used_cpu_sys")
 }
 
-// fetchInfoAfterCatchUp returns the INFO of each node, once it has as many keys as its leader.
+// fetchInfoAfterCatchUp waits until every node has as many keys as its leader, and returns each node's INFO.
 func (set shardSet) fetchInfoAfterCatchUp(ctx context.Context) (map[*process]string, error) {
 	all := map[*process]string{}
 	for _, s := range set {

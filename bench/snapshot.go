@@ -11,11 +11,13 @@ import (
 
 const (
 	snapshotTable = "snapshot"
-	// snapshotRate is in requests a second. Near saturation, the backlog would hide the stalls.
+	// snapshotRate is the load in requests per second. It is kept low, because near saturation queueing would hide
+	// the stalls.
 	snapshotRate = 3000
 )
 
-// planSnapshot measures how long requests wait while a leader takes a snapshot and deletes its oldest one.
+// planSnapshot plans the table that measures latency while a leader takes a snapshot and deletes its oldest
+// snapshot.
 func (r *benchRun) planSnapshot(p program) tablePlan {
 	return r.planStepPerSubject(snapshotTable, 7, measureSnapshot, subject{name: stintCluster, deployment: p.newDeployment("strict", 3), request: throttle})
 }
@@ -67,8 +69,8 @@ func measureSnapshot(ctx context.Context, r *benchRun, t *table, s subject) erro
 	return nil
 }
 
-// fillForSnapshots creates the keys. Then each node takes two snapshots, which leave its log too short to cause another,
-// and give each measured one a file of full size to delete.
+// fillForSnapshots creates the keys, and then has each node take two snapshots. Afterwards the log is too short to
+// trigger an automatic snapshot, and every measured snapshot has a full-size predecessor to delete.
 func (s *server) fillForSnapshots(ctx context.Context, command string, keys int64) error {
 	if _, err := load.Run(ctx, load.Config{Addr: s.addr(), Command: command, Conns: 4, Pipeline: 2000, Keys: keys}); err != nil {
 		return fmt.Errorf("create the keys: %w", err)

@@ -16,9 +16,8 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// soakMix is each kind of request. Key numbers are bounded, so that memory
-// has an end to reach; prefixes differ where one kind of limiter may not meet
-// another.
+// soakMix has an entry for each kind of request. The key ranges are bounded, so that memory use levels off. Kinds
+// of limiter that must not share a key use different prefixes.
 var soakMix = []mixEntry{
 	{16, 16, 1_000_000, "THROTTLE b:# 10 20 1"},
 	{4, 8, 1_000_000, "THROTTLE b:# 10 20 2 ATMOST"},
@@ -38,11 +37,11 @@ var soakMix = []mixEntry{
 	{1, 1, 1, "PING"},
 }
 
-// sample is what the server shows of itself at one time.
+// sample holds a server's resource use at one point in time.
 type sample struct {
-	resident, used, heap        float64 // bytes: all, tables of keys, Go objects
+	resident, used, heap        float64 // bytes of the resident set, the key tables and the Go heap
 	goroutines, files, commands float64
-	faults                      float64 // that it has counted itself
+	faults                      float64 // sum of the server's failure counters in INFO
 }
 
 func (p *process) sampleResources() (s sample, err error) {
@@ -67,8 +66,8 @@ func (p *process) sampleResources() (s sample, err error) {
 	return s, nil
 }
 
-// runSoakTest puts a server under full load for a long time and tells whether anything
-// grows that should not.
+// runSoakTest keeps a server under full load for a long time, and checks for leaks of memory, goroutines and file
+// descriptors.
 func runSoakTest(ctx context.Context, args []string) error {
 	f := flag.NewFlagSet("bench soak", flag.ContinueOnError)
 	duration := f.Duration("d", 10*time.Minute, "duration of the load")
@@ -108,7 +107,7 @@ func runSoakTest(ctx context.Context, args []string) error {
 	if err := errors.Join(ctx.Err(), err); err != nil {
 		return err
 	}
-	if err := sleep(ctx, 5*time.Second); err != nil { // for the connections to go
+	if err := sleep(ctx, 5*time.Second); err != nil { // let the connections close
 		return err
 	}
 	after, err := server.sampleResources()
@@ -118,7 +117,7 @@ func runSoakTest(ctx context.Context, args []string) error {
 	return checkSoakResults(before, after, samples, failures)
 }
 
-// collectSamples prints a sample every so often until ctx ends.
+// collectSamples takes and prints a sample at the given interval until ctx ends.
 func collectSamples(ctx context.Context, p *process, every time.Duration) ([]sample, error) {
 	fmt.Println("    time    RSS MB   used MB   heap MB  goroutines  files  commands")
 	var samples []sample
@@ -134,8 +133,8 @@ func collectSamples(ctx context.Context, p *process, every time.Duration) ([]sam
 	return samples, nil
 }
 
-// churnConnections is clients that connect, ask once and leave: having read the reply,
-// in the middle of a command, or by a reset while the reply is on its way.
+// churnConnections opens short-lived connections that send one request each. They disconnect in three ways: after
+// reading from the reply, in the middle of the command, or with a TCP reset while the reply is in flight.
 func churnConnections(ctx context.Context, addr string) (failed int64) {
 	const request = "*4\r\n$8\r\nTHROTTLE\r\n$1\r\nv\r\n$2\r\n10\r\n$2\r\n20\r\n"
 	visit := func(n int) error {
@@ -167,7 +166,7 @@ func churnConnections(ctx context.Context, addr string) (failed int64) {
 	return failed
 }
 
-// checkSoakResults prints what was found, and returns an error if something is wrong.
+// checkSoakResults prints the checks that passed, and returns the failed checks as an error.
 func checkSoakResults(before, after sample, samples []sample, failures int64) error {
 	var wrong []error
 	say := func(good bool, format string, args ...any) {
@@ -178,8 +177,8 @@ func checkSoakResults(before, after sample, samples []sample, failures int64) er
 			wrong = append(wrong, errors.New(text))
 		}
 	}
-	// Memory rises until all keys are there; by half of the time they are. From then
-	// on the least of it counts: between two garbage collections it goes up and down.
+	// Memory grows until all keys exist, which takes at most half of the run. Compare the minimums of the last two
+	// quarters, because memory use fluctuates between garbage collections.
 	for name, of := range map[string]func(sample) float64{
 		"the resident set": func(s sample) float64 { return s.resident },
 		"memory of keys":   func(s sample) float64 { return s.used },
@@ -189,7 +188,7 @@ func checkSoakResults(before, after sample, samples []sample, failures int64) er
 	}
 	say(failures == 0, "%d errors of clients", failures)
 	say(after.faults == 0, "%.0f panics, failed flushes, and connections refused or cut off by the server", after.faults)
-	// A flush may be running at one of the two times, and a connection closing.
+	// Allow some slack: a flush may be running, or a connection closing, during either sample.
 	say(after.goroutines <= before.goroutines+2, "%.0f goroutines before the load, %.0f after it", before.goroutines, after.goroutines)
 	say(after.files <= before.files+4, "%.0f files before the load, %.0f after it", before.files, after.files)
 	return errors.Join(wrong...)

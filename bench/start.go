@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// planStartup compares the start of two programs with the largest configuration.
+// planStartup plans the table that compares the startup time of two builds, with the largest configuration.
 func (r *benchRun) planStartup(p, old program) tablePlan {
 	start := tablePlan{table: r.report.getOrAddTable("start"), rounds: 3}
 	for _, each := range []program{p, old} {
@@ -24,8 +24,9 @@ func (r *benchRun) planStartup(p, old program) tablePlan {
 	return start
 }
 
-// measureStart times a default node with 9,990 policies and 1,000 rules with inline limits until its first decision:
-// in an empty directory, and then with the stored state. The CPU time includes the shutdown.
+// measureStart measures the time from starting a node to its first decision, with 9,990 policies and 1,000 rules
+// with inline limits. It measures a first start in an empty directory, and then a restart. The CPU time includes
+// the shutdown.
 func measureStart(ctx context.Context, r *benchRun, t *table, p program) error {
 	dir, err := os.MkdirTemp(r.dir, "start-")
 	if err != nil {

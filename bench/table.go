@@ -14,20 +14,20 @@ type table struct {
 	rows, columns []string
 	values        map[cell]map[int]float64 // by round
 	ratios        []ratio
-	printed       string   // the table as another program has printed it, instead of values
+	printed       string   // Markdown from an external command, used instead of values
 	notes         []string // why a row is missing
-	commands      []string // that were run
-	finished      bool     // all its rounds have succeeded
-	round         int      // the current one
+	commands      []string // command lines that produced the table
+	finished      bool     // whether all rounds succeeded
+	round         int      // index of the current round
 
-	format    func(series) string // of a measured cell; nil: median and quartiles
-	hiddenRow string              // is measured only for ratios, because another table has its figures
+	format    func(series) string // formats a cell; nil shows the median and quartiles
+	hiddenRow string              // row used for ratios but not shown, because another table has its results
 }
 
 type cell struct{ row, column string }
 
-// ratio is a cell that divides two others round by round: what slows the machine
-// for a while slows both, so this is steadier than the ratio of two medians.
+// ratio is a derived cell, at = of ÷ to, computed per round. A temporary slowdown of the machine affects both
+// operands, so this is more stable than the ratio of two medians.
 type ratio struct{ at, of, to cell }
 
 func appendUnique[T comparable](list []T, s T) []T {
@@ -47,14 +47,15 @@ func (t *table) add(row, column string, value float64) {
 	t.values[c][t.round] = value
 }
 
-// addRatioColumn makes column the ratio of two others, in all rows so far.
+// addRatioColumn adds a column that divides the column "of" by the column "to", for all existing rows.
 func (t *table) addRatioColumn(column, of, to string) {
 	for _, row := range t.rows {
 		t.ratios = appendUnique(t.ratios, ratio{cell{row, column}, cell{row, of}, cell{row, to}})
 	}
 }
 
-// noteFailure says, once for each, why something was not measured.
+// noteFailure adds a note that explains why a measurement failed. It keeps only the first error for each
+// measurement.
 func (t *table) noteFailure(what string, err error) {
 	what += ": "
 	if !slices.ContainsFunc(t.notes, func(n string) bool { return strings.HasPrefix(n, what) }) {
@@ -62,7 +63,7 @@ func (t *table) noteFailure(what string, err error) {
 	}
 }
 
-// series are the values of a cell, sorted.
+// series holds a cell's values from all rounds, sorted.
 type series []float64
 
 func (t *table) series(row, column string) series {
@@ -81,7 +82,8 @@ func (t *table) series(row, column string) series {
 
 func (s series) median() float64 { return (s[(len(s)-1)/2] + s[len(s)/2]) / 2 }
 
-// quartiles are rounded outwards to measured values: of up to four rounds, the extremes.
+// quartiles returns the lower and upper quartile, rounded outwards to measured values. For up to four rounds, these
+// are the minimum and the maximum.
 func (s series) quartiles() (low, high float64) {
 	i := (len(s) - 1) / 4
 	return s[i], s[len(s)-1-i]
@@ -122,7 +124,7 @@ func formatNumber(v float64) string {
 	return fmt.Sprintf("%.2f", v)
 }
 
-// renderMarkdown is the table in Markdown, "" if there is nothing to show.
+// renderMarkdown returns the table in Markdown, or "" if there is nothing to show.
 func (t *table) renderMarkdown() string {
 	columns := slices.Clone(t.columns)
 	for _, r := range t.ratios {
@@ -154,7 +156,7 @@ func (t *table) renderMarkdown() string {
 	return text
 }
 
-// formatMarkdownTable is a table whose columns line up in a terminal.
+// formatMarkdownTable formats a Markdown table, padded so that its columns line up in a terminal.
 func formatMarkdownTable(head []string, rows [][]string) string {
 	lines := append([][]string{head, make([]string, len(head))}, rows...)
 	width := make([]int, len(head))

@@ -18,8 +18,8 @@ const (
 	slide = "MULTI ; ZREMRANGEBYSCORE sliding:# -inf OLD ; ZADD sliding:# NOW NOW ; ZCARD sliding:# ; PEXPIRE sliding:# 3600000 ; EXEC"
 )
 
-// slidingLogs are the ways in which libraries keep a sliding log in a sorted set. NOW rises by one with each decision
-// and OLD follows it, so each removes one member and adds one.
+// slidingLogs lists the ways in which libraries keep a sliding log in a sorted set. The placeholders NOW and OLD
+// both advance by one per decision, so each decision removes one member and adds one.
 var slidingLogs = []struct{ name, commands string }{
 	{"WATCH", "WATCH sliding:# ; ZCARD sliding:# ; " + slide},
 	{"MULTI", slide},
@@ -30,8 +30,8 @@ func sortedSetColumnName(members int) string {
 	return "CPU at " + formatNumber(float64(members)) + " members, µs"
 }
 
-// planSortedSets plans the comparison of small and large sorted sets, and of two servers. They take turns, so that each ratio
-// is of two measurements in a row.
+// planSortedSets plans the comparison of two servers on small and large sorted sets. The servers alternate, so that
+// each ratio compares consecutive measurements.
 func (r *benchRun) planSortedSets(rounds int, server, other subject) tablePlan {
 	var subjects []subject
 	var ratios []ratio
@@ -52,7 +52,8 @@ func (r *benchRun) planSortedSets(rounds int, server, other subject) tablePlan {
 
 func measureSortedSets(ctx context.Context, r *benchRun, t *table, s subject) error {
 	return r.withServers(ctx, s.deployment, func(on *server) error {
-		// A cold process would make the small set look costly, and so flatter the ratio.
+		// Warm up first. A cold process would inflate the cost of the small set, and so understate the ratio large
+		// ÷ small.
 		if _, err := measureSortedSetCPU(on, s.command, smallSet-1, r.duration/4); err != nil {
 			return err
 		}
@@ -68,7 +69,8 @@ func measureSortedSets(ctx context.Context, r *benchRun, t *table, s subject) er
 	})
 }
 
-// measureSortedSetCPU returns the server's CPU time per decision, in µs. It pipelines them, or system calls would hide the growth.
+// measureSortedSetCPU returns the server's CPU time per decision, in µs. Requests are pipelined, because the cost
+// of system calls would otherwise hide the effect of the set's size.
 func measureSortedSetCPU(on *server, commands string, members int, duration time.Duration) (float64, error) {
 	c, err := on.nodes[0].dial()
 	if err != nil {
@@ -96,7 +98,7 @@ func measureSortedSetCPU(on *server, commands string, members int, duration time
 			text := strings.NewReplacer("sliding:#", key, "OLD", strconv.Itoa(now-members), "NOW", strconv.Itoa(now)).Replace(commands)
 			for command := range strings.SplitSeq(text, " ; ") {
 				name, args := splitCommand(command)
-				_ = c.Send(name, args...) // Do returns its error
+				_ = c.Send(name, args...) // the Do below reports any send error
 			}
 		}
 		if replies, err := redis.Values(c.Do("")); err != nil {

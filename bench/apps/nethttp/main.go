@@ -1,4 +1,5 @@
-// Command nethttp is the net/http application of bench/clients, which builds this file with one of the two others.
+// Command nethttp is the net/http application that bench/clients measures. It is built from this file and either
+// stint.go or redisrate.go.
 package main
 
 import (

@@ -12,7 +12,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// limitRequests is the least middleware that sends the same headers as ours. redis_rate has none.
+// limitRequests is a minimal middleware for redis_rate, which provides none. It sends the same headers as stint's
+// middleware.
 func limitRequests(next http.Handler, addr string) http.Handler {
 	limiter := redis_rate.NewLimiter(redis.NewClient(&redis.Options{Addr: addr}))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

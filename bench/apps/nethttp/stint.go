@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/client/httplimit"
 )
 
-// limitRequests takes Options.Retry from the environment variable RETRY.
+// limitRequests wraps next in stint's middleware. The environment variable RETRY sets Options.Retry.
 func limitRequests(next http.Handler, addr string) http.Handler {
 	retry, err := time.ParseDuration(cmp.Or(os.Getenv("RETRY"), "5s"))
 	if err != nil {

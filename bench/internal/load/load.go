@@ -1,14 +1,12 @@
 // Package load is a load generator for the Redis protocol that measures throughput and latency.
 //
-// By default the load is a closed loop: each connection sends a pipeline, waits for
-// all of its replies, and sends the next. This finds out how much a server can do.
-// With a Rate it is an open loop, which finds out how long independent clients wait:
-// a pause of the server counts for every request that was due during it.
+// By default the load is a closed loop, which measures maximum throughput: each connection sends a pipeline, waits
+// for all replies, and sends the next. With a Rate the load is an open loop, which measures the latency of
+// independent clients: a server pause counts against every request that was due during the pause.
 //
-// The generator shares the machine with the server that it measures, so it is
-// cheap: one thread serves all connections, commands are encoded once, and
-// replies are counted but not decoded. It is no client library: any error reply
-// ends the run.
+// The generator shares the machine with the server, so it saves CPU: one thread serves all connections, commands
+// are encoded once, and replies are counted but not decoded. It is not a client library: any error reply ends the
+// run.
 package load
 
 import (
@@ -18,15 +16,16 @@ import (
 	"time"
 )
 
-// Config describes a run. In its Command, each % becomes 12 digits that no other request of this process has.
+// Config describes a run. In Command, each # is replaced by the request's 12-digit key number, and each % by a
+// 12-digit serial number that is unique to the request within this process.
 type Config struct {
 	Addr     string // host:port
-	Command  string // words; each # becomes a key number of 12 digits, the same one within a request; a word ; begins another command of it
+	Command  string // space-separated args; " ; " separates several commands of one request
 	Conns    int
 	Pipeline int   // requests in flight on each connection
 	Keys     int64 // key numbers are 0 to Keys-1
 
-	// Numbers, if not nil, has the Keys key numbers to use instead.
+	// Numbers, if not nil, lists the key numbers to use instead of 0 to Keys-1. Its length is Keys.
 	Numbers []int64
 
 	// Trailer is a command, such as WAIT, that ends each pipeline. Its reply is
@@ -36,33 +35,33 @@ type Config struct {
 	// Denial is the first integer in the reply to a denied request, such as CHECK's status 429.
 	Denial int
 
-	// Duration is how long random keys are asked for. If it is 0, the run ends
-	// when each key was asked for once.
+	// Duration is how long to send requests for random keys. If it is 0, the run sends exactly one request per key.
 	Duration time.Duration
 
-	// Rate, if above 0, is how many pipelines are due each second, at the times of a
-	// Poisson process. Each takes a connection that is idle, or waits for one, and is timed
-	// from when it was due. Before that, each connection sends one that is not counted.
+	// Rate, if positive, selects an open loop with this many pipelines per second, scheduled by a Poisson process.
+	// A pipeline may have to wait for an idle connection, but its latency counts from its scheduled time. Each
+	// connection first sends one warm-up pipeline, which is not counted.
 	Rate float64
-	Seed uint64 // with a Rate, equal seeds give equal times and keys
+	Seed uint64 // seeds the schedule and the keys of an open loop
 
-	// During, if not nil, is an event whose effect an open loop measures. It is called when the schedule begins, and no
-	// request is due after it has returned. The run fails if it does, or if it outlasts the Duration.
+	// During, if not nil, runs concurrently with an open loop, to measure its effect on latency. The schedule
+	// begins when During is called and ends when it returns. The run fails if During returns an error or takes
+	// longer than Duration.
 	During func() error
 }
 
-// Result is what a run measured.
+// Result holds the measurements of a run.
 type Result struct {
-	Requests  int64 // that were answered
-	Refused   int64 // those in whose reply the first integer is Config.Denial
+	Requests  int64 // requests that got a reply
+	Refused   int64 // denied requests: the first integer of the reply equals Config.Denial
 	Elapsed   time.Duration
-	latencies []time.Duration // from when each pipeline was due to having its last reply
+	latencies []time.Duration // per pipeline, from its scheduled time to its last reply
 }
 
-// Rate is in requests a second.
+// Rate returns the throughput in requests per second.
 func (r *Result) Rate() float64 { return float64(r.Requests) / r.Elapsed.Seconds() }
 
-// Latency is a percentile, 0 to 100, of the round trips of whole pipelines.
+// Latency returns the given percentile (0 to 100) of the round-trip times of whole pipelines.
 func (r *Result) Latency(percentile float64) time.Duration {
 	if len(r.latencies) == 0 {
 		return 0
@@ -84,8 +83,7 @@ var (
 	errOutlast      = errors.New("the measured event has outlasted the load")
 )
 
-// Run makes a run. If ctx ends first, it returns what was measured until then,
-// and ctx's error.
+// Run generates the load that c describes. If ctx ends early, Run returns the partial result and ctx's error.
 func Run(ctx context.Context, c Config) (*Result, error) {
 	if c.Rate > 0 && (c.Duration <= 0 || c.Conns < 1) {
 		return nil, errors.New("a load with a Rate needs a Duration and a connection")

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timerEvent marks the timer among the events of connections.
+// timerEvent identifies the timer in epoll events, which otherwise carry a connection's index.
 const timerEvent = -1
 
 // schedule is a Poisson process.
@@ -28,7 +28,7 @@ func (s *schedule) advance() {
 
 // runOpenLoop sends each pipeline when it is due, or as soon after that as a connection is idle.
 func (g *generator) runOpenLoop(ctx context.Context, start time.Time) error {
-	// The time-out of epoll is in whole milliseconds, and a timerfd has no slack.
+	// Use a timerfd, which has no timer slack. The timeout of epoll has only millisecond resolution.
 	timer, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC)
 	if err != nil {
 		return fmt.Errorf("create a timer: %w", err)
@@ -66,7 +66,7 @@ func (g *generator) runOpenLoop(ctx context.Context, start time.Time) error {
 			if !next.due.Before(g.end) {
 				return nil
 			}
-			g.lastActivity = time.Now() // the server owes nothing
+			g.lastActivity = time.Now() // no request is in flight, so restart the reply timeout
 		}
 		if err := g.poll(ctx, func(c *conn, _ time.Time) error {
 			idle = append(idle, c)
@@ -77,7 +77,7 @@ func (g *generator) runOpenLoop(ctx context.Context, start time.Time) error {
 	}
 }
 
-// runOpenLoopDuringEvent is an open loop that ends with Config.During.
+// runOpenLoopDuringEvent runs an open loop until Config.During returns.
 func (g *generator) runOpenLoopDuringEvent(ctx context.Context, start time.Time) error {
 	latest := g.end
 	g.eventEnd = make(chan time.Time, 1)
@@ -95,11 +95,11 @@ func (g *generator) runOpenLoopDuringEvent(ctx context.Context, start time.Time)
 	return errors.Join(err, <-result)
 }
 
-// warmUpConnections sends a pipeline on each connection and forgets what it measured, so that the
-// schedule does not begin while the server is still accepting connections.
+// warmUpConnections sends one unmeasured pipeline on each connection, so that the schedule does not begin while the
+// server is still accepting connections.
 func (g *generator) warmUpConnections(ctx context.Context) error {
 	now := time.Now()
-	g.end = now.Add(1) // after the first pipelines, and before their replies
+	g.end = now.Add(1) // a 1 ns run sends exactly one pipeline per connection
 	err := g.runClosedLoop(ctx, now)
 	g.result = Result{}
 	return err

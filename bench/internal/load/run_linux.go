@@ -11,36 +11,35 @@ import (
 	"time"
 )
 
-// generator is one run. Its own poller lets one thread serve all connections;
-// Go's would wake a goroutine for each reply, which costs more than the server's
-// work.
+// generator holds the state of one run. It uses epoll directly, so that one thread serves all connections. Go's
+// netpoller would wake a goroutine for each reply, which costs more than the server's work.
 type generator struct {
 	Config
-	trailer      pipeline // empty if there is none
+	trailer      pipeline // Config.Trailer, encoded; empty if there is none
 	denial       string   // Config.Denial in decimal
 	epoll        int
 	conns        []*conn
-	next         int64     // key, when each is asked for once
-	end          time.Time // when keys are random
+	next         int64     // next key number, if Duration is 0
+	end          time.Time // when to stop sending, if Duration is not 0
 	random       *rand.Rand
-	lastActivity time.Time // last from the server
+	lastActivity time.Time // time of the last socket event, for the reply timeout
 	events       [128]syscall.EpollEvent
 	result       Result
 
-	eventEnd chan time.Time // when Config.During has returned
+	eventEnd chan time.Time // receives the time at which Config.During returned
 }
 
-// edgeTriggered is EPOLLET, which package syscall has as a negative number.
+// edgeTriggered is EPOLLET, which package syscall defines as a negative number.
 const edgeTriggered = 1 << 31
 
 type conn struct {
 	fd      int
 	out     *pipeline
-	unsent  []byte // of out
+	unsent  []byte // the part of out that is not written yet
 	in      []byte
-	filled  int       // bytes of in
+	filled  int       // number of valid bytes in the input buffer
 	waiting int       // replies still to come
-	due     time.Time // of its pipeline
+	due     time.Time // scheduled time of the pipeline in flight
 }
 
 func run(ctx context.Context, c Config) (*Result, error) {
@@ -49,7 +48,7 @@ func run(ctx context.Context, c Config) (*Result, error) {
 		return nil, fmt.Errorf("poll connections: %w", err)
 	}
 	if c.Rate <= 0 {
-		c.Seed = rand.Uint64() // so that loads which run side by side ask for different keys
+		c.Seed = rand.Uint64() // so that concurrent loads request different keys
 	}
 	g := &generator{Config: c, denial: strconv.Itoa(c.Denial), epoll: epoll, random: rand.New(rand.NewPCG(c.Seed, 0))}
 	if c.Trailer != "" {
@@ -96,7 +95,7 @@ func (g *generator) connect() error {
 	if err := syscall.Connect(fd, &syscall.SockaddrInet4{Port: addr.Port, Addr: [4]byte(addr.IP.To4())}); err != nil {
 		return err
 	}
-	// Edge-triggered, so that nothing has to be changed when a socket is full.
+	// Edge-triggered, so that the epoll registration need not change when the send buffer fills up.
 	event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLOUT | edgeTriggered, Fd: int32(len(g.conns) - 1)}
 	return errors.Join(
 		syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1),
@@ -105,7 +104,8 @@ func (g *generator) connect() error {
 	)
 }
 
-// runClosedLoop sends and receives until all that was to be sent is answered.
+// runClosedLoop sends each connection's next pipeline as soon as the previous one completes. It returns when the
+// last request has its reply.
 func (g *generator) runClosedLoop(ctx context.Context, start time.Time) error {
 	busy := len(g.conns)
 	again := func(c *conn, now time.Time) error {
@@ -128,7 +128,7 @@ func (g *generator) runClosedLoop(ctx context.Context, start time.Time) error {
 	return nil
 }
 
-// poll waits for events, and passes each connection whose pipeline is answered to done.
+// poll waits for events, and calls done for each connection that has received all replies to its pipeline.
 func (g *generator) poll(ctx context.Context, done func(*conn, time.Time) error) error {
 	n, err := syscall.EpollWait(g.epoll, g.events[:], 100)
 	if err != nil && err != syscall.EINTR {
@@ -145,7 +145,7 @@ func (g *generator) poll(ctx context.Context, done func(*conn, time.Time) error)
 		g.lastActivity = woken
 		c := g.conns[e.Fd]
 		if c.waiting == 0 {
-			continue // it has nothing more to send
+			continue // the connection has no request in flight
 		}
 		answered, err := g.flushAndReadReplies(c)
 		if err != nil {
@@ -166,7 +166,8 @@ func (g *generator) poll(ctx context.Context, done func(*conn, time.Time) error)
 	return nil
 }
 
-// sendNextPipeline begins the next pipeline of a connection; false if there is none.
+// sendNextPipeline starts sending the connection's next pipeline. It returns false if there is nothing left to
+// send.
 func (g *generator) sendNextPipeline(c *conn, due time.Time) (bool, error) {
 	switch {
 	case g.Duration == 0:
@@ -195,7 +196,7 @@ func (g *generator) sendNextPipeline(c *conn, due time.Time) (bool, error) {
 	return true, c.flush()
 }
 
-// flush sends what the socket takes.
+// flush writes as much of c.unsent as possible without blocking.
 func (c *conn) flush() error {
 	for len(c.unsent) > 0 {
 		n, err := syscall.Write(c.fd, c.unsent)
@@ -210,8 +211,8 @@ func (c *conn) flush() error {
 	return nil
 }
 
-// flushAndReadReplies sends and receives what is possible now; true when the pipeline is
-// answered.
+// flushAndReadReplies writes and reads without blocking. It reports whether all replies to the pipeline have
+// arrived.
 func (g *generator) flushAndReadReplies(c *conn) (bool, error) {
 	if err := c.flush(); err != nil {
 		return false, err
@@ -232,12 +233,12 @@ func (g *generator) flushAndReadReplies(c *conn) (bool, error) {
 			return err == nil, err
 		}
 		if n < len(buf) {
-			return false, nil // no more is there
+			return false, nil // a short read has drained the socket
 		}
 	}
 }
 
-// consumeReplies counts the replies that are complete and keeps the rest.
+// consumeReplies counts the complete replies in c.in, and keeps any partial reply for the next read.
 func (g *generator) consumeReplies(c *conn) error {
 	from := 0
 	for c.waiting > 0 {
@@ -262,7 +263,7 @@ func (g *generator) consumeReplies(c *conn) error {
 	c.filled = copy(c.in, c.in[from:c.filled])
 	switch {
 	case c.waiting == 0 && c.filled > 0:
-		return errInvalidReply // more than was asked for
+		return errInvalidReply // extra bytes after the last expected reply
 	case c.filled == len(c.in):
 		return errTooLong
 	}

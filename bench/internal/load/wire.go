@@ -10,14 +10,13 @@ import (
 // keyDigits is the length of a key number.
 const keyDigits = 12
 
-// pipeline is a number of equal requests. Only the digits of their keys change
-// from one send to the next.
+// pipeline holds encoded copies of one request. Only the key numbers and serial numbers change between sends.
 type pipeline struct {
 	bytes    []byte
-	size     int   // of one request
-	slots    []int // where the key numbers of a request begin
-	serials  []int // likewise, its serial numbers
-	commands int   // in a request
+	size     int   // bytes per request
+	slots    []int // offsets of the key numbers within a request
+	serials  []int // offsets of the serial numbers within a request
+	commands int   // number of commands per request
 }
 
 func encodePipeline(request string, depth int) *pipeline {
@@ -52,7 +51,7 @@ func encodePipeline(request string, depth int) *pipeline {
 // serial is the last serial number.
 var serial atomic.Int64
 
-// setKey writes a key number into request i, and the next serial number.
+// setKey writes the key number and a new serial number into request i.
 func (p *pipeline) setKey(i int, key int64) {
 	p.writeNumber(i, p.slots, key)
 	if p.serials != nil {
@@ -70,12 +69,12 @@ func (p *pipeline) writeNumber(i int, slots []int, n int64) {
 	}
 }
 
-// scanReply measures the reply to a request of so many commands at the start of b: its
-// length, 0 if it is not complete, and whether the first integer in it is denial. It does not
-// allocate.
+// scanReply scans the replies to one request, which consists of the given number of commands, at the start of b.
+// size is their total length, or 0 if they are incomplete. denied reports whether their first integer equals
+// denial. scanReply does not allocate.
 func scanReply(b []byte, commands int, denial string) (size int, denied bool, err error) {
 	integers := 0
-	for open := commands; open > 0; open-- { // values still to come: an array adds its elements
+	for open := commands; open > 0; open-- { // open counts the unread values, including array elements
 		end := bytes.IndexByte(b[size:], '\n')
 		if end < 0 {
 			return 0, false, nil
@@ -101,7 +100,7 @@ func scanReply(b []byte, commands int, denial string) (size int, denied bool, er
 			}
 			if kind == '*' {
 				open += n
-			} else if text[0] != '-' { // $-1 is a string that is not there
+			} else if text[0] != '-' { // $-1 is a null string, which has no payload
 				size += n + 2
 				if size > len(b) {
 					return 0, false, nil
@@ -114,7 +113,7 @@ func scanReply(b []byte, commands int, denial string) (size int, denied bool, er
 	return size, denied, nil
 }
 
-// parseLength reads the length of a string or an array, 0 for those that are not there.
+// parseLength parses the length of a RESP string or array. It returns 0 for a null (-1).
 func parseLength(text []byte) (n int, ok bool) {
 	if string(text) == "-1" {
 		return 0, true
@@ -128,5 +127,5 @@ func parseLength(text []byte) (n int, ok bool) {
 	return n, len(text) > 0
 }
 
-// maxReply is the longest reply that is understood, in bytes.
+// maxReply is the maximum supported size of a reply, in bytes.
 const maxReply = 64 << 10

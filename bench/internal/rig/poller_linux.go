@@ -13,7 +13,7 @@ import (
 type poller struct {
 	epoll    int
 	handlers map[int]func(events uint32) error
-	buffer   []byte // of every read
+	buffer   []byte // read buffer shared by all sockets
 }
 
 func newPoller() (*poller, error) {
@@ -31,7 +31,7 @@ func (p *poller) close() {
 	_ = unix.Close(p.epoll)
 }
 
-// watch calls handle when fd has input or room for output. The events are edge-triggered.
+// watch calls handle when fd becomes readable or writable. The events are edge-triggered.
 func (p *poller) watch(fd int, handle func(events uint32) error) error {
 	p.handlers[fd] = handle
 	return unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(fd)})
@@ -42,7 +42,7 @@ func (p *poller) closeFD(fd int) {
 	_ = unix.Close(fd)
 }
 
-// listen passes each connection that l accepts to accepted.
+// listen registers l with the poller, and calls accepted for each new connection.
 func (p *poller) listen(l *net.TCPListener, accepted func(fd int) error) error {
 	raw, err := l.SyscallConn()
 	if err != nil {
@@ -68,7 +68,7 @@ func (p *poller) listen(l *net.TCPListener, accepted func(fd int) error) error {
 	})
 }
 
-// run handles events until ctx ends, and calls after at the end of each batch of them.
+// run handles events until ctx ends. The callback after runs at the end of each batch of events.
 func (p *poller) run(ctx context.Context, after func() error) error {
 	var events [128]unix.EpollEvent
 	for ctx.Err() == nil {
@@ -96,7 +96,8 @@ type socket struct {
 	unsent []byte
 }
 
-// serve passes what arrives on s to received, in a buffer that is reused, and at last nil when the other side has closed.
+// serve registers s with the poller. It calls received with the data of each read, in a reused buffer, and with nil
+// when the peer closes the connection.
 func (p *poller) serve(s *socket, received func([]byte)) error {
 	ended := false
 	handle := func(events uint32) error {
@@ -111,7 +112,8 @@ func (p *poller) serve(s *socket, received func([]byte)) error {
 				received(nil)
 				break
 			}
-			// A short read has emptied the socket, but an end that came with the data gets no event of its own.
+			// A short read has drained the socket. Keep reading after EPOLLRDHUP, because an EOF that arrived with
+			// the data gets no further event.
 			received(p.buffer[:n])
 			if n < len(p.buffer) && events&unix.EPOLLRDHUP == 0 {
 				break
@@ -130,7 +132,8 @@ func (p *poller) closeSocket(s *socket) {
 	}
 }
 
-// flush sends what the socket takes. It discards what a broken one does not: its next read reports the end.
+// flush writes as much as possible without blocking. After a write error it discards the data, and the next read
+// reports the closed connection.
 func (s *socket) flush() {
 	if len(s.unsent) == 0 {
 		return

@@ -13,16 +13,16 @@ import (
 type proxy struct {
 	*poller
 	delay time.Duration
-	queue []packet  // by due time, since all have the same delay
-	timer int       // a timerfd, which has no slack
-	armed time.Time // for which it was last set
+	queue []packet  // ordered by due time, since all packets have the same delay
+	timer int       // a timerfd, chosen because it has no timer slack
+	armed time.Time // deadline that timer was last set to
 }
 
-// packet is what one read returned, on its way.
+// packet holds the data of one read until it is due for delivery.
 type packet struct {
 	due      time.Time
 	from, to *socket
-	data     []byte // nil: from has closed
+	data     []byte // nil means that the sender has closed its connection
 }
 
 func runProxy(ctx context.Context, roundTrip time.Duration, routes []Route) error {
@@ -50,7 +50,8 @@ func runProxy(ctx context.Context, roundTrip time.Duration, routes []Route) erro
 	return p.run(ctx, p.deliverDuePackets)
 }
 
-// connect pairs a client with a new connection to a server. If that is down, the client is closed.
+// connect pairs a client with a new connection to the server. If the server is down, it closes the client's
+// connection.
 func (p *proxy) connect(client int, to netip.AddrPort) error {
 	server, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 const (
 	allowed     = "*5\r\n:1\r\n:1000000\r\n:999999\r\n:0\r\n:3600000\r\n"
 	infoRequest = "*2\r\n$4\r\nINFO\r\n$3\r\nALL\r\n"
-	// redis-benchmark begins with CONFIG GET, which is no part of its load. It goes on whatever the reply is.
+	// redis-benchmark sends CONFIG GET before its load, so that command is not counted. Any reply to it is
+	// acceptable.
 	configRequest = "*3\r\n$6\r\nCONFIG\r\n"
 )
 
@@ -61,7 +62,7 @@ func runResponder(ctx context.Context, l *net.TCPListener) error {
 // appendInfo appends a reply to INFO, with the names that stint uses.
 func appendInfo(b []byte, replies int) []byte {
 	var used unix.Rusage
-	_ = unix.Getrusage(unix.RUSAGE_SELF, &used) // it fails only for bad arguments
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &used) // fails only for invalid arguments
 	text := fmt.Sprintf("used_cpu_user:%f\r\nused_cpu_sys:%f\r\ndecisions_allowed:%d\r\n", float64(used.Utime.Nano())/1e9, float64(used.Stime.Nano())/1e9, replies)
 	return fmt.Appendf(b, "$%d\r\n%s\r\n", len(text), text)
 }

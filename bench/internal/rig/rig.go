@@ -1,9 +1,9 @@
-// Package rig has the servers that a benchmark puts around the ones it measures: a
-// proxy that adds a network's delay, and a responder that does no work.
+// Package rig provides two helper servers for benchmarks: a proxy that adds network latency, and a responder that
+// does no work.
 //
-// Each serves all its connections on one thread with its own poller. They share the
-// machine with what is measured, and Go's poller would cost a goroutine switch for each
-// message and round a short delay up to a millisecond.
+// Each serves all its connections on one thread, using epoll directly, because it shares the machine with the
+// servers under test. Go's netpoller would cost a goroutine switch per message, and would round a short delay up to
+// a millisecond.
 package rig
 
 import (
@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Route is a port of a proxy, and the IPv4 address that it stands for.
+// Route pairs a listener of the proxy with the IPv4 address to forward to.
 type Route struct {
 	From *net.TCPListener
 	To   netip.AddrPort
@@ -26,7 +26,7 @@ func Proxy(ctx context.Context, roundTrip time.Duration, routes []Route) error {
 	return runProxy(ctx, roundTrip, routes)
 }
 
-// Respond gives each command of the Redis protocol the reply of an allowed THROTTLE, until
-// ctx ends. It does not parse: it counts the character *, so no argument may have one.
-// INFO ALL, sent alone, returns the process's CPU time and the number of commands but CONFIG.
+// Respond replies to every RESP command as if it were an allowed THROTTLE, until ctx ends. It counts "*" characters
+// instead of parsing, so arguments must not contain "*". The exception is INFO ALL, sent on its own, which returns
+// the process's CPU time and the number of commands other than CONFIG.
 func Respond(ctx context.Context, l *net.TCPListener) error { return runResponder(ctx, l) }
