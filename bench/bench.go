@@ -89,9 +89,9 @@ func parseOptions(args []string) (options, error) {
 	case standard:
 		o.out = cmp.Or(o.out, publishedDir)
 	case o.out != "" && (!whole || o.ref != ""):
-		return o, errors.New("-out needs whole tables against a peer: leave out -ref, and give -only names of tables")
+		return o, errors.New("-out cannot be combined with -ref, and -only must list published tables by name")
 	case sameFile(o.out, publishedDir):
-		return o, fmt.Errorf("only a run with no flag but -peer and -only may write to %s: choose another -out", publishedDir)
+		return o, fmt.Errorf("cannot publish to %s with flags other than -peer and -only: choose another -out directory", publishedDir)
 	}
 	return o, nil
 }
@@ -156,7 +156,7 @@ func (r *benchRun) buildAndPlan(ctx context.Context) ([]tablePlan, error) {
 	}
 	r.recordEnvironment()
 	if r.out == publishedDir && !r.report.canUpdatePublishedPage() {
-		log.Printf("%s is of another commit or machine, so these tables are only printed", pageName)
+		log.Printf("%s was measured on another commit or machine, so these tables are printed but not published", pageName)
 		r.out = ""
 	}
 	p, err := buildStint(ctx, r.dir, r.newer)

@@ -109,7 +109,7 @@ func countInstructions(ctx context.Context, on *server, j job) (float64, error) 
 		return 0, err
 	}
 	if long <= short {
-		return 0, fmt.Errorf("callgrind counted %.0f instructions for %d requests, and %.0f for %d", short, base, long, base+j.n)
+		return 0, fmt.Errorf("callgrind's instruction count did not grow with the load: %.0f for %d requests, %.0f for %d requests", short, base, long, base+j.n)
 	}
 	return (long - short) / float64(j.n), nil
 }
@@ -152,7 +152,7 @@ func (p *process) dumpInstructions(ctx context.Context) (float64, error) {
 	// Callgrind appends a number to each dump's name. Dumps are deleted after reading, so exactly one should exist.
 	paths, err := fs.Glob(os.DirFS(p.dir), callgrindOutput+".*")
 	if err != nil || len(paths) != 1 {
-		return 0, fmt.Errorf("expected one dump of callgrind in %s, found %q", p.dir, paths)
+		return 0, fmt.Errorf("expected one callgrind dump in %s, found %q", p.dir, paths)
 	}
 	path := filepath.Join(p.dir, paths[0])
 	dump, err := os.ReadFile(path)

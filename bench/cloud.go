@@ -75,7 +75,7 @@ func (r *benchRun) prepareCloud(ctx context.Context) (err error) {
 		free, _ = strconv.Atoi(fields[3])
 	}
 	if free < 1<<20 {
-		log.Printf("%s is no tmpfs with 1 GiB free, so the syncs of the cloud profile include the disk's", dir)
+		log.Printf("%s is not a tmpfs with 1 GiB free, so the simulated cloud's fsync times include real disk latency", dir)
 		dir = r.dir
 	}
 	r.cloudDir, err = os.MkdirTemp(dir, "stint-bench-")
@@ -102,9 +102,9 @@ func (r *benchRun) verifySlowSyncs(ctx context.Context) error {
 	took, unread := time.ParseDuration(string(text))
 	switch {
 	case err != nil || unread != nil:
-		return fmt.Errorf("%s (it needs strace 5.3 or later, ptrace and seccomp) ended with %v and said: %s", commandLine(args), cmd.ProcessState, text)
+		return fmt.Errorf("cannot delay fsync (requires strace 5.3 or later, ptrace and seccomp): %s: %v, output: %s", commandLine(args), cmd.ProcessState, text)
 	case took < cloudSync:
-		return fmt.Errorf("a sync under strace took %v, less than its delay of %v", took, cloudSync)
+		return fmt.Errorf("fsync under strace took %v, less than the injected delay of %v", took, cloudSync)
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func countAllSamples(p *profile.Profile) (n int64) {
 func requireSamples(p *profile.Profile, functions ...string) error {
 	for _, name := range functions {
 		if countSamples(p, name) == 0 {
-			return fmt.Errorf("none of the profile's %d samples is in %s (if that was renamed, rename it in package bench too)", countAllSamples(p), name)
+			return fmt.Errorf("none of the profile's %d samples is in %s (if the function was renamed, update its name in package bench)", countAllSamples(p), name)
 		}
 	}
 	return nil

@@ -75,7 +75,7 @@ func (r *benchRun) planExternalTable(name string, command ...string) tablePlan {
 			}
 		}
 		if err == nil && t.printed == "" {
-			err = errors.New("it has printed no table:\n" + text)
+			err = errors.New("the command's output contains no Markdown table:\n" + text)
 		}
 		return err
 	}, subject{name: name})

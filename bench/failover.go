@@ -74,12 +74,12 @@ func measureFailoverGap(ctx context.Context, s *server, signal syscall.Signal) (
 	for after := 0; after < decisionsAfterFailover; {
 		select {
 		case <-ctx.Done():
-			return 0, fmt.Errorf("the followers make no decisions: %w", ctx.Err())
+			return 0, fmt.Errorf("wait for requests through the followers to succeed: %w", ctx.Err())
 		case at := <-decided:
 			times = append(times, at)
 			if signalled.IsZero() && at.Sub(times[0]) > warmUp {
 				if !s.isLeader(leader) {
-					return 0, errors.New("the leader changed before the signal")
+					return 0, errors.New("the leader changed before the benchmark could kill or freeze it")
 				}
 				if err := leader.cmd.Process.Signal(signal); err != nil {
 					return 0, err

@@ -265,7 +265,7 @@ func readAllowedResponse(in *bufio.Reader, limited bool) error {
 	const field = "ratelimit:"
 	line, err := in.ReadSlice('\n')
 	if err == nil && !bytes.HasPrefix(line, []byte("HTTP/1.1 200 ")) {
-		return fmt.Errorf("the gateway answers %q", line)
+		return fmt.Errorf("expected status 200 from the gateway, got %q", line)
 	}
 	decided := false
 	for err == nil && len(line) > 2 {
@@ -273,7 +273,7 @@ func readAllowedResponse(in *bufio.Reader, limited bool) error {
 		decided = decided || bytes.EqualFold(line[:min(len(line), len(field))], []byte(field))
 	}
 	if err == nil && limited && !decided {
-		return errors.New("a response has no RateLimit header: stint has not decided on it")
+		return errors.New("a response has no RateLimit header: stint did not check the request")
 	}
 	return err
 }

@@ -82,7 +82,7 @@ func (j job) verifyReplies(m *load.Result) error {
 		want = m.Requests
 	}
 	if m.Refused != want {
-		return fmt.Errorf("%d of %d requests were denied instead of %d", m.Refused, m.Requests, want)
+		return fmt.Errorf("%d of %d requests were denied, expected %d", m.Refused, m.Requests, want)
 	}
 	return nil
 }
@@ -155,14 +155,14 @@ func (j job) verifyInfoCounters(before, after string, n int64) error {
 		return fmt.Errorf("%d requests repeated an ID", repeats)
 	}
 	if j.counter != "" && rise(j.counter) != n {
-		return fmt.Errorf("%d requests were to be allowed, but %s rose by %d", n, j.counter, rise(j.counter))
+		return fmt.Errorf("expected %d allowed requests, but %s rose by %d", n, j.counter, rise(j.counter))
 	}
 	decided := "decisions_allowed"
 	if j.wantDenied {
 		decided = "decisions_refused"
 	}
 	if j.decisions > 0 && rise(decided) != n*j.decisions {
-		return fmt.Errorf("%d decisions were due, but %s rose by %d", n*j.decisions, decided, rise(decided))
+		return fmt.Errorf("expected %d decisions, but %s rose by %d", n*j.decisions, decided, rise(decided))
 	}
 	return nil
 }

@@ -61,11 +61,11 @@ type diskUse struct {
 func (h historyRun) measure(ctx context.Context, _ *benchRun, t *table, s subject) error {
 	young, err := h.restoreAndMeasure(ctx, s.deployment, 1, 0)
 	if err != nil {
-		return fmt.Errorf("the first day: %w", err)
+		return fmt.Errorf("measure with one day of usage history: %w", err)
 	}
 	old, err := h.restoreAndMeasure(ctx, s.deployment, yearOfDays, h.maxDuration)
 	if err != nil {
-		return fmt.Errorf("after a year: %w", err)
+		return fmt.Errorf("measure with a year of usage history: %w", err)
 	}
 	t.add(s.name, rateColumn, old.rate)
 	t.add(s.name, firstDayColumn, young.perRequest)
@@ -106,7 +106,7 @@ func (h historyRun) restoreAndMeasure(ctx context.Context, s deployment, days in
 	err = h.withServers(ctx, s, func(on *server) error {
 		periods, err := redis.Values(on.nodes[0].sendCommand("USAGE", "daily", fmt.Sprintf("u:%012d", h.customerCount()-1)))
 		if err != nil || len(periods) < days {
-			return errors.Join(fmt.Errorf("the last customer has %d periods instead of %d", len(periods), days), err)
+			return errors.Join(fmt.Errorf("the last restored customer has %d periods of usage history, expected %d", len(periods), days), err)
 		}
 		if err := sleep(ctx, h.settleTime); err != nil { // give the followers time to store the state
 			return err
@@ -133,7 +133,7 @@ func (h historyRun) measureSteadyLoad(ctx context.Context, on *server, maxDurati
 			return use, err
 		}
 		if result.Refused > 0 {
-			return use, fmt.Errorf("%d requests were denied, and so not recorded", result.Refused)
+			return use, fmt.Errorf("%d requests were denied, so their usage was not recorded", result.Refused)
 		}
 		requests += result.Requests + conns // result.Requests omits each connection's warm-up request
 		elapsed += result.Elapsed
@@ -150,7 +150,7 @@ func (h historyRun) measureSteadyLoad(ctx context.Context, on *server, maxDurati
 	case use.perRequest <= 0:
 		return use, errors.New("the kernel has counted no writes in /proc/PID/io")
 	case use.rewrites == 0 && maxDuration > 0:
-		return use, fmt.Errorf("the state was not rewritten within %v", maxDuration)
+		return use, fmt.Errorf("a node did not compact or snapshot its state within %v", maxDuration)
 	}
 	return use, nil
 }
@@ -162,7 +162,7 @@ func (s *server) readDiskCounters() (written float64, rewrites []float64, err er
 	for _, p := range s.nodes {
 		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", p.cmd.Process.Pid))
 		if err != nil {
-			return 0, nil, fmt.Errorf("writes of a server: %w", err)
+			return 0, nil, fmt.Errorf("read the server's I/O counters: %w", err)
 		}
 		info, err := p.fetchInfo()
 		if err != nil {

@@ -53,7 +53,7 @@ func parseFlags(f *flag.FlagSet, args []string) error {
 		return err
 	}
 	if f.NArg() > 0 {
-		return fmt.Errorf("%q is no flag; -h lists them", f.Arg(0))
+		return fmt.Errorf("unexpected argument %q; use -h to list the flags", f.Arg(0))
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func (p *process) sendCommand(command string, args ...any) (any, error) {
 func (p *process) residentBytes() (now, peak float64, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	if err != nil {
-		return 0, 0, fmt.Errorf("memory of a server: %w", err)
+		return 0, 0, fmt.Errorf("read the server's memory use: %w", err)
 	}
 	return 1024 * numericField(string(text), "VmRSS"), 1024 * numericField(string(text), "VmHWM"), nil
 }

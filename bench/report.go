@@ -113,7 +113,7 @@ func replaceMarkedSection(page, name, text string) (string, error) {
 	head, rest, _ := strings.Cut(page, begin)
 	_, tail, ok := strings.Cut(rest, end)
 	if !ok {
-		return "", fmt.Errorf("%s has no part from %s to %s", filepath.Join(publishedDir, pageName), begin, end)
+		return "", fmt.Errorf("%s has no section between the markers %s and %s", filepath.Join(publishedDir, pageName), begin, end)
 	}
 	return head + begin + "\n\n" + text + "\n" + end + tail, nil
 }

@@ -135,7 +135,7 @@ func measureMovePauses(ctx context.Context, set shardSet) (pauses series, err er
 		}
 	}
 	if err == nil && len(pauses) < len(watches)/2 {
-		err = fmt.Errorf("only %d of %d keys were watched while they moved", len(pauses), len(watches))
+		err = fmt.Errorf("the pause during the slot move was measured for only %d of %d probe keys", len(pauses), len(watches))
 	}
 	slices.Sort(pauses)
 	return pauses, err
@@ -193,7 +193,7 @@ func (p *process) readMovePauseMetrics(ctx context.Context) (groups, seconds flo
 	}
 	groups = metric("stint_shard_move_pauses_total")
 	if err == nil && groups == 0 {
-		err = errors.New("the source's metrics count no pause")
+		err = errors.New("stint_shard_move_pauses_total is 0 on the source shard after the rebalance")
 	}
 	return groups, metric("stint_shard_move_pause_seconds_total"), err
 }

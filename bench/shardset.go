@@ -91,7 +91,7 @@ func (set shardSet) rebalance(ctx context.Context) error {
 			}
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the rebalance does not end: %s", reply)
+			return fmt.Errorf("the rebalance did not finish within 10 minutes; last reply: %s", reply)
 		}
 		if err := sleep(ctx, 250*time.Millisecond); err != nil {
 			return err
@@ -127,7 +127,7 @@ func (m *slotMap) readClusterSlots(c redis.Conn, nodes []*process) error {
 		addr := fmt.Sprint(host, ":", port)
 		i := slices.IndexFunc(nodes, func(p *process) bool { return p.flagValue("--cluster-addr") == addr })
 		if i < 0 || from < 0 || to >= slotCount {
-			return fmt.Errorf("CLUSTER SLOTS gives the slots %d to %d to %s", from, to, addr)
+			return fmt.Errorf("CLUSTER SLOTS returned an invalid range or an unknown node: slots %d-%d on %s", from, to, addr)
 		}
 		for n := from; n <= to; n++ {
 			m[n] = nodes[i]
@@ -183,7 +183,7 @@ func sendOncePerKey(ctx context.Context, command string, s loadShape, work map[*
 		all.Go(func() {
 			m, err := load.Run(ctx, load.Config{Addr: p.addr, Command: command, Conns: s.conns / len(work), Pipeline: s.depth, Keys: int64(len(numbers)), Numbers: numbers})
 			if err == nil && (m.Refused != 0 || m.Requests != int64(len(numbers))) {
-				err = fmt.Errorf("of %d requests %d were answered, and %d refused", len(numbers), m.Requests, m.Refused)
+				err = fmt.Errorf("expected %d replies and no denials, got %d replies and %d denials", len(numbers), m.Requests, m.Refused)
 			}
 			if err != nil {
 				failed <- err
@@ -235,7 +235,7 @@ func (set shardSet) fetchInfoAfterCatchUp(ctx context.Context) (map[*process]str
 				keys := func(p *process) string { keys, _, _ := strings.Cut(textField(all[p], "db0"), ","); return keys }
 				all[p], err = p.fetchInfo()
 				if err == nil && keys(p) != keys(s.nodes[0]) {
-					return errors.New("a follower lacks keys")
+					return errors.New("a follower's key count differs from its leader's")
 				}
 				return err
 			}); err != nil {

@@ -57,9 +57,9 @@ func measureSnapshot(ctx context.Context, r *benchRun, t *table, s subject) erro
 	case !slices.Equal(got, want):
 		return fmt.Errorf("the nodes have taken %v snapshots instead of %v", got, want)
 	case !on.isLeader(on.nodes[0]):
-		return fmt.Errorf("the node at %s no longer leads", on.addr())
+		return fmt.Errorf("the node at %s is no longer the leader", on.addr())
 	case during.Requests == 0 || during.Refused+without.Refused > 0:
-		return fmt.Errorf("%d requests were due during the snapshot, and %d were denied", during.Requests, during.Refused+without.Refused)
+		return fmt.Errorf("expected at least one request during the snapshot and no denials, got %d requests and %d denials", during.Requests, during.Refused+without.Refused)
 	}
 	t.add(s.name, "snapshot, s", took.Seconds())
 	t.add(s.name, p50Column, 1000*during.Latency(50).Seconds())

@@ -159,7 +159,7 @@ func churnConnections(ctx context.Context, addr string) (failed int64) {
 	}
 	for n := 0; sleep(ctx, 10*time.Millisecond) == nil; n++ {
 		if err := visit(n); err != nil {
-			log.Printf("ERROR: a client that comes and goes: %v", err)
+			log.Printf("ERROR: short-lived connection failed: %v", err)
 			failed++
 		}
 	}
@@ -186,7 +186,7 @@ func checkSoakResults(before, after sample, samples []sample, failures int64) er
 		half, last := minOverSamples(samples[len(samples)/2:len(samples)*3/4], of), minOverSamples(samples[len(samples)*3/4:], of)
 		say(last-half <= max(0.015*half, 2<<20), "%s went from %.1f to %.1f MB in the second half", name, half/1e6, last/1e6)
 	}
-	say(failures == 0, "%d errors of clients", failures)
+	say(failures == 0, "%d client errors", failures)
 	say(after.faults == 0, "%.0f panics, failed flushes, and connections refused or cut off by the server", after.faults)
 	// Allow some slack: a flush may be running, or a connection closing, during either sample.
 	say(after.goroutines <= before.goroutines+2, "%.0f goroutines before the load, %.0f after it", before.goroutines, after.goroutines)

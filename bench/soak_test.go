@@ -20,7 +20,7 @@ func TestVerdictsOfASoak(t *testing.T) {
 			}
 			return 0
 		},
-		"1 errors of clients":       func([]sample, *sample) int64 { return 1 },
+		"1 client errors":           func([]sample, *sample) int64 { return 1 },
 		"1 panics":                  func(_ []sample, after *sample) int64 { after.faults++; return 0 },
 		"9 goroutines before":       func(_ []sample, after *sample) int64 { after.goroutines += 3; return 0 },
 		"12 files before the load,": func(_ []sample, after *sample) int64 { after.files += 5; return 0 },

@@ -117,7 +117,7 @@ func measureSortedSetCPU(on *server, commands string, members int, duration time
 		return 0, err
 	}
 	if size != members || recent != members {
-		return 0, fmt.Errorf("the set has %d members, %d of them in the window, instead of %d", size, recent, members)
+		return 0, fmt.Errorf("the sorted set has %d members, with %d in the window; expected %d for both", size, recent, members)
 	}
 	return (cpuAfter - cpuBefore) / float64(now-members), nil
 }

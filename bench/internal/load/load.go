@@ -76,17 +76,17 @@ type ServerError struct{ Text string }
 func (e *ServerError) Error() string { return "the server replied with an error: " + e.Text }
 
 var (
-	errInvalidReply = errors.New("the server sent bytes that are no reply")
+	errInvalidReply = errors.New("the server sent a malformed or unexpected RESP reply")
 	errTooLong      = errors.New("the server sent a reply longer than 64 KiB")
 	errClosed       = errors.New("the server closed the connection")
 	errTimeout      = errors.New("the server has not answered for 10 seconds")
-	errOutlast      = errors.New("the measured event has outlasted the load")
+	errOutlast      = errors.New("the Config.During callback ran longer than Config.Duration")
 )
 
 // Run generates the load that c describes. If ctx ends early, Run returns the partial result and ctx's error.
 func Run(ctx context.Context, c Config) (*Result, error) {
 	if c.Rate > 0 && (c.Duration <= 0 || c.Conns < 1) {
-		return nil, errors.New("a load with a Rate needs a Duration and a connection")
+		return nil, errors.New("a load with a Rate needs a positive Duration and at least one connection")
 	}
 	return run(ctx, c)
 }

@@ -41,7 +41,7 @@ func runProxy(ctx context.Context, roundTrip time.Duration, routes []Route) erro
 	}
 	for _, r := range routes {
 		if !r.To.Addr().Is4() {
-			return fmt.Errorf("%s is no IPv4 address", r.To)
+			return fmt.Errorf("%s is not an IPv4 address", r.To)
 		}
 		if err := p.listen(r.From, func(fd int) error { return p.connect(fd, r.To) }); err != nil {
 			return err

@@ -54,7 +54,7 @@ func (c *compiler) compileExpr(e any) expression {
 	case syntax.BinaryExpr:
 		return c.compileBinary(e)
 	}
-	panic("script: an expression that the compiler does not know")
+	panic("script: cannot compile unknown expression type")
 }
 
 // compileGlobal compiles a read of a global. Scripts cannot create globals, so only the libraries, KEYS and ARGV

@@ -77,7 +77,7 @@ func (m *Machine) formatUncaughtError(s *Script, err Value) string {
 		if text := m.rawField(&m.Tables[err.Bits], "err"); isStringOrNumber(text) {
 			line = string(m.Bytes(m.ToText(text)))
 		} else {
-			line = "ERR the script threw a table without a field err"
+			line = "ERR the script raised an error table with no message in its 'err' field"
 		}
 	case KindString:
 		line = "ERR " + string(m.Bytes(err))

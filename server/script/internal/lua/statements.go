@@ -90,7 +90,7 @@ func (c *compiler) compileStatement(s any) Statement {
 	case syntax.BreakStat:
 		return func(*Machine) Signal { return breaks }
 	}
-	panic("script: a statement that the compiler does not know")
+	panic("script: cannot compile unknown statement type")
 }
 
 func (c *compiler) compileIf(s syntax.IfStat) Statement {

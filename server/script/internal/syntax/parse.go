@@ -468,7 +468,7 @@ func (p *parser) parseCallOrAssignment() any {
 			break
 		}
 		if len(s.To) == maxNesting {
-			p.fail("variables in assignment", "")
+			p.fail(fmt.Sprintf("more than %d variables in assignment", maxNesting), "")
 		}
 		s.To = append(s.To, p.parseSuffixedExpr())
 	}
