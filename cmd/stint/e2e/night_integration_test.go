@@ -143,7 +143,7 @@ func TestErrorsAtNight(t *testing.T) {
 	c.Do("AUTH", "secret")
 	c.Do("THROTTLE", "acme", "1", "1/h")
 	n.says(1, "acme is denied until ", "why", "acme", "--requirepass", "secret")
-	n.says(1, "stint: the key belongs to no policy, and only those of policies can have overrides", "block", "acme", "--requirepass", "secret")
+	n.says(1, "stint: the key belongs to no policy, so it cannot have overrides", "block", "acme", "--requirepass", "secret")
 	n.says(1, "{\n  \"keys\": [\n    {\n      \"key\": \"acme\",\n", "why", "acme", "--json", "--requirepass", "secret")
 	c.Do("POLICY", "SET", "api", "20", "100/m")
 	n.says(1, "stint: ERR invalid override 'many': want OPEN, BLOCK, xN, +N, or capacity and rate", "override", "api:x", "many", "100/m", "--requirepass", "secret")
