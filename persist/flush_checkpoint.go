@@ -168,7 +168,7 @@ func (d *checkpointWriter) writeCheckpoint(pace func(worked time.Duration)) erro
 		}
 		changed := delta.chunks != before.currentDelta().chunks || hdr.latest != before.latest || hdr.base != before.base || hdr.journal != before.journal
 		if !last || changed || before.looksLikeBackup() {
-			if err := d.st.write(hdr, change{place: d.nextChunkPosition(), chunks: d.work.chunks()}); err != nil {
+			if err := d.st.write(hdr, change{position: d.nextChunkPosition(), chunks: d.work.chunks()}); err != nil {
 				return err
 			}
 			d.idle = false
@@ -197,7 +197,7 @@ func (f *Flusher) checkpoint(pace func(worked time.Duration)) error {
 	j, named := f.job.journal, f.st.hdr.journal.Stream != 0
 	f.checkJournal()
 	err := f.job.flush(pace)
-	j.orphan = errors.Is(err, errRemoved) || errors.Is(err, ErrReplaced)
+	j.stateFileGone = errors.Is(err, errRemoved) || errors.Is(err, ErrReplaced)
 	if err != nil {
 		f.checkJournal()
 		j.discardIfDiskFull(err)

@@ -51,16 +51,16 @@ func (d *checkpointWriter) compact() error {
 // writeDumpBatch writes the next part of the new base in one transaction. Readers ignore the new base until the
 // header refers to it.
 func (d *checkpointWriter) writeDumpBatch() error {
-	place := chunkPosition{baseChunk, d.base.id, d.base.chunks}
+	position := chunkPosition{baseChunk, d.base.id, d.base.chunks}
 	if d.dumpWork.n == 0 {
-		d.dumpMore = d.dumpWork.fill(d.dump, place, d.st.hdr.sequence, &d.st.o, durable.Pause)
+		d.dumpMore = d.dumpWork.fill(d.dump, position, d.st.hdr.sequence, &d.st.o, durable.Pause)
 	}
 	base := d.base
 	for _, c := range d.dumpWork.chunks() {
 		base.add(c)
 	}
 	if base != d.base {
-		if err := d.st.write(d.st.hdr, change{place: place, chunks: d.dumpWork.chunks()}); err != nil {
+		if err := d.st.write(d.st.hdr, change{position: position, chunks: d.dumpWork.chunks()}); err != nil {
 			return err
 		}
 	}

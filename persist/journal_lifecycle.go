@@ -43,9 +43,9 @@ type journaler struct {
 	wanted bool // Options.Journal; cleared before the final flush
 	due    chan struct{}
 
-	writer atomic.Pointer[journal.Writer] // nil without a journal; also read by Flusher.Info
-	mark   journal.Position               // journal position of the last checkpoint
-	orphan bool                           // the last flush found the state file removed or replaced
+	writer        atomic.Pointer[journal.Writer] // nil without a journal; also read by Flusher.Info
+	mark          journal.Position               // journal position of the last checkpoint
+	stateFileGone bool                           // the last flush found the state file removed or replaced
 
 	logged   time.Time // when a failure was logged last
 	reported bool      // the current failure has been logged
@@ -67,7 +67,7 @@ func (j *journaler) path() string { return j.st.path + JournalSuffix }
 // checkReplayable returns an error unless a restart would replay every change so far.
 func (j *journaler) checkReplayable() error {
 	if w := j.writer.Load(); w != nil {
-		if err := w.Check(); err != nil || (!j.orphan && w.Stream() == j.st.hdr.journal.Stream) {
+		if err := w.Check(); err != nil || (!j.stateFileGone && w.Stream() == j.st.hdr.journal.Stream) {
 			return err
 		}
 	}

@@ -166,8 +166,8 @@ func releaseOf(version string) string {
 	return release
 }
 
-// runMarker maintains the marker file of a running server.
-type runMarker struct {
+// markerWriter maintains the marker file of a running server.
+type markerWriter struct {
 	mu      sync.Mutex // needed because any goroutine may stop the journal
 	content marker
 	file    *os.File // nil if the marker could not be written
@@ -176,7 +176,7 @@ type runMarker struct {
 }
 
 // recordStart writes the marker at startup. The marker holds loss until recordFlush is called.
-func (m *runMarker) recordStart(st *State, loss gap.Loss) {
+func (m *markerWriter) recordStart(st *State, loss gap.Loss) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.content = marker{Running: true, Boot: bootID(), Writer: st.o.Version, Tx: st.hdr.tx, Created: st.hdr.created, At: st.o.now().UnixNano(), Loss: loss}
@@ -188,7 +188,7 @@ func (m *runMarker) recordStart(st *State, loss gap.Loss) {
 
 // recordFlush is called after a successful flush. It clears the marker's loss, which the flush has stored as a gap.
 // It also rewrites the marker if the marker was deleted or the state file was recreated.
-func (m *runMarker) recordFlush(st *State) {
+func (m *markerWriter) recordFlush(st *State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, err := os.Lstat(st.path + MarkerSuffix)
@@ -199,7 +199,7 @@ func (m *runMarker) recordFlush(st *State) {
 	}
 }
 
-func (m *runMarker) rewrite(st *State) (written bool) {
+func (m *markerWriter) rewrite(st *State) (written bool) {
 	f, err := m.content.write(st.path, st.o.disk)
 	if err != nil {
 		if !m.warned {
@@ -215,7 +215,7 @@ func (m *runMarker) rewrite(st *State) (written bool) {
 
 // setJournaled records whether the journal has every change since the last flush. It calls complete under the lock,
 // so that a concurrent journal failure is never overwritten by a stale result.
-func (m *runMarker) setJournaled(complete func() bool) {
+func (m *markerWriter) setJournaled(complete func() bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	journaled := 0
@@ -229,7 +229,7 @@ func (m *runMarker) setJournaled(complete func() bool) {
 }
 
 // recordStop closes the marker file, and deletes it if all changes were flushed.
-func (m *runMarker) recordStop(st *State, flushed bool) {
+func (m *markerWriter) recordStop(st *State, flushed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.closeFile()
@@ -238,7 +238,7 @@ func (m *runMarker) recordStop(st *State, flushed bool) {
 	}
 }
 
-func (m *runMarker) closeFile() {
+func (m *markerWriter) closeFile() {
 	if m.file != nil {
 		_ = m.file.Close()
 		m.file = nil

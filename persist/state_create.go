@@ -72,8 +72,8 @@ func (st *State) writeBase(from dump, pace func(worked time.Duration)) error {
 	var work chunkBatch
 	gc := gcTrigger{force: st.o.ForceGC}
 	for more := true; more; work.reset() {
-		place := chunkPosition{baseChunk, base.id, base.chunks}
-		more = work.fill(from, place, 0, &st.o, pace)
+		position := chunkPosition{baseChunk, base.id, base.chunks}
+		more = work.fill(from, position, 0, &st.o, pace)
 		before := base.bytes
 		for _, c := range work.chunks() {
 			base.add(c)
@@ -81,7 +81,7 @@ func (st *State) writeBase(from dump, pace func(worked time.Duration)) error {
 		if !more {
 			st.hdr.base = base
 		}
-		if err := st.write(st.hdr, change{place: place, chunks: work.chunks()}); err != nil {
+		if err := st.write(st.hdr, change{position: position, chunks: work.chunks()}); err != nil {
 			return err
 		}
 		gc.addWritten(int64(base.bytes - before))

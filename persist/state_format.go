@@ -172,16 +172,16 @@ func (h *header) deltaBytes() (n uint64) {
 
 // groupProgress tracks the reading of one chunk group, which is one bbolt bucket.
 type groupProgress struct {
-	place      chunkPosition // position of the last chunk read
+	position   chunkPosition // position of the last chunk read
 	want, seen chunkGroup    // totals expected by the header, and totals read so far
 }
 
 // groupsByBucket returns the groups that the header refers to, by the names of their buckets.
 func (h *header) groupsByBucket() map[string]*groupProgress {
-	runs := map[string]*groupProgress{}
+	groups := map[string]*groupProgress{}
 	add := func(kind chunkKind, g chunkGroup) {
 		p := chunkPosition{kind, g.id, 0}
-		runs[p.bucket()] = &groupProgress{place: p, want: g}
+		groups[p.bucket()] = &groupProgress{position: p, want: g}
 	}
 	if h.base.id != 0 {
 		add(baseChunk, h.base)
@@ -189,7 +189,7 @@ func (h *header) groupsByBucket() map[string]*groupProgress {
 	for _, e := range h.deltas {
 		add(deltaChunk, e)
 	}
-	return runs
+	return groups
 }
 
 // chunkKind tells base chunks from delta chunks. The numeric values are persisted.

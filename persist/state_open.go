@@ -27,7 +27,7 @@ type State struct {
 	created bool
 	ks      keyspace // the loaded keyspace; nil before Load
 	loss    gap.Loss // lost usage detected by Load
-	marker  runMarker
+	marker  markerWriter
 
 	db boltdb.DB // opened by the first write
 

@@ -156,29 +156,29 @@ func (r *StateReader) readHeader() error {
 // forEachChunk calls visit with the payload of each committed chunk, starting with the base, and checks that no
 // chunk is missing or corrupt. The payload is valid only during the call.
 func (r *StateReader) forEachChunk(visit func(changes []byte) error) error {
-	runs := r.hdr.groupsByBucket()
+	groups := r.hdr.groupsByBucket()
 	var buf []byte
 	// Buckets are scanned in name order: the base, then the deltas from oldest to newest.
 	err := r.bolt.Scan(func(bucket, key []byte, v boltfile.Value) error {
-		g := runs[string(bucket)]
+		g := groups[string(bucket)]
 		if g == nil {
 			return nil // the header, or left by an interrupted flush
 		}
 		index, err := boltdb.ParseKey(key)
 		if err != nil {
-			return fileerr.Damaged("%s: %w", g.place, err)
+			return fileerr.Damaged("%s: %w", g.position, err)
 		}
 		if index >= g.want.chunks {
 			return nil // left by an interrupted flush
 		}
 		if index != g.seen.chunks {
-			return fileerr.Damaged("%s: chunk %d is missing", g.place, g.seen.chunks)
+			return fileerr.Damaged("%s: chunk %d is missing", g.position, g.seen.chunks)
 		}
 		if buf, err = r.bolt.Read(v, buf); err != nil {
 			return err
 		}
-		g.place.index = index
-		changes, err := verifyChunk(buf, g.place)
+		g.position.index = index
+		changes, err := verifyChunk(buf, g.position)
 		if err != nil {
 			return err
 		}
@@ -187,7 +187,7 @@ func (r *StateReader) forEachChunk(visit func(changes []byte) error) error {
 		err = visit(changes)
 		switch {
 		case errors.Is(err, engine.ErrDamaged):
-			return fileerr.Damaged("chunk %d of %s: %w", index, g.place, err)
+			return fileerr.Damaged("chunk %d of %s: %w", index, g.position, err)
 		case errors.Is(err, engine.ErrVersion):
 			return fmt.Errorf("%w: %w", ErrFormat, fmt.Errorf("holds %w", err))
 		}
@@ -196,12 +196,12 @@ func (r *StateReader) forEachChunk(visit func(changes []byte) error) error {
 	if err != nil {
 		return err
 	}
-	for _, g := range runs {
+	for _, g := range groups {
 		switch {
 		case g.seen.chunks < g.want.chunks:
-			return fileerr.Damaged("%s has only %d of %d chunks", g.place, g.seen.chunks, g.want.chunks)
+			return fileerr.Damaged("%s has only %d of %d chunks", g.position, g.seen.chunks, g.want.chunks)
 		case g.seen.sum != g.want.sum || g.seen.bytes != g.want.bytes:
-			return fileerr.Damaged("the chunks of %s do not match the checksum or size in the header", g.place)
+			return fileerr.Damaged("the chunks of %s do not match the checksum or size in the header", g.position)
 		}
 	}
 	return nil

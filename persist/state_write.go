@@ -47,9 +47,9 @@ func (st *State) open(path string, flags int) error {
 
 // change describes the work of one transaction, apart from writing the header.
 type change struct {
-	place  chunkPosition // position of the first chunk
-	chunks [][]byte      // with their headers filled in
-	drop   bool          // delete everything that the header does not refer to
+	position chunkPosition // position of the first chunk
+	chunks   [][]byte      // with their headers filled in
+	drop     bool          // delete everything that the header does not refer to
 }
 
 // write applies c and stores the header next in one transaction. After an error the change may or may not be on
@@ -78,13 +78,13 @@ func (st *State) transact(next *header, c change) error {
 			}
 		}
 		if len(c.chunks) > 0 {
-			b, err := tx.CreateBucketIfNotExists([]byte(c.place.bucket()))
+			b, err := tx.CreateBucketIfNotExists([]byte(c.position.bucket()))
 			if err != nil {
 				return err
 			}
 			b.FillPercent = 1 // keys are only added at the end
 			for i, chunk := range c.chunks {
-				if err := b.Put(boltdb.Key(c.place.index+uint64(i)), chunk); err != nil {
+				if err := b.Put(boltdb.Key(c.position.index+uint64(i)), chunk); err != nil {
 					return err
 				}
 			}
@@ -122,9 +122,9 @@ func (st *State) checkFreelist() error {
 // delta generation stay, because the next flush overwrites them.
 func deleteUnusedBuckets(tx *bolt.Tx, h *header) error {
 	var names []string
-	runs := h.groupsByBucket()
+	groups := h.groupsByBucket()
 	err := tx.ForEach(func(name []byte, _ *bolt.Bucket) error {
-		if string(name) != headerBucket && runs[string(name)] == nil {
+		if string(name) != headerBucket && groups[string(name)] == nil {
 			names = append(names, string(name))
 		}
 		return nil

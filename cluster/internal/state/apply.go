@@ -63,11 +63,11 @@ func (s *State) apply(e *entry) error {
 	case Effects:
 		return s.o.Keyspace.Apply(e.time, e.payload)
 	case WithScripts:
-		effects, err := s.applyScripts(e.payload)
+		writeSet, err := s.applyScripts(e.payload)
 		if err != nil {
 			return err
 		}
-		return s.o.Keyspace.Apply(e.time, effects)
+		return s.o.Keyspace.Apply(e.time, writeSet)
 	case WithShard:
 		return s.applyShard(e.time, e.payload)
 	case ResetAll:

@@ -24,7 +24,7 @@ import (
 //	the snapshot of each shard as a stream, in the order of the manifest
 //
 // The container has the same magic number as a stream, so that a release without sharding asks for a newer version.
-const setFormat = 2
+const shardedBackupFormat = 2
 
 // manifest lists the snapshots in a sharded backup.
 type manifest struct {
@@ -137,18 +137,18 @@ func JoinShards(snapshots []ShardSnapshot) (io.Reader, error) {
 func writeManifest(w io.Writer, m manifest) error {
 	b, err := json.Marshal(m)
 	if err == nil {
-		_, err = w.Write(append([]byte(StreamMagic), setFormat))
+		_, err = w.Write(append([]byte(StreamMagic), shardedBackupFormat))
 	}
 	if err != nil {
 		return err
 	}
-	return writeFrame(w, frameHead, b)
+	return writeFrame(w, frameKindHeader, b)
 }
 
 // isShardedBackup reports whether r starts with a sharded backup. It consumes no input.
 func isShardedBackup(r *bufio.Reader) bool {
 	begin, _ := r.Peek(len(StreamMagic) + 1) // the next read reports any error
-	return bytes.Equal(begin, append([]byte(StreamMagic), setFormat))
+	return bytes.Equal(begin, append([]byte(StreamMagic), shardedBackupFormat))
 }
 
 // readShardedBackup reads a sharded backup to its end. visit must read each snapshot to its end.
@@ -161,7 +161,7 @@ func readShardedBackup(r *bufio.Reader, visit func(*streamReader) error) (m mani
 	if err != nil {
 		return m, nil, err
 	}
-	if kind != frameHead || json.Unmarshal(data, &m) != nil || m.ID == "" {
+	if kind != frameKindHeader || json.Unmarshal(data, &m) != nil || m.ID == "" {
 		return m, nil, fmt.Errorf("%w: it has no list of shards", ErrStream)
 	}
 	c = new(shardSetChecker)

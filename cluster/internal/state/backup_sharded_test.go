@@ -300,8 +300,8 @@ func framed(t *testing.T, list string, heads []string, chunk []byte) []byte {
 	for i, h := range heads {
 		before := streams.Len()
 		streams.WriteString(StreamMagic + "\x01")
-		err := errors.Join(writeFrame(&streams, frameHead, []byte(h)), writeFrame(&streams, frameChunk, chunk),
-			writeFrame(&streams, frameTail, fmt.Appendf(nil, `{"bytes":%d}`, len(chunk))))
+		err := errors.Join(writeFrame(&streams, frameKindHeader, []byte(h)), writeFrame(&streams, frameKindChunk, chunk),
+			writeFrame(&streams, frameKindTrailer, fmt.Appendf(nil, `{"bytes":%d}`, len(chunk))))
 		if err != nil {
 			t.Fatal(err)
 		}

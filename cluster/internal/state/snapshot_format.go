@@ -30,9 +30,9 @@ const (
 )
 
 const (
-	frameHead  = 1
-	frameChunk = 2
-	frameTail  = 3
+	frameKindHeader  = 1
+	frameKindChunk   = 2
+	frameKindTrailer = 3
 )
 
 // ErrStream means that a snapshot or backup is truncated or corrupt.
@@ -99,7 +99,7 @@ func writeStream(w io.Writer, h streamHeader, chunks func(write func(changes []b
 			return nil
 		}
 		t.Bytes += int64(len(changes))
-		return writeFrame(w, frameChunk, changes)
+		return writeFrame(w, frameKindChunk, changes)
 	})
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func writeStream(w io.Writer, h streamHeader, chunks func(write func(changes []b
 	if err != nil {
 		return err
 	}
-	return writeFrame(w, frameTail, b)
+	return writeFrame(w, frameKindTrailer, b)
 }
 
 func writeHeader(w io.Writer, h streamHeader) error {
@@ -119,7 +119,7 @@ func writeHeader(w io.Writer, h streamHeader) error {
 	if err != nil {
 		return err
 	}
-	return writeFrame(w, frameHead, b)
+	return writeFrame(w, frameKindHeader, b)
 }
 
 func writeFrame(w io.Writer, kind byte, data []byte) error {
@@ -161,7 +161,7 @@ func openStream(r io.Reader) (*streamReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if kind != frameHead {
+	if kind != frameKindHeader {
 		return nil, fmt.Errorf("%w: the header frame is missing", ErrStream)
 	}
 	if err := json.Unmarshal(data, &s.header); err != nil {
@@ -182,14 +182,14 @@ func (s *streamReader) forEachChunk(f func(changes []byte) error) error {
 			return err
 		}
 		switch kind {
-		case frameChunk:
+		case frameKindChunk:
 			size += int64(len(data))
 			if err := f(data); errors.Is(err, engine.ErrVersion) {
 				return fmt.Errorf("the snapshot holds %w", err)
 			} else if err != nil {
 				return fmt.Errorf("%w: %w", ErrStream, err)
 			}
-		case frameTail:
+		case frameKindTrailer:
 			if err := json.Unmarshal(data, &s.trailer); err != nil {
 				return fmt.Errorf("%w: invalid trailer: %w", ErrStream, err)
 			}

@@ -5,9 +5,9 @@ import "fmt"
 // freelist locates the list of free page IDs in the file. bbolt trusts the list: if it includes a page in use, the
 // next transaction overwrites that page.
 type freelist struct {
-	run   uint64 // number of pages that the list occupies
-	off   int64  // file offset of the first page ID
-	count uint64 // number of page IDs
+	pageCount uint64 // number of pages that the list occupies
+	off       int64  // file offset of the first page ID
+	count     uint64 // number of page IDs
 }
 
 // openFreelist reads the freelist's page header. It checks the page's ID and type, and that the list fits in its
@@ -22,16 +22,16 @@ func (f *File) openFreelist() (freelist, error) {
 	if _, err := f.r.ReadAt(h[:], l.off-headerSize); err != nil {
 		return freelist{}, fmt.Errorf("read the list of free pages: %w", err)
 	}
-	l.run = uint64(native.Uint32(h[12:])) + 1
+	l.pageCount = uint64(native.Uint32(h[12:])) + 1
 	switch flags := native.Uint16(h[8:]); {
 	case native.Uint64(h[:]) != id:
 		return freelist{}, fmt.Errorf("%w: freelist page %d has the wrong page ID %d in its header", ErrDamaged, id, native.Uint64(h[:]))
 	case flags != flagFree:
 		return freelist{}, fmt.Errorf("%w: page %d is of type %#x where the list of free pages is expected", ErrDamaged, id, flags)
-	case l.run > f.pages-id:
+	case l.pageCount > f.pages-id:
 		return freelist{}, fmt.Errorf("%w: the list of free pages extends past the end of the database", ErrDamaged)
 	}
-	capacity := (l.run*uint64(f.pageSize) - headerSize) / idSize
+	capacity := (l.pageCount*uint64(f.pageSize) - headerSize) / idSize
 	l.count = uint64(native.Uint16(h[10:]))
 	if l.count == longList {
 		l.count = native.Uint64(h[headerSize:])

@@ -28,8 +28,8 @@ func TestALongListIsRead(t *testing.T) {
 		}
 	})
 	f := opened(t, b)
-	if f.free.count < longList || f.free.run < 100 {
-		t.Fatalf("%d numbers on %d pages are too few for the test", f.free.count, f.free.run)
+	if f.free.count < longList || f.free.pageCount < 100 {
+		t.Fatalf("%d numbers on %d pages are too few for the test", f.free.count, f.free.pageCount)
 	}
 	if got, err := content(b); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Fatalf("read %v, %v", got, err)

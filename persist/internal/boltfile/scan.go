@@ -23,7 +23,7 @@ func (f *File) Scan(visit func(bucket, key []byte, v Value) error) error {
 	s := scanner{f: f, used: make([]uint64, f.pages/64+1), visit: visit}
 	if f.ListsFree() {
 		// Mark the freelist's own pages first, so that a tree that refers to them is reported as corrupt.
-		if err := s.markUsed(f.freelist, f.free.run); err != nil {
+		if err := s.markUsed(f.freelist, f.free.pageCount); err != nil {
 			return err
 		}
 	}

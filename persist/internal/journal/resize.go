@@ -42,7 +42,7 @@ func (w *Writer) allocateSpareBlock() error {
 	if size+BlockSize > w.o.MaxSize {
 		return ErrLimit
 	}
-	if _, err := w.stat(); err != nil {
+	if _, err := w.statUntruncated(); err != nil {
 		return err
 	}
 	if _, err := w.file.WriteAt(zeros[:], size); err != nil {
@@ -75,9 +75,9 @@ func (w *Writer) finishGrowth() {
 	w.addSpareToSlots()
 }
 
-// stat returns the file's info, or errGone if the file was truncated externally. Call it before every resize,
+// statUntruncated returns the file's info, or errGone if the file was truncated externally. Call it before every resize,
 // because resizing would hide the truncation.
-func (w *Writer) stat() (os.FileInfo, error) {
+func (w *Writer) statUntruncated() (os.FileInfo, error) {
 	size := w.Size()
 	info, err := w.file.Stat()
 	if err == nil && info.Size() < size {
@@ -105,7 +105,7 @@ func (w *Writer) dropLastBlock(keep int) (dropped bool) {
 func (w *Writer) truncateLastBlock(last slot) error {
 	defer w.resizing.Unlock()
 	last.close()
-	if _, err := w.stat(); err != nil {
+	if _, err := w.statUntruncated(); err != nil {
 		return err
 	}
 	return w.file.Truncate(w.size.Add(-BlockSize))

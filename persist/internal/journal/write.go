@@ -214,7 +214,7 @@ func (w *Writer) assignSlot(i int, number uint64) error {
 
 // Check stops the Writer if its file was removed, replaced or truncated, and returns Err.
 func (w *Writer) Check() error {
-	ours, err := w.stat()
+	ours, err := w.statUntruncated()
 	if err == nil {
 		var there os.FileInfo
 		if there, err = os.Stat(w.file.Name()); errors.Is(err, os.ErrNotExist) || (err == nil && !os.SameFile(ours, there)) {

@@ -162,7 +162,7 @@ func (w *wal) deleteRange(lo, hi uint64) error {
 		w.writing.Lock()
 		defer w.writing.Unlock()
 		if w.failed == nil {
-			empty, w.failed = w.trim(lo, hi)
+			empty, w.failed = w.deleteRangeInMemory(lo, hi)
 		}
 		if w.failed == nil {
 			w.failed = w.commitManifest()
@@ -172,8 +172,8 @@ func (w *wal) deleteRange(lo, hi uint64) error {
 	return w.deleteSegments(empty, err) // outside the lock, so that appends do not wait
 }
 
-// trim deletes entries in memory and returns the segments that this has emptied.
-func (w *wal) trim(lo, hi uint64) ([]walSegment, error) {
+// deleteRangeInMemory deletes entries in memory and returns the segments that this has emptied.
+func (w *wal) deleteRangeInMemory(lo, hi uint64) ([]walSegment, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range w.segments {

@@ -20,7 +20,7 @@ import (
 // have any size. The header is written last, and a file without it is invalid.
 const (
 	Bucket     = "snapshot"
-	headKey    = "meta"
+	headerKey  = "meta"
 	fileSuffix = ".snap"
 
 	// formatVersion is the version that this program writes, and the newest
@@ -40,13 +40,13 @@ type fileHeader struct {
 	sum    uint32 // CRC-32C over all payloads
 }
 
-var headMagic = [8]byte{'s', 't', 'i', 'n', 't', 'S', 'N', 0}
+var headerMagic = [8]byte{'s', 't', 'i', 'n', 't', 'S', 'N', 0}
 
 // append encodes the header. Every format version must keep the first 16 bytes: the magic, a CRC-32C of the rest,
 // and the format version.
 func (h *fileHeader) append(dst []byte) []byte {
 	start := len(dst)
-	dst = append(dst, headMagic[:]...)
+	dst = append(dst, headerMagic[:]...)
 	dst = codec.Order.AppendUint32(dst, 0)
 	dst = codec.Order.AppendUint32(dst, formatVersion)
 	for _, v := range []uint64{h.name.index, h.name.term, h.name.random, uint64(h.version), h.confAt, h.chunks, uint64(h.size), uint64(h.sum), uint64(len(h.conf.Servers))} {
@@ -73,7 +73,7 @@ func (h *fileHeader) checkFieldLengths() error {
 
 func parseHeader(b []byte) (*fileHeader, error) {
 	const fixed = 16 + 9*8
-	if len(b) < 16 || [8]byte(b[:8]) != headMagic {
+	if len(b) < 16 || [8]byte(b[:8]) != headerMagic {
 		return nil, fileerr.Damaged("its header is missing or has the wrong magic number")
 	}
 	if codec.Checksum(b[12:]) != codec.Order.Uint32(b[8:]) {

@@ -50,7 +50,7 @@ func FuzzSnapshotHead(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) >= 16 {
-			copy(b, headMagic[:])
+			copy(b, headerMagic[:])
 			codec.Order.PutUint32(b[8:], codec.Checksum(b[12:])) // so that all comes to be parsed
 		}
 		if h, err := parseHeader(b); err == nil && !bytes.Equal(h.append(nil), b) {

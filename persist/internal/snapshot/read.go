@@ -22,7 +22,7 @@ type fileReader struct {
 	path   string
 	file   *os.File
 	bolt   *boltfile.File
-	head   *fileHeader
+	header *fileHeader
 	values []boltfile.Value // locations of the chunks
 
 	release func() // called by Close; may be nil
@@ -54,7 +54,7 @@ func openFile(path string, name fileName) (_ *fileReader, err error) {
 		if string(bucket) != Bucket {
 			return fileerr.Damaged("it contains the unknown bucket %q", bucket)
 		}
-		if string(key) == headKey {
+		if string(key) == headerKey {
 			meta = v
 			return nil
 		}
@@ -72,15 +72,15 @@ func openFile(path string, name fileName) (_ *fileReader, err error) {
 	if err != nil {
 		return nil, err
 	}
-	r.head, err = parseHeader(b)
+	r.header, err = parseHeader(b)
 	if err != nil {
 		return nil, err
 	}
 	switch {
-	case r.head.name != name:
-		return nil, fileerr.Damaged("its file name does not match the snapshot ID %s in its header", r.head.name)
-	case r.head.chunks != uint64(len(r.values)) || r.head.size != size:
-		return nil, fileerr.Damaged("it has %d of %d chunks and %d of %d bytes", len(r.values), r.head.chunks, size, r.head.size)
+	case r.header.name != name:
+		return nil, fileerr.Damaged("its file name does not match the snapshot ID %s in its header", r.header.name)
+	case r.header.chunks != uint64(len(r.values)) || r.header.size != size:
+		return nil, fileerr.Damaged("it has %d of %d chunks and %d of %d bytes", len(r.values), r.header.chunks, size, r.header.size)
 	}
 	return r, nil
 }
@@ -109,13 +109,13 @@ func (r *fileReader) readNextChunk() (err error) {
 	if err != nil {
 		return err
 	}
-	payload, err := verifyChunk(r.buf, r.head.name.random, uint64(r.next))
+	payload, err := verifyChunk(r.buf, r.header.name.random, uint64(r.next))
 	if err != nil {
 		return err
 	}
 	r.next++
 	r.sum = codec.UpdateChecksum(r.sum, payload)
-	if r.next == len(r.values) && r.sum != r.head.sum {
+	if r.next == len(r.values) && r.sum != r.header.sum {
 		return fileerr.Damaged("the chunks do not match the checksum in the header")
 	}
 	r.rest = payload

@@ -32,13 +32,13 @@ func TestAChunkOfAnotherSnapshotIsNoticed(t *testing.T) {
 	own := bytes.Clone(b)
 	copy(b[to.Offset:], a[from.Offset:][:from.Size])
 	must(t, os.WriteFile(rb.path, b, 0o600))
-	if _, got, err := disktest.ReadSnapshot(s, rb.head.name.String()); !errors.Is(err, fileerr.ErrDamaged) || len(got) != chunkPayload || !strings.Contains(err.Error(), "of another snapshot") {
+	if _, got, err := disktest.ReadSnapshot(s, rb.header.name.String()); !errors.Is(err, fileerr.ErrDamaged) || len(got) != chunkPayload || !strings.Contains(err.Error(), "of another snapshot") {
 		t.Errorf("%d bytes are read, %v", len(got), err)
 	}
 	// And one of the same, elsewhere.
 	copy(own[to.Offset:], own[rb.values[2].Offset:][:to.Size])
 	must(t, os.WriteFile(rb.path, own, 0o600))
-	if _, got, err := disktest.ReadSnapshot(s, rb.head.name.String()); !errors.Is(err, fileerr.ErrDamaged) || len(got) != chunkPayload {
+	if _, got, err := disktest.ReadSnapshot(s, rb.header.name.String()); !errors.Is(err, fileerr.ErrDamaged) || len(got) != chunkPayload {
 		t.Errorf("%d bytes are read, %v", len(got), err)
 	}
 }
@@ -52,7 +52,7 @@ func TestTheWholeIsCheckedBeforeItsLastByte(t *testing.T) {
 	r, err := openFile(s.path(n), n)
 	must(t, err)
 	defer r.Close()
-	r.head.sum++
+	r.header.sum++
 	got, err := io.ReadFull(r, make([]byte, 2*chunkPayload))
 	if got != chunkPayload || !errors.Is(err, fileerr.ErrDamaged) {
 		t.Errorf("%d bytes, %v", got, err)

@@ -139,7 +139,7 @@ func (s *Store) readHeader(n fileName) *fileHeader {
 	r, err := s.open(n)
 	if err == nil {
 		_ = r.Close() // read-only, so a close error loses nothing
-		return r.head
+		return r.header
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // removed meanwhile
@@ -155,14 +155,14 @@ func (s *Store) List() (list []*raft.SnapshotMeta, err error) {
 	// Retry after a concurrent cleanup, which may have removed every listed snapshot before it was opened.
 	for {
 		cleanups := s.cleanups.Load()
-		list, err = s.list()
+		list, err = s.listUsable()
 		if s.cleanups.Load() == cleanups {
 			return list, err
 		}
 	}
 }
 
-func (s *Store) list() (list []*raft.SnapshotMeta, err error) {
+func (s *Store) listUsable() (list []*raft.SnapshotMeta, err error) {
 	names, err := s.listNames()
 	for _, n := range names {
 		if len(list) == s.o.Retain || n.index < s.minIndex.Load() {
@@ -186,7 +186,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return r.head.meta(), r, nil
+	return r.header.meta(), r, nil
 }
 
 // Log is the part of the Raft log that Check uses.

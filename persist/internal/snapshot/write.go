@@ -32,7 +32,7 @@ var errCancelled = errors.New("cancelled")
 type fileSink struct {
 	s         *Store
 	path, tmp string
-	head      fileHeader
+	header    fileHeader
 	file      *os.File
 	builder   *boltfile.Builder
 	chunk     []byte    // space for the header, and the payload so far
@@ -42,17 +42,17 @@ type fileSink struct {
 	result error // returned by Close
 }
 
-func newFileSink(s *Store, head fileHeader) (*fileSink, error) {
-	if err := head.checkFieldLengths(); err != nil {
+func newFileSink(s *Store, header fileHeader) (*fileSink, error) {
+	if err := header.checkFieldLengths(); err != nil {
 		return nil, err
 	}
-	path := s.path(head.name)
+	path := s.path(header.name)
 	file, err := os.OpenFile(path+datadir.TempSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	return &fileSink{
-		s: s, path: path, tmp: file.Name(), head: head, file: file,
+		s: s, path: path, tmp: file.Name(), header: header, file: file,
 		builder: boltfile.NewBuilder(s.o.disk.NewSyncingWriter(file)),
 		chunk:   make([]byte, chunkHeader, chunkHeader+chunkPayload),
 		resumed: time.Now(),
@@ -60,7 +60,7 @@ func newFileSink(s *Store, head fileHeader) (*fileSink, error) {
 }
 
 // ID is the ID of the snapshot.
-func (k *fileSink) ID() string { return k.head.name.String() }
+func (k *fileSink) ID() string { return k.header.name.String() }
 
 // Write appends b to the snapshot. After an error, the incomplete snapshot is deleted.
 func (k *fileSink) Write(b []byte) (n int, err error) {
@@ -86,13 +86,13 @@ func (k *fileSink) Write(b []byte) (n int, err error) {
 }
 
 func (k *fileSink) writeChunk() error {
-	chunk, index := k.chunk, k.head.chunks
+	chunk, index := k.chunk, k.header.chunks
 	k.chunk = chunk[:chunkHeader]
 	payload := chunk[chunkHeader:]
-	k.head.sum = codec.UpdateChecksum(k.head.sum, payload)
-	k.head.size += int64(len(payload))
-	k.head.chunks++
-	writeChunkHeader(chunk, k.head.name.random, index)
+	k.header.sum = codec.UpdateChecksum(k.header.sum, payload)
+	k.header.size += int64(len(payload))
+	k.header.chunks++
+	writeChunkHeader(chunk, k.header.name.random, index)
 	return k.s.o.write(func() error { return k.builder.Add(boltdb.Key(index), chunk) })
 }
 
@@ -109,7 +109,7 @@ func (k *fileSink) Close() error {
 		return k.abort(err)
 	}
 	k.ended = true
-	k.s.removeOldSnapshots(k.head.name)
+	k.s.removeOldSnapshots(k.header.name)
 	return nil
 }
 
@@ -121,7 +121,7 @@ func (k *fileSink) finishFile() error {
 		}
 	}
 	err := k.s.o.write(func() error {
-		if err := k.builder.Add([]byte(headKey), k.head.append(nil)); err != nil {
+		if err := k.builder.Add([]byte(headerKey), k.header.append(nil)); err != nil {
 			return err
 		}
 		return k.builder.Finish(Bucket)
@@ -138,7 +138,7 @@ func (k *fileSink) finishFile() error {
 // verifyAndRename checks the file's structure, and renames it into place. The check matters because Raft then
 // deletes the log entries that the snapshot covers.
 func (k *fileSink) verifyAndRename() error {
-	r, err := openFile(k.tmp, k.head.name)
+	r, err := openFile(k.tmp, k.header.name)
 	if err != nil {
 		return fmt.Errorf("the written file failed verification: %w", err)
 	}
