@@ -46,7 +46,7 @@ type Flusher struct {
 
 	// Owned by the flush goroutine:
 	failingSince time.Time // start of the current run of failures; zero if healthy
-	dumpFails    bool      // the last write of a new base failed; a successful flush does not clear this
+	dumpFails    bool      // the last write of a new base failed; flushes do not clear this while that base is unfinished
 	writeFails   bool      // the last write failed, so compaction is paused
 	logged       time.Time // when a failure was logged last
 	reported     bool      // the current failure has been logged

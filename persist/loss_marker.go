@@ -45,7 +45,7 @@ type marker struct {
 	Writer    string   `json:"writer"`        // Options.Version of the server that wrote the marker
 	Tx        uint64   `json:"tx"`            // the state file's transaction ID when the marker was written
 	Created   int64    `json:"created"`       // the state file's creation time, unix ns
-	At        int64    `json:"at"`            // when the server has started or the backup was restored, unix ns
+	At        int64    `json:"at"`            // when the server started or the backup was restored, unix ns
 	Rollback  bool     `json:"rollback"`      // no usage is lost if an older version starts from this backup; see markRestored
 	Loss      gap.Loss `json:"loss,omitzero"` // lost usage that the state file does not record as a gap yet
 }

@@ -31,7 +31,7 @@ type StateReader struct {
 
 	level int // the highest format level of the chunks that were read
 
-	merged  *engine.Keyspace // the state with the journal and patches applied; nil if the file has neither
+	merged  *engine.Keyspace // the state in memory, if a journal, patches or a time shift were applied; otherwise nil
 	warning string
 
 	journalMissing bool // the header refers to a journal that is missing or empty

@@ -172,8 +172,9 @@ func (co *Coordinator) checkFormatLevel(target *report) error {
 	return nil
 }
 
-// checkNewShard returns an error if the target cluster is too old, is too small or has different ACL users, or if
-// no shard can be added right now.
+// checkNewShard returns an error if the target cluster is too old or too small, has different ACL users or a skewed
+// clock, or if this deployment cannot take another shard right now. force skips the checks of voters, ACL users and
+// cross-slot commands.
 func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, leader state.Server, c *state.Catalog, force bool) error {
 	voters := func(r *report) int {
 		return len(slices.DeleteFunc(r.servers(), func(s state.Server) bool { return !s.Voter }))

@@ -21,7 +21,8 @@ type Host interface {
 	// EditShard runs edit on the leader's proposer, and returns when the result is committed. The edit is not
 	// started if ctx is done, so a goroutine from one leader term never acts in the next.
 	EditShard(ctx context.Context, edit Editor) error
-	// TrackWrites has the proposer call f with each key that it writes, until the leadership ends or f is replaced. f may be nil.
+	// TrackWrites makes the proposer call f with each written key, until this node loses the leadership or f is
+	// replaced. A nil f stops the tracking.
 	TrackWrites(ctx context.Context, f func(db uint8, key []byte)) error
 	// NoteLoss records lost usage as a gap in the usage history. It returns when the leader has stored the gap, or
 	// has saved the loss to be stored after an upgrade.
@@ -98,7 +99,7 @@ type Coordinator struct {
 
 	peers   peers
 	mover   mover
-	exports sync.Map // token to *export: snapshots that are open for backups
+	exports sync.Map // maps a backup's token to its *snapshotExport
 
 	// These locks are channels, so that a context can cancel the wait.
 	pullLock  chan struct{} // held while the catalog is copied

@@ -28,7 +28,7 @@ func (co *Coordinator) withKeyIndex(ctx context.Context, slots []uint16, f func(
 	if err := co.host.TrackWrites(ctx, keys.add); err != nil {
 		return err
 	}
-	defer func() { _ = co.host.TrackWrites(ctx, nil) }() // it fails only if the proposer has ended
+	defer func() { _ = co.host.TrackWrites(ctx, nil) }() // fails only if the proposer has stopped
 	co.cfg.Keyspace.Walk(keys.add)
 	return f(keys)
 }

@@ -114,7 +114,7 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 			return store.Progress{Done: err == nil}, err
 		}
 		c = &co.state.Shard().Catalog
-	case c.Watcher != r.Token: // the lease of the previous operator has expired, or was on another leader
+	case c.Watcher != r.Token: // the previous operator's lease has expired, or was granted by a former leader
 		if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { c.Watcher = r.Token; return true, nil }); err != nil {
 			return p, err
 		}

@@ -106,8 +106,8 @@ func (s *State) checkFormatLevel(level int) error {
 	return nil
 }
 
-// StoreConfiguration receives each committed change of Raft's configuration. Without this method, Raft could
-// not take a snapshot after a change that no write follows.
+// StoreConfiguration receives each committed change of Raft's configuration. Without this method, Raft could not
+// take a snapshot between a configuration change and the next write.
 func (s *State) StoreConfiguration(index uint64, c raft.Configuration) {
 	if s.skipAlreadyApplied(index) {
 		return
@@ -120,8 +120,8 @@ func (s *State) StoreConfiguration(index uint64, c raft.Configuration) {
 }
 
 // IsProposal reports whether log is a command that was proposed and appended in the same term. A leader proposes
-// only after applying a barrier or its previous proposal, so such an entry proves that the preceding entry is
-// committed.
+// only after applying a barrier or its previous proposal, so such an entry proves that the previous proposal in the
+// log is committed.
 func IsProposal(log *raft.Log) bool {
 	if log.Type != raft.LogCommand {
 		return false

@@ -144,8 +144,8 @@ func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) erro
 	return writeChanges(w, streamHeader{Latest: latest}, changes)
 }
 
-// WriteConverted is like WriteImport, but for a converted state rather than a backup: the import records only loss
-// as lost usage.
+// WriteConverted is like WriteImport, but for a converted state rather than a backup. The import does not count as
+// a restore, so the only usage reported as lost is the loss argument.
 func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
 	return writeChanges(w, streamHeader{Latest: latest, Meta: meta{Settings: Settings{Loss: loss}}, Converted: true}, changes)
 }

@@ -24,7 +24,7 @@ func WriteRewound(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	h := s.header
 	h.Latest = min(h.Latest, now)
 	return writeStream(w, h, func(write func([]byte) error) (int, error) {
-		var failed error // error from w or from a patch; forEachChunk would report it as corruption
+		var failed error // error from w or engine.ShiftChunk; forEachChunk would report it as corruption
 		err := s.forEachChunk(func(chunk []byte) error {
 			failed = s.writeRewound(write, chunk, now)
 			return failed

@@ -77,7 +77,7 @@ func (s *Shard) afterQuorumRecovery() *Shard {
 
 // ShardEdit is a change of the Shard. Empty fields change nothing.
 type ShardEdit struct {
-	Set      string   `json:"set,omitempty"` // if set, the cluster becomes shard ID of this deployment
+	Set      string   `json:"set,omitempty"` // if not empty, the cluster joins the deployment Set, with ID as its shard ID
 	ID       int      `json:"id,omitempty"`
 	Catalog  *Catalog `json:"catalog,omitempty"`
 	Slots    Runs     `json:"slots,omitempty"`

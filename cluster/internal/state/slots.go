@@ -25,7 +25,8 @@ type Slot struct {
 	Hold  Hold
 }
 
-// Settled reports whether the record shows no move in progress, so that Owner serves the slot.
+// Settled reports whether the record shows no move in progress, meaning that Owner took ownership at Epoch. The
+// slot may have moved again since an Absent record was written.
 func (s Slot) Settled() bool { return s.Hold == Absent || s.Hold == Owned }
 
 // Run is a range of consecutive slots with the same record.

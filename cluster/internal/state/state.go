@@ -36,8 +36,8 @@ type Options struct {
 	Bugs      seeded.Switch
 }
 
-// State is Raft's state machine. The embedded mutex is the apply lock, which is held while an entry is applied.
-// Readers and commands hold it too, so they never see a partly applied entry.
+// State is Raft's state machine. The embedded mutex is the apply lock, which is held while an entry is applied. A
+// reader or command that holds the lock never sees a partly applied entry.
 type State struct {
 	sync.Mutex
 

@@ -11,8 +11,8 @@ const (
 	maxDepth = 32
 	// maxKey is the longest name or key that we expect, in bytes.
 	maxKey = 64
-	// wholePage is the largest page size, in bytes, that is read in one call. Larger pages hold large values, so
-	// only their elements and keys are read.
+	// wholePage is the size in bytes up to which a page, including its overflow pages, is read in one call. Larger
+	// pages hold large values, so only their elements and keys are read.
 	wholePage = 64 << 10
 )
 

@@ -12,7 +12,8 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// Contents lists the kinds of state in a data directory. A server can start from only one kind.
+// Contents lists the kinds of state in a data directory. A server cannot start from both a state file and Raft
+// state.
 type Contents struct {
 	State     bool // state.db, written with --durability interval
 	RaftLog   bool // raft.db or segments in raft.wal, written with --durability strict

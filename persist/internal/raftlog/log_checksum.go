@@ -9,8 +9,9 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// The checksum of an entry is the last four bytes of its Extensions, which Raft leaves to us. It does not
-// cover AppendedAt: nothing depends on that time, and reading it back changes it slightly.
+// The checksum of an entry is the last four bytes of its Extensions, a field that Raft reserves for the
+// application. The checksum does not cover AppendedAt: nothing depends on that time, and reading it back changes it
+// slightly.
 
 // entryChecksum computes the checksum of e, whose Extensions must not include a checksum.
 func entryChecksum(e *raft.Log) uint32 {

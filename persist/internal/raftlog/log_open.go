@@ -144,8 +144,8 @@ func loadLog(path, walDir string, o Options) (_ *Log, err error) {
 	return l, nil
 }
 
-// createLog creates a log without entries, and renames it into place only after an fsync. An empty or missing log
-// file therefore means data loss, including the node's votes.
+// createLog creates a log without entries, and renames it into place only after an fsync. A zero-length log file
+// therefore means data loss, including the node's votes, and so does a log file that has disappeared.
 func createLog(path string, o Options) error {
 	defer os.Remove(path + datadir.TempSuffix)
 	n, err := newEmptyLog(path+datadir.TempSuffix, datadir.WALDir(path), o)

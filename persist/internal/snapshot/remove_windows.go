@@ -2,5 +2,5 @@ package snapshot
 
 import "os"
 
-// unlinkFile only deletes the file, because Windows cannot keep it open meanwhile.
+// unlinkFile deletes path and returns no open file, because Windows cannot delete a file that is open.
 func unlinkFile(path string) (orphan *os.File, size int64, err error) { return nil, 0, os.Remove(path) }

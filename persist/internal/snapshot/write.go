@@ -74,8 +74,8 @@ func (k *fileSink) Write(b []byte) (n int, err error) {
 		if len(k.chunk) < cap(k.chunk) {
 			break
 		}
-		// Pause for as long as the caller took to produce the chunk. Time spent waiting for the disk is excluded,
-		// so that a slow disk is not made slower.
+		// Base the pause on the time that the caller took to produce the chunk. Time spent waiting for the disk is
+		// excluded, so that a slow disk is not made slower.
 		durable.Pause(time.Since(k.resumed))
 		if err := k.writeChunk(); err != nil {
 			return n, k.abort(err)
