@@ -49,7 +49,7 @@ func backupWithMaxTime(source, dest string, disk durable.Disk, now int64) (info 
 		return info, err
 	}
 	if _, err := os.Lstat(dest); err == nil {
-		return info, messageError{fmt.Sprintf("there is a file or directory %s already, and it is not replaced", dest), fs.ErrExist}
+		return info, messageError{fmt.Sprintf("%s already exists, and is not replaced", dest), fs.ErrExist}
 	}
 	lock, err := lockDataDir(filepath.Dir(path), false)
 	if err != nil {

@@ -25,8 +25,8 @@ var ErrClosed = errors.New("the state file is closed")
 // stateKind holds the text for error messages about a state file.
 var stateKind = fileerr.Kind{
 	Name: "state file", Expected: "a state file of stint",
-	IfNewer:   "use that version, or move the file away, with its journal if it has one, to begin with no state",
-	IfDamaged: "restore a backup, or move the file away, with its journal if it has one, to begin with no state",
+	IfNewer:   "use that version, or move the file away, with its journal if it has one, to start with an empty state",
+	IfDamaged: "restore a backup, or move the file away, with its journal if it has one, to start with an empty state",
 }
 
 // stateFileError adds the path and advice for the operator to an error from reading a state file.

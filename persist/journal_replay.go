@@ -15,7 +15,7 @@ import (
 var journalKind = fileerr.Kind{
 	Name:      "journal",
 	IfNewer:   "use the version of stint that wrote it",
-	IfDamaged: "move it away to begin with the last flush",
+	IfDamaged: "move it away to start from the last flush",
 }
 
 // replayResult is the outcome of replaying a journal.

@@ -260,7 +260,7 @@ func resolveStateFile(path string) (string, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return "", cmp.Or(fileerr.ForTool(datadir.RejectOrphanJournal(path)), error(messageError{"there is no file or directory " + path, fs.ErrNotExist}))
 	case err != nil:
-		return "", fmt.Errorf("look for the state: %w", err)
+		return "", fmt.Errorf("stat the state file or data directory: %w", err)
 	case !info.IsDir():
 		return path, nil
 	}

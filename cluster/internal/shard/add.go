@@ -194,7 +194,7 @@ func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, l
 			"give all its nodes the same --aclfile, or none if the first shard has none; use --force to add it anyway")
 	}
 	if example := co.cfg.CrossSlot(); example != "" && !force && own.Set == "" {
-		return rpc.Errorf("%s, which shards refuse with CROSSSLOT: give such keys one hash tag, as in {alice}:a and {alice}:b, or force it", example)
+		return rpc.Errorf("%s, which shards reject with CROSSSLOT: give such keys one hash tag, as in {alice}:a and {alice}:b, or use --force to add the shard anyway", example)
 	}
 	used := own.Memory
 	for _, m := range c.Members[1:] {

@@ -39,7 +39,8 @@ func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reach
 		if q.Own {
 			hold = state.Owned
 		}
-		later := next.Time < q.Time && !co.cfg.Bugs.Has(seeded.NoClockWait) // possible if the leader term changed after the wait
+		clockBehind := next.Time < q.Time && !co.cfg.Bugs.Has(seeded.NoClockWait) // possible if the leader term changed after the wait
+		stillSealed := false
 		for n, want := range q.Slots.All {
 			switch rec := s.Slots[n]; {
 			case rec.Epoch > want.Epoch, rec.Epoch == want.Epoch && rec.Hold != state.Incoming:
@@ -47,7 +48,7 @@ func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reach
 				// writes.
 				old.Add(n, want)
 			case rec.Hold == state.Sealed:
-				later = true // an earlier move away from this shard has not dropped the keys yet
+				stillSealed = true // an earlier move away from this shard has not dropped the keys yet
 			default:
 				e.Slots.Add(n, state.Slot{Epoch: want.Epoch, Owner: uint16(s.ID), Hold: hold})
 			}
@@ -55,8 +56,10 @@ func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reach
 		switch {
 		case old != nil:
 			return nil, nil
-		case later:
+		case stillSealed:
 			return nil, &rpc.Error{Text: "the target shard has not finished an earlier move of these slots", NoLead: true}
+		case clockBehind:
+			return nil, &rpc.Error{Text: "the target shard's clock is behind the source's, so time would go backwards for the moved keys", NoLead: true}
 		}
 		return e, nil
 	})

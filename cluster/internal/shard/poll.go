@@ -202,7 +202,7 @@ func (co *Coordinator) findLeader(ctx context.Context, timeout time.Duration, no
 				a := result{from: n}
 				a.err = co.callNode(ctx, n, c, q, &a.report)
 				if a.err == nil && a.Recoveries < recoveries {
-					a.err = rpc.Errorf("the node at %s was lost in a quorum recovery, and must be stopped", n.Addr)
+					a.err = rpc.Errorf("the node at %s was declared lost in a quorum recovery but is still running, and must be stopped", n.Addr)
 				}
 				results <- a
 			})

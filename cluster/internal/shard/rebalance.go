@@ -145,7 +145,7 @@ func (co *Coordinator) startRebalance(ctx context.Context, remove int, token str
 	members := co.state.Shard().Catalog.Members
 	reports, err := co.peers.pollAll(ctx, members, false)
 	if err != nil {
-		return false, rpc.Errorf("no slot is moved while a shard is down; start it, or give its keys up with stint shards remove --lost: %v", err)
+		return false, rpc.Errorf("slots cannot be moved while a shard is down; start it, or discard its keys with stint shards remove --lost: %v", err)
 	}
 	var staying []uint16
 	var used int64

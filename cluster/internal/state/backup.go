@@ -205,7 +205,7 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 	h.Scripts, h.Shard = from.header.Scripts, from.header.Shard
 	h.Meta.Settings.Loss = info.loss
 	if level := h.Meta.Settings.Level; h.Shard != nil && level < store.ShardsLevel {
-		return nil, 0, fmt.Errorf("it is shard %d, which needs format level %d, and the new cluster has level %d: upgrade all its nodes, and restore into an empty directory again", h.Shard.ID, store.ShardsLevel, level)
+		return nil, 0, fmt.Errorf("the backup holds shard %d, which needs format level %d, and the new cluster has level %d: upgrade all its nodes, and restore into an empty directory again", h.Shard.ID, store.ShardsLevel, level)
 	}
 	// Raise the cluster's format level to the backup's. The other initial nodes join later, and are rejected if
 	// they cannot read this level.

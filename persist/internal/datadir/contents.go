@@ -55,7 +55,7 @@ func RejectRaftState(dir string) error {
 		if there[i] {
 			return &fileerr.Error{
 				Fact:     fmt.Sprintf("the directory %s holds %s of a Raft node; it was not touched", dir, name),
-				Advice:   "start it with durability strict, or choose another directory",
+				Advice:   "start the server with --durability strict, or choose another directory",
 				Sentinel: fileerr.ErrForeign, Cause: fs.ErrExist,
 			}
 		}
@@ -74,7 +74,7 @@ func RejectOrphanJournal(path string) error {
 	}
 	return &fileerr.Error{
 		Fact:       fmt.Sprintf("the state file %s is missing, although its journal %s exists; the journal holds only the latest changes; it was not touched", path, journal),
-		Advice:     "put the file back, restore a backup with stint restore, or move the journal away to begin with no state",
+		Advice:     "put the file back, restore a backup with stint restore, or move the journal away to start with an empty state",
 		ToolAdvice: "put the file back, or use a backup",
 		Sentinel:   fileerr.ErrDamaged, Cause: fs.ErrNotExist,
 	}

@@ -19,9 +19,9 @@ var (
 	// ErrLocked: another process uses the directory or the file.
 	ErrLocked = errors.New("in use by another process")
 	// ErrForeign: the file is not of the expected kind.
-	ErrForeign = errors.New("not a state file of stint")
+	ErrForeign = errors.New("wrong kind of file")
 	// ErrDamaged: the file is of the expected kind, but is corrupt.
-	ErrDamaged = errors.New("damaged")
+	ErrDamaged = errors.New("corrupt")
 	// ErrFormat: the file was written by a newer program.
 	ErrFormat = errors.New("written in a newer format")
 )

@@ -100,7 +100,7 @@ type boltLogger struct {
 type failedCommit struct{ err error }
 
 func (l boltLogger) Error(v ...any) {
-	l.log.Error("the log of Raft could not be written", "error", fmt.Sprint(v...), "file", l.path)
+	l.log.Error("the Raft log could not be written", "error", fmt.Sprint(v...), "file", l.path)
 }
 
 func (l boltLogger) Errorf(format string, v ...any) {

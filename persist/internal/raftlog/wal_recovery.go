@@ -144,7 +144,7 @@ func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 			w.tail = tail
 		}
 	} else if log := w.files.o.Logger; log != nil {
-		log.Warn("the last append to the Raft log was interrupted (torn write)", "file", w.path(s.segmentMeta), "last_index", last)
+		log.Warn("the last append to the Raft log was interrupted", "file", w.path(s.segmentMeta), "last_index", last)
 	}
 	// After a crash of the process, the last append may be only in the page cache.
 	return w.files.opened.Sync()

@@ -162,7 +162,7 @@ func verifyChunk(b []byte, random, index uint64) ([]byte, error) {
 	case codec.Checksum(b[4:]) != codec.Order.Uint32(b):
 		return nil, fileerr.Damaged("the checksum of chunk %d is wrong", index)
 	case codec.Order.Uint64(b[8:]) != random || codec.Order.Uint64(b[16:]) != index:
-		return nil, fileerr.Damaged("chunk %d of another snapshot was found where chunk %d belongs", codec.Order.Uint64(b[16:]), index)
+		return nil, fileerr.Damaged("chunk %d is misplaced or part of another snapshot: its header has index %d", index, codec.Order.Uint64(b[16:]))
 	}
 	return b[chunkHeader:], nil
 }
