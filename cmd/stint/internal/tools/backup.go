@@ -213,7 +213,7 @@ func latestDecision(unixNs int64) string {
 }
 
 func errTaken(path string) error {
-	return fmt.Errorf("there is a file or directory %s already, and it is not replaced", path)
+	return fmt.Errorf("%s already exists, and is not replaced", path)
 }
 
 // finishClusterBackup verifies what was written to f, and gives it its name.
