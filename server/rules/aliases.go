@@ -11,9 +11,9 @@ import (
 // envoyproxy/ratelimit stops at about as many.
 const maxExpansion = 1_250_000
 
-// resolver replaces aliases, merge keys and tags in place. Nodes are shared, not copied.
-type resolver struct {
-	*file
+// aliasResolver replaces aliases, merge keys and tags in place. Nodes are shared, not copied.
+type aliasResolver struct {
+	*fileParser
 	sizes    map[*yaml.Node]int // of the nodes that had an anchor, when expanded; 0: it is being resolved
 	expanded int
 }
@@ -24,10 +24,10 @@ func hasAlias(n *yaml.Node) bool {
 }
 
 // resolve returns what n stands for and its size, or nil after an error.
-func (r *resolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
+func (r *aliasResolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
 	if n.Kind == yaml.AliasNode {
 		target, size := r.resolve(n.Alias)
-		if target == nil || !r.expand(n, size) {
+		if target == nil || !r.chargeExpansion(n, size) {
 			return nil, 0
 		}
 		return target, size
@@ -35,7 +35,7 @@ func (r *resolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
 	if size, seen := r.sizes[n]; size > 0 {
 		return n, size
 	} else if seen {
-		r.fail(n, "an alias is inside its own anchor")
+		r.errorAt(n, "an alias is inside its own anchor")
 		return nil, 0
 	}
 	if n.Anchor != "" {
@@ -46,7 +46,7 @@ func (r *resolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
 	if n.Tag == "!!binary" {
 		text, err := base64.StdEncoding.DecodeString(n.Value)
 		if err != nil {
-			r.fail(n, "invalid !!binary value: want base64")
+			r.errorAt(n, "invalid !!binary value: want base64")
 			return nil, 0
 		}
 		n.Tag, n.Value = "!!str", string(text)
@@ -64,33 +64,33 @@ func (r *resolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
 		size += more
 	}
 	if written := len(n.Content); n.Kind == yaml.MappingNode {
-		r.merge(n)
-		if !r.expand(n, max(len(n.Content)-written, 0)) {
+		r.expandMergeKeys(n)
+		if !r.chargeExpansion(n, max(len(n.Content)-written, 0)) {
 			return nil, 0
 		}
 	}
 	return n, size
 }
 
-// expand counts the nodes that n adds, and reports whether the file is still within its bound.
-func (r *resolver) expand(n *yaml.Node, nodes int) bool {
+// chargeExpansion counts the nodes that n adds, and reports whether the file is still within its bound.
+func (r *aliasResolver) chargeExpansion(n *yaml.Node, nodes int) bool {
 	r.expanded += nodes
 	if r.expanded > maxExpansion {
-		r.fail(n, "aliases expand to more than %d nodes: nest fewer of them", maxExpansion)
+		r.errorAt(n, "aliases expand to more than %d nodes: nest fewer of them", maxExpansion)
 	}
-	return r.expanded <= maxExpansion && r.charge(expansionBytes*int64(nodes))
+	return r.expanded <= maxExpansion && r.chargeMemory(expansionBytes*int64(nodes))
 }
 
-// merge replaces each << with the pairs that it names, in an order in which the last of equal keys wins. Unlike the
+// expandMergeKeys replaces each << with the pairs that it names, in an order in which the last of equal keys wins. Unlike the
 // YAML specification, the parser of envoyproxy/ratelimit lets a << override the keys above it.
-func (r *resolver) merge(n *yaml.Node) {
+func (r *aliasResolver) expandMergeKeys(n *yaml.Node) {
 	content := make([]*yaml.Node, 0, len(n.Content))
 	own := map[string]int{} // lines of the keys that are written here
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
 		if key.Tag != "!!merge" {
 			if line := own[key.Value]; line > 0 {
-				r.warn(key, "%s overrides the same key on line %d: remove one, or begin a new list item with -", quote(key.Value), line)
+				r.warnAt(key, "%s overrides the same key on line %d: remove one, or begin a new list item with -", quote(key.Value), line)
 			}
 			content, own[key.Value] = append(content, key, value), key.Line
 			continue
@@ -102,12 +102,12 @@ func (r *resolver) merge(n *yaml.Node) {
 		for j := len(sources) - 1; j >= 0; j-- {
 			from := sources[j]
 			if from.Kind != yaml.MappingNode {
-				r.fail(key, "<< needs a mapping or a list of mappings, like \"<<: *defaults\"")
+				r.errorAt(key, "<< needs a mapping or a list of mappings, like \"<<: *defaults\"")
 				break
 			}
 			for k := 0; k < len(from.Content); k += 2 {
 				if name := from.Content[k].Value; own[name] > 0 {
-					r.warn(key, "<< overrides %s on line %d, as in envoyproxy/ratelimit: put << first", quote(name), own[name])
+					r.warnAt(key, "<< overrides %s on line %d, as in envoyproxy/ratelimit: put << first", quote(name), own[name])
 				}
 			}
 			content = append(content, from.Content...)

@@ -31,7 +31,7 @@ const (
 // if it has a limit or nothing below it; Envoy may send a limit for the latter. There can be several, because that service
 // does not escape underscores. It reports whether it has found all. visit must not keep entries.
 func (e *Envoy) SplitCacheKey(joined string, visit func(domain []byte, entries []EnvoyEntry)) (complete bool) {
-	s := splitter{visit: visit}
+	s := cacheKeySplitter{visit: visit}
 	text := []byte(joined)
 	for end, c := range text {
 		if c == '_' {
@@ -39,20 +39,22 @@ func (e *Envoy) SplitCacheKey(joined string, visit func(domain []byte, entries [
 			s.splitEntries(e.domains[string(s.domain)], text[end+1:], nil)
 		}
 	}
-	return !s.exhausted()
+	return !s.isOverBudget()
 }
 
-// splitter is one run of SplitCacheKey.
-type splitter struct {
+// cacheKeySplitter is one run of SplitCacheKey.
+type cacheKeySplitter struct {
 	visit           func(domain []byte, entries []EnvoyEntry)
 	domain          []byte
 	splits, lookups int
 }
 
-func (s *splitter) exhausted() bool { return s.splits > maxSplits || s.lookups > maxSplitLookups }
+func (s *cacheKeySplitter) isOverBudget() bool {
+	return s.splits > maxSplits || s.lookups > maxSplitLookups
+}
 
 // splitEntries tries each beginning of text as the entry that follows those before.
-func (s *splitter) splitEntries(list *descriptors, text []byte, before []EnvoyEntry) {
+func (s *cacheKeySplitter) splitEntries(list *descriptorList, text []byte, before []EnvoyEntry) {
 	if list == nil {
 		return
 	}
@@ -64,14 +66,14 @@ func (s *splitter) splitEntries(list *descriptors, text []byte, before []EnvoyEn
 		if text[keyEnd] != '_' {
 			continue
 		}
-		for end := keyEnd + 1; end <= len(text) && !s.exhausted(); end++ {
+		for end := keyEnd + 1; end <= len(text) && !s.isOverBudget(); end++ {
 			if end < len(text) && text[end] != '_' {
 				continue
 			}
 			s.lookups++
 			e := EnvoyEntry{text[:keyEnd], text[keyEnd+1 : end]}
 			switch d := list.find(&e); {
-			case d == nil || !d.isWrittenAs(e):
+			case d == nil || !d.matchesCacheKeyEntry(e):
 			case end < len(text):
 				s.splitEntries(d.below, text[end+1:], append(before, e))
 			case d.limit != nil && !d.limit.Unlimited, d.below == nil:
@@ -82,9 +84,9 @@ func (s *splitter) splitEntries(list *descriptors, text []byte, before []EnvoyEn
 	}
 }
 
-// isWrittenAs reports whether a cache key would have this entry for a request that matches d.
-func (d *descriptor) isWrittenAs(e EnvoyEntry) bool {
-	if d.shared && string(e.Value) != strings.TrimPrefix(d.join(), string(e.Key)+"_") { // the pattern stands for all its values
+// matchesCacheKeyEntry reports whether a cache key would have this entry for a request that matches d.
+func (d *descriptor) matchesCacheKeyEntry(e EnvoyEntry) bool {
+	if d.shared && string(e.Value) != strings.TrimPrefix(d.joinKeyValue(), string(e.Key)+"_") { // the pattern stands for all its values
 		return false
 	}
 	// api=key_7 also matches {key: api_key, value: 7}, but the file says what Envoy sends.

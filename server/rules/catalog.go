@@ -27,7 +27,7 @@ type ruleSet struct {
 	envoy    *Envoy
 }
 
-func (c *Catalog) current() ruleSet {
+func (c *Catalog) currentRules() ruleSet {
 	s := ruleSet{envoy: new(Envoy)}
 	if c != nil && c.Requests != nil {
 		s.requests = c.Requests.Rules()
@@ -39,64 +39,66 @@ func (c *Catalog) current() ruleSet {
 }
 
 // Names returns the names of all inline limits, sorted: one for each such rule and each domain of Envoy.
-func (c *Catalog) Names() []string { return c.current().names() }
+func (c *Catalog) Names() []string { return c.currentRules().inlineLimitNames() }
 
-func (s ruleSet) names() (names []string) {
+func (s ruleSet) inlineLimitNames() (names []string) {
 	for i := range s.requests {
 		if name := s.requests[i].Counter; name != "" {
 			names = append(names, name)
 		}
 	}
-	names = slices.AppendSeq(names, maps.Keys(s.envoy.typical))
+	names = slices.AppendSeq(names, maps.Keys(s.envoy.representative))
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
 // Limit returns the inline limit of a key under a name. The limits of a domain differ, so for a key that no
 // descriptor matches, such as a network, it is the domain's limit for addresses, or else its first.
-func (c *Catalog) Limit(name, key []byte) (policy.Policy, bool) { return c.current().limit(name, key) }
+func (c *Catalog) Limit(name, key []byte) (policy.Policy, bool) {
+	return c.currentRules().findInlineLimit(name, key)
+}
 
-func (s ruleSet) limit(name, key []byte) (policy.Policy, bool) {
+func (s ruleSet) findInlineLimit(name, key []byte) (policy.Policy, bool) {
 	if domain, entries, _ := rulekey.ParseDescriptor[EnvoyEntry](key); bytes.Equal(rulekey.AppendDomain(nil, domain), name) {
 		if l := s.envoy.Find(domain, entries); l != nil && policy.IsInline(l.Policy) {
-			p, ok := inlinePolicy(l.Policy)
+			p, ok := parseInlinePolicy(l.Policy)
 			p.Shadow = l.Shadow
 			return p, ok
 		}
 	}
 	for i := range s.requests {
 		if r := &s.requests[i]; r.Counter == string(name) {
-			p, ok := inlinePolicy([]byte(r.Policy))
+			p, ok := parseInlinePolicy([]byte(r.Policy))
 			p.Shadow, p.Fail = r.Shadow, r.Fail
 			return p, ok
 		}
 	}
-	return inlinePolicy(s.envoy.typical[string(name)])
+	return parseInlinePolicy(s.envoy.representative[string(name)])
 }
 
-// index fills typical and counted. Of several domains with one name, the one that is spelled like it is typical, or else
+// buildIndexes fills typical and counted. Of several domains with one name, the one that is spelled like it is typical, or else
 // the first.
-func (e *Envoy) index() {
-	e.typical, e.counted = make(map[string][]byte, len(e.domains)), map[string][]limitPath{}
+func (e *Envoy) buildIndexes() {
+	e.representative, e.pathsByName = make(map[string][]byte, len(e.domains)), map[string][]limitPath{}
 	for _, domain := range slices.Sorted(maps.Keys(e.domains)) {
 		text := []byte(domain)
 		name := string(rulekey.AppendDomain(nil, text))
-		if e.typical[name] == nil || name[1:] == domain {
-			e.typical[name] = e.domains[domain].typical()
+		if e.representative[name] == nil || name[1:] == domain {
+			e.representative[name] = e.domains[domain].representativeLimit()
 		}
 		e.domains[domain].eachLimit(nil, func(path []*descriptor) {
 			l, spec := limitPath{text, slices.Clone(path)}, path[len(path)-1].limit.Policy
 			counter := withoutTier(string(spec))
-			e.counted[counter] = append(e.counted[counter], l)
+			e.pathsByName[counter] = append(e.pathsByName[counter], l)
 			if policy.IsInline(spec) {
-				e.counted[name] = append(e.counted[name], l)
+				e.pathsByName[name] = append(e.pathsByName[name], l)
 			}
 		})
 	}
 }
 
-// typical returns the inline limit that stands for a domain. Without any, requests can still bring theirs.
-func (d *descriptors) typical() []byte {
+// representativeLimit returns the inline limit that stands for a domain. Without any, requests can still bring theirs.
+func (d *descriptorList) representativeLimit() []byte {
 	var best *descriptor
 	forAddresses := func(d *descriptor) bool { return d.value == "" && rulekey.NamesAddress(d.key) }
 	d.eachLimit(nil, func(path []*descriptor) {
@@ -111,7 +113,7 @@ func (d *descriptors) typical() []byte {
 }
 
 // eachLimit calls f with the path to each descriptor that limits, in the order of the files.
-func (d *descriptors) eachLimit(path []*descriptor, f func(path []*descriptor)) {
+func (d *descriptorList) eachLimit(path []*descriptor, f func(path []*descriptor)) {
 	if d == nil {
 		return
 	}
@@ -130,7 +132,7 @@ const maxKeys = 1000
 // Keys returns the stored keys at which the rules with a policy or an inline limit of that name count a caller:
 // an address, or the value of a header, cookie, parameter or descriptor. Keys with several open parts are not among them.
 func (c *Catalog) Keys(name, caller []byte) (keys []string) {
-	s := c.current()
+	s := c.currentRules()
 	from, isAddress := policy.ParseNetwork(caller)
 	if isAddress {
 		caller = policy.AppendNetwork(nil, from)
@@ -138,10 +140,10 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 	add := func(key []byte) { keys = append(keys, string(name)+":"+string(key)) }
 	for i := range s.requests {
 		r := &s.requests[i]
-		if !r.countsUnder(string(name)) {
+		if !r.usesCounterName(string(name)) {
 			continue
 		}
-		for _, parts := range r.keyForms() {
+		for _, parts := range r.keyLayouts() {
 			switch p := parts[0]; {
 			case len(parts) > 1:
 			case p.From == rulekey.All: // no caller owns the shared key, or a block of that caller would deny everybody
@@ -168,10 +170,10 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		}
 	}
 	s.eachDescriptor(name, func(domain []byte, path []*descriptor) {
-		if entries := entriesFor(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() {
+		if entries := entriesForCaller(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() {
 			add(rulekey.Descriptor(domain, entries))
 			for i, e := range entries {
-				if string(e.Value) != path[i].keyValue() {
+				if string(e.Value) != path[i].valueInStoredKey() {
 					entries[i].Value = rulekey.Respell(string(e.Key), string(e.Value))
 				}
 			}
@@ -186,22 +188,22 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 // Forms returns what the rules with a policy or an inline limit of that name count by: "ip=* path=*" for
 // /check, "shop,plan=gold,user=*" for Envoy. An address with a prefix is like "ip=*/24/56".
 func (c *Catalog) Forms(name []byte) (forms []string) {
-	s := c.current()
+	s := c.currentRules()
 	for i := range s.requests {
-		if r := &s.requests[i]; r.countsUnder(string(name)) {
-			for _, parts := range r.keyForms() {
-				var words []string
+		if r := &s.requests[i]; r.usesCounterName(string(name)) {
+			for _, parts := range r.keyLayouts() {
+				var texts []string
 				for _, p := range parts {
-					words = append(words, r.formOf(p))
+					texts = append(texts, r.formatKeyPart(p))
 				}
-				forms = append(forms, strings.Join(words, " "))
+				forms = append(forms, strings.Join(texts, " "))
 			}
 		}
 	}
 	s.eachDescriptor(name, func(domain []byte, path []*descriptor) {
 		entries := make([]EnvoyEntry, len(path))
 		for i, d := range path {
-			entries[i] = EnvoyEntry{[]byte(d.key), []byte(cmp.Or(d.keyValue(), "*"))}
+			entries[i] = EnvoyEntry{[]byte(d.key), []byte(cmp.Or(d.valueInStoredKey(), "*"))}
 		}
 		forms = append(forms, string(rulekey.Descriptor(domain, entries)))
 	})
@@ -209,8 +211,8 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 	return slices.Compact(forms)
 }
 
-// formOf returns one part of a form.
-func (r *Request) formOf(p Part) string {
+// formatKeyPart returns one part of a form.
+func (r *Request) formatKeyPart(p Part) string {
 	switch {
 	case p.From == rulekey.All:
 		return rulekey.All
@@ -222,7 +224,7 @@ func (r *Request) formOf(p Part) string {
 
 // eachDescriptor calls f with the path to each descriptor that is counted under a name.
 func (s ruleSet) eachDescriptor(name []byte, f func(domain []byte, path []*descriptor)) {
-	for _, l := range s.envoy.counted[string(name)] {
+	for _, l := range s.envoy.pathsByName[string(name)] {
 		f(l.domain, l.path)
 	}
 }
@@ -233,13 +235,13 @@ type limitPath struct {
 	path   []*descriptor
 }
 
-// countsUnder reports whether keys of the rule begin with the name of a policy or an inline limit.
-func (r *Request) countsUnder(name string) bool {
+// usesCounterName reports whether keys of the rule begin with the name of a policy or an inline limit.
+func (r *Request) usesCounterName(name string) bool {
 	return (r.Counter == name && name != "") || slices.Contains(r.Origin.policies, name)
 }
 
-// keyForms returns the parts of each kind of key that the rule counts by.
-func (r *Request) keyForms() [][]Part {
+// keyLayouts returns the parts of each kind of key that the rule counts by.
+func (r *Request) keyLayouts() [][]Part {
 	if r.Pass || r.Refuse || !r.mayLackKey() {
 		return [][]Part{r.Key}
 	}
@@ -254,16 +256,16 @@ func (r *Request) mayLackKey() bool {
 // countsEachValue reports whether each value that matches d has a counter of its own.
 func (d *descriptor) countsEachValue() bool { return d.value == "" || (d.parts != nil && !d.shared) }
 
-// entriesFor returns the descriptor along a path in which the caller is the value of exactly one entry and the
+// entriesForCaller returns the descriptor along a path in which the caller is the value of exactly one entry and the
 // file has the others, or nil.
-func entriesFor(path []*descriptor, caller []byte, isAddress bool) (entries []EnvoyEntry) {
+func entriesForCaller(path []*descriptor, caller []byte, isAddress bool) (entries []EnvoyEntry) {
 	uses := 0
 	for _, d := range path {
-		value := []byte(d.keyValue())
+		value := []byte(d.valueInStoredKey())
 		switch open := d.countsEachValue(); {
-		case open && (isAddress != rulekey.NamesAddress(d.key) || (d.parts != nil && !matches(d.parts, caller))):
+		case open && (isAddress != rulekey.NamesAddress(d.key) || (d.parts != nil && !matchWildcardParts(d.parts, caller))):
 			return nil
-		case open, d.keyValue() == string(caller):
+		case open, d.valueInStoredKey() == string(caller):
 			value = caller
 			uses++
 		}

@@ -13,7 +13,7 @@ var afterComma = regexp.MustCompile(`^[0-9]{1,3}(\.[0-9]+)?($|[^0-9.])`)
 // rejectSplitNumber reports {limit: 100,000}, which to YAML is a limit of 100 and a key 000 without a value. content has
 // the keys and values of a mapping from one value on. It returns that value and how many more nodes were a part of it, so
 // that those cause no further errors.
-func (f *file) rejectSplitNumber(content []*yaml.Node) (value *yaml.Node, skipped int) {
+func (f *fileParser) rejectSplitNumber(content []*yaml.Node) (value *yaml.Node, skipped int) {
 	value = content[0]
 	groups := []string{value.Value}
 	for rest := content; len(rest) > 2; rest = rest[2:] {
@@ -29,6 +29,6 @@ func (f *file) rejectSplitNumber(content []*yaml.Node) (value *yaml.Node, skippe
 	if skipped == 0 {
 		return value, 0
 	}
-	f.fail(value, "YAML splits %s at the comma: write numbers without commas, like 100000 or 1.5", quote(strings.Join(groups, ",")))
-	return withText(value, strings.Join(groups, "")), skipped
+	f.errorAt(value, "YAML splits %s at the comma: write numbers without commas, like 100000 or 1.5", quote(strings.Join(groups, ",")))
+	return newScalarAt(value, strings.Join(groups, "")), skipped
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// identify sets the Counter of each rule with an inline limit. nodes are the rules in the file.
+// assignCounterNames sets the Counter of each rule with an inline limit. nodes are the rules in the file.
 //
 // A name is the identity, so everything else of a named rule can be edited. A rule without one is identified by
 // its Scope and what it counts, so exclusions, networks, header values and further paths can be edited too.
@@ -24,13 +24,13 @@ import (
 // survives new numbers and a new order, but not every new rule.
 //
 // The results are part of stored keys: they must not change for a file that a release has loaded.
-func (f *requestsFile) identify(nodes []*yaml.Node) {
+func (f *requestsParser) assignCounterNames(nodes []*yaml.Node) {
 	first := map[string]string{} // the shape of the first rule with each name
 	alike := map[string][]int{}
 	var names []string
 	for i := range f.all {
 		r := &f.all[i]
-		p, inline := inlinePolicy([]byte(r.Policy))
+		p, inline := parseInlinePolicy([]byte(r.Policy))
 		if !inline {
 			continue
 		}
@@ -45,8 +45,8 @@ func (f *requestsFile) identify(nodes []*yaml.Node) {
 		} else {
 			first[name] = cmp.Or(first[name], shape)
 			if first[name] != shape {
-				f.warn(nodes[i], "an earlier rule with an inline limit is named %s too, so reordering them resets their counters: write \"name: %s\" here, which keeps them", quote(name), suffixed(name, shape))
-				name = suffixed(name, shape)
+				f.warnAt(nodes[i], "an earlier rule with an inline limit is named %s too, so reordering them resets their counters: write \"name: %s\" here, which keeps them", quote(name), nameWithSuffix(name, shape))
+				name = nameWithSuffix(name, shape)
 			}
 		}
 		alike[name] = append(alike[name], i)
@@ -56,34 +56,34 @@ func (f *requestsFile) identify(nodes []*yaml.Node) {
 	}
 	taken := map[string]bool{}
 	for _, name := range names {
-		slices.SortStableFunc(alike[name], func(a, b int) int { return byPeriod(&f.all[b], &f.all[a]) })
+		slices.SortStableFunc(alike[name], func(a, b int) int { return compareByPeriod(&f.all[b], &f.all[a]) })
 		for rank, i := range alike[name] {
 			own := name
 			for n := rank + 1; rank > 0 && (alike[own] != nil || taken[own]); n++ {
-				own = suffixed(name, strconv.Itoa(n))
+				own = nameWithSuffix(name, strconv.Itoa(n))
 			}
 			f.all[i].Counter, taken[own] = "@"+own, true
 			if rank > 0 {
-				f.warn(nodes[i], "this rule has the algorithm, key, methods, and first host, path and header name of the one on line %d, so adding or removing such a rule can reset counters: add \"name: %s\" here and \"name: %s\" there, which keeps them", nodes[alike[name][0]].Line, own, name)
+				f.warnAt(nodes[i], "this rule has the algorithm, key, methods, and first host, path and header name of the one on line %d, so adding or removing such a rule can reset counters: add \"name: %s\" here and \"name: %s\" there, which keeps them", nodes[alike[name][0]].Line, own, name)
 			}
 		}
 	}
 }
 
-// byPeriod orders two inline limits of one algorithm.
-func byPeriod(a, b *Request) int {
-	p, _ := inlinePolicy([]byte(a.Policy))
-	q, _ := inlinePolicy([]byte(b.Policy))
+// compareByPeriod orders two inline limits of one algorithm.
+func compareByPeriod(a, b *Request) int {
+	p, _ := parseInlinePolicy([]byte(a.Policy))
+	q, _ := parseInlinePolicy([]byte(b.Policy))
 	return cmp.Compare(p.Window(0), q.Window(0))
 }
 
-// suffixed appends to a name, which it shortens if necessary.
-func suffixed(name, suffix string) string {
+// nameWithSuffix appends to a name, which it shortens if necessary.
+func nameWithSuffix(name, suffix string) string {
 	return name[:min(len(name), policy.MaxName-1-len(suffix))] + "-" + suffix
 }
 
-// inlinePolicy reads a limit as in LIMIT. ok is false for the name of a policy.
-func inlinePolicy(spec []byte) (p policy.Policy, ok bool) {
+// parseInlinePolicy reads a limit as in LIMIT. ok is false for the name of a policy.
+func parseInlinePolicy(spec []byte) (p policy.Policy, ok bool) {
 	ok = policy.IsInline(spec) && policy.ParseInline(spec, &p) == nil
 	return p, ok
 }

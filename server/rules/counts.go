@@ -9,7 +9,7 @@ import (
 // maxSeries is the number of rules that have their own counters. The rest share one set.
 const maxSeries = maxRules
 
-type counters map[rulestats.Labels]*rulestats.Counters
+type countersByLabels map[rulestats.Labels]*rulestats.Counters
 
 // Count counts a request that matches the rule. o may be nil.
 func (o *Origin) Count() {
@@ -31,9 +31,9 @@ func (o *Origin) CountDecision(result rulestats.Result) {
 	}
 }
 
-// carry gives each rule its counters from before the reload, or new ones.
-func (old counters) carry(all []*Origin) counters {
-	now := counters{}
+// carryOverTo gives each rule its counters from before the reload, or new ones.
+func (old countersByLabels) carryOverTo(all []*Origin) countersByLabels {
+	now := countersByLabels{}
 	seen := map[rulestats.Labels]int{}
 	for i, o := range all {
 		l := rulestats.Labels{Name: o.Name, Match: o.Match}

@@ -15,7 +15,7 @@ import (
 // Describe lists the rules in force with their counters: the HTTP rules in order, and then Envoy's limits by domain and
 // in order. One element stands for all of Envoy's limits after the first 1,000.
 func (c *Catalog) Describe() []rulestats.Rule {
-	s := c.current()
+	s := c.currentRules()
 	var requests, limits []rulestats.Rule
 	for i := range s.requests {
 		requests = append(requests, s.requests[i].describe())
@@ -36,7 +36,7 @@ func (r *Request) describe() rulestats.Rule {
 		Fail:          r.Fail,
 		Shadow:        r.Shadow,
 	}
-	specs := r.policies()
+	specs := r.policyRefs()
 	slices.Sort(specs)
 	for _, spec := range slices.Compact(specs) {
 		prefix := cmp.Or(r.Counter, withoutTier(spec)) + ":"
@@ -74,7 +74,7 @@ func describeLimit(spec, keyPrefix string) rulestats.Limit {
 }
 
 // appendDescriptions appends the limits in the order of their origins, up to the first that has the shared counters.
-func (list *descriptors) appendDescriptions(to []rulestats.Rule, above limitPath) []rulestats.Rule {
+func (list *descriptorList) appendDescriptions(to []rulestats.Rule, above limitPath) []rulestats.Rule {
 	if list == nil {
 		return to
 	}
@@ -110,7 +110,7 @@ func (p limitPath) describe(l *EnvoyLimit) rulestats.Rule {
 	return rulestats.Rule{
 		Counters:  l.Origin.counters.Load(),
 		Kind:      revision.EnvoyRules,
-		Key:       cmp.Or(shorten(strings.Join(keys, ", ")), rulekey.All),
+		Key:       cmp.Or(truncateLabel(strings.Join(keys, ", ")), rulekey.All),
 		Limits:    []rulestats.Limit{limit},
 		Shadow:    l.Shadow,
 		QuotaMode: l.Quota,
@@ -128,11 +128,11 @@ func (p limitPath) keyPrefix(l *EnvoyLimit) string {
 			entries = append(entries, EnvoyEntry{Key: []byte(d.key)})
 			break
 		}
-		entries = append(entries, EnvoyEntry{[]byte(d.key), []byte(d.keyValue())})
+		entries = append(entries, EnvoyEntry{[]byte(d.key), []byte(d.valueInStoredKey())})
 	}
 	name := withoutTier(string(l.Policy))
 	if policy.IsInline(l.Policy) {
 		name = string(rulekey.AppendDomain(nil, p.domain))
 	}
-	return shorten(name + ":" + string(rulekey.Descriptor(p.domain, entries)))
+	return truncateLabel(name + ":" + string(rulekey.Descriptor(p.domain, entries)))
 }

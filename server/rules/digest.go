@@ -15,14 +15,14 @@ type nodeDigest struct {
 }
 
 // addToDigest continues the digest of a file of rules with a YAML document.
-func (f *file) addToDigest(document *yaml.Node) {
+func (f *fileParser) addToDigest(document *yaml.Node) {
 	d := f.continueDigest()
 	d.writeNode(document, false)
 	f.digest = d.sum()
 }
 
 // continueDigest begins the digest of the next document with that of the earlier ones.
-func (f *file) continueDigest() *nodeDigest {
+func (f *fileParser) continueDigest() *nodeDigest {
 	d := &nodeDigest{hash: sha256.New()}
 	d.hash.Write(f.digest[:])
 	return d
@@ -31,15 +31,15 @@ func (f *file) continueDigest() *nodeDigest {
 func (d *nodeDigest) sum() [sha256.Size]byte { return [sha256.Size]byte(d.hash.Sum(nil)) }
 
 func (d *nodeDigest) writeNode(n *yaml.Node, isKey bool) {
-	d.writeHead(n, isKey, len(n.Content))
+	d.writeNodeHeader(n, isKey, len(n.Content))
 	for i, inner := range n.Content {
 		d.writeNode(inner, n.Kind == yaml.MappingNode && i%2 == 0)
 	}
 }
 
-// writeHead hashes a node whose children follow. It leaves out what means nothing to the parsers here: comments, positions,
+// writeNodeHeader hashes a node whose children follow. It leaves out what means nothing to the parsers here: comments, positions,
 // quotes, the spelling of a null value, and all tags but the two that resolver obeys.
-func (d *nodeDigest) writeHead(n *yaml.Node, isKey bool, children int) {
+func (d *nodeDigest) writeNodeHeader(n *yaml.Node, isKey bool, children int) {
 	value, shape := n.Value, byte('s')
 	switch {
 	case n.Kind == yaml.MappingNode:

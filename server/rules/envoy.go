@@ -30,10 +30,10 @@ import (
 //
 // A descriptor may have a policy or one of its tiers in place of rate_limit, and with it replaces and force.
 type Envoy struct {
-	domains map[string]*descriptors
-	typical map[string][]byte // the inline limit that stands for each domain, by a name like @shop
+	domains        map[string]*descriptorList
+	representative map[string][]byte // the inline limit that stands for each domain, by a name like @shop
 
-	counted map[string][]limitPath // by policy or such a name; stint why asks for each policy
+	pathsByName map[string][]limitPath // by policy or such a name; stint why asks for each policy
 }
 
 // EnvoyLimit is the limit of a descriptor.
@@ -53,8 +53,8 @@ type EnvoyLimit struct {
 	Origin *Origin // nil: the request has brought the limit
 }
 
-// descriptors are the ones below a domain or another descriptor.
-type descriptors struct {
+// descriptorList are the ones below a domain or another descriptor.
+type descriptorList struct {
 	exact    map[entry]*descriptor
 	patterns []*descriptor          // in the order of the file
 	all      []*descriptor          // likewise
@@ -70,7 +70,7 @@ type descriptor struct {
 	parts  []string // of value, between its stars; nil: it has no stars
 	shared bool     // all matching values share one limit; without stars, all that choose a tier do
 	limit  *EnvoyLimit
-	below  *descriptors
+	below  *descriptorList
 
 	wildKey       bool // the key has stars, and parts are of key_value
 	shadow, quota bool // as written, even without a limit
@@ -95,7 +95,7 @@ func (e *Envoy) Find(domain []byte, entries []EnvoyEntry) *EnvoyLimit {
 			return nil
 		}
 		if d.shared {
-			entries[i].Value = []byte(d.keyValue())
+			entries[i].Value = []byte(d.valueInStoredKey())
 		}
 		if i == len(entries)-1 {
 			return d.limit
@@ -105,38 +105,38 @@ func (e *Envoy) Find(domain []byte, entries []EnvoyEntry) *EnvoyLimit {
 	return nil
 }
 
-// keyValue returns what stored keys have for the value of d, if the file says that. A plan that only chooses a tier
+// valueInStoredKey returns what stored keys have for the value of d, if the file says that. A plan that only chooses a tier
 // is no part of them, so that a customer keeps the counter under another plan.
-func (d *descriptor) keyValue() string {
+func (d *descriptor) valueInStoredKey() string {
 	if d.shared && d.parts == nil {
 		return "*"
 	}
 	return d.value
 }
 
-// choosesTiers reports whether d has a value, and all limits at and below it name a tier.
-func (d *descriptor) choosesTiers() bool {
+// onlySelectsTiers reports whether d has a value, and all limits at and below it name a tier.
+func (d *descriptor) onlySelectsTiers() bool {
 	limits, tiers := 0, 0
-	(&descriptors{all: []*descriptor{d}}).eachLimit(nil, func(path []*descriptor) {
+	(&descriptorList{all: []*descriptor{d}}).eachLimit(nil, func(path []*descriptor) {
 		limits++
 		tiers += len(path[len(path)-1].origin.tiers)
 	})
 	return d.value != "" && limits > 0 && tiers == limits
 }
 
-func (list *descriptors) add(d *descriptor) {
+func (list *descriptorList) add(d *descriptor) {
 	if list.exact == nil {
 		list.exact, list.joined = map[entry]*descriptor{}, map[string]*descriptor{}
 	}
-	list.all, list.exact[d.entry], list.joined[d.join()] = append(list.all, d), d, d
-	list.longest = max(list.longest, len(d.join()))
+	list.all, list.exact[d.entry], list.joined[d.joinKeyValue()] = append(list.all, d), d, d
+	list.longest = max(list.longest, len(d.joinKeyValue()))
 	if d.parts != nil {
 		list.patterns = append(list.patterns, d)
 	}
 }
 
 // find prefers a descriptor with this value to one with a pattern, and that to one for any value.
-func (list *descriptors) find(e *EnvoyEntry) *descriptor {
+func (list *descriptorList) find(e *EnvoyEntry) *descriptor {
 	if len(e.Value) > 0 {
 		if found := list.exact[entry{string(e.Key), string(e.Value)}]; found != nil {
 			return found
@@ -150,31 +150,31 @@ func (list *descriptors) find(e *EnvoyEntry) *descriptor {
 	if found := list.exact[entry{key: string(e.Key)}]; found != nil || len(e.Key)+len(e.Value) >= list.longest {
 		return found
 	}
-	return list.joined[string(e.join(make([]byte, 0, 256)))]
+	return list.joined[string(e.appendKeyValue(make([]byte, 0, 256)))]
 }
 
-// join returns key_value, which envoyproxy/ratelimit compares. So "key: plan_gold" matches plan=gold.
-func (e entry) join() string {
+// joinKeyValue returns key_value, which envoyproxy/ratelimit compares. So "key: plan_gold" matches plan=gold.
+func (e entry) joinKeyValue() string {
 	if e.value == "" {
 		return e.key
 	}
 	return e.key + "_" + e.value
 }
 
-func (e *EnvoyEntry) join(b []byte) []byte {
+func (e *EnvoyEntry) appendKeyValue(b []byte) []byte {
 	return append(append(append(b, e.Key...), '_'), e.Value...)
 }
 
 // matches reports whether the pattern of d matches.
 func (d *descriptor) matches(e *EnvoyEntry) bool {
 	if d.wildKey {
-		return matches(d.parts, e.join(make([]byte, 0, 256)))
+		return matchWildcardParts(d.parts, e.appendKeyValue(make([]byte, 0, 256)))
 	}
-	return d.key == string(e.Key) && matches(d.parts, e.Value)
+	return d.key == string(e.Key) && matchWildcardParts(d.parts, e.Value)
 }
 
-// matches reports whether value has the parts in their order, with anything in between.
-func matches(parts []string, value []byte) bool {
+// matchWildcardParts reports whether value has the parts in their order, with anything in between.
+func matchWildcardParts(parts []string, value []byte) bool {
 	first, last := parts[0], parts[len(parts)-1]
 	if len(value) < len(first)+len(last) || string(value[:len(first)]) != first || string(value[len(value)-len(last):]) != last {
 		return false
@@ -213,7 +213,7 @@ func ReadEnvoy(path string) (*Envoy, error) {
 	return e, err
 }
 
-func loadEnvoy(path string, budget *memlimit.Budget) (*Envoy, *file, error) {
+func loadEnvoy(path string, budget *memlimit.Budget) (*Envoy, *fileParser, error) {
 	files, skipped, err := readFilesWithin(budget, path, true)
 	if err != nil {
 		return nil, nil, err
@@ -221,27 +221,27 @@ func loadEnvoy(path string, budget *memlimit.Budget) (*Envoy, *file, error) {
 	return decodeEnvoy(files, skipped, budget)
 }
 
-func decodeEnvoy(files []revision.File, skipped []Warning, budget *memlimit.Budget) (*Envoy, *file, error) {
-	return decodeEnvoyInPieces(files, skipped, budget, pieceBytes)
+func decodeEnvoy(files []revision.File, skipped []Warning, budget *memlimit.Budget) (*Envoy, *fileParser, error) {
+	return decodeEnvoyInChunks(files, skipped, budget, chunkBytes)
 }
 
-// decodeEnvoyInPieces takes the size of a piece in bytes. With math.MaxInt, every file is parsed whole.
-func decodeEnvoyInPieces(files []revision.File, skipped []Warning, budget *memlimit.Budget, size int) (*Envoy, *file, error) {
+// decodeEnvoyInChunks takes the size of a piece in bytes. With math.MaxInt, every file is parsed whole.
+func decodeEnvoyInChunks(files []revision.File, skipped []Warning, budget *memlimit.Budget, size int) (*Envoy, *fileParser, error) {
 	before := budget.Charged()
-	f := &envoyFile{file: file{budget: budget}, rules: Envoy{domains: map[string]*descriptors{}}}
+	f := &envoyParser{fileParser: fileParser{budget: budget}, rules: Envoy{domains: map[string]*descriptorList{}}}
 	for _, w := range skipped {
-		f.add(w)
+		f.addWarning(w)
 	}
 	for _, file := range files {
-		parsed := f.parseInPieces(file.Name, file.Text, size)
+		parsed := f.parseInChunks(file.Name, file.Text, size)
 		if !parsed {
 			budget.Charge(before - budget.Charged())
-			return decodeEnvoyInPieces(files, skipped, budget, math.MaxInt)
+			return decodeEnvoyInChunks(files, skipped, budget, math.MaxInt)
 		}
 		if f.tooLarge {
 			break
 		}
-		f.charge(-f.tree)
+		f.chargeMemory(-f.treeBytes)
 	}
 	if err := f.err(); err != nil {
 		return nil, nil, err
@@ -250,86 +250,86 @@ func decodeEnvoyInPieces(files []revision.File, skipped []Warning, budget *memli
 	if f.tooLarge { // for its warnings
 		return nil, nil, f.memoryError()
 	}
-	f.rules.index()
-	return &f.rules, &f.file, nil
+	f.rules.buildIndexes()
+	return &f.rules, &f.fileParser, nil
 }
 
-// envoyFile collects the rules of one file after another.
-type envoyFile struct {
-	file
-	rules  Envoy
-	shared bool // the current file has aliases, so a node may be read again
+// envoyParser collects the rules of one file after another.
+type envoyParser struct {
+	fileParser
+	rules      Envoy
+	hasAliases bool // the current file has aliases, so a node may be read again
 }
 
 // parse reads every document of a file. envoyproxy/ratelimit drops all but the first without a word.
-func (f *envoyFile) parse(path string, data []byte) {
+func (f *envoyParser) parse(path string, data []byte) {
 	f.name = path
-	all, ok := f.documents(data)
+	all, ok := f.decodeDocuments(data)
 	all = slices.DeleteFunc(all, func(n *yaml.Node) bool { return isNull(n.Content[0]) })
 	if ok && len(all) == 0 {
-		f.fail(&yaml.Node{Line: 1, Column: 1}, "the file is empty: want a domain and descriptors")
+		f.errorAt(&yaml.Node{Line: 1, Column: 1}, "the file is empty: want a domain and descriptors")
 	}
-	r := resolver{file: &f.file, sizes: map[*yaml.Node]int{}}
-	f.shared = slices.ContainsFunc(all, hasAlias)
+	r := aliasResolver{fileParser: &f.fileParser, sizes: map[*yaml.Node]int{}}
+	f.hasAliases = slices.ContainsFunc(all, hasAlias)
 	for _, document := range all {
 		n, _ := r.resolve(document.Content[0])
 		if n == nil {
 			return
 		}
-		f.root(n)
+		f.parseRoot(n)
 	}
 }
 
-// root reads a document, and returns the descriptors of its domain.
-func (f *envoyFile) root(n *yaml.Node) *descriptors {
+// parseRoot reads a document, and returns the descriptors of its domain.
+func (f *envoyParser) parseRoot(n *yaml.Node) *descriptorList {
 	var domain string
 	var items *yaml.Node
-	for _, p := range f.fields(n, "a domain and descriptors") {
+	for _, p := range f.mergedMappingPairs(n, "a domain and descriptors") {
 		switch p.key.Value {
 		case "domain":
-			domain = f.text(p)
+			domain = f.parseString(p)
 		case "descriptors":
 			items = p.value
 		default:
-			f.stray(p.key, "domain or descriptors")
+			f.reportUnexpectedKey(p.key, "domain or descriptors")
 		}
 	}
 	if domain == "" && len(f.errs) == 0 {
-		f.fail(n, "the file has no domain: write the one that Envoy sends, like \"domain: shop\"")
+		f.errorAt(n, "the file has no domain: write the one that Envoy sends, like \"domain: shop\"")
 	}
 	if f.rules.domains[domain] == nil {
-		f.rules.domains[domain] = new(descriptors)
+		f.rules.domains[domain] = new(descriptorList)
 	}
 	if items == nil {
-		f.warn(n, "the file has no descriptors, so it limits nothing: write \"descriptors: []\" if that is meant")
+		f.warnAt(n, "the file has no descriptors, so it limits nothing: write \"descriptors: []\" if that is meant")
 	} else {
-		f.descriptors(f.rules.domains[domain], items, "")
+		f.parseDescriptors(f.rules.domains[domain], items, "")
 	}
 	return f.rules.domains[domain]
 }
 
-// descriptors adds the items of n to a list. parent is the title of the descriptor above it.
-func (f *envoyFile) descriptors(list *descriptors, n *yaml.Node, parent string) {
+// parseDescriptors adds the items of n to a list. parent is the title of the descriptor above it.
+func (f *envoyParser) parseDescriptors(list *descriptorList, n *yaml.Node, parent string) {
 	if n.Kind != yaml.SequenceNode {
-		f.fail(n, "want a list of descriptors, like \"- key: remote_address\"")
+		f.errorAt(n, "want a list of descriptors, like \"- key: remote_address\"")
 		return
 	}
-	if !f.charge(listBytes) {
+	if !f.chargeMemory(listBytes) {
 		return
 	}
 	for _, item := range n.Content {
-		d := f.descriptor(item, parent)
+		d := f.parseDescriptor(item, parent)
 		if f.tooLarge {
 			return
 		}
-		if !f.shared {
-			f.dropNodes(item)
+		if !f.hasAliases {
+			f.freeChildNodes(item)
 		}
 		if d == nil {
 			continue
 		}
 		if first := list.exact[d.entry]; first != nil {
-			f.fail(item, "there is a descriptor with the same key and value on %s", first.origin.from(d.origin))
+			f.errorAt(item, "there is a descriptor with the same key and value on %s", first.origin.locationRelativeTo(d.origin))
 		}
 		list.add(d)
 	}
@@ -337,101 +337,101 @@ func (f *envoyFile) descriptors(list *descriptors, n *yaml.Node, parent string) 
 
 const wantDescriptor = "key, value, rate_limit, policy, force, replaces, shadow_mode, share_threshold, quota_mode, detailed_metric, value_to_metric, metadata or descriptors"
 
-func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
-	d := &descriptor{origin: f.origin(n)}
-	pairs := f.fields(n, "a descriptor, like \"key: remote_address\"")
+func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
+	d := &descriptor{origin: f.newOrigin(n)}
+	pairs := f.mergedMappingPairs(n, "a descriptor, like \"key: remote_address\"")
 	for _, p := range pairs { // errors and titles of the others need it
 		if p.key.Value == "key" {
-			d.key = f.text(p)
+			d.key = f.parseString(p)
 		}
 	}
 	if n.Kind != yaml.MappingNode {
 		return nil
 	}
 	if d.key == "" {
-		f.fail(n, "the descriptor has no key")
+		f.errorAt(n, "the descriptor has no key")
 	}
 	// The title is a copy of the keys above, and the index has a pointer for each of them.
-	if !f.charge(descriptorBytes + textCopies*int64(len(parent)+len(d.key))) {
+	if !f.chargeMemory(descriptorBytes + textCopies*int64(len(parent)+len(d.key))) {
 		return nil
 	}
 	title := strings.TrimPrefix(parent+"."+d.key, ".")
 	l := &EnvoyLimit{Title: title, Origin: d.origin}
-	var limited, named *yaml.Node // the keys rate_limit and policy
-	var apart *yaml.Node          // a key that only a policy may have beside it
+	var rateLimitKey, policyKey *yaml.Node // the keys rate_limit and policy
+	var forceKey *yaml.Node                // a key that only a policy may have beside it
 	for _, p := range pairs {
 		switch p.key.Value {
 		case "key":
 		case "value":
-			d.value = f.text(p)
+			d.value = f.parseString(p)
 		case "rate_limit":
-			limited = p.key
-			f.rateLimit(p.value, l)
+			rateLimitKey = p.key
+			f.parseRateLimit(p.value, l)
 		case "policy":
-			named = p.key
-			if f.single(p) {
-				f.checkReference(p.value)
-				d.origin.refer(p.value.Value)
+			policyKey = p.key
+			if f.requireScalar(p) {
+				f.checkPolicyRef(p.value)
+				d.origin.setPolicyRefs(p.value.Value)
 				l.Policy, l.Name = []byte(p.value.Value), withoutTier(p.value.Value)
 				l.Title = l.Name
 			}
 		case "force":
-			apart, l.Force = p.key, f.yes(p)
+			forceKey, l.Force = p.key, f.parseBool(p)
 		case "replaces":
 			if slices.ContainsFunc(pairs, func(p pair) bool { return p.key.Value == "policy" }) {
-				l.Replaces = f.names(p.value)
+				l.Replaces = f.parseReplaces(p.value)
 			} else {
-				f.stray(p.key, wantDescriptor)
+				f.reportUnexpectedKey(p.key, wantDescriptor)
 			}
 		case "shadow_mode":
-			l.Shadow = f.yes(p)
+			l.Shadow = f.parseBool(p)
 		case "quota_mode":
-			l.Quota = f.yes(p)
+			l.Quota = f.parseBool(p)
 		case "share_threshold":
-			d.shared = f.yes(p)
+			d.shared = f.parseBool(p)
 		case "descriptors":
-			d.below = new(descriptors)
-			f.descriptors(d.below, p.value, title)
+			d.below = new(descriptorList)
+			f.parseDescriptors(d.below, p.value, title)
 		default:
-			f.stray(p.key, wantDescriptor)
+			f.reportUnexpectedKey(p.key, wantDescriptor)
 		}
 	}
 	const partBytes = 16 // a string
 	stars := strings.Count(d.key, "*") + strings.Count(d.value, "*")
-	if !f.charge(textCopies*int64(len(d.value)+len(l.Name)) + partBytes*int64(stars)) {
+	if !f.chargeMemory(textCopies*int64(len(d.value)+len(l.Name)) + partBytes*int64(stars)) {
 		return nil
 	}
 	d.shadow, d.quota = l.Shadow, l.Quota
 	d.wildKey = strings.Contains(d.key, "*")
 	if d.wildKey {
-		d.parts = strings.Split(d.join(), "*")
+		d.parts = strings.Split(d.joinKeyValue(), "*")
 	} else if parts := strings.Split(d.value, "*"); len(parts) > 1 {
 		d.parts = parts
 	}
-	if limited != nil || named != nil {
+	if rateLimitKey != nil || policyKey != nil {
 		d.limit = l
 	}
 	switch {
-	case limited != nil && named != nil:
-		f.fail(named, "the descriptor has a rate_limit too: want one of them")
-	case apart != nil && named == nil:
-		f.fail(apart, "%s needs a policy beside it", apart.Value)
-	case d.shared && d.parts == nil && !d.choosesTiers():
-		f.fail(n, "share_threshold needs a value with a *, like \"value: /files/*\", or a value whose limits all name a tier")
+	case rateLimitKey != nil && policyKey != nil:
+		f.errorAt(policyKey, "the descriptor has a rate_limit too: want one of them")
+	case forceKey != nil && policyKey == nil:
+		f.errorAt(forceKey, "%s needs a policy beside it", forceKey.Value)
+	case d.shared && d.parts == nil && !d.onlySelectsTiers():
+		f.errorAt(n, "share_threshold needs a value with a *, like \"value: /files/*\", or a value whose limits all name a tier")
 	}
 	if slices.Contains(l.Replaces, l.Name) {
-		f.fail(n, "the descriptor replaces itself: give its limit another name than %s", quote(l.Name))
+		f.errorAt(n, "the descriptor replaces itself: give its limit another name than %s", quote(l.Name))
 	}
 	return d
 }
 
-// rateLimit reads the value of rate_limit.
-func (f *envoyFile) rateLimit(n *yaml.Node, l *EnvoyLimit) {
+// parseRateLimit reads the value of rate_limit.
+func (f *envoyParser) parseRateLimit(n *yaml.Node, l *EnvoyLimit) {
 	before := len(f.errs)
 	period := time.Duration(0)
 	requests := int64(-1)
-	pairs := f.fields(n, "unit and requests_per_unit, or \"unlimited: true\"")
-	l.Unlimited = slices.ContainsFunc(pairs, func(p pair) bool { return p.key.Value == "unlimited" && f.yes(p) })
+	pairs := f.mergedMappingPairs(n, "unit and requests_per_unit, or \"unlimited: true\"")
+	l.Unlimited = slices.ContainsFunc(pairs, func(p pair) bool { return p.key.Value == "unlimited" && f.parseBool(p) })
 	for _, p := range pairs {
 		switch p.key.Value {
 		case "unit":
@@ -441,77 +441,77 @@ func (f *envoyFile) rateLimit(n *yaml.Node, l *EnvoyLimit) {
 				}
 			}
 			if period == 0 && !l.Unlimited { // generators write UNKNOWN for an unlimited one
-				f.fail(p.value, "invalid unit %s: want second, minute, hour, day, week, month or year", quote(p.value.Value))
+				f.errorAt(p.value, "invalid unit %s: want second, minute, hour, day, week, month or year", quote(p.value.Value))
 			}
 		case "requests_per_unit":
-			requests = f.requests(p.value)
+			requests = f.parseRequestsPerUnit(p.value)
 		case "unlimited":
 		case "name":
-			l.Name = f.text(p)
+			l.Name = f.parseString(p)
 			if l.Name != "" {
 				l.Title = l.Name
 			}
 		case "replaces":
-			l.Replaces = f.names(p.value)
+			l.Replaces = f.parseReplaces(p.value)
 		default:
-			f.stray(p.key, "unit, requests_per_unit, unlimited, name or replaces")
+			f.reportUnexpectedKey(p.key, "unit, requests_per_unit, unlimited, name or replaces")
 		}
 	}
 	switch {
 	case len(f.errs) > before:
 	case l.Unlimited && period > 0:
-		f.fail(n, "the limit has a unit, and is unlimited: want one of them")
+		f.errorAt(n, "the limit has a unit, and is unlimited: want one of them")
 	case l.Unlimited && requests > 0:
-		f.warn(n, "requests_per_unit is ignored, because the limit is unlimited: remove one of them")
+		f.warnAt(n, "requests_per_unit is ignored, because the limit is unlimited: remove one of them")
 	case l.Unlimited:
 	case period == 0:
-		f.fail(n, "rate_limit has no unit: want second, minute, hour, day, week, month or year")
+		f.errorAt(n, "rate_limit has no unit: want second, minute, hour, day, week, month or year")
 	case requests < 0:
-		f.warn(n, "without requests_per_unit every request is refused: write \"requests_per_unit: 0\" if that is meant")
+		f.warnAt(n, "without requests_per_unit every request is refused: write \"requests_per_unit: 0\" if that is meant")
 		l.FixedWindow(0, period)
 	default:
 		l.FixedWindow(uint32(requests), period)
 	}
 }
 
-// names reads a list of replaces: "- name: search".
-func (f *envoyFile) names(n *yaml.Node) (names []string) {
+// parseReplaces reads a list of replaces: "- name: search".
+func (f *envoyParser) parseReplaces(n *yaml.Node) (names []string) {
 	if n.Kind != yaml.SequenceNode {
-		f.fail(n, "want a list of limits, like \"- name: search\"")
+		f.errorAt(n, "want a list of limits, like \"- name: search\"")
 		return nil
 	}
 	for _, item := range n.Content {
 		name := ""
-		for _, p := range f.fields(item, "the name of a limit, like \"name: search\"") {
+		for _, p := range f.mergedMappingPairs(item, "the name of a limit, like \"name: search\"") {
 			if p.key.Value != "name" {
-				f.stray(p.key, "name")
+				f.reportUnexpectedKey(p.key, "name")
 			} else {
-				name = f.text(p)
+				name = f.parseString(p)
 			}
 		}
 		if name != "" {
 			names = append(names, name)
 		} else if item.Kind == yaml.MappingNode {
-			f.fail(item, "the limit has no name")
+			f.errorAt(item, "the limit has no name")
 		}
 	}
 	return names
 }
 
-// text returns a single value, "" after an error.
-func (f *envoyFile) text(p pair) string {
-	if !f.single(p) {
+// parseString returns a single value, "" after an error.
+func (f *envoyParser) parseString(p pair) string {
+	if !f.requireScalar(p) {
 		return ""
 	}
-	f.checkLookalike(p.value)
+	f.warnLookalikeChars(p.value)
 	return p.value.Value
 }
 
-// yes returns a value that is true or false.
-func (f *envoyFile) yes(p pair) bool {
+// parseBool returns a value that is true or false.
+func (f *envoyParser) parseBool(p pair) bool {
 	yes, ok := input.Bool(p.value.Value)
-	if f.single(p) && !ok {
-		f.fail(p.value, "invalid %s %s: want true or false", p.key.Value, quote(p.value.Value))
+	if f.requireScalar(p) && !ok {
+		f.errorAt(p.value, "invalid %s %s: want true or false", p.key.Value, quote(p.value.Value))
 	}
 	return yes
 }

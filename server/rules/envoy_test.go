@@ -8,7 +8,7 @@ import (
 )
 
 func parseEnvoy(text string) (*Envoy, error) {
-	f := envoyFile{rules: Envoy{domains: map[string]*descriptors{}}}
+	f := envoyParser{rules: Envoy{domains: map[string]*descriptorList{}}}
 	f.parse("f", []byte(text))
 	f.lint()
 	return &f.rules, f.err()

@@ -24,14 +24,14 @@ func ReadFiles(path string, dirs bool) (files []revision.File, skipped []Warning
 
 // readFilesWithin charges the texts to a budget, because a directory may have any number of them.
 func readFilesWithin(budget *memlimit.Budget, path string, dirs bool) (files []revision.File, skipped []Warning, err error) {
-	f, paths := new(envoyFile), []string{path}
+	f, paths := new(envoyParser), []string{path}
 	if info, err := os.Stat(path); dirs && err == nil && info.IsDir() {
-		if paths, err = f.files(path); err != nil {
+		if paths, err = f.listRuleFiles(path); err != nil {
 			return nil, nil, err
 		}
 	}
 	for _, path := range paths {
-		data, err := read(path)
+		data, err := readConfigFile(path)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -43,11 +43,11 @@ func readFilesWithin(budget *memlimit.Budget, path string, dirs bool) (files []r
 	return files, f.warnings, nil
 }
 
-// files returns the .yaml and .yml files of a directory, except hidden ones.
+// listRuleFiles returns the .yaml and .yml files of a directory, except hidden ones.
 //
 // envoyproxy/ratelimit also reads subdirectories, and files with any name. Those count only if there are no others:
 // beside .yaml files they are often backups, which earlier releases ignored.
-func (f *envoyFile) files(dir string) ([]string, error) {
+func (f *envoyParser) listRuleFiles(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%s: the folder cannot be read: %w", dir, err)
@@ -64,7 +64,7 @@ func (f *envoyFile) files(dir string) ([]string, error) {
 		case e.Name()[0] == '.' && e.IsDir():
 			return fs.SkipDir
 		case e.Name()[0] == '.' || e.IsDir():
-		case isYAML(path) || hasDomain(path):
+		case isYAML(path) || fileHasDomainKey(path):
 			others = append(others, path)
 		}
 		return nil
@@ -79,8 +79,8 @@ func (f *envoyFile) files(dir string) ([]string, error) {
 	switch {
 	case len(paths) > 0:
 		for _, path := range others {
-			if hasDomain(path) {
-				f.add(Warning{path, 1, 1, "the file has a domain, but is not loaded: move it to " + filepath.Join(dir, "NAME.yaml") + ", or remove it"})
+			if fileHasDomainKey(path) {
+				f.addWarning(Warning{path, 1, 1, "the file has a domain, but is not loaded: move it to " + filepath.Join(dir, "NAME.yaml") + ", or remove it"})
 			}
 		}
 		return paths, nil
@@ -94,7 +94,7 @@ func (f *envoyFile) files(dir string) ([]string, error) {
 
 func isYAML(path string) bool { return filepath.Ext(path) == ".yaml" || filepath.Ext(path) == ".yml" }
 
-func hasDomain(path string) bool {
-	data, err := read(path)
+func fileHasDomainKey(path string) bool {
+	data, err := readConfigFile(path)
 	return err == nil && domainKey.Match(data)
 }

@@ -8,11 +8,11 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// fields returns the pairs of a mapping as envoyproxy/ratelimit reads them: the last of equal keys wins, except that
+// mergedMappingPairs returns the pairs of a mapping as envoyproxy/ratelimit reads them: the last of equal keys wins, except that
 // the fields of several rate_limit are merged, and a null is like an absent key.
-func (f *envoyFile) fields(n *yaml.Node, what string) (pairs []pair) {
+func (f *envoyParser) mergedMappingPairs(n *yaml.Node, what string) (pairs []pair) {
 	if n.Kind != yaml.MappingNode {
-		f.fail(n, "want %s", what)
+		f.errorAt(n, "want %s", what)
 		return nil
 	}
 	index := map[string]int{}
@@ -59,27 +59,27 @@ var keyPlaces = map[string]string{
 	"name": "", "metadata": "", "detailed_metric": "", "value_to_metric": "",
 }
 
-// stray reports a key that has no meaning where it is.
-func (f *envoyFile) stray(key *yaml.Node, want string) {
+// reportUnexpectedKey reports a key that has no meaning where it is.
+func (f *envoyParser) reportUnexpectedKey(key *yaml.Node, want string) {
 	if place, known := keyPlaces[key.Value]; !known {
-		f.fail(key, "unknown key %s: want %s", quote(key.Value), want)
+		f.errorAt(key, "unknown key %s: want %s", quote(key.Value), want)
 	} else if place != "" {
-		f.warn(key, "%s is ignored here: put it %s", key.Value, place)
+		f.warnAt(key, "%s is ignored here: put it %s", key.Value, place)
 	}
 }
 
-// requests reads requests_per_unit, which may be any integer of YAML, like 1_000.
-func (f *envoyFile) requests(n *yaml.Node) int64 {
+// parseRequestsPerUnit reads requests_per_unit, which may be any integer of YAML, like 1_000.
+func (f *envoyParser) parseRequestsPerUnit(n *yaml.Node) int64 {
 	var value int64
 	isInt := n.ShortTag() == "!!int" && n.Decode(&value) == nil
 	if decimal, err := strconv.ParseUint(n.Value, 10, 32); err == nil {
 		if isInt && value != int64(decimal) {
-			f.warn(n, "%s is %d here, but octal %d in envoyproxy/ratelimit: remove the leading zero", n.Value, decimal, value)
+			f.warnAt(n, "%s is %d here, but octal %d in envoyproxy/ratelimit: remove the leading zero", n.Value, decimal, value)
 		}
 		return int64(decimal)
 	}
 	if !isInt || value < 0 || value > math.MaxUint32 {
-		f.fail(n, "invalid requests_per_unit %s: want a whole number from 0 to 4294967295", quote(n.Value))
+		f.errorAt(n, "invalid requests_per_unit %s: want a whole number from 0 to 4294967295", quote(n.Value))
 	}
 	return value
 }

@@ -13,24 +13,24 @@ const maxCompared = 256
 
 // lint warns about descriptors that can never match or limit. It runs when all files are read, because several may
 // have the same domain.
-func (f *envoyFile) lint() {
+func (f *envoyParser) lint() {
 	for _, domain := range slices.Sorted(maps.Keys(f.rules.domains)) {
 		top, names := f.rules.domains[domain], map[string]bool{}
-		top.walk(domain, func(_ *descriptors, d *descriptor) {
+		top.walk(domain, func(_ *descriptorList, d *descriptor) {
 			if d.limit != nil {
 				names[d.limit.Name] = true
 			}
 		})
-		top.walk(domain, func(list *descriptors, d *descriptor) {
+		top.walk(domain, func(list *descriptorList, d *descriptor) {
 			f.lintValue(d)
-			f.lintPlace(list, d)
+			f.lintAgainstNeighbours(list, d)
 			if d.limit == nil {
 				return
 			}
-			f.register(d.origin, d.limit.Title)
+			f.registerOrigin(d.origin, d.limit.Title)
 			for _, name := range d.limit.Replaces {
 				if !names[name] {
-					f.add(d.origin.warning("replaces names %s, but no limit of this domain has that name: put the name inside the other rate_limit", quote(name)))
+					f.addWarning(d.origin.newWarning("replaces names %s, but no limit of this domain has that name: put the name inside the other rate_limit", quote(name)))
 				}
 			}
 		})
@@ -38,24 +38,24 @@ func (f *envoyFile) lint() {
 }
 
 // walk visits all descriptors in the order of the files, and sets the Match of their origins.
-func (list *descriptors) walk(above string, visit func(*descriptors, *descriptor)) {
+func (list *descriptorList) walk(above string, visit func(*descriptorList, *descriptor)) {
 	if list == nil {
 		return
 	}
 	for _, d := range list.all {
-		d.origin.Match = d.label(above)
+		d.origin.Match = d.matchLabel(above)
 		visit(list, d)
 		d.below.walk(d.origin.Match, visit)
 	}
 }
 
-// label returns the Match of a descriptor, given that of the one above it.
-func (e entry) label(above string) string {
-	return shorten(above + "," + strings.TrimSuffix(e.key+"="+e.value, "="))
+// matchLabel returns the Match of a descriptor, given that of the one above it.
+func (e entry) matchLabel(above string) string {
+	return truncateLabel(above + "," + strings.TrimSuffix(e.key+"="+e.value, "="))
 }
 
-// lintPlace checks a descriptor against its siblings and children.
-func (f *envoyFile) lintPlace(list *descriptors, d *descriptor) {
+// lintAgainstNeighbours checks a descriptor against its siblings and children.
+func (f *envoyParser) lintAgainstNeighbours(list *descriptorList, d *descriptor) {
 	exempts := d.value != "" && list.exact[entry{key: d.key}] != nil // from the limit of a wider descriptor
 	earlier, own := true, EnvoyEntry{[]byte(d.key), []byte(d.value)}
 	for _, p := range list.patterns[:min(len(list.patterns), maxCompared)] {
@@ -64,7 +64,7 @@ func (f *envoyFile) lintPlace(list *descriptors, d *descriptor) {
 			earlier = false
 		case !p.matches(&own):
 		case d.parts != nil && earlier, d.parts == nil && d.value == "":
-			f.add(d.origin.warning("the descriptor never matches, because %s on %s matches first: put the narrower pattern first, or remove one", quote(p.value), p.origin.from(d.origin)))
+			f.addWarning(d.origin.newWarning("the descriptor never matches, because %s on %s matches first: put the narrower pattern first, or remove one", quote(p.value), p.origin.locationRelativeTo(d.origin)))
 			return
 		default:
 			exempts = true
@@ -74,10 +74,10 @@ func (f *envoyFile) lintPlace(list *descriptors, d *descriptor) {
 	case d.limit != nil:
 	case d.below == nil || len(d.below.all) == 0:
 		if !exempts {
-			f.add(d.origin.warning("the descriptor limits nothing: give it a rate_limit, or \"rate_limit: {unlimited: true}\" if that is meant"))
+			f.addWarning(d.origin.newWarning("the descriptor limits nothing: give it a rate_limit, or \"rate_limit: {unlimited: true}\" if that is meant"))
 		}
 	case slices.ContainsFunc(d.below.all, func(c *descriptor) bool { return (d.shadow && !c.shadow) || (d.quota && !c.quota) }):
-		f.add(d.origin.warning("shadow_mode and quota_mode do not apply to nested descriptors: put them beside each rate_limit"))
+		f.addWarning(d.origin.newWarning("shadow_mode and quota_mode do not apply to nested descriptors: put them beside each rate_limit"))
 	}
 }
 
@@ -85,18 +85,18 @@ func (f *envoyFile) lintPlace(list *descriptors, d *descriptor) {
 var foreignPattern = regexp.MustCompile(`^\^|(^|/)\.[*+]|\\[dw.]|\][*+]|^/.*[|$]$|\(.*\|.*\)|/(\{[^/]+\}|:\w+|<[^/]+>)(/|$)|^(GET|HEAD|POST|PUT|PATCH|DELETE) ?[|,] ?[A-Z]`)
 
 // lintValue checks a value against what Envoy sends.
-func (f *envoyFile) lintValue(d *descriptor) {
+func (f *envoyParser) lintValue(d *descriptor) {
 	network, err := netip.ParsePrefix(d.value)
 	switch {
 	case d.value == "" || d.value == d.key || d.key == "generic_key" || d.key == "header_match" || d.key == "query_match":
 		// Envoy sends a constant of its configuration, which can be anything.
 	case d.key == "remote_address" && err == nil:
-		f.add(d.origin.warning("remote_address is never a network: use the key masked_remote_address, and that action in Envoy"))
+		f.addWarning(d.origin.newWarning("remote_address is never a network: use the key masked_remote_address, and that action in Envoy"))
 	case d.key == "masked_remote_address" && d.parts == nil && !strings.Contains(d.value, "/"):
-		f.add(d.origin.warning("masked_remote_address always has a prefix length: write a value like 192.0.2.0/24"))
+		f.addWarning(d.origin.newWarning("masked_remote_address always has a prefix length: write a value like 192.0.2.0/24"))
 	case d.key == "masked_remote_address" && err == nil && network.Masked().String() != d.value:
-		f.add(d.origin.warning("Envoy never sends %s: write %s", quote(d.value), network.Masked()))
+		f.addWarning(d.origin.newWarning("Envoy never sends %s: write %s", quote(d.value), network.Masked()))
 	case foreignPattern.MatchString(d.value):
-		f.add(d.origin.warning("%s is compared literally, except for *: write * for any text, like /users/*, and one descriptor for each alternative", quote(d.value)))
+		f.addWarning(d.origin.newWarning("%s is compared literally, except for *: write * for any text, like /users/*, and one descriptor for each alternative", quote(d.value)))
 	}
 }

@@ -9,20 +9,20 @@ import (
 	"github.com/stint-dev/stint/server/internal/httpmatch"
 )
 
-// except reads one exclusion or a list of them, and returns their nodes.
-func (f *requestsFile) except(r *Request, p pair) []*yaml.Node {
+// parseExclusions reads one exclusion or a list of them, and returns their nodes.
+func (f *requestsParser) parseExclusions(r *Request, p pair) []*yaml.Node {
 	nodes := []*yaml.Node{p.value}
 	if p.value.Kind == yaml.SequenceNode {
 		nodes = p.value.Content
-		if !f.plain(p.value) || f.tooMany(p, len(nodes)) {
+		if !f.requireNoAliasOrTag(p.value) || f.rejectIfTooMany(p, len(nodes)) {
 			return nil
 		}
 	}
 	for _, n := range nodes {
 		before := len(f.errs)
-		c, _ := f.condition(n, "except")
+		c, _ := f.parseCondition(n, "except")
 		if len(f.errs) == before && c.Methods == nil && c.Hosts == nil && c.Paths == nil && c.Headers == nil && c.Networks == nil {
-			f.fail(n, "this excludes every request: want %s", wantMatch)
+			f.errorAt(n, "this excludes every request: want %s", wantMatch)
 		}
 		r.Selector.Except = append(r.Selector.Except, c)
 	}
@@ -30,7 +30,7 @@ func (f *requestsFile) except(r *Request, p pair) []*yaml.Node {
 }
 
 // checkExclusions warns about exclusions that turn the rule off, for everybody or for whoever wants.
-func (f *requestsFile) checkExclusions(r *Request, nodes []*yaml.Node) {
+func (f *requestsParser) checkExclusions(r *Request, nodes []*yaml.Node) {
 	var byPath httpmatch.Condition // the exclusions that have only paths, as one
 	var last *yaml.Node
 	for i, n := range nodes {
@@ -38,20 +38,20 @@ func (f *requestsFile) checkExclusions(r *Request, nodes []*yaml.Node) {
 		where := httpmatch.Condition{Paths: c.Paths, Networks: c.Networks}
 		switch {
 		case c.Covers(&r.Selector.Match):
-			f.warn(n, "this excludes all that the rule matches, so it limits nothing: narrow the exclusion, or remove the rule")
+			f.warnAt(n, "this excludes all that the rule matches, so it limits nothing: narrow the exclusion, or remove the rule")
 		case c.Headers != nil && !slices.ContainsFunc(c.Headers, mayBeTrusted) && where.Covers(&r.Selector.Match):
-			f.warn(n, "any caller can send %s and so avoid the limit: narrow this exclusion by ip or path, or use a header that the gateway sets", c.Headers[0].Name)
+			f.warnAt(n, "any caller can send %s and so avoid the limit: narrow this exclusion by ip or path, or use a header that the gateway sets", c.Headers[0].Name)
 		case c.Methods == nil && c.Hosts == nil && c.Headers == nil && c.Networks == nil:
 			byPath.Paths, last = append(byPath.Paths, c.Paths...), n
 		}
 	}
 	if last != nil && byPath.Covers(&r.Selector.Match) {
-		f.warn(last, "together, the exclusions have every path that the rule matches, so it limits nothing: narrow them, or remove the rule")
+		f.warnAt(last, "together, the exclusions have every path that the rule matches, so it limits nothing: narrow them, or remove the rule")
 	}
 }
 
-// callersHeaders are those that gateways pass on from their callers, whole or in part.
-var callersHeaders = strings.Fields(`Accept Accept-Encoding Accept-Language Content-Type Cookie Forwarded From Origin Range Referer
+// callerControlledHeaders are those that gateways pass on from their callers, whole or in part.
+var callerControlledHeaders = strings.Fields(`Accept Accept-Encoding Accept-Language Content-Type Cookie Forwarded From Origin Range Referer
 	Upgrade User-Agent Via X-Forwarded-For X-Requested-With`)
 
 // mayBeTrusted reports whether a header may be the gateway's, or have a secret.
@@ -59,5 +59,5 @@ func mayBeTrusted(h httpmatch.Header) bool {
 	if h.Name == "Authorization" || h.Name == "X-Api-Key" {
 		return h.Values != nil && !slices.ContainsFunc(h.Values, func(p httpmatch.Pattern) bool { return p.Regexp != nil })
 	}
-	return !slices.Contains(callersHeaders, h.Name)
+	return !slices.Contains(callerControlledHeaders, h.Name)
 }

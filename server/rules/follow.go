@@ -7,16 +7,16 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// inUse is the rules that a Live enforces, and what they were chosen from.
-type inUse[T any] struct {
+// activeRules is the rules that a Live enforces, and what they were chosen from.
+type activeRules[T any] struct {
 	rules    T
 	parsed   *Parsed // nil: there are none
-	counters counters
+	counters countersByLabels
 
 	state   *revision.State
-	own     *reading
+	local   *loadedFile
 	id      string // of the stored document; "": it is none
-	trouble error  // why that cannot be used
+	loadErr error  // why that cannot be used
 }
 
 // Follow makes the rules those of the revision in force, wherever that has any say. Call it before the first use.
@@ -25,7 +25,7 @@ func (c *Catalog) Follow(v *revision.View) { c.Requests.view, c.Envoy.view = v, 
 // FollowUnless sets the function that says why the node cannot know whether a revision has rules, or returns "". Call it
 // before the first request.
 func (c *Catalog) FollowUnless(uninformed func() string) {
-	c.Requests.uninformed, c.Envoy.uninformed = uninformed, uninformed
+	c.Requests.unknownReason, c.Envoy.unknownReason = uninformed, uninformed
 }
 
 // Missing is the opposite of Exist. unknown is not empty if there may be rules that this node does not have, and says why
@@ -34,13 +34,13 @@ func (l *Live[T]) Missing() (missing bool, unknown string) {
 	if l == nil || l.Exist() {
 		return l == nil, ""
 	}
-	if l.uninformed != nil {
-		unknown = l.uninformed()
+	if l.unknownReason != nil {
+		unknown = l.unknownReason()
 	}
 	switch u := l.rulesInUse(); { // again, because the node gets the rules before it knows that it has
 	case u.parsed != nil:
 		return false, ""
-	case u.trouble != nil:
+	case u.loadErr != nil:
 		return true, fmt.Sprintf("the %s of revision %d cannot be read", l.kind, u.state.Current.Number)
 	}
 	return true, unknown
@@ -59,7 +59,7 @@ func (c *Catalog) InUse(k revision.Kind) *Parsed {
 
 // Trouble returns why this node does not enforce the rules of the revision in force, or nil.
 func (c *Catalog) Trouble() error {
-	return errors.Join(c.Requests.rulesInUse().trouble, c.Envoy.rulesInUse().trouble)
+	return errors.Join(c.Requests.rulesInUse().loadErr, c.Envoy.rulesInUse().loadErr)
 }
 
 // Offer hands over the rules of a revision that is about to be made, so that they are not parsed a second time while they
@@ -81,9 +81,9 @@ func (c *Catalog) Offer(all []*Parsed) (withdraw func()) {
 	}
 }
 
-// forRequest is rulesInUse, but keeps the earlier rules while another goroutine parses the next. That takes tenths of a second
+// rulesForRequest is rulesInUse, but keeps the earlier rules while another goroutine parses the next. That takes tenths of a second
 // for large files, and gateways that time out let requests pass. Policies that the earlier rules name are still retired.
-func (l *Live[T]) forRequest() *inUse[T] {
+func (l *Live[T]) rulesForRequest() *activeRules[T] {
 	if l.parsing.Load() {
 		if u := l.used.Load(); u != nil && u.parsed != nil {
 			return u
@@ -94,53 +94,53 @@ func (l *Live[T]) forRequest() *inUse[T] {
 
 // rulesInUse looks at the stored state for every request. So rules change together with the policies of their
 // revision, and a node that has restarted is never ready with others.
-func (l *Live[T]) rulesInUse() *inUse[T] {
-	if u := l.used.Load(); u != nil && u.own == l.last.Load() && (l.view == nil || u.state == l.view.State()) {
+func (l *Live[T]) rulesInUse() *activeRules[T] {
+	if u := l.used.Load(); u != nil && u.local == l.last.Load() && (l.view == nil || u.state == l.view.State()) {
 		return u
 	}
 	l.choosing.Lock()
 	defer l.choosing.Unlock()
-	var old inUse[T]
+	var old activeRules[T]
 	if u := l.used.Load(); u != nil {
 		old = *u
 	}
-	next := l.choose(old)
+	next := l.selectActiveRules(old)
 	if next.parsed != old.parsed {
-		l.warnRemoved(old.parsed, next.parsed)
+		l.logRemovedRules(old.parsed, next.parsed)
 	}
-	next.rules = l.of(next.parsed)
+	next.rules = l.extractRules(next.parsed)
 	if next.parsed == nil {
 		next.counters = nil
 	} else if next.parsed != old.parsed {
-		next.counters = old.counters.carry(next.parsed.file.origins)
+		next.counters = old.counters.carryOverTo(next.parsed.file.origins)
 	}
 	l.used.Store(&next)
 	return &next
 }
 
-// choose returns u with the rules that count now.
-func (l *Live[T]) choose(u inUse[T]) inUse[T] {
+// selectActiveRules returns u with the rules that count now.
+func (l *Live[T]) selectActiveRules(u activeRules[T]) activeRules[T] {
 	var own *Parsed
-	u.own = l.last.Load()
-	if u.own != nil {
-		own = u.own.Parsed
+	u.local = l.last.Load()
+	if u.local != nil {
+		own = u.local.Parsed
 	}
 	if l.view != nil {
 		u.state = l.view.State()
 	}
 	if u.state == nil || !u.state.Manages(l.kind) {
-		u.parsed, u.id, u.trouble = own, "", nil
+		u.parsed, u.id, u.loadErr = own, "", nil
 		return u
 	}
 	was, ref, offered := u.id, u.state.Current.Documents[l.kind], l.offered.Load()
 	u.id = ref.ID
 	switch {
 	case ref.ID == "":
-		u.parsed, u.trouble = nil, nil
+		u.parsed, u.loadErr = nil, nil
 	case own != nil && own.Digest == ref.Digest: // messages then have this node's path and lines
-		u.parsed, u.trouble = own, nil
+		u.parsed, u.loadErr = own, nil
 	case ref.ID != was && offered != nil && offered.Digest == ref.Digest && offered.Packed() == u.state.Packed(l.kind, ref):
-		u.parsed, u.trouble = offered, nil
+		u.parsed, u.loadErr = offered, nil
 	case ref.ID != was:
 		l.parsing.Store(true)
 		defer l.parsing.Store(false)
@@ -149,13 +149,13 @@ func (l *Live[T]) choose(u inUse[T]) inUse[T] {
 		if err == nil {
 			stored, err = Parse(l.kind, files)
 		}
-		u.trouble = nil
+		u.loadErr = nil
 		if err == nil {
 			u.parsed = stored
 			break
 		}
-		u.trouble = fmt.Errorf("the %s of revision %d cannot be read, so earlier ones stay in use; upgrade this node: %w", l.kind, u.state.Current.Number, err)
-		l.log.Error(u.trouble.Error())
+		u.loadErr = fmt.Errorf("the %s of revision %d cannot be read, so earlier ones stay in use; upgrade this node: %w", l.kind, u.state.Current.Number, err)
+		l.log.Error(u.loadErr.Error())
 	}
 	return u
 }

@@ -37,8 +37,8 @@ func TestARequestDoesNotWaitForTheParseOfTheNextRules(t *testing.T) {
 			t.Fatalf("after %s: %+v", text, now)
 		}
 	}
-	if len(during) != 1 || l.rulesInUse().trouble == nil {
-		t.Errorf("during the parse: %+v; trouble: %v", during, l.rulesInUse().trouble)
+	if len(during) != 1 || l.rulesInUse().loadErr == nil {
+		t.Errorf("during the parse: %+v; trouble: %v", during, l.rulesInUse().loadErr)
 	}
 	if n := testing.AllocsPerRun(10, func() { _, _ = l.Exist(), l.Rules() }); n > 0 {
 		t.Errorf("%v allocations for a request", n)

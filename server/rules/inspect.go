@@ -23,33 +23,33 @@ func (e *Envoy) Samples(next *Envoy, visit func(class, domain string, entries []
 	domains := slices.AppendSeq(slices.Collect(maps.Keys(e.domains)), maps.Keys(next.domains))
 	slices.Sort(domains)
 	for _, domain := range slices.Compact(domains) {
-		var walk func(class string, entries []EnvoyEntry, a, b *descriptors)
-		walk = func(class string, entries []EnvoyEntry, a, b *descriptors) {
+		var walk func(class string, entries []EnvoyEntry, a, b *descriptorList)
+		walk = func(class string, entries []EnvoyEntry, a, b *descriptorList) {
 			visit(class, domain, entries)
 			if a == nil && b == nil {
 				return
 			}
-			a, b = cmp.Or(a, new(descriptors)), cmp.Or(b, new(descriptors))
-			for _, c := range classes(a, b) {
-				sample := c.sample()
-				walk(c.label(class), append(entries, sample), a.find(&sample).children(), b.find(&sample).children())
+			a, b = cmp.Or(a, new(descriptorList)), cmp.Or(b, new(descriptorList))
+			for _, c := range requestClasses(a, b) {
+				sample := c.sampleRequestEntry()
+				walk(c.matchLabel(class), append(entries, sample), a.find(&sample).children(), b.find(&sample).children())
 			}
 		}
 		walk(domain, nil, e.domains[domain], next.domains[domain])
 	}
 }
 
-func (d *descriptor) children() *descriptors {
+func (d *descriptor) children() *descriptorList {
 	if d == nil {
 		return nil
 	}
 	return d.below
 }
 
-// classes returns the entries of two lists, and those that pass from one descriptor to another without being either's.
-func classes(a, b *descriptors) (all []entry) {
-	most := max(len(a.all), len(b.all))
-	seen, all := make(map[entry]bool, most), make([]entry, 0, most)
+// requestClasses returns the entries of two lists, and those that pass from one descriptor to another without being either's.
+func requestClasses(a, b *descriptorList) (all []entry) {
+	capacity := max(len(a.all), len(b.all))
+	seen, all := make(map[entry]bool, capacity), make([]entry, 0, capacity)
 	add := func(e entry) {
 		if !seen[e] {
 			seen[e], all = true, append(all, e)
@@ -64,23 +64,23 @@ func classes(a, b *descriptors) (all []entry) {
 			if d.key[i] != '_' {
 				continue
 			}
-			alias := entry{d.key[:i], d.join()[i+1:]}
-			sample := alias.sample()
+			alias := entry{d.key[:i], d.joinKeyValue()[i+1:]}
+			sample := alias.sampleRequestEntry()
 			if p, q := a.find(&sample), b.find(&sample); p != nil && q != nil && (p.entry == d.entry) != (q.entry == d.entry) {
 				add(alias)
 			}
 		}
 	}
 	wild := slices.ContainsFunc(both, func(d *descriptor) bool { return d.wildKey })
-	for _, e := range overlaps(a.open(wild), b.open(wild)) {
+	for _, e := range reorderedPatternOverlaps(a.wildcardDescriptors(wild), b.wildcardDescriptors(wild)) {
 		add(e)
 	}
 	return all
 }
 
-// open returns the patterns by precedence. With wild, descriptors for any value follow, since a key with a star can
+// wildcardDescriptors returns the patterns by precedence. With wild, descriptors for any value follow, since a key with a star can
 // have some of their requests.
-func (list *descriptors) open(wild bool) []*descriptor {
+func (list *descriptorList) wildcardDescriptors(wild bool) []*descriptor {
 	all := slices.Clip(list.patterns)
 	for _, d := range list.all {
 		if wild && d.value == "" && !d.wildKey {
@@ -93,8 +93,8 @@ func (list *descriptors) open(wild bool) []*descriptor {
 // maxOverlaps bounds the result of overlaps, which could have the square of the patterns.
 const maxOverlaps = 10_000
 
-// overlaps returns what each pattern of b has in common with those that preceded it in a, and no longer do.
-func overlaps(a, b []*descriptor) (all []entry) {
+// reorderedPatternOverlaps returns what each pattern of b has in common with those that preceded it in a, and no longer do.
+func reorderedPatternOverlaps(a, b []*descriptor) (all []entry) {
 	place := make(map[entry]int, len(a))
 	for i, p := range a {
 		place[p.entry] = i
@@ -115,7 +115,7 @@ func overlaps(a, b []*descriptor) (all []entry) {
 			if passed[i] {
 				continue
 			}
-			if both, ok := overlap(a[i], q); ok {
+			if both, ok := intersectDescriptors(a[i], q); ok {
 				all = append(all, both)
 			}
 		}
@@ -123,28 +123,28 @@ func overlaps(a, b []*descriptor) (all []entry) {
 	return all
 }
 
-// overlap returns a pattern for entries that match both p and q. ok is false if there are none, or if they are all of one's.
-func overlap(p, q *descriptor) (both entry, ok bool) {
+// intersectDescriptors returns a pattern for entries that match both p and q. ok is false if there are none, or if they are all of one's.
+func intersectDescriptors(p, q *descriptor) (both entry, ok bool) {
 	if !p.wildKey && !q.wildKey {
 		if p.key != q.key || p.parts == nil || q.parts == nil {
 			return both, false
 		}
-		value, ok := intersect(p.parts, q.parts)
+		value, ok := intersectPatterns(p.parts, q.parts)
 		return entry{p.key, value}, ok
 	}
 	if !p.wildKey {
 		p, q = q, p
 	}
 	if q.wildKey {
-		joined, ok := intersect(p.parts, q.parts)
+		joined, ok := intersectPatterns(p.parts, q.parts)
 		return entry{key: joined}, ok
 	}
-	joined, ok := intersect(p.parts, strings.Split(q.key+"_"+cmp.Or(q.value, "*"), "*"))
+	joined, ok := intersectPatterns(p.parts, strings.Split(q.key+"_"+cmp.Or(q.value, "*"), "*"))
 	return entry{q.key, strings.TrimPrefix(joined, q.key+"_")}, ok
 }
 
-// intersect is overlap for the parts of two patterns.
-func intersect(p, q []string) (pattern string, ok bool) {
+// intersectPatterns is overlap for the parts of two patterns.
+func intersectPatterns(p, q []string) (pattern string, ok bool) {
 	begin, end := p[0], p[len(p)-1]
 	if strings.HasPrefix(q[0], begin) {
 		begin = q[0]
@@ -158,8 +158,8 @@ func intersect(p, q []string) (pattern string, ok bool) {
 	return strings.Join(slices.Concat([]string{begin}, p[1:len(p)-1], q[1:len(q)-1], []string{end}), "*"), true
 }
 
-// sample returns an entry of a request that e matches, and no narrower descriptor does.
-func (e entry) sample() EnvoyEntry {
+// sampleRequestEntry returns an entry of a request that e matches, and no narrower descriptor does.
+func (e entry) sampleRequestEntry() EnvoyEntry {
 	const anyText = "\x00"
 	if star := strings.LastIndexByte(e.key, '*'); star >= 0 && e.value == "" { // the pattern is for key_value
 		e = entry{e.key[:star+1], e.key[star:]}

@@ -16,34 +16,34 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// inlineLimit reads the limit of a rule, written as in POLICY SET, and returns it as an inline policy. After an error
+// parseInlineLimit reads the limit of a rule, written as in POLICY SET, and returns it as an inline policy. After an error
 // it returns "".
-func (f *file) inlineLimit(n *yaml.Node) string {
+func (f *fileParser) parseInlineLimit(n *yaml.Node) string {
 	written := strings.Join(strings.Fields(n.Value), ":")
-	words := bytes.Split([]byte(written), []byte(":"))
-	p, err := policy.Parse([]byte("limit"), words)
+	args := bytes.Split([]byte(written), []byte(":"))
+	p, err := policy.Parse([]byte("limit"), args)
 	if err != nil {
-		f.fail(n, "%v", err)
+		f.errorAt(n, "%v", err)
 		return ""
 	}
 	if p.IsLifetime() || p.HasTiers() {
-		f.fail(n, "a rule's limit cannot be a lifetime quota or have tiers: define a policy, and write \"policy: NAME\"")
+		f.errorAt(n, "a rule's limit cannot be a lifetime quota or have tiers: define a policy, and write \"policy: NAME\"")
 		return ""
 	}
 	if limitview.Units(p.Limit) == 0 {
-		f.fail(n, "a rule's limit cannot be 0, because it has no grants: define a policy, and write \"policy: NAME\"")
+		f.errorAt(n, "a rule's limit cannot be 0, because it has no grants: define a policy, and write \"policy: NAME\"")
 		return ""
 	}
 	canonical := p.Words()
 	if len(canonical) > 3 {
-		f.fail(n, "a rule's limit takes no option such as %s: use the rule's own keys, or a policy", canonical[3])
+		f.errorAt(n, "a rule's limit takes no option such as %s: use the rule's own keys, or a policy", canonical[3])
 		return ""
 	}
-	for _, word := range words {
-		f.warnRate(n, string(word))
+	for _, word := range args {
+		f.warnAmbiguousRate(n, string(word))
 	}
-	f.warnLimit(n, &p)
-	if hasComputedRate(&p, words) {
+	f.warnSurprisingLimit(n, &p)
+	if rateNeedsNewSyntax(&p, args) {
 		f.level = revision.SyntaxLevel
 	} else if verbatim.MatchString(written) {
 		return written
@@ -51,15 +51,15 @@ func (f *file) inlineLimit(n *yaml.Node) string {
 	return strings.Join(canonical, ":")
 }
 
-// hasComputedRate reports whether p, parsed from words, has a rate that releases before revision.SyntaxLevel reject.
-func hasComputedRate(p *policy.Policy, words [][]byte) bool {
+// rateNeedsNewSyntax reports whether p, parsed from words, has a rate that releases before revision.SyntaxLevel reject.
+func rateNeedsNewSyntax(p *policy.Policy, args [][]byte) bool {
 	if p.Kind != limit.KindBucket && p.Kind != limit.KindLeak {
 		return false
 	}
-	if bytes.EqualFold(words[0], []byte(p.Algorithm())) {
-		words = words[1:]
+	if bytes.EqualFold(args[0], []byte(p.Algorithm())) {
+		args = args[1:]
 	}
-	afterCapacity := words[1:]
+	afterCapacity := args[1:]
 	for last := range afterCapacity { // the rate may be several words, and options may follow
 		rate, exact := limit.ParseExactRate(bytes.Join(afterCapacity[:last+1], []byte(" ")))
 		if exact && rate == limit.BucketLimitOf(p.Limit).Rate {
@@ -77,16 +77,16 @@ var verbatim = regexp.MustCompile(`^(?:(?i:calendar-window:[0-9]+:(?:day|week|mo
 
 const verbatimPeriod = `[0-9]*(?:ms|s|sec|second|m|min|minute|h|hour|d|day|w|week)`
 
-// warnLimit warns if a valid limit may not do what its numbers suggest.
-func (f *file) warnLimit(n *yaml.Node, p *policy.Policy) {
+// warnSurprisingLimit warns if a valid limit may not do what its numbers suggest.
+func (f *fileParser) warnSurprisingLimit(n *yaml.Node, p *policy.Policy) {
 	if text := policylint.Warning(p, time.Now().UnixNano()); text != "" {
-		f.warn(n, "%s", text)
+		f.warnAt(n, "%s", text)
 	}
 }
 
-// warnRate warns if a word of a valid limit is a rate like 1.000/h.
-func (f *file) warnRate(n *yaml.Node, word string) {
+// warnAmbiguousRate warns if a word of a valid limit is a rate like 1.000/h.
+func (f *fileParser) warnAmbiguousRate(n *yaml.Node, word string) {
 	if text := input.RateWarning(word); text != "" {
-		f.warn(n, "%s", text)
+		f.warnAt(n, "%s", text)
 	}
 }

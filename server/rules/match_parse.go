@@ -24,9 +24,9 @@ type matchText struct {
 	paths   []*yaml.Node
 }
 
-// match reads which requests the rule is for.
-func (f *requestsFile) match(r *Request, n *yaml.Node) matchText {
-	c, text := f.condition(n, "match")
+// parseMatch reads which requests the rule is for.
+func (f *requestsParser) parseMatch(r *Request, n *yaml.Node) matchText {
+	c, text := f.parseCondition(n, "match")
 	r.Selector.Match, r.Methods = c, c.Methods
 	var hosts, paths, rest []string
 	for _, p := range slices.Backward(c.Hosts) {
@@ -49,28 +49,28 @@ func (f *requestsFile) match(r *Request, n *yaml.Node) matchText {
 	return text
 }
 
-// condition reads the mapping of a match or an exclusion, whose key is in.
-func (f *requestsFile) condition(n *yaml.Node, in string) (c httpmatch.Condition, text matchText) {
-	exact := in == "except"
-	for _, p := range f.pairs(n, "what requests must have: "+wantMatch) {
+// parseCondition reads the mapping of a match or an exclusion, whose key is in.
+func (f *requestsParser) parseCondition(n *yaml.Node, section string) (c httpmatch.Condition, text matchText) {
+	caseSensitive := section == "except"
+	for _, p := range f.mappingPairs(n, "what requests must have: "+wantMatch) {
 		switch p.key.Value {
 		case "method":
-			c.Methods, text.methods = f.methods(p)
+			c.Methods, text.methods = f.parseMethods(p)
 		case "host":
-			for _, v := range f.alternatives(p) {
-				c.Hosts = append(c.Hosts, f.host(v))
+			for _, v := range f.boundedScalarList(p) {
+				c.Hosts = append(c.Hosts, f.parseHost(v))
 			}
 		case "path":
-			text.paths = f.alternatives(p)
+			text.paths = f.boundedScalarList(p)
 			for _, v := range text.paths {
-				c.Paths = append(c.Paths, httpmatch.Path{Pattern: f.path(v, exact)})
+				c.Paths = append(c.Paths, httpmatch.Path{Pattern: f.parsePath(v, caseSensitive)})
 			}
 		case "header":
-			c.Headers = f.headers(p, exact)
+			c.Headers = f.parseHeaders(p, caseSensitive)
 		case "ip":
-			f.networks(&c, p)
+			f.parseNetworks(&c, p)
 		default:
-			f.fail(p.key, "unknown key %s in %s: want %s", quote(p.key.Value), in, wantMatch)
+			f.errorAt(p.key, "unknown key %s in %s: want %s", quote(p.key.Value), section, wantMatch)
 		}
 	}
 	return c, text
@@ -79,55 +79,55 @@ func (f *requestsFile) condition(n *yaml.Node, in string) (c httpmatch.Condition
 // maxAlternatives bounds the lists of a match, because a request is compared with each element.
 const maxAlternatives = 1000
 
-// alternatives is values for a list of a match.
-func (f *requestsFile) alternatives(p pair) []*yaml.Node {
-	if p.value.Kind == yaml.SequenceNode && f.tooMany(p, len(p.value.Content)) {
+// boundedScalarList is values for a list of a match.
+func (f *requestsParser) boundedScalarList(p pair) []*yaml.Node {
+	if p.value.Kind == yaml.SequenceNode && f.rejectIfTooMany(p, len(p.value.Content)) {
 		return nil
 	}
-	return f.values(p)
+	return f.scalarList(p)
 }
 
-func (f *requestsFile) tooMany(p pair, n int) bool {
+func (f *requestsParser) rejectIfTooMany(p pair, n int) bool {
 	if n > maxAlternatives {
-		f.fail(p.value, "%s has %d elements: want at most %d", p.key.Value, n, maxAlternatives)
+		f.errorAt(p.value, "%s has %d elements: want at most %d", p.key.Value, n, maxAlternatives)
 	}
 	return n > maxAlternatives
 }
 
-// headers reads the name of a header, or a mapping of names to values.
-func (f *requestsFile) headers(p pair, exact bool) (all []httpmatch.Header) {
+// parseHeaders reads the name of a header, or a mapping of names to values.
+func (f *requestsParser) parseHeaders(p pair, caseSensitive bool) (all []httpmatch.Header) {
 	const want = "the name of a field, like X-Beta, or names with values, like {X-Client: mobile}"
 	pairs := []pair{{key: p.value}}
 	switch {
 	case p.value.Kind == yaml.MappingNode:
 		if len(p.value.Content) == 0 {
-			f.fail(p.value, "header has no value")
+			f.errorAt(p.value, "header has no value")
 		}
-		if f.tooMany(p, len(p.value.Content)/2) {
+		if f.rejectIfTooMany(p, len(p.value.Content)/2) {
 			return nil
 		}
-		pairs = f.pairs(p.value, want)
+		pairs = f.mappingPairs(p.value, want)
 	case p.value.Kind == yaml.SequenceNode:
-		f.fail(p.value, "header is a list: want %s", want)
+		f.errorAt(p.value, "header is a list: want %s", want)
 		return nil
-	case !f.single(p):
+	case !f.requireScalar(p):
 		return nil
 	}
 	for _, p := range pairs {
 		h := httpmatch.Header{Name: http.CanonicalHeaderKey(p.key.Value)}
 		switch {
-		case !isToken(h.Name):
-			f.fail(p.key, "invalid header %s: want %s", quote(p.key.Value), want)
+		case !isHTTPToken(h.Name):
+			f.errorAt(p.key, "invalid header %s: want %s", quote(p.key.Value), want)
 		case slices.ContainsFunc(all, func(other httpmatch.Header) bool { return other.Name == h.Name }):
-			f.fail(p.key, "%s is given twice: write its values as one list", quote(h.Name))
+			f.errorAt(p.key, "%s is given twice: write its values as one list", quote(h.Name))
 		case h.Name != "Host":
-			f.checkName(p.key, Part{"header", p.key.Value})
-		case p.value != nil || exact:
-			f.fail(p.key, "Host is not among the headers: write \"host: NAME\"")
+			f.warnUnmatchableName(p.key, Part{"header", p.key.Value})
+		case p.value != nil || caseSensitive:
+			f.errorAt(p.key, "Host is not among the headers: write \"host: NAME\"")
 		}
 		if p.value != nil {
-			for _, v := range f.alternatives(p) {
-				h.Values = append(h.Values, f.headerValue(v, exact))
+			for _, v := range f.boundedScalarList(p) {
+				h.Values = append(h.Values, f.parseHeaderValue(v, caseSensitive))
 			}
 		}
 		all = append(all, h)
@@ -135,57 +135,57 @@ func (f *requestsFile) headers(p pair, exact bool) (all []httpmatch.Header) {
 	return all
 }
 
-// headerValue reads a value with wildcards, or a regular expression.
-func (f *requestsFile) headerValue(n *yaml.Node, exact bool) httpmatch.Pattern {
+// parseHeaderValue reads a value with wildcards, or a regular expression.
+func (f *requestsParser) parseHeaderValue(n *yaml.Node, caseSensitive bool) httpmatch.Pattern {
 	p := httpmatch.Pattern{Glob: n.Value}
-	expr, marked := cutRegexp(n.Value)
+	expr, marked := cutRegexpMarker(n.Value)
 	if !marked {
 		f.checkHeaderValue(n)
 		if strings.Contains(n.Value, "|") || (strings.Contains(n.Value, ".*") && !strings.Contains(n.Value, "/")) || strings.HasPrefix(n.Value, "!") {
-			f.warn(n, "%s is not read as a regular expression: write a list like [a, b], * for any text, or an expression that begins with ^", quote(n.Value))
+			f.warnAt(n, "%s is not read as a regular expression: write a list like [a, b], * for any text, or an expression that begins with ^", quote(n.Value))
 		}
 		if !strings.Contains(n.Value, "*") {
 			return p
 		}
-		expr = "^" + globExpr(n.Value) + "$"
+		expr = "^" + globToRegexp(n.Value) + "$"
 	}
 	var err error
-	p.Regexp, err = f.compileCharged(expr, exact)
+	p.Regexp, err = f.compileRegexpWithinBudget(expr, caseSensitive)
 	if err != nil {
-		f.fail(n, "invalid value %s: %v", quote(n.Value), err)
+		f.errorAt(n, "invalid value %s: %v", quote(n.Value), err)
 	}
 	return p
 }
 
 // checkHeaderValue warns about a literal value that no request will have.
-func (f *requestsFile) checkHeaderValue(n *yaml.Node) {
+func (f *requestsParser) checkHeaderValue(n *yaml.Node) {
 	switch {
 	case strings.Trim(n.Value, " \t\r\n") != n.Value:
-		f.warn(n, "no header has a value like %s: remove the white space around it", quote(n.Value))
+		f.warnAt(n, "no header has a value like %s: remove the white space around it", quote(n.Value))
 	case strings.Contains(n.Value, "${"):
-		f.warn(n, "variables in %s are not expanded: write the value", quote(n.Value))
+		f.warnAt(n, "variables in %s are not expanded: write the value", quote(n.Value))
 	default:
-		f.checkLookalike(n)
+		f.warnLookalikeChars(n)
 	}
 }
 
-// networks reads addresses and networks, spelled as for overrides.
-func (f *requestsFile) networks(c *httpmatch.Condition, p pair) {
-	for _, v := range f.alternatives(p) {
+// parseNetworks reads addresses and networks, spelled as for overrides.
+func (f *requestsParser) parseNetworks(c *httpmatch.Condition, p pair) {
+	for _, v := range f.boundedScalarList(p) {
 		texts := strings.FieldsFunc(v.Value, isSeparator)
 		if len(texts) == 0 {
 			texts = []string{v.Value}
 		}
-		if f.tooMany(p, len(c.Networks)+len(texts)) {
+		if f.rejectIfTooMany(p, len(c.Networks)+len(texts)) {
 			return
 		}
 		for _, text := range texts {
 			network, ok := policy.ParseNetwork([]byte(text))
 			address, _, _ := strings.Cut(text, "/")
 			if first, _ := policy.ParseNetwork([]byte(address)); !ok {
-				f.fail(v, "invalid ip %s: want an address or a network, like 203.0.113.9, 10.0.0.0/8 or 2001:db8::/32", quote(text))
+				f.errorAt(v, "invalid ip %s: want an address or a network, like 203.0.113.9, 10.0.0.0/8 or 2001:db8::/32", quote(text))
 			} else if first.Addr() != network.Addr() {
-				f.warn(v, "%s is the whole network %s: write that, or %s for the one address", quote(text), network, first.Addr())
+				f.warnAt(v, "%s is the whole network %s: write that, or %s for the one address", quote(text), network, first.Addr())
 			}
 			c.Networks = append(c.Networks, network)
 		}
@@ -198,10 +198,10 @@ var knownMethods = strings.Fields(`GET HEAD POST PUT PATCH DELETE OPTIONS CONNEC
 	MKWORKSPACE MOVE ORDERPATCH PROPFIND PROPPATCH REBIND REPORT SEARCH UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE
 	UPDATEREDIRECTREF VERSION-CONTROL M-SEARCH NOTIFY SUBSCRIBE UNSUBSCRIBE PURGE BAN LIST`)
 
-// methods reads GET, get, GET|POST, "GET, POST", ^(GET|POST)$, ANY and lists of those. spelled is for Scope.
-func (f *requestsFile) methods(p pair) (methods, spelled []string) {
+// parseMethods reads GET, get, GET|POST, "GET, POST", ^(GET|POST)$, ANY and lists of those. spelled is for Scope.
+func (f *requestsParser) parseMethods(p pair) (methods, asWritten []string) {
 	all := false
-	for _, v := range f.values(p) {
+	for _, v := range f.scalarList(p) {
 		text := strings.ToUpper(v.Value)
 		names := strings.FieldsFunc(strings.Trim(text, "~^()$ "), isSeparator)
 		if len(names) == 0 {
@@ -211,22 +211,22 @@ func (f *requestsFile) methods(p pair) (methods, spelled []string) {
 			switch {
 			case name == "*" || name == ".*" || name == "ANY" || name == "ALL":
 				all = true
-			case !isToken(name):
-				f.fail(v, "invalid method %s: want one like GET, or a list like [GET, POST]", quote(v.Value))
+			case !isHTTPToken(name):
+				f.errorAt(v, "invalid method %s: want one like GET, or a list like [GET, POST]", quote(v.Value))
 			case !slices.Contains(knownMethods, name):
-				f.warn(v, "%s is not a known HTTP method: write one like GET, a list like [GET, POST], or ANY", quote(name))
+				f.warnAt(v, "%s is not a known HTTP method: write one like GET, a list like [GET, POST], or ANY", quote(name))
 			}
 		}
 		methods = append(methods, names...)
-		if isToken(text) {
+		if isHTTPToken(text) {
 			names = []string{text}
 		}
-		spelled = append(spelled, names...)
+		asWritten = append(asWritten, names...)
 	}
 	if all {
 		methods = nil
 	}
-	return methods, spelled
+	return methods, asWritten
 }
 
 func isSeparator(c rune) bool { return c == '|' || c == ',' || unicode.IsSpace(c) }
@@ -236,14 +236,14 @@ var (
 	hostName  = regexp.MustCompile(`^\.?[\w*-]+(\.[\w*-]+)*\.?$`)
 )
 
-// host reads names like *.example.com, .example.com and {tenant}.example.com, or a regular expression.
-func (f *requestsFile) host(n *yaml.Node) (p httpmatch.Pattern) {
+// parseHost reads names like *.example.com, .example.com and {tenant}.example.com, or a regular expression.
+func (f *requestsParser) parseHost(n *yaml.Node) (p httpmatch.Pattern) {
 	p.Glob = strings.ToLower(n.Value)
-	report := f.warn // earlier releases loaded it
+	report := f.warnAt // earlier releases loaded it
 	if p.Glob == "" || strings.ContainsAny(p.Glob, ":/ ") {
-		report = f.fail
+		report = f.errorAt
 	}
-	expr, marked := cutRegexp(n.Value)
+	expr, marked := cutRegexpMarker(n.Value)
 	if !marked {
 		var exprs []string
 		names := strings.FieldsFunc(p.Glob, isSeparator)
@@ -251,28 +251,28 @@ func (f *requestsFile) host(n *yaml.Node) (p httpmatch.Pattern) {
 			names = []string{p.Glob}
 		}
 		for _, name := range names {
-			if want := checkHost(name); want != "" {
+			if want := invalidHostHint(name); want != "" {
 				report(n, "invalid host %s: want %s", quote(n.Value), want)
 				return p
 			}
-			exprs = append(exprs, hostExpr(name))
+			exprs = append(exprs, hostToRegexp(name))
 		}
 		expr = strings.Join(exprs, "|")
-		if expr == globExpr(p.Glob) {
+		if expr == globToRegexp(p.Glob) {
 			return p
 		}
 		expr = "^(?:" + expr + ")$"
 	}
 	var err error
-	p.Regexp, err = f.compileCharged(expr, false)
+	p.Regexp, err = f.compileRegexpWithinBudget(expr, false)
 	if err != nil {
 		report(n, "invalid host %s: %v", quote(n.Value), err)
 	}
 	return p
 }
 
-// checkHost says what to write in place of a name that no request has, or returns "".
-func checkHost(name string) (want string) {
+// invalidHostHint says what to write in place of a name that no request has, or returns "".
+func invalidHostHint(name string) (want string) {
 	switch {
 	case name == "_": // nginx's default server
 		return `"*" for every host`
@@ -286,35 +286,35 @@ func checkHost(name string) (want string) {
 	return ""
 }
 
-func hostExpr(name string) string {
+func hostToRegexp(name string) string {
 	if domain, ok := strings.CutPrefix(name, "."); ok { // as in nginx and Django: the domain and its subdomains
-		return `(?:.*\.)?` + hostExpr(domain)
+		return `(?:.*\.)?` + hostToRegexp(domain)
 	}
 	parts := hostLabel.Split(strings.TrimSuffix(name, "."), -1)
 	for i := range parts {
-		parts[i] = globExpr(parts[i])
+		parts[i] = globToRegexp(parts[i])
 	}
 	return strings.Join(parts, `[^.]+`)
 }
 
-// checkName warns about a header, cookie or parameter that no request will have.
-func (f *requestsFile) checkName(n *yaml.Node, p Part) {
+// warnUnmatchableName warns about a header, cookie or parameter that no request will have.
+func (f *requestsParser) warnUnmatchableName(n *yaml.Node, p Part) {
 	name := strings.ToLower(p.Name)
 	header, variable := strings.CutPrefix(strings.TrimPrefix(name, "$"), "http_") // of nginx or CGI
 	switch {
 	case p.From == "header" && variable:
-		f.warn(n, "%s is a variable, not a header: write %s", quote(p.Name), http.CanonicalHeaderKey(strings.ReplaceAll(header, "_", "-")))
+		f.warnAt(n, "%s is a variable, not a header: write %s", quote(p.Name), http.CanonicalHeaderKey(strings.ReplaceAll(header, "_", "-")))
 	case p.From == "query" && strings.HasPrefix(name, "$arg_"):
-		f.warn(n, "%s is a variable, not a parameter: write query:%s", quote(p.Name), p.Name[len("$arg_"):])
+		f.warnAt(n, "%s is a variable, not a parameter: write query:%s", quote(p.Name), p.Name[len("$arg_"):])
 	case p.From == "query": // OData has $filter
 	case strings.ContainsAny(name, "*|^") || strings.IndexAny(name, "!$~") == 0:
-		f.warn(n, "the %s name %s is compared literally: write one exact name, and one rule for each", p.From, quote(p.Name))
+		f.warnAt(n, "the %s name %s is compared literally: write one exact name, and one rule for each", p.From, quote(p.Name))
 	case p.From != "header":
 	case name == "host":
-		f.warn(n, "header:Host always counts as missing: write \"key: host\"")
+		f.warnAt(n, "header:Host always counts as missing: write \"key: host\"")
 	case name == "content-length":
-		f.warn(n, "a gateway's check has no body, so rules do not see the caller's Content-Length: write X-Forwarded-Content-Length")
+		f.warnAt(n, "a gateway's check has no body, so rules do not see the caller's Content-Length: write X-Forwarded-Content-Length")
 	case name == "transfer-encoding":
-		f.warn(n, "Transfer-Encoding is a hop-by-hop header, which rules never see: have the gateway copy it to another header")
+		f.warnAt(n, "Transfer-Encoding is a hop-by-hop header, which rules never see: have the gateway copy it to another header")
 	}
 }

@@ -71,9 +71,9 @@ func FuzzMatch(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		text = strings.ToValidUTF8(text, "")
 		for field, loads := range map[string]bool{
-			"path":   isClean(text),
+			"path":   canMatchCleanPath(text),
 			"host":   text != "" && !strings.ContainsAny(text, ":/ "),
-			"method": isToken(text),
+			"method": isHTTPToken(text),
 		} {
 			all, err := parseRequests("f", []byte("rules: [{policy: p, match: {"+field+": "+strconv.QuoteToASCII(text)+"}}]"))
 			if err == nil {

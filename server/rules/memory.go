@@ -29,14 +29,14 @@ const (
 	rangeBytes      = 16   // a range of a character class, in each such copy
 )
 
-// charge reports whether so many more bytes fit. Once they do not, the file has an error and parsers should stop.
-func (f *file) charge(bytes int64) bool {
+// chargeMemory reports whether so many more bytes fit. Once they do not, the file has an error and parsers should stop.
+func (f *fileParser) chargeMemory(bytes int64) bool {
 	f.tooLarge = !f.budget.Charge(bytes)
 	return !f.tooLarge
 }
 
 // memoryError is the error of files that are too large.
-func (f *file) memoryError() error {
+func (f *fileParser) memoryError() error {
 	size := 0
 	for _, t := range f.texts {
 		size += len(t.Text)
@@ -47,18 +47,18 @@ func (f *file) memoryError() error {
 	return fmt.Errorf("%s: the file has %d bytes, and was not loaded: %w", f.name, size, f.budget.Err())
 }
 
-// chargeTree charges for the tree of a text, before it is parsed.
-func (f *file) chargeTree(text []byte) bool {
-	f.tree = nodeBytes * estimateNodes(text)
-	return f.charge(f.tree + textCopies*int64(len(text)))
+// chargeTreeMemory charges for the tree of a text, before it is parsed.
+func (f *fileParser) chargeTreeMemory(text []byte) bool {
+	f.treeBytes = nodeBytes * estimateNodes(text)
+	return f.chargeMemory(f.treeBytes + textCopies*int64(len(text)))
 }
 
-// dropNodes frees what is below a node that has been read and that nothing else refers to.
-func (f *file) dropNodes(n *yaml.Node) {
-	freed := min(f.tree, nodeBytes*(countNodes(n)-1))
+// freeChildNodes frees what is below a node that has been read and that nothing else refers to.
+func (f *fileParser) freeChildNodes(n *yaml.Node) {
+	freed := min(f.treeBytes, nodeBytes*(countNodes(n)-1))
 	n.Content = nil
-	f.tree -= freed
-	f.charge(-freed)
+	f.treeBytes -= freed
+	f.chargeMemory(-freed)
 }
 
 func countNodes(n *yaml.Node) int64 {
@@ -137,23 +137,23 @@ func isWordByte(c byte) bool {
 
 var errNoMemory = errors.New("there is no memory for it")
 
-// compileCharged is compileCase for an expression that is kept. When memory has run out it still counts, so that the
+// compileRegexpWithinBudget is compileRegexp for an expression that is kept. When memory has run out it still counts, so that the
 // error says how much the whole file needs.
-func (f *file) compileCharged(expr string, exact bool) (*regexp.Regexp, error) {
+func (f *fileParser) compileRegexpWithinBudget(expr string, caseSensitive bool) (*regexp.Regexp, error) {
 	size := int64(0)
 	if len(expr) <= maxPattern {
-		if parsed, err := syntax.Parse(regexpFlags(exact)+expr, syntax.Perl); err == nil {
-			size = regexpBytes + programBytes(parsed)
+		if parsed, err := syntax.Parse(regexpFlags(caseSensitive)+expr, syntax.Perl); err == nil {
+			size = regexpBytes + estimateRegexpBytes(parsed)
 		}
 	}
-	if !f.charge(size) {
+	if !f.chargeMemory(size) {
 		return nil, errNoMemory
 	}
-	return compileCase(expr, exact)
+	return compileRegexp(expr, caseSensitive)
 }
 
-// programBytes returns about how much the instructions of an expression take.
-func programBytes(re *syntax.Regexp) int64 {
+// estimateRegexpBytes returns about how much the instructions of an expression take.
+func estimateRegexpBytes(re *syntax.Regexp) int64 {
 	size := int64(opBytes)
 	switch re.Op {
 	case syntax.OpLiteral:
@@ -162,7 +162,7 @@ func programBytes(re *syntax.Regexp) int64 {
 		size += rangeBytes * int64(len(re.Rune)/2)
 	}
 	for _, sub := range re.Sub {
-		size += programBytes(sub)
+		size += estimateRegexpBytes(sub)
 	}
 	if re.Op == syntax.OpRepeat {
 		size *= int64(max(re.Min, re.Max, 1))

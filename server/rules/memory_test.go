@@ -59,7 +59,7 @@ var shapes = []shape{
 
 func parseCounting(t *testing.T, text []byte) int64 {
 	t.Helper()
-	all, _ := new(file).documents(text)
+	all, _ := new(fileParser).decodeDocuments(text)
 	nodes := int64(0)
 	for _, document := range all {
 		nodes += countNodes(document)

@@ -23,15 +23,15 @@ type migration struct {
 	to    store.Store
 	state *engine.Keyspace
 
-	fresh   []string        // the names to migrate, sorted
-	upgrade bool            // none was migrated before
-	found   map[string]bool // names with counters under their present numbers
-	others  bool            // there are keys of inline limits that no rule has
-	moved   int
+	unmigrated       []string        // the names to migrate, sorted
+	isFirst          bool            // none was migrated before
+	found            map[string]bool // names with counters under their present numbers
+	hasUnmatchedKeys bool            // there are keys of inline limits that no rule has
+	moved            int
 }
 
-// update runs f where the store decides.
-func (m *migration) update(f func(*engine.Tx) error) error {
+// runTransaction runs f where the store decides.
+func (m *migration) runTransaction(f func(*engine.Tx) error) error {
 	if err := m.ctx.Err(); err != nil {
 		return err
 	}
@@ -47,14 +47,14 @@ func (m *migration) update(f func(*engine.Tx) error) error {
 // run moves the counters under the numbers that the rules have, and then those under other numbers: of a file
 // that was edited along with the upgrade, and of limits that Envoy's requests bring.
 func (m *migration) run() error {
-	if len(m.fresh) == 0 {
+	if len(m.unmigrated) == 0 {
 		return nil
 	}
 	m.found = map[string]bool{}
-	if err := m.pass(true); err != nil || !m.others {
+	if err := m.scanAndMoveCounters(true); err != nil || !m.hasUnmatchedKeys {
 		return err
 	}
-	return m.pass(false)
+	return m.scanAndMoveCounters(false)
 }
 
 // Bounds of one update, during which the leader decides nothing else.
@@ -63,17 +63,17 @@ const (
 	writesPerStep = 20_000 // keys and log entries
 )
 
-// pass walks over all keys.
-func (m *migration) pass(exact bool) error {
+// scanAndMoveCounters walks over all keys.
+func (m *migration) scanAndMoveCounters(exact bool) error {
 	var moves [][][]byte // each a former key and its new ones
 	for cursor, done := uint64(0), false; !done && m.ctx.Err() == nil; {
 		cursor = m.state.Begin(0).Scan(cursor, keysPerStep, func(key []byte, _ string) {
-			if to := m.targets(key, exact); to != nil {
+			if to := m.targetKeys(key, exact); to != nil {
 				moves = append(moves, append([][]byte{bytes.Clone(key)}, to...))
 			}
 		})
 		for done = cursor == 0; len(moves) >= keysPerStep || (done && len(moves) > 0); {
-			n, err := m.move(moves[:min(len(moves), keysPerStep)])
+			n, err := m.moveCounters(moves[:min(len(moves), keysPerStep)])
 			if err != nil {
 				return err
 			}
@@ -83,10 +83,10 @@ func (m *migration) pass(exact bool) error {
 	return m.ctx.Err()
 }
 
-// move makes the first n moves.
-func (m *migration) move(moves [][][]byte) (n int, err error) {
+// moveCounters makes the first n moves.
+func (m *migration) moveCounters(moves [][][]byte) (n int, err error) {
 	var tried, moved int
-	err = m.update(func(tx *engine.Tx) error {
+	err = m.runTransaction(func(tx *engine.Tx) error {
 		tried, moved = 0, 0
 		for writes := 0; tried < len(moves) && writes < writesPerStep; tried++ {
 			written, err := tx.MoveCounter(moves[tried][0], moves[tried][1:]...)
@@ -104,37 +104,37 @@ func (m *migration) move(moves [][][]byte) (n int, err error) {
 	return tried, nil
 }
 
-// targets returns the keys that take over a former key, or nil if it is none.
-func (m *migration) targets(former []byte, exact bool) (to [][]byte) {
-	word, _, _ := bytes.Cut(former, []byte(":"))
+// targetKeys returns the keys that take over a former key, or nil if it is none.
+func (m *migration) targetKeys(oldKey []byte, exact bool) (to [][]byte) {
+	word, _, _ := bytes.Cut(oldKey, []byte(":"))
 	if bytes.IndexByte(word, '-') < 0 || policy.IsRule(word) { // no algorithm that a rule can have
 		return nil
 	}
-	parts := bytes.SplitN(former, []byte(":"), 4)
+	parts := bytes.SplitN(oldKey, []byte(":"), 4)
 	if len(parts) < 4 {
 		return nil
 	}
-	spec, key := former[:len(former)-len(parts[3])-1], parts[3]
-	p, ok := inlinePolicy(spec)
+	spec, key := oldKey[:len(oldKey)-len(parts[3])-1], parts[3]
+	p, ok := parseInlinePolicy(spec)
 	if !ok {
 		return nil
 	}
-	to = m.envoyTargets(spec, key, exact)
+	to = m.envoyTargetKeys(spec, key, exact)
 	if to == nil {
-		to = m.requestTargets(&p, spec, key, exact)
+		to = m.httpRuleTargetKeys(&p, spec, key, exact)
 	}
-	m.others = m.others || to == nil
+	m.hasUnmatchedKeys = m.hasUnmatchedKeys || to == nil
 	return to
 }
 
-func (m *migration) migrates(name string) bool {
-	_, ok := slices.BinarySearch(m.fresh, name)
+func (m *migration) shouldMigrate(name string) bool {
+	_, ok := slices.BinarySearch(m.unmigrated, name)
 	return ok
 }
 
-func (m *migration) envoyTargets(spec, key []byte, exact bool) [][]byte {
+func (m *migration) envoyTargetKeys(spec, key []byte, exact bool) [][]byte {
 	domain, entries, whole := rulekey.ParseDescriptor[EnvoyEntry](key)
-	if len(entries) == 0 || !bytes.HasPrefix(spec, []byte("fixed-window:")) || !m.envoy.Has(domain) || !m.migrates(string(rulekey.AppendDomain(nil, domain))) {
+	if len(entries) == 0 || !bytes.HasPrefix(spec, []byte("fixed-window:")) || !m.envoy.Has(domain) || !m.shouldMigrate(string(rulekey.AppendDomain(nil, domain))) {
 		return nil
 	}
 	var inFile []byte
@@ -145,23 +145,23 @@ func (m *migration) envoyTargets(spec, key []byte, exact bool) [][]byte {
 		return nil
 	}
 	to := [][]byte{rulekey.EnvoyCounter(domain, key, spec, inFile)}
-	if plain := rulekey.EnvoyCounter(domain, key, spec, spec); !bytes.Equal(plain, to[0]) && (!whole || (m.upgrade && policy.IsInline(inFile))) {
+	if plain := rulekey.EnvoyCounter(domain, key, spec, spec); !bytes.Equal(plain, to[0]) && (!whole || (m.isFirst && policy.IsInline(inFile))) {
 		to = append(to, plain) // the period may have been the file's
 	}
 	return to
 }
 
-// requestTargets takes a key under other numbers only for a rule without any under its own, and only in the first
+// httpRuleTargetKeys takes a key under other numbers only for a rule without any under its own, and only in the first
 // migration: otherwise it is from an earlier edit, or an application's. Of several rules, the period tells which.
-func (m *migration) requestTargets(p *policy.Policy, spec, key []byte, exact bool) (to [][]byte) {
+func (m *migration) httpRuleTargetKeys(p *policy.Policy, spec, key []byte, exact bool) (to [][]byte) {
 	var otherPeriod [][]byte
 	for i := range m.requests {
 		r := &m.requests[i]
-		if exact != (r.Policy == string(spec)) || (!exact && (!m.upgrade || m.found[r.Counter])) || !m.migrates(r.Counter) {
+		if exact != (r.Policy == string(spec)) || (!exact && (!m.isFirst || m.found[r.Counter])) || !m.shouldMigrate(r.Counter) {
 			continue
 		}
 		rest, ok := r.cutScope(key)
-		if own, _ := inlinePolicy([]byte(r.Policy)); !ok || own.Kind != p.Kind {
+		if own, _ := parseInlinePolicy([]byte(r.Policy)); !ok || own.Kind != p.Kind {
 			continue
 		} else if counter := engine.NamedKey(nil, []byte(r.Counter), rest); limitview.Period(own.Limit) == limitview.Period(p.Limit) {
 			to = append(to, counter)
@@ -183,7 +183,7 @@ func (r *Request) cutScope(key []byte) (rest []byte, ok bool) {
 			return nil, false
 		}
 	}
-	return key, slices.ContainsFunc(r.keyForms(), func(parts []Part) bool {
+	return key, slices.ContainsFunc(r.keyLayouts(), func(parts []Part) bool {
 		rest, ok := key, true
 		for i := 0; ok && i < len(parts); i++ {
 			rest, ok = rulekey.CutPart(rest, parts[i].String(), i == len(parts)-1)

@@ -37,7 +37,7 @@ func newSynced(t *testing.T) *synced {
 func (s *synced) take(key string, units int64) {
 	tx := s.ks.Begin(syncTime)
 	defer tx.End()
-	p, _ := inlinePolicy([]byte(strings.Join(strings.Split(key, ":")[:3], ":")))
+	p, _ := parseInlinePolicy([]byte(strings.Join(strings.Split(key, ":")[:3], ":")))
 	if _, err := tx.Limit(new(engine.NewPolicy(p)), []byte(key), units, limit.Force, nil); err != nil {
 		s.t.Fatal(err)
 	}

@@ -28,10 +28,10 @@ type Origin struct {
 // Policies returns the names of the policies that the rule refers to.
 func (o *Origin) Policies() []string { return slices.Clone(o.policies) }
 
-// refer records the policies and tiers that the rule names, as it has them.
-func (o *Origin) refer(words ...string) {
+// setPolicyRefs records the policies and tiers that the rule names, as it has them.
+func (o *Origin) setPolicyRefs(refs ...string) {
 	o.policies, o.tiers = nil, nil
-	for _, word := range words {
+	for _, word := range refs {
 		name := withoutTier(word)
 		o.policies = append(o.policies, name)
 		if name != word {
@@ -46,25 +46,25 @@ func (o *Origin) refer(words ...string) {
 // maxLabel is the longest Name and Match, in bytes.
 const maxLabel = 256
 
-func shorten(s string) string {
+func truncateLabel(s string) string {
 	return strings.Clone(strings.ToValidUTF8(s[:min(len(s), maxLabel)], ""))
 }
 
-func (f *file) origin(n *yaml.Node) *Origin {
+func (f *fileParser) newOrigin(n *yaml.Node) *Origin {
 	return &Origin{File: f.name, Line: n.Line, column: n.Column}
 }
 
-// register adds a rule to those of the file.
-func (f *file) register(o *Origin, name string) {
-	o.Name, f.origins = shorten(name), append(f.origins, o)
+// registerOrigin adds a rule to those of the file.
+func (f *fileParser) registerOrigin(o *Origin, name string) {
+	o.Name, f.origins = truncateLabel(name), append(f.origins, o)
 }
 
-func (o *Origin) warning(format string, args ...any) Warning {
+func (o *Origin) newWarning(format string, args ...any) Warning {
 	return Warning{o.File, o.Line, o.column, fmt.Sprintf(format, args...)}
 }
 
-// from returns the place of o for a message about other.
-func (o *Origin) from(other *Origin) string {
+// locationRelativeTo returns the place of o for a message about other.
+func (o *Origin) locationRelativeTo(other *Origin) string {
 	if o.File == other.File {
 		return "line " + strconv.Itoa(o.Line)
 	}

@@ -12,21 +12,21 @@ import (
 // query, of a stored key or of RULES FORMS.
 var parameterName = regexp.MustCompile(`^[\w$@.~-][\w$@.~:\[\]-]{0,99}$`)
 
-// params finds, in each path of the match, the parameters that the rule counts by. key and paths are their nodes.
-func (f *requestsFile) params(r *Request, key, paths []*yaml.Node) {
+// resolvePathParams finds, in each path of the match, the parameters that the rule counts by. key and paths are their nodes.
+func (f *requestsParser) resolvePathParams(r *Request, key, paths []*yaml.Node) {
 	for i, n := range key {
 		part := r.Key[i]
 		if part.From != "param" {
 			continue
 		}
 		if paths == nil {
-			f.fail(n, "%s needs a path with that parameter: add one like \"match: {path: '/users/{%s}'}\"", quote(n.Value), part.Name)
+			f.errorAt(n, "%s needs a path with that parameter: add one like \"match: {path: '/users/{%s}'}\"", quote(n.Value), part.Name)
 		}
 		for j, text := range paths {
 			path := &r.Selector.Match.Paths[j]
 			p, ok := f.findParam(text.Value, part.Name)
 			if !ok {
-				f.fail(text, "%s lacks the parameter of the key %s: write {%s} for a segment, or (?P<%[3]s>…) in a regular expression", quote(text.Value), quote(n.Value), part.Name)
+				f.errorAt(text, "%s lacks the parameter of the key %s: write {%s} for a segment, or (?P<%[3]s>…) in a regular expression", quote(text.Value), quote(n.Value), part.Name)
 			}
 			path.Params = append(path.Params, p)
 		}
@@ -34,17 +34,17 @@ func (f *requestsFile) params(r *Request, key, paths []*yaml.Node) {
 }
 
 // findParam finds a parameter in a route template, or a named group in a regular expression.
-func (f *file) findParam(text, name string) (p httpmatch.Param, ok bool) {
+func (f *fileParser) findParam(text, name string) (p httpmatch.Param, ok bool) {
 	if len(text) > maxPattern {
 		return p, false
 	}
-	expr, marked := cutRegexp(text)
+	expr, marked := cutRegexpMarker(text)
 	group := name
 	if !marked {
-		expr, _, p.Segment = templateExpr(text, name)
-		group = captured
+		expr, _, p.Segment = templateToRegexp(text, name)
+		group = captureGroupName
 	}
-	compiled, err := f.compileCharged(expr, false)
+	compiled, err := f.compileRegexpWithinBudget(expr, false)
 	if err != nil {
 		return p, false
 	}

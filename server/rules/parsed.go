@@ -16,7 +16,7 @@ type Parsed struct {
 	Requests []Request
 	Envoy    *Envoy
 
-	file *file
+	file *fileParser
 }
 
 // Parse reads the files of a stored document, however much memory that takes. Errors are like those of ReadPolicies.
@@ -32,16 +32,16 @@ func ParseWithin(budget *memlimit.Budget, kind revision.Kind, files []revision.F
 	}
 	for _, f := range files {
 		if len(f.Text) > maxBytes {
-			return nil, errTooLarge(f.Name)
+			return nil, fileTooLargeError(f.Name)
 		}
 	}
 	switch kind {
 	case revision.Policies:
-		return parsedPolicies(decodePolicies(files[0].Name, files[0].Text, budget))
+		return newParsedPolicies(decodePolicies(files[0].Name, files[0].Text, budget))
 	case revision.Rules:
-		return parsedRequests(decodeRequests(files[0].Name, files[0].Text, budget))
+		return newParsedRequests(decodeRequests(files[0].Name, files[0].Text, budget))
 	case revision.EnvoyRules:
-		return parsedEnvoy(decodeEnvoy(files, nil, budget))
+		return newParsedEnvoy(decodeEnvoy(files, nil, budget))
 	}
 	return nil, kind.Check()
 }
@@ -54,37 +54,37 @@ func readOptionFile(kind revision.Kind, path string, a watch.Attempt) (*Parsed, 
 	}
 	defer budget.Close()
 	if kind == revision.EnvoyRules {
-		return parsedEnvoy(loadEnvoy(path, budget))
+		return newParsedEnvoy(loadEnvoy(path, budget))
 	}
-	data, err := read(path)
+	data, err := readConfigFile(path)
 	if err != nil {
 		return nil, err
 	}
 	return ParseWithin(budget, kind, []revision.File{{Name: path, Text: data}})
 }
 
-func parsedPolicies(all *Policies, f *file, err error) (*Parsed, error) {
+func newParsedPolicies(all *Policies, f *fileParser, err error) (*Parsed, error) {
 	if err != nil {
 		return nil, err
 	}
 	return &Parsed{Document: &revision.Document{Kind: revision.Policies, Files: f.texts, Digest: all.Hash}, Policies: all, file: f}, nil
 }
 
-func parsedRequests(all []Request, f *file, err error) (*Parsed, error) {
+func newParsedRequests(all []Request, f *fileParser, err error) (*Parsed, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Parsed{Document: f.stored(revision.Rules), Requests: all, file: f}, nil
+	return &Parsed{Document: f.newDocument(revision.Rules), Requests: all, file: f}, nil
 }
 
-func parsedEnvoy(e *Envoy, f *file, err error) (*Parsed, error) {
+func newParsedEnvoy(e *Envoy, f *fileParser, err error) (*Parsed, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Parsed{Document: f.stored(revision.EnvoyRules), Envoy: e, file: f}, nil
+	return &Parsed{Document: f.newDocument(revision.EnvoyRules), Envoy: e, file: f}, nil
 }
 
-func (f *file) stored(kind revision.Kind) *revision.Document {
+func (f *fileParser) newDocument(kind revision.Kind) *revision.Document {
 	return &revision.Document{Kind: kind, Files: f.texts, Digest: hex.EncodeToString(f.digest[:]), Level: f.level}
 }
 

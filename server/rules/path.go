@@ -17,52 +17,52 @@ import (
 const maxPattern = 4096
 
 var (
-	// unmarked finds syntax of regular expressions and templates in what would be compared literally.
-	unmarked = regexp.MustCompile(`[|\\\[\]{}<>^]|\.[*+]|\$$|\([./]`)
+	// strayPatternSyntax finds syntax of regular expressions and templates in what would be compared literally.
+	strayPatternSyntax = regexp.MustCompile(`[|\\\[\]{}<>^]|\.[*+]|\$$|\([./]`)
 	// namedStar is the rest of the path in Gin, Rails and Express, but a suffix here.
 	namedStar = regexp.MustCompile(`/\*([A-Za-z]\w*)$`)
 	// severalPaths finds the place where a second path begins, and white space at the end.
 	severalPaths = regexp.MustCompile(`[,\s]/|\s$`)
-	// neverPath finds a regular expression that wants no leading slash, a query or percent-encoding.
-	neverPath = regexp.MustCompile(`^\^\w|^[^(\[|]*(\\\?[^?*]|%[[:xdigit:]]{2})`)
+	// unmatchablePathRegexp finds a regular expression that wants no leading slash, a query or percent-encoding.
+	unmatchablePathRegexp = regexp.MustCompile(`^\^\w|^[^(\[|]*(\\\?[^?*]|%[[:xdigit:]]{2})`)
 )
 
-// path reads a path with wildcards, a route template or a regular expression. With exact, case matters.
-func (f *requestsFile) path(n *yaml.Node, exact bool) (p httpmatch.Pattern) {
+// parsePath reads a path with wildcards, a route template or a regular expression. With exact, case matters.
+func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatch.Pattern) {
 	text := n.Value
 	p.Glob = strings.TrimSuffix(text, "/")
 	if text == "/" {
 		p.Glob = text
 	}
-	if !exact {
+	if !caseSensitive {
 		p.Glob = strings.ToLower(p.Glob)
 	}
-	report := f.fail
-	if isClean(text) {
-		report = f.warn // earlier releases loaded it
+	report := f.errorAt
+	if canMatchCleanPath(text) {
+		report = f.warnAt // earlier releases loaded it
 	}
 	if len(text) > maxPattern {
 		report(n, "the path is too long for a pattern: want at most %d bytes", maxPattern)
 		return p
 	}
-	expr, marked := cutRegexp(text)
+	expr, marked := cutRegexpMarker(text)
 	if !marked {
 		var sample string
-		expr, sample, _ = templateExpr(text, "")
-		if !isClean(sample) {
+		expr, sample, _ = templateToRegexp(text, "")
+		if !canMatchCleanPath(sample) {
 			report(n, "no path is like %s: want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*", quote(text))
 			return p
 		}
 		f.checkPath(n, sample)
-		f.checkLookalike(n)
+		f.warnLookalikeChars(n)
 		if sample == text {
 			return p // it has no parameters
 		}
-	} else if neverPath.MatchString(expr) {
-		f.warn(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(text))
+	} else if unmatchablePathRegexp.MatchString(expr) {
+		f.warnAt(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(text))
 	}
 	var err error
-	p.Regexp, err = f.compileCharged(expr, exact)
+	p.Regexp, err = f.compileRegexpWithinBudget(expr, caseSensitive)
 	if err != nil {
 		report(n, "invalid path %s: %v", quote(text), err)
 	}
@@ -70,29 +70,29 @@ func (f *requestsFile) path(n *yaml.Node, exact bool) (p httpmatch.Pattern) {
 }
 
 // checkPath warns about what means something else here than in routers. sample is the path without parameters.
-func (f *requestsFile) checkPath(n *yaml.Node, sample string) {
+func (f *requestsParser) checkPath(n *yaml.Node, sample string) {
 	switch text := n.Value; {
 	case strings.Contains(text, "${"):
-		f.warn(n, "variables in %s are not expanded: write the value, or {name} for any segment", quote(text))
-	case unmarked.MatchString(sample):
-		f.warn(n, "%s in a path is not read as a pattern: write {name} for a segment, * for any text, or a regular expression that begins with ^, like %s",
-			quote(unmarked.FindString(sample)), quote(asRegexp(text)))
+		f.warnAt(n, "variables in %s are not expanded: write the value, or {name} for any segment", quote(text))
+	case strayPatternSyntax.MatchString(sample):
+		f.warnAt(n, "%s in a path is not read as a pattern: write {name} for a segment, * for any text, or a regular expression that begins with ^, like %s",
+			quote(strayPatternSyntax.FindString(sample)), quote(suggestRegexp(text)))
 	case namedStar.MatchString(text):
-		f.warn(n, "%s matches only paths that end in that word: write %s for the rest of the path, or %s for the suffix",
+		f.warnAt(n, "%s matches only paths that end in that word: write %s for the rest of the path, or %s for the suffix",
 			quote(text), quote(namedStar.ReplaceAllString(text, "/*")), quote(namedStar.ReplaceAllString(text, "/**$1")))
 	case severalPaths.MatchString(sample):
-		f.warn(n, "%s is read as one path, with its commas and spaces: write a list, like [/a, /b]", quote(text))
+		f.warnAt(n, "%s is read as one path, with its commas and spaces: write a list, like [/a, /b]", quote(text))
 	case text == "/":
-		f.warn(n, "'/' is not a prefix: write '/*' for every path, or '/{$}' for the root alone")
+		f.warnAt(n, "'/' is not a prefix: write '/*' for every path, or '/{$}' for the root alone")
 	case sample == text && strings.HasSuffix(text, "/") && !strings.HasSuffix(text, "*/"):
-		f.warn(n, "%s is not a prefix: write %s for all paths below it, or %s for this one alone", quote(text), quote(text+"*"), quote(text[:len(text)-1]))
+		f.warnAt(n, "%s is not a prefix: write %s for all paths below it, or %s for this one alone", quote(text), quote(text+"*"), quote(text[:len(text)-1]))
 	}
 }
 
-// asRegexp returns text marked as a regular expression, or an example if it is none.
-func asRegexp(text string) string {
+// suggestRegexp returns text marked as a regular expression, or an example if it is none.
+func suggestRegexp(text string) string {
 	expr := strings.TrimSuffix(text, "$")
-	if _, err := compileCase(expr, false); err != nil || strings.ContainsAny(text, ":<{") {
+	if _, err := compileRegexp(expr, false); err != nil || strings.ContainsAny(text, ":<{") {
 		expr = "/users/[0-9]+"
 	} else if strings.Contains(expr, "|/") {
 		expr = "(" + expr + ")"
@@ -100,16 +100,16 @@ func asRegexp(text string) string {
 	return "^" + expr + "$"
 }
 
-// isClean reports whether a pattern can match a cleaned path.
-func isClean(pattern string) bool {
+// canMatchCleanPath reports whether a pattern can match a cleaned path.
+func canMatchCleanPath(pattern string) bool {
 	if strings.ContainsAny(pattern, "?#%;") || pattern == "" || (pattern[0] != '/' && pattern[0] != '*') {
 		return false
 	}
 	return pattern == "/" || path.Clean(pattern) == strings.TrimSuffix(pattern, "/")
 }
 
-// cutRegexp returns the regular expression in a text that begins with ^, or with ~ as in nginx and Kong.
-func cutRegexp(text string) (expr string, ok bool) {
+// cutRegexpMarker returns the regular expression in a text that begins with ^, or with ~ as in nginx and Kong.
+func cutRegexpMarker(text string) (expr string, ok bool) {
 	if prefix, ok := strings.CutPrefix(text, "^~"); ok { // nginx: a prefix, despite its looks
 		return "^" + regexp.QuoteMeta(strings.TrimSpace(prefix)), true
 	}
@@ -119,12 +119,12 @@ func cutRegexp(text string) (expr string, ok bool) {
 	return strings.TrimSpace(text), strings.HasPrefix(text, "^")
 }
 
-// compileCase compiles a regular expression. With exact, case matters.
-func compileCase(expr string, exact bool) (*regexp.Regexp, error) {
+// compileRegexp compiles a regular expression. With exact, case matters.
+func compileRegexp(expr string, caseSensitive bool) (*regexp.Regexp, error) {
 	if len(expr) > maxPattern {
 		return nil, errors.New("the pattern is too long: split the rule")
 	}
-	compiled, err := regexp.Compile(regexpFlags(exact) + expr)
+	compiled, err := regexp.Compile(regexpFlags(caseSensitive) + expr)
 	var wrong *syntax.Error
 	if errors.As(err, &wrong) {
 		return nil, fmt.Errorf("%s: want a regular expression in RE2 syntax", wrong.Code)
@@ -132,8 +132,8 @@ func compileCase(expr string, exact bool) (*regexp.Regexp, error) {
 	return compiled, err
 }
 
-func regexpFlags(exact bool) string {
-	if exact {
+func regexpFlags(caseSensitive bool) string {
+	if caseSensitive {
 		return "(?s)"
 	}
 	return "(?is)"

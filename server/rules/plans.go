@@ -9,8 +9,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// plans choose the policy or the tier of a rule by a header that the gateway sets.
-type plans struct {
+// policySelector choose the policy or the tier of a rule by a header that the gateway sets.
+type policySelector struct {
 	header   string
 	policies map[string]string // by the header's value
 	unnamed  bool              // callers are told the policy's name
@@ -34,8 +34,8 @@ func (r *Request) PolicyFor(header http.Header) (spec, name string) {
 	return spec, r.Name
 }
 
-// policies returns the policies of a rule without an inline limit, with their tiers.
-func (r *Request) policies() []string {
+// policyRefs returns the policies of a rule without an inline limit, with their tiers.
+func (r *Request) policyRefs() []string {
 	all := []string{r.Policy}
 	if r.plans != nil {
 		all = slices.AppendSeq(all, maps.Values(r.plans.policies))
@@ -43,50 +43,50 @@ func (r *Request) policies() []string {
 	return all
 }
 
-// plans reads {header: X-Plan, map: {pro: api@pro}, default: api}.
-func (f *requestsFile) plans(r *Request, n *yaml.Node) {
+// parsePolicySelector reads {header: X-Plan, map: {pro: api@pro}, default: api}.
+func (f *requestsParser) parsePolicySelector(r *Request, n *yaml.Node) {
 	const example = `"{header: X-Plan, map: {pro: api@pro}, default: api}"`
-	r.plans = &plans{policies: map[string]string{}}
+	r.plans = &policySelector{policies: map[string]string{}}
 	before := len(f.errs)
-	for _, p := range f.pairs(n, example) {
+	for _, p := range f.mappingPairs(n, example) {
 		switch p.key.Value {
 		case "header":
-			if !f.single(p) {
+			if !f.requireScalar(p) {
 				continue
 			}
 			r.plans.header = http.CanonicalHeaderKey(p.value.Value)
-			if !isToken(r.plans.header) {
-				f.fail(p.value, "invalid header %s: want the name of a field, like X-Plan", quote(p.value.Value))
+			if !isHTTPToken(r.plans.header) {
+				f.errorAt(p.value, "invalid header %s: want the name of a field, like X-Plan", quote(p.value.Value))
 			}
-			f.checkName(p.value, Part{"header", p.value.Value})
+			f.warnUnmatchableName(p.value, Part{"header", p.value.Value})
 		case "map":
-			for _, plan := range f.pairs(p.value, `the header's values with their policies, like "{pro: api@pro}"`) {
+			for _, plan := range f.mappingPairs(p.value, `the header's values with their policies, like "{pro: api@pro}"`) {
 				f.checkHeaderValue(plan.key)
 				if strings.ContainsAny(plan.key.Value, "*|") || strings.HasPrefix(plan.key.Value, "^") {
-					f.warn(plan.key, "%s is compared literally: write each value, and default for all others", quote(plan.key.Value))
+					f.warnAt(plan.key, "%s is compared literally: write each value, and default for all others", quote(plan.key.Value))
 				}
-				r.plans.policies[plan.key.Value] = f.policyName(plan)
+				r.plans.policies[plan.key.Value] = f.parsePolicyName(plan)
 			}
 		case "default":
-			r.Policy = f.policyName(p)
+			r.Policy = f.parsePolicyName(p)
 		default:
-			f.fail(p.key, "unknown key %s in policy: want header, map and default, like %s", quote(p.key.Value), example)
+			f.errorAt(p.key, "unknown key %s in policy: want header, map and default, like %s", quote(p.key.Value), example)
 		}
 	}
 	switch {
 	case len(f.errs) > before:
 	case r.plans.header == "" || len(r.plans.policies) == 0:
-		f.fail(n, "policy needs a header and a map of its values, like %s", example)
+		f.errorAt(n, "policy needs a header and a map of its values, like %s", example)
 	case r.Policy == "":
-		f.fail(n, "policy has no default: add \"default: NAME\" for requests whose %s is missing or not in the map", r.plans.header)
+		f.errorAt(n, "policy has no default: add \"default: NAME\" for requests whose %s is missing or not in the map", r.plans.header)
 	}
 }
 
-// policyName reads the name of a policy, which may have a tier.
-func (f *requestsFile) policyName(p pair) string {
-	if !f.single(p) {
+// parsePolicyName reads the name of a policy, which may have a tier.
+func (f *requestsParser) parsePolicyName(p pair) string {
+	if !f.requireScalar(p) {
 		return ""
 	}
-	f.checkReference(p.value)
+	f.checkPolicyRef(p.value)
 	return p.value.Value
 }

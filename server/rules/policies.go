@@ -48,7 +48,7 @@ type Policies struct {
 // ReadPolicies reads the file at path, of at most 4 MiB. An error has one to ten lines. Each is a sentence
 // that begins with path:line:column, or with the path alone if the file cannot be read.
 func ReadPolicies(path string) (*Policies, error) {
-	data, err := read(path)
+	data, err := readConfigFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -60,10 +60,10 @@ func parsePolicies(path string, data []byte) (*Policies, error) {
 	return all, err
 }
 
-func decodePolicies(path string, data []byte, budget *memlimit.Budget) (*Policies, *file, error) {
-	f := policiesFile{file: file{name: path, budget: budget}, lines: map[string]int{}}
-	if n := f.document(data); n != nil {
-		f.root(n)
+func decodePolicies(path string, data []byte, budget *memlimit.Budget) (*Policies, *fileParser, error) {
+	f := policiesParser{fileParser: fileParser{name: path, budget: budget}, lines: map[string]int{}}
+	if n := f.decodeSingleDocument(data); n != nil {
+		f.parseRoot(n)
 	}
 	if err := f.err(); err != nil {
 		return nil, nil, err
@@ -74,21 +74,21 @@ func decodePolicies(path string, data []byte, budget *memlimit.Budget) (*Policie
 	for i := range f.all {
 		fmt.Fprintf(hash, "%s %s\n", f.all[i].Name, strings.Join(f.all[i].Words(), " "))
 	}
-	return &Policies{f.all, f.lines, hex.EncodeToString(hash.Sum(nil)), f.warnings}, &f.file, nil
+	return &Policies{f.all, f.lines, hex.EncodeToString(hash.Sum(nil)), f.warnings}, &f.fileParser, nil
 }
 
 // Keys of a policy. Each is a word of POLICY SET in lower case. Its values are the words that follow it
 // there, so package policy can read them.
 var (
-	algorithms = wordsOf(policy.Algorithms())
-	options    = wordsOf(policy.Options())
+	algorithms = keywordNames(policy.Algorithms())
+	options    = keywordNames(policy.Options())
 )
 
-func wordsOf(keywords []policy.Keyword) (words []string) {
+func keywordNames(keywords []policy.Keyword) (names []string) {
 	for _, k := range keywords {
-		words = append(words, k.Word)
+		names = append(names, k.Word)
 	}
-	return words
+	return names
 }
 
 // parameters names the values of each key. If it has several, they are the keys below it.
@@ -108,57 +108,57 @@ var (
 	wantKey       = "capacity and rate, an algorithm (" + wantAlgorithm + ") or " + strings.Join(options, ", ") + ", tiers"
 )
 
-// policiesFile collects the policies of a file.
-type policiesFile struct {
-	file
+// policiesParser collects the policies of a file.
+type policiesParser struct {
+	fileParser
 	all   []policy.Policy
 	lines map[string]int // by policy
 }
 
-// root reads the whole document.
-func (f *policiesFile) root(n *yaml.Node) {
+// parseRoot reads the whole document.
+func (f *policiesParser) parseRoot(n *yaml.Node) {
 	switch {
 	case n.Kind == 0:
-		f.fail(n, "the file is empty, %s", ifEmpty)
+		f.errorAt(n, "the file is empty, %s", ifEmpty)
 		return
 	case isNull(n):
-		f.fail(n, "the file says nothing, %s", ifEmpty)
+		f.errorAt(n, "the file says nothing, %s", ifEmpty)
 		return
 	}
-	pairs := f.pairs(n, "\"policies:\" with policies by name")
+	pairs := f.mappingPairs(n, "\"policies:\" with policies by name")
 	if len(pairs) == 0 && len(f.errs) == 0 {
-		f.fail(n, "the file has no policies, %s", ifEmpty)
+		f.errorAt(n, "the file has no policies, %s", ifEmpty)
 	}
 	for _, p := range pairs {
 		switch {
 		case p.key.Value != "policies":
-			f.fail(p.key, "unknown key %s: want policies", quote(p.key.Value))
+			f.errorAt(p.key, "unknown key %s: want policies", quote(p.key.Value))
 		case isNull(p.value):
-			f.fail(p.key, "policies has no value, %s", ifEmpty)
+			f.errorAt(p.key, "policies has no value, %s", ifEmpty)
 		default:
-			f.policies(p.value)
+			f.parsePolicyMap(p.value)
 		}
 	}
 }
 
-// policies reads the value of "policies".
-func (f *policiesFile) policies(n *yaml.Node) {
-	pairs := f.pairs(n, "policies by name, like \"api: {token-bucket: {capacity: 20, rate: 100/m}}\"")
+// parsePolicyMap reads the value of "policies".
+func (f *policiesParser) parsePolicyMap(n *yaml.Node) {
+	pairs := f.mappingPairs(n, "policies by name, like \"api: {token-bucket: {capacity: 20, rate: 100/m}}\"")
 	if len(pairs) > maxPolicies {
-		f.fail(pairs[maxPolicies].key, "the file has %d policies: want at most %d", len(pairs), maxPolicies)
+		f.errorAt(pairs[maxPolicies].key, "the file has %d policies: want at most %d", len(pairs), maxPolicies)
 		return
 	}
 	for _, p := range pairs {
 		if err := policy.CheckName([]byte(p.key.Value)); err != nil {
-			f.fail(p.key, "%v", err)
+			f.errorAt(p.key, "%v", err)
 			continue
 		}
-		f.policy(p.key, p.value)
+		f.parsePolicy(p.key, p.value)
 	}
 }
 
-// policy reads one policy. It turns the keys and values into words of POLICY SET, which package policy reads.
-func (f *policiesFile) policy(name, n *yaml.Node) {
+// parsePolicy reads one policy. It turns the keys and values into words of POLICY SET, which package policy reads.
+func (f *policiesParser) parsePolicy(name, n *yaml.Node) {
 	before := len(f.errs)
 	var algorithm, rest []*yaml.Node                // words
 	var bucket = &yaml.Node{Kind: yaml.MappingNode} // capacity and rate without "token-bucket"
@@ -167,26 +167,26 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 	add := func(p pair) {
 		switch {
 		case p.key.Value == "borrow":
-			words := f.words(p)
-			switch on, ok := borrowSwitch(p.value.Value); {
+			args := f.toPolicyArgs(p)
+			switch on, ok := parseBorrowFlag(p.value.Value); {
 			case !ok:
 			case on:
-				lends, words = p.key, nil
+				lends, args = p.key, nil
 			default:
 				no := *p.value
 				no.Value = "no"
-				words = []*yaml.Node{p.key, &no}
+				args = []*yaml.Node{p.key, &no}
 			}
-			rest = append(rest, words...)
+			rest = append(rest, args...)
 		case !slices.Contains(algorithms, p.key.Value):
-			rest = append(rest, f.words(p)...)
+			rest = append(rest, f.toPolicyArgs(p)...)
 		case algorithm != nil:
-			f.fail(p.key, "a policy has one algorithm: %s has %s already", name.Value, algorithm[0].Value)
+			f.errorAt(p.key, "a policy has one algorithm: %s has %s already", name.Value, algorithm[0].Value)
 		default:
-			algorithm = f.words(p)
+			algorithm = f.toPolicyArgs(p)
 		}
 	}
-	for _, p := range f.pairs(n, "an algorithm and options, like \"{token-bucket: {capacity: 20, rate: 100/m}}\"") {
+	for _, p := range f.mappingPairs(n, "an algorithm and options, like \"{token-bucket: {capacity: 20, rate: 100/m}}\"") {
 		switch key := p.key.Value; {
 		case slices.Contains(parameters["token-bucket"], key):
 			bucket.Content = append(bucket.Content, p.key, p.value)
@@ -195,7 +195,7 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 		case key == "tiers":
 			tiers = p.value
 		default:
-			f.fail(p.key, "unknown key %s: want %s", quote(key), wantKey)
+			f.errorAt(p.key, "unknown key %s: want %s", quote(key), wantKey)
 		}
 	}
 	if bucket.Content != nil {
@@ -207,87 +207,87 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 	case len(f.errs) > before: // its words would only cause the same errors
 		return
 	case algorithm == nil:
-		f.fail(name, "%s has no algorithm: want %s", name.Value, wantAlgorithm)
+		f.errorAt(name, "%s has no algorithm: want %s", name.Value, wantAlgorithm)
 		return
 	}
-	words := append(algorithm, rest...)
-	made, ok := f.parseWords(name.Value, words)
+	args := append(algorithm, rest...)
+	made, ok := f.parsePolicyArgs(name.Value, args)
 	if ok && tiers != nil {
-		made, ok = f.addTiers(made, words, tiers)
+		made, ok = f.addTiers(made, args, tiers)
 	}
 	if !ok {
 		return
 	}
 	if lends != nil && made.Kind != limit.KindBucket {
-		f.fail(lends, "only a token bucket lends tokens: leave out borrow for %s", made.Algorithm())
+		f.errorAt(lends, "only a token bucket lends tokens: leave out borrow for %s", made.Algorithm())
 		return
 	}
 	for _, w := range algorithm {
-		f.warnRate(w, w.Value)
+		f.warnAmbiguousRate(w, w.Value)
 	}
-	f.warnLimit(algorithm[1], &made)
+	f.warnSurprisingLimit(algorithm[1], &made)
 	made.File = true
 	f.all, f.lines[made.Name] = append(f.all, made), name.Line
 }
 
-// parseWords parses the words of POLICY SET, and reports an error at the position of the word that it is about.
-func (f *policiesFile) parseWords(name string, words []*yaml.Node) (p policy.Policy, ok bool) {
-	args := make([][]byte, len(words))
-	for i, w := range words {
+// parsePolicyArgs parses the words of POLICY SET, and reports an error at the position of the word that it is about.
+func (f *policiesParser) parsePolicyArgs(name string, argNodes []*yaml.Node) (p policy.Policy, ok bool) {
+	args := make([][]byte, len(argNodes))
+	for i, w := range argNodes {
 		args[i] = []byte(w.Value)
 	}
 	p, err := policy.Parse([]byte(name), args)
 	if err != nil {
-		f.fail(words[max(err.Index, 0)], "%v", err)
+		f.errorAt(argNodes[max(err.Index, 0)], "%v", err)
 	}
 	return p, err == nil
 }
 
-// borrowSwitch reads a value of borrow that is a boolean. A number is none, because it may be meant as a period.
-func borrowSwitch(text string) (on, ok bool) {
+// parseBorrowFlag reads a value of borrow that is a boolean. A number is none, because it may be meant as a period.
+func parseBorrowFlag(text string) (on, ok bool) {
 	on, ok = input.Bool(text)
 	return on, ok && !strings.ContainsAny(text, "01")
 }
 
-// words returns a key and its values as words of POLICY SET.
-func (f *policiesFile) words(p pair) []*yaml.Node {
+// toPolicyArgs returns a key and its values as words of POLICY SET.
+func (f *policiesParser) toPolicyArgs(p pair) []*yaml.Node {
 	key := p.key.Value
-	words := []*yaml.Node{p.key}
+	args := []*yaml.Node{p.key}
 	params := parameters[key]
 	switch {
-	case len(params) < 2 && !f.single(p):
-		return words
+	case len(params) < 2 && !f.requireScalar(p):
+		return args
 	case len(params) == 0: // a switch, which is a word without a value
 		on, ok := input.Bool(p.value.Value)
 		if !ok {
-			f.fail(p.value, "invalid %s %s: want true or false", key, quote(p.value.Value))
+			f.errorAt(p.value, "invalid %s %s: want true or false", key, quote(p.value.Value))
 		}
 		if !on {
 			return nil
 		}
-		return words
+		return args
 	case len(params) == 1:
-		return append(words, p.value)
+		return append(args, p.value)
 	}
 	before := len(f.errs)
 	want := strings.Join(params, ", ")
 	values := make([]pair, len(params))
-	for _, v := range f.pairs(p.value, key+" as a mapping with "+want) {
+	for _, v := range f.mappingPairs(p.value, key+" as a mapping with "+want) {
 		if i := slices.Index(params, v.key.Value); i >= 0 {
 			values[i] = v
 		} else {
-			f.fail(v.key, "unknown key %s in %s: want %s", quote(v.key.Value), key, want)
+			f.errorAt(v.key, "unknown key %s in %s: want %s", quote(v.key.Value), key, want)
 		}
 	}
 	if len(f.errs) > before {
-		return words
+		return args
 	}
 	for i, v := range values {
 		if v.key == nil {
-			f.fail(p.key, "%s lacks %s: want %s", key, params[i], want)
-		} else if f.single(v) {
-			words = append(words, v.value)
+			f.errorAt(p.key, "%s lacks %s: want %s", key, params[i], want)
+		} else if f.requireScalar(v) {
+			args = append(args, v.value)
 		}
 	}
-	return words
+	return args
 }

@@ -11,35 +11,35 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// prefix reads {ipv4: 24, ipv6: 56}. A default length is left zero, so that writing it out changes no key.
-func (f *requestsFile) prefix(n *yaml.Node) (prefix caller.Prefix) {
+// parseIPPrefix reads {ipv4: 24, ipv6: 56}. A default length is left zero, so that writing it out changes no key.
+func (f *requestsParser) parseIPPrefix(n *yaml.Node) (prefix caller.Prefix) {
 	const example = `"{ipv4: 24, ipv6: 56}"`
-	for _, p := range f.pairs(n, "prefix lengths, like "+example) {
-		length, usual, most := &prefix.IPv4, 32, 32
+	for _, p := range f.mappingPairs(n, "prefix lengths, like "+example) {
+		length, defaultBits, maxBits := &prefix.IPv4, 32, 32
 		switch p.key.Value {
 		case "ipv4":
 		case "ipv6":
-			length, usual, most = &prefix.IPv6, 64, 128
+			length, defaultBits, maxBits = &prefix.IPv6, 64, 128
 		default:
-			f.fail(p.key, "unknown key %s in prefix: want ipv4 or ipv6, like %s", quote(p.key.Value), example)
+			f.errorAt(p.key, "unknown key %s in prefix: want ipv4 or ipv6, like %s", quote(p.key.Value), example)
 			continue
 		}
-		if !f.single(p) {
+		if !f.requireScalar(p) {
 			continue
 		}
-		if bits, err := strconv.Atoi(strings.TrimPrefix(p.value.Value, "/")); err != nil || bits < 1 || bits > most {
-			f.fail(p.value, "invalid prefix length %s for %s: want 1 to %d", quote(p.value.Value), p.key.Value, most)
-		} else if bits != usual {
+		if bits, err := strconv.Atoi(strings.TrimPrefix(p.value.Value, "/")); err != nil || bits < 1 || bits > maxBits {
+			f.errorAt(p.value, "invalid prefix length %s for %s: want 1 to %d", quote(p.value.Value), p.key.Value, maxBits)
+		} else if bits != defaultBits {
 			*length = bits
 		}
 	}
 	return prefix
 }
 
-// checkPrefix warns about a prefix that applies to nothing.
-func (f *requestsFile) checkPrefix(r *Request, n *yaml.Node) {
-	if n != nil && !slices.ContainsFunc(slices.Concat(r.keyForms()...), Part.isAddress) {
-		f.warn(n, "prefix has no effect, because the rule counts by no address: add ip to its key, or a header with a name like X-Real-Ip")
+// warnUnusedIPPrefix warns about a prefix that applies to nothing.
+func (f *requestsParser) warnUnusedIPPrefix(r *Request, n *yaml.Node) {
+	if n != nil && !slices.ContainsFunc(slices.Concat(r.keyLayouts()...), Part.isAddress) {
+		f.warnAt(n, "prefix has no effect, because the rule counts by no address: add ip to its key, or a header with a name like X-Real-Ip")
 	}
 }
 

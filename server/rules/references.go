@@ -12,20 +12,20 @@ import (
 )
 
 // withoutTier returns the name of the policy in a word like quota@pro, and any other word as it is.
-func withoutTier(word string) string {
-	name, _, _ := policy.CutTier([]byte(word))
-	return word[:len(name)]
+func withoutTier(policyRef string) string {
+	name, _, _ := policy.CutTier([]byte(policyRef))
+	return policyRef[:len(name)]
 }
 
 var tierName = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
 
-// checkReference checks how a rule names a policy or a tier, but cannot know whether they exist.
-func (f *file) checkReference(n *yaml.Node) {
+// checkPolicyRef checks how a rule names a policy or a tier, but cannot know whether they exist.
+func (f *fileParser) checkPolicyRef(n *yaml.Node) {
 	name, tier, hasTier := policy.CutTier([]byte(n.Value))
 	if err := policy.CheckName(name); err != nil {
-		f.fail(n, "%v", err)
+		f.errorAt(n, "%v", err)
 	} else if hasTier && (len(tier) > policy.MaxName || !tierName.Match(tier)) {
-		f.fail(n, "invalid tier name %s: want 1 to %d letters, digits, '_', '.' or '-', like %s@pro", policy.Quote(tier), policy.MaxName, name)
+		f.errorAt(n, "invalid tier name %s: want 1 to %d letters, digits, '_', '.' or '-', like %s@pro", policy.Quote(tier), policy.MaxName, name)
 	}
 }
 
@@ -37,12 +37,12 @@ func (p *Parsed) NamesTiers() bool {
 // PolicyWarnings returns a warning for each rule in use whose policy cannot limit it, or lacks its tier. find returns
 // a policy, nil if there is none, or one without a name if it cannot tell.
 func (l *Live[T]) PolicyWarnings(find func(name string) *policy.Policy) (all []Warning) {
-	return l.fileInUse().referenceWarnings(find, noSuchPolicy)
+	return l.activeParseResult().referenceWarnings(find, missingPolicyText)
 }
 
 // PolicyWarnings is that of Live.
 func (p *Parsed) PolicyWarnings(find func(name string) *policy.Policy) []Warning {
-	return p.file.referenceWarnings(find, noSuchPolicy)
+	return p.file.referenceWarnings(find, missingPolicyText)
 }
 
 // ExplainedPolicyWarnings returns the PolicyWarnings of rules that cannot be enforced, for a caller that knows why a
@@ -56,11 +56,11 @@ func (p *Parsed) TierWarnings(find func(name string) *policy.Policy) []Warning {
 	return p.file.tierWarnings(find)
 }
 
-func (f *file) referenceWarnings(find func(name string) *policy.Policy, explain func(name string) string) []Warning {
+func (f *fileParser) referenceWarnings(find func(name string) *policy.Policy, explain func(name string) string) []Warning {
 	return append(f.policyWarnings(find, explain), f.tierWarnings(find)...)
 }
 
-func (f *file) tierWarnings(find func(name string) *policy.Policy) (all []Warning) {
+func (f *fileParser) tierWarnings(find func(name string) *policy.Policy) (all []Warning) {
 	for _, o := range f.origins {
 		for _, word := range o.tiers {
 			name, tier, _ := strings.Cut(word, "@")
@@ -69,25 +69,25 @@ func (f *file) tierWarnings(find func(name string) *policy.Policy) (all []Warnin
 				continue
 			}
 			if !slices.ContainsFunc(p.Tiers.All(), func(t policy.Tier) bool { return t.Name == tier }) {
-				all = append(all, o.warning("the policy %s has no tier %s, so these requests get its own limit: add the tier, or correct the rule", quote(name), quote(tier)))
+				all = append(all, o.newWarning("the policy %s has no tier %s, so these requests get its own limit: add the tier, or correct the rule", quote(name), quote(tier)))
 			}
 		}
 	}
 	return all
 }
 
-func noSuchPolicy(name string) string {
+func missingPolicyText(name string) string {
 	return "there is no policy " + quote(name) + ", so the rule cannot be enforced: add it to the policies file, or create it with POLICY SET"
 }
 
-func (f *file) policyWarnings(find func(name string) *policy.Policy, explain func(name string) string) (all []Warning) {
+func (f *fileParser) policyWarnings(find func(name string) *policy.Policy, explain func(name string) string) (all []Warning) {
 	for _, o := range f.origins {
 		for _, name := range o.policies {
 			switch p := find(name); {
 			case p == nil:
-				all = append(all, o.warning("%s", explain(name)))
+				all = append(all, o.newWarning("%s", explain(name)))
 			case p.Kind == limit.KindLeases:
-				all = append(all, o.warning("the policy %s limits concurrency, but nothing tells a rule when a request has ended: name a policy with another algorithm", quote(name)))
+				all = append(all, o.newWarning("the policy %s limits concurrency, but nothing tells a rule when a request has ended: name a policy with another algorithm", quote(name)))
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func (f *file) policyWarnings(find func(name string) *policy.Policy, explain fun
 
 // LogPolicyWarnings logs the PolicyWarnings, unless they are the same as at the last call and there was no reload.
 func (l *Live[T]) LogPolicyWarnings(find func(name string) *policy.Policy) {
-	l.logPolicyWarnings(find, noSuchPolicy)
+	l.logPolicyWarnings(find, missingPolicyText)
 }
 
 // LogWarningsAgainst is LogPolicyWarnings for a set of policies, in which one that a revision has dropped still decides.
@@ -109,20 +109,20 @@ func (l *Live[T]) LogWarningsAgainst(set *policy.Set) {
 	}
 	l.logPolicyWarnings(find, func(name string) string {
 		if p := set.Retired([]byte(name)); p == nil || p.Kind == limit.KindLeases {
-			return noSuchPolicy(name)
+			return missingPolicyText(name)
 		}
 		return "a revision has dropped the policy " + quote(name) + ", whose last definition decides only for as long as the history keeps it: put the policy back, or remove the rule"
 	})
 }
 
 func (l *Live[T]) logPolicyWarnings(find func(name string) *policy.Policy, explain func(name string) string) {
-	now := loggedWarnings{l.rulesInUse().parsed, l.fileInUse().referenceWarnings(find, explain)}
-	if was := l.logged.Swap(&now); was == nil || was.of != now.of || !slices.Equal(was.all, now.all) {
+	now := loggedWarnings{l.rulesInUse().parsed, l.activeParseResult().referenceWarnings(find, explain)}
+	if was := l.logged.Swap(&now); was == nil || was.document != now.document || !slices.Equal(was.all, now.all) {
 		logWarnings(l.log, now.all)
 	}
 }
 
 type loggedWarnings struct {
-	of  *Parsed
-	all []Warning
+	document *Parsed
+	all      []Warning
 }

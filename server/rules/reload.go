@@ -17,25 +17,25 @@ import (
 // Live is the rules of one kind in a running server: those of the revision in force, or else those of its own file or
 // folder, which it can read again.
 type Live[T any] struct {
-	kind revision.Kind
-	path string // "": it has no file
-	log  *slog.Logger
-	of   func(*Parsed) T // also of nil
-	view *revision.View  // nil: only the file counts
-	// uninformed says why view may lack rules that exist, or ""; nil: it never does.
-	uninformed func() string
+	kind         revision.Kind
+	path         string // "": it has no file
+	log          *slog.Logger
+	extractRules func(*Parsed) T // also of nil
+	view         *revision.View  // nil: only the file counts
+	// unknownReason says why view may lack rules that exist, or ""; nil: it never does.
+	unknownReason func() string
 
-	last    atomic.Pointer[reading] // the last one without a mistake, or nil
-	failing atomic.Bool             // the last reading had a mistake
+	last    atomic.Pointer[loadedFile] // the last one without a mistake, or nil
+	failing atomic.Bool                // the last reading had a mistake
 
-	used     atomic.Pointer[inUse[T]]
+	used     atomic.Pointer[activeRules[T]]
 	choosing sync.Mutex
 	parsing  atomic.Bool                    // its holder parses a stored document
 	offered  atomic.Pointer[Parsed]         // see Catalog.Offer
 	logged   atomic.Pointer[loggedWarnings] // by LogPolicyWarnings
 }
 
-type reading struct {
+type loadedFile struct {
 	*Parsed
 	at time.Time
 }
@@ -43,7 +43,7 @@ type reading struct {
 // OpenRequests reads the file of --rules for the first time. Without a path, or after an error, the Live has no rules of
 // its own.
 func OpenRequests(path string, log *slog.Logger) (*Live[[]Request], error) {
-	return live(revision.Rules, path, log, func(p *Parsed) []Request {
+	return newLive(revision.Rules, path, log, func(p *Parsed) []Request {
 		if p == nil {
 			return nil
 		}
@@ -53,7 +53,7 @@ func OpenRequests(path string, log *slog.Logger) (*Live[[]Request], error) {
 
 // OpenEnvoy is OpenRequests for the files of --envoy-rules.
 func OpenEnvoy(path string, log *slog.Logger) (*Live[*Envoy], error) {
-	return live(revision.EnvoyRules, path, log, func(p *Parsed) *Envoy {
+	return newLive(revision.EnvoyRules, path, log, func(p *Parsed) *Envoy {
 		if p == nil {
 			return new(Envoy)
 		}
@@ -66,38 +66,38 @@ func EnvoyFiles(path string) []string {
 	if info, err := os.Stat(path); err != nil || !info.IsDir() {
 		return []string{path}
 	}
-	paths, _ := new(envoyFile).files(path)
+	paths, _ := new(envoyParser).listRuleFiles(path)
 	return paths
 }
 
-func live[T any](kind revision.Kind, path string, log *slog.Logger, of func(*Parsed) T) (*Live[T], error) {
-	l := &Live[T]{kind: kind, path: path, log: log, of: of}
+func newLive[T any](kind revision.Kind, path string, log *slog.Logger, extractRules func(*Parsed) T) (*Live[T], error) {
+	l := &Live[T]{kind: kind, path: path, log: log, extractRules: extractRules}
 	if path == "" {
 		return l, nil
 	}
-	return l, l.read(watch.Attempt{})
+	return l, l.loadLocalFile(watch.Attempt{})
 }
 
-func (l *Live[T]) read(a watch.Attempt) error {
+func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	p, err := readOptionFile(l.kind, l.path, a)
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}
 	if last := l.Loaded(); err == nil && a.Trigger == watch.Change && last != nil {
-		err = emptied(last, p)
+		err = checkNotEmptied(last, p)
 	}
 	l.failing.Store(err != nil)
 	if err != nil {
 		return err
 	}
-	l.last.Store(&reading{p, time.Now()})
+	l.last.Store(&loadedFile{p, time.Now()})
 	logWarnings(l.log, p.Warnings())
 	return nil
 }
 
-// emptied rejects an Envoy file that has nothing left but its domain. That is valid, as in envoyproxy/ratelimit, but
+// checkNotEmptied rejects an Envoy file that has nothing left but its domain. That is valid, as in envoyproxy/ratelimit, but
 // it is also how every such file begins.
-func emptied(before, now *Parsed) error {
+func checkNotEmptied(before, now *Parsed) error {
 	bare := func(w Warning) bool { return strings.HasPrefix(w.Text, "the file has no descriptors") }
 	for _, w := range now.Warnings() {
 		if bare(w) && !slices.ContainsFunc(before.Warnings(), func(old Warning) bool { return bare(old) && old.File == w.File }) {
@@ -108,10 +108,10 @@ func emptied(before, now *Parsed) error {
 }
 
 // Rules returns the rules in use.
-func (l *Live[T]) Rules() T { return l.forRequest().rules }
+func (l *Live[T]) Rules() T { return l.rulesForRequest().rules }
 
 // Exist reports whether there is a document of rules, which may be empty. l may be nil.
-func (l *Live[T]) Exist() bool { return l != nil && l.forRequest().parsed != nil }
+func (l *Live[T]) Exist() bool { return l != nil && l.rulesForRequest().parsed != nil }
 
 // Loaded returns the last valid content of the file, or nil.
 func (l *Live[T]) Loaded() *Parsed {
@@ -138,7 +138,7 @@ func (l *Live[T]) TryReload() error { return l.Load(watch.Attempt{Trigger: watch
 // Load is TryReload for package embedded, which has other triggers than SIGHUP.
 func (l *Live[T]) Load(a watch.Attempt) error {
 	l.rulesInUse() // the rules before, so that the log names those that are removed
-	if err := l.read(a); err != nil {
+	if err := l.loadLocalFile(a); err != nil {
 		a.Failed("the rules are not taken over, the ones from before stay in use", l.log, err)
 		return err
 	}
@@ -150,14 +150,14 @@ func (l *Live[T]) Load(a watch.Attempt) error {
 }
 
 // Warnings returns the warnings about the rules in use.
-func (l *Live[T]) Warnings() []Warning { return l.fileInUse().warnings }
+func (l *Live[T]) Warnings() []Warning { return l.activeParseResult().warnings }
 
 // Origins lists the rules in use.
-func (l *Live[T]) Origins() []*Origin { return l.fileInUse().origins }
+func (l *Live[T]) Origins() []*Origin { return l.activeParseResult().origins }
 
-func (l *Live[T]) fileInUse() *file {
+func (l *Live[T]) activeParseResult() *fileParser {
 	if p := l.rulesInUse().parsed; p != nil {
 		return p.file
 	}
-	return new(file)
+	return new(fileParser)
 }

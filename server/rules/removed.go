@@ -11,27 +11,27 @@ import (
 // maxNamed is how many removed rules, and how many removed domains, one warning names.
 const maxNamed = 20
 
-// warnRemoved logs what the rules before had and those now lack. Either may be nil.
-func (l *Live[T]) warnRemoved(before, now *Parsed) {
+// logRemovedRules logs what the rules before had and those now lack. Either may be nil.
+func (l *Live[T]) logRemovedRules(before, now *Parsed) {
 	if before == nil {
 		return
 	}
 	if now == nil {
-		now = &Parsed{Envoy: new(Envoy), file: new(file)}
+		now = &Parsed{Envoy: new(Envoy), file: new(fileParser)}
 	}
 	if before.Envoy != nil {
 		var gone []string
 		for _, domain := range slices.Sorted(maps.Keys(before.Envoy.domains)) {
 			if !now.Envoy.Has([]byte(domain)) {
-				gone = append(gone, shorten(domain))
+				gone = append(gone, truncateLabel(domain))
 			}
 		}
-		l.warnNames("Envoy domains are removed and limit nothing any more", "domains", gone)
+		l.logNameList("Envoy domains are removed and limit nothing any more", "domains", gone)
 	}
-	l.warnNames("rules are removed and limit nothing any more", "rules", removed(before.file.origins, now.file.origins, before.Envoy != nil))
+	l.logNameList("rules are removed and limit nothing any more", "rules", removedRuleNames(before.file.origins, now.file.origins, before.Envoy != nil))
 }
 
-func (l *Live[T]) warnNames(message, key string, names []string) {
+func (l *Live[T]) logNameList(message, key string, names []string) {
 	if len(names) == 0 {
 		return
 	}
@@ -42,9 +42,9 @@ func (l *Live[T]) warnNames(message, key string, names []string) {
 	l.log.Warn(message, "path", cmp.Or(l.path, string(l.kind)), "count", len(names), key, list)
 }
 
-// removed names the rules of before that now lacks. An Envoy limit is identified by its descriptor. A rule of --rules
+// removedRuleNames names the rules of before that now lacks. An Envoy limit is identified by its descriptor. A rule of --rules
 // is identified by its name, and also by its match if several have that name.
-func removed(before, now []*Origin, envoy bool) (names []string) {
+func removedRuleNames(before, now []*Origin, envoy bool) (names []string) {
 	shared := map[string]bool{}
 	for _, all := range [][]*Origin{before, now} {
 		seen := map[string]bool{}

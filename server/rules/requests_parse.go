@@ -63,8 +63,8 @@ type Request struct {
 	Fail     policy.FailMode
 	Shadow   bool // count, but refuse nobody
 
-	plans      *plans // nil: Policy is for all requests
-	costHeader string // CostFrom in canonical form; that keeps its spelling, because Counter depends on it
+	plans      *policySelector // nil: Policy is for all requests
+	costHeader string          // CostFrom in canonical form; that keeps its spelling, because Counter depends on it
 }
 
 // CostIn returns the text of the header CostFrom, or "".
@@ -93,26 +93,26 @@ func ReadRequests(path string) ([]Request, error) {
 	return all, err
 }
 
-func loadRequests(path string) ([]Request, *file, error) {
-	data, err := read(path)
+func loadRequests(path string) ([]Request, *fileParser, error) {
+	data, err := readConfigFile(path)
 	if err != nil {
 		return nil, nil, err
 	}
 	return decodeRequests(path, data, nil)
 }
 
-func decodeRequests(path string, data []byte, budget *memlimit.Budget) ([]Request, *file, error) {
-	f := requestsFile{file: file{name: path, budget: budget}}
-	if n := f.document(data); n != nil {
-		f.root(n)
+func decodeRequests(path string, data []byte, budget *memlimit.Budget) ([]Request, *fileParser, error) {
+	f := requestsParser{fileParser: fileParser{name: path, budget: budget}}
+	if n := f.decodeSingleDocument(data); n != nil {
+		f.parseRoot(n)
 	}
 	if err := f.err(); err != nil {
 		return nil, nil, err
 	}
 	for _, r := range f.all {
-		f.register(r.Origin, r.Name)
+		f.registerOrigin(r.Origin, r.Name)
 	}
-	return f.all, &f.file, nil
+	return f.all, &f.fileParser, nil
 }
 
 // Parts of errors.
@@ -123,132 +123,132 @@ const (
 	wantPart  = "ip, host, method, path, header:NAME, cookie:NAME, query:NAME, param:NAME or all"
 )
 
-// requestsFile collects the rules of a file.
-type requestsFile struct {
-	file
+// requestsParser collects the rules of a file.
+type requestsParser struct {
+	fileParser
 	all []Request
 }
 
-func (f *requestsFile) root(n *yaml.Node) {
+func (f *requestsParser) parseRoot(n *yaml.Node) {
 	if n.Kind == 0 || isNull(n) {
-		f.fail(n, "the file is empty, %s", ifNone)
+		f.errorAt(n, "the file is empty, %s", ifNone)
 		return
 	}
-	pairs := f.pairs(n, "\"rules:\" with a list of rules")
+	pairs := f.mappingPairs(n, "\"rules:\" with a list of rules")
 	if len(pairs) == 0 && len(f.errs) == 0 {
-		f.fail(n, "the file has no rules, %s", ifNone)
+		f.errorAt(n, "the file has no rules, %s", ifNone)
 	}
 	for _, p := range pairs {
 		switch {
 		case p.key.Value != "rules":
-			f.fail(p.key, "unknown key %s: want rules", quote(p.key.Value))
+			f.errorAt(p.key, "unknown key %s: want rules", quote(p.key.Value))
 		case isNull(p.value):
-			f.fail(p.key, "rules has no value, %s", ifNone)
-		case !f.plain(p.value):
+			f.errorAt(p.key, "rules has no value, %s", ifNone)
+		case !f.requireNoAliasOrTag(p.value):
 		case p.value.Kind != yaml.SequenceNode:
-			f.fail(p.value, "want a list of rules, like \"- policy: api\"")
+			f.errorAt(p.value, "want a list of rules, like \"- policy: api\"")
 		case len(p.value.Content) > maxRules:
-			f.fail(p.value.Content[maxRules], "the file has %d rules: want at most %d", len(p.value.Content), maxRules)
+			f.errorAt(p.value.Content[maxRules], "the file has %d rules: want at most %d", len(p.value.Content), maxRules)
 		default:
 			for _, rule := range p.value.Content {
-				f.rule(rule)
+				f.parseRule(rule)
 			}
 			if len(f.errs) == 0 {
-				f.identify(p.value.Content)
+				f.assignCounterNames(p.value.Content)
 			}
 		}
 	}
 }
 
-// rule reads one rule.
-func (f *requestsFile) rule(n *yaml.Node) {
+// parseRule reads one rule.
+func (f *requestsParser) parseRule(n *yaml.Node) {
 	r := Request{Key: []Part{{From: "ip"}}, NoKey: []Part{{From: "ip"}}, Cost: 1}
 	before, limited := len(f.errs), false
 	var match matchText
 	var key, except []*yaml.Node
 	var prefix *yaml.Node
-	for _, p := range f.pairs(n, "a rule, like \"{key: header:X-Api-Key, policy: api}\"") {
+	for _, p := range f.mappingPairs(n, "a rule, like \"{key: header:X-Api-Key, policy: api}\"") {
 		switch p.key.Value {
 		case "match":
-			match = f.match(&r, p.value)
+			match = f.parseMatch(&r, p.value)
 			continue
 		case "except":
-			except = f.except(&r, p)
+			except = f.parseExclusions(&r, p)
 			continue
 		case "key":
-			key = f.values(p)
-			r.Key = f.parts(p.key, key, wantPart)
+			key = f.scalarList(p)
+			r.Key = f.parseKeyParts(p.key, key, wantPart)
 			continue
 		case "no-key":
-			f.noKey(&r, p)
+			f.parseNoKey(&r, p)
 			continue
 		case "prefix":
-			prefix, r.Prefix = p.key, f.prefix(p.value)
+			prefix, r.Prefix = p.key, f.parseIPPrefix(p.value)
 			continue
 		case "policy", "limit":
 			if limited {
-				f.fail(p.key, "a rule has one policy or one limit")
+				f.errorAt(p.key, "a rule has one policy or one limit")
 			}
 			limited = true
 			if p.key.Value == "policy" && p.value.Kind == yaml.MappingNode {
-				f.plans(&r, p.value)
+				f.parsePolicySelector(&r, p.value)
 				continue
 			}
 		}
-		if !f.single(p) {
+		if !f.requireScalar(p) {
 			continue
 		}
 		text, ok := p.value.Value, true
 		switch p.key.Value {
 		case "name":
 			if err := policy.CheckName([]byte(text)); err != nil {
-				f.fail(p.value, "%v", err)
+				f.errorAt(p.value, "%v", err)
 			}
 			r.Name = text
 		case "policy", "limit":
 			r.Policy = text
 			if p.key.Value == "limit" {
-				r.Policy = f.inlineLimit(p.value)
+				r.Policy = f.parseInlineLimit(p.value)
 				if r.Policy == "" {
 					continue
 				}
 			}
-			f.limit(&r, p)
+			f.checkPolicyOrLimit(&r, p)
 		case "cost":
 			r.CostFrom, ok = strings.CutPrefix(text, "header:")
-			if ok && isToken(r.CostFrom) {
+			if ok && isHTTPToken(r.CostFrom) {
 				r.costHeader = http.CanonicalHeaderKey(r.CostFrom)
 				if r.costHeader != "Content-Length" { // for a cost, the forwarded one is read too
-					f.checkName(p.value, Part{"header", r.CostFrom})
+					f.warnUnmatchableName(p.value, Part{"header", r.CostFrom})
 				}
 				continue
 			}
 			r.Cost, ok = limit.ParseUnits([]byte(text))
 			if !ok || r.Cost == 0 {
-				f.fail(p.value, "invalid cost %s: want a whole number from 1 on, or header:NAME", quote(text))
+				f.errorAt(p.value, "invalid cost %s: want a whole number from 1 on, or header:NAME", quote(text))
 			}
 			r.CostFrom = ""
 		case "fail":
 			r.Fail, ok = policy.ParseFailMode([]byte(text))
 			if !ok {
-				f.fail(p.value, "invalid fail %s: want error, open, closed or local", quote(text))
+				f.errorAt(p.value, "invalid fail %s: want error, open, closed or local", quote(text))
 			}
 		case "shadow":
 			r.Shadow, ok = input.Bool(text)
 			if !ok {
-				f.fail(p.value, "invalid shadow %s: want true or false", quote(text))
+				f.errorAt(p.value, "invalid shadow %s: want true or false", quote(text))
 			}
 		default:
-			f.fail(p.key, "unknown key %s: want %s", quote(p.key.Value), wantRule)
+			f.errorAt(p.key, "unknown key %s: want %s", quote(p.key.Value), wantRule)
 		}
 	}
 	if !limited && len(f.errs) == before {
-		f.fail(n, "the rule has no limit: want \"policy: NAME\", or a limit like \"limit: token-bucket 20 100/m\"")
+		f.errorAt(n, "the rule has no limit: want \"policy: NAME\", or a limit like \"limit: token-bucket 20 100/m\"")
 	}
 	if len(f.errs) == before {
-		f.params(&r, key, match.paths)
+		f.resolvePathParams(&r, key, match.paths)
 		f.checkExclusions(&r, except)
-		f.checkPrefix(&r, prefix)
+		f.warnUnusedIPPrefix(&r, prefix)
 	}
 	kind, _, written := strings.Cut(r.Policy, ":")
 	if r.Name == "" {
@@ -257,35 +257,35 @@ func (f *requestsFile) rule(n *yaml.Node) {
 			r.plans.unnamed = true
 		}
 	}
-	r.Origin = f.origin(n)
-	r.Origin.Match = shorten(match.label)
+	r.Origin = f.newOrigin(n)
+	r.Origin.Match = truncateLabel(match.label)
 	if written {
 		r.Scope = match.scope
 	} else {
-		r.Origin.refer(r.policies()...)
+		r.Origin.setPolicyRefs(r.policyRefs()...)
 	}
 	f.all = append(f.all, r)
 }
 
-// limit checks the policy of a rule, but cannot know whether a policy with that name exists.
-func (f *requestsFile) limit(r *Request, p pair) {
+// checkPolicyOrLimit checks the policy of a rule, but cannot know whether a policy with that name exists.
+func (f *requestsParser) checkPolicyOrLimit(r *Request, p pair) {
 	if p.key.Value == "policy" {
-		f.checkReference(p.value)
+		f.checkPolicyRef(p.value)
 		return
 	}
 	var written policy.Policy
 	switch err := policy.ParseInline([]byte(r.Policy), &written); {
 	case err != nil:
-		f.fail(p.value, "%v", err)
+		f.errorAt(p.value, "%v", err)
 	case written.Kind == limit.KindLeak:
-		f.warn(p.value, "gateways do not wait for the delay of a leaky-bucket, so a burst passes at once: write token-bucket, or name a policy if yours waits for X-RateLimit-Delay-Ms")
+		f.warnAt(p.value, "gateways do not wait for the delay of a leaky-bucket, so a burst passes at once: write token-bucket, or name a policy if yours waits for X-RateLimit-Delay-Ms")
 	case written.Kind == limit.KindLeases:
-		f.fail(p.value, "a rule cannot limit concurrency, because nothing tells when a request has ended")
+		f.errorAt(p.value, "a rule cannot limit concurrency, because nothing tells when a request has ended")
 	}
 }
 
-// noKey reads what happens to requests without a key.
-func (f *requestsFile) noKey(r *Request, p pair) {
+// parseNoKey reads what happens to requests without a key.
+func (f *requestsParser) parseNoKey(r *Request, p pair) {
 	if p.value.Kind == yaml.ScalarNode {
 		r.Pass, r.Refuse = p.value.Value == "pass", p.value.Value == "refuse"
 		if r.Pass || r.Refuse {
@@ -293,40 +293,40 @@ func (f *requestsFile) noKey(r *Request, p pair) {
 		}
 	}
 	const want = "pass, refuse, ip, host, method, path or all"
-	r.NoKey = f.parts(p.key, f.values(p), want)
+	r.NoKey = f.parseKeyParts(p.key, f.scalarList(p), want)
 	if i := slices.IndexFunc(r.NoKey, func(p Part) bool { return p.Name != "" }); i >= 0 {
-		f.fail(p.value, "a request may lack %s too: want %s", quote(r.NoKey[i].String()), want)
+		f.errorAt(p.value, "a request may lack %s too: want %s", quote(r.NoKey[i].String()), want)
 	}
 }
 
-// parts reads a key: one part or a list of them.
-func (f *requestsFile) parts(key *yaml.Node, values []*yaml.Node, want string) (all []Part) {
+// parseKeyParts reads a key: one part or a list of them.
+func (f *requestsParser) parseKeyParts(key *yaml.Node, values []*yaml.Node, want string) (all []Part) {
 	for _, v := range values {
 		from, name, named := strings.Cut(v.Value, ":")
 		switch from {
 		case "ip", "host", "method", "path", rulekey.All:
 			named = !named
 		case "header", "cookie":
-			named = named && isToken(name)
+			named = named && isHTTPToken(name)
 		case "query", "param":
 			named = named && parameterName.MatchString(name)
 		default:
 			named = false
 		}
 		if !named {
-			f.fail(v, "unknown %s %s: want %s", key.Value, quote(v.Value), want)
+			f.errorAt(v, "unknown %s %s: want %s", key.Value, quote(v.Value), want)
 		}
 		if from == rulekey.All {
 			f.level = revision.SyntaxLevel
 			if len(values) > 1 {
-				f.fail(v, "all counts every request together, so it cannot be combined with other parts: remove it, or write \"%s: all\"", key.Value)
+				f.errorAt(v, "all counts every request together, so it cannot be combined with other parts: remove it, or write \"%s: all\"", key.Value)
 			}
 		}
-		f.checkName(v, Part{from, name})
+		f.warnUnmatchableName(v, Part{from, name})
 		if from == "header" {
 			name = http.CanonicalHeaderKey(name)
 			if name == "X-Forwarded-For" || name == "Forwarded" {
-				f.warn(v, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
+				f.warnAt(v, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
 			}
 		}
 		all = append(all, Part{from, name})
@@ -334,25 +334,25 @@ func (f *requestsFile) parts(key *yaml.Node, values []*yaml.Node, want string) (
 	return all
 }
 
-// values returns the elements of a list, or a single value.
-func (f *requestsFile) values(p pair) []*yaml.Node {
+// scalarList returns the elements of a list, or a single value.
+func (f *requestsParser) scalarList(p pair) []*yaml.Node {
 	if p.value.Kind != yaml.SequenceNode {
-		if !f.single(p) {
+		if !f.requireScalar(p) {
 			return nil
 		}
 		return []*yaml.Node{p.value}
 	}
-	if !f.plain(p.value) {
+	if !f.requireNoAliasOrTag(p.value) {
 		return nil
 	}
 	if len(p.value.Content) == 0 {
-		f.fail(p.value, "%s has no value", p.key.Value)
+		f.errorAt(p.value, "%s has no value", p.key.Value)
 	}
-	return slices.DeleteFunc(slices.Clone(p.value.Content), func(n *yaml.Node) bool { return !f.single(pair{p.key, n}) })
+	return slices.DeleteFunc(slices.Clone(p.value.Content), func(n *yaml.Node) bool { return !f.requireScalar(pair{p.key, n}) })
 }
 
-// isToken reports whether s can be the name of a header field, a method or a cookie.
-func isToken(s string) bool {
+// isHTTPToken reports whether s can be the name of a header field, a method or a cookie.
+func isHTTPToken(s string) bool {
 	return s != "" && strings.IndexFunc(s, func(c rune) bool {
 		return c <= ' ' || c >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, c)
 	}) < 0

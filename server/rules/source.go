@@ -24,15 +24,15 @@ type Source struct {
 	alone bool
 	log   *slog.Logger
 
-	file    atomic.Pointer[readFile] // as last read
-	failing atomic.Bool              // the last reading had a mistake
+	file    atomic.Pointer[loadedPolicies] // as last read
+	failing atomic.Bool                    // the last reading had a mistake
 
-	// insist says that an edit or a request has not yet been applied or left to the leader. Only then does a reload
+	// forceApply says that an edit or a request has not yet been applied or left to the leader. Only then does a reload
 	// replace a file that another node has read later.
-	insist atomic.Bool
+	forceApply atomic.Bool
 }
 
-type readFile struct {
+type loadedPolicies struct {
 	*Policies
 	parsed *Parsed
 	at     time.Time // decides between the files of several nodes
@@ -40,8 +40,8 @@ type readFile struct {
 	byName map[string]*engine.Policy
 }
 
-// readAt returns at as a time of decisions, which a correction of the wall clock does not set back.
-func (f *readFile) readAt(tx *engine.Tx) int64 {
+// readTimeOnEngineClock returns at as a time of decisions, which a correction of the wall clock does not set back.
+func (f *loadedPolicies) readTimeOnEngineClock(tx *engine.Tx) int64 {
 	at := f.at.UnixNano()
 	if tx.FromWall(at) == at {
 		return at
@@ -58,26 +58,26 @@ func Open(path string, alone bool, log *slog.Logger) (*Source, error) {
 	if path == "" {
 		return s, nil
 	}
-	return s, s.read(watch.Attempt{})
+	return s, s.loadLocalFile(watch.Attempt{})
 }
 
-func (s *Source) read(a watch.Attempt) error {
+func (s *Source) loadLocalFile(a watch.Attempt) error {
 	parsed, err := readOptionFile(revision.Policies, s.path, a)
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}
 	s.failing.Store(err != nil)
 	if err != nil {
-		s.insist.Store(false) // other nodes may move on before the file is repaired
+		s.forceApply.Store(false) // other nodes may move on before the file is repaired
 		return err
 	}
 	now, f := time.Now(), parsed.Policies
-	r := &readFile{f, parsed, now, now, make(map[string]*engine.Policy, len(f.All))}
+	r := &loadedPolicies{f, parsed, now, now, make(map[string]*engine.Policy, len(f.All))}
 	if last := s.file.Load(); last != nil {
 		if a.Trigger == watch.Change && last.Hash == f.Hash {
 			r.at = last.at // a repair, a retry or a new comment must not make an outdated file the newest
 		} else {
-			s.insist.Store(true)
+			s.forceApply.Store(true)
 		}
 	}
 	tiered := new(policy.Set).Edit() // only a policy of a set finds its tiers
@@ -111,8 +111,8 @@ func (s *Source) Loaded() *Parsed {
 	return nil
 }
 
-// revised reports whether the policies are those of a revision.
-func revised(tx *engine.Tx) bool {
+// revisionManagesPolicies reports whether the policies are those of a revision.
+func revisionManagesPolicies(tx *engine.Tx) bool {
 	return revision.Decode(tx.PolicySet().Attachments()).Manages(revision.Policies)
 }
 
@@ -146,13 +146,13 @@ func (s *Source) Where(name string) string {
 // Begin applies the policies of the file before the first decision. If there is no file, policies from an
 // earlier file become ordinary ones, which POLICY SET can change. It does nothing if a revision has the policies.
 func (s *Source) Begin(tx *engine.Tx) error {
-	if revised(tx) {
+	if revisionManagesPolicies(tx) {
 		return nil
 	}
 	if s.file.Load() != nil {
-		err := s.apply(tx, s.alone)
+		err := s.applyPolicies(tx, s.alone)
 		if errors.Is(err, engine.ErrLevel) {
-			s.log.Warn(notYet, "file", s.path)
+			s.log.Warn(awaitingUpgrade, "file", s.path)
 		} else if err != nil {
 			s.log.Error(notApplied, "file", s.path, "error", err)
 		}
@@ -166,16 +166,16 @@ func (s *Source) Begin(tx *engine.Tx) error {
 
 // What the log says after an error of apply.
 const (
-	notApplied = "the policies file is not applied, the policies stay as they were"
-	notYet     = "the policies file is applied as soon as all nodes run this version of stint; until then the policies stay as they were"
+	notApplied      = "the policies file is not applied, the policies stay as they were"
+	awaitingUpgrade = "the policies file is applied as soon as all nodes run this version of stint; until then the policies stay as they were"
 )
 
-// apply replaces the policies of the last file with those of this one. If nodes have different files, the one
+// applyPolicies replaces the policies of the last file with those of this one. If nodes have different files, the one
 // that was read last counts, according to their clocks. With now, this one always counts.
-func (s *Source) apply(tx *engine.Tx, now bool) error {
+func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
 	f, used := s.file.Load(), tx.PolicyFile()
-	from := engine.PolicyFile{Hash: f.Hash, Read: f.readAt(tx)}
-	if now {
+	from := engine.PolicyFile{Hash: f.Hash, Read: f.readTimeOnEngineClock(tx)}
+	if force {
 		from.Read = max(from.Read, used.Read+1)
 	}
 	before := tx.Policies()
@@ -212,25 +212,25 @@ func (s *Source) TryReload(ctx context.Context, decides store.Store) error {
 	return s.Load(ctx, watch.Attempt{Trigger: watch.Signal}, decides)
 }
 
-// unapplied is the error of a valid file that could not be applied. A later leader may do that without a reload.
-type unapplied struct {
+// unappliedError is the error of a valid file that could not be applied. A later leader may do that without a reload.
+type unappliedError struct {
 	error
 	hash string
 }
 
-func (u unapplied) Unwrap() error { return u.error }
+func (u unappliedError) Unwrap() error { return u.error }
 
 // Applied reports whether the file is in force by now.
-func (u unapplied) Applied(tx *engine.Tx) bool { return tx.PolicyFile().Hash == u.hash }
+func (u unappliedError) Applied(tx *engine.Tx) bool { return tx.PolicyFile().Hash == u.hash }
 
 // Load is TryReload for package embedded, which has other triggers than SIGHUP. Without decides it only reads the file.
 func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store) error {
-	if err := s.read(a); err != nil {
+	if err := s.loadLocalFile(a); err != nil {
 		a.Failed("the policies file is not taken over, the policies from before stay in use", s.log, err)
 		return err
 	}
 	if decides == nil {
-		s.insist.Store(false)
+		s.forceApply.Store(false)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
@@ -239,8 +239,8 @@ func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store)
 	var differs bool
 	switch err := decides.Update(ctx, func(tx *engine.Tx) {
 		failure = nil
-		if !revised(tx) {
-			failure = s.apply(tx, s.alone || s.insist.Load())
+		if !revisionManagesPolicies(tx) {
+			failure = s.applyPolicies(tx, s.alone || s.forceApply.Load())
 		}
 		differs = s.Differs(tx)
 	}); {
@@ -252,18 +252,18 @@ func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store)
 			next = "it will be retried"
 		}
 		a.Failed("the policies file is read again, but not surely applied: "+next, s.log, err, "file", s.path)
-		return unapplied{fmt.Errorf("%s is not surely applied: %w", s.path, err), s.file.Load().Hash}
+		return unappliedError{fmt.Errorf("%s is not surely applied: %w", s.path, err), s.file.Load().Hash}
 	case failure != nil:
 		if !errors.Is(failure, engine.ErrLevel) {
 			a.Failed(notApplied, s.log, failure, "file", s.path)
 		} else if !a.Retry {
-			s.log.Warn(a.Say(notYet), "file", s.path)
+			s.log.Warn(a.Say(awaitingUpgrade), "file", s.path)
 		}
-		return unapplied{fmt.Errorf("%s: %w", s.path, failure), s.file.Load().Hash}
+		return unappliedError{fmt.Errorf("%s: %w", s.path, failure), s.file.Load().Hash}
 	case differs: // apply has logged why
 	default:
 		s.log.Info(a.Say("the policies file is read again and counts"), "file", s.path, "policies", len(s.file.Load().All))
 	}
-	s.insist.Store(false)
+	s.forceApply.Store(false)
 	return nil
 }

@@ -102,7 +102,7 @@ func TestAnotherAlgorithmInTheFileIsLogged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, _ := inlinePolicy([]byte("sliding-log:1:1h"))
+	p, _ := parseInlinePolicy([]byte("sliding-log:1:1h"))
 	p.Name = "api"
 	_ = s.ks.Begin(0).SetPolicy(p)
 	for _, limit := range []string{"2", "3"} {

@@ -16,25 +16,25 @@ import (
 // or while the cluster has an older node, so call it from time to time, from one goroutine. state is this node's
 // copy of the store.
 func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspace, log *slog.Logger) error {
-	m := migration{ruleSet: c.current(), ctx: ctx, to: to, state: state}
-	want := m.records()
-	if d := compare(want, state.Begin(0)); len(d.put)+len(d.gone) == 0 && slices.Equal(d.orphans, c.orphans) {
+	m := migration{ruleSet: c.currentRules(), ctx: ctx, to: to, state: state}
+	want := m.desiredRuleRecords()
+	if d := diffRuleRecords(want, state.Begin(0)); len(d.put)+len(d.gone) == 0 && slices.Equal(d.orphans, c.orphans) {
 		return nil
 	}
-	var d difference
-	err := m.update(func(tx *engine.Tx) error {
+	var d recordDiff
+	err := m.runTransaction(func(tx *engine.Tx) error {
 		if tx.Level() < policy.RulesLevel {
 			return engine.ErrLevel
 		}
-		m.fresh = compare(want, tx).fresh
-		m.upgrade = !slices.ContainsFunc(tx.Rules(), func(p *engine.Policy) bool { return p.Migrated })
+		m.unmigrated = diffRuleRecords(want, tx).unmigrated
+		m.isFirst = !slices.ContainsFunc(tx.Rules(), func(p *engine.Policy) bool { return p.Migrated })
 		return nil
 	})
 	if err == nil {
 		err = m.run()
 	}
 	if err == nil {
-		err = m.update(func(tx *engine.Tx) error { d = compare(want, tx); return tx.EditRules(d.gone, d.put) })
+		err = m.runTransaction(func(tx *engine.Tx) error { d = diffRuleRecords(want, tx); return tx.EditRules(d.gone, d.put) })
 	}
 	switch {
 	case errors.Is(err, store.ErrNotLeader), errors.Is(err, engine.ErrLevel):
@@ -44,46 +44,46 @@ func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspa
 	case m.moved > 0:
 		log.Info("counters of inline limits are migrated to keys that survive an edit", "keys", m.moved)
 	}
-	d.warn(log)
+	d.logRemovedRules(log)
 	c.orphans = d.orphans
 	return nil
 }
 
-// records returns what the store should have of the rules, sorted by name.
-func (s ruleSet) records() (all []policy.Policy) {
+// desiredRuleRecords returns what the store should have of the rules, sorted by name.
+func (s ruleSet) desiredRuleRecords() (all []policy.Policy) {
 	place := make(map[string]int, len(s.requests))
 	for i := range s.requests {
 		place[s.requests[i].Counter] = i
 	}
-	names := s.names()
+	names := s.inlineLimitNames()
 	all = slices.Grow(all, len(names))
 	for _, name := range names {
 		own := ruleSet{envoy: s.envoy} // limit searches all rules
 		if i, ok := place[name]; ok {
 			own.requests = s.requests[i : i+1]
 		}
-		p, _ := own.limit([]byte(name), nil)
+		p, _ := own.findInlineLimit([]byte(name), nil)
 		p.Name, p.Migrated = name, true
 		all = append(all, p)
 	}
 	return all
 }
 
-// difference is how the rules differ from the store's records. The lists are sorted by name.
-type difference struct {
-	put     []policy.Policy
-	fresh   []string // of put, those that are not migrated
-	gone    []string // records without a rule
-	orphans []string // likewise, but they stay because they have had overrides
+// recordDiff is how the rules differ from the store's records. The lists are sorted by name.
+type recordDiff struct {
+	put        []policy.Policy
+	unmigrated []string // of put, those that are not migrated
+	gone       []string // records without a rule
+	orphans    []string // likewise, but they stay because they have had overrides
 }
 
-func compare(want []policy.Policy, tx *engine.Tx) (d difference) {
+func diffRuleRecords(want []policy.Policy, tx *engine.Tx) (d recordDiff) {
 	wanted := make(map[string]bool, len(want))
 	for _, p := range want {
 		wanted[p.Name] = true
 		switch is := tx.Policy([]byte(p.Name)); {
 		case is == nil || !is.Migrated:
-			d.fresh = append(d.fresh, p.Name)
+			d.unmigrated = append(d.unmigrated, p.Name)
 		case is.Kind == p.Kind && is.Limit == p.Limit && is.Fail == p.Fail && is.Shadow == p.Shadow:
 			continue
 		}
@@ -101,9 +101,9 @@ func compare(want []policy.Policy, tx *engine.Tx) (d difference) {
 	return d
 }
 
-func (d *difference) warn(log *slog.Logger) {
-	if len(d.gone) > 0 && len(d.fresh) > 0 {
-		log.Warn("a rule is gone and another is new: if it was renamed, or has no name and another match, key or algorithm, its counters start from zero", "gone", d.gone, "new", d.fresh)
+func (d *recordDiff) logRemovedRules(log *slog.Logger) {
+	if len(d.gone) > 0 && len(d.unmigrated) > 0 {
+		log.Warn("a rule is gone and another is new: if it was renamed, or has no name and another match, key or algorithm, its counters start from zero", "gone", d.gone, "new", d.unmigrated)
 	}
 	if len(d.orphans) > 0 {
 		log.Warn("a rule was removed or renamed, so its counters, overrides and blocks apply to nothing: restore its name, or end them with POLICY DEL", "rules", d.orphans)

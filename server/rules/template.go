@@ -20,70 +20,72 @@ var parameterForms = []struct {
 	expr   func(group string) string // group is the first one of form
 	begins bool                      // only in a segment that begins with a parameter: /jobs/7:cancel has none
 }{
-	{form(`\{\$\}$`), always(""), false},
-	{form(`\{(?:NAME\.\.\.|\*\*?NAME|\*\*|NAME:path|NAME:\*)\}|<NAME\.\.>|\*\*+`), always(anyRest), false},
-	{form(`\{NAME\+\}|<path:NAME>`), always(nonEmpty), false},
-	{form(`\{NAME:(?:int|long)(?::TYPE)*\}|<int(?:\([^()]*\))?:NAME>`), always(wholeNumber), false},
-	{form(`\{NAME(?::TYPE)*(?:\?|=[\w.-]+)\}`), always(optional), false},
-	{form(`\{NAME(?::TYPE)*\}|\{\*\}|<(?:TYPE:)?NAME>`), always(oneSegment), false},
-	{form(`\{NAME=([\w*/.-]+)\}`), resourceExpr, false},
-	{form(`\{NAME ?: ?((?:[^{}]|\{[^{}]*\})+)\}`), groupExpr, false},
-	{form(`\{([\w.-]+(?:,[\w.-]+)+)\}`), choiceExpr, false},
-	{form(`:[A-Za-z_]\w*\(([^():]+)\)`), groupExpr, true},
-	{form(`:[A-Za-z_]\w*\*|\[\[\.\.\.NAME\]\]`), always(anyRest), true},
-	{form(`:[A-Za-z_]\w*\+|\[\.\.\.NAME\]`), always(nonEmpty), true},
-	{form(`:[A-Za-z_]\w*\?\B`), always(optional), true},
-	{form(`:[A-Za-z_]\w*(?:-\w+)*|\[[A-Za-z_]\w*\]\B`), always(oneSegment), true},
+	{compileParamSyntax(`\{\$\}$`), constantExpr(""), false},
+	{compileParamSyntax(`\{(?:NAME\.\.\.|\*\*?NAME|\*\*|NAME:path|NAME:\*)\}|<NAME\.\.>|\*\*+`), constantExpr(anyRest), false},
+	{compileParamSyntax(`\{NAME\+\}|<path:NAME>`), constantExpr(nonEmpty), false},
+	{compileParamSyntax(`\{NAME:(?:int|long)(?::TYPE)*\}|<int(?:\([^()]*\))?:NAME>`), constantExpr(wholeNumber), false},
+	{compileParamSyntax(`\{NAME(?::TYPE)*(?:\?|=[\w.-]+)\}`), constantExpr(optional), false},
+	{compileParamSyntax(`\{NAME(?::TYPE)*\}|\{\*\}|<(?:TYPE:)?NAME>`), constantExpr(oneSegment), false},
+	{compileParamSyntax(`\{NAME=([\w*/.-]+)\}`), resourcePatternToRegexp, false},
+	{compileParamSyntax(`\{NAME ?: ?((?:[^{}]|\{[^{}]*\})+)\}`), nonCapturingGroup, false},
+	{compileParamSyntax(`\{([\w.-]+(?:,[\w.-]+)+)\}`), choicesToRegexp, false},
+	{compileParamSyntax(`:[A-Za-z_]\w*\(([^():]+)\)`), nonCapturingGroup, true},
+	{compileParamSyntax(`:[A-Za-z_]\w*\*|\[\[\.\.\.NAME\]\]`), constantExpr(anyRest), true},
+	{compileParamSyntax(`:[A-Za-z_]\w*\+|\[\.\.\.NAME\]`), constantExpr(nonEmpty), true},
+	{compileParamSyntax(`:[A-Za-z_]\w*\?\B`), constantExpr(optional), true},
+	{compileParamSyntax(`:[A-Za-z_]\w*(?:-\w+)*|\[[A-Za-z_]\w*\]\B`), constantExpr(oneSegment), true},
 }
 
-func form(expr string) *regexp.Regexp {
+func compileParamSyntax(expr string) *regexp.Regexp {
 	return regexp.MustCompile("^(?:" + strings.NewReplacer("NAME", `[A-Za-z_][\w.-]*`, "TYPE", `[A-Za-z]\w*(?:\([^()]*\))?`).Replace(expr) + ")")
 }
 
-func always(expr string) func(string) string { return func(string) string { return expr } }
+func constantExpr(expr string) func(string) string { return func(string) string { return expr } }
 
-// groupExpr is for the constraint in {id:[0-9]+}.
-func groupExpr(expr string) string {
+// nonCapturingGroup is for the constraint in {id:[0-9]+}.
+func nonCapturingGroup(expr string) string {
 	return "(?:" + strings.TrimSuffix(strings.TrimPrefix(expr, "^"), "$") + ")"
 }
 
-// choiceExpr is for {login,signup}.
-func choiceExpr(words string) string {
-	return groupExpr(strings.ReplaceAll(regexp.QuoteMeta(words), ",", "|"))
+// choicesToRegexp is for {login,signup}.
+func choicesToRegexp(choices string) string {
+	return nonCapturingGroup(strings.ReplaceAll(regexp.QuoteMeta(choices), ",", "|"))
 }
 
-// resourceExpr is for {name=shelves/*} of gRPC transcoding and Envoy, where * is one segment.
-func resourceExpr(pattern string) string {
+// resourcePatternToRegexp is for {name=shelves/*} of gRPC transcoding and Envoy, where * is one segment.
+func resourcePatternToRegexp(pattern string) string {
 	return strings.NewReplacer(`\*\*`, anyRest, `\*`, oneSegment).Replace(regexp.QuoteMeta(pattern))
 }
 
-// globExpr is for text in which only * is special.
-func globExpr(text string) string { return strings.ReplaceAll(regexp.QuoteMeta(text), `\*`, anyRest) }
+// globToRegexp is for text in which only * is special.
+func globToRegexp(text string) string {
+	return strings.ReplaceAll(regexp.QuoteMeta(text), `\*`, anyRest)
+}
 
-// templateExpr turns a route template into a regular expression. sample is the template with an x for each parameter.
+// templateToRegexp turns a route template into a regular expression. sample is the template with an x for each parameter.
 //
 // The first parameter called capture becomes the group captured. If it is always one whole segment, the same one
 // in every path, segment is its number, counted from 1.
-func templateExpr(text, capture string) (expr, sample string, segment int) {
+func templateToRegexp(text, capture string) (expr, sample string, segment int) {
 	var out, shown strings.Builder
 	fixed := true   // no slash can be added or left out so far
 	begins := false // no literal text has begun the segment
 	for i := 0; i < len(text); {
 		first := i > 0 && text[i-1] == '/'
 		begins = begins || first
-		part, size := parameter(text[i:], first || (begins && (text[i-1] == '-' || text[i-1] == '.')))
+		part, size := parseTemplateParam(text[i:], first || (begins && (text[i-1] == '-' || text[i-1] == '.')))
 		group := part
-		if size > 0 && capture != "" && nameOf(text[i:i+size]) == capture {
-			group, capture = "(?P<"+captured+">"+part+")", ""
-			if after := text[i+size:]; fixed && first && isSegment(part) && (after == "" || after[0] == '/') {
+		if size > 0 && capture != "" && templateParamName(text[i:i+size]) == capture {
+			group, capture = "(?P<"+captureGroupName+">"+part+")", ""
+			if after := text[i+size:]; fixed && first && matchesOneSegment(part) && (after == "" || after[0] == '/') {
 				segment = strings.Count(shown.String(), "/")
 			}
 		}
-		fixed = fixed && ((size == 0 && text[i] != '*') || isSegment(part))
+		fixed = fixed && ((size == 0 && text[i] != '*') || matchesOneSegment(part))
 		switch {
 		case size == 0:
 			begins = begins && !first
-			group, size = globExpr(text[i:i+1]), 1
+			group, size = globToRegexp(text[i:i+1]), 1
 			shown.WriteByte(text[i])
 		case i == 0 && text[0] == '*':
 			shown.WriteByte('*')
@@ -99,31 +101,31 @@ func templateExpr(text, capture string) (expr, sample string, segment int) {
 	return "^" + out.String() + "$", shown.String(), segment
 }
 
-// captured names the group of templateExpr.
-const captured = "stint_value"
+// captureGroupName names the group of templateToRegexp.
+const captureGroupName = "stint_value"
 
-func isSegment(expr string) bool { return expr == oneSegment || expr == wholeNumber }
+func matchesOneSegment(expr string) bool { return expr == oneSegment || expr == wholeNumber }
 
-// namePlace finds the name of a parameter: the last word in <int:id>, and otherwise the first.
-var namePlace = regexp.MustCompile(`^<.*:([\w.-]+)>$|^[{<:\[.*]+([A-Za-z_](?:[\w.-]*\w)?)(?:$|[^\w,.-]|\.\.)`)
+// templateParamNameRegexp finds the name of a parameter: the last word in <int:id>, and otherwise the first.
+var templateParamNameRegexp = regexp.MustCompile(`^<.*:([\w.-]+)>$|^[{<:\[.*]+([A-Za-z_](?:[\w.-]*\w)?)(?:$|[^\w,.-]|\.\.)`)
 
-// nameOf returns the name of a parameter as a template writes it, or "" if it has none.
-func nameOf(parameter string) string {
-	found := namePlace.FindStringSubmatch(parameter)
+// templateParamName returns the name of a parameter as a template writes it, or "" if it has none.
+func templateParamName(parameter string) string {
+	found := templateParamNameRegexp.FindStringSubmatch(parameter)
 	if found == nil {
 		return ""
 	}
 	return found[1] + found[2]
 }
 
-// parameter returns the regular expression and the length of the parameter that text begins with, or 0.
-func parameter(text string, begins bool) (expr string, size int) {
+// parseTemplateParam returns the regular expression and the length of the parameter that text begins with, or 0.
+func parseTemplateParam(text string, atSegmentStart bool) (expr string, size int) {
 	if !strings.Contains("{<:[*", text[:1]) {
 		return "", 0
 	}
 	for _, p := range parameterForms {
 		found := p.form.FindStringSubmatch(text)
-		if found == nil || (p.begins && !begins) || strings.HasPrefix(text[len(found[0]):], "+") { // [abc]+ is none
+		if found == nil || (p.begins && !atSegmentStart) || strings.HasPrefix(text[len(found[0]):], "+") { // [abc]+ is none
 			continue
 		}
 		return p.expr(found[len(found)-1]), len(found[0])

@@ -81,12 +81,12 @@ func TestRulesCountUnderThePolicyOfATier(t *testing.T) {
 	var c Catalog
 	c.Requests, _ = OpenRequests("", slog.New(slog.DiscardHandler))
 	c.Envoy, _ = OpenEnvoy("", slog.New(slog.DiscardHandler))
-	parse := func(k revision.Kind, text string) *reading {
+	parse := func(k revision.Kind, text string) *loadedFile {
 		p, err := Parse(k, []revision.File{{Name: "f", Text: []byte(text)}})
 		if err != nil || !p.NamesTiers() {
 			t.Fatalf("%s names no tiers: %v", text, err)
 		}
-		return &reading{Parsed: p}
+		return &loadedFile{Parsed: p}
 	}
 	c.Requests.last.Store(parse(revision.Rules, "rules: [{key: header:X-User, no-key: pass, policy: {header: X-Plan, map: {a: q@pro, b: q@gold}, default: q@free}}]"))
 	c.Envoy.last.Store(parse(revision.EnvoyRules, "domain: shop\ndescriptors: [{key: user, policy: q@id}]"))
@@ -161,8 +161,8 @@ descriptors:
 			t.Errorf("plan %s: %s, want %s", plan, got, want)
 		}
 	}
-	e.index()
-	c := Catalog{Envoy: &Live[*Envoy]{of: func(*Parsed) *Envoy { return e }}}
+	e.buildIndexes()
+	c := Catalog{Envoy: &Live[*Envoy]{extractRules: func(*Parsed) *Envoy { return e }}}
 	if got := c.Keys([]byte("q"), []byte("ann")); !slices.Equal(got, []string{"q:shop,plan=*,user=ann"}) {
 		t.Errorf("keys: %q", got)
 	}

@@ -23,17 +23,17 @@ func (w Warning) String() string {
 	return fmt.Sprintf("%s:%d:%d: %s", w.File, w.Line, w.Column, w.Text)
 }
 
-// warn adds a warning at the position of n. The file still loads.
-func (f *file) warn(n *yaml.Node, format string, args ...any) {
-	f.add(Warning{f.name, n.Line, n.Column, fmt.Sprintf(format, args...)})
+// warnAt adds a warning at the position of n. The file still loads.
+func (f *fileParser) warnAt(n *yaml.Node, format string, args ...any) {
+	f.addWarning(Warning{f.name, n.Line, n.Column, fmt.Sprintf(format, args...)})
 }
 
-// add adds a warning once, however many aliases lead to its place.
-func (f *file) add(w Warning) {
+// addWarning adds a warning once, however many aliases lead to its place.
+func (f *fileParser) addWarning(w Warning) {
 	if f.warned == nil {
 		f.warned = map[Warning]bool{}
 	}
-	if !f.warned[w] && f.charge(warningBytes+int64(len(w.Text))) {
+	if !f.warned[w] && f.chargeMemory(warningBytes+int64(len(w.Text))) {
 		f.warnings, f.warned[w] = append(f.warnings, w), true
 	}
 }
@@ -51,9 +51,9 @@ func logWarnings(log *slog.Logger, all []Warning) {
 // full-width ASCII, and accents as separate characters.
 var lookalike = regexp.MustCompile(`[\p{Cc}\p{Cf}\x{A0}\x{2000}-\x{200A}\x{202F}\x{FF01}-\x{FF5E}\x{300}-\x{36F}]`)
 
-// checkLookalike warns about a value that is compared byte for byte, and differs from what it looks like.
-func (f *file) checkLookalike(n *yaml.Node) {
+// warnLookalikeChars warns about a value that is compared byte for byte, and differs from what it looks like.
+func (f *fileParser) warnLookalikeChars(n *yaml.Node) {
 	if found := lookalike.FindString(n.Value); found != "" && n.Style&yaml.DoubleQuotedStyle == 0 {
-		f.warn(n, "%s matches only with its character %U: type it again, or put it into double quotes if that is meant", quote(n.Value), []rune(found)[0])
+		f.warnAt(n, "%s matches only with its character %U: type it again, or put it into double quotes if that is meant", quote(n.Value), []rune(found)[0])
 	}
 }

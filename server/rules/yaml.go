@@ -38,9 +38,9 @@ const (
 	maxErrors = 10               // errors reported at once
 )
 
-// read returns the content of the file at path. Its error begins with the path.
-func read(path string) ([]byte, error) {
-	data, err := readRegular(path)
+// readConfigFile returns the content of the file at path. Its error begins with the path.
+func readConfigFile(path string) ([]byte, error) {
+	data, err := readRegularFile(path)
 	var cause *fs.PathError
 	if errors.As(err, &cause) {
 		err = cause.Err // its text repeats the path
@@ -49,14 +49,16 @@ func read(path string) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%s: the file cannot be read: %w", path, err)
 	case len(data) > maxBytes:
-		return nil, errTooLarge(path)
+		return nil, fileTooLargeError(path)
 	}
 	return data, nil
 }
 
-func errTooLarge(path string) error { return fmt.Errorf("%s: the file is larger than 4 MiB", path) }
+func fileTooLargeError(path string) error {
+	return fmt.Errorf("%s: the file is larger than 4 MiB", path)
+}
 
-func readRegular(path string) ([]byte, error) {
+func readRegularFile(path string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, errors.New("it is no regular file") // opening a pipe would wait for a writer
 	}
@@ -68,8 +70,8 @@ func readRegular(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxBytes+1))
 }
 
-// file collects the mistakes in a file.
-type file struct {
+// fileParser collects the mistakes in a file.
+type fileParser struct {
 	name string
 	errs []string // each begins with name:line:column, counted from 1
 
@@ -81,15 +83,15 @@ type file struct {
 	digest [sha256.Size]byte
 	level  int // for revision.Document
 
-	budget   *memlimit.Budget // nil: any size is parsed
-	tree     int64            // bytes that are charged for the nodes of the current text
-	tooLarge bool             // the budget is used up
+	budget    *memlimit.Budget // nil: any size is parsed
+	treeBytes int64            // bytes that are charged for the nodes of the current text
+	tooLarge  bool             // the budget is used up
 }
 
-// fail adds an error at the position of n.
-func (f *file) fail(n *yaml.Node, format string, args ...any) {
+// errorAt adds an error at the position of n.
+func (f *fileParser) errorAt(n *yaml.Node, format string, args ...any) {
 	if len(f.errs) >= maxErrors {
-		if !f.tooLarge && f.charge(errorBytes) {
+		if !f.tooLarge && f.chargeMemory(errorBytes) {
 			f.errs = append(f.errs, "") // only counted: aliases can repeat an error very often
 		}
 		return
@@ -98,7 +100,7 @@ func (f *file) fail(n *yaml.Node, format string, args ...any) {
 }
 
 // err returns the first errors as lines of text.
-func (f *file) err() error {
+func (f *fileParser) err() error {
 	if f.tooLarge { // the other errors may only be its consequences
 		return f.memoryError()
 	}
@@ -108,27 +110,27 @@ func (f *file) err() error {
 	return errors.New(strings.Join(f.errs[:min(len(f.errs), maxErrors)], "\n"))
 }
 
-// document returns the content of the only YAML document in the file. If there is none, it is a node without
+// decodeSingleDocument returns the content of the only YAML document in the file. If there is none, it is a node without
 // a Kind; after an error it is nil.
-func (f *file) document(data []byte) *yaml.Node {
-	all, ok := f.documents(data)
+func (f *fileParser) decodeSingleDocument(data []byte) *yaml.Node {
+	all, ok := f.decodeDocuments(data)
 	switch {
 	case !ok:
 		return nil
 	case len(all) == 0:
 		return &yaml.Node{Line: 1, Column: 1}
 	case len(all) > 1:
-		f.fail(all[1], "a second document begins here: want one")
+		f.errorAt(all[1], "a second document begins here: want one")
 		return nil
 	}
 	return all[0].Content[0]
 }
 
-// documents returns the YAML documents of a file in UTF-8 or UTF-16.
-func (f *file) documents(data []byte) (all []*yaml.Node, ok bool) {
-	text := lines{data: input.Text(data)}
+// decodeDocuments returns the YAML documents of a file in UTF-8 or UTF-16.
+func (f *fileParser) decodeDocuments(data []byte) (all []*yaml.Node, ok bool) {
+	text := lineReader{data: input.Text(data)}
 	f.texts = append(f.texts, revision.File{Name: f.name, Text: text.data})
-	if !f.chargeTree(text.data) {
+	if !f.chargeTreeMemory(text.data) {
 		return nil, false
 	}
 	decoder := yaml.NewDecoder(&text)
@@ -139,14 +141,14 @@ func (f *file) documents(data []byte) (all []*yaml.Node, ok bool) {
 			return all, true
 		}
 		if err != nil {
-			at, problem := text.mistake(err)
-			if place, cause := checkText(text.data, at.Line); cause != "" {
-				f.fail(place, "%s", cause)
+			at, problem := text.locateParseError(err)
+			if place, cause := findInvalidChar(text.data, at.Line); cause != "" {
+				f.errorAt(place, "%s", cause)
 			} else {
 				if before, _, found := bytes.Cut(text.data, []byte("\u00a0")); found { // pasted from a web page
 					problem += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
 				}
-				f.fail(at, "not YAML: %s", problem)
+				f.errorAt(at, "not YAML: %s", problem)
 			}
 			return nil, false
 		}
@@ -157,21 +159,21 @@ func (f *file) documents(data []byte) (all []*yaml.Node, ok bool) {
 
 // CheckYAML returns the error of a file whose kind cannot be told because it is no YAML mapping, or nil.
 func CheckYAML(name string, data []byte) error {
-	f := file{name: name}
-	if root := f.document(data); root != nil {
-		f.pairs(root, "the key policies, rules or domain")
+	f := fileParser{name: name}
+	if root := f.decodeSingleDocument(data); root != nil {
+		f.mappingPairs(root, "the key policies, rules or domain")
 	}
 	return f.err()
 }
 
-// lines passes one line at a time to the YAML parser, so that the parser has read hardly more than the line
+// lineReader passes one line at a time to the YAML parser, so that the parser has read hardly more than the line
 // that it does not understand.
-type lines struct {
+type lineReader struct {
 	data []byte
 	read int // bytes of data
 }
 
-func (l *lines) Read(p []byte) (int, error) {
+func (l *lineReader) Read(p []byte) (int, error) {
 	if l.read == len(l.data) {
 		return 0, io.EOF
 	}
@@ -184,8 +186,8 @@ func (l *lines) Read(p []byte) (int, error) {
 // unquoted finds a pattern that YAML takes for an alias or a collection.
 var unquoted = regexp.MustCompile(`(host|method|path|value): +(\[?\*|\{\w+\}|[/^][^\s,]*[{\[])|path: +\[[^"']*/\{|: +\[?\*(\S*\*|\s*($|[,}\]]))`)
 
-// mistake returns the position of an error of the YAML parser, and its text without that.
-func (l *lines) mistake(err error) (at *yaml.Node, problem string) {
+// locateParseError returns the position of an error of the YAML parser, and its text without that.
+func (l *lineReader) locateParseError(err error) (at *yaml.Node, problem string) {
 	problem = strings.TrimPrefix(err.Error(), "yaml: ")
 	line := bytes.Count(l.data[:max(l.read-1, 0)], []byte("\n")) + 1
 	var named int
@@ -210,9 +212,9 @@ func (l *lines) mistake(err error) (at *yaml.Node, problem string) {
 	return &yaml.Node{Line: line, Column: len(text) - len(bytes.TrimLeft(text, " ")) + 1}, problem
 }
 
-// checkText finds what YAML does not allow in a text, because the YAML parser does not say where that is.
+// findInvalidChar finds what YAML does not allow in a text, because the YAML parser does not say where that is.
 // YAML allows some tabs at the beginning of a line, so they count only from the line of the error on.
-func checkText(data []byte, line int) (at *yaml.Node, problem string) {
+func findInvalidChar(data []byte, line int) (at *yaml.Node, problem string) {
 	at = &yaml.Node{Line: 1, Column: 1}
 	indent := true
 	for len(data) > 0 {
@@ -238,14 +240,14 @@ func checkText(data []byte, line int) (at *yaml.Node, problem string) {
 // pair is a key of a mapping with its value.
 type pair struct{ key, value *yaml.Node }
 
-// pairs returns the pairs of a mapping in order, and adds an error for each that cannot be used. what
+// mappingPairs returns the pairs of a mapping in order, and adds an error for each that cannot be used. what
 // describes the mapping in errors.
-func (f *file) pairs(n *yaml.Node, what string) []pair {
-	if !f.plain(n) {
+func (f *fileParser) mappingPairs(n *yaml.Node, what string) []pair {
+	if !f.requireNoAliasOrTag(n) {
 		return nil
 	}
 	if n.Kind != yaml.MappingNode {
-		f.fail(n, "want %s", what)
+		f.errorAt(n, "want %s", what)
 		return nil
 	}
 	lines := make(map[string]int, min(len(n.Content)/2, maxPolicies)) // of the keys
@@ -255,11 +257,11 @@ func (f *file) pairs(n *yaml.Node, what string) []pair {
 		value, skipped := f.rejectSplitNumber(n.Content[i+1:])
 		i += skipped
 		switch {
-		case !f.plain(key):
+		case !f.requireNoAliasOrTag(key):
 		case key.Kind != yaml.ScalarNode:
-			f.fail(key, "a list or mapping cannot be a key")
+			f.errorAt(key, "a list or mapping cannot be a key")
 		case lines[key.Value] > 0:
-			f.fail(key, "%s is given twice, first on line %d", quote(key.Value), lines[key.Value])
+			f.errorAt(key, "%s is given twice, first on line %d", quote(key.Value), lines[key.Value])
 		default:
 			lines[key.Value] = key.Line
 			pairs = append(pairs, pair{key, value})
@@ -268,29 +270,29 @@ func (f *file) pairs(n *yaml.Node, what string) []pair {
 	return pairs
 }
 
-// single reports whether the value of a pair is a single value.
-func (f *file) single(p pair) bool {
+// requireScalar reports whether the value of a pair is a single value.
+func (f *fileParser) requireScalar(p pair) bool {
 	switch {
-	case !f.plain(p.value):
+	case !f.requireNoAliasOrTag(p.value):
 	case p.value.Kind != yaml.ScalarNode:
-		f.fail(p.value, "%s must be a single value", p.key.Value)
+		f.errorAt(p.value, "%s must be a single value", p.key.Value)
 	case isNull(p.value):
-		f.fail(p.value, "%s has no value", p.key.Value)
+		f.errorAt(p.value, "%s has no value", p.key.Value)
 	default:
 		return true
 	}
 	return false
 }
 
-// plain reports whether n is written in place, without aliases and tags.
-func (f *file) plain(n *yaml.Node) bool {
+// requireNoAliasOrTag reports whether n is written in place, without aliases and tags.
+func (f *fileParser) requireNoAliasOrTag(n *yaml.Node) bool {
 	switch {
 	case n.Kind == yaml.AliasNode:
-		f.fail(n, "aliases are not supported: write out what %s stands for", quote("*"+n.Value))
+		f.errorAt(n, "aliases are not supported: write out what %s stands for", quote("*"+n.Value))
 	case n.Anchor != "":
-		f.fail(n, "anchors are not supported: remove %s", quote("&"+n.Anchor))
+		f.errorAt(n, "anchors are not supported: remove %s", quote("&"+n.Anchor))
 	case n.Style&yaml.TaggedStyle != 0:
-		f.fail(n, "tags are not supported: remove %s", quote(n.Tag))
+		f.errorAt(n, "tags are not supported: remove %s", quote(n.Tag))
 	default:
 		return true
 	}

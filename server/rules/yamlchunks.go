@@ -23,20 +23,20 @@ import (
 
 const (
 	listKey = "descriptors:"
-	// pieceBytes is the size at which a piece ends with its current item. Smaller files are parsed whole.
-	pieceBytes = 64 << 10
+	// chunkBytes is the size at which a piece ends with its current item. Smaller files are parsed whole.
+	chunkBytes = 64 << 10
 )
 
-// piece is some consecutive items of the list.
-type piece struct {
+// chunk is some consecutive items of the list.
+type chunk struct {
 	text  []byte
 	line  int // of its first item in the file, counted from 1
 	items int
 }
 
-// splitList cuts the list of descriptors into pieces of at least size bytes. In the skeleton, one null and empty lines
+// splitDescriptorList cuts the list of descriptors into pieces of at least size bytes. In the skeleton, one null and empty lines
 // stand for them. There are no pieces if the text has another layout.
-func splitList(text []byte, size int) (skeleton []byte, pieces []piece) {
+func splitDescriptorList(text []byte, size int) (skeleton []byte, chunks []chunk) {
 	// The library ends lines at more than \n, and skips a byte order mark at their beginning.
 	if bytes.ContainsAny(text, "\u0085\u2028\u2029\ufeff") || bytes.Count(text, []byte("\r")) != bytes.Count(text, []byte("\r\n")) {
 		return nil, nil
@@ -57,63 +57,63 @@ func splitList(text []byte, size int) (skeleton []byte, pieces []piece) {
 		case ended, len(content) == 0, content[0] == '#':
 		case !afterKey:
 			afterKey = indent == 0 && string(content) == listKey
-		case pieces == nil && !isItem:
+		case chunks == nil && !isItem:
 			return nil, nil
-		case pieces == nil:
-			column, begin, pieces = indent, offset, []piece{{line: number, items: 1}}
+		case chunks == nil:
+			column, begin, chunks = indent, offset, []chunk{{line: number, items: 1}}
 			skeleton = append(append(skeleton, line[:indent]...), "- ~"...)
 		case isItem && indent == column && offset-begin >= size:
-			begin, pieces = offset, append(pieces, piece{line: number, items: 1})
+			begin, chunks = offset, append(chunks, chunk{line: number, items: 1})
 		case isItem && indent == column:
-			pieces[len(pieces)-1].items++
+			chunks[len(chunks)-1].items++
 		case indent <= column:
 			ended = true
 		}
 		offset += len(line)
-		if pieces == nil || ended {
+		if chunks == nil || ended {
 			skeleton = append(skeleton, line...)
 		} else {
-			skeleton, pieces[len(pieces)-1].text = append(skeleton, '\n'), text[begin:offset]
+			skeleton, chunks[len(chunks)-1].text = append(skeleton, '\n'), text[begin:offset]
 		}
 	}
-	return skeleton, pieces
+	return skeleton, chunks
 }
 
-// parseInPieces is parse with less memory. It returns false if it has found midway that the file must be parsed whole, and
+// parseInChunks is parse with less memory. It returns false if it has found midway that the file must be parsed whole, and
 // f is then of no use.
-func (f *envoyFile) parseInPieces(path string, data []byte, size int) bool {
+func (f *envoyParser) parseInChunks(path string, data []byte, size int) bool {
 	text := input.Text(data)
 	var document, list *yaml.Node
-	var pieces []piece
+	var chunks []chunk
 	if len(text) > size {
-		document, list, pieces = parseSkeleton(text, size)
+		document, list, chunks = parseSkeleton(text, size)
 	}
 	if list == nil {
 		f.parse(path, data)
 		return true
 	}
-	f.name, f.texts, f.shared, f.tree = path, append(f.texts, revision.File{Name: path, Text: text}), false, 0
+	f.name, f.texts, f.hasAliases, f.treeBytes = path, append(f.texts, revision.File{Name: path, Text: text}), false, 0
 	root, items := document.Content[0], 0
-	for _, p := range pieces {
+	for _, p := range chunks {
 		items += p.items
 	}
-	least := descriptorBytes * int64(items) // so that a file is rejected before it is parsed
-	if !f.charge(keptCopies*int64(len(text)) + least) {
+	minBytes := descriptorBytes * int64(items) // so that a file is rejected before it is parsed
+	if !f.chargeMemory(keptCopies*int64(len(text)) + minBytes) {
 		return true
 	}
-	f.charge(-least)
+	f.chargeMemory(-minBytes)
 	list.Content = nil
-	top := f.root(root)
+	top := f.parseRoot(root)
 	digest := f.continueDigest()
-	digest.writeHead(document, false, 1)
-	digest.writeHead(root, false, len(root.Content))
+	digest.writeNodeHeader(document, false, 1)
+	digest.writeNodeHeader(root, false, len(root.Content))
 	for i, n := range root.Content {
 		if n != list {
 			digest.writeNode(n, i%2 == 0)
 			continue
 		}
-		digest.writeHead(list, false, items)
-		if !f.readPieces(top, pieces, digest) {
+		digest.writeNodeHeader(list, false, items)
+		if !f.parseChunks(top, chunks, digest) {
 			return false
 		}
 	}
@@ -123,18 +123,18 @@ func (f *envoyFile) parseInPieces(path string, data []byte, size int) bool {
 
 // parseSkeleton returns the document of a text without its descriptors, and the node of their list. That is nil unless the
 // document has just a plain domain and this list.
-func parseSkeleton(text []byte, size int) (document, list *yaml.Node, pieces []piece) {
+func parseSkeleton(text []byte, size int) (document, list *yaml.Node, chunks []chunk) {
 	const maxNodes = 10_000 // comments count too
-	skeleton, pieces := splitList(text, size)
-	if len(pieces) < 2 || estimateNodes(skeleton) > maxNodes {
+	skeleton, chunks := splitDescriptorList(text, size)
+	if len(chunks) < 2 || estimateNodes(skeleton) > maxNodes {
 		return nil, nil, nil
 	}
 	document = decodeMapping(skeleton, 2)
 	if document == nil {
 		return nil, nil, nil
 	}
-	root, scratch := document.Content[0], new(file)
-	pairs := scratch.pairs(root, "")
+	root, scratch := document.Content[0], new(fileParser)
+	pairs := scratch.mappingPairs(root, "")
 	if len(pairs) != 2 {
 		return nil, nil, nil
 	}
@@ -142,11 +142,11 @@ func parseSkeleton(text []byte, size int) (document, list *yaml.Node, pieces []p
 		slices.Reverse(pairs)
 	}
 	domain, list := pairs[0], pairs[1].value
-	isPlain := domain.key.Value == "domain" && scratch.single(domain) && pairs[1].key.Value+":" == listKey && scratch.plain(list)
-	if !isPlain || list.Kind != yaml.SequenceNode || list.Style != 0 || list.Line != pieces[0].line || len(list.Content) != 1 || !isNull(list.Content[0]) {
+	isPlain := domain.key.Value == "domain" && scratch.requireScalar(domain) && pairs[1].key.Value+":" == listKey && scratch.requireNoAliasOrTag(list)
+	if !isPlain || list.Kind != yaml.SequenceNode || list.Style != 0 || list.Line != chunks[0].line || len(list.Content) != 1 || !isNull(list.Content[0]) {
 		return nil, nil, nil
 	}
-	return document, list, pieces
+	return document, list, chunks
 }
 
 // decodeMapping returns the only document of a text if that is a mapping of so many pairs without aliases, or else nil.
@@ -163,13 +163,13 @@ func decodeMapping(text []byte, pairs int) *yaml.Node {
 	return document
 }
 
-// readPieces adds the descriptors of the pieces to a list and to the digest. Its result is that of parseInPieces.
-func (f *envoyFile) readPieces(top *descriptors, pieces []piece, digest *nodeDigest) bool {
+// parseChunks adds the descriptors of the pieces to a list and to the digest. Its result is that of parseInChunks.
+func (f *envoyParser) parseChunks(top *descriptorList, chunks []chunk, digest *nodeDigest) bool {
 	// What the resolver reports comes before all else about a file, so a file with such a report is parsed whole.
-	r := resolver{file: new(file), sizes: map[*yaml.Node]int{}}
-	for _, p := range pieces {
+	r := aliasResolver{fileParser: new(fileParser), sizes: map[*yaml.Node]int{}}
+	for _, p := range chunks {
 		buffers := textCopies * int64(len(p.text))
-		if !f.chargeTree(p.text) {
+		if !f.chargeTreeMemory(p.text) {
 			return true
 		}
 		document := decodeMapping(slices.Concat([]byte(listKey+"\n"), p.text), 1)
@@ -180,7 +180,7 @@ func (f *envoyFile) readPieces(top *descriptors, pieces []piece, digest *nodeDig
 		if len(list.Content) != p.items {
 			return false
 		}
-		shiftLines(list, p.line-2)
+		shiftLineNumbers(list, p.line-2)
 		for _, item := range list.Content {
 			digest.writeNode(item, false)
 		}
@@ -189,18 +189,18 @@ func (f *envoyFile) readPieces(top *descriptors, pieces []piece, digest *nodeDig
 			return false
 		}
 		clear(r.sizes)
-		f.descriptors(top, list, "")
-		if !f.charge(-f.tree - buffers) {
+		f.parseDescriptors(top, list, "")
+		if !f.chargeMemory(-f.treeBytes - buffers) {
 			return true
 		}
-		f.tree = 0
+		f.treeBytes = 0
 	}
 	return true
 }
 
-func shiftLines(n *yaml.Node, by int) {
+func shiftLineNumbers(n *yaml.Node, by int) {
 	n.Line += by
 	for _, child := range n.Content {
-		shiftLines(child, by)
+		shiftLineNumbers(child, by)
 	}
 }

@@ -34,8 +34,8 @@ var layouts = map[string]bool{
 func TestWhichFilesAreParsedInPieces(t *testing.T) {
 	for text, want := range layouts {
 		_, list, _ := parseSkeleton([]byte(text), 1)
-		f := &envoyFile{rules: Envoy{domains: map[string]*descriptors{}}}
-		if got := list != nil && f.parseInPieces("f.yaml", []byte(text), 1); got != want {
+		f := &envoyParser{rules: Envoy{domains: map[string]*descriptorList{}}}
+		if got := list != nil && f.parseInChunks("f.yaml", []byte(text), 1); got != want {
 			t.Errorf("%q: %v", text, got)
 		}
 	}
@@ -48,15 +48,15 @@ func FuzzPiecesEqualTheWhole(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string, size uint8) {
 		files := []revision.File{{Name: "first.yaml", Text: []byte(envoyHead + "- key: x\n- key: y\n")}, {Name: "f.yaml", Text: []byte(text)}}
-		want, whole, wantErr := decodeEnvoyInPieces(files, nil, nil, math.MaxInt)
-		got, pieces, err := decodeEnvoyInPieces(files, nil, nil, int(size))
+		want, whole, wantErr := decodeEnvoyInChunks(files, nil, nil, math.MaxInt)
+		got, pieces, err := decodeEnvoyInChunks(files, nil, nil, int(size))
 		if fmt.Sprint(err) != fmt.Sprint(wantErr) {
 			t.Fatalf("in pieces: %v\nwhole: %v", err, wantErr)
 		}
 		if err != nil {
 			return
 		}
-		whole.tree, whole.tooLarge, pieces.tree, pieces.tooLarge = 0, false, 0, false
+		whole.treeBytes, whole.tooLarge, pieces.treeBytes, pieces.tooLarge = 0, false, 0, false
 		if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(pieces, whole) {
 			t.Errorf("in pieces: %+v\nwhole: %+v", pieces, whole)
 		}
@@ -69,7 +69,7 @@ func TestLongListTakesNoWholeTree(t *testing.T) {
 	peak := func(size int) int64 {
 		budget := &memlimit.Budget{Room: memlimit.Unbounded}
 		defer budget.Close()
-		if _, _, err := decodeEnvoyInPieces(files, nil, budget, size); err != nil {
+		if _, _, err := decodeEnvoyInChunks(files, nil, budget, size); err != nil {
 			t.Fatal(err)
 		}
 		return budget.Peak()

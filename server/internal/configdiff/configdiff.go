@@ -81,34 +81,36 @@ func (l *changeList) add(c Change) {
 	}
 }
 
-// effects collects the consequences of one change, as clauses.
-type effects struct {
-	grave, other []string // the former need a confirmation
+// consequenceList collects the consequences of one change, as clauses.
+type consequenceList struct {
+	toConfirm, notes []string // the former need a confirmation
 }
 
-func (e *effects) confirm(clause string) { e.grave = append(e.grave, clause) }
-func (e *effects) note(clause string)    { e.other = append(e.other, clause) }
+func (e *consequenceList) requireConfirmation(clause string) {
+	e.toConfirm = append(e.toConfirm, clause)
+}
+func (e *consequenceList) addNote(clause string) { e.notes = append(e.notes, clause) }
 
-// of returns c with the consequences.
-func (e *effects) of(c Change) Change {
-	if text := strings.Join(slices.Concat(e.grave, e.other), "; "); text != "" {
+// attachTo returns c with the consequences.
+func (e *consequenceList) attachTo(c Change) Change {
+	if text := strings.Join(slices.Concat(e.toConfirm, e.notes), "; "); text != "" {
 		c.Consequence = strings.ToUpper(text[:1]) + text[1:] + "."
 	}
-	c.Confirm = len(e.grave) > 0
+	c.Confirm = len(e.toConfirm) > 0
 	return c
 }
 
-// shadow adds the consequence of entering or leaving shadow mode.
-func (e *effects) shadow(before, after bool) {
+// addShadowChange adds the consequence of entering or leaving shadow mode.
+func (e *consequenceList) addShadowChange(before, after bool) {
 	if after && !before {
-		e.confirm("in shadow mode it denies nothing, not even blocked keys")
+		e.requireConfirmation("in shadow mode it denies nothing, not even blocked keys")
 	} else if before && !after {
-		e.note("it begins to deny, and usage from shadow mode counts")
+		e.addNote("it begins to deny, and usage from shadow mode counts")
 	}
 }
 
-// printable quotes users' text that would not stay text on one line.
-func printable(text string) string {
+// quoteIfUnprintable quotes users' text that would not stay text on one line.
+func quoteIfUnprintable(text string) string {
 	if strings.ContainsFunc(text, func(c rune) bool { return !strconv.IsPrint(c) }) {
 		return strconv.Quote(text)
 	}

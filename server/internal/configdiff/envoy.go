@@ -19,8 +19,8 @@ func (l *changeList) compareEnvoy(before, after *rules.Envoy) {
 	}
 	before, after = cmp.Or(before, new(rules.Envoy)), cmp.Or(after, new(rules.Envoy))
 	before.Samples(after, func(class, domain string, entries []rules.EnvoyEntry) {
-		var e effects
-		c := Change{Kind: "envoy-rules", Name: printable(class)}
+		var e consequenceList
+		c := Change{Kind: "envoy-rules", Name: quoteIfUnprintable(class)}
 		if len(entries) == 0 {
 			switch had, has := before.Has([]byte(domain)), after.Has([]byte(domain)); {
 			case had == has:
@@ -29,86 +29,86 @@ func (l *changeList) compareEnvoy(before, after *rules.Envoy) {
 				c.Action, c.After = added, "domain"
 			default:
 				c.Action, c.Before = removed, "domain"
-				e.confirm("all requests of the domain pass, even those that bring their own limit")
+				e.requireConfirmation("all requests of the domain pass, even those that bring their own limit")
 			}
-			l.add(e.of(c))
+			l.add(e.attachTo(c))
 			return
 		}
-		old, now := find(before, class, domain, entries), find(after, class, domain, entries)
-		if old.meant() == now.meant() && bytes.Equal(old.key, now.key) {
+		old, now := findEnvoyMatch(before, class, domain, entries), findEnvoyMatch(after, class, domain, entries)
+		if old.canonicalText() == now.canonicalText() && bytes.Equal(old.key, now.key) {
 			return
 		}
-		c.Before, c.After = old.line(), now.line()
+		c.Before, c.After = old.limitTextWithOrigin(), now.limitTextWithOrigin()
 		switch {
-		case now.EnvoyLimit == nil || (old.own && !now.own):
+		case now.EnvoyLimit == nil || (old.exact && !now.exact):
 			c.Action = removed
-		case old.EnvoyLimit == nil || (now.own && !old.own):
+		case old.EnvoyLimit == nil || (now.exact && !old.exact):
 			c.Action = added
 		default:
 			c.Action = changed
 		}
-		e.envoy(&old, &now, c.Action)
-		l.add(e.of(c))
+		e.addEnvoyChange(&old, &now, c.Action)
+		l.add(e.attachTo(c))
 	})
 }
 
-// found is what a class of Envoy's requests gets.
-type found struct {
+// envoyMatch is what a class of Envoy's requests gets.
+type envoyMatch struct {
 	*rules.EnvoyLimit // nil: no limit
 
-	own    bool   // the descriptor is for just this class, and not a wider one
+	exact  bool   // the descriptor is for just this class, and not a wider one
 	shared bool   // all values of a pattern have one counter
 	key    []byte // of the sample
 }
 
-func find(all *rules.Envoy, class, domain string, sample []rules.EnvoyEntry) (f found) {
+func findEnvoyMatch(all *rules.Envoy, class, domain string, sample []rules.EnvoyEntry) (f envoyMatch) {
 	entries := slices.Clone(sample)
 	f.EnvoyLimit = all.Find([]byte(domain), entries)
 	if f.EnvoyLimit == nil {
 		return f
 	}
-	f.own = f.Origin.Match == class
-	spelled := slices.Clone(entries)
+	f.exact = f.Origin.Match == class
+	canonical := slices.Clone(entries)
 	for i, e := range entries {
 		f.shared = f.shared || !bytes.Equal(e.Value, sample[i].Value)
-		spelled[i].Value = rulekey.Respell(string(e.Key), string(e.Value))
+		canonical[i].Value = rulekey.Respell(string(e.Key), string(e.Value))
 	}
-	if all.Find([]byte(domain), slices.Clone(spelled)) == f.EnvoyLimit { // otherwise the file names this spelling
-		entries = spelled
+	if all.Find([]byte(domain), slices.Clone(canonical)) == f.EnvoyLimit { // otherwise the file names this spelling
+		entries = canonical
 	}
 	f.key = rulekey.Descriptor([]byte(domain), entries)
 	return f
 }
 
-func (f *found) limits() bool { return f.EnvoyLimit != nil && !f.Unlimited }
+func (f *envoyMatch) isLimited() bool { return f.EnvoyLimit != nil && !f.Unlimited }
 
-// meant is the same for limits that decide and respond alike.
-func (f *found) meant() string {
+// canonicalText is the same for limits that decide and respond alike.
+func (f *envoyMatch) canonicalText() string {
 	if f.EnvoyLimit == nil {
 		return ""
 	}
-	return f.text() + "\n" + f.Title
+	return f.limitText() + "\n" + f.Title
 }
 
-// line shows the limit, and the descriptor that has it if that is a wider one.
-func (f *found) line() string {
+// limitTextWithOrigin shows the limit, and the descriptor that has it if that is a wider one.
+func (f *envoyMatch) limitTextWithOrigin() string {
 	switch {
 	case f.EnvoyLimit == nil:
 		return ""
-	case f.own:
-		return f.text()
+	case f.exact:
+		return f.limitText()
 	}
-	return f.text() + " (from " + printable(f.Origin.Match) + ")"
+	return f.limitText() + " (from " + quoteIfUnprintable(f.Origin.Match) + ")"
 }
 
-func (f *found) text() string {
+func (f *envoyMatch) limitText() string {
 	var all []string
 	add := func(has bool, text string) {
 		if has {
 			all = append(all, text)
 		}
 	}
-	named := f.limits() && !policy.IsInline(f.Policy)
+	named := f.isLimited() && !policy.IsInline(f.Policy)
 	switch {
 	case f.Unlimited:
 		all = append(all, "unlimited")
@@ -119,51 +119,51 @@ func (f *found) text() string {
 	default:
 		all = append(all, strings.ReplaceAll(string(f.Policy), ":", " "))
 	}
-	add(f.Name != "" && !named, "name "+printable(f.Name))
-	add(len(f.Replaces) > 0, "replaces "+set(f.Replaces, ",", printable))
+	add(f.Name != "" && !named, "name "+quoteIfUnprintable(f.Name))
+	add(len(f.Replaces) > 0, "replaces "+formatSet(f.Replaces, ",", quoteIfUnprintable))
 	add(f.Force && named, "force")
-	add(f.Shadow && f.limits(), "shadow_mode")
-	add(f.Quota && f.limits(), "quota_mode")
-	add(f.shared && f.limits(), "share_threshold")
+	add(f.Shadow && f.isLimited(), "shadow_mode")
+	add(f.Quota && f.isLimited(), "quota_mode")
+	add(f.shared && f.isLimited(), "share_threshold")
 	return strings.Join(all, "; ")
 }
 
-// envoy adds the consequences for a class of requests. Their key is the descriptor after the name of the policy, or
+// addEnvoyChange adds the consequences for a class of requests. Their key is the descriptor after the name of the policy, or
 // of the domain for a rate_limit.
-func (e *effects) envoy(old, now *found, action string) {
+func (e *consequenceList) addEnvoyChange(old, now *envoyMatch, action string) {
 	if now.EnvoyLimit != nil {
 		if more := slices.DeleteFunc(slices.Clone(now.Replaces), func(name string) bool {
 			return old.EnvoyLimit != nil && slices.Contains(old.Replaces, name)
 		}); len(more) > 0 {
-			e.confirm("requests with this limit are no longer limited by " + set(more, ", ", printable))
+			e.requireConfirmation("requests with this limit are no longer limited by " + formatSet(more, ", ", quoteIfUnprintable))
 		}
 	}
-	if now.limits() && now.Blocked && !now.Shadow && !now.Quota && (!old.limits() || !old.Blocked) {
-		e.note("every request is denied")
+	if now.isLimited() && now.Blocked && !now.Shadow && !now.Quota && (!old.isLimited() || !old.Blocked) {
+		e.addNote("every request is denied")
 	}
 	switch {
-	case !old.limits():
+	case !old.isLimited():
 		return
-	case !now.limits():
-		e.confirm("these requests are no longer limited, and overrides and blocks no longer apply to them")
+	case !now.isLimited():
+		e.requireConfirmation("these requests are no longer limited, and overrides and blocks no longer apply to them")
 		return
 	case action == removed:
-		e.confirm("the limit ends, and that of " + printable(now.Origin.Match) + " applies instead")
+		e.requireConfirmation("the limit ends, and that of " + quoteIfUnprintable(now.Origin.Match) + " applies instead")
 	}
-	was, wasInline := inline(old.Policy)
-	p, isInline := inline(now.Policy)
+	was, wasInline := parseInlineLimit(old.Policy)
+	p, isInline := parseInlineLimit(now.Policy)
 	switch {
 	case wasInline != isInline || (!isInline && withoutTier(string(old.Policy)) != withoutTier(string(now.Policy))):
-		e.confirm("counters start from zero, and overrides and blocks of the old limit no longer apply")
+		e.requireConfirmation("counters start from zero, and overrides and blocks of the old limit no longer apply")
 	case !bytes.Equal(old.key, now.key):
-		e.confirm("counters start from zero under another key, and overrides and blocks of the old keys no longer apply")
+		e.requireConfirmation("counters start from zero under another key, and overrides and blocks of the old keys no longer apply")
 	case was != p:
-		e.limit(&was, &p)
+		e.addLimitChange(&was, &p)
 	default:
-		e.note("counters, overrides and blocks stay")
+		e.addNote("counters, overrides and blocks stay")
 	}
-	e.shadow(old.Shadow, now.Shadow)
+	e.addShadowChange(old.Shadow, now.Shadow)
 	if now.Quota && !old.Quota {
-		e.note("it denies only when all limits of a request with quota_mode are used up")
+		e.addNote("it denies only when all limits of a request with quota_mode are used up")
 	}
 }

@@ -23,48 +23,48 @@ func (l *changeList) comparePolicies(before, after []policy.Policy) {
 		delete(left, p.Name)
 		switch {
 		case old == nil:
-			l.add(Change{Kind: "policies", Name: p.Name, Action: added, After: words(p)})
-		case *old != *p && meaning(*old) != meaning(*p):
-			var e effects
-			e.tiers(old, p)
-			e.limit(old, p)
-			e.options(old, p)
-			e.history(old, p)
-			l.add(e.of(Change{Kind: "policies", Name: p.Name, Action: changed, Before: words(old), After: words(p)}))
+			l.add(Change{Kind: "policies", Name: p.Name, Action: added, After: policyText(p)})
+		case *old != *p && canonicalPolicyText(*old) != canonicalPolicyText(*p):
+			var e consequenceList
+			e.addTierChanges(old, p)
+			e.addLimitChange(old, p)
+			e.addOptionChanges(old, p)
+			e.addHistoryChange(old, p)
+			l.add(e.attachTo(Change{Kind: "policies", Name: p.Name, Action: changed, Before: policyText(old), After: policyText(p)}))
 		}
 	}
 	for name, old := range left {
-		var e effects
-		e.confirm("it limits nothing any more, but keeps its counters until they expire, and its overrides and blocks for as long as a rollback can restore them")
+		var e consequenceList
+		e.requireConfirmation("it limits nothing any more, but keeps its counters until they expire, and its overrides and blocks for as long as a rollback can restore them")
 		if old.History > 0 {
-			e.note("its usage history cannot be read without it, so export that first")
+			e.addNote("its usage history cannot be read without it, so export that first")
 		}
-		l.add(e.of(Change{Kind: "policies", Name: name, Action: removed, Before: words(old)}))
+		l.add(e.attachTo(Change{Kind: "policies", Name: name, Action: removed, Before: policyText(old)}))
 	}
 	slices.SortFunc(l.changes[first:], func(a, b Change) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 // Forgotten is the end of a dropped policy. inUse says that it has gone on deciding for a rule.
 func Forgotten(p *policy.Policy, inUse bool) Change {
-	var e effects
+	var e consequenceList
 	if inUse {
-		e.confirm("it leaves the history, so the rules that still name it limit nothing any more, and its overrides and blocks end")
+		e.requireConfirmation("it leaves the history, so the rules that still name it limit nothing any more, and its overrides and blocks end")
 	} else {
-		e.confirm("an earlier revision has dropped it, and now it leaves the history with its overrides and blocks")
+		e.requireConfirmation("an earlier revision has dropped it, and now it leaves the history with its overrides and blocks")
 	}
-	return e.of(Change{Kind: "policies", Name: p.Name, Action: removed, Before: words(p)})
+	return e.attachTo(Change{Kind: "policies", Name: p.Name, Action: removed, Before: policyText(p)})
 }
 
-func words(p *policy.Policy) string { return strings.Join(p.Words(), " ") }
+func policyText(p *policy.Policy) string { return strings.Join(p.Words(), " ") }
 
-// meaning is the same for policies that decide alike, such as those with the rates 60/m and 1/s.
-func meaning(p policy.Policy) string {
-	tiers := tiersMeaning(&p)
-	p.Limit, p.Tiers = lowestTerms(&p), policy.Tiers{}
-	return words(&p) + tiers
+// canonicalPolicyText is the same for policies that decide alike, such as those with the rates 60/m and 1/s.
+func canonicalPolicyText(p policy.Policy) string {
+	tiers := canonicalTiersText(&p)
+	p.Limit, p.Tiers = limitInLowestTerms(&p), policy.Tiers{}
+	return policyText(&p) + tiers
 }
 
-func lowestTerms(p *policy.Policy) limit.Params {
+func limitInLowestTerms(p *policy.Policy) limit.Params {
 	if !isBucket(p.Kind) {
 		return p.Limit
 	}
@@ -79,94 +79,94 @@ func lowestTerms(p *policy.Policy) limit.Params {
 
 func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.KindLeak }
 
-// inline reads a rule's limit. ok is false for the name of a policy.
-func inline(spec []byte) (p policy.Policy, ok bool) {
+// parseInlineLimit reads a rule's limit. ok is false for the name of a policy.
+func parseInlineLimit(spec []byte) (p policy.Policy, ok bool) {
 	ok = policy.IsInline(spec) && policy.ParseInline(spec, &p) == nil
 	return p, ok
 }
 
-// limit adds what happens to a key that stays the same while its limit changes. It follows limit.Value.As and the
+// addLimitChange adds what happens to a key that stays the same while its limit changes. It follows limit.Value.As and the
 // Convert functions there.
-func (e *effects) limit(old, p *policy.Policy) {
+func (e *consequenceList) addLimitChange(old, p *policy.Policy) {
 	const overrides = "blocks and exemptions stay, but an override's limit applies only if its numbers are valid for the new algorithm"
 	oldPeriod := limitview.Period(old.Limit)
 	period := limitview.Period(p.Limit)
 	switch {
 	case old.Kind != p.Kind && (old.Kind == limit.KindLeases || p.Kind == limit.KindLeases):
-		e.confirm("counters start from zero, because nothing carries over from or to concurrency")
+		e.requireConfirmation("counters start from zero, because nothing carries over from or to concurrency")
 		if p.Kind == limit.KindLeases {
-			e.note("no HTTP or Envoy rule can enforce it")
+			e.addNote("no HTTP or Envoy rule can enforce it")
 		} else {
-			e.note("lease IDs become request IDs, so one that is reused within 30 s without RELEASE is charged nothing, and SETTLE at 0 cancels its request")
+			e.addNote("lease IDs become request IDs, so one that is reused within 30 s without RELEASE is charged nothing, and SETTLE at 0 cancels its request")
 		}
-		e.note(overrides)
+		e.addNote(overrides)
 	case old.Kind != p.Kind:
-		e.note("each key keeps its count, up to the new limit")
-		e.note(overrides)
+		e.addNote("each key keeps its count, up to the new limit")
+		e.addNote(overrides)
 	case old.Zone.String() != p.Zone.String() && oldPeriod == period:
-		e.confirm("counters start from zero if the next " + policy.Pace(p.Kind, p.Limit) + " has already begun in the new time zone, and otherwise carry over")
+		e.requireConfirmation("counters start from zero if the next " + policy.Pace(p.Kind, p.Limit) + " has already begun in the new time zone, and otherwise carry over")
 	case old.Day != p.Day && oldPeriod == period:
-		e.note("each key keeps its whole count until the new billing day, unless it is idle until its old month ends")
-	case lowestTerms(old) == lowestTerms(p) && tiersMeaning(old) == tiersMeaning(p):
+		e.addNote("each key keeps its whole count until the new billing day, unless it is idle until its old month ends")
+	case limitInLowestTerms(old) == limitInLowestTerms(p) && canonicalTiersText(old) == canonicalTiersText(p):
 	case isBucket(p.Kind) && p.HasTiers():
-		e.note("each key keeps the number of tokens that it has used")
+		e.addNote("each key keeps the number of tokens that it has used")
 	case isBucket(p.Kind):
-		e.note("each key keeps the fraction of its burst that it has used")
+		e.addNote("each key keeps the fraction of its burst that it has used")
 	case p.Kind == limit.KindLeases:
-		e.note("leases that are held stay until they are released or expire")
+		e.addNote("leases that are held stay until they are released or expire")
 	case period < oldPeriod && p.Kind == limit.KindLog:
-		e.note("usage carries over, except for requests that are older than the new period")
+		e.addNote("usage carries over, except for requests that are older than the new period")
 	case period != oldPeriod && p.Kind == limit.KindCalendar:
-		e.note("each key's count moves into the current window of the new period")
+		e.addNote("each key's count moves into the current window of the new period")
 	case period != oldPeriod && p.Kind != limit.KindLog:
-		e.note("each key's count moves into the current window of the new period, and expires with it")
+		e.addNote("each key's count moves into the current window of the new period, and expires with it")
 	default:
-		e.note("each key keeps its count")
+		e.addNote("each key keeps its count")
 	}
 }
 
-// options adds the consequences of the options that are not part of the limit.
-func (e *effects) options(old, p *policy.Policy) {
-	e.shadow(old.Shadow, p.Shadow)
-	e.fail(old.Fail, p.Fail, "--fail")
+// addOptionChanges adds the consequences of the options that are not part of the limit.
+func (e *consequenceList) addOptionChanges(old, p *policy.Policy) {
+	e.addShadowChange(old.Shadow, p.Shadow)
+	e.addFailModeChange(old.Fail, p.Fail, "--fail")
 	if old.Scale != p.Scale {
-		e.note("the scale changes what is allowed, and no usage is lost")
+		e.addNote("the scale changes what is allowed, and no usage is lost")
 	}
 	if old.Ban != p.Ban && old.Ban.After > 0 {
-		e.note("bans in force run to their end")
+		e.addNote("bans in force run to their end")
 	}
 	if old.Horizon != p.Horizon && old.Horizon != policy.NoLoans {
-		e.note("borrowers can spend the loans that they hold")
+		e.addNote("borrowers can spend the loans that they hold")
 	}
 }
 
-// history adds what happens to the recorded usage. Whatever takes periods away from invoices needs a confirmation.
-func (e *effects) history(old, p *policy.Policy) {
+// addHistoryChange adds what happens to the recorded usage. Whatever takes periods away from invoices needs a confirmation.
+func (e *consequenceList) addHistoryChange(old, p *policy.Policy) {
 	switch {
 	case p.History > old.History && old.HasLapsed():
-		e.note("its former usage history continues, and stint gaps shows whether anything was lost meanwhile")
+		e.addNote("its former usage history continues, and stint gaps shows whether anything was lost meanwhile")
 	case old.History == 0 && p.History > 0:
-		e.note("its usage history begins with the current period, from what the counters hold, and takes about 175 bytes a key")
+		e.addNote("its usage history begins with the current period, from what the counters hold, and takes about 175 bytes a key")
 	case old.History == 0:
 	case p.History == 0:
-		e.confirm("usage is no longer recorded after a grace period, and past periods cannot be exported without HISTORY")
+		e.requireConfirmation("usage is no longer recorded after a grace period, and past periods cannot be exported without HISTORY")
 	case limitview.Period(old.Limit) != limitview.Period(p.Limit) || p.History < old.History:
 		kept := policy.Pace(p.Kind, p.Limit)
 		if p.History > 1 {
 			kept = strconv.Itoa(int(p.History)) + " " + kept + "s"
 		}
-		e.confirm("usage from before the last " + kept + " is dropped, so export it first")
+		e.requireConfirmation("usage from before the last " + kept + " is dropped, so export it first")
 	case p.History > old.History:
-		e.note("usage is kept for longer, but periods that were dropped do not come back")
+		e.addNote("usage is kept for longer, but periods that were dropped do not come back")
 	}
 }
 
-// fail adds the consequence of another failure mode. fallback names what decides without one.
-func (e *effects) fail(before, after policy.FailMode, fallback string) {
+// addFailModeChange adds the consequence of another failure mode. fallback names what decides without one.
+func (e *consequenceList) addFailModeChange(before, after policy.FailMode, fallback string) {
 	if before == after {
 		return
 	}
-	e.note("in an outage, " + map[policy.FailMode]string{
+	e.addNote("in an outage, " + map[policy.FailMode]string{
 		policy.FailDefault: fallback + " decides",
 		policy.FailError:   "checks get an error",
 		policy.FailOpen:    "requests are allowed",

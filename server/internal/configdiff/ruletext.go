@@ -17,7 +17,7 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// The parts of a rule, in the order in which they are shown.
+// The numParts of a rule, in the order in which they are shown.
 const (
 	partName = iota
 	partMatch
@@ -30,45 +30,45 @@ const (
 	partFail
 	partShadow
 	partCounter
-	parts
+	numParts
 )
 
 // rule is an HTTP rule as text.
 type rule struct {
 	*rules.Request
-	shown, meant [parts]string // meant is the same for all spellings of a part
-	named        bool          // it has a name other than its default
-	partner      *rule         // the same rule in the other configuration
+	display, canonical [numParts]string // meant is the same for all spellings of a part
+	named              bool             // it has a name other than its default
+	partner            *rule            // the same rule in the other configuration
 }
 
-// plainRule has the parts that a rule can leave out.
-var plainRule = describe(&rules.Request{Key: []rules.Part{{From: "ip"}}, Cost: 1})
+// defaultRule has the parts that a rule can leave out.
+var defaultRule = describeRule(&rules.Request{Key: []rules.Part{{From: "ip"}}, Cost: 1})
 
-func describe(q *rules.Request) *rule {
+func describeRule(q *rules.Request) *rule {
 	r := &rule{Request: q}
-	usual, _, _ := strings.Cut(q.Policy, ":")
-	limit, limitMeant := "policy "+q.Policy, ""
-	if p, ok := inline([]byte(q.Policy)); ok {
-		limit, limitMeant = "limit "+words(&p), meaning(p)
+	defaultName, _, _ := strings.Cut(q.Policy, ":")
+	limit, canonicalLimit := "policy "+q.Policy, ""
+	if p, ok := parseInlineLimit([]byte(q.Policy)); ok {
+		limit, canonicalLimit = "limit "+policyText(&p), canonicalPolicyText(p)
 	}
-	r.named = q.Name != withoutTier(usual)
-	if header, plans := r.plans(); header != "" {
+	r.named = q.Name != withoutTier(defaultName)
+	if header, plans := r.nonDefaultPlans(); header != "" {
 		var list []string
 		for _, value := range slices.Sorted(maps.Keys(plans)) {
 			list = append(list, strconv.Quote(value)+": "+plans[value])
 			// With a name, callers are told that in place of the policy's.
-			_, told := q.PolicyFor(http.Header{header: {value}})
-			r.named = told == q.Name && (r.named || withoutTier(plans[value]) != q.Name)
+			_, advertised := q.PolicyFor(http.Header{header: {value}})
+			r.named = advertised == q.Name && (r.named || withoutTier(plans[value]) != q.Name)
 		}
 		limit = fmt.Sprintf("policy by %s {%s} default %s", header, strings.Join(list, ", "), q.Policy)
 	}
-	r.shown = [parts]string{
+	r.display = [numParts]string{
 		partName:    "no name",
-		partMatch:   "match " + condition(&q.Selector.Match, false, glob),
-		partExcept:  "except " + exclusions(q, glob),
+		partMatch:   "match " + formatCondition(&q.Selector.Match, false, globText),
+		partExcept:  "except " + formatExclusions(q, globText),
 		partKey:     "key " + keyText(q.Key),
-		partNoKey:   "no-key " + r.noKey(),
-		partPrefix:  fmt.Sprintf("prefix ipv4 %d ipv6 %d", cmp.Or(r.prefix().IPv4, 32), cmp.Or(r.prefix().IPv6, 64)),
+		partNoKey:   "no-key " + r.noKeyText(),
+		partPrefix:  fmt.Sprintf("prefix ipv4 %d ipv6 %d", cmp.Or(r.effectiveIPPrefix().IPv4, 32), cmp.Or(r.effectiveIPPrefix().IPv6, 64)),
 		partLimit:   limit,
 		partCost:    "cost " + strconv.FormatInt(q.Cost, 10),
 		partFail:    "fail " + q.Fail.String(),
@@ -76,20 +76,20 @@ func describe(q *rules.Request) *rule {
 		partCounter: "counter " + cmp.Or(q.Counter, "of the policy"),
 	}
 	if r.named {
-		r.shown[partName] = "name " + q.Name
+		r.display[partName] = "name " + q.Name
 	}
 	if q.CostFrom != "" {
-		r.shown[partCost] = "cost header:" + http.CanonicalHeaderKey(q.CostFrom)
+		r.display[partCost] = "cost header:" + http.CanonicalHeaderKey(q.CostFrom)
 	}
-	r.meant = r.shown
-	r.meant[partMatch] = "match " + condition(&q.Selector.Match, false, expression)
-	r.meant[partExcept] = "except " + exclusions(q, expression)
-	r.meant[partLimit] = cmp.Or(limitMeant, limit)
+	r.canonical = r.display
+	r.canonical[partMatch] = "match " + formatCondition(&q.Selector.Match, false, canonicalPatternText)
+	r.canonical[partExcept] = "except " + formatExclusions(q, canonicalPatternText)
+	r.canonical[partLimit] = cmp.Or(canonicalLimit, limit)
 	return r
 }
 
-// plans is Request.Plans without those that choose the default.
-func (r *rule) plans() (header string, policies map[string]string) {
+// nonDefaultPlans is Request.Plans without those that choose the default.
+func (r *rule) nonDefaultPlans() (header string, policies map[string]string) {
 	header, policies = r.Plans()
 	policies = maps.Clone(policies)
 	maps.DeleteFunc(policies, func(_, name string) bool { return name == r.Policy })
@@ -99,13 +99,13 @@ func (r *rule) plans() (header string, policies map[string]string) {
 	return header, policies
 }
 
-// counting is the same for rules that count each request under the same policy, whatever its tier.
-func (r *rule) counting() string {
+// policyChoiceText is the same for rules that count each request under the same policy, whatever its tier.
+func (r *rule) policyChoiceText() string {
 	header, policies := r.Plans()
-	usual := withoutTier(r.Policy)
-	text := usual
+	defaultName := withoutTier(r.Policy)
+	text := defaultName
 	for _, value := range slices.Sorted(maps.Keys(policies)) {
-		if name := withoutTier(policies[value]); name != usual {
+		if name := withoutTier(policies[value]); name != defaultName {
 			text += fmt.Sprintf(" %s %q %s", header, value, name)
 		}
 	}
@@ -120,7 +120,7 @@ func (r *rule) mayLackKey() bool {
 // countsKeyless reports whether some requests are counted by NoKey.
 func (r *rule) countsKeyless() bool { return r.mayLackKey() && !r.Pass && !r.Refuse }
 
-func (r *rule) noKey() string {
+func (r *rule) noKeyText() string {
 	switch {
 	case !r.mayLackKey():
 		return "ip"
@@ -132,8 +132,8 @@ func (r *rule) noKey() string {
 	return keyText(r.NoKey)
 }
 
-// prefix returns the rule's Prefix, if it counts by an address.
-func (r *rule) prefix() caller.Prefix {
+// effectiveIPPrefix returns the rule's Prefix, if it counts by an address.
+func (r *rule) effectiveIPPrefix() caller.Prefix {
 	if hasAddress(r.Key) || (r.countsKeyless() && hasAddress(r.NoKey)) {
 		return r.Prefix
 	}
@@ -152,94 +152,94 @@ func keyText(key []rules.Part) string {
 	return strings.Join(all, ",")
 }
 
-// glob shows a pattern as it was written, but for its case.
-func glob(p httpmatch.Pattern) string { return printable(p.Glob) }
+// globText shows a pattern as it was written, but for its case.
+func globText(p httpmatch.Pattern) string { return quoteIfUnprintable(p.Glob) }
 
-// expression is the same for /users/{id} and /users/:id.
-func expression(p httpmatch.Pattern) string {
+// canonicalPatternText is the same for /users/{id} and /users/:id.
+func canonicalPatternText(p httpmatch.Pattern) string {
 	if p.Regexp != nil {
 		return "~" + strconv.Quote(p.Regexp.String())
 	}
 	return strconv.Quote(p.Glob)
 }
 
-func exclusions(q *rules.Request, spell func(httpmatch.Pattern) string) string {
-	return cmp.Or(set(q.Selector.Except, " or ", func(c httpmatch.Condition) string { return condition(&c, true, spell) }), "nothing")
+func formatExclusions(q *rules.Request, format func(httpmatch.Pattern) string) string {
+	return cmp.Or(formatSet(q.Selector.Except, " or ", func(c httpmatch.Condition) string { return formatCondition(&c, true, format) }), "nothing")
 }
 
-// condition spells a match, or with exact an exclusion, in which the case of a header's value matters.
-func condition(c *httpmatch.Condition, exact bool, spell func(httpmatch.Pattern) string) string {
+// formatCondition spells a match, or with exact an exclusion, in which the case of a header's value matters.
+func formatCondition(c *httpmatch.Condition, exact bool, format func(httpmatch.Pattern) string) string {
 	var all []string
 	add := func(word, list string) {
 		if list != "" {
 			all = append(all, word+"="+list)
 		}
 	}
-	add("method", set(c.Methods, ",", printable))
-	add("host", set(c.Hosts, ",", spell))
+	add("method", formatSet(c.Methods, ",", quoteIfUnprintable))
+	add("host", formatSet(c.Hosts, ",", format))
 	if len(c.Paths) > 0 && c.Paths[0].Params != nil { // the first path that fits has the key's value
 		var paths []string
 		for _, p := range c.Paths {
-			text := spell(p.Pattern)
+			text := format(p.Pattern)
 			for _, param := range p.Params {
-				text += spell(httpmatch.Pattern{Regexp: param.Regexp})
+				text += format(httpmatch.Pattern{Regexp: param.Regexp})
 			}
 			paths = append(paths, text)
 		}
 		add("path", strings.Join(paths, ","))
 	} else {
-		add("path", set(c.Paths, ",", func(p httpmatch.Path) string { return spell(p.Pattern) }))
+		add("path", formatSet(c.Paths, ",", func(p httpmatch.Path) string { return format(p.Pattern) }))
 	}
-	add("header", set(c.Headers, ";", func(h httpmatch.Header) string {
-		return strings.TrimSuffix(h.Name+":"+set(h.Values, ",", func(p httpmatch.Pattern) string {
+	add("header", formatSet(c.Headers, ";", func(h httpmatch.Header) string {
+		return strings.TrimSuffix(h.Name+":"+formatSet(h.Values, ",", func(p httpmatch.Pattern) string {
 			if !exact {
 				p.Glob = strings.ToLower(p.Glob)
 			}
-			return spell(p)
+			return format(p)
 		}), ":")
 	}))
-	add("ip", set(c.Networks, ",", func(n netip.Prefix) string { return string(policy.AppendNetwork(nil, n)) }))
+	add("ip", formatSet(c.Networks, ",", func(n netip.Prefix) string { return string(policy.AppendNetwork(nil, n)) }))
 	return cmp.Or(strings.Join(all, " "), "everything")
 }
 
-// set spells a list whose order and repetitions mean nothing.
-func set[T any](list []T, separator string, spell func(T) string) string {
+// formatSet spells a list whose order and repetitions mean nothing.
+func formatSet[T any](list []T, separator string, format func(T) string) string {
 	all := make([]string, len(list))
 	for i, element := range list {
-		all[i] = spell(element)
+		all[i] = format(element)
 	}
 	slices.Sort(all)
 	return strings.Join(slices.Compact(all), separator)
 }
 
-// line shows the whole rule, without its name and its defaults.
-func (r *rule) line() string {
+// summaryLine shows the whole rule, without its name and its defaults.
+func (r *rule) summaryLine() string {
 	var all []string
 	for part := partMatch; part < partCounter; part++ {
-		if r.meant[part] != plainRule.meant[part] {
-			all = append(all, r.shown[part])
+		if r.canonical[part] != defaultRule.canonical[part] {
+			all = append(all, r.display[part])
 		}
 	}
 	return strings.Join(all, "; ")
 }
 
-// difference shows the parts in which r and next differ.
-func (r *rule) difference(next *rule) (before, after string) {
+// differingParts shows the parts in which r and next differ.
+func (r *rule) differingParts(next *rule) (before, after string) {
 	var a, b []string
-	for part := range parts {
+	for part := range numParts {
 		switch {
-		case r.meant[part] == next.meant[part]:
-		case r.shown[part] == next.shown[part]: // such as \d and \D
-			a, b = append(a, r.meant[part]), append(b, next.meant[part])
+		case r.canonical[part] == next.canonical[part]:
+		case r.display[part] == next.display[part]: // such as \d and \D
+			a, b = append(a, r.canonical[part]), append(b, next.canonical[part])
 		default:
-			a, b = append(a, r.shown[part]), append(b, next.shown[part])
+			a, b = append(a, r.display[part]), append(b, next.display[part])
 		}
 	}
 	return strings.Join(a, "; "), strings.Join(b, "; ")
 }
 
-// title is how operators know the rule: by its name, or else that of its counters or its policy.
-func (r *rule) title() string {
+// displayName is how operators know the rule: by its name, or else that of its counters or its policy.
+func (r *rule) displayName() string {
 	if r.named {
 		return r.Name
 	}

@@ -8,13 +8,13 @@ import (
 )
 
 // withoutTier returns the policy that a rule counts under, given the word with which it names that.
-func withoutTier(word string) string {
-	name, _, _ := policy.CutTier([]byte(word))
-	return word[:len(name)]
+func withoutTier(policyRef string) string {
+	name, _, _ := policy.CutTier([]byte(policyRef))
+	return policyRef[:len(name)]
 }
 
-// inTier returns a policy with the limit of one of its tiers.
-func inTier(p *policy.Policy, t policy.Tier) *policy.Policy {
+// withTierLimit returns a policy with the limit of one of its tiers.
+func withTierLimit(p *policy.Policy, t policy.Tier) *policy.Policy {
 	in := *p
 	in.Limit = p.LimitOf(t)
 	return &in
@@ -23,36 +23,36 @@ func inTier(p *policy.Policy, t policy.Tier) *policy.Policy {
 // limitText is like "100 10/s" or "1000 month".
 func limitText(p *policy.Policy) string { return strings.Join(p.Words()[1:3], " ") }
 
-// tiers adds the tiers that are dropped, added or changed. A tier also changes with a number that it takes from its policy.
-func (e *effects) tiers(old, p *policy.Policy) {
+// addTierChanges adds the tiers that are dropped, added or changed. A tier also changes with a number that it takes from its policy.
+func (e *consequenceList) addTierChanges(old, p *policy.Policy) {
 	left := map[string]*policy.Policy{}
 	for _, t := range old.Tiers.All() {
-		left[t.Name] = inTier(old, t)
+		left[t.Name] = withTierLimit(old, t)
 	}
 	for _, t := range p.Tiers.All() {
-		was, now := left[t.Name], inTier(p, t)
+		was, now := left[t.Name], withTierLimit(p, t)
 		delete(left, t.Name)
 		if was == nil {
-			e.note(fmt.Sprintf("the new tier %s has %s", t.Name, limitText(now)))
-		} else if lowestTerms(was) != lowestTerms(now) {
-			e.note(fmt.Sprintf("the tier %s goes from %s to %s", t.Name, limitText(was), limitText(now)))
+			e.addNote(fmt.Sprintf("the new tier %s has %s", t.Name, limitText(now)))
+		} else if limitInLowestTerms(was) != limitInLowestTerms(now) {
+			e.addNote(fmt.Sprintf("the tier %s goes from %s to %s", t.Name, limitText(was), limitText(now)))
 		}
 	}
 	for _, t := range old.Tiers.All() {
 		switch was := left[t.Name]; {
 		case was == nil:
-		case was.Kind == p.Kind && lowestTerms(was) == lowestTerms(p):
-			e.note(fmt.Sprintf("the tier %s is dropped: its callers keep %s, but are reported as naming an unknown tier", t.Name, limitText(p)))
+		case was.Kind == p.Kind && limitInLowestTerms(was) == limitInLowestTerms(p):
+			e.addNote(fmt.Sprintf("the tier %s is dropped: its callers keep %s, but are reported as naming an unknown tier", t.Name, limitText(p)))
 		default:
-			e.confirm(fmt.Sprintf("the tier %s is dropped, so its callers get the policy's own %s in place of %s", t.Name, limitText(p), limitText(was)))
+			e.requireConfirmation(fmt.Sprintf("the tier %s is dropped, so its callers get the policy's own %s in place of %s", t.Name, limitText(p), limitText(was)))
 		}
 	}
 }
 
-// tiersMeaning is the same for tiers that decide alike.
-func tiersMeaning(p *policy.Policy) (text string) {
+// canonicalTiersText is the same for tiers that decide alike.
+func canonicalTiersText(p *policy.Policy) (text string) {
 	for _, t := range p.Tiers.All() {
-		text += fmt.Sprintf(" TIER %s %v", t.Name, lowestTerms(inTier(p, t)))
+		text += fmt.Sprintf(" TIER %s %v", t.Name, limitInLowestTerms(withTierLimit(p, t)))
 	}
 	return text
 }

@@ -17,23 +17,23 @@ func (c *Condition) Covers(m *Condition) bool {
 		networks = []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0)} // many sites have no IPv6
 	}
 	for _, e := range c.Headers {
-		if !slices.ContainsFunc(m.Headers, func(h Header) bool { return e.Name == h.Name && includes(e.Values, h.Values, false) }) {
+		if !slices.ContainsFunc(m.Headers, func(h Header) bool { return e.Name == h.Name && patternsCover(e.Values, h.Values, false) }) {
 			return false
 		}
 	}
-	return covers(c.Methods, m.Methods, strings.EqualFold) &&
-		covers(c.Networks, networks, func(e, n netip.Prefix) bool { return e.Bits() <= n.Bits() && e.Contains(n.Addr()) }) &&
-		includes(c.Hosts, m.Hosts, false) && includes(patterns(c.Paths), patterns(m.Paths), true)
+	return coversAll(c.Methods, m.Methods, strings.EqualFold) &&
+		coversAll(c.Networks, networks, func(e, n netip.Prefix) bool { return e.Bits() <= n.Bits() && e.Contains(n.Addr()) }) &&
+		patternsCover(c.Hosts, m.Hosts, false) && patternsCover(pathPatterns(c.Paths), pathPatterns(m.Paths), true)
 }
 
-// covers reports whether each of inner is within one of outer. An empty list stands for everything.
-func covers[T any](outer, inner []T, within func(outer, inner T) bool) bool {
+// coversAll reports whether each of inner is within one of outer. An empty list stands for everything.
+func coversAll[T any](outer, inner []T, within func(outer, inner T) bool) bool {
 	return outer == nil || (inner != nil && !slices.ContainsFunc(inner, func(i T) bool {
 		return !slices.ContainsFunc(outer, func(o T) bool { return within(o, i) })
 	}))
 }
 
-func patterns(paths []Path) (all []Pattern) {
+func pathPatterns(paths []Path) (all []Pattern) {
 	for _, p := range paths {
 		all = append(all, p.Pattern)
 	}
@@ -43,43 +43,43 @@ func patterns(paths []Path) (all []Pattern) {
 // maxWork bounds the instructions that one call of includes visits, because inclusion can take exponential time.
 const maxWork = 1 << 18
 
-// includes reports whether every text, or every path, that fits one of inner also fits one of outer. An empty list
+// patternsCover reports whether every text, or every path, that fits one of inner also fits one of outer. An empty list
 // stands for everything. It is false if the patterns are too complex to tell.
-func includes(outer, inner []Pattern, paths bool) bool {
+func patternsCover(outer, inner []Pattern, paths bool) bool {
 	if outer == nil || (paths && slices.Contains(outer, Pattern{Glob: "/*"})) {
 		return true
 	}
 	if inner == nil {
 		inner = []Pattern{{Glob: "*"}}
 	}
-	s := search{paths: paths}
+	s := inclusionSearch{paths: paths}
 	for _, p := range inner {
-		if slices.ContainsFunc(outer, func(o Pattern) bool { return o.Regexp == nil && p.Regexp == nil && like(o.Glob, p.Glob) }) {
+		if slices.ContainsFunc(outer, func(o Pattern) bool { return o.Regexp == nil && p.Regexp == nil && matchGlob(o.Glob, p.Glob) }) {
 			continue
 		}
 		if s.outer == nil {
-			s.outer = program(outer...)
+			s.outer = compilePatterns(outer...)
 		}
-		s.inner = program(p)
-		if s.outer == nil || s.inner == nil || s.escapesAt(p.Glob) || s.escapes() {
+		s.inner = compilePatterns(p)
+		if s.outer == nil || s.inner == nil || s.isCounterexample(p.Glob) || s.mayHaveCounterexample() {
 			return false
 		}
 	}
 	return true
 }
 
-func (p Pattern) expr() string {
+func (p Pattern) regexpSource() string {
 	if p.Regexp != nil {
 		return p.Regexp.String()
 	}
 	return "^" + strings.ReplaceAll(regexp.QuoteMeta(p.Glob), `\*`, ".*") + "$"
 }
 
-// program compiles an automaton that accepts the whole of a text which one of the patterns fits, or returns nil.
-func program(all ...Pattern) *syntax.Prog {
+// compilePatterns compiles an automaton that accepts the whole of a text which one of the patterns fits, or returns nil.
+func compilePatterns(all ...Pattern) *syntax.Prog {
 	choice := &syntax.Regexp{Op: syntax.OpAlternate}
 	for _, p := range all {
-		parsed, err := syntax.Parse(p.expr(), syntax.Perl|syntax.FoldCase|syntax.DotNL)
+		parsed, err := syntax.Parse(p.regexpSource(), syntax.Perl|syntax.FoldCase|syntax.DotNL)
 		if err != nil {
 			return nil
 		}
@@ -90,8 +90,8 @@ func program(all ...Pattern) *syntax.Prog {
 	return prog
 }
 
-// search runs two automata side by side over all texts.
-type search struct {
+// inclusionSearch runs two automata side by side over all texts.
+type inclusionSearch struct {
 	outer, inner *syntax.Prog
 	paths        bool // texts begin with a slash, have no //, and fit with a trailing slash or without
 	work         int
@@ -100,12 +100,12 @@ type search struct {
 	steps   int
 }
 
-// edge stands for the rune before the first one and after the last.
-const edge = -1
+// textBoundary stands for the rune before the first one and after the last.
+const textBoundary = -1
 
-// escapesAt reports whether inner accepts the text of a pattern, and outer does not. That is usual for a sensible
+// isCounterexample reports whether inner accepts the text of a pattern, and outer does not. That is usual for a sensible
 // exclusion, and spares escapes trying each letter at each place.
-func (s *search) escapesAt(glob string) bool {
+func (s *inclusionSearch) isCounterexample(glob string) bool {
 	text := strings.ReplaceAll(strings.ToLower(glob), "*", "a")
 	if text == "" || strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) ||
 		(s.paths && (text[0] != '/' || strings.HasSuffix(text, "/") || strings.Contains(text, "//"))) {
@@ -113,31 +113,31 @@ func (s *search) escapesAt(glob string) bool {
 	}
 	defer func(work int) { s.work = work }(s.work) // the bound is for escapes
 	accepts := func(prog *syntax.Prog) bool {
-		pcs, last := []uint32{uint32(prog.Start)}, rune(edge)
+		pcs, last := []uint32{uint32(prog.Start)}, rune(textBoundary)
 		for _, c := range text {
-			pcs, last = s.step(prog, pcs, last, c), c
+			pcs, last = s.nextStates(prog, pcs, last, c), c
 		}
-		return s.fits(prog, pcs, last)
+		return s.isAccepting(prog, pcs, last)
 	}
 	return accepts(s.inner) && !accepts(s.outer)
 }
 
-// escapes reports whether inner accepts a text that outer does not, or the work has run out.
-func (s *search) escapes() bool {
+// mayHaveCounterexample reports whether inner accepts a text that outer does not, or the work has run out.
+func (s *inclusionSearch) mayHaveCounterexample() bool {
 	type state struct {
 		outer, inner []uint32
 		last         rune
 	}
-	letters, seen := s.alphabet(), map[string]bool{}
-	queue := []state{{[]uint32{uint32(s.outer.Start)}, []uint32{uint32(s.inner.Start)}, edge}}
+	letters, seen := s.representativeRunes(), map[string]bool{}
+	queue := []state{{[]uint32{uint32(s.outer.Start)}, []uint32{uint32(s.inner.Start)}, textBoundary}}
 	for ; len(queue) > 0; queue = queue[1:] {
 		from := queue[0]
 		for _, c := range letters {
-			if s.paths && ((from.last == edge && c != '/') || (from.last == '/' && c == '/')) {
+			if s.paths && ((from.last == textBoundary && c != '/') || (from.last == '/' && c == '/')) {
 				continue
 			}
-			to := state{s.step(s.outer, from.outer, from.last, c), s.step(s.inner, from.inner, from.last, c), c}
-			key := []byte{byte(syntax.EmptyOpContext(c, edge)), 0} // all that matters of c
+			to := state{s.nextStates(s.outer, from.outer, from.last, c), s.nextStates(s.inner, from.inner, from.last, c), c}
+			key := []byte{byte(syntax.EmptyOpContext(c, textBoundary)), 0} // all that matters of c
 			if c == '/' {
 				key[1] = 1
 			}
@@ -150,8 +150,8 @@ func (s *search) escapes() bool {
 			if seen[string(key)] {
 				continue
 			}
-			complete := !s.paths || c != '/' || from.last == edge
-			if complete && s.fits(s.inner, to.inner, c) && !s.fits(s.outer, to.outer, c) {
+			complete := !s.paths || c != '/' || from.last == textBoundary
+			if complete && s.isAccepting(s.inner, to.inner, c) && !s.isAccepting(s.outer, to.outer, c) {
 				return true
 			}
 			seen[string(key)], queue = true, append(queue, to)
@@ -163,8 +163,8 @@ func (s *search) escapes() bool {
 // maxClasses is how many different character classes the bit set of dropEquivalentRunes can hold.
 const maxClasses = 64
 
-// alphabet returns a rune for each kind that the automata tell apart.
-func (s *search) alphabet() []rune {
+// representativeRunes returns a rune for each kind that the automata tell apart.
+func (s *inclusionSearch) representativeRunes() []rune {
 	all := []rune("/a0-~")
 	insts := slices.Concat(s.outer.Inst, s.inner.Inst)
 	for _, inst := range insts {
@@ -223,14 +223,14 @@ func dropEquivalentRunes(runes []rune, insts []syntax.Inst) []rune {
 	return kept
 }
 
-// fits reports whether a text that has led to the instructions at pcs may end there.
-func (s *search) fits(prog *syntax.Prog, pcs []uint32, last rune) bool {
-	return s.step(prog, pcs, last, edge) != nil ||
-		(s.paths && last != '/' && s.step(prog, s.step(prog, pcs, last, '/'), '/', edge) != nil)
+// isAccepting reports whether a text that has led to the instructions at pcs may end there.
+func (s *inclusionSearch) isAccepting(prog *syntax.Prog, pcs []uint32, last rune) bool {
+	return s.nextStates(prog, pcs, last, textBoundary) != nil ||
+		(s.paths && last != '/' && s.nextStates(prog, s.nextStates(prog, pcs, last, '/'), '/', textBoundary) != nil)
 }
 
-// step returns the sorted instructions that follow pcs when c follows last. At the edge, those are the matches.
-func (s *search) step(prog *syntax.Prog, pcs []uint32, last, c rune) (next []uint32) {
+// nextStates returns the sorted instructions that follow pcs when c follows last. At the edge, those are the matches.
+func (s *inclusionSearch) nextStates(prog *syntax.Prog, pcs []uint32, last, c rune) (next []uint32) {
 	s.steps++
 	if len(s.visited) < len(prog.Inst) {
 		s.visited = make([]int, len(prog.Inst))
@@ -245,7 +245,7 @@ func (s *search) step(prog *syntax.Prog, pcs []uint32, last, c rune) (next []uin
 		switch inst := &prog.Inst[pc]; inst.Op {
 		case syntax.InstFail:
 		case syntax.InstMatch:
-			if c == edge {
+			if c == textBoundary {
 				next = append(next, pc)
 			}
 		case syntax.InstAlt, syntax.InstAltMatch:
@@ -258,7 +258,7 @@ func (s *search) step(prog *syntax.Prog, pcs []uint32, last, c rune) (next []uin
 				visit(inst.Out)
 			}
 		default:
-			if c != edge && inst.MatchRune(c) {
+			if c != textBoundary && inst.MatchRune(c) {
 				next = append(next, inst.Out)
 			}
 		}

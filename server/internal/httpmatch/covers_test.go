@@ -20,12 +20,12 @@ func TestShortcutAgreesWithSearch(t *testing.T) {
 	for _, outer := range all {
 		for _, inner := range all {
 			for _, paths := range []bool{false, true} {
-				s := search{outer: program(outer), inner: program(inner), paths: paths}
-				if !s.escapesAt(inner.Glob) {
+				s := inclusionSearch{outer: compilePatterns(outer), inner: compilePatterns(inner), paths: paths}
+				if !s.isCounterexample(inner.Glob) {
 					continue
 				}
 				taken++
-				if s.work != 0 || !s.escapes() {
+				if s.work != 0 || !s.mayHaveCounterexample() {
 					t.Errorf("%q within %q, paths %v: only the shortcut finds a text", inner.Glob, outer.Glob, paths)
 				}
 			}
@@ -40,12 +40,12 @@ func regexpPattern(expr string) Pattern { return Pattern{Regexp: regexp.MustComp
 
 func TestWorkDoesNotGrowWithUnicodeTables(t *testing.T) {
 	work := func(class string) int {
-		s := search{
-			outer: program(regexpPattern(`^/users/[^/]+/orders$`)),
-			inner: program(regexpPattern(`^/users/[^/` + class + `]+/orders$`)),
+		s := inclusionSearch{
+			outer: compilePatterns(regexpPattern(`^/users/[^/]+/orders$`)),
+			inner: compilePatterns(regexpPattern(`^/users/[^/` + class + `]+/orders$`)),
 			paths: true,
 		}
-		if s.escapes() {
+		if s.mayHaveCounterexample() {
 			t.Errorf("with %s, the inclusion is not found", class)
 		}
 		return s.work
@@ -66,7 +66,7 @@ func TestTheAlphabetKeepsRunesThatPatternsTellApart(t *testing.T) {
 	} {
 		narrow := []Pattern{regexpPattern(c.narrow)}
 		wide := []Pattern{regexpPattern(c.wide)}
-		if !includes(wide, narrow, false) || includes(narrow, wide, false) {
+		if !patternsCover(wide, narrow, false) || patternsCover(narrow, wide, false) {
 			t.Errorf("%s must include %s, and not the reverse", c.wide, c.narrow)
 		}
 	}

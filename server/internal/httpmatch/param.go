@@ -16,10 +16,10 @@ type Param struct {
 // ParamValue returns the value of a path parameter as keys spell it, or "" if it is optional and missing. The
 // request must match. ok is as for QueryValue.
 func (s *Selector) ParamValue(r *Request, name string) (value string, ok bool) {
-	value, found := s.Match.param(r, r.Path(), name)
-	for _, other := range r.otherPaths() {
-		v, matches := s.Match.param(r, other, name)
-		v = r.withSlashes(v)
+	value, found := s.Match.paramValue(r, r.Path(), name)
+	for _, other := range r.alternativePaths() {
+		v, matches := s.Match.paramValue(r, other, name)
+		v = r.decodeSlashes(v)
 		switch {
 		case !matches:
 		case !found:
@@ -31,34 +31,34 @@ func (s *Selector) ParamValue(r *Request, name string) (value string, ok bool) {
 	if i := strings.IndexByte(value, ';'); i > 0 { // a%3Bb is another spelling of a;b, which Path has cut
 		value = value[:i]
 	}
-	return r.canonical(value)
+	return r.canonicalizeValue(value)
 }
 
-// param returns the value of a parameter in a cleaned path, if that matches.
-func (c *Condition) param(r *Request, bare, name string) (value string, matches bool) {
-	p := c.path(r, bare)
+// paramValue returns the value of a parameter in a cleaned path, if that matches.
+func (c *Condition) paramValue(r *Request, path, name string) (value string, matches bool) {
+	p := c.matchingPath(r, path)
 	if p == nil {
 		return "", false
 	}
 	for i := range p.Params {
 		if p.Params[i].Name == name {
-			return p.Params[i].in(bare), true
+			return p.Params[i].valueInPath(path), true
 		}
 	}
 	return "", true
 }
 
-func (p *Param) in(bare string) string {
+func (p *Param) valueInPath(path string) string {
 	if p.Segment > 0 {
 		for range p.Segment {
-			_, bare, _ = strings.Cut(bare, "/")
+			_, path, _ = strings.Cut(path, "/")
 		}
-		value, _, _ := strings.Cut(bare, "/")
+		value, _, _ := strings.Cut(path, "/")
 		return value
 	}
-	found := p.Regexp.FindStringSubmatch(bare)
+	found := p.Regexp.FindStringSubmatch(path)
 	if found == nil {
-		found = p.Regexp.FindStringSubmatch(bare + "/")
+		found = p.Regexp.FindStringSubmatch(path + "/")
 	}
 	if found == nil {
 		return ""
@@ -66,15 +66,15 @@ func (p *Param) in(bare string) string {
 	return strings.TrimSuffix(found[p.Group], "/")
 }
 
-// withSlashes decodes the %2f that otherPaths has kept.
-func (r *Request) withSlashes(value string) string {
-	begin := len(r.text)
+// decodeSlashes decodes the %2f that alternativePaths has kept.
+func (r *Request) decodeSlashes(value string) string {
+	begin := len(r.buf)
 	for {
 		before, after, found := strings.Cut(value, "%2f")
-		r.text = append(r.text, before...)
+		r.buf = append(r.buf, before...)
 		if !found {
-			return r.since(begin)
+			return r.bufStringFrom(begin)
 		}
-		r.text, value = append(r.text, '/'), after
+		r.buf, value = append(r.buf, '/'), after
 	}
 }

@@ -21,13 +21,13 @@ func (r *Request) QueryValue(name string) (value string, ok bool) {
 			rest = ""
 		}
 		rawName, raw, _ := strings.Cut(pair, "=")
-		begin := len(r.text)
-		got := r.decode(rawName)
+		begin := len(r.buf)
+		got := r.percentDecode(rawName)
 		exact := got == name
-		alike := exact || mayMean(got, name)
-		r.text = r.text[:begin]
+		alike := exact || mayAliasParam(got, name)
+		r.buf = r.buf[:begin]
 		if alike {
-			v, valid := r.canonical(r.decode(raw))
+			v, valid := r.canonicalizeValue(r.percentDecode(raw))
 			if !valid || end != '&' || (found && v != value) {
 				return "", false
 			}
@@ -41,10 +41,10 @@ func (r *Request) QueryValue(name string) (value string, ok bool) {
 	return value, true
 }
 
-// mayMean reports whether some backends take a parameter for the one called name. ASP.NET ignores case; PHP
+// mayAliasParam reports whether some backends take a parameter for the one called name. ASP.NET ignores case; PHP
 // drops leading spaces, stops at NUL and writes _ for a dot, space or bracket; Rack and qs read [name], name[]
 // and name[0].
-func mayMean(got, name string) bool {
+func mayAliasParam(got, name string) bool {
 	got = strings.TrimLeft(got, " +?[")
 	if len(got) < len(name) {
 		return false
@@ -58,9 +58,9 @@ func mayMean(got, name string) bool {
 	return rest == "" || rest[0] == 0 || rest[0] == ']' || (len(rest) > 1 && rest[0] == '[' && (rest[1] == ']' || rest[1]-'0' < 10))
 }
 
-// canonical returns a decoded value as keys spell it. ok is false if it has a NUL, where some backends stop.
-func (r *Request) canonical(decoded string) (value string, ok bool) {
-	begin := len(r.text)
-	r.text = rulekey.AppendCanonical(r.text, decoded)
-	return r.since(begin), strings.IndexByte(decoded, 0) < 0
+// canonicalizeValue returns a decoded value as keys spell it. ok is false if it has a NUL, where some backends stop.
+func (r *Request) canonicalizeValue(decoded string) (value string, ok bool) {
+	begin := len(r.buf)
+	r.buf = rulekey.AppendCanonical(r.buf, decoded)
+	return r.bufStringFrom(begin), strings.IndexByte(decoded, 0) < 0
 }

@@ -39,26 +39,26 @@ type Request struct {
 	// such as the gateway's own address, so no exclusion rests on them.
 	Known Facts
 
-	host, path string    // normalized on first use
-	others     [3]string // of otherPaths
-	looked     bool      // for others
-	text       []byte    // memory of the strings that are made here
+	host, path    string    // normalized on first use
+	altPaths      [3]string // of alternativePaths
+	altPathsReady bool      // for others
+	buf           []byte    // memory of the strings that are made here
 }
 
 // Reset empties the request, and keeps its memory for the next one.
 func (r *Request) Reset() {
-	*r = (Request{text: r.text[:0]})
-	if cap(r.text) > maxKept {
-		r.text = nil
+	*r = (Request{buf: r.buf[:0]})
+	if cap(r.buf) > maxRetainedBuf {
+		r.buf = nil
 	}
 }
 
-// maxKept is the most memory that Reset keeps, bytes.
-const maxKept = 64 << 10
+// maxRetainedBuf is the most memory that Reset keeps, bytes.
+const maxRetainedBuf = 64 << 10
 
-// since returns what was appended to r.text. It stays where it is, even if the memory has to grow.
-func (r *Request) since(begin int) string {
-	return unsafe.String(unsafe.SliceData(r.text[begin:]), len(r.text)-begin)
+// bufStringFrom returns what was appended to r.text. It stays where it is, even if the memory has to grow.
+func (r *Request) bufStringFrom(begin int) string {
+	return unsafe.String(unsafe.SliceData(r.buf[begin:]), len(r.buf)-begin)
 }
 
 // SplitURI returns the path and the query of a request target, which may be a complete URL.
@@ -84,7 +84,7 @@ func (r *Request) Host() string {
 		if colon := strings.LastIndexByte(host, ':'); colon > strings.LastIndexByte(host, ']') {
 			host = host[:colon]
 		}
-		r.host = strings.TrimSuffix(r.lower(host), ".")
+		r.host = strings.TrimSuffix(r.toLower(host), ".")
 	}
 	return r.host
 }
@@ -94,47 +94,47 @@ func (r *Request) Host() string {
 // invalid %xx stays as it is.
 func (r *Request) Path() string {
 	if r.path == "" {
-		r.path = r.clean(r.lower(r.decodePath(false)), true)
+		r.path = r.cleanPath(r.toLower(r.decodePath(false)), true)
 	}
 	return r.path
 }
 
-// otherPaths returns the path as backends read it that do not resolve dot segments, or do not split at %2F. It is
+// alternativePaths returns the path as backends read it that do not resolve dot segments, or do not split at %2F. It is
 // empty for an ordinary path.
-func (r *Request) otherPaths() []string {
-	if !r.looked {
-		r.looked = true
-		raw := r.lower(r.RawPath)
+func (r *Request) alternativePaths() []string {
+	if !r.altPathsReady {
+		r.altPathsReady = true
+		raw := r.toLower(r.RawPath)
 		if strings.Contains(raw, "%2f") || strings.Contains(raw, "%2e") || strings.Contains(raw, "/.") {
-			split, whole := r.lower(r.decodePath(false)), r.lower(r.decodePath(true))
-			r.others = [...]string{r.clean(whole, true), r.clean(split, false), r.clean(whole, false)}
+			split, whole := r.toLower(r.decodePath(false)), r.toLower(r.decodePath(true))
+			r.altPaths = [...]string{r.cleanPath(whole, true), r.cleanPath(split, false), r.cleanPath(whole, false)}
 		}
 	}
-	if r.others[0] == "" {
+	if r.altPaths[0] == "" {
 		return nil
 	}
-	return r.others[:]
+	return r.altPaths[:]
 }
 
-// clean is path.Clean, which would allocate, for a path with a leading slash. Without resolve, . and .. are names.
-func (r *Request) clean(p string, resolve bool) string {
+// cleanPath is path.Clean, which would allocate, for a path with a leading slash. Without resolve, . and .. are names.
+func (r *Request) cleanPath(p string, resolve bool) string {
 	if !strings.HasSuffix(p, "/") && !strings.Contains(p, "//") && !strings.Contains(p, "/.") {
 		return p
 	}
-	begin := len(r.text)
+	begin := len(r.buf)
 	for segment := range strings.SplitSeq(p, "/") {
 		switch {
 		case segment == "", resolve && segment == ".":
 		case resolve && segment == "..":
-			r.text = r.text[:begin+max(bytes.LastIndexByte(r.text[begin:], '/'), 0)]
+			r.buf = r.buf[:begin+max(bytes.LastIndexByte(r.buf[begin:], '/'), 0)]
 		default:
-			r.text = append(append(r.text, '/'), segment...)
+			r.buf = append(append(r.buf, '/'), segment...)
 		}
 	}
-	if len(r.text) == begin {
+	if len(r.buf) == begin {
 		return "/"
 	}
-	return r.since(begin)
+	return r.bufStringFrom(begin)
 }
 
 // SentPath returns the path of a URL as the client has written it. EscapedPath encodes a path anew if it has a byte
@@ -142,7 +142,7 @@ func (r *Request) clean(p string, resolve bool) string {
 func SentPath(u *url.URL) string {
 	raw, decoded := u.RawPath, u.Path
 	for raw != "" && decoded != "" {
-		c, size := unescape(raw)
+		c, size := unescapeFirstByte(raw)
 		if c != decoded[0] || (c == '%' && size == 1) {
 			break
 		}
@@ -161,10 +161,10 @@ func (r *Request) decodePath(keepSlashes bool) string {
 	if strings.HasPrefix(raw, "/") && strings.IndexByte(raw, '%') < 0 && strings.IndexByte(raw, ';') < 0 {
 		return raw
 	}
-	begin := len(r.text)
-	r.text = append(r.text, '/')
+	begin := len(r.buf)
+	r.buf = append(r.buf, '/')
 	for raw = strings.TrimPrefix(raw, "/"); raw != ""; {
-		c, size := unescape(raw)
+		c, size := unescapeFirstByte(raw)
 		switch {
 		case raw[0] == ';':
 			size = strings.IndexByte(raw, '/')
@@ -172,30 +172,30 @@ func (r *Request) decodePath(keepSlashes bool) string {
 				size = len(raw)
 			}
 		case c == '/' && keepSlashes:
-			r.text = append(r.text, raw[:size]...)
+			r.buf = append(r.buf, raw[:size]...)
 		default:
-			r.text = append(r.text, c)
+			r.buf = append(r.buf, c)
 		}
 		raw = raw[size:]
 	}
-	return r.since(begin)
+	return r.bufStringFrom(begin)
 }
 
-// decode replaces each valid %xx.
-func (r *Request) decode(raw string) string {
+// percentDecode replaces each valid %xx.
+func (r *Request) percentDecode(raw string) string {
 	if strings.IndexByte(raw, '%') < 0 {
 		return raw
 	}
-	begin := len(r.text)
+	begin := len(r.buf)
 	for raw != "" {
-		c, size := unescape(raw)
-		r.text, raw = append(r.text, c), raw[size:]
+		c, size := unescapeFirstByte(raw)
+		r.buf, raw = append(r.buf, c), raw[size:]
 	}
-	return r.since(begin)
+	return r.bufStringFrom(begin)
 }
 
-// unescape returns the first byte that raw stands for, and the length of its spelling.
-func unescape(raw string) (c byte, size int) {
+// unescapeFirstByte returns the first byte that raw stands for, and the length of its spelling.
+func unescapeFirstByte(raw string) (c byte, size int) {
 	if raw[0] == '%' && len(raw) > 2 {
 		if high, low := hexDigit(raw[1]), hexDigit(raw[2]); high|low < 16 {
 			return high<<4 | low, 3
@@ -215,8 +215,8 @@ func hexDigit(c byte) byte {
 	return 16
 }
 
-// lower is strings.ToLower, which would allocate.
-func (r *Request) lower(s string) string {
+// toLower is strings.ToLower, which would allocate.
+func (r *Request) toLower(s string) string {
 	upper := false
 	for i := range len(s) {
 		if s[i] >= utf8.RuneSelf {
@@ -227,11 +227,11 @@ func (r *Request) lower(s string) string {
 	if !upper {
 		return s
 	}
-	begin := len(r.text)
+	begin := len(r.buf)
 	for i := range len(s) {
-		r.text = append(r.text, lowerByte(s[i]))
+		r.buf = append(r.buf, lowerByte(s[i]))
 	}
-	return r.since(begin)
+	return r.bufStringFrom(begin)
 }
 
 func lowerByte(c byte) byte {
@@ -241,15 +241,15 @@ func lowerByte(c byte) byte {
 	return c
 }
 
-// slashed returns a cleaned path with a trailing slash. The result is valid until the next call of any method.
-func (r *Request) slashed(bare string) string {
-	if bare == "/" {
-		return bare
+// withTrailingSlash returns a cleaned path with a trailing slash. The result is valid until the next call of any method.
+func (r *Request) withTrailingSlash(path string) string {
+	if path == "/" {
+		return path
 	}
-	begin := len(r.text)
-	r.text = append(append(r.text, bare...), '/')
-	s := r.since(begin)
-	r.text = r.text[:begin] // or a long path would be kept once for each rule
+	begin := len(r.buf)
+	r.buf = append(append(r.buf, path...), '/')
+	s := r.bufStringFrom(begin)
+	r.buf = r.buf[:begin] // or a long path would be kept once for each rule
 	return s
 }
 

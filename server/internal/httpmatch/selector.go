@@ -50,7 +50,7 @@ func (s *Selector) Matches(r *Request) bool {
 		return false
 	}
 	for i := range c.Headers {
-		if !c.Headers[i].among(r.Header[c.Headers[i].Name]) {
+		if !c.Headers[i].matchesAnyLine(r.Header[c.Headers[i].Name]) {
 			return false
 		}
 	}
@@ -61,11 +61,11 @@ func (s *Selector) Matches(r *Request) bool {
 // may keep text that the backend drops: r.Path of /a/x%2Fy/../b is /a/x/b, with any x.
 func (s *Selector) Path(r *Request) string {
 	c := &s.Match
-	if c.Paths == nil || c.path(r, r.Path()) != nil {
+	if c.Paths == nil || c.matchingPath(r, r.Path()) != nil {
 		return r.Path()
 	}
-	for _, other := range r.otherPaths() {
-		if c.path(r, other) != nil {
+	for _, other := range r.alternativePaths() {
+		if c.matchingPath(r, other) != nil {
 			return other
 		}
 	}
@@ -83,12 +83,12 @@ func (s *Selector) Excludes(r *Request) bool {
 }
 
 func (c *Condition) excludes(r *Request) bool {
-	if c.needs()&^r.Known != 0 || (c.Methods != nil && !slices.Contains(c.Methods, r.Method)) ||
+	if c.requiredFacts()&^r.Known != 0 || (c.Methods != nil && !slices.Contains(c.Methods, r.Method)) ||
 		(c.Hosts != nil && !(isPlainHost(r.Host()) && c.hasHost(r.Host()))) || (c.Networks != nil && !c.hasAddress(r.Client)) {
 		return false
 	}
 	for i := range c.Headers {
-		if !c.Headers[i].exactly(r.Header[c.Headers[i].Name]) {
+		if !c.Headers[i].matchesStrictly(r.Header[c.Headers[i].Name]) {
 			return false
 		}
 	}
@@ -98,26 +98,26 @@ func (c *Condition) excludes(r *Request) bool {
 	if !isPlainPath(r.RawPath) {
 		return false
 	}
-	begin := len(r.text)
-	bare := r.decode(r.RawPath)
+	begin := len(r.buf)
+	bare := r.percentDecode(r.RawPath)
 	if bare != "/" {
 		bare = strings.TrimSuffix(bare, "/")
 	}
-	found := c.path(r, bare) != nil
-	r.text = r.text[:begin]
+	found := c.matchingPath(r, bare) != nil
+	r.buf = r.buf[:begin]
 	return found
 }
 
 // Needs returns the parts of a request that the selector looks at.
 func (s *Selector) Needs() Facts {
-	all := s.Match.needs()
+	all := s.Match.requiredFacts()
 	for i := range s.Except {
-		all |= s.Except[i].needs()
+		all |= s.Except[i].requiredFacts()
 	}
 	return all
 }
 
-func (c *Condition) needs() (all Facts) {
+func (c *Condition) requiredFacts() (all Facts) {
 	if c.Methods != nil {
 		all |= Method
 	}
@@ -134,30 +134,32 @@ func (c *Condition) needs() (all Facts) {
 }
 
 func (c *Condition) hasHost(host string) bool {
-	return slices.ContainsFunc(c.Hosts, func(p Pattern) bool { return like(p.Glob, host) || (p.Regexp != nil && p.Regexp.MatchString(host)) })
+	return slices.ContainsFunc(c.Hosts, func(p Pattern) bool {
+		return matchGlob(p.Glob, host) || (p.Regexp != nil && p.Regexp.MatchString(host))
+	})
 }
 
 func (c *Condition) hasAddress(a netip.Addr) bool {
 	return slices.ContainsFunc(c.Networks, func(n netip.Prefix) bool { return n.Contains(a) })
 }
 
-// path returns the first pattern that fits a path, with a trailing slash or without, or nil.
-func (c *Condition) path(r *Request, bare string) *Path {
+// matchingPath returns the first pattern that fits a path, with a trailing slash or without, or nil.
+func (c *Condition) matchingPath(r *Request, path string) *Path {
 	for i := range c.Paths {
-		if p := &c.Paths[i]; p.globs(bare) || (p.Regexp != nil && (p.Regexp.MatchString(bare) || p.Regexp.MatchString(r.slashed(bare)))) {
+		if p := &c.Paths[i]; p.matchesGlob(path) || (p.Regexp != nil && (p.Regexp.MatchString(path) || p.Regexp.MatchString(r.withTrailingSlash(path)))) {
 			return p
 		}
 	}
 	return nil
 }
 
-// globs reports whether Glob fits a path. /v1/* also fits /v1.
-func (p *Path) globs(bare string) bool {
-	return like(p.Glob, bare) || (strings.HasSuffix(p.Glob, "/*") && like(p.Glob[:len(p.Glob)-2], bare))
+// matchesGlob reports whether Glob fits a path. /v1/* also fits /v1.
+func (p *Path) matchesGlob(path string) bool {
+	return matchGlob(p.Glob, path) || (strings.HasSuffix(p.Glob, "/*") && matchGlob(p.Glob[:len(p.Glob)-2], path))
 }
 
-// like reports whether s matches a pattern, in which * means any characters.
-func like(pattern, s string) bool {
+// matchGlob reports whether s matches a pattern, in which * means any characters.
+func matchGlob(pattern, s string) bool {
 	begin, rest, found := strings.Cut(pattern, "*")
 	s, ok := strings.CutPrefix(s, begin)
 	for found && ok {
@@ -171,21 +173,21 @@ func like(pattern, s string) bool {
 	return ok && s == ""
 }
 
-// among reports whether any line of the header fits, or any element of a line: proxies join repeated headers
+// matchesAnyLine reports whether any line of the header fits, or any element of a line: proxies join repeated headers
 // with commas.
-func (h *Header) among(lines []string) bool {
+func (h *Header) matchesAnyLine(lines []string) bool {
 	if h.Values == nil {
 		return len(lines) > 0 || h.Name == "Host" // net/http removes Host from the headers
 	}
 	for _, line := range lines {
-		if h.resembles(line) {
+		if h.matchesLoosely(line) {
 			return true
 		}
 		if !strings.Contains(line, ",") {
 			continue
 		}
 		for element := range strings.SplitSeq(line, ",") {
-			if h.resembles(strings.Trim(element, " \t")) {
+			if h.matchesLoosely(strings.Trim(element, " \t")) {
 				return true
 			}
 		}
@@ -193,18 +195,18 @@ func (h *Header) among(lines []string) bool {
 	return false
 }
 
-// resembles reports whether a value fits in any case, with its ;parameters or without.
-func (h *Header) resembles(value string) bool {
+// matchesLoosely reports whether a value fits in any case, with its ;parameters or without.
+func (h *Header) matchesLoosely(value string) bool {
 	bare, _, found := strings.Cut(value, ";")
-	return h.has(value, strings.EqualFold) || (found && h.has(strings.TrimRight(bare, " \t"), strings.EqualFold))
+	return h.matchesValue(value, strings.EqualFold) || (found && h.matchesValue(strings.TrimRight(bare, " \t"), strings.EqualFold))
 }
 
-// exactly reports whether the header has one line, which fits. A second one may be the caller's.
-func (h *Header) exactly(lines []string) bool {
-	return len(lines) == 1 && (h.Values == nil || h.has(lines[0], func(a, b string) bool { return a == b }))
+// matchesStrictly reports whether the header has one line, which fits. A second one may be the caller's.
+func (h *Header) matchesStrictly(lines []string) bool {
+	return len(lines) == 1 && (h.Values == nil || h.matchesValue(lines[0], func(a, b string) bool { return a == b }))
 }
 
-func (h *Header) has(value string, equal func(a, b string) bool) bool {
+func (h *Header) matchesValue(value string, equal func(a, b string) bool) bool {
 	for _, p := range h.Values {
 		if (p.Regexp == nil && equal(p.Glob, value)) || (p.Regexp != nil && p.Regexp.MatchString(value)) {
 			return true
@@ -232,7 +234,7 @@ func isPlainPath(raw string) bool {
 		}
 	}
 	for raw != "" {
-		c, size := unescape(raw)
+		c, size := unescapeFirstByte(raw)
 		if c < ' ' || strings.IndexByte(`%;\`, c) >= 0 || (size > 1 && (isUnreserved(c) || strings.IndexByte("/?#", c) >= 0)) {
 			return false
 		}

@@ -24,12 +24,12 @@ type Key struct {
 	Shared       bool // with other callers, as behind NAT64, so the usage is not this caller's
 }
 
-// claim is how strongly a stored key claims a request. Of equal claims, today's key wins. Package httplimit
+// keyStatus is how strongly a stored key claims a request. Of equal claims, today's key wins. Package httplimit
 // has the same order.
-type claim uint8
+type keyStatus uint8
 
 const (
-	unused claim = iota
+	unused keyStatus = iota
 	counted
 	banned
 	overridden
@@ -48,36 +48,36 @@ type lookup struct {
 	key []byte
 }
 
-var lookups = sync.Pool{New: func() any { return new(lookup) }}
+var lookupPool = sync.Pool{New: func() any { return new(lookup) }}
 
 // Choose gives a limit its former key if that has the stronger claim.
 func Choose(a *ask.Asker, l *ask.Limit, old Key) {
 	if old.Key == nil {
 		return
 	}
-	m := lookups.Get().(*lookup)
-	defer lookups.Put(m)
-	key := m.stored(l.Policy, old.Key, old.Counter)
+	m := lookupPool.Get().(*lookup)
+	defer lookupPool.Put(m)
+	key := m.storageKey(l.Policy, old.Key, old.Counter)
 	hash := maphash.Bytes(seed, key) ^ maphash.Comparable(seed, a)
 	slot := &knownUnused[hash%uint64(len(knownUnused))]
 	hash ^= uint64(time.Now().Unix())
 	if slot.Load() == hash {
 		return
 	}
-	theirs, asked := m.claim(a, key)
-	if theirs == unused || (theirs < overridden && old.Shared) {
+	legacyStatus, asked := m.keyStatus(a, key)
+	if legacyStatus == unused || (legacyStatus < overridden && old.Shared) {
 		if asked {
 			slot.Store(hash)
 		}
 		return
 	}
-	if ours, _ := m.claim(a, m.stored(l.Policy, l.Key, l.Counter)); theirs > ours {
+	if currentStatus, _ := m.keyStatus(a, m.storageKey(l.Policy, l.Key, l.Counter)); legacyStatus > currentStatus {
 		l.Key, l.Counter = old.Key, old.Counter
 	}
 }
 
-// stored is ask.Limit.Stored, which would allocate. The result is valid until the next call.
-func (m *lookup) stored(name, key, counter []byte) []byte {
+// storageKey is ask.Limit.Stored, which would allocate. The result is valid until the next call.
+func (m *lookup) storageKey(name, key, counter []byte) []byte {
 	if counter != nil {
 		return counter
 	}
@@ -85,14 +85,14 @@ func (m *lookup) stored(name, key, counter []byte) []byte {
 	return m.key
 }
 
-// claim reads this node's copy of the store. A sidecar has none and a shard only a part, so they ask the store,
+// keyStatus reads this node's copy of the store. A sidecar has none and a shard only a part, so they ask the store,
 // unless it is down.
-func (m *lookup) claim(a *ask.Asker, key []byte) (c claim, asked bool) {
+func (m *lookup) keyStatus(a *ask.Asker, key []byte) (c keyStatus, asked bool) {
 	if len(key) > engine.MaxKey {
 		return unused, false
 	}
 	if a.Partial && !a.Outage() {
-		if c, ok := inspect(a, key); ok {
+		if c, ok := queryKeyStatus(a, key); ok {
 			return c, true
 		}
 	}
@@ -114,11 +114,11 @@ func (m *lookup) claim(a *ask.Asker, key []byte) (c claim, asked bool) {
 	return unused, false
 }
 
-// inspect bypasses the Asker, because a lookup that fails is no failed decision.
-func inspect(a *ask.Asker, key []byte) (c claim, ok bool) {
+// queryKeyStatus bypasses the Asker, because a lookup that fails is no failed decision.
+func queryKeyStatus(a *ask.Asker, key []byte) (c keyStatus, ok bool) {
 	args := [][]byte{[]byte("INSPECT"), bytes.Clone(key)}
-	cmd, wrong := a.Table.Find(args)
-	if wrong != "" {
+	cmd, errText := a.Table.Find(args)
+	if errText != "" {
 		return unused, false
 	}
 	done := make(chan struct{}, 1)

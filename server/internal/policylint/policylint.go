@@ -45,7 +45,7 @@ func Warning(p *policy.Policy, now int64) string {
 }
 
 // Warnings returns the Warning of a limit, and those about the words in which it was written.
-func Warnings(p *policy.Policy, words [][]byte, now int64) []string {
+func Warnings(p *policy.Policy, args [][]byte, now int64) []string {
 	all := []string{Warning(p, now)}
 	for _, t := range p.Tiers.All() {
 		in := *p
@@ -54,7 +54,7 @@ func Warnings(p *policy.Policy, words [][]byte, now int64) []string {
 			all = append(all, "tier "+t.Name+": "+text)
 		}
 	}
-	for _, word := range withoutTierNames(words) {
+	for _, word := range withoutTierNames(args) {
 		all = append(all, input.RateWarning(string(word)))
 	}
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
@@ -62,14 +62,14 @@ func Warnings(p *policy.Policy, words [][]byte, now int64) []string {
 
 // DroppedOptions returns the options, with their values, that a POLICY SET of these words takes from the policy old by
 // leaving them out. An option that the words set to its default is not among them. It returns "" if there are none.
-func DroppedOptions(old, next *policy.Policy, words [][]byte) string {
+func DroppedOptions(old, next *policy.Policy, args [][]byte) string {
 	var dropped []string
-	had, has := wordsWithoutTiers(*old), wordsWithoutTiers(*next)
-	words = withoutTierNames(words)
+	had, has := argsWithoutTiers(*old), argsWithoutTiers(*next)
+	args = withoutTierNames(args)
 	for _, option := range policy.Options() {
 		name := strings.ToUpper(option.Word)
 		at := slices.Index(had, name)
-		given := slices.ContainsFunc(words, func(word []byte) bool { return strings.EqualFold(string(word), name) })
+		given := slices.ContainsFunc(args, func(word []byte) bool { return strings.EqualFold(string(word), name) })
 		if at >= 0 && !given && !slices.Contains(has, name) {
 			dropped = append(dropped, strings.Join(had[at:at+1+len(option.Params)], " "))
 		}
@@ -89,16 +89,16 @@ func DroppedTiers(old, next *policy.Policy) string {
 	return strings.Join(dropped, ", ")
 }
 
-func wordsWithoutTiers(p policy.Policy) []string {
+func argsWithoutTiers(p policy.Policy) []string {
 	p.Tiers = policy.Tiers{}
 	return p.Words()
 }
 
 // withoutTierNames leaves out the word after each TIER of a valid POLICY SET, because a tier may be named like an option.
-func withoutTierNames(words [][]byte) (rest [][]byte) {
-	for i := 0; i < len(words); i++ {
-		rest = append(rest, words[i])
-		if strings.EqualFold(string(words[i]), "TIER") {
+func withoutTierNames(args [][]byte) (rest [][]byte) {
+	for i := 0; i < len(args); i++ {
+		rest = append(rest, args[i])
+		if strings.EqualFold(string(args[i]), "TIER") {
 			i++
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// seedDeletion deletes the policies that a revision has retired, if the environment asks for that deliberate fault.
-func seedDeletion(set *policy.Set, revision uint64) {
+// injectDeletionBug deletes the policies that a revision has retired, if the environment asks for that deliberate fault.
+func injectDeletionBug(set *policy.Set, revision uint64) {
 	if os.Getenv("STINT_TEST_BUG") == "noretire" {
 		set.ForgetRetired(revision + 1)
 	}

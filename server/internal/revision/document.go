@@ -56,8 +56,8 @@ type Document struct {
 	// Policies have none, because nodes get them parsed.
 	Level int
 
-	pack   sync.Once
-	packed string
+	packOnce sync.Once
+	packed   string
 }
 
 // SyntaxLevel is the format level from which rules may have a computed rate or the key all.
@@ -95,7 +95,7 @@ func (d *Document) Check() error {
 
 // Packed returns the files as they are stored and sent.
 func (d *Document) Packed() string {
-	d.pack.Do(func() {
+	d.packOnce.Do(func() {
 		b := bytes.NewBuffer([]byte{packFormat})
 		w, _ := flate.NewWriter(b, flate.DefaultCompression) // the level is valid, and a Buffer takes every write
 		for _, f := range d.Files {
@@ -110,15 +110,15 @@ func (d *Document) Packed() string {
 	return d.packed
 }
 
-// id identifies the exact files.
-func (d *Document) id() string { return idOf(d.Packed()) }
+// contentID identifies the exact files.
+func (d *Document) contentID() string { return packedContentID(d.Packed()) }
 
-func idOf(packed string) string {
+func packedContentID(packed string) string {
 	sum := sha256.Sum256([]byte(packed))
 	return hex.EncodeToString(sum[:16])
 }
 
-var errPacked = errors.New("a stored document is damaged, or of a newer version of stint")
+var errCorruptDocument = errors.New("a stored document is damaged, or of a newer version of stint")
 
 // UnpackedSize returns how many bytes Unpack allocates, or 0 if it would fail before that.
 func UnpackedSize(packed string) int64 {
@@ -136,21 +136,21 @@ func UnpackedSize(packed string) int64 {
 func Unpack(packed string) (files []File, err error) {
 	b := make([]byte, UnpackedSize(packed))
 	if len(b) == 0 {
-		return nil, errPacked
+		return nil, errCorruptDocument
 	}
 	_, err = io.ReadFull(flate.NewReader(strings.NewReader(packed[1:])), b)
 	if err != nil {
-		return nil, errPacked
+		return nil, errCorruptDocument
 	}
 	for len(b) > 0 {
 		if len(files) == maxFiles {
-			return nil, errPacked
+			return nil, errCorruptDocument
 		}
 		var parts [2][]byte
 		for i := range parts {
 			n, w := binary.Uvarint(b)
 			if w <= 0 || n > uint64(len(b)-w) {
-				return nil, errPacked
+				return nil, errCorruptDocument
 			}
 			parts[i], b = b[w:w+int(n):w+int(n)], b[w+int(n):]
 		}

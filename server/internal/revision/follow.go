@@ -24,7 +24,7 @@ func (r *Revision) Token() string {
 	}
 	known := *r
 	known.Warnings = nil // nodes of earlier releases must compute the same token
-	sum := sha256.Sum256([]byte(encode(known)))
+	sum := sha256.Sum256([]byte(encodeJSON(known)))
 	return strconv.FormatUint(r.Number, 10) + "-" + hex.EncodeToString(sum[:16])
 }
 
@@ -57,8 +57,8 @@ func Mirror(set *policy.Set, r Revision, packed map[Kind]string) {
 		}
 		set.Attach(docPrefix+string(k), doc)
 		if doc != "" {
-			r.Documents[k] = Ref{ID: idOf(doc), Source: r.Source}
+			r.Documents[k] = Ref{ID: packedContentID(doc), Source: r.Source}
 		}
 	}
-	set.Attach(headName, encode(head{Format: headFormat, Current: r}))
+	set.Attach(headName, encodeJSON(head{Format: headFormat, Current: r}))
 }

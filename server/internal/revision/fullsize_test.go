@@ -9,7 +9,7 @@ import (
 )
 
 func TestHistoryIsBoundedAtFullSize(t *testing.T) {
-	fillHistory(t, historyCase{size: maxPast / 4, revisions: 7, kept: 4}, historyCase{size: 4 << 20, revisions: 3, kept: 2})
+	fillHistory(t, historyCase{size: maxPastBytes / 4, revisions: 7, kept: 4}, historyCase{size: 4 << 20, revisions: 3, kept: 2})
 }
 
 func TestAnOversizedDocumentIsRefused(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 
 // Bounds of the history. The current revision and the one before it are kept whatever their size.
 const (
-	maxKept    = 32
-	maxPast    = 4 << 20 // bytes of the documents that are not in force
-	maxRetired = 2 * policy.MaxPolicies
+	maxKeptRevisions = 32
+	maxPastBytes     = 4 << 20 // bytes of the documents that are not in force
+	maxRetired       = 2 * policy.MaxPolicies
 )
 
 // History returns the kept revisions, oldest first. Only the first shard has more than the current one.
@@ -48,7 +48,7 @@ func (s *State) Find(number uint64) (Revision, error) {
 func (s *State) Replaced(after uint64) map[string]policy.Policy {
 	all := map[string]policy.Policy{}
 	for n := s.Current.Number; n > after; n-- {
-		for line := range bytes.Lines([]byte(s.attachments.Get(replacedName(n)))) {
+		for line := range bytes.Lines([]byte(s.attachments.Get(replacedAttachmentName(n)))) {
 			words := bytes.Fields(line)
 			if p, err := policy.Parse(words[0], words[1:]); err == nil { // the words of POLICY SET stay valid
 				all[p.Name] = p
@@ -58,7 +58,9 @@ func (s *State) Replaced(after uint64) map[string]policy.Policy {
 	return all
 }
 
-func replacedName(revision uint64) string { return replacedPrefix + strconv.FormatUint(revision, 10) }
+func replacedAttachmentName(revision uint64) string {
+	return replacedPrefix + strconv.FormatUint(revision, 10)
+}
 
 // Draft is the next revision.
 type Draft struct {
@@ -97,22 +99,22 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 		}
 		next.Changed = append(next.Changed, k)
 		delete(next.Documents, k)
-		storeLevel(set, k, doc)
+		storeFormatLevel(set, k, doc)
 		if doc != nil {
-			id := doc.id()
+			id := doc.contentID()
 			next.Documents[k], packed[id] = Ref{doc.Digest, id, d.Source}, doc.Packed()
 		}
 	}
 	storeHistory(set, append(all, next), packed)
-	seedDeletion(set, next.Number)
+	injectDeletionBug(set, next.Number)
 	s.Current = next
 	s.Save(set)
 	return nil
 }
 
-// storeLevel records the format level of the document in force, which may be nil. An older release then rejects the
+// storeFormatLevel records the format level of the document in force, which may be nil. An older release then rejects the
 // data, instead of serving without its rules.
-func storeLevel(set *policy.Set, k Kind, doc *Document) {
+func storeFormatLevel(set *policy.Set, k Kind, doc *Document) {
 	level := ""
 	if doc != nil && doc.Level > 0 {
 		level = strconv.Itoa(doc.Level)
@@ -138,7 +140,7 @@ func (d *Draft) setPolicies(set *policy.Set, number uint64) error {
 			fmt.Fprintln(&replaced, old.Name, strings.Join(old.Words(), " "))
 		}
 	}
-	set.Attach(replacedName(number), replaced.String())
+	set.Attach(replacedAttachmentName(number), replaced.String())
 	hash := ""
 	if doc != nil {
 		hash = doc.Digest
@@ -165,7 +167,7 @@ func storeHistory(set *policy.Set, all []Revision, packed map[string]string) {
 	}
 	past, size, kept := map[string]string{}, 0, 0
 	for _, r := range slices.Backward(all) {
-		needs := map[string]string{replacedName(r.Number): set.Attachments().Get(replacedName(r.Number))}
+		needs := map[string]string{replacedAttachmentName(r.Number): set.Attachments().Get(replacedAttachmentName(r.Number))}
 		for _, ref := range r.Documents {
 			if name := pastDocPrefix + ref.ID; !inForce[ref.ID] && past[name] == "" {
 				needs[name] = packed[ref.ID]
@@ -174,7 +176,7 @@ func storeHistory(set *policy.Set, all []Revision, packed map[string]string) {
 		for _, data := range needs {
 			size += len(data)
 		}
-		if kept >= 2 && (kept == maxKept || size > maxPast || set.RetiredSince(r.Number) > maxRetired) {
+		if kept >= 2 && (kept == maxKeptRevisions || size > maxPastBytes || set.RetiredSince(r.Number) > maxRetired) {
 			break
 		}
 		maps.Copy(past, needs)
@@ -182,7 +184,7 @@ func storeHistory(set *policy.Set, all []Revision, packed map[string]string) {
 	}
 	all = all[len(all)-kept:]
 	if kept > 1 {
-		past[historyName] = encode(all[:kept-1])
+		past[historyName] = encodeJSON(all[:kept-1])
 	}
 	for name := range set.Attachments().All() {
 		if strings.HasPrefix(name, policy.PastPrefix) && past[name] == "" {

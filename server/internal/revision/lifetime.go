@@ -20,18 +20,18 @@ func CheckEdits(set *policy.Set, all ...policy.Policy) error {
 			}
 		}
 		if old := set.Retired(name); old != nil && old.Overrides > 0 && policy.CheckEdit(&old.Policy, next) != nil {
-			return retiredError(old)
+			return retiredPolicyError(old)
 		}
 	}
 	return nil
 }
 
-func retiredError(old *policy.Named) error {
-	why := "renewed until a revision dropped it, and a lifetime quota cannot take over the grants and overrides that it keeps"
+func retiredPolicyError(old *policy.Named) error {
+	reason := "renewed until a revision dropped it, and a lifetime quota cannot take over the grants and overrides that it keeps"
 	if old.IsLifetime() {
-		why = "was a lifetime quota until a revision dropped it, and another period or algorithm would end the balances that it keeps"
+		reason = "was a lifetime quota until a revision dropped it, and another period or algorithm would end the balances that it keeps"
 	}
-	return fmt.Errorf("policy %s %s: use another name, or delete them with POLICY DEL %s FORCE", policy.Quote([]byte(old.Name)), why, old.Name)
+	return fmt.Errorf("policy %s %s: use another name, or delete them with POLICY DEL %s FORCE", policy.Quote([]byte(old.Name)), reason, old.Name)
 }
 
 // MayHaveGrants reports whether it is worth counting the grants of a policy, which may be nil. Its algorithm does not

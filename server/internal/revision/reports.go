@@ -42,8 +42,8 @@ func (f FileReport) Supports() string {
 	return f.Digest
 }
 
-// after returns a node's report as it is stored after old.
-func (r Report) after(old Report, now time.Time) Report {
+// mergeWithStored returns a node's report as it is stored after old.
+func (r Report) mergeWithStored(old Report, now time.Time) Report {
 	r.Seq, r.Files = old.Seq, maps.Clone(r.Files)
 	for k, f := range r.Files {
 		was := old.Files[k]
@@ -64,7 +64,9 @@ func (r Report) after(old Report, now time.Time) Report {
 }
 
 // Preview returns a node's report as it would be stored. The times that the leader has yet to set are zero.
-func (s *State) Preview(id string, r Report) Report { return r.after(s.Reports[id], time.Time{}) }
+func (s *State) Preview(id string, r Report) Report {
+	return r.mergeWithStored(s.Reports[id], time.Time{})
+}
 
 // Has reports whether a node's report is stored.
 func (s *State) Has(id string, r Report) bool {
@@ -81,7 +83,7 @@ func (s *State) Record(id string, r Report, now time.Time) bool {
 	case r.Seq != old.Seq:
 		return false
 	default:
-		r = r.after(old, now)
+		r = r.mergeWithStored(old, now)
 		r.Seq++
 		s.Reports[id] = r
 	}

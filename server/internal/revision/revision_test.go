@@ -100,7 +100,7 @@ func document(k Kind, text []byte) map[Kind]*Document {
 }
 
 func TestHistoryIsBounded(t *testing.T) {
-	fillHistory(t, historyCase{size: 8, revisions: 40, kept: maxKept})
+	fillHistory(t, historyCase{size: 8, revisions: 40, kept: maxKeptRevisions})
 }
 
 type historyCase struct{ size, revisions, kept int }
@@ -143,7 +143,7 @@ func TestAPolicyIsRetiredWhileARollbackCanRestoreIt(t *testing.T) {
 	set := new(policy.Set).Edit()
 	commit(t, set, Draft{Documents: document(Policies, []byte("1")), Policies: []policy.Policy{{Name: "api"}}})
 	commit(t, set, Draft{Documents: document(Policies, []byte("2"))})
-	for n := range maxKept + 1 {
+	for n := range maxKeptRevisions + 1 {
 		s := commit(t, set, Draft{Documents: document(Rules, fmt.Append(nil, n))})
 		if first, retired := s.History()[0].Number, set.Retired([]byte("api")) != nil; retired != (first <= 2) {
 			t.Fatalf("from revision %d on: retired is %t", first, retired)

@@ -104,19 +104,19 @@ func Decode(a *policy.Attachments) *State {
 
 // Save writes the head and the reports to the set whose attachments were decoded.
 func (s *State) Save(set *policy.Set) {
-	set.Attach(headName, encode(s.head))
+	set.Attach(headName, encodeJSON(s.head))
 	for name := range set.Attachments().All() {
 		if id, ok := strings.CutPrefix(name, nodePrefix); ok && s.Reports[id].Seq == 0 {
 			set.Attach(name, "")
 		}
 	}
 	for id, r := range s.Reports {
-		set.Attach(nodePrefix+id, encode(r))
+		set.Attach(nodePrefix+id, encodeJSON(r))
 	}
 	s.attachments = set.Attachments()
 }
 
-func encode(v any) string {
+func encodeJSON(v any) string {
 	b, _ := json.Marshal(v) // all types here can be encoded
 	return string(b)
 }

@@ -15,7 +15,7 @@ import (
 // maxPart is the longest part of a key that is kept unchanged, bytes. Longer ones, like tokens, are hashed.
 const maxPart = 64
 
-const hashed = "(sha256)"
+const hashMarker = "(sha256)"
 
 // All is the whole key of a rule that counts all its requests together. It has no value and no other parts.
 const All = "all"
@@ -26,7 +26,7 @@ func AppendPart(key []byte, part, value string, last bool) []byte {
 	key = append(key, part...)
 	if len(value) > maxPart {
 		sum := sha256.Sum256(unsafe.Slice(unsafe.StringData(value), len(value))) // a conversion would copy it
-		key = hex.AppendEncode(append(key, hashed+"="...), sum[:])
+		key = hex.AppendEncode(append(key, hashMarker+"="...), sum[:])
 	} else {
 		if !last {
 			key = append(strconv.AppendInt(append(key, '('), int64(len(value)), 10), ')')
@@ -88,10 +88,10 @@ func CutPart(key []byte, part string, last bool) (rest []byte, ok bool) {
 		return nil, false
 	}
 	if last {
-		return nil, length == "" || (length == hashed && len(rest) == 2*sha256.Size)
+		return nil, length == "" || (length == hashMarker && len(rest) == 2*sha256.Size)
 	}
 	n, err := strconv.ParseUint(strings.Trim(length, "()"), 10, 8)
-	if length == hashed {
+	if length == hashMarker {
 		n, err = 2*sha256.Size, nil
 	}
 	if err != nil || length[0] != '(' || int(n) >= len(rest) || rest[n] != ' ' {

@@ -39,12 +39,12 @@ func (a Attempt) Say(message string) string { return string(a.Trigger) + ": " + 
 
 // Failed logs an error, unless it is no news.
 func (a Attempt) Failed(message string, log *slog.Logger, err error, args ...any) {
-	if !a.Retry && !a.abandoned(err) {
+	if !a.Retry && !a.isAbandoned(err) {
 		log.Error(a.Say(message), append(args, "error", err)...)
 	}
 }
 
-// abandoned reports whether err says nothing about the file: a writer has come between, or the watcher is stopping.
-func (a Attempt) abandoned(err error) bool {
+// isAbandoned reports whether err says nothing about the file: a writer has come between, or the watcher is stopping.
+func (a Attempt) isAbandoned(err error) bool {
 	return a.Trigger == Change && (errors.Is(err, errChanged) || errors.Is(err, context.Canceled))
 }

@@ -40,7 +40,7 @@ type File struct {
 	failure atomic.Pointer[error]
 
 	busy chan struct{} // a mutex that a waiter can give up on; it guards poller
-	poller
+	pollState
 }
 
 // New returns a File that its caller is about to read for the first time. If it is to be watched, New records its
@@ -55,20 +55,20 @@ func New(s Source, watched bool, log *slog.Logger, report func(context.Context, 
 	if !watched {
 		return f
 	}
-	first := look(s.Paths(), nil)
+	first := takeSnapshot(s.Paths(), nil)
 	for _, e := range first {
-		if e.err == errIrregular { // such as /dev/stdin: it can be read only once
+		if e.err == errNotRegular { // such as /dev/stdin: it can be read only once
 			log.Warn("the files of an option are not watched, because one is not a regular file", "option", s.Option, "file", e.path)
 			return f
 		}
 	}
-	f.poller = poller{watched: true, seen: first, good: first, tried: first}
+	f.pollState = pollState{watched: true, seen: first, good: first, tried: first}
 	return f
 }
 
 // Opened must follow the first read, before any other method. If a writer has come since New, nobody knows what that
 // read has seen, so the watcher will load the file again.
-func (f *File) Opened() { f.stale = f.watched && !f.untouched() }
+func (f *File) Opened() { f.stale = f.watched && !f.isUnchangedOnDisk() }
 
 // Rejected follows Opened if the first read has failed, and the server runs all the same.
 func (f *File) Rejected(err error) {
@@ -82,7 +82,7 @@ func (f *File) Changing(ctx context.Context) bool {
 		return false
 	}
 	defer f.unlock()
-	return !look(f.Paths(), f.seen).sameContent(f.tried)
+	return !takeSnapshot(f.Paths(), f.seen).sameContent(f.tried)
 }
 
 // Err returns the error of the last reload, or nil.
@@ -101,20 +101,20 @@ func (f *File) Reload(ctx context.Context, trigger Trigger) error {
 	}
 	defer f.unlock()
 	if f.watched {
-		f.observe()
-		f.vouched = true
+		f.refreshSnapshot()
+		f.reloadRequested = true
 	}
-	return f.attempt(ctx, Attempt{Trigger: trigger}, f.Load)
+	return f.attemptLoad(ctx, Attempt{Trigger: trigger}, f.Load)
 }
 
-// attempt is what every reload passes through. The caller holds the lock.
-func (f *File) attempt(ctx context.Context, a Attempt, load func(context.Context, Attempt) error) error {
+// attemptLoad is what every reload passes through. The caller holds the lock.
+func (f *File) attemptLoad(ctx context.Context, a Attempt, load func(context.Context, Attempt) error) error {
 	err := load(ctx, a)
-	if a.abandoned(err) {
+	if a.isAbandoned(err) {
 		return err
 	}
 	if f.watched {
-		f.record(a, err)
+		f.recordAttempt(a, err)
 	}
 	if err == nil {
 		f.loaded.Store(time.Now().UnixNano())

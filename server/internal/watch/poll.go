@@ -8,22 +8,22 @@ import (
 
 // A change is loaded at most interval + settle after the last write.
 const (
-	interval = 500 * time.Millisecond
-	settle   = time.Second      // the content must stay the same for so long
-	restless = 30 * time.Second // a file that does not settle for so long is failing
+	pollInterval     = 500 * time.Millisecond
+	settleTime       = time.Second      // the content must stay the same for so long
+	maxUnsettledTime = 30 * time.Second // a file that does not settle for so long is failing
 
-	firstRetry = time.Second // the wait doubles with each failure
-	lastRetry  = 10 * time.Second
+	minRetryDelay = time.Second // the wait doubles with each failure
+	maxRetryDelay = 10 * time.Second
 )
 
-// poller is what the watcher knows about a File.
-type poller struct {
+// pollState is what the watcher knows about a File.
+type pollState struct {
 	watched bool // constant
 
-	seen      snapshot  // at the last look
-	since     time.Time // when seen got its content
-	unsettled time.Time // when the content began to change; zero: it has settled
-	vouched   bool      // a reload of seen was requested, so it is complete
+	seen            snapshot  // at the last look
+	since           time.Time // when seen got its content
+	unsettled       time.Time // when the content began to change; zero: it has settled
+	reloadRequested bool      // a reload of seen was requested, so it is complete
 
 	good  snapshot // at the last success
 	tried snapshot // at the last attempt
@@ -40,7 +40,7 @@ func (f *File) Watch(ctx context.Context) {
 	if !f.watched {
 		return
 	}
-	tick := time.NewTicker(interval)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil && f.lock(ctx) == nil {
 		f.poll(ctx)
@@ -53,47 +53,47 @@ func (f *File) Watch(ctx context.Context) {
 }
 
 func (f *File) poll(ctx context.Context) {
-	f.observe()
+	f.refreshSnapshot()
 	now := time.Now()
-	if now.Sub(f.since) < settle-interval/2 { // the margin is for jitter: files that change together load together
-		if now.Sub(f.unsettled) >= restless && f.Err() == nil {
-			f.refuse(ctx, Attempt{Trigger: Change}, fmt.Errorf("%s keeps changing: it is loaded once it stays the same for %v", f.Path, settle))
+	if now.Sub(f.since) < settleTime-pollInterval/2 { // the margin is for jitter: files that change together load together
+		if now.Sub(f.unsettled) >= maxUnsettledTime && f.Err() == nil {
+			f.rejectChange(ctx, Attempt{Trigger: Change}, fmt.Errorf("%s keeps changing: it is loaded once it stays the same for %v", f.Path, settleTime))
 			f.stale = true
 		}
 		return
 	}
 	f.unsettled = time.Time{}
 
-	a := Attempt{Trigger: Change, unchanged: f.untouched}
+	a := Attempt{Trigger: Change, unchanged: f.isUnchangedOnDisk}
 	switch {
 	case f.stale || !f.seen.sameContent(f.tried):
 	case f.Err() == nil:
 		return
-	case now.Before(f.retryAt) && f.seen.sameFiles(f.tried): // a rename vouches for content that was refused
+	case now.Before(f.retryAt) && f.seen.sameInodesAndModTimes(f.tried): // a rename vouches for content that was refused
 		return
 	default:
 		a.Retry = true
 	}
-	if err := f.seen.suspect(f.good, f.vouched); err != nil {
-		f.refuse(ctx, a, err)
+	if err := f.seen.checkSafeToLoad(f.good, f.reloadRequested); err != nil {
+		f.rejectChange(ctx, a, err)
 	} else {
-		_ = f.attempt(ctx, a, f.Load)
+		_ = f.attemptLoad(ctx, a, f.Load)
 	}
 }
 
-// refuse is an attempt that fails before Load.
-func (f *File) refuse(ctx context.Context, a Attempt, why error) {
-	_ = f.attempt(ctx, a, func(context.Context, Attempt) error {
-		a.Failed("a changed file is not reloaded, its previous content stays in use", f.log, why, "option", f.Option)
-		return why
+// rejectChange is an attempt that fails before Load.
+func (f *File) rejectChange(ctx context.Context, a Attempt, reason error) {
+	_ = f.attemptLoad(ctx, a, func(context.Context, Attempt) error {
+		a.Failed("a changed file is not reloaded, its previous content stays in use", f.log, reason, "option", f.Option)
+		return reason
 	})
 }
 
-// observe updates seen.
-func (f *File) observe() {
-	now := look(f.Paths(), f.seen)
+// refreshSnapshot updates seen.
+func (f *File) refreshSnapshot() {
+	now := takeSnapshot(f.Paths(), f.seen)
 	if !now.sameContent(f.seen) {
-		f.since, f.vouched = time.Now(), false
+		f.since, f.reloadRequested = time.Now(), false
 		if f.unsettled.IsZero() {
 			f.unsettled = f.since
 		}
@@ -101,21 +101,21 @@ func (f *File) observe() {
 	f.seen = now
 }
 
-// untouched reports whether nothing has been written since the last look.
-func (f *File) untouched() bool {
-	now := look(f.Paths(), nil)
-	return now.sameContent(f.seen) && now.sameFiles(f.seen)
+// isUnchangedOnDisk reports whether nothing has been written since the last look.
+func (f *File) isUnchangedOnDisk() bool {
+	now := takeSnapshot(f.Paths(), nil)
+	return now.sameContent(f.seen) && now.sameInodesAndModTimes(f.seen)
 }
 
-// record notes an attempt to load seen.
-func (f *File) record(a Attempt, err error) {
-	f.tried, f.stale = f.seen, !f.untouched()
+// recordAttempt notes an attempt to load seen.
+func (f *File) recordAttempt(a Attempt, err error) {
+	f.tried, f.stale = f.seen, !f.isUnchangedOnDisk()
 	if err == nil {
 		f.good = f.seen
 	}
 	if !a.Retry {
 		f.backoff = 0
 	}
-	f.backoff = min(max(2*f.backoff, firstRetry), lastRetry)
+	f.backoff = min(max(2*f.backoff, minRetryDelay), maxRetryDelay)
 	f.retryAt = time.Now().Add(f.backoff)
 }

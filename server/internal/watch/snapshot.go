@@ -13,7 +13,7 @@ import (
 // maxBytes is how much of a file is compared. Larger files of policies and rules are rejected anyway.
 const maxBytes = 4 << 20
 
-var errIrregular = errors.New("it is not a regular file")
+var errNotRegular = errors.New("it is not a regular file")
 
 // snapshot is the files of a Source at one moment.
 type snapshot []entry
@@ -29,12 +29,12 @@ type entry struct {
 	replaced bool
 }
 
-// look reads the files. previous is the look before, if any.
-func look(paths []string, previous snapshot) snapshot {
+// takeSnapshot reads the files. previous is the look before, if any.
+func takeSnapshot(paths []string, previous snapshot) snapshot {
 	s, before := make(snapshot, len(paths)), previous.byPath()
 	for i, path := range paths {
 		e := entry{path: path}
-		e.data, e.info, e.err = read(path)
+		e.data, e.info, e.err = readRegularFile(path)
 		if e.err != nil {
 			if cause := new(fs.PathError); errors.As(e.err, &cause) {
 				e.err = cause.Err
@@ -47,10 +47,10 @@ func look(paths []string, previous snapshot) snapshot {
 	return s
 }
 
-// read takes nothing from a pipe or a terminal, and does not wait for one.
-func read(path string) ([]byte, fs.FileInfo, error) {
+// readRegularFile takes nothing from a pipe or a terminal, and does not wait for one.
+func readRegularFile(path string) ([]byte, fs.FileInfo, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, nil, errIrregular // merely opening a FIFO would release its writer
+		return nil, nil, errNotRegular // merely opening a FIFO would release its writer
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -62,7 +62,7 @@ func read(path string) ([]byte, fs.FileInfo, error) {
 		return nil, nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, nil, errIrregular
+		return nil, nil, errNotRegular
 	}
 	data := make([]byte, min(info.Size(), maxBytes))
 	n, err := f.ReadAt(data, 0) // on some systems /dev/stdin shares its offset with the next reader
@@ -86,8 +86,8 @@ func (s snapshot) sameContent(other snapshot) bool {
 	})
 }
 
-// sameFiles compares inodes and modification times.
-func (s snapshot) sameFiles(other snapshot) bool {
+// sameInodesAndModTimes compares inodes and modification times.
+func (s snapshot) sameInodesAndModTimes(other snapshot) bool {
 	return slices.EqualFunc(s, other, func(a, b entry) bool {
 		if a.info == nil || b.info == nil {
 			return a.err == b.err

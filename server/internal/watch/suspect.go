@@ -7,20 +7,20 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// suspect returns why the watcher must not load s in place of good, or nil. Files that are missing, empty or invalid
+// checkSafeToLoad returns why the watcher must not load s in place of good, or nil. Files that are missing, empty or invalid
 // are for Load to reject. This is about those that would block it, and those that are valid only because their writer
 // has stalled or died at an unlucky place.
-func (s snapshot) suspect(good snapshot, vouched bool) error {
+func (s snapshot) checkSafeToLoad(good snapshot, reloadRequested bool) error {
 	before := good.byPath()
 	for _, e := range s {
-		if e.err == errIrregular {
+		if e.err == errNotRegular {
 			return fmt.Errorf("%s: %w", e.path, e.err)
 		}
-		if vouched {
+		if reloadRequested {
 			continue
 		}
-		if why := truncated(input.Text(before[e.path].data), input.Text(e.data), e.replaced); why != "" {
-			return fmt.Errorf("%s looks half-written: %s", e.path, why)
+		if reason := describeTruncation(input.Text(before[e.path].data), input.Text(e.data), e.replaced); reason != "" {
+			return fmt.Errorf("%s looks half-written: %s", e.path, reason)
 		}
 	}
 	return nil
@@ -45,19 +45,19 @@ func CutOf(old, now []byte) Cut {
 	lost, isPrefix := bytes.CutPrefix(old, now)
 	switch {
 	case isPrefix && len(bytes.TrimSpace(lost)) == 0:
-	case isPrefix && !endsLine(now) && lost[0] != '\n' && lost[0] != '\r':
+	case isPrefix && !endsWithCompleteLine(now) && lost[0] != '\n' && lost[0] != '\r':
 		return WithinLine
-	case isPrefix && !onlyComments(lost):
+	case isPrefix && !hasOnlyComments(lost):
 		return LastLines
-	case !isPrefix && endsLine(old) && !endsLine(now):
+	case !isPrefix && endsWithCompleteLine(old) && !endsWithCompleteLine(now):
 		return NoNewline
 	}
 	return NotCut
 }
 
-// truncated returns the sign of an unfinished write and the way out, or "". Refusing an intended edit raises an alert,
+// describeTruncation returns the sign of an unfinished write and the way out, or "". Refusing an intended edit raises an alert,
 // while accepting a fragment would drop limits without one.
-func truncated(old, now []byte, replaced bool) string {
+func describeTruncation(old, now []byte, replaced bool) string {
 	switch cut := CutOf(old, now); {
 	case cut == WithinLine:
 		return "it is the previous content, cut off within a line. If it is complete, end it with a newline"
@@ -70,13 +70,13 @@ func truncated(old, now []byte, replaced bool) string {
 	return ""
 }
 
-// endsLine also accepts the end of a PEM block, which needs no newline to be complete.
-func endsLine(text []byte) bool {
+// endsWithCompleteLine also accepts the end of a PEM block, which needs no newline to be complete.
+func endsWithCompleteLine(text []byte) bool {
 	last := text[bytes.LastIndexAny(text, "\r\n")+1:]
 	return len(last) == 0 || (bytes.HasPrefix(last, []byte("-----END ")) && bytes.HasSuffix(last, []byte("-----")))
 }
 
-func onlyComments(text []byte) bool {
+func hasOnlyComments(text []byte) bool {
 	for line := range bytes.Lines(text) {
 		line = bytes.TrimSpace(line)
 		if len(line) > 0 && line[0] != '#' {

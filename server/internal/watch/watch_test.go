@@ -49,7 +49,7 @@ func newRig(t *testing.T, path string) *rig {
 	r.File = New(Source{Option: "x", Path: path, Load: r.load}, true, slog.New(slog.NewTextHandler(r, nil)), func(_ context.Context, result Result) {
 		r.locked(func() { r.results = append(r.results, result) })
 	})
-	r.inUse = string(look([]string{path}, nil)[0].data)
+	r.inUse = string(takeSnapshot([]string{path}, nil)[0].data)
 	return r
 }
 
@@ -63,7 +63,7 @@ func (r *rig) run() *rig {
 	var watcher sync.WaitGroup
 	watcher.Go(func() { r.Watch(r.Context()) })
 	r.Cleanup(watcher.Wait)
-	r.pass(interval / 3) // so that no step of a test coincides with a poll
+	r.pass(pollInterval / 3) // so that no step of a test coincides with a poll
 	return r
 }
 
@@ -139,7 +139,7 @@ func TestEveryKindOfChangeIsLoadedOnce(t *testing.T) {
 		"rename":   func(r *rig) { r.rename("new\n") },
 		"delete and recreate": func(r *rig) {
 			must(r, os.Remove(r.Path))
-			r.pass(interval)
+			r.pass(pollInterval)
 			r.edit("new\n")
 		},
 		"same size and time": func(r *rig) {
@@ -151,7 +151,7 @@ func TestEveryKindOfChangeIsLoadedOnce(t *testing.T) {
 		"slow writer": func(r *rig) {
 			for _, part := range []string{"", "n", "ne", "new"} {
 				r.edit(part)
-				r.pass(interval)
+				r.pass(pollInterval)
 			}
 			r.edit("new\n")
 		},
@@ -213,7 +213,7 @@ func TestABadFileFailsOnceAndRecovers(t *testing.T) {
 		"cut and renamed":  func(r *rig) { r.rename("a: 10") },
 		"recreated and cut": func(r *rig) {
 			must(r, os.Remove(r.Path))
-			r.pass(interval)
+			r.pass(pollInterval)
 			r.edit("a: 100\n")
 		},
 	} {
@@ -236,7 +236,7 @@ func TestABadFileFailsOnceAndRecovers(t *testing.T) {
 func TestNoPrefixOfARewriteIsLoadedUnlessItIsComplete(t *testing.T) {
 	const old = "policies:\r\n  a: 100\n\n  b: 200\n"
 	for n := 1; n < len(old)-1; n++ {
-		if truncated([]byte(old), []byte(old[:n]), false) == "" {
+		if describeTruncation([]byte(old), []byte(old[:n]), false) == "" {
 			t.Errorf("%q is accepted", old[:n])
 		}
 	}
@@ -248,7 +248,7 @@ func TestNoPrefixOfARewriteIsLoadedUnlessItIsComplete(t *testing.T) {
 		{"a\nb\n", "a\n", true}, {"a\nb", "a", true}, {"a\n", "b", true}, {"ab", "a\n", false},
 		{"x\n-----END CERTIFICATE-----\n", "y\n-----END CERTIFICATE-----", false},
 	} {
-		if why := truncated([]byte(x.old), []byte(x.now), x.replaced); why != "" {
+		if why := describeTruncation([]byte(x.old), []byte(x.now), x.replaced); why != "" {
 			t.Errorf("%+v: %s", x, why)
 		}
 	}
@@ -295,7 +295,7 @@ func TestAPassingFailureIsRetriedQuietly(t *testing.T) {
 		r.after(5*time.Minute, "old\n", true, 1)
 		r.wantLoads(33) // after 0, 1, 3, 7 and 15 s, then every 10 s
 		r.onLoad(nil)
-		r.after(lastRetry, "new\n", false, 1)
+		r.after(maxRetryDelay, "new\n", false, 1)
 	})
 }
 
@@ -307,7 +307,7 @@ func TestAWriterDuringALoadPostponesIt(t *testing.T) {
 			return os.WriteFile(r.Path, []byte("newest\n"), 0o600)
 		})
 		r.edit("new\n")
-		r.after(interval+settle, "old\n", false, 0)
+		r.after(pollInterval+settleTime, "old\n", false, 0)
 		r.wantLoads(1)
 		r.after(promise, "newest\n", false, 0)
 	})
@@ -318,7 +318,7 @@ func TestAFileThatNeverSettlesFails(t *testing.T) {
 		r := watched(t, "old\n")
 		for i := range 100 {
 			r.edit(strconv.Itoa(i) + "\n")
-			r.pass(interval)
+			r.pass(pollInterval)
 		}
 		r.after(0, "old\n", true, 1)
 		r.after(promise, "99\n", false, 1)

@@ -13,35 +13,35 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// logged is what the log has last said of the configuration.
-type logged struct {
+// loggedState is what the log has last said of the configuration.
+type loggedState struct {
 	revision revision.Revision
 	set      *policy.Set // of that revision
 	refused  string
 }
 
-// activate parses the rules of a new revision before a request has to, and logs the revision.
-func (c *Controller) activate() {
+// activateRevision parses the rules of a new revision before a request has to, and logs the revision.
+func (c *Controller) activateRevision() {
 	c.logging.Lock()
 	defer c.logging.Unlock()
 	set := c.o.Keyspace.Begin(0).PolicySet()
-	s, last, started := c.State(), c.logged, c.started.Swap(nil)
+	s, last, started := c.State(), c.logged, c.logBaseline.Swap(nil)
 	_ = c.o.Rules.Trouble() // it parses them, and logs what goes wrong
 	if r := s.Current; r.Number > 0 && (r.Number != last.revision.Number || !r.Time.Equal(last.revision.Time)) {
 		c.o.Log.Info("a revision of the configuration is in force", "revision", r.Number, "author", r.Author, "source", string(r.Source), "changed", r.Changed)
 		c.logWarnings(&r)
 		if before := cmp.Or(last.set, started); before != nil {
 			after := c.o.Keyspace.Begin(0).PolicySet()
-			c.logPolicies(before, after)
+			c.logPolicyChanges(before, after)
 			if r.Source == revision.FromFiles {
-				c.logGrants(before, after)
+				c.logEndedGrants(before, after)
 			}
 		}
 	}
 	if s.Refused != "" && s.Refused != last.refused {
 		c.o.Log.Error(s.Refused)
 	}
-	c.logged = logged{s.Current, set, s.Refused}
+	c.logged = loggedState{s.Current, set, s.Refused}
 }
 
 func (c *Controller) logWarnings(r *revision.Revision) {
@@ -53,13 +53,13 @@ func (c *Controller) logWarnings(r *revision.Revision) {
 	}
 }
 
-// logFrom gives the first activate the policies of the last run, so that it logs what a file drops at the start.
-func (c *Controller) logFrom(set *policy.Set) { c.started.CompareAndSwap(nil, set) }
+// setLogBaseline gives the first activate the policies of the last run, so that it logs what a file drops at the start.
+func (c *Controller) setLogBaseline(set *policy.Set) { c.logBaseline.CompareAndSwap(nil, set) }
 
 // maxNamed is how many policies or nodes a message names.
 const maxNamed = 20
 
-func (c *Controller) logPolicies(before, after *policy.Set) {
+func (c *Controller) logPolicyChanges(before, after *policy.Set) {
 	var dropped, converted []string
 	for _, old := range before.List() {
 		switch p := after.Get([]byte(old.Name)); {
@@ -95,8 +95,8 @@ func (c *Controller) logDroppedTiers(before, after *policy.Set) {
 // awaitTimeout is how long a change waits for a node that does not respond or is behind.
 const awaitTimeout = 3 * time.Second
 
-// awaitAll waits until all nodes enforce a revision, and returns those that have not confirmed it.
-func (c *Controller) awaitAll(ctx context.Context, number uint64) (behind []string) {
+// awaitRevisionOnAllNodes waits until all nodes enforce a revision, and returns those that have not confirmed it.
+func (c *Controller) awaitRevisionOnAllNodes(ctx context.Context, number uint64) (behind []string) {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
 	m := c.members()
@@ -104,7 +104,7 @@ func (c *Controller) awaitAll(ctx context.Context, number uint64) (behind []stri
 	var asked sync.WaitGroup
 	for id, n := range m.byID {
 		asked.Go(func() {
-			if _, err := c.call(ctx, m, id, &request{Await: number}); err != nil {
+			if _, err := c.callNode(ctx, m, id, &request{Await: number}); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				behind = append(behind, NodeName(n.NodeID, n.shard, len(m.unknown) > 1))
@@ -133,7 +133,7 @@ func (c *Controller) serveAwait(ctx context.Context, number uint64) error {
 	for {
 		changed := c.o.Keyspace.PoliciesChanged()
 		if c.State().Current.Number >= number {
-			c.activate()
+			c.activateRevision()
 			return c.o.Rules.Trouble()
 		}
 		select {

@@ -23,23 +23,23 @@ func (c *Controller) Begin(tx *engine.Tx) error {
 	if len(m.voters) != 1 || m.voters[0] != m.self {
 		return nil
 	}
-	own := c.own(m)
-	c.logFrom(tx.PolicySet())
+	own := c.localReport(m)
+	c.setLogBaseline(tx.PolicySet())
 	var refused string
-	_, err := editIn(tx, func(e *edit) error {
-		if e.Empty() && !news(e.State, own) {
+	_, err := runEdit(tx, func(e *edit) error {
+		if e.Empty() && !shouldStoreReport(e.State, own) {
 			return nil
 		}
 		own.Seq = e.Reports[own.ID].Seq
 		e.Record(own.ID, own.Report, c.now())
-		c.adopt(e, m, nil)
+		c.adoptPendingFiles(e, m, nil)
 		refused = e.Refused
 		return nil
 	})
 	switch {
 	case refused != "":
 		return &Error{Invalid, refused}
-	case is(err, Upgrading):
+	case hasCode(err, Upgrading):
 		return nil
 	}
 	return err
@@ -48,18 +48,18 @@ func (c *Controller) Begin(tx *engine.Tx) error {
 func (c *Controller) now() time.Time { return c.o.Now().UTC().Truncate(time.Millisecond) }
 
 // adoptReportedFiles records a report, if there is one, and adopts the files that a majority then supports.
-func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (stored *storedReport, err error) {
+func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (stored *reportAck, err error) {
 	unlock, err := lock(ctx, c.adopting)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	fetched := map[wanted]*rules.Parsed{}
+	fetched := map[documentKey]*rules.Parsed{}
 	for again := true; again; {
 		var m members
-		var lacking []wanted
-		c.prepareReviews(fetched)
-		err := c.update(ctx, func(e *edit) error {
+		var missing []documentKey
+		c.precomputeRuleReviews(fetched)
+		err := c.commitEdit(ctx, func(e *edit) error {
 			m = c.members()
 			if !m.has(m.self) {
 				return errNoLeader
@@ -67,46 +67,46 @@ func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (sto
 			if r != nil && !m.has(r.ID) {
 				return &Error{Unavailable, "the leader has not heard of this node yet"}
 			}
-			stored = new(storedReport)
+			stored = new(reportAck)
 			if r != nil {
 				stored.OK = e.Record(r.ID, r.Report, c.now())
 				stored.Seq = e.Reports[r.ID].Seq
 			}
-			lacking = c.adopt(e, m, fetched)
+			missing = c.adoptPendingFiles(e, m, fetched)
 			stored.Refused = e.Refused
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
-		for _, w := range lacking {
-			fetched[w] = c.fetch(ctx, m, w)
+		for _, w := range missing {
+			fetched[w] = c.fetchDocument(ctx, m, w)
 			if fetched[w] == nil {
-				c.unfetched.Store(true)
+				c.fetchFailed.Store(true)
 			}
 		}
-		again = len(lacking) > 0
+		again = len(missing) > 0
 	}
 	return stored, nil
 }
 
-// adopt makes one revision of all kinds that are pending, and saves the state. If it needs documents that are neither this
+// adoptPendingFiles makes one revision of all kinds that are pending, and saves the state. If it needs documents that are neither this
 // node's nor fetched, it adopts nothing and returns them.
-func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed) (lacking []wanted) {
-	maps.DeleteFunc(e.Reports, m.left)
+func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentKey]*rules.Parsed) (missing []documentKey) {
+	maps.DeleteFunc(e.Reports, m.hasLeft)
 	e.Save(e.set)
 	pending := e.Pending(m.voters, e.supportersOfUnfetched(fetched, m)...)
 	parsed := map[revision.Kind]*rules.Parsed{}
 	for k, digest := range pending {
-		w := wanted{k, digest}
-		switch own, other := c.loaded(w), fetched[w]; {
+		w := documentKey{k, digest}
+		switch own, other := c.findLocalDocument(w), fetched[w]; {
 		case digest == "" || digest == e.Current.Documents[k].Digest:
 		case own != nil:
 			parsed[k] = own
 		case other != nil:
 			parsed[k] = other
 		default:
-			lacking = append(lacking, w)
+			missing = append(missing, w)
 		}
 	}
 	for k, p := range parsed {
@@ -114,8 +114,8 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 			delete(pending, k)
 		}
 	}
-	if len(lacking) > 0 {
-		return lacking
+	if len(missing) > 0 {
+		return missing
 	}
 	// Refused is written once: a try that fails as the last one did must be no edit, because each edit starts another.
 	c.awaitedLevel.Store(0)
@@ -129,13 +129,13 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 	next.Refused = ""
 	made, err := next.commitFiles(pending, parsed, m, c.now())
 	if err != nil {
-		c.awaitedLevel.Store(levelNeededAfter(err))
+		c.awaitedLevel.Store(requiredLevelForError(err))
 		e.Refused = "the files are not adopted, and the configuration stays as it was: " + err.Error()
 		e.Save(e.set)
 		return nil
 	}
 	if made != nil {
-		next.Current.Warnings = c.reviewFiles(e, &next, made, parsed)
+		next.Current.Warnings = c.adoptionWarnings(e, &next, made, parsed)
 		next.Save(next.set)
 	}
 	e.State, *e.set = next.State, *next.set
@@ -145,7 +145,7 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 // supportersOfUnfetched returns the voters that have reported a file and then failed to send it. Until the next try, none
 // of their files count. Otherwise a node that stops between two fetches would get half of its edit adopted, such as
 // policies without the rules that name them.
-func (e *edit) supportersOfUnfetched(fetched map[wanted]*rules.Parsed, m members) (ids []string) {
+func (e *edit) supportersOfUnfetched(fetched map[documentKey]*rules.Parsed, m members) (ids []string) {
 	for w, document := range fetched {
 		for _, id := range m.voters {
 			if document == nil && e.Reports[id].Files[w.Kind].Supports() == w.Digest {
@@ -156,9 +156,9 @@ func (e *edit) supportersOfUnfetched(fetched map[wanted]*rules.Parsed, m members
 	return ids
 }
 
-// supersede counts the files that have a majority as adopted where an operator's draft replaces their kind. Files that were
+// supersedePendingFiles counts the files that have a majority as adopted where an operator's draft replaces their kind. Files that were
 // held back or refused could otherwise undo it later, without an edit.
-func (e *edit) supersede(d *revision.Draft, m members) {
+func (e *edit) supersedePendingFiles(d *revision.Draft, m members) {
 	for k, digest := range e.Pending(m.voters) {
 		if _, replaced := d.Documents[k]; replaced && digest != "" {
 			e.Adopt(k, digest, d.Time)
@@ -176,13 +176,13 @@ func (e *edit) awaitsPolicies(p *rules.Parsed, m members) bool {
 		edited := (next != "" && next != e.Adopted[revision.Policies].Digest) || files[revision.Policies].Error != ""
 		return files[p.Kind].Supports() == p.Digest && edited
 	}
-	return slices.ContainsFunc(m.voters, hasBoth) && len(p.PolicyWarnings(e.policy)) > 0
+	return slices.ContainsFunc(m.voters, hasBoth) && len(p.PolicyWarnings(e.lookupPolicy)) > 0
 }
 
 // commitFiles adopts the pending files. parsed has those that are not in force yet. made is nil if they need no revision.
 func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision.Kind]*rules.Parsed, m members, now time.Time) (made *revision.Draft, err error) {
 	d := revision.Draft{
-		Revision:  revision.Revision{Time: now, Author: supporters(e.State, m, pending), Source: revision.FromFiles},
+		Revision:  revision.Revision{Time: now, Author: adoptionAuthor(e.State, m, pending), Source: revision.FromFiles},
 		Documents: map[revision.Kind]*revision.Document{},
 	}
 	var documents []*rules.Parsed
@@ -203,7 +203,7 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 		e.Save(e.set)
 		return nil, nil
 	}
-	if err := checkLevel(e.tx.Level(), d.Policies, documents); err != nil {
+	if err := checkFormatLevel(e.tx.Level(), d.Policies, documents); err != nil {
 		return nil, err
 	}
 	if err := e.commit(&d); err != nil {
@@ -212,8 +212,8 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 	return &d, nil
 }
 
-// supporters is the author of an adoption. The document of policies also ends with its option, which no file has done.
-func supporters(s *revision.State, m members, pending map[revision.Kind]string) string {
+// adoptionAuthor is the author of an adoption. The document of policies also ends with its option, which no file has done.
+func adoptionAuthor(s *revision.State, m members, pending map[revision.Kind]string) string {
 	next, isPending := pending[revision.Policies]
 	released := isPending && next == "" && s.Current.Documents[revision.Policies].Source == revision.FromFiles
 	var names []string
@@ -237,8 +237,8 @@ func supporters(s *revision.State, m members, pending map[revision.Kind]string) 
 	return strings.Join(authors, " and the ")
 }
 
-// loaded returns this node's file if it is the wanted one, or nil.
-func (c *Controller) loaded(w wanted) *rules.Parsed {
+// findLocalDocument returns this node's file if it is the wanted one, or nil.
+func (c *Controller) findLocalDocument(w documentKey) *rules.Parsed {
 	for _, f := range c.o.Files {
 		if p, _ := f.Loaded(); f.Kind == w.Kind && p != nil && p.Digest == w.Digest {
 			return p
@@ -250,15 +250,15 @@ func (c *Controller) loaded(w wanted) *rules.Parsed {
 // fetchTimeout is how long the leader waits for a document. It tries again afterwards.
 const fetchTimeout = 5 * time.Second
 
-// fetch gets a document from the first of its supporters that responds, or returns nil.
-func (c *Controller) fetch(ctx context.Context, m members, w wanted) *rules.Parsed {
+// fetchDocument gets a document from the first of its supporters that responds, or returns nil.
+func (c *Controller) fetchDocument(ctx context.Context, m members, w documentKey) *rules.Parsed {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	s := c.State()
 	holders := slices.DeleteFunc(slices.Clone(m.voters), func(id string) bool { return s.Reports[id].Files[w.Kind].Digest != w.Digest })
 	replies := make(chan []byte, len(holders))
 	for _, id := range holders {
 		go func() {
-			r, _ := c.call(ctx, m, id, &request{Fetch: &w})
+			r, _ := c.callNode(ctx, m, id, &request{Fetch: &w})
 			replies <- r.Packed[w.Kind]
 		}()
 	}
@@ -268,7 +268,7 @@ func (c *Controller) fetch(ctx context.Context, m members, w wanted) *rules.Pars
 		if found != nil || packed == nil {
 			continue
 		}
-		if p, err := unpack(w.Kind, string(packed)); err == nil && p.Digest == w.Digest {
+		if p, err := unpackAndParse(w.Kind, string(packed)); err == nil && p.Digest == w.Digest {
 			found = p
 			cancel()
 		}
@@ -277,7 +277,7 @@ func (c *Controller) fetch(ctx context.Context, m members, w wanted) *rules.Pars
 	return found
 }
 
-func unpack(k revision.Kind, packed string) (*rules.Parsed, error) {
+func unpackAndParse(k revision.Kind, packed string) (*rules.Parsed, error) {
 	files, err := revision.Unpack(packed)
 	if err != nil {
 		return nil, err

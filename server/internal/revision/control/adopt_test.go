@@ -16,12 +16,12 @@ import (
 
 // followed is a leader without files, and two followers with those in files.
 type followed struct {
-	alone
+	standalone
 	files map[string][]File
 }
 
 func (f followed) Shards() ([]store.Shard, string) {
-	all, self := f.alone.Shards()
+	all, self := f.standalone.Shards()
 	for _, id := range []string{"a", "b"} {
 		all[0].Nodes = append(all[0].Nodes, store.ClusterNode{NodeID: id, ServerID: id, Voter: true})
 	}
@@ -40,7 +40,7 @@ type leader struct {
 
 func newLeader(t *testing.T) leader {
 	s := newSingle(t)
-	cluster := followed{alone{ks: s.o.Keyspace}, map[string][]File{}}
+	cluster := followed{standalone{ks: s.o.Keyspace}, map[string][]File{}}
 	s.o.Cluster = cluster
 	return leader{s, cluster}
 }
@@ -71,7 +71,7 @@ func (l leader) expectAfter(r *nodeReport, want string) {
 
 func TestNewRulesWaitForThePoliciesThatCameWithThem(t *testing.T) {
 	l := newLeader(t)
-	l.expectAfter(l.load(aloneID), "0 []")
+	l.expectAfter(l.load(standaloneID), "0 []")
 	l.expectAfter(l.load("a", policies("old")), "0 []")
 	l.expectAfter(l.load("b", policies("old")), "1 [policies]files of a, b")
 	l.expectAfter(l.load("a", policies("new"), ruleOf("new")), "1 [policies]files of a, b") // the only voter with rules
@@ -86,7 +86,7 @@ func TestFilesOfOneEditAreFetchedAllOrNone(t *testing.T) {
 		t.Run("only the "+name+" arrive", func(t *testing.T) {
 			const before = "1 [policies rules]files of a, b"
 			l := newLeader(t)
-			l.expectAfter(l.load(aloneID), "0 []")
+			l.expectAfter(l.load(standaloneID), "0 []")
 			l.expectAfter(l.load("a", policies("old", "new", "dropped"), ruleOf("dropped")), "0 []")
 			l.expectAfter(l.load("b", policies("old", "new", "dropped"), ruleOf("dropped")), before)
 			l.expectAfter(l.load("a", policies("old", "new"), ruleOf("new")), before)
@@ -105,7 +105,7 @@ func TestFilesOfOneEditAreFetchedAllOrNone(t *testing.T) {
 
 func TestAFileThatCannotBeFetchedDoesNotHoldBackOtherNodes(t *testing.T) {
 	l := newLeader(t)
-	l.expectAfter(l.load(aloneID), "0 []")
+	l.expectAfter(l.load(standaloneID), "0 []")
 	l.expectAfter(l.load("b", policies("old")), "0 []")
 	report := l.load("a", ruleOf("old"))
 	l.load("a")
@@ -122,7 +122,7 @@ func (s single) withFiles(texts ...string) {
 		}
 		s.o.Files = append(s.o.Files, File{Kind: k, Loaded: func() (*rules.Parsed, error) { return p, nil }, Changing: func(context.Context) bool { return false }})
 	}
-	if err := s.step(s.Context()); err != nil {
+	if err := s.reportAndAdopt(s.Context()); err != nil {
 		s.Fatal(err)
 	}
 }
@@ -148,12 +148,12 @@ func refusedFile(t *testing.T) single {
 func TestARefusedFileIsTriedAgainOnlyAfterAChange(t *testing.T) {
 	s := refusedFile(t)
 	before := s.o.Keyspace.Begin(0).PolicySet()
-	s.settledSet = nil
-	if err := s.step(t.Context()); err != nil || s.o.Keyspace.Begin(0).PolicySet() != before {
+	s.lastTriedSet = nil
+	if err := s.reportAndAdopt(t.Context()); err != nil || s.o.Keyspace.Begin(0).PolicySet() != before {
 		t.Errorf("a try that fails as before is an edit, which starts the next: %v", err)
 	}
 	s.o.Keyspace.Begin(0).DeletePolicy([]byte("p1"))
-	if err := s.step(t.Context()); err != nil || s.State().Current.Number != 1 || s.State().Refused != "" {
+	if err := s.reportAndAdopt(t.Context()); err != nil || s.State().Current.Number != 1 || s.State().Refused != "" {
 		t.Errorf("with room: %+v, %q, %v", s.State().Current, s.State().Refused, err)
 	}
 }
@@ -164,7 +164,7 @@ func TestAnApplyOutlastsFilesThatWereHeldBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.o.Keyspace.Begin(0).DeletePolicy([]byte("p1"))
-	if err := s.step(t.Context()); err != nil || s.State().Current.Number != 1 || s.State().Refused != "" {
+	if err := s.reportAndAdopt(t.Context()); err != nil || s.State().Current.Number != 1 || s.State().Refused != "" {
 		t.Fatalf("without an edit: %+v, %q, %v", s.State().Current, s.State().Refused, err)
 	}
 	s.withFiles(policies("a", "c"))
@@ -204,7 +204,7 @@ func TestAPolicyThatAFileDropsAtTheStartIsLogged(t *testing.T) {
 		restarted, tx := New(o), o.Keyspace.Begin(0)
 		err := restarted.Begin(tx)
 		tx.End()
-		restarted.activate()
+		restarted.activateRevision()
 		if err != nil || strings.Count(log.String(), "policies=[login]") != want {
 			t.Errorf("%v, want %d warnings in\n%s", err, want, &log)
 		}

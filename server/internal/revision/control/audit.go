@@ -11,18 +11,18 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// maxClaim bounds what a client says of itself, bytes. The rest of maxAuthor is for the name of the ACL user.
-const maxClaim = 100
+// maxClaimedAuthor bounds what a client says of itself, bytes. The rest of maxAuthor is for the name of the ACL user.
+const maxClaimedAuthor = 100
 
 // Author returns the author of a change: who the server knows it to be, as in "user alice" or "application", and in
 // parentheses who that claims to be. A claim thus never passes for another user, or for the files.
 func Author(known, claim string) (string, error) {
-	known = strings.ToValidUTF8(known[:min(len(known), maxAuthor-maxClaim-len(" ()"))], "?")
+	known = strings.ToValidUTF8(known[:min(len(known), maxAuthor-maxClaimedAuthor-len(" ()"))], "?")
 	switch {
 	case claim == "":
 		return known, nil
-	case len(claim) > maxClaim || !utf8.ValidString(claim) || strings.ContainsFunc(claim, func(c rune) bool { return !strconv.IsPrint(c) }):
-		return known, &Error{Invalid, fmt.Sprintf("the author is %.40q: want printable text of at most %d bytes", claim, maxClaim)}
+	case len(claim) > maxClaimedAuthor || !utf8.ValidString(claim) || strings.ContainsFunc(claim, func(c rune) bool { return !strconv.IsPrint(c) }):
+		return known, &Error{Invalid, fmt.Sprintf("the author is %.40q: want printable text of at most %d bytes", claim, maxClaimedAuthor)}
 	}
 	return known + " (" + claim + ")", nil
 }
@@ -62,7 +62,7 @@ func (c *Controller) Audit(line audit.Line, q *Change, r *Result, err error) {
 		}
 	}
 	if err != nil {
-		line.Result = errorOf(err).Code.Word()
+		line.Result = toError(err).Code.Word()
 	} else if r.Revision != nil {
 		line.Revision = r.Revision.Number
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// seedRestart makes a restart count as an edit if the environment asks for that deliberate fault. It reports that the node
+// injectRestartBug makes a restart count as an edit if the environment asks for that deliberate fault. It reports that the node
 // had other files, so its next report is a change.
-func (c *Controller) seedRestart(ctx context.Context) {
+func (c *Controller) injectRestartBug(ctx context.Context) {
 	for seq := uint64(0); os.Getenv("STINT_TEST_BUG") == "restartedits" && !c.State().Empty() && sleep(ctx, electionPoll); {
-		own := c.own(c.members())
+		own := c.localReport(c.members())
 		own.Seq = seq
 		for k := range own.Files {
 			own.Files[k] = revision.FileReport{Digest: "forgotten", Error: "forgotten"}

@@ -19,16 +19,16 @@ type request struct {
 	Get     *uint64     `json:"get,omitempty"`
 
 	// For any node.
-	Fetch *wanted `json:"fetch,omitempty"`
-	Await uint64  `json:"await,omitempty"` // respond once this revision is enforced
-	Room  bool    `json:"room,omitempty"`  // since 0.5; earlier releases respond with an error
+	Fetch *documentKey `json:"fetch,omitempty"`
+	Await uint64       `json:"await,omitempty"` // respond once this revision is enforced
+	Room  bool         `json:"room,omitempty"`  // since 0.5; earlier releases respond with an error
 }
 
 type response struct {
 	Served bool   `json:"served"` // earlier releases reply without it
 	Error  *Error `json:"error,omitempty"`
 
-	Stored    *storedReport            `json:"stored,omitempty"`
+	Stored    *reportAck               `json:"stored,omitempty"`
 	Result    *Result                  `json:"result,omitempty"`
 	Revisions []revision.Revision      `json:"revisions,omitempty"`
 	Packed    map[revision.Kind][]byte `json:"packed,omitempty"`
@@ -41,14 +41,14 @@ func (c *Controller) Serve(ctx context.Context, payload []byte) []byte {
 	var r response
 	err := json.Unmarshal(payload, &q)
 	if err == nil {
-		r, err = c.serve(ctx, &q)
+		r, err = c.serveRequest(ctx, &q)
 	}
-	r.Served, r.Error = true, errorOf(err)
+	r.Served, r.Error = true, toError(err)
 	b, _ := json.Marshal(r) // all its types can be encoded
 	return b
 }
 
-func (c *Controller) serve(ctx context.Context, q *request) (r response, err error) {
+func (c *Controller) serveRequest(ctx context.Context, q *request) (r response, err error) {
 	switch {
 	case q.Report != nil:
 		r.Stored, err = c.adoptReportedFiles(ctx, q.Report)
@@ -70,10 +70,10 @@ func (c *Controller) serve(ctx context.Context, q *request) (r response, err err
 	return r, err
 }
 
-// call runs a request on a node, which may be this one.
-func (c *Controller) call(ctx context.Context, m members, to string, q *request) (r response, err error) {
+// callNode runs a request on a node, which may be this one.
+func (c *Controller) callNode(ctx context.Context, m members, to string, q *request) (r response, err error) {
 	if to == m.self {
-		return c.serve(ctx, q)
+		return c.serveRequest(ctx, q)
 	}
 	payload, _ := json.Marshal(q)
 	reply, sent, err := c.o.Cluster.Call(ctx, m.byID[to].ClusterNode, payload)
@@ -99,26 +99,26 @@ const (
 // callLeader runs a request on the leader of the first shard, and follows an election.
 func (c *Controller) callLeader(ctx context.Context, q *request) (r response, err error) {
 	if q.Change != nil && c.o.Excluded != nil {
-		if why := c.o.Excluded(); why != "" { // a cluster that waits to become a shard would lose the change then
-			return r, &Error{Unavailable, why}
+		if reason := c.o.Excluded(); reason != "" { // a cluster that waits to become a shard would lose the change then
+			return r, &Error{Unavailable, reason}
 		}
 	}
 	for end := time.Now().Add(electionWait); ; {
 		err = errNoLeader
-		if c.upgrading() {
+		if c.isUpgrading() {
 			return r, errUpgrading
 		}
 		if m := c.members(); m.leader != "" {
-			r, err = c.call(ctx, m, m.leader, q)
+			r, err = c.callNode(ctx, m, m.leader, q)
 		}
-		if !is(err, Unavailable) || time.Now().After(end) || !sleep(ctx, electionPoll) {
+		if !hasCode(err, Unavailable) || time.Now().After(end) || !sleep(ctx, electionPoll) {
 			return r, err
 		}
 	}
 }
 
-// upgrading reports whether this node's shard is known to have nodes without revisions.
-func (c *Controller) upgrading() bool {
+// isUpgrading reports whether this node's shard is known to have nodes without revisions.
+func (c *Controller) isUpgrading() bool {
 	level := c.o.Cluster.Level()
 	return level > 0 && level < policy.RevisionsLevel
 }

@@ -58,8 +58,8 @@ const Timeout = 20 * time.Second
 
 // Change makes a revision, and returns when every node that can be reached enforces it.
 func (c *Controller) Change(ctx context.Context, q Change) (*Result, error) {
-	if err := q.check(); err != nil {
-		return nil, invalid(err)
+	if err := q.validate(); err != nil {
+		return nil, invalidError(err)
 	}
 	release, err := c.admitUpload(&q)
 	if err != nil {
@@ -73,12 +73,12 @@ func (c *Controller) Change(ctx context.Context, q Change) (*Result, error) {
 	case r.Result == nil:
 		return nil, errUpgrading
 	case r.Result.Revision != nil:
-		r.Result.Behind = c.awaitAll(ctx, r.Result.Revision.Number)
+		r.Result.Behind = c.awaitRevisionOnAllNodes(ctx, r.Result.Revision.Number)
 	}
 	return r.Result, nil
 }
 
-func (q *Change) check() (err error) {
+func (q *Change) validate() (err error) {
 	size := 0
 	for k, files := range q.Files {
 		err = errors.Join(err, k.Check())
@@ -110,12 +110,12 @@ func (q *Change) check() (err error) {
 	return nil
 }
 
-// errOvertaken ends an edit whose plan was made for an earlier revision.
-var errOvertaken = errors.New("another revision has come between")
+// errStalePlan ends an edit whose plan was made for an earlier revision.
+var errStalePlan = errors.New("another revision has come between")
 
 func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error) {
-	if err := q.check(); err != nil {
-		return nil, invalid(err)
+	if err := q.validate(); err != nil {
+		return nil, invalidError(err)
 	}
 	unlock, err := lock(ctx, c.planning)
 	if err != nil {
@@ -123,21 +123,21 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 	}
 	defer unlock()
 	for {
-		s, set, level, err := c.committed(ctx)
+		s, set, level, err := c.readCommittedState(ctx)
 		if err != nil {
 			return nil, err
 		}
 		if now := s.Current; q.If != nil && *q.If != now.Number {
-			return nil, conflict(*q.If, now)
+			return nil, conflictError(*q.If, now)
 		}
-		p, err := c.plan(q, s, set)
+		p, err := c.planChange(q, s, set)
 		if err == nil {
-			err = c.checkRoom(ctx, p.need, q.Rollback)
+			err = c.checkPeerMemory(ctx, p.parseBytes, q.Rollback)
 		}
 		if err != nil {
-			return nil, invalid(err)
+			return nil, invalidError(err)
 		}
-		if err := checkLevel(level, p.draft.Policies, p.newRules()); err != nil {
+		if err := checkFormatLevel(level, p.draft.Policies, p.newRules()); err != nil {
 			return nil, &Error{Upgrading, err.Error()}
 		}
 		c.countEndedGrants(ctx, p)
@@ -145,15 +145,15 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 		case q.DryRun || len(p.Changed) == 0:
 			return p.result(), nil
 		case p.NeedsConfirmation() && !q.Confirmed:
-			return nil, unconfirmed(p.Changes)
+			return nil, unconfirmedError(p.Changes)
 		}
 		withdraw := c.o.Rules.Offer(p.rules)
-		err = c.update(ctx, func(e *edit) error {
+		err = c.commitEdit(ctx, func(e *edit) error {
 			if e.Current.Number != p.Base {
-				return errOvertaken
+				return errStalePlan
 			}
 			p.draft.Time = c.now()
-			e.supersede(&p.draft, c.members())
+			e.supersedePendingFiles(&p.draft, c.members())
 			err := p.commit(e)
 			p.Revision = &e.Current
 			return err
@@ -161,20 +161,20 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 		withdraw()
 		if err == nil {
 			return p.result(), nil
-		} else if err != errOvertaken {
-			return nil, errorOf(err)
+		} else if err != errStalePlan {
+			return nil, toError(err)
 		}
 	}
 }
 
-func conflict(want uint64, now revision.Revision) error {
+func conflictError(want uint64, now revision.Revision) error {
 	if now.Number == 0 {
 		return &Error{Conflict, fmt.Sprintf("there is no revision yet, and the change is for revision %d", want)}
 	}
 	return &Error{Conflict, fmt.Sprintf("the change is for revision %d, but revision %d by %q is in force: look at the difference again", want, now.Number, now.Author)}
 }
 
-func unconfirmed(all []configdiff.Change) error {
+func unconfirmedError(all []configdiff.Change) error {
 	var names []string
 	for _, c := range all {
 		if c.Confirm && len(names) < maxNamed {

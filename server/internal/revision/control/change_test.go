@@ -73,7 +73,7 @@ func (s single) makes(q Change, number uint64, want string) *Result {
 func (s single) refuses(q Change, code Code, text string) {
 	s.Helper()
 	before := s.o.Keyspace.Begin(0).PolicySet()
-	if _, err := s.Change(s.Context(), q); !is(err, code) || !strings.Contains(err.Error(), text) {
+	if _, err := s.Change(s.Context(), q); !hasCode(err, code) || !strings.Contains(err.Error(), text) {
 		s.Errorf("%#v, want %s with %q", err, code, text)
 	}
 	if s.o.Keyspace.Begin(0).PolicySet() != before {

@@ -20,26 +20,26 @@ type Cluster interface {
 	DeliverCatalog(context.Context) error
 }
 
-// alone is the Cluster of a server without a Raft log.
-type alone struct {
+// standalone is the Cluster of a server without a Raft log.
+type standalone struct {
 	ks    *engine.Keyspace
 	clock func() int64
 }
 
-const aloneID = "local"
+const standaloneID = "local"
 
-func (alone) Shards() ([]store.Shard, string) {
-	return []store.Shard{{ID: store.FirstShard, Nodes: []store.ClusterNode{{ServerID: aloneID, Voter: true, Leader: true}}}}, aloneID
+func (standalone) Shards() ([]store.Shard, string) {
+	return []store.Shard{{ID: store.FirstShard, Nodes: []store.ClusterNode{{ServerID: standaloneID, Voter: true, Leader: true}}}}, standaloneID
 }
 
-func (alone) Call(context.Context, store.ClusterNode, []byte) ([]byte, bool, error) {
+func (standalone) Call(context.Context, store.ClusterNode, []byte) ([]byte, bool, error) {
 	return nil, false, errors.New("there is no other node")
 }
 
-func (alone) Level() int                           { return engine.FormatLevel }
-func (alone) DeliverCatalog(context.Context) error { return nil }
+func (standalone) Level() int                           { return engine.FormatLevel }
+func (standalone) DeliverCatalog(context.Context) error { return nil }
 
-func (a alone) Update(_ context.Context, f func(*engine.Tx)) error {
+func (a standalone) Update(_ context.Context, f func(*engine.Tx)) error {
 	var now int64
 	if a.clock != nil {
 		now = a.clock()
@@ -83,17 +83,17 @@ func (c *Controller) members() members {
 	return m
 }
 
-func (m members) leads() bool { return m.leader == m.self }
+func (m members) selfIsLeader() bool { return m.leader == m.self }
 
 func (m members) has(id string) bool { return m.byID[id].shard != 0 }
 
-// left reports whether the node of a stored report is no member any more.
-func (m members) left(id string, r revision.Report) bool { return !m.has(id) && !m.unknown[r.Shard] }
+// hasLeft reports whether the node of a stored report is no member any more.
+func (m members) hasLeft(id string, r revision.Report) bool { return !m.has(id) && !m.unknown[r.Shard] }
 
-// anyLeft reports whether the leader has reports to drop.
-func (m members) anyLeft(s *revision.State) bool {
+// anyReporterHasLeft reports whether the leader has reports to drop.
+func (m members) anyReporterHasLeft(s *revision.State) bool {
 	for id, r := range s.Reports {
-		if m.left(id, r) {
+		if m.hasLeft(id, r) {
 			return true
 		}
 	}
@@ -115,16 +115,16 @@ func (e *edit) commit(d *revision.Draft) error {
 	return e.Commit(e.set, d)
 }
 
-// policy returns a policy that is in force after the edits so far, or nil.
-func (e *edit) policy(name string) *policy.Policy {
+// lookupPolicy returns a policy that is in force after the edits so far, or nil.
+func (e *edit) lookupPolicy(name string) *policy.Policy {
 	if p := e.set.Get([]byte(name)); p != nil {
 		return &p.Policy
 	}
 	return nil
 }
 
-// editIn runs change in a transaction, and keeps its edits unless it fails.
-func editIn(tx *engine.Tx, change func(*edit) error) (edited bool, err error) {
+// runEdit runs change in a transaction, and keeps its edits unless it fails.
+func runEdit(tx *engine.Tx, change func(*edit) error) (edited bool, err error) {
 	err = tx.EditPolicies(func(set *policy.Set) error {
 		e := edit{revision.Decode(set.Attachments()), set, tx}
 		if e.Err != nil {

@@ -10,10 +10,10 @@ import (
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
-// checkComplete looks for files that are valid only because their writer has stopped at an unlucky place: "limit: 10" may
+// checkNotTruncated looks for files that are valid only because their writer has stopped at an unlucky place: "limit: 10" may
 // be the beginning of "limit: 1000". old is the document in force, or nil. A script confirms every change, so a cut within
 // a line is an error. Missing last lines are also what an edit leaves, and need a confirmation.
-func (p *plan) checkComplete(old, next *revision.Document) error {
+func (p *plan) checkNotTruncated(old, next *revision.Document) error {
 	var before []revision.File
 	if old != nil {
 		before = old.Files
@@ -22,23 +22,23 @@ func (p *plan) checkComplete(old, next *revision.Document) error {
 		}
 	}
 	for _, f := range next.Files {
-		switch cut := cutOf(before, f.Text); {
+		switch cut := detectTruncation(before, f.Text); {
 		case cut == watch.WithinLine:
 			return fmt.Errorf("%s looks half-written: it is the file in force, cut off within a line. If it is complete, end it with a newline", f.Name)
-		case cut == watch.NoNewline && endsOpen(f.Text):
+		case cut == watch.NoNewline && mayEndMidLine(f.Text):
 			return fmt.Errorf("%s looks half-written: unlike the file in force, it does not end with a newline. If it is complete, add one", f.Name)
 		case cut == watch.LastLines:
 			p.Cut = true
 			p.Warnings = append(p.Warnings, f.Name+" may be half-written: it is the file in force without its last lines")
-		case endsOpen(f.Text):
+		case mayEndMidLine(f.Text):
 			p.Warnings = append(p.Warnings, f.Name+" may be half-written: it does not end with a newline")
 		}
 	}
 	return nil
 }
 
-// inForce returns the document of a kind that the revision has, or else this node's own file, or nil. It parses nothing.
-func (c *Controller) inForce(k revision.Kind, s *revision.State) *revision.Document {
+// activeDocument returns the document of a kind that the revision has, or else this node's own file, or nil. It parses nothing.
+func (c *Controller) activeDocument(k revision.Kind, s *revision.State) *revision.Document {
 	if ref := s.Current.Documents[k]; ref.ID != "" {
 		files, _ := revision.Unpack(s.Packed(k, ref)) // a damaged document must not keep its repair out
 		return &revision.Document{Kind: k, Files: files, Digest: ref.Digest}
@@ -51,9 +51,9 @@ func (c *Controller) inForce(k revision.Kind, s *revision.State) *revision.Docum
 	return nil
 }
 
-// cutOf compares a text with the file that it is the beginning of, or else with all. Names do not tell which file it
+// detectTruncation compares a text with the file that it is the beginning of, or else with all. Names do not tell which file it
 // replaces, because they depend on where the operator works.
-func cutOf(before []revision.File, text []byte) (cut watch.Cut) {
+func detectTruncation(before []revision.File, text []byte) (cut watch.Cut) {
 	for _, f := range before {
 		if bytes.Equal(bytes.TrimSpace(f.Text), bytes.TrimSpace(text)) {
 			return watch.NotCut
@@ -70,11 +70,11 @@ func cutOf(before []revision.File, text []byte) (cut watch.Cut) {
 	return cut
 }
 
-// closing matches a line that ends a flow collection, as JSON does. Cut within that, a file is no YAML.
-var closing = regexp.MustCompile(`^\s*(- +)*([^\s#]+: +)?[{\[][^#]*[}\]]\s*$|^[\s}\]]*[}\]]\s*$`)
+// flowCollectionEnd matches a line that ends a flow collection, as JSON does. Cut within that, a file is no YAML.
+var flowCollectionEnd = regexp.MustCompile(`^\s*(- +)*([^\s#]+: +)?[{\[][^#]*[}\]]\s*$|^[\s}\]]*[}\]]\s*$`)
 
-// endsOpen reports whether the last line of a valid file could be the beginning of a longer one.
-func endsOpen(text []byte) bool {
+// mayEndMidLine reports whether the last line of a valid file could be the beginning of a longer one.
+func mayEndMidLine(text []byte) bool {
 	last := text[bytes.LastIndexAny(text, "\r\n")+1:]
-	return len(last) > 0 && !closing.Match(last) && !json.Valid(text)
+	return len(last) > 0 && !flowCollectionEnd.Match(last) && !json.Valid(text)
 }

@@ -35,7 +35,7 @@ func TestHalfWrittenFiles(t *testing.T) {
 		{old, `{"policies": {"api": {"token-bucket": {"rate": "1/s",` + "\n" + `"capacity": 5}}}}`, ""},
 	} {
 		p, got := new(plan), ""
-		switch err := p.checkComplete(parse(c.old), parse(c.next)); {
+		switch err := p.checkNotTruncated(parse(c.old), parse(c.next)); {
 		case err != nil:
 			got = "error"
 		case p.NeedsConfirmation():
@@ -47,7 +47,7 @@ func TestHalfWrittenFiles(t *testing.T) {
 			t.Errorf("%q after %q: %q, want %q", c.next, c.old, got, c.want)
 		}
 	}
-	if !endsOpen([]byte("rules:\n- path: /users/{id}")) {
+	if !mayEndMidLine([]byte("rules:\n- path: /users/{id}")) {
 		t.Error("a path that ends in a brace counts as complete")
 	}
 }

@@ -53,31 +53,31 @@ type Controller struct {
 	o    Options
 	wake chan struct{}
 
-	reporting chan struct{} // a lock, held while this node reloads or reports its files
-	reported  uint64        // guarded by reporting: the Seq that this node's last report has in the leader's state, or may have
-	adopting  chan struct{} // a lock, held while the leader fetches and adopts files
-	planning  chan struct{} // a lock, held while a change or a comparison has its documents in memory
-	uploaded  atomic.Int64  // bytes of the files of this node's changes that are under way
-	undeliver atomic.Bool   // this node has changed the catalog, and not told the other shards yet
-	unfetched atomic.Bool   // no supporter has sent a file that is pending
+	reporting          chan struct{} // a lock, held while this node reloads or reports its files
+	reportedSeq        uint64        // guarded by reporting: the Seq that this node's last report has in the leader's state, or may have
+	adopting           chan struct{} // a lock, held while the leader fetches and adopts files
+	planning           chan struct{} // a lock, held while a change or a comparison has its documents in memory
+	uploadBytes        atomic.Int64  // bytes of the files of this node's changes that are under way
+	catalogUndelivered atomic.Bool   // this node has changed the catalog, and not told the other shards yet
+	fetchFailed        atomic.Bool   // no supporter has sent a file that is pending
 
 	reviews ruleReviews
 
 	awaitedLevel atomic.Int32 // the format level for want of which the last adoption was refused, or 0
 
 	// What Run has last settled. Files that are pending all the same wait for a change of these.
-	settledSet    *policy.Set
-	settledVoters []string
+	lastTriedSet    *policy.Set
+	lastTriedVoters []string
 
-	logging sync.Mutex
-	logged  logged
-	started atomic.Pointer[policy.Set] // see logFrom
+	logging     sync.Mutex
+	logged      loggedState
+	logBaseline atomic.Pointer[policy.Set] // see setLogBaseline
 }
 
 // New returns a Controller. Call Run once the cluster is open.
 func New(o Options) *Controller {
 	if o.Cluster == nil {
-		o.Cluster = alone{o.Keyspace, o.Clock}
+		o.Cluster = standalone{o.Keyspace, o.Clock}
 	}
 	return &Controller{o: o, wake: make(chan struct{}, 1), reporting: make(chan struct{}, 1), adopting: make(chan struct{}, 1), planning: make(chan struct{}, 1)}
 }
@@ -106,19 +106,19 @@ const (
 func (c *Controller) Run(ctx context.Context) {
 	var delivering sync.WaitGroup
 	defer delivering.Wait()
-	c.seedRestart(ctx)
-	_, single := c.o.Cluster.(alone)
+	c.injectRestartBug(ctx)
+	_, single := c.o.Cluster.(standalone)
 	for {
 		changed := c.o.Keyspace.PoliciesChanged()
-		c.activate()
+		c.activateRevision()
 		step, cancel := context.WithTimeout(ctx, stepTimeout)
-		err := c.step(step)
+		err := c.reportAndAdopt(step)
 		cancel()
-		if c.undeliver.Swap(false) { // a shard that is down must not hold up the next report
+		if c.catalogUndelivered.Swap(false) { // a shard that is down must not hold up the next report
 			delivering.Go(func() { _ = c.o.Cluster.DeliverCatalog(ctx) })
 		}
 		var retry <-chan time.Time
-		if is(err, Upgrading) {
+		if hasCode(err, Upgrading) {
 			retry = time.After(upgradeEvery)
 		} else if err != nil || (!single && !c.State().Empty()) {
 			retry = time.After(retryEvery)
@@ -133,40 +133,40 @@ func (c *Controller) Run(ctx context.Context) {
 	}
 }
 
-func (c *Controller) step(ctx context.Context) error {
+func (c *Controller) reportAndAdopt(ctx context.Context) error {
 	if err := c.reportIfChanged(ctx); err != nil {
 		return err
 	}
 	m, set := c.members(), c.o.Keyspace.Begin(0).PolicySet()
-	if !m.leads() {
-		c.settledSet = nil
+	if !m.selfIsLeader() {
+		c.lastTriedSet = nil
 		return nil
 	}
-	news := c.unfetched.Swap(false) || set != c.settledSet || !slices.Equal(m.voters, c.settledVoters)
-	news = news || c.upgradeHasEnded(ctx)
-	if s := c.State(); !m.anyLeft(s) && (!news || (len(s.Pending(m.voters)) == 0 && s.Refused == "")) {
+	changed := c.fetchFailed.Swap(false) || set != c.lastTriedSet || !slices.Equal(m.voters, c.lastTriedVoters)
+	changed = changed || c.upgradeHasEnded(ctx)
+	if s := c.State(); !m.anyReporterHasLeft(s) && (!changed || (len(s.Pending(m.voters)) == 0 && s.Refused == "")) {
 		return nil
 	}
 	_, err := c.adoptReportedFiles(ctx, nil)
-	c.settledSet, c.settledVoters = set, m.voters
+	c.lastTriedSet, c.lastTriedVoters = set, m.voters
 	if err != nil {
-		c.settledSet = nil
+		c.lastTriedSet = nil
 	}
 	return err
 }
 
-// update runs change on the leader of the first shard. The errors of change are returned as they are.
-func (c *Controller) update(ctx context.Context, change func(*edit) error) error {
+// commitEdit runs change on the leader of the first shard. The errors of change are returned as they are.
+func (c *Controller) commitEdit(ctx context.Context, change func(*edit) error) error {
 	var failure error
 	var edited bool
-	err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { edited, failure = editIn(tx, change) })
+	err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { edited, failure = runEdit(tx, change) })
 	switch {
 	case err == store.ErrNotLeader:
 		return errNoLeader
 	case err != nil:
 		return &Error{Unclear, "the change may or may not be made, which stint config history shows: " + err.Error()}
 	case edited:
-		c.undeliver.Store(true)
+		c.catalogUndelivered.Store(true)
 		c.Wake()
 	}
 	return failure

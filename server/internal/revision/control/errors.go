@@ -26,15 +26,15 @@ var (
 	errUpgrading = &Error{Upgrading, "revisions begin when every node of every shard runs this version of stint: until then, nodes use their own files"}
 )
 
-func invalid(err error) *Error { return &Error{Invalid, err.Error()} }
+func invalidError(err error) *Error { return &Error{Invalid, err.Error()} }
 
-// errorOf returns err as an Error, or nil.
-func errorOf(err error) *Error {
+// toError returns err as an Error, or nil.
+func toError(err error) *Error {
 	if e, ok := err.(*Error); ok || err == nil {
 		return e
 	}
-	return invalid(err)
+	return invalidError(err)
 }
 
-// is reports whether err is an Error with that code.
-func is(err error, code Code) bool { return err != nil && errorOf(err).Code == code }
+// hasCode reports whether err is an Error with that code.
+func hasCode(err error, code Code) bool { return err != nil && toError(err).Code == code }

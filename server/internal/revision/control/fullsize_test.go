@@ -26,7 +26,7 @@ func TestDifferencesThatCannotFitAreRejected(t *testing.T) {
 	setMemoryLimit(t, 1<<30)
 	setMemoryLimit(t, 1<<30-memlimit.Free()+16<<20)
 	_, err := s.Change(t.Context(), files(head+lists[1]+lists[0]))
-	if !is(err, Invalid) || !strings.Contains(err.Error(), "too many differences to list") {
+	if !hasCode(err, Invalid) || !strings.Contains(err.Error(), "too many differences to list") {
 		t.Errorf("%.200v", err)
 	}
 }
@@ -53,11 +53,11 @@ func TestRollbackMayTakeAllFreeMemory(t *testing.T) {
 	setMemoryLimit(t, 1<<30)
 	used := 1<<30 - memlimit.Free()
 	setMemoryLimit(t, used+8<<20)
-	if _, err := s.Change(t.Context(), rollback); !is(err, Invalid) || !strings.Contains(err.Error(), "raise the memory cap") {
+	if _, err := s.Change(t.Context(), rollback); !hasCode(err, Invalid) || !strings.Contains(err.Error(), "raise the memory cap") {
 		t.Fatalf("a rollback that cannot fit: %v", err)
 	}
 	setMemoryLimit(t, used+26<<20)
-	if _, err := s.Change(t.Context(), files(dense(notSmall))); !is(err, Invalid) {
+	if _, err := s.Change(t.Context(), files(dense(notSmall))); !hasCode(err, Invalid) {
 		t.Fatalf("the same text as a new file: %v", err)
 	}
 	s.makes(rollback, 3, "")

@@ -19,8 +19,8 @@ import (
 // countTimeout bounds all counts for one revision, so that a shard that is down holds up no rollback.
 const countTimeout = 2 * time.Second
 
-// losingGrants returns the policies of before that may have grants, and that after drops or edits at their cost.
-func losingGrants(before, after *policy.Set) (all []*policy.Named) {
+// policiesLosingGrants returns the policies of before that may have grants, and that after drops or edits at their cost.
+func policiesLosingGrants(before, after *policy.Set) (all []*policy.Named) {
 	for _, old := range before.List() {
 		next := after.Get([]byte(old.Name))
 		if revision.MayHaveGrants(old) && (next == nil || policylint.EffectOnGrants(&old.Policy, &next.Policy) != "") {
@@ -30,8 +30,8 @@ func losingGrants(before, after *policy.Set) (all []*policy.Named) {
 	return all
 }
 
-// forgottenWithGrants returns the retired policies of before that may have grants, and that after lacks.
-func forgottenWithGrants(before, after *policy.Set) (all []*policy.Named) {
+// purgedPoliciesWithGrants returns the retired policies of before that may have grants, and that after lacks.
+func purgedPoliciesWithGrants(before, after *policy.Set) (all []*policy.Named) {
 	if !hasRetired(before) {
 		return nil // Differences would sort and encode each new policy for nothing
 	}
@@ -59,20 +59,20 @@ func (c *Controller) describeGrants(ctx context.Context, name string) string {
 	}
 }
 
-// countEndedGrants is addGrants with their numbers.
+// countEndedGrants is addGrantConsequences with their numbers.
 func (c *Controller) countEndedGrants(ctx context.Context, p *plan) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
-	p.addGrants(func(name string) string { return c.describeGrants(ctx, name) })
+	p.addGrantConsequences(func(name string) string { return c.describeGrants(ctx, name) })
 }
 
-// addGrants adds the grants that a plan ends to its consequences, which then need a confirmation. describe is like
+// addGrantConsequences adds the grants that a plan ends to its consequences, which then need a confirmation. describe is like
 // describeGrants.
-func (p *plan) addGrants(describe func(policy string) string) {
+func (p *plan) addGrantConsequences(describe func(policy string) string) {
 	if p.after == nil {
 		return
 	}
-	for _, old := range slices.Concat(losingGrants(p.before, p.after), forgottenWithGrants(p.before, p.after)) {
+	for _, old := range slices.Concat(policiesLosingGrants(p.before, p.after), purgedPoliciesWithGrants(p.before, p.after)) {
 		grants := describe(old.Name)
 		if grants == "" {
 			continue
@@ -96,10 +96,10 @@ func (p *plan) addGrants(describe func(policy string) string) {
 	}
 }
 
-// logGrants is countEndedGrants for adopted files, which nobody confirms. A count asks every shard, so only the leader logs.
-func (c *Controller) logGrants(before, after *policy.Set) {
-	losing := slices.DeleteFunc(losingGrants(before, after), func(p *policy.Named) bool { return !p.File })
-	if len(losing) == 0 || !c.members().leads() {
+// logEndedGrants is countEndedGrants for adopted files, which nobody confirms. A count asks every shard, so only the leader logs.
+func (c *Controller) logEndedGrants(before, after *policy.Set) {
+	losing := slices.DeleteFunc(policiesLosingGrants(before, after), func(p *policy.Named) bool { return !p.File })
+	if len(losing) == 0 || !c.members().selfIsLeader() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), countTimeout)

@@ -35,9 +35,9 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 	}
 	content := &Content{r.Revisions[0], map[revision.Kind][]revision.File{}}
 	for k, packed := range r.Packed {
-		content.Files[k], err = unpackWithin(k, string(packed), 2) // the files and a reply
+		content.Files[k], err = unpackIfMemoryAllows(k, string(packed), 2) // the files and a reply
 		if err != nil {
-			return nil, invalid(err)
+			return nil, invalidError(err)
 		}
 	}
 	return content, nil
@@ -77,25 +77,25 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 		d.Changed = append(d.Changed, k)
 		for i, content := range [...]*Content{before, after} {
 			if used := c.o.Rules.InUse(k); used != nil && used.Digest == content.Documents[k].Digest {
-				include(&configs[i], used)
+				addToConfig(&configs[i], used)
 			} else if files := content.Files[k]; files != nil {
 				p, err := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Free}, k, files) // it does not stay
 				if err != nil {
-					return d, invalid(err)
+					return d, invalidError(err)
 				}
-				include(&configs[i], p)
+				addToConfig(&configs[i], p)
 			}
 		}
 	}
 	d.Changes, err = compareConfigs(configs[0], configs[1])
 	if err != nil {
-		return d, invalid(err)
+		return d, invalidError(err)
 	}
 	return d, nil
 }
 
-// include adds a document, or nil, to a configuration.
-func include(to *configdiff.Config, p *rules.Parsed) {
+// addToConfig adds a document, or nil, to a configuration.
+func addToConfig(to *configdiff.Config, p *rules.Parsed) {
 	switch {
 	case p == nil:
 	case p.Kind == revision.Policies:
@@ -107,9 +107,9 @@ func include(to *configdiff.Config, p *rules.Parsed) {
 	}
 }
 
-// committed returns the policies and the writeLevel once a quorum has confirmed that this node leads. It writes nothing, so
+// readCommittedState returns the policies and the writeLevel once a quorum has confirmed that this node leads. It writes nothing, so
 // a change that begins with it fails cleanly on a leader that is cut off.
-func (c *Controller) committed(ctx context.Context) (s *revision.State, set *policy.Set, level int, err error) {
+func (c *Controller) readCommittedState(ctx context.Context) (s *revision.State, set *policy.Set, level int, err error) {
 	if err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = tx.Level() }); err != nil {
 		return nil, nil, 0, errNoLeader
 	}
@@ -122,7 +122,7 @@ func (c *Controller) committed(ctx context.Context) (s *revision.State, set *pol
 }
 
 func (c *Controller) serveHistory(ctx context.Context) ([]revision.Revision, error) {
-	s, _, _, err := c.committed(ctx)
+	s, _, _, err := c.readCommittedState(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (c *Controller) serveHistory(ctx context.Context) ([]revision.Revision, err
 }
 
 func (c *Controller) serveGet(ctx context.Context, number uint64) (r response, err error) {
-	s, _, _, err := c.committed(ctx)
+	s, _, _, err := c.readCommittedState(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -139,7 +139,7 @@ func (c *Controller) serveGet(ctx context.Context, number uint64) (r response, e
 	}
 	found, err := s.Find(number)
 	if err != nil {
-		return r, invalid(err)
+		return r, invalidError(err)
 	}
 	r.Revisions, r.Packed = []revision.Revision{found}, map[revision.Kind][]byte{}
 	for k, ref := range found.Documents {

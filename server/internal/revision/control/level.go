@@ -19,8 +19,8 @@ var (
 	errSyntaxLevel  = errors.New("some nodes of the cluster cannot read a rule with the key all, or with a rate that has an exponent or many digits: upgrade them first")
 )
 
-// levelNeededAfter returns the format level that ends an error of checkLevel, or 0 for another error.
-func levelNeededAfter(err error) int32 {
+// requiredLevelForError returns the format level that ends an error of checkFormatLevel, or 0 for another error.
+func requiredLevelForError(err error) int32 {
 	switch err {
 	case errPlansLevel:
 		return policy.PlansLevel
@@ -32,8 +32,8 @@ func levelNeededAfter(err error) int32 {
 	return 0
 }
 
-// checkLevel returns an error if nodes at that level cannot read the policies or the rules.
-func checkLevel(level int, policies []policy.Policy, documents []*rules.Parsed) error {
+// checkFormatLevel returns an error if nodes at that level cannot read the policies or the rules.
+func checkFormatLevel(level int, policies []policy.Policy, documents []*rules.Parsed) error {
 	needed := 0
 	for i := range policies {
 		needed = max(needed, policies[i].Level())
@@ -49,7 +49,7 @@ func checkLevel(level int, policies []policy.Policy, documents []*rules.Parsed) 
 	return nil
 }
 
-// upgradeHasEnded reports whether files that checkLevel has refused can be adopted now. Nothing announces that.
+// upgradeHasEnded reports whether files that checkFormatLevel has refused can be adopted now. Nothing announces that.
 func (c *Controller) upgradeHasEnded(ctx context.Context) bool {
 	awaited := int(c.awaitedLevel.Load())
 	if awaited == 0 || c.o.Cluster.Level() < awaited {

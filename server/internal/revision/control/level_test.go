@@ -12,7 +12,7 @@ import (
 
 // mixed is the leader of a cluster whose oldest node has a level.
 type mixed struct {
-	alone
+	standalone
 	level int
 }
 
@@ -31,7 +31,7 @@ const withTier = "policies: {api: {capacity: 5, rate: 1/h, tiers: {pro: {capacit
 
 func TestTiersWaitForTheUpgrade(t *testing.T) {
 	s := newSingle(t)
-	cluster := &mixed{alone{ks: s.o.Keyspace}, policy.PlansLevel - 1}
+	cluster := &mixed{standalone{ks: s.o.Keyspace}, policy.PlansLevel - 1}
 	s.o.Cluster = cluster
 	s.makes(files(policies("api")), 1, "api")
 	for _, text := range []string{
@@ -59,7 +59,7 @@ func TestTiersWaitForTheUpgrade(t *testing.T) {
 func TestALimitOfZeroWaitsForTheUpgrade(t *testing.T) {
 	const prepaid = "policies: {credit: {calendar-window: {limit: 0, period: month}}}"
 	s := newSingle(t)
-	cluster := &mixed{alone{ks: s.o.Keyspace}, policy.OverageLevel - 1}
+	cluster := &mixed{standalone{ks: s.o.Keyspace}, policy.OverageLevel - 1}
 	s.o.Cluster = cluster
 	s.makes(files(withTier), 1, "api")
 	s.refuses(files(prepaid), Upgrading, "the limit 0: upgrade them first")
@@ -79,7 +79,7 @@ func TestALimitOfZeroWaitsForTheUpgrade(t *testing.T) {
 func TestARuleWithAComputedRateWaitsForTheUpgrade(t *testing.T) {
 	const computed = "rules: [{limit: 100 1.6666666666666667}]"
 	s := newSingle(t)
-	cluster := &mixed{alone{ks: s.o.Keyspace}, revision.SyntaxLevel - 1}
+	cluster := &mixed{standalone{ks: s.o.Keyspace}, revision.SyntaxLevel - 1}
 	s.o.Cluster = cluster
 	s.makes(files("policies: {api: {capacity: 100, rate: 1.6666666666666667}}"), 1, "api")
 	s.refuses(files(computed), Upgrading, "upgrade them first")

@@ -26,8 +26,8 @@ func (c *Controller) admitUpload(q *Change) (release func(), err error) {
 			size += int64(len(f.Text))
 		}
 	}
-	release = func() { c.uploaded.Add(-size) }
-	total := c.uploaded.Add(size)
+	release = func() { c.uploadBytes.Add(-size) }
+	total := c.uploadBytes.Add(size)
 	if total > size && size > small && total > memlimit.Limit()/uploadShare {
 		release()
 		return nil, &Error{Invalid, fmt.Sprintf("other changes with %d bytes of files are under way, and there is no memory for %d more: try again when they are done", total-size, size)}
@@ -47,8 +47,8 @@ func compareConfigs(before, after configdiff.Config) ([]configdiff.Change, error
 	return changes, nil
 }
 
-// unpackWithin returns the files of a stored document, if so many copies of their text fit into memory.
-func unpackWithin(k revision.Kind, packed string, copies int64) ([]revision.File, error) {
+// unpackIfMemoryAllows returns the files of a stored document, if so many copies of their text fit into memory.
+func unpackIfMemoryAllows(k revision.Kind, packed string, copies int64) ([]revision.File, error) {
 	size := revision.UnpackedSize(packed)
 	if err := memlimit.Check(memlimit.Free, copies*size); err != nil {
 		return nil, fmt.Errorf("the stored %s have %d bytes, and were not loaded: %w", k, size, err)
@@ -56,16 +56,16 @@ func unpackWithin(k revision.Kind, packed string, copies int64) ([]revision.File
 	return revision.Unpack(packed)
 }
 
-// roomTimeout is how long the leader waits for a node to tell its free memory, which takes a garbage collection.
-const roomTimeout = 3 * time.Second
+// freeMemoryTimeout is how long the leader waits for a node to tell its free memory, which takes a garbage collection.
+const freeMemoryTimeout = 3 * time.Second
 
-// checkRoom returns an error if another node lacks the memory to load rules that take need bytes. Once they are stored,
+// checkPeerMemory returns an error if another node lacks the memory to load rules that take need bytes. Once they are stored,
 // it would have to. A node that is down, or of a release that cannot tell, holds up no change.
-func (c *Controller) checkRoom(ctx context.Context, need int64, rollback bool) error {
+func (c *Controller) checkPeerMemory(ctx context.Context, need int64, rollback bool) error {
 	if need <= memlimit.Small {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, roomTimeout)
+	ctx, cancel := context.WithTimeout(ctx, freeMemoryTimeout)
 	defer cancel()
 	m := c.members()
 	var mu sync.Mutex
@@ -76,21 +76,21 @@ func (c *Controller) checkRoom(ctx context.Context, need int64, rollback bool) e
 			continue
 		}
 		asked.Go(func() {
-			r, err := c.call(ctx, m, id, &request{Room: true})
+			r, err := c.callNode(ctx, m, id, &request{Room: true})
 			if err != nil || r.Room == nil {
 				return
 			}
-			room := *r.Room
+			available := *r.Room
 			if rollback {
-				room *= memlimit.ServingShare // all that is free, as in parseKept
+				available *= memlimit.ServingShare // all that is free, as in parseStoredDocument
 			}
-			if need <= room {
+			if need <= available {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
 			name := NodeName(n.NodeID, n.shard, len(m.unknown) > 1)
-			short = append(short, fmt.Errorf("node %s could not load the files: %w", name, &memlimit.Error{Need: need, Room: room}))
+			short = append(short, fmt.Errorf("node %s could not load the files: %w", name, &memlimit.Error{Need: need, Room: available}))
 		})
 	}
 	asked.Wait()

@@ -31,7 +31,7 @@ func TestChangeThatCannotFitIsRejected(t *testing.T) {
 	q := files(dense(4_000_000))
 	for _, q.DryRun = range []bool{true, false} {
 		_, err := s.Change(t.Context(), q)
-		if !is(err, Invalid) || !strings.Contains(err.Error(), "has 4000043 bytes, and was not loaded: loading takes at least 382 MiB") {
+		if !hasCode(err, Invalid) || !strings.Contains(err.Error(), "has 4000043 bytes, and was not loaded: loading takes at least 382 MiB") {
 			t.Errorf("dry run %v: %v", q.DryRun, err)
 		}
 	}
@@ -66,7 +66,7 @@ func TestUploadsThatWaitAreBounded(t *testing.T) {
 	for _, release := range releases {
 		release()
 	}
-	if left := s.uploaded.Load(); left != 0 {
+	if left := s.uploadBytes.Load(); left != 0 {
 		t.Errorf("%d bytes are still counted", left)
 	}
 }

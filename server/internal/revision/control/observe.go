@@ -32,14 +32,14 @@ type Node struct {
 // any more, knows only itself.
 func (c *Controller) Observe() Observation {
 	m, s := c.members(), c.State()
-	own := c.own(m)
-	o := Observation{State: s, Now: c.now(), Voters: m.voters, Unstored: news(s, own)}
+	own := c.localReport(m)
+	o := Observation{State: s, Now: c.now(), Voters: m.voters, Unstored: shouldStoreReport(s, own)}
 	o.Nodes = []Node{{Report: s.Preview(own.ID, own.Report), ID: own.ID}}
 	if !m.has(m.self) {
 		return o
 	}
 	for id, r := range s.Reports {
-		if id != m.self && !m.left(id, r) {
+		if id != m.self && !m.hasLeft(id, r) {
 			o.Nodes = append(o.Nodes, Node{Report: r, ID: id})
 		}
 	}

@@ -18,19 +18,19 @@ import (
 // plan is a Change that was parsed and compared with a revision. That takes long, so it runs beside the decisions.
 type plan struct {
 	Result
-	before *policy.Set
-	after  *policy.Set // nil: nothing changes
-	draft  revision.Draft
-	rules  []*rules.Parsed // in force afterwards
-	need   int64           // bytes that another node takes to parse the new rules
+	before     *policy.Set
+	after      *policy.Set // nil: nothing changes
+	draft      revision.Draft
+	rules      []*rules.Parsed // in force afterwards
+	parseBytes int64           // bytes that another node takes to parse the new rules
 }
 
 // result returns a copy, because a pointer into the plan would keep its documents in memory while the reply is written.
 func (p *plan) result() *Result { return new(p.Result) }
 
-func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan, error) {
+func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (*plan, error) {
 	p := &plan{Result: Result{Base: s.Current.Number}, before: set}
-	given, err := p.read(q, s)
+	given, err := p.parseDocuments(q, s)
 	if err != nil {
 		return nil, err
 	}
@@ -43,11 +43,11 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 			return nil, fmt.Errorf("no revision has %s, and nodes use their own files: remove the option --%[1]s from them", k)
 		}
 		if next != nil && !q.Rollback {
-			if err := p.checkComplete(c.inForce(k, s), next.Document); err != nil {
+			if err := p.checkNotTruncated(c.activeDocument(k, s), next.Document); err != nil {
 				return nil, err
 			}
 		}
-		changes = changes && differs(s.Current.Documents[k], next, q.Rollback)
+		changes = changes && needsRevision(s.Current.Documents[k], next, q.Rollback)
 		if !changes {
 			next = old
 		} else {
@@ -55,19 +55,19 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 			if next != nil {
 				p.draft.Documents[k] = next.Document
 			}
-			p.warnOfDocument(k, next)
+			p.addDocumentWarnings(k, next)
 		}
 		if next != nil && k != revision.Policies {
 			p.rules = append(p.rules, next)
 		}
 		if changes {
-			include(&before, old)
-			include(&after, next)
+			addToConfig(&before, old)
+			addToConfig(&after, next)
 		}
 	}
 	if _, changes := p.draft.Documents[revision.Policies]; changes {
 		p.draft.Policies = after.Policies
-		before.Policies, after.Policies = p.policies(s, set)
+		before.Policies, after.Policies = p.collectAffectedPolicies(s, set)
 	}
 	p.Changes, err = compareConfigs(before, after)
 	if err != nil {
@@ -77,31 +77,31 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 		return p, nil
 	}
 	if c.o.Volatile {
-		p.Warnings = append(p.Warnings, volatile)
+		p.Warnings = append(p.Warnings, volatileWarning)
 	}
 	trial := edit{revision.Decode(set.Attachments()), set.Edit(), c.o.Keyspace.Begin(0)} // so that a dry run fails as the change would
 	if err := p.commit(&trial); err != nil {
 		return nil, err
 	}
-	p.reviewOutcome(&trial)
+	p.reviewResultingPolicies(&trial)
 	return p, nil
 }
 
-// warnOfDocument adds the warnings of a new document, which is nil if the change drops that kind.
-func (p *plan) warnOfDocument(k revision.Kind, next *rules.Parsed) {
+// addDocumentWarnings adds the warnings of a new document, which is nil if the change drops that kind.
+func (p *plan) addDocumentWarnings(k revision.Kind, next *rules.Parsed) {
 	if next != nil {
-		p.warn(next.Warnings())
+		p.addWarnings(next.Warnings())
 	} else if k != revision.Policies {
-		p.Warnings = append(p.Warnings, withoutRules[k])
+		p.Warnings = append(p.Warnings, noRulesWarnings[k])
 	}
 }
 
-// reviewOutcome adds what only the policies after the change can tell.
-func (p *plan) reviewOutcome(after *edit) {
+// reviewResultingPolicies adds what only the policies after the change can tell.
+func (p *plan) reviewResultingPolicies(after *edit) {
 	p.after = after.set
-	p.addRetired(after.set)
+	p.addRetiredPolicyChanges(after.set)
 	for _, r := range p.rules {
-		p.warn(r.TierWarnings(after.policy))
+		p.addWarnings(r.TierWarnings(after.lookupPolicy))
 	}
 }
 
@@ -110,17 +110,17 @@ func (p *plan) newRules() []*rules.Parsed {
 	return slices.DeleteFunc(slices.Clone(p.rules), func(r *rules.Parsed) bool { return p.draft.Documents[r.Kind] == nil })
 }
 
-const volatile = "this server stores nothing on disk, so a restart forgets the revision and its limits: start it with --dir and a --durability other than none, or apply again after each start"
+const volatileWarning = "this server stores nothing on disk, so a restart forgets the revision and its limits: start it with --dir and a --durability other than none, or apply again after each start"
 
-// withoutRules has the warnings for a change that leaves no document of a kind, which is not the same as an empty one.
-var withoutRules = map[revision.Kind]string{
+// noRulesWarnings has the warnings for a change that leaves no document of a kind, which is not the same as an empty one.
+var noRulesWarnings = map[revision.Kind]string{
 	revision.Rules:      `without rules, /check answers 404, so a gateway that still calls it denies every request: to let all pass, apply a file with "rules: []" instead`,
 	revision.EnvoyRules: `without Envoy rules, Envoy's calls get an error, so with failure_mode_deny it denies every request: to let all pass, apply a domain with "descriptors: []" instead`,
 }
 
-// addRetired adds what a change does to policies that earlier revisions have dropped: it brings one back, or pushes one
+// addRetiredPolicyChanges adds what a change does to policies that earlier revisions have dropped: it brings one back, or pushes one
 // out of the history while a rule still gets its decisions.
-func (p *plan) addRetired(after *policy.Set) {
+func (p *plan) addRetiredPolicyChanges(after *policy.Set) {
 	for i := range p.Changes {
 		if c := &p.Changes[i]; c.Kind == string(revision.Policies) && p.before.Retired([]byte(c.Name)) != nil {
 			c.Consequence = "It takes over the counters, overrides and blocks that are left of the dropped policy with this name."
@@ -140,11 +140,11 @@ func (p *plan) addRetired(after *policy.Set) {
 	}
 }
 
-// read parses the documents that a change names. One that it drops is nil.
-func (p *plan) read(q *Change, s *revision.State) (given map[revision.Kind]*rules.Parsed, err error) {
+// parseDocuments parses the documents that a change names. One that it drops is nil.
+func (p *plan) parseDocuments(q *Change, s *revision.State) (given map[revision.Kind]*rules.Parsed, err error) {
 	given = map[revision.Kind]*rules.Parsed{}
 	if q.Rollback {
-		return given, p.readRevision(q.To, s, given)
+		return given, p.loadRollbackTarget(q.To, s, given)
 	}
 	p.draft.Source = revision.FromApply
 	for _, k := range q.Remove {
@@ -173,13 +173,13 @@ func (p *plan) read(q *Change, s *revision.State) (given map[revision.Kind]*rule
 		given[document.Kind] = document
 		// Policies are replicated in their parsed form.
 		if document.Kind != revision.Policies && document.Digest != s.Current.Documents[document.Kind].Digest {
-			p.need += budgets[i].Peak()
+			p.parseBytes += budgets[i].Peak()
 		}
 	}
 	return given, errors.Join(errs[:]...)
 }
 
-func (p *plan) readRevision(number uint64, s *revision.State, into map[revision.Kind]*rules.Parsed) error {
+func (p *plan) loadRollbackTarget(number uint64, s *revision.State, into map[revision.Kind]*rules.Parsed) error {
 	if number == 0 {
 		number = s.Current.Number - 1
 		if number == 0 {
@@ -194,39 +194,39 @@ func (p *plan) readRevision(number uint64, s *revision.State, into map[revision.
 		case ref.ID == "":
 			into[k] = nil
 		default:
-			into[k], err = p.parseKept(k, s.Packed(k, ref))
+			into[k], err = p.parseStoredDocument(k, s.Packed(k, ref))
 		}
 	}
 	return err
 }
 
-// parseKept parses a document of the history. A rollback is the way out of an incident, and its document has been in force
+// parseStoredDocument parses a document of the history. A rollback is the way out of an incident, and its document has been in force
 // before, so it may take all free memory.
-func (p *plan) parseKept(k revision.Kind, packed string) (*rules.Parsed, error) {
-	files, err := unpackWithin(k, packed, 1)
+func (p *plan) parseStoredDocument(k revision.Kind, packed string) (*rules.Parsed, error) {
+	files, err := unpackIfMemoryAllows(k, packed, 1)
 	if err != nil {
 		return nil, err
 	}
 	budget := memlimit.Budget{Room: memlimit.Free}
 	parsed, err := rules.ParseWithin(&budget, k, files)
 	if k != revision.Policies {
-		p.need += budget.Peak()
+		p.parseBytes += budget.Peak()
 	}
 	return parsed, err
 }
 
-// differs reports whether a document, or nil, needs a revision. Applying the adopted files as they are does, because that
+// needsRevision reports whether a document, or nil, needs a revision. Applying the adopted files as they are does, because that
 // confirms their warnings, and a document of policies then outlasts its option.
-func differs(inForce revision.Ref, next *rules.Parsed, rollback bool) bool {
+func needsRevision(inForce revision.Ref, next *rules.Parsed, rollback bool) bool {
 	if next == nil {
 		return inForce.ID != ""
 	}
 	return next.Digest != inForce.Digest || (inForce.Source == revision.FromFiles && !rollback)
 }
 
-// policies returns the policies that a change of their document touches, before and after it. A rollback also gives back
+// collectAffectedPolicies returns the policies that a change of their document touches, before and after it. A rollback also gives back
 // those of POLICY SET that later revisions have replaced.
-func (p *plan) policies(s *revision.State, set *policy.Set) (before, after []policy.Policy) {
+func (p *plan) collectAffectedPolicies(s *revision.State, set *policy.Set) (before, after []policy.Policy) {
 	listed := map[string]bool{}
 	for _, next := range p.draft.Policies {
 		listed[next.Name] = true
@@ -255,7 +255,7 @@ func (p *plan) policies(s *revision.State, set *policy.Set) (before, after []pol
 	return before, slices.Concat(p.draft.Policies, p.draft.Restore)
 }
 
-func (p *plan) warn(all []rules.Warning) {
+func (p *plan) addWarnings(all []rules.Warning) {
 	for _, w := range all[:min(len(all), maxNamed)] {
 		p.Warnings = append(p.Warnings, w.String())
 	}
@@ -283,7 +283,7 @@ func (p *plan) commit(e *edit) error {
 	known := map[rules.Warning]bool{}
 	for _, r := range p.rules {
 		if _, changes := p.draft.Documents[r.Kind]; !changes {
-			for _, w := range r.ExplainedPolicyWarnings(e.policy, explain) {
+			for _, w := range r.ExplainedPolicyWarnings(e.lookupPolicy, explain) {
 				known[w] = true
 			}
 		}
@@ -293,7 +293,7 @@ func (p *plan) commit(e *edit) error {
 	}
 	var unenforced []error
 	for _, r := range p.rules {
-		for _, w := range r.ExplainedPolicyWarnings(e.policy, explain) {
+		for _, w := range r.ExplainedPolicyWarnings(e.lookupPolicy, explain) {
 			if !known[w] && len(unenforced) < maxUnenforced {
 				unenforced = append(unenforced, errors.New(w.String()))
 			}

@@ -17,8 +17,8 @@ type nodeReport struct {
 	revision.Report
 }
 
-// storedReport is the leader's response to a report.
-type storedReport struct {
+// reportAck is the leader's response to a report.
+type reportAck struct {
 	OK      bool   `json:"ok"`
 	Seq     uint64 `json:"seq"`
 	Refused string `json:"refused,omitempty"` // why files of this node are supported and not adopted
@@ -27,7 +27,7 @@ type storedReport struct {
 // maxErrorText bounds what is stored of the error of a file. The node's log has all of it.
 const maxErrorText = 400
 
-func brief(err error) string {
+func shortErrorText(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -35,11 +35,11 @@ func brief(err error) string {
 	return strings.ToValidUTF8(line[:min(len(line), maxErrorText)], "")
 }
 
-// own returns what this node has loaded. The stored report may be older.
-func (c *Controller) own(m members) *nodeReport {
+// localReport returns what this node has loaded. The stored report may be older.
+func (c *Controller) localReport(m members) *nodeReport {
 	self := m.byID[m.self]
 	r := revision.Report{Node: self.NodeID, Shard: self.shard, Users: c.o.Users(), Files: map[revision.Kind]revision.FileReport{}}
-	if _, single := c.o.Cluster.(alone); single {
+	if _, single := c.o.Cluster.(standalone); single {
 		r.Users = "" // there is nobody to differ from, and a report would raise the format level
 	}
 	for _, f := range c.o.Files {
@@ -48,15 +48,15 @@ func (c *Controller) own(m members) *nodeReport {
 		if loaded != nil {
 			report.Digest, err = loaded.Digest, errors.Join(err, loaded.Check())
 		}
-		report.Error = brief(err)
+		report.Error = shortErrorText(err)
 		r.Files[f.Kind] = report
 	}
-	r.Trouble = brief(c.o.Rules.Trouble())
+	r.Trouble = shortErrorText(c.o.Rules.Trouble())
 	return &nodeReport{m.self, r}
 }
 
-// news reports whether the state lacks a report. A deployment without files and users stores none.
-func news(s *revision.State, r *nodeReport) bool {
+// shouldStoreReport reports whether the state lacks a report. A deployment without files and users stores none.
+func shouldStoreReport(s *revision.State, r *nodeReport) bool {
 	return !s.Has(r.ID, r.Report) && (!s.Empty() || len(r.Files) > 0 || r.Users != "")
 }
 
@@ -66,13 +66,13 @@ const batchWait = 3 * time.Second
 
 func (c *Controller) reportIfChanged(ctx context.Context) error {
 	m := c.members()
-	if !news(c.State(), c.own(m)) {
+	if !shouldStoreReport(c.State(), c.localReport(m)) {
 		return nil
 	}
 	if !m.has(m.self) || m.leader == "" {
 		return errNoLeader
 	}
-	if c.upgrading() {
+	if c.isUpgrading() {
 		return errUpgrading
 	}
 	changing := func(f File) bool { return f.Changing(ctx) }
@@ -94,21 +94,21 @@ func (c *Controller) reportIfChanged(ctx context.Context) error {
 }
 
 // sendReport sends this node's report to the leader. The caller holds c.reporting.
-func (c *Controller) sendReport(ctx context.Context) (*storedReport, error) {
+func (c *Controller) sendReport(ctx context.Context) (*reportAck, error) {
 	for seq := c.State().Reports[c.members().self].Seq; ; {
-		own := c.own(c.members())
+		own := c.localReport(c.members())
 		own.Seq = seq
 		r, err := c.callLeader(ctx, &request{Report: own})
 		switch {
-		case is(err, Unclear):
-			c.reported = seq + 1
+		case hasCode(err, Unclear):
+			c.reportedSeq = seq + 1
 			return nil, err
 		case err != nil:
 			return nil, err
 		case r.Stored == nil:
 			return nil, errUpgrading
 		case r.Stored.OK:
-			c.reported = r.Stored.Seq
+			c.reportedSeq = r.Stored.Seq
 			return r.Stored, nil
 		case ctx.Err() != nil:
 			return nil, errNoLeader
@@ -130,17 +130,17 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 	}
 	defer unlock()
 	// A copy of the state that lacks the last report would take the revert of an edit for no news.
-	s, own := c.State(), c.own(c.members())
-	if !news(s, own) && s.Refused == "" && s.Reports[own.ID].Seq >= c.reported {
+	s, own := c.State(), c.localReport(c.members())
+	if !shouldStoreReport(s, own) && s.Refused == "" && s.Reports[own.ID].Seq >= c.reportedSeq {
 		return nil
 	}
 	stored, err := c.sendReport(ctx)
-	c.activate()
+	c.activateRevision()
 	switch {
-	case is(err, Upgrading): // the node uses its own files
+	case hasCode(err, Upgrading): // the node uses its own files
 		return nil
 	case err != nil:
-		err = &Error{errorOf(err).Code, "the files are read, and count once the leader has heard of them, which this node keeps trying: " + err.Error()}
+		err = &Error{toError(err).Code, "the files are read, and count once the leader has heard of them, which this node keeps trying: " + err.Error()}
 		c.o.Log.Warn(err.Error())
 		return err
 	case stored.Refused != "":
@@ -149,14 +149,14 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 	return nil
 }
 
-// wanted names a document that the leader needs for an adoption.
-type wanted struct {
+// documentKey names a document that the leader needs for an adoption.
+type documentKey struct {
 	Kind   revision.Kind `json:"kind"`
 	Digest string        `json:"digest"`
 }
 
-func (c *Controller) serveFetch(w wanted) map[revision.Kind][]byte {
-	if p := c.loaded(w); p != nil {
+func (c *Controller) serveFetch(w documentKey) map[revision.Kind][]byte {
+	if p := c.findLocalDocument(w); p != nil {
 		return map[revision.Kind][]byte{w.Kind: []byte(p.Packed())}
 	}
 	return nil

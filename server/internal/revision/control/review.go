@@ -42,10 +42,10 @@ func (c *Controller) reviewRules(k revision.Kind, next *rules.Parsed) Result {
 	}
 	var p plan
 	if old != nil { // new rules alone need no confirmation
-		p.warnOfCut(old.Document, next.Document)
+		p.warnIfTruncated(old.Document, next.Document)
 		var before, after configdiff.Config
-		include(&before, old)
-		include(&after, next)
+		addToConfig(&before, old)
+		addToConfig(&after, next)
 		changes, err := compareConfigs(before, after)
 		if err != nil {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("the %s were not compared with those before: %v", k, err))
@@ -66,8 +66,8 @@ func digestOf(p *rules.Parsed) string {
 	return p.Digest
 }
 
-// prepareReviews compares the rules that an adoption may bring: this node's own, and those that were fetched.
-func (c *Controller) prepareReviews(fetched map[wanted]*rules.Parsed) {
+// precomputeRuleReviews compares the rules that an adoption may bring: this node's own, and those that were fetched.
+func (c *Controller) precomputeRuleReviews(fetched map[documentKey]*rules.Parsed) {
 	candidates := map[revision.Kind]*rules.Parsed{}
 	for _, f := range c.o.Files {
 		candidates[f.Kind], _ = f.Loaded()
@@ -82,23 +82,23 @@ func (c *Controller) prepareReviews(fetched map[wanted]*rules.Parsed) {
 	}
 }
 
-// warnOfCut is checkComplete for files that are adopted in any case.
-func (p *plan) warnOfCut(old, next *revision.Document) {
-	if err := p.checkComplete(old, next); err != nil {
+// warnIfTruncated is checkNotTruncated for files that are adopted in any case.
+func (p *plan) warnIfTruncated(old, next *revision.Document) {
+	if err := p.checkNotTruncated(old, next); err != nil {
 		p.Warnings = append(p.Warnings, err.Error())
 	}
 }
 
-// reviewFiles returns the warnings of the draft that has led from before to after. parsed has its new documents.
-func (c *Controller) reviewFiles(before, after *edit, d *revision.Draft, parsed map[revision.Kind]*rules.Parsed) []string {
+// adoptionWarnings returns the warnings of the draft that has led from before to after. parsed has its new documents.
+func (c *Controller) adoptionWarnings(before, after *edit, d *revision.Draft, parsed map[revision.Kind]*rules.Parsed) []string {
 	p := plan{before: before.set, draft: *d}
 	if next := parsed[revision.Policies]; d.Documents[revision.Policies] != nil {
-		if old := c.inForce(revision.Policies, before.State); old != nil {
-			p.warnOfCut(old, next.Document)
+		if old := c.activeDocument(revision.Policies, before.State); old != nil {
+			p.warnIfTruncated(old, next.Document)
 		}
-		p.warnOfDocument(revision.Policies, next)
+		p.addDocumentWarnings(revision.Policies, next)
 		var from, to configdiff.Config
-		from.Policies, to.Policies = p.policies(before.State, before.set)
+		from.Policies, to.Policies = p.collectAffectedPolicies(before.State, before.set)
 		onlyNewNames := len(from.Policies) == 0 && !hasRetired(before.set) // as at a first start: none needs a warning
 		if !onlyNewNames {
 			p.Changes, _ = configdiff.Compare(from, to, nil) // only a budget makes it fail
@@ -110,14 +110,14 @@ func (c *Controller) reviewFiles(before, after *edit, d *revision.Draft, parsed 
 			next = parsed[k]
 			review := c.reviewRules(k, next)
 			p.Changes, p.Warnings = append(p.Changes, review.Changes...), append(p.Warnings, review.Warnings...)
-			p.warnOfDocument(k, next)
+			p.addDocumentWarnings(k, next)
 		}
 		if next != nil {
 			p.rules = append(p.rules, next)
 		}
 	}
-	p.reviewOutcome(after)
-	p.addGrants(func(string) string { return "any grants that it has" }) // a count would wait for other shards: see logGrants
+	p.reviewResultingPolicies(after)
+	p.addGrantConsequences(func(string) string { return "any grants that it has" }) // a count would wait for other shards: see logEndedGrants
 	c.reviews.mu.Lock()
 	defer c.reviews.mu.Unlock()
 	maps.DeleteFunc(c.reviews.last, func(k revision.Kind, _ ruleReview) bool { return slices.Contains(after.Current.Changed, k) })
@@ -153,6 +153,6 @@ func (p *plan) storedWarnings() []string {
 // maxWarning bounds a stored warning, bytes.
 const maxWarning = 500
 
-func truncate(text string, most int) string {
-	return strings.ToValidUTF8(text[:min(len(text), most)], "")
+func truncate(text string, maxLen int) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxLen)], "")
 }

@@ -44,7 +44,7 @@ func TestFilesGetTheWarningsOfAnApply(t *testing.T) {
 				}
 			}
 			s.withFiles(c.after)
-			s.activate()
+			s.activateRevision()
 			stored := s.State().Current.Warnings
 			all := strings.Join(stored, "\n")
 			lacks := func(text string) bool { return !strings.Contains(all, text) || !strings.Contains(log.String(), text) }

@@ -77,12 +77,12 @@ type Status struct {
 // Monitor derives the Status of one node. It is safe for concurrent use, and its zero value is ready.
 type Monitor struct {
 	mu         sync.Mutex
-	seen       map[difference]time.Time // when this node first saw each present difference
-	references references
+	seen       map[differenceKey]time.Time // when this node first saw each present difference
+	references policyRefCache
 }
 
-// difference identifies one for as long as it lasts.
-type difference struct {
+// differenceKey identifies one for as long as it lasts.
+type differenceKey struct {
 	node, option, digest string
 	since                int64 // by the stored times, unix ms
 }
@@ -91,17 +91,17 @@ type difference struct {
 func (m *Monitor) Check(o control.Observation, r Rules) *Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := check{Observation: o, before: m.seen, seen: map[difference]time.Time{}}
+	c := checker{Observation: o, before: m.seen, seen: map[differenceKey]time.Time{}}
 	c.Revision = o.State.Current
 	c.Revision.Author = Printable(c.Revision.Author)
-	c.Findings, c.RulesWithoutPolicy = m.references.find(r)
+	c.Findings, c.RulesWithoutPolicy = m.references.findBrokenRefs(r)
 	if len(o.Nodes) > 0 {
-		c.state()
+		c.checkStoredState()
 		for _, k := range revision.Kinds {
-			c.files(k)
+			c.checkFiles(k)
 		}
-		c.users()
-		c.warnings(r.Policies)
+		c.checkUsers()
+		c.checkAdoptionWarnings(r.Policies)
 	}
 	m.seen = c.seen
 	var problems, others []Finding
@@ -116,18 +116,18 @@ func (m *Monitor) Check(o control.Observation, r Rules) *Status {
 	return &c.Status
 }
 
-// check is one run of Monitor.Check.
-type check struct {
+// checker is one run of Monitor.Check.
+type checker struct {
 	control.Observation
 	Status
-	before, seen map[difference]time.Time
+	before, seen map[differenceKey]time.Time
 }
 
-// since returns when a difference began: at the latest of the stored times. Those are zero for a report that is not stored
+// differenceStart returns when a difference began: at the latest of the stored times. Those are zero for a report that is not stored
 // yet, and are from the clock of a leader, which may be ahead. So it is never later than when this node first saw it.
-func (c *check) since(n *control.Node, option, digest string, stored ...time.Time) time.Time {
+func (c *checker) differenceStart(n *control.Node, option, digest string, stored ...time.Time) time.Time {
 	latest := slices.MaxFunc(stored, time.Time.Compare)
-	d := difference{n.ID, option, digest, latest.UnixMilli()}
+	d := differenceKey{n.ID, option, digest, latest.UnixMilli()}
 	first, known := c.before[d]
 	if !known || first.After(c.Now) {
 		first = c.Now
@@ -139,13 +139,13 @@ func (c *check) since(n *control.Node, option, digest string, stored ...time.Tim
 	return latest
 }
 
-func (c *check) overdue(since time.Time) bool { return c.Now.Sub(since) >= Grace }
+func (c *checker) isPastGrace(since time.Time) bool { return c.Now.Sub(since) >= Grace }
 
-// group collects the nodes of findings that are alike, so that the output does not grow with the cluster.
-type group []Finding
+// findingGroup collects the nodes of findings that are alike, so that the output does not grow with the cluster.
+type findingGroup []Finding
 
-// add adds a node to the finding with the same Cause and Problem, and with byDetail the same Detail.
-func (g *group) add(c *check, n *control.Node, f Finding, byDetail bool) {
+// addNode adds a node to the finding with the same Cause and Problem, and with byDetail the same Detail.
+func (g *findingGroup) addNode(c *checker, n *control.Node, f Finding, byDetail bool) {
 	f.Detail = Printable(f.Detail)
 	alike := func(other Finding) bool {
 		return other.Cause == f.Cause && other.Problem == f.Problem && (!byDetail || other.Detail == f.Detail)
@@ -169,11 +169,11 @@ func (g *group) add(c *check, n *control.Node, f Finding, byDetail bool) {
 	}
 }
 
-// report words the findings of a group, and adds them to the Status.
-func (c *check) report(g group, word func(f *Finding) (title, text string)) {
+// addFindings words the findings of a group, and adds them to the Status.
+func (c *checker) addFindings(g findingGroup, describe func(f *Finding) (title, text string)) {
 	slices.SortStableFunc(g, func(a, b Finding) int { return cmp.Compare(a.Cause, b.Cause) }) // the same on every node
 	for _, f := range g {
-		f.Title, f.Text = word(&f)
+		f.Title, f.Text = describe(&f)
 		c.Findings = append(c.Findings, f)
 	}
 }
@@ -188,19 +188,19 @@ const (
 	otherErrors = "their errors differ, and stint status on each shows its own"
 )
 
-// where names the nodes of a finding.
-func (f *Finding) where() string {
+// describeNodes names the nodes of a finding.
+func (f *Finding) describeNodes() string {
 	switch len(f.Nodes) {
 	case 0:
 		return "this node"
 	case 1:
 		return "node " + f.Nodes[0]
 	}
-	return "nodes " + enumerate(f.Nodes, f.Count)
+	return "nodes " + formatNameList(f.Nodes, f.Count)
 }
 
-// enumerate joins the first of count names.
-func enumerate(names []string, count int) string {
+// formatNameList joins the first of count names.
+func formatNameList(names []string, count int) string {
 	names = names[:min(len(names), maxNamed)]
 	if more := count - len(names); more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), more)
@@ -218,11 +218,11 @@ func Printable(s string) string {
 	}, strings.ToValidUTF8(s[:min(len(s), maxText)], "?"))
 }
 
-// reload says how a file is read again. SIGHUP would end a program that embeds the server and does not handle it.
-const reload = "Without --watch, a node reads a file at SIGHUP (embedded: Reload)"
+// reloadHint says how a file is read again. SIGHUP would end a program that embeds the server and does not handle it.
+const reloadHint = "Without --watch, a node reads a file at SIGHUP (embedded: Reload)"
 
-// state reports what keeps the revision from being changed or enforced.
-func (c *check) state() {
+// checkStoredState reports what keeps the revision from being changed or enforced.
+func (c *checker) checkStoredState() {
 	s, self := c.State, &c.Nodes[0]
 	if s.Err != nil {
 		c.Findings = append(c.Findings, Finding{
@@ -236,25 +236,25 @@ func (c *check) state() {
 		if s.Empty() {
 			f.Text = "revisions begin when there is a quorum and every node runs this version of stint. Until then, nodes use their own files"
 		} else {
-			f.Since = c.since(self, "", "", time.Time{})
-			f.Problem = c.overdue(f.Since)
+			f.Since = c.differenceStart(self, "", "", time.Time{})
+			f.Problem = c.isPastGrace(f.Since)
 		}
 		c.Findings = append(c.Findings, f)
 	}
 	if s.Refused != "" {
 		c.Findings = append(c.Findings, Finding{
 			Cause: Refused, Option: string(revision.Policies), Problem: true, Self: true, Count: 1, Detail: Printable(s.Refused), Title: "The leader rejects the files of the majority",
-			Text: "the configuration stays as it was. Correct the files on most voters, or use stint apply. " + reload,
+			Text: "the configuration stays as it was. Correct the files on most voters, or use stint apply. " + reloadHint,
 		})
 	}
-	var troubled group
+	var troubled findingGroup
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Trouble != "" {
-			troubled.add(c, n, Finding{Cause: Unenforced, Problem: true, Detail: n.Trouble}, true)
+			troubled.addNode(c, n, Finding{Cause: Unenforced, Problem: true, Detail: n.Trouble}, true)
 		}
 	}
-	c.report(troubled, func(f *Finding) (string, string) {
-		return "The rules of the revision are not enforced on " + f.where(),
+	c.addFindings(troubled, func(f *Finding) (string, string) {
+		return "The rules of the revision are not enforced on " + f.describeNodes(),
 			"earlier rules stay in use there. Upgrade stint there, or go back with stint config rollback"
 	})
 }

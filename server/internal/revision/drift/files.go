@@ -7,17 +7,17 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// nouns name the document of each kind, and its file.
-var nouns = map[revision.Kind]struct{ document, file string }{
+// kindNouns name the document of each kind, and its file.
+var kindNouns = map[revision.Kind]struct{ document, file string }{
 	revision.Policies:   {"policies", "policies file"},
 	revision.Rules:      {"rules", "rules file"},
 	revision.EnvoyRules: {"Envoy rules", "Envoy rules file"},
 }
 
-var commands = map[revision.Source]string{revision.FromApply: "stint apply", revision.FromRollback: "stint config rollback"}
+var commandBySource = map[revision.Source]string{revision.FromApply: "stint apply", revision.FromRollback: "stint config rollback"}
 
-// files reports the files of one kind that are invalid, or are neither the adopted one nor the document in force.
-func (c *check) files(k revision.Kind) {
+// checkFiles reports the files of one kind that are invalid, or are neither the adopted one nor the document in force.
+func (c *checker) checkFiles(k revision.Kind) {
 	s := c.State
 	adopted, inForce, pending := s.Adopted[k], s.Current.Documents[k], s.Pending(c.Voters)[k]
 	voted, digests := false, map[string]bool{}
@@ -30,12 +30,12 @@ func (c *check) files(k revision.Kind) {
 	// agree on their rules, which they then use.
 	harmless := !voted && (adopted.Digest == "" || adopted.Ended) && (s.Manages(k) || (k != revision.Policies && len(digests) == 1))
 
-	var invalid, different group
+	var invalid, different findingGroup
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
 		file, has := n.Files[k]
 		if file.Error != "" {
-			invalid.add(c, n, Finding{Cause: Invalid, Option: string(k), Problem: true, Detail: file.Error}, true)
+			invalid.addNode(c, n, Finding{Cause: Invalid, Option: string(k), Problem: true, Detail: file.Error}, true)
 		}
 		if !has || s.Empty() || s.Err != nil || len(c.Voters) == 0 || slices.Contains([]string{"", adopted.Digest, inForce.Digest}, file.Digest) {
 			continue
@@ -50,28 +50,28 @@ func (c *check) files(k revision.Kind) {
 			f.Cause = NoMajority
 		}
 		if !harmless {
-			f.Since = c.since(n, f.Option, file.Digest, file.Since)
-			f.Problem = c.overdue(f.Since)
+			f.Since = c.differenceStart(n, f.Option, file.Digest, file.Since)
+			f.Problem = c.isPastGrace(f.Since)
 		}
 		if i == 0 && k == revision.Policies {
 			c.PoliciesMismatch = f.Problem
 		}
 		if file.Error == "" {
-			different.add(c, n, f, false)
+			different.addNode(c, n, f, false)
 		}
 	}
 
-	c.reportFiles(k, invalid, different)
+	c.addFileFindings(k, invalid, different)
 	if voted || !adopted.Ended {
-		c.applied(k)
+		c.checkReplacedByCommand(k)
 	}
 }
 
-func (c *check) reportFiles(k revision.Kind, invalid, different group) {
-	s, noun, adopted := c.State, nouns[k], c.State.Adopted[k]
-	c.report(invalid, func(f *Finding) (string, string) {
-		return fmt.Sprintf("The %s of %s has a mistake", noun.file, f.where()),
-			fmt.Sprintf("the old %s are still in use. Correct the file. %s", noun.document, reload)
+func (c *checker) addFileFindings(k revision.Kind, invalid, different findingGroup) {
+	s, noun, adopted := c.State, kindNouns[k], c.State.Adopted[k]
+	c.addFindings(invalid, func(f *Finding) (string, string) {
+		return fmt.Sprintf("The %s of %s has a mistake", noun.file, f.describeNodes()),
+			fmt.Sprintf("the old %s are still in use. Correct the file. %s", noun.document, reloadHint)
 	})
 	effect := "that file has no effect"
 	if !s.Manages(k) && k == revision.Policies {
@@ -79,33 +79,33 @@ func (c *check) reportFiles(k revision.Kind, invalid, different group) {
 	} else if !s.Manages(k) {
 		effect = fmt.Sprintf("no revision has the %s yet, so each node uses its own", noun.document)
 	}
-	c.report(different, func(f *Finding) (string, string) {
-		the := fmt.Sprintf("The %s of %s", noun.file, f.where())
+	c.addFindings(different, func(f *Finding) (string, string) {
+		subject := fmt.Sprintf("The %s of %s", noun.file, f.describeNodes())
 		if adopted.Digest != "" && (f.Cause == NoVote || f.Cause == NoMajority) {
-			the += " differs from the one last adopted, and"
+			subject += " differs from the one last adopted, and"
 		}
 		switch f.Cause {
 		case NoVote:
-			return the + " does not count", effect + ". Only the files of voters count, with shards those of shard 1: make the files the same, or use stint apply. " + reload
+			return subject + " does not count", effect + ". Only the files of voters count, with shards those of shard 1: make the files the same, or use stint apply. " + reloadHint
 		case Pending:
-			return the + " is not adopted yet", effect + ", although most voters have it. Rules wait for a new policies file that has their policies, and the leader must be able to fetch and store all changed files. Finish the rollout, or use stint apply"
+			return subject + " is not adopted yet", effect + ", although most voters have it. Rules wait for a new policies file that has their policies, and the leader must be able to fetch and store all changed files. Finish the rollout, or use stint apply"
 		case NoMajority:
-			return the + " has no majority", effect + ". Give most voters the same new file, put the old one back, or use stint apply. " + reload
+			return subject + " has no majority", effect + ". Give most voters the same new file, put the old one back, or use stint apply. " + reloadHint
 		}
-		return the + " differs from the one last adopted", effect + ". Replace it with that of the other nodes, or put it in force with stint apply. " + reload
+		return subject + " differs from the one last adopted", effect + ". Replace it with that of the other nodes, or put it in force with stint apply. " + reloadHint
 	})
 }
 
-// applied says so if a command has replaced the adopted files of a kind. That is no drift.
-func (c *check) applied(k revision.Kind) {
-	noun, adopted, inForce := nouns[k], c.State.Adopted[k], c.State.Current.Documents[k]
+// checkReplacedByCommand says so if a command has replaced the adopted files of a kind. That is no drift.
+func (c *checker) checkReplacedByCommand(k revision.Kind) {
+	noun, adopted, inForce := kindNouns[k], c.State.Adopted[k], c.State.Current.Documents[k]
 	if adopted.Digest != "" && adopted.Digest != inForce.Digest {
 		until := "most voters load a changed file"
 		if len(c.Nodes) == 1 && len(c.Voters) == 1 {
 			until = "this node loads a changed file"
 		}
 		f := Finding{Cause: Applied, Option: string(k), Title: fmt.Sprintf("The %s in force did not come from the files", noun.document)}
-		f.Text = fmt.Sprintf("they are from %s, and stay until %s. stint config show prints them", commands[inForce.Source], until)
+		f.Text = fmt.Sprintf("they are from %s, and stay until %s. stint config show prints them", commandBySource[inForce.Source], until)
 		if inForce.ID == "" {
 			f.Title = fmt.Sprintf("The %s of the files are not in force", noun.document)
 			f.Text = "a command has removed them, until " + until + " or stint apply puts them back"

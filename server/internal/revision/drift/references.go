@@ -17,70 +17,70 @@ type Rules struct {
 	Policies        *policy.Set   // nil: they are not known yet
 }
 
-// references is the last comparison of the rules with the policies.
-type references struct {
-	of       Rules
+// policyRefCache is the last comparison of the rules with the policies.
+type policyRefCache struct {
+	input    Rules
 	findings []Finding
 	count    int
 }
 
-// find returns the findings about rules that lack their policy, and how many rules do.
-func (r *references) find(in Rules) ([]Finding, int) {
-	if in != r.of {
-		*r = references{of: in}
+// findBrokenRefs returns the findings about rules that lack their policy, and how many rules do.
+func (r *policyRefCache) findBrokenRefs(in Rules) ([]Finding, int) {
+	if in != r.input {
+		*r = policyRefCache{input: in}
 		for _, doc := range [...]*rules.Parsed{in.Requests, in.Envoy} {
 			if doc != nil && in.Policies != nil {
-				r.compare(doc, in.Policies)
+				r.checkDocument(doc, in.Policies)
 			}
 		}
 	}
 	return slices.Clone(r.findings), r.count
 }
 
-// lack is how a policy fails its rules.
-type lack struct {
+// policyProblem is how a policy fails its rules.
+type policyProblem struct {
 	cause       Cause
 	title, text string
 }
 
 var (
-	missing    = lack{NoPolicy, "a policy that does not exist", "cannot be enforced. Add the policy to the policies file and reload, use stint apply, or create it with POLICY SET"}
-	concurrent = lack{NoPolicy, "a policy that limits concurrency", "cannot be enforced, because nothing tells a rule when a request has ended. Name a policy with another algorithm and reload, or use stint apply"}
-	retired    = lack{RetiredPolicy, "a policy that a revision has dropped", "still gets the decisions of the policy's last definition, but only for as long as the history keeps that. Put the policy back or remove the rule, in the files and with a reload or by stint apply"}
+	missingPolicy     = policyProblem{NoPolicy, "a policy that does not exist", "cannot be enforced. Add the policy to the policies file and reload, use stint apply, or create it with POLICY SET"}
+	concurrencyPolicy = policyProblem{NoPolicy, "a policy that limits concurrency", "cannot be enforced, because nothing tells a rule when a request has ended. Name a policy with another algorithm and reload, or use stint apply"}
+	droppedPolicy     = policyProblem{RetiredPolicy, "a policy that a revision has dropped", "still gets the decisions of the policy's last definition, but only for as long as the history keeps that. Put the policy back or remove the rule, in the files and with a reload or by stint apply"}
 )
 
-func lackOf(set *policy.Set, name string) lack {
-	p, l := set.Get([]byte(name)), lack{}
+func findPolicyProblem(set *policy.Set, name string) policyProblem {
+	p, l := set.Get([]byte(name)), policyProblem{}
 	if p == nil {
-		p, l = set.Retired([]byte(name)), retired
+		p, l = set.Retired([]byte(name)), droppedPolicy
 	}
 	switch {
 	case p == nil:
-		return missing
+		return missingPolicy
 	case p.Kind == limit.KindLeases:
-		return concurrent
+		return concurrencyPolicy
 	}
 	return l
 }
 
-func (r *references) compare(doc *rules.Parsed, set *policy.Set) {
-	counts, named := map[lack]int{}, map[lack][]string{}
+func (r *policyRefCache) checkDocument(doc *rules.Parsed, set *policy.Set) {
+	counts, named := map[policyProblem]int{}, map[policyProblem][]string{}
 	for _, o := range doc.Origins() {
-		var lacks []lack
+		var problems []policyProblem
 		for _, name := range o.Policies() {
-			l := lackOf(set, name)
-			if l == (lack{}) || slices.Contains(lacks, l) {
+			l := findPolicyProblem(set, name)
+			if l == (policyProblem{}) || slices.Contains(problems, l) {
 				continue
 			}
-			lacks = append(lacks, l)
+			problems = append(problems, l)
 			counts[l]++
 			if counts[l] <= maxNamed {
 				named[l] = append(named[l], Printable(fmt.Sprintf("%s:%d (policy %q)", o.File, o.Line, name)))
 			}
 		}
-		r.count += min(len(lacks), 1)
+		r.count += min(len(problems), 1)
 	}
-	for _, l := range [...]lack{missing, concurrent, retired} {
+	for _, l := range [...]policyProblem{missingPolicy, concurrencyPolicy, droppedPolicy} {
 		n, one, several := counts[l], "A rule", "rules"
 		if n == 0 {
 			continue
@@ -91,7 +91,7 @@ func (r *references) compare(doc *rules.Parsed, set *policy.Set) {
 		f := Finding{Cause: l.cause, Option: string(doc.Kind), Problem: true, Self: true, Count: n}
 		f.Title, f.Text = one+" names "+l.title, "the one at "+named[l][0]+" "+l.text
 		if n > 1 {
-			f.Title, f.Text = fmt.Sprintf("%d %s name %s", n, several, l.title), "each of those at "+enumerate(named[l], n)+" "+l.text
+			f.Title, f.Text = fmt.Sprintf("%d %s name %s", n, several, l.title), "each of those at "+formatNameList(named[l], n)+" "+l.text
 		}
 		r.findings = append(r.findings, f)
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision/control"
 )
 
-// commonUsers returns the digest that most of the voters with a report have, and since when they do.
-func commonUsers(nodes []control.Node) (digest string, since time.Time, found bool) {
+// majorityUsersDigest returns the digest that most of the voters with a report have, and since when they do.
+func majorityUsersDigest(nodes []control.Node) (digest string, since time.Time, found bool) {
 	voters, loaded := 0, map[string][]time.Time{}
 	for _, n := range nodes {
 		if n.Votes {
@@ -28,7 +28,7 @@ func commonUsers(nodes []control.Node) (digest string, since time.Time, found bo
 // UserDigests returns the different digests of the nodes' users, for cluster.Peers.Users. The first is that of most voters,
 // or if they do not agree, this node's.
 func UserDigests(o control.Observation) []string {
-	first, _, found := commonUsers(o.Nodes)
+	first, _, found := majorityUsersDigest(o.Nodes)
 	if !found {
 		first = o.Nodes[0].Users
 	}
@@ -41,18 +41,18 @@ func UserDigests(o control.Observation) []string {
 	return all
 }
 
-// users reports the nodes whose users are not those of most voters. If the voters have no majority, that is all of them.
-func (c *check) users() {
+// checkUsers reports the nodes whose users are not those of most voters. If the voters have no majority, that is all of them.
+func (c *checker) checkUsers() {
 	if !slices.ContainsFunc(c.Nodes, func(n control.Node) bool { return n.Votes }) {
 		return
 	}
-	common, since, found := commonUsers(c.Nodes)
+	common, since, found := majorityUsersDigest(c.Nodes)
 	for _, n := range c.Nodes {
 		if !found && n.Votes && n.UsersSince.After(since) {
 			since = n.UsersSince
 		}
 	}
-	var other, none group
+	var other, none findingGroup
 	for i := range c.Nodes {
 		n, to := &c.Nodes[i], &other
 		if (found && n.Users == common) || (!found && !n.Votes) {
@@ -61,21 +61,21 @@ func (c *check) users() {
 		if found && n.Users == "" {
 			to = &none
 		}
-		f := Finding{Cause: Users, Option: "aclfile", Since: c.since(n, "aclfile", n.Users, n.UsersSince, since)}
-		f.Problem = c.overdue(f.Since)
-		to.add(c, n, f, false)
+		f := Finding{Cause: Users, Option: "aclfile", Since: c.differenceStart(n, "aclfile", n.Users, n.UsersSince, since)}
+		f.Problem = c.isPastGrace(f.Since)
+		to.addNode(c, n, f, false)
 	}
 	const effect = "what a client may do depends on the node that it connects to. "
-	c.report(other, func(f *Finding) (title, text string) {
-		title, text = "The users of "+f.where()+" differ from those of most voters", effect+"Give every node the same --aclfile. Without --watch, then run ACL LOAD there"
+	c.addFindings(other, func(f *Finding) (title, text string) {
+		title, text = "The users of "+f.describeNodes()+" differ from those of most voters", effect+"Give every node the same --aclfile. Without --watch, then run ACL LOAD there"
 		if !found {
-			title = "The users differ between " + f.where()
+			title = "The users differ between " + f.describeNodes()
 		} else if common == "" {
 			text = effect + "Most voters have no --aclfile: restart all nodes with the same one, or with none"
 		}
 		return title, text
 	})
-	c.report(none, func(f *Finding) (string, string) {
-		return "Most voters have users, and there are none on " + f.where(), effect + "Restart stint there with the same --aclfile"
+	c.addFindings(none, func(f *Finding) (string, string) {
+		return "Most voters have users, and there are none on " + f.describeNodes(), effect + "Restart stint there with the same --aclfile"
 	})
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// unbilledProblem is for how long files that drop or shorten a usage history are a problem. After that they are only shown,
+// unbilledProblemPeriod is for how long files that drop or shorten a usage history are a problem. After that they are only shown,
 // because the edit may be deliberate.
-const unbilledProblem = 24 * time.Hour
+const unbilledProblemPeriod = 24 * time.Hour
 
-// warnings reports what adopted files have done without a confirmation. set may be nil.
-func (c *check) warnings(set *policy.Set) {
+// checkAdoptionWarnings reports what adopted files have done without a confirmation. set may be nil.
+func (c *checker) checkAdoptionWarnings(set *policy.Set) {
 	if set != nil {
-		c.unbilled(set)
+		c.checkLostUsageHistory(set)
 	}
 	r := &c.State.Current
 	if len(r.Warnings) == 0 || c.Now.Sub(r.Time) >= revision.WarningNotice {
@@ -29,7 +29,7 @@ func (c *check) warnings(set *policy.Set) {
 	})
 }
 
-func (c *check) unbilled(set *policy.Set) {
+func (c *checker) checkLostUsageHistory(set *policy.Set) {
 	f := Finding{Cause: Unbilled, Self: true, Title: "Adopted files have dropped or shortened a usage history"}
 	var names, seen []string
 	for _, u := range c.State.Unbilled {
@@ -38,13 +38,13 @@ func (c *check) unbilled(set *policy.Set) {
 		}
 		seen = append(seen, u.Policy)
 		names = append(names, fmt.Sprintf("%s (revision %d)", Printable(u.Policy), u.Revision))
-		f.Problem = f.Problem || c.Now.Sub(u.Time) < unbilledProblem
+		f.Problem = f.Problem || c.Now.Sub(u.Time) < unbilledProblemPeriod
 	}
 	f.Count = len(names)
 	if f.Count == 0 {
 		return
 	}
-	f.Text = "usage of " + enumerate(names, f.Count) + " can no longer be exported as before. " +
+	f.Text = "usage of " + formatNameList(names, f.Count) + " can no longer be exported as before. " +
 		"If that is a mistake, correct the files or run stint config rollback now, before usage is lost"
 	if f.Problem {
 		f.Text += ". Otherwise this is no problem any more after 24 hours, or once you confirm the policies file with stint apply"

@@ -27,7 +27,7 @@ func Commands(controller func() *control.Controller) []command.Command {
 		options = "[DRYRUN] [CONFIRM] [IF revision] [AUTHOR name]"
 	)
 	serve := func(h handler) func(*command.ConnCtx) {
-		return func(c *command.ConnCtx) { run(controller(), h, c) }
+		return func(c *command.ConnCtx) { runHandler(controller(), h, c) }
 	}
 	return []command.Command{{
 		Name: "revision", Group: "policies", Since: "0.4.0", Arity: -2,
@@ -35,30 +35,30 @@ func Commands(controller func() *control.Controller) []command.Command {
 		Summary: "Shows and changes the configuration, for which `stint apply` and `stint config` are easier",
 		Sub: []command.Command{
 			{
-				Name: "apply", Syntax: options + " [REMOVE kind] [FILE kind name text [MORE text]]", Arity: -2, Flags: flags, Conn: serve(change),
+				Name: "apply", Syntax: options + " [REMOVE kind] [FILE kind name text [MORE text]]", Arity: -2, Flags: flags, Conn: serve(handleChange),
 				Summary: "Makes a revision in which files replace the documents of their kinds: policies, rules or envoy-rules",
 				Secret:  func(_ [][]byte, i int) bool { return i > 1 }, // rules have the values of headers
 				// APPLY and ROLLBACK can drop any policy and reset its counters. Package control writes their audit lines.
 				Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, DeniedWithWrite: true, Audit: traits.NotAudited},
 			},
 			{
-				Name: "rollback", Syntax: "[revision] " + options, Arity: -2, Flags: flags, Conn: serve(change),
+				Name: "rollback", Syntax: "[revision] " + options, Arity: -2, Flags: flags, Conn: serve(handleChange),
 				Summary: "Makes a revision with the documents of an earlier one, by default of the one before the current",
 				Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, DeniedWithWrite: true, Audit: traits.NotAudited},
 			},
 			{
-				Name: "list", Arity: 2, Flags: flags, Conn: serve(list),
+				Name: "list", Arity: 2, Flags: flags, Conn: serve(handleList),
 				Summary: "Lists the revisions that are kept, oldest first",
 				// LIST, GET and DIFF show rules, which have the header values that they match. Those are callers' keys.
 				Traits: traits.Set{Access: traits.Read, Scope: traits.EveryKey, Audit: traits.NotAudited},
 			},
 			{
-				Name: "get", Syntax: "[revision]", Arity: -2, Flags: flags, Conn: serve(get),
+				Name: "get", Syntax: "[revision]", Arity: -2, Flags: flags, Conn: serve(handleGet),
 				Summary: "Shows a revision with its files, by default the current one",
 				Traits:  traits.Set{Access: traits.Read, Scope: traits.EveryKey, Audit: traits.NotAudited},
 			},
 			{
-				Name: "diff", Syntax: "[from [to]]", Arity: -2, Flags: flags, Conn: serve(diff),
+				Name: "diff", Syntax: "[from [to]]", Arity: -2, Flags: flags, Conn: serve(handleDiff),
 				Summary: "Shows what changes from a revision to another or to the current one; without a number, the last change",
 				Traits:  traits.Set{Access: traits.Read, Scope: traits.EveryKey, Audit: traits.NotAudited},
 			},
@@ -66,7 +66,7 @@ func Commands(controller func() *control.Controller) []command.Command {
 	}}
 }
 
-func run(ctl *control.Controller, h handler, c *command.ConnCtx) {
+func runHandler(ctl *control.Controller, h handler, c *command.ConnCtx) {
 	if ctl == nil {
 		c.W.Error("ERR this server keeps no revisions: it is not run by the stint command or package embedded")
 		return
@@ -86,7 +86,7 @@ func run(ctl *control.Controller, h handler, c *command.ConnCtx) {
 	}
 }
 
-func change(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
+func handleChange(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
 	user := acl.ClientOf(c.Conn).User
 	var r *control.Result
 	q, err := parseChange(c.Cmd.Name == "rollback", c.Args[2:])
@@ -105,22 +105,22 @@ func change(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (a
 		made = r.Revision.Number
 	}
 	return resp.Map{
-		"revision", int64(made), "base", int64(r.Base), "restores", int64(r.Restores), "changed", words(r.Changed),
-		"changes", changes(r.Changes), "warnings", words(r.Warnings), "confirm", bit(r.NeedsConfirmation()), "behind", words(r.Behind),
+		"revision", int64(made), "base", int64(r.Base), "restores", int64(r.Restores), "changed", stringArrayReply(r.Changed),
+		"changes", changesReply(r.Changes), "warnings", stringArrayReply(r.Warnings), "confirm", boolToInt(r.NeedsConfirmation()), "behind", stringArrayReply(r.Behind),
 	}, nil
 }
 
-func list(ctx context.Context, ctl *control.Controller, _ *command.ConnCtx) (any, error) {
+func handleList(ctx context.Context, ctl *control.Controller, _ *command.ConnCtx) (any, error) {
 	all, err := ctl.History(ctx)
 	rows := make([]any, len(all))
 	for i, r := range all {
-		rows[i] = describe(r)
+		rows[i] = revisionReply(r)
 	}
 	return rows, err
 }
 
-func get(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
-	numbers, err := parseNumbers(c, 1)
+func handleGet(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
+	numbers, err := parseRevisionNumbers(c, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -128,30 +128,30 @@ func get(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any,
 	if err != nil {
 		return nil, err
 	}
-	return append(describe(content.Revision), "files", files(content.Files)), nil
+	return append(revisionReply(content.Revision), "files", filesReply(content.Files)), nil
 }
 
-func diff(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
-	numbers, err := parseNumbers(c, 2)
+func handleDiff(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
+	numbers, err := parseRevisionNumbers(c, 2)
 	if err != nil {
 		return nil, err
 	}
 	d, err := ctl.Diff(ctx, numbers[0], numbers[1])
-	return resp.Map{"from", int64(d.From), "to", int64(d.To), "changed", words(d.Changed), "changes", changes(d.Changes)}, err
+	return resp.Map{"from", int64(d.From), "to", int64(d.To), "changed", stringArrayReply(d.Changed), "changes", changesReply(d.Changes)}, err
 }
 
-func describe(r revision.Revision) resp.Map {
+func revisionReply(r revision.Revision) resp.Map {
 	return resp.Map{
 		"number", int64(r.Number), "time-ms", r.Time.UnixMilli(), "author", r.Author, "source", string(r.Source),
-		"restores", int64(r.Restores), "changed", words(r.Changed), "warnings", words(r.Warnings),
+		"restores", int64(r.Restores), "changed", stringArrayReply(r.Changed), "warnings", stringArrayReply(r.Warnings),
 	}
 }
 
 // rowBytes is more than a change or a file takes in a reply besides its texts.
 const rowBytes = 170
 
-// changes writes into a buffer that grows once, because there may be hundreds of thousands.
-func changes(all []configdiff.Change) func(*resp.Writer) {
+// changesReply writes into a buffer that grows once, because there may be hundreds of thousands.
+func changesReply(all []configdiff.Change) func(*resp.Writer) {
 	return func(w *resp.Writer) {
 		size := 0
 		for _, c := range all {
@@ -166,13 +166,13 @@ func changes(all []configdiff.Change) func(*resp.Writer) {
 				w.BulkString(text)
 			}
 			w.BulkString("confirm")
-			w.Int(int64(bit(c.Confirm)))
+			w.Int(int64(boolToInt(c.Confirm)))
 		}
 	}
 }
 
-// files writes up to 32 MiB of text, likewise.
-func files(all map[revision.Kind][]revision.File) func(*resp.Writer) {
+// filesReply writes up to 32 MiB of text, likewise.
+func filesReply(all map[revision.Kind][]revision.File) func(*resp.Writer) {
 	return func(w *resp.Writer) {
 		count, size := 0, 0
 		for _, k := range revision.Kinds {
@@ -190,7 +190,7 @@ func files(all map[revision.Kind][]revision.File) func(*resp.Writer) {
 	}
 }
 
-func words[T ~string](all []T) []any {
+func stringArrayReply[T ~string](all []T) []any {
 	items := make([]any, len(all))
 	for i, word := range all {
 		items[i] = string(word)
@@ -198,7 +198,7 @@ func words[T ~string](all []T) []any {
 	return items
 }
 
-func bit(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}

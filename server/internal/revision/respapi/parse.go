@@ -16,8 +16,8 @@ import (
 
 // option is a keyword of APPLY or ROLLBACK.
 type option struct {
-	values  int
-	applies bool // only APPLY has it, and may repeat it
+	values    int
+	applyOnly bool // only APPLY has it, and may repeat it
 }
 
 var changeOptions = map[string]option{
@@ -34,20 +34,20 @@ func parseChange(rollback bool, args [][]byte) (q control.Change, err error) {
 		want = "a revision first, and then DRYRUN, CONFIRM, IF or AUTHOR"
 	}
 	if rollback && len(args) > 0 && len(args[0]) > 0 && args[0][0] <= '9' {
-		q.To, err = parseNumber(args[0], 1)
+		q.To, err = parseRevisionNumber(args[0], 1)
 		args = args[1:]
 	}
-	err = cmp.Or(err, checkCopy(args))
+	err = cmp.Or(err, checkMemoryForArgs(args))
 	seen := map[string]bool{}
 	for len(args) > 0 && err == nil {
 		word := strings.ToUpper(string(args[0][:min(len(args[0]), 16)]))
 		o, known := changeOptions[word]
 		switch {
-		case !known || (o.applies && rollback):
+		case !known || (o.applyOnly && rollback):
 			return q, fmt.Errorf("unknown option %s: want %s", policy.Quote(args[0]), want)
 		case len(args) <= o.values:
 			return q, fmt.Errorf("%s has %d values: want %d", word, len(args)-1, o.values)
-		case seen[word] && !o.applies:
+		case seen[word] && !o.applyOnly:
 			return q, fmt.Errorf("%s is given twice", word)
 		}
 		values := args[1 : 1+o.values]
@@ -59,14 +59,14 @@ func parseChange(rollback bool, args [][]byte) (q control.Change, err error) {
 			q.Confirmed = true
 		case "IF":
 			q.If = new(uint64)
-			*q.If, err = parseNumber(values[0], 0)
+			*q.If, err = parseRevisionNumber(values[0], 0)
 		case "AUTHOR":
 			q.Author = string(values[0])
 		case "REMOVE":
-			q.Remove = append(q.Remove, kindOf(values[0]))
+			q.Remove = append(q.Remove, parseKind(values[0]))
 		case "FILE":
 			// The text is copied, because a revision outlives the buffer of the connection.
-			k, parts := kindOf(values[0]), [][]byte{values[2]}
+			k, parts := parseKind(values[0]), [][]byte{values[2]}
 			for ; len(args) > 1 && command.EqualFold(args[0], "MORE"); args = args[2:] {
 				parts = append(parts, args[1])
 			}
@@ -78,8 +78,8 @@ func parseChange(rollback bool, args [][]byte) (q control.Change, err error) {
 	return q, err
 }
 
-// checkCopy returns an error if there is no memory to copy the arguments.
-func checkCopy(args [][]byte) error {
+// checkMemoryForArgs returns an error if there is no memory to copy the arguments.
+func checkMemoryForArgs(args [][]byte) error {
 	size := int64(0)
 	for _, arg := range args {
 		size += int64(len(arg))
@@ -90,24 +90,24 @@ func checkCopy(args [][]byte) error {
 	return nil
 }
 
-func kindOf(word []byte) revision.Kind { return revision.Kind(strings.ToLower(string(word))) }
+func parseKind(arg []byte) revision.Kind { return revision.Kind(strings.ToLower(string(arg))) }
 
-func parseNumber(word []byte, least uint64) (uint64, error) {
-	n, ok := command.ParseNumber(word, math.MaxInt64)
-	if !ok || n < least {
-		return 0, fmt.Errorf("there is no revision %s: want a number from REVISION LIST", policy.Quote(word))
+func parseRevisionNumber(arg []byte, minValue uint64) (uint64, error) {
+	n, ok := command.ParseNumber(arg, math.MaxInt64)
+	if !ok || n < minValue {
+		return 0, fmt.Errorf("there is no revision %s: want a number from REVISION LIST", policy.Quote(arg))
 	}
 	return n, nil
 }
 
-// parseNumbers reads up to most revisions. Those that are left out are 0.
-func parseNumbers(c *command.ConnCtx, most int) (numbers []uint64, err error) {
-	if len(c.Args)-2 > most {
+// parseRevisionNumbers reads up to most revisions. Those that are left out are 0.
+func parseRevisionNumbers(c *command.ConnCtx, maxCount int) (numbers []uint64, err error) {
+	if len(c.Args)-2 > maxCount {
 		return nil, fmt.Errorf("there are too many arguments: %s", c.Cmd.Usage())
 	}
-	numbers = make([]uint64, most)
+	numbers = make([]uint64, maxCount)
 	for i, word := range c.Args[2:] {
-		numbers[i], err = parseNumber(word, 1)
+		numbers[i], err = parseRevisionNumber(word, 1)
 		if err != nil {
 			return nil, err
 		}
