@@ -7,14 +7,14 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// maxExpansion bounds what the aliases of a file stand for, in nodes; 64 bytes of text count as one more.
-// envoyproxy/ratelimit stops at about as many.
+// maxExpansion is the maximum number of YAML nodes that a file's aliases may expand to. Every 64 bytes of text
+// count as an extra node. envoyproxy/ratelimit has a similar limit.
 const maxExpansion = 1_250_000
 
 // aliasResolver replaces aliases, merge keys and tags in place. Nodes are shared, not copied.
 type aliasResolver struct {
 	*fileParser
-	sizes    map[*yaml.Node]int // of the nodes that had an anchor, when expanded; 0: it is being resolved
+	sizes    map[*yaml.Node]int // expanded size of each anchored node; 0 while the node is being resolved
 	expanded int
 }
 
@@ -23,7 +23,7 @@ func hasAlias(n *yaml.Node) bool {
 	return n.Kind == yaml.AliasNode || slices.ContainsFunc(n.Content, hasAlias)
 }
 
-// resolve returns what n stands for and its size, or nil after an error.
+// resolve returns n with its aliases resolved, and its expanded size in nodes. It returns nil after an error.
 func (r *aliasResolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
 	if n.Kind == yaml.AliasNode {
 		target, size := r.resolve(n.Alias)
@@ -54,7 +54,7 @@ func (r *aliasResolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
 	size = 1 + len(n.Value)/64
 	for i, child := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 1 && n.Content[i-1].Value == "metadata" {
-			continue // never read, except through an alias
+			continue // metadata is never read, except through an alias
 		}
 		more := 0
 		n.Content[i], more = r.resolve(child)
@@ -72,7 +72,8 @@ func (r *aliasResolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
 	return n, size
 }
 
-// chargeExpansion counts the nodes that n adds, and reports whether the file is still within its bound.
+// chargeExpansion accounts for the nodes that expanding n adds, and reports whether the file is still within
+// maxExpansion and the memory budget.
 func (r *aliasResolver) chargeExpansion(n *yaml.Node, nodes int) bool {
 	r.expanded += nodes
 	if r.expanded > maxExpansion {
@@ -81,11 +82,11 @@ func (r *aliasResolver) chargeExpansion(n *yaml.Node, nodes int) bool {
 	return r.expanded <= maxExpansion && r.chargeMemory(expansionBytes*int64(nodes))
 }
 
-// expandMergeKeys replaces each << with the pairs that it names, in an order in which the last of equal keys wins. Unlike the
-// YAML specification, the parser of envoyproxy/ratelimit lets a << override the keys above it.
+// expandMergeKeys replaces each << key with the pairs that it refers to, ordered so that the last duplicate key
+// wins. Unlike the YAML specification, the parser of envoyproxy/ratelimit lets a << override the keys above it.
 func (r *aliasResolver) expandMergeKeys(n *yaml.Node) {
 	content := make([]*yaml.Node, 0, len(n.Content))
-	own := map[string]int{} // lines of the keys that are written here
+	own := map[string]int{} // line numbers of the keys written directly in this mapping
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
 		if key.Tag != "!!merge" {

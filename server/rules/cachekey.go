@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// ParseEnvoy is ReadEnvoy for the texts of the files, as REVISION GET returns them.
+// ParseEnvoy is like ReadEnvoy, but takes the contents of the files, as returned by REVISION GET.
 func ParseEnvoy(texts ...[]byte) (*Envoy, error) {
 	files := make([]revision.File, len(texts))
 	for i, text := range texts {
@@ -21,15 +21,17 @@ func ParseEnvoy(texts ...[]byte) (*Envoy, error) {
 	return parsed.Envoy, nil
 }
 
-// Bounds of SplitCacheKey. Callers choose the values, and with them the number of underscores.
+// Limits on the work of SplitCacheKey. Untrusted callers choose the descriptor values, and so the number of
+// underscores to try.
 const (
 	maxSplits       = 16
 	maxSplitLookups = 20_000
 )
 
-// SplitCacheKey calls visit with each descriptor that envoyproxy/ratelimit joins into the text domain_key_value_key_value,
-// if it has a limit or nothing below it; Envoy may send a limit for the latter. There can be several, because that service
-// does not escape underscores. It reports whether it has found all. visit must not keep entries.
+// SplitCacheKey splits an envoyproxy/ratelimit cache key, domain_key_value_key_value, back into descriptors.
+// Several splits may be valid, because that service does not escape underscores. It calls visit for each descriptor
+// that has a limit or is a leaf, for which Envoy may send a limit. visit must not retain entries. complete is false
+// if the search was cut short.
 func (e *Envoy) SplitCacheKey(joined string, visit func(domain []byte, entries []EnvoyEntry)) (complete bool) {
 	s := cacheKeySplitter{visit: visit}
 	text := []byte(joined)
@@ -42,7 +44,7 @@ func (e *Envoy) SplitCacheKey(joined string, visit func(domain []byte, entries [
 	return !s.isOverBudget()
 }
 
-// cacheKeySplitter is one run of SplitCacheKey.
+// cacheKeySplitter holds the state of one call of SplitCacheKey.
 type cacheKeySplitter struct {
 	visit           func(domain []byte, entries []EnvoyEntry)
 	domain          []byte
@@ -53,7 +55,8 @@ func (s *cacheKeySplitter) isOverBudget() bool {
 	return s.splits > maxSplits || s.lookups > maxSplitLookups
 }
 
-// splitEntries tries each beginning of text as the entry that follows those before.
+// splitEntries tries each prefix of text as the next key_value entry, and recurses on the rest. before holds the
+// entries found so far.
 func (s *cacheKeySplitter) splitEntries(list *descriptorList, text []byte, before []EnvoyEntry) {
 	if list == nil {
 		return
@@ -86,9 +89,10 @@ func (s *cacheKeySplitter) splitEntries(list *descriptorList, text []byte, befor
 
 // matchesCacheKeyEntry reports whether a cache key would have this entry for a request that matches d.
 func (d *descriptor) matchesCacheKeyEntry(e EnvoyEntry) bool {
-	if d.shared && string(e.Value) != strings.TrimPrefix(d.joinKeyValue(), string(e.Key)+"_") { // the pattern stands for all its values
+	if d.shared && string(e.Value) != strings.TrimPrefix(d.joinKeyValue(), string(e.Key)+"_") { // with share_threshold, the cache key contains the pattern instead of the value
 		return false
 	}
-	// api=key_7 also matches {key: api_key, value: 7}, but the file says what Envoy sends.
+	// The split api=key_7 would also match {key: api_key, value: 7}, but assume that Envoy sends the key written in
+	// the file.
 	return d.wildKey || d.value == "" || string(e.Key) == d.key
 }

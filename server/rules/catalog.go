@@ -11,17 +11,17 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// Catalog tells commands which limits and keys the rules of a running server have, so that operators can name
-// them, and keeps the store in step with the rules. It is a command.Rules. Set the fields before the first use.
+// Catalog exposes the limits and keys of a running server's rules to commands, so that operators can refer to them.
+// It also keeps the store in sync with the rules. It implements command.Rules. Set the fields before the first use.
 // A nil Catalog has no rules.
 type Catalog struct {
-	Requests *Live[[]Request] // nil: there are none
-	Envoy    *Live[*Envoy]    // nil: there are none
+	Requests *Live[[]Request] // nil: no HTTP rules
+	Envoy    *Live[*Envoy]    // nil: no Envoy rules
 
-	orphans []string // records without a rule that Sync has warned of
+	orphans []string // stored records of removed rules, about which Sync has already warned
 }
 
-// ruleSet is the rules in use at one time.
+// ruleSet is a snapshot of the rules in use.
 type ruleSet struct {
 	requests []Request
 	envoy    *Envoy
@@ -38,7 +38,8 @@ func (c *Catalog) currentRules() ruleSet {
 	return s
 }
 
-// Names returns the names of all inline limits, sorted: one for each such rule and each domain of Envoy.
+// Names returns the sorted names of all inline limits: one for each HTTP rule with an inline limit, and one for
+// each Envoy domain.
 func (c *Catalog) Names() []string { return c.currentRules().inlineLimitNames() }
 
 func (s ruleSet) inlineLimitNames() (names []string) {
@@ -52,8 +53,9 @@ func (s ruleSet) inlineLimitNames() (names []string) {
 	return slices.Compact(names)
 }
 
-// Limit returns the inline limit of a key under a name. The limits of a domain differ, so for a key that no
-// descriptor matches, such as a network, it is the domain's limit for addresses, or else its first.
+// Limit returns the inline limit that applies to key under the given counter name. An Envoy domain can have many
+// limits. If no descriptor matches the key, as for a network, Limit returns the domain's limit for addresses, or
+// else its first inline limit.
 func (c *Catalog) Limit(name, key []byte) (policy.Policy, bool) {
 	return c.currentRules().findInlineLimit(name, key)
 }
@@ -76,8 +78,8 @@ func (s ruleSet) findInlineLimit(name, key []byte) (policy.Policy, bool) {
 	return parseInlinePolicy(s.envoy.representative[string(name)])
 }
 
-// buildIndexes fills typical and counted. Of several domains with one name, the one that is spelled like it is typical, or else
-// the first.
+// buildIndexes fills e.representative and e.pathsByName. If several domains map to the same counter name, the
+// representative limit comes from the domain that equals the name, or else from the first in sorted order.
 func (e *Envoy) buildIndexes() {
 	e.representative, e.pathsByName = make(map[string][]byte, len(e.domains)), map[string][]limitPath{}
 	for _, domain := range slices.Sorted(maps.Keys(e.domains)) {
@@ -97,7 +99,9 @@ func (e *Envoy) buildIndexes() {
 	}
 }
 
-// representativeLimit returns the inline limit that stands for a domain. Without any, requests can still bring theirs.
+// representativeLimit returns the inline limit that represents a domain: the first limit for addresses, or else the
+// first of all. A domain without inline limits gets a placeholder, because requests can still carry their own
+// limit.
 func (d *descriptorList) representativeLimit() []byte {
 	var best *descriptor
 	forAddresses := func(d *descriptor) bool { return d.value == "" && rulekey.NamesAddress(d.key) }
@@ -112,7 +116,7 @@ func (d *descriptorList) representativeLimit() []byte {
 	return best.limit.Policy
 }
 
-// eachLimit calls f with the path to each descriptor that limits, in the order of the files.
+// eachLimit calls f with the path to each descriptor that has a limit, in file order.
 func (d *descriptorList) eachLimit(path []*descriptor, f func(path []*descriptor)) {
 	if d == nil {
 		return
@@ -129,8 +133,9 @@ func (d *descriptorList) eachLimit(path []*descriptor, f func(path []*descriptor
 // maxKeys bounds the result of Keys.
 const maxKeys = 1000
 
-// Keys returns the stored keys at which the rules with a policy or an inline limit of that name count a caller:
-// an address, or the value of a header, cookie, parameter or descriptor. Keys with several open parts are not among them.
+// Keys returns the stored keys under which rules count a caller, for the policy or inline limit called name. caller
+// is an address, or the value of a header, cookie, parameter or descriptor. Keys with more than one variable part
+// are not returned.
 func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 	s := c.currentRules()
 	from, isAddress := policy.ParseNetwork(caller)
@@ -146,7 +151,7 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		for _, parts := range r.keyLayouts() {
 			switch p := parts[0]; {
 			case len(parts) > 1:
-			case p.From == rulekey.All: // no caller owns the shared key, or a block of that caller would deny everybody
+			case p.From == rulekey.All: // the shared key belongs to no caller; otherwise blocking one caller would deny everybody
 				if string(caller) == rulekey.All {
 					add(caller)
 				}
@@ -185,8 +190,8 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 	return keys[:min(len(keys), maxKeys)]
 }
 
-// Forms returns what the rules with a policy or an inline limit of that name count by: "ip=* path=*" for
-// /check, "shop,plan=gold,user=*" for Envoy. An address with a prefix is like "ip=*/24/56".
+// Forms returns the key patterns of the rules that use the policy or inline limit called name: "ip=* path=*" for
+// /check, or "shop,plan=gold,user=*" for Envoy. An address with prefix lengths appears as "ip=*/24/56".
 func (c *Catalog) Forms(name []byte) (forms []string) {
 	s := c.currentRules()
 	for i := range s.requests {
@@ -211,7 +216,7 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 	return slices.Compact(forms)
 }
 
-// formatKeyPart returns one part of a form.
+// formatKeyPart formats one part of a key pattern for Forms.
 func (r *Request) formatKeyPart(p Part) string {
 	switch {
 	case p.From == rulekey.All:
@@ -229,18 +234,18 @@ func (s ruleSet) eachDescriptor(name []byte, f func(domain []byte, path []*descr
 	}
 }
 
-// limitPath leads to a descriptor with a limit.
+// limitPath is the chain of descriptors from a domain down to a descriptor with a limit.
 type limitPath struct {
 	domain []byte
 	path   []*descriptor
 }
 
-// usesCounterName reports whether keys of the rule begin with the name of a policy or an inline limit.
+// usesCounterName reports whether the rule stores its counters under the policy or inline limit called name.
 func (r *Request) usesCounterName(name string) bool {
 	return (r.Counter == name && name != "") || slices.Contains(r.Origin.policies, name)
 }
 
-// keyLayouts returns the parts of each kind of key that the rule counts by.
+// keyLayouts returns the parts of each key that the rule can use: Key, and NoKey if requests can fall back to it.
 func (r *Request) keyLayouts() [][]Part {
 	if r.Pass || r.Refuse || !r.mayLackKey() {
 		return [][]Part{r.Key}
@@ -256,8 +261,8 @@ func (r *Request) mayLackKey() bool {
 // countsEachValue reports whether each value that matches d has a counter of its own.
 func (d *descriptor) countsEachValue() bool { return d.value == "" || (d.parts != nil && !d.shared) }
 
-// entriesForCaller returns the descriptor along a path in which the caller is the value of exactly one entry and the
-// file has the others, or nil.
+// entriesForCaller builds the descriptor entries for path, with caller as the value of exactly one entry and all
+// other values fixed by the rules file. It returns nil if that is not possible.
 func entriesForCaller(path []*descriptor, caller []byte, isAddress bool) (entries []EnvoyEntry) {
 	uses := 0
 	for _, d := range path {

@@ -7,12 +7,13 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// afterComma matches what follows the comma of a number, as in 1,000 or 1,5/s, but not the second of two addresses.
+// afterComma matches the text after a comma inside a number, as in 1,000 or 1,5/s. It does not match an IP address
+// in a comma-separated list.
 var afterComma = regexp.MustCompile(`^[0-9]{1,3}(\.[0-9]+)?($|[^0-9.])`)
 
-// rejectSplitNumber reports {limit: 100,000}, which to YAML is a limit of 100 and a key 000 without a value. content has
-// the keys and values of a mapping from one value on. It returns that value and how many more nodes were a part of it, so
-// that those cause no further errors.
+// rejectSplitNumber reports an error for {limit: 100,000}, which YAML reads as a limit of 100 and a key 000 without
+// a value. content is the rest of a mapping's nodes, starting at a value. It returns the rejoined value and the
+// number of extra nodes consumed, which the caller skips to avoid follow-on errors.
 func (f *fileParser) rejectSplitNumber(content []*yaml.Node) (value *yaml.Node, skipped int) {
 	value = content[0]
 	groups := []string{value.Value}

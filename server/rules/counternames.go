@@ -16,14 +16,14 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// assignCounterNames sets the Counter of each rule with an inline limit. nodes are the rules in the file.
+// assignCounterNames sets the Counter of each rule with an inline limit. nodes are the YAML nodes of the rules.
 //
-// A name is the identity, so everything else of a named rule can be edited. A rule without one is identified by
-// its Scope and what it counts, so exclusions, networks, header values and further paths can be edited too.
-// Rules that this does not tell apart, such as a burst limit and a quota, are numbered by falling period, which
-// survives new numbers and a new order, but not every new rule.
+// A named rule is identified by its name, so any other field can be edited without losing its counters. An unnamed
+// rule is identified by its Scope and by how it counts, so its exclusions, networks, header values and additional
+// paths can still be edited. Rules with the same identity, such as a burst limit and a quota, are numbered by
+// descending period. That numbering survives changed limits and reordering, but may shift when a rule is added.
 //
-// The results are part of stored keys: they must not change for a file that a release has loaded.
+// The names are part of stored keys, so they must not change for any file that an earlier release accepts.
 func (f *requestsParser) assignCounterNames(nodes []*yaml.Node) {
 	first := map[string]string{} // the shape of the first rule with each name
 	alike := map[string][]int{}
@@ -40,7 +40,7 @@ func (f *requestsParser) assignCounterNames(nodes []*yaml.Node) {
 		}
 		shape := fmt.Sprintf("%.4x", sha256.Sum256(escapeNewerRunes(counts)))
 		name := r.Name
-		if policy.CheckName([]byte(name)) != nil { // the default, an algorithm
+		if policy.CheckName([]byte(name)) != nil { // an unnamed rule, whose Name defaults to its algorithm
 			name = p.Algorithm() + "-" + shape
 		} else {
 			first[name] = cmp.Or(first[name], shape)
@@ -70,19 +70,19 @@ func (f *requestsParser) assignCounterNames(nodes []*yaml.Node) {
 	}
 }
 
-// compareByPeriod orders two inline limits of one algorithm.
+// compareByPeriod orders two rules by the window of their inline limits, which use the same algorithm.
 func compareByPeriod(a, b *Request) int {
 	p, _ := parseInlinePolicy([]byte(a.Policy))
 	q, _ := parseInlinePolicy([]byte(b.Policy))
 	return cmp.Compare(p.Window(0), q.Window(0))
 }
 
-// nameWithSuffix appends to a name, which it shortens if necessary.
+// nameWithSuffix returns name-suffix, truncating name so that the result fits in policy.MaxName.
 func nameWithSuffix(name, suffix string) string {
 	return name[:min(len(name), policy.MaxName-1-len(suffix))] + "-" + suffix
 }
 
-// parseInlinePolicy reads a limit as in LIMIT. ok is false for the name of a policy.
+// parseInlinePolicy parses an inline limit in the syntax of LIMIT. ok is false if spec is a policy name instead.
 func parseInlinePolicy(spec []byte) (p policy.Policy, ok bool) {
 	ok = policy.IsInline(spec) && policy.ParseInline(spec, &p) == nil
 	return p, ok

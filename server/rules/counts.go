@@ -31,7 +31,8 @@ func (o *Origin) CountDecision(result rulestats.Result) {
 	}
 }
 
-// carryOverTo gives each rule its counters from before the reload, or new ones.
+// carryOverTo assigns stats counters to each rule after a reload, reusing the old counters that have the same
+// labels. It returns the new map.
 func (old countersByLabels) carryOverTo(all []*Origin) countersByLabels {
 	now := countersByLabels{}
 	seen := map[rulestats.Labels]int{}
@@ -56,7 +57,8 @@ func (old countersByLabels) carryOverTo(all []*Origin) countersByLabels {
 	return now
 }
 
-// Matches calls each with the number of requests that each rule in use has matched on this node.
+// Matches calls the callback for every rule in use, with the number of requests that the rule has matched on this
+// node.
 func (l *Live[T]) Matches(each func(name, match string, n int64)) {
 	for _, c := range l.rulesInUse().counters {
 		each(c.Name, c.Match, c.Matches.Load())

@@ -73,7 +73,8 @@ func describeLimit(spec, keyPrefix string) rulestats.Limit {
 	return rulestats.Limit{Text: text, Spec: spec, KeyPrefix: keyPrefix}
 }
 
-// appendDescriptions appends the limits in the order of their origins, up to the first that has the shared counters.
+// appendDescriptions appends a description of each limit, in file order. Limits beyond maxSeries share their stats
+// counters, and get one combined entry.
 func (list *descriptorList) appendDescriptions(to []rulestats.Rule, above limitPath) []rulestats.Rule {
 	if list == nil {
 		return to
@@ -117,7 +118,8 @@ func (p limitPath) describe(l *EnvoyLimit) rulestats.Rule {
 	}
 }
 
-// keyPrefix returns a limit's stored keys up to the first value that requests choose.
+// keyPrefix returns the common prefix of a limit's stored keys, which ends at the first value that varies by
+// request.
 func (p limitPath) keyPrefix(l *EnvoyLimit) string {
 	var entries []EnvoyEntry
 	for _, d := range p.path {

@@ -8,20 +8,21 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// nodeDigest hashes YAML nodes. Nodes compare digests across releases, so the bytes that are hashed must not change.
+// nodeDigest hashes YAML nodes. Servers compare digests across releases, so the bytes that are hashed must not
+// change.
 type nodeDigest struct {
 	hash hash.Hash
 	head []byte // reused for each node
 }
 
-// addToDigest continues the digest of a file of rules with a YAML document.
+// addToDigest folds a YAML document into the digest of the rules.
 func (f *fileParser) addToDigest(document *yaml.Node) {
 	d := f.continueDigest()
 	d.writeNode(document, false)
 	f.digest = d.sum()
 }
 
-// continueDigest begins the digest of the next document with that of the earlier ones.
+// continueDigest returns a hasher for the next document, seeded with the digest of the earlier documents.
 func (f *fileParser) continueDigest() *nodeDigest {
 	d := &nodeDigest{hash: sha256.New()}
 	d.hash.Write(f.digest[:])
@@ -37,8 +38,8 @@ func (d *nodeDigest) writeNode(n *yaml.Node, isKey bool) {
 	}
 }
 
-// writeNodeHeader hashes a node whose children follow. It leaves out what means nothing to the parsers here: comments, positions,
-// quotes, the spelling of a null value, and all tags but the two that resolver obeys.
+// writeNodeHeader hashes a node without its children, which the caller hashes next. It omits everything that the
+// parsers ignore: comments, positions, quotes, the notation of null, and all tags except !!binary and !!merge.
 func (d *nodeDigest) writeNodeHeader(n *yaml.Node, isKey bool, children int) {
 	value, shape := n.Value, byte('s')
 	switch {

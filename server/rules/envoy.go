@@ -16,7 +16,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// Envoy has the content of the files of --envoy-rules. They are in the format of envoyproxy/ratelimit:
+// Envoy holds the parsed files of --envoy-rules, which use the format of envoyproxy/ratelimit:
 //
 //	domain: shop
 //	descriptors:
@@ -28,52 +28,53 @@ import (
 //	  - key: user
 //	    policy: gold
 //
-// A descriptor may have a policy or one of its tiers in place of rate_limit, and with it replaces and force.
+// In place of rate_limit, a descriptor may name a policy or one of its tiers. Such a descriptor may also set the
+// keys "replaces" and "force".
 type Envoy struct {
 	domains        map[string]*descriptorList
-	representative map[string][]byte // the inline limit that stands for each domain, by a name like @shop
+	representative map[string][]byte // each domain's representative inline limit, keyed by counter name, such as @shop
 
-	pathsByName map[string][]limitPath // by policy or such a name; stint why asks for each policy
+	pathsByName map[string][]limitPath // keyed by policy or counter name; indexed because `stint why` queries every policy
 }
 
 // EnvoyLimit is the limit of a descriptor.
 type EnvoyLimit struct {
-	Title     string // for callers; the name of the policy if it has one
-	Policy    []byte // a name, perhaps with a tier, or a limit spelled out as in LIMIT
-	Unlimited bool   // there is no Policy
-	Blocked   bool   // nothing may pass; Policy allows 1, because no limit can be 0
+	Title     string // the name shown to callers; the policy name if the limit uses a policy
+	Policy    []byte // a policy name with an optional tier, or an inline limit in the syntax of LIMIT
+	Unlimited bool   // requests are not limited, and Policy is nil
+	Blocked   bool   // every request is denied; Policy still says 1, because an inline limit cannot be 0
 
-	Name     string   // for Replaces
+	Name     string   // the name by which other limits refer to this limit in Replaces
 	Replaces []string // limits that are ignored for a request with this limit
 
-	Shadow bool // it refuses nothing
-	Quota  bool // it refuses only if all others with Quota do
-	Force  bool // hits that Envoy names are charged even if not enough is left
+	Shadow bool // shadow mode: the limit denies nothing
+	Quota  bool // quota mode: the limit denies only if all of the request's other Quota limits deny too
+	Force  bool // an explicit hit count from Envoy is charged even if it exceeds the remaining limit
 
-	Origin *Origin // nil: the request has brought the limit
+	Origin *Origin // nil if the limit was sent in the request
 }
 
-// descriptorList are the ones below a domain or another descriptor.
+// descriptorList holds the children of a domain or descriptor, indexed for lookup.
 type descriptorList struct {
 	exact    map[entry]*descriptor
-	patterns []*descriptor          // in the order of the file
-	all      []*descriptor          // likewise
-	joined   map[string]*descriptor // by key_value
-	longest  int                    // key of joined
+	patterns []*descriptor          // descriptors with a wildcard, in file order
+	all      []*descriptor          // in file order
+	joined   map[string]*descriptor // keyed by "key_value"
+	longest  int                    // length of the longest key in joined
 }
 
-type entry struct{ key, value string } // without a value: any
+type entry struct{ key, value string } // an empty value matches any value
 
 type descriptor struct {
 	entry
 	origin *Origin
-	parts  []string // of value, between its stars; nil: it has no stars
-	shared bool     // all matching values share one limit; without stars, all that choose a tier do
+	parts  []string // value split at each *; nil if there is no wildcard
+	shared bool     // share_threshold: all matching values share one counter; without a wildcard, all values that select a tier do
 	limit  *EnvoyLimit
 	below  *descriptorList
 
-	wildKey       bool // the key has stars, and parts are of key_value
-	shadow, quota bool // as written, even without a limit
+	wildKey       bool // the key contains a *, so parts is split from "key_value"
+	shadow, quota bool // shadow_mode and quota_mode as written, even if there is no limit
 }
 
 // EnvoyEntry is a part of a request's descriptor.
@@ -105,8 +106,8 @@ func (e *Envoy) Find(domain []byte, entries []EnvoyEntry) *EnvoyLimit {
 	return nil
 }
 
-// valueInStoredKey returns what stored keys have for the value of d, if the file says that. A plan that only chooses a tier
-// is no part of them, so that a customer keeps the counter under another plan.
+// valueInStoredKey returns the value that stored keys contain for d, where the rules file fixes that value. A plan
+// name that only selects a tier is replaced by "*", so that a customer keeps the same counter after changing plans.
 func (d *descriptor) valueInStoredKey() string {
 	if d.shared && d.parts == nil {
 		return "*"
@@ -135,7 +136,8 @@ func (list *descriptorList) add(d *descriptor) {
 	}
 }
 
-// find prefers a descriptor with this value to one with a pattern, and that to one for any value.
+// find returns the descriptor that matches e, or nil. The precedence is: exact value, wildcard pattern, key without
+// a value, and finally the joined key_value form.
 func (list *descriptorList) find(e *EnvoyEntry) *descriptor {
 	if len(e.Value) > 0 {
 		if found := list.exact[entry{string(e.Key), string(e.Value)}]; found != nil {
@@ -153,7 +155,8 @@ func (list *descriptorList) find(e *EnvoyEntry) *descriptor {
 	return list.joined[string(e.appendKeyValue(make([]byte, 0, 256)))]
 }
 
-// joinKeyValue returns key_value, which envoyproxy/ratelimit compares. So "key: plan_gold" matches plan=gold.
+// joinKeyValue returns "key_value", the string by which envoyproxy/ratelimit matches entries. As a result, "key:
+// plan_gold" matches plan=gold.
 func (e entry) joinKeyValue() string {
 	if e.value == "" {
 		return e.key
@@ -165,7 +168,7 @@ func (e *EnvoyEntry) appendKeyValue(b []byte) []byte {
 	return append(append(append(b, e.Key...), '_'), e.Value...)
 }
 
-// matches reports whether the pattern of d matches.
+// matches reports whether the wildcard pattern of d matches e.
 func (d *descriptor) matches(e *EnvoyEntry) bool {
 	if d.wildKey {
 		return matchWildcardParts(d.parts, e.appendKeyValue(make([]byte, 0, 256)))
@@ -173,7 +176,7 @@ func (d *descriptor) matches(e *EnvoyEntry) bool {
 	return d.key == string(e.Key) && matchWildcardParts(d.parts, e.Value)
 }
 
-// matchWildcardParts reports whether value has the parts in their order, with anything in between.
+// matchWildcardParts reports whether value matches a pattern that was split into parts at each *.
 func matchWildcardParts(parts []string, value []byte) bool {
 	first, last := parts[0], parts[len(parts)-1]
 	if len(value) < len(first)+len(last) || string(value[:len(first)]) != first || string(value[len(value)-len(last):]) != last {
@@ -190,24 +193,24 @@ func matchWildcardParts(parts []string, value []byte) bool {
 	return true
 }
 
-// EnvoyUnits are the units of rate_limit, in the order of Envoy's numbers from 1 on.
+// EnvoyUnits are the units of rate_limit, in the order of Envoy's enum values, which start at 1.
 var EnvoyUnits = []struct {
 	name   string
-	Length time.Duration // fixed, not as in a calendar
+	Length time.Duration // a fixed duration, not a calendar period
 }{
 	{"second", time.Second}, {"minute", time.Minute}, {"hour", time.Hour}, {"day", 24 * time.Hour},
 	{"month", 30 * 24 * time.Hour}, {"year", 365 * 24 * time.Hour}, {"week", 7 * 24 * time.Hour},
 }
 
-// FixedWindow sets the limit to so many requests in each period, as envoyproxy/ratelimit counts them. There,
-// refused hits are charged too. Here that is the case for hits that Envoy names.
+// FixedWindow sets l to a fixed window of the given requests per period, the algorithm of envoyproxy/ratelimit.
+// That service also charges denied hits; stint does so when Envoy sends an explicit hit count.
 func (l *EnvoyLimit) FixedWindow(requests uint32, period time.Duration) {
 	l.Blocked, l.Force = requests == 0, requests > 0
 	l.Policy = []byte("fixed-window:" + strconv.FormatUint(uint64(max(1, requests)), 10) + ":" + limit.PeriodString(int64(period)))
 }
 
-// ReadEnvoy reads the file at path, or all files in a folder whose names end in .yaml or .yml. An error has
-// one to ten lines, like that of ReadPolicies.
+// ReadEnvoy reads the file at path, or all files in a directory whose names end in .yaml or .yml. An error has one
+// to ten lines, as in ReadPolicies.
 func ReadEnvoy(path string) (*Envoy, error) {
 	e, _, err := loadEnvoy(path, nil)
 	return e, err
@@ -225,7 +228,8 @@ func decodeEnvoy(files []revision.File, skipped []Warning, budget *memlimit.Budg
 	return decodeEnvoyInChunks(files, skipped, budget, chunkBytes)
 }
 
-// decodeEnvoyInChunks takes the size of a piece in bytes. With math.MaxInt, every file is parsed whole.
+// decodeEnvoyInChunks parses the files in chunks of about size bytes. If size is math.MaxInt, every file is parsed
+// whole.
 func decodeEnvoyInChunks(files []revision.File, skipped []Warning, budget *memlimit.Budget, size int) (*Envoy, *fileParser, error) {
 	before := budget.Charged()
 	f := &envoyParser{fileParser: fileParser{budget: budget}, rules: Envoy{domains: map[string]*descriptorList{}}}
@@ -247,21 +251,21 @@ func decodeEnvoyInChunks(files []revision.File, skipped []Warning, budget *memli
 		return nil, nil, err
 	}
 	f.lint()
-	if f.tooLarge { // for its warnings
+	if f.tooLarge { // the lint warnings have exceeded the memory budget
 		return nil, nil, f.memoryError()
 	}
 	f.rules.buildIndexes()
 	return &f.rules, &f.fileParser, nil
 }
 
-// envoyParser collects the rules of one file after another.
+// envoyParser accumulates the rules of one or more Envoy files.
 type envoyParser struct {
 	fileParser
 	rules      Envoy
 	hasAliases bool // the current file has aliases, so a node may be read again
 }
 
-// parse reads every document of a file. envoyproxy/ratelimit drops all but the first without a word.
+// parse reads every document of a file. envoyproxy/ratelimit silently ignores all but the first.
 func (f *envoyParser) parse(path string, data []byte) {
 	f.name = path
 	all, ok := f.decodeDocuments(data)
@@ -308,7 +312,7 @@ func (f *envoyParser) parseRoot(n *yaml.Node) *descriptorList {
 	return f.rules.domains[domain]
 }
 
-// parseDescriptors adds the items of n to a list. parent is the title of the descriptor above it.
+// parseDescriptors adds the items of n to a list. parent is the title of the enclosing descriptor.
 func (f *envoyParser) parseDescriptors(list *descriptorList, n *yaml.Node, parent string) {
 	if n.Kind != yaml.SequenceNode {
 		f.errorAt(n, "want a list of descriptors, like \"- key: remote_address\"")
@@ -340,7 +344,7 @@ const wantDescriptor = "key, value, rate_limit, policy, force, replaces, shadow_
 func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 	d := &descriptor{origin: f.newOrigin(n)}
 	pairs := f.mergedMappingPairs(n, "a descriptor, like \"key: remote_address\"")
-	for _, p := range pairs { // errors and titles of the others need it
+	for _, p := range pairs { // read the key first, because the title and the errors of the other fields need it
 		if p.key.Value == "key" {
 			d.key = f.parseString(p)
 		}
@@ -351,14 +355,15 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 	if d.key == "" {
 		f.errorAt(n, "the descriptor has no key")
 	}
-	// The title is a copy of the keys above, and the index has a pointer for each of them.
+	// The cost grows with depth: the title copies the ancestors' keys, and the index holds a pointer for each
+	// ancestor.
 	if !f.chargeMemory(descriptorBytes + textCopies*int64(len(parent)+len(d.key))) {
 		return nil
 	}
 	title := strings.TrimPrefix(parent+"."+d.key, ".")
 	l := &EnvoyLimit{Title: title, Origin: d.origin}
-	var rateLimitKey, policyKey *yaml.Node // the keys rate_limit and policy
-	var forceKey *yaml.Node                // a key that only a policy may have beside it
+	var rateLimitKey, policyKey *yaml.Node
+	var forceKey *yaml.Node // "force" is valid only together with "policy"
 	for _, p := range pairs {
 		switch p.key.Value {
 		case "key":
@@ -396,7 +401,7 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 			f.reportUnexpectedKey(p.key, wantDescriptor)
 		}
 	}
-	const partBytes = 16 // a string
+	const partBytes = 16 // the size of a string header
 	stars := strings.Count(d.key, "*") + strings.Count(d.value, "*")
 	if !f.chargeMemory(textCopies*int64(len(d.value)+len(l.Name)) + partBytes*int64(stars)) {
 		return nil
@@ -440,7 +445,7 @@ func (f *envoyParser) parseRateLimit(n *yaml.Node, l *EnvoyLimit) {
 					period = u.Length
 				}
 			}
-			if period == 0 && !l.Unlimited { // generators write UNKNOWN for an unlimited one
+			if period == 0 && !l.Unlimited { // config generators write the unit UNKNOWN for an unlimited limit
 				f.errorAt(p.value, "invalid unit %s: want second, minute, hour, day, week, month or year", quote(p.value.Value))
 			}
 		case "requests_per_unit":
@@ -474,7 +479,7 @@ func (f *envoyParser) parseRateLimit(n *yaml.Node, l *EnvoyLimit) {
 	}
 }
 
-// parseReplaces reads a list of replaces: "- name: search".
+// parseReplaces parses the value of "replaces", a list of items such as "- name: search".
 func (f *envoyParser) parseReplaces(n *yaml.Node) (names []string) {
 	if n.Kind != yaml.SequenceNode {
 		f.errorAt(n, "want a list of limits, like \"- name: search\"")
@@ -498,7 +503,7 @@ func (f *envoyParser) parseReplaces(n *yaml.Node) (names []string) {
 	return names
 }
 
-// parseString returns a single value, "" after an error.
+// parseString returns a scalar value, or "" after recording an error.
 func (f *envoyParser) parseString(p pair) string {
 	if !f.requireScalar(p) {
 		return ""
@@ -507,7 +512,7 @@ func (f *envoyParser) parseString(p pair) string {
 	return p.value.Value
 }
 
-// parseBool returns a value that is true or false.
+// parseBool returns a boolean value, and records an error for any other value.
 func (f *envoyParser) parseBool(p pair) bool {
 	yes, ok := input.Bool(p.value.Value)
 	if f.requireScalar(p) && !ok {

@@ -16,13 +16,14 @@ const maxWalked = 10_000
 
 var domainKey = regexp.MustCompile(`(?m)(^\x{FEFF}? *|[{,]\s*)["']?domain["']? *:`)
 
-// ReadFiles returns the text of a file or, if dirs allows one, of the Envoy files of a directory. The warnings name the
-// files that it has skipped.
+// ReadFiles reads the file at path. If dirs is set and path is a directory, it reads the Envoy files in that
+// directory. The warnings name the files that were skipped.
 func ReadFiles(path string, dirs bool) (files []revision.File, skipped []Warning, err error) {
 	return readFilesWithin(nil, path, dirs)
 }
 
-// readFilesWithin charges the texts to a budget, because a directory may have any number of them.
+// readFilesWithin is like ReadFiles, but charges the contents to a memory budget, because a directory may hold any
+// number of files.
 func readFilesWithin(budget *memlimit.Budget, path string, dirs bool) (files []revision.File, skipped []Warning, err error) {
 	f, paths := new(envoyParser), []string{path}
 	if info, err := os.Stat(path); dirs && err == nil && info.IsDir() {
@@ -45,8 +46,8 @@ func readFilesWithin(budget *memlimit.Budget, path string, dirs bool) (files []r
 
 // listRuleFiles returns the .yaml and .yml files of a directory, except hidden ones.
 //
-// envoyproxy/ratelimit also reads subdirectories, and files with any name. Those count only if there are no others:
-// beside .yaml files they are often backups, which earlier releases ignored.
+// envoyproxy/ratelimit also reads subdirectories, and files with any name. Such files are used only if the
+// directory itself has no YAML files: beside .yaml files they are often backups, which earlier releases ignored.
 func (f *envoyParser) listRuleFiles(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// mergedMappingPairs returns the pairs of a mapping as envoyproxy/ratelimit reads them: the last of equal keys wins, except that
-// the fields of several rate_limit are merged, and a null is like an absent key.
+// mergedMappingPairs returns the pairs of a mapping as envoyproxy/ratelimit reads them: the last duplicate key
+// wins, except that duplicate rate_limit mappings are merged. A known key with a null value counts as absent.
 func (f *envoyParser) mergedMappingPairs(n *yaml.Node, what string) (pairs []pair) {
 	if n.Kind != yaml.MappingNode {
 		f.errorAt(n, "want %s", what)
@@ -21,7 +21,7 @@ func (f *envoyParser) mergedMappingPairs(n *yaml.Node, what string) (pairs []pai
 		p := pair{n.Content[i], value}
 		i += skipped
 		merges := p.key.Value == "rate_limit" && p.value.Kind == yaml.MappingNode
-		if merges { // aliases share the node
+		if merges { // copy before merging, because aliases share the node
 			own := *p.value
 			own.Content, p.value = slices.Clip(own.Content), &own
 		}
@@ -45,8 +45,8 @@ const (
 	inRateLimit  = "inside rate_limit"
 )
 
-// keyPlaces says where the keys of envoyproxy/ratelimit belong. It accepts each of them anywhere, and ignores it in the
-// wrong place. "": that changes no decision.
+// keyPlaces says where each YAML key of envoyproxy/ratelimit belongs. That service accepts these keys anywhere, and
+// ignores misplaced ones. An empty string means that misplacing the key affects no decision, and needs no warning.
 var keyPlaces = map[string]string{
 	"domain": "at the top of a file",
 	"key":    "in an item of descriptors",
@@ -59,7 +59,7 @@ var keyPlaces = map[string]string{
 	"name": "", "metadata": "", "detailed_metric": "", "value_to_metric": "",
 }
 
-// reportUnexpectedKey reports a key that has no meaning where it is.
+// reportUnexpectedKey records an error for an unknown key, or a warning for a known key in the wrong place.
 func (f *envoyParser) reportUnexpectedKey(key *yaml.Node, want string) {
 	if place, known := keyPlaces[key.Value]; !known {
 		f.errorAt(key, "unknown key %s: want %s", quote(key.Value), want)

@@ -49,14 +49,14 @@ func (list *descriptorList) walk(above string, visit func(*descriptorList, *desc
 	}
 }
 
-// matchLabel returns the Match of a descriptor, given that of the one above it.
+// matchLabel returns the Origin.Match of a descriptor. above is the parent's Origin.Match.
 func (e entry) matchLabel(above string) string {
 	return truncateLabel(above + "," + strings.TrimSuffix(e.key+"="+e.value, "="))
 }
 
 // lintAgainstNeighbours checks a descriptor against its siblings and children.
 func (f *envoyParser) lintAgainstNeighbours(list *descriptorList, d *descriptor) {
-	exempts := d.value != "" && list.exact[entry{key: d.key}] != nil // from the limit of a wider descriptor
+	exempts := d.value != "" && list.exact[entry{key: d.key}] != nil // d exempts its value from the limit of a more general descriptor
 	earlier, own := true, EnvoyEntry{[]byte(d.key), []byte(d.value)}
 	for _, p := range list.patterns[:min(len(list.patterns), maxCompared)] {
 		switch {
@@ -89,7 +89,7 @@ func (f *envoyParser) lintValue(d *descriptor) {
 	network, err := netip.ParsePrefix(d.value)
 	switch {
 	case d.value == "" || d.value == d.key || d.key == "generic_key" || d.key == "header_match" || d.key == "query_match":
-		// Envoy sends a constant of its configuration, which can be anything.
+		// For these descriptors Envoy sends a constant from its own configuration, so any value is plausible.
 	case d.key == "remote_address" && err == nil:
 		f.addWarning(d.origin.newWarning("remote_address is never a network: use the key masked_remote_address, and that action in Envoy"))
 	case d.key == "masked_remote_address" && d.parts == nil && !strings.Contains(d.value, "/"):

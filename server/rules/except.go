@@ -29,9 +29,9 @@ func (f *requestsParser) parseExclusions(r *Request, p pair) []*yaml.Node {
 	return nodes
 }
 
-// checkExclusions warns about exclusions that turn the rule off, for everybody or for whoever wants.
+// checkExclusions warns about exclusions that disable the rule entirely, or that any caller can use to bypass it.
 func (f *requestsParser) checkExclusions(r *Request, nodes []*yaml.Node) {
-	var byPath httpmatch.Condition // the exclusions that have only paths, as one
+	var byPath httpmatch.Condition // the union of the path-only exclusions
 	var last *yaml.Node
 	for i, n := range nodes {
 		c := &r.Selector.Except[i]
@@ -50,11 +50,12 @@ func (f *requestsParser) checkExclusions(r *Request, nodes []*yaml.Node) {
 	}
 }
 
-// callerControlledHeaders are those that gateways pass on from their callers, whole or in part.
+// callerControlledHeaders are headers whose value comes wholly or partly from the caller, not from the gateway.
 var callerControlledHeaders = strings.Fields(`Accept Accept-Encoding Accept-Language Content-Type Cookie Forwarded From Origin Range Referer
 	Upgrade User-Agent Via X-Forwarded-For X-Requested-With`)
 
-// mayBeTrusted reports whether a header may be the gateway's, or have a secret.
+// mayBeTrusted reports whether a header condition may be hard to forge, because the gateway may set the header or
+// its value may be a secret.
 func mayBeTrusted(h httpmatch.Header) bool {
 	if h.Name == "Authorization" || h.Name == "X-Api-Key" {
 		return h.Values != nil && !slices.ContainsFunc(h.Values, func(p httpmatch.Pattern) bool { return p.Regexp != nil })

@@ -7,29 +7,30 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// activeRules is the rules that a Live enforces, and what they were chosen from.
+// activeRules holds the rules that a Live enforces, and the inputs from which they were selected.
 type activeRules[T any] struct {
 	rules    T
-	parsed   *Parsed // nil: there are none
+	parsed   *Parsed // nil: no rules
 	counters countersByLabels
 
 	state   *revision.State
 	local   *loadedFile
-	id      string // of the stored document; "": it is none
-	loadErr error  // why that cannot be used
+	id      string // ID of the revision's stored document, or "" if there is none
+	loadErr error  // why the stored document cannot be used
 }
 
-// Follow makes the rules those of the revision in force, wherever that has any say. Call it before the first use.
+// Follow makes the Catalog take its rules from the current revision, for each kind that the revision manages. Call
+// it before the first use.
 func (c *Catalog) Follow(v *revision.View) { c.Requests.view, c.Envoy.view = v, v }
 
-// FollowUnless sets the function that says why the node cannot know whether a revision has rules, or returns "". Call it
-// before the first request.
+// FollowUnless registers a callback that returns the reason why this node cannot know whether the revision has
+// rules, or "" if it knows. Call it before the first request.
 func (c *Catalog) FollowUnless(uninformed func() string) {
 	c.Requests.unknownReason, c.Envoy.unknownReason = uninformed, uninformed
 }
 
-// Missing is the opposite of Exist. unknown is not empty if there may be rules that this node does not have, and says why
-// it has not: a failure mode must answer then. l may be nil.
+// Missing reports whether there is no rules document. If rules may exist that this node has not loaded, unknown
+// gives the reason, and the caller must apply a failure mode. l may be nil.
 func (l *Live[T]) Missing() (missing bool, unknown string) {
 	if l == nil || l.Exist() {
 		return l == nil, ""
@@ -37,7 +38,7 @@ func (l *Live[T]) Missing() (missing bool, unknown string) {
 	if l.unknownReason != nil {
 		unknown = l.unknownReason()
 	}
-	switch u := l.rulesInUse(); { // again, because the node gets the rules before it knows that it has
+	switch u := l.rulesInUse(); { // check again, because the rules arrive before unknownReason starts returning ""
 	case u.parsed != nil:
 		return false, ""
 	case u.loadErr != nil:
@@ -62,8 +63,9 @@ func (c *Catalog) Trouble() error {
 	return errors.Join(c.Requests.rulesInUse().loadErr, c.Envoy.rulesInUse().loadErr)
 }
 
-// Offer hands over the rules of a revision that is about to be made, so that they are not parsed a second time while they
-// are still in memory. withdraw puts them in use if that revision is in force, and otherwise lets go of them.
+// Offer supplies the parsed rules of a revision that is about to be committed, so that they are not parsed again
+// while the first copy is still in memory. withdraw activates the offered rules if that revision is now in force,
+// and otherwise releases them.
 func (c *Catalog) Offer(all []*Parsed) (withdraw func()) {
 	for _, p := range all {
 		switch p.Kind {
@@ -81,8 +83,9 @@ func (c *Catalog) Offer(all []*Parsed) (withdraw func()) {
 	}
 }
 
-// rulesForRequest is rulesInUse, but keeps the earlier rules while another goroutine parses the next. That takes tenths of a second
-// for large files, and gateways that time out let requests pass. Policies that the earlier rules name are still retired.
+// rulesForRequest is like rulesInUse, but returns the previous rules instead of waiting while another goroutine
+// parses new rules. Parsing large files takes tenths of a second, and gateways fail open on a timeout. The previous
+// rules still work, because dropped policies are kept as retired policies.
 func (l *Live[T]) rulesForRequest() *activeRules[T] {
 	if l.parsing.Load() {
 		if u := l.used.Load(); u != nil && u.parsed != nil {
@@ -92,8 +95,8 @@ func (l *Live[T]) rulesForRequest() *activeRules[T] {
 	return l.rulesInUse()
 }
 
-// rulesInUse looks at the stored state for every request. So rules change together with the policies of their
-// revision, and a node that has restarted is never ready with others.
+// rulesInUse returns the active rules. It checks the stored state on every call, so that rules change together with
+// the policies of their revision, and a restarted node never becomes ready with different rules.
 func (l *Live[T]) rulesInUse() *activeRules[T] {
 	if u := l.used.Load(); u != nil && u.local == l.last.Load() && (l.view == nil || u.state == l.view.State()) {
 		return u
@@ -118,7 +121,8 @@ func (l *Live[T]) rulesInUse() *activeRules[T] {
 	return &next
 }
 
-// selectActiveRules returns u with the rules that count now.
+// selectActiveRules returns u updated with the revision's rules if the revision manages this kind, or else with the
+// local file's rules.
 func (l *Live[T]) selectActiveRules(u activeRules[T]) activeRules[T] {
 	var own *Parsed
 	u.local = l.last.Load()
@@ -137,7 +141,7 @@ func (l *Live[T]) selectActiveRules(u activeRules[T]) activeRules[T] {
 	switch {
 	case ref.ID == "":
 		u.parsed, u.loadErr = nil, nil
-	case own != nil && own.Digest == ref.Digest: // messages then have this node's path and lines
+	case own != nil && own.Digest == ref.Digest: // prefer the local copy, so that messages show this node's path and line numbers
 		u.parsed, u.loadErr = own, nil
 	case ref.ID != was && offered != nil && offered.Digest == ref.Digest && offered.Packed() == u.state.Packed(l.kind, ref):
 		u.parsed, u.loadErr = offered, nil

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Plans returns the header that chooses the rule's policy, and the policies by its value. Both are empty if Policy is
-// for all requests. Callers must not change the map.
+// Plans returns the header that selects the rule's policy, and a map from header value to policy. Both are empty if
+// Policy applies to all requests. Callers must not change the map.
 func (r *Request) Plans() (header string, policies map[string]string) {
 	if r.plans == nil {
 		return "", nil
@@ -16,9 +16,10 @@ func (r *Request) Plans() (header string, policies map[string]string) {
 	return r.plans.header, r.plans.policies
 }
 
-// Samples calls visit with a descriptor for each class of requests that e or next tells apart, so that Find on both
-// shows what replacing one with the other does. That includes the requests that a descriptor takes from a wider one.
-// class is spelled like Origin.Match. Each domain comes first without entries. visit must not keep or change entries.
+// Samples calls visit with a sample descriptor for each class of requests that e or next distinguishes. Calling
+// Find on both with each sample shows the effect of replacing e with next, including for requests that move between
+// a general and a more specific descriptor. class has the format of Origin.Match. Each domain is first visited
+// without entries. visit must not retain or modify entries.
 func (e *Envoy) Samples(next *Envoy, visit func(class, domain string, entries []EnvoyEntry)) {
 	domains := slices.AppendSeq(slices.Collect(maps.Keys(e.domains)), maps.Keys(next.domains))
 	slices.Sort(domains)
@@ -46,7 +47,8 @@ func (d *descriptor) children() *descriptorList {
 	return d.below
 }
 
-// requestClasses returns the entries of two lists, and those that pass from one descriptor to another without being either's.
+// requestClasses returns the entries of both lists. It adds entries that neither list names, but that match
+// different descriptors in a and b.
 func requestClasses(a, b *descriptorList) (all []entry) {
 	capacity := max(len(a.all), len(b.all))
 	seen, all := make(map[entry]bool, capacity), make([]entry, 0, capacity)
@@ -59,7 +61,7 @@ func requestClasses(a, b *descriptorList) (all []entry) {
 	for _, d := range both {
 		add(d.entry)
 	}
-	for _, d := range both { // "key: plan_gold" has plan=gold, unless another descriptor does
+	for _, d := range both { // "key: plan_gold" also matches plan=gold, unless another descriptor matches first
 		for i := 0; i < len(d.key) && d.parts == nil; i++ {
 			if d.key[i] != '_' {
 				continue
@@ -78,8 +80,8 @@ func requestClasses(a, b *descriptorList) (all []entry) {
 	return all
 }
 
-// wildcardDescriptors returns the patterns by precedence. With wild, descriptors for any value follow, since a key with a star can
-// have some of their requests.
+// wildcardDescriptors returns the descriptors with patterns, in order of precedence. If wild is set, it appends the
+// descriptors that match any value, because a wildcard key can capture some of their requests.
 func (list *descriptorList) wildcardDescriptors(wild bool) []*descriptor {
 	all := slices.Clip(list.patterns)
 	for _, d := range list.all {
@@ -90,17 +92,18 @@ func (list *descriptorList) wildcardDescriptors(wild bool) []*descriptor {
 	return all
 }
 
-// maxOverlaps bounds the result of overlaps, which could have the square of the patterns.
+// maxOverlaps caps the result of reorderedPatternOverlaps, which can be quadratic in the number of patterns.
 const maxOverlaps = 10_000
 
-// reorderedPatternOverlaps returns what each pattern of b has in common with those that preceded it in a, and no longer do.
+// reorderedPatternOverlaps returns the intersection of each pattern in b with every pattern that took precedence
+// over it in a, but does not in b.
 func reorderedPatternOverlaps(a, b []*descriptor) (all []entry) {
 	place := make(map[entry]int, len(a))
 	for i, p := range a {
 		place[p.entry] = i
 	}
 	passed := make([]bool, len(a))
-	first := 0 // of those that are not passed
+	first := 0 // the first index in a that is not yet marked in passed
 	for _, q := range b {
 		end, kept := place[q.entry]
 		if kept {
@@ -123,7 +126,9 @@ func reorderedPatternOverlaps(a, b []*descriptor) (all []entry) {
 	return all
 }
 
-// intersectDescriptors returns a pattern for entries that match both p and q. ok is false if there are none, or if they are all of one's.
+// intersectDescriptors returns a pattern for the entries that match both p and q. ok is false if there are no such
+// entries. It is also false if neither key has a wildcard and one descriptor matches any value, because the
+// intersection is then just the other descriptor.
 func intersectDescriptors(p, q *descriptor) (both entry, ok bool) {
 	if !p.wildKey && !q.wildKey {
 		if p.key != q.key || p.parts == nil || q.parts == nil {
@@ -143,7 +148,8 @@ func intersectDescriptors(p, q *descriptor) (both entry, ok bool) {
 	return entry{q.key, strings.TrimPrefix(joined, q.key+"_")}, ok
 }
 
-// intersectPatterns is overlap for the parts of two patterns.
+// intersectPatterns returns a pattern for strings that match both p and q, which are patterns split at each *. ok
+// is false if no string matches both.
 func intersectPatterns(p, q []string) (pattern string, ok bool) {
 	begin, end := p[0], p[len(p)-1]
 	if strings.HasPrefix(q[0], begin) {
@@ -158,10 +164,10 @@ func intersectPatterns(p, q []string) (pattern string, ok bool) {
 	return strings.Join(slices.Concat([]string{begin}, p[1:len(p)-1], q[1:len(q)-1], []string{end}), "*"), true
 }
 
-// sampleRequestEntry returns an entry of a request that e matches, and no narrower descriptor does.
+// sampleRequestEntry returns a request entry that matches e, but no more specific descriptor.
 func (e entry) sampleRequestEntry() EnvoyEntry {
 	const anyText = "\x00"
-	if star := strings.LastIndexByte(e.key, '*'); star >= 0 && e.value == "" { // the pattern is for key_value
+	if star := strings.LastIndexByte(e.key, '*'); star >= 0 && e.value == "" { // the pattern applies to the joined "key_value"
 		e = entry{e.key[:star+1], e.key[star:]}
 	}
 	return EnvoyEntry{[]byte(strings.ReplaceAll(e.key, "*", anyText)), []byte(strings.ReplaceAll(cmp.Or(e.value, "*"), "*", anyText))}

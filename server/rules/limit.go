@@ -51,7 +51,8 @@ func (f *fileParser) parseInlineLimit(n *yaml.Node) string {
 	return strings.Join(canonical, ":")
 }
 
-// rateNeedsNewSyntax reports whether p, parsed from words, has a rate that releases before revision.SyntaxLevel reject.
+// rateNeedsNewSyntax reports whether p, parsed from args, has a rate that releases before revision.SyntaxLevel
+// reject.
 func rateNeedsNewSyntax(p *policy.Policy, args [][]byte) bool {
 	if p.Kind != limit.KindBucket && p.Kind != limit.KindLeak {
 		return false
@@ -60,7 +61,7 @@ func rateNeedsNewSyntax(p *policy.Policy, args [][]byte) bool {
 		args = args[1:]
 	}
 	afterCapacity := args[1:]
-	for last := range afterCapacity { // the rate may be several words, and options may follow
+	for last := range afterCapacity { // the rate may span several args, and options may follow
 		rate, exact := limit.ParseExactRate(bytes.Join(afterCapacity[:last+1], []byte(" ")))
 		if exact && rate == limit.BucketLimitOf(p.Limit).Rate {
 			return false
@@ -69,8 +70,8 @@ func rateNeedsNewSyntax(p *policy.Policy, args [][]byte) bool {
 	return true
 }
 
-// verbatim matches the exact limits that every release reads. They are not rewritten, because stored keys contain
-// their text. All others are, so that an older leader can read them.
+// verbatim matches the limit notations that every release can parse. Such limits are kept as written, because
+// stored keys contain their text. Other notations are canonicalized, so that an older leader can parse them.
 var verbatim = regexp.MustCompile(`^(?:(?i:calendar-window:[0-9]+:(?:day|week|month|year))|` +
 	`(?i:[a-z]+-bucket):[0-9]+:[0-9.]+(?:/` + verbatimPeriod + `)?|` +
 	`[A-Za-z-]+:[0-9]+:(?:[0-9]+|` + verbatimPeriod + `))$`)
@@ -84,7 +85,7 @@ func (f *fileParser) warnSurprisingLimit(n *yaml.Node, p *policy.Policy) {
 	}
 }
 
-// warnAmbiguousRate warns if a word of a valid limit is a rate like 1.000/h.
+// warnAmbiguousRate warns if word is a valid but easily misread rate, such as 1.000/h.
 func (f *fileParser) warnAmbiguousRate(n *yaml.Node, word string) {
 	if text := input.RateWarning(word); text != "" {
 		f.warnAt(n, "%s", text)

@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/httpmatch"
 )
 
-// matchText is how a match is written.
+// matchText holds the textual forms of a rule's match.
 type matchText struct {
 	// scope is part of stored keys: it must not change for a file that an earlier release loaded. It has only
 	// the first host, path and header name, so that a rule keeps its counters when its match is refined.
@@ -24,7 +24,7 @@ type matchText struct {
 	paths   []*yaml.Node
 }
 
-// parseMatch reads which requests the rule is for.
+// parseMatch parses the "match" section into r.
 func (f *requestsParser) parseMatch(r *Request, n *yaml.Node) matchText {
 	c, text := f.parseCondition(n, "match")
 	r.Selector.Match, r.Methods = c, c.Methods
@@ -49,7 +49,7 @@ func (f *requestsParser) parseMatch(r *Request, n *yaml.Node) matchText {
 	return text
 }
 
-// parseCondition reads the mapping of a match or an exclusion, whose key is in.
+// parseCondition parses the mapping of a match or an exclusion. section is "match" or "except".
 func (f *requestsParser) parseCondition(n *yaml.Node, section string) (c httpmatch.Condition, text matchText) {
 	caseSensitive := section == "except"
 	for _, p := range f.mappingPairs(n, "what requests must have: "+wantMatch) {
@@ -79,7 +79,7 @@ func (f *requestsParser) parseCondition(n *yaml.Node, section string) (c httpmat
 // maxAlternatives bounds the lists of a match, because a request is compared with each element.
 const maxAlternatives = 1000
 
-// boundedScalarList is values for a list of a match.
+// boundedScalarList is like scalarList, but rejects lists longer than maxAlternatives.
 func (f *requestsParser) boundedScalarList(p pair) []*yaml.Node {
 	if p.value.Kind == yaml.SequenceNode && f.rejectIfTooMany(p, len(p.value.Content)) {
 		return nil
@@ -169,7 +169,7 @@ func (f *requestsParser) checkHeaderValue(n *yaml.Node) {
 	}
 }
 
-// parseNetworks reads addresses and networks, spelled as for overrides.
+// parseNetworks parses addresses and networks, in the same syntax as overrides use.
 func (f *requestsParser) parseNetworks(c *httpmatch.Condition, p pair) {
 	for _, v := range f.boundedScalarList(p) {
 		texts := strings.FieldsFunc(v.Value, isSeparator)
@@ -192,13 +192,14 @@ func (f *requestsParser) parseNetworks(c *httpmatch.Condition, p pair) {
 	}
 }
 
-// knownMethods are those of HTTP, WebDAV and its extensions, UPnP and caches.
+// knownMethods are the methods of HTTP, WebDAV and its extensions, UPnP and caches.
 var knownMethods = strings.Fields(`GET HEAD POST PUT PATCH DELETE OPTIONS CONNECT TRACE QUERY
 	ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT COPY LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR MKCOL MKREDIRECTREF
 	MKWORKSPACE MOVE ORDERPATCH PROPFIND PROPPATCH REBIND REPORT SEARCH UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE
 	UPDATEREDIRECTREF VERSION-CONTROL M-SEARCH NOTIFY SUBSCRIBE UNSUBSCRIBE PURGE BAN LIST`)
 
-// parseMethods reads GET, get, GET|POST, "GET, POST", ^(GET|POST)$, ANY and lists of those. spelled is for Scope.
+// parseMethods reads GET, get, GET|POST, "GET, POST", ^(GET|POST)$, ANY and lists of those. asWritten keeps the
+// notation that Scope is built from.
 func (f *requestsParser) parseMethods(p pair) (methods, asWritten []string) {
 	all := false
 	for _, v := range f.scalarList(p) {
@@ -239,7 +240,7 @@ var (
 // parseHost reads names like *.example.com, .example.com and {tenant}.example.com, or a regular expression.
 func (f *requestsParser) parseHost(n *yaml.Node) (p httpmatch.Pattern) {
 	p.Glob = strings.ToLower(n.Value)
-	report := f.warnAt // earlier releases loaded it
+	report := f.warnAt // only warn, because earlier releases accepted such a host
 	if p.Glob == "" || strings.ContainsAny(p.Glob, ":/ ") {
 		report = f.errorAt
 	}
@@ -271,7 +272,7 @@ func (f *requestsParser) parseHost(n *yaml.Node) (p httpmatch.Pattern) {
 	return p
 }
 
-// invalidHostHint says what to write in place of a name that no request has, or returns "".
+// invalidHostHint returns a suggested correction for a host name that can never match, or "" if the name is valid.
 func invalidHostHint(name string) (want string) {
 	switch {
 	case name == "_": // nginx's default server
@@ -300,13 +301,13 @@ func hostToRegexp(name string) string {
 // warnUnmatchableName warns about a header, cookie or parameter that no request will have.
 func (f *requestsParser) warnUnmatchableName(n *yaml.Node, p Part) {
 	name := strings.ToLower(p.Name)
-	header, variable := strings.CutPrefix(strings.TrimPrefix(name, "$"), "http_") // of nginx or CGI
+	header, variable := strings.CutPrefix(strings.TrimPrefix(name, "$"), "http_") // the prefix of an nginx or CGI variable
 	switch {
 	case p.From == "header" && variable:
 		f.warnAt(n, "%s is a variable, not a header: write %s", quote(p.Name), http.CanonicalHeaderKey(strings.ReplaceAll(header, "_", "-")))
 	case p.From == "query" && strings.HasPrefix(name, "$arg_"):
 		f.warnAt(n, "%s is a variable, not a parameter: write query:%s", quote(p.Name), p.Name[len("$arg_"):])
-	case p.From == "query": // OData has $filter
+	case p.From == "query": // special characters are legitimate here, as in OData's $filter
 	case strings.ContainsAny(name, "*|^") || strings.IndexAny(name, "!$~") == 0:
 		f.warnAt(n, "the %s name %s is compared literally: write one exact name, and one rule for each", p.From, quote(p.Name))
 	case p.From != "header":

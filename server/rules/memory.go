@@ -10,32 +10,33 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// The YAML library builds the tree of a whole document, which takes 20 to 100 times the text. So the nodes are counted
-// first, and charged to a memlimit.Budget. What the text does not show, because aliases and repetitions in regular
-// expressions multiply it, is charged before each piece is built.
+// The YAML library builds a tree of the whole document, which takes 20 to 100 times the size of the text. So the
+// nodes are estimated before parsing, and charged to a memlimit.Budget. The memory for expanded aliases and regexp
+// repetitions cannot be estimated from the text, and is charged just before each is built.
 
-// What things take, in bytes. TestChargesCoverTheHeap compares them with the heap.
+// Estimated memory costs, in bytes. TestChargesCoverTheHeap compares them with the real heap usage.
 const (
-	nodeBytes       = 192  // a yaml.Node, its value and its place in the parent
-	textCopies      = 4    // of each byte: the scanner's buffers, the values and the stored document
-	keptCopies      = 2    // of those, what outlasts the parser: the stored document, and its text when the next change reads it
-	descriptorBytes = 800  // with its limit, and its places in the indexes and in a comparison
+	nodeBytes       = 192  // a yaml.Node, its value and the parent's pointer to it
+	textCopies      = 4    // copies of each input byte: the scanner's buffers, the values and the stored document
+	keptCopies      = 2    // copies that outlive the parser: the stored document, and its text when the next change reads it
+	descriptorBytes = 800  // a descriptor with its limit, and its entries in the indexes and in a comparison
 	listBytes       = 700  // the maps of a list of descriptors
-	warningBytes    = 300  // without its text
-	errorBytes      = 40   // one that is only counted
-	expansionBytes  = 16   // a node that an alias stands for, which is shared
+	warningBytes    = 300  // a warning, excluding its text
+	errorBytes      = 40   // an error beyond maxErrors, which has no text
+	expansionBytes  = 16   // a reference to a shared node in an expanded alias
 	regexpBytes     = 1000 // a compiled expression, without its instructions
 	opBytes         = 140  // an instruction, and its copy for one-pass matching
-	rangeBytes      = 16   // a range of a character class, in each such copy
+	rangeBytes      = 16   // a range of a character class, in each copy of its instruction
 )
 
-// chargeMemory reports whether so many more bytes fit. Once they do not, the file has an error and parsers should stop.
+// chargeMemory charges bytes to the budget, and reports whether the budget still suffices. If not, f.err returns an
+// error and parsing should stop.
 func (f *fileParser) chargeMemory(bytes int64) bool {
 	f.tooLarge = !f.budget.Charge(bytes)
 	return !f.tooLarge
 }
 
-// memoryError is the error of files that are too large.
+// memoryError returns the error for files that exceed the memory budget.
 func (f *fileParser) memoryError() error {
 	size := 0
 	for _, t := range f.texts {
@@ -47,13 +48,13 @@ func (f *fileParser) memoryError() error {
 	return fmt.Errorf("%s: the file has %d bytes, and was not loaded: %w", f.name, size, f.budget.Err())
 }
 
-// chargeTreeMemory charges for the tree of a text, before it is parsed.
+// chargeTreeMemory charges the estimated size of the YAML tree for text, before the text is parsed.
 func (f *fileParser) chargeTreeMemory(text []byte) bool {
 	f.treeBytes = nodeBytes * estimateNodes(text)
 	return f.chargeMemory(f.treeBytes + textCopies*int64(len(text)))
 }
 
-// freeChildNodes frees what is below a node that has been read and that nothing else refers to.
+// freeChildNodes drops the children of a processed node, and refunds their memory. Nothing else may refer to them.
 func (f *fileParser) freeChildNodes(n *yaml.Node) {
 	freed := min(f.treeBytes, nodeBytes*(countNodes(n)-1))
 	n.Content = nil
@@ -73,13 +74,13 @@ func countNodes(n *yaml.Node) int64 {
 // nothing: an indicator in a quoted value counts too, and a bracket there can at worst halve the result.
 func estimateNodes(text []byte) int64 {
 	const (
-		maxDepth     = 10_000 // the library rejects more
-		commentNodes = 2      // the library keeps a record of each block of comments
+		maxDepth     = 10_000 // the YAML library rejects deeper nesting
+		commentNodes = 2      // the YAML library keeps a record of each block of comments
 	)
 	nodes := int64(2)  // the document and its root
-	var open []byte    // the brackets of flow collections
-	paired := false    // the key and value of this entry of a flow mapping are counted
-	inComment := false // the previous line was one
+	var open []byte    // stack of the open brackets of flow collections
+	paired := false    // the key and value of the current flow mapping entry are already counted
+	inComment := false // the previous line was a comment
 	for line := range bytes.Lines(text) {
 		content := bytes.TrimLeft(line, " \t")
 		isComment := bytes.HasPrefix(content, []byte("#")) && !bytes.ContainsAny(bytes.TrimRight(content, "\r\n"), "\r\u0085\u2028\u2029")
@@ -104,7 +105,7 @@ func estimateNodes(text []byte) int64 {
 			case ']', '}':
 				open, paired = open[:max(len(open)-1, 0)], false
 			case ':':
-				if !isBlankAt(line, i+1) && i > 0 && isWordByte(line[i-1]) { // as in header:X-Api-Key or an IPv6 address
+				if !isBlankAt(line, i+1) && i > 0 && isWordByte(line[i-1]) { // the colon is part of a scalar, as in header:X-Api-Key or an IPv6 address
 					continue
 				}
 				if !paired {
@@ -137,8 +138,8 @@ func isWordByte(c byte) bool {
 
 var errNoMemory = errors.New("there is no memory for it")
 
-// compileRegexpWithinBudget is compileRegexp for an expression that is kept. When memory has run out it still counts, so that the
-// error says how much the whole file needs.
+// compileRegexpWithinBudget charges the estimated size of a regexp to the budget, and compiles it. It keeps
+// charging after the budget is exceeded, so that the error reports the memory that the whole file needs.
 func (f *fileParser) compileRegexpWithinBudget(expr string, caseSensitive bool) (*regexp.Regexp, error) {
 	size := int64(0)
 	if len(expr) <= maxPattern {
@@ -152,7 +153,7 @@ func (f *fileParser) compileRegexpWithinBudget(expr string, caseSensitive bool) 
 	return compileRegexp(expr, caseSensitive)
 }
 
-// estimateRegexpBytes returns about how much the instructions of an expression take.
+// estimateRegexpBytes estimates the memory of a regexp's compiled instructions.
 func estimateRegexpBytes(re *syntax.Regexp) int64 {
 	size := int64(opBytes)
 	switch re.Op {

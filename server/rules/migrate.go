@@ -13,39 +13,41 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// Before format level 4, the key of an inline limit began with the limit itself, so every edit reset it. Sync
-// moves those counters once. Until it has, each request moves its own.
+// Before format level 4, the key of an inline limit began with the limit itself, so every edit of the limit reset
+// its counters. Sync moves those counters to their new keys once. Until then, each request moves the counter that
+// it uses.
 
-// migration is one run of Sync.
+// migration holds the state of one call of Sync.
 type migration struct {
 	ruleSet
 	ctx   context.Context
 	to    store.Store
 	state *engine.Keyspace
 
-	unmigrated       []string        // the names to migrate, sorted
-	isFirst          bool            // none was migrated before
-	found            map[string]bool // names with counters under their present numbers
-	hasUnmatchedKeys bool            // there are keys of inline limits that no rule has
+	unmigrated       []string        // the counter names to migrate, sorted
+	isFirst          bool            // no rule has been migrated before
+	found            map[string]bool // names for which old keys with the rule's current limit were found
+	hasUnmatchedKeys bool            // some old keys of inline limits matched no rule
 	moved            int
 }
 
-// runTransaction runs f where the store decides.
+// runTransaction runs f on database 0 through Store.Update, with a timeout.
 func (m *migration) runTransaction(f func(*engine.Tx) error) error {
 	if err := m.ctx.Err(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, updateTimeout)
 	defer cancel()
-	var failure error // of the last run, because only that one counts
+	var failure error // Update may run the callback again, and only the last result counts
 	if err := m.to.Update(ctx, func(tx *engine.Tx) { tx.Select(0); failure = f(tx) }); err != nil {
 		return err
 	}
 	return failure
 }
 
-// run moves the counters under the numbers that the rules have, and then those under other numbers: of a file
-// that was edited along with the upgrade, and of limits that Envoy's requests bring.
+// run moves the counters in two passes. The first moves the keys that contain a rule's current limit. The second
+// moves the keys with other limits, which exist if the file was edited during the upgrade, or if Envoy requests
+// carry their own limit.
 func (m *migration) run() error {
 	if len(m.unmigrated) == 0 {
 		return nil
@@ -57,15 +59,16 @@ func (m *migration) run() error {
 	return m.scanAndMoveCounters(false)
 }
 
-// Bounds of one update, during which the leader decides nothing else.
+// Size limits of one transaction, which blocks all other decisions on the leader.
 const (
 	keysPerStep   = 200
 	writesPerStep = 20_000 // keys and log entries
 )
 
-// scanAndMoveCounters walks over all keys.
+// scanAndMoveCounters scans all keys, and moves the old counters in batches. If exact is set, it moves only keys
+// that contain a rule's current limit.
 func (m *migration) scanAndMoveCounters(exact bool) error {
-	var moves [][][]byte // each a former key and its new ones
+	var moves [][][]byte // each element is an old key followed by its new keys
 	for cursor, done := uint64(0), false; !done && m.ctx.Err() == nil; {
 		cursor = m.state.Begin(0).Scan(cursor, keysPerStep, func(key []byte, _ string) {
 			if to := m.targetKeys(key, exact); to != nil {
@@ -83,14 +86,14 @@ func (m *migration) scanAndMoveCounters(exact bool) error {
 	return m.ctx.Err()
 }
 
-// moveCounters makes the first n moves.
+// moveCounters performs as many of the moves as fit in one transaction, and returns their number.
 func (m *migration) moveCounters(moves [][][]byte) (n int, err error) {
 	var tried, moved int
 	err = m.runTransaction(func(tx *engine.Tx) error {
 		tried, moved = 0, 0
 		for writes := 0; tried < len(moves) && writes < writesPerStep; tried++ {
 			written, err := tx.MoveCounter(moves[tried][0], moves[tried][1:]...)
-			if err != nil && !errors.Is(err, engine.ErrKey) { // no request can have a key that is too long
+			if err != nil && !errors.Is(err, engine.ErrKey) { // skip a key that is too long, because no request can use it
 				return err
 			}
 			writes, moved = writes+written, moved+min(written, 1)
@@ -104,10 +107,10 @@ func (m *migration) moveCounters(moves [][][]byte) (n int, err error) {
 	return tried, nil
 }
 
-// targetKeys returns the keys that take over a former key, or nil if it is none.
+// targetKeys returns the new keys to which oldKey moves, or nil if oldKey is not to be migrated.
 func (m *migration) targetKeys(oldKey []byte, exact bool) (to [][]byte) {
 	word, _, _ := bytes.Cut(oldKey, []byte(":"))
-	if bytes.IndexByte(word, '-') < 0 || policy.IsRule(word) { // no algorithm that a rule can have
+	if bytes.IndexByte(word, '-') < 0 || policy.IsRule(word) { // the key does not begin with an algorithm that rules can use
 		return nil
 	}
 	parts := bytes.SplitN(oldKey, []byte(":"), 4)
@@ -146,13 +149,15 @@ func (m *migration) envoyTargetKeys(spec, key []byte, exact bool) [][]byte {
 	}
 	to := [][]byte{rulekey.EnvoyCounter(domain, key, spec, inFile)}
 	if plain := rulekey.EnvoyCounter(domain, key, spec, spec); !bytes.Equal(plain, to[0]) && (!whole || (m.isFirst && policy.IsInline(inFile))) {
-		to = append(to, plain) // the period may have been the file's
+		to = append(to, plain) // the period may have come from the file, in which case the new key omits it
 	}
 	return to
 }
 
-// httpRuleTargetKeys takes a key under other numbers only for a rule without any under its own, and only in the first
-// migration: otherwise it is from an earlier edit, or an application's. Of several rules, the period tells which.
+// httpRuleTargetKeys returns the new keys for an old key of an HTTP rule. A key with a different limit is accepted
+// only in the first migration, and only for a rule that has no keys with its current limit. Otherwise the key is
+// left over from an earlier edit, or belongs to an application. If several rules match, the period decides between
+// them.
 func (m *migration) httpRuleTargetKeys(p *policy.Policy, spec, key []byte, exact bool) (to [][]byte) {
 	var otherPeriod [][]byte
 	for i := range m.requests {
@@ -176,7 +181,7 @@ func (m *migration) httpRuleTargetKeys(p *policy.Policy, spec, key []byte, exact
 	return to
 }
 
-// cutScope returns a former key without the rule's Scope. ok is false if the rule cannot have made it.
+// cutScope strips the rule's Scope from an old key. ok is false if the rule cannot have produced the key.
 func (r *Request) cutScope(key []byte) (rest []byte, ok bool) {
 	if r.Scope != "" {
 		if key, ok = bytes.CutPrefix(key, []byte(r.Scope+" ")); !ok {

@@ -17,18 +17,18 @@ type Origin struct {
 	File  string
 	Line  int
 	Name  string
-	Match string // what it matches, like "POST /login" or "shop,plan=gold,user"
+	Match string // what the rule matches, like "POST /login" or "shop,plan=gold,user"
 
 	column   int
-	policies []string                           // those that it names, without their tiers
-	tiers    []string                           // those that it names, like quota@pro
-	counters atomic.Pointer[rulestats.Counters] // nil: the file is not Live
+	policies []string                           // the policies that the rule refers to, without tiers
+	tiers    []string                           // the references that include a tier, like quota@pro
+	counters atomic.Pointer[rulestats.Counters] // nil until a Live puts the rule in use
 }
 
 // Policies returns the names of the policies that the rule refers to.
 func (o *Origin) Policies() []string { return slices.Clone(o.policies) }
 
-// setPolicyRefs records the policies and tiers that the rule names, as it has them.
+// setPolicyRefs records the policies and tiers that the rule refers to. Each ref is like "quota" or "quota@pro".
 func (o *Origin) setPolicyRefs(refs ...string) {
 	o.policies, o.tiers = nil, nil
 	for _, word := range refs {
@@ -54,7 +54,7 @@ func (f *fileParser) newOrigin(n *yaml.Node) *Origin {
 	return &Origin{File: f.name, Line: n.Line, column: n.Column}
 }
 
-// registerOrigin adds a rule to those of the file.
+// registerOrigin sets the name of a rule's Origin, and appends the Origin to f.origins.
 func (f *fileParser) registerOrigin(o *Origin, name string) {
 	o.Name, f.origins = truncateLabel(name), append(f.origins, o)
 }
@@ -63,7 +63,8 @@ func (o *Origin) newWarning(format string, args ...any) Warning {
 	return Warning{o.File, o.Line, o.column, fmt.Sprintf(format, args...)}
 }
 
-// locationRelativeTo returns the place of o for a message about other.
+// locationRelativeTo formats the location of o for a message about other. The file name is omitted if both are in
+// the same file.
 func (o *Origin) locationRelativeTo(other *Origin) string {
 	if o.File == other.File {
 		return "line " + strconv.Itoa(o.Line)

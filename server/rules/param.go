@@ -8,11 +8,12 @@ import (
 	"github.com/stint-dev/stint/server/internal/httpmatch"
 )
 
-// parameterName matches the names of query and path parameters. They have nothing that separates the parts of a
-// query, of a stored key or of RULES FORMS.
+// parameterName matches the names of query and path parameters. It excludes the characters that separate parts in a
+// query string, a stored key or RULES FORMS.
 var parameterName = regexp.MustCompile(`^[\w$@.~-][\w$@.~:\[\]-]{0,99}$`)
 
-// resolvePathParams finds, in each path of the match, the parameters that the rule counts by. key and paths are their nodes.
+// resolvePathParams locates each param: part of the rule's key in every path of the match. key and paths are the
+// corresponding YAML nodes.
 func (f *requestsParser) resolvePathParams(r *Request, key, paths []*yaml.Node) {
 	for i, n := range key {
 		part := r.Key[i]

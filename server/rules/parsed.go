@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
-// Parsed is a valid document of a revision, with the field of its kind.
+// Parsed is a parsed, valid document. Depending on its Kind, one of Policies, Requests and Envoy is set.
 type Parsed struct {
 	*revision.Document
 	Policies *Policies
@@ -19,12 +19,13 @@ type Parsed struct {
 	file *fileParser
 }
 
-// Parse reads the files of a stored document, however much memory that takes. Errors are like those of ReadPolicies.
+// Parse parses the files of a stored document, without a memory limit. Errors have the same format as in
+// ReadPolicies.
 func Parse(kind revision.Kind, files []revision.File) (*Parsed, error) {
 	return ParseWithin(&memlimit.Budget{Room: memlimit.Unbounded}, kind, files)
 }
 
-// ParseWithin is Parse for files that are rejected if they exceed a budget. It closes the budget.
+// ParseWithin is like Parse, but rejects files that exceed a memory budget. It closes the budget.
 func ParseWithin(budget *memlimit.Budget, kind revision.Kind, files []revision.File) (*Parsed, error) {
 	defer budget.Close()
 	if len(files) == 0 || (len(files) > 1 && kind != revision.EnvoyRules) {
@@ -49,7 +50,7 @@ func ParseWithin(budget *memlimit.Budget, kind revision.Kind, files []revision.F
 // readOptionFile reads the file of an option, or the directory of --envoy-rules.
 func readOptionFile(kind revision.Kind, path string, a watch.Attempt) (*Parsed, error) {
 	budget := &memlimit.Budget{Room: memlimit.Serving}
-	if a.Trigger == "" { // the server starts, and serves nobody yet
+	if a.Trigger == "" { // the initial load at startup, when no clients are served yet
 		budget.Room = memlimit.Starting
 	}
 	defer budget.Close()
@@ -88,5 +89,5 @@ func (f *fileParser) newDocument(kind revision.Kind) *revision.Document {
 	return &revision.Document{Kind: kind, Files: f.texts, Digest: hex.EncodeToString(f.digest[:]), Level: f.level}
 }
 
-// Warnings returns those about the document.
+// Warnings returns the warnings found while parsing the document.
 func (p *Parsed) Warnings() []Warning { return p.file.warnings }

@@ -17,17 +17,19 @@ import (
 const maxPattern = 4096
 
 var (
-	// strayPatternSyntax finds syntax of regular expressions and templates in what would be compared literally.
+	// strayPatternSyntax finds regexp or template syntax in a path that will be compared literally.
 	strayPatternSyntax = regexp.MustCompile(`[|\\\[\]{}<>^]|\.[*+]|\$$|\([./]`)
-	// namedStar is the rest of the path in Gin, Rails and Express, but a suffix here.
+	// namedStar matches a trailing /*name, which captures the rest of the path in Gin, Rails and Express, but is a
+	// suffix match in stint.
 	namedStar = regexp.MustCompile(`/\*([A-Za-z]\w*)$`)
 	// severalPaths finds the place where a second path begins, and white space at the end.
 	severalPaths = regexp.MustCompile(`[,\s]/|\s$`)
-	// unmatchablePathRegexp finds a regular expression that wants no leading slash, a query or percent-encoding.
+	// unmatchablePathRegexp detects a regular expression that expects a path without a leading slash, with a query,
+	// or with percent-encoding.
 	unmatchablePathRegexp = regexp.MustCompile(`^\^\w|^[^(\[|]*(\\\?[^?*]|%[[:xdigit:]]{2})`)
 )
 
-// parsePath reads a path with wildcards, a route template or a regular expression. With exact, case matters.
+// parsePath parses a path with wildcards, a route template or a regular expression.
 func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatch.Pattern) {
 	text := n.Value
 	p.Glob = strings.TrimSuffix(text, "/")
@@ -39,7 +41,7 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 	}
 	report := f.errorAt
 	if canMatchCleanPath(text) {
-		report = f.warnAt // earlier releases loaded it
+		report = f.warnAt // only warn, because earlier releases accepted such a path
 	}
 	if len(text) > maxPattern {
 		report(n, "the path is too long for a pattern: want at most %d bytes", maxPattern)
@@ -56,7 +58,7 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 		f.checkPath(n, sample)
 		f.warnLookalikeChars(n)
 		if sample == text {
-			return p // it has no parameters
+			return p // the path has no parameters, so the glob is enough
 		}
 	} else if unmatchablePathRegexp.MatchString(expr) {
 		f.warnAt(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(text))
@@ -69,7 +71,8 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 	return p
 }
 
-// checkPath warns about what means something else here than in routers. sample is the path without parameters.
+// checkPath warns about path syntax that stint interprets differently from common routers. sample is the path with
+// an x in place of each parameter.
 func (f *requestsParser) checkPath(n *yaml.Node, sample string) {
 	switch text := n.Value; {
 	case strings.Contains(text, "${"):
@@ -89,7 +92,8 @@ func (f *requestsParser) checkPath(n *yaml.Node, sample string) {
 	}
 }
 
-// suggestRegexp returns text marked as a regular expression, or an example if it is none.
+// suggestRegexp returns text as an anchored regular expression for use in a warning, or a generic example if text
+// is unsuitable.
 func suggestRegexp(text string) string {
 	expr := strings.TrimSuffix(text, "$")
 	if _, err := compileRegexp(expr, false); err != nil || strings.ContainsAny(text, ":<{") {
@@ -100,7 +104,6 @@ func suggestRegexp(text string) string {
 	return "^" + expr + "$"
 }
 
-// canMatchCleanPath reports whether a pattern can match a cleaned path.
 func canMatchCleanPath(pattern string) bool {
 	if strings.ContainsAny(pattern, "?#%;") || pattern == "" || (pattern[0] != '/' && pattern[0] != '*') {
 		return false
@@ -110,7 +113,7 @@ func canMatchCleanPath(pattern string) bool {
 
 // cutRegexpMarker returns the regular expression in a text that begins with ^, or with ~ as in nginx and Kong.
 func cutRegexpMarker(text string) (expr string, ok bool) {
-	if prefix, ok := strings.CutPrefix(text, "^~"); ok { // nginx: a prefix, despite its looks
+	if prefix, ok := strings.CutPrefix(text, "^~"); ok { // in nginx, ^~ marks a literal prefix, not a regular expression
 		return "^" + regexp.QuoteMeta(strings.TrimSpace(prefix)), true
 	}
 	if expr, ok = strings.CutPrefix(text, "~"); ok {
@@ -119,7 +122,7 @@ func cutRegexpMarker(text string) (expr string, ok bool) {
 	return strings.TrimSpace(text), strings.HasPrefix(text, "^")
 }
 
-// compileRegexp compiles a regular expression. With exact, case matters.
+// compileRegexp compiles a user's regular expression, and rejects one that is longer than maxPattern.
 func compileRegexp(expr string, caseSensitive bool) (*regexp.Regexp, error) {
 	if len(expr) > maxPattern {
 		return nil, errors.New("the pattern is too long: split the rule")

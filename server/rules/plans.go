@@ -9,11 +9,11 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// policySelector choose the policy or the tier of a rule by a header that the gateway sets.
+// policySelector selects a rule's policy or tier by a header that the gateway sets.
 type policySelector struct {
 	header   string
 	policies map[string]string // by the header's value
-	unnamed  bool              // callers are told the policy's name
+	unnamed  bool              // the rule has no name, so responses show the selected policy's name
 }
 
 // PolicyFor returns the policy or inline limit for a request, and its name in the response. A header that is
@@ -34,7 +34,7 @@ func (r *Request) PolicyFor(header http.Header) (spec, name string) {
 	return spec, r.Name
 }
 
-// policyRefs returns the policies of a rule without an inline limit, with their tiers.
+// policyRefs returns r.Policy and every policy that the header can select, including tiers.
 func (r *Request) policyRefs() []string {
 	all := []string{r.Policy}
 	if r.plans != nil {

@@ -69,7 +69,7 @@ func decodePolicies(path string, data []byte, budget *memlimit.Budget) (*Policie
 		return nil, nil, err
 	}
 	slices.SortFunc(f.all, func(a, b policy.Policy) int { return strings.Compare(a.Name, b.Name) })
-	// The words of POLICY SET stay the same in later versions; the stored form may change.
+	// Hash the POLICY SET args, which are stable across versions, unlike the stored encoding.
 	hash := sha256.New()
 	for i := range f.all {
 		fmt.Fprintf(hash, "%s %s\n", f.all[i].Name, strings.Join(f.all[i].Words(), " "))
@@ -77,8 +77,8 @@ func decodePolicies(path string, data []byte, budget *memlimit.Budget) (*Policie
 	return &Policies{f.all, f.lines, hex.EncodeToString(hash.Sum(nil)), f.warnings}, &f.fileParser, nil
 }
 
-// Keys of a policy. Each is a word of POLICY SET in lower case. Its values are the words that follow it
-// there, so package policy can read them.
+// The YAML keys of a policy. Each key is a POLICY SET keyword in lower case, and its values are that keyword's
+// args, so package policy can parse them.
 var (
 	algorithms = keywordNames(policy.Algorithms())
 	options    = keywordNames(policy.Options())
@@ -91,7 +91,8 @@ func keywordNames(keywords []policy.Keyword) (names []string) {
 	return names
 }
 
-// parameters names the values of each key. If it has several, they are the keys below it.
+// parameters maps each keyword to the names of its args. If a keyword has several args, their names are nested YAML
+// keys.
 var parameters = func() map[string][]string {
 	all := map[string][]string{}
 	for _, k := range slices.Concat(policy.Algorithms(), policy.Options()) {
@@ -100,7 +101,7 @@ var parameters = func() map[string][]string {
 	return all
 }()
 
-// Parts of errors.
+// ifEmpty ends the error messages about an empty policies file.
 const ifEmpty = "which would delete all its policies: write \"policies: {}\" if that is meant"
 
 var (
@@ -112,7 +113,7 @@ var (
 type policiesParser struct {
 	fileParser
 	all   []policy.Policy
-	lines map[string]int // by policy
+	lines map[string]int // the line number of each policy, by name
 }
 
 // parseRoot reads the whole document.
@@ -157,12 +158,12 @@ func (f *policiesParser) parsePolicyMap(n *yaml.Node) {
 	}
 }
 
-// parsePolicy reads one policy. It turns the keys and values into words of POLICY SET, which package policy reads.
+// parsePolicy parses one policy by converting its keys and values to POLICY SET args for policy.Parse.
 func (f *policiesParser) parsePolicy(name, n *yaml.Node) {
 	before := len(f.errs)
-	var algorithm, rest []*yaml.Node                // words
+	var algorithm, rest []*yaml.Node                // POLICY SET args
 	var bucket = &yaml.Node{Kind: yaml.MappingNode} // capacity and rate without "token-bucket"
-	var lends *yaml.Node                            // the key of "borrow: true", which is the default and has no word
+	var lends *yaml.Node                            // the key node of "borrow: true", which is the default and produces no arg
 	var tiers *yaml.Node
 	add := func(p pair) {
 		switch {
@@ -204,7 +205,7 @@ func (f *policiesParser) parsePolicy(name, n *yaml.Node) {
 		add(pair{&key, bucket})
 	}
 	switch {
-	case len(f.errs) > before: // its words would only cause the same errors
+	case len(f.errs) > before: // parsing the args would only repeat the same errors
 		return
 	case algorithm == nil:
 		f.errorAt(name, "%s has no algorithm: want %s", name.Value, wantAlgorithm)
@@ -230,7 +231,7 @@ func (f *policiesParser) parsePolicy(name, n *yaml.Node) {
 	f.all, f.lines[made.Name] = append(f.all, made), name.Line
 }
 
-// parsePolicyArgs parses the words of POLICY SET, and reports an error at the position of the word that it is about.
+// parsePolicyArgs parses POLICY SET args, and reports an error at the position of the offending arg.
 func (f *policiesParser) parsePolicyArgs(name string, argNodes []*yaml.Node) (p policy.Policy, ok bool) {
 	args := make([][]byte, len(argNodes))
 	for i, w := range argNodes {
@@ -243,13 +244,14 @@ func (f *policiesParser) parsePolicyArgs(name string, argNodes []*yaml.Node) (p 
 	return p, err == nil
 }
 
-// parseBorrowFlag reads a value of borrow that is a boolean. A number is none, because it may be meant as a period.
+// parseBorrowFlag parses a boolean value of "borrow". 0 and 1 do not count as booleans, because a number may be
+// meant as a period.
 func parseBorrowFlag(text string) (on, ok bool) {
 	on, ok = input.Bool(text)
 	return on, ok && !strings.ContainsAny(text, "01")
 }
 
-// toPolicyArgs returns a key and its values as words of POLICY SET.
+// toPolicyArgs converts a YAML key and its values to POLICY SET args.
 func (f *policiesParser) toPolicyArgs(p pair) []*yaml.Node {
 	key := p.key.Value
 	args := []*yaml.Node{p.key}
@@ -257,7 +259,7 @@ func (f *policiesParser) toPolicyArgs(p pair) []*yaml.Node {
 	switch {
 	case len(params) < 2 && !f.requireScalar(p):
 		return args
-	case len(params) == 0: // a switch, which is a word without a value
+	case len(params) == 0: // a flag, whose keyword takes no value
 		on, ok := input.Bool(p.value.Value)
 		if !ok {
 			f.errorAt(p.value, "invalid %s %s: want true or false", key, quote(p.value.Value))

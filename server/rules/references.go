@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// withoutTier returns the name of the policy in a word like quota@pro, and any other word as it is.
+// withoutTier strips the tier, if any, from a policy reference such as quota@pro.
 func withoutTier(policyRef string) string {
 	name, _, _ := policy.CutTier([]byte(policyRef))
 	return policyRef[:len(name)]
@@ -19,7 +19,7 @@ func withoutTier(policyRef string) string {
 
 var tierName = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
 
-// checkPolicyRef checks how a rule names a policy or a tier, but cannot know whether they exist.
+// checkPolicyRef checks the syntax of a policy or tier reference. It does not check that the policy or tier exists.
 func (f *fileParser) checkPolicyRef(n *yaml.Node) {
 	name, tier, hasTier := policy.CutTier([]byte(n.Value))
 	if err := policy.CheckName(name); err != nil {
@@ -34,24 +34,26 @@ func (p *Parsed) NamesTiers() bool {
 	return slices.ContainsFunc(p.file.origins, func(o *Origin) bool { return len(o.tiers) > 0 })
 }
 
-// PolicyWarnings returns a warning for each rule in use whose policy cannot limit it, or lacks its tier. find returns
-// a policy, nil if there is none, or one without a name if it cannot tell.
+// PolicyWarnings returns a warning for each rule in use whose policy is missing, limits concurrency, or lacks the
+// named tier. find looks up a policy: it returns nil if the policy does not exist, and a policy with an empty Name
+// if that is unknown.
 func (l *Live[T]) PolicyWarnings(find func(name string) *policy.Policy) (all []Warning) {
 	return l.activeParseResult().referenceWarnings(find, missingPolicyText)
 }
 
-// PolicyWarnings is that of Live.
+// PolicyWarnings is like Live.PolicyWarnings, for the rules in p.
 func (p *Parsed) PolicyWarnings(find func(name string) *policy.Policy) []Warning {
 	return p.file.referenceWarnings(find, missingPolicyText)
 }
 
-// ExplainedPolicyWarnings returns the PolicyWarnings of rules that cannot be enforced, for a caller that knows why a
-// policy is missing. explain returns the text.
+// ExplainedPolicyWarnings returns only the PolicyWarnings for rules that cannot be enforced. explain supplies the
+// warning text for a missing policy.
 func (p *Parsed) ExplainedPolicyWarnings(find func(name string) *policy.Policy, explain func(name string) string) []Warning {
 	return p.file.policyWarnings(find, explain)
 }
 
-// TierWarnings returns the PolicyWarnings of rules that are enforced, but not with the tier that they name.
+// TierWarnings returns only the PolicyWarnings for rules that name a missing tier. Such rules are enforced with the
+// policy's own limit.
 func (p *Parsed) TierWarnings(find func(name string) *policy.Policy) []Warning {
 	return p.file.tierWarnings(find)
 }
@@ -99,7 +101,8 @@ func (l *Live[T]) LogPolicyWarnings(find func(name string) *policy.Policy) {
 	l.logPolicyWarnings(find, missingPolicyText)
 }
 
-// LogWarningsAgainst is LogPolicyWarnings for a set of policies, in which one that a revision has dropped still decides.
+// LogWarningsAgainst is like LogPolicyWarnings, but looks the policies up in set. A policy that a revision has
+// dropped gets a different warning, because it is still enforced.
 func (l *Live[T]) LogWarningsAgainst(set *policy.Set) {
 	find := func(name string) *policy.Policy {
 		if p := set.Get([]byte(name)); p != nil {

@@ -14,25 +14,25 @@ import (
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
-// Live is the rules of one kind in a running server: those of the revision in force, or else those of its own file or
-// folder, which it can read again.
+// Live holds the rules of one kind in a running server. The rules come from the revision in force, or else from a
+// local file or directory, which can be reloaded.
 type Live[T any] struct {
 	kind         revision.Kind
-	path         string // "": it has no file
+	path         string // "" if there is no local file
 	log          *slog.Logger
-	extractRules func(*Parsed) T // also of nil
-	view         *revision.View  // nil: only the file counts
-	// unknownReason says why view may lack rules that exist, or ""; nil: it never does.
+	extractRules func(*Parsed) T // must accept nil
+	view         *revision.View  // nil: only the local file is used
+	// unknownReason returns why view may be missing rules that exist, or "". If it is nil, view is always complete.
 	unknownReason func() string
 
-	last    atomic.Pointer[loadedFile] // the last one without a mistake, or nil
-	failing atomic.Bool                // the last reading had a mistake
+	last    atomic.Pointer[loadedFile] // the last successful load of the local file, or nil
+	failing atomic.Bool                // the last load of the local file failed
 
 	used     atomic.Pointer[activeRules[T]]
 	choosing sync.Mutex
-	parsing  atomic.Bool                    // its holder parses a stored document
+	parsing  atomic.Bool                    // the holder of the choosing lock is parsing a stored document
 	offered  atomic.Pointer[Parsed]         // see Catalog.Offer
-	logged   atomic.Pointer[loggedWarnings] // by LogPolicyWarnings
+	logged   atomic.Pointer[loggedWarnings] // the warnings that LogPolicyWarnings last logged
 }
 
 type loadedFile struct {
@@ -51,7 +51,7 @@ func OpenRequests(path string, log *slog.Logger) (*Live[[]Request], error) {
 	})
 }
 
-// OpenEnvoy is OpenRequests for the files of --envoy-rules.
+// OpenEnvoy is like OpenRequests, for the files of --envoy-rules.
 func OpenEnvoy(path string, log *slog.Logger) (*Live[*Envoy], error) {
 	return newLive(revision.EnvoyRules, path, log, func(p *Parsed) *Envoy {
 		if p == nil {
@@ -95,8 +95,8 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	return nil
 }
 
-// checkNotEmptied rejects an Envoy file that has nothing left but its domain. That is valid, as in envoyproxy/ratelimit, but
-// it is also how every such file begins.
+// checkNotEmptied rejects an Envoy file that newly contains only its domain. Such a file is valid, as in
+// envoyproxy/ratelimit, but a half-written file looks the same.
 func checkNotEmptied(before, now *Parsed) error {
 	bare := func(w Warning) bool { return strings.HasPrefix(w.Text, "the file has no descriptors") }
 	for _, w := range now.Warnings() {
@@ -121,7 +121,7 @@ func (l *Live[T]) Loaded() *Parsed {
 	return nil
 }
 
-// State returns when the rules were last read without a mistake, and whether the last reading had one.
+// State returns the time of the last successful load, and whether the most recent load failed.
 func (l *Live[T]) State() (read time.Time, failing bool) {
 	if r := l.last.Load(); r != nil {
 		read = r.at
@@ -129,21 +129,21 @@ func (l *Live[T]) State() (read time.Time, failing bool) {
 	return read, l.failing.Load()
 }
 
-// Reload reads the rules again for a SIGHUP. If there is a mistake, the old rules stay in use.
+// Reload rereads the rules after a SIGHUP. On error, the old rules stay in use.
 func (l *Live[T]) Reload() { _ = l.TryReload() }
 
-// TryReload is Reload, and also returns the error that it logs.
+// TryReload is like Reload, but also returns the error that it logs.
 func (l *Live[T]) TryReload() error { return l.Load(watch.Attempt{Trigger: watch.Signal}) }
 
-// Load is TryReload for package embedded, which has other triggers than SIGHUP.
+// Load is like TryReload, but takes the trigger from a. Package embedded uses it for triggers other than SIGHUP.
 func (l *Live[T]) Load(a watch.Attempt) error {
-	l.rulesInUse() // the rules before, so that the log names those that are removed
+	l.rulesInUse() // activate the old rules first, so that the log can name the rules that the reload removes
 	if err := l.loadLocalFile(a); err != nil {
 		a.Failed("the rules are not taken over, the ones from before stay in use", l.log, err)
 		return err
 	}
 	l.rulesInUse()
-	if l.view == nil { // otherwise it is not known yet whether they count
+	if l.view == nil { // with revisions, it is not known yet whether the file will be adopted
 		l.log.Info(a.Say("the rules are read again and count"), "path", l.path)
 	}
 	return nil

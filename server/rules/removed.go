@@ -11,7 +11,8 @@ import (
 // maxNamed is how many removed rules, and how many removed domains, one warning names.
 const maxNamed = 20
 
-// logRemovedRules logs what the rules before had and those now lack. Either may be nil.
+// logRemovedRules logs the rules and Envoy domains that the old document has and the new document lacks. Either
+// document may be nil.
 func (l *Live[T]) logRemovedRules(before, now *Parsed) {
 	if before == nil {
 		return
@@ -42,8 +43,9 @@ func (l *Live[T]) logNameList(message, key string, names []string) {
 	l.log.Warn(message, "path", cmp.Or(l.path, string(l.kind)), "count", len(names), key, list)
 }
 
-// removedRuleNames names the rules of before that now lacks. An Envoy limit is identified by its descriptor. A rule of --rules
-// is identified by its name, and also by its match if several have that name.
+// removedRuleNames returns the names of the old rules that are missing from the new rules. An Envoy limit is
+// identified by its descriptor. A rule of --rules is identified by its name, and also by its match if several have
+// that name.
 func removedRuleNames(before, now []*Origin, envoy bool) (names []string) {
 	shared := map[string]bool{}
 	for _, all := range [][]*Origin{before, now} {

@@ -37,34 +37,35 @@ const maxRules = 1000
 //	  key: [param:id, query:lang]
 //	  policy: {header: X-Plan, map: {pro: api@pro}, default: api}
 type Request struct {
-	Name   string // for callers
+	Name   string // the name shown to callers
 	Origin *Origin
 
 	Selector httpmatch.Selector // which requests the rule is for
 
-	// The methods of its match, and the first host, path and header; empty fields allow any. In Host and Path,
-	// a * means any characters. Both are in lower case, and Path is cleaned and decoded.
+	// These fields summarize the match: its methods, and its first host, path and header. An empty field matches
+	// anything. In Host and Path, a * means any characters. Both are in lower case, and Path is cleaned and
+	// decoded.
 	Host, Path string
 	Methods    []string
-	Header     string // the request must have a field with this name
+	Header     string // the request must have a header with this name
 
 	Key    []Part // at least one part
-	NoKey  []Part // used if a request lacks a part of Key; every request has these
-	Pass   bool   // without Key, the limit does not apply
-	Refuse bool   // without Key, the request is refused
+	NoKey  []Part // fallback key for a request that lacks a part of Key; uses only parts that every request has
+	Pass   bool   // a request that lacks Key is not limited
+	Refuse bool   // a request that lacks Key is denied
 
-	Prefix caller.Prefix // of the addresses in Key and NoKey
+	Prefix caller.Prefix // prefix lengths for the addresses in Key and NoKey
 
-	Policy   string // as in LIMIT: a name, perhaps with a tier, or a limit spelled out; the default if a header chooses
+	Policy   string // a policy name with an optional tier, or an inline limit as in LIMIT; the default if a header selects the policy
 	Scope    string // first part of the keys of an inline limit before format level 4
 	Counter  string // the name under which an inline limit is stored, such as @login; "" with a policy
 	Cost     int64
-	CostFrom string // the field that has the cost; "": Cost counts
+	CostFrom string // the header that holds the cost; if empty, Cost applies
 	Fail     policy.FailMode
-	Shadow   bool // count, but refuse nobody
+	Shadow   bool // count requests, but never deny them
 
-	plans      *policySelector // nil: Policy is for all requests
-	costHeader string          // CostFrom in canonical form; that keeps its spelling, because Counter depends on it
+	plans      *policySelector // nil: Policy applies to all requests
+	costHeader string          // CostFrom in canonical form; CostFrom stays as written, because Counter is derived from it
 }
 
 // CostIn returns the text of the header CostFrom, or "".
@@ -76,7 +77,7 @@ func (r *Request) CostsIn(header http.Header) []string { return header[r.costHea
 // Part is a part of a key.
 type Part struct {
 	From string // all, ip, host, method, path, header, cookie, query or param
-	Name string // of the header field, cookie or parameter
+	Name string // the name of the header, cookie or parameter
 }
 
 // String returns the part as written in the file.
@@ -115,7 +116,7 @@ func decodeRequests(path string, data []byte, budget *memlimit.Budget) ([]Reques
 	return f.all, &f.fileParser, nil
 }
 
-// Parts of errors.
+// Fragments of error messages.
 const (
 	ifNone    = "which would end all limits over HTTP: write \"rules: []\" if that is meant"
 	wantRule  = "name, match, except, key, no-key, prefix, policy, limit, cost, fail or shadow"
@@ -160,7 +161,6 @@ func (f *requestsParser) parseRoot(n *yaml.Node) {
 	}
 }
 
-// parseRule reads one rule.
 func (f *requestsParser) parseRule(n *yaml.Node) {
 	r := Request{Key: []Part{{From: "ip"}}, NoKey: []Part{{From: "ip"}}, Cost: 1}
 	before, limited := len(f.errs), false
@@ -218,7 +218,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 			r.CostFrom, ok = strings.CutPrefix(text, "header:")
 			if ok && isHTTPToken(r.CostFrom) {
 				r.costHeader = http.CanonicalHeaderKey(r.CostFrom)
-				if r.costHeader != "Content-Length" { // for a cost, the forwarded one is read too
+				if r.costHeader != "Content-Length" { // no warning for Content-Length, because a cost also reads the forwarded length header
 					f.warnUnmatchableName(p.value, Part{"header", r.CostFrom})
 				}
 				continue
@@ -267,7 +267,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 	f.all = append(f.all, r)
 }
 
-// checkPolicyOrLimit checks the policy of a rule, but cannot know whether a policy with that name exists.
+// checkPolicyOrLimit validates a rule's policy reference or inline limit. It does not check that the policy exists.
 func (f *requestsParser) checkPolicyOrLimit(r *Request, p pair) {
 	if p.key.Value == "policy" {
 		f.checkPolicyRef(p.value)
@@ -284,7 +284,7 @@ func (f *requestsParser) checkPolicyOrLimit(r *Request, p pair) {
 	}
 }
 
-// parseNoKey reads what happens to requests without a key.
+// parseNoKey parses "no-key", which says how to handle requests that lack the key.
 func (f *requestsParser) parseNoKey(r *Request, p pair) {
 	if p.value.Kind == yaml.ScalarNode {
 		r.Pass, r.Refuse = p.value.Value == "pass", p.value.Value == "refuse"

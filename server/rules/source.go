@@ -16,37 +16,40 @@ import (
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
-// Source is the policies file of a running server. Its policies come into force as part of a revision. Only while no
-// revision has policies, as during an upgrade, does the leader apply its own file: when it reads it, and when it begins to
-// lead.
+// Source is the policies file of a running server. Normally its policies take effect through a revision. While no
+// revision manages the policies, as during an upgrade, the leader applies its local file directly, on each reload
+// and on becoming leader.
 type Source struct {
-	path  string // "": there is none
+	path  string // "" if there is no policies file
 	alone bool
 	log   *slog.Logger
 
-	file    atomic.Pointer[loadedPolicies] // as last read
-	failing atomic.Bool                    // the last reading had a mistake
+	file    atomic.Pointer[loadedPolicies] // the last successful load
+	failing atomic.Bool                    // the last attempt to load or apply the file failed
 
-	// forceApply says that an edit or a request has not yet been applied or left to the leader. Only then does a reload
-	// replace a file that another node has read later.
+	// forceApply is set by a file edit or an explicit reload, until the file has been applied or left to the
+	// leader. In a cluster, a reload overrides a file that another node read more recently only while forceApply is
+	// set.
 	forceApply atomic.Bool
 }
 
 type loadedPolicies struct {
 	*Policies
 	parsed *Parsed
-	at     time.Time // decides between the files of several nodes
-	loaded time.Time // later than at if the watcher has found the same policies again
+	at     time.Time // the read time; if nodes have different files, the latest read wins
+	loaded time.Time // the last load; later than the field at if the watcher reloaded identical policies
 	byName map[string]*engine.Policy
 }
 
-// readTimeOnEngineClock returns at as a time of decisions, which a correction of the wall clock does not set back.
+// readTimeOnEngineClock converts f.at to the clock used for decisions, which does not go back when the wall clock
+// is corrected.
 func (f *loadedPolicies) readTimeOnEngineClock(tx *engine.Tx) int64 {
 	at := f.at.UnixNano()
 	if tx.FromWall(at) == at {
 		return at
 	}
-	// The correction may have come after the reading, so the file's age is taken from the monotonic clock.
+	// The wall clock may have been corrected after the file was read, so take the file's age from the monotonic
+	// clock.
 	now := time.Now()
 	return tx.FromWall(now.UnixNano() - int64(now.Sub(f.at)))
 }
@@ -68,7 +71,7 @@ func (s *Source) loadLocalFile(a watch.Attempt) error {
 	}
 	s.failing.Store(err != nil)
 	if err != nil {
-		s.forceApply.Store(false) // other nodes may move on before the file is repaired
+		s.forceApply.Store(false) // other nodes may load newer files before this file is repaired
 		return err
 	}
 	now, f := time.Now(), parsed.Policies
@@ -80,11 +83,11 @@ func (s *Source) loadLocalFile(a watch.Attempt) error {
 			s.forceApply.Store(true)
 		}
 	}
-	tiered := new(policy.Set).Edit() // only a policy of a set finds its tiers
+	tiered := new(policy.Set).Edit() // a policy can look up its tiers only if it belongs to a Set
 	for _, p := range f.All {
 		r.byName[p.Name] = new(engine.NewPolicy(p))
 		if p.HasTiers() {
-			_ = tiered.Put(p) // a file has no more policies than a set
+			_ = tiered.Put(p) // cannot fail: a Set can hold as many policies as a file
 			r.byName[p.Name] = tiered.Get([]byte(p.Name))
 		}
 	}
@@ -95,7 +98,7 @@ func (s *Source) loadLocalFile(a watch.Attempt) error {
 	return nil
 }
 
-// State returns when the file was last read without a mistake, and whether the last reading had one.
+// State returns the time of the last successful load, and whether the most recent load failed.
 func (s *Source) State() (read time.Time, failing bool) {
 	if f := s.file.Load(); f != nil {
 		read = f.loaded
@@ -111,13 +114,12 @@ func (s *Source) Loaded() *Parsed {
 	return nil
 }
 
-// revisionManagesPolicies reports whether the policies are those of a revision.
 func revisionManagesPolicies(tx *engine.Tx) bool {
 	return revision.Decode(tx.PolicySet().Attachments()).Manages(revision.Policies)
 }
 
-// Differs reports whether the policies in force come from another file than the one that this node has last loaded.
-// Having no file differs from having one.
+// Differs reports whether the policies in force come from a different file than this node last loaded. It is also
+// true if only one of the two files exists.
 func (s *Source) Differs(tx *engine.Tx) bool {
 	var hash string
 	if f := s.file.Load(); f != nil {
@@ -126,7 +128,8 @@ func (s *Source) Differs(tx *engine.Tx) bool {
 	return tx.PolicyFile().Hash != hash
 }
 
-// Policy returns a policy as the file has it, for answers before any state is known, or nil.
+// Policy returns a policy as defined in the local file, or nil. It is used to reply to checks before any stored
+// state is available.
 func (s *Source) Policy(name []byte) *engine.Policy {
 	if f := s.file.Load(); f != nil {
 		return f.byName[string(name)]
@@ -134,8 +137,8 @@ func (s *Source) Policy(name []byte) *engine.Policy {
 	return nil
 }
 
-// Where returns the file and the line where a policy begins. If this node's file has no such policy, that of
-// another node has, and Where returns the file alone.
+// Where returns the location of a policy as file:line. If the local file lacks the policy, which then comes from
+// another node's file, Where returns only the path.
 func (s *Source) Where(name string) string {
 	if f := s.file.Load(); f != nil && f.Lines[name] > 0 {
 		return s.path + ":" + strconv.Itoa(f.Lines[name])
@@ -164,14 +167,15 @@ func (s *Source) Begin(tx *engine.Tx) error {
 	return nil
 }
 
-// What the log says after an error of apply.
+// Log messages for errors from applyPolicies.
 const (
 	notApplied      = "the policies file is not applied, the policies stay as they were"
 	awaitingUpgrade = "the policies file is applied as soon as all nodes run this version of stint; until then the policies stay as they were"
 )
 
-// applyPolicies replaces the policies of the last file with those of this one. If nodes have different files, the one
-// that was read last counts, according to their clocks. With now, this one always counts.
+// applyPolicies replaces the policies of the previously applied file with the policies of the local file. If nodes
+// have different files, the most recently read file wins, according to the nodes' clocks. If force is set, the
+// local file always wins.
 func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
 	f, used := s.file.Load(), tx.PolicyFile()
 	from := engine.PolicyFile{Hash: f.Hash, Read: f.readTimeOnEngineClock(tx)}
@@ -201,18 +205,19 @@ func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
 	return err
 }
 
-// updateTimeout limits the wait for a majority.
+// updateTimeout limits the wait for a quorum.
 const updateTimeout = 10 * time.Second
 
-// Reload reads the file again for a SIGHUP and applies it. If there is a mistake, nothing changes.
+// Reload rereads the file after a SIGHUP and applies it. If the file is invalid, nothing changes.
 func (s *Source) Reload(decides store.Store) { _ = s.TryReload(context.Background(), decides) }
 
-// TryReload is Reload, and also returns the error that it logs.
+// TryReload is like Reload, but also returns the error that it logs.
 func (s *Source) TryReload(ctx context.Context, decides store.Store) error {
 	return s.Load(ctx, watch.Attempt{Trigger: watch.Signal}, decides)
 }
 
-// unappliedError is the error of a valid file that could not be applied. A later leader may do that without a reload.
+// unappliedError is returned for a valid file that could not be applied. A later leader may still apply the file
+// without a reload.
 type unappliedError struct {
 	error
 	hash string
@@ -223,7 +228,8 @@ func (u unappliedError) Unwrap() error { return u.error }
 // Applied reports whether the file is in force by now.
 func (u unappliedError) Applied(tx *engine.Tx) bool { return tx.PolicyFile().Hash == u.hash }
 
-// Load is TryReload for package embedded, which has other triggers than SIGHUP. Without decides it only reads the file.
+// Load is like TryReload, but takes the trigger from a. Package embedded uses it for triggers other than SIGHUP. If
+// the store is nil, Load only reads the file.
 func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store) error {
 	if err := s.loadLocalFile(a); err != nil {
 		a.Failed("the policies file is not taken over, the policies from before stay in use", s.log, err)
@@ -235,7 +241,7 @@ func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store)
 	}
 	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
 	defer cancel()
-	var failure error // of the last run, because only that one counts
+	var failure error // Update may run the callback again, and only the last result counts
 	var differs bool
 	switch err := decides.Update(ctx, func(tx *engine.Tx) {
 		failure = nil
@@ -260,7 +266,7 @@ func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store)
 			s.log.Warn(a.Say(awaitingUpgrade), "file", s.path)
 		}
 		return unappliedError{fmt.Errorf("%s: %w", s.path, failure), s.file.Load().Hash}
-	case differs: // apply has logged why
+	case differs: // applyPolicies has logged the reason
 	default:
 		s.log.Info(a.Say("the policies file is read again and counts"), "file", s.path, "policies", len(s.file.Load().All))
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Sync brings the store's records of rules in step with the rules. It migrates the counters of rules that are new
-// to the store, and warns of edits that reset counters or leave overrides behind. It does nothing on a follower,
-// or while the cluster has an older node, so call it from time to time, from one goroutine. state is this node's
-// copy of the store.
+// Sync updates the store's rule records to match the rules in use. It migrates the counters of rules that are new
+// to the store, and warns of edits that reset counters or leave overrides behind. It does nothing on a follower, or
+// while the cluster has an older node, so call it from time to time, from one goroutine. state is this node's copy
+// of the store.
 func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspace, log *slog.Logger) error {
 	m := migration{ruleSet: c.currentRules(), ctx: ctx, to: to, state: state}
 	want := m.desiredRuleRecords()
@@ -49,7 +49,7 @@ func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspa
 	return nil
 }
 
-// desiredRuleRecords returns what the store should have of the rules, sorted by name.
+// desiredRuleRecords returns the record that the store should hold for each inline limit, sorted by name.
 func (s ruleSet) desiredRuleRecords() (all []policy.Policy) {
 	place := make(map[string]int, len(s.requests))
 	for i := range s.requests {
@@ -58,7 +58,7 @@ func (s ruleSet) desiredRuleRecords() (all []policy.Policy) {
 	names := s.inlineLimitNames()
 	all = slices.Grow(all, len(names))
 	for _, name := range names {
-		own := ruleSet{envoy: s.envoy} // limit searches all rules
+		own := ruleSet{envoy: s.envoy} // holds only the relevant rule, because findInlineLimit searches linearly
 		if i, ok := place[name]; ok {
 			own.requests = s.requests[i : i+1]
 		}
@@ -72,9 +72,9 @@ func (s ruleSet) desiredRuleRecords() (all []policy.Policy) {
 // recordDiff is how the rules differ from the store's records. The lists are sorted by name.
 type recordDiff struct {
 	put        []policy.Policy
-	unmigrated []string // of put, those that are not migrated
-	gone       []string // records without a rule
-	orphans    []string // likewise, but they stay because they have had overrides
+	unmigrated []string // the names in put whose counters are not migrated yet
+	gone       []string // records whose rule no longer exists
+	orphans    []string // records without a rule that are kept because they have had overrides
 }
 
 func diffRuleRecords(want []policy.Policy, tx *engine.Tx) (d recordDiff) {

@@ -5,20 +5,20 @@ import (
 	"strings"
 )
 
-// What a parameter of a route template matches.
+// Regular expressions for the parameter types of route templates.
 const (
 	oneSegment  = `[^/]+`
 	optional    = `[^/]*`
 	anyRest     = `.*`
 	nonEmpty    = `.+`
-	wholeNumber = `[^/\pL]+` // routers differ on signs, spaces and digits of other scripts, and none may avoid the limit
+	wholeNumber = `[^/\pL]+` // lenient, because routers differ on signs, spaces and non-ASCII digits, which must not evade the limit
 )
 
-// parameterForms are the ways in which routers write a parameter. The first that fits counts.
+// parameterForms lists the parameter syntaxes of common routers. The first match wins.
 var parameterForms = []struct {
 	form   *regexp.Regexp
-	expr   func(group string) string // group is the first one of form
-	begins bool                      // only in a segment that begins with a parameter: /jobs/7:cancel has none
+	expr   func(group string) string // returns the parameter's regexp; group is the capture group of form
+	begins bool                      // valid only in a segment that begins with a parameter, so that /jobs/7:cancel stays literal
 }{
 	{compileParamSyntax(`\{\$\}$`), constantExpr(""), false},
 	{compileParamSyntax(`\{(?:NAME\.\.\.|\*\*?NAME|\*\*|NAME:path|NAME:\*)\}|<NAME\.\.>|\*\*+`), constantExpr(anyRest), false},
@@ -42,34 +42,36 @@ func compileParamSyntax(expr string) *regexp.Regexp {
 
 func constantExpr(expr string) func(string) string { return func(string) string { return expr } }
 
-// nonCapturingGroup is for the constraint in {id:[0-9]+}.
+// nonCapturingGroup strips the anchors from a constraint, such as [0-9]+ in {id:[0-9]+}, and wraps it in (?:).
 func nonCapturingGroup(expr string) string {
 	return "(?:" + strings.TrimSuffix(strings.TrimPrefix(expr, "^"), "$") + ")"
 }
 
-// choicesToRegexp is for {login,signup}.
+// choicesToRegexp converts the comma-separated choices of {login,signup} to an alternation.
 func choicesToRegexp(choices string) string {
 	return nonCapturingGroup(strings.ReplaceAll(regexp.QuoteMeta(choices), ",", "|"))
 }
 
-// resourcePatternToRegexp is for {name=shelves/*} of gRPC transcoding and Envoy, where * is one segment.
+// resourcePatternToRegexp converts the pattern in {name=shelves/*}, as used by gRPC transcoding and Envoy, where *
+// is one segment.
 func resourcePatternToRegexp(pattern string) string {
 	return strings.NewReplacer(`\*\*`, anyRest, `\*`, oneSegment).Replace(regexp.QuoteMeta(pattern))
 }
 
-// globToRegexp is for text in which only * is special.
+// globToRegexp converts a glob in which only * is special.
 func globToRegexp(text string) string {
 	return strings.ReplaceAll(regexp.QuoteMeta(text), `\*`, anyRest)
 }
 
-// templateToRegexp turns a route template into a regular expression. sample is the template with an x for each parameter.
+// templateToRegexp converts a route template to a regular expression. sample is the template with an x in place of
+// each parameter.
 //
-// The first parameter called capture becomes the group captured. If it is always one whole segment, the same one
-// in every path, segment is its number, counted from 1.
+// The first parameter whose name equals capture becomes the group captureGroupName. If that parameter is a whole
+// segment at the same position in every matching path, segment is its 1-based index, and otherwise 0.
 func templateToRegexp(text, capture string) (expr, sample string, segment int) {
 	var out, shown strings.Builder
-	fixed := true   // no slash can be added or left out so far
-	begins := false // no literal text has begun the segment
+	fixed := true   // the template so far matches a fixed number of slashes
+	begins := false // the current segment does not begin with literal text
 	for i := 0; i < len(text); {
 		first := i > 0 && text[i-1] == '/'
 		begins = begins || first
@@ -101,7 +103,7 @@ func templateToRegexp(text, capture string) (expr, sample string, segment int) {
 	return "^" + out.String() + "$", shown.String(), segment
 }
 
-// captureGroupName names the group of templateToRegexp.
+// captureGroupName is the name of the capture group that templateToRegexp generates.
 const captureGroupName = "stint_value"
 
 func matchesOneSegment(expr string) bool { return expr == oneSegment || expr == wholeNumber }
@@ -118,14 +120,15 @@ func templateParamName(parameter string) string {
 	return found[1] + found[2]
 }
 
-// parseTemplateParam returns the regular expression and the length of the parameter that text begins with, or 0.
+// parseTemplateParam returns the regular expression and the length of the parameter at the start of text. size is 0
+// if there is no parameter.
 func parseTemplateParam(text string, atSegmentStart bool) (expr string, size int) {
 	if !strings.Contains("{<:[*", text[:1]) {
 		return "", 0
 	}
 	for _, p := range parameterForms {
 		found := p.form.FindStringSubmatch(text)
-		if found == nil || (p.begins && !atSegmentStart) || strings.HasPrefix(text[len(found[0]):], "+") { // [abc]+ is none
+		if found == nil || (p.begins && !atSegmentStart) || strings.HasPrefix(text[len(found[0]):], "+") { // [abc]+ is regexp syntax, not a parameter
 			continue
 		}
 		return p.expr(found[len(found)-1]), len(found[0])

@@ -9,7 +9,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// addTiers returns own with the tiers that the value of its key "tiers" defines. words are those that own was parsed from.
+// addTiers returns base with the tiers defined in n, the value of "tiers". args are the POLICY SET args from which
+// base was parsed.
 func (f *policiesParser) addTiers(base policy.Policy, args []*yaml.Node, n *yaml.Node) (with policy.Policy, ok bool) {
 	before := len(f.errs)
 	params := parameters[base.Algorithm()]
@@ -28,13 +29,13 @@ func (f *policiesParser) addTiers(base policy.Policy, args []*yaml.Node, n *yaml
 	return f.parsePolicyArgs(base.Name, args)
 }
 
-// tierLimitArgs returns the words that follow the name of a tier in POLICY SET.
+// tierLimitArgs returns the args that follow the name of a tier in POLICY SET.
 func (f *policiesParser) tierLimitArgs(base *policy.Policy, tier pair) []*yaml.Node {
 	first, second := f.tierValues(base, tier)
 	if first == nil && second == nil {
 		return nil
 	}
-	// The values are parsed as a limit of their own, so that none of them can be taken for an option of the policy.
+	// Parse the tier's values as a separate limit, so that no value can be mistaken for an option of the policy.
 	defaults := base.Words()
 	args := []*yaml.Node{newScalarAt(tier.key, defaults[0]), newScalarAt(tier.key, defaults[1]), newScalarAt(tier.key, defaults[2])}
 	if first != nil {
@@ -84,7 +85,7 @@ func (f *policiesParser) tierValues(base *policy.Policy, tier pair) (first, seco
 	return values[0], values[1]
 }
 
-// newScalarAt returns a word with the position of n.
+// newScalarAt returns a scalar node with the given text and the position of n.
 func newScalarAt(n *yaml.Node, text string) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Value: text, Line: n.Line, Column: n.Column}
 }

@@ -28,7 +28,7 @@ func (f *fileParser) warnAt(n *yaml.Node, format string, args ...any) {
 	f.addWarning(Warning{f.name, n.Line, n.Column, fmt.Sprintf(format, args...)})
 }
 
-// addWarning adds a warning once, however many aliases lead to its place.
+// addWarning adds a warning unless it is a duplicate, as happens when several aliases refer to one node.
 func (f *fileParser) addWarning(w Warning) {
 	if f.warned == nil {
 		f.warned = map[Warning]bool{}
@@ -47,11 +47,11 @@ func logWarnings(log *slog.Logger, all []Warning) {
 	}
 }
 
-// lookalike finds what pasted text has and requests hardly do: invisible characters, other spaces than the plain one,
-// full-width ASCII, and accents as separate characters.
+// lookalike matches characters that are common in pasted text but rare in requests: invisible characters, non-ASCII
+// spaces, full-width ASCII and combining accents.
 var lookalike = regexp.MustCompile(`[\p{Cc}\p{Cf}\x{A0}\x{2000}-\x{200A}\x{202F}\x{FF01}-\x{FF5E}\x{300}-\x{36F}]`)
 
-// warnLookalikeChars warns about a value that is compared byte for byte, and differs from what it looks like.
+// warnLookalikeChars warns about invisible or lookalike characters in a value that is compared byte for byte.
 func (f *fileParser) warnLookalikeChars(n *yaml.Node) {
 	if found := lookalike.FindString(n.Value); found != "" && n.Style&yaml.DoubleQuotedStyle == 0 {
 		f.warnAt(n, "%s matches only with its character %U: type it again, or put it into double quotes if that is meant", quote(n.Value), []rune(found)[0])

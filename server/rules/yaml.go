@@ -3,13 +3,13 @@
 //
 // Applications should not import it: name the files in embedded.Config, and validate them with `stint check`.
 //
-// yaml.go reads any such file, within the memory that memory.go accounts for.
-// policies.go reads that of --policies, and source.go applies it while no revision has policies; follow.go
-// takes the rules from the revision in force. Values are what the file says, not what YAML makes of it:
-// quotes do not matter, and 1e3 is not a number.
+// yaml.go reads any such file, within the memory that memory.go accounts for. policies.go reads the --policies
+// file, and source.go applies it while no revision has policies; follow.go takes the rules from the revision in
+// force. Values are read as plain text, without YAML's type conversion: quotes do not matter, and 1e3 is not a
+// number.
 //
-// If a file has a mistake, nothing of it is used. The same is true for an empty file, because a failed write
-// leaves one behind. To replace a file while a server runs, write a new one and rename it.
+// A file with any error is rejected as a whole. So is an empty file, because a failed write leaves one behind. To
+// replace a file while a server runs, write a new one and rename it.
 package rules
 
 import (
@@ -43,7 +43,7 @@ func readConfigFile(path string) ([]byte, error) {
 	data, err := readRegularFile(path)
 	var cause *fs.PathError
 	if errors.As(err, &cause) {
-		err = cause.Err // its text repeats the path
+		err = cause.Err // unwrap, because PathError would repeat the path
 	}
 	switch {
 	case err != nil:
@@ -70,7 +70,7 @@ func readRegularFile(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxBytes+1))
 }
 
-// fileParser collects the mistakes in a file.
+// fileParser holds the state that all the parsers share: errors, warnings, the digest and the memory budget.
 type fileParser struct {
 	name string
 	errs []string // each begins with name:line:column, counted from 1
@@ -79,11 +79,11 @@ type fileParser struct {
 	warned   map[Warning]bool
 	origins  []*Origin
 
-	texts  []revision.File // all that were parsed
+	texts  []revision.File // the files parsed so far
 	digest [sha256.Size]byte
-	level  int // for revision.Document
+	level  int // the required format level: see revision.Document.Level
 
-	budget    *memlimit.Budget // nil: any size is parsed
+	budget    *memlimit.Budget // nil: no memory limit
 	treeBytes int64            // bytes that are charged for the nodes of the current text
 	tooLarge  bool             // the budget is used up
 }
@@ -92,7 +92,7 @@ type fileParser struct {
 func (f *fileParser) errorAt(n *yaml.Node, format string, args ...any) {
 	if len(f.errs) >= maxErrors {
 		if !f.tooLarge && f.chargeMemory(errorBytes) {
-			f.errs = append(f.errs, "") // only counted: aliases can repeat an error very often
+			f.errs = append(f.errs, "") // count the error but omit its text, because aliases can repeat an error very often
 		}
 		return
 	}
@@ -101,7 +101,7 @@ func (f *fileParser) errorAt(n *yaml.Node, format string, args ...any) {
 
 // err returns the first errors as lines of text.
 func (f *fileParser) err() error {
-	if f.tooLarge { // the other errors may only be its consequences
+	if f.tooLarge { // other errors may be mere side effects of exceeding the budget
 		return f.memoryError()
 	}
 	if len(f.errs) == 0 {
@@ -110,8 +110,8 @@ func (f *fileParser) err() error {
 	return errors.New(strings.Join(f.errs[:min(len(f.errs), maxErrors)], "\n"))
 }
 
-// decodeSingleDocument returns the content of the only YAML document in the file. If there is none, it is a node without
-// a Kind; after an error it is nil.
+// decodeSingleDocument returns the root of the file's only YAML document. It returns a node with Kind 0 for an
+// empty file, and nil after an error.
 func (f *fileParser) decodeSingleDocument(data []byte) *yaml.Node {
 	all, ok := f.decodeDocuments(data)
 	switch {
@@ -157,7 +157,8 @@ func (f *fileParser) decodeDocuments(data []byte) (all []*yaml.Node, ok bool) {
 	}
 }
 
-// CheckYAML returns the error of a file whose kind cannot be told because it is no YAML mapping, or nil.
+// CheckYAML returns an error if data is not a valid YAML mapping. It explains why the kind of a file cannot be
+// detected.
 func CheckYAML(name string, data []byte) error {
 	f := fileParser{name: name}
 	if root := f.decodeSingleDocument(data); root != nil {
@@ -166,11 +167,11 @@ func CheckYAML(name string, data []byte) error {
 	return f.err()
 }
 
-// lineReader passes one line at a time to the YAML parser, so that the parser has read hardly more than the line
-// that it does not understand.
+// lineReader feeds the YAML parser one line at a time, so that the read offset shows roughly where a syntax error
+// occurred.
 type lineReader struct {
 	data []byte
-	read int // bytes of data
+	read int // bytes of data consumed so far
 }
 
 func (l *lineReader) Read(p []byte) (int, error) {
@@ -183,10 +184,10 @@ func (l *lineReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// unquoted finds a pattern that YAML takes for an alias or a collection.
+// unquoted finds an unquoted pattern that YAML would parse as an alias or a collection.
 var unquoted = regexp.MustCompile(`(host|method|path|value): +(\[?\*|\{\w+\}|[/^][^\s,]*[{\[])|path: +\[[^"']*/\{|: +\[?\*(\S*\*|\s*($|[,}\]]))`)
 
-// locateParseError returns the position of an error of the YAML parser, and its text without that.
+// locateParseError returns the position of a YAML syntax error, and the error text without its line prefix.
 func (l *lineReader) locateParseError(err error) (at *yaml.Node, problem string) {
 	problem = strings.TrimPrefix(err.Error(), "yaml: ")
 	line := bytes.Count(l.data[:max(l.read-1, 0)], []byte("\n")) + 1
@@ -194,7 +195,7 @@ func (l *lineReader) locateParseError(err error) (at *yaml.Node, problem string)
 	if n, _ := fmt.Sscanf(problem, "line %d:", &named); n == 1 {
 		_, problem, _ = strings.Cut(problem, ": ")
 		switch {
-		case strings.HasSuffix(problem, "expected key"): // it reports the beginning of the whole mapping
+		case strings.HasSuffix(problem, "expected key"): // ignore the reported line, which is the start of the enclosing mapping
 		case strings.HasPrefix(problem, "did not find"): // these errors count lines from 0
 			line = min(line, named+1)
 		default:
@@ -212,8 +213,8 @@ func (l *lineReader) locateParseError(err error) (at *yaml.Node, problem string)
 	return &yaml.Node{Line: line, Column: len(text) - len(bytes.TrimLeft(text, " ")) + 1}, problem
 }
 
-// findInvalidChar finds what YAML does not allow in a text, because the YAML parser does not say where that is.
-// YAML allows some tabs at the beginning of a line, so they count only from the line of the error on.
+// findInvalidChar locates a character that YAML forbids, because the YAML parser does not report its position. Some
+// leading tabs are legal, so tabs are reported only at or after line, the line of the parser's error.
 func findInvalidChar(data []byte, line int) (at *yaml.Node, problem string) {
 	at = &yaml.Node{Line: 1, Column: 1}
 	indent := true
@@ -240,8 +241,8 @@ func findInvalidChar(data []byte, line int) (at *yaml.Node, problem string) {
 // pair is a key of a mapping with its value.
 type pair struct{ key, value *yaml.Node }
 
-// mappingPairs returns the pairs of a mapping in order, and adds an error for each that cannot be used. what
-// describes the mapping in errors.
+// mappingPairs returns the pairs of a mapping in order, and records an error for each invalid or duplicate key. The
+// parameter what describes the expected mapping in errors.
 func (f *fileParser) mappingPairs(n *yaml.Node, what string) []pair {
 	if !f.requireNoAliasOrTag(n) {
 		return nil
@@ -250,7 +251,7 @@ func (f *fileParser) mappingPairs(n *yaml.Node, what string) []pair {
 		f.errorAt(n, "want %s", what)
 		return nil
 	}
-	lines := make(map[string]int, min(len(n.Content)/2, maxPolicies)) // of the keys
+	lines := make(map[string]int, min(len(n.Content)/2, maxPolicies)) // the line number of each key
 	var pairs []pair
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
@@ -270,7 +271,7 @@ func (f *fileParser) mappingPairs(n *yaml.Node, what string) []pair {
 	return pairs
 }
 
-// requireScalar reports whether the value of a pair is a single value.
+// requireScalar reports whether the value of p is a non-null scalar, and records an error if not.
 func (f *fileParser) requireScalar(p pair) bool {
 	switch {
 	case !f.requireNoAliasOrTag(p.value):
@@ -284,7 +285,7 @@ func (f *fileParser) requireScalar(p pair) bool {
 	return false
 }
 
-// requireNoAliasOrTag reports whether n is written in place, without aliases and tags.
+// requireNoAliasOrTag reports whether n has no alias, anchor or explicit tag, and records an error otherwise.
 func (f *fileParser) requireNoAliasOrTag(n *yaml.Node) bool {
 	switch {
 	case n.Kind == yaml.AliasNode:

@@ -12,43 +12,44 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// The tree of a large Envoy file takes four times as much memory as its rules. So the YAML library gets the top-level list
-// of descriptors in pieces, and only one piece is a tree at a time.
+// The YAML tree of a large Envoy file takes four times as much memory as the parsed rules. So the top-level list of
+// descriptors is parsed in chunks, and only one chunk's tree is in memory at a time.
 //
-// The result is that of the whole file. A piece begins at a line with a dash in the column of the list, and is parsed
-// below the same key. Such a line ends every block collection, block scalar and plain scalar in the item before it. It
-// can only continue a quoted scalar or a flow collection, and then the piece before it is no YAML, or has fewer items than
-// dashes. Aliases and directives are all that connects items. In each of these cases the whole file is parsed after all.
-// FuzzPiecesEqualTheWhole compares the two ways.
+// The result is the same as parsing the whole file. A chunk begins at a line with a dash in the list's column, and
+// is parsed below the same key. Such a line ends every block collection, block scalar and plain scalar of the
+// previous item. The line could continue a quoted scalar or a flow collection, but then the previous chunk is
+// invalid YAML, or has fewer items than dashes. Only aliases and directives can connect items otherwise. In all of
+// these cases the parser falls back to the whole file. FuzzPiecesEqualTheWhole compares the two methods.
 
 const (
 	listKey = "descriptors:"
-	// chunkBytes is the size at which a piece ends with its current item. Smaller files are parsed whole.
+	// chunkBytes is the target size of a chunk, which ends with the item that reaches this size. Smaller files are
+	// parsed whole.
 	chunkBytes = 64 << 10
 )
 
-// chunk is some consecutive items of the list.
+// chunk is a run of consecutive items of the descriptor list.
 type chunk struct {
 	text  []byte
-	line  int // of its first item in the file, counted from 1
+	line  int // 1-based line number of the chunk's first item in the file
 	items int
 }
 
-// splitDescriptorList cuts the list of descriptors into pieces of at least size bytes. In the skeleton, one null and empty lines
-// stand for them. There are no pieces if the text has another layout.
+// splitDescriptorList splits the list of descriptors into chunks of about size bytes. skeleton is the text with the
+// list's items replaced by one null item and blank lines. chunks is nil if the text has an unsupported layout.
 func splitDescriptorList(text []byte, size int) (skeleton []byte, chunks []chunk) {
-	// The library ends lines at more than \n, and skips a byte order mark at their beginning.
+	// The YAML library accepts line breaks other than \n, and skips a byte order mark at the start of a line.
 	if bytes.ContainsAny(text, "\u0085\u2028\u2029\ufeff") || bytes.Count(text, []byte("\r")) != bytes.Count(text, []byte("\r\n")) {
 		return nil, nil
 	}
-	var number, offset, begin, column int // begin is the offset of the last piece
+	var number, offset, begin, column int // begin is the offset of the last chunk
 	var afterKey, ended bool
 	for line := range bytes.Lines(text) {
 		number++
 		content := bytes.Trim(line, " \r\n")
 		indent := len(line) - len(bytes.TrimLeft(line, " "))
-		// Besides directives: whether a tab is allowed here, and the position of the missing value of an explicit key,
-		// depend on the lines around them.
+		// Give up on directives (%), leading tabs and explicit keys (?). Whether a tab is allowed, and the position
+		// of an explicit key's missing value, depend on the surrounding lines.
 		if first := bytes.TrimLeft(content, "- "); len(first) > 0 && (first[0] == '%' || first[0] == '\t' || first[0] == '?') {
 			return nil, nil
 		}
@@ -79,8 +80,8 @@ func splitDescriptorList(text []byte, size int) (skeleton []byte, chunks []chunk
 	return skeleton, chunks
 }
 
-// parseInChunks is parse with less memory. It returns false if it has found midway that the file must be parsed whole, and
-// f is then of no use.
+// parseInChunks is like parse, but uses less memory. It returns false if it finds midway that the file must be
+// parsed whole. The caller must then discard f.
 func (f *envoyParser) parseInChunks(path string, data []byte, size int) bool {
 	text := input.Text(data)
 	var document, list *yaml.Node
@@ -97,7 +98,7 @@ func (f *envoyParser) parseInChunks(path string, data []byte, size int) bool {
 	for _, p := range chunks {
 		items += p.items
 	}
-	minBytes := descriptorBytes * int64(items) // so that a file is rejected before it is parsed
+	minBytes := descriptorBytes * int64(items) // charged up front, to reject an oversized file before parsing it
 	if !f.chargeMemory(keptCopies*int64(len(text)) + minBytes) {
 		return true
 	}
@@ -121,8 +122,9 @@ func (f *envoyParser) parseInChunks(path string, data []byte, size int) bool {
 	return true
 }
 
-// parseSkeleton returns the document of a text without its descriptors, and the node of their list. That is nil unless the
-// document has just a plain domain and this list.
+// parseSkeleton parses text without its descriptors, and returns the document, the node of the descriptor list, and
+// the chunks. All are nil unless the document consists of just a plain domain and that list, with at least two
+// chunks.
 func parseSkeleton(text []byte, size int) (document, list *yaml.Node, chunks []chunk) {
 	const maxNodes = 10_000 // comments count too
 	skeleton, chunks := splitDescriptorList(text, size)
@@ -149,7 +151,8 @@ func parseSkeleton(text []byte, size int) (document, list *yaml.Node, chunks []c
 	return document, list, chunks
 }
 
-// decodeMapping returns the only document of a text if that is a mapping of so many pairs without aliases, or else nil.
+// decodeMapping decodes text, which must be one document holding a mapping with the given number of pairs and no
+// aliases. Otherwise it returns nil.
 func decodeMapping(text []byte, pairs int) *yaml.Node {
 	decoder, document := yaml.NewDecoder(bytes.NewReader(text)), new(yaml.Node)
 	err := decoder.Decode(document)
@@ -163,9 +166,11 @@ func decodeMapping(text []byte, pairs int) *yaml.Node {
 	return document
 }
 
-// parseChunks adds the descriptors of the pieces to a list and to the digest. Its result is that of parseInChunks.
+// parseChunks adds the descriptors of all chunks to top and to the digest. It returns false if the file must be
+// parsed whole.
 func (f *envoyParser) parseChunks(top *descriptorList, chunks []chunk, digest *nodeDigest) bool {
-	// What the resolver reports comes before all else about a file, so a file with such a report is parsed whole.
+	// The resolver's errors and warnings must precede all others for the file, so fall back to parsing the whole
+	// file if there are any.
 	r := aliasResolver{fileParser: new(fileParser), sizes: map[*yaml.Node]int{}}
 	for _, p := range chunks {
 		buffers := textCopies * int64(len(p.text))

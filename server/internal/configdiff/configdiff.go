@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// Config is the three documents of a configuration. A nil field means that there is no such document, which limits
-// as little as an empty one.
+// Config holds the three documents of a configuration. A nil field means that the document is absent; like an empty
+// document, it limits nothing.
 type Config struct {
 	Policies []policy.Policy
 	Requests []rules.Request
@@ -23,16 +23,16 @@ type Config struct {
 // Change is a difference in one policy, rule or Envoy limit.
 type Change struct {
 	Kind   string `json:"kind"`   // policies, rules or envoy-rules
-	Name   string `json:"name"`   // of the policy or rule; for Envoy the domain and descriptor path
+	Name   string `json:"name"`   // the policy or rule name; for Envoy, the domain and descriptor path
 	Action string `json:"action"` // added, changed or removed
 
-	// Before and After are one line each; for a changed rule, only the parts that differ. They have the header
-	// values that a rule matches, which may be secrets, so they do not belong in a log.
+	// Before and After are one-line descriptions; for a changed rule, they show only the parts that differ. Do not
+	// log them: they contain the header values that a rule matches, which may be secrets.
 	Before string `json:"before,omitempty"`
 	After  string `json:"after,omitempty"`
 
 	Consequence string `json:"consequence,omitempty"` // one sentence for an operator
-	Confirm     bool   `json:"confirm"`               // it drops a policy, ends a limit, or resets counters
+	Confirm     bool   `json:"confirm"`               // needs confirmation: the change drops a policy, ends a limit, or resets counters
 }
 
 const (
@@ -41,11 +41,11 @@ const (
 	removed = "removed"
 )
 
-// Compare returns the changes of policies, then of rules, then of Envoy's limits, in an order that depends only on the
-// arguments. Configurations that differ only in spelling or order have none.
+// Compare returns the changes of policies, then of rules, then of Envoy's limits, in an order that depends only on
+// the arguments. Configurations that differ only in notation or order produce no changes.
 //
-// The changes, and a reply that lists them, are charged to the budget, which may be nil. If they exceed it, the error is a
-// *memlimit.Error.
+// The memory for the changes, and for a reply that lists them, is charged to budget, which may be nil. If the
+// budget is exceeded, the error is a *memlimit.Error.
 func Compare(before, after Config, budget *memlimit.Budget) ([]Change, error) {
 	all := changeList{budget: budget, consequences: map[string]string{}}
 	all.comparePolicies(before.Policies, after.Policies)
@@ -57,17 +57,19 @@ func Compare(before, after Config, budget *memlimit.Budget) ([]Change, error) {
 	return all.changes, nil
 }
 
-// changeList collects changes within a budget.
+// changeList collects changes within a memory budget.
 type changeList struct {
 	changes      []Change
 	budget       *memlimit.Budget
-	consequences map[string]string // most changes have the same few, which they share
+	consequences map[string]string // interns the consequence strings, because most changes share the same few
 }
 
-// changeBytes is what a change takes without its texts: its place in a list that grows, and the field names in a reply.
+// changeBytes is the memory cost of a change, excluding its strings: its element in a growing slice, and the field
+// names in a reply.
 const changeBytes = 400
 
-// add appends a change. Beyond the budget it only counts it, so that the error names the whole need.
+// add appends a change. Once the budget is exceeded, changes are still charged but no longer stored, so that the
+// error reports the total memory needed.
 func (l *changeList) add(c Change) {
 	size := changeBytes + 2*(len(c.Name)+len(c.Before)+len(c.After)) + len(c.Consequence)
 	shared, known := l.consequences[c.Consequence]
@@ -83,7 +85,7 @@ func (l *changeList) add(c Change) {
 
 // consequenceList collects the consequences of one change, as clauses.
 type consequenceList struct {
-	toConfirm, notes []string // the former need a confirmation
+	toConfirm, notes []string // toConfirm holds the consequences that an operator must confirm
 }
 
 func (e *consequenceList) requireConfirmation(clause string) {
@@ -91,7 +93,7 @@ func (e *consequenceList) requireConfirmation(clause string) {
 }
 func (e *consequenceList) addNote(clause string) { e.notes = append(e.notes, clause) }
 
-// attachTo returns c with the consequences.
+// attachTo returns c with Consequence and Confirm set from the collected clauses.
 func (e *consequenceList) attachTo(c Change) Change {
 	if text := strings.Join(slices.Concat(e.toConfirm, e.notes), "; "); text != "" {
 		c.Consequence = strings.ToUpper(text[:1]) + text[1:] + "."
@@ -109,7 +111,7 @@ func (e *consequenceList) addShadowChange(before, after bool) {
 	}
 }
 
-// quoteIfUnprintable quotes users' text that would not stay text on one line.
+// quoteIfUnprintable quotes user-supplied text if it contains a newline or another unprintable character.
 func quoteIfUnprintable(text string) string {
 	if strings.ContainsFunc(text, func(c rune) bool { return !strconv.IsPrint(c) }) {
 		return strconv.Quote(text)

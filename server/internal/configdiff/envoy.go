@@ -11,8 +11,9 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// compareEnvoy compares what requests get and not descriptors, because Find does not backtrack: a new descriptor
-// without a limit can end all limits below a wider one.
+// compareEnvoy compares the limit that each class of requests resolves to. Comparing descriptors would not be
+// enough, because Find does not backtrack: a new descriptor without a limit can hide all limits nested under a more
+// general descriptor.
 func (l *changeList) compareEnvoy(before, after *rules.Envoy) {
 	if before == after {
 		return
@@ -52,13 +53,13 @@ func (l *changeList) compareEnvoy(before, after *rules.Envoy) {
 	})
 }
 
-// envoyMatch is what a class of Envoy's requests gets.
+// envoyMatch is the limit that a class of Envoy requests resolves to.
 type envoyMatch struct {
 	*rules.EnvoyLimit // nil: no limit
 
-	exact  bool   // the descriptor is for just this class, and not a wider one
-	shared bool   // all values of a pattern have one counter
-	key    []byte // of the sample
+	exact  bool   // the matched descriptor is specific to this class, not a more general descriptor
+	shared bool   // all values that match a pattern share one counter
+	key    []byte // the counter key of the sample request
 }
 
 func findEnvoyMatch(all *rules.Envoy, class, domain string, sample []rules.EnvoyEntry) (f envoyMatch) {
@@ -73,7 +74,7 @@ func findEnvoyMatch(all *rules.Envoy, class, domain string, sample []rules.Envoy
 		f.shared = f.shared || !bytes.Equal(e.Value, sample[i].Value)
 		canonical[i].Value = rulekey.Respell(string(e.Key), string(e.Value))
 	}
-	if all.Find([]byte(domain), slices.Clone(canonical)) == f.EnvoyLimit { // otherwise the file names this spelling
+	if all.Find([]byte(domain), slices.Clone(canonical)) == f.EnvoyLimit { // otherwise the rules file matches the non-canonical value explicitly
 		entries = canonical
 	}
 	f.key = rulekey.Descriptor([]byte(domain), entries)
@@ -82,7 +83,7 @@ func findEnvoyMatch(all *rules.Envoy, class, domain string, sample []rules.Envoy
 
 func (f *envoyMatch) isLimited() bool { return f.EnvoyLimit != nil && !f.Unlimited }
 
-// canonicalText is the same for limits that decide and respond alike.
+// canonicalText returns a string that is equal for limits with the same decisions and responses.
 func (f *envoyMatch) canonicalText() string {
 	if f.EnvoyLimit == nil {
 		return ""
@@ -90,7 +91,8 @@ func (f *envoyMatch) canonicalText() string {
 	return f.limitText() + "\n" + f.Title
 }
 
-// limitTextWithOrigin shows the limit, and the descriptor that has it if that is a wider one.
+// limitTextWithOrigin formats the limit. If the limit comes from a more general descriptor, that descriptor is
+// named too.
 func (f *envoyMatch) limitTextWithOrigin() string {
 	switch {
 	case f.EnvoyLimit == nil:
@@ -128,8 +130,8 @@ func (f *envoyMatch) limitText() string {
 	return strings.Join(all, "; ")
 }
 
-// addEnvoyChange adds the consequences for a class of requests. Their key is the descriptor after the name of the policy, or
-// of the domain for a rate_limit.
+// addEnvoyChange adds the consequences of a change for one class of requests. The counter key of such a request is
+// the policy name (or the domain, for a rate_limit) followed by the descriptor.
 func (e *consequenceList) addEnvoyChange(old, now *envoyMatch, action string) {
 	if now.EnvoyLimit != nil {
 		if more := slices.DeleteFunc(slices.Clone(now.Replaces), func(name string) bool {

@@ -44,7 +44,8 @@ func (l *changeList) comparePolicies(before, after []policy.Policy) {
 	slices.SortFunc(l.changes[first:], func(a, b Change) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// Forgotten is the end of a dropped policy. inUse says that it has gone on deciding for a rule.
+// Forgotten returns the change for a dropped policy that is now purged from the revision history. inUse means that
+// a rule was still using the policy for its decisions.
 func Forgotten(p *policy.Policy, inUse bool) Change {
 	var e consequenceList
 	if inUse {
@@ -57,7 +58,8 @@ func Forgotten(p *policy.Policy, inUse bool) Change {
 
 func policyText(p *policy.Policy) string { return strings.Join(p.Words(), " ") }
 
-// canonicalPolicyText is the same for policies that decide alike, such as those with the rates 60/m and 1/s.
+// canonicalPolicyText returns a string that is equal for equivalent policies, such as those with the rates 60/m and
+// 1/s.
 func canonicalPolicyText(p policy.Policy) string {
 	tiers := canonicalTiersText(&p)
 	p.Limit, p.Tiers = limitInLowestTerms(&p), policy.Tiers{}
@@ -79,14 +81,14 @@ func limitInLowestTerms(p *policy.Policy) limit.Params {
 
 func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.KindLeak }
 
-// parseInlineLimit reads a rule's limit. ok is false for the name of a policy.
+// parseInlineLimit parses a rule's inline limit. ok is false if spec is a policy name instead.
 func parseInlineLimit(spec []byte) (p policy.Policy, ok bool) {
 	ok = policy.IsInline(spec) && policy.ParseInline(spec, &p) == nil
 	return p, ok
 }
 
-// addLimitChange adds what happens to a key that stays the same while its limit changes. It follows limit.Value.As and the
-// Convert functions there.
+// addLimitChange adds what happens to the usage of an existing key when its limit changes. The cases mirror
+// limit.Value.As and the Convert functions in package limit.
 func (e *consequenceList) addLimitChange(old, p *policy.Policy) {
 	const overrides = "blocks and exemptions stay, but an override's limit applies only if its numbers are valid for the new algorithm"
 	oldPeriod := limitview.Period(old.Limit)
@@ -140,7 +142,8 @@ func (e *consequenceList) addOptionChanges(old, p *policy.Policy) {
 	}
 }
 
-// addHistoryChange adds what happens to the recorded usage. Whatever takes periods away from invoices needs a confirmation.
+// addHistoryChange adds the consequences for the usage history. A change that loses periods needed for invoices
+// requires confirmation.
 func (e *consequenceList) addHistoryChange(old, p *policy.Policy) {
 	switch {
 	case p.History > old.History && old.HasLapsed():
@@ -161,7 +164,8 @@ func (e *consequenceList) addHistoryChange(old, p *policy.Policy) {
 	}
 }
 
-// addFailModeChange adds the consequence of another failure mode. fallback names what decides without one.
+// addFailModeChange adds the consequence of a changed failure mode. fallback names the setting that applies if no
+// mode is set.
 func (e *consequenceList) addFailModeChange(before, after policy.FailMode, fallback string) {
 	if before == after {
 		return

@@ -53,13 +53,13 @@ func (l *changeList) compareRequests(before, after []rules.Request) {
 	}
 }
 
-// describeRules returns no rules once the budget is used up.
+// describeRules converts the rules to their text form. It returns nil if the memory budget is exceeded.
 func (l *changeList) describeRules(all []rules.Request) []*rule {
 	described := make([]*rule, len(all))
 	for i := range all {
 		r, size := describeRule(&all[i]), 0
 		for part := range numParts {
-			size += len(r.display[part]) + 2*len(r.canonical[part]) // pair copies the latter
+			size += len(r.display[part]) + 2*len(r.canonical[part]) // the canonical text counts twice, because pairRules copies it
 		}
 		if !l.budget.Charge(int64(size)) {
 			return nil
@@ -78,11 +78,12 @@ func counterNames(all []*rule) map[string]bool {
 	return names
 }
 
-// identityFuncs tell which rule has become which, the surest first. "" identifies no rule. The pairs only decide how a
-// change is told: whether counters survive follows from their keys.
+// identityFuncs match old rules to new rules, most reliable first: two rules are paired if a function returns the
+// same non-empty string for both. Pairing only affects how a change is reported. Whether counters survive depends
+// on their keys.
 var identityFuncs = []func(r *rule) string{
 	func(r *rule) string { return strings.Join(r.canonical[:], "\n") },
-	func(r *rule) string { return strings.Join(r.canonical[:partCounter], "\n") }, // another rule has changed its rank
+	func(r *rule) string { return strings.Join(r.canonical[:partCounter], "\n") }, // ignores the counter name, whose rank can change because of another rule
 	func(r *rule) string { return r.Counter },
 	func(r *rule) string { return identityIfNamed(r, r.canonical[partMatch]+"\n"+r.canonical[partKey]) },
 	func(r *rule) string { return identityIfNamed(r, r.canonical[partMatch]) },
@@ -111,7 +112,7 @@ func identityIfUnnamed(r *rule, identity string) string {
 	return identity
 }
 
-// pairRules makes partners of the single rules that have the same identity, in the order of the files.
+// pairRules pairs the still unpaired old and new rules that have the same identity, in file order.
 func pairRules(old, now []*rule, identity func(*rule) string) {
 	unpaired := map[string][]*rule{}
 	for _, r := range old {
@@ -132,7 +133,8 @@ func pairRules(old, now []*rule, identity func(*rule) string) {
 	}
 }
 
-// describeAbandonedCounter says what becomes of the state of an inline limit that its rule no longer has.
+// describeAbandonedCounter says what happens to the overrides and blocks stored under a counter name that a rule no
+// longer uses. has is the set of counter names in the new configuration.
 func describeAbandonedCounter(counter string, has map[string]bool) string {
 	if has[counter] {
 		return "another rule takes over the overrides and blocks of " + counter
@@ -140,8 +142,9 @@ func describeAbandonedCounter(counter string, has map[string]bool) string {
 	return "the overrides and blocks of " + counter + " stay, but apply to nothing"
 }
 
-// addCounterChanges adds what happens to the usage of a changed rule. Its keys are the name of its Counter or its policy, and
-// then the parts of Key or NoKey.
+// addCounterChanges adds what happens to the counters of a changed rule. A counter's key is the rule's Counter or
+// policy name, followed by the parts of Key or NoKey. had and has are the counter names in the old and new
+// configurations.
 func (e *consequenceList) addCounterChanges(old, r *rule, had, has map[string]bool) {
 	differs := func(part int) bool { return old.canonical[part] != r.canonical[part] }
 	switch {
@@ -192,7 +195,8 @@ func (e *consequenceList) addCounterChanges(old, r *rule, had, has map[string]bo
 	}
 }
 
-// paramPositions returns where the rule's paths have the parameters of its key.
+// paramPositions returns the set of positions (segment number or regexp) at which the rule's paths capture the
+// parameters used in its key.
 func (r *rule) paramPositions() map[string]bool {
 	places := map[string]bool{}
 	for _, path := range r.Selector.Match.Paths {
@@ -209,7 +213,8 @@ func (r *rule) paramPositions() map[string]bool {
 
 func (r *rule) usesSinglePolicy() bool { return r.policyChoiceText() == withoutTier(r.Policy) }
 
-// addScopeChanges adds the consequences for which requests a changed rule limits, and how.
+// addScopeChanges adds the consequences of changing which requests a rule limits, or its cost, shadow mode or
+// failure mode.
 func (e *consequenceList) addScopeChanges(old, r *rule) {
 	differs := func(part int) bool { return old.canonical[part] != r.canonical[part] }
 	switch {

@@ -36,12 +36,12 @@ const (
 // rule is an HTTP rule as text.
 type rule struct {
 	*rules.Request
-	display, canonical [numParts]string // meant is the same for all spellings of a part
-	named              bool             // it has a name other than its default
+	display, canonical [numParts]string // the text of each part; canonical is equal for all equivalent notations
+	named              bool             // the rule has a non-default name
 	partner            *rule            // the same rule in the other configuration
 }
 
-// defaultRule has the parts that a rule can leave out.
+// defaultRule holds the default value of each optional part of a rule.
 var defaultRule = describeRule(&rules.Request{Key: []rules.Part{{From: "ip"}}, Cost: 1})
 
 func describeRule(q *rules.Request) *rule {
@@ -56,7 +56,7 @@ func describeRule(q *rules.Request) *rule {
 		var list []string
 		for _, value := range slices.Sorted(maps.Keys(plans)) {
 			list = append(list, strconv.Quote(value)+": "+plans[value])
-			// With a name, callers are told that in place of the policy's.
+			// If the rule has an explicit name, PolicyFor returns that name instead of the policy name.
 			_, advertised := q.PolicyFor(http.Header{header: {value}})
 			r.named = advertised == q.Name && (r.named || withoutTier(plans[value]) != q.Name)
 		}
@@ -88,7 +88,7 @@ func describeRule(q *rules.Request) *rule {
 	return r
 }
 
-// nonDefaultPlans is Request.Plans without those that choose the default.
+// nonDefaultPlans returns Request.Plans without the header values that select the default policy.
 func (r *rule) nonDefaultPlans() (header string, policies map[string]string) {
 	header, policies = r.Plans()
 	policies = maps.Clone(policies)
@@ -99,7 +99,8 @@ func (r *rule) nonDefaultPlans() (header string, policies map[string]string) {
 	return header, policies
 }
 
-// policyChoiceText is the same for rules that count each request under the same policy, whatever its tier.
+// policyChoiceText describes which policy the rule selects for each request, ignoring tiers. The text is equal for
+// rules that count every request under the same policy.
 func (r *rule) policyChoiceText() string {
 	header, policies := r.Plans()
 	defaultName := withoutTier(r.Policy)
@@ -152,10 +153,11 @@ func keyText(key []rules.Part) string {
 	return strings.Join(all, ",")
 }
 
-// globText shows a pattern as it was written, but for its case.
+// globText formats a pattern as it was written, except for letter case.
 func globText(p httpmatch.Pattern) string { return quoteIfUnprintable(p.Glob) }
 
-// canonicalPatternText is the same for /users/{id} and /users/:id.
+// canonicalPatternText formats a pattern so that equivalent notations, such as /users/{id} and /users/:id, are
+// equal.
 func canonicalPatternText(p httpmatch.Pattern) string {
 	if p.Regexp != nil {
 		return "~" + strconv.Quote(p.Regexp.String())
@@ -167,7 +169,8 @@ func formatExclusions(q *rules.Request, format func(httpmatch.Pattern) string) s
 	return cmp.Or(formatSet(q.Selector.Except, " or ", func(c httpmatch.Condition) string { return formatCondition(&c, true, format) }), "nothing")
 }
 
-// formatCondition spells a match, or with exact an exclusion, in which the case of a header's value matters.
+// formatCondition formats a match or an exclusion. exact is set for an exclusion, whose header values are
+// case-sensitive.
 func formatCondition(c *httpmatch.Condition, exact bool, format func(httpmatch.Pattern) string) string {
 	var all []string
 	add := func(word, list string) {
@@ -177,7 +180,7 @@ func formatCondition(c *httpmatch.Condition, exact bool, format func(httpmatch.P
 	}
 	add("method", formatSet(c.Methods, ",", quoteIfUnprintable))
 	add("host", formatSet(c.Hosts, ",", format))
-	if len(c.Paths) > 0 && c.Paths[0].Params != nil { // the first path that fits has the key's value
+	if len(c.Paths) > 0 && c.Paths[0].Params != nil { // order matters, because the first matching path supplies the key's value
 		var paths []string
 		for _, p := range c.Paths {
 			text := format(p.Pattern)
@@ -202,7 +205,7 @@ func formatCondition(c *httpmatch.Condition, exact bool, format func(httpmatch.P
 	return cmp.Or(strings.Join(all, " "), "everything")
 }
 
-// formatSet spells a list whose order and repetitions mean nothing.
+// formatSet formats a list as a set: sorted and without duplicates.
 func formatSet[T any](list []T, separator string, format func(T) string) string {
 	all := make([]string, len(list))
 	for i, element := range list {
@@ -212,7 +215,7 @@ func formatSet[T any](list []T, separator string, format func(T) string) string 
 	return strings.Join(slices.Compact(all), separator)
 }
 
-// summaryLine shows the whole rule, without its name and its defaults.
+// summaryLine formats the rule on one line, omitting its name and the parts that have default values.
 func (r *rule) summaryLine() string {
 	var all []string
 	for part := partMatch; part < partCounter; part++ {
@@ -229,7 +232,7 @@ func (r *rule) differingParts(next *rule) (before, after string) {
 	for part := range numParts {
 		switch {
 		case r.canonical[part] == next.canonical[part]:
-		case r.display[part] == next.display[part]: // such as \d and \D
+		case r.display[part] == next.display[part]: // the display text hides the difference, as between \d and \D
 			a, b = append(a, r.canonical[part]), append(b, next.canonical[part])
 		default:
 			a, b = append(a, r.display[part]), append(b, next.display[part])
@@ -238,7 +241,8 @@ func (r *rule) differingParts(next *rule) (before, after string) {
 	return strings.Join(a, "; "), strings.Join(b, "; ")
 }
 
-// displayName is how operators know the rule: by its name, or else that of its counters or its policy.
+// displayName returns the name shown to operators: the rule's explicit name, or else its counter name or policy
+// name.
 func (r *rule) displayName() string {
 	if r.named {
 		return r.Name

@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// withoutTier returns the policy that a rule counts under, given the word with which it names that.
+// withoutTier strips the tier from a policy reference such as "api@pro".
 func withoutTier(policyRef string) string {
 	name, _, _ := policy.CutTier([]byte(policyRef))
 	return policyRef[:len(name)]
@@ -20,10 +20,11 @@ func withTierLimit(p *policy.Policy, t policy.Tier) *policy.Policy {
 	return &in
 }
 
-// limitText is like "100 10/s" or "1000 month".
+// limitText formats the numbers of a policy's limit, such as "100 10/s" or "1000 month".
 func limitText(p *policy.Policy) string { return strings.Join(p.Words()[1:3], " ") }
 
-// addTierChanges adds the tiers that are dropped, added or changed. A tier also changes with a number that it takes from its policy.
+// addTierChanges reports the tiers that are dropped, added or changed. A tier also counts as changed if a number
+// that it inherits from the policy changes.
 func (e *consequenceList) addTierChanges(old, p *policy.Policy) {
 	left := map[string]*policy.Policy{}
 	for _, t := range old.Tiers.All() {
@@ -49,7 +50,7 @@ func (e *consequenceList) addTierChanges(old, p *policy.Policy) {
 	}
 }
 
-// canonicalTiersText is the same for tiers that decide alike.
+// canonicalTiersText returns a string that is equal for policies with equivalent tiers.
 func canonicalTiersText(p *policy.Policy) (text string) {
 	for _, t := range p.Tiers.All() {
 		text += fmt.Sprintf(" TIER %s %v", t.Name, limitInLowestTerms(withTierLimit(p, t)))

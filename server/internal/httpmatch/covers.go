@@ -10,11 +10,12 @@ import (
 	"unicode"
 )
 
-// Covers reports whether an exclusion leaves nothing of what m matches, apart from odd spellings and case.
+// Covers reports whether the exclusion c excludes every request that m matches, ignoring unusual encodings and
+// letter case.
 func (c *Condition) Covers(m *Condition) bool {
 	networks := m.Networks
 	if networks == nil {
-		networks = []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0)} // many sites have no IPv6
+		networks = []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0)} // excluding all of IPv4 counts as excluding everything, because many sites have no IPv6
 	}
 	for _, e := range c.Headers {
 		if !slices.ContainsFunc(m.Headers, func(h Header) bool { return e.Name == h.Name && patternsCover(e.Values, h.Values, false) }) {
@@ -26,7 +27,8 @@ func (c *Condition) Covers(m *Condition) bool {
 		patternsCover(c.Hosts, m.Hosts, false) && patternsCover(pathPatterns(c.Paths), pathPatterns(m.Paths), true)
 }
 
-// coversAll reports whether each of inner is within one of outer. An empty list stands for everything.
+// coversAll reports whether every element of inner is within some element of outer. A nil list stands for
+// everything.
 func coversAll[T any](outer, inner []T, within func(outer, inner T) bool) bool {
 	return outer == nil || (inner != nil && !slices.ContainsFunc(inner, func(i T) bool {
 		return !slices.ContainsFunc(outer, func(o T) bool { return within(o, i) })
@@ -40,11 +42,13 @@ func pathPatterns(paths []Path) (all []Pattern) {
 	return all
 }
 
-// maxWork bounds the instructions that one call of includes visits, because inclusion can take exponential time.
+// maxWork bounds the regexp instructions that one call of patternsCover visits, because testing language inclusion
+// can take exponential time.
 const maxWork = 1 << 18
 
-// patternsCover reports whether every text, or every path, that fits one of inner also fits one of outer. An empty list
-// stands for everything. It is false if the patterns are too complex to tell.
+// patternsCover reports whether every string (every path, if paths is set) that matches an inner pattern also
+// matches an outer pattern. A nil list matches everything. The result is false if the patterns are too complex to
+// decide.
 func patternsCover(outer, inner []Pattern, paths bool) bool {
 	if outer == nil || (paths && slices.Contains(outer, Pattern{Glob: "/*"})) {
 		return true
@@ -75,7 +79,8 @@ func (p Pattern) regexpSource() string {
 	return "^" + strings.ReplaceAll(regexp.QuoteMeta(p.Glob), `\*`, ".*") + "$"
 }
 
-// compilePatterns compiles an automaton that accepts the whole of a text which one of the patterns fits, or returns nil.
+// compilePatterns compiles an automaton that consumes a whole string and accepts it if any of the patterns matches.
+// It returns nil if a pattern cannot be parsed.
 func compilePatterns(all ...Pattern) *syntax.Prog {
 	choice := &syntax.Regexp{Op: syntax.OpAlternate}
 	for _, p := range all {
@@ -90,28 +95,30 @@ func compilePatterns(all ...Pattern) *syntax.Prog {
 	return prog
 }
 
-// inclusionSearch runs two automata side by side over all texts.
+// inclusionSearch runs two automata in lockstep to look for a counterexample: a string that inner accepts and outer
+// does not.
 type inclusionSearch struct {
 	outer, inner *syntax.Prog
-	paths        bool // texts begin with a slash, have no //, and fit with a trailing slash or without
+	paths        bool // the strings are paths: they begin with a slash, contain no //, and match with or without a trailing slash
 	work         int
 
-	visited []int // for each instruction, the last call of step that has seen it
+	visited []int // for each instruction, the value of steps when nextStates last visited it
 	steps   int
 }
 
-// textBoundary stands for the rune before the first one and after the last.
+// textBoundary is the pseudo-rune before the start and after the end of a string.
 const textBoundary = -1
 
-// isCounterexample reports whether inner accepts the text of a pattern, and outer does not. That is usual for a sensible
-// exclusion, and spares escapes trying each letter at each place.
+// isCounterexample reports whether the glob's own text, with each * replaced by a letter, is accepted by inner but
+// not by outer. This is true for most sensible exclusions, and avoids the exhaustive search in
+// mayHaveCounterexample.
 func (s *inclusionSearch) isCounterexample(glob string) bool {
 	text := strings.ReplaceAll(strings.ToLower(glob), "*", "a")
 	if text == "" || strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) ||
 		(s.paths && (text[0] != '/' || strings.HasSuffix(text, "/") || strings.Contains(text, "//"))) {
 		return false
 	}
-	defer func(work int) { s.work = work }(s.work) // the bound is for escapes
+	defer func(work int) { s.work = work }(s.work) // this shortcut does not count towards maxWork
 	accepts := func(prog *syntax.Prog) bool {
 		pcs, last := []uint32{uint32(prog.Start)}, rune(textBoundary)
 		for _, c := range text {
@@ -122,7 +129,8 @@ func (s *inclusionSearch) isCounterexample(glob string) bool {
 	return accepts(s.inner) && !accepts(s.outer)
 }
 
-// mayHaveCounterexample reports whether inner accepts a text that outer does not, or the work has run out.
+// mayHaveCounterexample searches breadth-first for a string that inner accepts and outer does not. It also returns
+// true if the search exceeds maxWork.
 func (s *inclusionSearch) mayHaveCounterexample() bool {
 	type state struct {
 		outer, inner []uint32
@@ -137,11 +145,11 @@ func (s *inclusionSearch) mayHaveCounterexample() bool {
 				continue
 			}
 			to := state{s.nextStates(s.outer, from.outer, from.last, c), s.nextStates(s.inner, from.inner, from.last, c), c}
-			key := []byte{byte(syntax.EmptyOpContext(c, textBoundary)), 0} // all that matters of c
+			key := []byte{byte(syntax.EmptyOpContext(c, textBoundary)), 0} // encodes only the properties of c that affect the next step
 			if c == '/' {
 				key[1] = 1
 			}
-			for _, pc := range slices.Concat(to.outer, []uint32{0}, to.inner) { // instruction 0 fails, so no state has it
+			for _, pc := range slices.Concat(to.outer, []uint32{0}, to.inner) { // 0 is a safe separator: instruction 0 is InstFail, which no state contains
 				key = binary.LittleEndian.AppendUint32(key, pc)
 			}
 			if s.work > maxWork {
@@ -163,14 +171,14 @@ func (s *inclusionSearch) mayHaveCounterexample() bool {
 // maxClasses is how many different character classes the bit set of dropEquivalentRunes can hold.
 const maxClasses = 64
 
-// representativeRunes returns a rune for each kind that the automata tell apart.
+// representativeRunes returns a rune from each class of runes that the automata distinguish.
 func (s *inclusionSearch) representativeRunes() []rune {
 	all := []rune("/a0-~")
 	insts := slices.Concat(s.outer.Inst, s.inner.Inst)
 	for _, inst := range insts {
 		for _, c := range inst.Rune {
 			all = append(all, unicode.ToLower(c))
-			if len(inst.Rune) > 1 { // the end of a range
+			if len(inst.Rune) > 1 { // c is a bound of a range, so also try its neighbours
 				all = append(all, c-1, c+1)
 			}
 		}
@@ -180,8 +188,9 @@ func (s *inclusionSearch) representativeRunes() []rune {
 	return dropEquivalentRunes(all, insts)
 }
 
-// dropEquivalentRunes keeps one of the runes that every instruction treats alike. A class such as \pL has hundreds of
-// ranges, and more with each version of Unicode, so a letter for each range would use up maxWork.
+// dropEquivalentRunes keeps one rune from each group of runes that all instructions treat alike. A class such as
+// \pL has hundreds of ranges, and more with each version of Unicode, so a letter for each range would use up
+// maxWork.
 func dropEquivalentRunes(runes []rune, insts []syntax.Inst) []rune {
 	literals := map[rune]bool{'/': true}
 	var classes []syntax.Inst
@@ -223,13 +232,15 @@ func dropEquivalentRunes(runes []rune, insts []syntax.Inst) []rune {
 	return kept
 }
 
-// isAccepting reports whether a text that has led to the instructions at pcs may end there.
+// isAccepting reports whether the automaton accepts if the input ends in the states pcs. last is the final rune of
+// the input.
 func (s *inclusionSearch) isAccepting(prog *syntax.Prog, pcs []uint32, last rune) bool {
 	return s.nextStates(prog, pcs, last, textBoundary) != nil ||
 		(s.paths && last != '/' && s.nextStates(prog, s.nextStates(prog, pcs, last, '/'), '/', textBoundary) != nil)
 }
 
-// nextStates returns the sorted instructions that follow pcs when c follows last. At the edge, those are the matches.
+// nextStates returns the sorted instructions that are reached from pcs by consuming c. last is the previous rune.
+// If c is textBoundary, it returns the reachable match instructions instead.
 func (s *inclusionSearch) nextStates(prog *syntax.Prog, pcs []uint32, last, c rune) (next []uint32) {
 	s.steps++
 	if len(s.visited) < len(prog.Inst) {

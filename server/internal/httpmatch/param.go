@@ -5,16 +5,17 @@ import (
 	"strings"
 )
 
-// Param says where a path has the value of a parameter.
+// Param locates the value of a named parameter in a path.
 type Param struct {
 	Name    string
-	Segment int            // counted from 1, if it is always this whole segment; that spares Regexp's allocation
-	Regexp  *regexp.Regexp // otherwise the value is its Group
+	Segment int            // 1-based index, if the value is always one whole segment; avoids the allocation of a Regexp match
+	Regexp  *regexp.Regexp // if Segment is 0, the value is submatch number Group of this regexp
 	Group   int
 }
 
-// ParamValue returns the value of a path parameter as keys spell it, or "" if it is optional and missing. The
-// request must match. ok is as for QueryValue.
+// ParamValue returns the value of a path parameter in the canonical form used in keys, or "" if the parameter is
+// optional and missing. The request must match the selector. ok is false if backends may disagree about the value,
+// as in QueryValue.
 func (s *Selector) ParamValue(r *Request, name string) (value string, ok bool) {
 	value, found := s.Match.paramValue(r, r.Path(), name)
 	for _, other := range r.alternativePaths() {
@@ -28,13 +29,14 @@ func (s *Selector) ParamValue(r *Request, name string) (value string, ok bool) {
 			return "", false
 		}
 	}
-	if i := strings.IndexByte(value, ';'); i > 0 { // a%3Bb is another spelling of a;b, which Path has cut
+	if i := strings.IndexByte(value, ';'); i > 0 { // treat a%3Bb like a;b, from which Path has already stripped the ;b
 		value = value[:i]
 	}
 	return r.canonicalizeValue(value)
 }
 
-// paramValue returns the value of a parameter in a cleaned path, if that matches.
+// paramValue returns the value of a parameter in a cleaned path. matches is false if the path does not match the
+// condition.
 func (c *Condition) paramValue(r *Request, path, name string) (value string, matches bool) {
 	p := c.matchingPath(r, path)
 	if p == nil {
@@ -66,7 +68,7 @@ func (p *Param) valueInPath(path string) string {
 	return strings.TrimSuffix(found[p.Group], "/")
 }
 
-// decodeSlashes decodes the %2f that alternativePaths has kept.
+// decodeSlashes decodes each %2f that alternativePaths left encoded.
 func (r *Request) decodeSlashes(value string) string {
 	begin := len(r.buf)
 	for {

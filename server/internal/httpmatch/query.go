@@ -6,13 +6,14 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// QueryValue returns the value of a query parameter as keys spell it, or "" if it is missing or empty.
+// QueryValue returns the value of a query parameter in the canonical form used in keys, or "" if it is missing or
+// empty.
 //
-// ok is false if backends disagree about the value. Any choice would then give callers a counter of their
-// own invention, and treating it as missing would let them leave their own.
+// ok is false if backends disagree about the value. Picking one interpretation would let callers invent a fresh
+// counter, and treating the value as missing would let them evade their real counter.
 func (r *Request) QueryValue(name string) (value string, ok bool) {
-	var found, certain bool // some backends see the parameter; all do
-	var hidden, ended bool  // the pair follows a ; at which only some split; a # at which only some stop
+	var found, certain bool // found: some backends see the parameter; certain: all backends do
+	var hidden, ended bool  // the pair follows a ";" (hidden) or a "#" (ended), which only some backends treat as delimiters
 	for rest := r.Query; rest != ""; {
 		pair, end := rest, byte('&')
 		if i := strings.IndexAny(rest, "&;#"); i >= 0 {
@@ -41,8 +42,8 @@ func (r *Request) QueryValue(name string) (value string, ok bool) {
 	return value, true
 }
 
-// mayAliasParam reports whether some backends take a parameter for the one called name. ASP.NET ignores case; PHP
-// drops leading spaces, stops at NUL and writes _ for a dot, space or bracket; Rack and qs read [name], name[]
+// mayAliasParam reports whether some backends treat the parameter name got as equal to name. ASP.NET ignores case;
+// PHP drops leading spaces, stops at NUL and writes _ for a dot, space or bracket; Rack and qs read [name], name[]
 // and name[0].
 func mayAliasParam(got, name string) bool {
 	got = strings.TrimLeft(got, " +?[")
@@ -58,7 +59,8 @@ func mayAliasParam(got, name string) bool {
 	return rest == "" || rest[0] == 0 || rest[0] == ']' || (len(rest) > 1 && rest[0] == '[' && (rest[1] == ']' || rest[1]-'0' < 10))
 }
 
-// canonicalizeValue returns a decoded value as keys spell it. ok is false if it has a NUL, where some backends stop.
+// canonicalizeValue converts a decoded value to the form used in keys. ok is false if the value contains a NUL, at
+// which some backends truncate it.
 func (r *Request) canonicalizeValue(decoded string) (value string, ok bool) {
 	begin := len(r.buf)
 	r.buf = rulekey.AppendCanonical(r.buf, decoded)

@@ -1,7 +1,8 @@
 // Package httpmatch reads the request that a gateway checks, and tells whether a rule applies to it.
 //
-// Backends disagree about what a request means, and its sender may be evading a limit. So a match takes the most
-// tolerant reading, an exclusion the strictest, and a key is refused if the readings differ.
+// Backends disagree about what a request means, and its sender may be evading a limit. So a match uses the most
+// lenient interpretation, an exclusion uses the strictest, and a key value is rejected if the interpretations
+// differ.
 package httpmatch
 
 import (
@@ -17,10 +18,10 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// Facts is a set of the parts of a request.
+// Facts is a bit set of request attributes.
 type Facts uint8
 
-// The parts that a gateway passes on in headers of its own.
+// The request attributes that a gateway forwards in dedicated headers.
 const (
 	Method Facts = 1 << iota
 	Host
@@ -35,17 +36,18 @@ type Request struct {
 	Header          http.Header
 	Client          netip.Addr
 
-	// Known are the parts that the gateway has stated beyond doubt. The others may be those of the check itself,
-	// such as the gateway's own address, so no exclusion rests on them.
+	// Known is the set of attributes that the gateway has forwarded unambiguously. Any other attribute may describe
+	// the check request instead of the original (Client may be the gateway's own address), so exclusions never rely
+	// on it.
 	Known Facts
 
 	host, path    string    // normalized on first use
-	altPaths      [3]string // of alternativePaths
-	altPathsReady bool      // for others
-	buf           []byte    // memory of the strings that are made here
+	altPaths      [3]string // cached result of alternativePaths
+	altPathsReady bool      // altPaths has been computed
+	buf           []byte    // backing memory for the strings that the methods return
 }
 
-// Reset empties the request, and keeps its memory for the next one.
+// Reset clears the request, and keeps its buffer for reuse.
 func (r *Request) Reset() {
 	*r = (Request{buf: r.buf[:0]})
 	if cap(r.buf) > maxRetainedBuf {
@@ -53,10 +55,11 @@ func (r *Request) Reset() {
 	}
 }
 
-// maxRetainedBuf is the most memory that Reset keeps, bytes.
+// maxRetainedBuf is the largest buffer, in bytes, that Reset keeps.
 const maxRetainedBuf = 64 << 10
 
-// bufStringFrom returns what was appended to r.text. It stays where it is, even if the memory has to grow.
+// bufStringFrom returns r.buf[begin:] as a string, without copying. The string stays valid even if r.buf is later
+// reallocated.
 func (r *Request) bufStringFrom(begin int) string {
 	return unsafe.String(unsafe.SliceData(r.buf[begin:]), len(r.buf)-begin)
 }
@@ -89,8 +92,8 @@ func (r *Request) Host() string {
 	return r.host
 }
 
-// Path returns the path as the most tolerant backend reads it. Otherwise a caller could write //login or
-// /LOGIN to avoid the limit of /login. It is decoded, in lower case, and without //, ., .. and parameters. An
+// Path returns the path as the most lenient backend interprets it. Otherwise a caller could write //login or /LOGIN
+// to avoid the limit of /login. The result is decoded, in lower case, and without //, ., .. and parameters. An
 // invalid %xx stays as it is.
 func (r *Request) Path() string {
 	if r.path == "" {
@@ -99,8 +102,8 @@ func (r *Request) Path() string {
 	return r.path
 }
 
-// alternativePaths returns the path as backends read it that do not resolve dot segments, or do not split at %2F. It is
-// empty for an ordinary path.
+// alternativePaths returns the path as interpreted by backends that do not resolve dot segments, or do not split at
+// %2F. It returns nil for an ordinary path.
 func (r *Request) alternativePaths() []string {
 	if !r.altPathsReady {
 		r.altPathsReady = true
@@ -116,7 +119,8 @@ func (r *Request) alternativePaths() []string {
 	return r.altPaths[:]
 }
 
-// cleanPath is path.Clean, which would allocate, for a path with a leading slash. Without resolve, . and .. are names.
+// cleanPath is an allocation-free path.Clean for a path with a leading slash. If resolve is false, "." and ".." are
+// kept as ordinary segments.
 func (r *Request) cleanPath(p string, resolve bool) string {
 	if !strings.HasSuffix(p, "/") && !strings.Contains(p, "//") && !strings.Contains(p, "/.") {
 		return p
@@ -137,8 +141,8 @@ func (r *Request) cleanPath(p string, resolve bool) string {
 	return r.bufStringFrom(begin)
 }
 
-// SentPath returns the path of a URL as the client has written it. EscapedPath encodes a path anew if it has a byte
-// like |, which turns %2F into a slash.
+// SentPath returns the path of a URL exactly as the client sent it. URL.EscapedPath is not enough: it re-encodes a
+// path that contains a byte such as "|", which turns %2F into a slash.
 func SentPath(u *url.URL) string {
 	raw, decoded := u.RawPath, u.Path
 	for raw != "" && decoded != "" {
@@ -148,14 +152,14 @@ func SentPath(u *url.URL) string {
 		}
 		raw, decoded = raw[size:], decoded[1:]
 	}
-	if raw != "" || decoded != "" { // RawPath is not needed, or a handler has changed Path alone
+	if raw != "" || decoded != "" { // RawPath is empty, or a handler changed Path without updating RawPath
 		return u.EscapedPath()
 	}
 	return u.RawPath
 }
 
-// decodePath returns the decoded path with a leading slash, and without the ;parameters that servers in Java remove.
-// With keepSlashes, %2F stays.
+// decodePath returns the decoded path with a leading slash, and without the ;parameters that servers in Java
+// remove. With keepSlashes, %2F is left encoded.
 func (r *Request) decodePath(keepSlashes bool) string {
 	raw := r.RawPath
 	if strings.HasPrefix(raw, "/") && strings.IndexByte(raw, '%') < 0 && strings.IndexByte(raw, ';') < 0 {
@@ -194,7 +198,8 @@ func (r *Request) percentDecode(raw string) string {
 	return r.bufStringFrom(begin)
 }
 
-// unescapeFirstByte returns the first byte that raw stands for, and the length of its spelling.
+// unescapeFirstByte decodes the first byte or %xx escape of raw, and returns the byte and the number of input bytes
+// consumed.
 func unescapeFirstByte(raw string) (c byte, size int) {
 	if raw[0] == '%' && len(raw) > 2 {
 		if high, low := hexDigit(raw[1]), hexDigit(raw[2]); high|low < 16 {
@@ -204,7 +209,7 @@ func unescapeFirstByte(raw string) (c byte, size int) {
 	return raw[0], 1
 }
 
-// hexDigit returns the value of a digit, or 16.
+// hexDigit returns the value of a hexadecimal digit, or 16 for any other byte.
 func hexDigit(c byte) byte {
 	switch {
 	case c-'0' < 10:
@@ -215,7 +220,7 @@ func hexDigit(c byte) byte {
 	return 16
 }
 
-// toLower is strings.ToLower, which would allocate.
+// toLower is like strings.ToLower, but uses r.buf to avoid allocating for ASCII input.
 func (r *Request) toLower(s string) string {
 	upper := false
 	for i := range len(s) {
@@ -249,12 +254,12 @@ func (r *Request) withTrailingSlash(path string) string {
 	begin := len(r.buf)
 	r.buf = append(append(r.buf, path...), '/')
 	s := r.bufStringFrom(begin)
-	r.buf = r.buf[:begin] // or a long path would be kept once for each rule
+	r.buf = r.buf[:begin] // release the space; otherwise buf would hold one copy of a long path for each rule
 	return s
 }
 
-// Single returns the value of a header. One with different values counts as missing, because the backend may use
-// either.
+// Single returns the value of a header. A header that is repeated with different values counts as missing, because
+// the backend may use any of them.
 func (r *Request) Single(name string) string {
 	values := r.Header[name]
 	if len(values) == 0 || slices.ContainsFunc(values[1:], func(v string) bool { return v != values[0] }) {
@@ -263,7 +268,8 @@ func (r *Request) Single(name string) string {
 	return values[0]
 }
 
-// Cookie is Single for a cookie.
+// Cookie returns the value of a cookie. As in Single, a cookie that is repeated with different values counts as
+// missing.
 func (r *Request) Cookie(name string) string {
 	if value, differs := caller.Cookie(r.Header["Cookie"], name); !differs {
 		return value

@@ -15,7 +15,8 @@ type Selector struct {
 	Except []Condition
 }
 
-// Condition holds if each of its lists that is not empty has an element that fits, and all its Headers do.
+// Condition is a test on a request. The request must match all of Headers, and at least one element of every other
+// non-empty list.
 type Condition struct {
 	Methods  []string
 	Hosts    []Pattern
@@ -24,25 +25,25 @@ type Condition struct {
 	Networks []netip.Prefix
 }
 
-// Pattern fits text that either of its fields does.
+// Pattern matches a string if either Glob or Regexp matches it.
 type Pattern struct {
 	Glob   string // * is any text
 	Regexp *regexp.Regexp
 }
 
-// Path is a pattern for paths. Glob has no trailing slash, and is in lower case unless it is an exclusion's.
+// Path is a pattern for paths. Glob has no trailing slash, and is in lower case except in an exclusion.
 type Path struct {
 	Pattern
-	Params []Param // those that the rule counts by
+	Params []Param // the path parameters used in the rule's key
 }
 
 // Header is a header that the request must have.
 type Header struct {
-	Name   string    // canonical
-	Values []Pattern // with a Regexp unless Glob is literal; none: any value
+	Name   string    // in canonical header form
+	Values []Pattern // nil matches any value; each pattern has a Regexp unless its Glob is a literal
 }
 
-// Matches reports whether the request fits Match in any reading that a backend may have.
+// Matches reports whether the request satisfies Match under any interpretation that a backend might use.
 func (s *Selector) Matches(r *Request) bool {
 	c := &s.Match
 	if (c.Methods != nil && !slices.ContainsFunc(c.Methods, func(m string) bool { return strings.EqualFold(m, r.Method) })) ||
@@ -57,8 +58,9 @@ func (s *Selector) Matches(r *Request) bool {
 	return c.Paths == nil || s.Path(r) != ""
 }
 
-// Path returns the first reading of the request's path that fits Match, or "". Keys have this one, because the others
-// may keep text that the backend drops: r.Path of /a/x%2Fy/../b is /a/x/b, with any x.
+// Path returns the first interpretation of the request's path that satisfies Match, or "". Keys use this result,
+// because other interpretations may keep text that the backend drops: for /a/x%2Fy/../b, r.Path returns /a/x/b,
+// where the caller can choose any x.
 func (s *Selector) Path(r *Request) string {
 	c := &s.Match
 	if c.Paths == nil || c.matchingPath(r, r.Path()) != nil {
@@ -72,7 +74,7 @@ func (s *Selector) Path(r *Request) string {
 	return ""
 }
 
-// Excludes reports whether the request fits one of Except in every reading.
+// Excludes reports whether the request satisfies a condition in Except, however a backend interprets the request.
 func (s *Selector) Excludes(r *Request) bool {
 	for i := range s.Except {
 		if s.Except[i].excludes(r) {
@@ -143,7 +145,7 @@ func (c *Condition) hasAddress(a netip.Addr) bool {
 	return slices.ContainsFunc(c.Networks, func(n netip.Prefix) bool { return n.Contains(a) })
 }
 
-// matchingPath returns the first pattern that fits a path, with a trailing slash or without, or nil.
+// matchingPath returns the first pattern that matches path, with or without a trailing slash, or nil.
 func (c *Condition) matchingPath(r *Request, path string) *Path {
 	for i := range c.Paths {
 		if p := &c.Paths[i]; p.matchesGlob(path) || (p.Regexp != nil && (p.Regexp.MatchString(path) || p.Regexp.MatchString(r.withTrailingSlash(path)))) {
@@ -153,7 +155,7 @@ func (c *Condition) matchingPath(r *Request, path string) *Path {
 	return nil
 }
 
-// matchesGlob reports whether Glob fits a path. /v1/* also fits /v1.
+// matchesGlob reports whether Glob matches path. The glob /v1/* also matches /v1.
 func (p *Path) matchesGlob(path string) bool {
 	return matchGlob(p.Glob, path) || (strings.HasSuffix(p.Glob, "/*") && matchGlob(p.Glob[:len(p.Glob)-2], path))
 }
@@ -173,8 +175,8 @@ func matchGlob(pattern, s string) bool {
 	return ok && s == ""
 }
 
-// matchesAnyLine reports whether any line of the header fits, or any element of a line: proxies join repeated headers
-// with commas.
+// matchesAnyLine reports whether any line of the header matches, or any comma-separated element of a line, because
+// proxies join repeated headers with commas.
 func (h *Header) matchesAnyLine(lines []string) bool {
 	if h.Values == nil {
 		return len(lines) > 0 || h.Name == "Host" // net/http removes Host from the headers
@@ -195,13 +197,14 @@ func (h *Header) matchesAnyLine(lines []string) bool {
 	return false
 }
 
-// matchesLoosely reports whether a value fits in any case, with its ;parameters or without.
+// matchesLoosely reports whether value matches case-insensitively, with or without its ;parameters.
 func (h *Header) matchesLoosely(value string) bool {
 	bare, _, found := strings.Cut(value, ";")
 	return h.matchesValue(value, strings.EqualFold) || (found && h.matchesValue(strings.TrimRight(bare, " \t"), strings.EqualFold))
 }
 
-// matchesStrictly reports whether the header has one line, which fits. A second one may be the caller's.
+// matchesStrictly reports whether the header has exactly one line and that line matches. A second line may have
+// been injected by the caller.
 func (h *Header) matchesStrictly(lines []string) bool {
 	return len(lines) == 1 && (h.Values == nil || h.matchesValue(lines[0], func(a, b string) bool { return a == b }))
 }
@@ -215,15 +218,16 @@ func (h *Header) matchesValue(value string, equal func(a, b string) bool) bool {
 	return false
 }
 
-// isPlainHost reports whether a host is one name or address, and not a list or a URL that ends like one.
+// isPlainHost reports whether host is a single name or address, rather than a list or URL that merely ends in a
+// host name.
 func isPlainHost(host string) bool {
 	return !strings.ContainsFunc(host, func(c rune) bool {
 		return c > '~' || (!isUnreserved(byte(c)) && (host[0] != '[' || !strings.ContainsRune("[:]", c)))
 	})
 }
 
-// isPlainPath reports whether all backends route a path alike. /search/../health is /health to some, and a search
-// to others.
+// isPlainPath reports whether all backends route a path the same way. For example, some backends route
+// /search/../health to /health and others to /search.
 func isPlainPath(raw string) bool {
 	if !strings.HasPrefix(raw, "/") || strings.Contains(raw, "//") {
 		return false

@@ -1,8 +1,9 @@
-// Package legacykey keeps the usage and the overrides of keys that earlier releases stored as the caller spelled them,
-// such as "bearer t1" or a whole IPv6 address.
+// Package legacykey keeps the usage and the overrides of keys that earlier releases stored without canonicalizing
+// them, such as "bearer t1" or a whole IPv6 address.
 //
-// Such a key cannot be renamed: long values are stored as hashes, its successor may be on another shard, and older
-// nodes still write it during an upgrade. So its caller goes on counting there until it expires.
+// Such a key cannot be renamed: long values are stored as hashes, the canonical key may be on another shard, and
+// older nodes still write the legacy key during an upgrade. So the caller is counted under the legacy key until
+// that key expires.
 package legacykey
 
 import (
@@ -18,14 +19,15 @@ import (
 	"github.com/stint-dev/stint/server/ask"
 )
 
-// Key is the Key and the Counter that a limit had in earlier releases. It is zero if they are the same today.
+// Key holds the Key and Counter that earlier releases used for a limit. It is the zero value if the current release
+// uses the same ones.
 type Key struct {
 	Key, Counter []byte
-	Shared       bool // with other callers, as behind NAT64, so the usage is not this caller's
+	Shared       bool // other callers share the legacy key, as behind NAT64, so its usage cannot be attributed to this caller
 }
 
-// keyStatus is how strongly a stored key claims a request. Of equal claims, today's key wins. Package httplimit
-// has the same order.
+// keyStatus is the state of a stored key, in increasing order of precedence. A request uses the legacy key only if
+// its status is higher than the current key's. Package httplimit uses the same order.
 type keyStatus uint8
 
 const (
@@ -36,13 +38,14 @@ const (
 	blocked
 )
 
-// knownUnused has hashes of the former keys that another node has found unused, each with its Asker and the
-// second of the lookup. It spares a round trip, but only within that second: an operator or an older node may write the key.
+// knownUnused is a negative cache of legacy keys that another node reported as unused. Each entry is a hash of the
+// key, the Asker and the Unix second of the lookup. A hit saves a round trip. Entries are valid only within that
+// second, because an operator or an older node may write the key.
 var knownUnused [4096]atomic.Uint64
 
 var seed = maphash.MakeSeed()
 
-// lookup is the memory of one choice.
+// lookup holds the reusable scratch memory for one call of Choose.
 type lookup struct {
 	tx  engine.Tx
 	key []byte
@@ -50,7 +53,7 @@ type lookup struct {
 
 var lookupPool = sync.Pool{New: func() any { return new(lookup) }}
 
-// Choose gives a limit its former key if that has the stronger claim.
+// Choose switches l to the legacy key if that key's status takes precedence over the current key's: see keyStatus.
 func Choose(a *ask.Asker, l *ask.Limit, old Key) {
 	if old.Key == nil {
 		return
@@ -76,7 +79,7 @@ func Choose(a *ask.Asker, l *ask.Limit, old Key) {
 	}
 }
 
-// storageKey is ask.Limit.Stored, which would allocate. The result is valid until the next call.
+// storageKey is an allocation-free version of ask.Limit.Stored. The result is valid until the next call.
 func (m *lookup) storageKey(name, key, counter []byte) []byte {
 	if counter != nil {
 		return counter
@@ -85,8 +88,9 @@ func (m *lookup) storageKey(name, key, counter []byte) []byte {
 	return m.key
 }
 
-// keyStatus reads this node's copy of the store. A sidecar has none and a shard only a part, so they ask the store,
-// unless it is down.
+// keyStatus reads the status of a key from this node's copy of the state. A sidecar has no copy and a shard has
+// only part of the keys, so those nodes query the store instead, except during an outage. asked reports whether the
+// result came from such a query.
 func (m *lookup) keyStatus(a *ask.Asker, key []byte) (c keyStatus, asked bool) {
 	if len(key) > engine.MaxKey {
 		return unused, false
@@ -114,7 +118,8 @@ func (m *lookup) keyStatus(a *ask.Asker, key []byte) (c keyStatus, asked bool) {
 	return unused, false
 }
 
-// queryKeyStatus bypasses the Asker, because a lookup that fails is no failed decision.
+// queryKeyStatus sends INSPECT directly to the store. It bypasses the Asker, so that a failed lookup does not count
+// as a failed decision.
 func queryKeyStatus(a *ask.Asker, key []byte) (c keyStatus, ok bool) {
 	args := [][]byte{[]byte("INSPECT"), bytes.Clone(key)}
 	cmd, errText := a.Table.Find(args)
@@ -130,7 +135,7 @@ func queryKeyStatus(a *ask.Asker, key []byte) (c keyStatus, ok bool) {
 	switch {
 	case b.Outcome != store.Decided || b.Why != "":
 		return unused, false
-	case has("override") && !has("override_key"): // the latter names a network, whose override holds for both keys
+	case has("override") && !has("override_key"): // override_key marks a network's override, which applies to the legacy and current keys alike
 		if has("override\r\n$5\r\nBLOCK") {
 			return blocked, true
 		}

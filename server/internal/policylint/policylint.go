@@ -14,7 +14,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// longestUsualWindow is the longest month, ns. A longer window is usually meant to run from a key's first request.
+// longestUsualWindow is the length of the longest month, in nanoseconds. A longer window is usually meant to run
+// from a key's first request.
 const longestUsualWindow = int64(31 * 24 * time.Hour)
 
 // IsLongWindow reports whether a limit is a window that is aligned to the Unix epoch, and longer than any month. It is
@@ -23,7 +24,7 @@ func IsLongWindow(kind limit.Kind, period int64) bool {
 	return period > longestUsualWindow && (kind == limit.KindFixed || kind == limit.KindSliding)
 }
 
-// Warning says why a limit may not do what its numbers suggest, or returns "". now is Unix time, ns.
+// Warning says why a limit may not do what its numbers suggest, or returns "". now is Unix time in nanoseconds.
 func Warning(p *policy.Policy, now int64) string {
 	period := limitview.Period(p.Limit)
 	if !IsLongWindow(p.Kind, period) {
@@ -44,7 +45,7 @@ func Warning(p *policy.Policy, now int64) string {
 		p.Algorithm(), length, refill, end.Format("2006-01-02 at 15:04"), perKey)
 }
 
-// Warnings returns the Warning of a limit, and those about the words in which it was written.
+// Warnings returns all warnings for a policy: about its limit, its tiers, and the notation of the rates in args.
 func Warnings(p *policy.Policy, args [][]byte, now int64) []string {
 	all := []string{Warning(p, now)}
 	for _, t := range p.Tiers.All() {
@@ -60,8 +61,8 @@ func Warnings(p *policy.Policy, args [][]byte, now int64) []string {
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
 }
 
-// DroppedOptions returns the options, with their values, that a POLICY SET of these words takes from the policy old by
-// leaving them out. An option that the words set to its default is not among them. It returns "" if there are none.
+// DroppedOptions lists the options of old, with their values, that a POLICY SET drops by omitting them from args.
+// Options that args explicitly set to their default are not listed. It returns "" if no option is dropped.
 func DroppedOptions(old, next *policy.Policy, args [][]byte) string {
 	var dropped []string
 	had, has := argsWithoutTiers(*old), argsWithoutTiers(*next)
@@ -94,7 +95,8 @@ func argsWithoutTiers(p policy.Policy) []string {
 	return p.Words()
 }
 
-// withoutTierNames leaves out the word after each TIER of a valid POLICY SET, because a tier may be named like an option.
+// withoutTierNames returns the args of a valid POLICY SET without the name after each TIER, because a tier name
+// could be mistaken for an option.
 func withoutTierNames(args [][]byte) (rest [][]byte) {
 	for i := 0; i < len(args); i++ {
 		rest = append(rest, args[i])
@@ -105,7 +107,8 @@ func withoutTierNames(args [][]byte) (rest [][]byte) {
 	return rest
 }
 
-// GrantsError is the reply to a POLICY DEL without FORCE that would delete n grants, from a shard or from the router.
+// GrantsError returns the error reply to a POLICY DEL without FORCE that would delete n grants. Both the shards and
+// the router use it.
 func GrantsError(name []byte, n int64) string {
 	noun := "grants"
 	if n == 1 {
@@ -114,8 +117,8 @@ func GrantsError(name []byte, n int64) string {
 	return fmt.Sprintf("ERR policy %s has %d %s, which would be deleted with it: add FORCE if that is meant", policy.Quote(name), n, noun)
 }
 
-// EffectOnGrants says what an edit takes from running grants, in words that continue "they". It returns "" if they
-// lose nothing.
+// EffectOnGrants describes how a policy edit harms active grants, as a phrase to follow the word "they". It returns
+// "" if the grants lose nothing.
 func EffectOnGrants(old, next *policy.Policy) string {
 	switch {
 	case old.Kind != limit.KindCalendar:

@@ -4,5 +4,6 @@ package revision
 
 import "github.com/stint-dev/stint/engine/policy"
 
-// injectDeletionBug is where a program built with the tag stintbugs can delete the policies that a revision drops.
+// injectDeletionBug does nothing in normal builds. With the build tag stintbugs, it can inject a bug that deletes
+// the policies that a revision drops.
 func injectDeletionBug(*policy.Set, uint64) {}

@@ -1,8 +1,10 @@
-// Package revision has the stored form of the configuration: numbered revisions of three documents, and what each node
-// has reported of its own files. It decides which files a majority supports, and keeps the history within its bounds.
+// Package revision defines the stored form of the configuration: numbered revisions of three documents, and each
+// node's report about its local files. It decides which files a majority supports, and keeps the history within its
+// bounds.
 //
-// All of it is stored in the attachments of the policies, so it changes in one step with them, and is in every snapshot,
-// backup and copy of the catalog. Package rules parses the documents, and package control changes the revisions.
+// This state is stored in the attachments of the policy set, so it changes atomically with the policies, and is
+// part of every snapshot, backup and copy of the catalog. Package rules parses the documents, and package control
+// changes the revisions.
 package revision
 
 import (
@@ -19,17 +21,18 @@ import (
 	"sync"
 )
 
-// Kind is one of the three documents. It is also the name of the option with its file.
+// Kind identifies one of the three documents. Its value is also the name of the server option that gives the
+// document's file.
 type Kind string
 
-// The kinds.
+// The document kinds.
 const (
 	Policies   Kind = "policies"
 	Rules      Kind = "rules"
 	EnvoyRules Kind = "envoy-rules"
 )
 
-// Kinds lists them in the order in which they are shown.
+// Kinds lists the document kinds in display order.
 var Kinds = [...]Kind{Policies, Rules, EnvoyRules}
 
 // Check returns an error unless k is one of Kinds.
@@ -42,28 +45,29 @@ func (k Kind) Check() error {
 
 // File is one file of a document, in UTF-8.
 type File struct {
-	Name string `json:"name"` // for messages: its path where it was read
+	Name string `json:"name"` // the path that the file was read from, used in messages
 	Text []byte `json:"text"`
 }
 
-// Document is the valid content of a kind. Only Envoy's rules can have several files. It never changes.
+// Document is the validated content of one Kind, and is immutable. Only Envoy rules can consist of several files.
 type Document struct {
 	Kind  Kind
 	Files []File
 	// Digest is the same for documents that differ only in comments, layout and the names of their files.
 	Digest string
-	// Level is the format level that a node needs to parse the rules, if that is SyntaxLevel or more, and otherwise 0.
-	// Policies have none, because nodes get them parsed.
+	// Level is the format level that a node needs to parse the rules, or 0 if the level would be below SyntaxLevel.
+	// It is always 0 for policies, which are replicated in parsed form.
 	Level int
 
 	packOnce sync.Once
 	packed   string
 }
 
-// SyntaxLevel is the format level from which rules may have a computed rate or the key all.
+// SyntaxLevel is the first format level at which rules may use the key "all", or a rate with an exponent or many
+// digits.
 const SyntaxLevel = 15
 
-// Bounds of a document. A single file of MaxFile bytes is always within the others.
+// Size limits of a document. A single file of MaxFile bytes never exceeds the other limits.
 const (
 	MaxFile   = 4 << 20
 	maxText   = 32 << 20
@@ -71,8 +75,8 @@ const (
 	maxFiles  = 100_000
 )
 
-// packFormat is the first byte of a packed document. A DEFLATE stream follows, with the name and the text of each file,
-// both after their length as an unsigned varint.
+// packFormat is the first byte of a packed document. A DEFLATE stream follows, with the name and the text of each
+// file, each prefixed with its length as an unsigned varint.
 const packFormat = 1
 
 // Check returns an error if the document is too large to be stored.
@@ -93,11 +97,11 @@ func (d *Document) Check() error {
 	return nil
 }
 
-// Packed returns the files as they are stored and sent.
+// Packed returns the files in the compressed form used for storage and transfer.
 func (d *Document) Packed() string {
 	d.packOnce.Do(func() {
 		b := bytes.NewBuffer([]byte{packFormat})
-		w, _ := flate.NewWriter(b, flate.DefaultCompression) // the level is valid, and a Buffer takes every write
+		w, _ := flate.NewWriter(b, flate.DefaultCompression) // cannot fail: the compression level is valid, and writes to a Buffer always succeed
 		for _, f := range d.Files {
 			for _, part := range [][]byte{[]byte(f.Name), f.Text} {
 				_, _ = w.Write(binary.AppendUvarint(nil, uint64(len(part))))
@@ -110,7 +114,7 @@ func (d *Document) Packed() string {
 	return d.packed
 }
 
-// contentID identifies the exact files.
+// contentID returns a hash of the exact names and contents of the files.
 func (d *Document) contentID() string { return packedContentID(d.Packed()) }
 
 func packedContentID(packed string) string {
@@ -120,7 +124,8 @@ func packedContentID(packed string) string {
 
 var errCorruptDocument = errors.New("a stored document is damaged, or of a newer version of stint")
 
-// UnpackedSize returns how many bytes Unpack allocates, or 0 if it would fail before that.
+// UnpackedSize returns the decompressed size in bytes, which Unpack allocates, or 0 if packed is corrupt or too
+// large.
 func UnpackedSize(packed string) int64 {
 	if len(packed) < 1 || len(packed) > maxPacked || packed[0] != packFormat {
 		return 0
@@ -132,7 +137,8 @@ func UnpackedSize(packed string) int64 {
 	return size
 }
 
-// Unpack reads what Packed has returned. It inflates twice, because a buffer that grows would double the memory.
+// Unpack decodes the result of Packed. It decompresses twice, first only to learn the size, because a growing
+// buffer would double the memory use.
 func Unpack(packed string) (files []File, err error) {
 	b := make([]byte, UnpackedSize(packed))
 	if len(b) == 0 {

@@ -11,13 +11,15 @@ import (
 
 // This file is for sidecars, which follow the revision of their upstream.
 
-// RuleKinds are the kinds whose documents a sidecar gets. It gets the policies as a list, with those of POLICY SET.
+// RuleKinds are the kinds that a sidecar receives as documents. Policies are sent as a list instead, which includes
+// the policies created by POLICY SET.
 var RuleKinds = [...]Kind{Rules, EnvoyRules}
 
 // NoToken is the token of a configuration without a revision.
 const NoToken = "0"
 
-// Token identifies the revision by its content, because numbers repeat after a restore. It begins with the number.
+// Token identifies the revision by its number and a hash of its content. The number alone is not enough, because
+// numbers repeat after a restore.
 func (r *Revision) Token() string {
 	if r.Number == 0 {
 		return NoToken
@@ -28,7 +30,7 @@ func (r *Revision) Token() string {
 	return strconv.FormatUint(r.Number, 10) + "-" + hex.EncodeToString(sum[:16])
 }
 
-// NumberOf returns the number in a token, or 0 if it is no token.
+// NumberOf returns the revision number in a token, or 0 if the token is malformed.
 func NumberOf(token string) uint64 {
 	digits, _, _ := strings.Cut(token, "-")
 	if n, err := strconv.ParseUint(digits, 10, 63); err == nil {
@@ -37,7 +39,8 @@ func NumberOf(token string) uint64 {
 	return 0
 }
 
-// DecodeHead is Decode without the reports, which a thousand sidecars would have decoded every second.
+// DecodeHead is like Decode, but skips the node reports. With a thousand polling sidecars, the reports would
+// otherwise be decoded a thousand times a second.
 func DecodeHead(a *policy.Attachments) *State {
 	var only policy.Set
 	only.Attach(headName, a.Get(headName))
@@ -46,13 +49,13 @@ func DecodeHead(a *policy.Attachments) *State {
 	return s
 }
 
-// Mirror stores a revision of the upstream in a sidecar's set, without a history. packed has the documents that the
-// sidecar follows, which need not be valid: State.Manages no other kind.
+// Mirror stores an upstream revision in a sidecar's policy set, without a history. packed holds the documents that
+// the sidecar follows, which need not be valid. State.Manages is then true only for the kinds in packed.
 func Mirror(set *policy.Set, r Revision, packed map[Kind]string) {
 	r.Documents = map[Kind]Ref{}
 	for _, k := range RuleKinds {
 		doc := packed[k]
-		if len(doc) > maxPacked { // it may not fit an attachment, and Unpack refuses this as well
+		if len(doc) > maxPacked { // may not fit in an attachment, so store a placeholder that Unpack also rejects
 			doc = "\x00"
 		}
 		set.Attach(docPrefix+string(k), doc)

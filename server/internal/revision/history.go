@@ -22,7 +22,7 @@ const (
 // History returns the kept revisions, oldest first. Only the first shard has more than the current one.
 func (s *State) History() (all []Revision) {
 	if past := s.attachments.Get(historyName); past != "" {
-		_ = json.Unmarshal([]byte(past), &all) // the head has the version, and Decode has read that
+		_ = json.Unmarshal([]byte(past), &all) // Decode has already checked the format version in the head
 	}
 	if s.Current.Number > 0 {
 		all = append(all, s.Current)
@@ -30,7 +30,7 @@ func (s *State) History() (all []Revision) {
 	return all
 }
 
-// Find returns a kept revision, or an error that names those that are.
+// Find returns a revision from the history, or an error that gives the range of available revisions.
 func (s *State) Find(number uint64) (Revision, error) {
 	all := s.History()
 	if len(all) == 0 {
@@ -43,14 +43,14 @@ func (s *State) Find(number uint64) (Revision, error) {
 	return all[number-first], nil
 }
 
-// Replaced returns the policies of POLICY SET that the revisions after this one have replaced with their own, as they
-// were before the first did.
+// Replaced returns the policies created by POLICY SET that were overwritten by revisions numbered above after. Each
+// policy is returned as it was before the earliest such overwrite.
 func (s *State) Replaced(after uint64) map[string]policy.Policy {
 	all := map[string]policy.Policy{}
 	for n := s.Current.Number; n > after; n-- {
 		for line := range bytes.Lines([]byte(s.attachments.Get(replacedAttachmentName(n)))) {
 			words := bytes.Fields(line)
-			if p, err := policy.Parse(words[0], words[1:]); err == nil { // the words of POLICY SET stay valid
+			if p, err := policy.Parse(words[0], words[1:]); err == nil { // stored as POLICY SET args, whose syntax stays valid
 				all[p.Name] = p
 			}
 		}
@@ -64,17 +64,17 @@ func replacedAttachmentName(revision uint64) string {
 
 // Draft is the next revision.
 type Draft struct {
-	Revision // with Time, Author, Source and Restores
+	Revision // the caller sets Time, Author, Source and Restores
 
-	Documents map[Kind]*Document // those that change; nil drops one
-	Policies  []policy.Policy    // of the new document of policies
-	Restore   []policy.Policy    // become policies of POLICY SET again
+	Documents map[Kind]*Document // the documents that change; a nil value removes the document
+	Policies  []policy.Policy    // the policies in the new policies document
+	Restore   []policy.Policy    // policies to restore as if created by POLICY SET
 	// Release says that the policies of a dropped document stay, as if POLICY SET had made them.
 	Release bool
 }
 
-// Commit makes the draft the current revision of set, whose attachments s was decoded from, and saves s. After an error
-// both must be dropped.
+// Commit makes the draft the current revision of set, and saves s. s must have been decoded from the attachments of
+// set. After an error, the caller must discard both s and set.
 func (s *State) Commit(set *policy.Set, d *Draft) error {
 	next := d.Revision
 	next.Number, next.Documents = s.Current.Number+1, map[Kind]Ref{}
@@ -112,8 +112,8 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 	return nil
 }
 
-// storeFormatLevel records the format level of the document in force, which may be nil. An older release then rejects the
-// data, instead of serving without its rules.
+// storeFormatLevel records the format level that the active document needs; doc may be nil. An older release then
+// rejects the stored data, instead of serving without the rules that it cannot parse.
 func storeFormatLevel(set *policy.Set, k Kind, doc *Document) {
 	level := ""
 	if doc != nil && doc.Level > 0 {
@@ -156,7 +156,8 @@ func (d *Draft) setPolicies(set *policy.Set, number uint64) error {
 	return nil
 }
 
-// storeHistory keeps as many of the last revisions as fit the bounds, and drops what only earlier ones need.
+// storeHistory stores as many of the latest revisions as the history limits allow. It deletes the documents and
+// retired policies that only older revisions need.
 func storeHistory(set *policy.Set, all []Revision, packed map[string]string) {
 	current := all[len(all)-1]
 	inForce := map[string]bool{}

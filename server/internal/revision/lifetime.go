@@ -6,14 +6,15 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// CheckEdits returns an error if one of the policies must not replace that of its name in set: see policy.CheckEdit. A
-// retired policy counts if it may have grants or overrides, because the next policy of its name takes those over.
+// CheckEdits returns an error if any of the policies may not replace the policy of the same name in set: see
+// policy.CheckEdit. Retired policies are checked too if they may have grants or overrides, because a new policy of
+// the same name inherits them.
 func CheckEdits(set *policy.Set, all ...policy.Policy) error {
 	for i := range all {
 		next, name := &all[i], []byte(all[i].Name)
 		if old := set.Get(name); old != nil {
 			switch err := policy.CheckEdit(&old.Policy, next); {
-			case err != nil && old.File: // which POLICY DEL rejects
+			case err != nil && old.File: // POLICY DEL rejects a policy that comes from a file, so explain the extra step
 				return fmt.Errorf("%w. To delete it, drop it in a revision of its own, and then run POLICY DEL %s FORCE", err, name)
 			case err != nil:
 				return err
@@ -34,6 +35,6 @@ func retiredPolicyError(old *policy.Named) error {
 	return fmt.Errorf("policy %s %s: use another name, or delete them with POLICY DEL %s FORCE", policy.Quote([]byte(old.Name)), reason, old.Name)
 }
 
-// MayHaveGrants reports whether it is worth counting the grants of a policy, which may be nil. Its algorithm does not
-// matter, because grants stay through an edit, and count again if that is undone.
+// MayHaveGrants reports whether it is worth counting the grants of a policy, which may be nil. The algorithm does
+// not matter, because grants survive an edit, and apply again if the edit is undone.
 func MayHaveGrants(p *policy.Named) bool { return p != nil && p.HasGrants() }

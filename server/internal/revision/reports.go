@@ -6,35 +6,36 @@ import (
 	"time"
 )
 
-// Report is what a node has loaded. The last one of each member is stored, and counts while that is down.
+// Report describes the files that a node has loaded. The latest report of each member is stored, and still counts
+// while the member is down.
 type Report struct {
-	// Seq counts the stored reports of the node. One that is sent has that of the report that it replaces, so a delayed
-	// message never undoes a later one.
+	// Seq is the sequence number of the node's stored report. A node sends a new report with the Seq of the report
+	// to replace (compare-and-swap), so a delayed message never overwrites a newer report.
 	Seq   uint64 `json:"seq"`
-	Node  string `json:"node,omitempty"` // its name; empty on a server without a Raft log
+	Node  string `json:"node,omitempty"` // the node's name; empty on a server without a Raft log
 	Shard int    `json:"shard"`
 
-	Files map[Kind]FileReport `json:"files,omitempty"` // of the options that it has
+	Files map[Kind]FileReport `json:"files,omitempty"` // one entry for each file option that is set on the node
 
-	Users      string    `json:"users,omitempty"` // digest of its ACL file; empty: it has none
+	Users      string    `json:"users,omitempty"` // digest of the node's ACL file; empty if there is no such file
 	UsersSince time.Time `json:"users_since,omitzero"`
 
-	Trouble string `json:"trouble,omitempty"` // why it does not enforce the current revision
+	Trouble string `json:"trouble,omitempty"` // why the node cannot enforce the current revision
 }
 
-// FileReport describes the file of one option.
+// FileReport describes a node's local file of one Kind.
 type FileReport struct {
 	Path   string `json:"path"`
-	Digest string `json:"digest,omitempty"` // of its last valid content
-	Error  string `json:"error,omitempty"`  // why its present content is not valid
+	Digest string `json:"digest,omitempty"` // digest of the file's last valid content
+	Error  string `json:"error,omitempty"`  // why the file's current content is invalid
 
-	// The leader sets these. Times are only shown, and decide nothing.
-	Changed bool      `json:"changed,omitempty"` // since the last adoption; also if the node has joined since
-	Since   time.Time `json:"since,omitzero"`    // when Digest was first reported, or an adoption has outdated it
+	// The leader sets the fields below. Times are for display only, and do not affect adoption.
+	Changed bool      `json:"changed,omitempty"` // the file has changed, or the node has joined, since the last adoption
+	Since   time.Time `json:"since,omitzero"`    // when Digest was first reported, or when an adoption made the file outdated
 }
 
-// Supports returns the digest of the file if the node supports its adoption, or "". A restart is no edit, so a node with
-// an outdated file supports nothing.
+// Supports returns the digest of the file if the node votes for adopting it, or "". Only a valid, changed file is a
+// vote, so restarting a node with an outdated file does not count.
 func (f FileReport) Supports() string {
 	if f.Error != "" || !f.Changed {
 		return ""
@@ -42,12 +43,13 @@ func (f FileReport) Supports() string {
 	return f.Digest
 }
 
-// mergeWithStored returns a node's report as it is stored after old.
+// mergeWithStored returns r with Seq and the leader-maintained fields derived from old, the node's previously
+// stored report.
 func (r Report) mergeWithStored(old Report, now time.Time) Report {
 	r.Seq, r.Files = old.Seq, maps.Clone(r.Files)
 	for k, f := range r.Files {
 		was := old.Files[k]
-		if f.Digest == "" { // it has started with an invalid file, whose repair may be no edit
+		if f.Digest == "" { // the node started with an invalid file; keep the digest, so that restoring the old content is not an edit
 			f.Digest = was.Digest
 		}
 		f.Changed, f.Since = was.Changed, was.Since
@@ -75,7 +77,7 @@ func (s *State) Has(id string, r Report) bool {
 	return old.Seq > 0 && r.Node == old.Node && r.Shard == old.Shard && r.Users == old.Users && r.Trouble == old.Trouble && maps.Equal(r.Files, old.Files)
 }
 
-// Record stores a node's report. It returns false if that is meant to replace another one than the stored.
+// Record stores a node's report. It returns false if the report is new but r.Seq does not match the stored report.
 func (s *State) Record(id string, r Report, now time.Time) bool {
 	old := s.Reports[id]
 	switch {
@@ -90,9 +92,11 @@ func (s *State) Record(id string, r Report, now time.Time) bool {
 	return true
 }
 
-// Pending returns, for each kind whose files have changed, the digest that most of the voters with that option support,
-// or "" if none has the option any more. A voter that has not reported yet counts as one with the option, or the first
-// report of a cluster would be a majority. The abstaining voters count too, but support nothing.
+// Pending returns the adoptions that are due. For each kind whose files have changed, the value is the digest
+// supported by a majority of the voters that have that file option, or "" if no voter has the option any more.
+//
+// A voter that has not reported yet is assumed to have the option; otherwise the first report in a cluster would be
+// a majority. Abstaining voters count towards the total, but support no digest.
 func (s *State) Pending(voters []string, abstaining ...string) map[Kind]string {
 	pending := map[Kind]string{}
 	for _, k := range Kinds {
@@ -119,8 +123,9 @@ func (s *State) Pending(voters []string, abstaining ...string) map[Kind]string {
 	return pending
 }
 
-// Adopt records an adoption that Pending has returned, and reports whether the current revision must change for it.
-// Rules and applied policies outlast their option. Adopted policies lose only their document: see Draft.Release.
+// Adopt records an adoption that Pending has returned, and reports whether a new revision is needed. When a file
+// option is removed (digest is ""), all rules stay in force, as do policies from `stint apply`. Adopted policies
+// stay too, but their document is dropped: see Draft.Release.
 func (s *State) Adopt(k Kind, digest string, now time.Time) (changes bool) {
 	inForce := s.Current.Documents[k]
 	if digest == "" {
@@ -137,7 +142,7 @@ func (s *State) Adopt(k Kind, digest string, now time.Time) (changes bool) {
 		if f, has := r.Files[k]; has {
 			f.Changed = false
 			if f.Digest == last || f.Digest == inForce.Digest {
-				f.Since = now // a file that has differed before keeps its time, however often others are adopted
+				f.Since = now // only newly outdated files get a new time; a file that already differed keeps its Since
 			}
 			r.Files[k] = f
 		}

@@ -12,23 +12,23 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Names of attachments. Those of the past stay on the first shard.
+// Names of the attachments. Attachments under policy.PastPrefix are stored only on the first shard.
 const (
-	headName       = "head"                          // JSON of a head
-	docPrefix      = "doc/"                          // and a Kind: the packed document in force
-	nodePrefix     = "node/"                         // and a node's ID in Raft: JSON of its Report
+	headName       = "head"                          // the head struct, as JSON
+	docPrefix      = "doc/"                          // followed by a Kind; holds the packed document in force
+	nodePrefix     = "node/"                         // followed by a node's Raft ID; holds the node's Report as JSON
 	historyName    = policy.PastPrefix + "revisions" // JSON of the earlier revisions, oldest first
-	pastDocPrefix  = policy.PastPrefix + "doc/"      // and a Ref's ID: a packed document that is not in force
-	replacedPrefix = policy.PastPrefix + "replaced/" // and a revision's number: see State.Replaced
+	pastDocPrefix  = policy.PastPrefix + "doc/"      // followed by a Ref.ID; holds a packed document that is not in force
+	replacedPrefix = policy.PastPrefix + "replaced/" // followed by a revision number; see State.Replaced
 )
 
-// headFormat is the version of all attachments but the documents.
+// headFormat is the format version of all attachments except the documents.
 const headFormat = 1
 
-// Source says how a revision or one of its documents came to be.
+// Source says how a revision or one of its documents was created.
 type Source string
 
-// The sources.
+// The possible sources of a revision.
 const (
 	FromFiles    Source = "files"
 	FromApply    Source = "apply"
@@ -37,14 +37,14 @@ const (
 
 // Revision is one version of the configuration.
 type Revision struct {
-	Number    uint64       `json:"number"` // from 1; 0: there is none
+	Number    uint64       `json:"number"` // starts at 1; 0 means no revision
 	Time      time.Time    `json:"time"`
 	Author    string       `json:"author"`
 	Source    Source       `json:"source"`
 	Restores  uint64       `json:"restores,omitempty"` // the revision that a rollback has gone back to
 	Changed   []Kind       `json:"changed"`
 	Documents map[Kind]Ref `json:"documents"`
-	Warnings  []string     `json:"warnings,omitempty"` // of adopted files
+	Warnings  []string     `json:"warnings,omitempty"` // warnings about the files that this revision adopted
 }
 
 // Ref names a document of a revision.
@@ -54,11 +54,12 @@ type Ref struct {
 	Source Source `json:"source"`
 }
 
-// Adoption is the file of a kind that a majority has supported last.
+// Adoption records the last file of a kind that a majority of the voters supported.
 type Adoption struct {
 	Digest string `json:"digest"`
-	// Ended says that no voter has had the option since, while a document stays in force. The digest is remembered, because a
-	// node that comes back with its old options would otherwise be a majority for the old file.
+	// Ended means that the file option has since been removed from all voters, while a document stays in force.
+	// Digest is kept, because a node that restarts with its old options would otherwise form a majority of one for
+	// the old file.
 	Ended bool `json:"ended,omitempty"`
 }
 
@@ -71,7 +72,7 @@ type head struct {
 	Unbilled []Unbilled `json:"unbilled,omitempty"` // the newest first
 }
 
-// State is the decoded attachments. That of a View is for reading only.
+// State is the configuration state decoded from the attachments. A State returned by a View is read-only.
 type State struct {
 	head
 	Reports map[string]Report // by the node's ID in Raft
@@ -124,13 +125,15 @@ func encodeJSON(v any) string {
 // Empty reports whether nothing is stored: no node has a file or users, and nothing was ever applied.
 func (s *State) Empty() bool { return s.attachments.Get(headName) == "" }
 
-// Manages reports whether the revision decides what there is of a kind. Otherwise each node uses its own file. A kind
-// whose adopted document was removed is still managed, or a failover could bring back a node's own.
+// Manages reports whether the revision is authoritative for a kind. If not, each node uses its local file. A kind
+// stays managed after its adopted document is removed; otherwise a failover could bring a node's local file back
+// into force.
 func (s *State) Manages(k Kind) bool {
 	return s.Current.Documents[k].ID != "" || s.Adopted[k].Digest != ""
 }
 
-// Packed returns a document of the current or of a kept revision, for Unpack; "" if it is not kept.
+// Packed returns a packed document of the current or an earlier revision, or "" if the document is no longer
+// stored.
 func (s *State) Packed(k Kind, r Ref) string {
 	if r.ID == s.Current.Documents[k].ID {
 		return s.attachments.Get(docPrefix + string(k))
@@ -138,7 +141,7 @@ func (s *State) Packed(k Kind, r Ref) string {
 	return s.attachments.Get(pastDocPrefix + r.ID)
 }
 
-// View has the state of a keyspace. It is safe for concurrent use.
+// View caches the decoded State of a keyspace. It is safe for concurrent use.
 type View struct {
 	ks   *engine.Keyspace
 	last atomic.Pointer[State]
@@ -147,7 +150,8 @@ type View struct {
 // NewView returns the view of a keyspace.
 func NewView(ks *engine.Keyspace) *View { return &View{ks: ks} }
 
-// State returns what this node has applied. While that does not change, it returns the same State without allocating.
+// State returns the configuration state that this node has applied. Until the attachments change, it returns the
+// same State without allocating.
 func (v *View) State() *State {
 	s, a := v.last.Load(), v.ks.Attachments()
 	if s == nil || s.attachments != a {

@@ -7,22 +7,23 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Nobody confirms a file, so what `stint apply` would have asked about is stored with the revision. Earlier releases
-// ignore these fields.
+// Files are adopted without an operator's confirmation, so the warnings that `stint apply` would have shown are
+// stored with the revision. Earlier releases ignore these fields.
 
-// WarningNotice is for how long the log and the status repeat the warnings of adopted files.
+// WarningNotice is how long the log and the status keep repeating the warnings about adopted files.
 const WarningNotice = 31 * 24 * time.Hour
 
-// Unbilled is a policy whose usage history adopted files have dropped or shortened. It outlasts their revision, so that a
-// later one, perhaps only of rules, does not hide it.
+// Unbilled records that adopted files dropped or shortened a policy's usage history. The record outlives its
+// revision, so that a later revision, which may change only rules, does not hide the warning.
 type Unbilled struct {
 	Policy    string    `json:"policy"`
 	Revision  uint64    `json:"revision"`
 	Time      time.Time `json:"time"`
-	Retention int64     `json:"retention"` // that it had before: see policy.Policy.Retention
+	Retention int64     `json:"retention"` // the retention before the change: see policy.Policy.Retention
 }
 
-// maxUnbilled bounds the head, which every node and every poll of a sidecar decodes.
+// maxUnbilled caps the Unbilled records to keep the head small. The head is decoded on every node and for every
+// sidecar poll.
 const maxUnbilled = 100
 
 // Applies reports whether the edit is recent, and the policies in force have not undone it.
@@ -31,8 +32,10 @@ func (u Unbilled) Applies(set *policy.Set, now time.Time) bool {
 	return now.Sub(u.Time) < WarningNotice && (p == nil || p.Retention() < u.Retention)
 }
 
-// updateUnbilled follows a revision that has changed the policies from before to after. Only an adoption adds any, because
-// an operator has seen what the others do. An apply confirms the policies, but a rollback may not have gone back far enough.
+// updateUnbilled updates s.Unbilled for the revision r, which changed the policies from before to after. Only an
+// adoption adds records, because an operator has already seen the effects of an apply or rollback. An apply
+// confirms the policies and clears all records. A rollback keeps the records that still apply, because it may not
+// have gone back far enough.
 func (s *State) updateUnbilled(r *Revision, before []*policy.Named, after *policy.Set) {
 	if r.Source == FromApply {
 		s.Unbilled = nil

@@ -13,17 +13,20 @@ import (
 // Address returns the network in which an address is counted by default.
 func Address(a netip.Addr) string { return string(caller.Prefix{}.Append(nil, a)) }
 
-// NamesAddress is caller.NamesAddress for a part of a key. No parameter has the address, because the caller writes the URI.
+// NamesAddress reports whether the name of a key part suggests that it holds the client's IP address: see
+// caller.NamesAddress. It is false for query and path parameters, because the caller controls the URI.
 func NamesAddress(name string) bool { return caller.NamesAddress(name) && !FromURI(name) }
 
-// Network returns the network in which all addresses of n are counted. ok is false if they are counted apart.
+// Network returns the network under which all addresses of n are counted with the prefix lengths p. ok is false if
+// n spans several counters.
 func Network(p caller.Prefix, n netip.Prefix) (network string, ok bool) {
 	counted := p.Of(n.Addr())
 	return string(p.Append(nil, n.Addr())), n.IsSingleIP() || (counted.Contains(n.Addr()) && counted.Bits() <= n.Bits())
 }
 
-// Spellings returns the values under which a header or a descriptor's entry of this name counts what an operator has
-// typed: today's, and that of package legacykey if it differs. It is empty if the name is for another kind of value.
+// Spellings returns the forms in which a value typed by an operator may appear in stored keys, for a header or
+// descriptor entry called name: the canonical form, and the legacy form if it differs (see package legacykey). The
+// result is empty if only one of name and typed denotes an address.
 func Spellings(p caller.Prefix, name, typed string) (values []string) {
 	n, isAddress := policy.ParseNetwork([]byte(typed))
 	switch network, ok := Network(p, n); {
@@ -39,7 +42,8 @@ func Spellings(p caller.Prefix, name, typed string) (values []string) {
 	return slices.Compact(values)
 }
 
-// FormatPrefix returns what follows the * of an address in RULES FORMS: /24/56, or nothing for the default.
+// FormatPrefix formats prefix lengths for RULES FORMS, such as "/24/56" in "ip=*/24/56". It returns "" for the
+// default lengths.
 func FormatPrefix(p caller.Prefix) string {
 	if p == (caller.Prefix{}) {
 		return ""
@@ -47,7 +51,8 @@ func FormatPrefix(p caller.Prefix) string {
 	return fmt.Sprintf("/%d/%d", cmp.Or(p.IPv4, 32), cmp.Or(p.IPv6, 64))
 }
 
-// ParsePrefix reads the value of a part in RULES FORMS.
+// ParsePrefix parses the prefix lengths from a RULES FORMS value such as "*/24/56". It returns the default lengths
+// for any other value.
 func ParsePrefix(value []byte) (p caller.Prefix) {
 	if _, err := fmt.Sscanf(string(value), "*/%d/%d", &p.IPv4, &p.IPv6); err != nil {
 		return caller.Prefix{}
@@ -55,5 +60,5 @@ func ParsePrefix(value []byte) (p caller.Prefix) {
 	return p
 }
 
-// Respell returns the value of a descriptor's entry as it is counted.
+// Respell canonicalizes the value of a descriptor entry to the form used in counter keys.
 func Respell(name, value string) []byte { return caller.Prefix{}.AppendValue(nil, name, value) }

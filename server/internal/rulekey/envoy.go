@@ -9,14 +9,14 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// entry is the shape of a descriptor's entry.
+// entry is the type constraint for an entry of an Envoy descriptor.
 type entry interface{ ~struct{ Key, Value []byte } }
 
-// maxDescriptor is the longest part of a descriptor that a key shows, bytes.
+// maxDescriptor is the maximum number of descriptor bytes that appear verbatim in a key.
 const maxDescriptor = 256
 
-// Descriptor writes a descriptor of Envoy as a key: shop,plan=gold,user=7. Of a long one it keeps the beginning
-// and adds a hash. Such a key is longer than any other, so each descriptor has its own key.
+// Descriptor encodes an Envoy descriptor as a key, such as "shop,plan=gold,user=7". A long key is truncated, and a
+// hash of the full key is appended. Hashed keys are longer than all unhashed keys, so the two kinds cannot collide.
 func Descriptor[E entry](domain []byte, entries []E) []byte {
 	b := appendEscaped(make([]byte, 0, 64), domain)
 	for i := range entries {
@@ -44,7 +44,7 @@ func appendEscaped(b, part []byte) []byte {
 	return b
 }
 
-// ParseDescriptor reads what Descriptor has written. whole is false if that has cut off the end.
+// ParseDescriptor decodes a key written by Descriptor. whole is false if the key was truncated.
 func ParseDescriptor[E entry](key []byte) (domain []byte, entries []E, whole bool) {
 	parts := strings.Split(string(key), ",")
 	for _, part := range parts[1:] {
@@ -61,8 +61,8 @@ func unescape(s string) []byte {
 	return []byte(s)
 }
 
-// AppendDomain appends the name under which all inline limits of a domain are stored: @shop. Domains may end
-// up with the same name, since each key has its domain too.
+// AppendDomain appends the name under which all inline limits of a domain are stored: @shop. Different domains may
+// map to the same name, which is safe because each key also contains its domain.
 func AppendDomain(b, domain []byte) []byte {
 	b = append(b, '@')
 	name := len(b)
@@ -73,18 +73,18 @@ func AppendDomain(b, domain []byte) []byte {
 		}
 		b = append(b, c)
 	}
-	if policy.CheckName(b[name:]) != nil { // a reserved word
+	if policy.CheckName(b[name:]) != nil { // the name is a reserved word
 		b = append(b, '-')
 	}
 	return b
 }
 
-// EnvoyCounter returns the stored key of a descriptor under an inline limit. spec is that limit, and inFile the
-// one that the rules have for the descriptor, or nil; they differ if the request brings its own.
+// EnvoyCounter returns the stored key of a descriptor under the inline limit spec. inFile is the descriptor's limit
+// in the rules file, or nil. The two differ if the request carries its own limit.
 //
-// The key has no number that a file sets, and no count. But two routes may bring limits with different periods
-// for one descriptor, and the shorter would keep resetting the longer. So a period other than the file's is
-// part of the key.
+// The key omits the limit's request count, and also the period if that equals the file's period. Any other period
+// is appended, because two routes may send different periods for one descriptor, and on a shared counter the
+// shorter period would keep resetting the longer.
 func EnvoyCounter(domain, key, spec, inFile []byte) []byte {
 	b := append(append(AppendDomain(make([]byte, 0, len(domain)+len(key)+8), domain), ':'), key...)
 	if own := Period(spec); string(own) != string(Period(inFile)) {
@@ -93,7 +93,7 @@ func EnvoyCounter(domain, key, spec, inFile []byte) []byte {
 	return b
 }
 
-// Period returns the last part of an inline limit, or nil for the name of a policy.
+// Period returns the period of an inline limit (the text after the last colon), or nil if spec is a policy name.
 func Period(spec []byte) []byte {
 	for i := len(spec) - 1; i >= 0; i-- {
 		if spec[i] == ':' {

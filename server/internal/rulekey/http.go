@@ -12,7 +12,8 @@ import (
 	"unsafe"
 )
 
-// maxPart is the longest part of a key that is kept unchanged, bytes. Longer ones, like tokens, are hashed.
+// maxPart is the maximum length in bytes of a value that appears verbatim in a key. Longer values, such as tokens,
+// are hashed.
 const maxPart = 64
 
 const hashMarker = "(sha256)"
@@ -21,11 +22,11 @@ const hashMarker = "(sha256)"
 const All = "all"
 
 // AppendPart appends a part of an HTTP request, such as ip or header:X-Api-Key, with its value. Requests that
-// differ in a part have different keys, because all parts but the last have their length.
+// differ in a part have different keys, because all values but the last are length-prefixed or hashed.
 func AppendPart(key []byte, part, value string, last bool) []byte {
 	key = append(key, part...)
 	if len(value) > maxPart {
-		sum := sha256.Sum256(unsafe.Slice(unsafe.StringData(value), len(value))) // a conversion would copy it
+		sum := sha256.Sum256(unsafe.Slice(unsafe.StringData(value), len(value))) // unsafe avoids the copy that []byte(value) would make
 		key = hex.AppendEncode(append(key, hashMarker+"="...), sum[:])
 	} else {
 		if !last {
@@ -44,9 +45,9 @@ func FromURI(part string) bool {
 	return strings.HasPrefix(part, "query:") || strings.HasPrefix(part, "param:")
 }
 
-// AppendCanonical appends the one spelling of a decoded parameter, so that a caller gets no second counter for
-// what a backend may take for the same value. It is in lower case, has + for a space, and has no space around
-// it and no zeros in front of a number. Only an empty value stays empty.
+// AppendCanonical appends the canonical form of a decoded parameter, so that a caller cannot get a second counter
+// for a value that a backend may treat as equal. It lowercases the value, trims surrounding space, replaces inner
+// spaces with +, and strips leading zeros from a number. A non-empty value never becomes empty.
 func AppendCanonical(dst []byte, value string) []byte {
 	trimmed := strings.TrimFunc(value, func(c rune) bool { return c <= ' ' || c == '+' || unicode.IsSpace(c) })
 	if trimmed == "" && value != "" {
@@ -66,7 +67,8 @@ func AppendCanonical(dst []byte, value string) []byte {
 	return dst
 }
 
-// Value returns a value as a part of that name is counted: an operator may spell it as callers do.
+// Value converts a value to the form that keys use for the given part, so that operators can type the value as
+// callers send it.
 func Value(part, value string) string {
 	if !FromURI(part) {
 		return value
@@ -77,7 +79,8 @@ func Value(part, value string) string {
 	return string(AppendCanonical(nil, value))
 }
 
-// CutPart cuts off what AppendPart has written for this part. ok is false if the key begins otherwise.
+// CutPart removes the prefix that AppendPart wrote for this part, and returns the rest of key. ok is false if key
+// does not begin with that part.
 func CutPart(key []byte, part string, last bool) (rest []byte, ok bool) {
 	if part == All {
 		return nil, string(key) == All

@@ -11,12 +11,12 @@ import (
 // Result is one rule's decision on a request. Another rule may deny a request that this rule allows.
 type Result uint8
 
-// The results.
+// The possible results of a rule's decision.
 const (
 	Allowed   Result = iota
-	Denied           // for any reason, including the failure mode closed
+	Denied           // denied for any reason, including failing closed
 	Shadow           // the rule would have denied the request, but is not enforced
-	Undecided        // the failure mode open or error has replied
+	Undecided        // no decision was made, and the failure mode "open" or "error" applied
 	NumResults
 )
 

@@ -5,7 +5,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// Rule describes a rule in force. Reading it needs no password, so it lacks the values of headers and the exclusions,
+// Rule describes a rule in force. It is served without authentication, so it omits header values and exclusions,
 // which may be secrets.
 type Rule struct {
 	*Counters
@@ -13,16 +13,16 @@ type Rule struct {
 
 	HasExclusions bool
 	Key           string          // what the rule counts by, such as "header:X-Api-Key, path"
-	NoKey         string          // as in the file; empty if every request has the key
-	Limits        []Limit         // several if a header chooses the policy; none for the rules that share their counters
-	Fail          policy.FailMode // the rule's own
+	NoKey         string          // the rule's no-key setting; empty if every request has the key
+	Limits        []Limit         // several if a header selects the policy; empty in the entry that aggregates excess Envoy rules
+	Fail          policy.FailMode // the failure mode set on the rule itself
 	Shadow        bool
 	QuotaMode     bool
 }
 
 // Limit is an inline limit or a policy that a rule applies.
 type Limit struct {
-	Text      string // for people
-	Spec      string // as in LIMIT; empty if the rule is unlimited
-	KeyPrefix string // of the stored keys; other rules may have such keys too
+	Text      string // human-readable form
+	Spec      string // the policy argument of LIMIT; empty if the rule is unlimited
+	KeyPrefix string // prefix of the limit's stored keys; other rules may share it
 }

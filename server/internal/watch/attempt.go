@@ -6,10 +6,10 @@ import (
 	"log/slog"
 )
 
-// Trigger is the cause of a reload. Its log messages begin with it.
+// Trigger is the cause of a reload. It is used as the prefix of the reload's log messages.
 type Trigger string
 
-// The triggers that several packages know. Any other counts as a request, like Signal.
+// Triggers that several packages share. Any other trigger is treated like Signal, as an explicit reload request.
 const (
 	Signal Trigger = "SIGHUP"
 	Change Trigger = "watch"
@@ -20,13 +20,13 @@ var errChanged = errors.New("the file has changed while it was read")
 // Attempt is one call of a Source's Load.
 type Attempt struct {
 	Trigger Trigger
-	Retry   bool // the same content has failed before, and the log has said so
+	Retry   bool // the same content has failed before, and that failure was logged
 
 	unchanged func() bool
 }
 
-// Confirm is for Load to call between reading and using what it has read. It fails if the files are no longer those
-// that the watcher has found stable and complete. Load then returns that error, which is not a failure.
+// Confirm returns an error if the files have changed since the watcher found them stable and complete. Load calls
+// it after reading the files and before using them, and returns the error, which does not count as a failed reload.
 func (a Attempt) Confirm() error {
 	if a.unchanged != nil && !a.unchanged() {
 		return errChanged
@@ -34,17 +34,18 @@ func (a Attempt) Confirm() error {
 	return nil
 }
 
-// Say returns a log message that names the trigger.
+// Say prefixes a log message with the trigger.
 func (a Attempt) Say(message string) string { return string(a.Trigger) + ": " + message }
 
-// Failed logs an error, unless it is no news.
+// Failed logs a reload error, unless the attempt is a retry or was abandoned.
 func (a Attempt) Failed(message string, log *slog.Logger, err error, args ...any) {
 	if !a.Retry && !a.isAbandoned(err) {
 		log.Error(a.Say(message), append(args, "error", err)...)
 	}
 }
 
-// isAbandoned reports whether err says nothing about the file: a writer has come between, or the watcher is stopping.
+// isAbandoned reports whether the attempt ended for a reason unrelated to the file's validity: a concurrent write,
+// or the watcher's shutdown.
 func (a Attempt) isAbandoned(err error) bool {
 	return a.Trigger == Change && (errors.Is(err, errChanged) || errors.Is(err, context.Canceled))
 }

@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// Source describes what one option names: a file, or several that are only valid together.
+// Source describes the file that a server option names, or several files that are only valid together.
 type Source struct {
 	Option string          // the flag, without dashes
-	Path   string          // its value
+	Path   string          // the flag's value
 	Paths  func() []string // the files that Load would read now; nil: Path alone
 
-	// Load reads the files and puts them to use, or changes nothing. It logs the outcome. Calls never overlap.
+	// Load reads the files and applies them, or changes nothing on error. It logs the outcome. Calls never overlap.
 	Load func(context.Context, Attempt) error
 }
 
@@ -39,12 +39,13 @@ type File struct {
 	loaded  atomic.Int64 // Unix ns of the last success
 	failure atomic.Pointer[error]
 
-	busy chan struct{} // a mutex that a waiter can give up on; it guards poller
+	busy chan struct{} // a mutex that supports cancellation while waiting; guards pollState
 	pollState
 }
 
-// New returns a File that its caller is about to read for the first time. If it is to be watched, New records its
-// content, so that no change after that first read is missed. report gets every result but those of failed retries.
+// New returns a File, and must be called before the file is first read. If watched is set, New records the content,
+// so that no change after that first read is missed. report is called with the result of every reload except failed
+// retries.
 func New(s Source, watched bool, log *slog.Logger, report func(context.Context, Result)) *File {
 	if s.Paths == nil {
 		s.Paths = func() []string { return []string{s.Path} }
@@ -66,11 +67,11 @@ func New(s Source, watched bool, log *slog.Logger, report func(context.Context, 
 	return f
 }
 
-// Opened must follow the first read, before any other method. If a writer has come since New, nobody knows what that
-// read has seen, so the watcher will load the file again.
+// Opened must be called after the first read, before any other method. If the file was written since New, it is
+// unknown which content that read saw, so the watcher will load the file again.
 func (f *File) Opened() { f.stale = f.watched && !f.isUnchangedOnDisk() }
 
-// Rejected follows Opened if the first read has failed, and the server runs all the same.
+// Rejected must be called after Opened if the first read failed and the server starts anyway.
 func (f *File) Rejected(err error) {
 	f.good = nil
 	f.failure.Store(&err)
@@ -107,7 +108,8 @@ func (f *File) Reload(ctx context.Context, trigger Trigger) error {
 	return f.attemptLoad(ctx, Attempt{Trigger: trigger}, f.Load)
 }
 
-// attemptLoad is what every reload passes through. The caller holds the lock.
+// attemptLoad calls load, and records and reports the result. Every reload goes through it. The caller holds the
+// lock.
 func (f *File) attemptLoad(ctx context.Context, a Attempt, load func(context.Context, Attempt) error) error {
 	err := load(ctx, a)
 	if a.isAbandoned(err) {
@@ -126,7 +128,7 @@ func (f *File) attemptLoad(ctx context.Context, a Attempt, load func(context.Con
 	return err
 }
 
-// lock succeeds if the lock is free, even if ctx has ended.
+// lock acquires the reload lock, or fails when ctx ends. A free lock is acquired even if ctx has already ended.
 func (f *File) lock(ctx context.Context) error {
 	select {
 	case f.busy <- struct{}{}:

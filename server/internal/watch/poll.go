@@ -6,36 +6,36 @@ import (
 	"time"
 )
 
-// A change is loaded at most interval + settle after the last write.
+// A change is loaded at most pollInterval + settleTime after the last write.
 const (
 	pollInterval     = 500 * time.Millisecond
-	settleTime       = time.Second      // the content must stay the same for so long
-	maxUnsettledTime = 30 * time.Second // a file that does not settle for so long is failing
+	settleTime       = time.Second      // how long the content must stay unchanged before it is loaded
+	maxUnsettledTime = 30 * time.Second // a file that keeps changing for this long is reported as failing
 
 	minRetryDelay = time.Second // the wait doubles with each failure
 	maxRetryDelay = 10 * time.Second
 )
 
-// pollState is what the watcher knows about a File.
+// pollState is the watcher's state for one File.
 type pollState struct {
-	watched bool // constant
+	watched bool // never changes after New
 
-	seen            snapshot  // at the last look
-	since           time.Time // when seen got its content
+	seen            snapshot  // the most recent snapshot
+	since           time.Time // when the content in seen was first observed
 	unsettled       time.Time // when the content began to change; zero: it has settled
-	reloadRequested bool      // a reload of seen was requested, so it is complete
+	reloadRequested bool      // an explicit reload was requested for seen, so its content is trusted to be complete
 
-	good  snapshot // at the last success
-	tried snapshot // at the last attempt
-	stale bool     // a writer came during that attempt, which may thus have read anything
+	good  snapshot // the snapshot of the last successful load
+	tried snapshot // the snapshot of the last load attempt
+	stale bool     // a write raced with the last attempt, so the content that it read is unknown
 
 	retryAt time.Time
 	backoff time.Duration
 }
 
 // Watch reloads the file whenever its content has changed and settled, and retries a failed reload, until ctx ends.
-// Each File needs its own goroutine, so that a reload that waits holds up no other.
-// It returns at once for a File that is not watched.
+// Each File needs its own goroutine, so that a blocked reload does not delay other files. It returns at once for a
+// File that is not watched.
 func (f *File) Watch(ctx context.Context) {
 	if !f.watched {
 		return
@@ -55,7 +55,7 @@ func (f *File) Watch(ctx context.Context) {
 func (f *File) poll(ctx context.Context) {
 	f.refreshSnapshot()
 	now := time.Now()
-	if now.Sub(f.since) < settleTime-pollInterval/2 { // the margin is for jitter: files that change together load together
+	if now.Sub(f.since) < settleTime-pollInterval/2 { // the margin absorbs timer jitter, so that files that change together load together
 		if now.Sub(f.unsettled) >= maxUnsettledTime && f.Err() == nil {
 			f.rejectChange(ctx, Attempt{Trigger: Change}, fmt.Errorf("%s keeps changing: it is loaded once it stays the same for %v", f.Path, settleTime))
 			f.stale = true
@@ -69,7 +69,7 @@ func (f *File) poll(ctx context.Context) {
 	case f.stale || !f.seen.sameContent(f.tried):
 	case f.Err() == nil:
 		return
-	case now.Before(f.retryAt) && f.seen.sameInodesAndModTimes(f.tried): // a rename vouches for content that was refused
+	case now.Before(f.retryAt) && f.seen.sameInodesAndModTimes(f.tried): // a rename skips the backoff, because it shows that rejected content is complete
 		return
 	default:
 		a.Retry = true
@@ -81,7 +81,7 @@ func (f *File) poll(ctx context.Context) {
 	}
 }
 
-// rejectChange is an attempt that fails before Load.
+// rejectChange records and logs a failed attempt without calling Load.
 func (f *File) rejectChange(ctx context.Context, a Attempt, reason error) {
 	_ = f.attemptLoad(ctx, a, func(context.Context, Attempt) error {
 		a.Failed("a changed file is not reloaded, its previous content stays in use", f.log, reason, "option", f.Option)
@@ -89,7 +89,7 @@ func (f *File) rejectChange(ctx context.Context, a Attempt, reason error) {
 	})
 }
 
-// refreshSnapshot updates seen.
+// refreshSnapshot rereads the files into f.seen, and restarts the settle timer if their content has changed.
 func (f *File) refreshSnapshot() {
 	now := takeSnapshot(f.Paths(), f.seen)
 	if !now.sameContent(f.seen) {
@@ -101,13 +101,13 @@ func (f *File) refreshSnapshot() {
 	f.seen = now
 }
 
-// isUnchangedOnDisk reports whether nothing has been written since the last look.
+// isUnchangedOnDisk reports whether the files have not been written since f.seen was taken.
 func (f *File) isUnchangedOnDisk() bool {
 	now := takeSnapshot(f.Paths(), nil)
 	return now.sameContent(f.seen) && now.sameInodesAndModTimes(f.seen)
 }
 
-// recordAttempt notes an attempt to load seen.
+// recordAttempt records the outcome of loading f.seen, and computes the retry backoff.
 func (f *File) recordAttempt(a Attempt, err error) {
 	f.tried, f.stale = f.seen, !f.isUnchangedOnDisk()
 	if err == nil {

@@ -21,15 +21,15 @@ type snapshot []entry
 type entry struct {
 	path string
 	data []byte
-	info fs.FileInfo // nil with err
-	err  error       // comparable, and without the path
+	info fs.FileInfo // nil if err is set
+	err  error       // unwrapped from fs.PathError, so that it can be compared with ==
 
-	// replaced says that the content arrived with another inode, as by rename. A file that was deleted, created and
-	// written between two looks can seem so too.
+	// replaced means that the content arrived in a new inode, as after a rename. A file that was deleted and
+	// rewritten between two polls can look the same.
 	replaced bool
 }
 
-// takeSnapshot reads the files. previous is the look before, if any.
+// takeSnapshot reads the files. previous is the preceding snapshot, or nil.
 func takeSnapshot(paths []string, previous snapshot) snapshot {
 	s, before := make(snapshot, len(paths)), previous.byPath()
 	for i, path := range paths {
@@ -47,7 +47,8 @@ func takeSnapshot(paths []string, previous snapshot) snapshot {
 	return s
 }
 
-// readRegularFile takes nothing from a pipe or a terminal, and does not wait for one.
+// readRegularFile reads up to maxBytes of a regular file. It rejects pipes and terminals without blocking or
+// consuming their input.
 func readRegularFile(path string) ([]byte, fs.FileInfo, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, nil, errNotRegular // merely opening a FIFO would release its writer
@@ -65,7 +66,7 @@ func readRegularFile(path string) ([]byte, fs.FileInfo, error) {
 		return nil, nil, errNotRegular
 	}
 	data := make([]byte, min(info.Size(), maxBytes))
-	n, err := f.ReadAt(data, 0) // on some systems /dev/stdin shares its offset with the next reader
+	n, err := f.ReadAt(data, 0) // ReadAt leaves the offset unchanged; on some systems /dev/stdin shares it with the next reader
 	if err != nil && err != io.EOF {
 		return nil, nil, err
 	}
@@ -86,7 +87,6 @@ func (s snapshot) sameContent(other snapshot) bool {
 	})
 }
 
-// sameInodesAndModTimes compares inodes and modification times.
 func (s snapshot) sameInodesAndModTimes(other snapshot) bool {
 	return slices.EqualFunc(s, other, func(a, b entry) bool {
 		if a.info == nil || b.info == nil {

@@ -7,9 +7,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// checkSafeToLoad returns why the watcher must not load s in place of good, or nil. Files that are missing, empty or invalid
-// are for Load to reject. This is about those that would block it, and those that are valid only because their writer
-// has stalled or died at an unlucky place.
+// checkSafeToLoad returns an error if the watcher must not load s in place of good. It rejects non-regular files,
+// which would block Load, and files that look half-written, which may still parse if their writer stalled or died.
+// Missing, empty and invalid files are left for Load to reject.
 func (s snapshot) checkSafeToLoad(good snapshot, reloadRequested bool) error {
 	before := good.byPath()
 	for _, e := range s {
@@ -26,18 +26,18 @@ func (s snapshot) checkSafeToLoad(good snapshot, reloadRequested bool) error {
 	return nil
 }
 
-// Cut is a sign of an unfinished write. An intended edit can show the same signs.
+// Cut is a kind of apparent truncation, which suggests an unfinished write. A deliberate edit can look the same.
 type Cut int
 
-// The signs.
+// The kinds of truncation.
 const (
 	NotCut     Cut = iota
-	WithinLine     // the text is the previous one, cut off within a line
-	LastLines      // it is the previous one without its last lines
-	NoNewline      // it is another one, and no longer ends with a newline
+	WithinLine     // the old text, cut off within a line
+	LastLines      // the old text without its last lines
+	NoNewline      // a different text that, unlike the old text, does not end with a newline
 )
 
-// CutOf compares a text with the one that it replaces.
+// CutOf reports how the new text appears to be truncated, compared with the old text.
 func CutOf(old, now []byte) Cut {
 	if len(old) == 0 || len(now) == 0 {
 		return NotCut
@@ -55,8 +55,9 @@ func CutOf(old, now []byte) Cut {
 	return NotCut
 }
 
-// describeTruncation returns the sign of an unfinished write and the way out, or "". Refusing an intended edit raises an alert,
-// while accepting a fragment would drop limits without one.
+// describeTruncation says why the new text looks half-written and how to fix that, or returns "". It errs on the
+// side of rejection: rejecting a deliberate edit raises an alert, while accepting a fragment would silently drop
+// limits.
 func describeTruncation(old, now []byte, replaced bool) string {
 	switch cut := CutOf(old, now); {
 	case cut == WithinLine:
@@ -70,7 +71,8 @@ func describeTruncation(old, now []byte, replaced bool) string {
 	return ""
 }
 
-// endsWithCompleteLine also accepts the end of a PEM block, which needs no newline to be complete.
+// endsWithCompleteLine reports whether text ends with a line break or with the END line of a PEM block, which needs
+// no newline to be complete.
 func endsWithCompleteLine(text []byte) bool {
 	last := text[bytes.LastIndexAny(text, "\r\n")+1:]
 	return len(last) == 0 || (bytes.HasPrefix(last, []byte("-----END ")) && bytes.HasSuffix(last, []byte("-----")))

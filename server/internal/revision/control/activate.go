@@ -13,20 +13,20 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// loggedState is what the log has last said of the configuration.
+// loggedState is the configuration state that was last logged.
 type loggedState struct {
 	revision revision.Revision
-	set      *policy.Set // of that revision
+	set      *policy.Set // the policies of the logged revision
 	refused  string
 }
 
-// activateRevision parses the rules of a new revision before a request has to, and logs the revision.
+// activateRevision parses the rules of a new revision eagerly, so that no request has to, and logs the revision.
 func (c *Controller) activateRevision() {
 	c.logging.Lock()
 	defer c.logging.Unlock()
 	set := c.o.Keyspace.Begin(0).PolicySet()
 	s, last, started := c.State(), c.logged, c.logBaseline.Swap(nil)
-	_ = c.o.Rules.Trouble() // it parses them, and logs what goes wrong
+	_ = c.o.Rules.Trouble() // called for its side effects: it parses the rules and logs any error
 	if r := s.Current; r.Number > 0 && (r.Number != last.revision.Number || !r.Time.Equal(last.revision.Time)) {
 		c.o.Log.Info("a revision of the configuration is in force", "revision", r.Number, "author", r.Author, "source", string(r.Source), "changed", r.Changed)
 		c.logWarnings(&r)
@@ -53,10 +53,11 @@ func (c *Controller) logWarnings(r *revision.Revision) {
 	}
 }
 
-// setLogBaseline gives the first activate the policies of the last run, so that it logs what a file drops at the start.
+// setLogBaseline records the policies of the previous run, so that the first activateRevision can log the policies
+// that a file drops at startup.
 func (c *Controller) setLogBaseline(set *policy.Set) { c.logBaseline.CompareAndSwap(nil, set) }
 
-// maxNamed is how many policies or nodes a message names.
+// maxNamed is the maximum number of policies or nodes that a message lists.
 const maxNamed = 20
 
 func (c *Controller) logPolicyChanges(before, after *policy.Set) {
@@ -95,7 +96,8 @@ func (c *Controller) logDroppedTiers(before, after *policy.Set) {
 // awaitTimeout is how long a change waits for a node that does not respond or is behind.
 const awaitTimeout = 3 * time.Second
 
-// awaitRevisionOnAllNodes waits until all nodes enforce a revision, and returns those that have not confirmed it.
+// awaitRevisionOnAllNodes waits until all nodes enforce a revision, and returns the names of the nodes that have
+// not confirmed it.
 func (c *Controller) awaitRevisionOnAllNodes(ctx context.Context, number uint64) (behind []string) {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
@@ -121,7 +123,8 @@ func (c *Controller) awaitRevisionOnAllNodes(ctx context.Context, number uint64)
 	return behind
 }
 
-// NodeName puts the shard before the name of a node if there are several, because they may use the same names.
+// NodeName returns a node's display name. In a sharded cluster the shard is prepended, because different shards may
+// use the same node names.
 func NodeName(name string, shard int, sharded bool) string {
 	if sharded {
 		return fmt.Sprintf("%d/%s", shard, name)

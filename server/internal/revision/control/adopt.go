@@ -13,10 +13,12 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// This file is the leader's side of an adoption.
+// This file implements the leader's side of adoption, which turns the files that a majority of the voters report
+// into a revision.
 
-// Begin adopts the files of a single node, in the transaction with which it begins to lead or, without a Raft log, starts.
-// So it decides nothing under the files of its last run. It returns why they are refused.
+// Begin adopts the local files if this node is the only voter. It runs in the transaction in which the node becomes
+// leader or, without a Raft log, starts up, so no request is decided under the files of the previous run. It
+// returns an error if the files are rejected.
 func (c *Controller) Begin(tx *engine.Tx) error {
 	defer c.Wake()
 	m := c.members()
@@ -90,8 +92,8 @@ func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (sto
 	return stored, nil
 }
 
-// adoptPendingFiles makes one revision of all kinds that are pending, and saves the state. If it needs documents that are neither this
-// node's nor fetched, it adopts nothing and returns them.
+// adoptPendingFiles commits all pending files as one revision, and saves the state. If some documents are neither
+// loaded locally nor in fetched, it adopts nothing and returns the missing documents.
 func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentKey]*rules.Parsed) (missing []documentKey) {
 	maps.DeleteFunc(e.Reports, m.hasLeft)
 	e.Save(e.set)
@@ -117,14 +119,15 @@ func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentK
 	if len(missing) > 0 {
 		return missing
 	}
-	// Refused is written once: a try that fails as the last one did must be no edit, because each edit starts another.
+	// Each path below saves Refused only once. An attempt that fails like the previous attempt must not count as an
+	// edit, because every edit triggers another attempt.
 	c.awaitedLevel.Store(0)
 	if len(pending) == 0 {
 		e.Refused = ""
 		e.Save(e.set)
 		return nil
 	}
-	// The reports stay recorded if the revision fails, so that is made on a copy.
+	// Build the revision on a copy, so that the reports stay recorded if the revision fails.
 	next := edit{revision.Decode(e.set.Attachments()), e.set.Edit(), e.tx}
 	next.Refused = ""
 	made, err := next.commitFiles(pending, parsed, m, c.now())
@@ -156,8 +159,9 @@ func (e *edit) supportersOfUnfetched(fetched map[documentKey]*rules.Parsed, m me
 	return ids
 }
 
-// supersedePendingFiles counts the files that have a majority as adopted where an operator's draft replaces their kind. Files that were
-// held back or refused could otherwise undo it later, without an edit.
+// supersedePendingFiles marks pending files as adopted if the operator's draft replaces the document of their kind.
+// Otherwise files that were delayed or rejected could be adopted later and undo the operator's change, without
+// anyone editing them.
 func (e *edit) supersedePendingFiles(d *revision.Draft, m members) {
 	for k, digest := range e.Pending(m.voters) {
 		if _, replaced := d.Documents[k]; replaced && digest != "" {
@@ -166,9 +170,10 @@ func (e *edit) supersedePendingFiles(d *revision.Draft, m members) {
 	}
 }
 
-// awaitsPolicies reports whether rules lack a policy while one of their supporters has a new policies file too. Rules can
-// have their majority first, as when their option is new, and would then fail on every node until the rollout is over.
-// An invalid policies file counts as a new one: a typo in it must not replace rules that limit with rules that cannot.
+// awaitsPolicies reports whether the rules in p should wait for a policies file: they refer to a missing policy,
+// and a voter that supports them also has a new policies file. Rules can reach a majority first, for example when
+// their option was just added, and would then fail on every node until the rollout ends. An invalid policies file
+// also counts as new, so that a typo in it cannot cause working rules to be replaced by unenforceable rules.
 func (e *edit) awaitsPolicies(p *rules.Parsed, m members) bool {
 	hasBoth := func(id string) bool {
 		files := e.Reports[id].Files
@@ -179,7 +184,8 @@ func (e *edit) awaitsPolicies(p *rules.Parsed, m members) bool {
 	return slices.ContainsFunc(m.voters, hasBoth) && len(p.PolicyWarnings(e.lookupPolicy)) > 0
 }
 
-// commitFiles adopts the pending files. parsed has those that are not in force yet. made is nil if they need no revision.
+// commitFiles adopts the pending files. parsed holds the documents that are not in force yet. made is the committed
+// draft, or nil if no new revision was needed.
 func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision.Kind]*rules.Parsed, m members, now time.Time) (made *revision.Draft, err error) {
 	d := revision.Draft{
 		Revision:  revision.Revision{Time: now, Author: adoptionAuthor(e.State, m, pending), Source: revision.FromFiles},
@@ -189,7 +195,7 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 	for k, digest := range pending {
 		switch p := parsed[k]; {
 		case !e.Adopt(k, digest, now):
-		case p == nil: // --policies is gone
+		case p == nil: // the --policies option was removed
 			d.Documents[k] = nil
 			d.Release = true
 		default:
@@ -207,12 +213,13 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 		return nil, err
 	}
 	if err := e.commit(&d); err != nil {
-		return nil, fmt.Errorf("%s: %w", d.Documents[revision.Policies].Files[0].Name, err) // only policies can be refused here
+		return nil, fmt.Errorf("%s: %w", d.Documents[revision.Policies].Files[0].Name, err) // only policies can be rejected here
 	}
 	return &d, nil
 }
 
-// adoptionAuthor is the author of an adoption. The document of policies also ends with its option, which no file has done.
+// adoptionAuthor returns the Author for a revision made by adoption, such as "files of a, b". If the policies
+// document is dropped because --policies was removed, the text names that cause, since no file is responsible.
 func adoptionAuthor(s *revision.State, m members, pending map[revision.Kind]string) string {
 	next, isPending := pending[revision.Policies]
 	released := isPending && next == "" && s.Current.Documents[revision.Policies].Source == revision.FromFiles
@@ -237,7 +244,7 @@ func adoptionAuthor(s *revision.State, m members, pending map[revision.Kind]stri
 	return strings.Join(authors, " and the ")
 }
 
-// findLocalDocument returns this node's file if it is the wanted one, or nil.
+// findLocalDocument returns this node's loaded file with the kind and digest in w, or nil.
 func (c *Controller) findLocalDocument(w documentKey) *rules.Parsed {
 	for _, f := range c.o.Files {
 		if p, _ := f.Loaded(); f.Kind == w.Kind && p != nil && p.Digest == w.Digest {
@@ -250,7 +257,8 @@ func (c *Controller) findLocalDocument(w documentKey) *rules.Parsed {
 // fetchTimeout is how long the leader waits for a document. It tries again afterwards.
 const fetchTimeout = 5 * time.Second
 
-// fetchDocument gets a document from the first of its supporters that responds, or returns nil.
+// fetchDocument requests a document from all voters that have reported it, and returns the first valid reply, or
+// nil.
 func (c *Controller) fetchDocument(ctx context.Context, m members, w documentKey) *rules.Parsed {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	s := c.State()

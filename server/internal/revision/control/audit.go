@@ -11,11 +11,13 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// maxClaimedAuthor bounds what a client says of itself, bytes. The rest of maxAuthor is for the name of the ACL user.
+// maxClaimedAuthor is the maximum length in bytes of the author name that a client supplies. The rest of maxAuthor
+// is for the name of the ACL user.
 const maxClaimedAuthor = 100
 
-// Author returns the author of a change: who the server knows it to be, as in "user alice" or "application", and in
-// parentheses who that claims to be. A claim thus never passes for another user, or for the files.
+// Author formats the author of a change: the authenticated identity, such as "user alice" or "application",
+// followed in parentheses by the name that the client claims. A client therefore cannot impersonate another user or
+// a file adoption.
 func Author(known, claim string) (string, error) {
 	known = strings.ToValidUTF8(known[:min(len(known), maxAuthor-maxClaimedAuthor-len(" ()"))], "?")
 	switch {
@@ -27,9 +29,9 @@ func Author(known, claim string) (string, error) {
 	return known + " (" + claim + ")", nil
 }
 
-// Word returns the first word of the error in a reply, which is also its result in the audit log.
+// Word returns the prefix of the error reply for c. The audit log records the same word as the result.
 func (c Code) Word() string {
-	switch c { // these two are as for every other command
+	switch c { // these two codes use the same prefixes as all other commands
 	case Unavailable:
 		return "CLUSTERDOWN"
 	case Unclear:
@@ -38,8 +40,8 @@ func (c Code) Word() string {
 	return strings.ToUpper(string(c))
 }
 
-// Audit logs a change with its outcome, unless it is a dry run. The caller says who has asked. Files may have secrets,
-// so only their kinds are named.
+// Audit logs a change with its outcome, unless it is a dry run. The caller fills in the requester in line. Files
+// may contain secrets, so only their kinds are logged.
 func (c *Controller) Audit(line audit.Line, q *Change, r *Result, err error) {
 	if q.DryRun {
 		return

@@ -4,5 +4,6 @@ package control
 
 import "context"
 
-// injectRestartBug is where a program built with the tag stintbugs can make a restart count as an edit.
+// injectRestartBug does nothing in normal builds. With the build tag stintbugs, it can inject a bug that makes a
+// restart count as a file edit.
 func (c *Controller) injectRestartBug(context.Context) {}

@@ -10,7 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// request is a call between nodes, with one of its fields. Its JSON and that of response are part of the node protocol.
+// request is a call between nodes. Exactly one field is set. The JSON encodings of request and response are part of
+// the node protocol.
 type request struct {
 	// For the leader of the first shard.
 	Report  *nodeReport `json:"report,omitempty"`
@@ -21,21 +22,21 @@ type request struct {
 	// For any node.
 	Fetch *documentKey `json:"fetch,omitempty"`
 	Await uint64       `json:"await,omitempty"` // respond once this revision is enforced
-	Room  bool         `json:"room,omitempty"`  // since 0.5; earlier releases respond with an error
+	Room  bool         `json:"room,omitempty"`  // asks for the available memory; releases before 0.5 respond with an error
 }
 
 type response struct {
-	Served bool   `json:"served"` // earlier releases reply without it
+	Served bool   `json:"served"` // missing from the replies of releases without revisions
 	Error  *Error `json:"error,omitempty"`
 
 	Stored    *reportAck               `json:"stored,omitempty"`
 	Result    *Result                  `json:"result,omitempty"`
 	Revisions []revision.Revision      `json:"revisions,omitempty"`
 	Packed    map[revision.Kind][]byte `json:"packed,omitempty"`
-	Room      *int64                   `json:"room,omitempty"` // bytes that parsing may take
+	Room      *int64                   `json:"room,omitempty"` // bytes of memory available for parsing
 }
 
-// Serve answers the call of another node.
+// Serve handles a call from another node, and returns the encoded response.
 func (c *Controller) Serve(ctx context.Context, payload []byte) []byte {
 	var q request
 	var r response
@@ -44,7 +45,7 @@ func (c *Controller) Serve(ctx context.Context, payload []byte) []byte {
 		r, err = c.serveRequest(ctx, &q)
 	}
 	r.Served, r.Error = true, toError(err)
-	b, _ := json.Marshal(r) // all its types can be encoded
+	b, _ := json.Marshal(r) // cannot fail: all field types are encodable
 	return b
 }
 
@@ -96,10 +97,11 @@ const (
 	electionPoll = 20 * time.Millisecond
 )
 
-// callLeader runs a request on the leader of the first shard, and follows an election.
+// callLeader runs a request on the leader of the first shard. While no leader is available, it retries for up to
+// electionWait.
 func (c *Controller) callLeader(ctx context.Context, q *request) (r response, err error) {
 	if q.Change != nil && c.o.Excluded != nil {
-		if reason := c.o.Excluded(); reason != "" { // a cluster that waits to become a shard would lose the change then
+		if reason := c.o.Excluded(); reason != "" { // a cluster that is waiting to become a shard would lose the change when it joins
 			return r, &Error{Unavailable, reason}
 		}
 	}
@@ -117,7 +119,7 @@ func (c *Controller) callLeader(ctx context.Context, q *request) (r response, er
 	}
 }
 
-// isUpgrading reports whether this node's shard is known to have nodes without revisions.
+// isUpgrading reports whether this node's shard is known to have nodes whose release does not support revisions.
 func (c *Controller) isUpgrading() bool {
 	level := c.o.Cluster.Level()
 	return level > 0 && level < policy.RevisionsLevel

@@ -14,39 +14,41 @@ import (
 
 // Change is an operator's apply or rollback.
 type Change struct {
-	// Files replace the documents of their kinds, and Remove drops some. The others stay.
+	// Files replaces the documents of the given kinds, and Remove lists the kinds to drop. Other documents are
+	// unchanged.
 	Files  map[revision.Kind][]revision.File `json:"files,omitempty"`
 	Remove []revision.Kind                   `json:"remove,omitempty"`
 
-	// Rollback restores the documents of the revision To instead, or with 0 of the one before the current.
+	// Rollback restores the documents of revision To, or of the previous revision if To is 0. It excludes Files and
+	// Remove.
 	Rollback bool   `json:"rollback,omitempty"`
 	To       uint64 `json:"to,omitempty"`
 
-	If        *uint64 `json:"if,omitempty"` // the number of the current revision, 0 for none; nil: any
+	If        *uint64 `json:"if,omitempty"` // the expected current revision number (0 for no revision); nil skips the check
 	DryRun    bool    `json:"dry_run,omitempty"`
-	Confirmed bool    `json:"confirmed,omitempty"` // it may drop policies, end limits and reset counters
+	Confirmed bool    `json:"confirmed,omitempty"` // allows the change to drop policies, end limits and reset counters
 	Author    string  `json:"author"`
 }
 
 // Result is what a Change has done, or would do.
 type Result struct {
-	Base     uint64              `json:"base"`               // the revision that it is compared with, for Change.If
+	Base     uint64              `json:"base"`               // the revision that the change was compared with, for use in Change.If
 	Restores uint64              `json:"restores,omitempty"` // the revision that a rollback goes back to
 	Changed  []revision.Kind     `json:"changed"`            // empty: there is nothing to do
-	Changes  []configdiff.Change `json:"changes"`            // may be empty although Changed is not, as when files are applied as they are
+	Changes  []configdiff.Change `json:"changes"`            // may be empty even if Changed is not, as when adopted files are applied unmodified
 	Warnings []string            `json:"warnings"`
-	Cut      bool                `json:"cut,omitempty"` // a file is one in force without its last lines, which Warnings says
+	Cut      bool                `json:"cut,omitempty"` // a file may be truncated: it equals the active file minus its last lines; see Warnings
 
-	Revision *revision.Revision `json:"revision,omitempty"` // the new one; nil: none was made
-	Behind   []string           `json:"behind,omitempty"`   // nodes that have not confirmed it; they enforce it once they catch up
+	Revision *revision.Revision `json:"revision,omitempty"` // the new revision, or nil if none was made
+	Behind   []string           `json:"behind,omitempty"`   // nodes that have not confirmed the new revision; they enforce it once they catch up
 }
 
-// NeedsConfirmation reports whether the change is refused without Change.Confirmed.
+// NeedsConfirmation reports whether the change is rejected without Change.Confirmed.
 func (r *Result) NeedsConfirmation() bool {
 	return r.Cut || slices.ContainsFunc(r.Changes, func(c configdiff.Change) bool { return c.Confirm })
 }
 
-// Bounds of a Change, which must fit a call between nodes.
+// Size limits of a Change in bytes, so that it fits in a call between nodes.
 const (
 	maxAuthor = 200
 	maxName   = 4096
@@ -110,7 +112,7 @@ func (q *Change) validate() (err error) {
 	return nil
 }
 
-// errStalePlan ends an edit whose plan was made for an earlier revision.
+// errStalePlan aborts an edit whose plan was made for an earlier revision.
 var errStalePlan = errors.New("another revision has come between")
 
 func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error) {

@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// Cluster is what a Controller needs of the other nodes. cluster.Peers documents the methods.
+// Cluster is the Controller's interface to the other nodes. cluster.Peers documents the methods.
 type Cluster interface {
 	Shards() (all []store.Shard, self string)
 	Call(ctx context.Context, to store.ClusterNode, request []byte) (reply []byte, sent bool, err error)
@@ -56,13 +56,13 @@ type member struct {
 	shard int
 }
 
-// members are the nodes of all shards at one time.
+// members is a snapshot of the membership of all shards.
 type members struct {
 	self    string
 	byID    map[string]member
-	unknown map[int]bool // shards whose nodes this one has not heard of
-	voters  []string     // of the first shard
-	leader  string       // of the first shard; "": none is known
+	unknown map[int]bool // has an entry for every shard; true if the shard's nodes are not known here
+	voters  []string     // IDs of the first shard's voters
+	leader  string       // ID of the first shard's leader, or "" if unknown
 }
 
 func (c *Controller) members() members {
@@ -87,10 +87,10 @@ func (m members) selfIsLeader() bool { return m.leader == m.self }
 
 func (m members) has(id string) bool { return m.byID[id].shard != 0 }
 
-// hasLeft reports whether the node of a stored report is no member any more.
+// hasLeft reports whether the node that sent a stored report is no longer a member.
 func (m members) hasLeft(id string, r revision.Report) bool { return !m.has(id) && !m.unknown[r.Shard] }
 
-// anyReporterHasLeft reports whether the leader has reports to drop.
+// anyReporterHasLeft reports whether any stored report is from a former member. The leader deletes such reports.
 func (m members) anyReporterHasLeft(s *revision.State) bool {
 	for id, r := range s.Reports {
 		if m.hasLeft(id, r) {
@@ -100,14 +100,15 @@ func (m members) anyReporterHasLeft(s *revision.State) bool {
 	return false
 }
 
-// edit is a change of the configuration in progress. Whoever changes the State saves it.
+// edit is a configuration change in progress. Code that modifies the State must also call Save.
 type edit struct {
 	*revision.State
 	set *policy.Set
-	tx  *engine.Tx // has the keys, and the policies before the edit
+	tx  *engine.Tx // gives access to the keys, and to the policies as they were before the edit
 }
 
-// commit makes the draft the current revision, unless the keys lack the memory for its policies.
+// commit makes the draft the current revision. It fails if the usage histories of the draft's policies would not
+// fit in memory.
 func (e *edit) commit(d *revision.Draft) error {
 	if err := e.tx.HistoriesFit(slices.Concat(d.Policies, d.Restore)...); err != nil {
 		return err

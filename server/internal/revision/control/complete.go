@@ -10,9 +10,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
-// checkNotTruncated looks for files that are valid only because their writer has stopped at an unlucky place: "limit: 10" may
-// be the beginning of "limit: 1000". old is the document in force, or nil. A script confirms every change, so a cut within
-// a line is an error. Missing last lines are also what an edit leaves, and need a confirmation.
+// checkNotTruncated looks for half-written files that happen to parse: "limit: 10" may be the beginning of "limit:
+// 1000". old is the document in force, or nil. Truncation within a line is an error, because scripts confirm every
+// change automatically. Missing last lines can also be a deliberate edit, so they only require confirmation.
 func (p *plan) checkNotTruncated(old, next *revision.Document) error {
 	var before []revision.File
 	if old != nil {
@@ -37,10 +37,11 @@ func (p *plan) checkNotTruncated(old, next *revision.Document) error {
 	return nil
 }
 
-// activeDocument returns the document of a kind that the revision has, or else this node's own file, or nil. It parses nothing.
+// activeDocument returns the current revision's document of a kind, or this node's local file if the kind is
+// unmanaged, or nil. It does not parse the document.
 func (c *Controller) activeDocument(k revision.Kind, s *revision.State) *revision.Document {
 	if ref := s.Current.Documents[k]; ref.ID != "" {
-		files, _ := revision.Unpack(s.Packed(k, ref)) // a damaged document must not keep its repair out
+		files, _ := revision.Unpack(s.Packed(k, ref)) // ignore the error: a corrupt document must not block the change that repairs it
 		return &revision.Document{Kind: k, Files: files, Digest: ref.Digest}
 	}
 	for _, f := range c.o.Files {
@@ -51,8 +52,9 @@ func (c *Controller) activeDocument(k revision.Kind, s *revision.State) *revisio
 	return nil
 }
 
-// detectTruncation compares a text with the file that it is the beginning of, or else with all. Names do not tell which file it
-// replaces, because they depend on where the operator works.
+// detectTruncation reports how text appears to be truncated. It compares text with the file in before of which text
+// is a prefix, or else with all of the files. File names cannot identify the replaced file, because they depend on
+// the operator's working directory.
 func detectTruncation(before []revision.File, text []byte) (cut watch.Cut) {
 	for _, f := range before {
 		if bytes.Equal(bytes.TrimSpace(f.Text), bytes.TrimSpace(text)) {
@@ -70,7 +72,8 @@ func detectTruncation(before []revision.File, text []byte) (cut watch.Cut) {
 	return cut
 }
 
-// flowCollectionEnd matches a line that ends a flow collection, as JSON does. Cut within that, a file is no YAML.
+// flowCollectionEnd matches a line that closes a YAML flow collection ({...} or [...]). A file truncated inside
+// such a collection would not parse.
 var flowCollectionEnd = regexp.MustCompile(`^\s*(- +)*([^\s#]+: +)?[{\[][^#]*[}\]]\s*$|^[\s}\]]*[}\]]\s*$`)
 
 // mayEndMidLine reports whether the last line of a valid file could be the beginning of a longer one.

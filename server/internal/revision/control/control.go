@@ -1,8 +1,8 @@
-// Package control changes the revisions of the configuration. Every node reports its files to the leader of the first
-// shard, which adopts those that a majority supports and runs the operator's commands.
+// Package control changes the revisions of the configuration. Every node reports its files to the leader of the
+// first shard, which adopts the files that a majority supports and runs the operator's commands.
 //
-// Nothing here puts a revision in force: its policies are replaced in the step that stores it, and rules.Live reads the
-// rules from the same state.
+// A revision takes effect without a separate step: the transaction that stores the revision also replaces the
+// policies, and rules.Live reads the rules from the same state.
 package control
 
 import (
@@ -20,52 +20,53 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// File is a file that an option of this node names.
+// File is a local configuration file, given by one of this node's options.
 type File struct {
 	Kind revision.Kind
 	Path string
-	// Loaded returns its last valid content, or nil, and why the present content is not valid.
+	// Loaded returns the file's last valid content, or nil. The error is non-nil if the current content is invalid.
 	Loaded func() (*rules.Parsed, error)
-	// Changing reports whether it has changed on disk and is about to be reloaded.
+	// Changing reports whether the file has changed on disk and is about to be reloaded.
 	Changing func(context.Context) bool
 }
 
-// Options are those of a Controller. All but Cluster, Files, Excluded and Volatile are required.
+// Options configures a Controller. All fields except Cluster, Files, Excluded, Volatile and Clock are required.
 type Options struct {
 	Keyspace *engine.Keyspace
 	View     *revision.View
 	Cluster  Cluster // nil: there is no Raft log
 	Files    []File
-	Rules    *rules.Catalog // follows View
+	Rules    *rules.Catalog // serves the rules of the revision in View
 	Users    func() string  // returns the digest of the ACL file, or ""
 	Excluded func() string  // says why this node serves no clients, or ""
 	Volatile bool           // nothing is stored on disk
 	Now      func() time.Time
-	Clock    func() int64 // of decisions without a Cluster, unix ns, which dates a policy's history; nil: the last decision
+	Clock    func() int64 // decision time in Unix ns when Cluster is nil, used to date usage histories; nil: the time of the last decision
 	Log      *slog.Logger
 
-	// CountGrants returns how many grants a policy has on all shards, also a retired one.
+	// CountGrants returns the number of grants that a policy has across all shards. The policy may be retired.
 	CountGrants func(ctx context.Context, policy string) (int64, error)
 }
 
-// Controller is one node's part. It is safe for concurrent use.
+// Controller runs one node's part in reporting files and changing revisions. It is safe for concurrent use.
 type Controller struct {
 	o    Options
 	wake chan struct{}
 
 	reporting          chan struct{} // a lock, held while this node reloads or reports its files
-	reportedSeq        uint64        // guarded by reporting: the Seq that this node's last report has in the leader's state, or may have
+	reportedSeq        uint64        // the Seq under which the leader stored, or may have stored, this node's last report; guarded by reporting
 	adopting           chan struct{} // a lock, held while the leader fetches and adopts files
 	planning           chan struct{} // a lock, held while a change or a comparison has its documents in memory
-	uploadBytes        atomic.Int64  // bytes of the files of this node's changes that are under way
+	uploadBytes        atomic.Int64  // total file size of the changes in progress on this node
 	catalogUndelivered atomic.Bool   // this node has changed the catalog, and not told the other shards yet
-	fetchFailed        atomic.Bool   // no supporter has sent a file that is pending
+	fetchFailed        atomic.Bool   // a pending file could not be fetched from any node that reported it
 
 	reviews ruleReviews
 
-	awaitedLevel atomic.Int32 // the format level for want of which the last adoption was refused, or 0
+	awaitedLevel atomic.Int32 // the format level that the last rejected adoption is waiting for, or 0
 
-	// What Run has last settled. Files that are pending all the same wait for a change of these.
+	// The policy set and voters at Run's last adoption attempt. Files that are still pending are retried when
+	// either changes.
 	lastTriedSet    *policy.Set
 	lastTriedVoters []string
 
@@ -82,10 +83,10 @@ func New(o Options) *Controller {
 	return &Controller{o: o, wake: make(chan struct{}, 1), reporting: make(chan struct{}, 1), adopting: make(chan struct{}, 1), planning: make(chan struct{}, 1)}
 }
 
-// State returns the configuration as this node has it. It takes no lock, and asks no other node.
+// State returns this node's copy of the configuration state. It takes no lock, and contacts no other node.
 func (c *Controller) State() *revision.State { return c.o.View.State() }
 
-// Wake tells Run that a file has been reloaded, or has failed to.
+// Wake tells Run that a file reload has succeeded or failed.
 func (c *Controller) Wake() {
 	select {
 	case c.wake <- struct{}{}:
@@ -94,9 +95,10 @@ func (c *Controller) Wake() {
 }
 
 const (
-	// retryEvery is the pause after a failure. Nothing announces a new voter, so it is also how often a leader looks.
+	// retryEvery is the pause after a failure. It is also the interval at which the leader polls for new voters,
+	// for which there is no notification.
 	retryEvery = 250 * time.Millisecond
-	// upgradeEvery is the pause while some node has no revisions, which may last for days.
+	// upgradeEvery is the retry interval while some node runs a release without revisions, which may last for days.
 	upgradeEvery = time.Second
 	// stepTimeout bounds a report or an adoption.
 	stepTimeout = 10 * time.Second
@@ -114,7 +116,7 @@ func (c *Controller) Run(ctx context.Context) {
 		step, cancel := context.WithTimeout(ctx, stepTimeout)
 		err := c.reportAndAdopt(step)
 		cancel()
-		if c.catalogUndelivered.Swap(false) { // a shard that is down must not hold up the next report
+		if c.catalogUndelivered.Swap(false) { // deliver in the background, so that a shard that is down cannot delay the next report
 			delivering.Go(func() { _ = c.o.Cluster.DeliverCatalog(ctx) })
 		}
 		var retry <-chan time.Time
@@ -155,7 +157,8 @@ func (c *Controller) reportAndAdopt(ctx context.Context) error {
 	return err
 }
 
-// commitEdit runs change on the leader of the first shard. The errors of change are returned as they are.
+// commitEdit runs change in a transaction and commits it. This node must be the leader of the first shard. Errors
+// from change are returned unwrapped.
 func (c *Controller) commitEdit(ctx context.Context, change func(*edit) error) error {
 	var failure error
 	var edited bool

@@ -1,19 +1,20 @@
 package control
 
-// Code says what a program can do about an Error.
+// Code classifies an Error, so that programs can decide how to react.
 type Code string
 
-// The codes. They are sent between nodes. After all but Unclear nothing has changed.
+// The error codes, which are part of the node protocol. Every code except Unclear guarantees that nothing has
+// changed.
 const (
 	Invalid     Code = "invalid"     // a file or an argument is wrong
-	Conflict    Code = "conflict"    // the current revision is not that of Change.If
+	Conflict    Code = "conflict"    // the current revision does not match Change.If
 	Unconfirmed Code = "unconfirmed" // the change needs Change.Confirmed
 	Upgrading   Code = "upgrading"   // some node runs a release without revisions
 	Unavailable Code = "unavailable" // there is no leader; a retry may succeed
-	Unclear     Code = "unclear"     // the change may have been made, or still be
+	Unclear     Code = "unclear"     // indeterminate: the change may have been committed, or may still be committed
 )
 
-// Error is every error of a Controller. Its text is for operators, and may have several lines.
+// Error is the type of all errors that a Controller returns. Its text is for operators, and may have several lines.
 type Error struct {
 	Code Code   `json:"code"`
 	Text string `json:"text"`

@@ -14,12 +14,14 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// This file tells operators of the grants that a revision ends, because somebody has paid for them.
+// This file warns operators about the grants that a revision ends, because customers have paid for those grants.
 
-// countTimeout bounds all counts for one revision, so that a shard that is down holds up no rollback.
+// countTimeout bounds the total time spent counting grants for one revision, so that a shard that is down cannot
+// block a rollback.
 const countTimeout = 2 * time.Second
 
-// policiesLosingGrants returns the policies of before that may have grants, and that after drops or edits at their cost.
+// policiesLosingGrants returns the policies in before that may lose grants, because the new set either drops the
+// policy or changes it in a way that ends grants.
 func policiesLosingGrants(before, after *policy.Set) (all []*policy.Named) {
 	for _, old := range before.List() {
 		next := after.Get([]byte(old.Name))
@@ -30,7 +32,8 @@ func policiesLosingGrants(before, after *policy.Set) (all []*policy.Named) {
 	return all
 }
 
-// purgedPoliciesWithGrants returns the retired policies of before that may have grants, and that after lacks.
+// purgedPoliciesWithGrants returns the retired policies that may have grants and that exist in the old set but not
+// in the new set.
 func purgedPoliciesWithGrants(before, after *policy.Set) (all []*policy.Named) {
 	if !hasRetired(before) {
 		return nil // Differences would sort and encode each new policy for nothing
@@ -59,15 +62,15 @@ func (c *Controller) describeGrants(ctx context.Context, name string) string {
 	}
 }
 
-// countEndedGrants is addGrantConsequences with their numbers.
+// countEndedGrants counts the grants that a plan ends, and adds the counts to the plan's consequences.
 func (c *Controller) countEndedGrants(ctx context.Context, p *plan) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	p.addGrantConsequences(func(name string) string { return c.describeGrants(ctx, name) })
 }
 
-// addGrantConsequences adds the grants that a plan ends to its consequences, which then need a confirmation. describe is like
-// describeGrants.
+// addGrantConsequences adds the grants that the plan ends to the affected changes, and marks those changes as
+// needing confirmation. describe returns a phrase for a policy's grants, as describeGrants does.
 func (p *plan) addGrantConsequences(describe func(policy string) string) {
 	if p.after == nil {
 		return
@@ -96,7 +99,8 @@ func (p *plan) addGrantConsequences(describe func(policy string) string) {
 	}
 }
 
-// logEndedGrants is countEndedGrants for adopted files, which nobody confirms. A count asks every shard, so only the leader logs.
+// logEndedGrants logs the grants that are ended by adopted files, which no operator confirms. Counting grants
+// queries every shard, so only the leader logs.
 func (c *Controller) logEndedGrants(before, after *policy.Set) {
 	losing := slices.DeleteFunc(policiesLosingGrants(before, after), func(p *policy.Named) bool { return !p.File })
 	if len(losing) == 0 || !c.members().selfIsLeader() {

@@ -24,7 +24,7 @@ type Content struct {
 	Files map[revision.Kind][]revision.File
 }
 
-// Get returns a kept revision, or with 0 the current one.
+// Get returns a revision from the history, or the current revision if number is 0.
 func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 	r, err := c.callLeader(ctx, &request{Get: &number})
 	if err != nil {
@@ -35,7 +35,7 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 	}
 	content := &Content{r.Revisions[0], map[revision.Kind][]revision.File{}}
 	for k, packed := range r.Packed {
-		content.Files[k], err = unpackIfMemoryAllows(k, string(packed), 2) // the files and a reply
+		content.Files[k], err = unpackIfMemoryAllows(k, string(packed), 2) // two copies: the files and the reply
 		if err != nil {
 			return nil, invalidError(err)
 		}
@@ -46,12 +46,12 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 // Comparison is what changes from one revision to another.
 type Comparison struct {
 	From, To uint64
-	Changed  []revision.Kind // whose documents differ in more than comments and layout
+	Changed  []revision.Kind // the kinds whose documents differ in more than comments and layout
 	Changes  []configdiff.Change
 }
 
-// Diff compares two kept revisions. As to, 0 is the current one. As from, it is the one before to, and before the first
-// there is nothing.
+// Diff compares two revisions from the history. to == 0 means the current revision, and from == 0 means the
+// predecessor of the target revision. The predecessor of revision 1 is an empty configuration.
 func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, err error) {
 	before := new(Content)
 	after, err := c.Get(ctx, to)
@@ -79,7 +79,7 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 			if used := c.o.Rules.InUse(k); used != nil && used.Digest == content.Documents[k].Digest {
 				addToConfig(&configs[i], used)
 			} else if files := content.Files[k]; files != nil {
-				p, err := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Free}, k, files) // it does not stay
+				p, err := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Free}, k, files) // the result is temporary, so it may use all free memory
 				if err != nil {
 					return d, invalidError(err)
 				}
@@ -94,7 +94,7 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 	return d, nil
 }
 
-// addToConfig adds a document, or nil, to a configuration.
+// addToConfig adds a parsed document to a configuration. A nil document is ignored.
 func addToConfig(to *configdiff.Config, p *rules.Parsed) {
 	switch {
 	case p == nil:
@@ -107,8 +107,8 @@ func addToConfig(to *configdiff.Config, p *rules.Parsed) {
 	}
 }
 
-// readCommittedState returns the policies and the writeLevel once a quorum has confirmed that this node leads. It writes nothing, so
-// a change that begins with it fails cleanly on a leader that is cut off.
+// readCommittedState returns the state, the policies and the format level after a quorum has confirmed that this
+// node is the leader. It writes nothing, so a change that calls it first fails cleanly on a partitioned leader.
 func (c *Controller) readCommittedState(ctx context.Context) (s *revision.State, set *policy.Set, level int, err error) {
 	if err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = tx.Level() }); err != nil {
 		return nil, nil, 0, errNoLeader

@@ -11,7 +11,8 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// This file holds back what only some nodes of a cluster can read. An older node would fail open under such a rule.
+// This file rejects policies and rules until all nodes of the cluster can read them. An older node would fail open
+// under a rule that it cannot read.
 
 var (
 	errPlansLevel   = errors.New("some nodes of the cluster cannot read tiers and lifetime quotas: upgrade them first")
@@ -19,7 +20,8 @@ var (
 	errSyntaxLevel  = errors.New("some nodes of the cluster cannot read a rule with the key all, or with a rate that has an exponent or many digits: upgrade them first")
 )
 
-// requiredLevelForError returns the format level that ends an error of checkFormatLevel, or 0 for another error.
+// requiredLevelForError returns the format level that would resolve an error from checkFormatLevel, or 0 for any
+// other error.
 func requiredLevelForError(err error) int32 {
 	switch err {
 	case errPlansLevel:
@@ -49,7 +51,8 @@ func checkFormatLevel(level int, policies []policy.Policy, documents []*rules.Pa
 	return nil
 }
 
-// upgradeHasEnded reports whether files that checkFormatLevel has refused can be adopted now. Nothing announces that.
+// upgradeHasEnded reports whether the cluster has reached the format level needed by files that checkFormatLevel
+// rejected. It must be polled, because there is no notification of a level change.
 func (c *Controller) upgradeHasEnded(ctx context.Context) bool {
 	awaited := int(c.awaitedLevel.Load())
 	if awaited == 0 || c.o.Cluster.Level() < awaited {

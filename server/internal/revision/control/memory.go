@@ -14,12 +14,13 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// uploadShare is the part of the memory limit for the files of changes that wait for their turn.
+// The files of queued changes may use 1/uploadShare of the memory limit.
 const uploadShare = 16
 
-// admitUpload counts the files of a change until release is called. A change that is alone or small is always admitted.
+// admitUpload reserves memory for the files of a change until release is called. A change is always admitted if it
+// is small or the only one in progress.
 func (c *Controller) admitUpload(q *Change) (release func(), err error) {
-	const small = 64 << 10 // bytes, which any connection's buffer may hold
+	const small = 64 << 10 // bytes; any connection may buffer this much anyway
 	size := int64(0)
 	for _, files := range q.Files {
 		for _, f := range files {
@@ -35,8 +36,9 @@ func (c *Controller) admitUpload(q *Change) (release func(), err error) {
 	return release, nil
 }
 
-// compareConfigs returns the changes, unless they and their reply do not fit into memory. They may take all that is free,
-// because they do not stay, and because removing large rules is how an operator frees memory.
+// compareConfigs returns the changes, or an error if the changes and the reply that lists them would not fit in
+// memory. It may use all free memory, because the result is temporary, and because removing large rules is how an
+// operator frees memory.
 func compareConfigs(before, after configdiff.Config) ([]configdiff.Change, error) {
 	budget := memlimit.Budget{Room: memlimit.Free}
 	defer budget.Close()
@@ -47,7 +49,8 @@ func compareConfigs(before, after configdiff.Config) ([]configdiff.Change, error
 	return changes, nil
 }
 
-// unpackIfMemoryAllows returns the files of a stored document, if so many copies of their text fit into memory.
+// unpackIfMemoryAllows returns the files of a stored document, or an error if the given number of copies would not
+// fit in memory.
 func unpackIfMemoryAllows(k revision.Kind, packed string, copies int64) ([]revision.File, error) {
 	size := revision.UnpackedSize(packed)
 	if err := memlimit.Check(memlimit.Free, copies*size); err != nil {
@@ -56,11 +59,13 @@ func unpackIfMemoryAllows(k revision.Kind, packed string, copies int64) ([]revis
 	return revision.Unpack(packed)
 }
 
-// freeMemoryTimeout is how long the leader waits for a node to tell its free memory, which takes a garbage collection.
+// freeMemoryTimeout is how long the leader waits for a node to report its free memory, which requires a garbage
+// collection.
 const freeMemoryTimeout = 3 * time.Second
 
-// checkPeerMemory returns an error if another node lacks the memory to load rules that take need bytes. Once they are stored,
-// it would have to. A node that is down, or of a release that cannot tell, holds up no change.
+// checkPeerMemory returns an error if another node has less than need bytes available for loading the rules. Once
+// the rules are stored, every node has to load them. Nodes that are down, or too old to report their memory, do not
+// block the change.
 func (c *Controller) checkPeerMemory(ctx context.Context, need int64, rollback bool) error {
 	if need <= memlimit.Small {
 		return nil
@@ -82,7 +87,7 @@ func (c *Controller) checkPeerMemory(ctx context.Context, need int64, rollback b
 			}
 			available := *r.Room
 			if rollback {
-				available *= memlimit.ServingShare // all that is free, as in parseStoredDocument
+				available *= memlimit.ServingShare // a rollback may use all free memory, as in parseStoredDocument
 			}
 			if need <= available {
 				return

@@ -9,13 +9,13 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// Observation is what one node knows of the files of all, without asking any.
+// Observation is this node's local view of the files of all nodes. Building it contacts no other node.
 type Observation struct {
 	State *revision.State
 	Now   time.Time
 
-	Nodes  []Node   // this one first, then the others that have a stored report, by shard and name
-	Voters []string // the IDs of those whose files count, with or without a report
+	Nodes  []Node   // this node first, then the other nodes with a stored report, sorted by shard and name
+	Voters []string // IDs of the nodes whose files count towards a majority, whether or not they have reported
 
 	Unstored bool // the leader has not stored this node's present report
 }
@@ -24,12 +24,12 @@ type Observation struct {
 type Node struct {
 	revision.Report
 	ID    string
-	Name  string // for operators; empty if it is the only node
-	Votes bool   // it is one of Observation.Voters
+	Name  string // display name; empty if there is only one node
+	Votes bool   // the node is in Observation.Voters
 }
 
-// Observe returns the stored reports, with this node's present one in place of its own. A node that is no member, yet or
-// any more, knows only itself.
+// Observe returns the stored reports, except that this node's entry reflects its current files. A node that is not
+// a cluster member returns only its own report.
 func (c *Controller) Observe() Observation {
 	m, s := c.members(), c.State()
 	own := c.localReport(m)
@@ -48,7 +48,7 @@ func (c *Controller) Observe() Observation {
 	})
 	for i := range o.Nodes {
 		n := &o.Nodes[i]
-		if m.unknown[store.FirstShard] && n.Shard == store.FirstShard { // most nodes are voters
+		if m.unknown[store.FirstShard] && n.Shard == store.FirstShard { // the first shard's membership is unknown, so assume that the node is a voter, as most are
 			o.Voters = append(o.Voters, n.ID)
 		}
 		n.Votes = slices.Contains(o.Voters, n.ID)

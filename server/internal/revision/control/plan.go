@@ -15,14 +15,15 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// plan is a Change that was parsed and compared with a revision. That takes long, so it runs beside the decisions.
+// plan is a Change that has been parsed and compared with a revision. Planning is slow, so it runs concurrently
+// with rate limit decisions.
 type plan struct {
 	Result
 	before     *policy.Set
 	after      *policy.Set // nil: nothing changes
 	draft      revision.Draft
-	rules      []*rules.Parsed // in force afterwards
-	parseBytes int64           // bytes that another node takes to parse the new rules
+	rules      []*rules.Parsed // the rules in force after the change
+	parseBytes int64           // memory that another node needs to parse the new rules
 }
 
 // result returns a copy, because a pointer into the plan would keep its documents in memory while the reply is written.
@@ -79,7 +80,7 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 	if c.o.Volatile {
 		p.Warnings = append(p.Warnings, volatileWarning)
 	}
-	trial := edit{revision.Decode(set.Attachments()), set.Edit(), c.o.Keyspace.Begin(0)} // so that a dry run fails as the change would
+	trial := edit{revision.Decode(set.Attachments()), set.Edit(), c.o.Keyspace.Begin(0)} // commit to a copy, so that a dry run fails as the real change would
 	if err := p.commit(&trial); err != nil {
 		return nil, err
 	}
@@ -96,7 +97,7 @@ func (p *plan) addDocumentWarnings(k revision.Kind, next *rules.Parsed) {
 	}
 }
 
-// reviewResultingPolicies adds what only the policies after the change can tell.
+// reviewResultingPolicies adds the changes and warnings that depend on the policy set after the edit.
 func (p *plan) reviewResultingPolicies(after *edit) {
 	p.after = after.set
 	p.addRetiredPolicyChanges(after.set)
@@ -112,14 +113,15 @@ func (p *plan) newRules() []*rules.Parsed {
 
 const volatileWarning = "this server stores nothing on disk, so a restart forgets the revision and its limits: start it with --dir and a --durability other than none, or apply again after each start"
 
-// noRulesWarnings has the warnings for a change that leaves no document of a kind, which is not the same as an empty one.
+// noRulesWarnings holds the warning for removing each kind of rules document. A missing document behaves
+// differently from an empty document.
 var noRulesWarnings = map[revision.Kind]string{
 	revision.Rules:      `without rules, /check answers 404, so a gateway that still calls it denies every request: to let all pass, apply a file with "rules: []" instead`,
 	revision.EnvoyRules: `without Envoy rules, Envoy's calls get an error, so with failure_mode_deny it denies every request: to let all pass, apply a domain with "descriptors: []" instead`,
 }
 
-// addRetiredPolicyChanges adds what a change does to policies that earlier revisions have dropped: it brings one back, or pushes one
-// out of the history while a rule still gets its decisions.
+// addRetiredPolicyChanges reports the effects on retired policies, which earlier revisions dropped. A change can
+// bring such a policy back, or purge it from the history while a rule still uses it.
 func (p *plan) addRetiredPolicyChanges(after *policy.Set) {
 	for i := range p.Changes {
 		if c := &p.Changes[i]; c.Kind == string(revision.Policies) && p.before.Retired([]byte(c.Name)) != nil {
@@ -140,7 +142,7 @@ func (p *plan) addRetiredPolicyChanges(after *policy.Set) {
 	}
 }
 
-// parseDocuments parses the documents that a change names. One that it drops is nil.
+// parseDocuments parses the documents of a change. A kind that the change removes maps to nil.
 func (p *plan) parseDocuments(q *Change, s *revision.State) (given map[revision.Kind]*rules.Parsed, err error) {
 	given = map[revision.Kind]*rules.Parsed{}
 	if q.Rollback {
@@ -200,8 +202,8 @@ func (p *plan) loadRollbackTarget(number uint64, s *revision.State, into map[rev
 	return err
 }
 
-// parseStoredDocument parses a document of the history. A rollback is the way out of an incident, and its document has been in force
-// before, so it may take all free memory.
+// parseStoredDocument parses a document from the history for a rollback. It may use all free memory, because a
+// rollback is the way out of an incident, and the document has been in force before.
 func (p *plan) parseStoredDocument(k revision.Kind, packed string) (*rules.Parsed, error) {
 	files, err := unpackIfMemoryAllows(k, packed, 1)
 	if err != nil {
@@ -215,8 +217,9 @@ func (p *plan) parseStoredDocument(k revision.Kind, packed string) (*rules.Parse
 	return parsed, err
 }
 
-// needsRevision reports whether a document, or nil, needs a revision. Applying the adopted files as they are does, because that
-// confirms their warnings, and a document of policies then outlasts its option.
+// needsRevision reports whether replacing the document in force with next (nil for removal) needs a new revision.
+// Applying adopted files unmodified does need a revision: it confirms their warnings, and makes the policies
+// document survive the removal of --policies.
 func needsRevision(inForce revision.Ref, next *rules.Parsed, rollback bool) bool {
 	if next == nil {
 		return inForce.ID != ""
@@ -224,8 +227,8 @@ func needsRevision(inForce revision.Ref, next *rules.Parsed, rollback bool) bool
 	return next.Digest != inForce.Digest || (inForce.Source == revision.FromFiles && !rollback)
 }
 
-// collectAffectedPolicies returns the policies that a change of their document touches, before and after it. A rollback also gives back
-// those of POLICY SET that later revisions have replaced.
+// collectAffectedPolicies returns the old and new versions of the policies that a new policies document affects.
+// For a rollback, it also adds to the draft the POLICY SET policies that later revisions overwrote.
 func (p *plan) collectAffectedPolicies(s *revision.State, set *policy.Set) (before, after []policy.Policy) {
 	listed := map[string]bool{}
 	for _, next := range p.draft.Policies {
@@ -264,11 +267,11 @@ func (p *plan) addWarnings(all []rules.Warning) {
 	}
 }
 
-// maxUnenforced is how many rules an error names.
+// maxUnenforced is the maximum number of unenforceable rules that an error lists.
 const maxUnenforced = 10
 
-// commit makes the revision, unless a rule would lack its policy. A rule that the change leaves as it is, and that lacks
-// its policy already, is no reason to refuse it.
+// commit makes the revision, and returns an error if a rule would then refer to a missing policy. Rules in
+// unchanged documents whose policy was already missing do not cause an error.
 func (p *plan) commit(e *edit) error {
 	explain := func(name string) string {
 		switch quoted := policy.Quote([]byte(name)); {

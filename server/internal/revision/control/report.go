@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// This file is each node's side of an adoption.
+// This file implements each node's side of adoption: reporting its local files to the leader.
 
 type nodeReport struct {
 	ID string `json:"id"`
@@ -21,10 +21,10 @@ type nodeReport struct {
 type reportAck struct {
 	OK      bool   `json:"ok"`
 	Seq     uint64 `json:"seq"`
-	Refused string `json:"refused,omitempty"` // why files of this node are supported and not adopted
+	Refused string `json:"refused,omitempty"` // why files that a majority supports were not adopted
 }
 
-// maxErrorText bounds what is stored of the error of a file. The node's log has all of it.
+// maxErrorText is the maximum length in bytes of an error in a report. The node's log has the full text.
 const maxErrorText = 400
 
 func shortErrorText(err error) string {
@@ -35,12 +35,12 @@ func shortErrorText(err error) string {
 	return strings.ToValidUTF8(line[:min(len(line), maxErrorText)], "")
 }
 
-// localReport returns what this node has loaded. The stored report may be older.
+// localReport builds a report of the files that this node has currently loaded. The stored report may be older.
 func (c *Controller) localReport(m members) *nodeReport {
 	self := m.byID[m.self]
 	r := revision.Report{Node: self.NodeID, Shard: self.shard, Users: c.o.Users(), Files: map[revision.Kind]revision.FileReport{}}
 	if _, single := c.o.Cluster.(standalone); single {
-		r.Users = "" // there is nobody to differ from, and a report would raise the format level
+		r.Users = "" // there are no peers to compare with, and storing a report would raise the format level
 	}
 	for _, f := range c.o.Files {
 		loaded, err := f.Loaded()
@@ -55,7 +55,8 @@ func (c *Controller) localReport(m members) *nodeReport {
 	return &nodeReport{m.self, r}
 }
 
-// shouldStoreReport reports whether the state lacks a report. A deployment without files and users stores none.
+// shouldStoreReport reports whether r differs from the node's stored report. A deployment without configuration
+// files or ACL users stores no reports.
 func shouldStoreReport(s *revision.State, r *nodeReport) bool {
 	return !s.Has(r.ID, r.Report) && (!s.Empty() || len(r.Files) > 0 || r.Users != "")
 }
@@ -117,8 +118,8 @@ func (c *Controller) sendReport(ctx context.Context) (*reportAck, error) {
 	}
 }
 
-// Reload runs load, which reloads files, and then reports them all at once. If this node's report decides, it returns
-// when the files are adopted. After an error Run goes on trying.
+// Reload calls load to reload the files, and then sends one report for all of them. If that report completes a
+// majority, Reload returns after the files are adopted. After an error, Run keeps retrying.
 func (c *Controller) Reload(ctx context.Context, load func()) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -129,7 +130,8 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 		return err
 	}
 	defer unlock()
-	// A copy of the state that lacks the last report would take the revert of an edit for no news.
+	// Compare Seq too: if the local state does not include the last report yet, reverting an edit would look like
+	// no change.
 	s, own := c.State(), c.localReport(c.members())
 	if !shouldStoreReport(s, own) && s.Refused == "" && s.Reports[own.ID].Seq >= c.reportedSeq {
 		return nil

@@ -13,19 +13,20 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// This file finds the warnings of an adoption: those that an apply of the same files would show, and the consequences that
-// it would ask to confirm.
+// This file computes the warnings for adopted files: the warnings that `stint apply` would show for the same files,
+// and the consequences that it would ask the operator to confirm.
 
-// ruleReviews has the last comparison of each kind of rules with those in use. Comparing large files takes tenths of a
-// second, so it is done ahead of the transaction of their adoption, in which the leader decides nothing else.
+// ruleReviews caches, for each kind, the last comparison of new rules with the rules in use. Comparing large files
+// takes tenths of a second, so it is done before the adoption transaction, which blocks all other decisions on the
+// leader.
 type ruleReviews struct {
 	mu   sync.Mutex
 	last map[revision.Kind]ruleReview
 }
 
 type ruleReview struct {
-	from, to string // digests
-	Result          // with Changes and Warnings
+	from, to string // digests of the old and new documents
+	Result          // holds the Changes and Warnings
 }
 
 // reviewRules compares the rules in use with next.
@@ -41,7 +42,7 @@ func (c *Controller) reviewRules(k revision.Kind, next *rules.Parsed) Result {
 		return last.Result
 	}
 	var p plan
-	if old != nil { // new rules alone need no confirmation
+	if old != nil { // if there were no rules before, nothing needs confirmation
 		p.warnIfTruncated(old.Document, next.Document)
 		var before, after configdiff.Config
 		addToConfig(&before, old)
@@ -66,7 +67,8 @@ func digestOf(p *rules.Parsed) string {
 	return p.Digest
 }
 
-// precomputeRuleReviews compares the rules that an adoption may bring: this node's own, and those that were fetched.
+// precomputeRuleReviews fills the review cache for the rules that may be adopted next: this node's local files and
+// the fetched documents.
 func (c *Controller) precomputeRuleReviews(fetched map[documentKey]*rules.Parsed) {
 	candidates := map[revision.Kind]*rules.Parsed{}
 	for _, f := range c.o.Files {
@@ -82,14 +84,15 @@ func (c *Controller) precomputeRuleReviews(fetched map[documentKey]*rules.Parsed
 	}
 }
 
-// warnIfTruncated is checkNotTruncated for files that are adopted in any case.
+// warnIfTruncated runs checkNotTruncated and turns its error into a warning, for files that are adopted regardless.
 func (p *plan) warnIfTruncated(old, next *revision.Document) {
 	if err := p.checkNotTruncated(old, next); err != nil {
 		p.Warnings = append(p.Warnings, err.Error())
 	}
 }
 
-// adoptionWarnings returns the warnings of the draft that has led from before to after. parsed has its new documents.
+// adoptionWarnings returns the warnings for the draft d, given the states before and after its commit. parsed holds
+// the draft's new documents.
 func (c *Controller) adoptionWarnings(before, after *edit, d *revision.Draft, parsed map[revision.Kind]*rules.Parsed) []string {
 	p := plan{before: before.set, draft: *d}
 	if next := parsed[revision.Policies]; d.Documents[revision.Policies] != nil {
@@ -99,9 +102,9 @@ func (c *Controller) adoptionWarnings(before, after *edit, d *revision.Draft, pa
 		p.addDocumentWarnings(revision.Policies, next)
 		var from, to configdiff.Config
 		from.Policies, to.Policies = p.collectAffectedPolicies(before.State, before.set)
-		onlyNewNames := len(from.Policies) == 0 && !hasRetired(before.set) // as at a first start: none needs a warning
+		onlyNewNames := len(from.Policies) == 0 && !hasRetired(before.set) // as on the first start; new policies need no warning
 		if !onlyNewNames {
-			p.Changes, _ = configdiff.Compare(from, to, nil) // only a budget makes it fail
+			p.Changes, _ = configdiff.Compare(from, to, nil) // cannot fail without a budget
 		}
 	}
 	for _, k := range revision.RuleKinds {
@@ -117,15 +120,16 @@ func (c *Controller) adoptionWarnings(before, after *edit, d *revision.Draft, pa
 		}
 	}
 	p.reviewResultingPolicies(after)
-	p.addGrantConsequences(func(string) string { return "any grants that it has" }) // a count would wait for other shards: see logEndedGrants
+	p.addGrantConsequences(func(string) string { return "any grants that it has" }) // counting the grants would wait for other shards: see logEndedGrants
 	c.reviews.mu.Lock()
 	defer c.reviews.mu.Unlock()
 	maps.DeleteFunc(c.reviews.last, func(k revision.Kind, _ ruleReview) bool { return slices.Contains(after.Current.Changed, k) })
 	return p.storedWarnings()
 }
 
-// storedWarnings returns the first warnings as lines, beginning with those about usage histories. They leave out what a
-// rule matches, which may be a secret.
+// storedWarnings returns the warning lines to store with the revision: at most maxNamed and a count of the rest,
+// with policies that have a usage history first. The lines omit the values that a rule matches, which may be
+// secrets.
 func (p *plan) storedWarnings() []string {
 	var billed, others []string
 	for _, c := range p.Changes {
@@ -150,7 +154,7 @@ func (p *plan) storedWarnings() []string {
 	return lines
 }
 
-// maxWarning bounds a stored warning, bytes.
+// maxWarning is the maximum length of a stored warning, in bytes.
 const maxWarning = 500
 
 func truncate(text string, maxLen int) string {

@@ -1,7 +1,9 @@
-// Package drift finds where the files and users of the nodes differ from the configuration in force, and rules that lack
-// their policy. INFO, the metrics and the log show its findings, and `stint status` and the admin UI read them from INFO.
+// Package drift finds where the files and users of the nodes differ from the configuration in force, and rules
+// whose policy is missing. INFO, the metrics and the log show its findings, and `stint status` and the admin UI
+// read them from INFO.
 //
-// It asks no other node: each has the stored reports of all, also of those that are down.
+// The package contacts no other node, because every node has the stored reports of all nodes, including nodes that
+// are down.
 package drift
 
 import (
@@ -17,20 +19,21 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision/control"
 )
 
-// Grace is how long a difference is no problem. Kubelets update the same volume up to two minutes apart.
+// Grace is how long a difference is tolerated before it counts as a problem. Kubelets update the same volume up to
+// two minutes apart.
 const Grace = 5 * time.Minute
 
-// Cause is the kind of a Finding, for programs.
+// Cause is the machine-readable kind of a Finding.
 type Cause string
 
-// The causes.
+// The causes of findings.
 const (
 	Invalid    Cause = "invalid"     // a file has an error
-	Differs    Cause = "differs"     // a voter's file is not the adopted one, and is no edit since the adoption
-	NoMajority Cause = "no_majority" // a voter's file has changed, and too few have the same
+	Differs    Cause = "differs"     // a voter's file differs from the adopted file, and has not changed since the adoption
+	NoMajority Cause = "no_majority" // a voter's file has changed, but too few voters have the same content
 	Pending    Cause = "pending"     // most voters have a new file, and the leader has not adopted it
-	NoVote     Cause = "no_vote"     // a file differs on a node whose files do not count
-	Users      Cause = "users"       // a node has other users than most voters
+	NoVote     Cause = "no_vote"     // a file differs on a node that has no vote in adoptions
+	Users      Cause = "users"       // a node's ACL users differ from the majority's
 	Unreported Cause = "unreported"  // the leader has not stored this node's report
 	Refused    Cause = "refused"     // the leader cannot adopt the files of the majority
 	Unreadable Cause = "unreadable"  // this node cannot read the stored state
@@ -39,36 +42,37 @@ const (
 	Applied Cause = "applied" // the document in force did not come from the files; never a problem
 
 	Unbilled    Cause = "unbilled"    // adopted files have dropped or shortened a usage history
-	Unconfirmed Cause = "unconfirmed" // the revision in force is of files with warnings; never a problem
+	Unconfirmed Cause = "unconfirmed" // the current revision adopted files that have warnings; never a problem
 
-	NoPolicy      Cause = "no_policy"      // rules name a policy that does not exist, or cannot limit them
+	NoPolicy      Cause = "no_policy"      // rules name a policy that does not exist, or that limits concurrency
 	RetiredPolicy Cause = "retired_policy" // rules name a policy that a revision has dropped
 )
 
-// OfNodes lists the causes that can be problems and are not about the policies of rules.
+// OfNodes lists the causes that can count as problems, except NoPolicy and RetiredPolicy.
 var OfNodes = [...]Cause{Invalid, Differs, NoMajority, Pending, NoVote, Users, Unreported, Refused, Unreadable, Unenforced, Unbilled}
 
-// Finding is one thing that is amiss on one or more nodes. Its texts are single printable lines of bounded length.
+// Finding describes one anomaly on one or more nodes. Its texts are single printable lines of bounded length.
 type Finding struct {
 	Cause   Cause
 	Option  string    // the option that names the file, or ""
-	Problem bool      // otherwise it is only shown
-	Since   time.Time // of a difference, which is a problem after Grace; otherwise zero
+	Problem bool      // if false, the finding is informational
+	Since   time.Time // when the difference began (it becomes a problem after Grace); zero for other findings
 
-	Self  bool     // this node is among them
-	Count int      // of the nodes, or of the rules
-	Nodes []string // the names of the first maxListed
+	Self  bool     // this node is affected
+	Count int      // the number of affected nodes, rules or policies, or of warnings
+	Nodes []string // the names of the first maxListed affected nodes
 
 	Title string // a short sentence without a full stop
-	Text  string // what it means, and the way out
-	// Detail is a path or an error. An error can quote any part of a file, so it is not for everybody who sees the rest.
+	Text  string // the explanation and the remedy
+	// Detail is a path or an error. An error can quote any part of a file, so Detail needs stricter access control
+	// than the other fields.
 	Detail string
 }
 
 // Status is the configuration as one node sees it.
 type Status struct {
-	Revision revision.Revision // the one in force, with a printable author
-	Findings []Finding         // the problems first
+	Revision revision.Revision // the current revision, with Author sanitized for printing
+	Findings []Finding         // problems come before informational findings
 
 	PoliciesMismatch   bool // this node's policies file has differed for Grace
 	RulesWithoutPolicy int
@@ -81,13 +85,13 @@ type Monitor struct {
 	references policyRefCache
 }
 
-// differenceKey identifies one for as long as it lasts.
+// differenceKey identifies one node's difference from the configuration across calls of Check.
 type differenceKey struct {
 	node, option, digest string
-	since                int64 // by the stored times, unix ms
+	since                int64 // the latest of the stored times, in Unix ms
 }
 
-// Check returns the present Status. An Observation without nodes is that of a sidecar.
+// Check returns the current Status. A sidecar passes an Observation without nodes.
 func (m *Monitor) Check(o control.Observation, r Rules) *Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -116,15 +120,16 @@ func (m *Monitor) Check(o control.Observation, r Rules) *Status {
 	return &c.Status
 }
 
-// checker is one run of Monitor.Check.
+// checker holds the state of one call of Monitor.Check.
 type checker struct {
 	control.Observation
 	Status
 	before, seen map[differenceKey]time.Time
 }
 
-// differenceStart returns when a difference began: at the latest of the stored times. Those are zero for a report that is not stored
-// yet, and are from the clock of a leader, which may be ahead. So it is never later than when this node first saw it.
+// differenceStart returns when a difference began: the latest of the stored times, but no later than when this node
+// first saw the difference. The local time is needed because stored times are zero until the report is stored, and
+// come from the leader's clock, which may be ahead.
 func (c *checker) differenceStart(n *control.Node, option, digest string, stored ...time.Time) time.Time {
 	latest := slices.MaxFunc(stored, time.Time.Compare)
 	d := differenceKey{n.ID, option, digest, latest.UnixMilli()}
@@ -141,10 +146,11 @@ func (c *checker) differenceStart(n *control.Node, option, digest string, stored
 
 func (c *checker) isPastGrace(since time.Time) bool { return c.Now.Sub(since) >= Grace }
 
-// findingGroup collects the nodes of findings that are alike, so that the output does not grow with the cluster.
+// findingGroup merges similar findings from several nodes, so that the output does not grow with the cluster.
 type findingGroup []Finding
 
-// addNode adds a node to the finding with the same Cause and Problem, and with byDetail the same Detail.
+// addNode adds n to the finding that has the same Cause and Problem as f (and the same Detail, if byDetail is set),
+// creating that finding if necessary.
 func (g *findingGroup) addNode(c *checker, n *control.Node, f Finding, byDetail bool) {
 	f.Detail = Printable(f.Detail)
 	alike := func(other Finding) bool {
@@ -169,9 +175,9 @@ func (g *findingGroup) addNode(c *checker, n *control.Node, f Finding, byDetail 
 	}
 }
 
-// addFindings words the findings of a group, and adds them to the Status.
+// addFindings adds a group's findings to the Status, with the title and text that describe returns.
 func (c *checker) addFindings(g findingGroup, describe func(f *Finding) (title, text string)) {
-	slices.SortStableFunc(g, func(a, b Finding) int { return cmp.Compare(a.Cause, b.Cause) }) // the same on every node
+	slices.SortStableFunc(g, func(a, b Finding) int { return cmp.Compare(a.Cause, b.Cause) }) // so that every node shows the same order
 	for _, f := range g {
 		f.Title, f.Text = describe(&f)
 		c.Findings = append(c.Findings, f)
@@ -182,7 +188,7 @@ func (c *checker) addFindings(g findingGroup, describe func(f *Finding) (title, 
 const (
 	maxListed = 128 // nodes in Finding.Nodes
 	maxNamed  = 10  // nodes or rules in a sentence
-	maxErrors = 3   // different errors of one option; this node's is always among them
+	maxErrors = 3   // distinct errors for one option; this node's error is always included
 	maxText   = 500 // bytes of a path, an error or an author
 
 	otherErrors = "their errors differ, and stint status on each shows its own"
@@ -199,7 +205,7 @@ func (f *Finding) describeNodes() string {
 	return "nodes " + formatNameList(f.Nodes, f.Count)
 }
 
-// formatNameList joins the first of count names.
+// formatNameList joins up to maxNamed names, and appends "and N more" if the total count is larger.
 func formatNameList(names []string, count int) string {
 	names = names[:min(len(names), maxNamed)]
 	if more := count - len(names); more > 0 {
@@ -208,7 +214,8 @@ func formatNameList(names []string, count int) string {
 	return strings.Join(names, ", ")
 }
 
-// Printable shortens a user's text, and replaces what could break a line or control a terminal.
+// Printable truncates user-supplied text, and replaces unprintable characters, which could break a line or control
+// a terminal.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if !strconv.IsPrint(r) {
@@ -218,10 +225,11 @@ func Printable(s string) string {
 	}, strings.ToValidUTF8(s[:min(len(s), maxText)], "?"))
 }
 
-// reloadHint says how a file is read again. SIGHUP would end a program that embeds the server and does not handle it.
+// reloadHint tells operators how to reload a file. It also names Reload, because SIGHUP would terminate an
+// embedding program that does not handle the signal.
 const reloadHint = "Without --watch, a node reads a file at SIGHUP (embedded: Reload)"
 
-// checkStoredState reports what keeps the revision from being changed or enforced.
+// checkStoredState adds findings for conditions that prevent changing or enforcing the revision.
 func (c *checker) checkStoredState() {
 	s, self := c.State, &c.Nodes[0]
 	if s.Err != nil {
@@ -230,7 +238,8 @@ func (c *checker) checkStoredState() {
 			Text: "it uses its own rules files, and can change no revision. Upgrade it to the version of the other nodes, or restore a backup",
 		})
 	} else if c.Unstored {
-		// While nothing is stored, the cluster may be in an upgrade, which takes as long as it takes.
+		// An empty state never counts as a problem: the cluster may be in a rolling upgrade, which has no time
+		// limit.
 		f := Finding{Cause: Unreported, Self: true, Count: 1, Title: "The files of this node are not reported yet"}
 		f.Text = "they count once the leader, with shards that of shard 1, has stored the report. That needs a quorum, so start the nodes that are down; this node keeps trying"
 		if s.Empty() {

@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// kindNouns name the document of each kind, and its file.
+// kindNouns holds the terms that messages use for each kind's document and file.
 var kindNouns = map[revision.Kind]struct{ document, file string }{
 	revision.Policies:   {"policies", "policies file"},
 	revision.Rules:      {"rules", "rules file"},
@@ -16,7 +16,8 @@ var kindNouns = map[revision.Kind]struct{ document, file string }{
 
 var commandBySource = map[revision.Source]string{revision.FromApply: "stint apply", revision.FromRollback: "stint config rollback"}
 
-// checkFiles reports the files of one kind that are invalid, or are neither the adopted one nor the document in force.
+// checkFiles adds findings for the files of one kind that are invalid, or that match neither the adopted file nor
+// the document in force.
 func (c *checker) checkFiles(k revision.Kind) {
 	s := c.State
 	adopted, inForce, pending := s.Adopted[k], s.Current.Documents[k], s.Pending(c.Voters)[k]
@@ -96,7 +97,8 @@ func (c *checker) addFileFindings(k revision.Kind, invalid, different findingGro
 	})
 }
 
-// checkReplacedByCommand says so if a command has replaced the adopted files of a kind. That is no drift.
+// checkReplacedByCommand adds an informational finding if an apply or rollback has replaced the adopted files of a
+// kind. This does not count as drift.
 func (c *checker) checkReplacedByCommand(k revision.Kind) {
 	noun, adopted, inForce := kindNouns[k], c.State.Adopted[k], c.State.Current.Documents[k]
 	if adopted.Digest != "" && adopted.Digest != inForce.Digest {

@@ -10,21 +10,22 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// Rules are the rules and the policies that a node enforces. None of them ever changes, so their identity says whether
-// they must be compared again.
+// Rules holds the rules and policies that a node enforces. The values are immutable, so comparing the pointers
+// shows whether they must be checked again.
 type Rules struct {
-	Requests, Envoy *rules.Parsed // nil: there are none
-	Policies        *policy.Set   // nil: they are not known yet
+	Requests, Envoy *rules.Parsed // nil: no rules of that kind
+	Policies        *policy.Set   // nil: the policies are not known yet
 }
 
-// policyRefCache is the last comparison of the rules with the policies.
+// policyRefCache caches the result of checking the policies that the rules refer to.
 type policyRefCache struct {
 	input    Rules
 	findings []Finding
 	count    int
 }
 
-// findBrokenRefs returns the findings about rules that lack their policy, and how many rules do.
+// findBrokenRefs returns the findings about rules whose policy is missing, dropped or unusable, and the number of
+// such rules.
 func (r *policyRefCache) findBrokenRefs(in Rules) ([]Finding, int) {
 	if in != r.input {
 		*r = policyRefCache{input: in}
@@ -37,7 +38,7 @@ func (r *policyRefCache) findBrokenRefs(in Rules) ([]Finding, int) {
 	return slices.Clone(r.findings), r.count
 }
 
-// policyProblem is how a policy fails its rules.
+// policyProblem describes what is wrong with a policy that a rule refers to.
 type policyProblem struct {
 	cause       Cause
 	title, text string

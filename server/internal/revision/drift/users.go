@@ -7,7 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision/control"
 )
 
-// majorityUsersDigest returns the digest that most of the voters with a report have, and since when they do.
+// majorityUsersDigest returns the ACL digest shared by a majority of the voters that have reported, and the time at
+// which that majority formed.
 func majorityUsersDigest(nodes []control.Node) (digest string, since time.Time, found bool) {
 	voters, loaded := 0, map[string][]time.Time{}
 	for _, n := range nodes {
@@ -25,8 +26,8 @@ func majorityUsersDigest(nodes []control.Node) (digest string, since time.Time, 
 	return "", time.Time{}, false
 }
 
-// UserDigests returns the different digests of the nodes' users, for cluster.Peers.Users. The first is that of most voters,
-// or if they do not agree, this node's.
+// UserDigests returns the distinct ACL digests of the nodes, for cluster.Peers.Users. The majority's digest comes
+// first, or this node's digest if there is no majority.
 func UserDigests(o control.Observation) []string {
 	first, _, found := majorityUsersDigest(o.Nodes)
 	if !found {
@@ -41,7 +42,8 @@ func UserDigests(o control.Observation) []string {
 	return all
 }
 
-// checkUsers reports the nodes whose users are not those of most voters. If the voters have no majority, that is all of them.
+// checkUsers adds findings for the nodes whose ACL users differ from the majority of the voters. If there is no
+// majority, all voters are reported.
 func (c *checker) checkUsers() {
 	if !slices.ContainsFunc(c.Nodes, func(n control.Node) bool { return n.Votes }) {
 		return

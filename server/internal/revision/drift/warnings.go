@@ -9,11 +9,11 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// unbilledProblemPeriod is for how long files that drop or shorten a usage history are a problem. After that they are only shown,
-// because the edit may be deliberate.
+// unbilledProblemPeriod is how long it counts as a problem that adopted files dropped or shortened a usage history.
+// After that the finding is informational, because the edit may be deliberate.
 const unbilledProblemPeriod = 24 * time.Hour
 
-// checkAdoptionWarnings reports what adopted files have done without a confirmation. set may be nil.
+// checkAdoptionWarnings adds findings for the unconfirmed effects of adopted files. set may be nil.
 func (c *checker) checkAdoptionWarnings(set *policy.Set) {
 	if set != nil {
 		c.checkLostUsageHistory(set)

@@ -20,7 +20,7 @@ import (
 // handler returns the reply of a subcommand.
 type handler func(context.Context, *control.Controller, *command.ConnCtx) (any, error)
 
-// Commands has REVISION. controller is called only when that runs, and may return nil.
+// Commands returns the REVISION command. controller is called only when the command runs, and may return nil.
 func Commands(controller func() *control.Controller) []command.Command {
 	const (
 		flags   = command.Admin | command.Slow
@@ -37,7 +37,7 @@ func Commands(controller func() *control.Controller) []command.Command {
 			{
 				Name: "apply", Syntax: options + " [REMOVE kind] [FILE kind name text [MORE text]]", Arity: -2, Flags: flags, Conn: serve(handleChange),
 				Summary: "Makes a revision in which files replace the documents of their kinds: policies, rules or envoy-rules",
-				Secret:  func(_ [][]byte, i int) bool { return i > 1 }, // rules have the values of headers
+				Secret:  func(_ [][]byte, i int) bool { return i > 1 }, // rules contain header values, which may be secrets
 				// APPLY and ROLLBACK can drop any policy and reset its counters. Package control writes their audit lines.
 				Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, DeniedWithWrite: true, Audit: traits.NotAudited},
 			},
@@ -49,7 +49,8 @@ func Commands(controller func() *control.Controller) []command.Command {
 			{
 				Name: "list", Arity: 2, Flags: flags, Conn: serve(handleList),
 				Summary: "Lists the revisions that are kept, oldest first",
-				// LIST, GET and DIFF show rules, which have the header values that they match. Those are callers' keys.
+				// LIST, GET and DIFF need access to every key, because the header values in rules can be callers'
+				// keys.
 				Traits: traits.Set{Access: traits.Read, Scope: traits.EveryKey, Audit: traits.NotAudited},
 			},
 			{
@@ -147,10 +148,11 @@ func revisionReply(r revision.Revision) resp.Map {
 	}
 }
 
-// rowBytes is more than a change or a file takes in a reply besides its texts.
+// rowBytes is an upper bound on the reply size of one change or file, excluding its strings.
 const rowBytes = 170
 
-// changesReply writes into a buffer that grows once, because there may be hundreds of thousands.
+// changesReply returns a function that writes the changes. It grows the buffer once up front, because there may be
+// hundreds of thousands of changes.
 func changesReply(all []configdiff.Change) func(*resp.Writer) {
 	return func(w *resp.Writer) {
 		size := 0
@@ -171,7 +173,8 @@ func changesReply(all []configdiff.Change) func(*resp.Writer) {
 	}
 }
 
-// filesReply writes up to 32 MiB of text, likewise.
+// filesReply returns a function that writes the files. It grows the buffer once up front, because a document may
+// have 32 MiB of text.
 func filesReply(all map[revision.Kind][]revision.File) func(*resp.Writer) {
 	return func(w *resp.Writer) {
 		count, size := 0, 0

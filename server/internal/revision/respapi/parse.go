@@ -17,7 +17,7 @@ import (
 // option is a keyword of APPLY or ROLLBACK.
 type option struct {
 	values    int
-	applyOnly bool // only APPLY has it, and may repeat it
+	applyOnly bool // the option is valid only for APPLY, and may be repeated
 }
 
 var changeOptions = map[string]option{
@@ -25,8 +25,8 @@ var changeOptions = map[string]option{
 	"REMOVE": {1, true}, "FILE": {3, true},
 }
 
-// parseChange reads the words after APPLY or ROLLBACK. Author is what the client claims. After an error, q has what came
-// before it.
+// parseChange parses the args after APPLY or ROLLBACK. q.Author is the client's unverified claim. On error, q holds
+// the options parsed so far.
 func parseChange(rollback bool, args [][]byte) (q control.Change, err error) {
 	q = control.Change{Rollback: rollback, Files: map[revision.Kind][]revision.File{}}
 	want := "DRYRUN, CONFIRM, IF, AUTHOR, REMOVE or FILE"
@@ -100,7 +100,7 @@ func parseRevisionNumber(arg []byte, minValue uint64) (uint64, error) {
 	return n, nil
 }
 
-// parseRevisionNumbers reads up to most revisions. Those that are left out are 0.
+// parseRevisionNumbers parses up to maxCount revision numbers. Omitted numbers are returned as 0.
 func parseRevisionNumbers(c *command.ConnCtx, maxCount int) (numbers []uint64, err error) {
 	if len(c.Args)-2 > maxCount {
 		return nil, fmt.Errorf("there are too many arguments: %s", c.Cmd.Usage())
