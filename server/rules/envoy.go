@@ -418,9 +418,9 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 	}
 	switch {
 	case rateLimitKey != nil && policyKey != nil:
-		f.errorAt(policyKey, "the descriptor has a rate_limit too: want one of them")
+		f.errorAt(policyKey, "the descriptor has both policy and rate_limit: remove one of them")
 	case forceKey != nil && policyKey == nil:
-		f.errorAt(forceKey, "%s needs a policy beside it", forceKey.Value)
+		f.errorAt(forceKey, "%s is valid only in a descriptor that has a policy", forceKey.Value)
 	case d.shared && d.parts == nil && !d.onlySelectsTiers():
 		f.errorAt(n, "share_threshold needs a value with a *, like \"value: /files/*\", or a value whose limits all name a tier")
 	}
@@ -465,7 +465,7 @@ func (f *envoyParser) parseRateLimit(n *yaml.Node, l *EnvoyLimit) {
 	switch {
 	case len(f.errs) > before:
 	case l.Unlimited && period > 0:
-		f.errorAt(n, "the limit has a unit, and is unlimited: want one of them")
+		f.errorAt(n, "the limit has both unit and unlimited: remove one of them")
 	case l.Unlimited && requests > 0:
 		f.warnAt(n, "requests_per_unit is ignored, because the limit is unlimited: remove one of them")
 	case l.Unlimited:

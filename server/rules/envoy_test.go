@@ -38,15 +38,15 @@ func TestEnvoyErrors(t *testing.T) {
 		{shop + "- key: a\n  rate_limit: {requests_per_unit: 1}", "f:4:15: rate_limit has no unit: want second, minute, hour, day, week, month or year"},
 		{shop + "- key: a\n  rate_limit: {unit: minutes, requests_per_unit: -1}", "f:4:22: invalid unit 'minutes': want second, minute, hour, day, week, month or year\n" +
 			"f:4:50: invalid requests_per_unit '-1': want a whole number from 0 to 4294967295"},
-		{shop + "- key: a\n  rate_limit: {unit: day, unlimited: true}", "f:4:15: the limit has a unit, and is unlimited: want one of them"},
+		{shop + "- key: a\n  rate_limit: {unit: day, unlimited: true}", "f:4:15: the limit has both unit and unlimited: remove one of them"},
 		{shop + "- key: a\n  rate_limit: {per: day}", "f:4:16: unknown key 'per': want unit, requests_per_unit, unlimited, name or replaces"},
 		{shop + "- key: a\n  rate_limit: {unlimited: true, replaces: b}", "f:4:43: want a list of limits, like \"- name: search\""},
 		{shop + "- key: a\n  rate_limit: {unlimited: true, replaces: [{name: ''}]}", "f:4:44: the limit has no name"},
 		{shop + "- key: a\n  rate_limit: {unlimited: true, name: b, replaces: [{name: b}]}", "f:3:3: the descriptor replaces itself: give its limit another name than 'b'"},
 
-		{shop + "- key: a\n  policy: api\n  " + limit, "f:4:3: the descriptor has a rate_limit too: want one of them"},
+		{shop + "- key: a\n  policy: api\n  " + limit, "f:4:3: the descriptor has both policy and rate_limit: remove one of them"},
 		{shop + "- key: a\n  policy: a b", "f:4:11: invalid policy name 'a b': want 1 to 64 characters of A-Z a-z 0-9 _ . -"},
-		{shop + "- key: a\n  force: true\n  " + limit, "f:4:3: force needs a policy beside it"},
+		{shop + "- key: a\n  force: true\n  " + limit, "f:4:3: force is valid only in a descriptor that has a policy"},
 	} {
 		if _, err := parseEnvoy(c.text); err == nil || err.Error() != c.want {
 			t.Errorf("%s\n got %v\nwant %s", c.text, err, c.want)

@@ -51,7 +51,7 @@ func readFilesWithin(budget *memlimit.Budget, path string, dirs bool) (files []r
 func (f *envoyParser) listRuleFiles(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("%s: the folder cannot be read: %w", dir, err)
+		return nil, fmt.Errorf("%s: the directory cannot be read: %w", dir, err)
 	}
 	var paths, others []string
 	walked := 0
@@ -86,9 +86,9 @@ func (f *envoyParser) listRuleFiles(dir string) ([]string, error) {
 		}
 		return paths, nil
 	case err != nil:
-		return nil, fmt.Errorf("%s: the folder cannot be read: %w", dir, err)
+		return nil, fmt.Errorf("%s: the directory cannot be read: %w", dir, err)
 	case len(others) == 0:
-		return nil, fmt.Errorf("%s: the folder has no files whose names end in .yaml", dir)
+		return nil, fmt.Errorf("%s: the directory has no files whose names end in .yaml", dir)
 	}
 	return others, nil
 }

@@ -19,14 +19,14 @@ func TestErrors(t *testing.T) {
 		// Nothing.
 		{"", "f:1:1: the file is empty, " + hint},
 		{" \n# only a comment\n", "f:1:1: the file is empty, " + hint},
-		{"---\n", "f:2:1: the file says nothing, " + hint},
+		{"---\n", "f:2:1: the file has only an empty YAML document, " + hint},
 		{"policies:\n", "f:1:1: policies has no value, " + hint},
 		{"{}", "f:1:1: the file has no policies, " + hint},
 
 		// No text.
 		{"policies: {}\n# \xff", "f:2:3: not UTF-8"},
-		{"policies: {}\n#é\x00", "f:2:3: a character that text does not have: U+0000"},
-		{"policies:\n  a:\n \tx: 1", "f:3:2: a tab in front of the line: want blanks"},
+		{"policies: {}\n#é\x00", "f:2:3: invalid control character U+0000"},
+		{"policies:\n  a:\n \tx: 1", "f:3:2: the line is indented with a tab: use spaces"},
 
 		// No YAML, or more than one.
 		{"policies:\n  a: {}\n  b: {}\n c: {}\n  d: {}\n", "f:4:2: not YAML: did not find expected key"},
@@ -34,7 +34,7 @@ func TestErrors(t *testing.T) {
 		{"policies:\n  a: {\n  b: *none}\n", "f:3:3: not YAML: unknown anchor 'none' referenced"},
 		{"policies:\n  a: {jitter: 5\n  b: {}\n", "f:2:3: not YAML: did not find expected ',' or '}'"},
 		{"policies:\n  a: {jitter: '5}\n  b: {}\n", "f:2:3: not YAML: found unexpected end of stream"},
-		{"policies: {}\n---\npolicies: {}\n", "f:2:1: a second document begins here: want one"},
+		{"policies: {}\n---\npolicies: {}\n", "f:2:1: a second YAML document begins here: the file must have only one"},
 		{"policies: {}\n---\n{", "f:3:1: not YAML: did not find expected node content"},
 
 		// What YAML has beyond plain values.
@@ -56,7 +56,7 @@ func TestErrors(t *testing.T) {
 
 		// A policy's keys.
 		{"policies:\n  a: {jitter: 5}", "f:2:3: a has no algorithm: want " + algorithms},
-		{"policies:\n  a: {" + tb + ", sliding-log: {limit: 1, period: 1}}", "f:2:45: a policy has one algorithm: a has token-bucket already"},
+		{"policies:\n  a: {" + tb + ", sliding-log: {limit: 1, period: 1}}", "f:2:45: a policy can have only one algorithm: a already has token-bucket"},
 		{"policies:\n  a:\n    Token-Bucket: {}", "f:3:5: unknown key 'Token-Bucket': want capacity and rate, an algorithm (" + algorithms + ") or unit, fail, shadow, jitter, ban, scale, tz, day, borrow, history, tiers"},
 		{"policies:\n  a:\n    token-bucket: 20", "f:3:19: want token-bucket as a mapping with capacity, rate"},
 		{"policies:\n  a:\n    token-bucket: {rate: 5}", "f:3:5: token-bucket lacks capacity: want capacity, rate"},
@@ -64,7 +64,7 @@ func TestErrors(t *testing.T) {
 		{"policies:\n  a:\n    " + tb + "\n    ban: {after: 5, for: 1m}", "f:4:5: ban lacks within: want after, within, for"},
 		{"policies:\n  a:\n    " + tb + "\n    jitter: 5\n    jitter: 5", "f:5:5: 'jitter' is given twice, first on line 4"},
 		{"policies:\n  a: {rate: 5, jitter: 5}", "f:2:7: token-bucket lacks capacity: want capacity, rate"},
-		{"policies:\n  a: {rate: 5, " + tb + "}", "f:2:7: a policy has one algorithm: a has token-bucket already"},
+		{"policies:\n  a: {rate: 5, " + tb + "}", "f:2:7: a policy can have only one algorithm: a already has token-bucket"},
 		{"policies:\n  a: {rate: 5, rate: 6, capacity: 5}", "f:2:16: 'rate' is given twice, first on line 2"},
 		{"policies:\n  a: {capacity: 0, rate: 5}", "f:2:17: invalid capacity '0': want a whole number from 1 to 9007199254740991"},
 

@@ -14,7 +14,7 @@ func TestErrorsOfMatchesKeysAndPlans(t *testing.T) {
 	for rule, want := range map[string]string{
 		"key: 'query:'":   "3:8: unknown key 'query:'",
 		"key: query:a=b":  "3:8: unknown key 'query:a=b'",
-		"no-key: query:a": "3:11: a request may lack 'query:a' too",
+		"no-key: query:a": "3:11: no-key cannot use 'query:a', which a request may also lack",
 		"key: param:id":   "3:8: 'param:id' needs a path with that parameter",
 		"key: param:id\n  match: {path: [/a/:id, /b]}":            "4:26: '/b' lacks the parameter of the key 'param:id'",
 		"key: param:a\n  match: {path: '/{a,b}'}":                 "4:17: '/{a,b}' lacks the parameter",
@@ -27,13 +27,13 @@ func TestErrorsOfMatchesKeysAndPlans(t *testing.T) {
 		"match: {header: {A: }}":                                  "A has no value",
 		"match: {header: [A, B]}":                                 "3:19: header is a list",
 		"match: {header: {a: x, A: y}}":                           "3:26: 'A' is given twice",
-		"match: {header: {Host: a}}":                              `3:20: Host is not among the headers: write "host: NAME"`,
+		"match: {header: {Host: a}}":                              `3:20: Host cannot be matched as a header: write "host: NAME"`,
 		"match: {header: {A: '^('}}":                              "3:23: invalid value '^(': missing closing )",
 		"match: {ip: [10.0.0.0/8, 10.0.0.0/33]}":                  "3:28: invalid ip '10.0.0.0/33'",
 		"match: {ip: ''}":                                         "3:15: invalid ip ''",
 		"match: {ip: [" + strings.Repeat("1.1.1.1,", 1001) + "]}": "3:15: ip has 1001 elements: want at most 1000",
-		"except:":                  "want what requests must have",
-		"except: /health":          "3:11: want what requests must have",
+		"except:":                  "want a mapping of conditions",
+		"except: /health":          "3:11: want a mapping of conditions",
 		"except: {}":               "3:11: this excludes every request",
 		"except: [{method: ANY}]":  "3:12: this excludes every request",
 		"except: {paths: /health}": "3:12: unknown key 'paths' in except",
@@ -45,7 +45,7 @@ func TestErrorsOfMatchesKeysAndPlans(t *testing.T) {
 		"policy: {header: 'header:A', map: {pro: b}, default: b}":         "2:20: invalid header 'header:A'",
 		"policy: {header: A, map: {pro: }, default: b}":                   "pro has no value",
 		"policy: {header: A, map: {pro: token-bucket 1 1/s}, default: b}": "2:34: invalid policy name",
-		"policy: {header: A, map: {pro: a}, default: b}\n  limit: 1 1/s":  "3:3: a rule has one policy or one limit",
+		"policy: {header: A, map: {pro: a}, default: b}\n  limit: 1 1/s":  "3:3: a rule cannot have both policy and limit",
 	} {
 		if !strings.HasPrefix(rule, "policy:") {
 			rule = "policy: p\n  " + rule

@@ -52,7 +52,7 @@ func (f *requestsParser) parseMatch(r *Request, n *yaml.Node) matchText {
 // parseCondition parses the mapping of a match or an exclusion. section is "match" or "except".
 func (f *requestsParser) parseCondition(n *yaml.Node, section string) (c httpmatch.Condition, text matchText) {
 	caseSensitive := section == "except"
-	for _, p := range f.mappingPairs(n, "what requests must have: "+wantMatch) {
+	for _, p := range f.mappingPairs(n, "a mapping of conditions on "+wantMatch) {
 		switch p.key.Value {
 		case "method":
 			c.Methods, text.methods = f.parseMethods(p)
@@ -96,7 +96,7 @@ func (f *requestsParser) rejectIfTooMany(p pair, n int) bool {
 
 // parseHeaders reads the name of a header, or a mapping of names to values.
 func (f *requestsParser) parseHeaders(p pair, caseSensitive bool) (all []httpmatch.Header) {
-	const want = "the name of a field, like X-Beta, or names with values, like {X-Client: mobile}"
+	const want = "a header name, like X-Beta, or names with values, like {X-Client: mobile}"
 	pairs := []pair{{key: p.value}}
 	switch {
 	case p.value.Kind == yaml.MappingNode:
@@ -123,7 +123,7 @@ func (f *requestsParser) parseHeaders(p pair, caseSensitive bool) (all []httpmat
 		case h.Name != "Host":
 			f.warnUnmatchableName(p.key, Part{"header", p.key.Value})
 		case p.value != nil || caseSensitive:
-			f.errorAt(p.key, "Host is not among the headers: write \"host: NAME\"")
+			f.errorAt(p.key, "Host cannot be matched as a header: write \"host: NAME\"")
 		}
 		if p.value != nil {
 			for _, v := range f.boundedScalarList(p) {

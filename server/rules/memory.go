@@ -136,7 +136,7 @@ func isWordByte(c byte) bool {
 	return ('0' <= c && c <= '9') || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
 }
 
-var errNoMemory = errors.New("there is no memory for it")
+var errNoMemory = errors.New("not enough memory to compile the pattern")
 
 // compileRegexpWithinBudget charges the estimated size of a regexp to the budget, and compiles it. It keeps
 // charging after the budget is exceeded, so that the error reports the memory that the whole file needs.

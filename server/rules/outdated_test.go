@@ -99,7 +99,7 @@ func TestOnlyAnEditOrARequestMakesAFileTheNewest(t *testing.T) {
 				}
 				lead(other)
 				run(c.after)
-				if hasB := lead(node); hasB == c.wins || (!c.wins && strings.Contains(s.log.String(), "and counts")) {
+				if hasB := lead(node); hasB == c.wins || (!c.wins && strings.Contains(s.log.String(), "and in force")) {
 					t.Errorf("policy b exists: %t\n%s", hasB, &s.log)
 				}
 				if loaded, failing := node.State(); failing || !loaded.Equal(time.Now()) {

@@ -16,7 +16,7 @@ func TestAPipeIsNoFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range []string{path, t.TempDir()} {
-		if _, err := ReadPolicies(p); err == nil || !strings.Contains(err.Error(), "no regular file") {
+		if _, err := ReadPolicies(p); err == nil || !strings.Contains(err.Error(), "not a regular file") {
 			t.Errorf("%s: %v", p, err)
 		}
 	}

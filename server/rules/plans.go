@@ -56,7 +56,7 @@ func (f *requestsParser) parsePolicySelector(r *Request, n *yaml.Node) {
 			}
 			r.plans.header = http.CanonicalHeaderKey(p.value.Value)
 			if !isHTTPToken(r.plans.header) {
-				f.errorAt(p.value, "invalid header %s: want the name of a field, like X-Plan", quote(p.value.Value))
+				f.errorAt(p.value, "invalid header %s: want a header name, like X-Plan", quote(p.value.Value))
 			}
 			f.warnUnmatchableName(p.value, Part{"header", p.value.Value})
 		case "map":

@@ -123,7 +123,7 @@ func (f *policiesParser) parseRoot(n *yaml.Node) {
 		f.errorAt(n, "the file is empty, %s", ifEmpty)
 		return
 	case isNull(n):
-		f.errorAt(n, "the file says nothing, %s", ifEmpty)
+		f.errorAt(n, "the file has only an empty YAML document, %s", ifEmpty)
 		return
 	}
 	pairs := f.mappingPairs(n, "\"policies:\" with policies by name")
@@ -182,7 +182,7 @@ func (f *policiesParser) parsePolicy(name, n *yaml.Node) {
 		case !slices.Contains(algorithms, p.key.Value):
 			rest = append(rest, f.toPolicyArgs(p)...)
 		case algorithm != nil:
-			f.errorAt(p.key, "a policy has one algorithm: %s has %s already", name.Value, algorithm[0].Value)
+			f.errorAt(p.key, "a policy can have only one algorithm: %s already has %s", name.Value, algorithm[0].Value)
 		default:
 			algorithm = f.toPolicyArgs(p)
 		}

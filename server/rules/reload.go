@@ -139,12 +139,12 @@ func (l *Live[T]) TryReload() error { return l.Load(watch.Attempt{Trigger: watch
 func (l *Live[T]) Load(a watch.Attempt) error {
 	l.rulesInUse() // activate the old rules first, so that the log can name the rules that the reload removes
 	if err := l.loadLocalFile(a); err != nil {
-		a.Failed("the rules are not taken over, the ones from before stay in use", l.log, err)
+		a.Failed("reloading the rules failed; the previous rules stay in use", l.log, err)
 		return err
 	}
 	l.rulesInUse()
 	if l.view == nil { // with revisions, it is not known yet whether the file will be adopted
-		l.log.Info(a.Say("the rules are read again and count"), "path", l.path)
+		l.log.Info(a.Say("the rules are read again and in force"), "path", l.path)
 	}
 	return nil
 }

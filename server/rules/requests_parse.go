@@ -187,7 +187,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 			continue
 		case "policy", "limit":
 			if limited {
-				f.errorAt(p.key, "a rule has one policy or one limit")
+				f.errorAt(p.key, "a rule cannot have both policy and limit")
 			}
 			limited = true
 			if p.key.Value == "policy" && p.value.Kind == yaml.MappingNode {
@@ -225,7 +225,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 			}
 			r.Cost, ok = limit.ParseUnits([]byte(text))
 			if !ok || r.Cost == 0 {
-				f.errorAt(p.value, "invalid cost %s: want a whole number from 1 on, or header:NAME", quote(text))
+				f.errorAt(p.value, "invalid cost %s: want a positive integer, or header:NAME", quote(text))
 			}
 			r.CostFrom = ""
 		case "fail":
@@ -280,7 +280,7 @@ func (f *requestsParser) checkPolicyOrLimit(r *Request, p pair) {
 	case written.Kind == limit.KindLeak:
 		f.warnAt(p.value, "gateways do not wait for the delay of a leaky-bucket, so a burst passes at once: write token-bucket, or name a policy if yours waits for X-RateLimit-Delay-Ms")
 	case written.Kind == limit.KindLeases:
-		f.errorAt(p.value, "a rule cannot limit concurrency, because nothing tells when a request has ended")
+		f.errorAt(p.value, "a rule cannot limit concurrency, because gateways do not report when a request ends")
 	}
 }
 
@@ -295,7 +295,7 @@ func (f *requestsParser) parseNoKey(r *Request, p pair) {
 	const want = "pass, refuse, ip, host, method, path or all"
 	r.NoKey = f.parseKeyParts(p.key, f.scalarList(p), want)
 	if i := slices.IndexFunc(r.NoKey, func(p Part) bool { return p.Name != "" }); i >= 0 {
-		f.errorAt(p.value, "a request may lack %s too: want %s", quote(r.NoKey[i].String()), want)
+		f.errorAt(p.value, "no-key cannot use %s, which a request may also lack: want %s", quote(r.NoKey[i].String()), want)
 	}
 }
 
@@ -319,7 +319,7 @@ func (f *requestsParser) parseKeyParts(key *yaml.Node, values []*yaml.Node, want
 		if from == rulekey.All {
 			f.level = revision.SyntaxLevel
 			if len(values) > 1 {
-				f.errorAt(v, "all counts every request together, so it cannot be combined with other parts: remove it, or write \"%s: all\"", key.Value)
+				f.errorAt(v, "the key 'all' counts every request together, so it cannot be combined with other parts: remove it, or write \"%s: all\"", key.Value)
 			}
 		}
 		f.warnUnmatchableName(v, Part{from, name})

@@ -199,7 +199,7 @@ func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
 	case applied:
 		s.log.Info("the policies file is applied", "file", s.path, "policies", len(f.All))
 	case used.Hash != f.Hash:
-		s.log.Warn("the policies file of this node is not applied: another node has read a different one later, which counts until a revision has the policies; give all the same, and send SIGHUP to all",
+		s.log.Warn("the policies file of this node is not applied: another node loaded a different file more recently, which stays in force until a revision manages the policies; give all nodes the same file, and send SIGHUP to all",
 			"file", s.path, "other_read", time.Unix(0, tx.Wall(used.Read)).UTC().Format(time.RFC3339))
 	}
 	return err
@@ -232,7 +232,7 @@ func (u unappliedError) Applied(tx *engine.Tx) bool { return tx.PolicyFile().Has
 // the store is nil, Load only reads the file.
 func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store) error {
 	if err := s.loadLocalFile(a); err != nil {
-		a.Failed("the policies file is not taken over, the policies from before stay in use", s.log, err)
+		a.Failed("reloading the policies file failed; the previous policies stay in use", s.log, err)
 		return err
 	}
 	if decides == nil {
@@ -251,14 +251,14 @@ func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store)
 		differs = s.Differs(tx)
 	}); {
 	case errors.Is(err, store.ErrNotLeader):
-		s.log.Info(a.Say("the policies file is read again; the leader applies its own, and this node will when it leads; with shards, only in shard 1"), "file", s.path)
+		s.log.Info(a.Say("the policies file was reloaded, but applies only if this node becomes the leader (of shard 1, if sharded); the current leader uses its own file"), "file", s.path)
 	case err != nil:
 		next := "send the signal again"
 		if a.Trigger == watch.Change {
 			next = "it will be retried"
 		}
-		a.Failed("the policies file is read again, but not surely applied: "+next, s.log, err, "file", s.path)
-		return unappliedError{fmt.Errorf("%s is not surely applied: %w", s.path, err), s.file.Load().Hash}
+		a.Failed("the policies file was reloaded, but may not have been applied: "+next, s.log, err, "file", s.path)
+		return unappliedError{fmt.Errorf("%s may not have been applied: %w", s.path, err), s.file.Load().Hash}
 	case failure != nil:
 		if !errors.Is(failure, engine.ErrLevel) {
 			a.Failed(notApplied, s.log, failure, "file", s.path)
@@ -268,7 +268,7 @@ func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store)
 		return unappliedError{fmt.Errorf("%s: %w", s.path, failure), s.file.Load().Hash}
 	case differs: // applyPolicies has logged the reason
 	default:
-		s.log.Info(a.Say("the policies file is read again and counts"), "file", s.path, "policies", len(s.file.Load().All))
+		s.log.Info(a.Say("the policies file is read again and in force"), "file", s.path, "policies", len(s.file.Load().All))
 	}
 	s.forceApply.Store(false)
 	return nil

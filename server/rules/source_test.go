@@ -58,7 +58,7 @@ func TestTheFileThatWasReadLastCounts(t *testing.T) {
 
 	other := source("2", false)
 	begin(other)
-	if limit() != 1 || !strings.Contains(log.String(), "another node has read a different one later") {
+	if limit() != 1 || !strings.Contains(log.String(), "another node loaded a different file more recently") {
 		t.Errorf("the limit is %d, the log\n%s", limit(), &log)
 	}
 	decides := local.New(ks, local.NewClock(0), nil)
@@ -90,7 +90,7 @@ func TestTheFileThatWasReadLastCounts(t *testing.T) {
 		t.Fatal(err)
 	}
 	other.Reload(decides)
-	if _, failing := other.State(); !failing || limit() != 4 || strings.Contains(log.String(), "counts") {
+	if _, failing := other.State(); !failing || limit() != 4 || strings.Contains(log.String(), "in force") {
 		t.Errorf("failing %t, the limit is %d, the log\n%s", failing, limit(), &log)
 	}
 }

@@ -103,7 +103,7 @@ func diffRuleRecords(want []policy.Policy, tx *engine.Tx) (d recordDiff) {
 
 func (d *recordDiff) logRemovedRules(log *slog.Logger) {
 	if len(d.gone) > 0 && len(d.unmigrated) > 0 {
-		log.Warn("a rule is gone and another is new: if it was renamed, or has no name and another match, key or algorithm, its counters start from zero", "gone", d.gone, "new", d.unmigrated)
+		log.Warn("a rule was removed and another added: if a rule was renamed, or an unnamed rule's match, key or algorithm changed, its counters start from zero", "gone", d.gone, "new", d.unmigrated)
 	}
 	if len(d.orphans) > 0 {
 		log.Warn("a rule was removed or renamed, so its counters, overrides and blocks apply to nothing: restore its name, or end them with POLICY DEL", "rules", d.orphans)

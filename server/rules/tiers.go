@@ -16,7 +16,7 @@ func (f *policiesParser) addTiers(base policy.Policy, args []*yaml.Node, n *yaml
 	params := parameters[base.Algorithm()]
 	tiers := f.mappingPairs(n, "tiers by name, like \"{free: {}, pro: {"+params[0]+": 1000}}\"")
 	if len(tiers) > policy.MaxTiers {
-		f.errorAt(tiers[policy.MaxTiers].key, "%s has %d tiers: want at most %d, and overrides for single customers", base.Name, len(tiers), policy.MaxTiers)
+		f.errorAt(tiers[policy.MaxTiers].key, "%s has %d tiers: want at most %d; use overrides for individual customers", base.Name, len(tiers), policy.MaxTiers)
 		return base, false
 	}
 	for _, tier := range tiers {
@@ -73,9 +73,9 @@ func (f *policiesParser) tierValues(base *policy.Policy, tier pair) (first, seco
 		key := p.key.Value
 		switch i := slices.Index(params, key); {
 		case slices.Contains(algorithms, key):
-			f.errorAt(p.key, "tier %s has the algorithm of its policy, %s: give only its %s", name, base.Algorithm(), want)
+			f.errorAt(p.key, "tier %s inherits the algorithm of its policy, %s: give only its %s", name, base.Algorithm(), want)
 		case slices.Contains(options, key):
-			f.errorAt(p.key, "tier %s has the options of its policy: move %s there", name, key)
+			f.errorAt(p.key, "tier %s inherits the options of its policy: move %s to the policy", name, key)
 		case i < 0:
 			f.errorAt(p.key, "unknown key %s in tier %s of a %s: want %s", quote(key), name, base.Algorithm(), want)
 		case f.requireScalar(p):

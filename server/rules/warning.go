@@ -40,7 +40,7 @@ func (f *fileParser) addWarning(w Warning) {
 
 func logWarnings(log *slog.Logger, all []Warning) {
 	for _, w := range all[:min(len(all), maxLogged)] {
-		log.Warn("a file may not do what was meant", "file", w.File, "line", w.Line, "warning", w.Text)
+		log.Warn("a configuration file is valid, but has a likely mistake", "file", w.File, "line", w.Line, "warning", w.Text)
 	}
 	if len(all) > maxLogged {
 		log.Warn("more warnings are not logged: stint check lists them all", "count", len(all)-maxLogged)

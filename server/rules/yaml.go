@@ -60,7 +60,7 @@ func fileTooLargeError(path string) error {
 
 func readRegularFile(path string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, errors.New("it is no regular file") // opening a pipe would wait for a writer
+		return nil, errors.New("it is not a regular file") // opening a pipe would wait for a writer
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -120,7 +120,7 @@ func (f *fileParser) decodeSingleDocument(data []byte) *yaml.Node {
 	case len(all) == 0:
 		return &yaml.Node{Line: 1, Column: 1}
 	case len(all) > 1:
-		f.errorAt(all[1], "a second document begins here: want one")
+		f.errorAt(all[1], "a second YAML document begins here: the file must have only one")
 		return nil
 	}
 	return all[0].Content[0]
@@ -228,9 +228,9 @@ func findInvalidChar(data []byte, line int) (at *yaml.Node, problem string) {
 			at.Line, at.Column, indent = at.Line+1, 1, true
 			continue
 		case c == '\t' && indent && at.Line >= line:
-			return at, "a tab in front of the line: want blanks"
+			return at, "the line is indented with a tab: use spaces"
 		case unicode.IsControl(c) && !strings.ContainsRune("\t\r\u0085", c):
-			return at, fmt.Sprintf("a character that text does not have: %U", c)
+			return at, fmt.Sprintf("invalid control character %U", c)
 		}
 		indent = indent && c == ' '
 		at.Column++

@@ -122,7 +122,7 @@ func packedContentID(packed string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-var errCorruptDocument = errors.New("a stored document is damaged, or of a newer version of stint")
+var errCorruptDocument = errors.New("a stored document is corrupt, or was written by a newer version of stint")
 
 // UnpackedSize returns the decompressed size in bytes, which Unpack allocates, or 0 if packed is corrupt or too
 // large.

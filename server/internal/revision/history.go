@@ -38,7 +38,7 @@ func (s *State) Find(number uint64) (Revision, error) {
 	}
 	first := all[0].Number
 	if number < first || number > s.Current.Number {
-		return Revision{}, fmt.Errorf("there is no revision %d: those from %d to %d are kept", number, first, s.Current.Number)
+		return Revision{}, fmt.Errorf("there is no revision %d: the history has revisions %d to %d", number, first, s.Current.Number)
 	}
 	return all[number-first], nil
 }

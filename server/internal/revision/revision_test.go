@@ -133,7 +133,7 @@ func fillHistory(t *testing.T, cases ...historyCase) {
 				}
 			}
 		}
-		if _, err := s.Find(all[0].Number - 1); !strings.Contains(fmt.Sprint(err), fmt.Sprintf("from %d to %d are kept", all[0].Number, c.revisions+1)) {
+		if _, err := s.Find(all[0].Number - 1); !strings.Contains(fmt.Sprint(err), fmt.Sprintf("has revisions %d to %d", all[0].Number, c.revisions+1)) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

@@ -59,7 +59,7 @@ func New(s Source, watched bool, log *slog.Logger, report func(context.Context, 
 	first := takeSnapshot(s.Paths(), nil)
 	for _, e := range first {
 		if e.err == errNotRegular { // such as /dev/stdin: it can be read only once
-			log.Warn("the files of an option are not watched, because one is not a regular file", "option", s.Option, "file", e.path)
+			log.Warn("an option's files are not watched for changes, because one of them is not a regular file", "option", s.Option, "file", e.path)
 			return f
 		}
 	}

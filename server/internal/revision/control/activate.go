@@ -142,7 +142,7 @@ func (c *Controller) serveAwait(ctx context.Context, number uint64) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return &Error{Unavailable, "the node is behind"}
+			return &Error{Unavailable, "the node has not applied the revision yet"}
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (sto
 				return errNoLeader
 			}
 			if r != nil && !m.has(r.ID) {
-				return &Error{Unavailable, "the leader has not heard of this node yet"}
+				return &Error{Unavailable, "the leader does not list this node as a cluster member yet"}
 			}
 			stored = new(reportAck)
 			if r != nil {

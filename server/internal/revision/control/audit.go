@@ -24,7 +24,7 @@ func Author(known, claim string) (string, error) {
 	case claim == "":
 		return known, nil
 	case len(claim) > maxClaimedAuthor || !utf8.ValidString(claim) || strings.ContainsFunc(claim, func(c rune) bool { return !strconv.IsPrint(c) }):
-		return known, &Error{Invalid, fmt.Sprintf("the author is %.40q: want printable text of at most %d bytes", claim, maxClaimedAuthor)}
+		return known, &Error{Invalid, fmt.Sprintf("invalid author %.40q: want printable text of at most %d bytes", claim, maxClaimedAuthor)}
 	}
 	return known + " (" + claim + ")", nil
 }

@@ -80,7 +80,7 @@ func (c *Controller) callNode(ctx context.Context, m members, to string, q *requ
 	reply, sent, err := c.o.Cluster.Call(ctx, m.byID[to].ClusterNode, payload)
 	switch {
 	case err != nil && sent && q.Change != nil && !q.Change.DryRun:
-		return r, &Error{Unclear, "the leader has not responded, so the change may or may not be made, which stint config history shows: " + err.Error()}
+		return r, &Error{Unclear, "the leader has not responded, so the change may or may not have been made (check stint config history): " + err.Error()}
 	case err != nil:
 		return r, errNoLeader
 	case json.Unmarshal(reply, &r) != nil || !r.Served:

@@ -101,9 +101,9 @@ func (q *Change) validate() (err error) {
 	case err != nil:
 		return err
 	case edits == q.Rollback:
-		return errors.New("want files or kinds to remove, or else a rollback")
+		return errors.New("a change must either apply or remove files, or be a rollback, but not both")
 	case q.To > 0 && !q.Rollback:
-		return errors.New("only a rollback has a revision to go back to")
+		return errors.New("a target revision is valid only for a rollback")
 	case size > maxSent:
 		return fmt.Errorf("the files have %d bytes together: want at most 32 MiB", size)
 	case len(q.Author) > maxAuthor:
@@ -113,7 +113,7 @@ func (q *Change) validate() (err error) {
 }
 
 // errStalePlan aborts an edit whose plan was made for an earlier revision.
-var errStalePlan = errors.New("another revision has come between")
+var errStalePlan = errors.New("another revision was committed while the change was being planned")
 
 func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error) {
 	if err := q.validate(); err != nil {
@@ -184,7 +184,7 @@ func unconfirmedError(all []configdiff.Change) error {
 		}
 	}
 	if len(names) == 0 {
-		return &Error{Unconfirmed, "a file is the one in force without its last lines, as a half-written one is, so the change must be confirmed"}
+		return &Error{Unconfirmed, "a file may be half-written (it equals the file in force without its last lines), so the change must be confirmed"}
 	}
 	return &Error{Unconfirmed, "the change drops a policy, ends a limit or resets counters, so it must be confirmed: " + strings.Join(names, "; ")}
 }

@@ -114,7 +114,7 @@ func TestApplyAndRollback(t *testing.T) {
 	if rule := s.o.Rules.Requests.Rules()[0]; rule.Policy != "api" || !s.o.Rules.Envoy.Exist() || s.State().Current.Restores != 2 {
 		t.Errorf("after the rollback: %+v, %+v", rule, s.State().Current)
 	}
-	s.refuses(Change{Rollback: true, To: 9}, Invalid, "from 1 to 4 are kept")
+	s.refuses(Change{Rollback: true, To: 9}, Invalid, "has revisions 1 to 4")
 	s.makes(Change{Rollback: true, To: 1, Confirmed: true}, 5, "api")
 	s.makes(Change{Remove: []revision.Kind{revision.Rules, revision.Policies}, Confirmed: true}, 6, "")
 	if s.o.Rules.Requests.Exist() || s.o.Rules.Envoy.Exist() {
@@ -164,12 +164,12 @@ func TestBadChangesAreRefused(t *testing.T) {
 		return Change{Files: map[revision.Kind][]revision.File{k: {{Name: "f", Text: []byte(text)}}}}
 	}
 	for text, q := range map[string]Change{
-		"want files or kinds":    {},
+		"apply or remove files":  {},
 		"unknown kind":           one("users", "x"),
 		"f:1:1: the file is":     one(revision.Policies, ""),
 		"not YAML":               one(revision.Rules, "rules: [{name"),
 		"larger than 4 MiB":      one(revision.EnvoyRules, strings.Repeat("#", 4<<20+1)),
-		"2 files of policies":    files(policies("a"), policies("b")),
+		"2 policies files":       files(policies("a"), policies("b")),
 		"both given and removed": {Files: files(policies("a")).Files, Remove: []revision.Kind{revision.Policies}},
 		"the author has 201":     {Rollback: true, Author: strings.Repeat("x", 201)},
 	} {

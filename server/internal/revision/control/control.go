@@ -167,7 +167,7 @@ func (c *Controller) commitEdit(ctx context.Context, change func(*edit) error) e
 	case err == store.ErrNotLeader:
 		return errNoLeader
 	case err != nil:
-		return &Error{Unclear, "the change may or may not be made, which stint config history shows: " + err.Error()}
+		return &Error{Unclear, "the change may or may not have been made (check stint config history): " + err.Error()}
 	case edited:
 		c.catalogUndelivered.Store(true)
 		c.Wake()

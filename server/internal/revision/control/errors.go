@@ -23,8 +23,8 @@ type Error struct {
 func (e *Error) Error() string { return e.Text }
 
 var (
-	errNoLeader  = &Error{Unavailable, "the configuration needs a leader, with shards that of shard 1, and none can be reached: the nodes are no majority, or are about to elect one"}
-	errUpgrading = &Error{Upgrading, "revisions begin when every node of every shard runs this version of stint: until then, nodes use their own files"}
+	errNoLeader  = &Error{Unavailable, "the configuration needs a leader (shard 1's, if sharded), but none is reachable: there is no quorum, or an election is in progress"}
+	errUpgrading = &Error{Upgrading, "revisions are unavailable until every node of every shard runs this version of stint: until then, nodes use their own files"}
 )
 
 func invalidError(err error) *Error { return &Error{Invalid, err.Error()} }

@@ -41,7 +41,7 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 		old := c.o.Rules.InUse(k)
 		next, changes := given[k]
 		if changes && !q.Rollback && next == nil && old != nil && !s.Manages(k) {
-			return nil, fmt.Errorf("no revision has %s, and nodes use their own files: remove the option --%[1]s from them", k)
+			return nil, fmt.Errorf("cannot remove %s, because they come from each node's own file and not from a revision: remove the option --%[1]s from the nodes", k)
 		}
 		if next != nil && !q.Rollback {
 			if err := p.checkNotTruncated(c.activeDocument(k, s), next.Document); err != nil {

@@ -142,7 +142,7 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 	case hasCode(err, Upgrading): // the node uses its own files
 		return nil
 	case err != nil:
-		err = &Error{toError(err).Code, "the files are read, and count once the leader has heard of them, which this node keeps trying: " + err.Error()}
+		err = &Error{toError(err).Code, "the files were reloaded, but cannot take effect until they are reported to the leader; this node keeps retrying: " + err.Error()}
 		c.o.Log.Warn(err.Error())
 		return err
 	case stored.Refused != "":

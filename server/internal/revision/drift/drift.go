@@ -191,7 +191,7 @@ const (
 	maxErrors = 3   // distinct errors for one option; this node's error is always included
 	maxText   = 500 // bytes of a path, an error or an author
 
-	otherErrors = "their errors differ, and stint status on each shows its own"
+	otherErrors = "these nodes have different errors: run stint status on each node to see them"
 )
 
 // describeNodes names the nodes of a finding.
@@ -235,13 +235,13 @@ func (c *checker) checkStoredState() {
 	if s.Err != nil {
 		c.Findings = append(c.Findings, Finding{
 			Cause: Unreadable, Problem: true, Self: true, Count: 1, Detail: Printable(s.Err.Error()), Title: "This node cannot read the stored configuration",
-			Text: "it uses its own rules files, and can change no revision. Upgrade it to the version of the other nodes, or restore a backup",
+			Text: "it uses its own rules files, and cannot make revisions. Upgrade it to the version of the other nodes, or restore a backup",
 		})
 	} else if c.Unstored {
 		// An empty state never counts as a problem: the cluster may be in a rolling upgrade, which has no time
 		// limit.
 		f := Finding{Cause: Unreported, Self: true, Count: 1, Title: "The files of this node are not reported yet"}
-		f.Text = "they count once the leader, with shards that of shard 1, has stored the report. That needs a quorum, so start the nodes that are down; this node keeps trying"
+		f.Text = "the files cannot be adopted until the leader (shard 1's, if sharded) has stored this node's report. That needs a quorum, so start the nodes that are down; this node keeps trying"
 		if s.Empty() {
 			f.Text = "revisions begin when there is a quorum and every node runs this version of stint. Until then, nodes use their own files"
 		} else {

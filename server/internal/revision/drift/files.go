@@ -87,13 +87,13 @@ func (c *checker) addFileFindings(k revision.Kind, invalid, different findingGro
 		}
 		switch f.Cause {
 		case NoVote:
-			return subject + " does not count", effect + ". Only the files of voters count, with shards those of shard 1: make the files the same, or use stint apply. " + reloadHint
+			return subject + " does not count", effect + ". Only the files of voters count (shard 1's voters, if sharded): make the files the same, or use stint apply. " + reloadHint
 		case Pending:
 			return subject + " is not adopted yet", effect + ", although most voters have it. Rules wait for a new policies file that has their policies, and the leader must be able to fetch and store all changed files. Finish the rollout, or use stint apply"
 		case NoMajority:
 			return subject + " has no majority", effect + ". Give most voters the same new file, put the old one back, or use stint apply. " + reloadHint
 		}
-		return subject + " differs from the one last adopted", effect + ". Replace it with that of the other nodes, or put it in force with stint apply. " + reloadHint
+		return subject + " differs from the one last adopted", effect + ". Replace it with the other nodes' file, or put it in force with stint apply. " + reloadHint
 	})
 }
 

@@ -47,7 +47,7 @@ type policyProblem struct {
 var (
 	missingPolicy     = policyProblem{NoPolicy, "a policy that does not exist", "cannot be enforced. Add the policy to the policies file and reload, use stint apply, or create it with POLICY SET"}
 	concurrencyPolicy = policyProblem{NoPolicy, "a policy that limits concurrency", "cannot be enforced, because nothing tells a rule when a request has ended. Name a policy with another algorithm and reload, or use stint apply"}
-	droppedPolicy     = policyProblem{RetiredPolicy, "a policy that a revision has dropped", "still gets the decisions of the policy's last definition, but only for as long as the history keeps that. Put the policy back or remove the rule, in the files and with a reload or by stint apply"}
+	droppedPolicy     = policyProblem{RetiredPolicy, "a policy that a revision has dropped", "still uses the policy's last definition, but only while the revision history keeps that definition. Put the policy back or remove the rule, and then reload the files or run stint apply"}
 )
 
 func findPolicyProblem(set *policy.Set, name string) policyProblem {
@@ -90,9 +90,9 @@ func (r *policyRefCache) checkDocument(doc *rules.Parsed, set *policy.Set) {
 			one, several = "An Envoy rule", "Envoy rules"
 		}
 		f := Finding{Cause: l.cause, Option: string(doc.Kind), Problem: true, Self: true, Count: n}
-		f.Title, f.Text = one+" names "+l.title, "the one at "+named[l][0]+" "+l.text
+		f.Title, f.Text = one+" names "+l.title, "the rule at "+named[l][0]+" "+l.text
 		if n > 1 {
-			f.Title, f.Text = fmt.Sprintf("%d %s name %s", n, several, l.title), "each of those at "+formatNameList(named[l], n)+" "+l.text
+			f.Title, f.Text = fmt.Sprintf("%d %s name %s", n, several, l.title), "each of the rules at "+formatNameList(named[l], n)+" "+l.text
 		}
 		r.findings = append(r.findings, f)
 	}

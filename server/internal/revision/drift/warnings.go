@@ -25,7 +25,7 @@ func (c *checker) checkAdoptionWarnings(set *policy.Set) {
 	c.Findings = append(c.Findings, Finding{
 		Cause: Unconfirmed, Self: true, Count: len(r.Warnings), Detail: Printable(r.Warnings[0]),
 		Title: fmt.Sprintf("The files of revision %d have warnings", r.Number),
-		Text:  "nobody confirms a file, so read them with stint config show",
+		Text:  "files are adopted without confirmation, so review the warnings with stint config show",
 	})
 }
 
