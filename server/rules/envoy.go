@@ -69,7 +69,7 @@ type descriptor struct {
 	entry
 	origin *Origin
 	parts  []string // value split at each *; nil if there is no wildcard
-	shared bool     // share_threshold: all matching values share one counter; without a wildcard, all values that select a tier do
+	shared bool     // one counter for all matching values or, without a wildcard, all values that select a tier
 	limit  *EnvoyLimit
 	below  *descriptorList
 

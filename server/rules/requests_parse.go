@@ -56,7 +56,7 @@ type Request struct {
 
 	Prefix caller.Prefix // prefix lengths for the addresses in Key and NoKey
 
-	Policy   string // a policy name with an optional tier, or an inline limit as in LIMIT; the default if a header selects the policy
+	Policy   string // policy[@tier] or an inline limit, as in LIMIT; the default if a header selects the policy
 	Scope    string // first part of the keys of an inline limit before format level 4
 	Counter  string // the name under which an inline limit is stored, such as @login; "" with a policy
 	Cost     int64

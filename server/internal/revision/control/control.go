@@ -41,7 +41,7 @@ type Options struct {
 	Excluded func() string  // says why this node serves no clients, or ""
 	Volatile bool           // nothing is stored on disk
 	Now      func() time.Time
-	Clock    func() int64 // decision time in Unix ns when Cluster is nil, used to date usage histories; nil: the time of the last decision
+	Clock    func() int64 // Unix ns for dating usage histories if Cluster is nil; nil: time of the last decision
 	Log      *slog.Logger
 
 	// CountGrants returns the number of grants that a policy has across all shards. The policy may be retired.
