@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	lookForOthers = time.Second      // a server that is alone reads its members file this often
-	logWaitEvery  = 10 * time.Second // and logs this often why it cannot grow
+	membersPollInterval = time.Second      // a server that is alone reads its members file this often
+	waitLogInterval     = 10 * time.Second // and logs this often why it cannot grow
 )
 
-// alone reports whether a node runs as a single server: its members file lists nobody else, and neither its options nor
+// runsAsSingleServer reports whether a node runs as a single server: its members file lists nobody else, and neither its options nor
 // its directory need Raft. So one command line serves for any number of nodes, and one node keeps its speed.
-func (c *serveOptions) alone() bool {
+func (c *serveOptions) runsAsSingleServer() bool {
 	r := c.Raft
 	if r.MembersFile == "" || r.Addr == "" || len(r.Join) > 0 || c.Durability != "" || r.Log != "" || r.StaleDenials || r.AwaitShard {
 		return false
@@ -34,28 +34,28 @@ func (c *serveOptions) alone() bool {
 		return false
 	}
 	members, err := r.Members()
-	return err == nil && slices.Equal(members, []string{advertised(r)})
+	return err == nil && slices.Equal(members, []string{advertisedAddr(r)})
 }
 
-// single returns the options of the server that such a node is.
-func (c *serveOptions) single() *serveOptions {
+// singleServerOptions returns the options of the server that such a node is.
+func (c *serveOptions) singleServerOptions() *serveOptions {
 	single := *c
 	single.Raft = embedded.Raft{ClientAdvertise: c.Raft.ClientAdvertise}
 	return &single
 }
 
-func advertised(r embedded.Raft) string {
+func advertisedAddr(r embedded.Raft) string {
 	if r.Advertise != "" {
 		return r.Advertise
 	}
 	return r.Addr
 }
 
-// openLookout opens the Raft port of a server that is alone. That tells the other nodes that it is not down.
-func openLookout(r embedded.Raft, log *slog.Logger) *cluster.Lookout {
+// openSplitBrainDetector opens the Raft port of a server that is alone. That tells the other nodes that it is not down.
+func openSplitBrainDetector(r embedded.Raft, log *slog.Logger) *cluster.Lookout {
 	var members []string // the last valid list; only the lookout's goroutine uses it
-	port := cluster.PortConfig{Advertise: advertised(r), Members: func() []string {
-		if list, err := r.Members(); err == nil { // awaitOthers logs the error
+	port := cluster.PortConfig{Advertise: advertisedAddr(r), Members: func() []string {
+		if list, err := r.Members(); err == nil { // waitForOtherMembers logs the error
 			members = list
 		}
 		return members
@@ -66,14 +66,14 @@ func openLookout(r embedded.Raft, log *slog.Logger) *cluster.Lookout {
 		log.Warn("the Raft port cannot be opened, which this server needs once its members file lists other nodes", "error", err)
 	}
 	if r.TLSCert != "" {
-		secureLookout(&port, r)
+		configureRaftPortTLS(&port, r)
 	}
 	return cluster.OpenLookout(r.NodeID, port, log)
 }
 
-// secureLookout reads the Raft certificates for each handshake, because a single server may get them only later. Without
+// configureRaftPortTLS reads the Raft certificates for each handshake, because a single server may get them only later. Without
 // them it trusts no peer.
-func secureLookout(port *cluster.PortConfig, r embedded.Raft) {
+func configureRaftPortTLS(port *cluster.PortConfig, r embedded.Raft) {
 	load := func() *tls.Config {
 		config, err := tools.RaftTLS(r)
 		if err != nil || config.RootCAs == nil {
@@ -87,45 +87,45 @@ func secureLookout(port *cluster.PortConfig, r embedded.Raft) {
 	port.ServerTLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return load(), nil }}
 }
 
-func describeSecondLimiter(lookout *cluster.Lookout) string {
-	text, _ := lookout.SecondLimiter()
+func describeSplitBrain(detector *cluster.Lookout) string {
+	text, _ := detector.SecondLimiter()
 	return text
 }
 
-// awaitOthers returns true when the server is to restart as a node, or false when ctx ends, and closes the lookout. Until
+// waitForOtherMembers returns true when the server is to restart as a node, or false when ctx ends, and closes the lookout. Until
 // all listed nodes run empty, a restart would be an outage. A server that is outvoted restarts too: a node serves no
 // clients while another cluster has the majority, and founds one with its state if that goes away.
-func awaitOthers(ctx context.Context, node embedded.Config, lookout *cluster.Lookout, log *slog.Logger) bool {
-	defer lookout.Close()
+func waitForOtherMembers(ctx context.Context, node embedded.Config, detector *cluster.Lookout, log *slog.Logger) bool {
+	defer detector.Close()
 	node.Logger = slog.New(slog.DiscardHandler)
 	for logged := (time.Time{}); ; {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(lookForOthers):
+		case <-time.After(membersPollInterval):
 		}
-		_, outvoted := lookout.SecondLimiter()
-		grows, err := canGrow(ctx, node, outvoted)
+		_, outvoted := detector.SecondLimiter()
+		grows, err := shouldRestartAsRaftNode(ctx, node, outvoted)
 		if grows {
 			return true
 		}
-		if err != nil && ctx.Err() == nil && time.Since(logged) >= logWaitEvery {
+		if err != nil && ctx.Err() == nil && time.Since(logged) >= waitLogInterval {
 			logged = time.Now()
 			log.Warn("the members file has changed, but this server stays a single one", "why", err)
 		}
 	}
 }
 
-// canGrow reports whether other nodes are listed, and the server could found a cluster with them now or is outvoted.
-func canGrow(ctx context.Context, node embedded.Config, outvoted bool) (bool, error) {
+// shouldRestartAsRaftNode reports whether other nodes are listed, and the server could found a cluster with them now or is outvoted.
+func shouldRestartAsRaftNode(ctx context.Context, node embedded.Config, outvoted bool) (bool, error) {
 	members, err := node.Raft.Members()
 	if err != nil {
 		return false, err
 	}
-	own := slices.Index(members, advertised(node.Raft))
+	own := slices.Index(members, advertisedAddr(node.Raft))
 	switch {
 	case own < 0:
-		return false, errors.New("the members file omits this node, " + advertised(node.Raft))
+		return false, errors.New("the members file omits this node, " + advertisedAddr(node.Raft))
 	case len(members) == 1:
 		return false, nil
 	}

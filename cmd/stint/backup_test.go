@@ -20,7 +20,7 @@ import (
 // piped runs a command line with a standard input.
 func piped(stdin string, environ []string, args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
-	code = program(new(serveOptions)).Run(&cli.Process{Args: args, Environ: environ, Stdin: strings.NewReader(stdin), Stdout: &out, Stderr: &errs})
+	code = newProgram(new(serveOptions)).Run(&cli.Process{Args: args, Environ: environ, Stdin: strings.NewReader(stdin), Stdout: &out, Stderr: &errs})
 	return code, out.String(), errs.String()
 }
 

@@ -13,7 +13,7 @@ import (
 // TestCLIDocumentIsCurrent holds docs/reference/cli.md to the help of the subcommands. With -update it writes it.
 func TestCLIDocumentIsCurrent(t *testing.T) {
 	commands := map[string]*cli.Command{}
-	for _, c := range program(new(serveOptions)).Commands {
+	for _, c := range newProgram(new(serveOptions)).Commands {
 		commands[c.Name] = c
 	}
 	page := cliPage{t: t, parts: map[string]string{}}
@@ -55,7 +55,7 @@ var (
 // renderCommand returns what stands below the heading of a command.
 func (p cliPage) renderCommand(c *cli.Command) string {
 	var help strings.Builder
-	code := program(new(serveOptions)).Run(&cli.Process{Args: []string{"help", c.Name}, Stdout: &help, Stderr: &help})
+	code := newProgram(new(serveOptions)).Run(&cli.Process{Args: []string{"help", c.Name}, Stdout: &help, Stderr: &help})
 	if code != cli.ExitOK {
 		p.t.Fatalf("stint help %s: exit code %d\n%s", c.Name, code, &help)
 	}

@@ -20,7 +20,7 @@ import (
 func parse(t *testing.T, environ []string, args ...string) (*serveOptions, error) {
 	t.Helper()
 	c := new(serveOptions)
-	if err := program(c).Commands[0].Parse(&cli.Process{Args: args, Environ: environ}); err != nil {
+	if err := newProgram(c).Commands[0].Parse(&cli.Process{Args: args, Environ: environ}); err != nil {
 		return nil, err
 	}
 	c.Standalone = new(embedded.Standalone)
@@ -33,7 +33,7 @@ type process struct {
 }
 
 func run(p *process) int {
-	return program(new(serveOptions)).Run(&cli.Process{Args: p.args, Environ: p.environ, Stdout: p.stdout, Stderr: p.stderr})
+	return newProgram(new(serveOptions)).Run(&cli.Process{Args: p.args, Environ: p.environ, Stdout: p.stdout, Stderr: p.stderr})
 }
 
 // file writes a file of the test and returns its path.
@@ -274,13 +274,13 @@ func TestWordsMayComeInAnyCase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.LogLevel != "warn" || c.LogFormat != "json" || !c.Unprotected || !c.has(embedded.DurabilityNone) {
+	if c.LogLevel != "warn" || c.LogFormat != "json" || !c.Unprotected || !c.hasDurability(embedded.DurabilityNone) {
 		t.Errorf("got %+v", c)
 	}
 }
 
 func TestMisspelledVariablesAreFound(t *testing.T) {
-	got := program(new(serveOptions)).Misspelled([]string{"STINT_DIR=x", "STINT_DIRR=x", "PATH=x", "STINT_SERVICE_HOST=x", "STINT_PORT=tcp://x", "STINT_PORT_6390_TCP=x", "STINT_MAX_CLIENTS=1", "STINT_KEYS=true"})
+	got := newProgram(new(serveOptions)).Misspelled([]string{"STINT_DIR=x", "STINT_DIRR=x", "PATH=x", "STINT_SERVICE_HOST=x", "STINT_PORT=tcp://x", "STINT_PORT_6390_TCP=x", "STINT_MAX_CLIENTS=1", "STINT_KEYS=true"})
 	if strings.Join(got, " ") != "STINT_DIRR" {
 		t.Errorf("got %q, want STINT_DIRR alone", got)
 	}
@@ -311,7 +311,7 @@ func TestHelpNamesEveryOptionAndCommand(t *testing.T) {
 			t.Errorf("stint --help has no paragraph %q", group.Title)
 		}
 	}
-	for _, c := range program(new(serveOptions)).Commands {
+	for _, c := range newProgram(new(serveOptions)).Commands {
 		if !strings.Contains(short, "\n  "+c.Name+" ") {
 			t.Errorf("stint --help does not show %s", c.Name)
 		}
@@ -337,7 +337,7 @@ func TestEveryCommandIsInOneGroup(t *testing.T) {
 			listed[name]++
 		}
 	}
-	for _, c := range program(new(serveOptions)).Commands {
+	for _, c := range newProgram(new(serveOptions)).Commands {
 		if listed[c.Name] != 1 {
 			t.Errorf("commandGroups has %s %d times, want once", c.Name, listed[c.Name])
 		}

@@ -59,7 +59,7 @@ func generate(t *testing.T, path string, parts map[string]string) {
 // options of the server and the settings of CONFIG. With -update it writes them.
 func TestConfigurationDocumentIsCurrent(t *testing.T) {
 	generate(t, "docs/reference/options.md", map[string]string{"options": optionTables(), "settings": settingsTable()})
-	for _, o := range program(new(serveOptions)).Commands[0].Options {
+	for _, o := range newProgram(new(serveOptions)).Commands[0].Options {
 		if o.Tag.Get("help") == "" || o.Tag.Get("group") == "" || (o.Tag.Get("placeholder") == "" && !o.IsSwitch()) {
 			t.Errorf("--%s lacks a help, a group or a placeholder", o.Name)
 		}
@@ -71,7 +71,7 @@ func optionTables() string {
 	var b strings.Builder
 	cell := strings.NewReplacer("|", `\|`).Replace
 	group := ""
-	for _, o := range program(new(serveOptions)).Commands[0].Options {
+	for _, o := range newProgram(new(serveOptions)).Commands[0].Options {
 		if g := o.Tag.Get("group"); g != group {
 			group = g
 			fmt.Fprintf(&b, "\n### %s\n\n| option | default | meaning |\n| --- | --- | --- |\n", g)
@@ -105,7 +105,7 @@ func settingsTable() string {
 // TestSettingsNameOptionsThatExist fails when CONFIG sends a user to a flag
 // that is not there.
 func TestSettingsNameOptionsThatExist(t *testing.T) {
-	known := program(new(serveOptions)).ConfigKeys()
+	known := newProgram(new(serveOptions)).ConfigKeys()
 	for _, s := range server.Settings() {
 		if s.Flag != "" && !known[s.Flag] {
 			t.Errorf("the setting %s is said to come from --%s", s.Name, s.Flag)

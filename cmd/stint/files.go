@@ -14,26 +14,26 @@ import (
 // page of addresses.
 const reservedFiles = 32
 
-// enoughFiles returns a sentence when most files, 0 for an unknown number, are not surely
+// checkOpenFileLimit returns a sentence when most files, 0 for an unknown number, are not surely
 // enough for so many clients and listeners.
-func enoughFiles(most uint64, clients, listeners int) error {
-	least := uint64(reservedFiles + listeners + min(clients, 1))
+func checkOpenFileLimit(fileLimit uint64, clients, listeners int) error {
+	minFiles := uint64(reservedFiles + listeners + min(clients, 1))
 	switch {
-	case most == 0 || most >= uint64(reservedFiles+listeners+clients):
+	case fileLimit == 0 || fileLimit >= uint64(reservedFiles+listeners+clients):
 		return nil
-	case most < least:
-		return fmt.Errorf("the system lets this process open %d files only, and at least %d are needed: raise the limit (ulimit -n, LimitNOFILE= of systemd)", most, least)
+	case fileLimit < minFiles:
+		return fmt.Errorf("the system lets this process open %d files only, and at least %d are needed: raise the limit (ulimit -n, LimitNOFILE= of systemd)", fileLimit, minFiles)
 	}
-	fit := most - least + 1
-	return fmt.Errorf("the system lets this process open %d files only, sure to be enough for %d clients: raise the limit (ulimit -n, LimitNOFILE= of systemd) or try with %d", most, fit, fit)
+	fit := fileLimit - minFiles + 1
+	return fmt.Errorf("the system lets this process open %d files only, sure to be enough for %d clients: raise the limit (ulimit -n, LimitNOFILE= of systemd) or try with %d", fileLimit, fit, fit)
 }
 
-// loopFiles is how many open files event loops need beyond reservedFiles, which has room for two of them.
-func loopFiles(loops int) int { return 3 * max(loops-2, 0) }
+// extraFDsForEventLoops is how many open files event loops need beyond reservedFiles, which has room for two of them.
+func extraFDsForEventLoops(loops int) int { return 3 * max(loops-2, 0) }
 
-// sockets is how many open files the server needs besides those of --max-clients: one for each listener, and the
+// nonClientSocketCount is how many open files the server needs besides those of --max-clients: one for each listener, and the
 // connections of HTTP and gRPC.
-func sockets(c *embedded.Config) int {
+func nonClientSocketCount(c *embedded.Config) int {
 	n := len(c.Addrs)
 	if c.ClusterAddr != "" {
 		n++

@@ -2,5 +2,5 @@
 
 package main
 
-// openFiles is how many files this process may have open, 0 if unknown.
-func openFiles() uint64 { return 0 }
+// openFileLimit is how many files this process may have open, 0 if unknown.
+func openFileLimit() uint64 { return 0 }

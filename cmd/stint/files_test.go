@@ -18,7 +18,7 @@ func TestMoreClientsThanFilesAreRefused(t *testing.T) {
 		{133, 100, 2, "open 133 files only, sure to be enough for 99 clients"}, {35, 100, 2, "enough for 1 clients"},
 		{34, 1, 2, "at least 35 are needed"}, {33, 1, 2, "at least 35 are needed"},
 	} {
-		err := enoughFiles(x.most, x.clients, x.listeners)
+		err := checkOpenFileLimit(x.most, x.clients, x.listeners)
 		if (err != nil) != (x.want != "") || (err != nil && (!strings.Contains(err.Error(), x.want) || !strings.Contains(err.Error(), "ulimit -n"))) {
 			t.Errorf("%d files for %d clients and %d listeners: %v, want %q", x.most, x.clients, x.listeners, err, x.want)
 		}

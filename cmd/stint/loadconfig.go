@@ -10,12 +10,12 @@ import (
 // loadConfig is the check.Loader.
 func loadConfig(p *cli.Process, path string, log *slog.Logger, missing func(path string)) (embedded.Config, error) {
 	var c serveOptions
-	serve := program(&c).Commands[0]
+	serve := newProgram(&c).Commands[0]
 	if err := serve.Parse(&cli.Process{Args: []string{"--config=" + path}, Environ: p.Environ}); err != nil {
 		return embedded.Config{}, err
 	}
-	if c.alone() {
-		c = *c.single()
+	if c.runsAsSingleServer() {
+		c = *c.singleServerOptions()
 	}
 	c.Logger, c.Standalone = log, &embedded.Standalone{MissingSecret: missing}
 	return c.Config, serve.Explain(c.Config.Validate())

@@ -27,18 +27,18 @@ func openLog(p *cli.Process, cfg *serveOptions) (log *slog.Logger, level *slog.L
 	if cfg.LogFormat == "json" {
 		handler = slog.NewJSONHandler(p.Stderr, options)
 	}
-	p.Stderr = boundedWriter{p.Stderr}
+	p.Stderr = timeoutWriter{p.Stderr}
 	log, flush = embedded.QueueLog(handler)
 	return log, level, flush
 }
 
-// lastWordsLimit bounds the write of the error with which the process ends.
-const lastWordsLimit = 500 * time.Millisecond
+// exitWriteTimeout bounds the write of the error with which the process ends.
+const exitWriteTimeout = 500 * time.Millisecond
 
-// boundedWriter abandons a write that hangs. The process is about to exit, which ends the goroutine.
-type boundedWriter struct{ to io.Writer }
+// timeoutWriter abandons a write that hangs. The process is about to exit, which ends the goroutine.
+type timeoutWriter struct{ to io.Writer }
 
-func (w boundedWriter) Write(b []byte) (int, error) {
+func (w timeoutWriter) Write(b []byte) (int, error) {
 	text := bytes.Clone(b)
 	written := make(chan error, 1)
 	go func() {
@@ -48,7 +48,7 @@ func (w boundedWriter) Write(b []byte) (int, error) {
 	select {
 	case err := <-written:
 		return len(b), err
-	case <-time.After(lastWordsLimit):
+	case <-time.After(exitWriteTimeout):
 		return 0, os.ErrDeadlineExceeded
 	}
 }

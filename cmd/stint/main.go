@@ -13,18 +13,18 @@ import (
 )
 
 func main() {
-	setTimerSlack(func() bool { return program(new(serveOptions)).Serves(os.Args[1:]) })
+	setTimerSlack(func() bool { return newProgram(new(serveOptions)).Serves(os.Args[1:]) })
 	p := &cli.Process{Args: os.Args[1:], Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Attended: cli.Attended()}
-	os.Exit(program(new(serveOptions)).Run(p))
+	os.Exit(newProgram(new(serveOptions)).Run(p))
 }
 
-// program returns all commands. The first one fills serve.
-func program(serve *serveOptions) *cli.Program {
+// newProgram returns all commands. The first one fills serve.
+func newProgram(serve *serveOptions) *cli.Program {
 	g := &cli.Program{
 		About: about, Examples: examples, ServeNotes: serveNotes, Version: versionLine(),
 		Groups:   commandGroups,
 		Callable: tools.Callable,
-		Ready:    func() error { return enoughFiles(openFiles(), 0, 0) },
+		Ready:    func() error { return checkOpenFileLimit(openFileLimit(), 0, 0) },
 	}
 	server := cli.New("serve", "Run the server. This is what stint does without a command.", serve, func(p *cli.Process) (int, error) {
 		serve.defaultMemory = !g.Commands[0].Given("max-memory")

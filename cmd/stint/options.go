@@ -50,19 +50,19 @@ func (c *serveOptions) Validate() error {
 		}
 	}
 	c.EventLoops = strings.ToLower(c.EventLoops)
-	if c.sidecar() && c.Dir == defaultDir {
+	if c.isSidecar() && c.Dir == defaultDir {
 		c.Dir = ""
 	}
 	switch n, err := strconv.ParseUint(c.EventLoops, 10, 16); {
 	case c.EventLoops != "auto" && (err != nil || n > maxEventLoops):
 		return cli.Invalid("event-loops", fmt.Sprintf("%q is not auto, or a number from 0 to %d", c.EventLoops, maxEventLoops))
-	case n > 0 && c.sidecar():
+	case n > 0 && c.isSidecar():
 		return cli.Invalid("event-loops", "a sidecar waits for its upstream, so each connection has its own goroutine: leave the option out")
-	case c.Upstream.Addrs != nil && !c.sidecar(): // an unset shell variable must not start a server with limits of its own
+	case c.Upstream.Addrs != nil && !c.isSidecar(): // an unset shell variable must not start a server with limits of its own
 		return cli.Invalid("upstream", "at least one address is needed")
 	case len(c.Addrs) == 0:
 		return cli.Invalid("addr", "at least one address is needed")
-	case c.Dir == "" && c.Durability == "" && !c.sidecar(): // an unset shell variable must not turn persistence off
+	case c.Dir == "" && c.Durability == "" && !c.isSidecar(): // an unset shell variable must not turn persistence off
 		return cli.Invalid("dir", "a directory is needed, or --durability none")
 	case c.Fail == "":
 		return cli.Invalid("fail", `"" is not one of error, open, closed, local`)
@@ -79,11 +79,11 @@ func (c *serveOptions) Validate() error {
 	return nil
 }
 
-// eventLoops is the number of event loops to start. With one for every two CPUs, the other half is for the kernel, for
+// eventLoopCount is the number of event loops to start. With one for every two CPUs, the other half is for the kernel, for
 // flushes and for connections that have to wait.
-func (c *serveOptions) eventLoops() int {
+func (c *serveOptions) eventLoopCount() int {
 	switch {
-	case c.sidecar():
+	case c.isSidecar():
 		return 0
 	case c.EventLoops == "auto":
 		return max(1, runtime.GOMAXPROCS(0)/2)
@@ -92,16 +92,16 @@ func (c *serveOptions) eventLoops() int {
 	return n
 }
 
-// blockingLoops is the number of event loops that wait in the kernel. With Raft, they wait in Go's scheduler.
-func (c *serveOptions) blockingLoops() int {
-	if c.Raft.Addr != "" || c.has(embedded.DurabilityStrict) {
+// blockingLoopCount is the number of event loops that wait in the kernel. With Raft, they wait in Go's scheduler.
+func (c *serveOptions) blockingLoopCount() int {
+	if c.Raft.Addr != "" || c.hasDurability(embedded.DurabilityStrict) {
 		return 0
 	}
-	return c.eventLoops()
+	return c.eventLoopCount()
 }
 
-func (c *serveOptions) sidecar() bool { return len(c.Upstream.Addrs) > 0 }
+func (c *serveOptions) isSidecar() bool { return len(c.Upstream.Addrs) > 0 }
 
-func (c *serveOptions) has(d embedded.Durability) bool {
+func (c *serveOptions) hasDurability(d embedded.Durability) bool {
 	return strings.EqualFold(string(c.Durability), string(d))
 }

@@ -26,12 +26,12 @@ func TestASidecarHasNoDirectoryAndNoEventLoops(t *testing.T) {
 		}
 		c := serveOptions{}
 		c.Standalone = new(embedded.Standalone)
-		serve := program(&c).Commands[0]
+		serve := newProgram(&c).Commands[0]
 		err := serve.Parse(p)
 		if err == nil {
 			err = serve.Explain(c.Config.Validate())
 		}
-		if (want == "" && (err != nil || c.Dir != "" || c.eventLoops() != 0)) || !strings.Contains(fmt.Sprint(err), want) {
+		if (want == "" && (err != nil || c.Dir != "" || c.eventLoopCount() != 0)) || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v, with directory %q; want %q", line, err, c.Dir, want)
 		}
 	}

@@ -40,7 +40,7 @@ func setTimerSlack(wanted func() bool) {
 	if timerSlack() != kernelSlack || !wanted() {
 		return
 	}
-	path, ok := ownPath()
+	path, ok := executablePath()
 	var files syscall.Rlimit
 	if !ok || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
 		return
@@ -100,10 +100,10 @@ func timerSlack() int {
 	return slack
 }
 
-// ownPath returns the path by which the program was started. The kernel names a process after its path, so
+// executablePath returns the path by which the program was started. The kernel names a process after its path, so
 // /proc/self/exe would rename it to "exe". ok is false unless the path leads to the running file and gives the same
 // name, as under a loader, an emulator or a made-up argv[0].
-func ownPath() (path string, ok bool) {
+func executablePath() (path string, ok bool) {
 	path, err := exec.LookPath(os.Args[0])
 	if err != nil {
 		return "", false
@@ -116,14 +116,14 @@ func ownPath() (path string, ok bool) {
 	if err != nil || !os.SameFile(found, running) {
 		return "", false
 	}
-	comm, err := readComm()
+	comm, err := readProcessName()
 	name := filepath.Base(path)
 	return path, err == nil && comm == name[:min(len(name), maxComm)]
 }
 
-// readComm returns the name of the process. os.ReadFile would start the runtime's poller, which is fatal if there are
-// too few descriptors, before enoughFiles can say so.
-func readComm() (string, error) {
+// readProcessName returns the name of the process. os.ReadFile would start the runtime's poller, which is fatal if there are
+// too few descriptors, before checkOpenFileLimit can say so.
+func readProcessName() (string, error) {
 	fd, err := unix.Open("/proc/self/comm", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return "", err

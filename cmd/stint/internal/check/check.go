@@ -80,7 +80,7 @@ type checkReport struct {
 }
 
 func (c *checkCommand) run(p *cli.Process) (int, error) {
-	request, err := c.request()
+	request, err := c.buildRequest()
 	if err != nil {
 		return cli.ExitUsage, err
 	}
@@ -89,7 +89,7 @@ func (c *checkCommand) run(p *cli.Process) (int, error) {
 		return cli.ExitUsage, cli.Invalid("descriptor", err.Error())
 	}
 	r := &checkReport{OK: true, Matches: []checkMatch{}, Unmatched: []string{}}
-	c.load(p, r)
+	c.loadFiles(p, r)
 	if len(r.Files) == 0 {
 		return cli.ExitUsage, errors.New("check wants a FILE: stint check ./rules.yaml")
 	}
@@ -101,8 +101,8 @@ func (c *checkCommand) run(p *cli.Process) (int, error) {
 	if !forwarded && c.ForwardedHeader != "" && !strings.EqualFold(c.ForwardedHeader, "x-forwarded") {
 		return cli.ExitUsage, cli.Invalid("forwarded-header", fmt.Sprintf("%q is neither x-forwarded nor forwarded", c.ForwardedHeader))
 	}
-	if r.loaded() {
-		r.checkPolicies()
+	if r.allFilesValid() {
+		r.checkPolicyReferences()
 		if request != nil {
 			err = r.matchRequest(c.Request, request, &gateway.Handler{Proxies: proxies, Forwarded: forwarded})
 		}
@@ -132,30 +132,30 @@ func (c *checkCommand) run(p *cli.Process) (int, error) {
 func (r *checkReport) write(w io.Writer) {
 	for _, f := range r.Files {
 		for _, text := range f.Errors {
-			fmt.Fprintf(w, "error: %s\n", printable(text))
+			fmt.Fprintf(w, "error: %s\n", quoteIfUnprintable(text))
 		}
 		for _, x := range f.Warnings {
 			if x.Line > 0 {
 				x.File += fmt.Sprintf(":%d:%d", x.Line, x.Column)
 			}
-			fmt.Fprintf(w, "warning: %s: %s\n", printable(x.File), x.Text)
+			fmt.Fprintf(w, "warning: %s: %s\n", quoteIfUnprintable(x.File), x.Text)
 		}
 		switch {
 		case len(f.Errors)+len(f.Warnings) > 0:
 		case f.Kind == kindConfig, f.Kind == kindUsers:
-			fmt.Fprintf(w, "ok: %s (%s)\n", printable(f.Path), f.Kind)
+			fmt.Fprintf(w, "ok: %s (%s)\n", quoteIfUnprintable(f.Path), f.Kind)
 		default:
-			fmt.Fprintf(w, "ok: %s (%s: %d)\n", printable(f.Path), f.Kind, f.Count)
+			fmt.Fprintf(w, "ok: %s (%s: %d)\n", quoteIfUnprintable(f.Path), f.Kind, f.Count)
 		}
 		if len(f.Missing) > 0 {
-			fmt.Fprintf(w, "note: these secrets do not exist, and are not checked: %s\n", printable(strings.Join(f.Missing, ", ")))
+			fmt.Fprintf(w, "note: these secrets do not exist, and are not checked: %s\n", quoteIfUnprintable(strings.Join(f.Missing, ", ")))
 		}
 		if len(f.Unverified) > 0 {
 			fmt.Fprintf(w, "note: give the policies file too, to check that these exist: %s\n", strings.Join(f.Unverified, ", "))
 		}
 	}
 	for _, m := range r.Matches {
-		fmt.Fprintf(w, "\n%s matches %s (%s:%d)\n  action   %s\n", printable(m.Input), printable(m.Rule), printable(m.File), m.Line, m.Action)
+		fmt.Fprintf(w, "\n%s matches %s (%s:%d)\n  action   %s\n", quoteIfUnprintable(m.Input), quoteIfUnprintable(m.Rule), quoteIfUnprintable(m.File), m.Line, m.Action)
 		if m.Missing != "" {
 			fmt.Fprintf(w, "  missing  %s\n", m.Missing)
 		}
@@ -163,19 +163,19 @@ func (r *checkReport) write(w io.Writer) {
 			fmt.Fprintf(w, "  reason   %s is ambiguous\n", m.Ambiguous)
 		}
 		if m.Key != "" {
-			fmt.Fprintf(w, "  limit    %s\n  key      %s\n  cost     %d\n", m.Limit, printable(m.Key), m.Cost)
+			fmt.Fprintf(w, "  limit    %s\n  key      %s\n  cost     %d\n", m.Limit, quoteIfUnprintable(m.Key), m.Cost)
 		}
 		if m.BadCost != "" {
-			fmt.Fprintf(w, "  warning  the header %s is no number, so its cost is ignored: send one like 900\n", printable(m.BadCost))
+			fmt.Fprintf(w, "  warning  the header %s is no number, so its cost is ignored: send one like 900\n", quoteIfUnprintable(m.BadCost))
 		}
 	}
 	for _, input := range r.Unmatched {
-		fmt.Fprintf(w, "\n%s matches no rule, so it is not limited\n", printable(input))
+		fmt.Fprintf(w, "\n%s matches no rule, so it is not limited\n", quoteIfUnprintable(input))
 	}
 }
 
-// printable quotes text that a terminal would not show as it is.
-func printable(text string) string {
+// quoteIfUnprintable quotes text that a terminal would not show as it is.
+func quoteIfUnprintable(text string) string {
 	if strings.ContainsFunc(text, func(c rune) bool { return !strconv.IsPrint(c) || c == '\uFFFD' }) {
 		return strconv.Quote(text)
 	}

@@ -55,39 +55,39 @@ type checkWarning struct {
 	Text   string `json:"text"`
 }
 
-func (f *checkedFile) fail(err error) {
+func (f *checkedFile) addError(err error) {
 	if err != nil {
 		f.Errors = append(f.Errors, strings.Split(err.Error(), "\n")...)
 	}
 }
 
-func (f *checkedFile) warn(all ...rules.Warning) {
+func (f *checkedFile) addWarnings(all ...rules.Warning) {
 	for _, w := range all {
 		f.Warnings = append(f.Warnings, checkWarning(w))
 	}
 }
 
-// add adds a file to be read, once.
-func (r *checkReport) add(kind, path string, err error) {
+// addFile adds a file to be read, once.
+func (r *checkReport) addFile(kind, path string, err error) {
 	same := func(f *checkedFile) bool { return f.Kind == kind && filepath.Clean(f.Path) == filepath.Clean(path) }
 	if (path != "" || err != nil) && !slices.ContainsFunc(r.Files, same) {
 		f := &checkedFile{Path: path, Kind: kind, Errors: []string{}, Warnings: []checkWarning{}}
-		f.fail(err)
+		f.addError(err)
 		r.Files = append(r.Files, f)
 	}
 }
 
-// loaded reports whether a server would start with the files.
-func (r *checkReport) loaded() bool {
+// allFilesValid reports whether a server would start with the files.
+func (r *checkReport) allFilesValid() bool {
 	return !slices.ContainsFunc(r.Files, func(f *checkedFile) bool { return len(f.Errors) > 0 })
 }
 
-// load reads all files as the server does.
-func (c *checkCommand) load(p *cli.Process, r *checkReport) {
+// loadFiles reads all files as the server does.
+func (c *checkCommand) loadFiles(p *cli.Process, r *checkReport) {
 	named := func(by embedded.Config) {
-		r.add(kindPolicies, cmp.Or(c.Policies, by.PoliciesFile), nil)
-		r.add(kindRules, cmp.Or(c.Rules, by.RulesFile), nil)
-		r.add(kindEnvoy, cmp.Or(c.EnvoyRules, by.EnvoyRulesPath), nil)
+		r.addFile(kindPolicies, cmp.Or(c.Policies, by.PoliciesFile), nil)
+		r.addFile(kindRules, cmp.Or(c.Rules, by.RulesFile), nil)
+		r.addFile(kindEnvoy, cmp.Or(c.EnvoyRules, by.EnvoyRulesPath), nil)
 		if _, err := gateway.ParseProxies(by.TrustedProxies); c.TrustedProxies == nil && err == nil { // the loader reports err
 			c.TrustedProxies = by.TrustedProxies
 		}
@@ -95,11 +95,11 @@ func (c *checkCommand) load(p *cli.Process, r *checkReport) {
 			c.ForwardedHeader = by.ForwardedHeader
 		}
 	}
-	r.add(kindConfig, c.Config, nil)
+	r.addFile(kindConfig, c.Config, nil)
 	named(embedded.Config{})
 	for _, path := range c.Files {
-		kind, err := kindOf(path, c.program.ConfigKeys())
-		r.add(kind, path, err)
+		kind, err := detectFileKind(path, c.program.ConfigKeys())
+		r.addFile(kind, path, err)
 	}
 	quiet := slog.New(slog.DiscardHandler)
 	for i := 0; i < len(r.Files); i++ { // a config file adds more
@@ -115,22 +115,22 @@ func (c *checkCommand) load(p *cli.Process, r *checkReport) {
 			f.policies, err = rules.ReadPolicies(f.Path)
 			if err == nil {
 				f.Count = len(f.policies.All)
-				f.warn(f.policies.Warnings...)
+				f.addWarnings(f.policies.Warnings...)
 			}
 		case kindRules:
 			f.requests, err = rules.OpenRequests(f.Path, quiet)
 			if err == nil {
 				f.Count = len(f.requests.Origins())
-				f.warn(f.requests.Warnings()...)
+				f.addWarnings(f.requests.Warnings()...)
 			}
 		case kindEnvoy:
 			f.envoy, err = rules.OpenEnvoy(f.Path, quiet)
 			if err == nil {
 				f.Count = len(f.envoy.Origins())
-				f.warn(f.envoy.Warnings()...)
+				f.addWarnings(f.envoy.Warnings()...)
 			}
 		}
-		r.Files[i].fail(err)
+		r.Files[i].addError(err)
 	}
 }
 
@@ -138,7 +138,7 @@ func (c *checkCommand) load(p *cli.Process, r *checkReport) {
 func (f *checkedFile) loadConfig(p *cli.Process, load Loader, allowMissing bool) embedded.Config {
 	log := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.MessageKey {
-			f.warn(rules.Warning{File: f.Path, Text: a.Value.String()})
+			f.addWarnings(rules.Warning{File: f.Path, Text: a.Value.String()})
 		}
 		return a
 	}}))
@@ -147,12 +147,12 @@ func (f *checkedFile) loadConfig(p *cli.Process, load Loader, allowMissing bool)
 		missing = func(path string) { f.Missing = append(f.Missing, path) }
 	}
 	c, err := load(p, f.Path, log, missing)
-	f.fail(err)
+	f.addError(err)
 	return c
 }
 
-// checkPolicies checks the policies that rules name. Without a policies file they may come from POLICY SET.
-func (r *checkReport) checkPolicies() {
+// checkPolicyReferences checks the policies that rules name. Without a policies file they may come from POLICY SET.
+func (r *checkReport) checkPolicyReferences() {
 	r.policies = map[string]*policy.Policy{}
 	given := false
 	for _, f := range r.Files {
@@ -172,10 +172,10 @@ func (r *checkReport) checkPolicies() {
 			return &policy.Policy{}
 		}
 		if f.requests != nil {
-			f.warn(f.requests.PolicyWarnings(find)...)
+			f.addWarnings(f.requests.PolicyWarnings(find)...)
 		}
 		if f.envoy != nil {
-			f.warn(f.envoy.PolicyWarnings(find)...)
+			f.addWarnings(f.envoy.PolicyWarnings(find)...)
 		}
 		slices.Sort(f.Unverified)
 		f.Unverified = slices.Compact(f.Unverified)
@@ -185,8 +185,8 @@ func (r *checkReport) checkPolicies() {
 // MaxFile is the size of the largest file of policies or rules.
 const MaxFile = 4 << 20
 
-// kindOf tells the kind of a file or directory.
-func kindOf(path string, configKeys map[string]bool) (string, error) {
+// detectFileKind tells the kind of a file or directory.
+func detectFileKind(path string, configKeys map[string]bool) (string, error) {
 	info, err := os.Stat(path)
 	var data []byte
 	switch {

@@ -24,7 +24,7 @@ func TestAForeignFormatIsNamed(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := kindOf(path, map[string]bool{"addr": true}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+		if _, err := detectFileKind(path, map[string]bool{"addr": true}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: %v, want an error that names %s", text, err, want)
 		}
 	}

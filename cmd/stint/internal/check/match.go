@@ -33,8 +33,8 @@ type checkMatch struct {
 	BadCost   string `json:"bad_cost,omitempty"` // the header whose cost is no number
 }
 
-// matched adds a match, which the caller may amend.
-func (r *checkReport) matched(input string, o *rules.Origin, l *ask.Limit) *checkMatch {
+// addMatch adds a match, which the caller may amend.
+func (r *checkReport) addMatch(input string, o *rules.Origin, l *ask.Limit) *checkMatch {
 	m := checkMatch{Input: input, Rule: o.Name, File: o.File, Line: o.Line, Action: "pass"}
 	if l.Policy != nil {
 		m.Action, m.Limit, m.Key, m.Cost = "limit", string(l.Policy), string(l.Stored()), l.Cost
@@ -48,8 +48,8 @@ func (r *checkReport) matched(input string, o *rules.Origin, l *ask.Limit) *chec
 	return &r.Matches[len(r.Matches)-1]
 }
 
-// request returns what a gateway would send to /check for --request, or nil if there is none.
-func (c *checkCommand) request() (*http.Request, error) {
+// buildRequest returns what a gateway would send to /check for --request, or nil if there is none.
+func (c *checkCommand) buildRequest() (*http.Request, error) {
 	if c.Request == "" {
 		if c.Header != nil {
 			return nil, cli.Invalid("header", "it belongs to a request: give --request too")
@@ -61,15 +61,15 @@ func (c *checkCommand) request() (*http.Request, error) {
 		return nil, cli.Invalid("client-ip", fmt.Sprintf("%q is not an IP address", c.ClientIP))
 	}
 	r := &http.Request{Method: http.MethodGet, Host: "localhost", Header: http.Header{}, RemoteAddr: netip.AddrPortFrom(client, 0).String()}
-	words := strings.Fields(c.Request)
-	if len(words) == 2 || (len(words) == 3 && strings.HasPrefix(words[2], "HTTP/")) { // as in an access log
-		r.Method, words = strings.ToUpper(words[0]), words[1:2]
+	fields := strings.Fields(c.Request)
+	if len(fields) == 2 || (len(fields) == 3 && strings.HasPrefix(fields[2], "HTTP/")) { // as in an access log
+		r.Method, fields = strings.ToUpper(fields[0]), fields[1:2]
 	}
-	target := strings.Join(words, " ")
+	target := strings.Join(fields, " ")
 	if u, err := url.Parse(target); err == nil && u.Scheme != "" && u.Host != "" {
 		r.Host, target = u.Host, u.RequestURI()
 	}
-	if len(words) != 1 || target[0] != '/' {
+	if len(fields) != 1 || target[0] != '/' {
 		return nil, cli.Invalid("request", fmt.Sprintf("%q is not a request: want one like 'POST /login' or 'GET https://api.example.com/users/7'", c.Request))
 	}
 	for _, line := range c.Header {
@@ -105,7 +105,7 @@ func (r *checkReport) matchRequest(input string, request *http.Request, h *gatew
 		}
 	}
 	for _, found := range all {
-		m := r.matched(input, found.Rule.Origin, &found.Limit)
+		m := r.addMatch(input, found.Rule.Origin, &found.Limit)
 		switch {
 		case found.Excluded:
 			m.Action = "excluded"
@@ -164,7 +164,7 @@ func (r *checkReport) matchDescriptors(inputs []string, domain string, descripto
 			if found.Rule == nil {
 				continue
 			}
-			switch m := r.matched(inputs[i], found.Rule.Origin, &found.Limit); {
+			switch m := r.addMatch(inputs[i], found.Rule.Origin, &found.Limit); {
 			case found.Replaced:
 				m.Action = "replaced"
 			case found.Rule.Blocked: // its limit and cost are stand-ins for 0

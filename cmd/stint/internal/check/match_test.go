@@ -11,7 +11,7 @@ func FuzzCheckInput(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		c := checkCommand{Request: text, ClientIP: "::1"}
-		if r, _ := c.request(); r != nil && !strings.HasPrefix(r.Header.Get("X-Forwarded-Uri"), "/") {
+		if r, _ := c.buildRequest(); r != nil && !strings.HasPrefix(r.Header.Get("X-Forwarded-Uri"), "/") {
 			t.Errorf("%q: %+v", text, r)
 		}
 		if domain, all, err := parseDescriptors([]string{text}); err == nil && (domain == "" || len(all[0]) == 0) {

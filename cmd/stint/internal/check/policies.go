@@ -21,7 +21,7 @@ func (c *policiesCommand) run(p *cli.Process) int {
 		return cli.ExitFailure
 	}
 	for _, w := range f.Warnings {
-		fmt.Fprintln(p.Stderr, "warning:", printable(w.String()))
+		fmt.Fprintln(p.Stderr, "warning:", quoteIfUnprintable(w.String()))
 	}
 	for i := range f.All {
 		fmt.Fprintf(p.Stdout, "%s %s\n", f.All[i].Name, strings.Join(f.All[i].Words(), " "))

@@ -33,7 +33,7 @@ func TestARequestIsSentAsByAGateway(t *testing.T) {
 		for _, forwarded := range []bool{false, true} {
 			c := checkCommand{Request: request, ClientIP: "2001:db8::1", Header: []string{"X-Plan: pro"}}
 			report := checkReport{Files: []*checkedFile{{requests: live}}}
-			r, err := c.request()
+			r, err := c.buildRequest()
 			if err == nil {
 				err = report.matchRequest(request, r, &gateway.Handler{Forwarded: forwarded})
 			}
@@ -61,7 +61,7 @@ func TestAnUnreadableCostIsShown(t *testing.T) {
 	} {
 		c := checkCommand{Request: "/", ClientIP: "192.0.2.1", Header: []string{"X-Cost: " + cost}}
 		report := checkReport{Files: []*checkedFile{{requests: live}}}
-		r, err := c.request()
+		r, err := c.buildRequest()
 		if err == nil {
 			err = report.matchRequest("/", r, new(gateway.Handler))
 		}

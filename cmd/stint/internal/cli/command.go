@@ -23,34 +23,34 @@ type Command struct {
 // New makes a command. fields points to a struct with its options: see Option. If that has a method Validate, it checks
 // them, and a method Help adds to the help.
 func New(name, help string, fields any, run func(*Process) (code int, err error)) *Command {
-	options, args := optionsOf(reflect.ValueOf(fields).Elem(), "")
-	return &Command{Name: name, Options: byGroup(options), help: help, fields: fields, args: args, run: run}
+	options, args := collectOptions(reflect.ValueOf(fields).Elem(), "")
+	return &Command{Name: name, Options: sortByGroup(options), help: help, fields: fields, args: args, run: run}
 }
 
 // Parse sets and checks the fields without running the command. p.Args are the words after its name.
 func (c *Command) Parse(p *Process) error {
-	if err := c.read(p.Args); err != nil {
+	if err := c.parseCommandLine(p.Args); err != nil {
 		return err
 	}
-	return c.Explain(c.fill(p))
+	return c.Explain(c.resolveOptions(p))
 }
 
 // Inherit sets further fields, which are no options of the command, from the environment and the file of its --config.
 // A command that needs them only sometimes is then not stopped by a mistake in either.
 func (c *Command) Inherit(p *Process, fields any) error {
 	more := New(c.Name, "", fields, nil)
-	config := *c.option("config")
+	config := *c.findOption("config")
 	config.Tag = "" // not unread
 	more.Options, more.program = append(more.Options, &config), c.program
-	return more.Explain(more.fill(p))
+	return more.Explain(more.resolveOptions(p))
 }
 
 // Given reports whether the command line, the environment or the config file has set an option.
-func (c *Command) Given(name string) bool { return c.option(name).given }
+func (c *Command) Given(name string) bool { return c.findOption(name).given }
 
 // Typed returns the words that set an option as the command line did, or nil if that did not.
 func (c *Command) Typed(name string) []string {
-	switch o := c.option(name); {
+	switch o := c.findOption(name); {
 	case !o.given || o.from != "", o.IsSwitch() && !o.value.Bool():
 		return nil
 	case o.IsSwitch():
@@ -60,8 +60,8 @@ func (c *Command) Typed(name string) []string {
 	}
 }
 
-// option returns the option with a name or alias, or nil.
-func (c *Command) option(name string) *Option {
+// findOption returns the option with a name or alias, or nil.
+func (c *Command) findOption(name string) *Option {
 	i := slices.IndexFunc(c.Options, func(o *Option) bool { return name != "" && (o.Name == name || o.Tag.Get("aliases") == name) })
 	if i < 0 {
 		return nil
@@ -75,34 +75,34 @@ var (
 	errVersion = errors.New("--version")
 )
 
-// read reads the words of a command line. Its error is for people.
-func (c *Command) read(line []string) error {
-	var words []string // arguments
+// parseCommandLine reads the words of a command line. Its error is for people.
+func (c *Command) parseCommandLine(line []string) error {
+	var args []string // arguments
 	for i := 0; i < len(line); i++ {
-		flag, text, with := strings.Cut(line[i], "=")
+		flag, text, hasValue := strings.Cut(line[i], "=")
 		switch {
 		case flag == "--help" || flag == "-h":
 			return errHelp
 		case flag == "--version" || flag == "-v":
 			return errVersion
 		case flag == "--":
-			return c.take(append(words, line[i+1:]...), line)
-		case !looksLikeFlag(line[i]) && len(words) < len(c.args) && c.args[len(words)].has("signed"):
-			words = append(words, line[i])
+			return c.setPositionalArgs(append(args, line[i+1:]...), line)
+		case !looksLikeFlag(line[i]) && len(args) < len(c.args) && c.args[len(args)].hasTag("signed"):
+			args = append(args, line[i])
 			continue
-		case !strings.HasPrefix(flag, "-"), line[i] == "-" && len(c.args) > 0 && c.args[len(c.args)-1].has("stdin"):
-			if len(c.args) > 0 && c.args[0].isList() && !c.args[0].has("mixed") {
-				return c.takeVerbatim(line[i:], line)
+		case !strings.HasPrefix(flag, "-"), line[i] == "-" && len(c.args) > 0 && c.args[len(c.args)-1].hasTag("stdin"):
+			if len(c.args) > 0 && c.args[0].isList() && !c.args[0].hasTag("mixed") {
+				return c.setVerbatimArgs(line[i:], line)
 			}
-			words = append(words, line[i])
+			args = append(args, line[i])
 			continue
 		}
 		name, long := strings.CutPrefix(flag, "--")
-		o := c.option(name)
+		o := c.findOption(name)
 		switch {
 		case o == nil || !long:
-			return c.unknown(line, "unknown option "+flag+c.like(name))
-		case with:
+			return c.unknownArgError(line, "unknown option "+flag+c.suggestOption(name))
+		case hasValue:
 		case o.IsSwitch():
 			text = "true"
 		case i+1 == len(line) || looksLikeFlag(line[i+1]):
@@ -114,39 +114,39 @@ func (c *Command) read(line []string) error {
 		o.set(text, "")
 		o.typed = name
 	}
-	return c.take(words, line)
+	return c.setPositionalArgs(args, line)
 }
 
-// takeVerbatim sets a list of arguments that takes the rest of the line, including words like -1 and --x. One of the
+// setVerbatimArgs sets a list of arguments that takes the rest of the line, including words like -1 and --x. One of the
 // command's own options is rejected there, unless -- precedes it. As an argument, a misplaced --addr would send a DEL to
 // the wrong server. As an option, a key that a script has from a stranger could choose the server, or turn a denial into
 // the exit code 0 of --help. A -- that escapes nothing is an argument like any other.
-func (c *Command) takeVerbatim(words, line []string) error {
+func (c *Command) setVerbatimArgs(args, line []string) error {
 	escape := -1
-	for i, word := range words {
-		mistake := c.describeMisplaced(word)
+	for i, word := range args {
+		mistake := c.describeMisplacedOption(word)
 		switch {
 		case word == "--":
 			escape = i
 		case mistake == "":
 		case escape >= 0:
-			return c.take(slices.Concat(words[:escape], words[escape+1:]), line)
+			return c.setPositionalArgs(slices.Concat(args[:escape], args[escape+1:]), line)
 		default:
 			return fmt.Errorf("%s, so nothing was sent: put it right after \"stint %s\", or write -- before it if it is an argument", mistake, c.Name)
 		}
 	}
-	return c.take(words, line)
+	return c.setPositionalArgs(args, line)
 }
 
-// describeMisplaced says which option a word among the arguments is or resembles. It returns "" for a plain argument.
-func (c *Command) describeMisplaced(word string) string {
+// describeMisplacedOption says which option a word among the arguments is or resembles. It returns "" for a plain argument.
+func (c *Command) describeMisplacedOption(word string) string {
 	flag, _, _ := strings.Cut(word, "=") // the value may be a password
 	if !looksLikeFlag(flag) {
 		return ""
 	}
 	name, long := strings.CutPrefix(flag[1:], "-")
 	builtIn := slices.Contains([]string{"--help", "-h", "--version", "-v"}, word)
-	if builtIn || (long && c.option(name) != nil) {
+	if builtIn || (long && c.findOption(name) != nil) {
 		return flag + " is an option of stint"
 	}
 	typos := maxTypos
@@ -154,8 +154,8 @@ func (c *Command) describeMisplaced(word string) string {
 		typos = 1 // with two, data such as -set and -del would resemble --user and --db
 	}
 	for _, o := range c.Options {
-		nearMiss := o.has("target") && resembles(strings.ToLower(name), o.Name, typos)
-		if nearMiss || o == c.option(name) {
+		nearMiss := o.hasTag("target") && isWithinTypos(strings.ToLower(name), o.Name, typos)
+		if nearMiss || o == c.findOption(name) {
 			return fmt.Sprintf("%s looks like the option --%s of stint", flag, o.Name)
 		}
 	}
@@ -167,39 +167,39 @@ func looksLikeFlag(word string) bool {
 	return len(word) > 1 && word[0] == '-' && (word[1] < '0' || word[1] > '9')
 }
 
-// take sets the arguments.
-func (c *Command) take(words, line []string) error {
+// setPositionalArgs sets the arguments.
+func (c *Command) setPositionalArgs(args, line []string) error {
 	for _, arg := range c.args {
 		switch {
 		case arg.isList():
-			arg.texts, words = words, nil
-		case len(words) > 0:
-			arg.texts, words = words[:1], words[1:]
-		case !arg.has("optional"):
-			return fmt.Errorf("%s wants %s %s: stint %s %s", c.Name, article(arg.Name), strings.ToUpper(arg.Name), c.Name, arg.Tag.Get("example"))
+			arg.texts, args = args, nil
+		case len(args) > 0:
+			arg.texts, args = args[:1], args[1:]
+		case !arg.hasTag("optional"):
+			return fmt.Errorf("%s wants %s %s: stint %s %s", c.Name, indefiniteArticle(arg.Name), strings.ToUpper(arg.Name), c.Name, arg.Tag.Get("example"))
 		}
 	}
 	switch {
-	case len(words) == 0:
+	case len(args) == 0:
 		return nil
-	case c.Name == "serve" && c.program.find(words[0]) != nil:
-		return c.unknown(line, "unexpected argument "+words[0]+": a command stands before its options")
-	case c.Name == "serve" && words[0] == line[0]:
-		return c.unknown(line, fmt.Sprintf("there is no command %q%s", words[0], c.program.likeCommand(words[0])))
+	case c.Name == "serve" && c.program.findCommand(args[0]) != nil:
+		return c.unknownArgError(line, "unexpected argument "+args[0]+": a command stands before its options")
+	case c.Name == "serve" && args[0] == line[0]:
+		return c.unknownArgError(line, fmt.Sprintf("there is no command %q%s", args[0], c.program.suggestCommand(args[0])))
 	}
-	return c.unknown(line, "unexpected argument "+words[0])
+	return c.unknownArgError(line, "unexpected argument "+args[0])
 }
 
-func article(noun string) string {
+func indefiniteArticle(noun string) string {
 	if strings.ContainsAny(noun[:1], "aeio") {
 		return "an"
 	}
 	return "a"
 }
 
-// unknown returns the error for an unknown word. If the line contains a password, the error does not show the word,
+// unknownArgError returns the error for an unknown word. If the line contains a password, the error does not show the word,
 // because it may be a part of that, and logs often keep stderr.
-func (c *Command) unknown(line []string, text string) error {
+func (c *Command) unknownArgError(line []string, text string) error {
 	help := "; stint help " + c.Name + " shows what there is"
 	if c.Name == "serve" && !strings.HasPrefix(line[0], "-") {
 		help = "; stint --help shows what there is"
@@ -216,10 +216,10 @@ func mentionsPassword(text string) bool {
 		(strings.Contains(text, "://") && strings.Contains(text, "@"))
 }
 
-// like suggests an option with a similar name, if there is one.
-func (c *Command) like(name string) string {
+// suggestOption suggests an option with a similar name, if there is one.
+func (c *Command) suggestOption(name string) string {
 	for _, o := range c.Options {
-		if resembles(name, o.Name, maxTypos) {
+		if isWithinTypos(name, o.Name, maxTypos) {
 			return fmt.Sprintf(", did you mean %q?", "--"+o.Name)
 		}
 	}
@@ -229,26 +229,26 @@ func (c *Command) like(name string) string {
 // maxTypos is the edit distance up to which a word is taken for a mistyped option.
 const maxTypos = 2
 
-// resembles reports whether typed is name with at most so many typos. A very short word resembles only itself.
-func resembles(typed, name string, typos int) bool {
-	return typed == name || (len(typed) > 2 && distance(typed, name) <= typos)
+// isWithinTypos reports whether typed is name with at most so many typos. A very short word resembles only itself.
+func isWithinTypos(typed, name string, typos int) bool {
+	return typed == name || (len(typed) > 2 && editDistance(typed, name) <= typos)
 }
 
-// likeCommand suggests a command with a similar name, or to send a command of the server, if there is one.
-func (g *Program) likeCommand(name string) string {
+// suggestCommand suggests a command with a similar name, or to send a command of the server, if there is one.
+func (g *Program) suggestCommand(name string) string {
 	if g.Callable(name) {
 		return fmt.Sprintf(", did you mean %q?", "stint call "+name)
 	}
 	for _, c := range g.Commands {
-		if len(name) > 1 && distance(name, c.Name) <= len(c.Name)/3 {
+		if len(name) > 1 && editDistance(name, c.Name) <= len(c.Name)/3 {
 			return fmt.Sprintf(", did you mean %q?", c.Name)
 		}
 	}
 	return ""
 }
 
-// distance returns how many letters must be changed, added or removed to turn a into b.
-func distance(a, b string) int {
+// editDistance returns how many letters must be changed, added or removed to turn a into b.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1) // from the beginning of a, to each beginning of b
 	for j := range row {
 		row[j] = j
@@ -268,20 +268,20 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
-// fill sets options that are not on the command line, from the environment or else from the file of --config. Then it
+// resolveOptions sets options that are not on the command line, from the environment or else from the file of --config. Then it
 // sets the fields and checks them.
-func (c *Command) fill(p *Process) error {
+func (c *Command) resolveOptions(p *Process) error {
 	for _, o := range c.Options {
 		// An empty variable counts as unset, because container tools can often only empty a variable.
 		if text, _ := p.Lookup(envName(o.Name)); !o.given && text != "" {
 			o.set(text, "environment variable "+envName(o.Name))
 		}
 	}
-	if err := c.fillFromFile(); err != nil {
+	if err := c.applyConfigFile(); err != nil {
 		return err
 	}
 	for _, o := range slices.Concat(c.Options, c.args) {
-		if err := o.decode(); err != nil {
+		if err := o.decodeIntoField(); err != nil {
 			return &optionError{o.Name, err.Error()}
 		}
 	}
@@ -291,12 +291,12 @@ func (c *Command) fill(p *Process) error {
 	return nil
 }
 
-// fillFromFile reads the file of --config if it may have an option that is still unset. Mistakes in other options do
+// applyConfigFile reads the file of --config if it may have an option that is still unset. Mistakes in other options do
 // not matter to a tool.
-func (c *Command) fillFromFile() error {
-	config, keys := c.option("config"), c.program.ConfigKeys()
+func (c *Command) applyConfigFile() error {
+	config, keys := c.findOption("config"), c.program.ConfigKeys()
 	wanted := func(o *Option) bool { return !o.given && o != config && keys[o.Name] }
-	if config == nil || config.has("unread") || !config.given || config.texts[0] == "" || !slices.ContainsFunc(c.Options, wanted) {
+	if config == nil || config.hasTag("unread") || !config.given || config.texts[0] == "" || !slices.ContainsFunc(c.Options, wanted) {
 		return nil
 	}
 	path := config.texts[0]
@@ -322,7 +322,7 @@ func (c *Command) fillFromFile() error {
 func (c *Command) Explain(err error) error {
 	var wrong OptionError
 	if errors.As(err, &wrong) {
-		switch o := c.option(wrong.Option()); {
+		switch o := c.findOption(wrong.Option()); {
 		case o == nil:
 		case o.from != "":
 			return fmt.Errorf("%w (from %s)", err, o.from)

@@ -30,7 +30,7 @@ func readConfigFile(path string, known map[string]bool) (map[string]fileValue, e
 	}
 	values, err := parseConfig(data, known)
 	if err != nil {
-		if advice := Foreign(data); advice != "" && !setsOption(data, known) {
+		if advice := Foreign(data); advice != "" && !setsKnownOption(data, known) {
 			err = fmt.Errorf("%w; this looks like %s", err, advice)
 		}
 		return nil, &optionError{"config", fmt.Sprintf("%s: %v", path, err)}
@@ -38,8 +38,8 @@ func readConfigFile(path string, known map[string]bool) (map[string]fileValue, e
 	return values, nil
 }
 
-// setsOption reports whether a line sets a known option. Then the file is ours, even if another line lacks its colon.
-func setsOption(data []byte, known map[string]bool) bool {
+// setsKnownOption reports whether a line sets a known option. Then the file is ours, even if another line lacks its colon.
+func setsKnownOption(data []byte, known map[string]bool) bool {
 	for line := range bytes.Lines(data) {
 		if name, _, found := bytes.Cut(line, []byte(":")); found && known[string(name)] {
 			return true
@@ -57,7 +57,7 @@ func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, erro
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil // empty, or comments only
 	} else if err != nil {
-		return nil, notYAML(err, data)
+		return nil, yamlSyntaxError(err, data)
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, errors.New("want one YAML document, the file has more after it")
@@ -76,11 +76,11 @@ func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, erro
 		case !known[key.Value] && mentionsPassword(key.Value):
 			return nil, fmt.Errorf("line %d: an unknown key, not shown as it may hold the password: want the line requirepass: \"…\" with a blank after the colon", key.Line)
 		case !known[key.Value] || key.Value == "config":
-			return nil, fmt.Errorf("line %d: unknown key %q%s", key.Line, key.Value, keyAdvice(key.Value, known))
+			return nil, fmt.Errorf("line %d: unknown key %q%s", key.Line, key.Value, suggestConfigKey(key.Value, known))
 		case len(values[key.Value].values) != 0:
 			return nil, fmt.Errorf("line %d: %q is set twice, first on line %d", key.Line, key.Value, values[key.Value].line)
 		}
-		v, err := scalars(node)
+		v, err := parseScalarOrList(node)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %s: %w", node.Line, key.Value, err)
 		}
@@ -90,20 +90,20 @@ func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, erro
 	return values, nil
 }
 
-// keyAdvice suggests the known key that is closest to an unknown one, or else says what the keys are.
-func keyAdvice(key string, known map[string]bool) string {
+// suggestConfigKey suggests the known key that is closest to an unknown one, or else says what the keys are.
+func suggestConfigKey(key string, known map[string]bool) string {
 	advice, least := "; the keys are the options without the dashes, see stint help serve", 3
 	for _, name := range slices.Sorted(maps.Keys(known)) {
-		if d := distance(strings.ToLower(key), name); len(key) > 2 && name != "config" && d < least {
+		if d := editDistance(strings.ToLower(key), name); len(key) > 2 && name != "config" && d < least {
 			advice, least = fmt.Sprintf(", did you mean %q?", name), d
 		}
 	}
 	return advice
 }
 
-// notYAML words an error of the YAML parser. None shows a value, but one: a
+// yamlSyntaxError words an error of the YAML parser. None shows a value, but one: a
 // value that begins with * refers to another, and a password may begin so too.
-func notYAML(err error, data []byte) error {
+func yamlSyntaxError(err error, data []byte) error {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	if strings.HasPrefix(text, "unknown anchor ") {
 		text = "a value begins with *, which refers to an anchor that is not there: put the value into quotes"
@@ -114,9 +114,9 @@ func notYAML(err error, data []byte) error {
 	return errors.New("not YAML: " + text)
 }
 
-// scalars returns the text of a scalar or of a list of scalars. The text is
+// parseScalarOrList returns the text of a scalar or of a list of scalars. The text is
 // what the file says, not what YAML makes of it: "no" stays "no".
-func scalars(n *yaml.Node) (v fileValue, err error) {
+func parseScalarOrList(n *yaml.Node) (v fileValue, err error) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}

@@ -17,14 +17,14 @@ type helpCommand struct {
 
 func (h *helpCommand) run(p *Process) (code int, err error) {
 	if h.Command == "" {
-		_, err = fmt.Fprint(p.Stdout, h.program.overview())
+		_, err = fmt.Fprint(p.Stdout, h.program.overviewHelp())
 		return ExitOK, err
 	}
-	c := h.program.find(h.Command)
+	c := h.program.findCommand(h.Command)
 	if c == nil {
-		return ExitUsage, fmt.Errorf("there is no command %q%s; stint --help shows what there is", h.Command, h.program.likeCommand(h.Command))
+		return ExitUsage, fmt.Errorf("there is no command %q%s; stint --help shows what there is", h.Command, h.program.suggestCommand(h.Command))
 	}
-	_, err = fmt.Fprint(p.Stdout, helpOf(c))
+	_, err = fmt.Fprint(p.Stdout, commandHelp(c))
 	return ExitOK, err
 }
 
@@ -34,32 +34,32 @@ type Group struct {
 	Commands []string
 }
 
-// overview returns the text of stint --help.
-func (g *Program) overview() string {
+// overviewHelp returns the text of stint --help.
+func (g *Program) overviewHelp() string {
 	var b strings.Builder
 	b.WriteString(g.About)
 	for _, group := range g.Groups {
 		fmt.Fprintf(&b, "\n%s:\n", group.Title)
 		for _, name := range group.Commands {
-			fmt.Fprintf(&b, "  %-9s %s\n", name, g.find(name).help)
+			fmt.Fprintf(&b, "  %-9s %s\n", name, g.findCommand(name).help)
 		}
 	}
 	fmt.Fprintf(&b, "\n%s", g.Examples)
 	return b.String()
 }
 
-// helpOf returns the help of a subcommand.
-func helpOf(c *Command) string {
+// commandHelp returns the help of a subcommand.
+func commandHelp(c *Command) string {
 	var b strings.Builder
 	if c.Name == "serve" {
-		helpServer(&b, c)
+		writeServerHelp(&b, c)
 	} else {
-		helpTool(&b, c)
+		writeSubcommandHelp(&b, c)
 	}
 	return b.String()
 }
 
-func helpServer(b *strings.Builder, serve *Command) {
+func writeServerHelp(b *strings.Builder, serve *Command) {
 	fmt.Fprintf(b, "%s\n\nUsage: stint [options]\n", serve.help)
 	group := ""
 	for _, o := range serve.Options {
@@ -67,12 +67,12 @@ func helpServer(b *strings.Builder, serve *Command) {
 			group = g
 			fmt.Fprintf(b, "\n%s:\n", group)
 		}
-		helpOption(b, o)
+		writeOptionHelp(b, o)
 	}
 	fmt.Fprintf(b, "\n%s", serve.program.ServeNotes)
 }
 
-func helpTool(b *strings.Builder, c *Command) {
+func writeSubcommandHelp(b *strings.Builder, c *Command) {
 	usage := c.usage() + " [options]"
 	if len(c.args) > 0 && c.args[0].isList() { // options must come first
 		usage = strings.Replace(c.usage(), " ", " [options] ", 1)
@@ -80,41 +80,41 @@ func helpTool(b *strings.Builder, c *Command) {
 	fmt.Fprintf(b, "%s\n\nUsage: stint %s\n", c.help, usage)
 	if more, ok := c.fields.(interface{ Help() string }); ok {
 		about, examples, _ := strings.Cut(more.Help(), "\n")
-		fmt.Fprintf(b, "\n%s%s", wrap(about, ""), examples)
+		fmt.Fprintf(b, "\n%s%s", wrapText(about, ""), examples)
 	}
 	if len(c.args) > 0 {
 		fmt.Fprint(b, "\nArguments:\n")
 		for _, arg := range c.args {
-			fmt.Fprintf(b, "  %s\n%s", strings.ToUpper(arg.Name), wrap(arg.Tag.Get("help"), "      "))
+			fmt.Fprintf(b, "  %s\n%s", strings.ToUpper(arg.Name), wrapText(arg.Tag.Get("help"), "      "))
 		}
 	}
 	if len(c.Options) > 0 {
 		fmt.Fprint(b, "\nOptions:\n")
 		for _, o := range c.Options {
-			helpOption(b, o)
+			writeOptionHelp(b, o)
 		}
 	}
 }
 
 // usage returns the name and arguments of a subcommand, such as "backup FILE". Optional arguments are in brackets.
 func (c *Command) usage() string {
-	words := []string{c.Name}
+	args := []string{c.Name}
 	for _, arg := range c.args {
 		word := strings.ToUpper(arg.Name)
-		if arg.has("optional") && !arg.isList() {
+		if arg.hasTag("optional") && !arg.isList() {
 			word = "[" + word + "]"
 		}
-		words = append(words, word)
+		args = append(args, word)
 	}
-	return strings.Join(words, " ")
+	return strings.Join(args, " ")
 }
 
-func helpOption(b *strings.Builder, o *Option) {
+func writeOptionHelp(b *strings.Builder, o *Option) {
 	text := o.Tag.Get("help")
 	if def := o.Default; def != "" {
 		text += " Default: " + def + "."
 	}
-	fmt.Fprintf(b, "  %s\n%s", o.Usage(), wrap(text, "      "))
+	fmt.Fprintf(b, "  %s\n%s", o.Usage(), wrapText(text, "      "))
 }
 
 // Usage returns an option with a placeholder for its value, such as "--dir DIR".
@@ -125,8 +125,8 @@ func (o *Option) Usage() string {
 	return "--" + o.Name + " " + o.Tag.Get("placeholder")
 }
 
-// wrap breaks text into lines of at most helpWidth columns, each indented.
-func wrap(text, indent string) string {
+// wrapText breaks text into lines of at most helpWidth columns, each indented.
+func wrapText(text, indent string) string {
 	var b strings.Builder
 	line := indent
 	for _, word := range strings.Fields(text) {

@@ -42,20 +42,20 @@ type Option struct {
 	from  string   // the variable, or the line of the file, that has set it; empty: the command line
 }
 
-// optionsOf returns the options and arguments of a struct.
-func optionsOf(fields reflect.Value, prefix string) (options, args []*Option) {
+// collectOptions returns the options and arguments of a struct.
+func collectOptions(fields reflect.Value, prefix string) (options, args []*Option) {
 	for f, v := range fields.Fields() {
 		o := &Option{
-			Name: cmp.Or(f.Tag.Get("name"), hyphened(f.Name)), Field: prefix + f.Name,
+			Name: cmp.Or(f.Tag.Get("name"), toKebabCase(f.Name)), Field: prefix + f.Name,
 			Default: cmp.Or(f.Tag.Get("cmd"), f.Tag.Get("default")), Tag: f.Tag, value: v,
 		}
 		switch {
 		case v.Kind() == reflect.Struct:
-			more, places := optionsOf(v, o.Field+".")
+			more, places := collectOptions(v, o.Field+".")
 			options, args = append(options, more...), append(args, places...)
-		case o.has("arg"):
+		case o.hasTag("arg"):
 			args = append(args, o)
-		case o.has("help"):
+		case o.hasTag("help"):
 			if o.Default != "" {
 				o.texts = []string{o.Default}
 			}
@@ -65,8 +65,8 @@ func optionsOf(fields reflect.Value, prefix string) (options, args []*Option) {
 	return options, args
 }
 
-// byGroup returns the options with those of a group next to its first.
-func byGroup(options []*Option) []*Option {
+// sortByGroup returns the options with those of a group next to its first.
+func sortByGroup(options []*Option) []*Option {
 	var names []string
 	groups := map[string][]*Option{}
 	for _, o := range options {
@@ -83,8 +83,8 @@ func byGroup(options []*Option) []*Option {
 	return sorted
 }
 
-// hyphened turns MaxClients into max-clients.
-func hyphened(field string) string {
+// toKebabCase turns MaxClients into max-clients.
+func toKebabCase(field string) string {
 	var b strings.Builder
 	for i, r := range field {
 		if i > 0 && r >= 'A' && r <= 'Z' {
@@ -95,13 +95,13 @@ func hyphened(field string) string {
 	return strings.ToLower(b.String())
 }
 
-func (o *Option) has(tag string) bool {
+func (o *Option) hasTag(tag string) bool {
 	_, there := o.Tag.Lookup(tag)
 	return there
 }
 
 // IsSwitch reports whether the option needs no value.
-func (o *Option) IsSwitch() bool { return o.value.Kind() == reflect.Bool && !o.has("placeholder") }
+func (o *Option) IsSwitch() bool { return o.value.Kind() == reflect.Bool && !o.hasTag("placeholder") }
 
 func (o *Option) isList() bool { return o.value.Kind() == reflect.Slice }
 
@@ -112,15 +112,15 @@ func (o *Option) set(text, from string) {
 		o.texts = nil
 	}
 	if o.isList() {
-		o.texts = append(o.texts, strings.FieldsFunc(text, func(r rune) bool { return r == ',' && !o.has("whole") })...)
+		o.texts = append(o.texts, strings.FieldsFunc(text, func(r rune) bool { return r == ',' && !o.hasTag("whole") })...)
 	} else {
 		o.texts = []string{text}
 	}
 	o.given, o.from = true, from
 }
 
-// decode sets the field. Its error says which values are allowed.
-func (o *Option) decode() error {
+// decodeIntoField sets the field. Its error says which values are allowed.
+func (o *Option) decodeIntoField() error {
 	if o.isList() && (o.given || len(o.texts) > 0) {
 		o.value.Set(reflect.ValueOf(append([]string{}, o.texts...))) // nil would select a default
 		return nil
@@ -139,13 +139,13 @@ func (o *Option) decode() error {
 		return nil
 	case reflect.Bool:
 		on, err := server.ParseBool(text)
-		v.SetBool(on != o.has("negated"))
+		v.SetBool(on != o.hasTag("negated"))
 		if err != nil && !o.IsSwitch() {
 			return fmt.Errorf("%q is not one of yes, no", text)
 		}
 		return err
 	}
-	n, err := o.number(text, v.Type())
+	n, err := o.parseNumber(text, v.Type())
 	switch {
 	case err != nil:
 		return err
@@ -158,8 +158,8 @@ func (o *Option) decode() error {
 	return nil
 }
 
-// number reads a duration, a size or a count.
-func (o *Option) number(text string, t reflect.Type) (int64, error) {
+// parseNumber reads a duration, a size or a count.
+func (o *Option) parseNumber(text string, t reflect.Type) (int64, error) {
 	if t == reflect.TypeFor[time.Duration]() {
 		d, err := server.ParseDuration(text)
 		return int64(d), err

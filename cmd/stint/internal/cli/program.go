@@ -94,18 +94,18 @@ func (g *Program) Add(commands ...*Command) {
 	}
 }
 
-// find returns the command with a name, or nil.
-func (g *Program) find(name string) *Command {
+// findCommand returns the command with a name, or nil.
+func (g *Program) findCommand(name string) *Command {
 	if i := slices.IndexFunc(g.Commands, func(c *Command) bool { return c.Name == name }); i >= 0 {
 		return g.Commands[i]
 	}
 	return nil
 }
 
-// choose returns the command that a command line runs, and the rest of the line.
-func (g *Program) choose(args []string) (c *Command, line []string, named bool) {
+// selectCommand returns the command that a command line runs, and the rest of the line.
+func (g *Program) selectCommand(args []string) (c *Command, line []string, named bool) {
 	if len(args) > 0 {
-		if c := g.find(args[0]); c != nil {
+		if c := g.findCommand(args[0]); c != nil {
 			return c, args[1:], true
 		}
 	}
@@ -114,19 +114,19 @@ func (g *Program) choose(args []string) (c *Command, line []string, named bool) 
 
 // Serves reports whether a command line runs the server. It reads no file, and counts as the Program's one run.
 func (g *Program) Serves(args []string) bool {
-	c, line, _ := g.choose(args)
-	return c == g.Commands[0] && c.read(line) == nil
+	c, line, _ := g.selectCommand(args)
+	return c == g.Commands[0] && c.parseCommandLine(line) == nil
 }
 
 // Run reads the command line, runs the command that it names and returns the exit code.
 func (g *Program) Run(p *Process) int {
-	c, line, named := g.choose(p.Args)
-	switch err := c.read(line); {
+	c, line, named := g.selectCommand(p.Args)
+	switch err := c.parseCommandLine(line); {
 	case errors.Is(err, errHelp) && !named:
-		fmt.Fprint(p.Stdout, g.overview())
+		fmt.Fprint(p.Stdout, g.overviewHelp())
 		return ExitOK
 	case errors.Is(err, errHelp):
-		fmt.Fprint(p.Stdout, helpOf(c))
+		fmt.Fprint(p.Stdout, commandHelp(c))
 		return ExitOK
 	case errors.Is(err, errVersion):
 		fmt.Fprint(p.Stdout, g.Version)
@@ -139,7 +139,7 @@ func (g *Program) Run(p *Process) int {
 			return p.Fail(ExitFailure, err)
 		}
 	}
-	if err := c.fill(p); err != nil {
+	if err := c.resolveOptions(p); err != nil {
 		return p.Fail(ExitUsage, c.Explain(err))
 	}
 	code, err := c.run(p)

@@ -26,8 +26,8 @@ func (c Cap) CountsMappings() bool { return c.Source == dataLimit || c.Source ==
 // unlimited is the least number of bytes that means no limit. cgroup v1 writes the largest multiple of the page size.
 const unlimited = 1 << 60
 
-// lower takes a limit if it is the least so far.
-func (c *Cap) lower(bytes int64, source string) {
+// lowerTo takes a limit if it is the least so far.
+func (c *Cap) lowerTo(bytes int64, source string) {
 	if bytes > 0 && bytes < unlimited && (c.Bytes == 0 || bytes < c.Bytes) {
 		*c = Cap{bytes, source}
 	}
@@ -36,66 +36,66 @@ func (c *Cap) lower(bytes int64, source string) {
 // Find returns the cap of this process. Call it before the heap grows. What cannot be read sets no limit.
 func Find() Cap {
 	data, space := rlimits()
-	return find(os.DirFS("/"), data, space)
+	return findCap(os.DirFS("/"), data, space)
 }
 
-// find takes RLIMIT_DATA and RLIMIT_AS in bytes, or 0 for none.
-func find(root fs.FS, data, space int64) (c Cap) {
-	c.lowerToCgroups(root)
+// findCap takes RLIMIT_DATA and RLIMIT_AS in bytes, or 0 for none.
+func findCap(root fs.FS, rlimitData, rlimitAS int64) (c Cap) {
+	c.applyCgroupLimits(root)
 	// Resource limits count mappings, used or not. The runtime has reserved more than a gigabyte of addresses by now.
-	status := read(root, "/proc/self/status")
+	status := readFileOrEmpty(root, "/proc/self/status")
 	left := func(limit int64, mapped, used string) int64 {
-		return max(1, limit-max(0, field(status, mapped)-field(status, used))<<10)
+		return max(1, limit-max(0, parseIntField(status, mapped)-parseIntField(status, used))<<10)
 	}
-	if data > 0 {
-		c.lower(left(data, "VmData:", "RssAnon:"), dataLimit) // the program's code is resident, but is no data
+	if rlimitData > 0 {
+		c.lowerTo(left(rlimitData, "VmData:", "RssAnon:"), dataLimit) // the program's code is resident, but is no data
 	}
-	if space > 0 {
+	if rlimitAS > 0 {
 		// The mapping of the state file takes addresses too, and is as large as the heap.
-		c.lower(max(1, left(space, "VmSize:", "VmRSS:")/2), spaceLimit)
+		c.lowerTo(max(1, left(rlimitAS, "VmSize:", "VmRSS:")/2), spaceLimit)
 	}
 	return c
 }
 
-// lowerToCgroups reads the memory cgroup of the process and all its visible ancestors, in both versions: a hybrid
+// applyCgroupLimits reads the memory cgroup of the process and all its visible ancestors, in both versions: a hybrid
 // system has either.
-func (c *Cap) lowerToCgroups(root fs.FS) {
-	mounts := read(root, "/proc/self/mountinfo")
-	for line := range strings.Lines(read(root, "/proc/self/cgroup")) {
+func (c *Cap) applyCgroupLimits(root fs.FS) {
+	mounts := readFileOrEmpty(root, "/proc/self/mountinfo")
+	for line := range strings.Lines(readFileOrEmpty(root, "/proc/self/cgroup")) {
 		f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3) // hierarchy, controllers, path
 		switch {
 		case len(f) < 3:
 		case f[1] == "":
-			for _, dir := range ancestors(mounts, "cgroup2", f[2]) {
-				c.lowerToFile(root, path.Join(dir, "memory.max"))
-				c.lowerToFile(root, path.Join(dir, "memory.high")) // above it, the kernel stalls the process
+			for _, dir := range cgroupAncestorDirs(mounts, "cgroup2", f[2]) {
+				c.applyLimitFile(root, path.Join(dir, "memory.max"))
+				c.applyLimitFile(root, path.Join(dir, "memory.high")) // above it, the kernel stalls the process
 			}
-		case hasMemory(f[1]):
-			for _, dir := range ancestors(mounts, "cgroup", f[2]) {
-				c.lowerToFile(root, path.Join(dir, "memory.limit_in_bytes"))
+		case hasMemoryController(f[1]):
+			for _, dir := range cgroupAncestorDirs(mounts, "cgroup", f[2]) {
+				c.applyLimitFile(root, path.Join(dir, "memory.limit_in_bytes"))
 				stat := path.Join(dir, "memory.stat") // it covers the ancestors that a container cannot see
-				c.lower(field(read(root, stat), "hierarchical_memory_limit"), stat)
+				c.lowerTo(parseIntField(readFileOrEmpty(root, stat), "hierarchical_memory_limit"), stat)
 			}
 		}
 	}
 }
 
-func (c *Cap) lowerToFile(root fs.FS, name string) {
-	if n, err := strconv.ParseInt(strings.TrimSpace(read(root, name)), 10, 64); err == nil { // or "max"
-		c.lower(n, name)
+func (c *Cap) applyLimitFile(root fs.FS, name string) {
+	if n, err := strconv.ParseInt(strings.TrimSpace(readFileOrEmpty(root, name)), 10, 64); err == nil { // or "max"
+		c.lowerTo(n, name)
 	}
 }
 
 // unescape undoes the escapes of paths in mountinfo.
 var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// ancestors returns the directories of a cgroup and of those above it, under each mount of its file system. A
+// cgroupAncestorDirs returns the directories of a cgroup and of those above it, under each mount of its file system. A
 // container's mount shows only a subtree.
-func ancestors(mountinfo, fsType, cgroup string) (dirs []string) {
+func cgroupAncestorDirs(mountinfo, fsType, cgroup string) (dirs []string) {
 	for line := range strings.Lines(mountinfo) {
 		before, after, _ := strings.Cut(line, " - ")
 		mount, system := strings.Fields(before), strings.Fields(after) // see proc_pid_mountinfo(5)
-		if len(mount) < 5 || len(system) < 3 || system[0] != fsType || (fsType == "cgroup" && !hasMemory(system[2])) {
+		if len(mount) < 5 || len(system) < 3 || system[0] != fsType || (fsType == "cgroup" && !hasMemoryController(system[2])) {
 			continue
 		}
 		subtree, point := unescape.Replace(mount[3]), unescape.Replace(mount[4])
@@ -111,10 +111,12 @@ func ancestors(mountinfo, fsType, cgroup string) (dirs []string) {
 	return dirs
 }
 
-func hasMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
+func hasMemoryController(list string) bool {
+	return slices.Contains(strings.Split(list, ","), "memory")
+}
 
-// field returns the number after a name that begins a line, or 0.
-func field(text, name string) int64 {
+// parseIntField returns the number after a name that begins a line, or 0.
+func parseIntField(text, name string) int64 {
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) > 1 && f[0] == name {
 			n, _ := strconv.ParseInt(f[1], 10, 64)
@@ -124,7 +126,7 @@ func field(text, name string) int64 {
 	return 0
 }
 
-func read(root fs.FS, name string) string {
+func readFileOrEmpty(root fs.FS, name string) string {
 	text, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/"))
 	return string(text)
 }

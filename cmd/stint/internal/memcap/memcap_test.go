@@ -54,7 +54,7 @@ func TestTheLeastLimitOfAllCgroupsIsTheCap(t *testing.T) {
 			system("4:memory:/\n", mountV1, v1+"memory.limit_in_bytes", noneV1, v1+"memory.stat", "cache 1\nhierarchical_memory_limit 500\n"), Cap{500, v1 + "memory.stat"},
 		},
 	} {
-		if got := find(c.root, 0, 0); got != c.want {
+		if got := findCap(c.root, 0, 0); got != c.want {
 			t.Errorf("%s: the cap is %v, want %v", name, got, c.want)
 		}
 	}
@@ -71,7 +71,7 @@ func TestResourceLimitsLoseWhatIsMappedButUnused(t *testing.T) {
 		{0, 1 << 20, Cap{1, "RLIMIT_AS"}},
 		{2 << 30, 8 << 30, Cap{1 << 30, "/sys/fs/cgroup/memory.max"}},
 	} {
-		if got := find(root, c.data, c.space); got != c.want {
+		if got := findCap(root, c.data, c.space); got != c.want {
 			t.Errorf("%d bytes of data and %d of addresses: the cap is %v, want %v", c.data, c.space, got, c.want)
 		}
 	}
@@ -81,7 +81,7 @@ func FuzzFind(f *testing.F) {
 	f.Add("0::/a\n", mountV2, "500\n")
 	f.Add("4:memory:/a\n", mountV1, "hierarchical_memory_limit -1\n")
 	f.Fuzz(func(t *testing.T, cgroup, mountinfo, text string) {
-		c := find(system(cgroup, mountinfo, "/sys/fs/cgroup/a/memory.max", text, "/sys/fs/cgroup/memory/memory.stat", text), 0, 0)
+		c := findCap(system(cgroup, mountinfo, "/sys/fs/cgroup/a/memory.max", text, "/sys/fs/cgroup/memory/memory.stat", text), 0, 0)
 		if c.Bytes < 0 || c.Bytes >= unlimited || (c.Bytes == 0) != (c.Source == "") {
 			t.Errorf("the cap is %v", c)
 		}

@@ -67,8 +67,8 @@ func dropComments(n *yaml.Node) {
 	n.FootComment = ""
 }
 
-// spellNull gives an omitted value a text, as of the tier in {free, pro: …}. The library would write an empty string.
-func spellNull(n *yaml.Node) {
+// makeNullExplicit gives an omitted value a text, as of the tier in {free, pro: …}. The library would write an empty string.
+func makeNullExplicit(n *yaml.Node) {
 	if n.Kind == yaml.ScalarNode && n.Tag == "!!null" && n.Value == "" {
 		n.Value = "null"
 	}

@@ -49,7 +49,7 @@ func Join(files []render.File) (*Joined, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	if err := checkNames(parts); err != nil {
+	if err := checkPolicyNames(parts); err != nil {
 		return nil, err
 	}
 	joined, err := joinParts(parts)
@@ -75,15 +75,15 @@ func parsePart(f render.File) (p part, err error) {
 		return p, fmt.Errorf("%s: %w", f.Name, err)
 	}
 	// The server checks this of a single file, but cannot see where a part has ended.
-	if endsOpen(text, p.document) {
+	if mayBeTruncated(text, p.document) {
 		return p, fmt.Errorf("%s looks half-written: it does not end with a newline. If it is complete, add one", f.Name)
 	}
-	visitNodes(p.document, spellNull)
+	visitNodes(p.document, makeNullExplicit)
 	return p, nil
 }
 
-// endsOpen reports whether the last line could be the beginning of a longer one, as "limit: 10" is of "limit: 1000".
-func endsOpen(text []byte, document *yaml.Node) bool {
+// mayBeTruncated reports whether the last line could be the beginning of a longer one, as "limit: 10" is of "limit: 1000".
+func mayBeTruncated(text []byte, document *yaml.Node) bool {
 	lastLine := text[bytes.LastIndexAny(text, "\r\n")+1:]
 	n := document
 	for n.Style&yaml.FlowStyle == 0 && len(n.Content) > 0 {
@@ -93,8 +93,8 @@ func endsOpen(text []byte, document *yaml.Node) bool {
 	return len(lastLine) > 0 && !closed
 }
 
-// checkNames rejects a policy that is in two files, even with equal limits: one team's edit would fail later.
-func checkNames(parts []part) error {
+// checkPolicyNames rejects a policy that is in two files, even with equal limits: one team's edit would fail later.
+func checkPolicyNames(parts []part) error {
 	var errs []error
 	first := map[string]string{}
 	for _, p := range parts {

@@ -55,15 +55,15 @@ func (c *conn) Read(p []byte) (int, error) {
 func (c *conn) close() { _ = c.nc.Close() }
 
 // queue adds a command to the pipeline.
-func (c *conn) queue(words ...string) { c.queueWith(nil, words...) }
+func (c *conn) queue(args ...string) { c.queueWithTail(nil, args...) }
 
-// queueWith adds a command whose last arguments are those of rest.
-func (c *conn) queueWith(rest []string, words ...string) {
-	c.out.Array(len(words) + len(rest))
-	for _, word := range words {
+// queueWithTail adds a command whose last arguments are those of rest.
+func (c *conn) queueWithTail(tail []string, args ...string) {
+	c.out.Array(len(args) + len(tail))
+	for _, word := range args {
 		c.out.BulkString(word)
 	}
-	for _, word := range rest {
+	for _, word := range tail {
 		c.out.BulkString(word)
 	}
 	c.queued++
@@ -85,7 +85,7 @@ func (c *conn) flush() ([]resp.Reply, error) {
 		defer close(sent)
 		_, _ = c.nc.Write(out) // the read fails too
 	}()
-	err := c.receive(n)
+	err := c.readReplies(n)
 	if err != nil {
 		c.close()
 	}
@@ -93,54 +93,54 @@ func (c *conn) flush() ([]resp.Reply, error) {
 	return c.replies, err
 }
 
-func (c *conn) receive(n int) error {
+func (c *conn) readReplies(n int) error {
 	for range n {
 		r, err := resp.Read(c.r)
 		switch {
 		case errors.Is(err, resp.ErrNoRedis), errors.Is(err, errOversized):
 			return fmt.Errorf("%s: %w", c.name, err)
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return transient{fmt.Errorf("%s has not responded for %v (--timeout)", c.name, c.timeout)}
+			return transientError{fmt.Errorf("%s has not responded for %v (--timeout)", c.name, c.timeout)}
 		case err != nil:
-			return transient{fmt.Errorf("%s %w: %w", c.name, ErrClosed, err)}
+			return transientError{fmt.Errorf("%s %w: %w", c.name, ErrClosed, err)}
 		}
-		switch code(r) {
+		switch errorCode(r) {
 		case "CLUSTERDOWN", "INDETERMINATE", "LOADING", "MASTERDOWN", "BUSY", "TRYAGAIN", "NOSCRIPT":
-			return transient{c.refusal(r)}
+			return transientError{c.replyError(r)}
 		case "MOVED", "ASK":
-			return transient{fmt.Errorf("%s %w", c.name, errRedirected)}
+			return transientError{fmt.Errorf("%s %w", c.name, errRedirected)}
 		}
 		c.replies = append(c.replies, r)
 	}
 	return nil
 }
 
-// all is flush for commands that must all succeed.
-func (c *conn) all() ([]resp.Reply, error) {
+// flushAndCheck is flush for commands that must all succeed.
+func (c *conn) flushAndCheck() ([]resp.Reply, error) {
 	replies, err := c.flush()
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range replies {
 		if r.Kind == '-' {
-			return nil, c.refusal(r)
+			return nil, c.replyError(r)
 		}
 	}
 	return replies, nil
 }
 
 // do runs one command, which must succeed.
-func (c *conn) do(words ...string) (resp.Reply, error) {
-	c.queue(words...)
-	replies, err := c.all()
+func (c *conn) do(args ...string) (resp.Reply, error) {
+	c.queue(args...)
+	replies, err := c.flushAndCheck()
 	if err != nil {
 		return resp.Reply{}, err
 	}
 	return replies[0], nil
 }
 
-// info returns the fields of INFO. A heading, such as "# Keyspace", is a field without a value.
-func (c *conn) info(section ...string) (map[string]string, error) {
+// fetchInfo returns the fields of INFO. A heading, such as "# Keyspace", is a field without a value.
+func (c *conn) fetchInfo(section ...string) (map[string]string, error) {
 	r, err := c.do(append([]string{"INFO"}, section...)...)
 	fields := map[string]string{}
 	for line := range strings.Lines(r.Text) {
@@ -155,15 +155,15 @@ type Refusal struct{ Server, Reply string }
 
 func (r Refusal) Error() string { return r.Server + " replies: " + r.Reply }
 
-func (c *conn) refusal(r resp.Reply) error { return Refusal{c.name, r.Text} }
+func (c *conn) replyError(r resp.Reply) error { return Refusal{c.name, r.Text} }
 
-// isRefusal reports whether an error is a server's reply to one command, after which the connection is still usable.
-func isRefusal(err error) bool {
-	return errors.As(err, new(Refusal)) && !errors.As(err, new(transient))
+// isErrorReply reports whether an error is a server's reply to one command, after which the connection is still usable.
+func isErrorReply(err error) bool {
+	return errors.As(err, new(Refusal)) && !errors.As(err, new(transientError))
 }
 
-// code returns the first word of an error, or "" for any other reply.
-func code(r resp.Reply) string {
+// errorCode returns the first word of an error, or "" for any other reply.
+func errorCode(r resp.Reply) string {
 	if r.Kind != '-' {
 		return ""
 	}
@@ -171,13 +171,13 @@ func code(r resp.Reply) string {
 	return word
 }
 
-// number returns 0 for a text that is none.
-func number(text string) int64 {
+// parseIntOrZero returns 0 for a text that is none.
+func parseIntOrZero(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n
 }
 
-func decimal[N int | int64](n N) string { return strconv.FormatInt(int64(n), 10) }
+func formatInt[N int | int64](n N) string { return strconv.FormatInt(int64(n), 10) }
 
-// midway returns the best estimate of when a server ran a pipeline that was sent at begin and has just been answered.
-func midway(begin time.Time) time.Time { return begin.Add(time.Since(begin) / 2) }
+// roundTripMidpoint returns the best estimate of when a server ran a pipeline that was sent at begin and has just been answered.
+func roundTripMidpoint(begin time.Time) time.Time { return begin.Add(time.Since(begin) / 2) }

@@ -29,26 +29,26 @@ const (
 // conversion is a counter of stint with the keys that add up to it. There are several if stint spells callers in one
 // way, as it does the addresses of an IPv6 /64.
 type conversion struct {
-	window
+	windowCounter
 	keys []*envoyKey
 
 	raised bool
 }
 
-// share is what one key adds to a counter.
-type share struct {
+// contribution is what one key adds to a counter.
+type contribution struct {
 	*conversion
 	from  *envoyKey
 	floor int64 // the sum of the counter's keys up to this one
 	done  bool
 }
 
-func listShares(conversions []*conversion) (all []*share) {
+func listContributions(conversions []*conversion) (all []*contribution) {
 	for _, c := range conversions {
 		var sum int64
 		for _, k := range c.keys {
 			sum = min(sum+k.count, limit.MaxUnits)
-			all = append(all, &share{conversion: c, from: k, floor: sum})
+			all = append(all, &contribution{conversion: c, from: k, floor: sum})
 		}
 	}
 	return all
@@ -62,10 +62,10 @@ func (im *importer) convertEnvoyKeys(ctx context.Context) error {
 	if len(im.envoy) == 0 {
 		return nil
 	}
-	w := &writer{importer: im}
+	w := &targetWriter{importer: im}
 	defer w.disconnect()
 	resolver := &envoyResolver{prefix: im.EnvoyKeyPrefix}
-	if err := w.connected(ctx, resolver.load); err != nil {
+	if err := w.withReconnect(ctx, resolver.loadClockAndRules); err != nil {
 		return err
 	}
 	keys := slices.SortedFunc(maps.Values(im.envoy), func(a, b *envoyKey) int {
@@ -76,8 +76,8 @@ func (im *importer) convertEnvoyKeys(ctx context.Context) error {
 		return nil
 	}
 	conversions := planConversions(resolver, keys)
-	for page := range slices.Chunk(listShares(conversions), pageKeys) {
-		err := w.connected(ctx, func(*conn) error { return w.raiseCounters(page) })
+	for page := range slices.Chunk(listContributions(conversions), pageKeys) {
+		err := w.withReconnect(ctx, func(*conn) error { return w.raiseCounters(page) })
 		if err != nil {
 			return err
 		}
@@ -86,12 +86,12 @@ func (im *importer) convertEnvoyKeys(ctx context.Context) error {
 	return nil
 }
 
-// checkInPlace allows an import from a server into itself only if there are rules for which to convert counters.
-func (im *importer) checkInPlace(ctx context.Context) error {
-	w := &writer{importer: im}
+// checkInPlaceImport allows an import from a server into itself only if there are rules for which to convert counters.
+func (im *importer) checkInPlaceImport(ctx context.Context) error {
+	w := &targetWriter{importer: im}
 	defer w.disconnect()
 	resolver := new(envoyResolver)
-	err := w.connected(ctx, resolver.load)
+	err := w.withReconnect(ctx, resolver.loadClockAndRules)
 	switch {
 	case err != nil:
 		return err
@@ -103,8 +103,8 @@ func (im *importer) checkInPlace(ctx context.Context) error {
 	return nil
 }
 
-// load reads stint's clock, and the Envoy rules of the revision in force.
-func (r *envoyResolver) load(c *conn) (err error) {
+// loadClockAndRules reads stint's clock, and the Envoy rules of the revision in force.
+func (r *envoyResolver) loadClockAndRules(c *conn) (err error) {
 	r.clock, err = readClock(c)
 	if err != nil {
 		return err
@@ -116,12 +116,12 @@ func (r *envoyResolver) load(c *conn) (err error) {
 	}
 	revision := replies[0]
 	var files [][]byte
-	for _, file := range field(revision, "files").Items {
-		if field(file, "kind").Text == "envoy-rules" {
-			files = append(files, []byte(field(file, "text").Text))
+	for _, file := range mapValue(revision, "files").Items {
+		if mapValue(file, "kind").Text == "envoy-rules" {
+			files = append(files, []byte(mapValue(file, "text").Text))
 		}
 	}
-	noRevision := code(revision) == "INVALID" || strings.HasPrefix(revision.Text, "ERR unknown command")
+	noRevision := errorCode(revision) == "INVALID" || strings.HasPrefix(revision.Text, "ERR unknown command")
 	switch {
 	case revision.Kind == '-' && !noRevision:
 		r.noRules, r.failure = envoyUnreadableRules, revision.Text
@@ -136,8 +136,8 @@ func (r *envoyResolver) load(c *conn) (err error) {
 	return nil
 }
 
-// field returns a value of a map.
-func field(r resp.Reply, name string) resp.Reply {
+// mapValue returns a value of a map.
+func mapValue(r resp.Reply, name string) resp.Reply {
 	for i := 0; i+1 < len(r.Items); i += 2 {
 		if r.Items[i].Text == name {
 			return r.Items[i+1]
@@ -150,10 +150,10 @@ func field(r resp.Reply, name string) resp.Reply {
 func planConversions(r *envoyResolver, keys []*envoyKey) (all []*conversion) {
 	byKey := map[string]*conversion{}
 	for _, k := range keys {
-		for _, w := range r.resolve(k) {
+		for _, w := range r.resolveCounters(k) {
 			c := byKey[w.key]
 			if c == nil {
-				c = &conversion{window: w}
+				c = &conversion{windowCounter: w}
 				byKey[w.key], all = c, append(all, c)
 			}
 			c.keys = append(c.keys, k)
@@ -162,56 +162,56 @@ func planConversions(r *envoyResolver, keys []*envoyKey) (all []*conversion) {
 	return slices.DeleteFunc(all, func(c *conversion) bool {
 		mixed := slices.ContainsFunc(c.keys, func(k *envoyKey) bool { return k.db != c.keys[0].db })
 		if mixed { // they are of different deployments
-			c.fail(envoyUndecidable, "several databases have this counter: name one in the URL")
+			c.markFailed(envoyUndecidable, "several databases have this counter: name one in the URL")
 		}
 		return mixed
 	})
 }
 
-func (c *conversion) fail(why outcome, detail string) {
+func (c *conversion) markFailed(cause outcome, detail string) {
 	for _, k := range c.keys {
-		k.outcome, k.detail = why, detail
+		k.outcome, k.detail = cause, detail
 	}
 }
 
 // raiseCounters runs raise.lua for the shares that have had no reply yet.
-func (w *writer) raiseCounters(page []*share) error {
+func (w *targetWriter) raiseCounters(page []*contribution) error {
 	dryRun := "1"
 	if !w.DryRun {
 		dryRun = "0"
-		if err := w.target.checkRoom(w.c); err != nil {
+		if err := w.target.checkFreeMemory(w.c); err != nil {
 			return err
 		}
 	}
 	if _, err := w.c.do("SCRIPT", "LOAD", raiseScript); err != nil {
 		return err
 	}
-	page = slices.DeleteFunc(slices.Clone(page), func(s *share) bool { return s.done })
+	page = slices.DeleteFunc(slices.Clone(page), func(s *contribution) bool { return s.done })
 	for _, s := range page {
-		w.c.queue("EVALSHA", raiseSHA, "2", s.key, nameReceipt(s.key, s.from.name),
-			decimal(s.limit), decimal(s.period), decimal(s.from.start+s.period), decimal(s.from.count), decimal(s.floor), dryRun)
+		w.c.queue("EVALSHA", raiseSHA, "2", s.key, receiptKey(s.key, s.from.name),
+			formatInt(s.limit), formatInt(s.period), formatInt(s.from.start+s.period), formatInt(s.from.count), formatInt(s.floor), dryRun)
 	}
 	replies, err := w.c.flush()
 	for i, r := range replies {
 		s := page[i]
 		s.done, s.raised = true, s.raised || r.Text == "1"
-		if code(r) == "OOM" {
+		if errorCode(r) == "OOM" {
 			return ErrFull
 		} else if r.Kind == '-' {
-			s.fail(envoyFailed, r.Text)
+			s.markFailed(envoyFailed, r.Text)
 		}
 	}
 	return err
 }
 
 // hasRuleCounters reports whether any key is, or may have been, a counter of stint's Envoy rules.
-func (t *tally) hasRuleCounters() bool {
+func (t *reportBuilder) hasRuleCounters() bool {
 	r := t.report.Envoy
 	return r != nil && (r.Converted+r.Ended > 0 || slices.ContainsFunc(slices.Collect(maps.Values(t.reasons)), func(r *Reason) bool { return r.Error }))
 }
 
 // addConversions is called when the writers have ended.
-func (t *tally) addConversions(keys []*envoyKey, conversions []*conversion) {
+func (t *reportBuilder) addConversions(keys []*envoyKey, conversions []*conversion) {
 	report := &EnvoyReport{Reasons: []*Reason{}}
 	t.report.Envoy = report
 	for _, k := range keys {
@@ -223,7 +223,7 @@ func (t *tally) addConversions(keys []*envoyKey, conversions []*conversion) {
 			report.Converted++
 		}
 		if k.outcome != pending {
-			t.explain(k.db, k.name, k.outcome, k.detail)
+			t.recordReason(k.db, k.name, k.outcome, k.detail)
 		}
 	}
 	for _, c := range conversions {

@@ -53,7 +53,7 @@ func (keys envoyKeys) collect(b *batch) {
 		if e.kind != stringKind || !isTime {
 			continue
 		}
-		count, err := strconv.ParseUint(e.words[0], 10, 63)
+		count, err := strconv.ParseUint(e.elements[0], 10, 63)
 		if err == nil {
 			keys[envoyKeyID{b.db, e.key}] = &envoyKey{name: e.key, db: b.db, start: start, count: int64(min(count, limit.MaxUnits)), expires: e.expires}
 		}
@@ -69,22 +69,22 @@ func parseWindowStart(key string) (start int64, ok bool) {
 	return limit.ParseUnits([]byte(key[cut+1:]))
 }
 
-// joined returns the name without the start of the window.
-func (k *envoyKey) joined() string { return k.name[:len(k.name)-startDigits-1] }
+// nameWithoutTimestamp returns the name without the start of the window.
+func (k *envoyKey) nameWithoutTimestamp() string { return k.name[:len(k.name)-startDigits-1] }
 
-// window is the counter of a descriptor in stint.
-type window struct {
+// windowCounter is the counter of a descriptor in stint.
+type windowCounter struct {
 	key           string
 	limit, period int64 // the period is in seconds; 0: the descriptor has a policy
 }
 
 // candidates are the counters of all descriptors that have one key.
 type candidates struct {
-	ofRules []window // whatever their unit
+	ofRules []windowCounter // whatever their unit
 
 	// Those of limits that Envoy may have sent, with each unit that fits the key.
-	sentOverRule    []window
-	sentWithoutRule []window
+	sentOverRule    []windowCounter
+	sentWithoutRule []windowCounter
 
 	found    bool // there is a descriptor
 	complete bool // there are no others
@@ -94,7 +94,7 @@ type candidates struct {
 type envoyResolver struct {
 	rules  *rules.Envoy // nil: every key that is still in use has the outcome noRules
 	prefix string
-	clock  clock
+	clock  targetClock
 
 	noRules outcome
 	failure string // why the rules cannot be read
@@ -107,15 +107,15 @@ func (r *envoyResolver) hasPlausibleStart(k *envoyKey) bool {
 	return -day < age && age < 2*365*day+maxJitter
 }
 
-// resolve returns the counters that continue from a key. Without any, it gives the key its outcome.
-func (r *envoyResolver) resolve(k *envoyKey) []window {
+// resolveCounters returns the counters that continue from a key. Without any, it gives the key its outcome.
+func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 	c := r.findCandidates(k)
 	all := c.ofRules
 	now := r.clock.ms / 1000
-	aligned, otherUnit := r.selectWindows(k, c)
-	ownWindowEnded := slices.ContainsFunc(aligned, func(w window) bool { return k.start+w.period <= now && r.explainsTTL(k, w.period) })
-	current := slices.DeleteFunc(slices.Clone(aligned), func(w window) bool { return now < k.start || k.start+w.period <= now })
-	hasPolicy := slices.ContainsFunc(all, func(w window) bool { return w.period == 0 })
+	aligned, otherUnit := r.selectCounters(k, c)
+	ownWindowEnded := slices.ContainsFunc(aligned, func(w windowCounter) bool { return k.start+w.period <= now && r.ttlFitsPeriod(k, w.period) })
+	current := slices.DeleteFunc(slices.Clone(aligned), func(w windowCounter) bool { return now < k.start || k.start+w.period <= now })
+	hasPolicy := slices.ContainsFunc(all, func(w windowCounter) bool { return w.period == 0 })
 	monthEnd, isCalendarMonth := r.findMonthEnd(k)
 
 	switch {
@@ -130,7 +130,7 @@ func (r *envoyResolver) resolve(k *envoyKey) []window {
 			k.outcome, k.detail = envoyAmbiguous, joinKeys(current)
 		}
 		return current
-	case len(current) == 0 && (ownWindowEnded || r.hasEnded(k, len(aligned) > 0)):
+	case len(current) == 0 && (ownWindowEnded || r.hasWindowEnded(k, len(aligned) > 0)):
 		k.outcome = expired
 	case r.rules == nil:
 		k.outcome, k.detail = r.noRules, r.failure
@@ -142,21 +142,21 @@ func (r *envoyResolver) resolve(k *envoyKey) []window {
 		k.outcome, k.detail = envoyOtherWindow, "it began at "+time.Unix(k.start, 0).UTC().Format(time.RFC3339)
 	default:
 		k.outcome, k.detail = envoyNoMatch, r.suggestPrefix(k)
-		if r.prefix == "" && k.detail == "" && !r.containsDomain(k.joined()) { // other limiters name their keys alike
+		if r.prefix == "" && k.detail == "" && !r.containsDomain(k.nameWithoutTimestamp()) { // other limiters name their keys alike
 			k.outcome = envoyNoDomain
 		}
 	}
 	return nil
 }
 
-// selectWindows returns the counters in whose window a key can have counted. If the TTL rules out the units of the rules
+// selectCounters returns the counters in whose window a key can have counted. If the TTL rules out the units of the rules
 // and fits another, they are those of limits that Envoy sends with that other unit.
 //
 // Only a second and a minute can both fit, since the jitter is longer than either. A TTL that fits no unit is ignored:
 // the jitter may be configured longer.
-func (r *envoyResolver) selectWindows(k *envoyKey, c candidates) (selected []window, otherUnit bool) {
-	aligned := slices.DeleteFunc(slices.Clone(c.ofRules), func(w window) bool { return w.period == 0 || k.start%w.period != 0 })
-	fitting := slices.DeleteFunc(slices.Clone(aligned), func(w window) bool { return !r.explainsTTL(k, w.period) })
+func (r *envoyResolver) selectCounters(k *envoyKey, c candidates) (selected []windowCounter, otherUnit bool) {
+	aligned := slices.DeleteFunc(slices.Clone(c.ofRules), func(w windowCounter) bool { return w.period == 0 || k.start%w.period != 0 })
+	fitting := slices.DeleteFunc(slices.Clone(aligned), func(w windowCounter) bool { return !r.ttlFitsPeriod(k, w.period) })
 	if len(fitting) > 0 {
 		return append(fitting, c.sentWithoutRule...), false
 	}
@@ -168,13 +168,13 @@ func (r *envoyResolver) selectWindows(k *envoyKey, c candidates) (selected []win
 
 // findCandidates splits a key into descriptors: those that the rules list, or else any of its domain.
 func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
-	joined, hasPrefix := strings.CutPrefix(k.joined(), r.prefix)
+	joined, hasPrefix := strings.CutPrefix(k.nameWithoutTimestamp(), r.prefix)
 	if r.rules == nil || !hasPrefix {
 		return candidates{complete: true}
 	}
 	addUnlimited := func(domain []byte, entries []rules.EnvoyEntry) {
 		c.found = true
-		c.sentWithoutRule = r.appendSentWindows(c.sentWithoutRule, k, domain, entries)
+		c.sentWithoutRule = r.appendSentLimitCounters(c.sentWithoutRule, k, domain, entries)
 	}
 	c.complete = r.rules.SplitCacheKey(joined, func(domain []byte, entries []rules.EnvoyEntry) {
 		matches, err := envoy.Matches(r.rules, domain, [][]rules.EnvoyEntry{entries})
@@ -184,33 +184,33 @@ func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
 		}
 		c.found = true
 		l := matches[0].Limit
-		w := window{key: string(l.Policy) + ":" + string(l.Key)}
+		w := windowCounter{key: string(l.Policy) + ":" + string(l.Key)}
 		if policy.IsInline(l.Policy) { // fixed-window:limit:period
 			parts := bytes.Split(l.Policy, []byte(":"))
 			period, _ := limit.ParsePeriod(parts[2])
-			w = window{string(l.Counter), number(string(parts[1])), period / int64(time.Second)}
-			c.sentOverRule = r.appendSentWindows(c.sentOverRule, k, domain, entries)
+			w = windowCounter{string(l.Counter), parseIntOrZero(string(parts[1])), period / int64(time.Second)}
+			c.sentOverRule = r.appendSentLimitCounters(c.sentOverRule, k, domain, entries)
 		}
 		if !slices.Contains(c.ofRules, w) {
 			c.ofRules = append(c.ofRules, w)
 		}
 	})
 	if !c.found {
-		splitUnlisted(r.rules, joined, addUnlimited)
+		splitUnlistedDescriptors(r.rules, joined, addUnlimited)
 	}
 	return c
 }
 
-// appendSentWindows appends a descriptor's counters under sent limits, for each unit that fits the key's start and TTL.
+// appendSentLimitCounters appends a descriptor's counters under sent limits, for each unit that fits the key's start and TTL.
 // Such a limit is unknown, but a counter holds only what was used, so the highest that Envoy can send stands in.
-func (r *envoyResolver) appendSentWindows(all []window, k *envoyKey, domain []byte, entries []rules.EnvoyEntry) []window {
+func (r *envoyResolver) appendSentLimitCounters(all []windowCounter, k *envoyKey, domain []byte, entries []rules.EnvoyEntry) []windowCounter {
 	for _, unit := range rules.EnvoyUnits {
 		period := int64(unit.Length / time.Second)
-		if k.start%period != 0 || !r.explainsTTL(k, period) {
+		if k.start%period != 0 || !r.ttlFitsPeriod(k, period) {
 			continue
 		}
 		counter, err := envoy.SentCounter(r.rules, domain, entries, unit.Length)
-		w := window{key: string(counter), limit: math.MaxUint32, period: period}
+		w := windowCounter{key: string(counter), limit: math.MaxUint32, period: period}
 		if err == nil && !slices.Contains(all, w) {
 			all = append(all, w)
 		}
@@ -225,31 +225,31 @@ func (r *envoyResolver) findMonthEnd(k *envoyKey) (end int64, ok bool) {
 	start := time.Unix(k.start, 0).UTC()
 	end = start.AddDate(0, 1, 0).Unix()
 	beginsMonth := start.Day() == 1 && k.start%day == 0
-	return end, beginsMonth && k.start%(30*day) != 0 && r.explainsTTL(k, end-k.start)
+	return end, beginsMonth && k.start%(30*day) != 0 && r.ttlFitsPeriod(k, end-k.start)
 }
 
-// lifetime returns the seconds from the start of the key's window to its expiry. It is negative without a TTL.
-func (r *envoyResolver) lifetime(k *envoyKey) int64 {
-	return r.clock.expiry(&entry{expires: k.expires})/1000 - k.start
+// secondsFromStartToExpiry returns the seconds from the start of the key's window to its expiry. It is negative without a TTL.
+func (r *envoyResolver) secondsFromStartToExpiry(k *envoyKey) int64 {
+	return r.clock.expiryMs(&entry{expires: k.expires})/1000 - k.start
 }
 
-// explainsTTL reports whether a hit in a window of this period can have set the key's TTL.
-func (r *envoyResolver) explainsTTL(k *envoyKey, period int64) bool {
-	lifetime := r.lifetime(k)
+// ttlFitsPeriod reports whether a hit in a window of this period can have set the key's TTL.
+func (r *envoyResolver) ttlFitsPeriod(k *envoyKey, period int64) bool {
+	lifetime := r.secondsFromStartToExpiry(k)
 	return period-maxSkew <= lifetime && lifetime <= 2*period+maxJitter
 }
 
-// hasEnded reports whether a key is no longer in use under any unit. A key outlives its window by up to a whole unit.
+// hasWindowEnded reports whether a key is no longer in use under any unit. A key outlives its window by up to a whole unit.
 // fitsRule says that the key begins where a window of its rule does.
-func (r *envoyResolver) hasEnded(k *envoyKey, fitsRule bool) bool {
+func (r *envoyResolver) hasWindowEnded(k *envoyKey, fitsRule bool) bool {
 	explained := fitsRule || k.expires.IsZero()
 	for _, unit := range rules.EnvoyUnits {
 		period := int64(unit.Length / time.Second)
 		switch {
 		case k.start%period != 0:
 		case k.start+period <= r.clock.ms/1000:
-			explained = explained || r.explainsTTL(k, period)
-		case k.expires.IsZero() || r.lifetime(k) >= period-maxSkew:
+			explained = explained || r.ttlFitsPeriod(k, period)
+		case k.expires.IsZero() || r.secondsFromStartToExpiry(k) >= period-maxSkew:
 			return false
 		}
 	}
@@ -262,7 +262,7 @@ const maxPrefix = 64
 // suggestPrefix names the prefix with which a key would match. It is not assumed, because the prefix is what separates
 // deployments that share a Redis.
 func (r *envoyResolver) suggestPrefix(k *envoyKey) string {
-	joined, found := k.joined(), false
+	joined, found := k.nameWithoutTimestamp(), false
 	for n := range min(len(joined), maxPrefix+1) {
 		r.rules.SplitCacheKey(joined[n:], func([]byte, []rules.EnvoyEntry) { found = true })
 		if found {
@@ -291,7 +291,7 @@ func (r *envoyResolver) containsDomain(joined string) bool {
 	return false
 }
 
-func joinKeys(all []window) string {
+func joinKeys(all []windowCounter) string {
 	keys := make([]string, len(all))
 	for i, w := range all {
 		keys[i] = fmt.Sprintf("%.*q", exampleBytes, w.key)

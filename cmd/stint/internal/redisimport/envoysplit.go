@@ -10,9 +10,9 @@ import (
 // 2^(n−1) ways, and each gets a counter.
 const maxUnlistedUnderscores = 5
 
-// splitUnlisted is rules.Envoy.SplitCacheKey for a key of which the rules know only the domain. envoyproxy/ratelimit needs
+// splitUnlistedDescriptors is rules.Envoy.SplitCacheKey for a key of which the rules know only the domain. envoyproxy/ratelimit needs
 // no more than that for a limit that Envoy sends.
-func splitUnlisted(all *rules.Envoy, joined string, visit func(domain []byte, entries []rules.EnvoyEntry)) {
+func splitUnlistedDescriptors(all *rules.Envoy, joined string, visit func(domain []byte, entries []rules.EnvoyEntry)) {
 	text := []byte(joined)
 	underscores := bytes.Count(text, []byte("_"))
 	for end, c := range text {
@@ -21,13 +21,13 @@ func splitUnlisted(all *rules.Envoy, joined string, visit func(domain []byte, en
 		}
 		underscores--
 		if underscores <= maxUnlistedUnderscores && all.Has(text[:end]) {
-			splitEntries(text[end+1:], nil, func(entries []rules.EnvoyEntry) { visit(text[:end], entries) })
+			forEachEntrySplit(text[end+1:], nil, func(entries []rules.EnvoyEntry) { visit(text[:end], entries) })
 		}
 	}
 }
 
-// splitEntries calls visit with each way to read text as key_value_key_value, after the entries before it.
-func splitEntries(text []byte, before []rules.EnvoyEntry, visit func([]rules.EnvoyEntry)) {
+// forEachEntrySplit calls visit with each way to read text as key_value_key_value, after the entries before it.
+func forEachEntrySplit(text []byte, before []rules.EnvoyEntry, visit func([]rules.EnvoyEntry)) {
 	for keyEnd := 1; keyEnd < len(text); keyEnd++ {
 		if text[keyEnd] != '_' {
 			continue
@@ -37,7 +37,7 @@ func splitEntries(text []byte, before []rules.EnvoyEntry, visit func([]rules.Env
 		visit(append(before, rules.EnvoyEntry{Key: key, Value: rest}))
 		for end, c := range rest {
 			if c == '_' {
-				splitEntries(rest[end+1:], append(before, rules.EnvoyEntry{Key: key, Value: rest[:end]}), visit)
+				forEachEntrySplit(rest[end+1:], append(before, rules.EnvoyEntry{Key: key, Value: rest[:end]}), visit)
 			}
 		}
 	}

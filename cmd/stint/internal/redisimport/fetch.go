@@ -11,17 +11,17 @@ import (
 const (
 	transactionKeys = 100 // Redis serves nobody else during a transaction
 
-	// longestTTL keeps an expiry within the range of unix nanoseconds.
-	longestTTL = 150 * 365 * 24 * time.Hour
+	// maxTTL keeps an expiry within the range of unix nanoseconds.
+	maxTTL = 150 * 365 * 24 * time.Hour
 )
 
-// fetch reads each value with its TTL. It returns the keys that still exist, and those for which the source has replied
+// fetchValuesAndTTLs reads each value with its TTL. It returns the keys that still exist, and those for which the source has replied
 // an error.
 //
 // Outside a transaction, a key may expire and start again between the two commands. The TTL is therefore read first:
 // a new value with the old TTL expires at once, while an old count with the new TTL would deny for another window.
-func (r *reader) fetch(entries []*entry, queueRead func(*entry)) (found, rejected []*entry, err error) {
-	replies, now, err := r.readPairs(entries, func(e *entry) {
+func (r *sourceReader) fetchValuesAndTTLs(entries []*entry, queueRead func(*entry)) (found, rejected []*entry, err error) {
+	replies, now, err := r.runCommandPairs(entries, func(e *entry) {
 		r.c.queue("PTTL", e.key)
 		queueRead(e)
 	})
@@ -32,21 +32,21 @@ func (r *reader) fetch(entries []*entry, queueRead func(*entry)) (found, rejecte
 	var lasting []*entry
 	for i, e := range entries {
 		ttl, content := replies[2*i], replies[2*i+1]
-		ms := number(ttl.Text)
-		e.value, e.expires = valueOf(e.kind, content), time.Time{}
+		ms := parseIntOrZero(ttl.Text)
+		e.value, e.expires = decodeValue(e.kind, content), time.Time{}
 		switch {
-		case code(content) == "WRONGTYPE":
-			r.again = append(r.again, e)
+		case errorCode(content) == "WRONGTYPE":
+			r.retry = append(r.retry, e)
 		case content.Kind == '-':
 			e.failure, rejected = content.Text, append(rejected, e)
 		case ttl.Kind != ':':
 			e.failure, rejected = ttl.Text, append(rejected, e)
-		case ms == absent || len(e.words) == 0:
-			r.tally.vanished()
+		case ms == absent || len(e.elements) == 0:
+			r.tally.recordExpired()
 		case ms == never:
 			lasting = append(lasting, e)
 		default:
-			e.expires = now.Add(time.Duration(min(ms, longestTTL.Milliseconds())) * time.Millisecond)
+			e.expires = now.Add(time.Duration(min(ms, maxTTL.Milliseconds())) * time.Millisecond)
 			found = append(found, e)
 		}
 	}
@@ -56,25 +56,25 @@ func (r *reader) fetch(entries []*entry, queueRead func(*entry)) (found, rejecte
 
 // confirmNoTTL returns the keys that still have no TTL a round trip later, and has the others read again. Many limiters
 // send EXPIRE after INCR, and a copy from between the two would deny for ever. No transaction of ours prevents that.
-func (r *reader) confirmNoTTL(entries []*entry) ([]*entry, error) {
-	return r.filter(entries, func(e *entry) { r.c.queue("PTTL", e.key) }, func(e *entry, ttl resp.Reply) bool {
-		if number(ttl.Text) != never {
-			r.again = append(r.again, e)
+func (r *sourceReader) confirmNoTTL(entries []*entry) ([]*entry, error) {
+	return r.filterByReply(entries, func(e *entry) { r.c.queue("PTTL", e.key) }, func(e *entry, ttl resp.Reply) bool {
+		if parseIntOrZero(ttl.Text) != never {
+			r.retry = append(r.retry, e)
 		}
-		return number(ttl.Text) == never
+		return parseIntOrZero(ttl.Text) == never
 	})
 }
 
-// readPairs sends two commands for each key, and returns their replies and when the source ran them.
+// runCommandPairs sends two commands for each key, and returns their replies and when the source ran them.
 //
 // It uses transactions until one fails: Redis 7.0 at maxmemory queues no command, shards behind one address reply
 // CROSSSLOT, and a user may lack MULTI or EXEC. A plain pipeline also tells which keys an error is about.
-func (r *reader) readPairs(entries []*entry, queuePair func(*entry)) ([]resp.Reply, time.Time, error) {
+func (r *sourceReader) runCommandPairs(entries []*entry, queuePair func(*entry)) ([]resp.Reply, time.Time, error) {
 	if !r.source.noTransactions {
 		begin := time.Now()
 		replies, ok, err := r.readInTransactions(entries, queuePair)
 		if ok || (err != nil && !errors.Is(err, ErrClosed)) { // some proxies answer MULTI by closing the connection
-			return replies, midway(begin), err
+			return replies, roundTripMidpoint(begin), err
 		}
 		r.source.noTransactions = true
 		if err := r.reconnect(); err != nil { // after an unknown EXEC, the old connection is still in its transaction
@@ -86,11 +86,11 @@ func (r *reader) readPairs(entries []*entry, queuePair func(*entry)) ([]resp.Rep
 	}
 	begin := time.Now()
 	replies, err := r.c.flush()
-	return replies, midway(begin), err
+	return replies, roundTripMidpoint(begin), err
 }
 
 // readInTransactions is not ok if any command has failed for another reason than the type of its key.
-func (r *reader) readInTransactions(entries []*entry, queuePair func(*entry)) (results []resp.Reply, ok bool, err error) {
+func (r *sourceReader) readInTransactions(entries []*entry, queuePair func(*entry)) (results []resp.Reply, ok bool, err error) {
 	perTransaction := transactionKeys
 	if r.source.cluster { // it must stay in one slot
 		perTransaction = 1
@@ -114,6 +114,6 @@ func (r *reader) readInTransactions(entries []*entry, queuePair func(*entry)) (r
 		}
 		results, replies = append(results, replies[exec].Items...), replies[exec+1:]
 	}
-	isFailure := func(reply resp.Reply) bool { return reply.Kind == '-' && code(reply) != "WRONGTYPE" }
+	isFailure := func(reply resp.Reply) bool { return reply.Kind == '-' && errorCode(reply) != "WRONGTYPE" }
 	return results, !slices.ContainsFunc(results, isFailure), nil
 }

@@ -45,33 +45,33 @@ type Progress interface {
 }
 
 const (
-	writers  = 4                // enough to fill the time that a cluster needs for a commit
-	patience = 30 * time.Second // twice the time in which Redis Cluster notices a dead master by default
-	pause    = 500 * time.Millisecond
+	writers       = 4                // enough to fill the time that a cluster needs for a commit
+	retryTimeout  = 30 * time.Second // twice the time in which Redis Cluster notices a dead master by default
+	retryInterval = 500 * time.Millisecond
 )
 
-// transient marks an error that may end by itself, such as that of a failover.
-type transient struct{ error }
+// transientError marks an error that may end by itself, such as that of a failover.
+type transientError struct{ error }
 
-func (t transient) Unwrap() error { return t.error }
+func (t transientError) Unwrap() error { return t.error }
 
-// persevere calls try until its error is not transient, or has been for as long as the patience lasts.
-func persevere(ctx context.Context, try func() error) error {
+// retryTransient calls try until its error is not transient, or has been for as long as the patience lasts.
+func retryTransient(ctx context.Context, try func() error) error {
 	var since time.Time
 	for {
 		err := try()
-		if !errors.As(err, new(transient)) {
+		if !errors.As(err, new(transientError)) {
 			return err
 		}
 		if since.IsZero() {
 			since = time.Now()
-		} else if time.Since(since) >= patience {
-			return fmt.Errorf("gave up after %v: %s", patience, err.Error())
+		} else if time.Since(since) >= retryTimeout {
+			return fmt.Errorf("gave up after %v: %s", retryTimeout, err.Error())
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-time.After(pause):
+		case <-time.After(retryInterval):
 		}
 	}
 }
@@ -81,7 +81,7 @@ type importer struct {
 	Options
 	source *source
 	target *target
-	tally  *tally
+	tally  *reportBuilder
 	envoy  envoyKeys // of this pass
 
 	inPlace bool // the source is the target, as the Redis of envoyproxy/ratelimit: its counters are only converted
@@ -93,25 +93,25 @@ var errSameServer = errors.New("the source and the target are the same server: g
 func Run(ctx context.Context, o Options) (*Report, error) {
 	im := &importer{Options: o}
 	var err error
-	im.target, err = describeTarget(&o)
+	im.target, err = probeTarget(&o)
 	if err != nil {
 		return nil, err
 	}
-	im.source, err = describeSource(&o)
+	im.source, err = probeSource(&o)
 	if err != nil {
 		return nil, err
 	}
 	im.inPlace = im.source.runID != "" && im.source.runID == im.target.runID
 	if im.inPlace {
-		if err := im.checkInPlace(ctx); err != nil {
+		if err := im.checkInPlaceImport(ctx); err != nil {
 			return nil, err
 		}
 	}
 	im.tally = newTally(o, im.target.policies)
 	said := ""
-	err = persevere(ctx, func() error {
-		err := im.pass(ctx)
-		if errors.As(err, new(transient)) && err.Error() != said {
+	err = retryTransient(ctx, func() error {
+		err := im.runPass(ctx)
+		if errors.As(err, new(transientError)) && err.Error() != said {
 			said = err.Error()
 			o.Progress.Say("%s; starting again", said)
 		}
@@ -126,19 +126,19 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	return im.tally.finish(im.target.free, im.source.warnings, err)
 }
 
-// pass reads the whole source once.
-func (im *importer) pass(ctx context.Context) error {
-	before, err := im.source.topology()
+// runPass reads the whole source once.
+func (im *importer) runPass(ctx context.Context) error {
+	before, err := im.source.fetchTopology()
 	if err != nil {
 		return err
 	}
-	all := make([]*writer, writers)
+	all := make([]*targetWriter, writers)
 	for i := range all {
-		all[i] = &writer{importer: im}
+		all[i] = &targetWriter{importer: im}
 		defer all[i].disconnect()
 	}
-	ledger := new(ledger)
-	if err := all[0].connected(ctx, ledger.load); err != nil {
+	imported := new(fingerprintSet)
+	if err := all[0].withReconnect(ctx, imported.load); err != nil {
 		return err
 	}
 	im.tally.beginPass()
@@ -151,7 +151,7 @@ func (im *importer) pass(ctx context.Context) error {
 	for _, w := range all {
 		running.Go(func() {
 			for b := range batches {
-				if err := w.write(ctx, b, ledger); err != nil {
+				if err := w.writeBatch(ctx, b, imported); err != nil {
 					cancel(err)
 					return
 				}
@@ -167,5 +167,5 @@ func (im *importer) pass(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	return im.source.unchangedSince(before)
+	return im.source.checkTopologyUnchanged(before)
 }

@@ -7,22 +7,22 @@ import (
 	"time"
 )
 
-// ledger has a fingerprint of every key as an import wrote it. A key that still has such a fingerprint was not changed
+// fingerprintSet has a fingerprint of every key as an import wrote it. A key that still has such a fingerprint was not changed
 // by stint. Fingerprints are stored before their keys, and one that is lost only keeps a key from being refreshed.
 //
-// They are kept in stint's database 0, packed into lists. The list N is the key ledgerKey+N, and the key ledgerKey+"last"
+// They are kept in stint's database 0, packed into lists. The list N is the key importKeyPrefix+N, and the key importKeyPrefix+"last"
 // has the highest N.
-type ledger struct {
+type fingerprintSet struct {
 	known []uint64 // sorted; of earlier passes
 }
 
 const (
-	ledgerKey  = "stint:import:"
-	ledgerLast = ledgerKey + "last"
-	ledgerLife = 7 * 24 * time.Hour
-	chunkBytes = 512 << 10 // far below what shards can move
-	partPrints = 128       // in one element of a list, which makes 1 KiB
-	maxChunks  = 1 << 20
+	importKeyPrefix        = "stint:import:"
+	lastChunkKey           = importKeyPrefix + "last"
+	fingerprintTTL         = 7 * 24 * time.Hour
+	chunkBytes             = 512 << 10 // far below what shards can move
+	fingerprintsPerElement = 128       // in one element of a list, which makes 1 KiB
+	maxChunks              = 1 << 20
 
 	// The expiry is part of a fingerprint, because a counter that has started again reaches the same values. It counts
 	// in steps, and neighbouring steps match too: it may shift a little in a failover or on its way to another shard.
@@ -37,76 +37,76 @@ func fingerprint(digest uint64, expiry int64) uint64 {
 }
 
 // has reports whether an import wrote this value with this expiry.
-func (l *ledger) has(digest uint64, expiry int64) bool {
-	mark := fingerprint(digest, expiry)
-	i, _ := slices.BinarySearch(l.known, mark-1)
-	return i < len(l.known) && l.known[i] <= mark+1
+func (s *fingerprintSet) has(digest uint64, expiry int64) bool {
+	fp := fingerprint(digest, expiry)
+	i, _ := slices.BinarySearch(s.known, fp-1)
+	return i < len(s.known) && s.known[i] <= fp+1
 }
 
-func (l *ledger) load(c *conn) error {
+func (s *fingerprintSet) load(c *conn) error {
 	c.queue("SELECT", "0")
-	c.queue("GET", ledgerLast)
-	replies, err := c.all()
+	c.queue("GET", lastChunkKey)
+	replies, err := c.flushAndCheck()
 	if err != nil {
 		return err
 	}
-	last := number(replies[1].Text)
+	last := parseIntOrZero(replies[1].Text)
 	if last > maxChunks {
-		return fmt.Errorf("the key %s is not from an import: delete it", ledgerLast)
+		return fmt.Errorf("the key %s is not from an import: delete it", lastChunkKey)
 	}
-	l.known = nil
+	s.known = nil
 	for n := range last {
-		parts, err := c.do("LRANGE", ledgerKey+decimal(n+1), "0", "-1")
+		parts, err := c.do("LRANGE", importKeyPrefix+formatInt(n+1), "0", "-1")
 		if err != nil {
 			return err
 		}
 		for _, part := range parts.Items {
 			for b := []byte(part.Text); len(b) >= 8; b = b[8:] {
-				l.known = append(l.known, binary.BigEndian.Uint64(b))
+				s.known = append(s.known, binary.BigEndian.Uint64(b))
 			}
 		}
 	}
-	slices.Sort(l.known)
+	slices.Sort(s.known)
 	return nil
 }
 
-// chunk is the list of the ledger that one writer is filling.
-type chunk struct {
-	key  string
-	room int // bytes
+// fingerprintChunk is the list of the ledger that one writer is filling.
+type fingerprintChunk struct {
+	key       string
+	freeBytes int // bytes
 }
 
 // add stores fingerprints, in a new list if need be. It leaves database 0 selected.
-func (k *chunk) add(c *conn, marks []uint64) error {
-	if k.room < 8*len(marks) {
-		n, err := expiring(c, "INCR", ledgerLast, nil)
+func (k *fingerprintChunk) add(c *conn, fingerprints []uint64) error {
+	if k.freeBytes < 8*len(fingerprints) {
+		n, err := runAndRenewTTL(c, "INCR", lastChunkKey, nil)
 		if err != nil {
 			return err
 		}
-		k.key, k.room = ledgerKey+n, chunkBytes
+		k.key, k.freeBytes = importKeyPrefix+n, chunkBytes
 	}
-	k.room -= 8 * len(marks)
+	k.freeBytes -= 8 * len(fingerprints)
 	var parts []string
-	for part := range slices.Chunk(marks, partPrints) {
+	for part := range slices.Chunk(fingerprints, fingerprintsPerElement) {
 		b := make([]byte, 0, 8*len(part))
-		for _, mark := range part {
-			b = binary.BigEndian.AppendUint64(b, mark)
+		for _, fp := range part {
+			b = binary.BigEndian.AppendUint64(b, fp)
 		}
 		parts = append(parts, string(b))
 	}
-	_, err := expiring(c, "RPUSH", k.key, parts)
+	_, err := runAndRenewTTL(c, "RPUSH", k.key, parts)
 	return err
 }
 
-// expiringScript runs a command on a key and renews its TTL.
-const expiringScript = `local n = redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3))
+// renewTTLScript runs a command on a key and renews its TTL.
+const renewTTLScript = `local n = redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3))
 redis.call('PEXPIRE', KEYS[1], ARGV[1])
 return n`
 
-func expiring(c *conn, command, key string, args []string) (string, error) {
+func runAndRenewTTL(c *conn, command, key string, args []string) (string, error) {
 	c.queue("SELECT", "0")
-	c.queueWith(args, "EVAL", expiringScript, "1", key, decimal(ledgerLife.Milliseconds()), command)
-	replies, err := c.all()
+	c.queueWithTail(args, "EVAL", renewTTLScript, "1", key, formatInt(fingerprintTTL.Milliseconds()), command)
+	replies, err := c.flushAndCheck()
 	if err != nil {
 		return "", err
 	}

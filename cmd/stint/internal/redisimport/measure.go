@@ -12,11 +12,11 @@ const (
 	elementBytes = 64  // is assumed of a collection that is too short to be measured
 )
 
-// measure returns the keys that are not known to be too large, so that the source is spared huge replies. Sizes are only
+// dropOversized returns the keys that are not known to be too large, so that the source is spared huge replies. Sizes are only
 // hints: a key for which a command fails is still read, within the bound of the connection.
-func (r *reader) measure(entries []*entry) ([]*entry, error) {
+func (r *sourceReader) dropOversized(entries []*entry) ([]*entry, error) {
 	// Elements are counted first, because MEMORY USAGE visits each of them.
-	lengths, err := r.askNumbers(entries, func(e *entry) { r.c.queue(e.kind.length, e.key) })
+	lengths, err := r.queryIntPerKey(entries, func(e *entry) { r.c.queue(e.kind.length, e.key) })
 	if err != nil {
 		return nil, err
 	}
@@ -38,26 +38,26 @@ func (r *reader) measure(entries []*entry) ([]*entry, error) {
 		return nil, err
 	}
 	return slices.DeleteFunc(entries, func(e *entry) bool {
-		most := maxSourceBytes
+		maxBytes := maxSourceBytes
 		if e.kind == stringKind {
-			most = min(r.target.maxArgument, maxValueBytes)
+			maxBytes = min(r.target.maxArgument, maxValueBytes)
 		}
-		if e.bytes > most {
-			r.tally.skip(r.db, e.key, tooLarge, "")
+		if e.bytes > maxBytes {
+			r.tally.recordSkipped(r.db, e.key, tooLarge, "")
 		}
-		return e.bytes > most
+		return e.bytes > maxBytes
 	}), nil
 }
 
-// askNumbers sends a command for each key, and returns its replies, with -1 for an error.
-func (r *reader) askNumbers(entries []*entry, queue func(*entry)) ([]int, error) {
+// queryIntPerKey sends a command for each key, and returns its replies, with -1 for an error.
+func (r *sourceReader) queryIntPerKey(entries []*entry, queue func(*entry)) ([]int, error) {
 	for _, e := range entries {
 		queue(e)
 	}
 	replies, err := r.c.flush()
 	numbers := make([]int, len(replies))
 	for i, reply := range replies {
-		numbers[i] = int(number(reply.Text))
+		numbers[i] = int(parseIntOrZero(reply.Text))
 		if reply.Kind == '-' {
 			numbers[i] = -1
 		}
@@ -66,9 +66,9 @@ func (r *reader) askNumbers(entries []*entry, queue func(*entry)) ([]int, error)
 }
 
 // measureCollections improves the estimates that were made from the number of elements.
-func (r *reader) measureCollections(entries []*entry) error {
+func (r *sourceReader) measureCollections(entries []*entry) error {
 	if !r.source.noMemory {
-		sizes, err := r.askNumbers(entries, func(e *entry) { r.c.queue("MEMORY", "USAGE", e.key, "SAMPLES", "0") })
+		sizes, err := r.queryIntPerKey(entries, func(e *entry) { r.c.queue("MEMORY", "USAGE", e.key, "SAMPLES", "0") })
 		if err != nil {
 			return err
 		}
@@ -97,17 +97,17 @@ func (r *reader) measureCollections(entries []*entry) error {
 }
 
 // measureByPages adds up the words of a collection, until they are too many. The pages are no consistent copy.
-func (r *reader) measureByPages(e *entry) error {
+func (r *sourceReader) measureByPages(e *entry) error {
 	bytes, cursor := 0, "0"
 	for first := 0; bytes <= maxSourceBytes && first <= maxElements; first += pageElements {
 		var page resp.Reply
 		var err error
 		if e.kind.scan == "" {
-			page, err = r.c.do(e.kind.read, e.key, decimal(first), decimal(first+pageElements-1))
+			page, err = r.c.do(e.kind.read, e.key, formatInt(first), formatInt(first+pageElements-1))
 		} else {
-			page, err = r.c.do(e.kind.scan, e.key, cursor, "COUNT", decimal(pageElements))
+			page, err = r.c.do(e.kind.scan, e.key, cursor, "COUNT", formatInt(pageElements))
 		}
-		if isRefusal(err) {
+		if isErrorReply(err) {
 			break
 		} else if err != nil {
 			return err
@@ -117,7 +117,7 @@ func (r *reader) measureByPages(e *entry) error {
 			cursor, page = page.Items[0].Text, page.Items[1]
 			last = cursor == "0"
 		}
-		size, _ := value{words: texts(page)}.size()
+		size, _ := value{elements: replyStrings(page)}.size()
 		bytes += size
 		if last {
 			break

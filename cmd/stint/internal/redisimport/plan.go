@@ -2,11 +2,11 @@ package redisimport
 
 import "github.com/stint-dev/stint/server/resp"
 
-// sameExpiry is by how many ms two measurements of one expiry may differ, each with its round trips.
-const sameExpiry = 250
+// expiryToleranceMs is by how many ms two measurements of one expiry may differ, each with its round trips.
+const expiryToleranceMs = 250
 
-// held is what stint has under a key.
-type held struct {
+// targetValue is what stint has under a key.
+type targetValue struct {
 	expiry int64      // or never, or absent
 	kind   *kind      // nil: a native limit
 	reply  resp.Reply // of kind.read
@@ -15,20 +15,20 @@ type held struct {
 // change is a key to be written if stint still holds what it held.
 type change struct {
 	*entry
-	held   *held
-	expiry int64
-	would  outcome
+	current *targetValue
+	expiry  int64
+	planned outcome
 }
 
-// plan returns the changes for the keys that have no outcome yet, and gives the others theirs.
-func (w *writer) plan(b *batch, l *ledger) ([]change, error) {
+// planChanges returns the changes for the keys that have no outcome yet, and gives the others theirs.
+func (w *targetWriter) planChanges(b *batch, imported *fingerprintSet) ([]change, error) {
 	var entries []*entry
 	for _, e := range b.entries {
-		if e.outcome == pending && w.source.hasCell && e.likeCell() {
-			if takes, err := w.takesCell(); err != nil {
+		if e.outcome == pending && w.source.hasCell && e.looksLikeRedisCell() {
+			if takes, err := w.supportsRedisCellState(); err != nil {
 				return nil, err
 			} else if !takes {
-				e.outcome = unadopted
+				e.outcome = unsupportedRedisCell
 			}
 		}
 		if e.outcome == pending {
@@ -42,61 +42,61 @@ func (w *writer) plan(b *batch, l *ledger) ([]change, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := w.inspect(b.db, entries)
+	all, err := w.readCurrentValues(b.db, entries)
 	if err != nil {
 		return nil, err
 	}
 	var changes []change
 	for i, e := range entries {
-		c := change{e, &all[i], clock.expiry(e), copied}
-		if c.held.expiry != absent {
-			c.would = c.judge(b.db, l)
+		c := change{e, &all[i], clock.expiryMs(e), copied}
+		if c.current.expiry != absent {
+			c.planned = c.classifyExistingKey(b.db, imported)
 		}
 		switch {
-		case c.would == copied && c.expiry != never && c.expiry < clock.ms:
+		case c.planned == copied && c.expiry != never && c.expiry < clock.ms:
 			e.outcome = expired
-		case c.would == copied || c.would == refreshed:
+		case c.planned == copied || c.planned == refreshed:
 			changes = append(changes, c)
-		case c.would == unchanged && e.sent != pending:
+		case c.planned == unchanged && e.sent != pending:
 			e.outcome = e.sent
 		default:
-			e.outcome = c.would
+			e.outcome = c.planned
 		}
 	}
 	return changes, nil
 }
 
-// judge decides on a key that stint has.
-func (c *change) judge(db int, l *ledger) outcome {
-	if c.held.kind == nil {
-		return native
+// classifyExistingKey decides on a key that stint has.
+func (c *change) classifyExistingKey(db int, fingerprints *fingerprintSet) outcome {
+	if c.current.kind == nil {
+		return nativeLimit
 	}
-	v := valueOf(c.held.kind, c.held.reply)
-	imported := l.has(v.digest(db, c.key), c.held.expiry)
-	same := v.equal(c.value) && max(c.expiry-c.held.expiry, c.held.expiry-c.expiry) <= sameExpiry
+	v := decodeValue(c.current.kind, c.current.reply)
+	imported := fingerprints.has(v.digest(db, c.key), c.current.expiry)
+	same := v.equal(c.value) && max(c.expiry-c.current.expiry, c.current.expiry-c.expiry) <= expiryToleranceMs
 	switch {
 	case same && (imported || c.sent != pending): // otherwise both servers have counted, and stint lacks the source's share
 		return unchanged
 	case imported:
 		return refreshed
 	}
-	return counted
+	return changedInTarget
 }
 
-// inspect returns what stint holds. It needs no transaction, because replace.lua compares again.
-func (w *writer) inspect(db int, entries []*entry) ([]held, error) {
-	all, keys := make([]held, len(entries)), make([]string, len(entries))
+// readCurrentValues returns what stint holds. It needs no transaction, because replace.lua compares again.
+func (w *targetWriter) readCurrentValues(db int, entries []*entry) ([]targetValue, error) {
+	all, keys := make([]targetValue, len(entries)), make([]string, len(entries))
 	for i, e := range entries {
-		all[i], keys[i] = held{expiry: absent, kind: e.kind}, e.key
+		all[i], keys[i] = targetValue{expiry: absent, kind: e.kind}, e.key
 	}
-	w.c.queue("SELECT", decimal(db))
-	w.c.queueWith(keys, "EXISTS")
-	if replies, err := w.c.all(); err != nil || replies[1].Text == "0" {
+	w.c.queue("SELECT", formatInt(db))
+	w.c.queueWithTail(keys, "EXISTS")
+	if replies, err := w.c.flushAndCheck(); err != nil || replies[1].Text == "0" {
 		return all, err
 	}
 	for _, e := range entries {
 		w.c.queue("PEXPIRETIME", e.key)
-		w.c.queueWith(e.kind.args, e.kind.read, e.key)
+		w.c.queueWithTail(e.kind.args, e.kind.read, e.key)
 	}
 	replies, err := w.c.flush()
 	if err != nil {
@@ -107,25 +107,25 @@ func (w *writer) inspect(db int, entries []*entry) ([]held, error) {
 		expiry, content := replies[2*i], replies[2*i+1]
 		switch {
 		case expiry.Kind == '-':
-			return nil, w.c.refusal(expiry)
-		case code(content) == "WRONGTYPE":
+			return nil, w.c.replyError(expiry)
+		case errorCode(content) == "WRONGTYPE":
 			others = append(others, i)
 		case content.Kind == '-':
-			return nil, w.c.refusal(content)
+			return nil, w.c.replyError(content)
 		case content.Kind != '$' && len(content.Items) == 0:
 			continue
 		}
-		all[i].expiry, all[i].reply = number(expiry.Text), content
+		all[i].expiry, all[i].reply = parseIntOrZero(expiry.Text), content
 	}
-	return all, w.inspectOthers(all, keys, others)
+	return all, w.readMismatchedTypes(all, keys, others)
 }
 
-// inspectOthers finds the type of keys, and reads those that are no native limits.
-func (w *writer) inspectOthers(all []held, keys []string, others []int) error {
+// readMismatchedTypes finds the type of keys, and reads those that are no native limits.
+func (w *targetWriter) readMismatchedTypes(all []targetValue, keys []string, others []int) error {
 	for _, i := range others {
 		w.c.queue("TYPE", keys[i])
 	}
-	types, err := w.c.all()
+	types, err := w.c.flushAndCheck()
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (w *writer) inspectOthers(all []held, keys []string, others []int) error {
 	for at, i := range others {
 		all[i].kind = kinds[types[at].Text]
 		if all[i].kind != nil {
-			w.c.queueWith(all[i].kind.args, all[i].kind.read, keys[i])
+			w.c.queueWithTail(all[i].kind.args, all[i].kind.read, keys[i])
 			values = append(values, i)
 		} else if types[at].Text == "none" {
 			all[i].expiry = absent

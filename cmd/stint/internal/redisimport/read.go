@@ -21,21 +21,21 @@ const (
 	readAttempts = 3       // for a key that changes its type or gains a TTL between two commands
 )
 
-// reader fetches the values of one database of one node. It sends no command that writes.
-type reader struct {
+// sourceReader fetches the values of one database of one node. It sends no command that writes.
+type sourceReader struct {
 	*importer
 	c     *conn // not that of SCAN, whose cursor may not outlive its connection
 	addr  string
 	db    int
 	emit  func(*batch) error
-	again []*entry // they have changed while they were read
+	retry []*entry // they have changed while they were read
 
 	onlyStrings bool // the last page had no other type
 }
 
 // reconnect replaces the connection. Its replies are bounded, because a value may be larger than it was measured, or
 // not measured at all.
-func (r *reader) reconnect() error {
+func (r *sourceReader) reconnect() error {
 	c, err := r.source.connectDatabase(r.addr, r.db)
 	if err != nil {
 		return err
@@ -45,14 +45,14 @@ func (r *reader) reconnect() error {
 	return nil
 }
 
-func (r *reader) disconnect() {
+func (r *sourceReader) disconnect() {
 	if r.c != nil {
 		r.c.close()
 	}
 }
 
-// read passes the keys to emit, or tallies why it does not.
-func (r *reader) read(entries []*entry) (err error) {
+// readKeys passes the keys to emit, or tallies why it does not.
+func (r *sourceReader) readKeys(entries []*entry) (err error) {
 	if r.onlyStrings {
 		if entries, err = r.readAsStrings(entries); err != nil {
 			return err
@@ -60,31 +60,31 @@ func (r *reader) read(entries []*entry) (err error) {
 	}
 	for i := 0; i < readAttempts && len(entries) > 0; i++ {
 		r.onlyStrings = true
-		if entries, err = r.filter(entries, func(e *entry) { r.c.queue("TYPE", e.key) }, r.typed); err != nil {
+		if entries, err = r.filterByReply(entries, func(e *entry) { r.c.queue("TYPE", e.key) }, r.recordType); err != nil {
 			return err
 		}
-		if entries, err = r.readTyped(entries); err != nil {
+		if entries, err = r.readByType(entries); err != nil {
 			return err
 		}
 	}
 	for _, e := range entries {
-		r.tally.skip(r.db, e.key, unreadable, "it keeps changing")
+		r.tally.recordSkipped(r.db, e.key, unreadable, "it keeps changing")
 	}
 	return nil
 }
 
 // readAsStrings saves the source a third of the commands where all keys are counters. It returns the keys that are
 // left. Guessing always would fill the source's error statistics with WRONGTYPE.
-func (r *reader) readAsStrings(entries []*entry) ([]*entry, error) {
+func (r *sourceReader) readAsStrings(entries []*entry) ([]*entry, error) {
 	for _, e := range entries {
 		e.kind = stringKind
 	}
-	return r.readTyped(entries)
+	return r.readByType(entries)
 }
 
-// readTyped returns the keys that are not of their kind.
-func (r *reader) readTyped(entries []*entry) (again []*entry, err error) {
-	r.again = nil
+// readByType returns the keys that are not of their kind.
+func (r *sourceReader) readByType(entries []*entry) (again []*entry, err error) {
+	r.retry = nil
 	var short, others []*entry
 	for _, e := range entries {
 		if e.kind == stringKind {
@@ -93,22 +93,22 @@ func (r *reader) readTyped(entries []*entry) (again []*entry, err error) {
 			others = append(others, e)
 		}
 	}
-	short, rejected, err := r.fetch(short, func(e *entry) { r.c.queue("GETRANGE", e.key, "0", decimal(shortString-1)) })
+	short, rejected, err := r.fetchValuesAndTTLs(short, func(e *entry) { r.c.queue("GETRANGE", e.key, "0", formatInt(shortString-1)) })
 	if err != nil {
 		return nil, err
 	}
 	others = append(others, rejected...) // the source may lack GETRANGE
 	short = slices.DeleteFunc(short, func(e *entry) bool {
-		needsGet := len(e.words[0]) >= shortString || e.words[0] == "" // GETRANGE also returns "" for a key that is gone
+		needsGet := len(e.elements[0]) >= shortString || e.elements[0] == "" // GETRANGE also returns "" for a key that is gone
 		if needsGet {
 			others = append(others, e)
 		}
 		return needsGet
 	})
-	if err := r.deliver(short); err != nil {
+	if err := r.emitBatch(short); err != nil {
 		return nil, err
 	}
-	if others, err = r.measure(others); err != nil {
+	if others, err = r.dropOversized(others); err != nil {
 		return nil, err
 	}
 	for len(others) > 0 {
@@ -116,16 +116,16 @@ func (r *reader) readTyped(entries []*entry) (again []*entry, err error) {
 		for bytes := 0; n < len(others) && bytes < batchBytes; n++ {
 			bytes += others[n].bytes
 		}
-		if err := r.readWhole(others[:n]); err != nil {
+		if err := r.readFullValues(others[:n]); err != nil {
 			return nil, err
 		}
 		others = others[n:]
 	}
-	return r.again, nil
+	return r.retry, nil
 }
 
-// filter sends a command for each key, and returns those for whose reply keep is true.
-func (r *reader) filter(entries []*entry, queue func(*entry), keep func(*entry, resp.Reply) bool) (kept []*entry, err error) {
+// filterByReply sends a command for each key, and returns those for whose reply keep is true.
+func (r *sourceReader) filterByReply(entries []*entry, queue func(*entry), keep func(*entry, resp.Reply) bool) (kept []*entry, err error) {
 	for _, e := range entries {
 		queue(e)
 	}
@@ -135,79 +135,79 @@ func (r *reader) filter(entries []*entry, queue func(*entry), keep func(*entry, 
 	}
 	kept = make([]*entry, 0, len(entries))
 	for i, e := range entries {
-		if r.succeeded(e, replies[i]) && keep(e, replies[i]) {
+		if r.checkReply(e, replies[i]) && keep(e, replies[i]) {
 			kept = append(kept, e)
 		}
 	}
 	return kept, nil
 }
 
-// succeeded reports whether a reply is no error. Otherwise the key is read again, or tallied.
-func (r *reader) succeeded(e *entry, reply resp.Reply) bool {
-	if code(reply) == "WRONGTYPE" {
-		r.again = append(r.again, e)
+// checkReply reports whether a reply is no error. Otherwise the key is read again, or tallied.
+func (r *sourceReader) checkReply(e *entry, reply resp.Reply) bool {
+	if errorCode(reply) == "WRONGTYPE" {
+		r.retry = append(r.retry, e)
 	} else if reply.Kind == '-' {
-		r.tally.skip(r.db, e.key, unreadable, reply.Text)
+		r.tally.recordSkipped(r.db, e.key, unreadable, reply.Text)
 	}
 	return reply.Kind != '-'
 }
 
-func (r *reader) typed(e *entry, name resp.Reply) bool {
+func (r *sourceReader) recordType(e *entry, name resp.Reply) bool {
 	e.kind = kinds[name.Text]
 	switch {
 	case name.Text == "none":
-		r.tally.vanished()
+		r.tally.recordExpired()
 	case e.kind == nil:
-		r.tally.skip(r.db, e.key, otherType, name.Text)
+		r.tally.recordSkipped(r.db, e.key, otherType, name.Text)
 	}
 	r.onlyStrings = r.onlyStrings && (e.kind == stringKind || name.Text == "none")
 	return e.kind != nil
 }
 
-// readWhole reads values in one pipeline, or one by one if they turn out to be too large for that.
-func (r *reader) readWhole(entries []*entry) error {
-	found, rejected, err := r.fetch(entries, func(e *entry) { r.c.queueWith(e.kind.args, e.kind.read, e.key) })
+// readFullValues reads values in one pipeline, or one by one if they turn out to be too large for that.
+func (r *sourceReader) readFullValues(entries []*entry) error {
+	found, rejected, err := r.fetchValuesAndTTLs(entries, func(e *entry) { r.c.queueWithTail(e.kind.args, e.kind.read, e.key) })
 	if errors.Is(err, errOversized) {
-		return r.readSingly(entries)
+		return r.readOneByOne(entries)
 	}
 	for _, e := range rejected {
-		r.tally.skip(r.db, e.key, unreadable, e.failure)
+		r.tally.recordSkipped(r.db, e.key, unreadable, e.failure)
 	}
 	if err == nil && r.source.fieldTTL {
-		found, err = r.withoutFieldTTLs(found)
+		found, err = r.dropHashesWithFieldTTLs(found)
 	}
 	if err != nil {
 		return err
 	}
-	return r.deliver(found)
+	return r.emitBatch(found)
 }
 
-// readSingly finds the values that have overflowed a pipeline, and reads the others.
-func (r *reader) readSingly(entries []*entry) error {
+// readOneByOne finds the values that have overflowed a pipeline, and reads the others.
+func (r *sourceReader) readOneByOne(entries []*entry) error {
 	if err := r.reconnect(); err != nil {
 		return err
 	}
 	if len(entries) == 1 {
-		r.tally.skip(r.db, entries[0].key, tooLarge, "")
+		r.tally.recordSkipped(r.db, entries[0].key, tooLarge, "")
 		return nil
 	}
 	for one := range slices.Chunk(entries, 1) {
-		if err := r.readWhole(one); err != nil {
+		if err := r.readFullValues(one); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// withoutFieldTTLs leaves out hashes whose fields expire. In stint they would stay, and could deny for ever.
-func (r *reader) withoutFieldTTLs(entries []*entry) (kept []*entry, err error) {
+// dropHashesWithFieldTTLs leaves out hashes whose fields expire. In stint they would stay, and could deny for ever.
+func (r *sourceReader) dropHashesWithFieldTTLs(entries []*entry) (kept []*entry, err error) {
 	for _, e := range entries {
 		if e.kind == hashKind {
 			var fields []string
-			for pair := range slices.Chunk(e.words, 2) {
+			for pair := range slices.Chunk(e.elements, 2) {
 				fields = append(fields, pair[0])
 			}
-			r.c.queueWith(fields, "HPTTL", e.key, "FIELDS", decimal(len(fields)))
+			r.c.queueWithTail(fields, "HPTTL", e.key, "FIELDS", formatInt(len(fields)))
 		}
 	}
 	replies, err := r.c.flush()
@@ -219,12 +219,12 @@ func (r *reader) withoutFieldTTLs(entries []*entry) (kept []*entry, err error) {
 			ttls := replies[0]
 			replies = replies[1:]
 			switch {
-			case code(ttls) == "ERR": // proxies have their own words for an unknown command; after NOPERM, fields may expire
+			case errorCode(ttls) == "ERR": // proxies have their own words for an unknown command; after NOPERM, fields may expire
 				r.source.fieldTTL = false
-			case !r.succeeded(e, ttls):
+			case !r.checkReply(e, ttls):
 				continue
-			case slices.ContainsFunc(ttls.Items, func(ttl resp.Reply) bool { return number(ttl.Text) >= 0 }):
-				r.tally.skip(r.db, e.key, fieldTTLs, "")
+			case slices.ContainsFunc(ttls.Items, func(ttl resp.Reply) bool { return parseIntOrZero(ttl.Text) >= 0 }):
+				r.tally.recordSkipped(r.db, e.key, fieldTTLs, "")
 				continue
 			}
 		}
@@ -233,15 +233,15 @@ func (r *reader) withoutFieldTTLs(entries []*entry) (kept []*entry, err error) {
 	return kept, nil
 }
 
-// deliver emits copies of the entries that stint can take, so that the page does not keep their values in memory.
-func (r *reader) deliver(entries []*entry) error {
+// emitBatch emits copies of the entries that stint can take, so that the page does not keep their values in memory.
+func (r *sourceReader) emitBatch(entries []*entry) error {
 	copies := make([]entry, len(entries))
 	b := &batch{db: r.db, entries: make([]*entry, 0, len(entries))}
 	for i, e := range entries {
-		copies[i], e.words = *e, nil
+		copies[i], e.elements = *e, nil
 		bytes, longest := copies[i].size()
-		if bytes > maxValueBytes || longest > r.target.maxArgument || len(copies[i].words) > 2*maxElements {
-			r.tally.skip(r.db, e.key, tooLarge, "")
+		if bytes > maxValueBytes || longest > r.target.maxArgument || len(copies[i].elements) > 2*maxElements {
+			r.tally.recordSkipped(r.db, e.key, tooLarge, "")
 		} else {
 			b.entries = append(b.entries, &copies[i])
 		}

@@ -83,14 +83,14 @@ const (
 	unchanged
 	expired
 
-	counted
-	native
+	changedInTarget
+	nativeLimit
 	otherType
 	fieldTTLs
 	keyLength
 	tooLarge
 	noDatabase
-	unadopted
+	unsupportedRedisCell
 	unreadable
 	failed
 
@@ -115,16 +115,16 @@ const (
 )
 
 var reasons = map[outcome]Reason{
-	counted:    {Code: "changed", Kept: true, Text: "stint has counted on them, or they are not from an import"},
-	native:     {Code: "limit", Kept: true, Text: "stint has a native limit under the key"},
-	otherType:  {Code: "type", Text: "stint lacks their type"},
-	fieldTTLs:  {Code: "field-ttl", Text: "hashes whose fields expire, which stint lacks"},
-	keyLength:  {Code: "key-length", Text: "the key is empty, or longer than 4096 bytes"},
-	tooLarge:   {Code: "size", Text: "the value is too large for stint"},
-	noDatabase: {Code: "database", Text: "stint lacks their database"},
-	unadopted:  {Code: "redis-cell", Text: "state of redis-cell, on which this release of stint would fail CL.THROTTLE: upgrade it"},
-	unreadable: {Code: "read-error", Error: true, Text: "the source did not return them"},
-	failed:     {Code: "write-error", Error: true, Text: "stint did not accept them"},
+	changedInTarget:      {Code: "changed", Kept: true, Text: "stint has counted on them, or they are not from an import"},
+	nativeLimit:          {Code: "limit", Kept: true, Text: "stint has a native limit under the key"},
+	otherType:            {Code: "type", Text: "stint lacks their type"},
+	fieldTTLs:            {Code: "field-ttl", Text: "hashes whose fields expire, which stint lacks"},
+	keyLength:            {Code: "key-length", Text: "the key is empty, or longer than 4096 bytes"},
+	tooLarge:             {Code: "size", Text: "the value is too large for stint"},
+	noDatabase:           {Code: "database", Text: "stint lacks their database"},
+	unsupportedRedisCell: {Code: "redis-cell", Text: "state of redis-cell, on which this release of stint would fail CL.THROTTLE: upgrade it"},
+	unreadable:           {Code: "read-error", Error: true, Text: "the source did not return them"},
+	failed:               {Code: "write-error", Error: true, Text: "stint did not accept them"},
 
 	envoyAmbiguous: {Code: EnvoyAmbiguous, Text: "several descriptors have this key. They shared its count, so each of them continues from it"},
 	envoyOtherUnit: {Code: EnvoyOtherUnit, Text: "they count for a limit that Envoy sends with their unit, and not for a rule. " +
@@ -153,8 +153,8 @@ const (
 	maxPrefixBytes = 40
 )
 
-// tally builds the report from several goroutines.
-type tally struct {
+// reportBuilder builds the report from several goroutines.
+type reportBuilder struct {
 	options     Options
 	patternUsed []bool // belongs to the scanner
 
@@ -166,8 +166,8 @@ type tally struct {
 	clashes  map[string]bool // for each policy of stint, whether a key has the name of one of its counters
 }
 
-func newTally(o Options, policies []string) *tally {
-	t := &tally{options: o, patternUsed: make([]bool, len(o.Match)), filled: map[int]bool{}, clashes: map[string]bool{}}
+func newTally(o Options, policies []string) *reportBuilder {
+	t := &reportBuilder{options: o, patternUsed: make([]bool, len(o.Match)), filled: map[int]bool{}, clashes: map[string]bool{}}
 	for _, name := range policies {
 		t.clashes[name] = false
 	}
@@ -176,7 +176,7 @@ func newTally(o Options, policies []string) *tally {
 }
 
 // beginPass forgets what the next pass will find again.
-func (t *tally) beginPass() {
+func (t *reportBuilder) beginPass() {
 	r := &t.report
 	r.Passes++
 	if r.Passes == 1 || r.DryRun {
@@ -190,35 +190,35 @@ func (r *Report) Matched() int64 {
 	return r.Copied + r.Refreshed + r.Unchanged + r.Kept + r.Skipped + r.Expired
 }
 
-func (t *tally) matched() int64 {
+func (t *reportBuilder) matchedCount() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.report.Matched()
 }
 
-func (t *tally) vanished() {
+func (t *reportBuilder) recordExpired() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.report.Expired++
 }
 
-func (t *tally) skip(db int, key string, why outcome, detail string) {
+func (t *reportBuilder) recordSkipped(db int, key string, cause outcome, detail string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.explain(db, key, why, detail)
+	t.recordReason(db, key, cause, detail)
 }
 
-func (t *tally) add(b *batch) {
+func (t *reportBuilder) recordBatch(b *batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range b.entries {
 		if e.outcome == copied || e.outcome == refreshed || e.outcome == unchanged {
-			t.present(b.db, e.key)
+			t.recordDatabaseAndNameClash(b.db, e.key)
 		}
 		switch e.outcome {
 		case pending: // the import ends with an error
 		case copied:
-			t.copied(e)
+			t.recordCopied(e)
 		case refreshed:
 			t.report.Refreshed++
 		case unchanged:
@@ -226,13 +226,13 @@ func (t *tally) add(b *batch) {
 		case expired:
 			t.report.Expired++
 		default:
-			t.explain(b.db, e.key, e.outcome, e.failure)
+			t.recordReason(b.db, e.key, e.outcome, e.failure)
 		}
 	}
 }
 
-// present notes a key that stint has from the source.
-func (t *tally) present(db int, key string) {
+// recordDatabaseAndNameClash notes a key that stint has from the source.
+func (t *reportBuilder) recordDatabaseAndNameClash(db int, key string) {
 	t.filled[db] = true
 	name, _, named := strings.Cut(key, ":")
 	if clashes, exists := t.clashes[name]; named && exists && !clashes {
@@ -240,7 +240,7 @@ func (t *tally) present(db int, key string) {
 	}
 }
 
-func (t *tally) copied(e *entry) {
+func (t *reportBuilder) recordCopied(e *entry) {
 	name := prefixOf(e.key)
 	if t.prefixes[name] == nil && len(t.prefixes) >= maxPrefixes {
 		name = ""
@@ -250,7 +250,7 @@ func (t *tally) copied(e *entry) {
 		p = &Prefix{Name: strconv.Quote(name + "*")}
 		t.prefixes[name] = p
 	}
-	bytes := e.memory()
+	bytes := e.estimateMemory()
 	t.report.Copied++
 	t.report.Bytes += bytes
 	p.Keys++
@@ -271,22 +271,22 @@ func prefixOf(key string) string {
 	return ""
 }
 
-func (t *tally) explain(db int, key string, why outcome, detail string) {
-	r := t.reasons[why]
+func (t *reportBuilder) recordReason(db int, key string, cause outcome, detail string) {
+	r := t.reasons[cause]
 	if r == nil {
-		r = new(reasons[why])
-		t.reasons[why] = r
-		if why == envoyNoRules || why == envoyUnreadableRules { // without rules, only the option shows that the keys are Envoy's
+		r = new(reasons[cause])
+		t.reasons[cause] = r
+		if cause == envoyNoRules || cause == envoyUnreadableRules { // without rules, only the option shows that the keys are Envoy's
 			r.Error = t.options.EnvoyKeyPrefix != ""
 		}
 	}
 	verb := "skipped"
 	r.Keys++
 	switch {
-	case why >= envoyNoRules:
+	case cause >= envoyNoRules:
 		verb = "unconverted"
 		t.report.Envoy.Unconverted++
-	case why >= envoyAmbiguous:
+	case cause >= envoyAmbiguous:
 		verb = "converted"
 	case r.Kept:
 		verb = "kept"
@@ -307,7 +307,7 @@ func (t *tally) explain(db int, key string, why outcome, detail string) {
 }
 
 // finish returns the report, and why it is incomplete. err is that of the last pass.
-func (t *tally) finish(free *int64, warnings []string, err error) (*Report, error) {
+func (t *reportBuilder) finish(free *int64, warnings []string, err error) (*Report, error) {
 	r := &t.report
 	r.FreeBytes, r.Reasons, r.Unmatched = free, []*Reason{}, []string{}
 	r.Warnings = append([]string{}, warnings...)
@@ -320,10 +320,10 @@ func (t *tally) finish(free *int64, warnings []string, err error) (*Report, erro
 		}
 	}
 	var lost, unconverted int64
-	for _, why := range slices.Sorted(maps.Keys(t.reasons)) {
-		reason := t.reasons[why]
+	for _, cause := range slices.Sorted(maps.Keys(t.reasons)) {
+		reason := t.reasons[cause]
 		list, errs := &r.Reasons, &lost
-		if why >= envoyAmbiguous {
+		if cause >= envoyAmbiguous {
 			list, errs = &r.Envoy.Reasons, &unconverted
 		}
 		*list = append(*list, reason)

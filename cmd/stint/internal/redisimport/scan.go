@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	pageKeys = 1000                   // the COUNT of SCAN, for which Redis blocks about a millisecond
-	quietFor = 500 * time.Millisecond // before progress is shown, and between its updates
+	pageKeys         = 1000                   // the COUNT of SCAN, for which Redis blocks about a millisecond
+	progressInterval = 500 * time.Millisecond // before progress is shown, and between its updates
 )
 
 // scanner walks over all keys of the source.
@@ -35,7 +35,7 @@ func (im *importer) scan(ctx context.Context, nodes []node, batches chan<- *batc
 	}
 	for _, n := range nodes {
 		for _, db := range slices.Sorted(maps.Keys(n.keys)) {
-			if err := s.database(ctx, n, db); err != nil {
+			if err := s.scanDatabase(ctx, n, db); err != nil {
 				return err
 			}
 		}
@@ -43,13 +43,13 @@ func (im *importer) scan(ctx context.Context, nodes []node, batches chan<- *batc
 	return nil
 }
 
-func (s *scanner) database(ctx context.Context, n node, db int) error {
+func (s *scanner) scanDatabase(ctx context.Context, n node, db int) error {
 	c, err := s.source.connectDatabase(n.addr, db)
 	if err != nil {
 		return err
 	}
 	defer c.close()
-	r := &reader{importer: s.importer, addr: n.addr, db: db, emit: func(b *batch) error {
+	r := &sourceReader{importer: s.importer, addr: n.addr, db: db, emit: func(b *batch) error {
 		s.envoy.collect(b)
 		select {
 		case s.batches <- b:
@@ -62,7 +62,7 @@ func (s *scanner) database(ctx context.Context, n node, db int) error {
 		return err
 	}
 	defer r.disconnect()
-	scan := []string{"SCAN", "0", "COUNT", decimal(pageKeys)}
+	scan := []string{"SCAN", "0", "COUNT", formatInt(pageKeys)}
 	if len(s.Match) == 1 { // several scans would return a key once for each pattern
 		scan = append(scan, "MATCH", s.Match[0])
 	}
@@ -75,15 +75,15 @@ func (s *scanner) database(ctx context.Context, n node, db int) error {
 			return fmt.Errorf("%s: %w", c.name, resp.ErrNoRedis)
 		}
 		if n.claimsEmpty && len(page.Items[1].Items) > 0 {
-			s.source.warn(unlistedDatabases)
+			s.source.addWarning(unlistedDatabases)
 		}
-		if err := r.read(s.wanted(db, page.Items[1].Items)); err != nil {
+		if err := r.readKeys(s.selectImportableKeys(db, page.Items[1].Items)); err != nil {
 			return err
 		}
 		s.visited += pageKeys
-		if time.Since(s.shown) >= quietFor {
+		if time.Since(s.shown) >= progressInterval {
 			s.shown = time.Now()
-			s.Progress.Exported(s.tally.matched(), s.estimatePercent())
+			s.Progress.Exported(s.tally.matchedCount(), s.estimatePercent())
 		}
 		scan[1] = page.Items[0].Text
 		if scan[1] == "0" {
@@ -101,8 +101,8 @@ func (s *scanner) estimatePercent() int64 {
 	return min(99, 100*s.visited/s.total)
 }
 
-// wanted returns the keys of a page that match, and that stint can have.
-func (s *scanner) wanted(db int, keys []resp.Reply) []*entry {
+// selectImportableKeys returns the keys of a page that match, and that stint can have.
+func (s *scanner) selectImportableKeys(db int, keys []resp.Reply) []*entry {
 	entries := make([]entry, len(keys))
 	wanted := make([]*entry, 0, len(keys))
 	for i, key := range keys {
@@ -110,11 +110,11 @@ func (s *scanner) wanted(db int, keys []resp.Reply) []*entry {
 		e.key = key.Text
 		_, likeEnvoy := parseWindowStart(e.key)
 		switch {
-		case s.inPlace && !likeEnvoy, !s.matches(e.key), db == 0 && strings.HasPrefix(e.key, ledgerKey):
+		case s.inPlace && !likeEnvoy, !s.matchesPatterns(e.key), db == 0 && strings.HasPrefix(e.key, importKeyPrefix):
 		case db >= s.target.databases:
-			s.tally.skip(db, e.key, noDatabase, "")
+			s.tally.recordSkipped(db, e.key, noDatabase, "")
 		case e.key == "" || len(e.key) > engine.MaxKey:
-			s.tally.skip(db, e.key, keyLength, "")
+			s.tally.recordSkipped(db, e.key, keyLength, "")
 		default:
 			wanted = append(wanted, e)
 		}
@@ -122,7 +122,7 @@ func (s *scanner) wanted(db int, keys []resp.Reply) []*entry {
 	return wanted
 }
 
-func (s *scanner) matches(key string) bool {
+func (s *scanner) matchesPatterns(key string) bool {
 	found := len(s.Match) == 0
 	for i, pattern := range s.Match {
 		if len(s.Match) == 1 || command.Match([]byte(pattern), []byte(key)) {

@@ -37,7 +37,7 @@ type node struct {
 	claimsEmpty bool // INFO has a keyspace section without databases, which a proxy may have although there are keys
 }
 
-func describeSource(o *Options) (*source, error) {
+func probeSource(o *Options) (*source, error) {
 	s := &source{Options: o, seeds: []string{o.Source}}
 	nc, err := o.DialSource(o.Source)
 	if err != nil {
@@ -45,9 +45,9 @@ func describeSource(o *Options) (*source, error) {
 	}
 	c := newConn("the source", nc, o.Timeout)
 	defer c.close()
-	info, rejection := c.info()
+	info, rejection := c.fetchInfo()
 	s.noInfo = rejection != nil
-	if s.noInfo && !isRefusal(rejection) {
+	if s.noInfo && !isErrorReply(rejection) {
 		return nil, rejection
 	}
 	if info["redis_mode"] == "sentinel" || info["server_mode"] == "sentinel" {
@@ -59,8 +59,8 @@ func describeSource(o *Options) (*source, error) {
 	if err != nil {
 		return nil, cmp.Or(rejection, err) // a server that rejects a client says why, and closes the connection
 	}
-	if code(replies[0]) == "NOAUTH" {
-		return nil, c.refusal(replies[0])
+	if errorCode(replies[0]) == "NOAUTH" {
+		return nil, c.replyError(replies[0])
 	}
 	mayHave := func(i int) bool { return len(replies[i].Items) != 1 || replies[i].Items[0].Kind != '_' }
 	s.runID, s.hasCell, s.fieldTTL = info["run_id"], mayHave(0), mayHave(1)
@@ -87,24 +87,24 @@ func (s *source) detectCluster(c *conn, enabled string) (bool, error) {
 		return false, nil
 	}
 	_, rejection := c.do("CLUSTER", "SLOTS")
-	if !isRefusal(rejection) {
+	if !isErrorReply(rejection) {
 		return rejection == nil, rejection
 	}
 	for i := range slotProbes {
-		c.queue("PTTL", ledgerKey+decimal(i))
+		c.queue("PTTL", importKeyPrefix+formatInt(i))
 	}
-	_, err := c.all()
+	_, err := c.flushAndCheck()
 	switch {
-	case errors.Is(err, errRedirected), isRefusal(err) && enabled == "1":
+	case errors.Is(err, errRedirected), isErrorReply(err) && enabled == "1":
 		return false, fmt.Errorf("the source is a Redis Cluster, whose masters the import finds with CLUSTER SLOTS: %s", rejection.Error())
-	case isRefusal(err):
-		s.warn("The source does not say whether it is a Redis Cluster. If it is, only this node was read: allow INFO and CLUSTER SLOTS.")
+	case isErrorReply(err):
+		s.addWarning("The source does not say whether it is a Redis Cluster. If it is, only this node was read: allow INFO and CLUSTER SLOTS.")
 		return false, nil
 	}
 	return false, err
 }
 
-func (s *source) warn(text string) {
+func (s *source) addWarning(text string) {
 	if !slices.Contains(s.warnings, text) {
 		s.warnings = append(s.warnings, text)
 	}
@@ -114,7 +114,7 @@ func (s *source) warn(text string) {
 func (s *source) connect(addr string) (*conn, error) {
 	nc, err := s.DialSource(addr)
 	if err != nil {
-		return nil, transient{err}
+		return nil, transientError{err}
 	}
 	return newConn("the source at "+addr, nc, s.Timeout), nil
 }
@@ -124,48 +124,48 @@ func (s *source) connectDatabase(addr string, db int) (*conn, error) {
 	if err != nil || db == 0 {
 		return c, err
 	}
-	if _, err := c.do("SELECT", decimal(db)); err != nil {
+	if _, err := c.do("SELECT", formatInt(db)); err != nil {
 		c.close()
 		return nil, err
 	}
 	return c, nil
 }
 
-// topology returns the nodes that have all keys between them. It fails while slots are moving.
-func (s *source) topology() (nodes []node, err error) {
+// fetchTopology returns the nodes that have all keys between them. It fails while slots are moving.
+func (s *source) fetchTopology() (nodes []node, err error) {
 	masters := map[string][]string{s.Source: nil}
 	if s.cluster {
-		masters, err = s.masters()
+		masters, err = s.fetchMasterSlots()
 		if err != nil {
 			return nil, err
 		}
 	}
 	var covered slot.Set
 	for _, addr := range slices.Sorted(maps.Keys(masters)) {
-		n, err := s.describe(addr, masters[addr], &covered)
+		n, err := s.probeNode(addr, masters[addr], &covered)
 		if err != nil {
 			return nil, err
 		}
 		nodes = append(nodes, n)
 	}
 	if s.cluster && covered.Len() != slot.Count {
-		return nil, transient{fmt.Errorf("the masters of the source have only %d of %d slots", covered.Len(), slot.Count)}
+		return nil, transientError{fmt.Errorf("the masters of the source have only %d of %d slots", covered.Len(), slot.Count)}
 	}
 	return nodes, nil
 }
 
-// unchangedSince returns a transient error if a key may have moved, and so escaped the scans of both its nodes.
-func (s *source) unchangedSince(before []node) error {
-	now, err := s.topology()
+// checkTopologyUnchanged returns a transient error if a key may have moved, and so escaped the scans of both its nodes.
+func (s *source) checkTopologyUnchanged(before []node) error {
+	now, err := s.fetchTopology()
 	if err == nil && !slices.EqualFunc(before, now, func(a, b node) bool { return a.addr == b.addr && a.state == b.state }) {
-		err = transient{errors.New("the source had a restart, a failover or a resharding during the import")}
+		err = transientError{errors.New("the source had a restart, a failover or a resharding during the import")}
 	}
 	return err
 }
 
-// masters returns the slots of a cluster's masters by their addresses, as spans like "0-8191", from the first seed
+// fetchMasterSlots returns the slots of a cluster's masters by their addresses, as spans like "0-8191", from the first seed
 // that responds.
-func (s *source) masters() (spans map[string][]string, err error) {
+func (s *source) fetchMasterSlots() (spans map[string][]string, err error) {
 	spans = map[string][]string{}
 	for _, seed := range s.seeds {
 		var c *conn
@@ -198,8 +198,8 @@ func (s *source) masters() (spans map[string][]string, err error) {
 	return nil, err
 }
 
-// describe asks a node about itself, and adds its slots to covered. spans are its slots according to CLUSTER SLOTS.
-func (s *source) describe(addr string, spans []string, covered *slot.Set) (node, error) {
+// probeNode asks a node about itself, and adds its slots to covered. spans are its slots according to CLUSTER SLOTS.
+func (s *source) probeNode(addr string, spans []string, covered *slot.Set) (node, error) {
 	n := node{addr: addr}
 	c, err := s.connect(addr)
 	if err != nil {
@@ -208,13 +208,13 @@ func (s *source) describe(addr string, spans []string, covered *slot.Set) (node,
 	defer c.close()
 	var info map[string]string
 	if !s.noInfo {
-		info, err = c.info()
+		info, err = c.fetchInfo()
 		if err != nil {
 			return n, err
 		}
 	}
 	if info["master_link_status"] == "down" {
-		return n, transient{fmt.Errorf("%s is a replica that is not in sync with its master", c.name)}
+		return n, transientError{fmt.Errorf("%s is a replica that is not in sync with its master", c.name)}
 	}
 	n.keys, n.claimsEmpty = s.selectDatabases(info)
 	n.state = info["run_id"] + " " + info["role"] + " " + info["master_replid"]
@@ -223,31 +223,31 @@ func (s *source) describe(addr string, spans []string, covered *slot.Set) (node,
 	}
 	// Only a node's own line shows the slots that it is migrating, and it does not lag as gossip does.
 	lines, err := c.do("CLUSTER", "NODES")
-	if err != nil && !isRefusal(err) {
+	if err != nil && !isErrorReply(err) {
 		return n, err
 	}
-	epoch, own, found := parseOwnLine(lines.Text)
+	epoch, own, found := parseMyselfLine(lines.Text)
 	if found {
 		spans = own
 	} else {
-		s.warn("The source does not describe itself in CLUSTER NODES. If it was resharding, keys may be missing: import again afterwards.")
+		s.addWarning("The source does not describe itself in CLUSTER NODES. If it was resharding, keys may be missing: import again afterwards.")
 	}
 	slices.Sort(spans)
 	n.state += fmt.Sprint(" ", epoch, spans)
 	for _, span := range spans {
 		if span[0] == '[' {
-			return n, transient{errors.New("the source is resharding: let that end, or close its open slots with redis-cli --cluster fix")}
+			return n, transientError{errors.New("the source is resharding: let that end, or close its open slots with redis-cli --cluster fix")}
 		}
 		first, last, _ := strings.Cut(span, "-")
-		for at := max(number(first), 0); at <= min(number(cmp.Or(last, first)), slot.Count-1); at++ {
+		for at := max(parseIntOrZero(first), 0); at <= min(parseIntOrZero(cmp.Or(last, first)), slot.Count-1); at++ {
 			covered.Add(uint16(at))
 		}
 	}
 	return n, nil
 }
 
-// parseOwnLine returns the epoch and the slots of the node that has replied to CLUSTER NODES.
-func parseOwnLine(nodes string) (epoch string, spans []string, found bool) {
+// parseMyselfLine returns the epoch and the slots of the node that has replied to CLUSTER NODES.
+func parseMyselfLine(nodes string) (epoch string, spans []string, found bool) {
 	const flagsField, epochField, slotsField = 2, 6, 8
 	for line := range strings.Lines(nodes) {
 		fields := strings.Fields(line)
@@ -268,7 +268,7 @@ func (s *source) selectDatabases(info map[string]string) (keys map[int]int64, cl
 		db, err := strconv.Atoi(digits)
 		if named && err == nil {
 			count, _, _ := strings.Cut(strings.TrimPrefix(value, "keys="), ",")
-			keys[db] = number(count)
+			keys[db] = parseIntOrZero(count)
 		}
 	}
 	_, hasSection := info["# Keyspace"]
@@ -278,7 +278,7 @@ func (s *source) selectDatabases(info map[string]string) (keys map[int]int64, cl
 	case len(keys) > 0:
 		return keys, false
 	case !s.cluster && !hasSection:
-		s.warn(unlistedDatabases)
+		s.addWarning(unlistedDatabases)
 	}
 	return map[int]int64{0: 0}, !s.cluster && hasSection
 }

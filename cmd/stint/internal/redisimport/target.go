@@ -25,14 +25,14 @@ const reservedShare = 10
 // ErrFull ends an import that stint has no memory for.
 var ErrFull = errors.New("stint is nearly out of memory, and never evicts: raise its --max-memory, or select only the keys of limiters with --match")
 
-func describeTarget(o *Options) (*target, error) {
+func probeTarget(o *Options) (*target, error) {
 	nc, err := o.DialTarget()
 	if err != nil {
 		return nil, err
 	}
 	c := newConn("stint", nc, o.Timeout)
 	defer c.close()
-	info, err := c.info()
+	info, err := c.fetchInfo()
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func describeTarget(o *Options) (*target, error) {
 	if info["cluster_enabled"] == "1" { // it redirects, and has one database
 		return nil, errors.New("--addr is stint's port for Redis Cluster clients: give that of the node's own --addr, which reaches all shards")
 	}
-	t := &target{runID: info["run_id"], free: room(info)}
+	t := &target{runID: info["run_id"], free: availableMemory(info)}
 	c.queue("CONFIG", "GET", "databases")
 	c.queue("CONFIG", "GET", "proto-max-bulk-len")
 	c.queue("POLICY", "LIST")
@@ -54,7 +54,7 @@ func describeTarget(o *Options) (*target, error) {
 		if len(replies[i].Items) != 2 {
 			return otherwise
 		}
-		return cmp.Or(int(number(replies[i].Items[1].Text)), otherwise)
+		return cmp.Or(int(parseIntOrZero(replies[i].Items[1].Text)), otherwise)
 	}
 	t.databases, t.maxArgument = setting(0, 16), setting(1, resp.DefaultLimits().MaxArgument)
 	for _, fields := range replies[2].Items {
@@ -65,22 +65,22 @@ func describeTarget(o *Options) (*target, error) {
 	return t, nil
 }
 
-// room returns how many bytes an import may add, or nil for any number.
-func room(info map[string]string) *int64 {
-	most := number(info["maxmemory"])
-	if most == 0 {
+// availableMemory returns how many bytes an import may add, or nil for any number.
+func availableMemory(info map[string]string) *int64 {
+	maxBytes := parseIntOrZero(info["maxmemory"])
+	if maxBytes == 0 {
 		return nil
 	}
-	return new(max(0, most-most/reservedShare-number(info["used_memory"])))
+	return new(max(0, maxBytes-maxBytes/reservedShare-parseIntOrZero(info["used_memory"])))
 }
 
-// checkRoom returns ErrFull if stint has reached the reserve.
-func (t *target) checkRoom(c *conn) error {
+// checkFreeMemory returns ErrFull if stint has reached the reserve.
+func (t *target) checkFreeMemory(c *conn) error {
 	if t.free == nil {
 		return nil
 	}
-	info, err := c.info("memory")
-	if free := room(info); err == nil && free != nil && *free == 0 {
+	info, err := c.fetchInfo("memory")
+	if free := availableMemory(info); err == nil && free != nil && *free == 0 {
 		return ErrFull
 	}
 	return err
@@ -93,10 +93,10 @@ redis.call('DEL', KEYS[1])
 if not reply.err then return 1 end
 return reply.err:find('^WRONGTYPE') and 0 or reply`
 
-// takesCell reports whether CL.THROTTLE continues from a string of redis-cell. Older releases reply WRONGTYPE.
-func (w *writer) takesCell() (bool, error) {
+// supportsRedisCellState reports whether CL.THROTTLE continues from a string of redis-cell. Older releases reply WRONGTYPE.
+func (w *targetWriter) supportsRedisCellState() (bool, error) {
 	if w.adoptsCell == nil {
-		r, err := w.c.do("EVAL", cellProbe, "1", ledgerKey+"probe")
+		r, err := w.c.do("EVAL", cellProbe, "1", importKeyPrefix+"probe")
 		if err != nil {
 			return false, err
 		}
@@ -105,23 +105,23 @@ func (w *writer) takesCell() (bool, error) {
 	return *w.adoptsCell, nil
 }
 
-// clock converts this process's time to stint's, so that neither its wall clock nor that of the source matters.
-type clock struct {
+// targetClock converts this process's time to stint's, so that neither its wall clock nor that of the source matters.
+type targetClock struct {
 	at time.Time
 	ms int64 // stint's unix time then
 }
 
 // readClock asks through a script, which runs on the leader.
-func readClock(c *conn) (clock, error) {
+func readClock(c *conn) (targetClock, error) {
 	begin := time.Now()
 	r, err := c.do("EVAL", "return redis.call('TIME')", "0")
 	if err != nil {
-		return clock{}, err
+		return targetClock{}, err
 	}
 	if len(r.Items) != 2 {
-		return clock{}, fmt.Errorf("%s: %w", c.name, resp.ErrNoRedis)
+		return targetClock{}, fmt.Errorf("%s: %w", c.name, resp.ErrNoRedis)
 	}
-	return clock{midway(begin), number(r.Items[0].Text)*1000 + number(r.Items[1].Text)/1000}, nil
+	return targetClock{roundTripMidpoint(begin), parseIntOrZero(r.Items[0].Text)*1000 + parseIntOrZero(r.Items[1].Text)/1000}, nil
 }
 
 // The replies of PEXPIRETIME that are no time.
@@ -130,9 +130,9 @@ const (
 	absent = -2
 )
 
-// expiry returns when a key expires in stint, as PEXPIRETIME would. It is written as this instant and not as a TTL,
+// expiryMs returns when a key expires in stint, as PEXPIRETIME would. It is written as this instant and not as a TTL,
 // which every delay and retry would lengthen.
-func (c clock) expiry(e *entry) int64 {
+func (c targetClock) expiryMs(e *entry) int64 {
 	if e.expires.IsZero() {
 		return never
 	}

@@ -33,40 +33,40 @@ var (
 
 // value is what a key holds. It is the same whichever server it was read from.
 type value struct {
-	kind  *kind
-	words []string // the arguments of kind.write
+	kind     *kind
+	elements []string // the arguments of kind.write
 }
 
-// valueOf converts the reply of k.read.
-func valueOf(k *kind, r resp.Reply) value {
-	words := texts(r)
+// decodeValue converts the reply of k.read.
+func decodeValue(k *kind, r resp.Reply) value {
+	elements := replyStrings(r)
 	switch k {
 	case setKind:
-		slices.Sort(words)
+		slices.Sort(elements)
 	case hashKind:
-		words = slices.Concat(slices.SortedFunc(slices.Chunk(words, 2), func(a, b []string) int { return strings.Compare(a[0], b[0]) })...)
+		elements = slices.Concat(slices.SortedFunc(slices.Chunk(elements, 2), func(a, b []string) int { return strings.Compare(a[0], b[0]) })...)
 	case zsetKind:
-		for i := 0; i+1 < len(words); i += 2 {
-			words[i], words[i+1] = shortest(words[i+1]), words[i]
+		for i := 0; i+1 < len(elements); i += 2 {
+			elements[i], elements[i+1] = canonicalizeScore(elements[i+1]), elements[i]
 		}
 	}
-	return value{k, words}
+	return value{k, elements}
 }
 
-// texts returns a string, or the items of an array.
-func texts(r resp.Reply) []string {
+// replyStrings returns a string, or the items of an array.
+func replyStrings(r resp.Reply) []string {
 	if r.Kind == '$' {
 		return []string{r.Text}
 	}
-	words := make([]string, len(r.Items))
-	for i := range words {
-		words[i] = r.Items[i].Text
+	items := make([]string, len(r.Items))
+	for i := range items {
+		items[i] = r.Items[i].Text
 	}
-	return words
+	return items
 }
 
-// shortest spells a score in one way. Servers differ in how many digits they send.
-func shortest(score string) string {
+// canonicalizeScore spells a score in one way. Servers differ in how many digits they send.
+func canonicalizeScore(score string) string {
 	f, err := strconv.ParseFloat(score, 64)
 	switch {
 	case err != nil:
@@ -78,12 +78,12 @@ func shortest(score string) string {
 }
 
 func (v value) equal(other value) bool {
-	return v.kind == other.kind && slices.Equal(v.words, other.words)
+	return v.kind == other.kind && slices.Equal(v.elements, other.elements)
 }
 
 // size returns about how many bytes the value takes in a Raft entry, and the length of its longest word.
 func (v value) size() (bytes, longest int) {
-	for _, word := range v.words {
+	for _, word := range v.elements {
 		bytes, longest = bytes+len(word)+4, max(longest, len(word))
 	}
 	return bytes, longest
@@ -95,7 +95,7 @@ func (v value) digest(db int, key string) uint64 {
 	add := func(word string) { b = append(binary.AppendUvarint(b, uint64(len(word))), word...) }
 	add(key)
 	add(v.kind.name)
-	for _, word := range v.words {
+	for _, word := range v.elements {
 		add(word)
 	}
 	sum := sha256.Sum256(b)
@@ -114,20 +114,20 @@ type entry struct {
 	failure string  // the error that a server has replied for it
 }
 
-// memory estimates what the key takes in stint, with its fingerprint.
-func (e *entry) memory() int64 {
+// estimateMemory estimates what the key takes in stint, with its fingerprint.
+func (e *entry) estimateMemory() int64 {
 	const perKey, perObject, perWord = 64, 96, 4
 	bytes := perKey + len(e.key)
-	if e.kind != stringKind || decimal(number(e.words[0])) != e.words[0] { // an integer needs no object
+	if e.kind != stringKind || formatInt(parseIntOrZero(e.elements[0])) != e.elements[0] { // an integer needs no object
 		size, _ := e.size()
-		bytes += perObject + size + perWord*len(e.words)
+		bytes += perObject + size + perWord*len(e.elements)
 	}
 	return int64(bytes)
 }
 
-// likeCell reports whether the key looks like the state of redis-cell: a time in unix nanoseconds, with a TTL.
-func (e *entry) likeCell() bool {
-	return e.kind == stringKind && !e.expires.IsZero() && len(e.words[0]) == 19 && number(e.words[0]) >= 1e18
+// looksLikeRedisCell reports whether the key looks like the state of redis-cell: a time in unix nanoseconds, with a TTL.
+func (e *entry) looksLikeRedisCell() bool {
+	return e.kind == stringKind && !e.expires.IsZero() && len(e.elements[0]) == 19 && parseIntOrZero(e.elements[0]) >= 1e18
 }
 
 // batch has keys of one database.

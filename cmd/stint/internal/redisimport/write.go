@@ -24,34 +24,34 @@ func sha1Hex(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// scriptWords is the largest value for replace.lua, well within the time limit of scripts. Larger ones take WATCH, which
+// maxScriptElements is the largest value for replace.lua, well within the time limit of scripts. Larger ones take WATCH, which
 // costs round trips and a commit for each key.
-const scriptWords = 2000
+const maxScriptElements = 2000
 
-// writer has one connection to stint.
-type writer struct {
+// targetWriter has one connection to stint.
+type targetWriter struct {
 	*importer
-	c      *conn
-	loaded bool // replaceScript, on this connection
+	c            *conn
+	scriptLoaded bool // replaceScript, on this connection
 
-	chunk      chunk
+	chunk      fingerprintChunk
 	adoptsCell *bool // nil until it matters
 }
 
-func (w *writer) disconnect() {
+func (w *targetWriter) disconnect() {
 	if w.c != nil {
 		w.c.close()
-		w.c, w.loaded = nil, false
+		w.c, w.scriptLoaded = nil, false
 	}
 }
 
-// connected runs f, and again on a new connection after a transient error.
-func (w *writer) connected(ctx context.Context, f func(*conn) error) error {
-	return persevere(ctx, func() error {
+// withReconnect runs f, and again on a new connection after a transient error.
+func (w *targetWriter) withReconnect(ctx context.Context, f func(*conn) error) error {
+	return retryTransient(ctx, func() error {
 		if w.c == nil {
 			nc, err := w.DialTarget()
 			if err != nil {
-				return transient{err}
+				return transientError{err}
 			}
 			w.c = newConn("stint", nc, w.Timeout)
 		}
@@ -66,69 +66,69 @@ func (w *writer) connected(ctx context.Context, f func(*conn) error) error {
 	})
 }
 
-// write brings a batch into stint, and tallies what became of its keys.
-func (w *writer) write(ctx context.Context, b *batch, l *ledger) error {
-	defer w.tally.add(b)
+// writeBatch brings a batch into stint, and tallies what became of its keys.
+func (w *targetWriter) writeBatch(ctx context.Context, b *batch, imported *fingerprintSet) error {
+	defer w.tally.recordBatch(b)
 	if w.inPlace {
 		for _, e := range b.entries {
 			e.outcome = unchanged
 		}
 		return nil
 	}
-	return w.connected(ctx, func(*conn) error {
-		changes, err := w.plan(b, l)
+	return w.withReconnect(ctx, func(*conn) error {
+		changes, err := w.planChanges(b, imported)
 		if err != nil || len(changes) == 0 {
 			return err
 		}
 		if w.DryRun {
 			for _, c := range changes {
-				c.outcome = c.would
+				c.outcome = c.planned
 			}
 			return nil
 		}
-		return w.apply(b.db, changes)
+		return w.applyChanges(b.db, changes)
 	})
 }
 
-// apply writes each key atomically, so that it is whole or absent whatever fails.
-func (w *writer) apply(db int, changes []change) error {
-	if err := w.target.checkRoom(w.c); err != nil {
+// applyChanges writes each key atomically, so that it is whole or absent whatever fails.
+func (w *targetWriter) applyChanges(db int, changes []change) error {
+	if err := w.target.checkFreeMemory(w.c); err != nil {
 		return err
 	}
-	plain := func(c change) bool { return c.would == copied && c.kind == stringKind }
-	if !w.loaded && slices.ContainsFunc(changes, func(c change) bool { return !plain(c) }) {
+	plain := func(c change) bool { return c.planned == copied && c.kind == stringKind }
+	if !w.scriptLoaded && slices.ContainsFunc(changes, func(c change) bool { return !plain(c) }) {
 		if _, err := w.c.do("SCRIPT", "LOAD", replaceScript); err != nil {
 			return err
 		}
-		w.loaded = true
+		w.scriptLoaded = true
 	}
-	marks := make([]uint64, len(changes))
+	fingerprints := make([]uint64, len(changes))
 	for i, c := range changes {
-		marks[i] = fingerprint(c.digest(db, c.key), c.expiry)
+		fingerprints[i] = fingerprint(c.digest(db, c.key), c.expiry)
 	}
-	if err := w.chunk.add(w.c, marks); err != nil {
+	if err := w.chunk.add(w.c, fingerprints); err != nil {
 		return err
 	}
-	if _, err := w.c.do("SELECT", decimal(db)); err != nil { // by itself: if it failed, the keys would go to database 0
+	if _, err := w.c.do("SELECT", formatInt(db)); err != nil { // by itself: if it failed, the keys would go to database 0
 		return err
 	}
 	var small []change
 	for _, c := range changes {
-		c.sent = c.would
-		if max(len(c.words), len(c.held.reply.Items)) <= scriptWords {
+		c.sent = c.planned
+		if max(len(c.elements), len(c.current.reply.Items)) <= maxScriptElements {
 			small = append(small, c)
-		} else if err := w.replaceLarge(c); err != nil {
+		} else if err := w.replaceLargeValue(c); err != nil {
 			return err
 		}
 	}
 	for _, c := range small {
 		switch {
 		case !plain(c):
-			w.c.queueWith(c.words, "EVALSHA", replaceSHA, "1", c.key, decimal(c.held.expiry), c.held.checksum(), decimal(c.expiry), c.kind.write)
+			w.c.queueWithTail(c.elements, "EVALSHA", replaceSHA, "1", c.key, formatInt(c.current.expiry), c.current.checksum(), formatInt(c.expiry), c.kind.write)
 		case c.expiry == never:
-			w.c.queue("SET", c.key, c.words[0], "NX")
+			w.c.queue("SET", c.key, c.elements[0], "NX")
 		default:
-			w.c.queue("SET", c.key, c.words[0], "NX", "PXAT", decimal(c.expiry))
+			w.c.queue("SET", c.key, c.elements[0], "NX", "PXAT", formatInt(c.expiry))
 		}
 	}
 	replies, err := w.c.flush()
@@ -138,22 +138,22 @@ func (w *writer) apply(db int, changes []change) error {
 	return err
 }
 
-// replaceLarge does what replace.lua does, in a transaction.
-func (w *writer) replaceLarge(c change) error {
+// replaceLargeValue does what replace.lua does, in a transaction.
+func (w *targetWriter) replaceLargeValue(c change) error {
 	w.c.queue("WATCH", c.key)
 	w.c.queue("PEXPIRETIME", c.key)
-	if c.held.expiry != absent {
-		w.c.queueWith(c.held.kind.args, c.held.kind.read, c.key)
+	if c.current.expiry != absent {
+		w.c.queueWithTail(c.current.kind.args, c.current.kind.read, c.key)
 	}
 	replies, err := w.c.flush()
 	if err != nil {
 		return err
 	}
 	if replies[0].Kind == '-' {
-		return w.c.refusal(replies[0])
+		return w.c.replyError(replies[0])
 	}
-	if expiry := number(replies[1].Text); expiry != absent && (expiry != c.held.expiry || !slices.Equal(texts(replies[2]), texts(c.held.reply))) {
-		c.outcome = counted
+	if expiry := parseIntOrZero(replies[1].Text); expiry != absent && (expiry != c.current.expiry || !slices.Equal(replyStrings(replies[2]), replyStrings(c.current.reply))) {
+		c.outcome = changedInTarget
 		_, err := w.c.do("UNWATCH")
 		return err
 	}
@@ -161,9 +161,9 @@ func (w *writer) replaceLarge(c change) error {
 		return err
 	}
 	w.c.queue("DEL", c.key)
-	w.c.queueWith(c.words, c.kind.write, c.key)
+	w.c.queueWithTail(c.elements, c.kind.write, c.key)
 	if c.expiry != never {
-		w.c.queue("PEXPIREAT", c.key, decimal(c.expiry))
+		w.c.queue("PEXPIREAT", c.key, formatInt(c.expiry))
 	}
 	w.c.queue("EXEC")
 	if replies, err = w.c.flush(); err != nil {
@@ -181,22 +181,22 @@ func (w *writer) replaceLarge(c change) error {
 // recordOutcome gives a key the outcome that the reply to its write tells.
 func (c change) recordOutcome(r resp.Reply) error {
 	switch {
-	case code(r) == "OOM":
+	case errorCode(r) == "OOM":
 		return ErrFull
 	case r.Kind == '-':
 		c.outcome, c.failure = failed, r.Text
 	case r.Kind == '_' || r.Text == "0":
-		c.outcome = counted
+		c.outcome = changedInTarget
 	default:
-		c.outcome = c.would
+		c.outcome = c.planned
 	}
 	return nil
 }
 
 // checksum is that of replace.lua.
-func (h *held) checksum() string {
+func (h *targetValue) checksum() string {
 	if h.expiry == absent {
 		return ""
 	}
-	return sha1Hex(h.kind.name + "\x00" + strings.Join(texts(h.reply), "\x00"))
+	return sha1Hex(h.kind.name + "\x00" + strings.Join(replyStrings(h.reply), "\x00"))
 }

@@ -31,8 +31,8 @@ func (r *Status) readRevision() {
 	}
 }
 
-// origin says how a revision was made and by whom. The author of an adoption reads like "files of n1, n2".
-func origin(source, author string) string {
+// describeRevisionOrigin says how a revision was made and by whom. The author of an adoption reads like "files of n1, n2".
+func describeRevisionOrigin(source, author string) string {
 	switch source {
 	case "files":
 		return "from the " + author
@@ -44,10 +44,10 @@ func origin(source, author string) string {
 	return "by " + author
 }
 
-// revisionRows shows the revision, and the findings that are no problems.
-func (r *Status) revisionRows(row func(what, format string, args ...any)) {
+// writeRevisionRows shows the revision, and the findings that are no problems.
+func (r *Status) writeRevisionRows(row func(what, format string, args ...any)) {
 	if v := r.Revision; v != nil {
-		row("revision", "%d, made %s %s", v.Number, time.Unix(v.Time, 0).UTC().Format(time.RFC3339), origin(v.Source, v.Author))
+		row("revision", "%d, made %s %s", v.Number, time.Unix(v.Time, 0).UTC().Format(time.RFC3339), describeRevisionOrigin(v.Source, v.Author))
 	}
 	for _, d := range r.Drift {
 		switch {

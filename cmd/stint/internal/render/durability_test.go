@@ -14,7 +14,7 @@ func TestStatusShowsTheJournal(t *testing.T) {
 		{"0", "0", "since the start; journal off"},
 		{"", "", "since the start"}, // an older server
 	} {
-		got := durabilityOf(health.Info{"durability": "interval", "flush_interval_ms": "1000", "journal_enabled": c.enabled, "journal_failing": c.failing})
+		got := describeDurability(health.Info{"durability": "interval", "flush_interval_ms": "1000", "journal_enabled": c.enabled, "journal_failing": c.failing})
 		if !strings.HasSuffix(got, c.want) {
 			t.Errorf("got %q, want %q", got, c.want)
 		}

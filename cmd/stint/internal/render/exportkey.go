@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 )
 
-// escapeExported writes a key for an export, in the form that operate.Unescape reads. Programs join exports with their
+// escapeExportedKey writes a key for an export, in the form that operate.Unescape reads. Programs join exports with their
 // customer tables, so text stays as it is, even the spaces and joiners that operate.Escape spells out for people.
-func escapeExported(key string) string {
+func escapeExportedKey(key string) string {
 	var b strings.Builder
 	for len(key) > 0 {
 		r, n := utf8.DecodeRuneInString(key)
@@ -17,7 +17,7 @@ func escapeExported(key string) string {
 		switch {
 		case r == '\\':
 			b.WriteString(`\\`)
-		case invalid, controlsDisplay(r):
+		case invalid, isDisplayControl(r):
 			for i := range n {
 				fmt.Fprintf(&b, `\x%02x`, key[i])
 			}
@@ -29,9 +29,9 @@ func escapeExported(key string) string {
 	return b.String()
 }
 
-// controlsDisplay reports whether r can drive a terminal, end a line, or reorder the rest of one. The directional marks
+// isDisplayControl reports whether r can drive a terminal, end a line, or reorder the rest of one. The directional marks
 // of Arabic and Hebrew text, such as U+200F, do no more than a letter of those scripts.
-func controlsDisplay(r rune) bool {
+func isDisplayControl(r rune) bool {
 	embedsOrOverrides, isolates := '\u202a' <= r && r <= '\u202e', '\u2066' <= r && r <= '\u2069'
 	return unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || embedsOrOverrides || isolates
 }

@@ -44,7 +44,7 @@ func (g *Gap) describe() string {
 // Gaps lists gaps, and says how to accept one.
 func (p *Printer) Gaps(all []Gap) {
 	if len(all) == 0 {
-		p.line("No usage is known to be missing.")
+		p.printLine("No usage is known to be missing.")
 	}
 	for _, g := range all {
 		state := "not accepted"
@@ -54,18 +54,18 @@ func (p *Printer) Gaps(all []Gap) {
 		if g.Note != "" {
 			state += ": " + g.Note
 		}
-		p.line("%s  %s\n  %s", Printable(g.ID), Printable(state), g.describe())
+		p.printLine("%s  %s\n  %s", Printable(g.ID), Printable(state), g.describe())
 	}
 	if at := slices.IndexFunc(all, func(g Gap) bool { return g.AcceptedMs == 0 }); at >= 0 {
-		p.line("Exports that overlap a gap fail until you accept it: stint gaps accept %s%s", Printable(all[at].ID), p.Reach)
+		p.printLine("Exports that overlap a gap fail until you accept it: stint gaps accept %s%s", Printable(all[at].ID), p.Reach)
 	}
 }
 
 // GapAccepted confirms an acceptance.
 func (p *Printer) GapAccepted(g Gap, repeat bool) {
 	if repeat {
-		p.line("%s was accepted before, so nothing has changed.", Printable(g.ID))
+		p.printLine("%s was accepted before, so nothing has changed.", Printable(g.ID))
 		return
 	}
-	p.line("Accepted that %s. Exports no longer fail for it.", g.describe())
+	p.printLine("Accepted that %s. Exports no longer fail for it.", g.describe())
 }

@@ -10,16 +10,16 @@ import (
 // Import writes the summary of an import.
 func (p *Printer) Import(r *redisimport.Report) {
 	if r.DryRun {
-		p.line("Dry run: nothing was written. An import would give:")
+		p.printLine("Dry run: nothing was written. An import would give:")
 	}
-	p.line("%d copied, %d refreshed, %d unchanged, %d kept, %d skipped, %d expired meanwhile",
+	p.printLine("%d copied, %d refreshed, %d unchanged, %d kept, %d skipped, %d expired meanwhile",
 		r.Copied, r.Refreshed, r.Unchanged, r.Kept, r.Skipped, r.Expired)
 	if r.Passes > 1 && !r.DryRun {
-		p.line("The source was read %d times, so a key can count both as written and as unchanged.", r.Passes)
+		p.printLine("The source was read %d times, so a key can count both as written and as unchanged.", r.Passes)
 	}
 	for _, db := range r.Databases {
 		if db != 0 {
-			p.line("Keys of database %d stay in that database: their limiter must select it on stint too, as with /%[1]d in its URL.", db)
+			p.printLine("Keys of database %d stay in that database: their limiter must select it on stint too, as with /%[1]d in its URL.", db)
 		}
 	}
 	for _, reason := range r.Reasons {
@@ -27,34 +27,34 @@ func (p *Printer) Import(r *redisimport.Report) {
 		if reason.Kept {
 			verb = "kept"
 		}
-		p.importReason(verb, reason)
+		p.writeImportReason(verb, reason)
 	}
 	if r.Envoy != nil {
-		p.importEnvoy(r.Envoy)
+		p.writeEnvoyImportReport(r.Envoy)
 	}
 	for _, warning := range r.Warnings {
-		p.line("\nWarning: %s", warning)
+		p.printLine("\nWarning: %s", warning)
 	}
 	for _, pattern := range r.Unmatched {
-		p.line("\nWarning: no key matches %q.", pattern)
+		p.printLine("\nWarning: no key matches %q.", pattern)
 	}
 	for _, name := range r.Policies {
-		p.line("\nWarning: keys begin with %q, as do the counters of stint's policy %q. A check of such a key fails with WRONGTYPE, "+
+		p.printLine("\nWarning: keys begin with %q, as do the counters of stint's policy %q. A check of such a key fails with WRONGTYPE, "+
 			"and may then pass unlimited. Narrow --match and delete any copies, or rename the policy.", name+":", name)
 	}
 	if r.DryRun && r.Copied > 0 {
-		p.importMemory(r)
+		p.writeImportMemory(r)
 	}
 	if r.WithoutTTL > 0 {
-		p.line("\nWarning: %d of the %d new keys have no TTL, and stint never evicts. If they are not a limiter's, narrow --match.", r.WithoutTTL, r.Copied)
+		p.printLine("\nWarning: %d of the %d new keys have no TTL, and stint never evicts. If they are not a limiter's, narrow --match.", r.WithoutTTL, r.Copied)
 	}
 	if r.Skipped > 0 {
-		p.line("\nWarning: %d of %d keys are left out. A limiter that uses one of them starts it afresh.", r.Skipped, r.Matched())
+		p.printLine("\nWarning: %d of %d keys are left out. A limiter that uses one of them starts it afresh.", r.Skipped, r.Matched())
 	}
 }
 
-func (p *Printer) importEnvoy(r *redisimport.EnvoyReport) {
-	p.line("\nCounters of envoyproxy/ratelimit: %d converted, %d not converted, %d of past windows; %d raised in stint",
+func (p *Printer) writeEnvoyImportReport(r *redisimport.EnvoyReport) {
+	p.printLine("\nCounters of envoyproxy/ratelimit: %d converted, %d not converted, %d of past windows; %d raised in stint",
 		r.Converted, r.Unconverted, r.Ended, r.Raised)
 	for _, reason := range r.Reasons {
 		verb := "not converted"
@@ -64,38 +64,38 @@ func (p *Printer) importEnvoy(r *redisimport.EnvoyReport) {
 		case redisimport.EnvoyOtherUnit:
 			verb = "with another unit"
 		}
-		p.importReason(verb, reason)
+		p.writeImportReason(verb, reason)
 	}
 	if r.Unconverted > 0 {
-		p.line("\nWarning: stint's Envoy service does not see %d of these counters.", r.Unconverted)
+		p.printLine("\nWarning: stint's Envoy service does not see %d of these counters.", r.Unconverted)
 	}
 }
 
-func (p *Printer) importReason(verb string, r *redisimport.Reason) {
-	p.line("\n%d %s: %s", r.Keys, verb, r.Text)
+func (p *Printer) writeImportReason(verb string, r *redisimport.Reason) {
+	p.printLine("\n%d %s: %s", r.Keys, verb, r.Text)
 	for _, e := range r.Examples {
 		text := fmt.Sprintf("  db %d  %s", e.DB, e.Key)
 		if e.Detail != "" {
 			text += "  " + Printable(e.Detail)
 		}
-		p.line("%s", text)
+		p.printLine("%s", text)
 	}
 	if more := r.Keys - int64(len(r.Examples)); more > 0 {
-		p.line("  and %d more; --list FILE names all", more)
+		p.printLine("  and %d more; --list FILE names all", more)
 	}
 }
 
-func (p *Printer) importMemory(r *redisimport.Report) {
-	p.line("\n%10s  %10s  %10s  %s", "new keys", "no TTL", "memory", "prefix")
+func (p *Printer) writeImportMemory(r *redisimport.Report) {
+	p.printLine("\n%10s  %10s  %10s  %s", "new keys", "no TTL", "memory", "prefix")
 	for _, prefix := range r.Prefixes {
-		p.line("%10d  %10d  %10s  %s", prefix.Keys, prefix.WithoutTTL, health.MiB(prefix.Bytes), prefix.Name)
+		p.printLine("%10d  %10d  %10s  %s", prefix.Keys, prefix.WithoutTTL, health.MiB(prefix.Bytes), prefix.Name)
 	}
 	switch need := "\nThe new keys need about " + health.MiB(r.Bytes); {
 	case r.FreeBytes == nil:
-		p.line("%s. stint has no --max-memory.", need)
+		p.printLine("%s. stint has no --max-memory.", need)
 	case r.Bytes <= *r.FreeBytes:
-		p.line("%s, and stint has room for %s.", need, health.MiB(*r.FreeBytes))
+		p.printLine("%s, and stint has room for %s.", need, health.MiB(*r.FreeBytes))
 	default:
-		p.line("%s, but stint has room for only %s, or that much on each shard.", need, health.MiB(*r.FreeBytes))
+		p.printLine("%s, but stint has room for only %s, or that much on each shard.", need, health.MiB(*r.FreeBytes))
 	}
 }

@@ -22,39 +22,39 @@ func (p *Printer) describeLimit(k *operate.Key) string {
 	if k.TierUnknown {
 		from += " (assumed)"
 	}
-	i := slices.IndexFunc(k.Layers, isWholeLimit)
+	i := slices.IndexFunc(k.Layers, isAbsoluteLimit)
 	if i >= 0 {
 		from = "by an override"
 		if until := k.Layers[i].UntilMs; until > 0 {
-			from += " " + p.until(until, k.TimeMs)
+			from += " " + p.formatUntil(until, k.TimeMs)
 		}
 	}
-	if slices.ContainsFunc(k.Layers, isRaise) && (i < 0 || slices.ContainsFunc(k.Layers[:i], isRaise)) {
+	if slices.ContainsFunc(k.Layers, isLimitIncrease) && (i < 0 || slices.ContainsFunc(k.Layers[:i], isLimitIncrease)) {
 		from += ", raised"
 	}
 	return "Limit " + from + ": " + limit + "."
 }
 
-func isWholeLimit(l operate.Layer) bool { return strings.IndexAny(l.Override, "0123456789") == 0 }
+func isAbsoluteLimit(l operate.Layer) bool { return strings.IndexAny(l.Override, "0123456789") == 0 }
 
-func isRaise(l operate.Layer) bool { return strings.IndexAny(l.Override, "x+") == 0 }
+func isLimitIncrease(l operate.Layer) bool { return strings.IndexAny(l.Override, "x+") == 0 }
 
-func hasRaise(k *operate.Key) bool { return slices.ContainsFunc(k.Layers, isRaise) }
+func hasLimitIncrease(k *operate.Key) bool { return slices.ContainsFunc(k.Layers, isLimitIncrease) }
 
-// writeLayers lists the overrides of a key.
-func (p *Printer) writeLayers(k *operate.Key) {
+// writeOverrideLayers lists the overrides of a key.
+func (p *Printer) writeOverrideLayers(k *operate.Key) {
 	if k.Inherited {
-		p.line("Overrides of %s, from the top:", k.Exception.Key)
+		p.printLine("Overrides of %s, from the top:", k.Exception.Key)
 	} else {
-		p.line("Its overrides, from the top:")
+		p.printLine("Its overrides, from the top:")
 	}
 	for _, l := range k.Layers {
-		p.line("  %s", p.describeLayer(l, k.TimeMs))
+		p.printLine("  %s", p.describeLayer(l, k.TimeMs))
 	}
 	ends := k.Layers[0].UntilMs
 	outlasts := func(l operate.Layer) bool { return l.UntilMs == 0 || l.UntilMs > ends }
 	if i := slices.IndexFunc(k.Layers, outlasts); ends > 0 && i > 0 {
-		p.line("In %s the first ends, and this applies again: %s.", operate.Span(ends-k.TimeMs), p.describeLayer(operate.Layer{Text: k.Layers[i].Text, UntilMs: k.Layers[i].UntilMs}, k.TimeMs))
+		p.printLine("In %s the first ends, and this applies again: %s.", operate.Span(ends-k.TimeMs), p.describeLayer(operate.Layer{Text: k.Layers[i].Text, UntilMs: k.Layers[i].UntilMs}, k.TimeMs))
 	}
 }
 
@@ -62,7 +62,7 @@ func (p *Printer) writeLayers(k *operate.Key) {
 func (p *Printer) describeLayer(l operate.Layer, nowMs int64) string {
 	text := l.Text
 	if l.UntilMs > 0 {
-		text += ", " + p.until(l.UntilMs, nowMs)
+		text += ", " + p.formatUntil(l.UntilMs, nowMs)
 	}
 	if l.Note != "" {
 		text += ": " + l.Note

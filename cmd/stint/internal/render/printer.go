@@ -25,17 +25,17 @@ type Printer struct {
 	Password bool // --requirepass was among them, which is not repeated
 }
 
-func (p *Printer) line(format string, args ...any) { fmt.Fprintf(p.W, format+"\n", args...) }
+func (p *Printer) printLine(format string, args ...any) { fmt.Fprintf(p.W, format+"\n", args...) }
 
-// command is a command of stint as it can be pasted into a shell.
-func (p *Printer) command(text string) string {
-	words := strings.SplitN(text, " ", 3)
-	words[1] += p.Reach
-	return strings.Join(words, " ")
+// withConnectionFlags is a command of stint as it can be pasted into a shell.
+func (p *Printer) withConnectionFlags(text string) string {
+	args := strings.SplitN(text, " ", 3)
+	args[1] += p.Reach
+	return strings.Join(args, " ")
 }
 
-// moment writes a time as short as it is clear now: 14:07 or Tue 22 Dec 14:07.
-func (p *Printer) moment(ms, nowMs int64) string {
+// formatTime writes a time as short as it is clear now: 14:07 or Tue 22 Dec 14:07.
+func (p *Printer) formatTime(ms, nowMs int64) string {
 	t, now := time.UnixMilli(ms).In(p.Zone), time.UnixMilli(nowMs).In(p.Zone)
 	switch {
 	case t.Format(time.DateOnly) == now.Format(time.DateOnly):
@@ -46,8 +46,8 @@ func (p *Printer) moment(ms, nowMs int64) string {
 	return t.Format("Mon 2 Jan 15:04")
 }
 
-// zone follows a time on a machine that is set to UTC, as many servers are: whoever reads it may live elsewhere.
-func (p *Printer) zone() string {
+// zoneSuffix follows a time on a machine that is set to UTC, as many servers are: whoever reads it may live elsewhere.
+func (p *Printer) zoneSuffix() string {
 	if name, offset := time.Unix(0, 0).In(p.Zone).Zone(); offset == 0 && name == "UTC" {
 		return " UTC"
 	}
@@ -55,19 +55,19 @@ func (p *Printer) zone() string {
 }
 
 // Moment writes a time in the past, and the zone if that is UTC.
-func (p *Printer) Moment(ms, nowMs int64) string { return p.moment(ms, nowMs) + p.zone() }
+func (p *Printer) Moment(ms, nowMs int64) string { return p.formatTime(ms, nowMs) + p.zoneSuffix() }
 
-// until writes a moment to come, and how far away it is.
-func (p *Printer) until(ms, nowMs int64) string {
-	when := p.moment(ms, nowMs)
+// formatUntil writes a moment to come, and how far away it is.
+func (p *Printer) formatUntil(ms, nowMs int64) string {
+	when := p.formatTime(ms, nowMs)
 	if ms-nowMs < 3_600_000 {
 		when = time.UnixMilli(ms).In(p.Zone).Format(time.TimeOnly)
 	}
-	return fmt.Sprintf("until %s%s (in %s)", when, p.zone(), operate.Span(ms-nowMs))
+	return fmt.Sprintf("until %s%s (in %s)", when, p.zoneSuffix(), operate.Span(ms-nowMs))
 }
 
-// state says in a few words whether a key is refused.
-func (p *Printer) state(k *operate.Key) string {
+// describeState says in a few words whether a key is refused.
+func (p *Printer) describeState(k *operate.Key) string {
 	in := k.UntilMs - k.TimeMs
 	switch {
 	case k.Allowed:
@@ -75,48 +75,48 @@ func (p *Printer) state(k *operate.Key) string {
 	case k.UntilMs == 0:
 		return "denied until somebody changes it"
 	case k.AtLeast:
-		return "denied at least " + p.until(k.UntilMs, k.TimeMs)
+		return "denied at least " + p.formatUntil(k.UntilMs, k.TimeMs)
 	case in < 10_000:
 		return "denied now, for another " + operate.Span(in)
 	}
-	return "denied " + p.until(k.UntilMs, k.TimeMs)
+	return "denied " + p.formatUntil(k.UntilMs, k.TimeMs)
 }
 
-// sentence says of a key whether it is refused and why.
-func (p *Printer) sentence(k *operate.Key) {
+// writeKeySummary says of a key whether it is refused and why.
+func (p *Printer) writeKeySummary(k *operate.Key) {
 	switch {
 	case k.Reason == "": // a value of Redis
-		p.line("%s: %s", k.Key, k.Why)
+		p.printLine("%s: %s", k.Key, k.Why)
 	case k.Allowed:
-		p.line("%s %s. %s", k.Key, p.state(k), k.Why)
+		p.printLine("%s %s. %s", k.Key, p.describeState(k), k.Why)
 	default:
-		p.line("%s is %s. %s", k.Key, p.state(k), k.Why)
+		p.printLine("%s is %s. %s", k.Key, p.describeState(k), k.Why)
 	}
 }
 
-// most is how many periods and holders are listed.
-const most = 8
+// maxListed is how many periods and holders are listed.
+const maxListed = 8
 
 // Key writes all there is to say of one key.
 func (p *Printer) Key(k *operate.Key) {
-	p.sentence(k)
+	p.writeKeySummary(k)
 	if x := k.Exception; k.Reason == "exempt" && x != nil && x.UntilMs > 0 {
-		p.line("The exemption lasts %s.", p.until(x.UntilMs, k.TimeMs))
+		p.printLine("The exemption lasts %s.", p.formatUntil(x.UntilMs, k.TimeMs))
 	}
-	p.scope(k)
+	p.writeCountersAndWarnings(k)
 	if k.LimitText() != "" {
-		p.line("\n%s", p.describeLimit(k))
+		p.printLine("\n%s", p.describeLimit(k))
 	}
-	if len(k.Layers) > 1 || hasRaise(k) {
-		p.line("")
-		p.writeLayers(k)
+	if len(k.Layers) > 1 || hasLimitIncrease(k) {
+		p.printLine("")
+		p.writeOverrideLayers(k)
 	}
-	p.holders(k)
-	p.refusals(k)
+	p.writeHolders(k)
+	p.writeDenials(k)
 	_, caller, _ := strings.Cut(k.Key, ":")
 	_, isAddress := policy.ParseNetwork([]byte(caller)) // its requests may be counted under other keys
 	if !k.Known() && k.OtherDatabases == nil && !isAddress {
-		p.line("\nNothing is stored under this key: is it the right one?")
+		p.printLine("\nNothing is stored under this key: is it the right one?")
 	}
 	offered := slices.DeleteFunc(slices.Clone(k.Actions), func(a operate.Action) bool {
 		return (!k.Allowed && !a.Remedy) || (!k.Known() && a.ID == "reset")
@@ -124,17 +124,17 @@ func (p *Printer) Key(k *operate.Key) {
 	switch {
 	case len(offered) == 0:
 	case p.Password:
-		p.line("\nWhat you can do, with the password as before:")
+		p.printLine("\nWhat you can do, with the password as before:")
 	default:
-		p.line("\nWhat you can do:")
+		p.printLine("\nWhat you can do:")
 	}
 	for _, a := range offered {
-		p.line("  %s\n      %s", p.command(a.Command), a.Effect)
+		p.printLine("  %s\n      %s", p.withConnectionFlags(a.Command), a.Effect)
 	}
 }
 
-// scope writes the counters that a key stands for, and which requests an override of it misses.
-func (p *Printer) scope(k *operate.Key) {
+// writeCountersAndWarnings writes the counters that a key stands for, and which requests an override of it misses.
+func (p *Printer) writeCountersAndWarnings(k *operate.Key) {
 	var names, texts []string
 	for _, c := range k.Counters {
 		text := "denied"
@@ -147,90 +147,90 @@ func (p *Printer) scope(k *operate.Key) {
 		names, texts = append(names, c.Key), append(texts, text)
 	}
 	if len(names) > 0 {
-		p.line("Counted at:")
-		p.columns(names, texts)
+		p.printLine("Counted at:")
+		p.writeColumns(names, texts)
 	} else if k.Shard != 0 {
-		p.line("Shard %d has it.", k.Shard)
+		p.printLine("Shard %d has it.", k.Shard)
 	}
 	for _, warning := range k.Warnings {
-		p.line("Warning: %s", warning)
+		p.printLine("Warning: %s", warning)
 	}
 }
 
-func (p *Printer) holders(k *operate.Key) {
+func (p *Printer) writeHolders(k *operate.Key) {
 	if len(k.Holders) == 0 {
 		return
 	}
 	if k.Loans > 0 {
-		p.line("\nTokens are on loan to:")
+		p.printLine("\nTokens are on loan to:")
 	} else {
-		p.line("\nPlaces are held by:")
+		p.printLine("\nPlaces are held by:")
 	}
 	var names, texts []string
-	for _, h := range k.Holders[:min(len(k.Holders), most)] {
-		text := p.until(h.UntilMs, k.TimeMs)
+	for _, h := range k.Holders[:min(len(k.Holders), maxListed)] {
+		text := p.formatUntil(h.UntilMs, k.TimeMs)
 		if k.Loans > 0 {
 			text = fmt.Sprintf("%d %s", h.Units, text)
 		}
 		names, texts = append(names, h.ID), append(texts, text)
 	}
-	p.columns(names, texts)
+	p.writeColumns(names, texts)
 	if more := max(len(k.Holders), int(k.Loans)) - len(names); more > 0 {
-		p.line("  and %d more", more)
+		p.printLine("  and %d more", more)
 	}
 }
 
-// refusals lists when the key was refused.
-func (p *Printer) refusals(k *operate.Key) {
+// writeDenials lists when the key was refused.
+func (p *Printer) writeDenials(k *operate.Key) {
 	if k.Since == 0 || k.Reason == "" {
 		return // the server does not remember, or a program decides by a value of Redis
 	}
-	defer p.missing(k.Missing)
+	defer p.writeMissingNodes(k.Missing)
 	since := p.Moment(k.RememberedMs(), k.TimeMs)
 	periods := k.Refusals()
 	if len(periods) == 0 {
-		p.line("\nNo denial is on record since %s.", since)
+		p.printLine("\nNo denial is on record since %s.", since)
 		return
 	}
 	if slices.ContainsFunc(k.Events, func(e operate.Event) bool { return e.Reason != "shadow" }) {
-		p.line("\nDenials since %s, the latest first:", since)
+		p.printLine("\nDenials since %s, the latest first:", since)
 	} else {
-		p.line("\nNo denial is on record since %s. In shadow mode, the latest first:", since)
+		p.printLine("\nNo denial is on record since %s. In shadow mode, the latest first:", since)
 	}
 	var times, texts []string
-	for _, r := range periods[:min(len(periods), most)] {
-		text := p.moment(r.FromMs, k.TimeMs)
+	for _, r := range periods[:min(len(periods), maxListed)] {
+		text := p.formatTime(r.FromMs, k.TimeMs)
 		if r.ToMs > r.FromMs {
 			text += " to " + time.UnixMilli(r.ToMs).In(p.Zone).Format("15:04")
 		}
 		times, texts = append(times, text), append(texts, r.Text)
 	}
-	p.columns(times, texts)
-	if more := len(periods) - most; more > 0 {
-		p.line("  and %d times before. To look at one moment: %s", more, p.command("stint why "+operate.Word(k.Key)+" --at 01:40"))
+	p.writeColumns(times, texts)
+	if more := len(periods) - maxListed; more > 0 {
+		p.printLine("  and %d times before. To look at one moment: %s", more, p.withConnectionFlags("stint why "+operate.Word(k.Key)+" --at 01:40"))
 	}
 }
 
-// missing names the nodes of a cluster that have not answered.
-func (p *Printer) missing(nodes []string) {
+// writeMissingNodes names the nodes of a cluster that have not answered.
+func (p *Printer) writeMissingNodes(nodes []string) {
 	for _, node := range nodes {
-		p.line("  %s", node)
+		p.printLine("  %s", node)
 	}
 }
 
 // At says whether a key was refused in the minute of a moment, as far as the server remembers.
 func (p *Printer) At(k *operate.Key, ms int64) {
 	when := p.Moment(ms, k.TimeMs)
-	defer p.missing(k.Missing)
+	defer p.writeMissingNodes(k.Missing)
 	switch event, known := k.RefusedAt(ms); {
 	case event != nil:
-		p.line("%s at %s: %s.", k.Key, when, lowerFirst(event.Text))
+		p.printLine("%s at %s: %s.", k.Key, when, lowerFirst(event.Text))
 	case known:
-		p.line("%s at %s: not denied.", k.Key, when)
+		p.printLine("%s at %s: not denied.", k.Key, when)
 	case k.Since == 0:
-		p.line("%s at %s: not known, because this server does not remember its denials.", k.Key, when)
+		p.printLine("%s at %s: not known, because this server does not remember its denials.", k.Key, when)
 	default:
-		p.line("%s at %s: not known. The server remembers the denials since %s.", k.Key, when, p.Moment(k.RememberedMs(), k.TimeMs))
+		p.printLine("%s at %s: not known. The server remembers the denials since %s.", k.Key, when, p.Moment(k.RememberedMs(), k.TimeMs))
 	}
 }
 
@@ -241,9 +241,9 @@ func lowerFirst(text string) string {
 	return strings.ToLower(text[:1]) + text[1:]
 }
 
-// columns writes rows of two cells. A long name pushes only its own row, and of a very long one the middle is left
+// writeColumns writes rows of two cells. A long name pushes only its own row, and of a very long one the middle is left
 // out: a stranger's key must not fill the screen.
-func (p *Printer) columns(names, texts []string) {
+func (p *Printer) writeColumns(names, texts []string) {
 	width := 0
 	for i, name := range names {
 		if r := []rune(name); len(r) > 160 {
@@ -255,7 +255,7 @@ func (p *Printer) columns(names, texts []string) {
 	}
 	for i, name := range names {
 		pad := strings.Repeat(" ", max(0, width-utf8.RuneCountInString(name)))
-		p.line("  %s%s  %s", name, pad, texts[i])
+		p.printLine("  %s%s  %s", name, pad, texts[i])
 	}
 }
 
@@ -270,17 +270,17 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 		}
 		return 1
 	})
-	refused := 0
+	denied := 0
 	var names, texts []string
 	for _, k := range keys {
 		if !k.Allowed {
-			refused++
+			denied++
 		}
 		names = append(names, k.Key)
 		first, _, _ := strings.Cut(k.Why, ". ")
 		text := lowerFirst(strings.TrimSuffix(first, "."))
 		if k.Reason != "" { // else it is a value of Redis
-			text = p.state(k) + ": " + text
+			text = p.describeState(k) + ": " + text
 		}
 		if k.Allowed && k.DeniedMs > 0 {
 			text += "; last denied " + p.Moment(k.DeniedMs, k.TimeMs)
@@ -297,10 +297,10 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	if !all {
 		count = "At least " + count
 	}
-	p.line("%s keys contain %s; denied now: %d.\n", count, operate.Escape(operate.Unescape(part)), refused)
-	p.columns(names, texts)
+	p.printLine("%s keys contain %s; denied now: %d.\n", count, operate.Escape(operate.Unescape(part)), denied)
+	p.writeColumns(names, texts)
 	if !all {
-		p.line("  … Give more of the key to see others.")
+		p.printLine("  … Give more of the key to see others.")
 	}
 	// Asking for the key that is the part itself would only give this list again, so it is written out.
 	itself := slices.IndexFunc(keys, func(k *operate.Key) bool { return k.Key == operate.Escape(operate.Unescape(part)) })
@@ -308,9 +308,9 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	if itself == 0 && len(keys) > 1 {
 		example = keys[1]
 	}
-	p.line("\nMore of one: %s", p.command("stint why "+operate.Word(example.Key)))
+	p.printLine("\nMore of one: %s", p.withConnectionFlags("stint why "+operate.Word(example.Key)))
 	if itself >= 0 && keys[itself].Type != "" {
-		p.line("")
+		p.printLine("")
 		p.Key(keys[itself])
 	}
 }
@@ -336,11 +336,11 @@ func (p *Printer) Top(t *operate.TopKeys) {
 	} {
 		if len(list.rates) == 0 {
 			if list.none != "" {
-				p.line("%s\n", list.none)
+				p.printLine("%s\n", list.none)
 			}
 			continue
 		}
-		p.line("%s", list.title)
+		p.printLine("%s", list.title)
 		var names, texts []string
 		for _, r := range list.rates {
 			if e := r.ErrorPerMinute; e > 5 && r.PerMinute < 2*e {
@@ -348,35 +348,35 @@ func (p *Printer) Top(t *operate.TopKeys) {
 			}
 			text := fmt.Sprint(r.PerMinute)
 			if r.BlockedUntilMs > 0 {
-				text += "  denied " + p.until(r.BlockedUntilMs, t.TimeMs)
+				text += "  denied " + p.formatUntil(r.BlockedUntilMs, t.TimeMs)
 			}
 			names, texts = append(names, r.Key), append(texts, text)
 			example = cmp.Or(example, r.Key)
 		}
 		if len(names) == 0 {
-			p.line("  no key stands out")
+			p.printLine("  no key stands out")
 		}
-		p.columns(names, texts)
-		p.missing(t.Missing)
-		p.line("")
+		p.writeColumns(names, texts)
+		p.writeMissingNodes(t.Missing)
+		p.printLine("")
 	}
 	if t.Exceptions != nil {
 		p.Exceptions(t.Exceptions, t.TimeMs)
 	} else {
-		p.line("The overrides are not known while a shard is down: stint status says which.")
+		p.printLine("The overrides are not known while a shard is down: stint status says which.")
 	}
 	if example != "" {
-		p.line("\nMore of one: %s", p.command("stint why "+operate.Word(example)))
+		p.printLine("\nMore of one: %s", p.withConnectionFlags("stint why "+operate.Word(example)))
 	}
 }
 
 // Exceptions writes a line for each exception.
 func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 	if len(all) == 0 {
-		p.line("There are no overrides.")
+		p.printLine("There are no overrides.")
 		return
 	}
-	p.line("Overrides:")
+	p.printLine("Overrides:")
 	var names, texts []string
 	for _, x := range all {
 		names = append(names, x.Key)
@@ -388,7 +388,7 @@ func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 			names, texts = append(names, ""), append(texts, "over "+p.describeLayer(l, nowMs))
 		}
 	}
-	p.columns(names, texts)
+	p.writeColumns(names, texts)
 }
 
 // Changed says how a key is after a new override. end is the command that ends nothing but that, and restore the one
@@ -397,67 +397,67 @@ func (p *Printer) Changed(k *operate.Key, end, restore string) {
 	if x := k.Exception; x != nil && !k.Inherited && k.Allowed && end != "" {
 		until, note := "", ""
 		if x.UntilMs > 0 {
-			until = ", " + p.until(x.UntilMs, k.TimeMs)
+			until = ", " + p.formatUntil(x.UntilMs, k.TimeMs)
 		}
 		if x.Note != "" {
 			note = " Note: " + strings.TrimSuffix(x.Note, ".") + "."
 		}
-		p.line("%s now has an override: %s%s.%s", k.Key, x.Text, until, note)
+		p.printLine("%s now has an override: %s%s.%s", k.Key, x.Text, until, note)
 	} else {
-		p.sentence(k)
+		p.writeKeySummary(k)
 	}
 	p.writeOverrides(k)
 	if restore != "" {
-		p.line("To put the replaced override back: %s", p.command(restore))
+		p.printLine("To put the replaced override back: %s", p.withConnectionFlags(restore))
 	} else if end != "" {
-		p.line("To end it: %s", p.command(end))
+		p.printLine("To end it: %s", p.withConnectionFlags(end))
 	}
 }
 
 // writeOverrides writes what the first sentence after a change leaves out.
 func (p *Printer) writeOverrides(k *operate.Key) {
-	if k.LimitText() != "" && (len(k.Layers) > 1 || k.Tier != "" || hasRaise(k)) {
-		p.line("%s", p.describeLimit(k))
+	if k.LimitText() != "" && (len(k.Layers) > 1 || k.Tier != "" || hasLimitIncrease(k)) {
+		p.printLine("%s", p.describeLimit(k))
 	}
 	if len(k.Layers) > 1 {
-		p.writeLayers(k)
+		p.writeOverrideLayers(k)
 	}
-	p.scope(k)
+	p.writeCountersAndWarnings(k)
 }
 
 // Unblocked says how a key is after stint unblock, and which overrides it has kept.
 func (p *Printer) Unblocked(before, k *operate.Key) {
 	// Otherwise the command would seem to have failed, and running it again resets the usage.
 	if before.Reason == "blocked" && !k.Allowed {
-		p.line("The block is lifted, but the key is still over its limit.")
+		p.printLine("The block is lifted, but the key is still over its limit.")
 	}
-	p.sentence(k)
+	p.writeKeySummary(k)
 	p.writeOverrides(k)
 	switch {
 	case k.Inherited:
-		p.line("The override of %s stays. To end it: %s", k.Exception.Key, p.command("stint override "+operate.Word(k.Exception.Key)+" --end"))
+		p.printLine("The override of %s stays. To end it: %s", k.Exception.Key, p.withConnectionFlags("stint override "+operate.Word(k.Exception.Key)+" --end"))
 	case len(k.Layers) > 1:
-		p.line("To end the first: %s", p.command("stint override "+operate.Word(k.Key)+" --end"))
+		p.printLine("To end the first: %s", p.withConnectionFlags("stint override "+operate.Word(k.Key)+" --end"))
 	case k.Exception != nil:
-		p.line("Its override stays. To end it: %s", p.command("stint override "+operate.Word(k.Key)+" --end"))
+		p.printLine("Its override stays. To end it: %s", p.withConnectionFlags("stint override "+operate.Word(k.Key)+" --end"))
 	}
 }
 
 // Ended says what applies to a key now that one of its overrides has ended.
 func (p *Printer) Ended(k *operate.Key) {
-	p.sentence(k)
+	p.writeKeySummary(k)
 	if k.LimitText() != "" {
-		p.line("%s", p.describeLimit(k))
+		p.printLine("%s", p.describeLimit(k))
 	}
 	if len(k.Layers) > 0 {
-		p.writeLayers(k)
+		p.writeOverrideLayers(k)
 	}
-	p.scope(k)
+	p.writeCountersAndWarnings(k)
 }
 
 // Granted says what a grant has done, and how the key is then.
 func (p *Printer) Granted(k *operate.Key, said string) {
-	p.line("%s", said)
-	p.sentence(k)
-	p.scope(k)
+	p.printLine("%s", said)
+	p.writeKeySummary(k)
+	p.writeCountersAndWarnings(k)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // Progress shows how far a rebalance or an export has come. On a terminal it redraws one line. In a log it writes a line for each
-// tenth, and one in logPause otherwise.
+// tenth, and one in logInterval otherwise.
 type Progress struct {
 	W        io.Writer
 	Terminal bool
@@ -20,8 +20,8 @@ type Progress struct {
 }
 
 const (
-	logPause = 10 * time.Second
-	barWidth = 30
+	logInterval = 10 * time.Second
+	barWidth    = 30
 )
 
 // Show shows that so many slots have moved. waiting says why no more do now, if so.
@@ -49,7 +49,7 @@ func (p *Progress) draw(text string, done, total int64, resumed bool) {
 	case p.Terminal:
 		fmt.Fprintf(p.W, "\r[%-*s] %s", barWidth, strings.Repeat("=", int(barWidth*done/total)), text)
 		p.drawn = true
-	case resumed || tenth != p.tenth || time.Since(p.written) >= logPause:
+	case resumed || tenth != p.tenth || time.Since(p.written) >= logInterval:
 		fmt.Fprintln(p.W, text)
 		p.tenth, p.written = tenth, time.Now()
 	}

@@ -16,18 +16,18 @@ func Reply(r resp.Reply, fields, rows []string) []string {
 	noRow := func(item resp.Reply) bool { return item.Kind != '*' }
 	switch {
 	case r.Items == nil:
-		return []string{word(r)}
+		return []string{formatScalar(r)}
 	case r.Kind == '%':
 		var names []string
 		var values []resp.Reply
 		for pair := range slices.Chunk(r.Items, 2) {
-			names, values = append(names, word(pair[0])), append(values, pair[1])
+			names, values = append(names, formatScalar(pair[0])), append(values, pair[1])
 		}
-		return pairs(names, values, rows)
+		return formatPairs(names, values, rows)
 	case len(fields) > 0:
-		return pairs(fields, r.Items, rows)
+		return formatPairs(fields, r.Items, rows)
 	case len(rows) > 0 && !slices.ContainsFunc(r.Items, noRow):
-		return table(rows, r.Items)
+		return formatTable(rows, r.Items)
 	}
 	nested := slices.ContainsFunc(r.Items, func(item resp.Reply) bool { return item.Items != nil })
 	var out []string
@@ -45,9 +45,9 @@ func Reply(r resp.Reply, fields, rows []string) []string {
 	return out
 }
 
-// pairs are lines with a name and its value; a value of several lines stands
+// formatPairs are lines with a name and its value; a value of several lines stands
 // below its name.
-func pairs(names []string, values []resp.Reply, rows []string) (out []string) {
+func formatPairs(names []string, values []resp.Reply, rows []string) (out []string) {
 	width := 0
 	for _, name := range names[:min(len(names), len(values))] {
 		width = max(width, utf8.RuneCountInString(name))
@@ -58,7 +58,7 @@ func pairs(names []string, values []resp.Reply, rows []string) (out []string) {
 			name = names[i]
 		}
 		if value.Items == nil {
-			out = append(out, name+strings.Repeat(" ", max(0, width-utf8.RuneCountInString(name)))+"  "+word(value))
+			out = append(out, name+strings.Repeat(" ", max(0, width-utf8.RuneCountInString(name)))+"  "+formatScalar(value))
 			continue
 		}
 		out = append(out, name)
@@ -69,8 +69,8 @@ func pairs(names []string, values []resp.Reply, rows []string) (out []string) {
 	return out
 }
 
-// table has a line for each array, below one of names.
-func table(names []string, rows []resp.Reply) []string {
+// formatTable has a line for each array, below one of names.
+func formatTable(names []string, rows []resp.Reply) []string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	longest := 0
@@ -99,15 +99,15 @@ func Report(r resp.Reply) []string {
 	all := strings.Split(strings.TrimSuffix(strings.ReplaceAll(r.Text, "\r\n", "\n"), "\n"), "\n")
 	for i, line := range all {
 		if line != "" {
-			all[i] = word(resp.Reply{Text: line})
+			all[i] = formatScalar(resp.Reply{Text: line})
 		}
 	}
 	return all
 }
 
-// word is a value on one line. What a terminal would obey, or not show, is
+// formatScalar is a value on one line. What a terminal would obey, or not show, is
 // escaped between quotes.
-func word(r resp.Reply) string {
+func formatScalar(r resp.Reply) string {
 	switch r.Kind {
 	case '_':
 		return "(nil)"

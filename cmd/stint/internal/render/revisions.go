@@ -65,9 +65,9 @@ type Outcome struct {
 	Behind            []string `json:"behind"` // nodes that have not confirmed the revision
 }
 
-// safe is line for text that users or a server have supplied.
-func (p *Printer) safe(format string, args ...any) {
-	p.line("%s", Printable(fmt.Sprintf(format, args...)))
+// printSanitized is line for text that users or a server have supplied.
+func (p *Printer) printSanitized(format string, args ...any) {
+	p.printLine("%s", Printable(fmt.Sprintf(format, args...)))
 }
 
 // Comparison writes the differences with their consequences. An exclamation mark is on those that need a confirmation.
@@ -82,31 +82,31 @@ func (p *Printer) Comparison(c *Comparison) {
 		}
 	}
 	for _, kind := range kinds {
-		p.safe("%s:", kind)
+		p.printSanitized("%s:", kind)
 		none := true
 		for _, d := range c.Changes {
 			if d.Kind == kind {
 				none = false
-				p.difference(d)
+				p.writeDifference(d)
 			}
 		}
 		if none {
-			p.line("  every limit stays as it is")
+			p.printLine("  every limit stays as it is")
 		}
 	}
 	if len(c.Changes) > screenful {
-		p.summary(c.Changes)
+		p.writeDiffSummary(c.Changes)
 	}
 	for _, w := range c.Warnings {
-		p.safe("warning: %s", w)
+		p.printSanitized("warning: %s", w)
 	}
 }
 
 // screenful is how many differences an operator can be expected to see without scrolling.
 const screenful = 10
 
-// summary counts the differences, and names the first of those that need a confirmation, which may have scrolled away.
-func (p *Printer) summary(all []Difference) {
+// writeDiffSummary counts the differences, and names the first of those that need a confirmation, which may have scrolled away.
+func (p *Printer) writeDiffSummary(all []Difference) {
 	count := map[string]int{}
 	var marked []string
 	for _, d := range all {
@@ -119,22 +119,22 @@ func (p *Printer) summary(all []Difference) {
 	if more := len(marked) - screenful; more > 0 {
 		names += fmt.Sprintf("; and %d more", more)
 	}
-	p.safe("In all: %d added, %d changed, %d removed. Marked with !: %s.", count["added"], count["changed"], count["removed"], cmp.Or(names, "none"))
+	p.printSanitized("In all: %d added, %d changed, %d removed. Marked with !: %s.", count["added"], count["changed"], count["removed"], cmp.Or(names, "none"))
 }
 
-func (p *Printer) difference(d Difference) {
+func (p *Printer) writeDifference(d Difference) {
 	switch d.Action {
 	case "added":
-		p.safe("  + %s: %s", d.Name, d.After)
+		p.printSanitized("  + %s: %s", d.Name, d.After)
 	case "removed":
-		p.safe("  - %s: %s", d.Name, d.Before)
+		p.printSanitized("  - %s: %s", d.Name, d.Before)
 	default:
-		p.safe("  ~ %s: %s -> %s", d.Name, d.Before, d.After)
+		p.printSanitized("  ~ %s: %s -> %s", d.Name, d.Before, d.After)
 	}
 	if d.Confirm {
-		p.safe("    ! %s", d.Consequence)
+		p.printSanitized("    ! %s", d.Consequence)
 	} else if d.Consequence != "" {
-		p.safe("      %s", d.Consequence)
+		p.printSanitized("      %s", d.Consequence)
 	}
 }
 
@@ -142,11 +142,11 @@ func (p *Printer) difference(d Difference) {
 func (p *Printer) Diff(c *Comparison) {
 	switch {
 	case len(c.Changed) == 0:
-		p.line("Revisions %d and %d do not differ.", c.From, c.To)
+		p.printLine("Revisions %d and %d do not differ.", c.From, c.To)
 	case c.From == 0:
-		p.line("Revision %d is the first:", c.To)
+		p.printLine("Revision %d is the first:", c.To)
 	default:
-		p.line("From revision %d to revision %d:", c.From, c.To)
+		p.printLine("From revision %d to revision %d:", c.From, c.To)
 	}
 	p.Comparison(c)
 }
@@ -155,15 +155,15 @@ func (p *Printer) Diff(c *Comparison) {
 func (p *Printer) Plan(o *Outcome) {
 	switch {
 	case len(o.Changed) == 0 && o.From == 0:
-		p.line("Nothing changes, and there is no revision yet.")
+		p.printLine("Nothing changes, and there is no revision yet.")
 	case len(o.Changed) == 0:
-		p.line("Nothing changes: revision %d stays in force.", o.From)
+		p.printLine("Nothing changes: revision %d stays in force.", o.From)
 	case o.Restores > 0:
-		p.line("From revision %d back to revision %d:", o.From, o.Restores)
+		p.printLine("From revision %d back to revision %d:", o.From, o.Restores)
 	case o.From == 0:
-		p.line("There is no revision yet. The first has:")
+		p.printLine("There is no revision yet. The first has:")
 	default:
-		p.line("Compared with revision %d:", o.From)
+		p.printLine("Compared with revision %d:", o.From)
 	}
 	p.Comparison(&o.Comparison)
 }
@@ -177,59 +177,59 @@ func (p *Printer) NotApplied(o *Outcome) {
 	if o.NeedsConfirmation {
 		yes = " --yes"
 	}
-	p.line("This was a dry run. To make exactly this change, replace --dry-run with --if-revision %d%s.", o.From, yes)
+	p.printLine("This was a dry run. To make exactly this change, replace --dry-run with --if-revision %d%s.", o.From, yes)
 }
 
 // Applied follows Plan after the change.
 func (p *Printer) Applied(o *Outcome) {
 	if len(o.Behind) == 0 {
-		p.line("Revision %d is in force on every node.", o.To)
+		p.printLine("Revision %d is in force on every node.", o.To)
 		return
 	}
-	p.safe("Revision %d is in force. These nodes have not confirmed it, and enforce it once they catch up: %s.", o.To, strings.Join(o.Behind, ", "))
+	p.printSanitized("Revision %d is in force. These nodes have not confirmed it, and enforce it once they catch up: %s.", o.To, strings.Join(o.Behind, ", "))
 }
 
-func (p *Printer) made(r *KeptRevision) (when, how string) {
+func (p *Printer) formatTimeAndSource(r *KeptRevision) (when, how string) {
 	how = r.Source
 	if r.Restores > 0 {
 		how += fmt.Sprint(" to ", r.Restores)
 	}
-	return time.UnixMilli(r.TimeMs).In(p.Zone).Format(time.DateTime) + p.zone(), how
+	return time.UnixMilli(r.TimeMs).In(p.Zone).Format(time.DateTime) + p.zoneSuffix(), how
 }
 
 // History writes the revisions, oldest first.
 func (p *Printer) History(all []KeptRevision) {
 	if len(all) == 0 {
-		p.line("There is no revision yet: stint apply makes the first.")
+		p.printLine("There is no revision yet: stint apply makes the first.")
 		return
 	}
 	w := tabwriter.NewWriter(p.W, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "revision\ttime\tsource\tchanged\tauthor")
 	for _, r := range all {
-		when, how := p.made(&r)
+		when, how := p.formatTimeAndSource(&r)
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Number, when, Printable(how), Printable(strings.Join(r.Changed, ", ")), Printable(r.Author))
 	}
 	_ = w.Flush()
 	for _, r := range all {
 		for _, text := range r.Warnings {
-			p.safe("warning of revision %d: %s", r.Number, text)
+			p.printSanitized("warning of revision %d: %s", r.Number, text)
 		}
 	}
 }
 
 // Content writes a revision and all its files.
 func (p *Printer) Content(c *Content) {
-	when, how := p.made(&c.KeptRevision)
-	p.safe("# Revision %d of %s (%s), by %s", c.Number, when, how, c.Author)
+	when, how := p.formatTimeAndSource(&c.KeptRevision)
+	p.printSanitized("# Revision %d of %s (%s), by %s", c.Number, when, how, c.Author)
 	for _, text := range c.Warnings {
-		p.safe("# warning: %s", text)
+		p.printSanitized("# warning: %s", text)
 	}
 	if len(c.Files) == 0 {
-		p.line("# It has no documents.")
+		p.printLine("# It has no documents.")
 	}
 	for _, f := range c.Files {
-		p.line("")
-		p.safe("# %s: %s", f.Kind, f.Name)
+		p.printLine("")
+		p.printSanitized("# %s: %s", f.Kind, f.Name)
 		p.Text(f.Text)
 	}
 }
@@ -237,7 +237,7 @@ func (p *Printer) Content(c *Content) {
 // Text writes the lines of a file.
 func (p *Printer) Text(text string) {
 	for line := range strings.Lines(text) {
-		p.safe("%s", strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", " "))
+		p.printSanitized("%s", strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", " "))
 	}
 }
 

@@ -67,16 +67,16 @@ func (all Shards) Problems() (problems []string) {
 	return problems
 }
 
-func slotsText(now, planned int64) string {
+func formatSlots(now, planned int64) string {
 	if planned != now {
 		return fmt.Sprintf("%d -> %d", now, planned)
 	}
 	return strconv.FormatInt(now, 10)
 }
 
-func memoryText(used, most int64) string {
-	if most > 0 {
-		return health.MiB(used) + " of " + health.MiB(most)
+func formatMemory(used, maxBytes int64) string {
+	if maxBytes > 0 {
+		return health.MiB(used) + " of " + health.MiB(maxBytes)
 	}
 	return health.MiB(used)
 }
@@ -102,7 +102,7 @@ func (p *Printer) Shards(all Shards) {
 	for _, s := range all {
 		keys, memory := "?", "?"
 		if s.Keys >= 0 {
-			keys, memory = strconv.FormatInt(s.Keys, 10), memoryText(s.MemoryBytes, s.MaxMemory)
+			keys, memory = strconv.FormatInt(s.Keys, 10), formatMemory(s.MemoryBytes, s.MaxMemory)
 		}
 		var nodes []string
 		for _, n := range s.Nodes {
@@ -116,38 +116,38 @@ func (p *Printer) Shards(all Shards) {
 			nodes = append(nodes, text)
 		}
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\n", s.ID, shardState(s.Down, s.Stalled, s.Behind, s.Leaving),
-			slotsText(s.Slots, s.Planned), keys, memory, Printable(strings.Join(nodes, ", ")))
+			formatSlots(s.Slots, s.Planned), keys, memory, Printable(strings.Join(nodes, ", ")))
 	}
 	_ = w.Flush() // as for every line
 	for _, problem := range all.Problems() {
-		p.line("PROBLEM  %s", Printable(problem))
+		p.printLine("PROBLEM  %s", Printable(problem))
 	}
 	leaving := slices.IndexFunc(all, func(s Shard) bool { return s.Leaving })
 	switch {
 	case leaving >= 0:
-		p.line("A shard is being removed. To wait for that: stint shards remove %d%s", all[leaving].ID, p.Reach)
+		p.printLine("A shard is being removed. To wait for that: stint shards remove %d%s", all[leaving].ID, p.Reach)
 	case all.Moving():
-		p.line("Slots are moving. To wait for that: stint shards rebalance%s", p.Reach)
+		p.printLine("Slots are moving. To wait for that: stint shards rebalance%s", p.Reach)
 	case slices.ContainsFunc(all, func(s Shard) bool { return s.Slots == 0 }):
-		p.line("A shard has no slots. To give it its share: stint shards rebalance%s", p.Reach)
+		p.printLine("A shard has no slots. To give it its share: stint shards rebalance%s", p.Reach)
 	}
 }
 
 // Added says that the cluster at addr has become a shard, or was one and is connected again.
 func (p *Printer) Added(addr string, id int64, again bool) {
 	if again {
-		p.line("The cluster at %s is connected as shard %d.", Printable(addr), id)
+		p.printLine("The cluster at %s is connected as shard %d.", Printable(addr), id)
 		return
 	}
-	p.line("The cluster at %s is shard %d, and has no slots yet. To give it its share: stint shards rebalance%s", Printable(addr), id, p.Reach)
+	p.printLine("The cluster at %s is shard %d, and has no slots yet. To give it its share: stint shards rebalance%s", Printable(addr), id, p.Reach)
 }
 
 // Stopped says that no rebalance runs any more. was says whether one did.
 func (p *Printer) Stopped(was bool) {
 	if was {
-		p.line("Stopped. Slots that have moved stay where they are. To spread them evenly: stint shards rebalance%s", p.Reach)
+		p.printLine("Stopped. Slots that have moved stay where they are. To spread them evenly: stint shards rebalance%s", p.Reach)
 	} else {
-		p.line("No slots are moving.")
+		p.printLine("No slots are moving.")
 	}
 }
 
@@ -165,7 +165,7 @@ func (r *Status) shardRows() (rows []string) {
 			}
 		}
 		rows = append(rows, fmt.Sprintf("%s: %s, slots %s, memory %s, nodes %d, leader %s", name, shardState(s.Down, s.Stalled, s.Behind, s.Leaving),
-			slotsText(s.Slots, s.Planned), memoryText(s.Memory, s.MaxMemory), len(s.Nodes), cmp.Or(leader, "not known")))
+			formatSlots(s.Slots, s.Planned), formatMemory(s.Memory, s.MaxMemory), len(s.Nodes), cmp.Or(leader, "not known")))
 	}
 	return rows
 }

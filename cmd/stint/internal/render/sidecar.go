@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// sidecarRows writes what a sidecar has in place of keys and durability, and reports whether the server is one.
-func (r *Status) sidecarRows(row func(what, format string, args ...any)) bool {
+// writeSidecarRows writes what a sidecar has in place of keys and durability, and reports whether the server is one.
+func (r *Status) writeSidecarRows(row func(what, format string, args ...any)) bool {
 	i := r.Info
 	if i["upstream"] == "" {
 		return false

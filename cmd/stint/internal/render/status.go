@@ -119,22 +119,22 @@ func (r *Status) Text() string {
 	}
 	row("up", "%s, process %s", i.Span("uptime_in_seconds", time.Second), i["process_id"])
 	row("clients", "%d of at most %d", i.Number("connected_clients"), i.Number("maxclients"))
-	r.revisionRows(row)
-	if r.sidecarRows(row) {
+	r.writeRevisionRows(row)
+	if r.writeSidecarRows(row) {
 		return b.String()
 	}
 	shards := r.shardRows()
 	if shards == nil {
-		row("keys", "%s", r.keysText())
+		row("keys", "%s", r.formatKeyCounts())
 	} else {
-		row("keys", "%s in this shard; stint shards list counts all", r.keysText())
+		row("keys", "%s in this shard; stint shards list counts all", r.formatKeyCounts())
 	}
 	limit := "no limit"
-	if most := i.Number("maxmemory"); most > 0 {
-		limit = fmt.Sprintf("of at most %s, %d %%", health.MiB(most), 100*i.Number("used_memory")/most)
+	if maxBytes := i.Number("maxmemory"); maxBytes > 0 {
+		limit = fmt.Sprintf("of at most %s, %d %%", health.MiB(maxBytes), 100*i.Number("used_memory")/maxBytes)
 	}
 	row("memory", "%s for keys, %s; %s resident", health.MiB(i.Number("used_memory")), limit, health.MiB(i.Number("used_memory_rss")))
-	row("durability", "%s", durabilityOf(i))
+	row("durability", "%s", describeDurability(i))
 	for _, line := range r.clusterRows() {
 		row("cluster", "%s", line)
 	}
@@ -154,8 +154,8 @@ func (r *Status) Text() string {
 	return b.String()
 }
 
-// keysText counts the keys in all databases, and in each unless all are in the first.
-func (r *Status) keysText() string {
+// formatKeyCounts counts the keys in all databases, and in each unless all are in the first.
+func (r *Status) formatKeyCounts() string {
 	if r.Keys == r.KeysByDB["db0"] {
 		return strconv.FormatInt(r.Keys, 10)
 	}
@@ -168,8 +168,8 @@ func (r *Status) keysText() string {
 	return fmt.Sprintf("%d: %s", r.Keys, strings.Join(each, ", "))
 }
 
-// durabilityOf says what a crash would cost.
-func durabilityOf(i health.Info) string {
+// describeDurability says what a crash would cost.
+func describeDurability(i health.Info) string {
 	switch i["durability"] {
 	case "strict":
 		return fmt.Sprintf("strict: every decision is on disk before its reply; the log has %s, the last snapshot %s", health.MiB(i.Number("raft_log_bytes")), health.MiB(i.Number("raft_snapshot_bytes")))
@@ -177,11 +177,11 @@ func durabilityOf(i health.Info) string {
 		return "none: a stop or a crash loses everything"
 	}
 	return fmt.Sprintf("%s, every %s; all up to %s ago is on disk, about %d changes since; %d flushes failed since the start%s",
-		i["durability"], i.Span("flush_interval_ms", time.Millisecond), i.Unsaved(), i.Number("rdb_changes_since_last_save"), i.Number("flush_failures"), journalOf(i))
+		i["durability"], i.Span("flush_interval_ms", time.Millisecond), i.Unsaved(), i.Number("rdb_changes_since_last_save"), i.Number("flush_failures"), describeJournal(i))
 }
 
-// journalOf is empty for a server that predates the journal.
-func journalOf(i health.Info) string {
+// describeJournal is empty for a server that predates the journal.
+func describeJournal(i health.Info) string {
 	switch {
 	case i["journal_enabled"] == "":
 		return ""

@@ -30,8 +30,8 @@ type UsageRow struct {
 	Settled *int64 `json:"settled"`
 }
 
-// optionalCell returns a number for the table, or a dash.
-func optionalCell(n *int64) any {
+// numberOrDash returns a number for the table, or a dash.
+func numberOrDash(n *int64) any {
 	if n == nil {
 		return "-"
 	}
@@ -53,13 +53,13 @@ var (
 		head: fmt.Sprintf(usageColumns, "PERIOD", "USED", "LIMIT", "REMAINING", "EXEMPT", "GRANTED", "OVERAGE", "SETTLED", "KEY"),
 		row: func(dst []byte, r *UsageRow) []byte {
 			return fmt.Appendf(dst, usageColumns, r.Period, r.Used, r.Limit, r.Remaining, r.Exempt,
-				optionalCell(r.Granted), optionalCell(r.Overage), optionalCell(r.Settled), r.Key)
+				numberOrDash(r.Granted), numberOrDash(r.Overage), numberOrDash(r.Settled), r.Key)
 		},
 	}
 	UsageCSV = UsageFormat{
 		head: "key,period,start,end,used,limit,remaining,exempt,ended,granted,overage,settled\n",
 		row: func(dst []byte, r *UsageRow) []byte {
-			dst = append(append(append(dst, textCell(r.Key)...), ','), r.Period...)
+			dst = append(append(append(dst, escapeCSVText(r.Key)...), ','), r.Period...)
 			for _, ms := range [...]int64{r.StartMs, r.EndMs} {
 				dst = append(dst, ',')
 				if ms >= 0 {
@@ -117,7 +117,7 @@ func (u *UsageWriter) Write(rows []UsageRow) error {
 			before, u.begun = u.format.head, true
 		}
 		r := &rows[i]
-		r.Key, r.Period = escapeExported(r.Key), escapeExported(r.Period)
+		r.Key, r.Period = escapeExportedKey(r.Key), escapeExportedKey(r.Period)
 		u.buf = u.format.row(append(u.buf, before...), r)
 	}
 	_, err := u.w.Write(u.buf)
@@ -134,10 +134,10 @@ func (u *UsageWriter) Close() error {
 	return err
 }
 
-// textCell returns a CSV field that spreadsheets read as text. Quotes alone do not do that. encoding/csv would leave
+// escapeCSVText returns a CSV field that spreadsheets read as text. Quotes alone do not do that. encoding/csv would leave
 // semicolons and spaces unquoted, at which some locales and importers begin another cell.
-func textCell(s string) string {
-	if !staysText(s) {
+func escapeCSVText(s string) string {
+	if !isTextInSpreadsheets(s) {
 		s = "'" + s
 	}
 	if strings.ContainsAny(s, `",; `) {
@@ -153,8 +153,8 @@ var (
 	numberWords = strings.Fields("e t z a p am pm")
 )
 
-// staysText reports whether s begins with a letter or a digit, and has a word that no number, date or boolean has.
-func staysText(s string) bool {
+// isTextInSpreadsheets reports whether s begins with a letter or a digit, and has a word that no number, date or boolean has.
+func isTextInSpreadsheets(s string) bool {
 	if first, _ := utf8.DecodeRuneInString(s); !unicode.IsLetter(first) && !unicode.IsDigit(first) {
 		return false
 	}

@@ -2,9 +2,9 @@ package systemd
 
 import "golang.org/x/sys/unix"
 
-// monotonic is the system's monotonic clock in microseconds since it started,
+// monotonicMicros is the system's monotonic clock in microseconds since it started,
 // which Go's own does not show; 0 if it cannot be read.
-func monotonic() int64 {
+func monotonicMicros() int64 {
 	var t unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) != nil {
 		return 0

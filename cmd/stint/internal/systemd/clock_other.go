@@ -2,5 +2,5 @@
 
 package systemd
 
-// monotonic is 0: the service managers of other systems do not ask for it.
-func monotonic() int64 { return 0 }
+// monotonicMicros is 0: the service managers of other systems do not ask for it.
+func monotonicMicros() int64 { return 0 }

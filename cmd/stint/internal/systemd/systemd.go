@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// notifyLimit bounds how long a message to the service manager may take when
+// notifyTimeout bounds how long a message to the service manager may take when
 // that reads none: a start, a reload and a stop wait for it.
-const notifyLimit = 300 * time.Millisecond
+const notifyTimeout = 300 * time.Millisecond
 
 // Manager tells a service manager how far the server is, by the protocol of
 // sd_notify(3): one datagram with lines NAME=value for each change, to the
@@ -37,7 +37,7 @@ func New(socket string, log *slog.Logger) *Manager { return &Manager{socket: soc
 func (m *Manager) Reload(do func()) {
 	state := []string{"RELOADING=1"}
 	// Type=notify-reload compares it with the time it asked at.
-	if us := monotonic(); us > 0 {
+	if us := monotonicMicros(); us > 0 {
 		state = append(state, fmt.Sprintf("MONOTONIC_USEC=%d", us))
 	}
 	m.Tell(state...)
@@ -67,7 +67,7 @@ func notify(socket, state string) error {
 		return err
 	}
 	defer c.Close()
-	_ = c.SetWriteDeadline(time.Now().Add(notifyLimit))
+	_ = c.SetWriteDeadline(time.Now().Add(notifyTimeout))
 	_, err = c.Write([]byte(state))
 	return err
 }

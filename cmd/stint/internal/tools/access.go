@@ -45,13 +45,13 @@ type endpoint struct {
 
 func (e *endpoint) String() string { return e.Addr[0] }
 
-// at returns the server at the address that an option gives.
-func (a *Access) at(p *cli.Process, flag, addr string) (*endpoint, error) {
+// endpointAt returns the server at the address that an option gives.
+func (a *Access) endpointAt(p *cli.Process, flag, addr string) (*endpoint, error) {
 	e := &endpoint{Remote: Remote{
 		Addr: []string{addr}, User: a.User, RequirepassFile: a.PasswordFile, Cacert: a.Cacert, Cert: a.Cert, Key: a.Key, Sni: a.Sni,
 		Timeout: 10 * time.Second, dial: p.Dial, hint: "give --" + flag + " the address of a running server, or --dir the directory of a stopped one",
 	}}
-	if err := e.adoptURL(); err != nil {
+	if err := e.expandURLIntoOptions(); err != nil {
 		return nil, cli.Invalid(flag, err.Error())
 	}
 	if err := transport.CheckAddr(e.Addr[0]); err != nil {
@@ -66,22 +66,22 @@ func (a *Access) at(p *cli.Process, flag, addr string) (*endpoint, error) {
 	return e, nil
 }
 
-// local returns the server that the environment or the config file names, or nil. There is no default address, so the
+// configuredEndpoint returns the server that the environment or the config file names, or nil. There is no default address, so the
 // password never goes to one that nobody has given.
-func (a *Access) local(p *cli.Process, flag string) (*endpoint, error) {
+func (a *Access) configuredEndpoint(p *cli.Process, flag string) (*endpoint, error) {
 	var own serverOptions
 	if err := a.command.Inherit(p, &own); err != nil || len(own.Addr) == 0 {
 		return nil, err
 	}
-	e, err := a.at(p, flag, own.Addr[0])
+	e, err := a.endpointAt(p, flag, own.Addr[0])
 	if err != nil {
 		return nil, errors.New("the address of STINT_ADDR or --config cannot stand in for " + err.Error())
 	}
-	return e, e.usePassword()
+	return e, e.inheritPassword()
 }
 
-// usePassword takes the password of the server's own options, unless the command has one.
-func (e *endpoint) usePassword() error {
+// inheritPassword takes the password of the server's own options, unless the command has one.
+func (e *endpoint) inheritPassword() error {
 	if e.inherit == nil {
 		return nil
 	}
@@ -90,11 +90,11 @@ func (e *endpoint) usePassword() error {
 	return err
 }
 
-// open connects and sends a first command. A password that was not given for this address goes only to a server that
+// connectAndSend connects and sends a first command. A password that was not given for this address goes only to a server that
 // asks for one.
-func (e *endpoint) open(first ...string) (*asker, error) {
+func (e *endpoint) connectAndSend(first ...string) (*respClient, error) {
 	if e.User != "" {
-		if err := e.usePassword(); err != nil {
+		if err := e.inheritPassword(); err != nil {
 			return nil, err
 		}
 	}
@@ -102,33 +102,33 @@ func (e *endpoint) open(first ...string) (*asker, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err = q.doPart(first...); err == nil {
+	if _, err = q.callTransferStep(first...); err == nil {
 		return q, nil
 	}
 	_ = q.nc.Close()
 	if errorCode(err) != "NOAUTH" || e.inherit == nil {
 		return nil, fmt.Errorf("the server at %s: %w", e, err)
 	}
-	if err := e.usePassword(); err != nil {
+	if err := e.inheritPassword(); err != nil {
 		return nil, err
 	}
-	return e.open(first...)
+	return e.connectAndSend(first...)
 }
 
 // partTimeout bounds the wait for one part of a backup; the first comes when the server has taken a snapshot, and the
 // last is acknowledged when it has verified all.
 const partTimeout = 5 * time.Minute
 
-// doPart is do for one step of a transfer.
-func (a *asker) doPart(words ...string) (string, error) {
+// callTransferStep is do for one step of a transfer.
+func (a *respClient) callTransferStep(args ...string) (string, error) {
 	_ = a.nc.SetDeadline(time.Now().Add(partTimeout))
-	return a.do(words...)
+	return a.callString(args...)
 }
 
 // errorCode returns the first word of an error that the server replied, or "" for any other.
 func errorCode(err error) string {
-	var refused replyError
-	errors.As(err, &refused)
-	code, _, _ := strings.Cut(string(refused), " ")
+	var replyErr replyError
+	errors.As(err, &replyErr)
+	code, _, _ := strings.Cut(string(replyErr), " ")
 	return code
 }

@@ -27,7 +27,7 @@ func (d *desk) runAttended(line, input string) string {
 func (d *desk) applyQuota(pro int, more string) {
 	d.t.Helper()
 	text := fmt.Sprintf("policies:\n  quota:\n    calendar-window: {limit: 1000, period: month}\n    tiers: {pro: {limit: %d}}\n%s", pro, more)
-	_, err := d.connect().ask(applyCommandOf(text)...)
+	_, err := d.connect().call(applyCommandOf(text)...)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func TestAdviceUnderAWrongLimitKnowsTheSavedCount(t *testing.T) {
 	for _, wrong := range []string{"token-bucket: {capacity: 10, rate: 10/h}", "calendar-window: {limit: 10, period: day}"} {
 		d := newDeskAt(t, beforeRevisions)
 		apply := func(limit string) {
-			if _, err := d.connect().ask(applyCommandOf("policies: {q: {" + limit + "}}")...); err != nil {
+			if _, err := d.connect().call(applyCommandOf("policies: {q: {" + limit + "}}")...); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -42,11 +42,11 @@ func parseSignedAmount(text string) (int64, bool) {
 
 // normalizeAmounts returns the words of an override with their amounts in plain digits. Only the first two can have one.
 func normalizeAmounts(given []string) ([]string, error) {
-	words := strings.Fields(strings.Join(given, " "))
-	if len(words) == 0 {
+	args := strings.Fields(strings.Join(given, " "))
+	if len(args) == 0 {
 		return given, nil // a blank limit is an error, and no request for the list
 	}
-	for i, word := range words[:min(2, len(words))] {
+	for i, word := range args[:min(2, len(args))] {
 		m := amountInWord.FindStringSubmatch(word)
 		if m == nil || !strings.ContainsAny(m[2], ",_kKM") {
 			continue
@@ -61,7 +61,7 @@ func normalizeAmounts(given []string) ([]string, error) {
 		if !ok {
 			return nil, fmt.Errorf("%.40q is no amount: want %s", m[2], wantAmount)
 		}
-		words[i] = m[1] + strconv.FormatInt(n, 10) + m[3]
+		args[i] = m[1] + strconv.FormatInt(n, 10) + m[3]
 	}
-	return words, nil
+	return args, nil
 }

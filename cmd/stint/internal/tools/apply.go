@@ -68,34 +68,34 @@ func (c *applyCommand) Validate() error {
 }
 
 func (c *applyCommand) readFiles(stdin io.Reader) error {
-	return c.read(c.Files, stdin, c.program.ConfigKeys())
+	return c.readPaths(c.Files, stdin, c.program.ConfigKeys())
 }
 
 func (c *applyCommand) run(o *operation) (int, error) {
-	words, err := c.words(o.stderr)
+	args, err := c.buildApplyArgs(o.stderr)
 	if err != nil {
 		return 0, err
 	}
 	for _, kind := range c.Remove {
-		words = append(words, "REMOVE", kind)
+		args = append(args, "REMOVE", kind)
 	}
-	return cli.ExitOK, c.change(o, &c.Remote, slices.Concat([]string{"APPLY"}, words), &c.documents)
+	return cli.ExitOK, c.previewAndCommit(o, &c.Remote, slices.Concat([]string{"APPLY"}, args), &c.documents)
 }
 
-// change shows what REVISION APPLY or ROLLBACK would do, and then runs it against the revision that it has compared. With
+// previewAndCommit shows what REVISION APPLY or ROLLBACK would do, and then runs it against the revision that it has compared. With
 // --yes nobody looks in between, so the server compares and changes in one call, and parses the files once.
-func (c *Changing) change(o *operation, remote *Remote, words []string, d *documents) error {
+func (c *Changing) previewAndCommit(o *operation, remote *Remote, args []string, d *documents) error {
 	if author := c.author(); author != "" {
-		words = append(words, "AUTHOR", author)
+		args = append(args, "AUTHOR", author)
 	}
 	var options []string
 	if c.IfRevision != nil {
 		options = []string{"IF", fmt.Sprint(*c.IfRevision)}
 	}
 	if c.Yes && !c.DryRun {
-		return o.commit(slices.Concat(words, options, []string{"CONFIRM"}), d, false)
+		return o.commitRevision(slices.Concat(args, options, []string{"CONFIRM"}), d, false)
 	}
-	plan, err := o.outcome(slices.Concat(words, options, []string{"DRYRUN"}), d)
+	plan, err := o.submitRevision(slices.Concat(args, options, []string{"DRYRUN"}), d)
 	if err != nil {
 		return err
 	}
@@ -103,30 +103,30 @@ func (c *Changing) change(o *operation, remote *Remote, words []string, d *docum
 		o.Plan(plan)
 	}
 	if c.DryRun || len(plan.Changed) == 0 {
-		return o.write(plan, func() { o.NotApplied(plan) })
+		return o.printJSONOrText(plan, func() { o.NotApplied(plan) })
 	}
-	words = append(words, "IF", fmt.Sprint(plan.From))
+	args = append(args, "IF", fmt.Sprint(plan.From))
 	if plan.NeedsConfirmation {
 		if o.json || d.piped || !o.process.Attended {
-			return errors.Join(o.write(plan, func() {}), errors.New("nothing is changed, because this needs a confirmation: give --yes"))
+			return errors.Join(o.printJSONOrText(plan, func() {}), errors.New("nothing is changed, because this needs a confirmation: give --yes"))
 		}
-		if err := o.confirm(remote); err != nil {
+		if err := o.confirmChange(remote); err != nil {
 			return err
 		}
-		words = append(words, "CONFIRM")
+		args = append(args, "CONFIRM")
 	}
-	return o.commit(words, d, true)
+	return o.commitRevision(args, d, true)
 }
 
-// commit makes a change and writes its outcome, with the difference unless that was shown.
-func (o *operation) commit(words []string, d *documents, shown bool) error {
-	done, err := o.outcome(words, d)
+// commitRevision makes a change and writes its outcome, with the difference unless that was shown.
+func (o *operation) commitRevision(args []string, d *documents, shown bool) error {
+	done, err := o.submitRevision(args, d)
 	if _, replied := errors.AsType[replyError](err); replied {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("the change may or may not be made, which stint config history shows: %s", err.Error())
 	}
-	return o.write(done, func() {
+	return o.printJSONOrText(done, func() {
 		if !shown || !done.Applied {
 			o.Plan(done)
 		}
@@ -154,17 +154,17 @@ func (c *Changing) author() string {
 	return strings.ToValidUTF8(name[:min(len(name), maxAuthor)], "")
 }
 
-func (o *operation) confirm(remote *Remote) error {
-	return o.askYes(remote, "Make this change?", errors.New("nothing is changed: type yes, or give --yes"))
+func (o *operation) confirmChange(remote *Remote) error {
+	return o.promptAndReconnect(remote, "Make this change?", errors.New("nothing is changed: type yes, or give --yes"))
 }
 
-// revision runs a subcommand of REVISION. Of an error with several lines, it writes all but the last itself.
-func (o *operation) revision(words ...string) (resp.Reply, error) {
-	r, err := o.change(append([]string{"REVISION"}, words...)...)
-	refused, ok := errors.AsType[replyError](err)
-	switch code, text, _ := strings.Cut(string(refused), " "); {
+// callRevision runs a subcommand of REVISION. Of an error with several lines, it writes all but the last itself.
+func (o *operation) callRevision(args ...string) (resp.Reply, error) {
+	r, err := o.callWithLongTimeout(append([]string{"REVISION"}, args...)...)
+	replyErr, ok := errors.AsType[replyError](err)
+	switch code, text, _ := strings.Cut(string(replyErr), " "); {
 	case !ok:
-	case strings.HasPrefix(string(refused), "ERR unknown command"):
+	case strings.HasPrefix(string(replyErr), "ERR unknown command"):
 		return r, replyError("this server is too old for revisions, or is not stint: upgrade all its nodes first")
 	case slices.Contains([]string{"INVALID", "CONFLICT", "UNCONFIRMED", "UPGRADING"}, code):
 		return r, replyError(writeLeadingErrors(o.stderr, strings.Split(text, "\t")))
@@ -180,32 +180,32 @@ func writeLeadingErrors(stderr io.Writer, lines []string) (last string) {
 	return lines[len(lines)-1]
 }
 
-func (o *operation) outcome(words []string, d *documents) (*render.Outcome, error) {
-	r, err := o.revision(words...)
-	f := fields(r)
+func (o *operation) submitRevision(args []string, d *documents) (*render.Outcome, error) {
+	r, err := o.callRevision(args...)
+	f := replyMap(r)
 	return &render.Outcome{
 		Comparison: render.Comparison{
-			From: integer(f["base"]), To: integer(f["revision"]), Changed: texts(f["changed"]), Changes: differences(f["changes"]),
-			Warnings: d.allWarnings(texts(f["warnings"])),
+			From: replyInt(f["base"]), To: replyInt(f["revision"]), Changed: replyStrings(f["changed"]), Changes: parseDifferences(f["changes"]),
+			Warnings: d.allWarnings(replyStrings(f["warnings"])),
 		},
-		Applied: integer(f["revision"]) > 0, Restores: integer(f["restores"]), NeedsConfirmation: integer(f["confirm"]) == 1, Behind: texts(f["behind"]),
+		Applied: replyInt(f["revision"]) > 0, Restores: replyInt(f["restores"]), NeedsConfirmation: replyInt(f["confirm"]) == 1, Behind: replyStrings(f["behind"]),
 	}, err
 }
 
-func differences(r resp.Reply) []render.Difference {
+func parseDifferences(r resp.Reply) []render.Difference {
 	all := make([]render.Difference, len(r.Items))
 	for i, item := range r.Items {
-		f := fields(item)
+		f := replyMap(item)
 		all[i] = render.Difference{
 			Kind: f["kind"].Text, Name: f["name"].Text, Action: f["action"].Text, Before: f["before"].Text, After: f["after"].Text,
-			Consequence: f["consequence"].Text, Confirm: integer(f["confirm"]) == 1,
+			Consequence: f["consequence"].Text, Confirm: replyInt(f["confirm"]) == 1,
 		}
 	}
 	return all
 }
 
-// texts returns the strings of an array, and never nil.
-func texts(r resp.Reply) []string {
+// replyStrings returns the strings of an array, and never nil.
+func replyStrings(r resp.Reply) []string {
 	all := make([]string, len(r.Items))
 	for i, item := range r.Items {
 		all[i] = item.Text

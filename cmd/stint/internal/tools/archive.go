@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/persist"
 )
 
-// archive is the directory of `stint backup --keep`. The names of its backups sort by time.
-type archive string
+// backupDir is the directory of `stint backup --keep`. The names of its backups sort by time.
+type backupDir string
 
 const archiveLayout = "stint-20060102T150405Z.backup"
 
@@ -22,12 +22,12 @@ var (
 	unfinishedName = regexp.MustCompile(`^stint-\d{8}T\d{6}Z\.backup\.\d+\.new$`)
 )
 
-func (a archive) pathAt(t time.Time) string {
+func (a backupDir) pathAt(t time.Time) string {
 	return filepath.Join(string(a), t.UTC().Format(archiveLayout))
 }
 
 // list returns the paths of the regular files with such a name, the oldest first.
-func (a archive) list(name *regexp.Regexp) (paths []string, err error) {
+func (a backupDir) list(name *regexp.Regexp) (paths []string, err error) {
 	entries, err := os.ReadDir(string(a))
 	if err != nil {
 		return nil, fmt.Errorf("list the backups: %w", err)
@@ -40,9 +40,9 @@ func (a archive) list(name *regexp.Regexp) (paths []string, err error) {
 	return paths, nil
 }
 
-// prepare creates the directory, and deletes what killed runs have left, which may fill the disk. A run that is still
+// createAndRemoveUnfinished creates the directory, and deletes what killed runs have left, which may fill the disk. A run that is still
 // writing then fails, and deletes no backup.
-func (a archive) prepare() error {
+func (a backupDir) createAndRemoveUnfinished() error {
 	if err := persist.MakeDir(string(a)); err != nil {
 		return fmt.Errorf("with --keep, %s must be a directory: %w", a, err)
 	}
@@ -54,7 +54,7 @@ func (a archive) prepare() error {
 }
 
 // prune deletes all but keep backups. The one just made stays, even if a wrong clock has dated others later.
-func (a archive) prune(w io.Writer, made string, keep int) error {
+func (a backupDir) prune(w io.Writer, made string, keep int) error {
 	others, err := a.list(archivedName)
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (a archive) prune(w io.Writer, made string, keep int) error {
 }
 
 // newest returns the path of the newest backup.
-func (a archive) newest() (string, error) {
+func (a backupDir) newest() (string, error) {
 	all, err := a.list(archivedName)
 	if err != nil {
 		return "", err

@@ -14,13 +14,13 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// asker is a small client for the tools. It handles one call at a time.
-type asker struct {
+// respClient is a small client for the tools. It handles one call at a time.
+type respClient struct {
 	nc net.Conn
 	r  *bufio.Reader
 }
 
-func newAsker(nc net.Conn) *asker { return &asker{nc, bufio.NewReader(nc)} }
+func newRESPClient(nc net.Conn) *respClient { return &respClient{nc, bufio.NewReader(nc)} }
 
 // replyError is an error that the server replied.
 type replyError string
@@ -45,15 +45,15 @@ func (e replyError) withAdvice() string {
 	}
 }
 
-// errLate says that no reply has come in time.
-var errLate = errors.New("no reply in time")
+// errTimeout says that no reply has come in time.
+var errTimeout = errors.New("no reply in time")
 
 // errNil says that the reply was null.
 var errNil = errors.New("the reply is nil")
 
-// do sends a command whose reply is a string. If the server replies an error, that is a replyError.
-func (a *asker) do(args ...string) (string, error) {
-	r, err := a.ask(args...)
+// callString sends a command whose reply is a string. If the server replies an error, that is a replyError.
+func (a *respClient) callString(args ...string) (string, error) {
+	r, err := a.call(args...)
 	switch {
 	case err != nil:
 		return "", err
@@ -65,8 +65,8 @@ func (a *asker) do(args ...string) (string, error) {
 	return r.Text, nil
 }
 
-// ask sends a command and returns the reply. If the server replies an error, that is a replyError.
-func (a *asker) ask(args ...string) (resp.Reply, error) {
+// call sends a command and returns the reply. If the server replies an error, that is a replyError.
+func (a *respClient) call(args ...string) (resp.Reply, error) {
 	all, err := a.Do(context.Background(), args)
 	switch {
 	case err != nil:
@@ -78,7 +78,7 @@ func (a *asker) ask(args ...string) (resp.Reply, error) {
 }
 
 // Do sends commands as one pipeline and returns a reply for each: see operate.Server.
-func (a *asker) Do(_ context.Context, commands ...[]string) ([]resp.Reply, error) {
+func (a *respClient) Do(_ context.Context, commands ...[]string) ([]resp.Reply, error) {
 	var b strings.Builder
 	for _, args := range commands {
 		fmt.Fprintf(&b, "*%d\r\n", len(args))
@@ -95,17 +95,17 @@ func (a *asker) Do(_ context.Context, commands ...[]string) ([]resp.Reply, error
 		if errors.Is(err, resp.ErrNoRedis) {
 			return nil, fmt.Errorf("%w: this may be --http-addr or --admin-addr; clients use --addr, which is port 6390 by default", err)
 		} else if err != nil {
-			return nil, readReason(errors.Join(err, sent))
+			return nil, explainReadError(errors.Join(err, sent))
 		}
 	}
 	return all, nil
 }
 
-// readReason explains an error of a read.
-func readReason(err error) error {
+// explainReadError explains an error of a read.
+func explainReadError(err error) error {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return errLate
+		return errTimeout
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
 		return errors.New("the connection was closed without a reply; does the address speak TLS (tls:host:port)?")
 	}

@@ -46,28 +46,28 @@ func (c *backupCommand) Validate() error {
 func (c *backupCommand) run(p *cli.Process) error {
 	switch {
 	case c.File == standardStream:
-		return c.toStdout(p)
+		return c.backUpToStdout(p)
 	case c.Keep != nil:
-		return c.toArchive(p)
+		return c.backUpToDir(p)
 	}
-	copied, err := c.copyTo(p, c.File)
+	copied, err := c.backUpToFile(p, c.File)
 	if err != nil {
 		return err
 	}
-	return copied.report(p.Stdout, c.File)
+	return copied.printSummary(p.Stdout, c.File)
 }
 
-// toStdout writes nothing but a verified backup.
-func (c *backupCommand) toStdout(p *cli.Process) error {
+// backUpToStdout writes nothing but a verified backup.
+func (c *backupCommand) backUpToStdout(p *cli.Process) error {
 	if cli.IsTerminal(p.Stdout) {
 		return errors.New("the standard output is a terminal, which would alter the backup: redirect it to a file, and run kubectl exec or docker exec without -t")
 	}
-	tmp, err := newScratch(c.Dir)
+	tmp, err := newScratchDir(c.Dir)
 	if err != nil {
 		return err
 	}
 	defer tmp.remove()
-	copied, err := c.copyTo(p, tmp.path("backup"))
+	copied, err := c.backUpToFile(p, tmp.path("backup"))
 	if err != nil {
 		return err
 	}
@@ -80,92 +80,92 @@ func (c *backupCommand) toStdout(p *cli.Process) error {
 	if _, err := io.Copy(p.Stdout, f); err != nil {
 		return fmt.Errorf("write the backup: %w", err)
 	}
-	return copied.report(p.Stderr, "the standard output")
+	return copied.printSummary(p.Stderr, "the standard output")
 }
 
-// toArchive adds a backup to a directory, and only then deletes old ones.
-func (c *backupCommand) toArchive(p *cli.Process) error {
-	dir := archive(c.File)
-	if err := dir.prepare(); err != nil {
+// backUpToDir adds a backup to a directory, and only then deletes old ones.
+func (c *backupCommand) backUpToDir(p *cli.Process) error {
+	dir := backupDir(c.File)
+	if err := dir.createAndRemoveUnfinished(); err != nil {
 		return err
 	}
 	dest := dir.pathAt(time.Now())
-	copied, err := c.copyTo(p, dest)
+	copied, err := c.backUpToFile(p, dest)
 	if err != nil {
 		return err
 	}
-	return errors.Join(copied.report(p.Stdout, dest), dir.prune(p.Stdout, dest, *c.Keep))
+	return errors.Join(copied.printSummary(p.Stdout, dest), dir.prune(p.Stdout, dest, *c.Keep))
 }
 
-// copied describes a backup that was made.
-type copied struct {
+// backupResult describes a backup that was made.
+type backupResult struct {
 	source, facts string
 	file          persist.BackupInfo // of a stopped server
 }
 
-func (c copied) report(w io.Writer, dest string) error {
+func (c backupResult) printSummary(w io.Writer, dest string) error {
 	_, err := fmt.Fprintf(w, "copied %s to %s and verified it: %s\n", c.source, dest, c.facts)
-	return errors.Join(err, warnOfJournal(w, c.file))
+	return errors.Join(err, printJournalWarning(w, c.file))
 }
 
-// warnOfJournal says so if a copy may lack the last changes before a crash.
-func warnOfJournal(w io.Writer, info persist.BackupInfo) (err error) {
+// printJournalWarning says so if a copy may lack the last changes before a crash.
+func printJournalWarning(w io.Writer, info persist.BackupInfo) (err error) {
 	if info.Warning != "" {
 		_, err = fmt.Fprintf(w, "warning: %s (latest decision %s)\n", info.Warning, time.Unix(0, info.Latest).UTC().Format(time.RFC3339))
 	}
 	return err
 }
 
-// copyTo writes a verified backup to dest.
+// backUpToFile writes a verified backup to dest.
 //
 // The image and a config file name both a directory and an address. A state file there that is not locked belongs to a
 // stopped server, so whoever listens at the address is another one, and is not asked.
-func (c *backupCommand) copyTo(p *cli.Process, dest string) (copied, error) {
+func (c *backupCommand) backUpToFile(p *cli.Process, dest string) (backupResult, error) {
 	if c.From != nil {
-		server, err := c.at(p, "from", *c.From)
+		server, err := c.endpointAt(p, "from", *c.From)
 		if err != nil {
-			return copied{}, err
+			return backupResult{}, err
 		}
-		return download(server, dest)
+		return downloadBackup(server, dest)
 	}
 	if c.command.Typed("dir") != nil {
-		return copyStopped(c.Dir, dest)
+		return backUpStoppedServer(c.Dir, dest)
 	}
 	if holds, _ := persist.ScanDir(c.Dir); holds.State {
-		if done, err := copyStopped(c.Dir, dest); !errors.Is(err, persist.ErrLocked) {
+		if done, err := backUpStoppedServer(c.Dir, dest); !errors.Is(err, persist.ErrLocked) {
 			return done, err
 		}
 	}
-	switch server, err := c.local(p, "from"); {
+	switch server, err := c.configuredEndpoint(p, "from"); {
 	case err != nil:
-		return copied{}, err
+		return backupResult{}, err
 	case server != nil:
-		return download(server, dest)
+		return downloadBackup(server, dest)
 	}
-	return copyStopped(c.Dir, dest)
+	return backUpStoppedServer(c.Dir, dest)
 }
 
-// copyStopped copies the state in the directory of a stopped server.
-func copyStopped(dir, dest string) (copied, error) {
+// backUpStoppedServer copies the state in the directory of a stopped server.
+func backUpStoppedServer(dir, dest string) (backupResult, error) {
 	holds, _ := persist.ScanDir(dir) // an error comes again
-	if err := copyable(holds, dir); err != nil {
-		return copied{}, err
+	if err := checkReadableOffline(holds, dir); err != nil {
+		return backupResult{}, err
 	}
 	info, err := persist.Backup(dir, dest)
 	if errors.Is(err, persist.ErrLocked) {
 		err = fmt.Errorf("%w, or copy it while it runs with --from ADDR", err)
 	}
-	return copied{info.Source, fmt.Sprintf("%d bytes, %d changes, last flush %s", info.Bytes, info.Changes, info.Saved.UTC().Format(time.RFC3339)), info}, err
+	return backupResult{info.Source, fmt.Sprintf("%d bytes, %d changes, last flush %s", info.Bytes, info.Changes, info.Saved.UTC().Format(time.RFC3339)), info}, err
 }
 
-// download copies the state of a running server or cluster.
-func download(server *endpoint, dest string) (none copied, err error) {
+// downloadBackup copies the state of a running server or cluster.
+func downloadBackup(server *endpoint, dest string) (none backupResult, err error) {
 	if _, err := os.Lstat(dest); err == nil {
-		return none, errTaken(dest)
+		return none, fileExistsError(dest)
 	}
-	q, err := server.open("RAFT", "BACKUP")
-	if refused := replyError(""); errors.As(err, &refused) {
-		return none, fmt.Errorf("the server at %s gives no backup: %s", server, refused.withAdvice())
+	q, err := server.connectAndSend("RAFT", "BACKUP")
+	if replyErr := replyError(""); errors.As(err, &replyErr) {
+		return none, fmt.Errorf("the server at %s gives no backup: %s", server, replyErr.withAdvice())
 	} else if err != nil {
 		return none, err
 	}
@@ -179,7 +179,7 @@ func download(server *endpoint, dest string) (none copied, err error) {
 	syncing := persist.NewSyncingWriter(out) // the server's log may be on this disk
 	size := int64(0)
 	for {
-		part, err := q.doPart("RAFT", "BACKUP", "READ")
+		part, err := q.callTransferStep("RAFT", "BACKUP", "READ")
 		if errors.Is(err, errNil) {
 			break
 		}
@@ -196,23 +196,23 @@ func download(server *endpoint, dest string) (none copied, err error) {
 		if err != nil {
 			return none, fmt.Errorf("the backup does not read as it was sent: %w", err)
 		}
-		return copied{source: "the state of the server at " + server.String(), facts: fmt.Sprintf("%d bytes, %d keys, %s", size, info.Changes, latestDecision(info.Latest))}, nil
+		return backupResult{source: "the state of the server at " + server.String(), facts: fmt.Sprintf("%d bytes, %d keys, %s", size, info.Changes, formatLatestDecision(info.Latest))}, nil
 	}
 	info, err := finishClusterBackup(out, dest)
 	switch {
 	case err != nil:
 		return none, err
 	case info.Set != nil:
-		return copied{source: "the state of " + countShards(&info), facts: fmt.Sprintf("%d bytes, %d keys, %s", size, info.Keys, latestDecision(info.Latest))}, nil
+		return backupResult{source: "the state of " + formatShardCount(&info), facts: fmt.Sprintf("%d bytes, %d keys, %s", size, info.Keys, formatLatestDecision(info.Latest))}, nil
 	}
-	return copied{source: "the state of cluster " + info.Cluster, facts: fmt.Sprintf("%d bytes, %d keys, up to entry %d, %s", size, info.Keys, info.Index, latestDecision(info.Latest))}, nil
+	return backupResult{source: "the state of cluster " + info.Cluster, facts: fmt.Sprintf("%d bytes, %d keys, up to entry %d, %s", size, info.Keys, info.Index, formatLatestDecision(info.Latest))}, nil
 }
 
-func latestDecision(unixNs int64) string {
+func formatLatestDecision(unixNs int64) string {
 	return "latest decision " + time.Unix(0, unixNs).UTC().Format(time.RFC3339)
 }
 
-func errTaken(path string) error {
+func fileExistsError(path string) error {
 	return fmt.Errorf("%s already exists, and is not replaced", path)
 }
 
@@ -229,7 +229,7 @@ func finishClusterBackup(f *os.File, dest string) (info cluster.BackupInfo, err 
 	}
 	err = persist.Publish(f.Name(), dest)
 	if errors.Is(err, fs.ErrExist) {
-		return info, errTaken(dest)
+		return info, fileExistsError(dest)
 	}
 	if err != nil {
 		return info, fmt.Errorf("name the backup: %w", err)

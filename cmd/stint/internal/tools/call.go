@@ -17,9 +17,9 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// exitRefused is the exit code of `stint call` when a limit denies the request, so that a
+// exitDenied is the exit code of `stint call` when a limit denies the request, so that a
 // script can say `stint call LIMIT … && work`.
-const exitRefused = 3
+const exitDenied = 3
 
 // callCommand is `stint call COMMAND [ARGUMENT…]`.
 type callCommand struct {
@@ -52,14 +52,14 @@ func (c *callCommand) run(p *cli.Process) (code int, err error) {
 			"\nstint call --help shows the options, docs/reference/commands.md all commands.\n")
 		return cli.ExitUsage, nil
 	}
-	r, warnings, err := c.ask()
-	var refused replyError
+	r, warnings, err := c.connectAndSend()
+	var replyErr replyError
 	var option cli.OptionError
 	switch {
 	case errors.As(err, &option):
 		return cli.ExitUsage, err
-	case errors.As(err, &refused):
-		return cli.ExitFailure, errors.New(render.Printable(refused.withAdvice()))
+	case errors.As(err, &replyErr):
+		return cli.ExitFailure, errors.New(render.Printable(replyErr.withAdvice()))
 	case err != nil:
 		return cli.ExitFailure, err
 	}
@@ -70,30 +70,30 @@ func (c *callCommand) run(p *cli.Process) (code int, err error) {
 	for i, arg := range c.Command {
 		args[i] = []byte(arg)
 	}
-	fields, _ := replyNames(args)
-	_, err = fmt.Fprintln(p.Stdout, strings.Join(replyLines(args, r), "\n"))
+	fields, _ := replyFieldNames(args)
+	_, err = fmt.Fprintln(p.Stdout, strings.Join(formatReplyLines(args, r), "\n"))
 	if err != nil {
 		return cli.ExitFailure, err
 	}
-	sentence, passes := verdict(r, fields)
+	sentence, passes := interpretDecision(r, fields)
 	if sentence != "" {
 		fmt.Fprintf(p.Stdout, "\n%s\n", sentence)
 	}
 	if !passes {
-		return exitRefused, nil
+		return exitDenied, nil
 	}
 	return cli.ExitOK, nil
 }
 
-// reports are the commands whose reply is a text of several lines. In any other reply a line break is data.
-var reports = []string{"info", "raft|info", "client|info", "client|list", "latency|doctor", "latency|graph"}
+// multilineCommands are the commands whose reply is a text of several lines. In any other reply a line break is data.
+var multilineCommands = []string{"info", "raft|info", "client|info", "client|list", "latency|doctor", "latency|graph"}
 
-// replyLines renders the reply to a command.
-func replyLines(args [][]byte, r resp.Reply) []string {
-	if c := commands.Called(args); c != nil && slices.Contains(reports, c.FullName()) {
+// formatReplyLines renders the reply to a command.
+func formatReplyLines(args [][]byte, r resp.Reply) []string {
+	if c := commands.Called(args); c != nil && slices.Contains(multilineCommands, c.FullName()) {
 		return render.Report(r)
 	}
-	fields, rows := replyNames(args)
+	fields, rows := replyFieldNames(args)
 	if strings.EqualFold(string(args[0]), "inspect") && hasField(r, "loans") {
 		rows = []string{"borrower", "tokens", "expires_ms"} // the command table names those of leases
 	}
@@ -109,9 +109,9 @@ func hasField(r resp.Reply, name string) bool {
 	return false
 }
 
-// replyNames are the names of the elements in the reply to a command, and of those in the
+// replyFieldNames are the names of the elements in the reply to a command, and of those in the
 // arrays within it.
-func replyNames(args [][]byte) (fields, rows []string) {
+func replyFieldNames(args [][]byte) (fields, rows []string) {
 	c := commands.Called(args)
 	if c == nil {
 		return nil, nil
@@ -119,32 +119,32 @@ func replyNames(args [][]byte) (fields, rows []string) {
 	return strings.Fields(c.Reply), strings.Fields(c.Rows)
 }
 
-// ask connects and has the server run the command.
-func (c *callCommand) ask() (r resp.Reply, warnings []string, err error) {
+// connectAndSend connects and has the server run the command.
+func (c *callCommand) connectAndSend() (r resp.Reply, warnings []string, err error) {
 	q, err := c.connect()
 	if err != nil {
 		return r, nil, err
 	}
 	defer q.nc.Close()
 	// Only RESP3 tells names and values from a list.
-	r, err = q.ask("HELLO", "3")
+	r, err = q.call("HELLO", "3")
 	if err == nil {
 		r, warnings, err = c.send(q)
-		if errors.Is(err, errLate) {
+		if errors.Is(err, errTimeout) {
 			err = fmt.Errorf("no reply within %v: the command may have been run or not; --timeout waits longer", server.FormatDuration(c.Timeout))
 		}
 	}
-	if refused := replyError(""); err != nil && !errors.As(err, &refused) {
+	if replyErr := replyError(""); err != nil && !errors.As(err, &replyErr) {
 		err = fmt.Errorf("%s: %w", c.Addr[0], err)
 	}
 	return r, warnings, err
 }
 
 // send sends the command. The reply to POLICY SET is only OK, so its warnings are worked out here.
-func (c *callCommand) send(q *asker) (r resp.Reply, warnings []string, err error) {
+func (c *callCommand) send(q *respClient) (r resp.Reply, warnings []string, err error) {
 	setsPolicy := len(c.Command) > 2 && strings.EqualFold(c.Command[0], "POLICY") && strings.EqualFold(c.Command[1], "SET")
 	if !setsPolicy {
-		r, err = q.ask(c.Command...)
+		r, err = q.call(c.Command...)
 		return r, nil, err
 	}
 	r, warnings, err = operate.SetPolicy(context.Background(), q, c.Command)
@@ -154,9 +154,9 @@ func (c *callCommand) send(q *asker) (r resp.Reply, warnings []string, err error
 	return r, warnings, err
 }
 
-// verdict says what the caller has to do after a decision, nothing if it may go
+// interpretDecision says what the caller has to do after a decision, nothing if it may go
 // on at once, and whether the decision lets it pass. Any other reply passes.
-func verdict(r resp.Reply, fields []string) (sentence string, passes bool) {
+func interpretDecision(r resp.Reply, fields []string) (sentence string, passes bool) {
 	number := func(name string) int64 {
 		i := slices.Index(fields, name)
 		if i < 0 || i >= len(r.Items) {
@@ -168,28 +168,28 @@ func verdict(r resp.Reply, fields []string) (sentence string, passes bool) {
 	if len(fields) == 0 {
 		return "", true
 	}
-	wait, refused := time.Duration(number("wait_ms"))*time.Millisecond, false
+	wait, denied := time.Duration(number("wait_ms"))*time.Millisecond, false
 	switch fields[0] {
 	case "allowed":
 		// Cost 0 with ATMOST is granted 0 units, and nothing is to be waited for.
-		refused = number("allowed") == 0 && wait != 0
+		denied = number("allowed") == 0 && wait != 0
 	case "status": // CHECK
-		refused = number("status") != http.StatusOK
+		denied = number("status") != http.StatusOK
 	case "limited":
-		wait, refused = time.Duration(number("retry_after_s"))*time.Second, number("limited") == 1
+		wait, denied = time.Duration(number("retry_after_s"))*time.Second, number("limited") == 1
 	case "total": // BORROW
 		if i := slices.Index(fields, "reason"); i < len(r.Items) && r.Items[i].Text == "lost" {
 			return "lost: the key has no such loan, so drop its tokens and use a new id", false
 		}
-		refused = wait != 0
-		if !refused && number("horizon_ms") == 0 {
+		denied = wait != 0
+		if !denied && number("horizon_ms") == 0 {
 			return "this key lends nothing: use LIMIT", false
 		}
 	}
 	switch {
-	case refused && wait < 0:
+	case denied && wait < 0:
 		return "denied: waiting will not help", false
-	case refused:
+	case denied:
 		return "denied: try again in " + server.FormatDuration(wait), false
 	case wait > 0:
 		return "allowed: hold the request back for " + server.FormatDuration(wait), true

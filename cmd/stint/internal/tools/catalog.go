@@ -9,17 +9,19 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// catalog is a server that reads policies and rules only once, for a command that changes neither. Finding a key,
+// configCachingServer is a server that reads policies and rules only once, for a command that changes neither. Finding a key,
 // changing it and showing it then resolve its name with one set of round trips.
-type catalog struct {
+type configCachingServer struct {
 	operate.Server
 	replies map[string]resp.Reply // by command
 }
 
-func newCatalog(s operate.Server) *catalog { return &catalog{s, map[string]resp.Reply{}} }
+func newConfigCachingServer(s operate.Server) *configCachingServer {
+	return &configCachingServer{s, map[string]resp.Reply{}}
+}
 
 // Do implements operate.Server.
-func (c *catalog) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
+func (c *configCachingServer) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
 	replies := make([]resp.Reply, len(commands))
 	var unknown [][]string
 	var places []int

@@ -11,8 +11,8 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// change is a run of a command that changes one key.
-type change struct {
+// keyChange is a run of a command that changes one key.
+type keyChange struct {
 	*operation
 	server operate.Server
 	before *operate.Key
@@ -20,16 +20,16 @@ type change struct {
 	literal string // the key as it was typed, if that is changed and not what it resolves to
 }
 
-// beginChange finds the key that is to be changed.
-func (o *operation) beginChange(name string) (c change, err error) {
-	c = change{operation: o, server: newCatalog(o)}
-	c.before, err = findWhole(context.Background(), c.server, name)
+// beginKeyChange finds the key that is to be changed.
+func (o *operation) beginKeyChange(name string) (c keyChange, err error) {
+	c = keyChange{operation: o, server: newConfigCachingServer(o)}
+	c.before, err = resolveUniqueKey(context.Background(), c.server, name)
 	return c, err
 }
 
-// findWhole looks at the one key that a name means. Doubt is an error, because a key that is only like the name may
+// resolveUniqueKey looks at the one key that a name means. Doubt is an error, because a key that is only like the name may
 // belong to somebody else.
-func findWhole(ctx context.Context, s operate.Server, name string) (*operate.Key, error) {
+func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*operate.Key, error) {
 	keys, err := operate.Named(ctx, s, name)
 	switch {
 	case err != nil:
@@ -71,8 +71,8 @@ func findWhole(ctx context.Context, s operate.Server, name string) (*operate.Key
 	return nil, errors.New("say which key; nothing was changed. It can be " + strings.Join(keys, ", "))
 }
 
-// lookAfter looks at the key after the change.
-func (c *change) lookAfter() (*operate.Key, error) {
+// inspectAfterChange looks at the key after the change.
+func (c *keyChange) inspectAfterChange() (*operate.Key, error) {
 	k, err := operate.Look(context.Background(), c.server, cmp.Or(c.literal, c.before.Key))
 	if err != nil {
 		return nil, fmt.Errorf("it is done, but how the key is now is not known: %w", err)
@@ -91,8 +91,8 @@ func addWarnings(k *operate.Key, warnings ...string) {
 	}
 }
 
-// show writes the key as it is after the change, as JSON or by print.
-func (c *change) show(k *operate.Key, print func(), warnings ...string) error {
+// printResult writes the key as it is after the change, as JSON or by print.
+func (c *keyChange) printResult(k *operate.Key, print func(), warnings ...string) error {
 	addWarnings(k, warnings...)
-	return c.write(map[string]any{"keys": []*operate.Key{k}}, print)
+	return c.printJSONOrText(map[string]any{"keys": []*operate.Key{k}}, print)
 }

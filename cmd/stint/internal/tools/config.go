@@ -50,7 +50,7 @@ Examples:
 
 // Validate checks what a type cannot.
 func (c *configCommand) Validate() error {
-	most, known := map[string]int{"show": 1, "diff": 2, "history": 0, "rollback": 1}[c.Action]
+	maxArgs, known := map[string]int{"show": 1, "diff": 2, "history": 0, "rollback": 1}[c.Action]
 	isFile := func(arg string) bool { return strings.Trim(arg, "0123456789") != "" }
 	switch {
 	case !known:
@@ -60,8 +60,8 @@ func (c *configCommand) Validate() error {
 			return errors.New("config diff wants revisions or files, not both: files are compared with the revision in force")
 		}
 		c.paths, c.Args = c.Args, nil
-	case len(c.Args) > most:
-		return fmt.Errorf("config %s has an argument too many: %q", c.Action, c.Args[most])
+	case len(c.Args) > maxArgs:
+		return fmt.Errorf("config %s has an argument too many: %q", c.Action, c.Args[maxArgs])
 	}
 	for i, arg := range c.Args {
 		n, err := strconv.ParseUint(arg, 10, 63)
@@ -82,61 +82,61 @@ func (c *configCommand) Validate() error {
 }
 
 func (c *configCommand) readFiles(stdin io.Reader) error {
-	return c.read(c.paths, stdin, c.program.ConfigKeys())
+	return c.readPaths(c.paths, stdin, c.program.ConfigKeys())
 }
 
 func (c *configCommand) run(o *operation) (int, error) {
 	switch {
 	case c.Action == "show":
-		return cli.ExitOK, c.show(o)
+		return cli.ExitOK, c.runShow(o)
 	case c.Action == "history":
-		return cli.ExitOK, c.history(o)
+		return cli.ExitOK, c.runHistory(o)
 	case c.Action == "rollback":
-		return cli.ExitOK, c.change(o, &c.Remote, append([]string{"ROLLBACK"}, c.Args...), &c.documents)
+		return cli.ExitOK, c.previewAndCommit(o, &c.Remote, append([]string{"ROLLBACK"}, c.Args...), &c.documents)
 	case c.paths != nil:
 		return cli.ExitOK, c.diffFiles(o)
 	}
-	return cli.ExitOK, c.diff(o)
+	return cli.ExitOK, c.diffRevisions(o)
 }
 
-func (c *configCommand) history(o *operation) error {
-	r, err := o.revision("LIST")
+func (c *configCommand) runHistory(o *operation) error {
+	r, err := o.callRevision("LIST")
 	if err != nil {
 		return err
 	}
 	all := make([]render.KeptRevision, len(r.Items))
 	for i, item := range r.Items {
-		all[i] = revisionOf(fields(item))
+		all[i] = parseRevision(replyMap(item))
 	}
-	return o.write(map[string]any{"revisions": all}, func() { o.History(all) })
+	return o.printJSONOrText(map[string]any{"revisions": all}, func() { o.History(all) })
 }
 
-func (c *configCommand) show(o *operation) error {
-	r, err := o.revision(append([]string{"GET"}, c.Args...)...)
+func (c *configCommand) runShow(o *operation) error {
+	r, err := o.callRevision(append([]string{"GET"}, c.Args...)...)
 	if err != nil {
 		return err
 	}
-	content := render.Content{KeptRevision: revisionOf(fields(r)), Files: []render.File{}}
-	for _, item := range fields(r)["files"].Items {
-		if f := fields(item); c.Kind == "" || c.Kind == f["kind"].Text {
+	content := render.Content{KeptRevision: parseRevision(replyMap(r)), Files: []render.File{}}
+	for _, item := range replyMap(r)["files"].Items {
+		if f := replyMap(item); c.Kind == "" || c.Kind == f["kind"].Text {
 			content.Files = append(content.Files, render.File{Kind: f["kind"].Text, Name: f["name"].Text, Text: f["text"].Text})
 		}
 	}
 	switch {
 	case c.Kind == "" || o.json:
-		return o.write(content, func() { o.Content(&content) })
+		return o.printJSONOrText(content, func() { o.Content(&content) })
 	case len(content.Files) == 0:
 		return fmt.Errorf("revision %d has no %s", content.Number, c.Kind)
 	case isTerminal(o.W):
-		o.Text(joined(content.Files))
+		o.Text(joinYAMLDocuments(content.Files))
 		return nil
 	}
-	_, err = io.WriteString(o.W, joined(content.Files))
+	_, err = io.WriteString(o.W, joinYAMLDocuments(content.Files))
 	return err
 }
 
-// joined returns the files of a document as one, in which several are YAML documents.
-func joined(files []render.File) string {
+// joinYAMLDocuments returns the files of a document as one, in which several are YAML documents.
+func joinYAMLDocuments(files []render.File) string {
 	var b strings.Builder
 	for i, f := range files {
 		if i > 0 && !strings.HasSuffix(files[i-1].Text, "\n") {
@@ -153,31 +153,31 @@ func joined(files []render.File) string {
 // beginsDocument matches a file that has a marker or directive of its own. A second marker would add an empty document.
 var beginsDocument = regexp.MustCompile(`^(\s*(#.*)?\n)*(---\s|%)`)
 
-func (c *configCommand) diff(o *operation) error {
-	r, err := o.revision(append([]string{"DIFF"}, c.Args...)...)
+func (c *configCommand) diffRevisions(o *operation) error {
+	r, err := o.callRevision(append([]string{"DIFF"}, c.Args...)...)
 	if err != nil {
 		return err
 	}
-	f := fields(r)
-	d := render.Comparison{From: integer(f["from"]), To: integer(f["to"]), Changed: texts(f["changed"]), Changes: differences(f["changes"]), Warnings: []string{}}
-	return o.write(d, func() { o.Diff(&d) })
+	f := replyMap(r)
+	d := render.Comparison{From: replyInt(f["from"]), To: replyInt(f["to"]), Changed: replyStrings(f["changed"]), Changes: parseDifferences(f["changes"]), Warnings: []string{}}
+	return o.printJSONOrText(d, func() { o.Diff(&d) })
 }
 
 func (c *configCommand) diffFiles(o *operation) error {
-	words, err := c.words(o.stderr)
+	args, err := c.buildApplyArgs(o.stderr)
 	if err != nil {
 		return err
 	}
-	plan, err := o.outcome(append([]string{"APPLY", "DRYRUN"}, words...), &c.documents)
+	plan, err := o.submitRevision(append([]string{"APPLY", "DRYRUN"}, args...), &c.documents)
 	if err != nil {
 		return err
 	}
-	return o.write(plan.Comparison, func() { o.Plan(plan) })
+	return o.printJSONOrText(plan.Comparison, func() { o.Plan(plan) })
 }
 
-func revisionOf(f map[string]resp.Reply) render.KeptRevision {
+func parseRevision(f map[string]resp.Reply) render.KeptRevision {
 	return render.KeptRevision{
-		Number: integer(f["number"]), TimeMs: integer(f["time-ms"]), Author: f["author"].Text, Source: f["source"].Text,
-		Restores: integer(f["restores"]), Changed: texts(f["changed"]), Warnings: texts(f["warnings"]),
+		Number: replyInt(f["number"]), TimeMs: replyInt(f["time-ms"]), Author: f["author"].Text, Source: f["source"].Text,
+		Restores: replyInt(f["restores"]), Changed: replyStrings(f["changed"]), Warnings: replyStrings(f["warnings"]),
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// askYes asks a question, and returns declined unless the answer is yes. Then it connects again, because the server may
+// promptAndReconnect asks a question, and returns declined unless the answer is yes. Then it connects again, because the server may
 // have closed the idle connection meanwhile.
-func (o *operation) askYes(remote *Remote, question string, declined error) error {
+func (o *operation) promptAndReconnect(remote *Remote, question string, declined error) error {
 	fmt.Fprint(o.stderr, question, " [y/N] ")
 	line, _ := bufio.NewReader(o.process.Stdin).ReadString('\n')
 	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
@@ -20,7 +20,7 @@ func (o *operation) askYes(remote *Remote, question string, declined error) erro
 	q, err := remote.connect()
 	if err == nil {
 		_ = o.nc.Close()
-		*o.asker = *q
+		*o.respClient = *q
 	}
 	return err
 }
@@ -28,5 +28,5 @@ func (o *operation) askYes(remote *Remote, question string, declined error) erro
 // confirmReset asks before unblock resets a calendar quota, because a colleague may just have lifted the block.
 func (c *unblockCommand) confirmReset(o *operation, k *operate.Key) error {
 	question := k.Key + " is not blocked or banned now, but it has reached the limit of its last check. Reset its calendar quota?"
-	return o.askYes(&c.Remote, question, errors.New("any ban is lifted, but the usage stays: to reset it, type yes, or give --reset"))
+	return o.promptAndReconnect(&c.Remote, question, errors.New("any ban is lifted, but the usage stays: to reset it, type yes, or give --reset"))
 }

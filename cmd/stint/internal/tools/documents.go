@@ -39,8 +39,8 @@ type documents struct {
 	joined *policyjoin.Joined // nil unless several files of policies were given
 }
 
-// read adds files and directories. The path - is the standard input.
-func (d *documents) read(paths []string, stdin io.Reader, configKeys map[string]bool) error {
+// readPaths adds files and directories. The path - is the standard input.
+func (d *documents) readPaths(paths []string, stdin io.Reader, configKeys map[string]bool) error {
 	for _, path := range paths {
 		if info, err := os.Stat(path); path != "-" && err == nil && info.IsDir() {
 			if err := d.readDir(path, configKeys); err != nil {
@@ -58,7 +58,7 @@ func (d *documents) read(paths []string, stdin io.Reader, configKeys map[string]
 		case err != nil:
 			return err
 		case !slices.Contains(kinds, kind):
-			return notApplicable(name, data, kind)
+			return wrongFileKindError(name, data, kind)
 		case earlier >= 0 && kind == string(embedded.Rules):
 			return fmt.Errorf("%s and %s are both files of %s: a revision has one, so join them", d.files[earlier].Name, name, kind)
 		}
@@ -89,17 +89,17 @@ func (d *documents) joinPolicies() (err error) {
 }
 
 // allWarnings returns the server's warnings, with their positions in the files that were given, and then those of read.
-func (d *documents) allWarnings(ofServer []string) []string {
+func (d *documents) allWarnings(serverWarnings []string) []string {
 	if d.joined != nil {
-		for i, w := range ofServer {
-			ofServer[i] = d.joined.Positions.Replace(w)
+		for i, w := range serverWarnings {
+			serverWarnings[i] = d.joined.Positions.Replace(w)
 		}
 	}
-	return append(ofServer, d.warnings...)
+	return append(serverWarnings, d.warnings...)
 }
 
-// notApplicable is the error for a file of another kind. check.KindOf takes what is no YAML for a config file.
-func notApplicable(name string, data []byte, kind string) error {
+// wrongFileKindError is the error for a file of another kind. check.KindOf takes what is no YAML for a config file.
+func wrongFileKindError(name string, data []byte, kind string) error {
 	if err := rules.CheckYAML(name, data); kind == "config" && err != nil {
 		return err
 	}
@@ -145,29 +145,29 @@ func (d *documents) readDir(dir string, configKeys map[string]bool) error {
 }
 
 const (
-	// maxPiece is the lowest --max-argument of a server, bytes.
-	maxPiece = 4096
+	// maxChunkBytes is the lowest --max-argument of a server, bytes.
+	maxChunkBytes = 4096
 	// maxSent keeps the files, with the framing of their pieces, within the 32 MiB of a command.
 	maxSent = 30 << 20
 )
 
-// words returns the files as options of REVISION APPLY. Of several errors, it writes all but the last itself.
-func (d *documents) words(stderr io.Writer) (words []string, err error) {
+// buildApplyArgs returns the files as options of REVISION APPLY. Of several errors, it writes all but the last itself.
+func (d *documents) buildApplyArgs(stderr io.Writer) (args []string, err error) {
 	if err := d.joinPolicies(); err != nil {
 		return nil, errors.New(writeLeadingErrors(stderr, strings.Split(err.Error(), "\n")))
 	}
 	size := 0
 	for _, f := range d.files {
 		size += len(f.Name) + len(f.Text) + 64
-		words = append(words, "FILE", f.Kind, f.Name)
+		args = append(args, "FILE", f.Kind, f.Name)
 		text := f.Text
-		for ; len(text) > maxPiece; text = text[maxPiece:] {
-			words = append(words, text[:maxPiece], "MORE")
+		for ; len(text) > maxChunkBytes; text = text[maxChunkBytes:] {
+			args = append(args, text[:maxChunkBytes], "MORE")
 		}
-		words = append(words, text)
+		args = append(args, text)
 	}
 	if size > maxSent {
 		return nil, fmt.Errorf("the files have %d bytes together: want at most 30 MiB", size)
 	}
-	return words, nil
+	return args, nil
 }

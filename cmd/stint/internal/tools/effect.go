@@ -9,20 +9,20 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// effect is what a new override has done to a key. It compares the layers before and after, because servers differ in
+// overrideEffect is what a new override has done to a key. It compares the layers before and after, because servers differ in
 // what they replace.
-type effect struct {
+type overrideEffect struct {
 	before, after *operate.Key
 	rule          operate.Rule
 }
 
-// slackMs is by how much two readings of an override's end can differ, because each is counted from a reply.
-const slackMs = 1000
+// expiryToleranceMs is by how much two readings of an override's end can differ, because each is counted from a reply.
+const expiryToleranceMs = 1000
 
-// neverMs stands for the end of a standing layer. Adding slackMs does not overflow it.
+// neverMs stands for the end of a standing layer. Adding expiryToleranceMs does not overflow it.
 const neverMs = math.MaxInt64 / 2
 
-func endOf(l operate.Layer) int64 {
+func layerExpiryMs(l operate.Layer) int64 {
 	if l.UntilMs == 0 {
 		return neverMs
 	}
@@ -31,20 +31,20 @@ func endOf(l operate.Layer) int64 {
 
 func isBlock(l operate.Layer) bool { return l.Override == "BLOCK" }
 
-func isNoBlock(l operate.Layer) bool { return !isBlock(l) }
+func isNotBlock(l operate.Layer) bool { return !isBlock(l) }
 
-// wordsOf leaves out the billing day and its zone, which all layers of a key share.
-func wordsOf(l operate.Layer) string {
-	words, _, hasDay := strings.Cut(l.Override, " DAY ")
+// overrideWithoutBillingDay leaves out the billing day and its zone, which all layers of a key share.
+func overrideWithoutBillingDay(l operate.Layer) string {
+	text, _, hasDay := strings.Cut(l.Override, " DAY ")
 	if hasDay {
-		words, _, _ = strings.Cut(words, " TZ ")
+		text, _, _ = strings.Cut(text, " TZ ")
 	}
-	return words
+	return text
 }
 
-// continues reports whether l is old, perhaps with a later end.
-func continues(l, old operate.Layer) bool {
-	return wordsOf(l) == wordsOf(old) && endOf(l) > endOf(old)-slackMs
+// isSameOrExtended reports whether l is old, perhaps with a later end.
+func isSameOrExtended(l, old operate.Layer) bool {
+	return overrideWithoutBillingDay(l) == overrideWithoutBillingDay(old) && layerExpiryMs(l) > layerExpiryMs(old)-expiryToleranceMs
 }
 
 // ownLayers returns the layers of a key, unless they are inherited or only a billing day.
@@ -55,36 +55,36 @@ func ownLayers(k *operate.Key) []operate.Layer {
 	return slices.Clone(k.Layers)
 }
 
-func (e effect) blocks() bool { return strings.EqualFold(e.rule.Words[0], "BLOCK") }
+func (e overrideEffect) isBlock() bool { return strings.EqualFold(e.rule.Words[0], "BLOCK") }
 
-func (e effect) raises() bool { return strings.IndexAny(e.rule.Words[0], "xX+") == 0 }
+func (e overrideEffect) isRaise() bool { return strings.IndexAny(e.rule.Words[0], "xX+") == 0 }
 
-// outlasts reports whether a layer ends after the new override.
-func (e effect) outlasts(l operate.Layer) bool {
+// endsBefore reports whether a layer ends after the new override.
+func (e overrideEffect) endsBefore(l operate.Layer) bool {
 	length, temporary := limit.ParsePeriod([]byte(e.rule.For))
-	return temporary && endOf(l) > e.after.TimeMs+length/1e6+slackMs
+	return temporary && layerExpiryMs(l) > e.after.TimeMs+length/1e6+expiryToleranceMs
 }
 
-// findReplaced returns the key's own layers that are gone.
-func (e effect) findReplaced() []operate.Layer {
+// findReplacedLayers returns the key's own layers that are gone.
+func (e overrideEffect) findReplacedLayers() []operate.Layer {
 	if e.rule.OnlyDay() || e.before.Exception == nil || e.after.Exception == nil {
 		return nil
 	}
 	// The layers of another counter or of the address say nothing of the old ones, unless all were replaced.
-	replacesAll := e.rule.For == "" && !e.rule.KeepBlock && !e.blocks() && !e.raises()
+	replacesAll := e.rule.For == "" && !e.rule.KeepBlock && !e.isBlock() && !e.isRaise()
 	if e.before.Exception.Key != e.after.Exception.Key && !replacesAll {
 		return nil
 	}
 	return slices.DeleteFunc(ownLayers(e.before), func(old operate.Layer) bool {
-		kept := slices.ContainsFunc(e.after.Layers, func(l operate.Layer) bool { return continues(l, old) })
-		merged := e.raises() && !e.outlasts(old)
-		return kept || merged || endOf(old) <= e.after.TimeMs
+		kept := slices.ContainsFunc(e.after.Layers, func(l operate.Layer) bool { return isSameOrExtended(l, old) })
+		merged := e.isRaise() && !e.endsBefore(old)
+		return kept || merged || layerExpiryMs(old) <= e.after.TimeMs
 	})
 }
 
-// warnOfReplaced has a warning for each layer that is gone.
-func (e effect) warnOfReplaced() (warnings []string) {
-	for _, old := range e.findReplaced() {
+// replacedLayerWarnings has a warning for each layer that is gone.
+func (e overrideEffect) replacedLayerWarnings() (warnings []string) {
+	for _, old := range e.findReplacedLayers() {
 		text := old.Text
 		if old.UntilMs > 0 {
 			text += ", for another " + operate.Span(old.UntilMs-e.before.TimeMs)
@@ -99,59 +99,59 @@ func (e effect) warnOfReplaced() (warnings []string) {
 }
 
 // restoreCommand returns the command that sets an override again which a server with layers would have kept, or "".
-func (e effect) restoreCommand() string {
-	replaced := e.findReplaced()
+func (e overrideEffect) restoreCommand() string {
+	replaced := e.findReplacedLayers()
 	if len(replaced) != 1 || len(e.before.Layers) != 1 || len(e.after.Layers) != 1 {
 		return ""
 	}
 	old := replaced[0]
-	cutShort := old.UntilMs > 0 && wordsOf(old) == wordsOf(e.after.Layers[0])
-	if e.blocks() || (e.rule.For != "" && isBlock(old)) || (e.outlasts(old) && !cutShort) {
+	cutShort := old.UntilMs > 0 && overrideWithoutBillingDay(old) == overrideWithoutBillingDay(e.after.Layers[0])
+	if e.isBlock() || (e.rule.For != "" && isBlock(old)) || (e.endsBefore(old) && !cutShort) {
 		return e.before.Restore
 	}
 	return ""
 }
 
 // endCommand returns the command that ends the new override and no other, or "" if there is none.
-func (e effect) endCommand() string {
+func (e overrideEffect) endCommand() string {
 	key, layers := operate.Word(e.before.Key), ownLayers(e.after)
-	blocks := len(slices.DeleteFunc(slices.Clone(layers), isNoBlock))
+	blocks := len(slices.DeleteFunc(slices.Clone(layers), isNotBlock))
 	switch {
-	case e.rule.OnlyDay(), e.raises() && !e.raiseIsOnTop():
+	case e.rule.OnlyDay(), e.isRaise() && !e.isRaiseTopLayer():
 		return ""
-	case e.blocks() && blocks <= 1: // unblock ends all blocks
+	case e.isBlock() && blocks <= 1: // unblock ends all blocks
 		return "stint unblock " + key
-	case !e.blocks() && len(layers) > 0 && isBlock(layers[0]):
+	case !e.isBlock() && len(layers) > 0 && isBlock(layers[0]):
 		return "stint override " + key + " --end --keep-block"
 	}
 	return "stint override " + key + " --end"
 }
 
-// raiseIsOnTop reports whether the highest layer beneath any block is the new raise and nothing else. The server merges a
+// isRaiseTopLayer reports whether the highest layer beneath any block is the new raise and nothing else. The server merges a
 // raise into a standing addition, and without tiers into the limits that the key has.
-func (e effect) raiseIsOnTop() bool {
+func (e overrideEffect) isRaiseTopLayer() bool {
 	was, is := slices.DeleteFunc(ownLayers(e.before), isBlock), slices.DeleteFunc(ownLayers(e.after), isBlock)
-	if len(is) == 0 || e.outlasts(is[0]) {
+	if len(is) == 0 || e.endsBefore(is[0]) {
 		return false
 	}
-	extended := len(was) == len(is) && continues(is[0], was[0]) && is[0].Override != "OPEN"
+	extended := len(was) == len(is) && isSameOrExtended(is[0], was[0]) && is[0].Override != "OPEN"
 	if extended {
 		was = was[1:]
 	}
-	return slices.EqualFunc(is[1:], was, func(a, b operate.Layer) bool { return continues(a, b) && continues(b, a) })
+	return slices.EqualFunc(is[1:], was, func(a, b operate.Layer) bool { return isSameOrExtended(a, b) && isSameOrExtended(b, a) })
 }
 
-// warnOfRaise says why a raise may not do what was meant.
-func (e effect) warnOfRaise() string {
+// warningForRaise says why a raise may not do what was meant.
+func (e overrideEffect) warningForRaise() string {
 	after, r := e.after, e.rule
 	renews := after.Period != "" && after.Period != "lifetime" && !strings.HasPrefix(after.Policy, "@")
 	switch {
-	case !e.raises():
+	case !e.isRaise():
 	case r.For == "" && r.Words[0][0] == '+' && renews:
 		return "The addition has no end, so it holds in every " + after.Period + ". stint grant adds units once."
 	case r.Words[0][0] != '+' && after.Period != "" && after.Limit == after.Granted && after.Limit == e.before.Limit:
 		return "The limit has not changed: a factor does not multiply grants, and without them the key's limit is 0."
-	case r.For != "" && after.Limit == e.before.Limit && !e.raiseIsOnTop() && after.Reason != "exempt":
+	case r.For != "" && after.Limit == e.before.Limit && !e.isRaiseTopLayer() && after.Reason != "exempt":
 		return "The limit has not changed: the key has this factor already, and a temporary factor does not compound."
 	}
 	return ""

@@ -61,7 +61,7 @@ func (c *gapsCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, o.write(map[string]any{"gaps": all}, func() { o.Gaps(all) })
+	return cli.ExitOK, o.printJSONOrText(map[string]any{"gaps": all}, func() { o.Gaps(all) })
 }
 
 func (c *gapsCommand) accept(o *operation) error {
@@ -73,21 +73,21 @@ func (c *gapsCommand) accept(o *operation) error {
 	if at < 0 {
 		return fmt.Errorf("there is no gap %q: stint gaps shows their IDs", c.ID)
 	}
-	words := []string{"GAP", "ACCEPT", c.ID}
+	args := []string{"GAP", "ACCEPT", c.ID}
 	if c.Note != "" {
-		words = append(words, "NOTE", c.Note)
+		args = append(args, "NOTE", c.Note)
 	}
-	reply, err := o.one(words...)
+	reply, err := o.callWithTimeout(args...)
 	if err != nil {
 		return err
 	}
-	repeat := integer(reply) == 0
-	return o.write(map[string]any{"id": c.ID, "repeat": repeat}, func() { o.GapAccepted(all[at], repeat) })
+	repeat := replyInt(reply) == 0
+	return o.printJSONOrText(map[string]any{"id": c.ID, "repeat": repeat}, func() { o.GapAccepted(all[at], repeat) })
 }
 
 // listGaps returns the gaps of all shards, the oldest first. Those with one ID are accepted together, so they are one.
 func listGaps(o *operation) ([]render.Gap, error) {
-	reply, err := o.one("GAP", "LIST")
+	reply, err := o.callWithTimeout("GAP", "LIST")
 	if err != nil && strings.HasPrefix(err.Error(), "ERR unknown command") {
 		return nil, errors.New("a server is older than 0.5, and stores no gaps: upgrade all nodes first")
 	}
@@ -104,7 +104,7 @@ func listGaps(o *operation) ([]render.Gap, error) {
 			if text := texts[name]; text != nil {
 				*text = value.Text
 			} else if number := numbers[name]; number != nil {
-				*number = integer(value)
+				*number = replyInt(value)
 			}
 		}
 		if at := slices.IndexFunc(all, func(same render.Gap) bool { return same.ID == g.ID }); at >= 0 {

@@ -28,7 +28,7 @@ func (*grantCommand) Help() string {
 
 KEY must be the full name of the counter, without a tier. If a gateway rule counts the caller,
 give the key that the rule uses, which stint why shows.
-` + changeCodes + `
+` + exitCodesHelp + `
 Examples:
   stint grant quota:acme 5000 --id order-7
   stint grant quota:acme -5000 --id refund-7
@@ -51,8 +51,8 @@ func (g *grantCommand) Validate() error {
 }
 
 func (g *grantCommand) run(o *operation) (int, error) {
-	// Unlike beginChange, this completes no name by the keys in use: a retry must reach the same counter.
-	c := change{operation: o, server: newCatalog(o), literal: g.Name}
+	// Unlike beginKeyChange, this completes no name by the keys in use: a retry must reach the same counter.
+	c := keyChange{operation: o, server: newConfigCachingServer(o), literal: g.Name}
 	var err error
 	c.before, err = operate.Look(context.Background(), c.server, g.Name)
 	if err != nil {
@@ -66,9 +66,9 @@ func (g *grantCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	k, err := c.lookAfter()
+	k, err := c.inspectAfterChange()
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, o.write(map[string]any{"repeat": repeat, "text": said, "keys": []*operate.Key{k}}, func() { o.Granted(k, said) })
+	return cli.ExitOK, o.printJSONOrText(map[string]any{"repeat": repeat, "text": said, "keys": []*operate.Key{k}}, func() { o.Granted(k, said) })
 }

@@ -77,15 +77,15 @@ func (c *importCommand) Validate() error {
 	case (c.SourceCert == "") != (c.SourceKey == ""):
 		return cli.Invalid("source-cert", "--source-cert and --source-key belong together")
 	}
-	inAddr := len(c.Addr) > 0 && namesDatabase(c.Addr[0]) // before Validate takes the URL apart
+	inAddr := len(c.Addr) > 0 && urlHasDatabase(c.Addr[0]) // before Validate takes the URL apart
 	if err := c.Remote.Validate(); err != nil {
 		return err
 	}
 	return c.parseSource(inAddr)
 }
 
-// namesDatabase reports whether an address is a URL with a database, which may be 0.
-func namesDatabase(addr string) bool {
+// urlHasDatabase reports whether an address is a URL with a database, which may be 0.
+func urlHasDatabase(addr string) bool {
 	u, err := url.Parse(addr)
 	return err == nil && u.Host != "" && strings.Trim(u.Path, "/") != ""
 }
@@ -124,7 +124,7 @@ func (c *importCommand) run(o *operation) (int, error) {
 	c.source.dial = o.process.Dial
 	progress := &render.Progress{W: o.stderr, Terminal: o.process.Attended}
 	options := redisimport.Options{
-		Source: strings.TrimPrefix(c.source.Addr[0], tlsPrefix), MoreHosts: c.moreHosts, DialSource: c.dialSource, DialTarget: c.Remote.connection,
+		Source: strings.TrimPrefix(c.source.Addr[0], tlsPrefix), MoreHosts: c.moreHosts, DialSource: c.dialSource, DialTarget: c.Remote.connectRaw,
 		Timeout: c.Timeout, DB: c.database, Match: c.Match, DryRun: c.DryRun, EnvoyKeyPrefix: c.EnvoyKeyPrefix, Progress: progress,
 	}
 	closeList := func() error { return nil }
@@ -145,11 +145,11 @@ func (c *importCommand) run(o *operation) (int, error) {
 		}
 	}
 	if report == nil && errors.Is(err, redisimport.ErrClosed) && c.sourceReached {
-		err = c.adviseOnTLS(err)
+		err = c.addTLSAdvice(err)
 	}
 	err = errors.Join(err, closeList())
 	if report != nil {
-		err = errors.Join(err, o.write(report, func() { o.Import(report) }))
+		err = errors.Join(err, o.printJSONOrText(report, func() { o.Import(report) }))
 	}
 	if err != nil {
 		return cli.ExitFailure, err
@@ -165,7 +165,7 @@ func (c *importCommand) dialSource(addr string) (net.Conn, error) {
 	if strings.HasPrefix(c.source.Addr[0], tlsPrefix) {
 		node.Addr[0] = tlsPrefix + addr
 	}
-	nc, err := node.connection()
+	nc, err := node.connectRaw()
 	var option cli.OptionError
 	switch {
 	case err == nil:
@@ -179,7 +179,7 @@ func (c *importCommand) dialSource(addr string) (net.Conn, error) {
 	case errors.Is(err, errNoTLS):
 		return nil, fmt.Errorf("the source at %s does not speak TLS: use redis://", addr)
 	}
-	return nil, errors.New("the source: " + c.adviseOnTLS(err).Error())
+	return nil, errors.New("the source: " + c.addTLSAdvice(err).Error())
 }
 
 // explainAuthError says why the source has replied an error to AUTH. It never quotes the reply, because that to an
@@ -201,8 +201,8 @@ func explainAuthError(err error) string {
 	return "has replied an error to AUTH (" + errorCode(err) + ")"
 }
 
-// adviseOnTLS adds the way out to an error of a new connection to the source.
-func (c *importCommand) adviseOnTLS(err error) error {
+// addTLSAdvice adds the way out to an error of a new connection to the source.
+func (c *importCommand) addTLSAdvice(err error) error {
 	secure := strings.HasPrefix(c.source.Addr[0], tlsPrefix)
 	network, _ := errors.AsType[*net.OpError](err)
 	alert := network != nil && network.Op == "remote error" // crypto/tls has no type for it
@@ -217,8 +217,8 @@ func (c *importCommand) adviseOnTLS(err error) error {
 	return errors.New(strings.Replace(err.Error(), "(tls:host:port)", "(rediss://)", 1))
 }
 
-// connection is connect for a caller with its own client.
-func (r *Remote) connection() (net.Conn, error) {
+// connectRaw is connect for a caller with its own client.
+func (r *Remote) connectRaw() (net.Conn, error) {
 	q, err := r.connect()
 	if err != nil {
 		return nil, err

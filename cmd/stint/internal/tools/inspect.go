@@ -26,18 +26,18 @@ func (c *inspectCommand) run(w io.Writer) error {
 	holds, _ := persist.ScanDir(path) // an error comes again, and a file holds nothing
 	if restored := filepath.Join(path, cluster.ImportFile); holds == (persist.Contents{Import: true}) {
 		path = restored
-	} else if err := copyable(holds, path); err != nil {
+	} else if err := checkReadableOffline(holds, path); err != nil {
 		return err
 	}
-	info, err := verify(path, w, c.Keys)
+	info, err := verifyBackup(path, w, c.Keys)
 	if info != nil {
 		_, err = io.WriteString(w, describeClusterBackup(path, info))
 	}
 	return err
 }
 
-// verify checks every byte of a backup. For the state file of a single server it returns nil, and describes it to w.
-func verify(path string, w io.Writer, keys bool) (*cluster.BackupInfo, error) {
+// verifyBackup checks every byte of a backup. For the state file of a single server it returns nil, and describes it to w.
+func verifyBackup(path string, w io.Writer, keys bool) (*cluster.BackupInfo, error) {
 	info, err := checkClusterBackup(path)
 	if err == nil && info == nil {
 		err = persist.Inspect(path, w, persist.InspectOptions{Keys: keys, Revision: revisionDescriber{}})
@@ -45,7 +45,7 @@ func verify(path string, w io.Writer, keys bool) (*cluster.BackupInfo, error) {
 	if err == nil {
 		return info, nil
 	}
-	if cause := mangled(path); cause != "" {
+	if cause := diagnoseMangledBackup(path); cause != "" {
 		err = fmt.Errorf("%s %s", path, cause)
 	}
 	return nil, err
@@ -78,7 +78,7 @@ func describeClusterBackup(path string, info *cluster.BackupInfo) string {
 	latest := func(info *cluster.BackupInfo) string { return time.Unix(0, info.Latest).UTC().Format(time.RFC3339Nano) }
 	switch {
 	case info.Set != nil:
-		fmt.Fprintf(&b, "%s is the backup of a cluster with %s, and whole\n", path, countShards(info))
+		fmt.Fprintf(&b, "%s is the backup of a cluster with %s, and whole\n", path, formatShardCount(info))
 	case info.Shard != 0:
 		fmt.Fprintf(&b, "%s is shard %d of a restored backup, and whole\n", path, info.Shard)
 		line("slots", info.Slots)
@@ -122,17 +122,17 @@ func describeClusterBackup(path string, info *cluster.BackupInfo) string {
 	return b.String()
 }
 
-// countShards says how many shards a backup with a Set has.
-func countShards(info *cluster.BackupInfo) string {
+// formatShardCount says how many shards a backup with a Set has.
+func formatShardCount(info *cluster.BackupInfo) string {
 	if n := len(info.Set.Shards); n != 1 {
 		return fmt.Sprint(n, " shards")
 	}
 	return "1 shard"
 }
 
-// copyable returns a sentence if the directory holds a state that cannot be read from it,
+// checkReadableOffline returns a sentence if the directory holds a state that cannot be read from it,
 // but elsewhere.
-func copyable(c persist.Contents, dir string) error {
+func checkReadableOffline(c persist.Contents, dir string) error {
 	switch {
 	case c.RaftLog || c.Snapshots:
 		return fmt.Errorf("the directory %s is that of a node with durability strict, whose state only the running server can give: stint backup FILE --from ADDR copies it, and stint inspect FILE shows the copy", dir)

@@ -27,7 +27,7 @@ type Operator struct {
 // operation is one run of such a command.
 type operation struct {
 	render.Printer
-	*asker
+	*respClient
 	db      int           // that is selected
 	timeout time.Duration // of each answer
 	json    bool
@@ -40,11 +40,11 @@ func (o *operation) Do(ctx context.Context, commands ...[]string) ([]resp.Reply,
 	if err := o.nc.SetDeadline(time.Now().Add(o.timeout)); err != nil {
 		return nil, err
 	}
-	return o.asker.Do(ctx, commands...)
+	return o.respClient.Do(ctx, commands...)
 }
 
-// write writes v as JSON if that is wanted, else as text does.
-func (o *operation) write(v any, text func()) error {
+// printJSONOrText writes v as JSON if that is wanted, else as text does.
+func (o *operation) printJSONOrText(v any, text func()) error {
 	if !o.json {
 		text()
 		return nil
@@ -56,13 +56,13 @@ func (o *operation) write(v any, text func()) error {
 	return err
 }
 
-// operatorCommand makes a subcommand whose exit code is failed without an answer. o is within fields.
-func operatorCommand(name, help string, fields any, o *Operator, failed int, run func(*operation) (int, error)) (c *cli.Command) {
+// newOperatorCommand makes a subcommand whose exit code is failed without an answer. o is within fields.
+func newOperatorCommand(name, help string, fields any, o *Operator, failureCode int, run func(*operation) (int, error)) (c *cli.Command) {
 	c = cli.New(name, help, fields, func(p *cli.Process) (int, error) {
 		// A pipe may take longer to end than the server keeps an idle connection.
 		if reader, ok := fields.(interface{ readFiles(io.Reader) error }); ok {
 			if err := reader.readFiles(p.Stdin); err != nil {
-				return failed, err
+				return failureCode, err
 			}
 		}
 		o.dial = p.Dial
@@ -70,41 +70,41 @@ func operatorCommand(name, help string, fields any, o *Operator, failed int, run
 		if err == nil {
 			defer q.nc.Close()
 			var code int
-			printer := render.Printer{W: p.Stdout, Zone: time.Local, Reach: reach(c), Password: passwordTyped(c)}
+			printer := render.Printer{W: p.Stdout, Zone: time.Local, Reach: formatConnectionFlags(c), Password: hasPasswordOnCommandLine(c)}
 			code, err = run(&operation{printer, q, o.DB, o.Timeout, o.JSON, p.Stderr, p})
 			if err == nil {
 				return code, nil
 			}
-			err = adviseUpstream(err)
+			err = rewordSidecarError(err)
 		}
 		var option cli.OptionError
-		var refused replyError
-		var answer operate.Error
-		if errors.As(err, &answer) {
-			refused = replyError(answer)
+		var replyErr replyError
+		var operateErr operate.Error
+		if errors.As(err, &operateErr) {
+			replyErr = replyError(operateErr)
 		}
 		switch {
 		case errors.As(err, &option):
 			return cli.ExitUsage, err
-		case refused != "" || errors.As(err, &refused):
-			err = errors.New(render.Printable(refused.withAdvice()))
-		case errors.Is(err, errLate):
+		case replyErr != "" || errors.As(err, &replyErr):
+			err = errors.New(render.Printable(replyErr.withAdvice()))
+		case errors.Is(err, errTimeout):
 			err = fmt.Errorf("%s has not responded within %v: --timeout waits longer", o.Addr[0], server.FormatDuration(o.Timeout))
 		}
-		return failed, err
+		return failureCode, err
 	})
 	return c
 }
 
-// reach are the options of the command line that lead to the server, for commands to be shown. A password is not
+// formatConnectionFlags are the options of the command line that lead to the server, for commands to be shown. A password is not
 // repeated.
-func reach(c *cli.Command) string {
+func formatConnectionFlags(c *cli.Command) string {
 	var b strings.Builder
 	for _, o := range c.Options {
-		if words := c.Typed(o.Name); words != nil && strings.Contains(o.Field, "Remote.") && o.Name != "requirepass" {
-			b.WriteString(" " + words[0])
-			if len(words) > 1 {
-				shown, _ := withoutPassword(words[1])
+		if args := c.Typed(o.Name); args != nil && strings.Contains(o.Field, "Remote.") && o.Name != "requirepass" {
+			b.WriteString(" " + args[0])
+			if len(args) > 1 {
+				shown, _ := withoutPassword(args[1])
 				b.WriteString(" " + operate.Quote(shown))
 			}
 		}
@@ -112,20 +112,20 @@ func reach(c *cli.Command) string {
 	return b.String()
 }
 
-// passwordTyped reports whether the command line has a password, by itself or in a URL.
-func passwordTyped(c *cli.Command) bool {
+// hasPasswordOnCommandLine reports whether the command line has a password, by itself or in a URL.
+func hasPasswordOnCommandLine(c *cli.Command) bool {
 	had := false
-	if words := c.Typed("addr"); len(words) > 1 {
-		_, had = withoutPassword(words[1])
+	if args := c.Typed("addr"); len(args) > 1 {
+		_, had = withoutPassword(args[1])
 	}
 	return had || c.Typed("requirepass") != nil
 }
 
-// adviseUpstream rewords the error of a sidecar, which names a command that the operator has not typed.
-func adviseUpstream(err error) error {
+// rewordSidecarError rewords the error of a sidecar, which names a command that the operator has not typed.
+func rewordSidecarError(err error) error {
 	reply, _ := errors.AsType[replyError](err)
-	if answer, ok := errors.AsType[operate.Error](err); ok {
-		reply = replyError(answer)
+	if operateErr, ok := errors.AsType[operate.Error](err); ok {
+		reply = replyError(operateErr)
 	}
 	before, upstream, ok := strings.Cut(string(reply), " to its upstream ")
 	if !ok || !strings.HasPrefix(before, "ERR this is a sidecar") {

@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// changeCodes ends the help of commands that change something.
-const changeCodes = "\nExit code 0: done. 1: not done, and the error says why. 2: the options are wrong.\n"
+// exitCodesHelp ends the help of commands that change something.
+const exitCodesHelp = "\nExit code 0: done. 1: not done, and the error says why. 2: the options are wrong.\n"
 
 // keyHelp is part of the help of commands that take a KEY.
 const keyHelp = `
@@ -38,11 +38,11 @@ prints how much that was. That gives the allowance back, but no spent grants. A 
 never reset, and a limit of 0 only with --reset: top them up with stint grant.
 
 On a terminal, the reset of a calendar quota needs a confirmation, unless you give --reset.
-` + keyHelp + changeCodes
+` + keyHelp + exitCodesHelp
 }
 
 func (c *unblockCommand) run(o *operation) (int, error) {
-	change, err := o.beginChange(c.Name)
+	change, err := o.beginKeyChange(c.Name)
 	if err != nil {
 		return 0, err
 	}
@@ -60,11 +60,11 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	after, err := change.lookAfter()
+	after, err := change.inspectAfterChange()
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, change.show(after, func() { o.Unblocked(before, after) }, before.LoansWarning()) // the reset forgets the loans
+	return cli.ExitOK, change.printResult(after, func() { o.Unblocked(before, after) }, before.LoansWarning()) // the reset forgets the loans
 }
 
 // blockCommand is `stint block KEY`.
@@ -81,7 +81,7 @@ type blockCommand struct {
 // Help stands in --help below the first line.
 func (*blockCommand) Help() string {
 	return "The block covers the key's other overrides, which apply again when it ends. " +
-		"A shorter block does not end a longer one: to shorten that, unblock the key first.\n" + keyHelp + changeCodes + `
+		"A shorter block does not end a longer one: to shorten that, unblock the key first.\n" + keyHelp + exitCodesHelp + `
 Examples:
   stint block api:scraper --for 1d --note "reads the whole catalogue"
   stint block login:203.0.113.9
@@ -90,7 +90,7 @@ Examples:
 }
 
 func (c *blockCommand) run(o *operation) (int, error) {
-	return o.except(c.Name, c.Until, operate.Rule{Words: []string{"BLOCK"}, For: c.For, Note: c.Note})
+	return o.setOverride(c.Name, c.Until, operate.Rule{Words: []string{"BLOCK"}, For: c.For, Note: c.Note})
 }
 
 // overrideCommand is `stint override KEY LIMIT`.
@@ -119,7 +119,7 @@ again, including a temporary one that lasts longer. Without an end, an absolute 
 
 The raises x10 and +500 apply on top of the key's current limit, and never lower a limit or lift
 a block. To add to a quota once, use stint grant. Amounts can be written as 5k, 5,000 or 5_000.
-` + keyHelp + changeCodes + `
+` + keyHelp + exitCodesHelp + `
 Examples:
   stint override acme 200 1000/m --for 12h --note "launch day"
   stint override acme x10 --for 12h
@@ -145,9 +145,9 @@ func (c *overrideCommand) run(o *operation) (int, error) {
 	case c.End && (c.Name == "" || len(c.Limit) > 0 || c.For != "" || c.Until != "" || c.Note != ""):
 		return 0, cli.Invalid("end", "it wants the key and nothing else: stint override api:acme --end")
 	case c.End:
-		return c.end(o)
+		return c.endOverride(o)
 	case len(c.Limit) > 0:
-		return o.except(c.Name, c.Until, operate.Rule{Words: c.Limit, For: c.For, Note: c.Note, KeepBlock: c.KeepBlock})
+		return o.setOverride(c.Name, c.Until, operate.Rule{Words: c.Limit, For: c.For, Note: c.Note, KeepBlock: c.KeepBlock})
 	case c.KeepBlock:
 		return 0, cli.Invalid("keep-block", "a limit or --end is missing: stint override api:acme 200 1000/m --keep-block")
 	case c.For != "" || c.Until != "" || c.Note != "":
@@ -157,11 +157,11 @@ func (c *overrideCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, o.write(map[string]any{"time_ms": now, "exceptions": all}, func() { o.Exceptions(all, now) })
+	return cli.ExitOK, o.printJSONOrText(map[string]any{"time_ms": now, "exceptions": all}, func() { o.Exceptions(all, now) })
 }
 
-func (c *overrideCommand) end(o *operation) (int, error) {
-	change, err := o.beginChange(c.Name)
+func (c *overrideCommand) endOverride(o *operation) (int, error) {
+	change, err := o.beginKeyChange(c.Name)
 	switch {
 	case err != nil:
 		return 0, err
@@ -171,16 +171,16 @@ func (c *overrideCommand) end(o *operation) (int, error) {
 	if err := change.before.End(context.Background(), change.server, c.KeepBlock); err != nil {
 		return 0, err
 	}
-	after, err := change.lookAfter()
+	after, err := change.inspectAfterChange()
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, change.show(after, func() { o.Ended(after) })
+	return cli.ExitOK, change.printResult(after, func() { o.Ended(after) })
 }
 
-// except makes an exception and says how the key is then. until, if given, takes the place of r.For.
-func (o *operation) except(name, until string, r operate.Rule) (int, error) {
-	c, err := o.beginChange(name)
+// setOverride makes an exception and says how the key is then. until, if given, takes the place of r.For.
+func (o *operation) setOverride(name, until string, r operate.Rule) (int, error) {
+	c, err := o.beginKeyChange(name)
 	if err != nil {
 		return 0, err
 	}
@@ -200,20 +200,20 @@ func (o *operation) except(name, until string, r operate.Rule) (int, error) {
 	if err := c.before.Except(context.Background(), c.server, r); err != nil {
 		return 0, err
 	}
-	after, err := c.lookAfter()
+	after, err := c.inspectAfterChange()
 	if err != nil {
 		return 0, err
 	}
-	e := effect{c.before, after, r}
-	warnings := append(e.warnOfReplaced(), warning, e.warnOfRaise())
-	return cli.ExitOK, c.show(after, func() { o.Changed(after, e.endCommand(), e.restoreCommand()) }, warnings...)
+	e := overrideEffect{c.before, after, r}
+	warnings := append(e.replacedLayerWarnings(), warning, e.warningForRaise())
+	return cli.ExitOK, c.printResult(after, func() { o.Changed(after, e.endCommand(), e.restoreCommand()) }, warnings...)
 }
 
 // periodUntil returns the period from now to the time of --until.
 func periodUntil(text string, now time.Time) (string, error) {
-	end, ok := dateOf(text, now.Location())
+	end, ok := parseDateTime(text, now.Location())
 	if !ok {
-		end, ok = dateOf(text+" 00:00", now.Location())
+		end, ok = parseDateTime(text+" 00:00", now.Location())
 	}
 	switch {
 	case !ok:

@@ -14,26 +14,26 @@ import (
 // standardStream in place of a file means the standard input or output.
 const standardStream = "-"
 
-// scratch is a private directory for the copies that a pipe or a conversion needs.
-type scratch string
+// scratchDir is a private directory for the copies that a pipe or a conversion needs.
+type scratchDir string
 
-// newScratch makes one in TMPDIR, or else in the data directory, which may be all that a container can write to.
-func newScratch(dataDir string) (scratch, error) {
+// newScratchDir makes one in TMPDIR, or else in the data directory, which may be all that a container can write to.
+func newScratchDir(dataDir string) (scratchDir, error) {
 	const pattern = "stint-backup-*"
 	dir, err := os.MkdirTemp("", pattern)
 	if err == nil {
-		return scratch(dir), nil
+		return scratchDir(dir), nil
 	}
 	if dir, err := os.MkdirTemp(dataDir, pattern); err == nil {
-		return scratch(dir), nil
+		return scratchDir(dir), nil
 	}
 	return "", fmt.Errorf("%w: set TMPDIR to a directory with room for the backup", err)
 }
 
-func (s scratch) path(name string) string { return filepath.Join(string(s), name) }
+func (s scratchDir) path(name string) string { return filepath.Join(string(s), name) }
 
 // remove deletes the directory. Files that are open stay readable; on Windows they go with a call after their Close.
-func (s scratch) remove() { _ = os.RemoveAll(string(s)) }
+func (s scratchDir) remove() { _ = os.RemoveAll(string(s)) }
 
 // A state file has bbolt's magic number at this offset.
 const (
@@ -41,8 +41,8 @@ const (
 	boltMagicOffset = 16
 )
 
-// mangled says how a pipe has altered a backup that failed verification, or returns "".
-func mangled(path string) string {
+// diagnoseMangledBackup says how a pipe has altered a backup that failed verification, or returns "".
+func diagnoseMangledBackup(path string) string {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return ""
 	}
@@ -65,14 +65,14 @@ func mangled(path string) string {
 	case start > 0 && bytes.IndexByte(head[:start], 0) < 0: // else it may be a later shard in a damaged file
 		line, _, _ := bytes.Cut(head[:start], []byte("\n"))
 		return fmt.Sprintf("has %d bytes before the backup, beginning with %.80q: take it again without 2>&1 and -t, or cut them off with tail -c +%d", start, line, start+1)
-	case start == 0 && onlyCRLF(r):
+	case start == 0 && hasOnlyCRLFLineEndings(r):
 		return "has a carriage return before every line feed, so it has passed through a terminal: take it again, and run kubectl exec or docker exec without -t"
 	}
 	return ""
 }
 
-// onlyCRLF reports whether r has line feeds, and each follows a carriage return.
-func onlyCRLF(r io.ByteReader) (found bool) {
+// hasOnlyCRLFLineEndings reports whether r has line feeds, and each follows a carriage return.
+func hasOnlyCRLFLineEndings(r io.ByteReader) (found bool) {
 	for last := byte(0); ; {
 		b, err := r.ReadByte()
 		if err != nil || (b == '\n' && last != '\r') {

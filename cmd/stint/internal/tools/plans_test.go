@@ -151,11 +151,11 @@ func TestOnlyAServerWithoutLayersGetsARestoreCommand(t *testing.T) {
 	key := func(l operate.Layer) *operate.Key {
 		return &operate.Key{Exception: &operate.Exception{}, Layers: []operate.Layer{l}, Restore: "stint block api:k"}
 	}
-	e := effect{key(operate.Layer{Override: "BLOCK"}), key(operate.Layer{Override: "BLOCK", UntilMs: 60_000}), operate.Rule{Words: []string{"BLOCK"}, For: "1m"}}
+	e := overrideEffect{key(operate.Layer{Override: "BLOCK"}), key(operate.Layer{Override: "BLOCK", UntilMs: 60_000}), operate.Rule{Words: []string{"BLOCK"}, For: "1m"}}
 	var out strings.Builder
 	(&render.Printer{W: &out, Zone: time.UTC}).Changed(&operate.Key{Key: "api:k"}, e.endCommand(), e.restoreCommand())
-	if got := out.String(); !strings.HasSuffix(got, "\nTo put the replaced override back: stint block api:k\n") || len(e.warnOfReplaced()) != 1 {
-		t.Errorf("%s%q", got, e.warnOfReplaced())
+	if got := out.String(); !strings.HasSuffix(got, "\nTo put the replaced override back: stint block api:k\n") || len(e.replacedLayerWarnings()) != 1 {
+		t.Errorf("%s%q", got, e.replacedLayerWarnings())
 	}
 }
 

@@ -27,7 +27,7 @@ func TestOnlyASidecarsErrorNamesAnUpstream(t *testing.T) {
 		operate.Error("ERR invalid id '" + text + "'"): false,
 		fmt.Errorf("%s has no override", text):         false,
 	} {
-		if got := adviseUpstream(err); strings.Contains(got.Error(), "--addr of its upstream a:1") != want {
+		if got := rewordSidecarError(err); strings.Contains(got.Error(), "--addr of its upstream a:1") != want {
 			t.Errorf("%v has become: %v", err, got)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/stint-dev/stint/persist"
 )
 
-// surveyTime bounds how long a node takes to ask the others, which comes on top of --timeout.
-const surveyTime = 3 * time.Second
+// peerProbeTime bounds how long a node takes to ask the others, which comes on top of --timeout.
+const peerProbeTime = 3 * time.Second
 
 // recoverCommand is `stint recover [NODE…]`.
 type recoverCommand struct {
@@ -41,8 +41,8 @@ func Recover() *cli.Command {
 	c := new(recoverCommand)
 	c.command = cli.New("recover", "Cut a cluster that has lost its quorum down to the survivors.", c, func(p *cli.Process) (int, error) {
 		err := c.run(p)
-		if refused, ok := errors.AsType[replyError](err); ok {
-			err = errors.New(strings.TrimPrefix(refused.withAdvice(), "ERR "))
+		if replyErr, ok := errors.AsType[replyError](err); ok {
+			err = errors.New(strings.TrimPrefix(replyErr.withAdvice(), "ERR "))
 		}
 		switch {
 		case errors.As(err, new(cli.OptionError)):
@@ -68,14 +68,14 @@ Examples:
 
 func (c *recoverCommand) run(p *cli.Process) error {
 	c.dial = p.Dial
-	lock, err := c.lockStopped()
+	lock, err := c.lockStoppedNodeDir()
 	if err != nil {
 		return err
 	}
-	request, next := c.requestOfRunning, "The node exits in a moment, and recovers when systemd, Compose or Kubernetes restarts it. Without those, start it within 15 minutes."
+	request, next := c.recoverRunningNode, "The node exits in a moment, and recovers when systemd, Compose or Kubernetes restarts it. Without those, start it within 15 minutes."
 	if lock != nil {
 		defer func() { _ = lock.Release() }()
-		request, next = c.requestOfStopped, "Start the node within 15 minutes, and it recovers. After that the request expires."
+		request, next = c.recoverStoppedNode, "Start the node within 15 minutes, and it recovers. After that the request expires."
 	}
 	plan, err := request(c.Yes)
 	if err != nil {
@@ -113,9 +113,9 @@ func confirmRecovery(p *cli.Process) error {
 	return nil
 }
 
-// lockStopped locks the directory of a stopped node. It returns nil if a running server is meant. The command line
+// lockStoppedNodeDir locks the directory of a stopped node. It returns nil if a running server is meant. The command line
 // counts more than the environment and the config file, which usually have both --dir and --addr.
-func (c *recoverCommand) lockStopped() (*persist.DirLock, error) {
+func (c *recoverCommand) lockStoppedNodeDir() (*persist.DirLock, error) {
 	typed := c.command.Typed("dir") != nil
 	if !typed && c.command.Typed("addr") != nil {
 		return nil, nil
@@ -139,7 +139,7 @@ func (c *recoverCommand) lockStopped() (*persist.DirLock, error) {
 	return lock, err
 }
 
-func (c *recoverCommand) requestOfRunning(confirmed bool) (plan []string, err error) {
+func (c *recoverCommand) recoverRunningNode(confirmed bool) (plan []string, err error) {
 	q, err := c.connect()
 	if errors.Is(err, errNoListener) {
 		return nil, fmt.Errorf("no server listens at %s, and %s is not the directory of a stopped node that this user can write: give --addr, --dir or --config", c.Addr[0], c.Dir)
@@ -147,12 +147,12 @@ func (c *recoverCommand) requestOfRunning(confirmed bool) (plan []string, err er
 		return nil, err
 	}
 	defer q.nc.Close()
-	_ = q.nc.SetDeadline(time.Now().Add(c.Timeout + surveyTime))
+	_ = q.nc.SetDeadline(time.Now().Add(c.Timeout + peerProbeTime))
 	action := "PLAN"
 	if confirmed {
 		action = "CONFIRM"
 	}
-	r, err := q.ask(append([]string{"RAFT", "RECOVER", action}, c.Nodes...)...)
+	r, err := q.call(append([]string{"RAFT", "RECOVER", action}, c.Nodes...)...)
 	if err != nil && confirmed && !errors.As(err, new(replyError)) {
 		return nil, fmt.Errorf("the recovery may or may not be requested, which the log of the node shows: %w", err)
 	}
@@ -162,7 +162,7 @@ func (c *recoverCommand) requestOfRunning(confirmed bool) (plan []string, err er
 	return plan, err
 }
 
-func (c *recoverCommand) requestOfStopped(confirmed bool) (plan []string, err error) {
+func (c *recoverCommand) recoverStoppedNode(confirmed bool) (plan []string, err error) {
 	if !ownsFile(filepath.Join(c.Dir, persist.LogFileName)) { // opening the log may create files, which the server must be able to write
 		return nil, fmt.Errorf("the files in %s belong to another user: run the command as that user, such as with sudo -u stint", c.Dir)
 	}

@@ -14,14 +14,14 @@ import (
 var beforeRevisions = time.Date(2025, 1, 10, 0, 0, 0, 0, time.UTC)
 
 // connect opens a connection for the rest of the test.
-func (d *desk) connect() *asker {
+func (d *desk) connect() *respClient {
 	d.t.Helper()
 	nc, err := net.Dial("tcp", d.addr)
 	if err != nil {
 		d.t.Fatal(err)
 	}
 	d.t.Cleanup(func() { _ = nc.Close() })
-	return newAsker(nc)
+	return newRESPClient(nc)
 }
 
 func applyCommandOf(policies string) []string {
@@ -178,9 +178,9 @@ func (in *incident) tryRemedy(t *testing.T, command, effect string) string {
 	if named := namedTiers.FindStringSubmatch(effect); named != nil && !strings.Contains(named[0], tier) {
 		tier = named[1] // a rollback says for which tiers it holds
 	}
-	r, err := d.connect().ask("LIMIT", "p@"+tier, in.caller, "1", "ID", "next")
-	if err != nil || integer(r.Items[0]) != 1 || !strings.HasSuffix(out, "exit 0") {
-		return fmt.Sprint(out, "\nthe next request gets ", texts(r), err)
+	r, err := d.connect().call("LIMIT", "p@"+tier, in.caller, "1", "ID", "next")
+	if err != nil || replyInt(r.Items[0]) != 1 || !strings.HasSuffix(out, "exit 0") {
+		return fmt.Sprint(out, "\nthe next request gets ", replyStrings(r), err)
 	}
 	return ""
 }

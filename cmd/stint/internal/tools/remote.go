@@ -56,7 +56,7 @@ func (r *Remote) Validate() error {
 	if len(r.Addr) == 0 {
 		return bad("addr", "an address is needed")
 	}
-	if err := r.adoptURL(); err != nil {
+	if err := r.expandURLIntoOptions(); err != nil {
 		return bad("addr", "%v", err)
 	}
 	if err := transport.CheckAddr(r.Addr[0]); err != nil {
@@ -78,7 +78,7 @@ func (r *Remote) Validate() error {
 
 // connect connects to the first address and sends the password. Together with the next command, this may take as long
 // as --timeout. The error is a cli.OptionError, a replyError, or says why nobody answers.
-func (r *Remote) connect() (*asker, error) {
+func (r *Remote) connect() (*respClient, error) {
 	password, raw, err := r.password()
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (r *Remote) connect() (*asker, error) {
 	}
 	deadline, _ := ctx.Deadline()
 	_ = nc.SetDeadline(deadline)
-	q := newAsker(nc)
+	q := newRESPClient(nc)
 	if password != "" || r.User != "" {
 		if err := authenticate(q, r.User, password, raw); err != nil {
 			_ = nc.Close()
@@ -114,7 +114,7 @@ func (r *Remote) connect() (*asker, error) {
 		}
 	}
 	if r.DB != 0 {
-		if _, err := q.ask("SELECT", strconv.Itoa(r.DB)); err != nil {
+		if _, err := q.call("SELECT", strconv.Itoa(r.DB)); err != nil {
 			_ = nc.Close()
 			return nil, err
 		}
@@ -134,15 +134,15 @@ func (r *Remote) password() (password, raw string, err error) {
 }
 
 // authenticate sends the password, and if that is refused its raw form, for an older server with the same UTF-16 file.
-func authenticate(q *asker, user, password, raw string) error {
+func authenticate(q *respClient, user, password, raw string) error {
 	auth := []string{"AUTH"}
 	if user != "" {
 		auth = append(auth, user)
 	}
 	wrong := func(err error) bool { return err != nil && strings.HasPrefix(err.Error(), "WRONGPASS") }
-	_, err := q.ask(append(auth, password)...)
+	_, err := q.call(append(auth, password)...)
 	if wrong(err) && raw != password {
-		_, err = q.ask(append(auth, raw)...)
+		_, err = q.call(append(auth, raw)...)
 	}
 	if cause := server.SecretWarning(password); wrong(err) && cause != "" {
 		return replyError(err.Error() + " The password that was sent " + cause + ".")

@@ -14,9 +14,9 @@ import (
 )
 
 // cannedServer returns a client that gets these replies, and what it sends.
-func cannedServer(replies string) (*asker, *bytes.Buffer) {
+func cannedServer(replies string) (*respClient, *bytes.Buffer) {
 	c := &cannedConn{replies: strings.NewReader(replies)}
-	return newAsker(c), &c.sent
+	return newRESPClient(c), &c.sent
 }
 
 type cannedConn struct {

@@ -56,7 +56,7 @@ func TestRepliesForPeople(t *testing.T) {
 		for _, word := range strings.Fields(x.command) {
 			args = append(args, []byte(word))
 		}
-		if got := strings.Join(replyLines(args, replyOf(t, x.reply)), "\n"); got != x.want {
+		if got := strings.Join(formatReplyLines(args, replyOf(t, x.reply)), "\n"); got != x.want {
 			t.Errorf("%s: got\n%s\nwant\n%s", x.command, got, x.want)
 		}
 	}
@@ -89,8 +89,8 @@ func TestVerdicts(t *testing.T) {
 		for _, word := range strings.Fields(x.command) {
 			args = append(args, []byte(word))
 		}
-		fields, _ := replyNames(args)
-		if got, passes := verdict(replyOf(t, x.reply), fields); got != x.want || passes != x.passes {
+		fields, _ := replyFieldNames(args)
+		if got, passes := interpretDecision(replyOf(t, x.reply), fields); got != x.want || passes != x.passes {
 			t.Errorf("%s %s: %q, %v, want %q, %v", x.command, x.reply, got, passes, x.want, x.passes)
 		}
 	}

@@ -38,7 +38,7 @@ type restoreCommand struct {
 	path    string              // where it can be read
 	backup  *cluster.BackupInfo // nil: it is the state file of a single server
 	shard   int                 // to take out of it; 0: all
-	scratch scratch             // empty until one is needed
+	scratch scratchDir          // empty until one is needed
 }
 
 // Help stands in --help below the first line.
@@ -57,12 +57,12 @@ func (c *restoreCommand) Validate() error {
 
 func (c *restoreCommand) run(p *cli.Process) error {
 	defer func() { c.scratch.remove() }()
-	node, err := c.target(p)
+	node, err := c.targetNode(p)
 	if err != nil {
 		return err
 	}
 	if node != nil {
-		return c.send(p, node)
+		return c.restoreToNode(p, node)
 	}
 	for _, flag := range []string{"wait", "if-awaited"} {
 		if c.command.Typed(flag) != nil {
@@ -70,35 +70,35 @@ func (c *restoreCommand) run(p *cli.Process) error {
 		}
 	}
 	// All of it is read before the directory is made: a file that is no good leaves none.
-	if err := c.load(p.Stdin); err != nil {
+	if err := c.loadAndVerifyBackup(p.Stdin); err != nil {
 		return err
 	}
-	return c.install(p.Stdout)
+	return c.restoreToDir(p.Stdout)
 }
 
-// target returns the node to send the backup to, or nil for the directory. The image names both, and there a FILE
+// targetNode returns the node to send the backup to, or nil for the directory. The image names both, and there a FILE
 // by itself has always meant the directory.
-func (c *restoreCommand) target(p *cli.Process) (*endpoint, error) {
+func (c *restoreCommand) targetNode(p *cli.Process) (*endpoint, error) {
 	switch {
 	case c.command.Typed("dir") != nil:
 		return nil, nil
 	case c.To != nil:
-		return c.at(p, "to", *c.To)
+		return c.endpointAt(p, "to", *c.To)
 	case c.File == standardStream:
-		return c.local(p, "to")
+		return c.configuredEndpoint(p, "to")
 	}
 	return nil, nil
 }
 
-// load finds the backup and verifies it.
-func (c *restoreCommand) load(stdin io.Reader) (err error) {
+// loadAndVerifyBackup finds the backup and verifies it.
+func (c *restoreCommand) loadAndVerifyBackup(stdin io.Reader) (err error) {
 	c.name, c.path = c.File, c.File
 	switch info, statErr := os.Stat(c.File); {
 	case c.File == standardStream:
 		c.name = "the standard input"
-		err = c.spool(stdin)
+		err = c.spoolStdin(stdin)
 	case statErr == nil && info.IsDir():
-		c.path, err = archive(c.File).newest()
+		c.path, err = backupDir(c.File).newest()
 		c.name = c.path
 	case statErr == nil && !info.Mode().IsRegular():
 		err = fmt.Errorf("%s is no regular file, so it is no backup; - reads one from the standard input", c.File)
@@ -106,7 +106,7 @@ func (c *restoreCommand) load(stdin io.Reader) (err error) {
 	if err != nil {
 		return err
 	}
-	c.backup, err = verify(c.path, io.Discard, false)
+	c.backup, err = verifyBackup(c.path, io.Discard, false)
 	if err != nil && c.File == standardStream {
 		// The message is about the temporary copy, and so is the advice at its end.
 		fact, _, _ := strings.Cut(err.Error(), "; it was not touched")
@@ -114,17 +114,17 @@ func (c *restoreCommand) load(stdin io.Reader) (err error) {
 	} else if err != nil {
 		return err
 	}
-	c.shard, err = c.shardOf(c.backup)
+	c.shard, err = c.selectShard(c.backup)
 	return err
 }
 
-// spool stores the standard input, because a backup is read several times.
-func (c *restoreCommand) spool(stdin io.Reader) (err error) {
+// spoolStdin stores the standard input, because a backup is read several times.
+func (c *restoreCommand) spoolStdin(stdin io.Reader) (err error) {
 	if cli.IsTerminal(stdin) {
 		return errors.New("the standard input is a terminal: redirect it from the backup, and run kubectl exec or docker exec with -i and without -t")
 	}
 	size := int64(0)
-	c.path, err = c.temporary("input", func(w io.Writer) (err error) {
+	c.path, err = c.writeTempFile("input", func(w io.Writer) (err error) {
 		size, err = io.Copy(w, stdin)
 		return err
 	})
@@ -134,10 +134,10 @@ func (c *restoreCommand) spool(stdin io.Reader) (err error) {
 	return err
 }
 
-// temporary writes a file that lasts until the command ends, and returns its path.
-func (c *restoreCommand) temporary(name string, write func(io.Writer) error) (path string, err error) {
+// writeTempFile writes a file that lasts until the command ends, and returns its path.
+func (c *restoreCommand) writeTempFile(name string, write func(io.Writer) error) (path string, err error) {
 	if c.scratch == "" {
-		c.scratch, err = newScratch(c.Dir)
+		c.scratch, err = newScratchDir(c.Dir)
 		if err != nil {
 			return "", err
 		}
@@ -153,8 +153,8 @@ func (c *restoreCommand) temporary(name string, write func(io.Writer) error) (pa
 	return path, nil
 }
 
-// latest is the latest time that the restored state may have, unix ns.
-func (c *restoreCommand) latest() int64 {
+// maxRestoredTime is the latest time that the restored state may have, unix ns.
+func (c *restoreCommand) maxRestoredTime() int64 {
 	if c.ResetClock {
 		return max(time.Now().UnixNano(), 0)
 	}
@@ -164,8 +164,8 @@ func (c *restoreCommand) latest() int64 {
 // hasShards reports whether the backup is a container of shards.
 func (c *restoreCommand) hasShards() bool { return c.backup != nil && c.backup.Set != nil }
 
-// writeImport turns the backup of a cluster into a cluster.ImportFile.
-func (c *restoreCommand) writeImport(out io.Writer, path string, latest int64) error {
+// writeImportFile turns the backup of a cluster into a cluster.ImportFile.
+func (c *restoreCommand) writeImportFile(out io.Writer, path string, latest int64) error {
 	in, err := os.Open(path)
 	if err != nil {
 		return err
@@ -181,21 +181,21 @@ func (c *restoreCommand) writeImport(out io.Writer, path string, latest int64) e
 	return err
 }
 
-// what names the state that is restored.
-func (c *restoreCommand) what(restored *cluster.BackupInfo) string {
+// describeRestored names the state that is restored.
+func (c *restoreCommand) describeRestored(restored *cluster.BackupInfo) string {
 	switch {
 	case restored.Shard != 0:
 		return fmt.Sprintf("shard %d of %s", restored.Shard, c.name)
 	case c.hasShards():
-		return fmt.Sprintf("%s of %s as one state", countShards(c.backup), c.name)
+		return fmt.Sprintf("%s of %s as one state", formatShardCount(c.backup), c.name)
 	}
 	return c.name
 }
 
 const connectShards = "When all shards run, connect each of the others to shard 1 with stint shards add"
 
-// install writes the data directory.
-func (c *restoreCommand) install(w io.Writer) error {
+// restoreToDir writes the data directory.
+func (c *restoreCommand) restoreToDir(w io.Writer) error {
 	lock, err := persist.LockDir(c.Dir)
 	if file := (*fs.PathError)(nil); errors.As(err, &file) {
 		return fmt.Errorf("%w: choose another directory with --dir", err)
@@ -212,7 +212,7 @@ func (c *restoreCommand) install(w io.Writer) error {
 	if holds != (persist.Contents{}) {
 		return fmt.Errorf("the directory %s holds a state already: choose an empty one with --dir", c.Dir)
 	}
-	latest := c.latest()
+	latest := c.maxRestoredTime()
 	if c.backup == nil {
 		// The copy of a single node's state file.
 		if err := lock.Release(); err != nil {
@@ -224,7 +224,7 @@ func (c *restoreCommand) install(w io.Writer) error {
 		}
 		_, err = fmt.Fprintf(w, "restored %s into %s: %d changes, last flush %s; start the server with --dir %s, and with --durability strict to begin a cluster of it\n",
 			c.name, c.Dir, info.Changes, info.Saved.UTC().Format(time.RFC3339), c.Dir)
-		return errors.Join(err, warnOfJournal(w, info), c.tellOfClock(w, info.Latest, latest))
+		return errors.Join(err, printJournalWarning(w, info), c.printClockNotice(w, info.Latest, latest))
 	}
 	out, err := os.CreateTemp(c.Dir, cluster.ImportFile+".*.new")
 	if err != nil {
@@ -232,7 +232,7 @@ func (c *restoreCommand) install(w io.Writer) error {
 	}
 	defer os.Remove(out.Name())
 	defer out.Close()
-	if err := c.writeImport(out, c.path, latest); err != nil {
+	if err := c.writeImportFile(out, c.path, latest); err != nil {
 		return fmt.Errorf("restore the backup: %w", err)
 	}
 	info, err := finishClusterBackup(out, filepath.Join(c.Dir, cluster.ImportFile))
@@ -243,28 +243,28 @@ func (c *restoreCommand) install(w io.Writer) error {
 	if info.Shard != 0 {
 		next = "start one node of a new cluster with --raft-addr and --dir " + c.Dir + ". " + connectShards
 	}
-	_, err = fmt.Fprintf(w, "restored %s into %s: %d keys, %s; %s\n", c.what(&info), c.Dir, info.Keys, latestDecision(info.Latest), next)
-	return errors.Join(err, c.tellOfClock(w, info.Latest, latest))
+	_, err = fmt.Fprintf(w, "restored %s into %s: %d keys, %s; %s\n", c.describeRestored(&info), c.Dir, info.Keys, formatLatestDecision(info.Latest), next)
+	return errors.Join(err, c.printClockNotice(w, info.Latest, latest))
 }
 
-// tellOfClock says whether the clock of the restored state was set back to reset, or is still ahead. Both are unix ns.
-func (c *restoreCommand) tellOfClock(w io.Writer, restored, reset int64) (err error) {
+// printClockNotice says whether the clock of the restored state was set back to reset, or is still ahead. Both are unix ns.
+func (c *restoreCommand) printClockNotice(w io.Writer, restored, reset int64) (err error) {
 	switch ahead := time.Until(time.Unix(0, restored)); {
 	case c.ResetClock && restored == reset:
 		_, err = fmt.Fprintln(w, "the clock was set back to that of this machine")
 	case c.ResetClock:
 		_, err = fmt.Fprintln(w, "the clock of the backup is not ahead, so it is unchanged")
-	case ahead > clockNotice:
+	case ahead > clockWarningThreshold:
 		_, err = fmt.Fprintf(w, "warning: the clock of the backup is %s ahead of this machine's, and stays so. If this machine's is right, restore with --reset-clock\n", ahead.Round(time.Second))
 	}
 	return err
 }
 
-// clockNotice is how far a backup may be ahead without a warning, as in stint status.
-const clockNotice = 5 * time.Second
+// clockWarningThreshold is how far a backup may be ahead without a warning, as in stint status.
+const clockWarningThreshold = 5 * time.Second
 
-// shardOf returns the shard to take out of a backup, which is nil for a single server; 0: all.
-func (c *restoreCommand) shardOf(backup *cluster.BackupInfo) (int, error) {
+// selectShard returns the shard to take out of a backup, which is nil for a single server; 0: all.
+func (c *restoreCommand) selectShard(backup *cluster.BackupInfo) (int, error) {
 	if c.Shard == nil {
 		return 0, nil
 	}

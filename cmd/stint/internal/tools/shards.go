@@ -92,55 +92,55 @@ func (c *shardsCommand) run(o *operation) (int, error) {
 		if len(shards.Problems()) > 0 {
 			code = cli.ExitFailure
 		}
-		return code, o.write(map[string]any{"shards": shards}, func() { o.Shards(shards) })
+		return code, o.printJSONOrText(map[string]any{"shards": shards}, func() { o.Shards(shards) })
 	case c.Action == "add":
-		return cli.ExitOK, c.add(o, shards)
+		return cli.ExitOK, c.addShard(o, shards)
 	case c.Stop:
-		if _, err := o.change("SHARDS", "STOP"); err != nil {
+		if _, err := o.callWithLongTimeout("SHARDS", "STOP"); err != nil {
 			return 0, err
 		}
-		return cli.ExitOK, o.write(map[string]any{"stopped": shards.Moving()}, func() { o.Stopped(shards.Moving()) })
+		return cli.ExitOK, o.printJSONOrText(map[string]any{"stopped": shards.Moving()}, func() { o.Stopped(shards.Moving()) })
 	}
-	return cli.ExitOK, c.move(o, shards)
+	return cli.ExitOK, c.runRebalanceOrRemove(o, shards)
 }
 
-// changeWait is the least time that the cluster gets for a change, which needs several shards and may meet an election.
-const changeWait = 30 * time.Second
+// minChangeTimeout is the least time that the cluster gets for a change, which needs several shards and may meet an election.
+const minChangeTimeout = 30 * time.Second
 
-// change sends one command that changes the shards.
-func (o *operation) change(words ...string) (resp.Reply, error) {
-	_ = o.nc.SetDeadline(time.Now().Add(max(o.timeout, changeWait)))
-	return o.ask(words...)
+// callWithLongTimeout sends one command that changes the shards.
+func (o *operation) callWithLongTimeout(args ...string) (resp.Reply, error) {
+	_ = o.nc.SetDeadline(time.Now().Add(max(o.timeout, minChangeTimeout)))
+	return o.call(args...)
 }
 
-// one sends one command, and waits as long as --timeout says.
-func (o *operation) one(words ...string) (resp.Reply, error) {
+// callWithTimeout sends one command, and waits as long as --timeout says.
+func (o *operation) callWithTimeout(args ...string) (resp.Reply, error) {
 	_ = o.nc.SetDeadline(time.Now().Add(o.timeout))
-	return o.ask(words...)
+	return o.call(args...)
 }
 
-func (c *shardsCommand) add(o *operation, before render.Shards) error {
-	raftAddr, err := c.raftAddr()
+func (c *shardsCommand) addShard(o *operation, before render.Shards) error {
+	raftAddr, err := c.fetchNewShardRaftAddr()
 	if err != nil {
-		return fmt.Errorf("nothing was added: %s", advised(err))
+		return fmt.Errorf("nothing was added: %s", errorTextWithAdvice(err))
 	}
-	words := []string{"SHARDS", "ADD", raftAddr}
+	args := []string{"SHARDS", "ADD", raftAddr}
 	if c.Force {
-		words = append(words, "FORCE")
+		args = append(args, "FORCE")
 	}
-	r, err := o.change(words...)
-	if err != nil && !isRefusal(err) {
-		return fmt.Errorf("%s; stint shards list shows whether %s was added", advised(err), c.Target)
+	r, err := o.callWithLongTimeout(args...)
+	if err != nil && !isDefiniteRejection(err) {
+		return fmt.Errorf("%s; stint shards list shows whether %s was added", errorTextWithAdvice(err), c.Target)
 	} else if err != nil {
 		return err
 	}
-	id := integer(r)
-	return o.write(map[string]any{"id": id, "raft_addr": raftAddr}, func() { o.Added(c.Target, id, before.Has(int(id))) })
+	id := replyInt(r)
+	return o.printJSONOrText(map[string]any{"id": id, "raft_addr": raftAddr}, func() { o.Added(c.Target, id, before.Has(int(id))) })
 }
 
-// raftAddr asks the new cluster for its Raft address. It refuses what the other shards could not even talk to; they
+// fetchNewShardRaftAddr asks the new cluster for its Raft address. It refuses what the other shards could not even talk to; they
 // check the rest themselves.
-func (c *shardsCommand) raftAddr() (string, error) {
+func (c *shardsCommand) fetchNewShardRaftAddr() (string, error) {
 	target := c.Remote
 	target.Addr = []string{c.Target}
 	q, err := target.connect()
@@ -150,21 +150,21 @@ func (c *shardsCommand) raftAddr() (string, error) {
 	var text string
 	if err == nil {
 		defer q.nc.Close()
-		text, err = q.do("INFO", "server", "cluster")
+		text, err = q.callString("INFO", "server", "cluster")
 	}
-	if refused := replyError(""); errors.As(err, &refused) {
-		if strings.HasPrefix(string(refused), "ERR this port speaks TLS") {
+	if replyErr := replyError(""); errors.As(err, &replyErr) {
+		if strings.HasPrefix(string(replyErr), "ERR this port speaks TLS") {
 			return "", fmt.Errorf("%s speaks TLS: write tls:%[1]s", c.Target)
 		}
-		return "", fmt.Errorf("%s replies %q: all shards need the same password and users", c.Target, string(refused))
+		return "", fmt.Errorf("%s replies %q: all shards need the same password and users", c.Target, string(replyErr))
 	} else if err != nil {
 		return "", fmt.Errorf("%s must be a client address (--addr) of the new cluster: %w", c.Target, err)
 	}
-	return raftAddrIn(health.Parse(text), c.Target)
+	return leaderRaftAddrFromInfo(health.Parse(text), c.Target)
 }
 
-// raftAddrIn finds it in the INFO of the server at addr.
-func raftAddrIn(i health.Info, addr string) (string, error) {
+// leaderRaftAddrFromInfo finds it in the INFO of the server at addr.
+func leaderRaftAddrFromInfo(i health.Info, addr string) (string, error) {
 	const start = "start an empty cluster with --raft-addr, for which one node will do"
 	switch leader := i["raft_leader_raft_addr"]; {
 	case i["stint_version"] == "":
@@ -183,22 +183,22 @@ func raftAddrIn(i health.Info, addr string) (string, error) {
 	}
 }
 
-// isRefusal reports whether the server has understood a request and said no. After any other error it may be repeated.
-func isRefusal(err error) bool {
+// isDefiniteRejection reports whether the server has understood a request and said no. After any other error it may be repeated.
+func isDefiniteRejection(err error) bool {
 	var reply replyError
 	return errors.As(err, &reply) && !slices.ContainsFunc([]string{"CLUSTERDOWN", "INDETERMINATE", "LOADING"}, func(word string) bool {
 		return strings.HasPrefix(string(reply), word)
 	})
 }
 
-// causeOf classifies the reason in an error that the server has replied. Any other error is store.CauseOther.
-func causeOf(err error) store.Cause {
+// errorCause classifies the reason in an error that the server has replied. Any other error is store.CauseOther.
+func errorCause(err error) store.Cause {
 	reply, _ := errors.AsType[replyError](err)
 	return store.ParseReply(string(reply)).Cause
 }
 
-// advised is the text of an error, with advice if the server has replied it.
-func advised(err error) string {
+// errorTextWithAdvice is the text of an error, with advice if the server has replied it.
+func errorTextWithAdvice(err error) string {
 	if reply := replyError(""); errors.As(err, &reply) {
 		return reply.withAdvice()
 	}
@@ -217,16 +217,16 @@ func listShards(o *operation) (shards render.Shards, err error) {
 		return nil, replyError(replies[0].Text)
 	}
 	for _, item := range replies[0].Items {
-		f := fields(item)
+		f := replyMap(item)
 		s := render.Shard{
-			ID: integer(f["id"]), ClusterID: f["cluster-id"].Text, Self: integer(f["self"]) == 1,
-			Slots: integer(f["slots"]), Planned: integer(f["planned"]), Keys: integer(f["keys"]),
-			MemoryBytes: integer(f["memory"]), MaxMemory: integer(f["max-memory"]),
-			Down: f["down"].Text, Stalled: f["stalled"].Text, Behind: integer(f["behind"]) == 1, Leaving: integer(f["leaving"]) == 1,
+			ID: replyInt(f["id"]), ClusterID: f["cluster-id"].Text, Self: replyInt(f["self"]) == 1,
+			Slots: replyInt(f["slots"]), Planned: replyInt(f["planned"]), Keys: replyInt(f["keys"]),
+			MemoryBytes: replyInt(f["memory"]), MaxMemory: replyInt(f["max-memory"]),
+			Down: f["down"].Text, Stalled: f["stalled"].Text, Behind: replyInt(f["behind"]) == 1, Leaving: replyInt(f["leaving"]) == 1,
 			Nodes: []render.ShardNode{},
 		}
 		for _, item := range f["nodes"].Items {
-			n := fields(item)
+			n := replyMap(item)
 			clients := strings.FieldsFunc(n["client-addr"].Text, func(r rune) bool { return r == ',' })
 			s.Nodes = append(s.Nodes, render.ShardNode{Name: n["node"].Text, Role: n["role"].Text, RaftAddr: n["raft-addr"].Text, ClientAddrs: clients})
 		}
@@ -235,8 +235,8 @@ func listShards(o *operation) (shards render.Shards, err error) {
 	return shards, nil
 }
 
-// fields returns the values of a map by their names.
-func fields(r resp.Reply) map[string]resp.Reply {
+// replyMap returns the values of a map by their names.
+func replyMap(r resp.Reply) map[string]resp.Reply {
 	all := map[string]resp.Reply{}
 	for i := 0; i+1 < len(r.Items); i += 2 {
 		all[r.Items[i].Text] = r.Items[i+1]
@@ -244,7 +244,7 @@ func fields(r resp.Reply) map[string]resp.Reply {
 	return all
 }
 
-func integer(r resp.Reply) int64 {
+func replyInt(r resp.Reply) int64 {
 	n, _ := strconv.ParseInt(r.Text, 10, 64)
 	return n
 }

@@ -47,7 +47,7 @@ func TestAddKnowsWhatCannotBeAShard(t *testing.T) {
 	} {
 		info := health.Info{"stint_version": "1", "raft_state": "follower", "raft_leader_raft_addr": "h:7390", "raft_format_level": "8"}
 		maps.Copy(info, change)
-		if addr, err := raftAddrIn(info, "h:6390"); !strings.Contains(fmt.Sprint(addr, err), want) || (err == nil) != (len(change) == 0) {
+		if addr, err := leaderRaftAddrFromInfo(info, "h:6390"); !strings.Contains(fmt.Sprint(addr, err), want) || (err == nil) != (len(change) == 0) {
 			t.Errorf("%v: %q, %v, want %s", change, addr, err, want)
 		}
 	}
@@ -57,8 +57,8 @@ func TestAfterTLSThePasswordGoesToNoPlainAddress(t *testing.T) {
 	nodes := func(addrs ...string) []render.ShardNode { return []render.ShardNode{{ClientAddrs: addrs}} }
 	shards := render.Shards{{ID: 1, Nodes: nodes("unix:/s", "a:1", "tls:a:2")}, {ID: 2, Nodes: nodes("tls:b:2")}, {ID: 3, Nodes: nodes("c:1")}}
 	for addr, want := range map[string][]string{"tls:x:2": {"tls:x:2", "tls:a:2"}, "x:1": {"x:1", "a:1", "c:1"}} {
-		m := mover{remote: Remote{Addr: []string{addr}}, shards: shards, remove: 2}
-		if got := m.nodes(); !slices.Equal(got, want) {
+		m := rebalancePoller{remote: Remote{Addr: []string{addr}}, shards: shards, remove: 2}
+		if got := m.reconnectAddrs(); !slices.Equal(got, want) {
 			t.Errorf("from %s: %q, want %q", addr, got, want)
 		}
 	}
@@ -92,12 +92,12 @@ func TestAnotherTokenIsWaitedOut(t *testing.T) {
 				}
 			}()
 			var out strings.Builder
-			m := mover{
-				operation: &operation{asker: newAsker(client), timeout: time.Second}, words: []string{"SHARDS", "REBALANCE"},
+			m := rebalancePoller{
+				operation: &operation{respClient: newRESPClient(client), timeout: time.Second}, request: []string{"SHARDS", "REBALANCE"},
 				shards: render.Shards{{ID: 1, Slots: 8, Planned: 4}}, progress: render.Progress{W: &out},
 			}
 			begun := time.Now()
-			fmt.Fprint(&out, m.watch(t.Context()))
+			fmt.Fprint(&out, m.pollUntilDone(t.Context()))
 			if out.String() != want || time.Since(begun) > 5*time.Second {
 				t.Errorf("after %v:\n%s\nwant\n%s", time.Since(begun), &out, want)
 			}

@@ -66,7 +66,7 @@ func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 		s.hasDB = true
 	}
 	s.Insecure = u.Fragment == "insecure" // of redis-rs
-	if err := s.adoptQuery(u.RawQuery); err != nil {
+	if err := s.applyQuery(u.RawQuery); err != nil {
 		return nil, err
 	}
 	if !both && !ownPassword && s.Requirepass == "" && s.User == u.User.Username() { // as in redis-cli, a single word is the password
@@ -98,8 +98,8 @@ func parseAfterScheme(text string, socket bool) (u *url.URL, ok bool) {
 	return u, err == nil && u.Hostname() != ""
 }
 
-// adoptQuery takes the parameters of redis-py, ioredis, go-redis, Lettuce and Ruby's clients.
-func (s *sourceURL) adoptQuery(query string) error {
+// applyQuery takes the parameters of redis-py, ioredis, go-redis, Lettuce and Ruby's clients.
+func (s *sourceURL) applyQuery(query string) error {
 	afterPassword := false
 	for i, pair := range strings.Split(query, "&") {
 		written, value, _ := strings.Cut(pair, "=")
@@ -108,7 +108,7 @@ func (s *sourceURL) adoptQuery(query string) error {
 			continue
 		}
 		value, badEscape := url.QueryUnescape(value)
-		err := s.adoptParameter(name, value)
+		err := s.applyParameter(name, value)
 		unknown := errors.Is(err, errUnknownParameter)
 		label := fmt.Sprintf("number %d", i+1) // it may be a mistyped password
 		if namedValue.MatchString(pair) {
@@ -151,8 +151,8 @@ var (
 		`maxconcurrentdials|dropbuffersupport|stringnumbers|showfriendlyerrorstack|sslcheckhostname|sslminversion|sslciphers)$`)
 )
 
-// adoptParameter takes one parameter. Its error continues a sentence that begins with the name.
-func (s *sourceURL) adoptParameter(name, value string) error {
+// applyParameter takes one parameter. Its error continues a sentence that begins with the name.
+func (s *sourceURL) applyParameter(name, value string) error {
 	setOnce := func(field *string) error {
 		if *field != "" && *field != value {
 			return errContradiction
@@ -185,15 +185,15 @@ func (s *sourceURL) adoptParameter(name, value string) error {
 	case "tlsservername", "sni":
 		return setOnce(&s.Sni)
 	case "ssl", "tls":
-		on, err := parseSwitch(value)
+		on, err := parseBool(value)
 		s.secure = s.secure || on
 		return err
 	case "skipverify", "insecure", "insecureskipverify":
-		on, err := parseSwitch(value)
+		on, err := parseBool(value)
 		s.Insecure = on
 		return err
 	case "sslcertreqs", "verifypeer", "sslverifypeer", "sslverify", "rejectunauthorized", "tlsrejectunauthorized", "verifymode", "sslparamsverifymode":
-		verify, err := parseVerification(value)
+		verify, err := parseTLSVerifyMode(value)
 		s.Insecure = !verify
 		return err
 	case "keyprefix", "prefix", "namespace":
@@ -206,7 +206,7 @@ func (s *sourceURL) adoptParameter(name, value string) error {
 	return nil
 }
 
-func parseSwitch(value string) (bool, error) {
+func parseBool(value string) (bool, error) {
 	switch strings.ToLower(value) {
 	case "true", "t", "yes", "y", "on", "1":
 		return true, nil
@@ -216,8 +216,8 @@ func parseSwitch(value string) (bool, error) {
 	return false, errors.New("is neither true nor false")
 }
 
-// parseVerification reads a mode such as none, CERT_REQUIRED or OpenSSL::SSL::VERIFY_PEER, and reports whether it verifies.
-func parseVerification(value string) (bool, error) {
+// parseTLSVerifyMode reads a mode such as none, CERT_REQUIRED or OpenSSL::SSL::VERIFY_PEER, and reports whether it verifies.
+func parseTLSVerifyMode(value string) (bool, error) {
 	mode := strings.ToLower(value[strings.LastIndexByte(value, '_')+1:])
 	switch mode {
 	case "none":
@@ -225,7 +225,7 @@ func parseVerification(value string) (bool, error) {
 	case "required", "optional", "peer", "full", "ca", "2":
 		return true, nil
 	}
-	verify, err := parseSwitch(mode)
+	verify, err := parseBool(mode)
 	if err != nil {
 		return true, errors.New("is neither none nor required")
 	}

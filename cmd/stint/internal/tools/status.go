@@ -59,7 +59,7 @@ func (c *statusCommand) Validate() error {
 // the options, not about the server.
 func (c *statusCommand) run(p *cli.Process) (code int, err error) {
 	c.dial = p.Dial
-	r, err := c.ask()
+	r, err := c.fetchStatus()
 	if err != nil {
 		return cli.ExitUsage, err
 	}
@@ -78,26 +78,26 @@ func (c *statusCommand) run(p *cli.Process) (code int, err error) {
 	return code, err
 }
 
-// ask makes the report: by one INFO, or by two --for apart. An error is a cli.OptionError.
-func (c *statusCommand) ask() (*render.Status, error) {
+// fetchStatus makes the report: by one INFO, or by two --for apart. An error is a cli.OptionError.
+func (c *statusCommand) fetchStatus() (*render.Status, error) {
 	begun := time.Now()
 	q, err := c.connect()
 	if wrong := cli.OptionError(nil); errors.As(err, &wrong) {
 		return nil, err
 	}
 	if err != nil {
-		return failed(c.Addr[0], err), nil
+		return statusFromError(c.Addr[0], err), nil
 	}
 	defer q.nc.Close()
-	first, err := q.do("INFO")
+	first, err := q.callString("INFO")
 	last, took := first, time.Since(begun)
 	if err == nil && c.For > 0 {
 		<-time.After(c.For)
 		_ = q.nc.SetDeadline(time.Now().Add(c.Timeout))
-		last, err = q.do("INFO")
+		last, err = q.callString("INFO")
 	}
 	if err != nil {
-		return failed(c.Addr[0], err), nil
+		return statusFromError(c.Addr[0], err), nil
 	}
 	r := render.NewStatus(c.Addr[0], health.Parse(last))
 	r.AnswerSeconds = took.Seconds()
@@ -107,11 +107,11 @@ func (c *statusCommand) ask() (*render.Status, error) {
 	return r, nil
 }
 
-// failed is the report when nobody answers, or a server with an error.
-func failed(addr string, err error) *render.Status {
-	if refused := replyError(""); errors.As(err, &refused) {
+// statusFromError is the report when nobody answers, or a server with an error.
+func statusFromError(addr string, err error) *render.Status {
+	if replyErr := replyError(""); errors.As(err, &replyErr) {
 		r := &render.Status{Addr: addr}
-		r.Problem("refused", "%s", refused.withAdvice())
+		r.Problem("refused", "%s", replyErr.withAdvice())
 		return r
 	}
 	return &render.Status{Addr: addr, State: "unreachable", Problems: []render.Note{{Name: "unreachable", Text: err.Error()}}}

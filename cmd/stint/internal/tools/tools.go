@@ -44,20 +44,20 @@ func Commands(program *cli.Program) []*cli.Command {
 	}
 	backup.command = cli.New("backup", "Copy the state of a server to FILE and verify the copy.", &backup, tool(backup.run))
 	restore.command = cli.New("restore", "Start a new server or cluster from a backup FILE.", &restore, tool(restore.run))
-	imports.command = operatorCommand("import", "Copy the keys of limiters from a live Redis or Valkey.", &imports, &imports.Operator, cli.ExitFailure, imports.run)
+	imports.command = newOperatorCommand("import", "Copy the keys of limiters from a live Redis or Valkey.", &imports, &imports.Operator, cli.ExitFailure, imports.run)
 	return []*cli.Command{
 		cli.New("status", "Check a running server; the exit code is for scripts.", &status, status.run),
-		operatorCommand("why", "Say whether a key is denied, why and until when.", &why, &why.Operator, whyUnanswered, why.run),
-		operatorCommand("top", "Show the keys that are denied most, and the hot keys.", &top, &top.Operator, cli.ExitFailure, top.run),
-		operatorCommand("unblock", "Let a denied key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
-		operatorCommand("block", "Deny every request of a key.", &block, &block.Operator, cli.ExitFailure, block.run),
-		operatorCommand("override", "Give one key another limit, or list such overrides.", &override, &override.Operator, cli.ExitFailure, override.run),
-		operatorCommand("grant", "Add units to the calendar quota of one key, once.", &grant, &grant.Operator, cli.ExitFailure, grant.run),
-		operatorCommand("usage", "Export what each key has used of a calendar quota.", &usage, &usage.Operator, cli.ExitFailure, usage.run),
-		operatorCommand("gaps", "List and accept gaps in the recorded usage.", &gaps, &gaps.Operator, cli.ExitFailure, gaps.run),
-		operatorCommand("apply", "Put policies and rules in force on all nodes, as one revision.", &apply, &apply.Operator, cli.ExitFailure, apply.run),
-		operatorCommand("config", "Show, compare and roll back revisions of policies and rules.", &config, &config.Operator, cli.ExitFailure, config.run),
-		operatorCommand("shards", "List, add, rebalance and remove shards.", &shards, &shards.Operator, cli.ExitFailure, shards.run),
+		newOperatorCommand("why", "Say whether a key is denied, why and until when.", &why, &why.Operator, whyUnknown, why.run),
+		newOperatorCommand("top", "Show the keys that are denied most, and the hot keys.", &top, &top.Operator, cli.ExitFailure, top.run),
+		newOperatorCommand("unblock", "Let a denied key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
+		newOperatorCommand("block", "Deny every request of a key.", &block, &block.Operator, cli.ExitFailure, block.run),
+		newOperatorCommand("override", "Give one key another limit, or list such overrides.", &override, &override.Operator, cli.ExitFailure, override.run),
+		newOperatorCommand("grant", "Add units to the calendar quota of one key, once.", &grant, &grant.Operator, cli.ExitFailure, grant.run),
+		newOperatorCommand("usage", "Export what each key has used of a calendar quota.", &usage, &usage.Operator, cli.ExitFailure, usage.run),
+		newOperatorCommand("gaps", "List and accept gaps in the recorded usage.", &gaps, &gaps.Operator, cli.ExitFailure, gaps.run),
+		newOperatorCommand("apply", "Put policies and rules in force on all nodes, as one revision.", &apply, &apply.Operator, cli.ExitFailure, apply.run),
+		newOperatorCommand("config", "Show, compare and roll back revisions of policies and rules.", &config, &config.Operator, cli.ExitFailure, config.run),
+		newOperatorCommand("shards", "List, add, rebalance and remove shards.", &shards, &shards.Operator, cli.ExitFailure, shards.run),
 		cli.New("resize", "Demote nodes that are about to leave a cluster.", &resize, resize.run),
 		cli.New("call", "Send a command and show the reply.", &call, call.run),
 		backup.command,

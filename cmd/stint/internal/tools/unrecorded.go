@@ -12,14 +12,14 @@ import (
 
 // reportUnrecorded says what usage of the exported period is in no history. It never fails the export.
 func (u *usageCommand) reportUnrecorded(o *operation, progress *render.Progress) {
-	words := []string{"UNRECORDED", "GET", u.Policy}
+	args := []string{"UNRECORDED", "GET", u.Policy}
 	if u.Period != nil {
-		words = append(words, "PERIOD", *u.Period)
+		args = append(args, "PERIOD", *u.Period)
 	}
 	if u.Ended {
-		words = append(words, "ENDED")
+		args = append(args, "ENDED")
 	}
-	for _, line := range describeUnrecorded(o.one(words...)) {
+	for _, line := range describeUnrecorded(o.callWithTimeout(args...)) {
 		progress.Say("stint: %s", line)
 	}
 }
@@ -28,7 +28,7 @@ func (u *usageCommand) reportUnrecorded(o *operation, progress *render.Progress)
 func describeUnrecorded(r resp.Reply, err error) (lines []string) {
 	const fields = 8
 	switch {
-	case lacksCommand(err):
+	case isUnknownCommand(err):
 		return nil
 	case err != nil:
 		return []string{"it is unknown what failure modes have allowed, and which settlements came too late: " + err.Error()}
@@ -37,16 +37,16 @@ func describeUnrecorded(r resp.Reply, err error) (lines []string) {
 	}
 	f := r.Items
 	days := fmt.Sprintf("from %s to %s", f[0].Text, f[1].Text)
-	allowed, offered, late, lateNextDay := integer(f[2]), integer(f[4]), integer(f[5]), integer(f[7])
+	allowed, offered, late, lateNextDay := replyInt(f[2]), replyInt(f[4]), replyInt(f[5]), replyInt(f[7])
 	if allowed > 0 {
-		line := fmt.Sprintf("requests that a failure mode allowed %s: %d, with %d units; the export has them only if their clients billed them afterwards", days, allowed, integer(f[3]))
+		line := fmt.Sprintf("requests that a failure mode allowed %s: %d, with %d units; the export has them only if their clients billed them afterwards", days, allowed, replyInt(f[3]))
 		if offered > 0 {
 			line += fmt.Sprintf("; for %d of them the client could try another node, which may have decided or counted them too", offered)
 		}
 		lines = append(lines, line)
 	}
 	if late > 0 {
-		lines = append(lines, fmt.Sprintf("settlements that came too late %s: %d, with %d units; they found no receipt, so the export may have their estimates instead", days, late, integer(f[6])))
+		lines = append(lines, fmt.Sprintf("settlements that came too late %s: %d, with %d units; they found no receipt, so the export may have their estimates instead", days, late, replyInt(f[6])))
 	}
 	if lateNextDay > 0 {
 		lines = append(lines, fmt.Sprintf("settlements that came too late on the day after %s: %d; their requests may belong to this export", f[1].Text, lateNextDay))
@@ -54,8 +54,8 @@ func describeUnrecorded(r resp.Reply, err error) (lines []string) {
 	return lines
 }
 
-// lacksCommand reports whether the server, or its leader, is of a release without the command.
-func lacksCommand(err error) bool {
+// isUnknownCommand reports whether the server, or its leader, is of a release without the command.
+func isUnknownCommand(err error) bool {
 	reply, replied := errors.AsType[replyError](err)
-	return replied && (strings.HasPrefix(string(reply), "ERR unknown command") || causeOf(err) == store.CauseUnknownCommand)
+	return replied && (strings.HasPrefix(string(reply), "ERR unknown command") || errorCause(err) == store.CauseUnknownCommand)
 }

@@ -13,8 +13,8 @@ import (
 var errURL = errors.New("the URL is not redis://[[user]:password@]host[:port][/database], or the same with rediss://; " +
 	"percent-encode special characters of the password, such as , / ? # and %")
 
-// adoptURL replaces a URL in the first address by the options that it stands for. Options that were given come first.
-func (r *Remote) adoptURL() error {
+// expandURLIntoOptions replaces a URL in the first address by the options that it stands for. Options that were given come first.
+func (r *Remote) expandURLIntoOptions() error {
 	if !strings.Contains(r.Addr[0], "://") {
 		return nil
 	}

@@ -72,8 +72,8 @@ func (u *usageCommand) Validate() error {
 	return u.Remote.Validate()
 }
 
-// quietFor is how long an export runs before it shows its progress.
-const quietFor = 500 * time.Millisecond
+// progressDelay is how long an export runs before it shows its progress.
+const progressDelay = 500 * time.Millisecond
 
 func (u *usageCommand) run(o *operation) (int, error) {
 	format := render.UsageTable
@@ -89,7 +89,7 @@ func (u *usageCommand) run(o *operation) (int, error) {
 	defer progress.End()
 	begun, interleaved := time.Now(), isTerminal(o.W)
 	var keys, running int64
-	for page, err := range u.pages(o) {
+	for page, err := range u.scanPages(o) {
 		if err == nil {
 			err = out.Write(page.rows)
 		}
@@ -105,18 +105,18 @@ func (u *usageCommand) run(o *operation) (int, error) {
 				running++
 			}
 		}
-		if !interleaved && time.Since(begun) >= quietFor {
+		if !interleaved && time.Since(begun) >= progressDelay {
 			progress.Exported(keys, page.percent)
 		}
 	}
 	if err := out.Close(); err != nil {
 		return 0, err
 	}
-	if u.lacksShadowedUsage(o) {
+	if u.isShadowWithoutHistory(o) {
 		progress.Say("stint: warning: %s is in shadow mode without HISTORY, so the export lacks the requests that passed over the limit: "+
 			"a calendar-window with HISTORY records them", u.Policy)
 	}
-	if uptime, volatile := volatileUptime(o); volatile {
+	if uptime, volatile := fetchUptimeAndDurability(o); volatile {
 		progress.Say("stint: warning: the server has --durability none, so the export lacks all usage before its start, %v ago", uptime)
 	}
 	if u.Period != nil && !u.Ended && running > 0 {
@@ -128,16 +128,16 @@ func (u *usageCommand) run(o *operation) (int, error) {
 	return cli.ExitOK, nil
 }
 
-// lacksShadowedUsage reports whether only counters tell the usage of a policy in shadow mode.
-func (u *usageCommand) lacksShadowedUsage(o *operation) bool {
-	reply, _ := o.one("POLICY", "GET", u.Policy) // the user may be allowed nothing but the export
-	p := fields(reply)
-	return p["shadow"].Text == "yes" && integer(p["history"]) == 0
+// isShadowWithoutHistory reports whether only counters tell the usage of a policy in shadow mode.
+func (u *usageCommand) isShadowWithoutHistory(o *operation) bool {
+	reply, _ := o.callWithTimeout("POLICY", "GET", u.Policy) // the user may be allowed nothing but the export
+	p := replyMap(reply)
+	return p["shadow"].Text == "yes" && replyInt(p["history"]) == 0
 }
 
-// volatileUptime reports whether the server keeps nothing on disk, and so no gap either, and for how long it has run.
-func volatileUptime(o *operation) (uptime time.Duration, volatile bool) {
-	reply, _ := o.one("INFO", "server", "persistence") // the user may be allowed nothing but the export
+// fetchUptimeAndDurability reports whether the server keeps nothing on disk, and so no gap either, and for how long it has run.
+func fetchUptimeAndDurability(o *operation) (uptime time.Duration, volatile bool) {
+	reply, _ := o.callWithTimeout("INFO", "server", "persistence") // the user may be allowed nothing but the export
 	info := health.Parse(reply.Text)
 	return info.Span("uptime_in_seconds", time.Second), info["durability"] == "none"
 }
@@ -149,10 +149,10 @@ type usagePage struct {
 	rows    []render.UsageRow
 }
 
-// pages returns the pages of the scan, up to an error. The server makes the next one while the caller writes this one.
-func (u *usageCommand) pages(o *operation) iter.Seq2[usagePage, error] {
+// scanPages returns the pages of the scan, up to an error. The server makes the next one while the caller writes this one.
+func (u *usageCommand) scanPages(o *operation) iter.Seq2[usagePage, error] {
 	return func(yield func(usagePage, error) bool) {
-		reply, err := u.step(o, "0")
+		reply, err := u.fetchPage(o, "0")
 		for more := true; more; {
 			var page usagePage
 			if err == nil {
@@ -163,34 +163,34 @@ func (u *usageCommand) pages(o *operation) iter.Seq2[usagePage, error] {
 				return
 			}
 			var next sync.WaitGroup
-			next.Go(func() { reply, err = u.step(o, page.cursor) })
+			next.Go(func() { reply, err = u.fetchPage(o, page.cursor) })
 			more = yield(page, nil)
 			next.Wait()
 		}
 	}
 }
 
-func (u *usageCommand) step(o *operation, cursor string) (resp.Reply, error) {
-	words := []string{"USAGESCAN", u.Policy, cursor}
+func (u *usageCommand) fetchPage(o *operation, cursor string) (resp.Reply, error) {
+	args := []string{"USAGESCAN", u.Policy, cursor}
 	if u.Period != nil {
-		words = append(words, "PERIOD", *u.Period)
+		args = append(args, "PERIOD", *u.Period)
 	}
 	if u.Ended {
-		words = append(words, "ENDED")
+		args = append(args, "ENDED")
 	}
 	if u.Over != nil {
-		words = append(words, "OVER", strings.TrimSuffix(*u.Over, "%"))
+		args = append(args, "OVER", strings.TrimSuffix(*u.Over, "%"))
 	}
 	if u.Readable {
-		words = append(words, "READABLE")
+		args = append(args, "READABLE")
 	}
 	if u.OnlyDB {
-		words = append(words, "ONLYDB")
+		args = append(args, "ONLYDB")
 	}
 	if u.Partial {
-		words = append(words, "PARTIAL")
+		args = append(args, "PARTIAL")
 	}
-	return o.one(words...)
+	return o.callWithTimeout(args...)
 }
 
 var errUsageReply = errors.New("the reply to USAGESCAN has another form than this version of stint expects")

@@ -16,9 +16,9 @@ import (
 
 // Exit codes of `stint why`, which are like those of `stint status`.
 const (
-	whyPasses     = 0
-	whyRefused    = 1
-	whyUnanswered = 2
+	whyPasses  = 0
+	whyDenied  = 1
+	whyUnknown = 2
 )
 
 // whyCommand is `stint why KEY`.
@@ -51,14 +51,14 @@ Examples:
 
 // Validate checks what a type cannot.
 func (w *whyCommand) Validate() error {
-	if _, err := momentOf(w.At, time.Now()); err != nil {
+	if _, err := parsePastTime(w.At, time.Now()); err != nil {
 		return err
 	}
 	return w.Remote.Validate()
 }
 
-// momentOf reads the time of --at: the latest one before now that the clock has shown.
-func momentOf(text string, now time.Time) (time.Time, error) {
+// parsePastTime reads the time of --at: the latest one before now that the clock has shown.
+func parsePastTime(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return now, nil
 	}
@@ -69,14 +69,14 @@ func momentOf(text string, now time.Time) (time.Time, error) {
 		}
 		return t, nil
 	}
-	if t, ok := dateOf(text, now.Location()); ok {
+	if t, ok := parseDateTime(text, now.Location()); ok {
 		return t, nil
 	}
 	return now, cli.Invalid("at", fmt.Sprintf("%q is no time: want 01:40, or '2026-12-24 01:40'", text))
 }
 
-// dateOf reads a date with a time of day.
-func dateOf(text string, zone *time.Location) (time.Time, bool) {
+// parseDateTime reads a date with a time of day.
+func parseDateTime(text string, zone *time.Location) (time.Time, bool) {
 	for _, layout := range []string{"2006-01-02 15:04", "2006-01-02T15:04", time.RFC3339} {
 		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
 			return t, true
@@ -86,7 +86,7 @@ func dateOf(text string, zone *time.Location) (time.Time, bool) {
 }
 
 func (w *whyCommand) run(o *operation) (int, error) {
-	keys, all, err := w.find(o)
+	keys, all, err := w.findKeys(o)
 	if err != nil {
 		return 0, err
 	}
@@ -94,27 +94,27 @@ func (w *whyCommand) run(o *operation) (int, error) {
 		fmt.Fprintln(o.stderr, "stint: other keys may contain it too", shard)
 	}
 	if w.At != "" {
-		noteOtherDatabases(o)
-		return w.at(o, keys)
+		printOtherDatabasesNote(o)
+		return w.reportDenialsAtTime(o, keys)
 	}
-	locate(o, keys)
+	annotateWithShards(o, keys)
 	if len(keys) == 1 {
 		keys[0].LookForUnknownTiers(context.Background(), o)
 		keys[0].LookForRevision(context.Background(), o)
 		keys[0].LookInOtherDatabases(context.Background(), o, o.db)
 	} else {
-		noteOtherDatabases(o)
+		printOtherDatabasesNote(o)
 	}
 	code := whyPasses
 	if w.missing != nil { // the key that is meant may be there
-		code = whyUnanswered
+		code = whyUnknown
 	}
 	for _, k := range keys {
 		if !k.Allowed {
-			code = whyRefused
+			code = whyDenied
 		}
 	}
-	return code, o.write(map[string]any{"keys": keys}, func() {
+	return code, o.printJSONOrText(map[string]any{"keys": keys}, func() {
 		if len(keys) == 1 {
 			o.Key(keys[0])
 			if !all {
@@ -126,9 +126,9 @@ func (w *whyCommand) run(o *operation) (int, error) {
 	})
 }
 
-// locate notes which shards have the keys. The answer is of use without that, so a user who may not run INFO gets it too.
-func locate(o *operation, keys []*operate.Key) {
-	if r, err := o.one("INFO", "cluster"); err == nil {
+// annotateWithShards notes which shards have the keys. The answer is of use without that, so a user who may not run INFO gets it too.
+func annotateWithShards(o *operation, keys []*operate.Key) {
+	if r, err := o.callWithTimeout("INFO", "cluster"); err == nil {
 		shardOf := health.Parse(r.Text).ShardOf()
 		for _, k := range keys {
 			k.Locate(shardOf)
@@ -136,8 +136,8 @@ func locate(o *operation, keys []*operate.Key) {
 	}
 }
 
-// at answers --at.
-func (w *whyCommand) at(o *operation, keys []*operate.Key) (code int, err error) {
+// reportDenialsAtTime answers --at.
+func (w *whyCommand) reportDenialsAtTime(o *operation, keys []*operate.Key) (code int, err error) {
 	type answer struct {
 		Key    string         `json:"key"`
 		TimeMs int64          `json:"time_ms"`
@@ -146,7 +146,7 @@ func (w *whyCommand) at(o *operation, keys []*operate.Key) (code int, err error)
 	}
 	var answers []answer
 	for _, k := range keys {
-		t, _ := momentOf(w.At, time.UnixMilli(k.TimeMs).In(o.Zone))
+		t, _ := parsePastTime(w.At, time.UnixMilli(k.TimeMs).In(o.Zone))
 		if t.UnixMilli() > k.TimeMs {
 			return 0, cli.Invalid("at", w.At+" is still to come")
 		}
@@ -159,23 +159,23 @@ func (w *whyCommand) at(o *operation, keys []*operate.Key) (code int, err error)
 		answers = append(answers, answer{k.Key, t.UnixMilli(), known, event})
 		switch {
 		case event != nil && event.Reason != "shadow":
-			code = whyRefused
+			code = whyDenied
 		case !known && code == whyPasses:
-			code = whyUnanswered
+			code = whyUnknown
 		}
 	}
-	return code, o.write(map[string]any{"keys": answers}, func() {
+	return code, o.printJSONOrText(map[string]any{"keys": answers}, func() {
 		for i, k := range keys {
 			o.At(k, answers[i].TimeMs)
 		}
 	})
 }
 
-// listed is how many keys are looked at if several match.
-const listed = 20
+// maxListedKeys is how many keys are looked at if several match.
+const maxListedKeys = 20
 
-// find returns the keys of that name. If there is none, it returns keys that contain the name, and all says whether these are all.
-func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err error) {
+// findKeys returns the keys of that name. If there is none, it returns keys that contain the name, and all says whether these are all.
+func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err error) {
 	ctx := context.Background()
 	whole, err := operate.Look(ctx, o, w.Name)
 	var malformed error
@@ -184,22 +184,22 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 	} else if operate.Undecided(err) && !strings.Contains(w.Name, ":") { // and those can be on other shards
 		malformed = err
 	} else if err == nil && whole.Known() && whole.Policy == "" {
-		return w.findNamesakes(o, whole)
+		return w.findKeysWithSameName(o, whole)
 	} else if err != nil || whole.Known() {
 		return []*operate.Key{whole}, true, err
 	}
-	matches, found, err := w.search(o)
+	matches, found, err := w.searchKeys(o)
 	if err != nil {
 		return nil, false, err
 	}
 	w.missing = found.Missing
-	all = found.Next == "" && len(matches) <= listed
+	all = found.Next == "" && len(matches) <= maxListedKeys
 	look := operate.Glance
 	if len(matches) == 1 || w.At != "" {
 		look = operate.Look
 	}
 	shadowLeft := true // keys with shadow denials may follow
-	for _, match := range matches[:min(len(matches), listed)] {
+	for _, match := range matches[:min(len(matches), maxListedKeys)] {
 		k, err := look(ctx, o, match.Key)
 		mayBeShadowed := shadowLeft && len(matches) > 1 && !match.Refused && match.DeniedMs == 0
 		if err == nil && (mayBeShadowed || (!k.Known() && k.Policy == "") || (!k.Allowed && match.DeniedMs == 0)) {
@@ -242,9 +242,9 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 	return nil, false, errors.New(text)
 }
 
-// findNamesakes returns a key without a policy, such as dave, and the other keys of that name, such as day:dave. One step
+// findKeysWithSameName returns a key without a policy, such as dave, and the other keys of that name, such as day:dave. One step
 // of a search is enough, because that begins with the keys of all policies and with those that were denied.
-func (w *whyCommand) findNamesakes(o *operation, plain *operate.Key) (keys []*operate.Key, all bool, err error) {
+func (w *whyCommand) findKeysWithSameName(o *operation, plain *operate.Key) (keys []*operate.Key, all bool, err error) {
 	keys = []*operate.Key{plain}
 	found, err := operate.Search(context.Background(), o, w.Name, "")
 	_, rejected := errors.AsType[operate.Error](err) // a user may be allowed to read only the key itself
@@ -253,9 +253,9 @@ func (w *whyCommand) findNamesakes(o *operation, plain *operate.Key) (keys []*op
 	} else if err != nil {
 		return nil, false, err
 	}
-	namesakes := slices.DeleteFunc(found.Keys, func(k operate.FoundKey) bool { return k.Unused || !hasName(k.Key, plain.Key) })
-	slices.SortStableFunc(namesakes, deniedFirst)
-	for _, match := range namesakes[:min(len(namesakes), listed)] {
+	namesakes := slices.DeleteFunc(found.Keys, func(k operate.FoundKey) bool { return k.Unused || !keyHasCallerName(k.Key, plain.Key) })
+	slices.SortStableFunc(namesakes, compareDeniedFirst)
+	for _, match := range namesakes[:min(len(namesakes), maxListedKeys)] {
 		k, err := operate.Look(context.Background(), o, match.Key)
 		if err != nil {
 			return nil, false, err
@@ -263,11 +263,11 @@ func (w *whyCommand) findNamesakes(o *operation, plain *operate.Key) (keys []*op
 		k.DeniedMs = match.DeniedMs
 		keys = append(keys, k)
 	}
-	return keys, len(namesakes) <= listed, nil
+	return keys, len(namesakes) <= maxListedKeys, nil
 }
 
-// hasName reports whether a key has a name after a prefix, or as a value that a rule counts by.
-func hasName(key, name string) bool {
+// keyHasCallerName reports whether a key has a name after a prefix, or as a value that a rule counts by.
+func keyHasCallerName(key, name string) bool {
 	return strings.HasSuffix(key, ":"+name) || strings.Contains(key+",", "="+name+",")
 }
 
@@ -279,15 +279,15 @@ func otherDatabasesNote(o *operation) string {
 	return fmt.Sprintf("only database %d was searched, and others have keys too: choose one with --db", o.db)
 }
 
-// noteOtherDatabases writes that note to stderr, so that JSON stays intact.
-func noteOtherDatabases(o *operation) {
+// printOtherDatabasesNote writes that note to stderr, so that JSON stays intact.
+func printOtherDatabasesNote(o *operation) {
 	if note := otherDatabasesNote(o); note != "" {
 		fmt.Fprintln(o.stderr, "stint:", note)
 	}
 }
 
-// search returns the keys that contain the word, if there are many only some. It ends after --timeout.
-func (w *whyCommand) search(o *operation) (matches []operate.FoundKey, found *operate.Found, err error) {
+// searchKeys returns the keys that contain the word, if there are many only some. It ends after --timeout.
+func (w *whyCommand) searchKeys(o *operation) (matches []operate.FoundKey, found *operate.Found, err error) {
 	begun, sinceMs := time.Now(), int64(0)
 	for next := ""; ; next = found.Next {
 		if found, err = operate.Search(context.Background(), o, w.Name, next); err != nil {
@@ -300,16 +300,16 @@ func (w *whyCommand) search(o *operation) (matches []operate.FoundKey, found *op
 				matches = append(matches, k)
 			}
 		}
-		if found.Next == "" || len(matches) > listed || time.Since(begun) > o.timeout {
-			slices.SortStableFunc(matches, deniedFirst)
+		if found.Next == "" || len(matches) > maxListedKeys || time.Since(begun) > o.timeout {
+			slices.SortStableFunc(matches, compareDeniedFirst)
 			return matches, found, nil
 		}
 	}
 }
 
-// deniedFirst orders the keys that are denied now before the others, and then by their last denial, because only some
+// compareDeniedFirst orders the keys that are denied now before the others, and then by their last denial, because only some
 // are shown. A stable sort keeps shadow denials next, where operate.Search has put them.
-func deniedFirst(a, b operate.FoundKey) int {
+func compareDeniedFirst(a, b operate.FoundKey) int {
 	switch {
 	case a.Refused == b.Refused:
 		return cmp.Compare(b.DeniedMs, a.DeniedMs)
@@ -324,7 +324,7 @@ type topCommand struct{ Operator }
 
 // Help stands in --help below the first line.
 func (*topCommand) Help() string {
-	return "It shows the keys that are denied most, those that shadow mode would deny, those that are checked most, and the overrides that operators have made.\n" + changeCodes
+	return "It shows the keys that are denied most, those that shadow mode would deny, those that are checked most, and the overrides that operators have made.\n" + exitCodesHelp
 }
 
 func (*topCommand) run(o *operation) (int, error) {
@@ -332,6 +332,6 @@ func (*topCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	noteOtherDatabases(o)
-	return cli.ExitOK, o.write(top, func() { o.Top(top) })
+	printOtherDatabasesNote(o)
+	return cli.ExitOK, o.printJSONOrText(top, func() { o.Top(top) })
 }

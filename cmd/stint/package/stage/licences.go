@@ -17,9 +17,9 @@ import (
 // what is made of it.
 var licenceFile = regexp.MustCompile(`^(?i:licen[cs]e|copying|notice|patents)([._-].*)?$`)
 
-// licences is the text of the licences of all that is in the binaries for targets: Go's runtime and library, and each
+// collectLicences is the text of the licences of all that is in the binaries for targets: Go's runtime and library, and each
 // module that the server imports. All of them require that it goes with the binary.
-func licences(targets []string) ([]byte, error) {
+func collectLicences(targets []string) ([]byte, error) {
 	goroot, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		return nil, fmt.Errorf("go env GOROOT: %w", err)
@@ -29,7 +29,7 @@ func licences(targets []string) ([]byte, error) {
 	if err := appendLicences(&b, "The Go runtime and standard library, "+runtime.Version(), strings.TrimSpace(string(goroot))); err != nil {
 		return nil, err
 	}
-	folders := map[string]string{} // by module and version
+	dirs := map[string]string{} // by module and version
 	for _, target := range targets {
 		system, arch, _ := strings.Cut(target, "/")
 		cmd := exec.Command("go", "list", "-pgo=off", "-buildvcs=false", "-deps", "-f",
@@ -40,13 +40,13 @@ func licences(targets []string) ([]byte, error) {
 			return nil, fmt.Errorf("list the modules of %s: %w", target, err)
 		}
 		for line := range strings.Lines(string(out)) {
-			if module, folder, ok := strings.Cut(strings.TrimSpace(line), "\t"); ok {
-				folders[module] = folder
+			if module, dir, ok := strings.Cut(strings.TrimSpace(line), "\t"); ok {
+				dirs[module] = dir
 			}
 		}
 	}
-	for _, module := range slices.Sorted(maps.Keys(folders)) {
-		if err := appendLicences(&b, module, folders[module]); err != nil {
+	for _, module := range slices.Sorted(maps.Keys(dirs)) {
+		if err := appendLicences(&b, module, dirs[module]); err != nil {
 			return nil, err
 		}
 	}
@@ -55,23 +55,23 @@ func licences(targets []string) ([]byte, error) {
 
 // appendLicences appends the licence files of one folder under a heading. A
 // folder without one is an error: what may not be passed on is not packed.
-func appendLicences(b *bytes.Buffer, what, folder string) error {
-	list, err := os.ReadDir(folder)
+func appendLicences(b *bytes.Buffer, component, dir string) error {
+	list, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("look for the licence of %s: %w", what, err)
+		return fmt.Errorf("look for the licence of %s: %w", component, err)
 	}
 	list = slices.DeleteFunc(list, func(e os.DirEntry) bool {
 		return e.IsDir() || strings.HasSuffix(e.Name(), ".go") || !licenceFile.MatchString(e.Name())
 	})
 	if len(list) == 0 {
-		return fmt.Errorf("%s has no licence file in %s: find out under which terms it may be passed on", what, folder)
+		return fmt.Errorf("%s has no licence file in %s: find out under which terms it may be passed on", component, dir)
 	}
 	for _, e := range list {
-		data, err := os.ReadFile(filepath.Join(folder, e.Name()))
+		data, err := os.ReadFile(filepath.Join(dir, e.Name()))
 		if err != nil {
-			return fmt.Errorf("read the licence of %s: %w", what, err)
+			return fmt.Errorf("read the licence of %s: %w", component, err)
 		}
-		title := what + " (" + e.Name() + ")"
+		title := component + " (" + e.Name() + ")"
 		fmt.Fprintf(b, "\n%s\n%s\n%s\n\n%s\n", strings.Repeat("=", 80), title, strings.Repeat("=", 80), bytes.TrimSpace(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))))
 	}
 	return nil

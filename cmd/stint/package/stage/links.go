@@ -16,10 +16,10 @@ const repository = "https://github.com/stint-dev/stint/blob/"
 // its path. Addresses and links within a page do not match.
 var link = regexp.MustCompile(`\]\(([^():#\s]+)`)
 
-// relink has the links of the page at from, a path in the repository, lead on from the
+// rewriteLinks has the links of the page at from, a path in the repository, lead on from the
 // page's place in an archive: to what is packed, which names the place of each file,
 // and to the repository for all else.
-func relink(page []byte, from string, packed map[string]string, commit string) []byte {
+func rewriteLinks(page []byte, from string, packed map[string]string, commit string) []byte {
 	here := path.Dir(packed[from])
 	return link.ReplaceAllFunc(page, func(found []byte) []byte {
 		to := path.Join(path.Dir(from), strings.TrimPrefix(string(found), "]("))

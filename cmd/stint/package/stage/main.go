@@ -21,20 +21,20 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: stage FOLDER COMMIT OS/ARCH…")
 		os.Exit(2)
 	}
-	if err := stage(os.Args[1], os.Args[2], os.Args[3:]); err != nil {
+	if err := stageRelease(os.Args[1], os.Args[2], os.Args[3:]); err != nil {
 		fmt.Fprintln(os.Stderr, "stage:", err)
 		os.Exit(1)
 	}
 }
 
-// stage writes the contents of an archive to dir/archive, the release notes to dir/notes.md, and the image's definition
+// stageRelease writes the contents of an archive to dir/archive, the release notes to dir/notes.md, and the image's definition
 // to dir/Containerfile.
-func stage(dir, commit string, targets []string) error {
-	files, err := documents(commit)
+func stageRelease(dir, commit string, targets []string) error {
+	files, err := collectArchiveFiles(commit)
 	if err != nil {
 		return err
 	}
-	files["THIRD-PARTY-LICENSES"], err = licences(targets)
+	files["THIRD-PARTY-LICENSES"], err = collectLicences(targets)
 	if err != nil {
 		return err
 	}
@@ -48,18 +48,18 @@ func stage(dir, commit string, targets []string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(dir, "notes.md"), notes(string(changelog), commit), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "notes.md"), extractReleaseNotes(string(changelog), commit), 0o644); err != nil {
 		return err
 	}
-	image, err := containerfile()
+	image, err := buildReleaseContainerfile()
 	if err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(dir, "Containerfile"), image, 0o644)
 }
 
-// documents returns the files that come from the repository, by their names in an archive.
-func documents(commit string) (map[string][]byte, error) {
+// collectArchiveFiles returns the files that come from the repository, by their names in an archive.
+func collectArchiveFiles(commit string) (map[string][]byte, error) {
 	const packaging = "cmd/stint/package/"
 	list, err := exec.Command("git", "ls-files", "-coz", "--exclude-standard", "LICENSE", "CHANGELOG.md", "docs",
 		packaging+"stint.yaml", packaging+"stint.service", packaging+"*.conf", packaging+"helm").Output()
@@ -80,25 +80,25 @@ func documents(commit string) (map[string][]byte, error) {
 			return nil, err
 		}
 		if path.Ext(name) == ".md" {
-			data = relink(data, from, packed, commit)
+			data = rewriteLinks(data, from, packed, commit)
 		}
 		files[name] = data
 	}
 	return files, nil
 }
 
-// notes is the first section of the changelog, without its heading. It is shown on a page of its own, so every link
+// extractReleaseNotes is the first section of the changelog, without its heading. It is shown on a page of its own, so every link
 // leads to the repository.
-func notes(changelog, commit string) []byte {
+func extractReleaseNotes(changelog, commit string) []byte {
 	_, section, _ := strings.Cut(changelog, "\n## ")
 	section, _, _ = strings.Cut(section, "\n## ")
 	_, section, _ = strings.Cut(section, "\n")
-	return relink([]byte(section), "CHANGELOG.md", nil, commit)
+	return rewriteLinks([]byte(section), "CHANGELOG.md", nil, commit)
 }
 
-// containerfile is the repository's Containerfile with a first stage that copies the released binary instead of
+// buildReleaseContainerfile is the repository's Containerfile with a first stage that copies the released binary instead of
 // compiling one, so that both images have one definition.
-func containerfile() ([]byte, error) {
+func buildReleaseContainerfile() ([]byte, error) {
 	const last = "\nFROM scratch\n"
 	text, err := os.ReadFile("cmd/stint/package/Containerfile")
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 func TestWhatIsStaged(t *testing.T) {
 	dir := t.TempDir()
 	enterClone(t)
-	if err := stage(dir, "v1.2.3", []string{"linux/amd64"}); err != nil {
+	if err := stageRelease(dir, "v1.2.3", []string{"linux/amd64"}); err != nil {
 		t.Fatal(err)
 	}
 	for name, wants := range map[string][]string{

@@ -27,7 +27,7 @@ func enterClone(t *testing.T) {
 
 func TestNotesAreTheFirstSectionWithAbsoluteLinks(t *testing.T) {
 	t.Chdir(root)
-	got := string(notes("# Changelog\n\nIntro.\n\n## 1.2.3\n\nA [manual](docs/README.md#start).\n\n## 1.2.2\n\nOlder.\n", "v1.2.3"))
+	got := string(extractReleaseNotes("# Changelog\n\nIntro.\n\n## 1.2.3\n\nA [manual](docs/README.md#start).\n\n## 1.2.2\n\nOlder.\n", "v1.2.3"))
 	if want := "\nA [manual](" + repository + "v1.2.3/docs/README.md#start).\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -66,7 +66,7 @@ func TestAModuleWithoutALicenceIsNotPacked(t *testing.T) {
 // TestEveryLinkInAnArchiveLeads finds relative links to what is not packed.
 func TestEveryLinkInAnArchiveLeads(t *testing.T) {
 	enterClone(t)
-	all, err := documents("v1.2.3")
+	all, err := collectArchiveFiles("v1.2.3")
 	if err != nil {
 		t.Fatal(err)
 	}
