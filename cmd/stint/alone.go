@@ -17,18 +17,19 @@ import (
 )
 
 const (
-	membersPollInterval = time.Second      // a server that is alone reads its members file this often
-	waitLogInterval     = 10 * time.Second // and logs this often why it cannot grow
+	membersPollInterval = time.Second      // how often a single server rereads its members file
+	waitLogInterval     = 10 * time.Second // how often it logs why it cannot become a Raft node yet
 )
 
-// runsAsSingleServer reports whether a node runs as a single server: its members file lists nobody else, and neither its options nor
-// its directory need Raft. So one command line serves for any number of nodes, and one node keeps its speed.
+// runsAsSingleServer reports whether the node starts without Raft: its members file lists no other node, and
+// neither its options nor its data directory require Raft. The same command line thus works for any number of
+// nodes, and a lone node avoids Raft's overhead.
 func (c *serveOptions) runsAsSingleServer() bool {
 	r := c.Raft
 	if r.MembersFile == "" || r.Addr == "" || len(r.Join) > 0 || c.Durability != "" || r.Log != "" || r.StaleDenials || r.AwaitShard {
 		return false
 	}
-	// Any error is reported by the start as a node.
+	// On an error, start as a Raft node. That start reports the error.
 	holds, err := persist.ScanDir(c.Dir)
 	if err != nil || holds.RaftLog || holds.Import || (r.AwaitRestore && !holds.State) {
 		return false
@@ -37,7 +38,7 @@ func (c *serveOptions) runsAsSingleServer() bool {
 	return err == nil && slices.Equal(members, []string{advertisedAddr(r)})
 }
 
-// singleServerOptions returns the options of the server that such a node is.
+// singleServerOptions returns a copy of the options with Raft turned off.
 func (c *serveOptions) singleServerOptions() *serveOptions {
 	single := *c
 	single.Raft = embedded.Raft{ClientAdvertise: c.Raft.ClientAdvertise}
@@ -51,9 +52,10 @@ func advertisedAddr(r embedded.Raft) string {
 	return r.Addr
 }
 
-// openSplitBrainDetector opens the Raft port of a server that is alone. That tells the other nodes that it is not down.
+// openSplitBrainDetector opens the Raft port of a single server, so that the other nodes can see that the server is
+// up.
 func openSplitBrainDetector(r embedded.Raft, log *slog.Logger) *cluster.Lookout {
-	var members []string // the last valid list; only the lookout's goroutine uses it
+	var members []string // the last valid list; only the detector's goroutine uses it
 	port := cluster.PortConfig{Advertise: advertisedAddr(r), Members: func() []string {
 		if list, err := r.Members(); err == nil { // waitForOtherMembers logs the error
 			members = list
@@ -71,8 +73,8 @@ func openSplitBrainDetector(r embedded.Raft, log *slog.Logger) *cluster.Lookout 
 	return cluster.OpenLookout(r.NodeID, port, log)
 }
 
-// configureRaftPortTLS reads the Raft certificates for each handshake, because a single server may get them only later. Without
-// them it trusts no peer.
+// configureRaftPortTLS makes the port reload the Raft certificates for each handshake, because they may be
+// installed after a single server has started. Until the certificates load, the port trusts no peer.
 func configureRaftPortTLS(port *cluster.PortConfig, r embedded.Raft) {
 	load := func() *tls.Config {
 		config, err := tools.RaftTLS(r)
@@ -92,9 +94,12 @@ func describeSplitBrain(detector *cluster.Lookout) string {
 	return text
 }
 
-// waitForOtherMembers returns true when the server is to restart as a node, or false when ctx ends, and closes the lookout. Until
-// all listed nodes run empty, a restart would be an outage. A server that is outvoted restarts too: a node serves no
-// clients while another cluster has the majority, and founds one with its state if that goes away.
+// waitForOtherMembers polls the members file. It returns true when the single server should restart as a Raft node,
+// or false when ctx ends. Either way it closes the detector.
+//
+// The restart waits until all other listed nodes are running and empty, because an earlier restart would cause an
+// outage. The server also restarts if another cluster has a majority of the members ("outvoted"). As a Raft node it
+// then serves no clients, and bootstraps a cluster from its own state if the other cluster goes away.
 func waitForOtherMembers(ctx context.Context, node embedded.Config, detector *cluster.Lookout, log *slog.Logger) bool {
 	defer detector.Close()
 	node.Logger = slog.New(slog.DiscardHandler)
@@ -116,7 +121,8 @@ func waitForOtherMembers(ctx context.Context, node embedded.Config, detector *cl
 	}
 }
 
-// shouldRestartAsRaftNode reports whether other nodes are listed, and the server could found a cluster with them now or is outvoted.
+// shouldRestartAsRaftNode reports whether the members file lists other nodes, and this server either could
+// bootstrap a cluster with them now or is outvoted by another cluster.
 func shouldRestartAsRaftNode(ctx context.Context, node embedded.Config, outvoted bool) (bool, error) {
 	members, err := node.Raft.Members()
 	if err != nil {
@@ -129,7 +135,7 @@ func shouldRestartAsRaftNode(ctx context.Context, node embedded.Config, outvoted
 	case len(members) == 1:
 		return false, nil
 	}
-	if err := node.Validate(); err != nil { // a single server has needed no Raft certificates
+	if err := node.Validate(); err != nil { // the Raft certificates were not required when the single server started
 		return false, err
 	}
 	config, err := tools.RaftTLS(node.Raft)

@@ -8,14 +8,13 @@ import (
 	"github.com/stint-dev/stint/server/gateway"
 )
 
-// reservedFiles is how many open files the process needs besides listeners and
-// max-clients: about a dozen for the runtime, the log and the state, the rest
-// for what is opened for a moment. Below about eight Go's own runtime would end it, with a
-// page of addresses.
+// reservedFiles is how many file descriptors the process needs besides listeners and --max-clients: about a dozen
+// for the runtime, the log and the state, and the rest for files that are opened briefly. With fewer than about
+// eight, the Go runtime crashes with a stack dump.
 const reservedFiles = 32
 
-// checkOpenFileLimit returns a sentence when most files, 0 for an unknown number, are not surely
-// enough for so many clients and listeners.
+// checkOpenFileLimit returns an error if fileLimit may be too low for the given numbers of clients and listeners. A
+// fileLimit of 0 means unknown, and passes.
 func checkOpenFileLimit(fileLimit uint64, clients, listeners int) error {
 	minFiles := uint64(reservedFiles + listeners + min(clients, 1))
 	switch {
@@ -28,11 +27,12 @@ func checkOpenFileLimit(fileLimit uint64, clients, listeners int) error {
 	return fmt.Errorf("the system lets this process open %d files only, sure to be enough for %d clients: raise the limit (ulimit -n, LimitNOFILE= of systemd) or try with %d", fileLimit, fit, fit)
 }
 
-// extraFDsForEventLoops is how many open files event loops need beyond reservedFiles, which has room for two of them.
+// extraFDsForEventLoops returns how many file descriptors the event loops need beyond reservedFiles, which already
+// covers two loops.
 func extraFDsForEventLoops(loops int) int { return 3 * max(loops-2, 0) }
 
-// nonClientSocketCount is how many open files the server needs besides those of --max-clients: one for each listener, and the
-// connections of HTTP and gRPC.
+// nonClientSocketCount returns how many sockets the server needs besides those that --max-clients counts: one for
+// each listener, plus the connections of the HTTP, gRPC and admin ports.
 func nonClientSocketCount(c *embedded.Config) int {
 	n := len(c.Addrs)
 	if c.ClusterAddr != "" {

@@ -4,8 +4,8 @@ package main
 
 import "syscall"
 
-// openFileLimit is how many files this process may have open, 0 if unknown. The
-// runtime has raised it to the hard limit.
+// openFileLimit returns how many files this process may have open, or 0 if unknown. The Go runtime has already
+// raised the soft limit to the hard limit.
 func openFileLimit() uint64 {
 	var r syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r) != nil {

@@ -2,7 +2,7 @@ package main
 
 import "github.com/stint-dev/stint/cmd/stint/internal/cli"
 
-// about begins `stint --help`, and examples end it.
+// The text before and after the list of commands in `stint --help`.
 const (
 	about = `stint is a rate limit server that speaks the Redis protocol.
 
@@ -27,7 +27,7 @@ var commandGroups = []cli.Group{
 	{Title: "Get help", Commands: []string{"help", "version"}},
 }
 
-// serveNotes end the help of the server.
+// serveNotes is the text after the options in `stint help serve`.
 const serveNotes = `Examples:
   stint                                          on 127.0.0.1:6390, state in ./stint-data
   stint --addr 0.0.0.0:6390 --requirepass-file /etc/stint/password
@@ -43,7 +43,7 @@ max-clients: 100 in the file.
 
 ` + serveSignals
 
-// serveSignals is the part of those notes that docs/reference/options.md does not cover.
+// serveSignals is the part of serveNotes that docs/reference/options.md does not cover.
 const serveSignals = `SIGTERM or SIGINT (Ctrl-C) stops the server gracefully within 10 s: it sends pending replies and
 flushes the state. Any --shutdown-delay comes first; a second signal skips only that.
 SIGHUP reads the files with certificates, passwords, policies, rules and members again.

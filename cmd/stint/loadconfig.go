@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/server/embedded"
 )
 
-// loadConfig is the check.Loader.
+// loadConfig implements check.Loader: it reads and validates a config file as the server would.
 func loadConfig(p *cli.Process, path string, log *slog.Logger, missing func(path string)) (embedded.Config, error) {
 	var c serveOptions
 	serve := newProgram(&c).Commands[0]

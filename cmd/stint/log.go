@@ -13,10 +13,10 @@ import (
 	"github.com/stint-dev/stint/server/embedded"
 )
 
-// openLog makes the logger of a server's process, and its level, which CONFIG SET changes. From here on, neither a
-// stalled nor a closed standard error can stop the process or keep it from ending. Call flush before the exit.
+// openLog creates the server's logger, and the level variable that CONFIG SET changes. After this call, a stalled
+// or closed stderr can neither stop the process nor keep it from exiting. Call flush before exiting.
 func openLog(p *cli.Process, cfg *serveOptions) (log *slog.Logger, level *slog.LevelVar, flush func()) {
-	// Go ends a process that writes to a closed standard error, and systemd takes that signal for a clean exit.
+	// By default, a write to a closed stderr kills a Go process with SIGPIPE, which systemd treats as a clean exit.
 	signal.Ignore(syscall.SIGPIPE)
 	level = new(slog.LevelVar)
 	if err := level.UnmarshalText([]byte(cfg.LogLevel)); err != nil {
@@ -32,7 +32,7 @@ func openLog(p *cli.Process, cfg *serveOptions) (log *slog.Logger, level *slog.L
 	return log, level, flush
 }
 
-// exitWriteTimeout bounds the write of the error with which the process ends.
+// exitWriteTimeout is how long the process waits to write its final error to stderr.
 const exitWriteTimeout = 500 * time.Millisecond
 
 // timeoutWriter abandons a write that hangs. The process is about to exit, which ends the goroutine.

@@ -18,7 +18,8 @@ func main() {
 	os.Exit(newProgram(new(serveOptions)).Run(p))
 }
 
-// newProgram returns all commands. The first one fills serve.
+// newProgram returns the program with all subcommands. The first subcommand runs the server, and parses its options
+// into serve.
 func newProgram(serve *serveOptions) *cli.Program {
 	g := &cli.Program{
 		About: about, Examples: examples, ServeNotes: serveNotes, Version: versionLine(),

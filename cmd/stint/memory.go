@@ -15,10 +15,11 @@ import (
 
 const (
 	mebibyte = 1 << 20
-	// overhead is the memory for all but keys, in bytes: connections, scripts, the Raft log, the program. Under a small
-	// cap it is half of that.
+	// overhead is the memory reserved for everything except keys, in bytes: connections, scripts, the Raft log and
+	// the program. At most half of the memory cap is reserved.
 	overhead = 256 * mebibyte
-	// memoryCheckInterval is how soon CONFIG SET maxmemory, or data that outgrows the cap, is noticed.
+	// memoryCheckInterval is how often the budget checks for a CONFIG SET maxmemory, or for data that outgrows the
+	// cap.
 	memoryCheckInterval = time.Second
 )
 
@@ -30,13 +31,13 @@ type memoryBudget struct {
 	setSoft       func(int64) int64 // debug.SetMemoryLimit; nil if GOMEMLIMIT is set
 	log           *slog.Logger
 	keys          *engine.Keyspace
-	derived       int64 // the limit that fit has set
-	checked       int64 // the limit that review saw last, or -1
-	warnedNearCap bool  // review has warned of the data
+	derived       int64 // the --max-memory that applyDefaultMaxMemory set last
+	checked       int64 // the --max-memory that updateGoLimitAndWarn saw last, or -1
+	warnedNearCap bool  // the warning that the keys nearly fill the cap has been logged
 }
 
-// newMemoryBudget returns nil without a cap. It sets the soft limit at once, because the garbage of loading the state
-// could double the heap.
+// newMemoryBudget returns nil if there is no memory cap. It sets Go's soft memory limit immediately, because
+// garbage from loading the state could otherwise double the heap.
 func newMemoryBudget(p *cli.Process, c memcap.Cap, derive bool, log *slog.Logger) *memoryBudget {
 	if c.Bytes == 0 {
 		return nil
@@ -52,30 +53,32 @@ func newMemoryBudget(p *cli.Process, c memcap.Cap, derive bool, log *slog.Logger
 // bytesForKeys is the memory for keys and their garbage, in bytes.
 func (b *memoryBudget) bytesForKeys() int64 { return b.cap.Bytes - min(overhead, b.cap.Bytes/2) }
 
-// maxMemoryCeiling is the largest --max-memory that fits, in bytes. Keys may take a quarter more and receipts an eighth, and the
-// collector needs some.
+// maxMemoryCeiling returns the largest --max-memory that fits under the cap, in bytes. Keys may exceed --max-memory
+// by a quarter, receipts may take another eighth, and the garbage collector needs headroom too.
 func (b *memoryBudget) maxMemoryCeiling() int64 { return b.bytesForKeys() / 3 * 2 }
 
-// defaultMaxMemory is the default of --max-memory with so many bytes of keys loaded. The headroom above them shrinks towards the
-// ceiling, or restarts during a flood of keys would raise the limit until the process dies.
+// defaultMaxMemory returns the default for --max-memory when the loaded keys take used bytes. The headroom above
+// used shrinks as used nears maxMemoryCeiling. Otherwise each restart during a flood of keys would raise the limit,
+// until the process is killed.
 func (b *memoryBudget) defaultMaxMemory(used int64) int64 {
 	headroom := max(min(used, b.maxMemoryCeiling()-used)/4, mebibyte)
 	return max(b.bytesForKeys()/2, used+headroom+mebibyte-1) / mebibyte * mebibyte
 }
 
-// goMemoryLimit is Go's memory limit in bytes. It leaves a margin for what the runtime does not count, and stays
-// above the keys, or the collector would run all the time.
+// goMemoryLimit returns Go's soft memory limit in bytes. The limit leaves a margin below the cap for memory that
+// the runtime does not count. It always exceeds used, or the garbage collector would run continuously.
 func (b *memoryBudget) goMemoryLimit(used int64) int64 {
 	margin := b.cap.Bytes / 8
 	if b.cap.CountsMappings() {
-		// The runtime never unmaps its heap. What it has released counts too, and a large object that fits into no gap
-		// extends it.
+		// The runtime never unmaps heap memory, so released pages still count against this cap. A large object that
+		// fits into no gap extends the mapping further.
 		margin = b.cap.Bytes / 4
 	}
 	return max(b.cap.Bytes-margin, used+used/16+8*mebibyte)
 }
 
-// onStateLoaded follows the load of the state, and precedes the first client.
+// onStateLoaded applies the budget to the keyspace. It is called after the state is loaded and before the first
+// client is served.
 func (b *memoryBudget) onStateLoaded(keys *engine.Keyspace) {
 	b.keys = keys
 	keys.SetMemoryCap(b.bytesForKeys())
@@ -95,7 +98,7 @@ func usesCgo() bool {
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "1"})
 }
 
-// applyDefaultMaxMemory sets the default limit, unless an operator has chosen one.
+// applyDefaultMaxMemory sets --max-memory to its derived default, unless an operator has chosen a value.
 func (b *memoryBudget) applyDefaultMaxMemory() {
 	limit := b.defaultMaxMemory(b.keys.UsedMemory())
 	if !b.derive || b.keys.MaxMemory() != b.derived || limit <= b.derived {
@@ -106,11 +109,12 @@ func (b *memoryBudget) applyDefaultMaxMemory() {
 	b.log.Info("--max-memory is derived from the memory cap", b.logAttrs()...)
 }
 
-// updateGoLimitAndWarn warns once of a limit or of data that the cap cannot hold.
+// updateGoLimitAndWarn adjusts Go's soft memory limit to the current usage. It also warns, once, if --max-memory or
+// the data is too large for the memory cap.
 func (b *memoryBudget) updateGoLimitAndWarn() {
 	used, limit := b.keys.UsedMemory(), b.keys.MaxMemory()
 	soft := b.goMemoryLimit(used + b.keys.ReceiptStats().Memory)
-	if b.setSoft != nil && b.setSoft(-1) != soft { // a change stops all goroutines for a moment
+	if b.setSoft != nil && b.setSoft(-1) != soft { // changing the limit stops the world briefly
 		b.setSoft(soft)
 	}
 	chosen := !b.derive || limit != b.derived
@@ -135,8 +139,8 @@ func (b *memoryBudget) logAttrs() []any {
 	}
 }
 
-// watch reviews the budget until stop is closed. A Raft node has all its keys only when waitReady returns, so the
-// limit is fitted again then.
+// watch calls updateGoLimitAndWarn periodically until stop is closed. A Raft node has all its keys only once
+// waitReady succeeds, so the default --max-memory is recomputed until then.
 func (b *memoryBudget) watch(waitReady func(context.Context) error, stop <-chan struct{}) {
 	tick := time.NewTicker(memoryCheckInterval)
 	defer tick.Stop()

@@ -12,7 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/embedded"
 )
 
-// serveOptions are those of embedded.Config, and the few that only a process has.
+// serveOptions holds the options of `stint serve`: embedded.Config, plus the few that only a standalone process
+// has.
 type serveOptions struct {
 	ConfigFile string `name:"config" help:"YAML file with the same options, such as interval: 500ms. The command line and environment variables override it." placeholder:"FILE" group:"General"`
 	LogFormat  string `help:"Format of the log on stderr: text or json." default:"text" placeholder:"text|json" group:"General"`
@@ -22,10 +23,10 @@ type serveOptions struct {
 
 	EventLoops string `help:"Event loops that serve connections, 0 to 256. auto: one for every two CPUs. 0: each connection has its own goroutine, as always over TLS, with shards and on systems other than Linux." default:"auto" placeholder:"auto|N" group:"Network"`
 
-	defaultMemory bool // --max-memory was not given, which differs from 0 under a memory cap
+	defaultMemory bool // --max-memory was not given; under a memory cap, that differs from an explicit 0
 }
 
-const maxEventLoops = 256 // each has a thread and buffers of its own
+const maxEventLoops = 256 // each loop has its own thread and buffers
 
 // defaultDir is the default of --dir, which does not apply to a sidecar.
 var defaultDir = func() string {
@@ -33,7 +34,8 @@ var defaultDir = func() string {
 	return dir.Tag.Get("cmd")
 }()
 
-// Validate checks these options, and rejects a Config that only an application could use. embedded.Start checks the rest.
+// Validate checks the process's own options, and rejects Config values that only make sense for an embedded server.
+// embedded.Start checks the rest.
 func (c *serveOptions) Validate() error {
 	for _, choice := range []struct {
 		flag    string
@@ -58,7 +60,7 @@ func (c *serveOptions) Validate() error {
 		return cli.Invalid("event-loops", fmt.Sprintf("%q is not auto, or a number from 0 to %d", c.EventLoops, maxEventLoops))
 	case n > 0 && c.isSidecar():
 		return cli.Invalid("event-loops", "a sidecar waits for its upstream, so each connection has its own goroutine: leave the option out")
-	case c.Upstream.Addrs != nil && !c.isSidecar(): // an unset shell variable must not start a server with limits of its own
+	case c.Upstream.Addrs != nil && !c.isSidecar(): // an unset shell variable must not turn a sidecar into an independent server
 		return cli.Invalid("upstream", "at least one address is needed")
 	case len(c.Addrs) == 0:
 		return cli.Invalid("addr", "at least one address is needed")
@@ -79,8 +81,8 @@ func (c *serveOptions) Validate() error {
 	return nil
 }
 
-// eventLoopCount is the number of event loops to start. With one for every two CPUs, the other half is for the kernel, for
-// flushes and for connections that have to wait.
+// eventLoopCount returns the number of event loops to start. "auto" is one loop for every two CPUs, which leaves
+// the other CPUs to the kernel, to flushes and to connections that block.
 func (c *serveOptions) eventLoopCount() int {
 	switch {
 	case c.isSidecar():
@@ -88,7 +90,7 @@ func (c *serveOptions) eventLoopCount() int {
 	case c.EventLoops == "auto":
 		return max(1, runtime.GOMAXPROCS(0)/2)
 	}
-	n, _ := strconv.Atoi(c.EventLoops) // Validate has read it
+	n, _ := strconv.Atoi(c.EventLoops) // Validate has checked the syntax
 	return n
 }
 

@@ -19,7 +19,8 @@ import (
 	"github.com/stint-dev/stint/server/embedded"
 )
 
-// run runs the server until it is told to stop. misspelled are environment variables that look like options.
+// run runs the server until it is told to stop. misspelled lists the STINT_ environment variables that match no
+// option.
 func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err error) {
 	if err := checkOpenFileLimit(openFileLimit(), 0, len(c.Addrs)); err != nil {
 		return cli.ExitFailure, err
@@ -41,7 +42,7 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 	grown := make(chan struct{})
 	var waiting sync.WaitGroup
 	node := c.Config
-	node.Standalone = new(embedded.Standalone) // for errors that name flags
+	node.Standalone = new(embedded.Standalone) // makes validation errors name command-line flags
 	detector := openSplitBrainDetector(node.Raft, log)
 	host.secondLimiter = func() string { return describeSplitBrain(detector) }
 	waiting.Go(func() {
@@ -58,16 +59,16 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 	return host.serve(c, nil)
 }
 
-// serverProcess is what outlasts a server that restarts as a node of a cluster.
+// serverProcess holds the process-wide state that survives when a single server restarts as a Raft node.
 type serverProcess struct {
 	*cli.Process
 	log                      *slog.Logger
 	level                    *slog.LevelVar
 	manager                  *systemd.Manager
 	hup                      <-chan os.Signal
-	stopRequested, skipDelay context.Context // see signals
+	stopRequested, skipDelay context.Context // see watchStopSignals
 	gcTuning                 sync.Once
-	secondLimiter            func() string // of the single server
+	secondLimiter            func() string // describes a split brain that the single server has detected
 }
 
 // serve runs one server until it is told to stop, fails, or restart is closed.
@@ -82,7 +83,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	}
 	loops := c.blockingLoopCount()
 	defer raiseGOMAXPROCS(loops)()
-	if loops > 1 && restart == nil { // a cluster's node wants the raised slack, and threads would keep the lowered one
+	if loops > 1 && restart == nil { // not before a possible restart: a Raft node needs the raised slack, and threads would keep the lowered value
 		lowerTimerSlack(loops)
 	}
 	memory := newMemoryBudget(p.Process, memcap.Find(), c.defaultMemory, log)
@@ -93,7 +94,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	if !c.hasDurability(embedded.DurabilityNone) && !c.isSidecar() {
 		manager.Tell("STATUS=loading the state; nobody is served yet")
 	}
-	// A signal lets the start finish, so that there is one way to stop.
+	// A signal does not cancel the start, so that there is only one shutdown path.
 	srv, err := embedded.Start(context.Background(), c.Config)
 	if err != nil {
 		return exitCodeForStartError(err), err
@@ -111,7 +112,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	}
 	manager.Tell("READY=1", "STATUS=serving")
 	reloaded := reloadOnSignal(p.hup, srv.Done(), func() {
-		manager.Reload(func() { _ = srv.Reload(context.Background()) }) // it logs its errors
+		manager.Reload(func() { _ = srv.Reload(context.Background()) }) // Reload logs its own errors
 	})
 
 	skipDelay, status := p.skipDelay, []string{"STOPPING=1", "STATUS=stopping: requests that have arrived get their replies, then the last flush is written"}
@@ -141,26 +142,25 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	return cli.ExitOK, nil
 }
 
-// exitCodeForStartError is the exit code of a failed start. ExitUsage says that it would fail again until somebody changes an
-// option or a file. After ExitFailure the directory or the address may become free, or the disk have room.
+// exitCodeForStartError returns ExitUsage if the start would keep failing until an option or a file is changed. It
+// returns ExitFailure if a retry may succeed, because the directory, the address or disk space may become free.
 func exitCodeForStartError(err error) int {
 	for _, permanent := range []error{fs.ErrPermission, fs.ErrNotExist, syscall.ENOTDIR, syscall.EROFS} {
 		if errors.Is(err, permanent) {
 			return cli.ExitUsage
 		}
 	}
-	var system net.Error // every error of a system call is one too
+	var system net.Error // syscall.Errno implements net.Error too
 	if errors.Is(err, persist.ErrLocked) || errors.As(err, &system) {
 		return cli.ExitFailure
 	}
 	return cli.ExitUsage
 }
 
-// raiseGOMAXPROCS has Go's scheduler run one goroutine more at a time for each event
-// loop, unless GOMAXPROCS says how many it is to be. A loop mostly waits in the
-// kernel, and gives its place away meanwhile; when clients have sent something it
-// must not wait for a place that a flush or the collector has taken: which of
-// them gets a processor is better decided by the kernel.
+// raiseGOMAXPROCS adds one to GOMAXPROCS for each event loop, unless the GOMAXPROCS variable is set. A loop mostly
+// blocks in the kernel, and gives up its scheduler slot (P) meanwhile. When input arrives, the loop must not wait
+// for a slot that a flush or the garbage collector holds. The kernel is better at deciding which of them gets a
+// CPU.
 func raiseGOMAXPROCS(loops int) (undo func()) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return func() {}

@@ -12,21 +12,23 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 )
 
-// shutdownTimeout ends a stop that hangs, because service managers kill after 10 s.
+// shutdownTimeout is how long a shutdown may take before the process exits anyway. Service managers kill it after
+// 10 s.
 const shutdownTimeout = 9500 * time.Millisecond
 
-// reloadWaitTimeout is how long a stop waits for a reload.
+// reloadWaitTimeout is how long a shutdown waits for a reload in progress.
 const reloadWaitTimeout = 500 * time.Millisecond
 
-// signalDebounce is the time within which signals count as one: supervisors and shells often deliver one wish twice.
+// signalDebounce is the time within which repeated signals count as one. Supervisors and shells often deliver the
+// same stop request twice.
 const signalDebounce = 250 * time.Millisecond
 
-// watchStopSignals returns a context that ends with the first SIGINT or SIGTERM, and one that ends with a second one during
-// the shutdown delay. Other repeats change nothing: what they would cut short is the last flush. A stop that takes
-// longer than shutdownTimeout after the delay ends the process.
+// watchStopSignals handles SIGINT and SIGTERM. The first signal cancels stopRequested, and a second signal during
+// the shutdown delay cancels skipDelay. Further signals are ignored, because they would interrupt the final flush.
+// If the shutdown takes longer than shutdownTimeout after the delay, the process exits.
 func watchStopSignals(p *cli.Process, log *slog.Logger, delay time.Duration) (stopRequested, skipDelay context.Context) {
-	// It listens until the process ends: the default effect of a signal would make a
-	// failure of a clean stop.
+	// The handler stays installed until the process exits. Otherwise a late signal would kill the process, and turn
+	// a clean shutdown into a failure.
 	stopRequested, _ = signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	skipDelay, skip := context.WithCancel(context.Background())
 	context.AfterFunc(stopRequested, func() {
@@ -49,15 +51,17 @@ func watchStopSignals(p *cli.Process, log *slog.Logger, delay time.Duration) (st
 	return stopRequested, skipDelay
 }
 
-// notifySIGHUP catches SIGHUP, which would end the process. The channel holds one: more ask for nothing else.
+// notifySIGHUP catches SIGHUP, which would otherwise kill the process. A buffer of one is enough, because one
+// reload covers all pending signals.
 func notifySIGHUP() <-chan os.Signal {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
 	return hup
 }
 
-// reloadOnSignal calls reload for each signal until done is closed. The function that it returns waits for that, but not for
-// long: nothing can end a read from a hung mount, or from a pipe without a writer.
+// reloadOnSignal starts a goroutine that calls reload for each signal until done is closed. The returned function
+// waits for the goroutine for at most reloadWaitTimeout, because a read from a hung mount, or from a pipe without a
+// writer, cannot be interrupted.
 func reloadOnSignal(hup <-chan os.Signal, done <-chan struct{}, reload func()) (wait func() (ended bool)) {
 	ended := make(chan struct{})
 	go func() {

@@ -13,28 +13,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Timer slacks, ns: how late the kernel may end a sleep.
+// Timer slack values in nanoseconds. The slack is how late the kernel may wake a sleeping thread.
 const (
-	kernelSlack = 50_000 // the default; any other was chosen by an operator, or by setTimerSlack
+	kernelSlack = 50_000 // the kernel's default; any other value was set by an operator or by setTimerSlack
 	// serverSlack stretches the 20 µs sleeps of Go's sysmon thread, which otherwise take a third of the CPU time of a
 	// lightly loaded cluster, and up to a tenth of a single node's.
 	serverSlack = 1_000_000
 )
 
-// maxComm is the length at which the kernel cuts the name of a process, bytes.
+// maxComm is the length in bytes to which the kernel truncates a process name.
 const maxComm = 15
 
-// main begins on the first thread, because only that has the parent-death signal, and exec ends all others.
+// init pins main to the initial thread. Only that thread has the parent-death signal set, and exec keeps only the
+// thread that calls it.
 func init() { runtime.LockOSThread() }
 
-// setTimerSlack restarts the program in this process with serverSlack, if wanted. Whenever it returns, the process is
-// as it was. Call it first in main, before anything is read from a descriptor.
+// setTimerSlack re-executes the program with a timer slack of serverSlack, if wanted returns true. If setTimerSlack
+// returns, the process is unchanged. Call it first in main, before anything is read from a file descriptor.
 //
-// Threads inherit the slack, and sysmon starts before main. Changing that of another thread takes CAP_SYS_NICE, and
-// syscall.AllThreadsSyscall refuses in a build with cgo, which is go install's default.
+// The exec is needed because threads inherit the slack, and sysmon starts before main. Changing another thread's
+// slack requires CAP_SYS_NICE, and syscall.AllThreadsSyscall fails in a build with cgo, which is go install's
+// default.
 //
-// The server keeps the slack that it was given if prctl or execve is denied, /proc is missing, or argv[0] does not lead
-// to its binary. An embedded server never changes it. /proc/PID/timerslack_ns shows the result.
+// The server keeps its inherited slack if prctl or execve is denied, /proc is missing, or argv[0] does not resolve
+// to the running binary. An embedded server never changes the slack. /proc/PID/timerslack_ns shows the result.
 func setTimerSlack(wanted func() bool) {
 	defer runtime.UnlockOSThread()
 	if timerSlack() != kernelSlack || !wanted() {
@@ -45,21 +47,24 @@ func setTimerSlack(wanted func() bool) {
 	if !ok || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
 		return
 	}
-	// The slack survives exec, so the next program returns above. It would loop if the kernel had ignored the call.
+	// The slack survives exec, so the re-executed program returns at the first check above. Read the slack back,
+	// because the program would re-execute forever if the kernel had ignored the call.
 	if unix.Prctl(unix.PR_SET_TIMERSLACK, serverSlack, 0, 0, 0) != nil || timerSlack() != serverSlack {
 		return
 	}
 	_ = syscall.Exec(path, os.Args, os.Environ())
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, kernelSlack, 0, 0, 0)
-	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // Exec has undone the runtime's raise
+	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // Exec reset the open file limit that the runtime had raised
 }
 
-// lowerTimerSlack gives the threads that run goroutines the kernel's slack again, and leaves serverSlack to sysmon. Go's
-// scheduler sleeps for 3 µs before it takes over a goroutine that was just woken. With serverSlack, an event loop that has
-// slept on a lock therefore stays idle for up to 1 ms more, which costs two busy loops a twentieth of their throughput.
+// lowerTimerSlack restores kernelSlack on the threads that run goroutines, while sysmon keeps serverSlack. Go's
+// scheduler sleeps for 3 µs before it steals a goroutine that was just woken. With serverSlack, an event loop that
+// has slept on a lock therefore stays idle for up to 1 ms longer, which costs two busy loops 5% of their
+// throughput.
 //
-// A thread may change only its own slack, so this occupies as many threads at once as the server will use: one for each
-// loop and each processor. The scheduler takes the idle ones first. One that it starts later may have serverSlack.
+// A thread may change only its own slack, so this function occupies as many threads at once as the server will use:
+// one for each loop and each processor. The scheduler reuses idle threads first, but a thread that it starts later
+// may have serverSlack.
 func lowerTimerSlack(loops int) {
 	if timerSlack() != serverSlack {
 		return
@@ -78,11 +83,12 @@ func lowerTimerSlack(loops int) {
 		})
 	}
 	parked.Wait()
-	// A goroutine that parks hands its processor to yet another thread. These keep theirs, in a raw system call.
+	// A parked goroutine would hand its processor to yet another thread. The goroutines below keep their processors
+	// by sleeping in a raw system call.
 	for range runtime.GOMAXPROCS(0) {
 		sleeping.Go(func() {
 			lower()
-			long := unix.NsecToTimespec(5 * serverSlack) // enough for the others to start
+			long := unix.NsecToTimespec(5 * serverSlack) // long enough for the other goroutines to start
 			_, _, _ = unix.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&long)), 0, 0)
 		})
 	}
@@ -91,7 +97,7 @@ func lowerTimerSlack(loops int) {
 	running.Wait()
 }
 
-// timerSlack is that of the calling thread in ns, or -1.
+// timerSlack returns the calling thread's timer slack in nanoseconds, or -1 on error.
 func timerSlack() int {
 	slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err != nil {
@@ -101,8 +107,9 @@ func timerSlack() int {
 }
 
 // executablePath returns the path by which the program was started. The kernel names a process after its path, so
-// /proc/self/exe would rename it to "exe". ok is false unless the path leads to the running file and gives the same
-// name, as under a loader, an emulator or a made-up argv[0].
+// executing /proc/self/exe would rename the process to "exe". ok is true only if the path resolves to the running
+// binary and gives the same process name. That may not hold under a loader or an emulator, or with a made-up
+// argv[0].
 func executablePath() (path string, ok bool) {
 	path, err := exec.LookPath(os.Args[0])
 	if err != nil {
@@ -121,8 +128,8 @@ func executablePath() (path string, ok bool) {
 	return path, err == nil && comm == name[:min(len(name), maxComm)]
 }
 
-// readProcessName returns the name of the process. os.ReadFile would start the runtime's poller, which is fatal if there are
-// too few descriptors, before checkOpenFileLimit can say so.
+// readProcessName reads /proc/self/comm with raw system calls. os.ReadFile would start the runtime's poller, which
+// crashes if there are too few file descriptors, before checkOpenFileLimit can report the problem.
 func readProcessName() (string, error) {
 	fd, err := unix.Open("/proc/self/comm", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/stint-dev/stint/server/gateway"
 )
 
-// Loader reads and validates a config file as the server would, and logs its warnings. If missing is not nil, it gets
-// the secret files that do not exist, which are then no error.
+// Loader reads and validates a config file as the server would, and logs its warnings. If missing is not nil, it is
+// called for each secret file that does not exist, and such a file is not an error.
 type Loader func(p *cli.Process, path string, log *slog.Logger, missing func(path string)) (embedded.Config, error)
 
 // Commands returns `stint check` and `stint policies`.
@@ -54,7 +54,7 @@ type checkCommand struct {
 	loader  Loader
 }
 
-// Help implements the long help.
+// Help returns the long description for --help.
 func (*checkCommand) Help() string {
 	return `It needs no server.
 
@@ -69,14 +69,14 @@ Examples:
 `
 }
 
-// checkReport is the result, and the form of --json.
+// checkReport is the result of `stint check`. --json prints it as is.
 type checkReport struct {
 	OK        bool           `json:"ok"`
 	Files     []*checkedFile `json:"files"`
 	Matches   []checkMatch   `json:"matches"`
-	Unmatched []string       `json:"unmatched"` // the request or descriptors
+	Unmatched []string       `json:"unmatched"` // the request or descriptors that match no rule
 
-	policies map[string]*policy.Policy // of all policies files
+	policies map[string]*policy.Policy // the policies from all policies files, by name
 }
 
 func (c *checkCommand) run(p *cli.Process) (int, error) {

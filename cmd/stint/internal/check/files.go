@@ -37,10 +37,10 @@ const (
 type checkedFile struct {
 	Path       string         `json:"path"`
 	Kind       string         `json:"kind"`
-	Count      int            `json:"count"` // of policies or rules
+	Count      int            `json:"count"` // number of policies or rules
 	Errors     []string       `json:"errors"`
 	Warnings   []checkWarning `json:"warnings"`
-	Unverified []string       `json:"unverified_policies,omitempty"` // named by rules, if no policies file is given
+	Unverified []string       `json:"unverified_policies,omitempty"` // policies that the rules refer to, if no policies file is given
 	Missing    []string       `json:"missing_secrets,omitempty"`     // paths that --allow-missing-secrets has skipped
 
 	policies *rules.Policies
@@ -67,7 +67,7 @@ func (f *checkedFile) addWarnings(all ...rules.Warning) {
 	}
 }
 
-// addFile adds a file to be read, once.
+// addFile adds a file to the report, unless it is already there.
 func (r *checkReport) addFile(kind, path string, err error) {
 	same := func(f *checkedFile) bool { return f.Kind == kind && filepath.Clean(f.Path) == filepath.Clean(path) }
 	if (path != "" || err != nil) && !slices.ContainsFunc(r.Files, same) {
@@ -88,7 +88,7 @@ func (c *checkCommand) loadFiles(p *cli.Process, r *checkReport) {
 		r.addFile(kindPolicies, cmp.Or(c.Policies, by.PoliciesFile), nil)
 		r.addFile(kindRules, cmp.Or(c.Rules, by.RulesFile), nil)
 		r.addFile(kindEnvoy, cmp.Or(c.EnvoyRules, by.EnvoyRulesPath), nil)
-		if _, err := gateway.ParseProxies(by.TrustedProxies); c.TrustedProxies == nil && err == nil { // the loader reports err
+		if _, err := gateway.ParseProxies(by.TrustedProxies); c.TrustedProxies == nil && err == nil { // the config loader has already reported err
 			c.TrustedProxies = by.TrustedProxies
 		}
 		if c.ForwardedHeader == "" && strings.EqualFold(by.ForwardedHeader, "forwarded") {
@@ -102,7 +102,7 @@ func (c *checkCommand) loadFiles(p *cli.Process, r *checkReport) {
 		r.addFile(kind, path, err)
 	}
 	quiet := slog.New(slog.DiscardHandler)
-	for i := 0; i < len(r.Files); i++ { // a config file adds more
+	for i := 0; i < len(r.Files); i++ { // loading a config file appends to r.Files
 		var err error
 		switch f := r.Files[i]; f.Kind {
 		case kindConfig:
@@ -151,7 +151,8 @@ func (f *checkedFile) loadConfig(p *cli.Process, load Loader, allowMissing bool)
 	return c
 }
 
-// checkPolicyReferences checks the policies that rules name. Without a policies file they may come from POLICY SET.
+// checkPolicyReferences checks the policies that rules refer to. If no policies file is given, they are only listed
+// as unverified, because they may be created with POLICY SET.
 func (r *checkReport) checkPolicyReferences() {
 	r.policies = map[string]*policy.Policy{}
 	given := false
@@ -182,10 +183,10 @@ func (r *checkReport) checkPolicyReferences() {
 	}
 }
 
-// MaxFile is the size of the largest file of policies or rules.
+// MaxFile is the maximum size of a policies or rules file, in bytes.
 const MaxFile = 4 << 20
 
-// detectFileKind tells the kind of a file or directory.
+// detectFileKind returns the kind of the file or directory at path.
 func detectFileKind(path string, configKeys map[string]bool) (string, error) {
 	info, err := os.Stat(path)
 	var data []byte
@@ -204,14 +205,16 @@ func detectFileKind(path string, configKeys map[string]bool) (string, error) {
 	return KindOf(path, data, configKeys)
 }
 
-// headSize is how much of a large file usually tells its kind, bytes. Parsing all of it would take as long as applying it.
+// headSize is how many leading bytes of a large file usually suffice to detect its kind. Parsing the whole file
+// would take as long as applying it.
 const headSize = 16 << 10
 
-// flowStart finds the first key of a file that is one flow mapping, such as JSON, whose head cannot be parsed alone.
+// flowStart matches the first key of a file that is a single YAML flow mapping, such as JSON. A prefix of such a
+// file cannot be parsed.
 var flowStart = regexp.MustCompile(`^\s*\{\s*["']?(?:(rules|policies)["']?\s*:\s*[\[{]|(?:domain|descriptors)["']?\s*:)`)
 
-// KindOf tells the kind of a file by its top-level keys, and names it by its option. In a config file, rules and
-// policies are paths.
+// KindOf detects the kind of a file from its top-level keys, and returns the name of the option that takes such a
+// file. A config file can have the keys rules and policies too, but there their values are paths.
 func KindOf(path string, data []byte, configKeys map[string]bool) (kind string, err error) {
 	data = server.DecodeText(data)
 	if len(data) > headSize {
@@ -230,7 +233,7 @@ func KindOf(path string, data []byte, configKeys map[string]bool) (kind string, 
 		return kindUsers, nil
 	}
 	var top map[string]yaml.Node
-	if err = yaml.Unmarshal(data, &top); err != nil || len(top) == 0 { // the reader of its kind has the better message
+	if err = yaml.Unmarshal(data, &top); err != nil || len(top) == 0 { // guess the kind, so that its own parser reports a better error
 		top = map[string]yaml.Node{}
 		for _, m := range regexp.MustCompile(`(?m)^(?:(domain):|(rules|policies): *[#\[{\r\n])`).FindAllStringSubmatch(string(data), 1) {
 			top[m[1]+m[2]] = yaml.Node{Kind: yaml.MappingNode}

@@ -26,11 +26,11 @@ type checkMatch struct {
 	Line      int    `json:"line"`
 	Action    string `json:"action"`              // limit, shadow, pass, refuse, excluded or replaced
 	Missing   string `json:"missing,omitempty"`   // the part of the rule's key that the request lacks
-	Ambiguous string `json:"ambiguous,omitempty"` // the part whose value backends disagree about
+	Ambiguous string `json:"ambiguous,omitempty"` // the part of the rule's key that backends could read differently
 	Limit     string `json:"limit,omitempty"`
-	Key       string `json:"key,omitempty"` // as stored
+	Key       string `json:"key,omitempty"` // the counter's key as the server stores it
 	Cost      int64  `json:"cost,omitempty"`
-	BadCost   string `json:"bad_cost,omitempty"` // the header whose cost is no number
+	BadCost   string `json:"bad_cost,omitempty"` // name of the cost header, if its value is not a number
 }
 
 // addMatch adds a match, which the caller may amend.
@@ -62,7 +62,7 @@ func (c *checkCommand) buildRequest() (*http.Request, error) {
 	}
 	r := &http.Request{Method: http.MethodGet, Host: "localhost", Header: http.Header{}, RemoteAddr: netip.AddrPortFrom(client, 0).String()}
 	fields := strings.Fields(c.Request)
-	if len(fields) == 2 || (len(fields) == 3 && strings.HasPrefix(fields[2], "HTTP/")) { // as in an access log
+	if len(fields) == 2 || (len(fields) == 3 && strings.HasPrefix(fields[2], "HTTP/")) { // a request line, as in an access log
 		r.Method, fields = strings.ToUpper(fields[0]), fields[1:2]
 	}
 	target := strings.Join(fields, " ")
@@ -127,7 +127,7 @@ func (r *checkReport) matchRequest(input string, request *http.Request, h *gatew
 	return nil
 }
 
-// parseDescriptors reads descriptors as stored keys show them: shop,plan=gold,user=7.
+// parseDescriptors parses Envoy descriptors in the syntax of stored keys: shop,plan=gold,user=7.
 func parseDescriptors(texts []string) (domain string, all [][]rules.EnvoyEntry, err error) {
 	unescape := strings.NewReplacer("%2C", ",", "%3D", "=", "%25", "%").Replace
 	for _, text := range texts {
@@ -167,7 +167,7 @@ func (r *checkReport) matchDescriptors(inputs []string, domain string, descripto
 			switch m := r.addMatch(inputs[i], found.Rule.Origin, &found.Limit); {
 			case found.Replaced:
 				m.Action = "replaced"
-			case found.Rule.Blocked: // its limit and cost are stand-ins for 0
+			case found.Rule.Blocked: // the rule allows 0 requests, and its limit and cost are only placeholders
 				m.Limit, m.Key, m.Cost = "", "", 0
 				if !found.Rule.Shadow {
 					m.Action = "refuse"

@@ -13,7 +13,7 @@ type policiesCommand struct {
 	File string `arg:"" help:"File for --policies." example:"./policies.yaml"`
 }
 
-// run shows the policies as POLICY SET takes them, or each fault on a line of its own.
+// run prints the policies in the syntax of POLICY SET. If the file is invalid, it prints one error per line.
 func (c *policiesCommand) run(p *cli.Process) int {
 	f, err := rules.ReadPolicies(c.File)
 	if err != nil {

@@ -20,14 +20,14 @@ type Command struct {
 	program *Program
 }
 
-// New makes a command. fields points to a struct with its options: see Option. If that has a method Validate, it checks
-// them, and a method Help adds to the help.
+// New creates a command. fields points to a struct that declares the options: see Option. If the struct has a
+// Validate method, it is called after parsing. If it has a Help method, the result is added to the command's help.
 func New(name, help string, fields any, run func(*Process) (code int, err error)) *Command {
 	options, args := collectOptions(reflect.ValueOf(fields).Elem(), "")
 	return &Command{Name: name, Options: sortByGroup(options), help: help, fields: fields, args: args, run: run}
 }
 
-// Parse sets and checks the fields without running the command. p.Args are the words after its name.
+// Parse sets and checks the fields without running the command. p.Args are the arguments after the command's name.
 func (c *Command) Parse(p *Process) error {
 	if err := c.parseCommandLine(p.Args); err != nil {
 		return err
@@ -35,12 +35,12 @@ func (c *Command) Parse(p *Process) error {
 	return c.Explain(c.resolveOptions(p))
 }
 
-// Inherit sets further fields, which are no options of the command, from the environment and the file of its --config.
-// A command that needs them only sometimes is then not stopped by a mistake in either.
+// Inherit fills a second options struct from the environment and the command's --config file. A command calls it
+// only when it needs those fields, so that an invalid value does not fail the command at other times.
 func (c *Command) Inherit(p *Process, fields any) error {
 	more := New(c.Name, "", fields, nil)
 	config := *c.findOption("config")
-	config.Tag = "" // not unread
+	config.Tag = "" // drop the "unread" tag, so that the file is read
 	more.Options, more.program = append(more.Options, &config), c.program
 	return more.Explain(more.resolveOptions(p))
 }
@@ -48,7 +48,8 @@ func (c *Command) Inherit(p *Process, fields any) error {
 // Given reports whether the command line, the environment or the config file has set an option.
 func (c *Command) Given(name string) bool { return c.findOption(name).given }
 
-// Typed returns the words that set an option as the command line did, or nil if that did not.
+// Typed returns command-line arguments that reproduce the option's value, or nil if the option was not set on the
+// command line.
 func (c *Command) Typed(name string) []string {
 	switch o := c.findOption(name); {
 	case !o.given || o.from != "", o.IsSwitch() && !o.value.Bool():
@@ -69,15 +70,15 @@ func (c *Command) findOption(name string) *Option {
 	return c.Options[i]
 }
 
-// These requests count, whatever else the command line contains.
+// parseCommandLine returns these errors when it reaches --help or --version, and ignores the rest of the line.
 var (
 	errHelp    = errors.New("--help")
 	errVersion = errors.New("--version")
 )
 
-// parseCommandLine reads the words of a command line. Its error is for people.
+// parseCommandLine records the options and positional arguments in line. Its errors are meant for the user.
 func (c *Command) parseCommandLine(line []string) error {
-	var args []string // arguments
+	var args []string // positional arguments
 	for i := 0; i < len(line); i++ {
 		flag, text, hasValue := strings.Cut(line[i], "=")
 		switch {
@@ -117,10 +118,12 @@ func (c *Command) parseCommandLine(line []string) error {
 	return c.setPositionalArgs(args, line)
 }
 
-// setVerbatimArgs sets a list of arguments that takes the rest of the line, including words like -1 and --x. One of the
-// command's own options is rejected there, unless -- precedes it. As an argument, a misplaced --addr would send a DEL to
-// the wrong server. As an option, a key that a script has from a stranger could choose the server, or turn a denial into
-// the exit code 0 of --help. A -- that escapes nothing is an argument like any other.
+// setVerbatimArgs assigns the rest of the line to a list argument, including values like -1 and --x.
+//
+// It rejects any of the command's own options in that list, unless -- precedes the option, because both
+// interpretations are unsafe. If a misplaced --addr were an argument, a DEL would go to the wrong server. If it
+// were an option, an untrusted key passed by a script could select the server, or use --help to turn a denial into
+// exit code 0. A -- with no option after it is an ordinary argument.
 func (c *Command) setVerbatimArgs(args, line []string) error {
 	escape := -1
 	for i, word := range args {
@@ -138,7 +141,8 @@ func (c *Command) setVerbatimArgs(args, line []string) error {
 	return c.setPositionalArgs(args, line)
 }
 
-// describeMisplacedOption says which option a word among the arguments is or resembles. It returns "" for a plain argument.
+// describeMisplacedOption says which option a positional argument equals or resembles. It returns "" for an
+// ordinary argument.
 func (c *Command) describeMisplacedOption(word string) string {
 	flag, _, _ := strings.Cut(word, "=") // the value may be a password
 	if !looksLikeFlag(flag) {
@@ -151,7 +155,7 @@ func (c *Command) describeMisplacedOption(word string) string {
 	}
 	typos := maxTypos
 	if !long {
-		typos = 1 // with two, data such as -set and -del would resemble --user and --db
+		typos = 1 // with two typos, data such as -set and -del would resemble --user and --db
 	}
 	for _, o := range c.Options {
 		nearMiss := o.hasTag("target") && isWithinTypos(strings.ToLower(name), o.Name, typos)
@@ -162,12 +166,12 @@ func (c *Command) describeMisplacedOption(word string) string {
 	return ""
 }
 
-// looksLikeFlag reports whether a word must be an option. -5 can be a value, and decode checks whether it is allowed.
+// looksLikeFlag reports whether word begins with a dash and is not a negative number. -5 can be a value, which
+// decodeIntoField validates later.
 func looksLikeFlag(word string) bool {
 	return len(word) > 1 && word[0] == '-' && (word[1] < '0' || word[1] > '9')
 }
 
-// setPositionalArgs sets the arguments.
 func (c *Command) setPositionalArgs(args, line []string) error {
 	for _, arg := range c.args {
 		switch {
@@ -197,8 +201,8 @@ func indefiniteArticle(noun string) string {
 	return "a"
 }
 
-// unknownArgError returns the error for an unknown word. If the line contains a password, the error does not show the word,
-// because it may be a part of that, and logs often keep stderr.
+// unknownArgError returns the error for an unknown option or argument. If the line contains a password, the error
+// omits the argument, which may be part of the password: stderr often ends up in logs.
 func (c *Command) unknownArgError(line []string, text string) error {
 	help := "; stint help " + c.Name + " shows what there is"
 	if c.Name == "serve" && !strings.HasPrefix(line[0], "-") {
@@ -210,7 +214,7 @@ func (c *Command) unknownArgError(line []string, text string) error {
 	return errors.New(text + help)
 }
 
-// mentionsPassword reports whether text contains the name of an option for the password, or a URL with one.
+// mentionsPassword reports whether text contains the name of a password option, or a URL with credentials.
 func mentionsPassword(text string) bool {
 	return strings.Contains(strings.ToLower(text), "requirepass") || (strings.Contains(text, "source-password") && !strings.Contains(text, "source-password-file")) ||
 		(strings.Contains(text, "://") && strings.Contains(text, "@"))
@@ -229,12 +233,14 @@ func (c *Command) suggestOption(name string) string {
 // maxTypos is the edit distance up to which a word is taken for a mistyped option.
 const maxTypos = 2
 
-// isWithinTypos reports whether typed is name with at most so many typos. A very short word resembles only itself.
+// isWithinTypos reports whether the edit distance from typed to name is at most typos. A word of one or two bytes
+// must match exactly.
 func isWithinTypos(typed, name string, typos int) bool {
 	return typed == name || (len(typed) > 2 && editDistance(typed, name) <= typos)
 }
 
-// suggestCommand suggests a command with a similar name, or to send a command of the server, if there is one.
+// suggestCommand returns a "did you mean" hint, or "". It suggests `stint call` if name is a server command, and
+// otherwise a subcommand with a similar name.
 func (g *Program) suggestCommand(name string) string {
 	if g.Callable(name) {
 		return fmt.Sprintf(", did you mean %q?", "stint call "+name)
@@ -249,7 +255,7 @@ func (g *Program) suggestCommand(name string) string {
 
 // editDistance returns how many letters must be changed, added or removed to turn a into b.
 func editDistance(a, b string) int {
-	row := make([]int, len(b)+1) // from the beginning of a, to each beginning of b
+	row := make([]int, len(b)+1) // row[j] is the distance from the current prefix of a to b[:j]
 	for j := range row {
 		row[j] = j
 	}
@@ -268,8 +274,8 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// resolveOptions sets options that are not on the command line, from the environment or else from the file of --config. Then it
-// sets the fields and checks them.
+// resolveOptions takes the options that the command line has not set from the environment, or else from the
+// --config file. Then it decodes all values into the fields and validates them.
 func (c *Command) resolveOptions(p *Process) error {
 	for _, o := range c.Options {
 		// An empty variable counts as unset, because container tools can often only empty a variable.
@@ -291,8 +297,8 @@ func (c *Command) resolveOptions(p *Process) error {
 	return nil
 }
 
-// applyConfigFile reads the file of --config if it may have an option that is still unset. Mistakes in other options do
-// not matter to a tool.
+// applyConfigFile sets the remaining options from the --config file. The file is read only if it could set one of
+// them. Invalid values of options that this command lacks are ignored.
 func (c *Command) applyConfigFile() error {
 	config, keys := c.findOption("config"), c.program.ConfigKeys()
 	wanted := func(o *Option) bool { return !o.given && o != config && keys[o.Name] }
@@ -317,8 +323,8 @@ func (c *Command) applyConfigFile() error {
 	return nil
 }
 
-// Explain names the option in an error as the user has typed it. If its value is not from the command line, it adds
-// where it comes from.
+// Explain rewrites an OptionError to use the option name or alias that the user typed. If the value came from the
+// environment or the config file, Explain appends that source.
 func (c *Command) Explain(err error) error {
 	var wrong OptionError
 	if errors.As(err, &wrong) {

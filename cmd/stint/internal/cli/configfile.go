@@ -15,14 +15,14 @@ import (
 	"github.com/stint-dev/stint/server"
 )
 
-// fileValue is one key of the file of --config.
+// fileValue is the value of one key in the --config file.
 type fileValue struct {
-	values []string // one for a scalar
-	list   bool     // it is written as a list, of one value perhaps
+	values []string // a scalar has one element
+	list   bool     // written as a YAML list, possibly with a single element
 	line   int
 }
 
-// readConfigFile reads a file whose keys are among the known ones.
+// readConfigFile reads the --config file, and rejects keys that are not in known.
 func readConfigFile(path string, known map[string]bool) (map[string]fileValue, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -38,7 +38,8 @@ func readConfigFile(path string, known map[string]bool) (map[string]fileValue, e
 	return values, nil
 }
 
-// setsKnownOption reports whether a line sets a known option. Then the file is ours, even if another line lacks its colon.
+// setsKnownOption reports whether any line sets a known option. If so, the file is a stint config file, even if
+// another line lacks its colon.
 func setsKnownOption(data []byte, known map[string]bool) bool {
 	for line := range bytes.Lines(data) {
 		if name, _, found := bytes.Cut(line, []byte(":")); found && known[string(name)] {
@@ -101,21 +102,21 @@ func suggestConfigKey(key string, known map[string]bool) string {
 	return advice
 }
 
-// yamlSyntaxError words an error of the YAML parser. None shows a value, but one: a
-// value that begins with * refers to another, and a password may begin so too.
+// yamlSyntaxError rewords an error of the YAML parser. The "unknown anchor" error is replaced, because it is the
+// only one that quotes a value, and that value could be a password that begins with *.
 func yamlSyntaxError(err error, data []byte) error {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	if strings.HasPrefix(text, "unknown anchor ") {
 		text = "a value begins with *, which refers to an anchor that is not there: put the value into quotes"
 	}
-	if before, _, found := bytes.Cut(data, []byte("\u00a0")); found { // pasted from a web page
+	if before, _, found := bytes.Cut(data, []byte("\u00a0")); found { // a no-break space, typically pasted from a web page
 		text += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
 	}
 	return errors.New("not YAML: " + text)
 }
 
-// parseScalarOrList returns the text of a scalar or of a list of scalars. The text is
-// what the file says, not what YAML makes of it: "no" stays "no".
+// parseScalarOrList returns the literal text of a scalar or of a list of scalars, without YAML's type conversion:
+// "no" stays "no".
 func parseScalarOrList(n *yaml.Node) (v fileValue, err error) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -128,8 +129,8 @@ func parseScalarOrList(n *yaml.Node) (v fileValue, err error) {
 	for _, item := range items {
 		switch {
 		case item.Kind == yaml.ScalarNode && !strings.HasPrefix(item.ShortTag(), "!!"):
-			// The rest of what was meant as a value, and all of it where
-			// there is no blank, would silently be gone.
+			// YAML reads a leading !word as a tag, which would silently drop the first word of the value, or the
+			// whole value if it has no space.
 			return v, errors.New("a value begins with !, which makes a tag of its first word: put the value into quotes")
 		case item.Kind == yaml.ScalarNode && item.Tag != "!!null":
 			v.values = append(v.values, item.Value)
@@ -143,7 +144,7 @@ func parseScalarOrList(n *yaml.Node) (v fileValue, err error) {
 	return v, nil
 }
 
-// ConfigKeys are the names that the file may have as keys.
+// ConfigKeys returns the keys that the --config file may have.
 func (g *Program) ConfigKeys() map[string]bool {
 	names := map[string]bool{}
 	for _, o := range g.Commands[0].Options {

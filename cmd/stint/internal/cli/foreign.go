@@ -2,7 +2,7 @@ package cli
 
 import "regexp"
 
-// foreignFormats are files of other programs, by a line that none of ours has.
+// foreignFormats recognizes the files of other programs, each by a line that never occurs in stint's own files.
 var foreignFormats = []struct{ line, advice string }{
 	{`\A(REDIS|VALKEY)\d{3}`, "a Redis RDB file, which stint does not read: load it into a Redis, and copy the keys with stint import (docs/guides/migration.md)"},
 	{`\A-----BEGIN `, "a PEM file: name it in tls-cert, tls-key or tls-ca of a config file, and check that"},
@@ -16,7 +16,8 @@ var foreignFormats = []struct{ line, advice string }{
 	{`^services:`, "a Compose file: give the config file that it mounts"},
 }
 
-// Foreign says which other program's file data is, and what to do, or returns "".
+// Foreign recognizes data as a file of another program, such as a redis.conf, and returns its description with
+// advice for the user. It returns "" for any other data.
 func Foreign(data []byte) string {
 	for _, f := range foreignFormats {
 		if regexp.MustCompile("(?m)" + f.line).Match(data) {

@@ -12,34 +12,35 @@ import (
 	"github.com/stint-dev/stint/server"
 )
 
-// An Option is a field of a struct. It is set by --name, by the variable STINT_NAME, or by the key name in the config
-// file. Fields without help are no options, but those of a struct among them are. The tags:
+// An Option is a field of a struct. It is set by --name, by the variable STINT_NAME, or by the key name in the
+// config file. A field needs a help tag to be an option, and nested structs are searched for options too. The tags
+// are:
 //
-//	help, default, placeholder, group   for --help
-//	name                                the name, if it differs from that of the field
-//	cmd                                 a default that only the command line has
+//	help, default, placeholder, group   text for --help
+//	name                                the option's name, if it differs from the field's
+//	cmd                                 a default that applies only to the command-line program
 //	negated                             the field is true for "no"
 //	aliases                             another name
-//	arg                                 it is an argument, which has no name on the command line
+//	arg                                 the field is a positional argument
 //	optional                            the argument may be missing
-//	example                             an argument for the error message if it is missing
+//	example                             a sample value for the error about a missing argument
 //	mixed                               options may follow this list of arguments
 //	signed                              this argument may be a negative number
 //	stdin                               this argument may be -, for the standard input or output
-//	target                              it chooses the server, database or user, so a near miss is no argument
+//	target                              selects the server, database or user, so a misspelling is rejected as an argument
 //	whole                               commas do not separate the elements of this list
 //	unread                              this --config does not set the command's other options
 type Option struct {
 	Name    string
-	Field   string // such as Raft.NodeID
+	Field   string // path of the struct field, such as Raft.NodeID
 	Default string
 	Tag     reflect.StructTag
 	value   reflect.Value
 
 	texts []string // the value as text; a list has several
-	given bool     // it was set, so this is not the default
+	given bool     // the option was set explicitly
 	typed string   // the name or alias on the command line
-	from  string   // the variable, or the line of the file, that has set it; empty: the command line
+	from  string   // the environment variable or config file line that set the option; empty for the command line
 }
 
 // collectOptions returns the options and arguments of a struct.
@@ -65,7 +66,7 @@ func collectOptions(fields reflect.Value, prefix string) (options, args []*Optio
 	return options, args
 }
 
-// sortByGroup returns the options with those of a group next to its first.
+// sortByGroup returns the options ordered by group. Groups are in order of first appearance.
 func sortByGroup(options []*Option) []*Option {
 	var names []string
 	groups := map[string][]*Option{}
@@ -122,7 +123,7 @@ func (o *Option) set(text, from string) {
 // decodeIntoField sets the field. Its error says which values are allowed.
 func (o *Option) decodeIntoField() error {
 	if o.isList() && (o.given || len(o.texts) > 0) {
-		o.value.Set(reflect.ValueOf(append([]string{}, o.texts...))) // nil would select a default
+		o.value.Set(reflect.ValueOf(append([]string{}, o.texts...))) // never nil, because a nil slice would select the default
 		return nil
 	}
 	if len(o.texts) == 0 {
@@ -151,7 +152,7 @@ func (o *Option) decodeIntoField() error {
 		return err
 	case v.OverflowInt(n):
 		return fmt.Errorf("%q is too large a number", text)
-	case n == 0 && o.value.CanInt() && o.Default != "" && o.Default != "0": // it would silently select the default
+	case n == 0 && o.value.CanInt() && o.Default != "" && o.Default != "0": // the zero value would silently select the default
 		return fmt.Errorf("0 is out of range: want more, such as the default %s", o.Default)
 	}
 	v.SetInt(n)
@@ -167,7 +168,7 @@ func (o *Option) parseNumber(text string, t reflect.Type) (int64, error) {
 	if o.Tag.Get("placeholder") == "SIZE" {
 		return server.ParseSize(text)
 	}
-	n, err := strconv.ParseUint(text, 10, 63) // Go's own syntax would read 010 as 8
+	n, err := strconv.ParseUint(text, 10, 63) // base 10, because Go's literal syntax would read 010 as octal
 	if errors.Is(err, strconv.ErrRange) {
 		return 0, fmt.Errorf("%q is too large a number", text)
 	}

@@ -17,12 +17,12 @@ import (
 
 // Exit codes.
 const (
-	ExitOK      = 0 // stopped in order, or the command did what it should
+	ExitOK      = 0 // graceful shutdown, or the command succeeded
 	ExitFailure = 1 // could not start, or failed while running
 	ExitUsage   = 2 // an option, variable, file or argument is wrong, and nothing was started
 )
 
-// Process has what a run sees of the outside world. Tests replace it.
+// Process holds a command's arguments, environment and standard streams, so that tests can replace them.
 type Process struct {
 	Args    []string
 	Environ []string
@@ -30,8 +30,8 @@ type Process struct {
 	Stdout  io.Writer
 	Stderr  io.Writer
 
-	Attended bool // somebody at a terminal sees a question, and can answer it
-	// Dial replaces the system's network for the operator commands; nil: it does not.
+	Attended bool // the session is interactive, so a command may prompt the user
+	// Dial, if not nil, replaces the system's dialer for the operator commands.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
@@ -44,7 +44,7 @@ func IsTerminal(stream any) bool {
 	if !ok {
 		return false
 	}
-	null, _ := os.Stat(os.DevNull) // which is a character device too
+	null, _ := os.Stat(os.DevNull) // /dev/null is a character device too, but not a terminal
 	info, err := f.Stat()
 	return err == nil && info.Mode()&os.ModeCharDevice != 0 && !os.SameFile(info, null)
 }
@@ -65,18 +65,18 @@ func (p *Process) Fail(code int, err error) int {
 	return code
 }
 
-// Program is a set of commands. It is good for one run.
+// Program is a set of commands. It can parse only one command line.
 type Program struct {
-	// Commands begin with the server's, which runs if the command line names none. Its options are the keys of the
-	// config file.
+	// Commands lists the subcommands. The first is serve, which runs if the command line names none, and whose
+	// options are the keys of the config file.
 	Commands []*Command
 	Groups   []Group // the list in stint --help, which must name each command once
 
-	About, Examples string // before and after the list of commands
-	ServeNotes      string // after the options of the server
-	Version         string // a whole line
+	About, Examples string // help text before and after the list of commands
+	ServeNotes      string // help text after the options of the server
+	Version         string // output of --version, including the newline
 
-	Callable func(name string) bool // whether stint call takes a word that is no command here
+	Callable func(name string) bool // reports whether name is a server command that stint call can send
 	Ready    func() error           // checks the process before a command with options runs
 }
 
@@ -112,7 +112,8 @@ func (g *Program) selectCommand(args []string) (c *Command, line []string, named
 	return g.Commands[0], args, false
 }
 
-// Serves reports whether a command line runs the server. It reads no file, and counts as the Program's one run.
+// Serves reports whether a command line runs the server. It reads no file. The Program must not be reused
+// afterwards.
 func (g *Program) Serves(args []string) bool {
 	c, line, _ := g.selectCommand(args)
 	return c == g.Commands[0] && c.parseCommandLine(line) == nil

@@ -14,32 +14,33 @@ import (
 // Cap is a limit on the memory of the process. The zero value is no limit.
 type Cap struct {
 	Bytes  int64
-	Source string // the file or the resource limit that sets it
+	Source string // the file or the resource limit that sets the cap
 }
 
-// The sources that are resource limits.
+// Values of Cap.Source for the two resource limits.
 const dataLimit, spaceLimit = "RLIMIT_DATA", "RLIMIT_AS"
 
 // CountsMappings reports whether mappings count against the cap even if they are not used.
 func (c Cap) CountsMappings() bool { return c.Source == dataLimit || c.Source == spaceLimit }
 
-// unlimited is the least number of bytes that means no limit. cgroup v1 writes the largest multiple of the page size.
+// A limit of unlimited bytes or more means no limit. cgroup v1 reports "no limit" as the largest multiple of the
+// page size.
 const unlimited = 1 << 60
 
-// lowerTo takes a limit if it is the least so far.
+// lowerTo lowers the cap to bytes, if that is a real limit and the lowest so far.
 func (c *Cap) lowerTo(bytes int64, source string) {
 	if bytes > 0 && bytes < unlimited && (c.Bytes == 0 || bytes < c.Bytes) {
 		*c = Cap{bytes, source}
 	}
 }
 
-// Find returns the cap of this process. Call it before the heap grows. What cannot be read sets no limit.
+// Find returns the cap of this process. Call it before the heap grows. Limits that cannot be read are ignored.
 func Find() Cap {
 	data, space := rlimits()
 	return findCap(os.DirFS("/"), data, space)
 }
 
-// findCap takes RLIMIT_DATA and RLIMIT_AS in bytes, or 0 for none.
+// findCap implements Find. rlimitData and rlimitAS are in bytes, or 0 if unlimited.
 func findCap(root fs.FS, rlimitData, rlimitAS int64) (c Cap) {
 	c.applyCgroupLimits(root)
 	// Resource limits count mappings, used or not. The runtime has reserved more than a gigabyte of addresses by now.
@@ -48,17 +49,17 @@ func findCap(root fs.FS, rlimitData, rlimitAS int64) (c Cap) {
 		return max(1, limit-max(0, parseIntField(status, mapped)-parseIntField(status, used))<<10)
 	}
 	if rlimitData > 0 {
-		c.lowerTo(left(rlimitData, "VmData:", "RssAnon:"), dataLimit) // the program's code is resident, but is no data
+		c.lowerTo(left(rlimitData, "VmData:", "RssAnon:"), dataLimit) // RssAnon excludes the program's code, which is resident but not part of VmData
 	}
 	if rlimitAS > 0 {
-		// The mapping of the state file takes addresses too, and is as large as the heap.
+		// Use half, because the mapping of the state file takes as much address space as the heap.
 		c.lowerTo(max(1, left(rlimitAS, "VmSize:", "VmRSS:")/2), spaceLimit)
 	}
 	return c
 }
 
-// applyCgroupLimits reads the memory cgroup of the process and all its visible ancestors, in both versions: a hybrid
-// system has either.
+// applyCgroupLimits lowers the cap to the limits of the process's memory cgroup and all its visible ancestors. It
+// reads cgroup v1 and v2, because a hybrid system may use either.
 func (c *Cap) applyCgroupLimits(root fs.FS) {
 	mounts := readFileOrEmpty(root, "/proc/self/mountinfo")
 	for line := range strings.Lines(readFileOrEmpty(root, "/proc/self/cgroup")) {
@@ -68,12 +69,12 @@ func (c *Cap) applyCgroupLimits(root fs.FS) {
 		case f[1] == "":
 			for _, dir := range cgroupAncestorDirs(mounts, "cgroup2", f[2]) {
 				c.applyLimitFile(root, path.Join(dir, "memory.max"))
-				c.applyLimitFile(root, path.Join(dir, "memory.high")) // above it, the kernel stalls the process
+				c.applyLimitFile(root, path.Join(dir, "memory.high")) // the kernel throttles the process above memory.high
 			}
 		case hasMemoryController(f[1]):
 			for _, dir := range cgroupAncestorDirs(mounts, "cgroup", f[2]) {
 				c.applyLimitFile(root, path.Join(dir, "memory.limit_in_bytes"))
-				stat := path.Join(dir, "memory.stat") // it covers the ancestors that a container cannot see
+				stat := path.Join(dir, "memory.stat") // the hierarchical limit covers ancestors that a container cannot see
 				c.lowerTo(parseIntField(readFileOrEmpty(root, stat), "hierarchical_memory_limit"), stat)
 			}
 		}
@@ -81,7 +82,7 @@ func (c *Cap) applyCgroupLimits(root fs.FS) {
 }
 
 func (c *Cap) applyLimitFile(root fs.FS, name string) {
-	if n, err := strconv.ParseInt(strings.TrimSpace(readFileOrEmpty(root, name)), 10, 64); err == nil { // or "max"
+	if n, err := strconv.ParseInt(strings.TrimSpace(readFileOrEmpty(root, name)), 10, 64); err == nil { // the file contains "max" if there is no limit
 		c.lowerTo(n, name)
 	}
 }
@@ -89,8 +90,8 @@ func (c *Cap) applyLimitFile(root fs.FS, name string) {
 // unescape undoes the escapes of paths in mountinfo.
 var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// cgroupAncestorDirs returns the directories of a cgroup and of those above it, under each mount of its file system. A
-// container's mount shows only a subtree.
+// cgroupAncestorDirs returns the directories of a cgroup and of its ancestors, under each mount of its file system.
+// A container's mount shows only a subtree.
 func cgroupAncestorDirs(mountinfo, fsType, cgroup string) (dirs []string) {
 	for line := range strings.Lines(mountinfo) {
 		before, after, _ := strings.Cut(line, " - ")
@@ -100,7 +101,7 @@ func cgroupAncestorDirs(mountinfo, fsType, cgroup string) (dirs []string) {
 		}
 		subtree, point := unescape.Replace(mount[3]), unescape.Replace(mount[4])
 		below, inside := strings.CutPrefix(cgroup+"/", strings.TrimSuffix(subtree, "/")+"/")
-		if !inside || strings.HasPrefix(below, "../") { // the latter: outside the cgroup namespace
+		if !inside || strings.HasPrefix(below, "../") { // "../" means that the cgroup is outside the cgroup namespace
 			continue
 		}
 		for dir := path.Clean("/" + below); dir != "/"; dir = path.Dir(dir) {

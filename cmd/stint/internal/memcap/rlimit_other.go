@@ -2,5 +2,5 @@
 
 package memcap
 
-// rlimits returns none: other systems differ in which mappings these limits count.
+// rlimits reports no limits, because systems other than Linux differ in which mappings these limits count.
 func rlimits() (data, space int64) { return 0, 0 }

@@ -67,7 +67,8 @@ func dropComments(n *yaml.Node) {
 	n.FootComment = ""
 }
 
-// makeNullExplicit gives an omitted value a text, as of the tier in {free, pro: …}. The library would write an empty string.
+// makeNullExplicit sets an omitted value, such as the value of free in {free, pro: …}, to "null". The YAML
+// library would otherwise write an empty string.
 func makeNullExplicit(n *yaml.Node) {
 	if n.Kind == yaml.ScalarNode && n.Tag == "!!null" && n.Value == "" {
 		n.Value = "null"

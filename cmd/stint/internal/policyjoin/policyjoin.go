@@ -1,5 +1,5 @@
-// Package policyjoin joins several files of policies into the one that a revision has. The result is an ordinary file, so
-// every release with revisions can store it, show it and roll back to it.
+// Package policyjoin merges several policies files, because a revision holds only one. The result is an ordinary
+// file, so every release with revisions can store it, show it and roll back to it.
 package policyjoin
 
 import (
@@ -19,18 +19,19 @@ import (
 )
 
 const (
-	maxName       = 200 // bytes of a joined file's name that lists all its parts
-	maxDuplicates = 10  // that an error names
+	maxName       = 200 // max bytes of a joined file's name; a longer list of parts is abbreviated
+	maxDuplicates = 10  // max duplicate policies that an error lists
 )
 
-// Joined is one file with the policies of several.
+// Joined is the result of merging several policies files.
 type Joined struct {
 	render.File
-	// Positions replaces the file:line:column of each warning about the joined file with that in the original.
+	// Positions maps the file:line:column of each warning about the joined file to the position in the original
+	// file.
 	Positions *strings.Replacer
 }
 
-// part is one valid file.
+// part is one parsed and validated input file.
 type part struct {
 	name     string
 	policies *rules.Policies
@@ -56,7 +57,8 @@ func Join(files []render.File) (*Joined, error) {
 	if err == nil {
 		return joined, nil
 	}
-	// The YAML library can write a comment where it breaks a flow mapping, and comments may make the file too large.
+	// Retry without comments. The YAML library can misplace a comment so that it breaks a flow mapping, and
+	// comments may make the file too large.
 	for _, p := range parts {
 		visitNodes(p.document, dropComments)
 	}
@@ -70,11 +72,11 @@ func parsePart(f render.File) (p part, err error) {
 	if err != nil {
 		return p, err
 	}
-	// The library takes CRLF after a comment for an empty line.
+	// Convert CRLF, because the YAML library reads CRLF after a comment as an extra empty line.
 	if err := yaml.Unmarshal(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), p.document); err != nil {
 		return p, fmt.Errorf("%s: %w", f.Name, err)
 	}
-	// The server checks this of a single file, but cannot see where a part has ended.
+	// The server checks a single file for truncation, but cannot see where each part of a joined file ended.
 	if mayBeTruncated(text, p.document) {
 		return p, fmt.Errorf("%s looks half-written: it does not end with a newline. If it is complete, add one", f.Name)
 	}
@@ -93,7 +95,8 @@ func mayBeTruncated(text []byte, document *yaml.Node) bool {
 	return len(lastLine) > 0 && !closed
 }
 
-// checkPolicyNames rejects a policy that is in two files, even with equal limits: one team's edit would fail later.
+// checkPolicyNames enforces policy.MaxPolicies, and rejects a policy that two files define. Even identical
+// definitions are rejected, because a later edit to only one of them would fail.
 func checkPolicyNames(parts []part) error {
 	var errs []error
 	first := map[string]string{}
@@ -114,7 +117,7 @@ func checkPolicyNames(parts []part) error {
 	return errors.Join(errs...)
 }
 
-// joinParts writes the joined file, and reads it back to prove that it means what the parts do.
+// joinParts encodes the joined file, and parses it again to verify that it defines the same policies as the parts.
 func joinParts(parts []part) (*Joined, error) {
 	text, err := encodeParts(parts)
 	if err != nil {
@@ -144,7 +147,8 @@ func joinParts(parts []part) (*Joined, error) {
 	return &Joined{render.File{Kind: "policies", Name: name, Text: string(text)}, strings.NewReplacer(positions...)}, nil
 }
 
-// formatPosition leaves out the text, which a server of another release may word differently.
+// formatPosition formats only the position of a warning, because a server of another release may word the text
+// differently.
 func formatPosition(w rules.Warning) string {
 	w.Text = ""
 	return w.String()

@@ -13,10 +13,10 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// conn sends pipelines to one server. It never retries, because only its caller knows what is safe to repeat: a SCAN
-// cursor, for one, means nothing to a server that has restarted.
+// conn sends pipelines to one server. It never retries, because only its caller knows what is safe to repeat: a
+// SCAN cursor, for example, means nothing to a server that has restarted.
 type conn struct {
-	name    string // for errors
+	name    string // names the server in error messages
 	nc      net.Conn
 	timeout time.Duration
 	r       *bufio.Reader
@@ -24,7 +24,7 @@ type conn struct {
 	queued  int
 	replies []resp.Reply
 
-	maxReceived, received int // bytes of the replies to one pipeline; a maximum of 0 is none
+	maxReceived, received int // limit and count of reply bytes for one pipeline; a limit of 0 means unlimited
 }
 
 var (
@@ -41,7 +41,7 @@ func newConn(name string, nc net.Conn, timeout time.Duration) *conn {
 	return c
 }
 
-// Read fails after a silence, however long the whole pipeline takes.
+// Read implements io.Reader. The timeout applies to each read, not to the whole pipeline.
 func (c *conn) Read(p []byte) (int, error) {
 	if c.maxReceived > 0 && c.received > c.maxReceived {
 		return 0, errOversized
@@ -57,7 +57,7 @@ func (c *conn) close() { _ = c.nc.Close() }
 // queue adds a command to the pipeline.
 func (c *conn) queue(args ...string) { c.queueWithTail(nil, args...) }
 
-// queueWithTail adds a command whose last arguments are those of rest.
+// queueWithTail adds a command to the pipeline that consists of args followed by tail.
 func (c *conn) queueWithTail(tail []string, args ...string) {
 	c.out.Array(len(args) + len(tail))
 	for _, word := range args {
@@ -69,8 +69,9 @@ func (c *conn) queueWithTail(tail []string, args ...string) {
 	c.queued++
 }
 
-// flush sends the pipeline. The replies are valid until the next call. Among them may be errors of single commands,
-// but none that says that the server cannot serve now: that is returned as a transient error.
+// flush sends the pipeline and returns the replies, which are valid until the next call. They may include error
+// replies to single commands. A reply that says that the server is temporarily unavailable is returned as a
+// transientError instead.
 func (c *conn) flush() ([]resp.Reply, error) {
 	out, n := c.out.B, c.queued
 	c.out.B, c.queued, c.received = out[:0], 0, 0
@@ -79,11 +80,11 @@ func (c *conn) flush() ([]resp.Reply, error) {
 	if n == 0 {
 		return nil, nil
 	}
-	// A server may stop reading until its replies are read.
+	// Write concurrently, because a server may stop reading until its replies are read.
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		_, _ = c.nc.Write(out) // the read fails too
+		_, _ = c.nc.Write(out) // if the write fails, readReplies fails too
 	}()
 	err := c.readReplies(n)
 	if err != nil {
@@ -115,7 +116,7 @@ func (c *conn) readReplies(n int) error {
 	return nil
 }
 
-// flushAndCheck is flush for commands that must all succeed.
+// flushAndCheck is like flush, but fails if any reply is an error.
 func (c *conn) flushAndCheck() ([]resp.Reply, error) {
 	replies, err := c.flush()
 	if err != nil {
@@ -150,7 +151,7 @@ func (c *conn) fetchInfo(section ...string) (map[string]string, error) {
 	return fields, err
 }
 
-// Refusal is an error that a server has replied.
+// Refusal is an error reply from a server.
 type Refusal struct{ Server, Reply string }
 
 func (r Refusal) Error() string { return r.Server + " replies: " + r.Reply }
@@ -171,7 +172,6 @@ func errorCode(r resp.Reply) string {
 	return word
 }
 
-// parseIntOrZero returns 0 for a text that is none.
 func parseIntOrZero(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n
@@ -179,5 +179,6 @@ func parseIntOrZero(text string) int64 {
 
 func formatInt[N int | int64](n N) string { return strconv.FormatInt(int64(n), 10) }
 
-// roundTripMidpoint returns the best estimate of when a server ran a pipeline that was sent at begin and has just been answered.
+// roundTripMidpoint estimates when the server ran a pipeline that was sent at begin and whose replies have just
+// arrived.
 func roundTripMidpoint(begin time.Time) time.Time { return begin.Add(time.Since(begin) / 2) }

@@ -20,14 +20,14 @@ var (
 	raiseSHA    = sha1Hex(raiseScript)
 )
 
-// Estimates of memory in stint.
+// Estimated memory use in stint, in bytes.
 const (
 	counterBytes = 80 // a fixed window, without its key
 	receiptBytes = 110
 )
 
-// conversion is a counter of stint with the keys that add up to it. There are several if stint spells callers in one
-// way, as it does the addresses of an IPv6 /64.
+// conversion is a stint counter together with the source keys whose counts are added to it. There are several keys
+// if stint canonicalizes their callers to one, such as the addresses of an IPv6 /64.
 type conversion struct {
 	windowCounter
 	keys []*envoyKey
@@ -35,11 +35,11 @@ type conversion struct {
 	raised bool
 }
 
-// contribution is what one key adds to a counter.
+// contribution is the count that one source key adds to a counter.
 type contribution struct {
 	*conversion
 	from  *envoyKey
-	floor int64 // the sum of the counter's keys up to this one
+	floor int64 // running total of the counter's source keys, including this key
 	done  bool
 }
 
@@ -129,14 +129,14 @@ func (r *envoyResolver) loadClockAndRules(c *conn) (err error) {
 		r.noRules = envoyNoRules
 	default:
 		r.rules, err = rules.ParseEnvoy(files...)
-		if err != nil { // the server is of a later release
+		if err != nil { // the server runs a later release, whose rules this release cannot parse
 			r.noRules, r.failure = envoyUnreadableRules, err.Error()
 		}
 	}
 	return nil
 }
 
-// mapValue returns a value of a map.
+// mapValue returns the value of the named field in a map reply, or the zero Reply.
 func mapValue(r resp.Reply, name string) resp.Reply {
 	for i := 0; i+1 < len(r.Items); i += 2 {
 		if r.Items[i].Text == name {
@@ -146,7 +146,8 @@ func mapValue(r resp.Reply, name string) resp.Reply {
 	return resp.Reply{}
 }
 
-// planConversions groups keys by their counters, and gives those without one their outcome.
+// planConversions groups source keys by the stint counter that they convert to. For a key that cannot be converted,
+// it sets the outcome.
 func planConversions(r *envoyResolver, keys []*envoyKey) (all []*conversion) {
 	byKey := map[string]*conversion{}
 	for _, k := range keys {
@@ -161,7 +162,7 @@ func planConversions(r *envoyResolver, keys []*envoyKey) (all []*conversion) {
 	}
 	return slices.DeleteFunc(all, func(c *conversion) bool {
 		mixed := slices.ContainsFunc(c.keys, func(k *envoyKey) bool { return k.db != c.keys[0].db })
-		if mixed { // they are of different deployments
+		if mixed { // keys in different databases belong to different deployments
 			c.markFailed(envoyUndecidable, "several databases have this counter: name one in the URL")
 		}
 		return mixed
@@ -174,7 +175,7 @@ func (c *conversion) markFailed(cause outcome, detail string) {
 	}
 }
 
-// raiseCounters runs raise.lua for the shares that have had no reply yet.
+// raiseCounters runs raise.lua for the contributions that have had no reply yet.
 func (w *targetWriter) raiseCounters(page []*contribution) error {
 	dryRun := "1"
 	if !w.DryRun {
@@ -210,7 +211,8 @@ func (t *reportBuilder) hasRuleCounters() bool {
 	return r != nil && (r.Converted+r.Ended > 0 || slices.ContainsFunc(slices.Collect(maps.Values(t.reasons)), func(r *Reason) bool { return r.Error }))
 }
 
-// addConversions is called when the writers have ended.
+// addConversions adds the results of the Envoy conversion to the report. Call it only after the writers have
+// finished.
 func (t *reportBuilder) addConversions(keys []*envoyKey, conversions []*conversion) {
 	report := &EnvoyReport{Reasons: []*Reason{}}
 	t.report.Envoy = report

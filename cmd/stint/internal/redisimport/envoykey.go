@@ -22,24 +22,25 @@ import (
 type envoyKey struct {
 	name    string
 	db      int
-	start   int64 // unix seconds
+	start   int64 // start of the window, in unix seconds
 	count   int64
-	expires time.Time // zero: never
+	expires time.Time // zero if the key has no TTL
 
-	outcome outcome // pending: converted, with nothing to explain
+	outcome outcome // stays pending if the key was converted without a remark
 	detail  string
 }
 
 const (
 	startDigits = 10
 
-	// In seconds: twice the default of EXPIRATION_JITTER_MAX_SECONDS, and how far the service's clock may be ahead.
+	// maxJitter is twice the default of EXPIRATION_JITTER_MAX_SECONDS. maxSkew is how far the clock of
+	// envoyproxy/ratelimit may be ahead. Both are in seconds.
 	maxJitter = 600
 	maxSkew   = 5
 )
 
-// envoyKeys has the candidates of a pass, each once, although SCAN may repeat a key. They are held until the end, because
-// several may add up to one counter.
+// envoyKeys is the set of possible Envoy counters that a pass has found. It is a map because SCAN may repeat a key.
+// The keys are kept until the end of the import, because several may add up to one stint counter.
 type envoyKeys map[envoyKeyID]*envoyKey
 
 type envoyKeyID struct {
@@ -60,7 +61,7 @@ func (keys envoyKeys) collect(b *batch) {
 	}
 }
 
-// parseWindowStart returns the number that ends a key, if the key has the form of that service's.
+// parseWindowStart returns the timestamp at the end of a key, if the key has the format of envoyproxy/ratelimit.
 func parseWindowStart(key string) (start int64, ok bool) {
 	cut := len(key) - startDigits - 1
 	if cut < 0 || key[cut] != '_' || strings.Count(key[:cut], "_") < 2 {
@@ -69,30 +70,30 @@ func parseWindowStart(key string) (start int64, ok bool) {
 	return limit.ParseUnits([]byte(key[cut+1:]))
 }
 
-// nameWithoutTimestamp returns the name without the start of the window.
 func (k *envoyKey) nameWithoutTimestamp() string { return k.name[:len(k.name)-startDigits-1] }
 
-// windowCounter is the counter of a descriptor in stint.
+// windowCounter is the counter that stint keeps for an Envoy descriptor.
 type windowCounter struct {
 	key           string
-	limit, period int64 // the period is in seconds; 0: the descriptor has a policy
+	limit, period int64 // period is in seconds, or 0 if the descriptor uses a named policy
 }
 
-// candidates are the counters of all descriptors that have one key.
+// candidates holds the stint counters of all descriptors that could have produced one source key.
 type candidates struct {
-	ofRules []windowCounter // whatever their unit
+	ofRules []windowCounter // counters of the matching rules, with any time unit
 
-	// Those of limits that Envoy may have sent, with each unit that fits the key.
+	// Counters for limits that Envoy may have sent in the request, either overriding a rule or without one. There
+	// is a counter for each time unit that fits the key.
 	sentOverRule    []windowCounter
 	sentWithoutRule []windowCounter
 
-	found    bool // there is a descriptor
-	complete bool // there are no others
+	found    bool // at least one descriptor matches the key
+	complete bool // the search was exhaustive
 }
 
-// envoyResolver finds the counters of keys at one instant.
+// envoyResolver maps source keys to stint counters, using one reading of stint's clock.
 type envoyResolver struct {
-	rules  *rules.Envoy // nil: every key that is still in use has the outcome noRules
+	rules  *rules.Envoy // if nil, every key that is still in use gets the outcome in noRules
 	prefix string
 	clock  targetClock
 
@@ -100,14 +101,16 @@ type envoyResolver struct {
 	failure string // why the rules cannot be read
 }
 
-// hasPlausibleStart tells the start of a window from other numbers of ten digits, such as IDs.
+// hasPlausibleStart reports whether the ten digits that end the key could be the start of a window, rather than an
+// ID or another number.
 func (r *envoyResolver) hasPlausibleStart(k *envoyKey) bool {
 	const day = 24 * 60 * 60
 	age := r.clock.ms/1000 - k.start
 	return -day < age && age < 2*365*day+maxJitter
 }
 
-// resolveCounters returns the counters that continue from a key. Without any, it gives the key its outcome.
+// resolveCounters returns the stint counters that take over a key's count. If there are none, it records the reason
+// in k.outcome.
 func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 	c := r.findCandidates(k)
 	all := c.ofRules
@@ -142,18 +145,19 @@ func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 		k.outcome, k.detail = envoyOtherWindow, "it began at "+time.Unix(k.start, 0).UTC().Format(time.RFC3339)
 	default:
 		k.outcome, k.detail = envoyNoMatch, r.suggestPrefix(k)
-		if r.prefix == "" && k.detail == "" && !r.containsDomain(k.nameWithoutTimestamp()) { // other limiters name their keys alike
+		if r.prefix == "" && k.detail == "" && !r.containsDomain(k.nameWithoutTimestamp()) { // the key may belong to another limiter with a similar key format
 			k.outcome = envoyNoDomain
 		}
 	}
 	return nil
 }
 
-// selectCounters returns the counters in whose window a key can have counted. If the TTL rules out the units of the rules
-// and fits another, they are those of limits that Envoy sends with that other unit.
+// selectCounters returns the candidates whose window fits the key's start and TTL. If the TTL fits none of the
+// rules' time units but does fit another unit, it returns the counters for limits that Envoy sends with that unit,
+// and sets otherUnit.
 //
-// Only a second and a minute can both fit, since the jitter is longer than either. A TTL that fits no unit is ignored:
-// the jitter may be configured longer.
+// The only two units that can both fit are a second and a minute, because the jitter is longer than either. A TTL
+// that fits no unit is ignored, because a longer jitter may be configured.
 func (r *envoyResolver) selectCounters(k *envoyKey, c candidates) (selected []windowCounter, otherUnit bool) {
 	aligned := slices.DeleteFunc(slices.Clone(c.ofRules), func(w windowCounter) bool { return w.period == 0 || k.start%w.period != 0 })
 	fitting := slices.DeleteFunc(slices.Clone(aligned), func(w windowCounter) bool { return !r.ttlFitsPeriod(k, w.period) })
@@ -166,7 +170,8 @@ func (r *envoyResolver) selectCounters(k *envoyKey, c candidates) (selected []wi
 	return aligned, false
 }
 
-// findCandidates splits a key into descriptors: those that the rules list, or else any of its domain.
+// findCandidates splits a key into the descriptors that could have produced it, and returns their counters. If the
+// rules list no such descriptor, it tries unlisted descriptors in the key's domain.
 func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
 	joined, hasPrefix := strings.CutPrefix(k.nameWithoutTimestamp(), r.prefix)
 	if r.rules == nil || !hasPrefix {
@@ -185,7 +190,7 @@ func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
 		c.found = true
 		l := matches[0].Limit
 		w := windowCounter{key: string(l.Policy) + ":" + string(l.Key)}
-		if policy.IsInline(l.Policy) { // fixed-window:limit:period
+		if policy.IsInline(l.Policy) { // the policy has the form fixed-window:limit:period
 			parts := bytes.Split(l.Policy, []byte(":"))
 			period, _ := limit.ParsePeriod(parts[2])
 			w = windowCounter{string(l.Counter), parseIntOrZero(string(parts[1])), period / int64(time.Second)}
@@ -201,8 +206,9 @@ func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
 	return c
 }
 
-// appendSentLimitCounters appends a descriptor's counters under sent limits, for each unit that fits the key's start and TTL.
-// Such a limit is unknown, but a counter holds only what was used, so the highest that Envoy can send stands in.
+// appendSentLimitCounters appends the counters that a descriptor has if Envoy sends the limit in the request: one
+// for each time unit that fits the key's start and TTL. The sent limit is unknown, so the highest possible value is
+// used. That is harmless, because a counter stores only the usage.
 func (r *envoyResolver) appendSentLimitCounters(all []windowCounter, k *envoyKey, domain []byte, entries []rules.EnvoyEntry) []windowCounter {
 	for _, unit := range rules.EnvoyUnits {
 		period := int64(unit.Length / time.Second)
@@ -218,8 +224,9 @@ func (r *envoyResolver) appendSentLimitCounters(all []windowCounter, k *envoyKey
 	return all
 }
 
-// findMonthEnd recognizes a counter of USE_CALENDAR_MONTH_RATE_LIMIT, which begins with a month of UTC and expires a jitter
-// after its end. If a window of 30 days begins at the same instant, the key is taken for that.
+// findMonthEnd recognizes a counter written with USE_CALENDAR_MONTH_RATE_LIMIT, and returns the end of its month.
+// Such a counter starts with a UTC month, and expires at the month's end plus a jitter. If a 30-day window starts
+// at the same instant, the key is treated as a 30-day counter instead.
 func (r *envoyResolver) findMonthEnd(k *envoyKey) (end int64, ok bool) {
 	const day = 24 * 60 * 60
 	start := time.Unix(k.start, 0).UTC()
@@ -239,8 +246,8 @@ func (r *envoyResolver) ttlFitsPeriod(k *envoyKey, period int64) bool {
 	return period-maxSkew <= lifetime && lifetime <= 2*period+maxJitter
 }
 
-// hasWindowEnded reports whether a key is no longer in use under any unit. A key outlives its window by up to a whole unit.
-// fitsRule says that the key begins where a window of its rule does.
+// hasWindowEnded reports whether the key's window is over, whichever time unit it has. A key outlives its window by
+// up to a whole unit. fitsRule says that the key's start is aligned with the windows of its rule.
 func (r *envoyResolver) hasWindowEnded(k *envoyKey, fitsRule bool) bool {
 	explained := fitsRule || k.expires.IsZero()
 	for _, unit := range rules.EnvoyUnits {
@@ -259,8 +266,8 @@ func (r *envoyResolver) hasWindowEnded(k *envoyKey, fitsRule bool) bool {
 // maxPrefix is the longest CACHE_KEY_PREFIX that is suggested, in bytes.
 const maxPrefix = 64
 
-// suggestPrefix names the prefix with which a key would match. It is not assumed, because the prefix is what separates
-// deployments that share a Redis.
+// suggestPrefix returns a hint with the --envoy-key-prefix under which the key would match a rule, or "". The
+// prefix is not applied automatically, because prefixes separate deployments that share a Redis.
 func (r *envoyResolver) suggestPrefix(k *envoyKey) string {
 	joined, found := k.nameWithoutTimestamp(), false
 	for n := range min(len(joined), maxPrefix+1) {
@@ -275,9 +282,10 @@ func (r *envoyResolver) suggestPrefix(k *envoyKey) string {
 // maxDomain bounds the search of containsDomain, in bytes.
 const maxDomain = 256
 
-// containsDomain reports whether a key has a domain of the rules as a word of its own, followed by an entry.
+// containsDomain reports whether a key contains one of the rules' domains as a whole word, followed by a descriptor
+// entry.
 func (r *envoyResolver) containsDomain(joined string) bool {
-	text := []byte(joined[:strings.LastIndexByte(joined, '_')]) // without the last value
+	text := []byte(joined[:strings.LastIndexByte(joined, '_')]) // drop the last entry's value
 	for begin := range text {
 		if begin > 0 && (unicode.IsLetter(rune(text[begin-1])) || unicode.IsDigit(rune(text[begin-1]))) {
 			continue

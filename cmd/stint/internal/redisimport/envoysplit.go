@@ -6,12 +6,12 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// maxUnlistedUnderscores bounds the entries of a descriptor that the rules do not list. n underscores can be read in
-// 2^(n−1) ways, and each gets a counter.
+// maxUnlistedUnderscores limits the underscores in the entries of a descriptor that the rules do not list. Text
+// with n underscores can be split in 2^(n−1) ways, and each split gets a counter.
 const maxUnlistedUnderscores = 5
 
-// splitUnlistedDescriptors is rules.Envoy.SplitCacheKey for a key of which the rules know only the domain. envoyproxy/ratelimit needs
-// no more than that for a limit that Envoy sends.
+// splitUnlistedDescriptors is like rules.Envoy.SplitCacheKey, but requires only the key's domain to be in the
+// rules. When Envoy sends the limit in the request, envoyproxy/ratelimit also requires only the domain.
 func splitUnlistedDescriptors(all *rules.Envoy, joined string, visit func(domain []byte, entries []rules.EnvoyEntry)) {
 	text := []byte(joined)
 	underscores := bytes.Count(text, []byte("_"))
@@ -26,7 +26,8 @@ func splitUnlistedDescriptors(all *rules.Envoy, joined string, visit func(domain
 	}
 }
 
-// forEachEntrySplit calls visit with each way to read text as key_value_key_value, after the entries before it.
+// forEachEntrySplit calls visit for each way to split text as key_value_key_value. visit receives before, followed
+// by the entries of the split.
 func forEachEntrySplit(text []byte, before []rules.EnvoyEntry, visit func([]rules.EnvoyEntry)) {
 	for keyEnd := 1; keyEnd < len(text); keyEnd++ {
 		if text[keyEnd] != '_' {

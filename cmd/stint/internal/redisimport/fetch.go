@@ -9,17 +9,18 @@ import (
 )
 
 const (
-	transactionKeys = 100 // Redis serves nobody else during a transaction
+	transactionKeys = 100 // keys per MULTI; few, because a transaction blocks Redis's other clients
 
 	// maxTTL keeps an expiry within the range of unix nanoseconds.
 	maxTTL = 150 * 365 * 24 * time.Hour
 )
 
-// fetchValuesAndTTLs reads each value with its TTL. It returns the keys that still exist, and those for which the source has replied
-// an error.
+// fetchValuesAndTTLs reads each value with its TTL. It returns the keys that still exist, and those for which the
+// source replied with an error.
 //
-// Outside a transaction, a key may expire and start again between the two commands. The TTL is therefore read first:
-// a new value with the old TTL expires at once, while an old count with the new TTL would deny for another window.
+// Outside a transaction, a key may expire and start again between the two commands. The TTL is therefore read
+// first: a new value with the old TTL expires at once, while an old count with the new TTL would deny for another
+// window.
 func (r *sourceReader) fetchValuesAndTTLs(entries []*entry, queueRead func(*entry)) (found, rejected []*entry, err error) {
 	replies, now, err := r.runCommandPairs(entries, func(e *entry) {
 		r.c.queue("PTTL", e.key)
@@ -54,8 +55,9 @@ func (r *sourceReader) fetchValuesAndTTLs(entries []*entry, queueRead func(*entr
 	return append(found, lasting...), rejected, err
 }
 
-// confirmNoTTL returns the keys that still have no TTL a round trip later, and has the others read again. Many limiters
-// send EXPIRE after INCR, and a copy from between the two would deny for ever. No transaction of ours prevents that.
+// confirmNoTTL returns the keys that still have no TTL one round trip later, and queues the others to be read
+// again. Many limiters send EXPIRE after INCR, and a copy taken between the two would deny requests forever.
+// Reading in a transaction does not prevent that race.
 func (r *sourceReader) confirmNoTTL(entries []*entry) ([]*entry, error) {
 	return r.filterByReply(entries, func(e *entry) { r.c.queue("PTTL", e.key) }, func(e *entry, ttl resp.Reply) bool {
 		if parseIntOrZero(ttl.Text) != never {
@@ -77,7 +79,7 @@ func (r *sourceReader) runCommandPairs(entries []*entry, queuePair func(*entry))
 			return replies, roundTripMidpoint(begin), err
 		}
 		r.source.noTransactions = true
-		if err := r.reconnect(); err != nil { // after an unknown EXEC, the old connection is still in its transaction
+		if err := r.reconnect(); err != nil { // if the source rejected EXEC as unknown, the old connection is still inside MULTI
 			return nil, time.Time{}, err
 		}
 	}
@@ -89,10 +91,11 @@ func (r *sourceReader) runCommandPairs(entries []*entry, queuePair func(*entry))
 	return replies, roundTripMidpoint(begin), err
 }
 
-// readInTransactions is not ok if any command has failed for another reason than the type of its key.
+// readInTransactions runs the command pairs inside MULTI/EXEC. ok is false if any command fails with an error other
+// than WRONGTYPE.
 func (r *sourceReader) readInTransactions(entries []*entry, queuePair func(*entry)) (results []resp.Reply, ok bool, err error) {
 	perTransaction := transactionKeys
-	if r.source.cluster { // it must stay in one slot
+	if r.source.cluster { // a transaction must stay within one hash slot
 		perTransaction = 1
 	}
 	for group := range slices.Chunk(entries, perTransaction) {

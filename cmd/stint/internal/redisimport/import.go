@@ -1,10 +1,10 @@
 // Package redisimport implements stint import: it copies the keys of a live Redis or Valkey into stint.
 //
 // A pass scans every master and database of the source, and hands batches of keys to a few writers. A writer copies
-// the keys that stint lacks, and refreshes those that are still as an earlier import left them, which the ledger
-// tells. Every step can be repeated, so each disturbance has the same remedy: a writer repeats its batch, and a pass
-// during which the source changed its topology is run again. After the last pass, the counters of envoyproxy/ratelimit
-// are also converted into those of stint's rules.
+// the keys that stint lacks. It also refreshes keys that stint has not changed since an earlier import, which it
+// recognizes by stored fingerprints. Every step is idempotent, so failures are handled by retrying: a writer
+// repeats its batch, and a pass is repeated if the source's topology changed during it. After the last pass, the
+// counters of envoyproxy/ratelimit are also converted into counters of stint's Envoy rules.
 package redisimport
 
 import (
@@ -23,13 +23,13 @@ const AllDatabases = -1
 // Options describe an import.
 type Options struct {
 	Source     string                              // address of a node of the source
-	MoreHosts  bool                                // the user has named further nodes, which only a cluster leads to
+	MoreHosts  bool                                // the URL names further hosts, which is valid only for a Redis Cluster
 	DialSource func(addr string) (net.Conn, error) // connects to a node and logs in
 	DialTarget func() (net.Conn, error)
-	Timeout    time.Duration // of silence, on either side
+	Timeout    time.Duration // max wait for data from the source or the target
 
 	DB     int
-	Match  []string // glob patterns, of which a key must match one; none: all keys
+	Match  []string // a key must match one of these glob patterns; empty selects all keys
 	DryRun bool
 
 	EnvoyKeyPrefix string // CACHE_KEY_PREFIX of envoyproxy/ratelimit
@@ -38,14 +38,14 @@ type Options struct {
 	Progress Progress
 }
 
-// Progress is told what an import is doing, by one goroutine.
+// Progress receives progress reports from an import. Only one goroutine calls its methods.
 type Progress interface {
 	Exported(keys, percent int64)
 	Say(format string, args ...any)
 }
 
 const (
-	writers       = 4                // enough to fill the time that a cluster needs for a commit
+	writers       = 4                // enough concurrent writers to hide a cluster's commit latency
 	retryTimeout  = 30 * time.Second // twice the time in which Redis Cluster notices a dead master by default
 	retryInterval = 500 * time.Millisecond
 )
@@ -55,7 +55,8 @@ type transientError struct{ error }
 
 func (t transientError) Unwrap() error { return t.error }
 
-// retryTransient calls try until its error is not transient, or has been for as long as the patience lasts.
+// retryTransient calls try until it succeeds or returns an error that is not a transientError. It gives up
+// retryTimeout after the first failure.
 func retryTransient(ctx context.Context, try func() error) error {
 	var since time.Time
 	for {
@@ -76,20 +77,21 @@ func retryTransient(ctx context.Context, try func() error) error {
 	}
 }
 
-// importer is one run.
+// importer holds the state of one import.
 type importer struct {
 	Options
 	source *source
 	target *target
 	tally  *reportBuilder
-	envoy  envoyKeys // of this pass
+	envoy  envoyKeys // possible Envoy counters found in the current pass
 
-	inPlace bool // the source is the target, as the Redis of envoyproxy/ratelimit: its counters are only converted
+	inPlace bool // source and target are the same stint, which envoyproxy/ratelimit uses as its Redis; counters are converted, not copied
 }
 
 var errSameServer = errors.New("the source and the target are the same server: give stint's address with --addr")
 
-// Run imports. The report is nil if nothing was begun. With an error, keys may be missing.
+// Run performs an import. The report is nil if the import did not start. After an error, keys may be missing from
+// the target.
 func Run(ctx context.Context, o Options) (*Report, error) {
 	im := &importer{Options: o}
 	var err error

@@ -7,25 +7,27 @@ import (
 	"time"
 )
 
-// fingerprintSet has a fingerprint of every key as an import wrote it. A key that still has such a fingerprint was not changed
-// by stint. Fingerprints are stored before their keys, and one that is lost only keeps a key from being refreshed.
+// fingerprintSet holds a fingerprint of every key as an import wrote it. If a key still matches its fingerprint,
+// stint has not changed the key. Fingerprints are stored before their keys. Losing a fingerprint only prevents the
+// key from being refreshed.
 //
-// They are kept in stint's database 0, packed into lists. The list N is the key importKeyPrefix+N, and the key importKeyPrefix+"last"
-// has the highest N.
+// The fingerprints are packed into lists in stint's database 0. List N has the key importKeyPrefix+N, and
+// lastChunkKey holds the highest N.
 type fingerprintSet struct {
-	known []uint64 // sorted; of earlier passes
+	known []uint64 // sorted fingerprints that earlier passes and imports stored
 }
 
 const (
 	importKeyPrefix        = "stint:import:"
 	lastChunkKey           = importKeyPrefix + "last"
 	fingerprintTTL         = 7 * 24 * time.Hour
-	chunkBytes             = 512 << 10 // far below what shards can move
-	fingerprintsPerElement = 128       // in one element of a list, which makes 1 KiB
+	chunkBytes             = 512 << 10 // size of one list, far below the largest value that shards can move
+	fingerprintsPerElement = 128       // makes list elements of 1 KiB
 	maxChunks              = 1 << 20
 
-	// The expiry is part of a fingerprint, because a counter that has started again reaches the same values. It counts
-	// in steps, and neighbouring steps match too: it may shift a little in a failover or on its way to another shard.
+	// A fingerprint includes the expiry, because a counter that has restarted reaches the same values again. The
+	// expiry is rounded down to expiryStep, and adjacent steps match too, because an expiry may shift slightly in a
+	// failover or a move to another shard.
 	expiryStep = 100 // ms
 )
 
@@ -70,10 +72,10 @@ func (s *fingerprintSet) load(c *conn) error {
 	return nil
 }
 
-// fingerprintChunk is the list of the ledger that one writer is filling.
+// fingerprintChunk is the list of fingerprints that one writer is filling.
 type fingerprintChunk struct {
 	key       string
-	freeBytes int // bytes
+	freeBytes int
 }
 
 // add stores fingerprints, in a new list if need be. It leaves database 0 selected.

@@ -8,12 +8,13 @@ import (
 )
 
 const (
-	pageElements = 256 // of one page of a collection
-	elementBytes = 64  // is assumed of a collection that is too short to be measured
+	pageElements = 256 // elements per page when a collection is measured
+	elementBytes = 64  // assumed size of an element in a collection that is too short to be measured
 )
 
-// dropOversized returns the keys that are not known to be too large, so that the source is spared huge replies. Sizes are only
-// hints: a key for which a command fails is still read, within the bound of the connection.
+// dropOversized estimates the size of each value, and removes the entries that are known to be too large, which
+// spares the source huge replies. Sizes are only hints: a key that cannot be measured is still read, subject to
+// conn.maxReceived.
 func (r *sourceReader) dropOversized(entries []*entry) ([]*entry, error) {
 	// Elements are counted first, because MEMORY USAGE visits each of them.
 	lengths, err := r.queryIntPerKey(entries, func(e *entry) { r.c.queue(e.kind.length, e.key) })
@@ -96,7 +97,8 @@ func (r *sourceReader) measureCollections(entries []*entry) error {
 	return nil
 }
 
-// measureByPages adds up the words of a collection, until they are too many. The pages are no consistent copy.
+// measureByPages estimates the size of a collection by reading it page by page, and stops once it exceeds the size
+// limits. The pages are not a consistent snapshot.
 func (r *sourceReader) measureByPages(e *entry) error {
 	bytes, cursor := 0, "0"
 	for first := 0; bytes <= maxSourceBytes && first <= maxElements; first += pageElements {

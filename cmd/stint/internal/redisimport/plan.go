@@ -2,17 +2,17 @@ package redisimport
 
 import "github.com/stint-dev/stint/server/resp"
 
-// expiryToleranceMs is by how many ms two measurements of one expiry may differ, each with its round trips.
+// expiryToleranceMs is how far two measurements of the same expiry may differ because of network round trips.
 const expiryToleranceMs = 250
 
-// targetValue is what stint has under a key.
+// targetValue is the value that stint currently has under a key.
 type targetValue struct {
-	expiry int64      // or never, or absent
-	kind   *kind      // nil: a native limit
-	reply  resp.Reply // of kind.read
+	expiry int64      // unix ms, or one of the constants never and absent
+	kind   *kind      // nil if the key holds one of stint's native limits
+	reply  resp.Reply // the reply to the kind.read command
 }
 
-// change is a key to be written if stint still holds what it held.
+// change is a planned compare-and-set: the key is written only if stint has not changed it since current was read.
 type change struct {
 	*entry
 	current *targetValue
@@ -20,7 +20,8 @@ type change struct {
 	planned outcome
 }
 
-// planChanges returns the changes for the keys that have no outcome yet, and gives the others theirs.
+// planChanges returns the writes needed for the pending keys of a batch, and sets the outcome of the keys that need
+// no write.
 func (w *targetWriter) planChanges(b *batch, imported *fingerprintSet) ([]change, error) {
 	var entries []*entry
 	for _, e := range b.entries {
@@ -66,7 +67,7 @@ func (w *targetWriter) planChanges(b *batch, imported *fingerprintSet) ([]change
 	return changes, nil
 }
 
-// classifyExistingKey decides on a key that stint has.
+// classifyExistingKey returns the outcome for a key that already exists in stint.
 func (c *change) classifyExistingKey(db int, fingerprints *fingerprintSet) outcome {
 	if c.current.kind == nil {
 		return nativeLimit
@@ -75,7 +76,7 @@ func (c *change) classifyExistingKey(db int, fingerprints *fingerprintSet) outco
 	imported := fingerprints.has(v.digest(db, c.key), c.current.expiry)
 	same := v.equal(c.value) && max(c.expiry-c.current.expiry, c.current.expiry-c.expiry) <= expiryToleranceMs
 	switch {
-	case same && (imported || c.sent != pending): // otherwise both servers have counted, and stint lacks the source's share
+	case same && (imported || c.sent != pending): // an equal value that no import wrote means that both servers counted separately
 		return unchanged
 	case imported:
 		return refreshed
@@ -83,7 +84,8 @@ func (c *change) classifyExistingKey(db int, fingerprints *fingerprintSet) outco
 	return changedInTarget
 }
 
-// readCurrentValues returns what stint holds. It needs no transaction, because replace.lua compares again.
+// readCurrentValues returns stint's current value for each entry. It needs no transaction, because replace.lua
+// compares the value again before writing.
 func (w *targetWriter) readCurrentValues(db int, entries []*entry) ([]targetValue, error) {
 	all, keys := make([]targetValue, len(entries)), make([]string, len(entries))
 	for i, e := range entries {
@@ -102,7 +104,7 @@ func (w *targetWriter) readCurrentValues(db int, entries []*entry) ([]targetValu
 	if err != nil {
 		return nil, err
 	}
-	var others []int // of another type than at the source
+	var others []int // indexes of the keys whose type in stint differs from the source's
 	for i := range all {
 		expiry, content := replies[2*i], replies[2*i+1]
 		switch {
@@ -120,7 +122,8 @@ func (w *targetWriter) readCurrentValues(db int, entries []*entry) ([]targetValu
 	return all, w.readMismatchedTypes(all, keys, others)
 }
 
-// readMismatchedTypes finds the type of keys, and reads those that are no native limits.
+// readMismatchedTypes looks up the types of the keys at the indexes in others, and reads their values into all.
+// Native limits are not read.
 func (w *targetWriter) readMismatchedTypes(all []targetValue, keys []string, others []int) error {
 	for _, i := range others {
 		w.c.queue("TYPE", keys[i])
@@ -139,7 +142,7 @@ func (w *targetWriter) readMismatchedTypes(all []targetValue, keys []string, oth
 			all[i].expiry = absent
 		}
 	}
-	contents, err := w.c.flush() // after an error the key has changed again, matches no fingerprint, and is kept
+	contents, err := w.c.flush() // an error reply means that the key changed again; it then matches no fingerprint and is kept
 	for at, content := range contents {
 		all[values[at]].reply = content
 	}

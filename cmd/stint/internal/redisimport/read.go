@@ -8,33 +8,35 @@ import (
 )
 
 const (
-	// Strings below shortString are read without asking for their length, which saves a counter one command in four.
+	// Strings shorter than shortString bytes are read without STRLEN, which saves one of four commands for each
+	// counter.
 	shortString = 256
 
-	// A value beyond maxElements or maxSourceBytes is not read. Redis needs up to four times the memory of the words.
+	// A value beyond maxElements or maxSourceBytes is not read. In Redis, a value takes up to four times the size
+	// of its elements.
 	maxElements    = 100_000
 	maxSourceBytes = 16 << 20
 	// maxValueBytes leaves a margin below the 4 MiB that a cluster commits at once.
 	maxValueBytes = 3 << 20
 
-	batchBytes   = 1 << 20 // a batch ends with the value that reaches this
+	batchBytes   = 1 << 20 // a batch is closed once its values reach this size
 	readAttempts = 3       // for a key that changes its type or gains a TTL between two commands
 )
 
 // sourceReader fetches the values of one database of one node. It sends no command that writes.
 type sourceReader struct {
 	*importer
-	c     *conn // not that of SCAN, whose cursor may not outlive its connection
+	c     *conn // separate from the SCAN connection, because a cursor may not survive a reconnect
 	addr  string
 	db    int
 	emit  func(*batch) error
-	retry []*entry // they have changed while they were read
+	retry []*entry // keys to read again, because they changed while being read
 
-	onlyStrings bool // the last page had no other type
+	onlyStrings bool // the last SCAN page contained only strings
 }
 
-// reconnect replaces the connection. Its replies are bounded, because a value may be larger than it was measured, or
-// not measured at all.
+// reconnect replaces the connection. The new connection limits the size of replies, because a value may be larger
+// than measured, or may not have been measured at all.
 func (r *sourceReader) reconnect() error {
 	c, err := r.source.connectDatabase(r.addr, r.db)
 	if err != nil {
@@ -51,7 +53,8 @@ func (r *sourceReader) disconnect() {
 	}
 }
 
-// readKeys passes the keys to emit, or tallies why it does not.
+// readKeys reads the values of the entries and passes them to emit. Keys that it skips are recorded in the report,
+// with the reason.
 func (r *sourceReader) readKeys(entries []*entry) (err error) {
 	if r.onlyStrings {
 		if entries, err = r.readAsStrings(entries); err != nil {
@@ -73,8 +76,9 @@ func (r *sourceReader) readKeys(entries []*entry) (err error) {
 	return nil
 }
 
-// readAsStrings saves the source a third of the commands where all keys are counters. It returns the keys that are
-// left. Guessing always would fill the source's error statistics with WRONGTYPE.
+// readAsStrings reads the entries as strings without sending TYPE, and returns the entries that must be read again.
+// If all keys are counters, that saves the source a third of the commands. Doing this for every page would fill the
+// source's error statistics with WRONGTYPE.
 func (r *sourceReader) readAsStrings(entries []*entry) ([]*entry, error) {
 	for _, e := range entries {
 		e.kind = stringKind
@@ -82,7 +86,8 @@ func (r *sourceReader) readAsStrings(entries []*entry) ([]*entry, error) {
 	return r.readByType(entries)
 }
 
-// readByType returns the keys that are not of their kind.
+// readByType reads and emits each entry according to e.kind. It returns the entries that must be read again,
+// because they have another type or have gained a TTL.
 func (r *sourceReader) readByType(entries []*entry) (again []*entry, err error) {
 	r.retry = nil
 	var short, others []*entry
@@ -124,7 +129,8 @@ func (r *sourceReader) readByType(entries []*entry) (again []*entry, err error) 
 	return r.retry, nil
 }
 
-// filterByReply sends a command for each key, and returns those for whose reply keep is true.
+// filterByReply sends one command for each entry, and returns the entries for which the command succeeds and keep
+// returns true.
 func (r *sourceReader) filterByReply(entries []*entry, queue func(*entry), keep func(*entry, resp.Reply) bool) (kept []*entry, err error) {
 	for _, e := range entries {
 		queue(e)
@@ -142,7 +148,8 @@ func (r *sourceReader) filterByReply(entries []*entry, queue func(*entry), keep 
 	return kept, nil
 }
 
-// checkReply reports whether a reply is no error. Otherwise the key is read again, or tallied.
+// checkReply reports whether the command for e succeeded. After WRONGTYPE it queues the key to be read again, and
+// after any other error it records the key as skipped.
 func (r *sourceReader) checkReply(e *entry, reply resp.Reply) bool {
 	if errorCode(reply) == "WRONGTYPE" {
 		r.retry = append(r.retry, e)
@@ -199,7 +206,8 @@ func (r *sourceReader) readOneByOne(entries []*entry) error {
 	return nil
 }
 
-// dropHashesWithFieldTTLs leaves out hashes whose fields expire. In stint they would stay, and could deny for ever.
+// dropHashesWithFieldTTLs removes hashes whose fields expire. In stint the fields would never expire, and could
+// deny requests forever.
 func (r *sourceReader) dropHashesWithFieldTTLs(entries []*entry) (kept []*entry, err error) {
 	for _, e := range entries {
 		if e.kind == hashKind {
@@ -219,7 +227,7 @@ func (r *sourceReader) dropHashesWithFieldTTLs(entries []*entry) (kept []*entry,
 			ttls := replies[0]
 			replies = replies[1:]
 			switch {
-			case errorCode(ttls) == "ERR": // proxies have their own words for an unknown command; after NOPERM, fields may expire
+			case errorCode(ttls) == "ERR": // any ERR counts as an unknown command, since proxies word it differently; NOPERM does not rule out field TTLs
 				r.source.fieldTTL = false
 			case !r.checkReply(e, ttls):
 				continue
@@ -233,7 +241,8 @@ func (r *sourceReader) dropHashesWithFieldTTLs(entries []*entry) (kept []*entry,
 	return kept, nil
 }
 
-// emitBatch emits copies of the entries that stint can take, so that the page does not keep their values in memory.
+// emitBatch emits the entries that are within stint's size limits. It moves the values into copies of the entries,
+// so that the SCAN page does not keep them in memory.
 func (r *sourceReader) emitBatch(entries []*entry) error {
 	copies := make([]entry, len(entries))
 	b := &batch{db: r.db, entries: make([]*entry, 0, len(entries))}

@@ -7,10 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// receiptKey returns the key that records how much of a key of the source was added to a counter.
+// receiptKey returns the key that records how much of a source key's count has been added to a counter.
 //
-// Unlike a fingerprint of the ledger, a receipt must be exact, or a repeat would count twice. It is therefore in the
-// counter's slot, where one script writes both, and lasts as long as the window. Its name must not change between releases.
+// Unlike a fingerprint, a receipt must be exact, or a repeated import would count twice. The receipt is therefore
+// in the counter's hash slot, so that one script can write both, and it expires with the window. The key's format
+// must not change between releases.
 func receiptKey(counter, sourceKey string) string {
 	digest := value{stringKind, []string{sourceKey}}.digest(0, counter)
 	return fmt.Sprintf("%s{%d}%016x", importKeyPrefix, slotTags()[slot.Of([]byte(counter))], digest)

@@ -11,39 +11,39 @@ import (
 	"sync"
 )
 
-// Report says what became of the keys that matched, or in a dry run what would.
+// Report says what happened to the matching keys, or what would happen in a dry run.
 type Report struct {
 	DryRun   bool `json:"dry_run"`
-	Complete bool `json:"complete"` // no key may be missing through an error
-	Passes   int  `json:"passes"`   // with more than one, a key may count both as written and as unchanged
+	Complete bool `json:"complete"` // true if no error can have left a key out
+	Passes   int  `json:"passes"`   // scans of the source; with more than one, a key may count both as written and as unchanged
 
 	Copied    int64 `json:"copied"`
 	Refreshed int64 `json:"refreshed"`
 	Unchanged int64 `json:"unchanged"`
 	Kept      int64 `json:"kept"`
 	Skipped   int64 `json:"skipped"`
-	Expired   int64 `json:"expired"` // or deleted, between the scan and the write
+	Expired   int64 `json:"expired"` // keys that expired or were deleted between the scan and the write
 
-	Reasons   []*Reason `json:"reasons"`            // for keeping and skipping
-	Unmatched []string  `json:"unmatched_patterns"` // they matched no key
-	Databases []int     `json:"databases"`          // of the keys that are copied, refreshed or unchanged
-	Policies  []string  `json:"clashing_policies"`  // such a key begins like their counters, on which a check fails
+	Reasons   []*Reason `json:"reasons"`            // why keys were kept or skipped
+	Unmatched []string  `json:"unmatched_patterns"` // --match patterns that matched no key
+	Databases []int     `json:"databases"`          // databases with copied, refreshed or unchanged keys
+	Policies  []string  `json:"clashing_policies"`  // policies whose counter prefix an imported key has; a check of that key fails
 
-	WithoutTTL int64     `json:"without_ttl"` // of those copied
+	WithoutTTL int64     `json:"without_ttl"` // copied keys that have no TTL
 	Bytes      int64     `json:"bytes"`       // an estimate of the memory that the copied keys take in stint
-	FreeBytes  *int64    `json:"free_bytes"`  // for an import, before this one; nil: no limit
-	Prefixes   []*Prefix `json:"prefixes"`    // the largest among the copied keys
+	FreeBytes  *int64    `json:"free_bytes"`  // memory that was available when the import began; nil if unlimited
+	Prefixes   []*Prefix `json:"prefixes"`    // the prefixes of copied keys that take the most memory
 
-	Warnings []string     `json:"warnings"`        // of keys that the source may have hidden
+	Warnings []string     `json:"warnings"`        // warnings that the scan may have missed keys
 	Envoy    *EnvoyReport `json:"envoy,omitempty"` // nil: no key looks like a counter of envoyproxy/ratelimit
 }
 
 // EnvoyReport says what became of the keys that look like counters of envoyproxy/ratelimit, besides being copied.
 type EnvoyReport struct {
-	Converted   int64 `json:"converted"` // their counts are part of stint's
-	Ended       int64 `json:"ended"`     // their window is over
+	Converted   int64 `json:"converted"` // keys whose counts are included in stint's counters
+	Ended       int64 `json:"ended"`     // keys whose window is over
 	Unconverted int64 `json:"unconverted"`
-	Raised      int64 `json:"raised"` // counters of stint that lacked some of them
+	Raised      int64 `json:"raised"` // stint counters that had to be increased
 
 	Reasons []*Reason `json:"reasons"`
 }
@@ -52,20 +52,20 @@ type EnvoyReport struct {
 type Reason struct {
 	Code     string    `json:"code"`
 	Kept     bool      `json:"kept"`
-	Error    bool      `json:"error"` // the keys should have been imported
+	Error    bool      `json:"error"` // the keys should have been imported, so the import is incomplete
 	Text     string    `json:"text"`
 	Keys     int64     `json:"keys"`
 	Examples []Example `json:"examples"`
 }
 
-// Example is a key. It is quoted as in Go, because keys are bytes.
+// Example is a sample key for a Reason. Key is a quoted Go string, because keys can contain any bytes.
 type Example struct {
 	DB     int    `json:"db"`
 	Key    string `json:"key"`
 	Detail string `json:"detail,omitempty"`
 }
 
-// Prefix has the keys that begin alike. The name is quoted.
+// Prefix holds the totals of the copied keys that share a prefix. Name is a quoted Go string.
 type Prefix struct {
 	Name       string `json:"name"`
 	Keys       int64  `json:"keys"`
@@ -94,10 +94,10 @@ const (
 	unreadable
 	failed
 
-	// These and all later ones are about the conversion of a counter of envoyproxy/ratelimit.
+	// The remaining outcomes describe the conversion of an envoyproxy/ratelimit counter.
 	envoyAmbiguous
 	envoyOtherUnit
-	envoyNoRules // from here on, it was not converted
+	envoyNoRules // this and all later outcomes mean that the counter was not converted
 	envoyUnreadableRules
 	envoyNoDomain
 	envoyNoMatch
@@ -108,7 +108,7 @@ const (
 	envoyFailed
 )
 
-// The codes of the reasons in an EnvoyReport whose keys were converted.
+// Values of Reason.Code in an EnvoyReport for keys that were converted.
 const (
 	EnvoyAmbiguous = "envoy-ambiguous"
 	EnvoyOtherUnit = "envoy-other-unit"
@@ -148,7 +148,7 @@ var reasons = map[outcome]Reason{
 const (
 	maxExamples    = 5
 	exampleBytes   = 100
-	maxPrefixes    = 10_000 // further ones are counted together
+	maxPrefixes    = 10_000 // further prefixes are counted together
 	shownPrefixes  = 10
 	maxPrefixBytes = 40
 )
@@ -156,14 +156,14 @@ const (
 // reportBuilder builds the report from several goroutines.
 type reportBuilder struct {
 	options     Options
-	patternUsed []bool // belongs to the scanner
+	patternUsed []bool // used only by the scanner's goroutine
 
 	mu       sync.Mutex
 	report   Report
 	reasons  map[outcome]*Reason
 	prefixes map[string]*Prefix
-	filled   map[int]bool    // databases
-	clashes  map[string]bool // for each policy of stint, whether a key has the name of one of its counters
+	filled   map[int]bool    // databases that have imported keys
+	clashes  map[string]bool // by policy name: whether an imported key begins with "name:", as the policy's counters do
 }
 
 func newTally(o Options, policies []string) *reportBuilder {
@@ -175,7 +175,7 @@ func newTally(o Options, policies []string) *reportBuilder {
 	return t
 }
 
-// beginPass forgets what the next pass will find again.
+// beginPass resets the totals that the next pass will count again.
 func (t *reportBuilder) beginPass() {
 	r := &t.report
 	r.Passes++
@@ -216,7 +216,7 @@ func (t *reportBuilder) recordBatch(b *batch) {
 			t.recordDatabaseAndNameClash(b.db, e.key)
 		}
 		switch e.outcome {
-		case pending: // the import ends with an error
+		case pending: // the key was not processed, because the import is ending with an error
 		case copied:
 			t.recordCopied(e)
 		case refreshed:
@@ -231,7 +231,8 @@ func (t *reportBuilder) recordBatch(b *batch) {
 	}
 }
 
-// recordDatabaseAndNameClash notes a key that stint has from the source.
+// recordDatabaseAndNameClash records the database of an imported key, and whether the key clashes with a policy's
+// counters.
 func (t *reportBuilder) recordDatabaseAndNameClash(db int, key string) {
 	t.filled[db] = true
 	name, _, named := strings.Cut(key, ":")
@@ -261,7 +262,8 @@ func (t *reportBuilder) recordCopied(e *entry) {
 	}
 }
 
-// prefixOf returns a key up to the separator after its first word, or "" if it has none. Django's keys begin with :1:.
+// prefixOf returns a key up to the separator after its first word, or "" if it has none. Leading colons, braces and
+// digits do not count as a word, because Django's keys begin with ":1:".
 func prefixOf(key string) string {
 	key = key[:min(len(key), maxPrefixBytes)]
 	word := len(key) - len(strings.TrimLeft(key, ":{0123456789"))
@@ -276,7 +278,7 @@ func (t *reportBuilder) recordReason(db int, key string, cause outcome, detail s
 	if r == nil {
 		r = new(reasons[cause])
 		t.reasons[cause] = r
-		if cause == envoyNoRules || cause == envoyUnreadableRules { // without rules, only the option shows that the keys are Envoy's
+		if cause == envoyNoRules || cause == envoyUnreadableRules { // without rules, only --envoy-key-prefix shows that the keys are Envoy's
 			r.Error = t.options.EnvoyKeyPrefix != ""
 		}
 	}
@@ -306,7 +308,8 @@ func (t *reportBuilder) recordReason(db int, key string, cause outcome, detail s
 	}
 }
 
-// finish returns the report, and why it is incomplete. err is that of the last pass.
+// finish completes the report, and returns an error if the import is incomplete. err is the error that ended the
+// import, if any.
 func (t *reportBuilder) finish(free *int64, warnings []string, err error) (*Report, error) {
 	r := &t.report
 	r.FreeBytes, r.Reasons, r.Unmatched = free, []*Reason{}, []string{}

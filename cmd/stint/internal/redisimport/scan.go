@@ -15,14 +15,14 @@ import (
 
 const (
 	pageKeys         = 1000                   // the COUNT of SCAN, for which Redis blocks about a millisecond
-	progressInterval = 500 * time.Millisecond // before progress is shown, and between its updates
+	progressInterval = 500 * time.Millisecond // delay before the first progress report, and between reports
 )
 
 // scanner walks over all keys of the source.
 type scanner struct {
 	*importer
 	batches        chan<- *batch
-	visited, total int64 // keys, matching or not; both are estimates
+	visited, total int64 // estimated key counts, including keys that do not match
 	shown          time.Time
 }
 
@@ -63,7 +63,7 @@ func (s *scanner) scanDatabase(ctx context.Context, n node, db int) error {
 	}
 	defer r.disconnect()
 	scan := []string{"SCAN", "0", "COUNT", formatInt(pageKeys)}
-	if len(s.Match) == 1 { // several scans would return a key once for each pattern
+	if len(s.Match) == 1 { // several patterns are matched locally, because one scan per pattern could return a key twice
 		scan = append(scan, "MATCH", s.Match[0])
 	}
 	for ctx.Err() == nil {
@@ -101,7 +101,8 @@ func (s *scanner) estimatePercent() int64 {
 	return min(99, 100*s.visited/s.total)
 }
 
-// selectImportableKeys returns the keys of a page that match, and that stint can have.
+// selectImportableKeys returns entries for the keys of a SCAN page that match the patterns and that stint can
+// store.
 func (s *scanner) selectImportableKeys(db int, keys []resp.Reply) []*entry {
 	entries := make([]entry, len(keys))
 	wanted := make([]*entry, 0, len(keys))

@@ -19,22 +19,22 @@ type source struct {
 	*Options
 	runID    string
 	cluster  bool
-	hasCell  bool     // it may run redis-cell
-	fieldTTL bool     // it has HPTTL
+	hasCell  bool     // the source may have the redis-cell module
+	fieldTTL bool     // the source may support HPTTL
 	seeds    []string // addresses at which to ask for the topology
 
-	noInfo, noMemory, noTransactions bool // it has rejected INFO, MEMORY USAGE, or reads in MULTI
+	noInfo, noMemory, noTransactions bool // the source has rejected INFO, MEMORY USAGE, or reads in MULTI
 
-	warnings []string // of keys that the import may have missed for want of a command
+	warnings []string // warnings that keys may have been missed because a command is unavailable
 }
 
 // node is a server whose keys are read.
 type node struct {
 	addr  string
-	keys  map[int]int64 // by database
-	state string        // changes with anything that lets a scan miss keys
+	keys  map[int]int64 // number of keys in each database
+	state string        // run ID, role, slots and so on; if these change, a scan may have missed keys
 
-	claimsEmpty bool // INFO has a keyspace section without databases, which a proxy may have although there are keys
+	claimsEmpty bool // the keyspace section of INFO lists no databases; a proxy may report that even if it has keys
 }
 
 func probeSource(o *Options) (*source, error) {
@@ -57,7 +57,7 @@ func probeSource(o *Options) (*source, error) {
 	c.queue("COMMAND", "INFO", "hpttl")
 	replies, err := c.flush()
 	if err != nil {
-		return nil, cmp.Or(rejection, err) // a server that rejects a client says why, and closes the connection
+		return nil, cmp.Or(rejection, err) // prefer INFO's error: a server that rejects a client gives the reason, then closes the connection
 	}
 	if errorCode(replies[0]) == "NOAUTH" {
 		return nil, c.replyError(replies[0])
@@ -76,12 +76,13 @@ func probeSource(o *Options) (*source, error) {
 	return s, nil
 }
 
-// slotProbes is the number of keys by which a node shows whether it serves all slots. A node with half of them
-// passes with a probability of 2^-64.
+// slotProbes is how many keys are probed to test whether a node serves all hash slots. A node with half of the
+// slots passes with a probability of 2^-64.
 const slotProbes = 64
 
 // detectCluster reports whether the keys must be read from the masters in CLUSTER SLOTS. enabled is the field
-// cluster_enabled of INFO, or "". A scan of one node of a cluster would look complete.
+// cluster_enabled of INFO, or "". Missing a cluster would lose keys silently, because a scan of one node looks
+// complete.
 func (s *source) detectCluster(c *conn, enabled string) (bool, error) {
 	if enabled == "0" {
 		return false, nil
@@ -110,7 +111,8 @@ func (s *source) addWarning(text string) {
 	}
 }
 
-// connect reaches a node after the source was reached once, so a failure may be a restart or a failover.
+// connect dials a node of the source. Errors are transient: the source has been reached before, so the cause may be
+// a restart or a failover.
 func (s *source) connect(addr string) (*conn, error) {
 	nc, err := s.DialSource(addr)
 	if err != nil {
@@ -131,7 +133,7 @@ func (s *source) connectDatabase(addr string, db int) (*conn, error) {
 	return c, nil
 }
 
-// fetchTopology returns the nodes that have all keys between them. It fails while slots are moving.
+// fetchTopology returns the nodes that together hold all keys. It fails while slots are migrating.
 func (s *source) fetchTopology() (nodes []node, err error) {
 	masters := map[string][]string{s.Source: nil}
 	if s.cluster {
@@ -154,7 +156,8 @@ func (s *source) fetchTopology() (nodes []node, err error) {
 	return nodes, nil
 }
 
-// checkTopologyUnchanged returns a transient error if a key may have moved, and so escaped the scans of both its nodes.
+// checkTopologyUnchanged returns a transientError if the topology differs from before. A key may then have moved
+// between two nodes, and been missed by both scans.
 func (s *source) checkTopologyUnchanged(before []node) error {
 	now, err := s.fetchTopology()
 	if err == nil && !slices.EqualFunc(before, now, func(a, b node) bool { return a.addr == b.addr && a.state == b.state }) {
@@ -163,8 +166,8 @@ func (s *source) checkTopologyUnchanged(before []node) error {
 	return err
 }
 
-// fetchMasterSlots returns the slots of a cluster's masters by their addresses, as spans like "0-8191", from the first seed
-// that responds.
+// fetchMasterSlots returns each master's slot ranges, such as "0-8191", keyed by address. It uses the first seed
+// node that responds.
 func (s *source) fetchMasterSlots() (spans map[string][]string, err error) {
 	spans = map[string][]string{}
 	for _, seed := range s.seeds {
@@ -183,7 +186,7 @@ func (s *source) fetchMasterSlots() (spans map[string][]string, err error) {
 				if len(n.Items) < 2 {
 					continue
 				}
-				seedHost, _, _ := net.SplitHostPort(seed) // for a node that does not know its own
+				seedHost, _, _ := net.SplitHostPort(seed) // the fallback for a node that does not know its own host
 				addr := net.JoinHostPort(cmp.Or(n.Items[0].Text, seedHost), n.Items[1].Text)
 				if i == 0 {
 					spans[addr] = append(spans[addr], r.Items[0].Text+"-"+r.Items[1].Text)
@@ -221,7 +224,8 @@ func (s *source) probeNode(addr string, spans []string, covered *slot.Set) (node
 	if !s.cluster {
 		return n, nil
 	}
-	// Only a node's own line shows the slots that it is migrating, and it does not lag as gossip does.
+	// In CLUSTER NODES, only the node's own line shows the slots that it is migrating. That line is also current,
+	// while the others lag behind with gossip.
 	lines, err := c.do("CLUSTER", "NODES")
 	if err != nil && !isErrorReply(err) {
 		return n, err

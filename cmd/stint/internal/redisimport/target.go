@@ -9,20 +9,20 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// target is what is known of the stint that gets the keys.
+// target describes the stint server that receives the keys.
 type target struct {
 	runID       string
 	databases   int
 	maxArgument int
-	policies    []string // their names
-	free        *int64   // bytes that the import may fill at the node of --addr; nil: it has no limit
+	policies    []string // policy names
+	free        *int64   // bytes that the import may use on the node at --addr; nil if the node has no memory limit
 }
 
-// reservedShare is the part of --max-memory that the import leaves free, as a divisor. A full stint would deny new
-// callers their counters.
+// The import leaves 1/reservedShare of --max-memory free, because a full stint could not create counters for new
+// callers.
 const reservedShare = 10
 
-// ErrFull ends an import that stint has no memory for.
+// ErrFull is returned when stint has too little free memory to continue the import.
 var ErrFull = errors.New("stint is nearly out of memory, and never evicts: raise its --max-memory, or select only the keys of limiters with --match")
 
 func probeTarget(o *Options) (*target, error) {
@@ -39,7 +39,7 @@ func probeTarget(o *Options) (*target, error) {
 	if info["stint_version"] == "" {
 		return nil, errors.New("the server at --addr is not stint: --addr is the target, and the URL is the source")
 	}
-	if info["cluster_enabled"] == "1" { // it redirects, and has one database
+	if info["cluster_enabled"] == "1" { // the Redis Cluster port redirects clients, and has only one database
 		return nil, errors.New("--addr is stint's port for Redis Cluster clients: give that of the node's own --addr, which reaches all shards")
 	}
 	t := &target{runID: info["run_id"], free: availableMemory(info)}
@@ -50,7 +50,7 @@ func probeTarget(o *Options) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	setting := func(i, otherwise int) int { // the user may lack CONFIG
+	setting := func(i, otherwise int) int { // falls back to a default, because the user may lack permission for CONFIG
 		if len(replies[i].Items) != 2 {
 			return otherwise
 		}
@@ -65,7 +65,7 @@ func probeTarget(o *Options) (*target, error) {
 	return t, nil
 }
 
-// availableMemory returns how many bytes an import may add, or nil for any number.
+// availableMemory returns how many bytes an import may add, or nil if there is no memory limit.
 func availableMemory(info map[string]string) *int64 {
 	maxBytes := parseIntOrZero(info["maxmemory"])
 	if maxBytes == 0 {
@@ -74,7 +74,7 @@ func availableMemory(info map[string]string) *int64 {
 	return new(max(0, maxBytes-maxBytes/reservedShare-parseIntOrZero(info["used_memory"])))
 }
 
-// checkFreeMemory returns ErrFull if stint has reached the reserve.
+// checkFreeMemory returns ErrFull if only the reserved share of stint's memory is left.
 func (t *target) checkFreeMemory(c *conn) error {
 	if t.free == nil {
 		return nil
@@ -86,14 +86,15 @@ func (t *target) checkFreeMemory(c *conn) error {
 	return err
 }
 
-// cellProbe tries CL.THROTTLE on the state of redis-cell, and leaves nothing behind.
+// cellProbe tests whether CL.THROTTLE accepts a key in redis-cell's format. It deletes the test key afterwards.
 const cellProbe = `redis.call('SET', KEYS[1], '1000000000000000000', 'PX', 1000)
 local reply = redis.pcall('CL.THROTTLE', KEYS[1], 0, 1, 1, 0)
 redis.call('DEL', KEYS[1])
 if not reply.err then return 1 end
 return reply.err:find('^WRONGTYPE') and 0 or reply`
 
-// supportsRedisCellState reports whether CL.THROTTLE continues from a string of redis-cell. Older releases reply WRONGTYPE.
+// supportsRedisCellState reports whether the target's CL.THROTTLE can continue from a string that redis-cell wrote.
+// Older releases reply WRONGTYPE.
 func (w *targetWriter) supportsRedisCellState() (bool, error) {
 	if w.adoptsCell == nil {
 		r, err := w.c.do("EVAL", cellProbe, "1", importKeyPrefix+"probe")
@@ -105,13 +106,14 @@ func (w *targetWriter) supportsRedisCellState() (bool, error) {
 	return *w.adoptsCell, nil
 }
 
-// targetClock converts this process's time to stint's, so that neither its wall clock nor that of the source matters.
+// targetClock converts this process's monotonic time to stint's time, so that the wall clocks of this machine and
+// of the source do not matter.
 type targetClock struct {
 	at time.Time
-	ms int64 // stint's unix time then
+	ms int64 // stint's time at that instant, in unix ms
 }
 
-// readClock asks through a script, which runs on the leader.
+// readClock reads stint's clock. It calls TIME from a script, because scripts run on the leader.
 func readClock(c *conn) (targetClock, error) {
 	begin := time.Now()
 	r, err := c.do("EVAL", "return redis.call('TIME')", "0")
@@ -124,14 +126,14 @@ func readClock(c *conn) (targetClock, error) {
 	return targetClock{roundTripMidpoint(begin), parseIntOrZero(r.Items[0].Text)*1000 + parseIntOrZero(r.Items[1].Text)/1000}, nil
 }
 
-// The replies of PEXPIRETIME that are no time.
+// Special replies of PEXPIRETIME: the key has no TTL, or does not exist.
 const (
 	never  = -1
 	absent = -2
 )
 
-// expiryMs returns when a key expires in stint, as PEXPIRETIME would. It is written as this instant and not as a TTL,
-// which every delay and retry would lengthen.
+// expiryMs returns the key's expiry on stint's clock, in the format of PEXPIRETIME. Keys are written with an
+// absolute expiry, because every delay and retry would extend a relative TTL.
 func (c targetClock) expiryMs(e *entry) int64 {
 	if e.expires.IsZero() {
 		return never

@@ -11,14 +11,14 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// kind is a type of Redis that stint has, with its commands.
+// kind is a Redis data type that stint supports, with the commands that access it.
 type kind struct {
 	name   string
-	length string   // counts its bytes or elements
-	read   string   // returns the whole value
-	args   []string // of read, after the key
+	length string   // command that returns the number of bytes or elements
+	read   string   // command that returns the whole value
+	args   []string // arguments of the read command, after the key
 	write  string
-	scan   string // returns a page of it; "": read takes a range
+	scan   string // command that returns one page; empty if the read command takes a range instead
 }
 
 var (
@@ -31,13 +31,13 @@ var (
 	kinds = map[string]*kind{"string": stringKind, "hash": hashKind, "list": listKind, "set": setKind, "zset": zsetKind}
 )
 
-// value is what a key holds. It is the same whichever server it was read from.
+// value is a key's content in canonical form, so that values from different servers can be compared.
 type value struct {
 	kind     *kind
 	elements []string // the arguments of kind.write
 }
 
-// decodeValue converts the reply of k.read.
+// decodeValue converts the reply to the k.read command into a canonical value.
 func decodeValue(k *kind, r resp.Reply) value {
 	elements := replyStrings(r)
 	switch k {
@@ -65,13 +65,13 @@ func replyStrings(r resp.Reply) []string {
 	return items
 }
 
-// canonicalizeScore spells a score in one way. Servers differ in how many digits they send.
+// canonicalizeScore returns the shortest form of a sorted set score. Servers differ in how many digits they send.
 func canonicalizeScore(score string) string {
 	f, err := strconv.ParseFloat(score, 64)
 	switch {
 	case err != nil:
 		return score
-	case f == 0: // some keep the sign
+	case f == 0: // some servers send "-0"
 		return "0"
 	}
 	return strconv.FormatFloat(f, 'g', -1, 64)
@@ -81,7 +81,7 @@ func (v value) equal(other value) bool {
 	return v.kind == other.kind && slices.Equal(v.elements, other.elements)
 }
 
-// size returns about how many bytes the value takes in a Raft entry, and the length of its longest word.
+// size returns about how many bytes the value takes in a Raft entry, and the length of its longest element.
 func (v value) size() (bytes, longest int) {
 	for _, word := range v.elements {
 		bytes, longest = bytes+len(word)+4, max(longest, len(word))
@@ -89,7 +89,8 @@ func (v value) size() (bytes, longest int) {
 	return bytes, longest
 }
 
-// digest identifies a key with its value. The ledger stores it, so it must not change between releases.
+// digest hashes a database number, a key and its value. Digests are stored in fingerprints, so the hash must not
+// change between releases.
 func (v value) digest(db int, key string) uint64 {
 	b := binary.AppendUvarint(make([]byte, 0, 256), uint64(db))
 	add := func(word string) { b = append(binary.AppendUvarint(b, uint64(len(word))), word...) }
@@ -107,14 +108,14 @@ type entry struct {
 	key string
 	value
 	expires time.Time // on this process's monotonic clock; zero: never
-	bytes   int       // an estimate of its size at the source, for batching
+	bytes   int       // an estimate of the value's size at the source, for batching
 
 	outcome outcome
-	sent    outcome // what an attempt that got no reply would have done
-	failure string  // the error that a server has replied for it
+	sent    outcome // the planned outcome of a write that was sent, in case its reply is lost
+	failure string  // a server's error reply for this key
 }
 
-// estimateMemory estimates what the key takes in stint, with its fingerprint.
+// estimateMemory returns roughly how many bytes the key and its fingerprint take in stint.
 func (e *entry) estimateMemory() int64 {
 	const perKey, perObject, perWord = 64, 96, 4
 	bytes := perKey + len(e.key)

@@ -24,18 +24,18 @@ func sha1Hex(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// maxScriptElements is the largest value for replace.lua, well within the time limit of scripts. Larger ones take WATCH, which
-// costs round trips and a commit for each key.
+// maxScriptElements is the most elements that a value written by replace.lua may have, which keeps the script well
+// within its time limit. Larger values are written with WATCH, which costs round trips and a commit for each key.
 const maxScriptElements = 2000
 
-// targetWriter has one connection to stint.
+// targetWriter writes batches to stint over its own connection.
 type targetWriter struct {
 	*importer
 	c            *conn
-	scriptLoaded bool // replaceScript, on this connection
+	scriptLoaded bool // replaceScript has been loaded on this connection
 
 	chunk      fingerprintChunk
-	adoptsCell *bool // nil until it matters
+	adoptsCell *bool // cached result of supportsRedisCellState; nil until first needed
 }
 
 func (w *targetWriter) disconnect() {
@@ -45,7 +45,7 @@ func (w *targetWriter) disconnect() {
 	}
 }
 
-// withReconnect runs f, and again on a new connection after a transient error.
+// withReconnect calls f with the writer's connection. After a transient error, it retries f on a new connection.
 func (w *targetWriter) withReconnect(ctx context.Context, f func(*conn) error) error {
 	return retryTransient(ctx, func() error {
 		if w.c == nil {
@@ -66,7 +66,7 @@ func (w *targetWriter) withReconnect(ctx context.Context, f func(*conn) error) e
 	})
 }
 
-// writeBatch brings a batch into stint, and tallies what became of its keys.
+// writeBatch writes a batch to stint, and records the outcome of each key in the report.
 func (w *targetWriter) writeBatch(ctx context.Context, b *batch, imported *fingerprintSet) error {
 	defer w.tally.recordBatch(b)
 	if w.inPlace {
@@ -90,7 +90,7 @@ func (w *targetWriter) writeBatch(ctx context.Context, b *batch, imported *finge
 	})
 }
 
-// applyChanges writes each key atomically, so that it is whole or absent whatever fails.
+// applyChanges writes each key atomically, so that no failure leaves a partial value.
 func (w *targetWriter) applyChanges(db int, changes []change) error {
 	if err := w.target.checkFreeMemory(w.c); err != nil {
 		return err
@@ -109,7 +109,7 @@ func (w *targetWriter) applyChanges(db int, changes []change) error {
 	if err := w.chunk.add(w.c, fingerprints); err != nil {
 		return err
 	}
-	if _, err := w.c.do("SELECT", formatInt(db)); err != nil { // by itself: if it failed, the keys would go to database 0
+	if _, err := w.c.do("SELECT", formatInt(db)); err != nil { // not pipelined: if SELECT failed, the keys would go to database 0
 		return err
 	}
 	var small []change
@@ -157,7 +157,7 @@ func (w *targetWriter) replaceLargeValue(c change) error {
 		_, err := w.c.do("UNWATCH")
 		return err
 	}
-	if _, err := w.c.do("MULTI"); err != nil { // by itself: if it failed, the commands would run one by one
+	if _, err := w.c.do("MULTI"); err != nil { // not pipelined: if MULTI failed, the commands would run one by one
 		return err
 	}
 	w.c.queue("DEL", c.key)
@@ -178,7 +178,7 @@ func (w *targetWriter) replaceLargeValue(c change) error {
 	return c.recordOutcome(exec)
 }
 
-// recordOutcome gives a key the outcome that the reply to its write tells.
+// recordOutcome sets the key's outcome from the reply to its write.
 func (c change) recordOutcome(r resp.Reply) error {
 	switch {
 	case errorCode(r) == "OOM":
@@ -193,7 +193,7 @@ func (c change) recordOutcome(r resp.Reply) error {
 	return nil
 }
 
-// checksum is that of replace.lua.
+// checksum returns the checksum that replace.lua computes for the same value.
 func (h *targetValue) checksum() string {
 	if h.expiry == absent {
 		return ""

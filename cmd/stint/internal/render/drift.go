@@ -10,12 +10,12 @@ type Revision struct {
 	Source string `json:"source"` // files, apply or rollback
 }
 
-// Drift is a finding about the configuration in a Status. docs/reference/info.md lists the causes.
+// Drift is a configuration drift finding in a Status. docs/reference/info.md lists the causes.
 type Drift struct {
 	Cause   string   `json:"cause"`
 	Option  string   `json:"option,omitempty"`
 	Problem bool     `json:"problem"`
-	Since   int64    `json:"since,omitempty"` // of a difference, unix seconds
+	Since   int64    `json:"since,omitempty"` // when the difference began, in unix seconds
 	Count   int64    `json:"count"`
 	Nodes   []string `json:"nodes"`
 	Text    string   `json:"text"`
@@ -31,7 +31,8 @@ func (r *Status) readRevision() {
 	}
 }
 
-// describeRevisionOrigin says how a revision was made and by whom. The author of an adoption reads like "files of n1, n2".
+// describeRevisionOrigin says how a revision was made and by whom. For a revision adopted from the nodes' files,
+// author has the form "files of n1, n2".
 func describeRevisionOrigin(source, author string) string {
 	switch source {
 	case "files":
@@ -44,7 +45,7 @@ func describeRevisionOrigin(source, author string) string {
 	return "by " + author
 }
 
-// writeRevisionRows shows the revision, and the findings that are no problems.
+// writeRevisionRows writes the revision, and the drift findings that are not problems.
 func (r *Status) writeRevisionRows(row func(what, format string, args ...any)) {
 	if v := r.Revision; v != nil {
 		row("revision", "%d, made %s %s", v.Number, time.Unix(v.Time, 0).UTC().Format(time.RFC3339), describeRevisionOrigin(v.Source, v.Author))

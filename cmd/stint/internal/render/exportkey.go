@@ -7,8 +7,9 @@ import (
 	"unicode/utf8"
 )
 
-// escapeExportedKey writes a key for an export, in the form that operate.Unescape reads. Programs join exports with their
-// customer tables, so text stays as it is, even the spaces and joiners that operate.Escape spells out for people.
+// escapeExportedKey escapes a key for a usage export, in a form that operate.Unescape reads. It escapes less than
+// operate.Escape, and keeps Unicode spaces and joiners, because programs match exported keys against their customer
+// tables.
 func escapeExportedKey(key string) string {
 	var b strings.Builder
 	for len(key) > 0 {
@@ -29,8 +30,8 @@ func escapeExportedKey(key string) string {
 	return b.String()
 }
 
-// isDisplayControl reports whether r can drive a terminal, end a line, or reorder the rest of one. The directional marks
-// of Arabic and Hebrew text, such as U+200F, do no more than a letter of those scripts.
+// isDisplayControl reports whether r can control a terminal, end a line, or reorder the rest of a line. Directional
+// marks such as U+200F do not count, because they affect the order no more than an Arabic or Hebrew letter does.
 func isDisplayControl(r rune) bool {
 	embedsOrOverrides, isolates := '\u202a' <= r && r <= '\u202e', '\u2066' <= r && r <= '\u2069'
 	return unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || embedsOrOverrides || isolates

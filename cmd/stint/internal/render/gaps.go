@@ -26,7 +26,7 @@ func (g *Gap) Merge(other Gap) {
 	g.FromMs = min(g.FromMs, other.FromMs)
 	g.EarliestMs = min(g.EarliestMs, other.EarliestMs)
 	g.ToMs = max(g.ToMs, other.ToMs)
-	g.AcceptedMs = min(g.AcceptedMs, other.AcceptedMs) // 0 unless all have accepted it
+	g.AcceptedMs = min(g.AcceptedMs, other.AcceptedMs) // 0 unless all shards have accepted the gap
 }
 
 func (g *Gap) describe() string {
@@ -61,7 +61,7 @@ func (p *Printer) Gaps(all []Gap) {
 	}
 }
 
-// GapAccepted confirms an acceptance.
+// GapAccepted prints the result of `stint gaps accept`. repeat means that the gap was already accepted.
 func (p *Printer) GapAccepted(g Gap, repeat bool) {
 	if repeat {
 		p.printLine("%s was accepted before, so nothing has changed.", Printable(g.ID))

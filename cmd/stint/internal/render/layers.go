@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// describeLimit says which limit a key has beneath any block, and where that comes from.
+// describeLimit describes the key's limit, ignoring any block, and where the limit comes from.
 func (p *Printer) describeLimit(k *operate.Key) string {
 	limit, from := k.LimitText(), "that the callers send"
 	if strings.HasPrefix(k.Policy, "@") {
@@ -58,7 +58,7 @@ func (p *Printer) writeOverrideLayers(k *operate.Key) {
 	}
 }
 
-// describeLayer describes an override with its end and its note.
+// describeLayer describes an override with its expiry and its note.
 func (p *Printer) describeLayer(l operate.Layer, nowMs int64) string {
 	text := l.Text
 	if l.UntilMs > 0 {

@@ -15,26 +15,26 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// Printer writes what package operate tells.
+// Printer prints the results of the operator commands as text.
 type Printer struct {
 	W    io.Writer
-	Zone *time.Location // of moments
-	// Reach has the options by which stint reached the server, with a blank before each. They belong into every
-	// command that is shown, so that it goes to the same server.
+	Zone *time.Location // time zone for printed times
+	// Reach holds the connection flags of this invocation, each preceded by a space. They are inserted into every
+	// suggested command, so that it goes to the same server.
 	Reach    string
-	Password bool // --requirepass was among them, which is not repeated
+	Password bool // --requirepass was given too, but is left out of Reach
 }
 
 func (p *Printer) printLine(format string, args ...any) { fmt.Fprintf(p.W, format+"\n", args...) }
 
-// withConnectionFlags is a command of stint as it can be pasted into a shell.
+// withConnectionFlags inserts p.Reach into a stint command line, so that it can be pasted into a shell.
 func (p *Printer) withConnectionFlags(text string) string {
 	args := strings.SplitN(text, " ", 3)
 	args[1] += p.Reach
 	return strings.Join(args, " ")
 }
 
-// formatTime writes a time as short as it is clear now: 14:07 or Tue 22 Dec 14:07.
+// formatTime formats ms in the shortest form that is unambiguous at nowMs, such as 14:07 or Tue 22 Dec 14:07.
 func (p *Printer) formatTime(ms, nowMs int64) string {
 	t, now := time.UnixMilli(ms).In(p.Zone), time.UnixMilli(nowMs).In(p.Zone)
 	switch {
@@ -46,7 +46,8 @@ func (p *Printer) formatTime(ms, nowMs int64) string {
 	return t.Format("Mon 2 Jan 15:04")
 }
 
-// zoneSuffix follows a time on a machine that is set to UTC, as many servers are: whoever reads it may live elsewhere.
+// zoneSuffix returns " UTC" if times are printed in UTC, and "" otherwise. Many servers are set to UTC while their
+// operators live elsewhere.
 func (p *Printer) zoneSuffix() string {
 	if name, offset := time.Unix(0, 0).In(p.Zone).Zone(); offset == 0 && name == "UTC" {
 		return " UTC"
@@ -54,10 +55,10 @@ func (p *Printer) zoneSuffix() string {
 	return ""
 }
 
-// Moment writes a time in the past, and the zone if that is UTC.
+// Moment formats a time in the past, followed by the zone if that is UTC.
 func (p *Printer) Moment(ms, nowMs int64) string { return p.formatTime(ms, nowMs) + p.zoneSuffix() }
 
-// formatUntil writes a moment to come, and how far away it is.
+// formatUntil formats a future time, and how far away it is.
 func (p *Printer) formatUntil(ms, nowMs int64) string {
 	when := p.formatTime(ms, nowMs)
 	if ms-nowMs < 3_600_000 {
@@ -66,7 +67,7 @@ func (p *Printer) formatUntil(ms, nowMs int64) string {
 	return fmt.Sprintf("until %s%s (in %s)", when, p.zoneSuffix(), operate.Span(ms-nowMs))
 }
 
-// describeState says in a few words whether a key is refused.
+// describeState says in a few words whether requests for a key are denied.
 func (p *Printer) describeState(k *operate.Key) string {
 	in := k.UntilMs - k.TimeMs
 	switch {
@@ -82,10 +83,10 @@ func (p *Printer) describeState(k *operate.Key) string {
 	return "denied " + p.formatUntil(k.UntilMs, k.TimeMs)
 }
 
-// writeKeySummary says of a key whether it is refused and why.
+// writeKeySummary writes one line that says whether a key is denied, and why.
 func (p *Printer) writeKeySummary(k *operate.Key) {
 	switch {
-	case k.Reason == "": // a value of Redis
+	case k.Reason == "": // the key holds a plain Redis value, not a limit
 		p.printLine("%s: %s", k.Key, k.Why)
 	case k.Allowed:
 		p.printLine("%s %s. %s", k.Key, p.describeState(k), k.Why)
@@ -94,10 +95,10 @@ func (p *Printer) writeKeySummary(k *operate.Key) {
 	}
 }
 
-// maxListed is how many periods and holders are listed.
+// maxListed is the maximum number of denial periods or holders in a list.
 const maxListed = 8
 
-// Key writes all there is to say of one key.
+// Key writes the full report on one key.
 func (p *Printer) Key(k *operate.Key) {
 	p.writeKeySummary(k)
 	if x := k.Exception; k.Reason == "exempt" && x != nil && x.UntilMs > 0 {
@@ -114,7 +115,7 @@ func (p *Printer) Key(k *operate.Key) {
 	p.writeHolders(k)
 	p.writeDenials(k)
 	_, caller, _ := strings.Cut(k.Key, ":")
-	_, isAddress := policy.ParseNetwork([]byte(caller)) // its requests may be counted under other keys
+	_, isAddress := policy.ParseNetwork([]byte(caller)) // an address's requests may be counted under other keys
 	if !k.Known() && k.OtherDatabases == nil && !isAddress {
 		p.printLine("\nNothing is stored under this key: is it the right one?")
 	}
@@ -133,7 +134,8 @@ func (p *Printer) Key(k *operate.Key) {
 	}
 }
 
-// writeCountersAndWarnings writes the counters that a key stands for, and which requests an override of it misses.
+// writeCountersAndWarnings writes the counters that a key refers to, and warnings about requests that an override
+// of the key would miss.
 func (p *Printer) writeCountersAndWarnings(k *operate.Key) {
 	var names, texts []string
 	for _, c := range k.Counters {
@@ -180,10 +182,10 @@ func (p *Printer) writeHolders(k *operate.Key) {
 	}
 }
 
-// writeDenials lists when the key was refused.
+// writeDenials lists when the key was denied.
 func (p *Printer) writeDenials(k *operate.Key) {
 	if k.Since == 0 || k.Reason == "" {
-		return // the server does not remember, or a program decides by a value of Redis
+		return // the server keeps no denial log, or the key is a plain Redis value on which the application decides
 	}
 	defer p.writeMissingNodes(k.Missing)
 	since := p.Moment(k.RememberedMs(), k.TimeMs)
@@ -211,14 +213,14 @@ func (p *Printer) writeDenials(k *operate.Key) {
 	}
 }
 
-// writeMissingNodes names the nodes of a cluster that have not answered.
+// writeMissingNodes lists the cluster nodes that did not reply.
 func (p *Printer) writeMissingNodes(nodes []string) {
 	for _, node := range nodes {
 		p.printLine("  %s", node)
 	}
 }
 
-// At says whether a key was refused in the minute of a moment, as far as the server remembers.
+// At writes whether a key was denied during the minute that contains ms, as far as the server's denial log shows.
 func (p *Printer) At(k *operate.Key, ms int64) {
 	when := p.Moment(ms, k.TimeMs)
 	defer p.writeMissingNodes(k.Missing)
@@ -241,8 +243,8 @@ func lowerFirst(text string) string {
 	return strings.ToLower(text[:1]) + text[1:]
 }
 
-// writeColumns writes rows of two cells. A long name pushes only its own row, and of a very long one the middle is left
-// out: a stranger's key must not fill the screen.
+// writeColumns writes a two-column table. A long name does not widen the other rows. A very long name is shortened
+// in the middle, so that an untrusted key cannot fill the screen.
 func (p *Printer) writeColumns(names, texts []string) {
 	width := 0
 	for i, name := range names {
@@ -259,8 +261,8 @@ func (p *Printer) writeColumns(names, texts []string) {
 	}
 }
 
-// Keys writes a line for each of several keys, those that are refused first. part is what they have in common, and
-// all says whether there are no more.
+// Keys writes one line for each key, denied keys first. part is the substring that was searched for, and all says
+// whether the list is complete.
 func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	slices.SortStableFunc(keys, func(a, b *operate.Key) int {
 		if a.Allowed == b.Allowed {
@@ -279,7 +281,7 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 		names = append(names, k.Key)
 		first, _, _ := strings.Cut(k.Why, ". ")
 		text := lowerFirst(strings.TrimSuffix(first, "."))
-		if k.Reason != "" { // else it is a value of Redis
+		if k.Reason != "" { // an empty reason means a plain Redis value
 			text = p.describeState(k) + ": " + text
 		}
 		if k.Allowed && k.DeniedMs > 0 {
@@ -302,7 +304,8 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	if !all {
 		p.printLine("  … Give more of the key to see others.")
 	}
-	// Asking for the key that is the part itself would only give this list again, so it is written out.
+	// If a key equals the search string, `stint why` for that key would only print this list again. So its full
+	// report is printed here.
 	itself := slices.IndexFunc(keys, func(k *operate.Key) bool { return k.Key == operate.Escape(operate.Unescape(part)) })
 	example := keys[0]
 	if itself == 0 && len(keys) > 1 {
@@ -315,14 +318,14 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	}
 }
 
-// Top writes which keys are refused and asked for most, and the exceptions.
+// Top writes the most denied and the most checked keys, and the overrides.
 func (p *Printer) Top(t *operate.TopKeys) {
 	denied := slices.DeleteFunc(slices.Clone(t.Denied), func(r operate.Rate) bool { return r.Shadow })
 	shadowed := slices.DeleteFunc(slices.Clone(t.Denied), func(r operate.Rate) bool { return !r.Shadow })
 	nobody := "Nobody is denied."
 	if t.Cut {
 		nobody = "No key is denied as often as those in shadow mode would be."
-	} else if len(shadowed) > 0 { // their next check may be enforced
+	} else if len(shadowed) > 0 { // the next check of a key in shadow mode may be enforced
 		nobody = "Nobody was denied in the last minutes."
 	}
 	example := ""
@@ -344,7 +347,7 @@ func (p *Printer) Top(t *operate.TopKeys) {
 		var names, texts []string
 		for _, r := range list.rates {
 			if e := r.ErrorPerMinute; e > 5 && r.PerMinute < 2*e {
-				continue // among millions of keys, one like all others
+				continue // the rate is mostly estimation error, so the key does not stand out
 			}
 			text := fmt.Sprint(r.PerMinute)
 			if r.BlockedUntilMs > 0 {
@@ -370,7 +373,7 @@ func (p *Printer) Top(t *operate.TopKeys) {
 	}
 }
 
-// Exceptions writes a line for each exception.
+// Exceptions writes a line for each override.
 func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 	if len(all) == 0 {
 		p.printLine("There are no overrides.")
@@ -391,8 +394,8 @@ func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 	p.writeColumns(names, texts)
 }
 
-// Changed says how a key is after a new override. end is the command that ends nothing but that, and restore the one
-// that sets the override which it has replaced. Either may be empty.
+// Changed writes a key's state after an override was set. end is the command that ends only the new override, and
+// restore is the command that restores the replaced override. Either may be empty.
 func (p *Printer) Changed(k *operate.Key, end, restore string) {
 	if x := k.Exception; x != nil && !k.Inherited && k.Allowed && end != "" {
 		until, note := "", ""
@@ -414,7 +417,8 @@ func (p *Printer) Changed(k *operate.Key, end, restore string) {
 	}
 }
 
-// writeOverrides writes what the first sentence after a change leaves out.
+// writeOverrides writes the details that follow the summary line after a change: the limit, the overrides and the
+// counters.
 func (p *Printer) writeOverrides(k *operate.Key) {
 	if k.LimitText() != "" && (len(k.Layers) > 1 || k.Tier != "" || hasLimitIncrease(k)) {
 		p.printLine("%s", p.describeLimit(k))
@@ -425,9 +429,9 @@ func (p *Printer) writeOverrides(k *operate.Key) {
 	p.writeCountersAndWarnings(k)
 }
 
-// Unblocked says how a key is after stint unblock, and which overrides it has kept.
+// Unblocked writes a key's state after stint unblock, and which overrides it has kept.
 func (p *Printer) Unblocked(before, k *operate.Key) {
-	// Otherwise the command would seem to have failed, and running it again resets the usage.
+	// Without this line the command would seem to have failed, and running it again would reset the usage.
 	if before.Reason == "blocked" && !k.Allowed {
 		p.printLine("The block is lifted, but the key is still over its limit.")
 	}
@@ -455,7 +459,7 @@ func (p *Printer) Ended(k *operate.Key) {
 	p.writeCountersAndWarnings(k)
 }
 
-// Granted says what a grant has done, and how the key is then.
+// Granted writes the result of a grant, given in said, followed by the key's new state.
 func (p *Printer) Granted(k *operate.Key, said string) {
 	p.printLine("%s", said)
 	p.writeKeySummary(k)

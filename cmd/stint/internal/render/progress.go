@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Progress shows how far a rebalance or an export has come. On a terminal it redraws one line. In a log it writes a line for each
-// tenth, and one in logInterval otherwise.
+// Progress shows the progress of a rebalance or an export. On a terminal it redraws one line. Otherwise it writes a
+// line for every 10%, or when logInterval has passed since the last line.
 type Progress struct {
 	W        io.Writer
 	Terminal bool
 
-	drawn   bool // the cursor is behind the bar
+	drawn   bool // the bar is on screen, and its line has no newline yet
 	tenth   int64
 	written time.Time
 	waiting string
@@ -24,7 +24,7 @@ const (
 	barWidth    = 30
 )
 
-// Show shows that so many slots have moved. waiting says why no more do now, if so.
+// Show reports the number of slots moved. If the move is stalled, waiting gives the reason.
 func (p *Progress) Show(moved, total int64, waiting string) {
 	if waiting != p.waiting && waiting != "" {
 		p.Say("waiting: %s", waiting)
@@ -38,7 +38,7 @@ func (p *Progress) Show(moved, total int64, waiting string) {
 	p.draw(fmt.Sprintf("%d of %d slots moved", moved, total), moved, total, resumed)
 }
 
-// Exported shows that so many keys were found in a part of all.
+// Exported reports the number of keys found so far, and the percentage scanned.
 func (p *Progress) Exported(keys, percent int64) {
 	p.draw(fmt.Sprintf("%d keys", keys), min(max(percent, 0), 100), 100, false)
 }
@@ -55,7 +55,7 @@ func (p *Progress) draw(text string, done, total int64, resumed bool) {
 	}
 }
 
-// Say writes a line that stays.
+// Say writes a permanent line, which the bar does not overwrite.
 func (p *Progress) Say(format string, args ...any) {
 	p.End()
 	fmt.Fprintln(p.W, Printable(fmt.Sprintf(format, args...)))

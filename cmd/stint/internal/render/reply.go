@@ -10,8 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Reply are the lines of a reply. fields name the elements of an array, rows those
-// of each array within it; both may be empty.
+// Reply formats a reply as lines of text. fields labels the elements of an array reply, and rows labels the columns
+// of its nested arrays. Both may be empty.
 func Reply(r resp.Reply, fields, rows []string) []string {
 	noRow := func(item resp.Reply) bool { return item.Kind != '*' }
 	switch {
@@ -45,15 +45,14 @@ func Reply(r resp.Reply, fields, rows []string) []string {
 	return out
 }
 
-// formatPairs are lines with a name and its value; a value of several lines stands
-// below its name.
+// formatPairs returns a line for each name and its value. A nested value is indented below its name.
 func formatPairs(names []string, values []resp.Reply, rows []string) (out []string) {
 	width := 0
 	for _, name := range names[:min(len(names), len(values))] {
 		width = max(width, utf8.RuneCountInString(name))
 	}
 	for i, value := range values {
-		name := strconv.Itoa(i + 1) // of a newer server, which has more to tell
+		name := strconv.Itoa(i + 1) // a newer server may send extra fields, which are numbered
 		if i < len(names) {
 			name = names[i]
 		}
@@ -69,7 +68,7 @@ func formatPairs(names []string, values []resp.Reply, rows []string) (out []stri
 	return out
 }
 
-// formatTable has a line for each array, below one of names.
+// formatTable returns a header line with names, followed by one line for each row.
 func formatTable(names []string, rows []resp.Reply) []string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -90,8 +89,8 @@ func formatTable(names []string, rows []resp.Reply) []string {
 	return strings.Split(strings.TrimSuffix(b.String(), "\n"), "\n")
 }
 
-// Report returns the lines of a text that the server has laid out, such as INFO. Users' text goes through Reply,
-// which keeps each value on one line.
+// Report splits text that the server has formatted, such as INFO, into lines. Use Reply for user-supplied text,
+// because it keeps each value on one line.
 func Report(r resp.Reply) []string {
 	if r.Kind != '$' || !strings.Contains(r.Text, "\n") {
 		return Reply(r, nil, nil)
@@ -105,8 +104,7 @@ func Report(r resp.Reply) []string {
 	return all
 }
 
-// formatScalar is a value on one line. What a terminal would obey, or not show, is
-// escaped between quotes.
+// formatScalar formats a value on one line. Text with control or invisible characters is quoted and escaped.
 func formatScalar(r resp.Reply) string {
 	switch r.Kind {
 	case '_':
@@ -123,7 +121,8 @@ func formatScalar(r resp.Reply) string {
 	return r.Text
 }
 
-// Printable replaces what could mislead a terminal: the text comes from whatever answers.
+// Printable replaces unprintable characters with '?', so that text from an untrusted server cannot control the
+// terminal.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if !strconv.IsPrint(r) {

@@ -12,15 +12,15 @@ import (
 	"unicode/utf16"
 )
 
-// KeptRevision is one version of the configuration, in the form of --json.
+// KeptRevision is a stored revision of the configuration, as --json prints it.
 type KeptRevision struct {
 	Number   int64    `json:"number"`
 	TimeMs   int64    `json:"time_ms"`
 	Author   string   `json:"author"`
 	Source   string   `json:"source"`   // files, apply or rollback
 	Restores int64    `json:"restores"` // the revision that a rollback has gone back to, or 0
-	Changed  []string `json:"changed"`  // kinds
-	Warnings []string `json:"warnings"` // of adopted files, which nobody has confirmed
+	Changed  []string `json:"changed"`  // the kinds of files that changed
+	Warnings []string `json:"warnings"` // warnings about files that were adopted without an operator's confirmation
 }
 
 // File is a file of a revision.
@@ -50,8 +50,8 @@ type Difference struct {
 // Comparison is what changes from one revision to another, or to files.
 type Comparison struct {
 	From     int64        `json:"from"`    // 0: there was no revision
-	To       int64        `json:"to"`      // 0: what it is compared with is no revision
-	Changed  []string     `json:"changed"` // kinds
+	To       int64        `json:"to"`      // 0 if the new side is not a stored revision
+	Changed  []string     `json:"changed"` // the kinds of files that changed
 	Changes  []Difference `json:"changes"`
 	Warnings []string     `json:"warnings"`
 }
@@ -65,18 +65,20 @@ type Outcome struct {
 	Behind            []string `json:"behind"` // nodes that have not confirmed the revision
 }
 
-// printSanitized is line for text that users or a server have supplied.
+// printSanitized is like printLine, but replaces unprintable characters. Use it for text from users or from a
+// server.
 func (p *Printer) printSanitized(format string, args ...any) {
 	p.printLine("%s", Printable(fmt.Sprintf(format, args...)))
 }
 
-// Comparison writes the differences with their consequences. An exclamation mark is on those that need a confirmation.
+// Comparison writes the differences with their consequences. Differences that need confirmation are marked with
+// "!".
 func (p *Printer) Comparison(c *Comparison) {
 	buffer, buffered := bufio.NewWriter(p.W), *p // there may be tens of thousands of lines
 	defer func() { _ = buffer.Flush() }()
 	buffered.W, p = buffer, &buffered
 	kinds := slices.Clone(c.Changed)
-	for _, d := range c.Changes { // a change of rules can push a dropped policy out of the history
+	for _, d := range c.Changes { // c.Changed may lack a kind: a change of the rules can push a dropped policy out of the history
 		if !slices.Contains(kinds, d.Kind) {
 			kinds = append(kinds, d.Kind)
 		}
@@ -105,7 +107,8 @@ func (p *Printer) Comparison(c *Comparison) {
 // screenful is how many differences an operator can be expected to see without scrolling.
 const screenful = 10
 
-// writeDiffSummary counts the differences, and names the first of those that need a confirmation, which may have scrolled away.
+// writeDiffSummary writes the number of differences, and repeats the first few that need confirmation, because they
+// may have scrolled off the screen.
 func (p *Printer) writeDiffSummary(all []Difference) {
 	count := map[string]int{}
 	var marked []string
@@ -168,7 +171,7 @@ func (p *Printer) Plan(o *Outcome) {
 	p.Comparison(&o.Comparison)
 }
 
-// NotApplied follows Plan in a dry run.
+// NotApplied writes the closing line of a dry run. Call it after Plan.
 func (p *Printer) NotApplied(o *Outcome) {
 	if len(o.Changed) == 0 {
 		return
@@ -180,7 +183,7 @@ func (p *Printer) NotApplied(o *Outcome) {
 	p.printLine("This was a dry run. To make exactly this change, replace --dry-run with --if-revision %d%s.", o.From, yes)
 }
 
-// Applied follows Plan after the change.
+// Applied writes that the new revision is in force. Call it after Plan.
 func (p *Printer) Applied(o *Outcome) {
 	if len(o.Behind) == 0 {
 		p.printLine("Revision %d is in force on every node.", o.To)
@@ -241,7 +244,8 @@ func (p *Printer) Text(text string) {
 	}
 }
 
-// PrintableJSON escapes what package json leaves as it is, although it could mislead a terminal. The values stay the same.
+// PrintableJSON escapes the unprintable characters that encoding/json leaves in text, because they could mislead a
+// terminal. The decoded values stay the same.
 func PrintableJSON(text []byte) string {
 	var b strings.Builder
 	for _, r := range string(text) {

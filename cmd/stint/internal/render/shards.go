@@ -11,20 +11,20 @@ import (
 	"github.com/stint-dev/stint/server/health"
 )
 
-// Shards is what `stint shards list` tells. Its JSON form is a contract, as that of Status.
+// Shards is the result of `stint shards list`. Its JSON form is a stable interface, like Status's.
 type Shards []Shard
 
-// Shard is one of them.
+// Shard is one row of `stint shards list`.
 type Shard struct {
 	ID          int64       `json:"id"`
 	ClusterID   string      `json:"cluster_id"`
-	Self        bool        `json:"self"` // it has the node that was asked
+	Self        bool        `json:"self"` // the queried node belongs to this shard
 	Slots       int64       `json:"slots"`
 	Planned     int64       `json:"planned_slots"`
 	Keys        int64       `json:"keys"` // -1: not known
 	MemoryBytes int64       `json:"memory_bytes"`
 	MaxMemory   int64       `json:"max_memory_bytes"` // 0: no limit
-	Down        string      `json:"down,omitempty"`   // why
+	Down        string      `json:"down,omitempty"`   // why the shard is down; empty if it is up
 	Stalled     string      `json:"stalled,omitempty"`
 	Behind      bool        `json:"behind"`
 	Leaving     bool        `json:"leaving"`
@@ -118,7 +118,7 @@ func (p *Printer) Shards(all Shards) {
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\n", s.ID, shardState(s.Down, s.Stalled, s.Behind, s.Leaving),
 			formatSlots(s.Slots, s.Planned), keys, memory, Printable(strings.Join(nodes, ", ")))
 	}
-	_ = w.Flush() // as for every line
+	_ = w.Flush() // write errors are ignored, as in printLine
 	for _, problem := range all.Problems() {
 		p.printLine("PROBLEM  %s", Printable(problem))
 	}
@@ -133,7 +133,8 @@ func (p *Printer) Shards(all Shards) {
 	}
 }
 
-// Added says that the cluster at addr has become a shard, or was one and is connected again.
+// Added writes that the cluster at addr has become a shard. If again is set, it already was a shard and has been
+// reconnected.
 func (p *Printer) Added(addr string, id int64, again bool) {
 	if again {
 		p.printLine("The cluster at %s is connected as shard %d.", Printable(addr), id)
@@ -142,7 +143,7 @@ func (p *Printer) Added(addr string, id int64, again bool) {
 	p.printLine("The cluster at %s is shard %d, and has no slots yet. To give it its share: stint shards rebalance%s", Printable(addr), id, p.Reach)
 }
 
-// Stopped says that no rebalance runs any more. was says whether one did.
+// Stopped writes the result of `stint shards rebalance --stop`. The argument says whether a rebalance was running.
 func (p *Printer) Stopped(was bool) {
 	if was {
 		p.printLine("Stopped. Slots that have moved stay where they are. To spread them evenly: stint shards rebalance%s", p.Reach)

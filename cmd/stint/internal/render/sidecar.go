@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// writeSidecarRows writes what a sidecar has in place of keys and durability, and reports whether the server is one.
+// writeSidecarRows reports whether the server is a sidecar. If so, it writes the sidecar's rows, which replace the
+// rows for keys and durability.
 func (r *Status) writeSidecarRows(row func(what, format string, args ...any)) bool {
 	i := r.Info
 	if i["upstream"] == "" {

@@ -11,8 +11,8 @@ import (
 	"github.com/stint-dev/stint/server/health"
 )
 
-// Status is what `stint status` tells. Its JSON form is a contract with those who
-// read it by program: fields are added, none changes its meaning.
+// Status is the result of `stint status`. Its JSON form is a stable interface: fields may be added, but never
+// change their meaning.
 type Status struct {
 	Addr     string `json:"addr"`
 	State    string `json:"state"` // healthy, problem or unreachable
@@ -20,7 +20,7 @@ type Status struct {
 
 	Version       string           `json:"version,omitempty"`
 	UptimeSeconds int64            `json:"uptime_seconds"`
-	AnswerSeconds float64          `json:"answer_seconds"` // to connect, authenticate and get INFO
+	AnswerSeconds float64          `json:"answer_seconds"` // time taken to connect, authenticate and get INFO
 	Clients       int64            `json:"clients"`
 	MaxClients    int64            `json:"max_clients"`
 	Keys          int64            `json:"keys"`
@@ -30,28 +30,28 @@ type Status struct {
 	ResidentBytes int64            `json:"resident_bytes"`
 
 	Durability   string  `json:"durability,omitempty"`
-	LastFlush    int64   `json:"last_flush_time"`        // unix seconds, of the start before the first
+	LastFlush    int64   `json:"last_flush_time"`        // unix seconds; the server's start time until the first flush
 	LastFlushAge float64 `json:"last_flush_age_seconds"` // by the server's clock
 	Unflushed    int64   `json:"unflushed_changes"`      // approximate
 	Failing      int64   `json:"flush_failing"`          // consecutive failures
 
-	Allowed int64 `json:"decisions_allowed"` // since the start
+	Allowed int64 `json:"decisions_allowed"` // since the server started
 	Refused int64 `json:"decisions_refused"`
 
-	Revision *Revision `json:"revision,omitempty"` // the one in force
-	Drift    []Drift   `json:"drift,omitempty"`    // those that are problems are in Problems too
+	Revision *Revision `json:"revision,omitempty"` // the revision in force
+	Drift    []Drift   `json:"drift,omitempty"`    // findings that are problems also appear in Problems
 
-	Rate *Rate       `json:"rate,omitempty"` // with --for
+	Rate *Rate       `json:"rate,omitempty"` // set only with --for
 	Info health.Info `json:"info,omitempty"` // every field of INFO
 }
 
-// Note is a problem: a word for programs and a sentence for people.
+// Note describes a problem, with a machine-readable name and a human-readable text.
 type Note struct {
 	Name string `json:"name"`
 	Text string `json:"text"`
 }
 
-// Rate is what happened a second while it was measured.
+// Rate holds per-second rates, measured over Seconds.
 type Rate struct {
 	Seconds  float64 `json:"seconds"`
 	Allowed  float64 `json:"allowed"`
@@ -65,7 +65,7 @@ func (r *Status) Problem(name, format string, args ...any) {
 	r.Problems = append(r.Problems, Note{name, fmt.Sprintf(format, args...)})
 }
 
-// NewStatus judges what a server says of itself: the problems, the worst first.
+// NewStatus builds a Status from a server's INFO. Problems are listed worst first.
 func NewStatus(addr string, i health.Info) *Status {
 	r := &Status{
 		Addr: addr, State: "healthy", Problems: []Note{}, Info: i,
@@ -93,7 +93,7 @@ func NewStatus(addr string, i health.Info) *Status {
 	return r
 }
 
-// Measure adds what happened between two INFOs, by the server's clock.
+// Measure sets r.Rate from two INFO samples, using the server's clock.
 func (r *Status) Measure(first, second health.Info) {
 	seconds := second.Now().Sub(first.Now()).Seconds()
 	if seconds <= 0 || second.Number("uptime_in_seconds") < first.Number("uptime_in_seconds") {
@@ -154,7 +154,8 @@ func (r *Status) Text() string {
 	return b.String()
 }
 
-// formatKeyCounts counts the keys in all databases, and in each unless all are in the first.
+// formatKeyCounts returns the total number of keys, followed by the count per database unless all keys are in
+// database 0.
 func (r *Status) formatKeyCounts() string {
 	if r.Keys == r.KeysByDB["db0"] {
 		return strconv.FormatInt(r.Keys, 10)
@@ -168,7 +169,7 @@ func (r *Status) formatKeyCounts() string {
 	return fmt.Sprintf("%d: %s", r.Keys, strings.Join(each, ", "))
 }
 
-// describeDurability says what a crash would cost.
+// describeDurability describes the durability mode, and how much data a crash would lose.
 func describeDurability(i health.Info) string {
 	switch i["durability"] {
 	case "strict":
@@ -180,7 +181,7 @@ func describeDurability(i health.Info) string {
 		i["durability"], i.Span("flush_interval_ms", time.Millisecond), i.Unsaved(), i.Number("rdb_changes_since_last_save"), i.Number("flush_failures"), describeJournal(i))
 }
 
-// describeJournal is empty for a server that predates the journal.
+// describeJournal describes the journal's state. It returns "" for a server that predates the journal.
 func describeJournal(i health.Info) string {
 	switch {
 	case i["journal_enabled"] == "":
@@ -204,7 +205,7 @@ func (r *Status) clusterRows() (rows []string) {
 	for _, n := range nodes {
 		line := fmt.Sprintf("%s: %s, Raft %s, clients %s", n["node"], n["role"], n["raft"], cmp.Or(n["clients"], "not known"))
 		if n["alive"] == "0" {
-			line += ", NOT ALIVE" // a new leader does not know its lag
+			line += ", NOT ALIVE" // no lag is shown, because a new leader does not know a dead node's lag
 		} else if n["alive"] != "unknown" {
 			line += fmt.Sprintf(", alive, %s entries behind", n["behind"])
 		}

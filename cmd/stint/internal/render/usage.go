@@ -17,14 +17,14 @@ type UsageRow struct {
 	Key       string `json:"key"`
 	Period    string `json:"period"`
 	StartMs   int64  `json:"start_ms"`
-	EndMs     int64  `json:"end_ms"` // -1: never, as under a lifetime quota
+	EndMs     int64  `json:"end_ms"` // -1 if the period never ends, as under a lifetime quota
 	Used      int64  `json:"used"`
 	Limit     int64  `json:"limit"`
 	Remaining int64  `json:"remaining"`
 	Exempt    int64  `json:"exempt"`
 	Ended     bool   `json:"ended"`
 
-	// These are nil if they are unknown, as all are until every node of the shard is upgraded.
+	// These fields are nil if unknown. All three are unknown until every node of the shard is upgraded.
 	Granted *int64 `json:"granted"`
 	Overage *int64 `json:"overage"`
 	Settled *int64 `json:"settled"`
@@ -38,16 +38,16 @@ func numberOrDash(n *int64) any {
 	return *n
 }
 
-// UsageFormat is a form of an export.
+// UsageFormat is an output format of a usage export.
 type UsageFormat struct {
 	head, between, tail string
 	row                 func(dst []byte, r *UsageRow) []byte
 }
 
-// The key comes last in the table, because the longest one is unknown when the first is written.
+// The key is the last column, because rows are streamed and the width of the longest key is not known in advance.
 const usageColumns = "%-10s %12v %12v %12v %12v %12v %12v %12v  %s\n"
 
-// The forms of an export.
+// The output formats of a usage export.
 var (
 	UsageTable = UsageFormat{
 		head: fmt.Sprintf(usageColumns, "PERIOD", "USED", "LIMIT", "REMAINING", "EXEMPT", "GRANTED", "OVERAGE", "SETTLED", "KEY"),
@@ -79,11 +79,11 @@ var (
 			return append(dst, '\n')
 		},
 	}
-	// An export that fails lacks the tail, so no parser accepts it.
+	// A failed export lacks the closing brackets, so no JSON parser accepts it.
 	UsageJSON = UsageFormat{
 		head: `{"keys": [`, between: ",", tail: "\n]}\n",
 		row: func(dst []byte, r *UsageRow) []byte {
-			b, _ := json.Marshal(r) // strings and numbers cannot fail
+			b, _ := json.Marshal(r) // marshaling strings and numbers cannot fail
 			return append(append(dst, "\n  "...), b...)
 		},
 	}
@@ -134,8 +134,8 @@ func (u *UsageWriter) Close() error {
 	return err
 }
 
-// escapeCSVText returns a CSV field that spreadsheets read as text. Quotes alone do not do that. encoding/csv would leave
-// semicolons and spaces unquoted, at which some locales and importers begin another cell.
+// escapeCSVText returns a CSV field that spreadsheets read as text, which quoting alone does not ensure. Unlike
+// encoding/csv, it also quotes semicolons and spaces, which some locales and importers treat as separators.
 func escapeCSVText(s string) string {
 	if !isTextInSpreadsheets(s) {
 		s = "'" + s
@@ -147,13 +147,15 @@ func escapeCSVText(s string) string {
 }
 
 var (
-	// Spreadsheets know these words, and the months also by three or more of their letters.
+	// Spreadsheets parse these words as booleans or dates. They also accept months abbreviated to three or more
+	// letters.
 	valueWords = strings.Fields("true false january february march april may june july august september october november december")
 	// These can follow a digit in a number or a time: 1e5, 5pm, 2026-11-01T10:00Z.
 	numberWords = strings.Fields("e t z a p am pm")
 )
 
-// isTextInSpreadsheets reports whether s begins with a letter or a digit, and has a word that no number, date or boolean has.
+// isTextInSpreadsheets reports whether a spreadsheet leaves s as text: s begins with a letter or a digit, and
+// contains a word that cannot be part of a number, date or boolean.
 func isTextInSpreadsheets(s string) bool {
 	if first, _ := utf8.DecodeRuneInString(s); !unicode.IsLetter(first) && !unicode.IsDigit(first) {
 		return false

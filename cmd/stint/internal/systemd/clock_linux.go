@@ -2,8 +2,8 @@ package systemd
 
 import "golang.org/x/sys/unix"
 
-// monotonicMicros is the system's monotonic clock in microseconds since it started,
-// which Go's own does not show; 0 if it cannot be read.
+// monotonicMicros returns CLOCK_MONOTONIC in microseconds, or 0 on error. Package time does not expose the raw
+// value.
 func monotonicMicros() int64 {
 	var t unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) != nil {

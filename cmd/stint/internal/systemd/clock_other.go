@@ -2,5 +2,5 @@
 
 package systemd
 
-// monotonicMicros is 0: the service managers of other systems do not ask for it.
+// monotonicMicros returns 0, because service managers on systems other than Linux do not need the monotonic time.
 func monotonicMicros() int64 { return 0 }

@@ -11,32 +11,31 @@ import (
 	"time"
 )
 
-// notifyTimeout bounds how long a message to the service manager may take when
-// that reads none: a start, a reload and a stop wait for it.
+// notifyTimeout limits how long a notification blocks if the service manager is not reading. Startup, reload and
+// shutdown all wait for their notifications.
 const notifyTimeout = 300 * time.Millisecond
 
-// Manager tells a service manager how far the server is, by the protocol of
-// sd_notify(3): one datagram with lines NAME=value for each change, to the
-// socket that NOTIFY_SOCKET names. Without one nobody is told, as with the zero
-// value. It may be used from any goroutine.
+// Manager reports the server's state to a service manager with the sd_notify(3) protocol. Each change is one
+// datagram of NAME=value lines, sent to NOTIFY_SOCKET. A Manager without a socket, such as the zero value, sends
+// nothing. It is safe for concurrent use.
 //
-// A message that does not get there is a line in the log and nothing else: the
-// server serves all the same. A manager that waits for it gives up in its time.
+// A failed notification is only logged, and the server keeps serving. A service manager that waits for the
+// notification eventually times out.
 type Manager struct {
 	socket string
 	log    *slog.Logger
 
 	mu       sync.Mutex
-	stopping bool // was told: nothing may follow
+	stopping bool // STOPPING=1 was sent, so no further message may follow
 }
 
 // New makes a Manager for the socket of NOTIFY_SOCKET, which may be empty.
 func New(socket string, log *slog.Logger) *Manager { return &Manager{socket: socket, log: log} }
 
-// Reload tells that files are read again, has it done, and tells that it is.
+// Reload sends RELOADING=1, calls do, and then sends READY=1.
 func (m *Manager) Reload(do func()) {
 	state := []string{"RELOADING=1"}
-	// Type=notify-reload compares it with the time it asked at.
+	// With Type=notify-reload, systemd compares this timestamp with the time at which it requested the reload.
 	if us := monotonicMicros(); us > 0 {
 		state = append(state, fmt.Sprintf("MONOTONIC_USEC=%d", us))
 	}

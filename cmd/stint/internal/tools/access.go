@@ -30,7 +30,7 @@ func (a *Access) validate() error {
 	return nil
 }
 
-// serverOptions are those of the server in whose environment a command runs.
+// serverOptions holds the server's own address and password, as read from the environment or the config file.
 type serverOptions struct {
 	Addr            []string `help:""`
 	RequirepassFile string   `help:""`
@@ -40,12 +40,12 @@ type serverOptions struct {
 // endpoint is a running server to back up or to restore.
 type endpoint struct {
 	Remote
-	inherit func() (serverOptions, error) // has the password, if the server asks for one; nil: Remote has it
+	inherit func() (serverOptions, error) // loads the server's own password on demand; nil if Remote already has the password
 }
 
 func (e *endpoint) String() string { return e.Addr[0] }
 
-// endpointAt returns the server at the address that an option gives.
+// endpointAt returns the endpoint for addr. flag names the option that gave the address, for error messages.
 func (a *Access) endpointAt(p *cli.Process, flag, addr string) (*endpoint, error) {
 	e := &endpoint{Remote: Remote{
 		Addr: []string{addr}, User: a.User, RequirepassFile: a.PasswordFile, Cacert: a.Cacert, Cert: a.Cert, Key: a.Key, Sni: a.Sni,
@@ -66,8 +66,8 @@ func (a *Access) endpointAt(p *cli.Process, flag, addr string) (*endpoint, error
 	return e, nil
 }
 
-// configuredEndpoint returns the server that the environment or the config file names, or nil. There is no default address, so the
-// password never goes to one that nobody has given.
+// configuredEndpoint returns the server that the environment or the config file names, or nil. There is no default
+// address, so the password is never sent to an address that the user did not configure.
 func (a *Access) configuredEndpoint(p *cli.Process, flag string) (*endpoint, error) {
 	var own serverOptions
 	if err := a.command.Inherit(p, &own); err != nil || len(own.Addr) == 0 {
@@ -80,7 +80,7 @@ func (a *Access) configuredEndpoint(p *cli.Process, flag string) (*endpoint, err
 	return e, e.inheritPassword()
 }
 
-// inheritPassword takes the password of the server's own options, unless the command has one.
+// inheritPassword loads the password from the server's own options, unless the command was given a password.
 func (e *endpoint) inheritPassword() error {
 	if e.inherit == nil {
 		return nil
@@ -90,8 +90,8 @@ func (e *endpoint) inheritPassword() error {
 	return err
 }
 
-// connectAndSend connects and sends a first command. A password that was not given for this address goes only to a server that
-// asks for one.
+// connectAndSend connects and sends the first command. Unless a user is given, the inherited password is sent only
+// after the server replies NOAUTH, because that password was not given for this address.
 func (e *endpoint) connectAndSend(first ...string) (*respClient, error) {
 	if e.User != "" {
 		if err := e.inheritPassword(); err != nil {
@@ -115,17 +115,17 @@ func (e *endpoint) connectAndSend(first ...string) (*respClient, error) {
 	return e.connectAndSend(first...)
 }
 
-// partTimeout bounds the wait for one part of a backup; the first comes when the server has taken a snapshot, and the
-// last is acknowledged when it has verified all.
+// partTimeout limits the wait for one part of a backup transfer. The server takes a snapshot before it sends the
+// first part, and verifies the whole backup before it acknowledges the last.
 const partTimeout = 5 * time.Minute
 
-// callTransferStep is do for one step of a transfer.
+// callTransferStep is like callString, with a deadline of partTimeout.
 func (a *respClient) callTransferStep(args ...string) (string, error) {
 	_ = a.nc.SetDeadline(time.Now().Add(partTimeout))
 	return a.callString(args...)
 }
 
-// errorCode returns the first word of an error that the server replied, or "" for any other.
+// errorCode returns the first word of a server's error reply, or "" if err is not a replyError.
 func errorCode(err error) string {
 	var replyErr replyError
 	errors.As(err, &replyErr)

@@ -9,13 +9,15 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// The CLI reads amounts as it prints them. It sends plain digits, which servers of every release understand.
+// The CLI accepts amounts in the formats that it prints, such as 5,000. It sends them as plain digits, which
+// servers of every release understand.
 
 const wantAmount = "a whole number like 5000 or 5k, or with groups of three digits like 5,000 or 5_000"
 
 var (
 	groupedDigits = regexp.MustCompile(`^[1-9][0-9]{0,2}((,[0-9]{3})+|(_[0-9]{3})+)$`)
-	// amountInWord splits a word into the sign of a raise, an amount, and the rest of a rate, such as /m or rps.
+	// amountInWord splits an argument into an optional x or +, an amount, and an optional rate suffix such as /m or
+	// rps.
 	amountInWord = regexp.MustCompile(`^([xX+]?)([0-9][0-9.,_]*[kKM]?)([/rRqQ].*)?$`)
 )
 
@@ -27,7 +29,7 @@ func parseAmount(text string) (int64, bool) {
 	if strings.TrimRight(text, "kKM") == text {
 		return limit.ParseUnits([]byte(text))
 	}
-	rate, ok := limit.ParseExactRate([]byte(text + "/s")) // so that k and M mean what they do in a policy
+	rate, ok := limit.ParseExactRate([]byte(text + "/s")) // parse as a rate, so that k and M mean the same as in a policy
 	return rate.Count, ok && rate.Period == 1e9
 }
 
@@ -40,11 +42,12 @@ func parseSignedAmount(text string) (int64, bool) {
 	return parseAmount(strings.TrimPrefix(text, "+"))
 }
 
-// normalizeAmounts returns the words of an override with their amounts in plain digits. Only the first two can have one.
+// normalizeAmounts rewrites the amounts in an override's arguments as plain digits. Only the first two arguments
+// can contain an amount.
 func normalizeAmounts(given []string) ([]string, error) {
 	args := strings.Fields(strings.Join(given, " "))
 	if len(args) == 0 {
-		return given, nil // a blank limit is an error, and no request for the list
+		return given, nil // keep a blank limit, so that it fails instead of listing the overrides
 	}
 	for i, word := range args[:min(2, len(args))] {
 		m := amountInWord.FindStringSubmatch(word)
@@ -52,7 +55,7 @@ func normalizeAmounts(given []string) ([]string, error) {
 			continue
 		}
 		if i == 1 && strings.HasSuffix(word, "M") {
-			continue // it may be meant as a period, which only the server can tell
+			continue // a trailing M may be meant as a period here, which only the server can tell
 		}
 		if _, isRate := limit.ParseRate([]byte(word)); isRate {
 			continue

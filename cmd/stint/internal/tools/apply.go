@@ -35,7 +35,7 @@ type Changing struct {
 	Author     string `help:"Who makes the change. The history shows it after the ACL user. Default: user@host." placeholder:"NAME"`
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*applyCommand) Help() string {
 	return "A configuration has three kinds of documents: policies, rules and Envoy rules. Each kind that you give is replaced, and the others " +
 		"stay as they are. Several files of policies are joined, so give all of them each time. --addr is any node of any shard." + `
@@ -54,7 +54,7 @@ Examples:
 `
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *applyCommand) Validate() error {
 	if len(c.Files)+len(c.Remove) == 0 {
 		return errors.New("apply wants a FILE or --remove KIND: stint apply policies.yaml")
@@ -82,8 +82,9 @@ func (c *applyCommand) run(o *operation) (int, error) {
 	return cli.ExitOK, c.previewAndCommit(o, &c.Remote, slices.Concat([]string{"APPLY"}, args), &c.documents)
 }
 
-// previewAndCommit shows what REVISION APPLY or ROLLBACK would do, and then runs it against the revision that it has compared. With
-// --yes nobody looks in between, so the server compares and changes in one call, and parses the files once.
+// previewAndCommit shows a dry run of REVISION APPLY or ROLLBACK, and then commits the change on condition that the
+// current revision is still the same. With --yes there is no dry run: the server compares and commits in one call,
+// and parses the files only once.
 func (c *Changing) previewAndCommit(o *operation, remote *Remote, args []string, d *documents) error {
 	if author := c.author(); author != "" {
 		args = append(args, "AUTHOR", author)
@@ -118,7 +119,7 @@ func (c *Changing) previewAndCommit(o *operation, remote *Remote, args []string,
 	return o.commitRevision(args, d, true)
 }
 
-// commitRevision makes a change and writes its outcome, with the difference unless that was shown.
+// commitRevision commits a change and prints the outcome. shown says that the diff has already been printed.
 func (o *operation) commitRevision(args []string, d *documents, shown bool) error {
 	done, err := o.submitRevision(args, d)
 	if _, replied := errors.AsType[replyError](err); replied {
@@ -136,14 +137,14 @@ func (o *operation) commitRevision(args []string, d *documents, shown bool) erro
 	})
 }
 
-// maxAuthor is the longest author that a server takes, bytes.
+// maxAuthor is the maximum length of an author that a server accepts, in bytes.
 const maxAuthor = 100
 
 func (c *Changing) author() string {
 	if c.Author != "" {
 		return c.Author
 	}
-	name := strconv.Itoa(os.Getuid()) // a container may have no name for it
+	name := strconv.Itoa(os.Getuid()) // in a container, the UID may have no user name
 	if u, err := user.Current(); err == nil {
 		name = u.Username
 	}
@@ -158,7 +159,8 @@ func (o *operation) confirmChange(remote *Remote) error {
 	return o.promptAndReconnect(remote, "Make this change?", errors.New("nothing is changed: type yes, or give --yes"))
 }
 
-// callRevision runs a subcommand of REVISION. Of an error with several lines, it writes all but the last itself.
+// callRevision runs a subcommand of REVISION. If the error reply has several lines, the last becomes the returned
+// error, and the others are written to stderr.
 func (o *operation) callRevision(args ...string) (resp.Reply, error) {
 	r, err := o.callWithLongTimeout(append([]string{"REVISION"}, args...)...)
 	replyErr, ok := errors.AsType[replyError](err)
@@ -172,7 +174,8 @@ func (o *operation) callRevision(args ...string) (resp.Reply, error) {
 	return r, err
 }
 
-// writeLeadingErrors writes all lines but the last, which it returns, because the error of a command has one line.
+// writeLeadingErrors writes all lines but the last to stderr, and returns the last. A command's own error is
+// limited to one line.
 func writeLeadingErrors(stderr io.Writer, lines []string) (last string) {
 	for _, line := range lines[:len(lines)-1] {
 		fmt.Fprintln(stderr, "stint:", render.Printable(line))

@@ -26,7 +26,7 @@ func (a backupDir) pathAt(t time.Time) string {
 	return filepath.Join(string(a), t.UTC().Format(archiveLayout))
 }
 
-// list returns the paths of the regular files with such a name, the oldest first.
+// list returns the paths of the regular files whose names match the pattern, the oldest first.
 func (a backupDir) list(name *regexp.Regexp) (paths []string, err error) {
 	entries, err := os.ReadDir(string(a))
 	if err != nil {
@@ -40,20 +40,21 @@ func (a backupDir) list(name *regexp.Regexp) (paths []string, err error) {
 	return paths, nil
 }
 
-// createAndRemoveUnfinished creates the directory, and deletes what killed runs have left, which may fill the disk. A run that is still
-// writing then fails, and deletes no backup.
+// createAndRemoveUnfinished creates the directory, and deletes the temporary files of killed runs, which could fill
+// the disk. A concurrent run that loses its file this way fails, without deleting any backup.
 func (a backupDir) createAndRemoveUnfinished() error {
 	if err := persist.MakeDir(string(a)); err != nil {
 		return fmt.Errorf("with --keep, %s must be a directory: %w", a, err)
 	}
 	unfinished, err := a.list(unfinishedName)
 	for _, path := range unfinished {
-		_ = os.Remove(path) // no reason to go without a backup
+		_ = os.Remove(path) // a failed cleanup must not prevent the backup
 	}
 	return err
 }
 
-// prune deletes all but keep backups. The one just made stays, even if a wrong clock has dated others later.
+// prune deletes the oldest backups until keep remain. The backup at path made is always kept, even if a wrong clock
+// gave other backups later names.
 func (a backupDir) prune(w io.Writer, made string, keep int) error {
 	others, err := a.list(archivedName)
 	if err != nil {

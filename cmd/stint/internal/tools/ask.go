@@ -14,7 +14,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// respClient is a small client for the tools. It handles one call at a time.
+// respClient is a minimal Redis protocol client for the subcommands. It handles one call at a time.
 type respClient struct {
 	nc net.Conn
 	r  *bufio.Reader
@@ -22,7 +22,7 @@ type respClient struct {
 
 func newRESPClient(nc net.Conn) *respClient { return &respClient{nc, bufio.NewReader(nc)} }
 
-// replyError is an error that the server replied.
+// replyError is an error reply from the server.
 type replyError string
 
 func (e replyError) Error() string { return string(e) }
@@ -51,7 +51,7 @@ var errTimeout = errors.New("no reply in time")
 // errNil says that the reply was null.
 var errNil = errors.New("the reply is nil")
 
-// callString sends a command whose reply is a string. If the server replies an error, that is a replyError.
+// callString sends a command whose reply is a string. An error reply is returned as a replyError.
 func (a *respClient) callString(args ...string) (string, error) {
 	r, err := a.call(args...)
 	switch {
@@ -65,7 +65,7 @@ func (a *respClient) callString(args ...string) (string, error) {
 	return r.Text, nil
 }
 
-// call sends a command and returns the reply. If the server replies an error, that is a replyError.
+// call sends a command and returns the reply. An error reply is returned as a replyError.
 func (a *respClient) call(args ...string) (resp.Reply, error) {
 	all, err := a.Do(context.Background(), args)
 	switch {
@@ -86,7 +86,8 @@ func (a *respClient) Do(_ context.Context, commands ...[]string) ([]resp.Reply, 
 			fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(arg), arg)
 		}
 	}
-	// A server that refuses a client says why and closes the connection. So read that even if we could not write.
+	// Read even if the write fails, because a server that rejects a client sends the reason before it closes the
+	// connection.
 	_, sent := io.WriteString(a.nc, b.String())
 	all := make([]resp.Reply, len(commands))
 	for i := range all {
@@ -101,7 +102,7 @@ func (a *respClient) Do(_ context.Context, commands ...[]string) ([]resp.Reply, 
 	return all, nil
 }
 
-// explainReadError explains an error of a read.
+// explainReadError replaces a timeout or a closed connection with an error that is clearer to the user.
 func explainReadError(err error) error {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):

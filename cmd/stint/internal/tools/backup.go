@@ -14,8 +14,8 @@ import (
 	"github.com/stint-dev/stint/persist"
 )
 
-// backupCommand is `stint backup FILE`. The backup of a cluster is a stream as its
-// snapshots are, or a container of one for each shard; that of a single server is a state file.
+// backupCommand is `stint backup FILE`. A single server's backup is a state file. A cluster's backup is a stream in
+// the snapshot format, or with shards a container of one such stream per shard.
 type backupCommand struct {
 	File string  `arg:"" stdin:"" help:"File to write, which must not exist yet; - for the standard output; or with --keep a directory." example:"./backup.db"`
 	Dir  string  `help:"Directory of the stopped server." default:"./stint-data" placeholder:"DIR"`
@@ -26,13 +26,13 @@ type backupCommand struct {
 	Config string `help:"YAML file of the server, to read --dir, its address and its password from." placeholder:"FILE"`
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*backupCommand) Help() string {
 	return "Without --from and --dir, a running server is found as stint call finds it: by STINT_ADDR or the file of --config. " +
 		"With - for FILE, messages go to the standard error, and the backup is verified in TMPDIR before it is written."
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *backupCommand) Validate() error {
 	switch {
 	case c.Keep != nil && *c.Keep == 0:
@@ -57,7 +57,7 @@ func (c *backupCommand) run(p *cli.Process) error {
 	return copied.printSummary(p.Stdout, c.File)
 }
 
-// backUpToStdout writes nothing but a verified backup.
+// backUpToStdout verifies the backup in a temporary file, and only then copies it to stdout.
 func (c *backupCommand) backUpToStdout(p *cli.Process) error {
 	if cli.IsTerminal(p.Stdout) {
 		return errors.New("the standard output is a terminal, which would alter the backup: redirect it to a file, and run kubectl exec or docker exec without -t")
@@ -76,7 +76,7 @@ func (c *backupCommand) backUpToStdout(p *cli.Process) error {
 		return err
 	}
 	defer f.Close()
-	tmp.remove() // now, because a reader that leaves kills this process with SIGPIPE
+	tmp.remove() // remove it now, because SIGPIPE kills this process if the reader closes the pipe
 	if _, err := io.Copy(p.Stdout, f); err != nil {
 		return fmt.Errorf("write the backup: %w", err)
 	}
@@ -100,7 +100,7 @@ func (c *backupCommand) backUpToDir(p *cli.Process) error {
 // backupResult describes a backup that was made.
 type backupResult struct {
 	source, facts string
-	file          persist.BackupInfo // of a stopped server
+	file          persist.BackupInfo // set only for the backup of a stopped server
 }
 
 func (c backupResult) printSummary(w io.Writer, dest string) error {
@@ -108,7 +108,7 @@ func (c backupResult) printSummary(w io.Writer, dest string) error {
 	return errors.Join(err, printJournalWarning(w, c.file))
 }
 
-// printJournalWarning says so if a copy may lack the last changes before a crash.
+// printJournalWarning prints a warning if the backup may lack the last changes before a crash.
 func printJournalWarning(w io.Writer, info persist.BackupInfo) (err error) {
 	if info.Warning != "" {
 		_, err = fmt.Fprintf(w, "warning: %s (latest decision %s)\n", info.Warning, time.Unix(0, info.Latest).UTC().Format(time.RFC3339))
@@ -118,8 +118,9 @@ func printJournalWarning(w io.Writer, info persist.BackupInfo) (err error) {
 
 // backUpToFile writes a verified backup to dest.
 //
-// The image and a config file name both a directory and an address. A state file there that is not locked belongs to a
-// stopped server, so whoever listens at the address is another one, and is not asked.
+// The container image and config files set both a directory and an address. If the state file in that directory is
+// not locked, its server is stopped, and the file is copied. Any server listening at the address is then a
+// different one, and is not contacted.
 func (c *backupCommand) backUpToFile(p *cli.Process, dest string) (backupResult, error) {
 	if c.From != nil {
 		server, err := c.endpointAt(p, "from", *c.From)
@@ -147,7 +148,7 @@ func (c *backupCommand) backUpToFile(p *cli.Process, dest string) (backupResult,
 
 // backUpStoppedServer copies the state in the directory of a stopped server.
 func backUpStoppedServer(dir, dest string) (backupResult, error) {
-	holds, _ := persist.ScanDir(dir) // an error comes again
+	holds, _ := persist.ScanDir(dir) // persist.Backup reports an unreadable directory
 	if err := checkReadableOffline(holds, dir); err != nil {
 		return backupResult{}, err
 	}
@@ -176,7 +177,7 @@ func downloadBackup(server *endpoint, dest string) (none backupResult, err error
 	}
 	defer os.Remove(out.Name())
 	defer out.Close()
-	syncing := persist.NewSyncingWriter(out) // the server's log may be on this disk
+	syncing := persist.NewSyncingWriter(out) // sync as we write, because the server's Raft log may share this disk
 	size := int64(0)
 	for {
 		part, err := q.callTransferStep("RAFT", "BACKUP", "READ")
@@ -216,7 +217,7 @@ func fileExistsError(path string) error {
 	return fmt.Errorf("%s already exists, and is not replaced", path)
 }
 
-// finishClusterBackup verifies what was written to f, and gives it its name.
+// finishClusterBackup syncs and verifies the temporary file f, and publishes it as dest.
 func finishClusterBackup(f *os.File, dest string) (info cluster.BackupInfo, err error) {
 	if err := f.Sync(); err != nil {
 		return info, fmt.Errorf("write the backup: %w", err)
@@ -237,7 +238,7 @@ func finishClusterBackup(f *os.File, dest string) (info cluster.BackupInfo, err 
 	return info, nil
 }
 
-// isClusterBackup looks at the first bytes of a file.
+// isClusterBackup reports whether f begins with cluster.BackupMagic.
 func isClusterBackup(f *os.File) bool {
 	begin := make([]byte, len(cluster.BackupMagic))
 	n, _ := f.ReadAt(begin, 0)

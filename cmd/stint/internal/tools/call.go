@@ -28,7 +28,7 @@ type callCommand struct {
 	Command []string `arg:"" optional:"" name:"command [argument…]" help:"A command of docs/reference/commands.md and its arguments. Put options of stint before it. An argument that looks like one of them, such as --db, -db or --adr, needs -- before it. Any other -- after the command is an argument."`
 }
 
-// callExamples show how to begin.
+// callExamples is shown in the help, and when no command is given.
 const callExamples = `
 Examples:
   stint call POLICY SET api 20 100/m      a burst of 20, then 100 a minute
@@ -36,7 +36,7 @@ Examples:
   stint call --db 1 -- GET "$key"         after --, no word is an option
 `
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*callCommand) Help() string {
 	return "It prints the name of each field of the reply, and says what to do when a limit denies the request.\n\n" +
 		"Exit code 0: the server replied. 1: it replied an error, or there was no reply. 2: the options\n" +
@@ -44,8 +44,7 @@ func (*callCommand) Help() string {
 		"only if the limit allows it.\n" + callExamples
 }
 
-// run sends the command and shows the reply. The error is for people; code is
-// the exit code in either case.
+// run sends the command and prints the reply. code is the exit code, whether or not err is nil.
 func (c *callCommand) run(p *cli.Process) (code int, err error) {
 	if len(c.Command) == 0 {
 		fmt.Fprint(p.Stderr, "Usage: stint call [options] COMMAND [ARGUMENT…]\n"+callExamples+
@@ -95,7 +94,7 @@ func formatReplyLines(args [][]byte, r resp.Reply) []string {
 	}
 	fields, rows := replyFieldNames(args)
 	if strings.EqualFold(string(args[0]), "inspect") && hasField(r, "loans") {
-		rows = []string{"borrower", "tokens", "expires_ms"} // the command table names those of leases
+		rows = []string{"borrower", "tokens", "expires_ms"} // the command table has the column names for leases, not for loans
 	}
 	return render.Reply(r, fields, rows)
 }
@@ -109,8 +108,8 @@ func hasField(r resp.Reply, name string) bool {
 	return false
 }
 
-// replyFieldNames are the names of the elements in the reply to a command, and of those in the
-// arrays within it.
+// replyFieldNames looks up the labels for a command's reply: fields for its elements, and rows for the columns of
+// nested arrays.
 func replyFieldNames(args [][]byte) (fields, rows []string) {
 	c := commands.Called(args)
 	if c == nil {
@@ -126,7 +125,7 @@ func (c *callCommand) connectAndSend() (r resp.Reply, warnings []string, err err
 		return r, nil, err
 	}
 	defer q.nc.Close()
-	// Only RESP3 tells names and values from a list.
+	// Switch to RESP3, which distinguishes maps from arrays.
 	r, err = q.call("HELLO", "3")
 	if err == nil {
 		r, warnings, err = c.send(q)
@@ -154,8 +153,8 @@ func (c *callCommand) send(q *respClient) (r resp.Reply, warnings []string, err 
 	return r, warnings, err
 }
 
-// interpretDecision says what the caller has to do after a decision, nothing if it may go
-// on at once, and whether the decision lets it pass. Any other reply passes.
+// interpretDecision reports whether a rate limit reply allows the request. sentence tells the caller what to do,
+// and is empty if the request may proceed immediately. A reply that is not a decision counts as allowed.
 func interpretDecision(r resp.Reply, fields []string) (sentence string, passes bool) {
 	number := func(name string) int64 {
 		i := slices.Index(fields, name)
@@ -171,13 +170,13 @@ func interpretDecision(r resp.Reply, fields []string) (sentence string, passes b
 	wait, denied := time.Duration(number("wait_ms"))*time.Millisecond, false
 	switch fields[0] {
 	case "allowed":
-		// Cost 0 with ATMOST is granted 0 units, and nothing is to be waited for.
+		// A check of cost 0 with ATMOST gets 0 units and no wait, which is not a denial.
 		denied = number("allowed") == 0 && wait != 0
-	case "status": // CHECK
+	case "status": // the reply of CHECK
 		denied = number("status") != http.StatusOK
 	case "limited":
 		wait, denied = time.Duration(number("retry_after_s"))*time.Second, number("limited") == 1
-	case "total": // BORROW
+	case "total": // the reply of BORROW
 		if i := slices.Index(fields, "reason"); i < len(r.Items) && r.Items[i].Text == "lost" {
 			return "lost: the key has no such loan, so drop its tokens and use a new id", false
 		}

@@ -9,11 +9,11 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// configCachingServer is a server that reads policies and rules only once, for a command that changes neither. Finding a key,
-// changing it and showing it then resolve its name with one set of round trips.
+// configCachingServer wraps a Server and caches the replies to POLICY and RULES, for a command that changes
+// neither. Finding, changing and printing a key then share the round trips that resolve its name.
 type configCachingServer struct {
 	operate.Server
-	replies map[string]resp.Reply // by command
+	replies map[string]resp.Reply // keyed by the quoted command
 }
 
 func newConfigCachingServer(s operate.Server) *configCachingServer {

@@ -11,13 +11,13 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// keyChange is a run of a command that changes one key.
+// keyChange holds the state of a command that changes one key.
 type keyChange struct {
 	*operation
 	server operate.Server
 	before *operate.Key
 
-	literal string // the key as it was typed, if that is changed and not what it resolves to
+	literal string // if set, the key to change exactly as typed, instead of the key that the name resolves to
 }
 
 // beginKeyChange finds the key that is to be changed.
@@ -27,8 +27,8 @@ func (o *operation) beginKeyChange(name string) (c keyChange, err error) {
 	return c, err
 }
 
-// resolveUniqueKey looks at the one key that a name means. Doubt is an error, because a key that is only like the name may
-// belong to somebody else.
+// resolveUniqueKey resolves a name to exactly one key, and inspects that key. An ambiguous name is an error,
+// because a key that merely resembles the name may belong to another caller.
 func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*operate.Key, error) {
 	keys, err := operate.Named(ctx, s, name)
 	switch {
@@ -38,7 +38,7 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 		return nil, fmt.Errorf("there is no key %s, and no policy: stint why searches for a part of a key", operate.Escape(operate.Unescape(name)))
 	case len(keys) == 1:
 		k, err := operate.Look(ctx, s, keys[0])
-		completed := strings.HasSuffix(operate.Unescape(keys[0]), ":"+operate.Unescape(name)) // else it has its name, or is an address
+		completed := strings.HasSuffix(operate.Unescape(keys[0]), ":"+operate.Unescape(name)) // false if name was already a full key, or is an address
 		if err != nil || !completed || k.Known() {
 			return k, err
 		}
@@ -46,7 +46,7 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 		if err == nil && like.Missing != nil {
 			return nil, errors.New("give the whole key; nothing was changed " + strings.Join(like.Missing, " "))
 		}
-		itself := func(k operate.FoundKey) bool { return k.Key == keys[0] } // somebody asks for it, though nothing of its limit is used now
+		itself := func(k operate.FoundKey) bool { return k.Key == keys[0] } // the key gets requests, although it has no usage now
 		if err != nil || len(like.Keys) == 0 || slices.ContainsFunc(like.Keys, itself) {
 			return k, err
 		}
@@ -54,7 +54,8 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 			keys = append(keys, k.Key)
 		}
 	default:
-		// Each policy could have a key of that name. Those in use are likelier to be meant.
+		// Each policy could have a key with this name. List the keys in use first, because they are more likely to
+		// be meant.
 		like, err := operate.Search(ctx, s, name, "")
 		if err != nil {
 			break
@@ -71,7 +72,6 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 	return nil, errors.New("say which key; nothing was changed. It can be " + strings.Join(keys, ", "))
 }
 
-// inspectAfterChange looks at the key after the change.
 func (c *keyChange) inspectAfterChange() (*operate.Key, error) {
 	k, err := operate.Look(context.Background(), c.server, cmp.Or(c.literal, c.before.Key))
 	if err != nil {
@@ -82,7 +82,7 @@ func (c *keyChange) inspectAfterChange() (*operate.Key, error) {
 	return k, nil
 }
 
-// addWarnings adds those that are not empty, and that of the key's loans.
+// addWarnings adds the given warnings and k.LoansWarning to k, skipping empty and duplicate ones.
 func addWarnings(k *operate.Key, warnings ...string) {
 	for _, w := range append(warnings, k.LoansWarning()) {
 		if w != "" && !slices.Contains(k.Warnings, w) {
@@ -91,7 +91,7 @@ func addWarnings(k *operate.Key, warnings ...string) {
 	}
 }
 
-// printResult writes the key as it is after the change, as JSON or by print.
+// printResult prints the changed key with its warnings, either as JSON or by calling print.
 func (c *keyChange) printResult(k *operate.Key, print func(), warnings ...string) error {
 	addWarnings(k, warnings...)
 	return c.printJSONOrText(map[string]any{"keys": []*operate.Key{k}}, print)

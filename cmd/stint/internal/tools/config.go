@@ -24,11 +24,11 @@ type configCommand struct {
 	Operator
 
 	program *cli.Program
-	paths   []string // Args, if they are no revisions
+	paths   []string // the arguments, if they are files rather than revision numbers
 	documents
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*configCommand) Help() string {
 	return "Policies, request rules and Envoy rules form one numbered revision. A rollback makes a new revision with the documents of an earlier one, " +
 		"and takes --dry-run, --yes, --if-revision and --author as stint apply does." + `
@@ -48,7 +48,7 @@ Examples:
 `
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *configCommand) Validate() error {
 	maxArgs, known := map[string]int{"show": 1, "diff": 2, "history": 0, "rollback": 1}[c.Action]
 	isFile := func(arg string) bool { return strings.Trim(arg, "0123456789") != "" }
@@ -135,7 +135,7 @@ func (c *configCommand) runShow(o *operation) error {
 	return err
 }
 
-// joinYAMLDocuments returns the files of a document as one, in which several are YAML documents.
+// joinYAMLDocuments concatenates files into one multi-document YAML stream.
 func joinYAMLDocuments(files []render.File) string {
 	var b strings.Builder
 	for i, f := range files {
@@ -150,7 +150,8 @@ func joinYAMLDocuments(files []render.File) string {
 	return b.String()
 }
 
-// beginsDocument matches a file that has a marker or directive of its own. A second marker would add an empty document.
+// beginsDocument matches a file that already begins with "---" or a YAML directive. A second marker would add an
+// empty document.
 var beginsDocument = regexp.MustCompile(`^(\s*(#.*)?\n)*(---\s|%)`)
 
 func (c *configCommand) diffRevisions(o *operation) error {

@@ -30,11 +30,11 @@ func checkKind(option, kind string) error {
 	return nil
 }
 
-// documents are the files of a change. The server parses them.
+// documents holds the policies and rules files to apply. The server parses them.
 type documents struct {
 	files    []render.File
 	warnings []string
-	piped    bool // the standard input is used up
+	piped    bool // a file was read from stdin, so stdin cannot be used for a prompt
 
 	joined *policyjoin.Joined // nil unless several files of policies were given
 }
@@ -88,7 +88,8 @@ func (d *documents) joinPolicies() (err error) {
 	return nil
 }
 
-// allWarnings returns the server's warnings, with their positions in the files that were given, and then those of read.
+// allWarnings returns the server's warnings, with positions mapped back to the original files, followed by the
+// warnings from readPaths.
 func (d *documents) allWarnings(serverWarnings []string) []string {
 	if d.joined != nil {
 		for i, w := range serverWarnings {
@@ -98,7 +99,8 @@ func (d *documents) allWarnings(serverWarnings []string) []string {
 	return append(serverWarnings, d.warnings...)
 }
 
-// wrongFileKindError is the error for a file of another kind. check.KindOf takes what is no YAML for a config file.
+// wrongFileKindError returns the error for a file that cannot be part of a revision. check.KindOf classifies
+// invalid YAML as a config file, so in that case the syntax error is returned.
 func wrongFileKindError(name string, data []byte, kind string) error {
 	if err := rules.CheckYAML(name, data); kind == "config" && err != nil {
 		return err
@@ -145,13 +147,15 @@ func (d *documents) readDir(dir string, configKeys map[string]bool) error {
 }
 
 const (
-	// maxChunkBytes is the lowest --max-argument of a server, bytes.
+	// maxChunkBytes is the size of the chunks in which files are sent. It is the lowest --max-argument that a
+	// server can have.
 	maxChunkBytes = 4096
-	// maxSent keeps the files, with the framing of their pieces, within the 32 MiB of a command.
+	// maxSent limits the total bytes of the files, so that with their framing they fit in a command's 32 MiB.
 	maxSent = 30 << 20
 )
 
-// buildApplyArgs returns the files as options of REVISION APPLY. Of several errors, it writes all but the last itself.
+// buildApplyArgs encodes the files as arguments of REVISION APPLY. If there are several errors, it returns the last
+// and writes the others to stderr.
 func (d *documents) buildApplyArgs(stderr io.Writer) (args []string, err error) {
 	if err := d.joinPolicies(); err != nil {
 		return nil, errors.New(writeLeadingErrors(stderr, strings.Split(err.Error(), "\n")))

@@ -9,17 +9,18 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// overrideEffect is what a new override has done to a key. It compares the layers before and after, because servers differ in
-// what they replace.
+// overrideEffect describes how a new override changed a key. It compares the key's override layers before and
+// after, because servers differ in which layers a new override replaces.
 type overrideEffect struct {
 	before, after *operate.Key
 	rule          operate.Rule
 }
 
-// expiryToleranceMs is by how much two readings of an override's end can differ, because each is counted from a reply.
+// expiryToleranceMs is how far two readings of an override's expiry can differ, because each is computed relative
+// to its own reply.
 const expiryToleranceMs = 1000
 
-// neverMs stands for the end of a standing layer. Adding expiryToleranceMs does not overflow it.
+// neverMs is the expiry of a permanent layer. Adding expiryToleranceMs to it does not overflow.
 const neverMs = math.MaxInt64 / 2
 
 func layerExpiryMs(l operate.Layer) int64 {
@@ -33,7 +34,8 @@ func isBlock(l operate.Layer) bool { return l.Override == "BLOCK" }
 
 func isNotBlock(l operate.Layer) bool { return !isBlock(l) }
 
-// overrideWithoutBillingDay leaves out the billing day and its zone, which all layers of a key share.
+// overrideWithoutBillingDay returns a layer's override without the billing day and time zone, which all layers of a
+// key share.
 func overrideWithoutBillingDay(l operate.Layer) string {
 	text, _, hasDay := strings.Cut(l.Override, " DAY ")
 	if hasDay {
@@ -42,12 +44,12 @@ func overrideWithoutBillingDay(l operate.Layer) string {
 	return text
 }
 
-// isSameOrExtended reports whether l is old, perhaps with a later end.
+// isSameOrExtended reports whether l is the same override as old, with the same or a later expiry.
 func isSameOrExtended(l, old operate.Layer) bool {
 	return overrideWithoutBillingDay(l) == overrideWithoutBillingDay(old) && layerExpiryMs(l) > layerExpiryMs(old)-expiryToleranceMs
 }
 
-// ownLayers returns the layers of a key, unless they are inherited or only a billing day.
+// ownLayers returns a copy of the key's override layers, or nil if they are inherited or only set a billing day.
 func ownLayers(k *operate.Key) []operate.Layer {
 	if k.Inherited || len(k.Layers) == 0 || strings.HasPrefix(k.Layers[0].Override, "DAY ") {
 		return nil
@@ -59,18 +61,19 @@ func (e overrideEffect) isBlock() bool { return strings.EqualFold(e.rule.Words[0
 
 func (e overrideEffect) isRaise() bool { return strings.IndexAny(e.rule.Words[0], "xX+") == 0 }
 
-// endsBefore reports whether a layer ends after the new override.
+// endsBefore reports whether the new override expires before layer l.
 func (e overrideEffect) endsBefore(l operate.Layer) bool {
 	length, temporary := limit.ParsePeriod([]byte(e.rule.For))
 	return temporary && layerExpiryMs(l) > e.after.TimeMs+length/1e6+expiryToleranceMs
 }
 
-// findReplacedLayers returns the key's own layers that are gone.
+// findReplacedLayers returns the key's own layers that the new override removed.
 func (e overrideEffect) findReplacedLayers() []operate.Layer {
 	if e.rule.OnlyDay() || e.before.Exception == nil || e.after.Exception == nil {
 		return nil
 	}
-	// The layers of another counter or of the address say nothing of the old ones, unless all were replaced.
+	// If the layers before and after belong to different keys, such as another counter or the address, they cannot
+	// be compared. That does not matter if the new override replaces all layers.
 	replacesAll := e.rule.For == "" && !e.rule.KeepBlock && !e.isBlock() && !e.isRaise()
 	if e.before.Exception.Key != e.after.Exception.Key && !replacesAll {
 		return nil
@@ -82,7 +85,7 @@ func (e overrideEffect) findReplacedLayers() []operate.Layer {
 	})
 }
 
-// replacedLayerWarnings has a warning for each layer that is gone.
+// replacedLayerWarnings returns a warning for each layer that the new override removed.
 func (e overrideEffect) replacedLayerWarnings() (warnings []string) {
 	for _, old := range e.findReplacedLayers() {
 		text := old.Text
@@ -98,7 +101,8 @@ func (e overrideEffect) replacedLayerWarnings() (warnings []string) {
 	return warnings
 }
 
-// restoreCommand returns the command that sets an override again which a server with layers would have kept, or "".
+// restoreCommand returns the command that restores the replaced override, if a server that supports layers would
+// have kept that override. Otherwise it returns "".
 func (e overrideEffect) restoreCommand() string {
 	replaced := e.findReplacedLayers()
 	if len(replaced) != 1 || len(e.before.Layers) != 1 || len(e.after.Layers) != 1 {
@@ -127,8 +131,9 @@ func (e overrideEffect) endCommand() string {
 	return "stint override " + key + " --end"
 }
 
-// isRaiseTopLayer reports whether the highest layer beneath any block is the new raise and nothing else. The server merges a
-// raise into a standing addition, and without tiers into the limits that the key has.
+// isRaiseTopLayer reports whether the new raise (xN or +N) is a separate layer, above all others except blocks. It
+// may not be: the server merges a raise into a permanent addition, and, without tiers, into the key's existing
+// limits.
 func (e overrideEffect) isRaiseTopLayer() bool {
 	was, is := slices.DeleteFunc(ownLayers(e.before), isBlock), slices.DeleteFunc(ownLayers(e.after), isBlock)
 	if len(is) == 0 || e.endsBefore(is[0]) {
@@ -141,7 +146,7 @@ func (e overrideEffect) isRaiseTopLayer() bool {
 	return slices.EqualFunc(is[1:], was, func(a, b operate.Layer) bool { return isSameOrExtended(a, b) && isSameOrExtended(b, a) })
 }
 
-// warningForRaise says why a raise may not do what was meant.
+// warningForRaise returns a warning if a raise (xN or +N) may not have the intended effect, and otherwise "".
 func (e overrideEffect) warningForRaise() string {
 	after, r := e.after, e.rule
 	renews := after.Period != "" && after.Period != "lifetime" && !strings.HasPrefix(after.Policy, "@")

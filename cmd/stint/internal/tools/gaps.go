@@ -22,7 +22,7 @@ type gapsCommand struct {
 	Operator
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*gapsCommand) Help() string {
 	return "A restore, a flush, a recovery, a lost shard or a crash of the host leaves a gap, and stint usage fails for the periods that it overlaps. " +
 		"Accept a gap once you have decided how to bill that time. Accepting it applies to all later exports, and cannot be undone." + `
@@ -35,7 +35,7 @@ Examples:
 `
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *gapsCommand) Validate() error {
 	switch {
 	case c.Action == "accept" && c.ID == "":
@@ -85,7 +85,8 @@ func (c *gapsCommand) accept(o *operation) error {
 	return o.printJSONOrText(map[string]any{"id": c.ID, "repeat": repeat}, func() { o.GapAccepted(all[at], repeat) })
 }
 
-// listGaps returns the gaps of all shards, the oldest first. Those with one ID are accepted together, so they are one.
+// listGaps returns the gaps of all shards, the oldest first. Gaps with the same ID are merged, because they are
+// accepted together.
 func listGaps(o *operation) ([]render.Gap, error) {
 	reply, err := o.callWithTimeout("GAP", "LIST")
 	if err != nil && strings.HasPrefix(err.Error(), "ERR unknown command") {

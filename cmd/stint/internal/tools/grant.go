@@ -21,7 +21,7 @@ type grantCommand struct {
 	units int64
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*grantCommand) Help() string {
 	return "It adds to the key's limit until its period ends, or with --keep until the units are spent. They are spent after " +
 		"the allowance that its tier and overrides give. Under a lifetime quota it adds to the balance. After an error, run it again with the same ID." + `
@@ -37,7 +37,7 @@ Examples:
 `
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (g *grantCommand) Validate() error {
 	var ok bool
 	g.units, ok = parseSignedAmount(g.Units)
@@ -51,7 +51,8 @@ func (g *grantCommand) Validate() error {
 }
 
 func (g *grantCommand) run(o *operation) (int, error) {
-	// Unlike beginKeyChange, this completes no name by the keys in use: a retry must reach the same counter.
+	// Take the name literally. beginKeyChange would complete it from the keys in use, but a retry must reach the
+	// same counter.
 	c := keyChange{operation: o, server: newConfigCachingServer(o), literal: g.Name}
 	var err error
 	c.before, err = operate.Look(context.Background(), c.server, g.Name)

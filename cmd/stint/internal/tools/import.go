@@ -43,10 +43,10 @@ type importCommand struct {
 	source        *Remote
 	database      int
 	moreHosts     bool
-	sourceReached bool // the target is asked first, so until then errors are about the target
+	sourceReached bool // the source has been connected to; the target is contacted first, so earlier errors concern the target
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*importCommand) Help() string {
 	return "It only reads the source, and writes to the stint at --addr. If you run it again, it copies the keys anew, except those that stint " +
 		"has changed since." + `
@@ -61,7 +61,7 @@ Examples:
 `
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *importCommand) Validate() error {
 	if c.Match != nil && len(c.Match) == 0 { // a script's unset variable must not import a whole cache
 		return cli.Invalid("match", "the pattern is empty")
@@ -77,7 +77,7 @@ func (c *importCommand) Validate() error {
 	case (c.SourceCert == "") != (c.SourceKey == ""):
 		return cli.Invalid("source-cert", "--source-cert and --source-key belong together")
 	}
-	inAddr := len(c.Addr) > 0 && urlHasDatabase(c.Addr[0]) // before Validate takes the URL apart
+	inAddr := len(c.Addr) > 0 && urlHasDatabase(c.Addr[0]) // check first, because Remote.Validate replaces the URL with its parts
 	if err := c.Remote.Validate(); err != nil {
 		return err
 	}
@@ -90,7 +90,8 @@ func urlHasDatabase(addr string) bool {
 	return err == nil && u.Host != "" && strings.Trim(u.Path, "/") != ""
 }
 
-// parseSource reads the URL. Options that were given come first. inAddr says that --addr has named a database.
+// parseSource parses the source URL. Explicit options take precedence over the URL. inAddr says that --addr names a
+// database.
 func (c *importCommand) parseSource(inAddr bool) error {
 	ownPassword := c.SourcePassword != "" || c.SourcePasswordFile != ""
 	u, err := parseSourceURL(c.URL, ownPassword)
@@ -157,8 +158,8 @@ func (c *importCommand) run(o *operation) (int, error) {
 	return cli.ExitOK, nil
 }
 
-// dialSource connects to a node of the source. Its errors do not read as the target's, and never have the password,
-// which a server may quote.
+// dialSource connects to a node of the source. Errors are reworded to name the source rather than the target. They
+// never contain the password, even if the server's reply quotes it.
 func (c *importCommand) dialSource(addr string) (net.Conn, error) {
 	node := *c.source
 	node.Addr = []string{addr}
@@ -182,8 +183,8 @@ func (c *importCommand) dialSource(addr string) (net.Conn, error) {
 	return nil, errors.New("the source: " + c.addTLSAdvice(err).Error())
 }
 
-// explainAuthError says why the source has replied an error to AUTH. It never quotes the reply, because that to an
-// unknown command repeats the arguments.
+// explainAuthError explains the source's error reply to AUTH. It never quotes the reply, because an "unknown
+// command" reply repeats the arguments, including the password.
 func explainAuthError(err error) string {
 	reply := err.Error()
 	switch {
@@ -201,11 +202,11 @@ func explainAuthError(err error) string {
 	return "has replied an error to AUTH (" + errorCode(err) + ")"
 }
 
-// addTLSAdvice adds the way out to an error of a new connection to the source.
+// addTLSAdvice adds advice on the TLS options to an error from connecting to the source.
 func (c *importCommand) addTLSAdvice(err error) error {
 	secure := strings.HasPrefix(c.source.Addr[0], tlsPrefix)
 	network, _ := errors.AsType[*net.OpError](err)
-	alert := network != nil && network.Op == "remote error" // crypto/tls has no type for it
+	alert := network != nil && network.Op == "remote error" // crypto/tls exports no type for a received TLS alert
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return fmt.Errorf("%w; give its CA with --source-cacert and its name with --source-sni, or skip the check with --source-insecure", err)
@@ -217,7 +218,7 @@ func (c *importCommand) addTLSAdvice(err error) error {
 	return errors.New(strings.Replace(err.Error(), "(tls:host:port)", "(rediss://)", 1))
 }
 
-// connectRaw is connect for a caller with its own client.
+// connectRaw is like connect, but returns the bare connection, without a deadline.
 func (r *Remote) connectRaw() (net.Conn, error) {
 	q, err := r.connect()
 	if err != nil {

@@ -23,7 +23,7 @@ type inspectCommand struct {
 
 func (c *inspectCommand) run(w io.Writer) error {
 	path := c.File
-	holds, _ := persist.ScanDir(path) // an error comes again, and a file holds nothing
+	holds, _ := persist.ScanDir(path) // empty if path is a file; verifyBackup reports an unreadable path
 	if restored := filepath.Join(path, cluster.ImportFile); holds == (persist.Contents{Import: true}) {
 		path = restored
 	} else if err := checkReadableOffline(holds, path); err != nil {
@@ -53,7 +53,7 @@ func verifyBackup(path string, w io.Writer, keys bool) (*cluster.BackupInfo, err
 
 // checkClusterBackup verifies the backup of a cluster. It returns nil if path is something else.
 func checkClusterBackup(path string) (*cluster.BackupInfo, error) {
-	// To open a pipe would wait for who writes into it.
+	// Skip anything but regular files, because opening a named pipe blocks until it has a writer.
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return nil, nil
 	}
@@ -118,11 +118,11 @@ func describeClusterBackup(path string, info *cluster.BackupInfo) string {
 	for _, s := range info.Set.Shards {
 		fmt.Fprintf(table, "%d\t%s\t%d\t%d\t%d\t%d\t%s\n", s.Shard, s.Cluster, s.Slots, s.Keys, s.Bytes, s.Index, latest(&s))
 	}
-	_ = table.Flush() // b takes everything
+	_ = table.Flush() // writes to a strings.Builder cannot fail
 	return b.String()
 }
 
-// formatShardCount says how many shards a backup with a Set has.
+// formatShardCount returns "1 shard" or "N shards". info.Set must not be nil.
 func formatShardCount(info *cluster.BackupInfo) string {
 	if n := len(info.Set.Shards); n != 1 {
 		return fmt.Sprint(n, " shards")
@@ -130,8 +130,8 @@ func formatShardCount(info *cluster.BackupInfo) string {
 	return "1 shard"
 }
 
-// checkReadableOffline returns a sentence if the directory holds a state that cannot be read from it,
-// but elsewhere.
+// checkReadableOffline returns an error if the directory holds a Raft node's state or a restored backup, rather
+// than a state file. The error says how to get the state instead.
 func checkReadableOffline(c persist.Contents, dir string) error {
 	switch {
 	case c.RaftLog || c.Snapshots:

@@ -16,20 +16,20 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Operator has the options of the commands for operators: why and top, which ask, and those of override.go and
-// grant.go, which change. Package operate has the answers, and package render writes them.
+// Operator holds the options shared by the operator commands, such as why, top, override and grant. Package operate
+// computes their results, and package render prints them.
 type Operator struct {
 	JSON bool `name:"json" help:"Write one JSON object. Times are unix milliseconds."`
 
 	Remote
 }
 
-// operation is one run of such a command.
+// operation holds the connection and the output of one run of an operator command.
 type operation struct {
 	render.Printer
 	*respClient
-	db      int           // that is selected
-	timeout time.Duration // of each answer
+	db      int           // the selected database
+	timeout time.Duration // max wait for each reply
 	json    bool
 	stderr  io.Writer
 	process *cli.Process
@@ -43,7 +43,7 @@ func (o *operation) Do(ctx context.Context, commands ...[]string) ([]resp.Reply,
 	return o.respClient.Do(ctx, commands...)
 }
 
-// printJSONOrText writes v as JSON if that is wanted, else as text does.
+// printJSONOrText prints v as JSON if --json was given, and otherwise calls text.
 func (o *operation) printJSONOrText(v any, text func()) error {
 	if !o.json {
 		text()
@@ -56,10 +56,11 @@ func (o *operation) printJSONOrText(v any, text func()) error {
 	return err
 }
 
-// newOperatorCommand makes a subcommand whose exit code is failed without an answer. o is within fields.
+// newOperatorCommand creates a subcommand that connects to the server and calls run. It exits with failureCode on
+// any error other than an invalid option. o must point into fields.
 func newOperatorCommand(name, help string, fields any, o *Operator, failureCode int, run func(*operation) (int, error)) (c *cli.Command) {
 	c = cli.New(name, help, fields, func(p *cli.Process) (int, error) {
-		// A pipe may take longer to end than the server keeps an idle connection.
+		// Read the files before connecting, because reading a pipe may outlast the server's idle timeout.
 		if reader, ok := fields.(interface{ readFiles(io.Reader) error }); ok {
 			if err := reader.readFiles(p.Stdin); err != nil {
 				return failureCode, err
@@ -96,8 +97,8 @@ func newOperatorCommand(name, help string, fields any, o *Operator, failureCode 
 	return c
 }
 
-// formatConnectionFlags are the options of the command line that lead to the server, for commands to be shown. A password is not
-// repeated.
+// formatConnectionFlags returns the connection flags from the command line, without any password, for use in
+// suggested commands.
 func formatConnectionFlags(c *cli.Command) string {
 	var b strings.Builder
 	for _, o := range c.Options {
@@ -121,7 +122,8 @@ func hasPasswordOnCommandLine(c *cli.Command) bool {
 	return had || c.Typed("requirepass") != nil
 }
 
-// rewordSidecarError rewords the error of a sidecar, which names a command that the operator has not typed.
+// rewordSidecarError replaces a sidecar's rejection, which names a server command that the operator never typed,
+// with advice to use the upstream.
 func rewordSidecarError(err error) error {
 	reply, _ := errors.AsType[replyError](err)
 	if operateErr, ok := errors.AsType[operate.Error](err); ok {

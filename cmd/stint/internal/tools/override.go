@@ -29,7 +29,7 @@ type unblockCommand struct {
 	Operator
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*unblockCommand) Help() string {
 	return "It ends the key's blocks and bans, and leaves its other overrides. It fails for an address whose network stays blocked." + `
 
@@ -64,7 +64,7 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, change.printResult(after, func() { o.Unblocked(before, after) }, before.LoansWarning()) // the reset forgets the loans
+	return cli.ExitOK, change.printResult(after, func() { o.Unblocked(before, after) }, before.LoansWarning()) // use the earlier state, because a reset drops the loans
 }
 
 // blockCommand is `stint block KEY`.
@@ -78,7 +78,7 @@ type blockCommand struct {
 	Operator
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*blockCommand) Help() string {
 	return "The block covers the key's other overrides, which apply again when it ends. " +
 		"A shorter block does not end a longer one: to shorten that, unblock the key first.\n" + keyHelp + exitCodesHelp + `
@@ -108,7 +108,7 @@ type overrideCommand struct {
 	Operator
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*overrideCommand) Help() string {
 	return "It gives one key of a policy another limit. Without a LIMIT, it lists the overrides: all of them, or those of keys that contain " +
 		"KEY." + `
@@ -131,7 +131,7 @@ Examples:
 `
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *overrideCommand) Validate() (err error) {
 	c.Limit, err = normalizeAmounts(c.Limit)
 	if err != nil {
@@ -178,7 +178,8 @@ func (c *overrideCommand) endOverride(o *operation) (int, error) {
 	return cli.ExitOK, change.printResult(after, func() { o.Ended(after) })
 }
 
-// setOverride makes an exception and says how the key is then. until, if given, takes the place of r.For.
+// setOverride sets an override and prints the key's new state. until, if given, is an end time to use instead of
+// r.For.
 func (o *operation) setOverride(name, until string, r operate.Rule) (int, error) {
 	c, err := o.beginKeyChange(name)
 	if err != nil {

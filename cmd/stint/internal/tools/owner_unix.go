@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// ownsFile reports whether this process runs as the owner of a file. One that cannot be found is left to its reader.
+// ownsFile reports whether this process runs as the owner of a file. It also returns true if the file cannot be
+// found, so that opening the file reports the error.
 func ownsFile(path string) bool {
 	info, err := os.Stat(path)
 	return err != nil || int(info.Sys().(*syscall.Stat_t).Uid) == os.Geteuid()

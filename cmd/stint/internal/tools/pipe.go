@@ -14,10 +14,11 @@ import (
 // standardStream in place of a file means the standard input or output.
 const standardStream = "-"
 
-// scratchDir is a private directory for the copies that a pipe or a conversion needs.
+// scratchDir is a private directory for temporary copies of a backup that is piped or converted.
 type scratchDir string
 
-// newScratchDir makes one in TMPDIR, or else in the data directory, which may be all that a container can write to.
+// newScratchDir creates a scratchDir in TMPDIR. It falls back to the data directory, which may be the only writable
+// place in a container.
 func newScratchDir(dataDir string) (scratchDir, error) {
 	const pattern = "stint-backup-*"
 	dir, err := os.MkdirTemp("", pattern)
@@ -32,7 +33,7 @@ func newScratchDir(dataDir string) (scratchDir, error) {
 
 func (s scratchDir) path(name string) string { return filepath.Join(string(s), name) }
 
-// remove deletes the directory. Files that are open stay readable; on Windows they go with a call after their Close.
+// remove deletes the directory. Open files stay readable. On Windows, call remove again after closing them.
 func (s scratchDir) remove() { _ = os.RemoveAll(string(s)) }
 
 // A state file has bbolt's magic number at this offset.
@@ -41,7 +42,8 @@ const (
 	boltMagicOffset = 16
 )
 
-// diagnoseMangledBackup says how a pipe has altered a backup that failed verification, or returns "".
+// diagnoseMangledBackup explains how a backup that failed verification was altered in transit, such as by a
+// terminal. It returns "" if it finds no known cause.
 func diagnoseMangledBackup(path string) string {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return ""
@@ -52,7 +54,7 @@ func diagnoseMangledBackup(path string) string {
 	}
 	defer f.Close()
 	r := bufio.NewReader(f)
-	head, _ := r.Peek(r.Size()) // fewer bytes will do
+	head, _ := r.Peek(r.Size()) // a short read is fine
 	start := bytes.Index(head, []byte(cluster.BackupMagic))
 	if start < 0 {
 		start = bytes.Index(head, []byte(boltMagic)) - boltMagicOffset
@@ -62,7 +64,7 @@ func diagnoseMangledBackup(path string) string {
 		return "is compressed: unpack it with gunzip"
 	case bytes.HasPrefix(head, []byte("\xff\xfe")):
 		return "is UTF-16 text, which the > of Windows PowerShell makes of a backup: take it again from cmd or PowerShell 7.4"
-	case start > 0 && bytes.IndexByte(head[:start], 0) < 0: // else it may be a later shard in a damaged file
+	case start > 0 && bytes.IndexByte(head[:start], 0) < 0: // after binary data, the magic may instead begin a later shard of a corrupt file
 		line, _, _ := bytes.Cut(head[:start], []byte("\n"))
 		return fmt.Sprintf("has %d bytes before the backup, beginning with %.80q: take it again without 2>&1 and -t, or cut them off with tail -c +%d", start, line, start+1)
 	case start == 0 && hasOnlyCRLFLineEndings(r):

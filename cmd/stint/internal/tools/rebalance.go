@@ -20,28 +20,30 @@ import (
 
 const (
 	pollEvery = 250 * time.Millisecond
-	// busyRetryTimeout is how long a refusal must last if another command may be running. The server keeps others out for 3 s after the
-	// last poll of a command that was killed.
+	// busyRetryTimeout is how long a rejected request is retried if another command may be running. After a command
+	// is killed, the server rejects other commands for 3 s from its last poll.
 	busyRetryTimeout = 4 * time.Second
-	// unreachableTimeout is how long no node may report progress. That is many elections.
+	// unreachableTimeout is how long polling continues while no node reports progress. It allows for many leader
+	// elections.
 	unreachableTimeout = time.Minute
 )
 
 // errInterrupted is the error after a signal.
 var errInterrupted = errors.New("interrupted")
 
-// rebalancePoller asks for a rebalance or a removal, again and again until it is done. The shards do the work by themselves.
+// rebalancePoller repeats a rebalance or removal request until the server reports that it is done. The shards move
+// the slots on their own.
 type rebalancePoller struct {
 	*operation
 	remote   Remote
-	remove   int           // the ID of the shard; 0: none
-	request  []string      // the request
-	shards   render.Shards // before the request
+	remove   int           // ID of the shard to remove, or 0 for a rebalance
+	request  []string      // the SHARDS command to repeat
+	shards   render.Shards // the shards as listed before the first request
 	progress render.Progress
 
-	accepted     bool // the server has a plan for this request, or had one
+	accepted     bool // the server has accepted the request at least once
 	moved, total int64
-	reconnects   int // counts the attempts to connect again
+	reconnects   int // number of reconnect attempts, which selects the next address
 }
 
 // runRebalanceOrRemove runs `stint shards rebalance` or `remove`.
@@ -63,11 +65,11 @@ func (c *shardsCommand) runRebalanceOrRemove(o *operation, shards render.Shards)
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	defer context.AfterFunc(ctx, stop)() // a second signal does not wait for the reply
+	defer context.AfterFunc(ctx, stop)() // restore default handling, so that a second signal exits without waiting for the reply
 	begun := time.Now()
 	err := m.pollUntilDone(ctx)
 	m.progress.End()
-	_ = m.nc.Close() // it may be a new one
+	_ = m.nc.Close() // reconnect may have replaced the connection that the caller closes
 	switch {
 	case err != nil && isDefiniteRejection(err) && !m.accepted, errors.Is(err, errStopped):
 		return err
@@ -111,7 +113,7 @@ func isTerminal(w io.Writer) bool {
 func (m *rebalancePoller) pollUntilDone(ctx context.Context) error {
 	resumes := m.shards.Moving()
 	lastReply, firstRejection := time.Now(), time.Time{}
-	for send := m.callWithLongTimeout; ; send = m.callWithTimeout { // the first request makes the plan
+	for send := m.callWithLongTimeout; ; send = m.callWithTimeout { // the first request gets more time, because it creates the plan
 		r, err := send(m.request...)
 		switch f, cause := replyMap(r), errorCause(err); {
 		case err == nil:
@@ -127,7 +129,7 @@ func (m *rebalancePoller) pollUntilDone(ctx context.Context) error {
 			}
 			m.accepted, lastReply, firstRejection = true, time.Now(), time.Time{}
 			m.progress.Show(m.moved, m.total, f["stalled"].Text)
-		case isDefiniteRejection(err) && cause == store.CauseRebalanceStopped: // asking again would begin a new one
+		case isDefiniteRejection(err) && cause == store.CauseRebalanceStopped: // polling again would start a new rebalance
 			return errStopped
 		case isDefiniteRejection(err):
 			lastReply = time.Now()
@@ -154,7 +156,7 @@ func (m *rebalancePoller) pollUntilDone(ctx context.Context) error {
 
 // reconnect tries the next node, because this one may be dead or cut off. If that fails, so does the next poll.
 func (m *rebalancePoller) reconnect() {
-	_ = m.nc.Close() // a late reply must not be taken for the next one
+	_ = m.nc.Close() // so that a late reply is not mistaken for the reply to the next request
 	addrs := m.reconnectAddrs()
 	m.reconnects++
 	to := m.remote
@@ -164,7 +166,8 @@ func (m *rebalancePoller) reconnect() {
 	}
 }
 
-// reconnectAddrs returns --addr, and the client addresses of the shards that stay. After TLS, the password is not sent without.
+// reconnectAddrs returns --addr, followed by the client addresses of the shards that are not being removed. If
+// --addr uses TLS, only TLS addresses are returned, so that the password is never sent in plaintext.
 func (m *rebalancePoller) reconnectAddrs() []string {
 	addrs := slices.Clone(m.remote.Addr[:1])
 	for _, s := range m.shards {

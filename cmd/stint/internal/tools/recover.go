@@ -16,7 +16,7 @@ import (
 	"github.com/stint-dev/stint/persist"
 )
 
-// peerProbeTime bounds how long a node takes to ask the others, which comes on top of --timeout.
+// peerProbeTime is added to --timeout, to give the node time to contact the other nodes.
 const peerProbeTime = 3 * time.Second
 
 // recoverCommand is `stint recover [NODE…]`.
@@ -55,7 +55,7 @@ func Recover() *cli.Command {
 	return c.command
 }
 
-// Help implements the long help.
+// Help returns the long description for --help.
 func (*recoverCommand) Help() string {
 	return `Run it on a node that has its data, when most voters are lost for good. It fails while there is a leader or a quorum. ` +
 		`A running node then exits with code 1, and recovers when its service manager starts it again. Empty nodes join by themselves.
@@ -90,7 +90,7 @@ func (c *recoverCommand) run(p *cli.Process) error {
 		if err := confirmRecovery(p); err != nil {
 			return err
 		}
-		if _, err := request(true); err != nil { // which checks again
+		if _, err := request(true); err != nil { // the confirmed request repeats the safety checks
 			return err
 		}
 	}
@@ -113,8 +113,9 @@ func confirmRecovery(p *cli.Process) error {
 	return nil
 }
 
-// lockStoppedNodeDir locks the directory of a stopped node. It returns nil if a running server is meant. The command line
-// counts more than the environment and the config file, which usually have both --dir and --addr.
+// lockStoppedNodeDir locks the data directory of a stopped node. It returns nil if the command should contact a
+// running server instead. The command line takes precedence over the environment and the config file, which usually
+// set both --dir and --addr.
 func (c *recoverCommand) lockStoppedNodeDir() (*persist.DirLock, error) {
 	typed := c.command.Typed("dir") != nil
 	if !typed && c.command.Typed("addr") != nil {

@@ -47,10 +47,10 @@ type Remote struct {
 	Config  string        `help:"YAML file of the server, to read --addr and the password from." placeholder:"FILE" target:""`
 
 	dial func(ctx context.Context, network, addr string) (net.Conn, error) // see cli.Process.Dial
-	hint string                                                            // what to do if no server listens, for a command without --addr
+	hint string                                                            // advice for the "no server listens" error, if the command has no --addr option
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (r *Remote) Validate() error {
 	bad := func(flag, format string, args ...any) error { return cli.Invalid(flag, fmt.Sprintf(format, args...)) }
 	if len(r.Addr) == 0 {
@@ -76,8 +76,9 @@ func (r *Remote) Validate() error {
 	return nil
 }
 
-// connect connects to the first address and sends the password. Together with the next command, this may take as long
-// as --timeout. The error is a cli.OptionError, a replyError, or says why nobody answers.
+// connect dials the first address, authenticates and selects the database. One --timeout deadline covers these
+// steps and the next command. The error is a cli.OptionError, a replyError, or a description of why the server is
+// unreachable.
 func (r *Remote) connect() (*respClient, error) {
 	password, raw, err := r.password()
 	if err != nil {
@@ -133,7 +134,8 @@ func (r *Remote) password() (password, raw string, err error) {
 	return password, raw, err
 }
 
-// authenticate sends the password, and if that is refused its raw form, for an older server with the same UTF-16 file.
+// authenticate sends AUTH. If the password is rejected, it retries with the undecoded form raw, which an older
+// server expects if it read the same UTF-16 password file.
 func authenticate(q *respClient, user, password, raw string) error {
 	auth := []string{"AUTH"}
 	if user != "" {

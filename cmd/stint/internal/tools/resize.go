@@ -25,7 +25,7 @@ type resizeCommand struct {
 	Config  string        `help:"YAML file of a node, to read these options from." placeholder:"FILE"`
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*resizeCommand) Help() string {
 	return "Run it before you stop several nodes for good. It demotes the members that the file omits, so that the quorum no longer depends on " +
 		"them, and promotes any demoted member that the file lists. Demoted nodes serve clients until they stop. It connects to the Raft " +
@@ -37,7 +37,7 @@ changes nothing.
 Exit code 0: the omitted nodes may stop. 1: they must not.`
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *resizeCommand) Validate() error {
 	for _, addr := range c.Join {
 		if err := transport.CheckHostPort(addr); err != nil {
@@ -69,9 +69,10 @@ func (c *resizeCommand) run(p *cli.Process) (int, error) {
 		return cli.ExitUsage, err
 	}
 	cfg := cluster.ResizeConfig{Members: members, Join: c.Join, Dial: p.Dial, Report: func(step string) { fmt.Fprintln(p.Stdout, step) }}
-	cfg.MustRespond = len(c.Join) == 0 // --join is for a hook, which also runs before there is a cluster
+	cfg.MustRespond = len(c.Join) == 0 // --join is meant for a deployment hook, which also runs before the cluster exists
 	if c.RaftTLSCert != "" {
-		// Before a first installation there are neither certificates nor nodes, so only a handshake fails without them.
+		// Missing certificates are only a warning, because before the first installation there are neither
+		// certificates nor nodes. If a node does exist, the handshake fails.
 		cfg.TLS, err = RaftTLS(embedded.Raft{TLSCA: c.RaftTLSCA, TLSCert: c.RaftTLSCert, TLSKey: c.RaftTLSKey})
 		if err != nil {
 			fmt.Fprintf(p.Stderr, "warning: no node can be contacted without --raft-tls-cert, --raft-tls-key and --raft-tls-ca: %v\n", err)

@@ -34,20 +34,20 @@ type restoreCommand struct {
 	Access
 	Config string `unread:"" help:"YAML file of the node, to read its address and its password from." placeholder:"FILE"`
 
-	name    string              // of the backup, in messages
-	path    string              // where it can be read
-	backup  *cluster.BackupInfo // nil: it is the state file of a single server
-	shard   int                 // to take out of it; 0: all
-	scratch scratchDir          // empty until one is needed
+	name    string              // the backup's name in messages
+	path    string              // path of the backup, or of its temporary copy
+	backup  *cluster.BackupInfo // nil if the backup is a single server's state file
+	shard   int                 // ID of the shard to restore, or 0 for all
+	scratch scratchDir          // empty until a temporary file is needed
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*restoreCommand) Help() string {
 	return "It writes the data directory of a new server, or with --to sends the backup to a node that waits for one, and returns when that state is in force. " +
 		"With - for FILE and neither --to nor --dir, the node is found as stint call finds it: by STINT_ADDR or the file of --config. Temporary files go to TMPDIR."
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *restoreCommand) Validate() error {
 	if c.command.Typed("to") != nil && c.command.Typed("dir") != nil {
 		return cli.Invalid("to", "--dir is given too: give one of them")
@@ -69,15 +69,15 @@ func (c *restoreCommand) run(p *cli.Process) error {
 			return cli.Invalid(flag, "it is of use with a running node only: give --to too")
 		}
 	}
-	// All of it is read before the directory is made: a file that is no good leaves none.
+	// Verify the whole backup first, so that an invalid file leaves no directory behind.
 	if err := c.loadAndVerifyBackup(p.Stdin); err != nil {
 		return err
 	}
 	return c.restoreToDir(p.Stdout)
 }
 
-// targetNode returns the node to send the backup to, or nil for the directory. The image names both, and there a FILE
-// by itself has always meant the directory.
+// targetNode returns the node to send the backup to, or nil to restore into the directory. The container image sets
+// both an address and a directory. For compatibility, a FILE without --to selects the directory there too.
 func (c *restoreCommand) targetNode(p *cli.Process) (*endpoint, error) {
 	switch {
 	case c.command.Typed("dir") != nil:
@@ -108,7 +108,7 @@ func (c *restoreCommand) loadAndVerifyBackup(stdin io.Reader) (err error) {
 	}
 	c.backup, err = verifyBackup(c.path, io.Discard, false)
 	if err != nil && c.File == standardStream {
-		// The message is about the temporary copy, and so is the advice at its end.
+		// The error refers to the temporary copy. Name stdin instead, and drop the advice about that copy.
 		fact, _, _ := strings.Cut(err.Error(), "; it was not touched")
 		return errors.New(strings.NewReplacer("the state file "+c.path, c.name, c.path, c.name).Replace(fact))
 	} else if err != nil {
@@ -118,7 +118,7 @@ func (c *restoreCommand) loadAndVerifyBackup(stdin io.Reader) (err error) {
 	return err
 }
 
-// spoolStdin stores the standard input, because a backup is read several times.
+// spoolStdin copies stdin to a temporary file, because the backup is read several times.
 func (c *restoreCommand) spoolStdin(stdin io.Reader) (err error) {
 	if cli.IsTerminal(stdin) {
 		return errors.New("the standard input is a terminal: redirect it from the backup, and run kubectl exec or docker exec with -i and without -t")
@@ -153,7 +153,7 @@ func (c *restoreCommand) writeTempFile(name string, write func(io.Writer) error)
 	return path, nil
 }
 
-// maxRestoredTime is the latest time that the restored state may have, unix ns.
+// maxRestoredTime returns the latest time that the restored state's clock may show, in unix nanoseconds.
 func (c *restoreCommand) maxRestoredTime() int64 {
 	if c.ResetClock {
 		return max(time.Now().UnixNano(), 0)
@@ -214,7 +214,7 @@ func (c *restoreCommand) restoreToDir(w io.Writer) error {
 	}
 	latest := c.maxRestoredTime()
 	if c.backup == nil {
-		// The copy of a single node's state file.
+		// The backup is a single server's state file.
 		if err := lock.Release(); err != nil {
 			return err
 		}
@@ -247,7 +247,9 @@ func (c *restoreCommand) restoreToDir(w io.Writer) error {
 	return errors.Join(err, c.printClockNotice(w, info.Latest, latest))
 }
 
-// printClockNotice says whether the clock of the restored state was set back to reset, or is still ahead. Both are unix ns.
+// printClockNotice reports whether --reset-clock changed the backup's clock, or warns if that clock is ahead of
+// this machine's. restored is the restored state's time, and reset is the result of maxRestoredTime, both in unix
+// nanoseconds.
 func (c *restoreCommand) printClockNotice(w io.Writer, restored, reset int64) (err error) {
 	switch ahead := time.Until(time.Unix(0, restored)); {
 	case c.ResetClock && restored == reset:
@@ -260,10 +262,11 @@ func (c *restoreCommand) printClockNotice(w io.Writer, restored, reset int64) (e
 	return err
 }
 
-// clockWarningThreshold is how far a backup may be ahead without a warning, as in stint status.
+// clockWarningThreshold is how far a backup's clock may be ahead without a warning, as in stint status.
 const clockWarningThreshold = 5 * time.Second
 
-// selectShard returns the shard to take out of a backup, which is nil for a single server; 0: all.
+// selectShard checks --shard against the backup and returns the shard's ID, or 0 for all shards. backup is nil for
+// a single server's state file.
 func (c *restoreCommand) selectShard(backup *cluster.BackupInfo) (int, error) {
 	if c.Shard == nil {
 		return 0, nil

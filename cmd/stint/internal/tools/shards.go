@@ -28,10 +28,10 @@ type shardsCommand struct {
 
 	Operator
 
-	id int // of the shard to remove
+	id int // ID of the shard to remove
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*shardsCommand) Help() string {
 	return "A shard is a cluster that has a share of the keys. --addr is any node of any shard. add logs in to the new cluster with the same " +
 		"user, password and TLS options, and moves nothing. rebalance and remove show their progress and return when they are done. " +
@@ -48,7 +48,7 @@ Examples:
 `
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *shardsCommand) Validate() error {
 	switch c.Action {
 	case "list", "rebalance":
@@ -104,10 +104,12 @@ func (c *shardsCommand) run(o *operation) (int, error) {
 	return cli.ExitOK, c.runRebalanceOrRemove(o, shards)
 }
 
-// minChangeTimeout is the least time that the cluster gets for a change, which needs several shards and may meet an election.
+// minChangeTimeout is the minimum timeout for a cluster-wide change, which involves several shards and may have to
+// wait for an election.
 const minChangeTimeout = 30 * time.Second
 
-// callWithLongTimeout sends one command that changes the shards.
+// callWithLongTimeout sends one command that may change the whole cluster. It waits for --timeout or
+// minChangeTimeout, whichever is longer.
 func (o *operation) callWithLongTimeout(args ...string) (resp.Reply, error) {
 	_ = o.nc.SetDeadline(time.Now().Add(max(o.timeout, minChangeTimeout)))
 	return o.call(args...)
@@ -138,8 +140,8 @@ func (c *shardsCommand) addShard(o *operation, before render.Shards) error {
 	return o.printJSONOrText(map[string]any{"id": id, "raft_addr": raftAddr}, func() { o.Added(c.Target, id, before.Has(int(id))) })
 }
 
-// fetchNewShardRaftAddr asks the new cluster for its Raft address. It refuses what the other shards could not even talk to; they
-// check the rest themselves.
+// fetchNewShardRaftAddr asks the new cluster for its leader's Raft address. It rejects only a server that the
+// existing shards could not communicate with. The shards make all other checks.
 func (c *shardsCommand) fetchNewShardRaftAddr() (string, error) {
 	target := c.Remote
 	target.Addr = []string{c.Target}
@@ -163,7 +165,8 @@ func (c *shardsCommand) fetchNewShardRaftAddr() (string, error) {
 	return leaderRaftAddrFromInfo(health.Parse(text), c.Target)
 }
 
-// leaderRaftAddrFromInfo finds it in the INFO of the server at addr.
+// leaderRaftAddrFromInfo returns the leader's Raft address from the INFO of the server at addr, or an error if that
+// server cannot become a shard.
 func leaderRaftAddrFromInfo(i health.Info, addr string) (string, error) {
 	const start = "start an empty cluster with --raft-addr, for which one node will do"
 	switch leader := i["raft_leader_raft_addr"]; {
@@ -183,7 +186,8 @@ func leaderRaftAddrFromInfo(i health.Info, addr string) (string, error) {
 	}
 }
 
-// isDefiniteRejection reports whether the server has understood a request and said no. After any other error it may be repeated.
+// isDefiniteRejection reports whether the server understood a request and rejected it. After any other error, the
+// request may be retried.
 func isDefiniteRejection(err error) bool {
 	var reply replyError
 	return errors.As(err, &reply) && !slices.ContainsFunc([]string{"CLUSTERDOWN", "INDETERMINATE", "LOADING"}, func(word string) bool {
@@ -191,13 +195,13 @@ func isDefiniteRejection(err error) bool {
 	})
 }
 
-// errorCause classifies the reason in an error that the server has replied. Any other error is store.CauseOther.
+// errorCause returns the cause of a server's error reply, or store.CauseOther for any other error.
 func errorCause(err error) store.Cause {
 	reply, _ := errors.AsType[replyError](err)
 	return store.ParseReply(string(reply)).Cause
 }
 
-// errorTextWithAdvice is the text of an error, with advice if the server has replied it.
+// errorTextWithAdvice returns the text of err. For a server's error reply, it adds any advice.
 func errorTextWithAdvice(err error) string {
 	if reply := replyError(""); errors.As(err, &reply) {
 		return reply.withAdvice()
@@ -235,7 +239,7 @@ func listShards(o *operation) (shards render.Shards, err error) {
 	return shards, nil
 }
 
-// replyMap returns the values of a map by their names.
+// replyMap converts a reply of alternating names and values into a map.
 func replyMap(r resp.Reply) map[string]resp.Reply {
 	all := map[string]resp.Reply{}
 	for i := 0; i+1 < len(r.Items); i += 2 {

@@ -11,23 +11,26 @@ import (
 	"strings"
 )
 
-// sourceURL is what the URL of stint import says. It takes the URLs that applications have in their settings.
-// No error quotes a part that could belong to a password.
+// sourceURL is the parsed source URL of stint import. The parser accepts the URLs that applications use for their
+// Redis clients. Its errors never quote a part that could belong to a password.
 type sourceURL struct {
 	Remote
 	hasDB, secure bool
-	hasMoreHosts  bool // besides that of Addr
+	hasMoreHosts  bool // the URL names further hosts besides Addr
 }
 
 var (
 	errSourceForm     = errors.New("the URL is not redis://[[user]:password@]host[:port][/database][?parameters], or the same with rediss://")
 	errSourcePassword = fmt.Errorf("%w; percent-encode special characters of the password, such as / ? # & and %%", errSourceForm)
 
-	// hostAndPort is a source without a scheme. The port tells it from a stray word, which may be part of a password.
+	// hostAndPort matches a source without a scheme. The port is required, to distinguish the source from a stray
+	// argument that may be part of a password.
 	hostAndPort = regexp.MustCompile(`^([\w.-]+|\[[[:xdigit:]:.]+\]):\d+(/\d*)?(\?.*)?$`)
-	// moreHosts matches the hosts after the first. The import finds those of a cluster by itself.
+	// moreHosts matches the hosts after the first. They are dropped, because the import discovers a cluster's nodes
+	// itself.
 	moreHosts = regexp.MustCompile(`^([^/?#]*?)(?:,[\w.:\[\]-]+)+((?:/\d*)?(?:[?#].*)?)$`)
-	// namedValue matches a parameter whose name can be shown. A value of only = is the padding of a password in base64.
+	// namedValue matches a name=value parameter, whose name is safe to show in errors. It does not match "abc=" or
+	// "abc==", which may be a base64 password with padding.
 	namedValue = regexp.MustCompile(`^[A-Za-z_]([\w.\[\]-]|%5[BbDd])*=[^=]`)
 )
 
@@ -65,7 +68,7 @@ func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 		s.DB, _ = strconv.Atoi(u.Path[1:])
 		s.hasDB = true
 	}
-	s.Insecure = u.Fragment == "insecure" // of redis-rs
+	s.Insecure = u.Fragment == "insecure" // the syntax of redis-rs
 	if err := s.applyQuery(u.RawQuery); err != nil {
 		return nil, err
 	}
@@ -85,7 +88,8 @@ func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 	return s, nil
 }
 
-// parseAfterScheme is not ok unless the text has a host and at most a database, or else the path of a socket.
+// parseAfterScheme parses the part of a URL after "://". ok is true if the text has a host and an optional database
+// number or, if socket is set, a socket path.
 func parseAfterScheme(text string, socket bool) (u *url.URL, ok bool) {
 	u, err := url.Parse("redis://" + moreHosts.ReplaceAllString(text, "$1$2"))
 	if err != nil || (u.Fragment != "" && u.Fragment != "insecure") {
@@ -98,7 +102,8 @@ func parseAfterScheme(text string, socket bool) (u *url.URL, ok bool) {
 	return u, err == nil && u.Hostname() != ""
 }
 
-// applyQuery takes the parameters of redis-py, ioredis, go-redis, Lettuce and Ruby's clients.
+// applyQuery applies the URL's query parameters. It knows the names used by redis-py, ioredis, go-redis, Lettuce
+// and Ruby's clients.
 func (s *sourceURL) applyQuery(query string) error {
 	afterPassword := false
 	for i, pair := range strings.Split(query, "&") {
@@ -110,12 +115,12 @@ func (s *sourceURL) applyQuery(query string) error {
 		value, badEscape := url.QueryUnescape(value)
 		err := s.applyParameter(name, value)
 		unknown := errors.Is(err, errUnknownParameter)
-		label := fmt.Sprintf("number %d", i+1) // it may be a mistyped password
+		label := fmt.Sprintf("number %d", i+1) // refer to the parameter by position, because its text may be a mistyped password
 		if namedValue.MatchString(pair) {
 			label = fmt.Sprintf("%.64q", written)
 		}
 		switch {
-		case strings.Contains(written, "@"), unknown && strings.Contains(pair, "@"): // a ? in the password has begun the query
+		case strings.Contains(written, "@"), unknown && strings.Contains(pair, "@"): // an unescaped ? in the password was parsed as the start of the query
 			return errSourcePassword
 		case unknown && afterPassword:
 			return errors.New("a parameter after the URL's password is unknown: remove it, or write an & of the password as %26")
@@ -129,7 +134,8 @@ func (s *sourceURL) applyQuery(query string) error {
 	return nil
 }
 
-// normalizeParameter keeps the letters and digits of a name, so that client_name is clientName, and tls[ca] is tls.ca.
+// normalizeParameter reduces a name to lowercase letters and digits, so that client_name equals clientName, and
+// tls[ca] equals tls.ca.
 func normalizeParameter(name string) string {
 	name, _ = url.QueryUnescape(name)
 	return strings.Map(func(c rune) rune {
@@ -144,14 +150,15 @@ var (
 	errUnknownParameter = errors.New("is unknown: remove it, since it may change which server or keys are meant")
 	errContradiction    = errors.New("contradicts another part of the URL: remove one of them")
 
-	// harmlessParameter matches the normalized names of those that only tune a client. Verification of the host's name
-	// is among them: it stays on, and its error names the way out.
+	// harmlessParameter matches the normalized names of parameters that only tune a client, and are ignored. That
+	// includes ssl_check_hostname: host name verification stays on, and if it fails, the error names the options to
+	// use.
 	harmlessParameter = regexp.MustCompile(`timeout|pool|retr(y|ies)|idle|conn|keepalive|buffer|healthcheck|redirect|identity|^route|^enable|^auto|^lib|` +
 		`^(protocol|unstableresp3|clientname|name|id|family|readonly|decoderesponses|encoding(errors)?|charset|nodelay|driver|persistent|` +
 		`maxconcurrentdials|dropbuffersupport|stringnumbers|showfriendlyerrorstack|sslcheckhostname|sslminversion|sslciphers)$`)
 )
 
-// applyParameter takes one parameter. Its error continues a sentence that begins with the name.
+// applyParameter applies one query parameter. Its error is worded to follow "the URL's parameter NAME".
 func (s *sourceURL) applyParameter(name, value string) error {
 	setOnce := func(field *string) error {
 		if *field != "" && *field != value {
@@ -166,11 +173,11 @@ func (s *sourceURL) applyParameter(name, value string) error {
 		if err != nil {
 			return errors.New("is not the number of a database")
 		}
-		if s.hasDB && s.DB != int(db) { // clients disagree on which one wins
+		if s.hasDB && s.DB != int(db) { // clients disagree on whether the path or the parameter wins
 			return errContradiction
 		}
 		s.DB, s.hasDB = int(db), true
-	case "addr": // of go-redis
+	case "addr": // go-redis names further hosts this way
 		s.hasMoreHosts = true
 	case "username", "user":
 		return setOnce(&s.User)

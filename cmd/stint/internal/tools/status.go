@@ -16,8 +16,8 @@ import (
 // Exit codes of stint status, for monitors and containers.
 const (
 	statusHealthy     = 0
-	statusProblem     = 1 // it answers, and something is wrong
-	statusUnreachable = 2 // it does not answer; wrong flags have this code too
+	statusProblem     = 1 // the server responds, but has a problem
+	statusUnreachable = 2 // the server does not respond, or the flags are invalid
 )
 
 // statusCommand is `stint status`.
@@ -29,7 +29,7 @@ type statusCommand struct {
 	JSON  bool          `name:"json" help:"Write one JSON object, with times in unix seconds, durations in seconds and sizes in bytes."`
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*statusCommand) Help() string {
 	return "Exit code 0: healthy. 1: the server responds and has a problem. 2: it does not respond, or the options are wrong." + `
 
@@ -47,7 +47,7 @@ Problems of billing: usage has a gap, a file has dropped a history, histories wi
 memory, or Envoy reports costs that are not charged.`
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (c *statusCommand) Validate() error {
 	if c.For > time.Hour {
 		return cli.Invalid("for", fmt.Sprintf("%v is out of range: want up to 1h", server.FormatDuration(c.For)))
@@ -78,7 +78,8 @@ func (c *statusCommand) run(p *cli.Process) (code int, err error) {
 	return code, err
 }
 
-// fetchStatus makes the report: by one INFO, or by two --for apart. An error is a cli.OptionError.
+// fetchStatus builds the report from one INFO, or with --for from two INFO samples that far apart. It returns an
+// error only for an invalid option.
 func (c *statusCommand) fetchStatus() (*render.Status, error) {
 	begun := time.Now()
 	q, err := c.connect()
@@ -107,7 +108,7 @@ func (c *statusCommand) fetchStatus() (*render.Status, error) {
 	return r, nil
 }
 
-// statusFromError is the report when nobody answers, or a server with an error.
+// statusFromError returns the report for a server that is unreachable or has replied with an error.
 func statusFromError(addr string, err error) *render.Status {
 	if replyErr := replyError(""); errors.As(err, &replyErr) {
 		r := &render.Status{Addr: addr}

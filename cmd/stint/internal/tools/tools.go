@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// commands describes all commands of the server, for their names and replies.
+// commands is the server's command table, used to look up command names and the labels of reply fields.
 var commands = introspect.NewTable(nil)
 
 // Callable reports whether the server has a command of this name.

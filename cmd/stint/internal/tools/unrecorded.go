@@ -10,7 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// reportUnrecorded says what usage of the exported period is in no history. It never fails the export.
+// reportUnrecorded prints how much usage in the exported period is missing from the usage histories. It never fails
+// the export.
 func (u *usageCommand) reportUnrecorded(o *operation, progress *render.Progress) {
 	args := []string{"UNRECORDED", "GET", u.Policy}
 	if u.Period != nil {
@@ -54,7 +55,7 @@ func describeUnrecorded(r resp.Reply, err error) (lines []string) {
 	return lines
 }
 
-// isUnknownCommand reports whether the server, or its leader, is of a release without the command.
+// isUnknownCommand reports whether err says that the server, or its leader, runs a release without the command.
 func isUnknownCommand(err error) bool {
 	reply, replied := errors.AsType[replyError](err)
 	return replied && (strings.HasPrefix(string(reply), "ERR unknown command") || errorCause(err) == store.CauseUnknownCommand)

@@ -17,12 +17,13 @@ import (
 )
 
 const (
-	uploadPart    = 4 << 10   // bytes of one argument: the least --max-argument
+	uploadPart    = 4 << 10   // bytes per argument; the lowest --max-argument that a server can have
 	uploadCommand = 256 << 10 // bytes of one RAFT RESTORE WRITE
 	uploadPause   = 500 * time.Millisecond
 	// peersTimeout bounds the wait for a node's peers without --wait. New pods find each other only when DNS caches expire.
 	peersTimeout = time.Minute
-	// servingTimeout bounds the wait for a node that has the backup, unless --wait is longer.
+	// servingTimeout is how long to wait for the node to start serving after it has received the backup, unless
+	// --wait is longer.
 	servingTimeout = 5 * time.Minute
 )
 
@@ -47,7 +48,7 @@ func (c *restoreCommand) upload(p *cli.Process, node *endpoint) error {
 	if c.command.Typed("wait") == nil {
 		waits.forPeers = peersTimeout
 	}
-	if c.IfAwaited { // then the backup need not exist any more
+	if c.IfAwaited { // probe the node first: if it needs no backup, the file need not exist
 		if err := waits.retry(func() error { return sendBackupFile(node, nil) }); err != nil {
 			return err
 		}
@@ -61,7 +62,7 @@ func (c *restoreCommand) upload(p *cli.Process, node *endpoint) error {
 		return err
 	}
 	defer f.Close()
-	c.scratch.remove() // now, because the user may interrupt the wait
+	c.scratch.remove() // clean up now, because the user may interrupt the wait below
 	info, err := cluster.CheckBackup(f)
 	if err != nil {
 		return fmt.Errorf("convert the backup: %w", err)
@@ -74,7 +75,7 @@ func (c *restoreCommand) upload(p *cli.Process, node *endpoint) error {
 		return fmt.Errorf("the node at %s has the backup, so do not send it again; stint status shows when it is in force: %s", node, err.Error())
 	}
 	facts := formatLatestDecision(info.Latest)
-	if c.backup != nil { // a converted state file has no count
+	if c.backup != nil { // a converted state file has no key count
 		facts = fmt.Sprintf("%d keys, %s", info.Keys, facts)
 	}
 	if info.Shard != 0 {
@@ -109,7 +110,7 @@ func (c *restoreCommand) openAsImportFile(stderr io.Writer, latest int64) (_ *os
 	return os.Open(path)
 }
 
-// sendBackupFile sends a file on one connection. Without a file it only asks whether the node would take one.
+// sendBackupFile uploads f over one connection. If f is nil, it only checks that the node would accept a backup.
 func sendBackupFile(node *endpoint, f *os.File) error {
 	q, err := node.connectAndSend("RAFT", "RESTORE")
 	if err != nil {
@@ -142,7 +143,7 @@ func sendBackupFile(node *endpoint, f *os.File) error {
 	return err
 }
 
-// checkServing returns why a node decides nothing, or nil.
+// checkServing returns nil if the node is serving requests, and otherwise the reason why it is not.
 func checkServing(node *endpoint) error {
 	q, err := node.connect()
 	if err != nil {
@@ -156,14 +157,14 @@ func checkServing(node *endpoint) error {
 	return err
 }
 
-// permanentError is an error that another attempt does not cure.
+// permanentError marks an error that must not be retried.
 type permanentError struct{ error }
 
 // retrier repeats a step until a deadline, and says what it waits for.
 type retrier struct {
 	w          io.Writer
 	until      time.Time
-	forPeers   time.Duration // the least time for which a step is repeated after NOTYET
+	forPeers   time.Duration // minimum time to keep retrying after a NOTYET reply
 	lastReason string
 }
 
@@ -179,6 +180,6 @@ func (w *retrier) retry(step func() error) error {
 			w.lastReason = reason
 			fmt.Fprintln(w.w, "waiting:", reason)
 		}
-		<-time.After(uploadPause/2 + rand.N(uploadPause)) // two restores that have collided do not collide again
+		<-time.After(uploadPause/2 + rand.N(uploadPause)) // jitter, so that two concurrent restores do not keep colliding
 	}
 }

@@ -13,7 +13,8 @@ import (
 var errURL = errors.New("the URL is not redis://[[user]:password@]host[:port][/database], or the same with rediss://; " +
 	"percent-encode special characters of the password, such as , / ? # and %")
 
-// expandURLIntoOptions replaces a URL in the first address by the options that it stands for. Options that were given come first.
+// expandURLIntoOptions splits a URL in the first address into the address, user, password and database options.
+// Explicit options take precedence over the URL.
 func (r *Remote) expandURLIntoOptions() error {
 	if !strings.Contains(r.Addr[0], "://") {
 		return nil
@@ -30,7 +31,7 @@ func (r *Remote) expandURLIntoOptions() error {
 	if err != nil {
 		return errURL
 	}
-	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")) // the scheme's port, as in every Redis client
+	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")) // the default port of redis:// URLs, as in every Redis client
 	if u.Scheme == "rediss" {
 		addr = tlsPrefix + addr
 	}

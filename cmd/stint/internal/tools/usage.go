@@ -32,7 +32,7 @@ type usageCommand struct {
 	Operator
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*usageCommand) Help() string {
 	return "It writes a row for each key with usage or grants, from all shards and in no particular order. A lifetime quota has one period, without an " +
 		"end. Progress goes to standard error." + `
@@ -46,7 +46,7 @@ Examples:
 `
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (u *usageCommand) Validate() error {
 	// An empty value is wrong too: a script's unset variable must not bill the current period, or warn every customer.
 	if u.Over != nil {
@@ -128,16 +128,18 @@ func (u *usageCommand) run(o *operation) (int, error) {
 	return cli.ExitOK, nil
 }
 
-// isShadowWithoutHistory reports whether only counters tell the usage of a policy in shadow mode.
+// isShadowWithoutHistory reports whether the policy is in shadow mode and has no usage history. The export then
+// lacks the requests that passed over the limit.
 func (u *usageCommand) isShadowWithoutHistory(o *operation) bool {
-	reply, _ := o.callWithTimeout("POLICY", "GET", u.Policy) // the user may be allowed nothing but the export
+	reply, _ := o.callWithTimeout("POLICY", "GET", u.Policy) // ignore errors, because the ACL user may only be allowed to export
 	p := replyMap(reply)
 	return p["shadow"].Text == "yes" && replyInt(p["history"]) == 0
 }
 
-// fetchUptimeAndDurability reports whether the server keeps nothing on disk, and so no gap either, and for how long it has run.
+// fetchUptimeAndDurability returns the server's uptime, and whether it runs with --durability none. Such a server
+// loses its usage on restart without recording a gap.
 func fetchUptimeAndDurability(o *operation) (uptime time.Duration, volatile bool) {
-	reply, _ := o.callWithTimeout("INFO", "server", "persistence") // the user may be allowed nothing but the export
+	reply, _ := o.callWithTimeout("INFO", "server", "persistence") // ignore errors, because the ACL user may only be allowed to export
 	info := health.Parse(reply.Text)
 	return info.Span("uptime_in_seconds", time.Second), info["durability"] == "none"
 }
@@ -149,7 +151,8 @@ type usagePage struct {
 	rows    []render.UsageRow
 }
 
-// scanPages returns the pages of the scan, up to an error. The server makes the next one while the caller writes this one.
+// scanPages iterates over the pages of USAGESCAN, and stops after the first error. It prefetches the next page
+// while the caller processes the current one.
 func (u *usageCommand) scanPages(o *operation) iter.Seq2[usagePage, error] {
 	return func(yield func(usagePage, error) bool) {
 		reply, err := u.fetchPage(o, "0")

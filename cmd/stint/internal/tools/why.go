@@ -32,7 +32,7 @@ type whyCommand struct {
 	missing []string // shards that the search had to leave out
 }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*whyCommand) Help() string {
 	return "It also shows the key's tier, overrides and grants, the minutes in which " +
 		"it was denied, a revision that has lately changed its policy, and the commands that would let it pass. " +
@@ -49,7 +49,7 @@ Examples:
 `
 }
 
-// Validate checks what a type cannot.
+// Validate checks the command-line values after parsing.
 func (w *whyCommand) Validate() error {
 	if _, err := parsePastTime(w.At, time.Now()); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (w *whyCommand) Validate() error {
 	return w.Remote.Validate()
 }
 
-// parsePastTime reads the time of --at: the latest one before now that the clock has shown.
+// parsePastTime parses the value of --at. A time without a date means its most recent occurrence before now.
 func parsePastTime(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return now, nil
@@ -106,7 +106,7 @@ func (w *whyCommand) run(o *operation) (int, error) {
 		printOtherDatabasesNote(o)
 	}
 	code := whyPasses
-	if w.missing != nil { // the key that is meant may be there
+	if w.missing != nil { // the intended key may be on a shard that did not respond
 		code = whyUnknown
 	}
 	for _, k := range keys {
@@ -126,7 +126,8 @@ func (w *whyCommand) run(o *operation) (int, error) {
 	})
 }
 
-// annotateWithShards notes which shards have the keys. The answer is of use without that, so a user who may not run INFO gets it too.
+// annotateWithShards records which shard holds each key. Errors are ignored, so that a user who may not run INFO
+// still gets the rest of the report.
 func annotateWithShards(o *operation, keys []*operate.Key) {
 	if r, err := o.callWithTimeout("INFO", "cluster"); err == nil {
 		shardOf := health.Parse(r.Text).ShardOf()
@@ -136,12 +137,12 @@ func annotateWithShards(o *operation, keys []*operate.Key) {
 	}
 }
 
-// reportDenialsAtTime answers --at.
+// reportDenialsAtTime implements --at: it prints whether each key was denied at that time.
 func (w *whyCommand) reportDenialsAtTime(o *operation, keys []*operate.Key) (code int, err error) {
 	type answer struct {
 		Key    string         `json:"key"`
 		TimeMs int64          `json:"time_ms"`
-		Known  bool           `json:"known"` // else the server does not remember that time
+		Known  bool           `json:"known"` // false if the server's denial log does not cover that time
 		Event  *operate.Event `json:"event,omitempty"`
 	}
 	var answers []answer
@@ -174,14 +175,15 @@ func (w *whyCommand) reportDenialsAtTime(o *operation, keys []*operate.Key) (cod
 // maxListedKeys is how many keys are looked at if several match.
 const maxListedKeys = 20
 
-// findKeys returns the keys of that name. If there is none, it returns keys that contain the name, and all says whether these are all.
+// findKeys returns the keys with the given name or, if there are none, keys that contain the name. all says whether
+// the list is complete.
 func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err error) {
 	ctx := context.Background()
 	whole, err := operate.Look(ctx, o, w.Name)
 	var malformed error
-	if errors.Is(err, operate.ErrAddress) || errors.Is(err, operate.Error("NOPERM No permissions to access a key")) { // it can still be a part of keys
+	if errors.Is(err, operate.ErrAddress) || errors.Is(err, operate.Error("NOPERM No permissions to access a key")) { // the name may still be a substring of other keys
 		malformed = err
-	} else if operate.Undecided(err) && !strings.Contains(w.Name, ":") { // and those can be on other shards
+	} else if operate.Undecided(err) && !strings.Contains(w.Name, ":") { // keys that contain the name may be on other shards
 		malformed = err
 	} else if err == nil && whole.Known() && whole.Policy == "" {
 		return w.findKeysWithSameName(o, whole)
@@ -198,20 +200,20 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	if len(matches) == 1 || w.At != "" {
 		look = operate.Look
 	}
-	shadowLeft := true // keys with shadow denials may follow
+	shadowLeft := true // later matches may still have shadow denials
 	for _, match := range matches[:min(len(matches), maxListedKeys)] {
 		k, err := look(ctx, o, match.Key)
 		mayBeShadowed := shadowLeft && len(matches) > 1 && !match.Refused && match.DeniedMs == 0
 		if err == nil && (mayBeShadowed || (!k.Known() && k.Policy == "") || (!k.Allowed && match.DeniedMs == 0)) {
-			k, err = operate.Look(ctx, o, match.Key) // was it refused, let pass in shadow mode, or asked for?
+			k, err = operate.Look(ctx, o, match.Key) // the full lookup shows whether the key was denied, passed in shadow mode, or was checked at all
 		}
 		if err != nil {
 			return nil, false, err
 		}
-		if mayBeShadowed { // each further look would wait for a missing node
+		if mayBeShadowed { // also stop if a node is missing, because each full lookup would wait for it
 			shadowLeft = len(k.Events) > 0 && len(k.Missing) == 0
 		}
-		if k.Known() || k.Policy != "" { // else it was deleted a moment ago
+		if k.Known() || k.Policy != "" { // otherwise the key was deleted after the search
 			k.DeniedMs = match.DeniedMs
 			keys = append(keys, k)
 		}
@@ -222,7 +224,7 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	case malformed != nil:
 		return nil, false, malformed
 	case whole.Policy != "":
-		return []*operate.Key{whole}, true, nil // nobody has asked for it
+		return []*operate.Key{whole}, true, nil // a valid key of a policy that has had no requests
 	case w.missing != nil:
 		return nil, false, fmt.Errorf("no key with %s was found %s", whole.Key, strings.Join(w.missing, " "))
 	case !all:
@@ -242,8 +244,9 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	return nil, false, errors.New(text)
 }
 
-// findKeysWithSameName returns a key without a policy, such as dave, and the other keys of that name, such as day:dave. One step
-// of a search is enough, because that begins with the keys of all policies and with those that were denied.
+// findKeysWithSameName returns plain, a key without a policy such as dave, and the other keys with that name, such
+// as day:dave. One page of the search is enough, because the search starts with each policy's key and with the
+// denied keys.
 func (w *whyCommand) findKeysWithSameName(o *operation, plain *operate.Key) (keys []*operate.Key, all bool, err error) {
 	keys = []*operate.Key{plain}
 	found, err := operate.Search(context.Background(), o, w.Name, "")
@@ -266,12 +269,13 @@ func (w *whyCommand) findKeysWithSameName(o *operation, plain *operate.Key) (key
 	return keys, len(namesakes) <= maxListedKeys, nil
 }
 
-// keyHasCallerName reports whether a key has a name after a prefix, or as a value that a rule counts by.
+// keyHasCallerName reports whether key ends in ":name", or contains "=name" as a value that a rule counts by.
 func keyHasCallerName(key, name string) bool {
 	return strings.HasSuffix(key, ":"+name) || strings.Contains(key+",", "="+name+",")
 }
 
-// otherDatabasesNote says that an answer leaves out the keys of other databases. It is empty if there are none.
+// otherDatabasesNote returns a note that only the selected database was searched, or "" if no other database has
+// keys.
 func otherDatabasesNote(o *operation) string {
 	if operate.OtherDatabases(context.Background(), o, o.db) == nil {
 		return ""
@@ -279,14 +283,15 @@ func otherDatabasesNote(o *operation) string {
 	return fmt.Sprintf("only database %d was searched, and others have keys too: choose one with --db", o.db)
 }
 
-// printOtherDatabasesNote writes that note to stderr, so that JSON stays intact.
+// printOtherDatabasesNote writes otherDatabasesNote to stderr, so that JSON on stdout stays valid.
 func printOtherDatabasesNote(o *operation) {
 	if note := otherDatabasesNote(o); note != "" {
 		fmt.Fprintln(o.stderr, "stint:", note)
 	}
 }
 
-// searchKeys returns the keys that contain the word, if there are many only some. It ends after --timeout.
+// searchKeys returns keys that contain w.Name. It stops after --timeout, or once it has found more than
+// maxListedKeys.
 func (w *whyCommand) searchKeys(o *operation) (matches []operate.FoundKey, found *operate.Found, err error) {
 	begun, sinceMs := time.Now(), int64(0)
 	for next := ""; ; next = found.Next {
@@ -322,7 +327,7 @@ func compareDeniedFirst(a, b operate.FoundKey) int {
 // topCommand is `stint top`.
 type topCommand struct{ Operator }
 
-// Help stands in --help below the first line.
+// Help returns the long description for --help.
 func (*topCommand) Help() string {
 	return "It shows the keys that are denied most, those that shadow mode would deny, those that are checked most, and the overrides that operators have made.\n" + exitCodesHelp
 }

@@ -13,12 +13,12 @@ import (
 	"strings"
 )
 
-// licenceFile matches the names of files that a module asks to be kept with
-// what is made of it.
+// licenceFile matches the names of the licence and notice files that must be distributed with a module's code.
 var licenceFile = regexp.MustCompile(`^(?i:licen[cs]e|copying|notice|patents)([._-].*)?$`)
 
-// collectLicences is the text of the licences of all that is in the binaries for targets: Go's runtime and library, and each
-// module that the server imports. All of them require that it goes with the binary.
+// collectLicences returns the licence texts of everything linked into the binaries for targets: Go's runtime and
+// library, and each module that the server imports. All of these licences require their text to ship with the
+// binary.
 func collectLicences(targets []string) ([]byte, error) {
 	goroot, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
@@ -53,8 +53,8 @@ func collectLicences(targets []string) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// appendLicences appends the licence files of one folder under a heading. A
-// folder without one is an error: what may not be passed on is not packed.
+// appendLicences appends each licence file in dir under a heading. A directory without a licence file is an error,
+// because its code may not be redistributable.
 func appendLicences(b *bytes.Buffer, component, dir string) error {
 	list, err := os.ReadDir(dir)
 	if err != nil {

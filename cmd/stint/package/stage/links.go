@@ -8,23 +8,22 @@ import (
 	"strings"
 )
 
-// repository is where the sources of a version can be read: what an archive does not
-// have is there.
+// repository is the base URL for links to files that are not in the release archive.
 const repository = "https://github.com/stint-dev/stint/blob/"
 
-// link matches what follows the text of a link or picture in Markdown, up to the end of
-// its path. Addresses and links within a page do not match.
+// link matches the "](path" part of a Markdown link or image. Links to an anchor in the same page do not match, and
+// a URL matches only up to its colon.
 var link = regexp.MustCompile(`\]\(([^():#\s]+)`)
 
-// rewriteLinks has the links of the page at from, a path in the repository, lead on from the
-// page's place in an archive: to what is packed, which names the place of each file,
-// and to the repository for all else.
+// rewriteLinks adjusts the links of a Markdown page for the release archive. from is the page's path in the
+// repository, and packed maps repository paths to archive paths. Links to packed files become relative links within
+// the archive, and links to other files point to the repository at commit.
 func rewriteLinks(page []byte, from string, packed map[string]string, commit string) []byte {
 	here := path.Dir(packed[from])
 	return link.ReplaceAllFunc(page, func(found []byte) []byte {
 		to := path.Join(path.Dir(from), strings.TrimPrefix(string(found), "]("))
 		if _, err := os.Stat(to); err != nil {
-			return found // no link, but a program's text
+			return found // not a link to a file, but a URL or a code sample
 		}
 		place, ok := packed[to]
 		if !ok {
@@ -32,7 +31,7 @@ func rewriteLinks(page []byte, from string, packed map[string]string, commit str
 		}
 		relative, err := filepath.Rel(filepath.FromSlash(here), filepath.FromSlash(place))
 		if err != nil {
-			return found // cannot be: both are relative
+			return found // unreachable, because both paths are relative
 		}
 		return []byte("](" + filepath.ToSlash(relative))
 	})

@@ -1,9 +1,9 @@
-// Command stage writes what a release holds besides the binary into a folder, for GoReleaser to pack: the manual with
-// links that work there, the service files, the chart, the licences, the release notes and the image's Containerfile.
+// Command stage writes all release files except the binary into a directory, for GoReleaser to pack: the manual
+// with adjusted links, the service files, the chart, the licences, the release notes and the image's Containerfile.
 //
-//	go run ./cmd/stint/package/stage FOLDER COMMIT OS/ARCH…
+//	go run ./cmd/stint/package/stage DIR COMMIT OS/ARCH…
 //
-// It runs at the root of the repository, where release.sh starts it.
+// release.sh runs it from the root of the repository.
 package main
 
 import (
@@ -66,11 +66,11 @@ func collectArchiveFiles(commit string) (map[string][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("git ls-files: %w", err)
 	}
-	packed := map[string]string{} // path in the repository: name in the archive
+	packed := map[string]string{} // maps a path in the repository to its name in the archive
 	for from := range strings.SplitSeq(strings.TrimSuffix(string(list), "\x00"), "\x00") {
 		packed[from] = strings.TrimPrefix(from, "cmd/stint/")
 	}
-	// The manual's index stands in for the repository's README, which begins with make.
+	// The manual's index replaces the repository's README, which starts with how to build from source.
 	packed["docs/README.md"] = "README.md"
 
 	files := map[string][]byte{}
