@@ -136,7 +136,7 @@ func TestCheckAsAHook(t *testing.T) {
 		{both, "{}", "POLICIES=none", 1, "error: none"},
 		{both, "{}", "RULES=junk " + served, 1, "error: junk"},
 		{both, "{}", "ENVOY_RULES=junk " + served, 1, "error: junk"},
-		{both, "{}", "RULES=rules", 1, "give --http-addr too (from environment variable STINT_RULES)"},
+		{both, "{}", "RULES=rules", 1, "requires --http-addr (from environment variable STINT_RULES)"},
 		{both, "max-memroy: 512MiB", "", 1, `unknown key "max-memroy", did you mean "max-memory"?`},
 		{both, "max-memory: 1", "", 1, "too small"},
 		{both, "log-level: loud", "", 1, "--log-level"},

@@ -21,10 +21,10 @@ func checkOpenFileLimit(fileLimit uint64, clients, listeners int) error {
 	case fileLimit == 0 || fileLimit >= uint64(reservedFiles+listeners+clients):
 		return nil
 	case fileLimit < minFiles:
-		return fmt.Errorf("the system lets this process open %d files only, and at least %d are needed: raise the limit (ulimit -n, LimitNOFILE= of systemd)", fileLimit, minFiles)
+		return fmt.Errorf("the open file limit is %d, but at least %d are needed: raise the limit (ulimit -n, LimitNOFILE= of systemd)", fileLimit, minFiles)
 	}
 	fit := fileLimit - minFiles + 1
-	return fmt.Errorf("the system lets this process open %d files only, sure to be enough for %d clients: raise the limit (ulimit -n, LimitNOFILE= of systemd) or try with %d", fileLimit, fit, fit)
+	return fmt.Errorf("the open file limit is %d, which is only enough for %d clients: raise the limit (ulimit -n, LimitNOFILE= of systemd) or allow at most %d clients", fileLimit, fit, fit)
 }
 
 // extraFDsForEventLoops returns how many file descriptors the event loops need beyond reservedFiles, which already

@@ -73,9 +73,9 @@ func (c *serveOptions) Validate() error {
 		switch {
 		case value == "" || c.HTTPAddr != "":
 		case flag == "rules":
-			return cli.Invalid(flag, "it is for HTTP, which is not served: give --http-addr too")
+			return cli.Invalid(flag, "requires --http-addr")
 		case c.GRPCAddr == "":
-			return cli.Invalid(flag, "it is for HTTP, which is not served: give --http-addr too, or --grpc-addr")
+			return cli.Invalid(flag, "requires --http-addr or --grpc-addr")
 		}
 	}
 	return nil

@@ -28,7 +28,7 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 	log, level, flushLog := openLog(p, c)
 	defer flushLog()
 	for _, name := range misspelled {
-		log.Warn("an environment variable looks like an option but is none; it is ignored", "name", name)
+		log.Warn("ignoring a STINT_ environment variable that matches no option", "name", name)
 	}
 	socket, _ := p.Lookup("NOTIFY_SOCKET")
 	host := &serverProcess{Process: p, log: log, level: level, manager: systemd.New(socket, log), hup: notifySIGHUP()}
@@ -120,7 +120,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	case <-p.stopRequested.Done():
 	case <-srv.Done():
 	case <-restart:
-		log.Info("the other nodes of the members file run, so this server restarts as a node, with its state")
+		log.Info("the other nodes in the members file are running, so this server restarts as a cluster node and keeps its state")
 		var skip context.CancelFunc
 		skipDelay, skip = context.WithCancel(skipDelay)
 		skip() // no shutdown delay: a load balancer has no other node yet
@@ -131,7 +131,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	err = srv.Shutdown(skipDelay)
 	took := time.Since(begun)
 	if !reloaded() {
-		log.Warn("a file that SIGHUP asked to read again gives neither data nor an error; the server ends without it",
+		log.Warn("a SIGHUP reload is still blocked reading a file; exiting without waiting for it",
 			"tls_cert", c.TLSCert, "tls_key", c.TLSKey, "tls_ca", c.TLSCA, "requirepass_file", c.PasswordFile, "policies", c.PoliciesFile,
 			"http_token_file", c.HTTPTokenFile, "http_previous_token_file", c.HTTPPreviousTokenFile, "rules", c.RulesFile, "envoy_rules", c.EnvoyRulesPath)
 	}

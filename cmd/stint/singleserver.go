@@ -65,7 +65,7 @@ func openSplitBrainDetector(r embedded.Raft, log *slog.Logger) *cluster.Lookout 
 	var err error
 	port.Listener, err = net.Listen("tcp", r.Addr)
 	if err != nil {
-		log.Warn("the Raft port cannot be opened, which this server needs once its members file lists other nodes", "error", err)
+		log.Warn("cannot open the Raft port; this server will need it once its members file lists other nodes", "error", err)
 	}
 	if r.TLSCert != "" {
 		configureRaftPortTLS(&port, r)
@@ -116,7 +116,7 @@ func waitForOtherMembers(ctx context.Context, node embedded.Config, detector *cl
 		}
 		if err != nil && ctx.Err() == nil && time.Since(logged) >= waitLogInterval {
 			logged = time.Now()
-			log.Warn("the members file has changed, but this server stays a single one", "why", err)
+			log.Warn("the members file has changed, but this single server cannot become a cluster node yet", "why", err)
 		}
 	}
 }

@@ -162,7 +162,7 @@ func TestToolsSayWhatIsWrongAndLeaveNothing(t *testing.T) {
 		{"backup", "single", "bare", "is not replaced"},
 		{"backup", "single", "none/x", "no such file or directory"},
 		{"restore", "none", fresh, "there is no file or directory"},
-		{"restore", "single", fresh, "is no regular file"},
+		{"restore", "single", fresh, "is a directory without any stint-"},
 		{"restore", "empty", fresh, "it is empty"},
 		{"restore", "text", fresh, "is not a state file of stint"},
 		{"restore", "cut", fresh, "cut"},

@@ -166,7 +166,7 @@ func (r *checkReport) write(w io.Writer) {
 			fmt.Fprintf(w, "  limit    %s\n  key      %s\n  cost     %d\n", m.Limit, quoteIfUnprintable(m.Key), m.Cost)
 		}
 		if m.BadCost != "" {
-			fmt.Fprintf(w, "  warning  the header %s is no number, so its cost is ignored: send one like 900\n", quoteIfUnprintable(m.BadCost))
+			fmt.Fprintf(w, "  warning  the header %s is not a number, so its cost is ignored: send one like 900\n", quoteIfUnprintable(m.BadCost))
 		}
 	}
 	for _, input := range r.Unmatched {

@@ -52,7 +52,7 @@ func (r *checkReport) addMatch(input string, o *rules.Origin, l *ask.Limit) *che
 func (c *checkCommand) buildRequest() (*http.Request, error) {
 	if c.Request == "" {
 		if c.Header != nil {
-			return nil, cli.Invalid("header", "it belongs to a request: give --request too")
+			return nil, cli.Invalid("header", "requires --request")
 		}
 		return nil, nil
 	}

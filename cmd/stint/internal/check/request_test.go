@@ -57,7 +57,7 @@ func TestAnUnreadableCostIsShown(t *testing.T) {
 	}
 	for cost, want := range map[string]string{
 		"900.0": "cost     900\n",
-		"9,00":  "cost     1\n  warning  the header X-Cost is no number, so its cost is ignored: send one like 900\n",
+		"9,00":  "cost     1\n  warning  the header X-Cost is not a number, so its cost is ignored: send one like 900\n",
 	} {
 		c := checkCommand{Request: "/", ClientIP: "192.0.2.1", Header: []string{"X-Cost: " + cost}}
 		report := checkReport{Files: []*checkedFile{{requests: live}}}

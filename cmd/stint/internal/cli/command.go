@@ -187,7 +187,7 @@ func (c *Command) setPositionalArgs(args, line []string) error {
 	case len(args) == 0:
 		return nil
 	case c.Name == "serve" && c.program.findCommand(args[0]) != nil:
-		return c.unknownArgError(line, "unexpected argument "+args[0]+": a command stands before its options")
+		return c.unknownArgError(line, "unexpected argument "+args[0]+": the command must come before its options")
 	case c.Name == "serve" && args[0] == line[0]:
 		return c.unknownArgError(line, fmt.Sprintf("there is no command %q%s", args[0], c.program.suggestCommand(args[0])))
 	}
@@ -204,12 +204,12 @@ func indefiniteArticle(noun string) string {
 // unknownArgError returns the error for an unknown option or argument. If the line contains a password, the error
 // omits the argument, which may be part of the password: stderr often ends up in logs.
 func (c *Command) unknownArgError(line []string, text string) error {
-	help := "; stint help " + c.Name + " shows what there is"
+	help := "; see stint help " + c.Name
 	if c.Name == "serve" && !strings.HasPrefix(line[0], "-") {
-		help = "; stint --help shows what there is"
+		help = "; see stint --help"
 	}
 	if slices.ContainsFunc(line, mentionsPassword) {
-		return errors.New("an argument is unknown, and not shown as it may belong to the password: put a password into quotes, or into a file for --requirepass-file" + help)
+		return errors.New("unknown argument (not shown as it may belong to the password): quote the password, or use --requirepass-file" + help)
 	}
 	return errors.New(text + help)
 }

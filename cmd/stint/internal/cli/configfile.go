@@ -61,7 +61,7 @@ func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, erro
 		return nil, yamlSyntaxError(err, data)
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, errors.New("want one YAML document, the file has more after it")
+		return nil, errors.New("want one YAML document, but the file has several")
 	}
 	root := doc.Content[0]
 	if root.Kind != yaml.MappingNode {
@@ -75,7 +75,7 @@ func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, erro
 		key, node := root.Content[i], root.Content[i+1]
 		switch {
 		case !known[key.Value] && mentionsPassword(key.Value):
-			return nil, fmt.Errorf("line %d: an unknown key, not shown as it may hold the password: want the line requirepass: \"…\" with a blank after the colon", key.Line)
+			return nil, fmt.Errorf("line %d: an unknown key, not shown as it may hold the password: want the line requirepass: \"…\" with a space after the colon", key.Line)
 		case !known[key.Value] || key.Value == "config":
 			return nil, fmt.Errorf("line %d: unknown key %q%s", key.Line, key.Value, suggestConfigKey(key.Value, known))
 		case len(values[key.Value].values) != 0:
@@ -107,7 +107,7 @@ func suggestConfigKey(key string, known map[string]bool) string {
 func yamlSyntaxError(err error, data []byte) error {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	if strings.HasPrefix(text, "unknown anchor ") {
-		text = "a value begins with *, which refers to an anchor that is not there: put the value into quotes"
+		text = "a value begins with *, which YAML reads as a reference to an unknown anchor: put the value into quotes"
 	}
 	if before, _, found := bytes.Cut(data, []byte("\u00a0")); found { // a no-break space, typically pasted from a web page
 		text += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
@@ -131,7 +131,7 @@ func parseScalarOrList(n *yaml.Node) (v fileValue, err error) {
 		case item.Kind == yaml.ScalarNode && !strings.HasPrefix(item.ShortTag(), "!!"):
 			// YAML reads a leading !word as a tag, which would silently drop the first word of the value, or the
 			// whole value if it has no space.
-			return v, errors.New("a value begins with !, which makes a tag of its first word: put the value into quotes")
+			return v, errors.New("a value begins with !, which YAML reads as a tag: put the value into quotes")
 		case item.Kind == yaml.ScalarNode && item.Tag != "!!null":
 			v.values = append(v.values, item.Value)
 		case v.list:
@@ -139,7 +139,7 @@ func parseScalarOrList(n *yaml.Node) (v fileValue, err error) {
 		}
 	}
 	if len(v.values) == 0 {
-		return v, errors.New("a value is wanted")
+		return v, errors.New("the value is missing")
 	}
 	return v, nil
 }

@@ -22,7 +22,7 @@ func (h *helpCommand) run(p *Process) (code int, err error) {
 	}
 	c := h.program.findCommand(h.Command)
 	if c == nil {
-		return ExitUsage, fmt.Errorf("there is no command %q%s; stint --help shows what there is", h.Command, h.program.suggestCommand(h.Command))
+		return ExitUsage, fmt.Errorf("there is no command %q%s; see stint --help", h.Command, h.program.suggestCommand(h.Command))
 	}
 	_, err = fmt.Fprint(p.Stdout, commandHelp(c))
 	return ExitOK, err

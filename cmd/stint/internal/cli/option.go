@@ -153,7 +153,7 @@ func (o *Option) decodeIntoField() error {
 	case v.OverflowInt(n):
 		return fmt.Errorf("%q is too large a number", text)
 	case n == 0 && o.value.CanInt() && o.Default != "" && o.Default != "0": // the zero value would silently select the default
-		return fmt.Errorf("0 is out of range: want more, such as the default %s", o.Default)
+		return fmt.Errorf("0 is out of range: want a positive value, such as the default %s", o.Default)
 	}
 	v.SetInt(n)
 	return nil

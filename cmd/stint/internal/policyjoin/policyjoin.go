@@ -124,7 +124,7 @@ func joinParts(parts []part) (*Joined, error) {
 		return nil, err
 	}
 	if len(text) > check.MaxFile {
-		return nil, fmt.Errorf("the files of policies have %d bytes together: want at most 4 MiB", len(text))
+		return nil, fmt.Errorf("the policies files total %d bytes: want at most 4 MiB", len(text))
 	}
 	var policies []policy.Policy
 	var warnings []rules.Warning

@@ -115,10 +115,10 @@ const (
 )
 
 var reasons = map[outcome]Reason{
-	changedInTarget:      {Code: "changed", Kept: true, Text: "stint has counted on them, or they are not from an import"},
+	changedInTarget:      {Code: "changed", Kept: true, Text: "stint has changed them, or they are not from an import"},
 	nativeLimit:          {Code: "limit", Kept: true, Text: "stint has a native limit under the key"},
-	otherType:            {Code: "type", Text: "stint lacks their type"},
-	fieldTTLs:            {Code: "field-ttl", Text: "hashes whose fields expire, which stint lacks"},
+	otherType:            {Code: "type", Text: "stint does not support their type"},
+	fieldTTLs:            {Code: "field-ttl", Text: "hashes whose fields expire, which stint does not support"},
 	keyLength:            {Code: "key-length", Text: "the key is empty, or longer than 4096 bytes"},
 	tooLarge:             {Code: "size", Text: "the value is too large for stint"},
 	noDatabase:           {Code: "database", Text: "stint lacks their database"},
@@ -127,14 +127,14 @@ var reasons = map[outcome]Reason{
 	failed:               {Code: "write-error", Error: true, Text: "stint did not accept them"},
 
 	envoyAmbiguous: {Code: EnvoyAmbiguous, Text: "several descriptors have this key. They shared its count, so each of them continues from it"},
-	envoyOtherUnit: {Code: EnvoyOtherUnit, Text: "they count for a limit that Envoy sends with their unit, and not for a rule. " +
+	envoyOtherUnit: {Code: EnvoyOtherUnit, Text: "their time unit matches no rule, so they were converted for limits that Envoy sends in the request. " +
 		"If you have left out their rule or edited its unit instead, its quota starts again: load the old service's files and import again"},
 	envoyNoRules: {Code: "envoy-no-rules", Text: "stint has no Envoy rules, or is older than 0.4. If it replaces envoyproxy/ratelimit, and not only its Redis, " +
 		"their quotas start again: load the rules and import again"},
 	envoyUnreadableRules: {Code: "envoy-rules-error", Text: "stint's Envoy rules, if it has any, cannot be read with REVISION GET. " +
 		"If it replaces envoyproxy/ratelimit, their quotas start again: allow +revision|get and import again"},
-	envoyNoDomain: {Code: "envoy-no-domain", Text: "they have no domain of stint's Envoy rules, so they may be another limiter's. " +
-		"If they are of envoyproxy/ratelimit, their quotas start again: load their rules and import again"},
+	envoyNoDomain: {Code: "envoy-no-domain", Text: "they match no domain in stint's Envoy rules, so they may belong to another limiter. " +
+		"If they belong to envoyproxy/ratelimit, their quotas start again: load their rules and import again"},
 	envoyNoMatch: {Code: "envoy-no-match", Error: true, Text: "no descriptor of stint's Envoy rules matches them: load their rules, " +
 		"give CACHE_KEY_PREFIX as --envoy-key-prefix, or leave them out with --match"},
 	envoyCalendarMonth: {Code: "envoy-calendar-month", Error: true, Text: "the old service counts calendar months (USE_CALENDAR_MONTH_RATE_LIMIT), " +
@@ -346,7 +346,7 @@ func (t *reportBuilder) finish(free *int64, warnings []string, err error) (*Repo
 	case err != nil:
 		err = fmt.Errorf("the import is incomplete, and can be repeated: %w", err)
 	case lost > 0:
-		err = fmt.Errorf("the import is incomplete: errors have left out %d of %d keys", lost, r.Matched())
+		err = fmt.Errorf("the import is incomplete: %d of %d keys were not copied because of errors", lost, r.Matched())
 	case unconverted > 0:
 		err = fmt.Errorf("the import is incomplete: %d counters of envoyproxy/ratelimit were not converted, so their quotas start again", unconverted)
 	case r.Matched() == 0:

@@ -97,7 +97,7 @@ func (s *source) detectCluster(c *conn, enabled string) (bool, error) {
 	_, err := c.flushAndCheck()
 	switch {
 	case errors.Is(err, errRedirected), isErrorReply(err) && enabled == "1":
-		return false, fmt.Errorf("the source is a Redis Cluster, whose masters the import finds with CLUSTER SLOTS: %s", rejection.Error())
+		return false, fmt.Errorf("the source is a Redis Cluster, but listing its masters with CLUSTER SLOTS failed: %s", rejection.Error())
 	case isErrorReply(err):
 		s.addWarning("The source does not say whether it is a Redis Cluster. If it is, only this node was read: allow INFO and CLUSTER SLOTS.")
 		return false, nil
@@ -240,7 +240,7 @@ func (s *source) probeNode(addr string, spans []string, covered *slot.Set) (node
 	n.state += fmt.Sprint(" ", epoch, spans)
 	for _, span := range spans {
 		if span[0] == '[' {
-			return n, transientError{errors.New("the source is resharding: let that end, or close its open slots with redis-cli --cluster fix")}
+			return n, transientError{errors.New("the source is resharding: wait for it to finish, or close its open slots with redis-cli --cluster fix")}
 		}
 		first, last, _ := strings.Cut(span, "-")
 		for at := max(parseIntOrZero(first), 0); at <= min(parseIntOrZero(cmp.Or(last, first)), slot.Count-1); at++ {

@@ -40,7 +40,7 @@ func probeTarget(o *Options) (*target, error) {
 		return nil, errors.New("the server at --addr is not stint: --addr is the target, and the URL is the source")
 	}
 	if info["cluster_enabled"] == "1" { // the Redis Cluster port redirects clients, and has only one database
-		return nil, errors.New("--addr is stint's port for Redis Cluster clients: give that of the node's own --addr, which reaches all shards")
+		return nil, errors.New("--addr is stint's port for Redis Cluster clients: use the node's main address (its own --addr), which reaches all shards")
 	}
 	t := &target{runID: info["run_id"], free: availableMemory(info)}
 	c.queue("CONFIG", "GET", "databases")

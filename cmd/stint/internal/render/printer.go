@@ -311,7 +311,7 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	if itself == 0 && len(keys) > 1 {
 		example = keys[1]
 	}
-	p.printLine("\nMore of one: %s", p.withConnectionFlags("stint why "+operate.Word(example.Key)))
+	p.printLine("\nFor details: %s", p.withConnectionFlags("stint why "+operate.Word(example.Key)))
 	if itself >= 0 && keys[itself].Type != "" {
 		p.printLine("")
 		p.Key(keys[itself])
@@ -369,7 +369,7 @@ func (p *Printer) Top(t *operate.TopKeys) {
 		p.printLine("The overrides are not known while a shard is down: stint status says which.")
 	}
 	if example != "" {
-		p.printLine("\nMore of one: %s", p.withConnectionFlags("stint why "+operate.Word(example)))
+		p.printLine("\nFor details: %s", p.withConnectionFlags("stint why "+operate.Word(example)))
 	}
 }
 

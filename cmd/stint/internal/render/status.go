@@ -149,7 +149,7 @@ func (r *Status) Text() string {
 		row("TLS", "certificate valid until %s, %s handshakes failed", time.Unix(until, 0).UTC().Format(time.RFC3339), i["tls_handshakes_failed"])
 	}
 	if n := i.Number("connection_panics"); n > 0 {
-		row("faults", "%d connections were closed by a fault of stint: the log has it, please report it", n)
+		row("faults", "%d connections were closed by a panic in stint: see the log, and please report it", n)
 	}
 	return b.String()
 }

@@ -42,7 +42,7 @@ durability  interval, every 1s; all up to 1m0s ago is on disk, about 5 changes s
 decisions   10 allowed, 20 denied since the start
 a second    2.5 allowed, 50.0 denied, 100.0 commands, measured for 2.0 s
 TLS         certificate valid until 2033-05-18T03:33:19Z, 4 handshakes failed
-faults      2 connections were closed by a fault of stint: the log has it, please report it
+faults      2 connections were closed by a panic in stint: see the log, and please report it
 `, "\n")
 	if got := r.Text(); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)

@@ -53,7 +53,7 @@ func (m *Manager) Tell(lines ...string) {
 	}
 	m.stopping = lines[0] == "STOPPING=1"
 	if err := notify(m.socket, strings.Join(lines, "\n")); err != nil {
-		m.log.Warn("the service manager cannot be told how far the server is: one that waits for READY=1 ends it after a time",
+		m.log.Warn("the service manager cannot be told the server's state: if it waits for READY=1, it will time out and stop the server",
 			"NOTIFY_SOCKET", m.socket, "message", lines[0], "error", err)
 	}
 }

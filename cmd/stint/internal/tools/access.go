@@ -25,7 +25,7 @@ type Access struct {
 
 func (a *Access) validate() error {
 	if (a.command.Typed("cert") != nil || a.command.Typed("key") != nil) && (a.Cert == "") != (a.Key == "") {
-		return cli.Invalid("cert", "--cert and --key belong together")
+		return cli.Invalid("cert", "--cert and --key must be given together")
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (a *Access) configuredEndpoint(p *cli.Process, flag string) (*endpoint, err
 	}
 	e, err := a.endpointAt(p, flag, own.Addr[0])
 	if err != nil {
-		return nil, errors.New("the address of STINT_ADDR or --config cannot stand in for " + err.Error())
+		return nil, errors.New("the address from STINT_ADDR or --config is not valid as " + err.Error())
 	}
 	return e, e.inheritPassword()
 }

@@ -62,7 +62,7 @@ func normalizeAmounts(given []string) ([]string, error) {
 		}
 		n, ok := parseAmount(m[2])
 		if !ok {
-			return nil, fmt.Errorf("%.40q is no amount: want %s", m[2], wantAmount)
+			return nil, fmt.Errorf("%.40q is not an amount: want %s", m[2], wantAmount)
 		}
 		args[i] = m[1] + strconv.FormatInt(n, 10) + m[3]
 	}

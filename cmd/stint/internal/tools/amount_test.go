@@ -20,11 +20,11 @@ func TestAmountsAreReadAsPeopleWriteThem(t *testing.T) {
 		}
 	}
 	for _, amount := range []string{"5,00", "1,5", "0,500", "5000,000", "1,500k", "1.500k", "1,000_000", "5_", "0.0005k", "5.0000000000001k", "9007199254741k", "9,007,199,254,740,992"} {
-		d.want("grant quota:acme "+amount+" --id c", "no amount", "exit 2")
-		d.want("override quota:acme "+amount, "no amount", "exit 2")
+		d.want("grant quota:acme "+amount+" --id c", "not an amount", "exit 2")
+		d.want("override quota:acme "+amount, "not an amount", "exit 2")
 	}
 	for _, amount := range []string{"5.000", "1.5", "5m", "5r", "+-5", "0k", "5.0", "5e3", "5e0k"} {
-		d.want("grant quota:acme "+amount+" --id c", "no amount", "exit 2")
+		d.want("grant quota:acme "+amount+" --id c", "not an amount", "exit 2")
 	}
 	d.want("override api:k 20 1,5/s", "groups of three", "exit 2")
 	d.want("override api:k 20 1.5/s", "exit 0")

@@ -125,7 +125,7 @@ func (o *operation) commitRevision(args []string, d *documents, shown bool) erro
 	if _, replied := errors.AsType[replyError](err); replied {
 		return err
 	} else if err != nil {
-		return fmt.Errorf("the change may or may not be made, which stint config history shows: %s", err.Error())
+		return fmt.Errorf("the change may or may not have been made (check stint config history): %s", err.Error())
 	}
 	return o.printJSONOrText(done, func() {
 		if !shown || !done.Applied {

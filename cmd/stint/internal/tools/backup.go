@@ -166,7 +166,7 @@ func downloadBackup(server *endpoint, dest string) (none backupResult, err error
 	}
 	q, err := server.connectAndSend("RAFT", "BACKUP")
 	if replyErr := replyError(""); errors.As(err, &replyErr) {
-		return none, fmt.Errorf("the server at %s gives no backup: %s", server, replyErr.withAdvice())
+		return none, fmt.Errorf("the server at %s rejected the backup request: %s", server, replyErr.withAdvice())
 	} else if err != nil {
 		return none, err
 	}
@@ -195,7 +195,7 @@ func downloadBackup(server *endpoint, dest string) (none backupResult, err error
 	if !isClusterBackup(out) {
 		info, err := persist.FinishBackup(out, dest)
 		if err != nil {
-			return none, fmt.Errorf("the backup does not read as it was sent: %w", err)
+			return none, fmt.Errorf("the backup failed verification: %w", err)
 		}
 		return backupResult{source: "the state of the server at " + server.String(), facts: fmt.Sprintf("%d bytes, %d keys, %s", size, info.Changes, formatLatestDecision(info.Latest))}, nil
 	}
@@ -226,14 +226,14 @@ func finishClusterBackup(f *os.File, dest string) (info cluster.BackupInfo, err 
 		return info, err
 	}
 	if info, err = cluster.CheckBackup(f); err != nil {
-		return info, fmt.Errorf("the backup does not read as it was sent: %w", err)
+		return info, fmt.Errorf("the backup failed verification: %w", err)
 	}
 	err = persist.Publish(f.Name(), dest)
 	if errors.Is(err, fs.ErrExist) {
 		return info, fileExistsError(dest)
 	}
 	if err != nil {
-		return info, fmt.Errorf("name the backup: %w", err)
+		return info, fmt.Errorf("move the backup to its final name: %w", err)
 	}
 	return info, nil
 }

@@ -77,7 +77,7 @@ func (a backupDir) newest() (string, error) {
 		return "", err
 	}
 	if len(all) == 0 {
-		return "", fmt.Errorf("%s is no regular file, and holds no stint-<UTC time>.backup of stint backup --keep: name the backup itself", a)
+		return "", fmt.Errorf("%s is a directory without any stint-<UTC time>.backup file from stint backup --keep: give the path of the backup file", a)
 	}
 	return all[len(all)-1], nil
 }

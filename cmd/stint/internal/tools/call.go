@@ -130,7 +130,7 @@ func (c *callCommand) connectAndSend() (r resp.Reply, warnings []string, err err
 	if err == nil {
 		r, warnings, err = c.send(q)
 		if errors.Is(err, errTimeout) {
-			err = fmt.Errorf("no reply within %v: the command may have been run or not; --timeout waits longer", server.FormatDuration(c.Timeout))
+			err = fmt.Errorf("no reply within %v: the command may or may not have run; raise --timeout to wait longer", server.FormatDuration(c.Timeout))
 		}
 	}
 	if replyErr := replyError(""); err != nil && !errors.As(err, &replyErr) {

@@ -69,13 +69,13 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 	if len(keys) > 5 {
 		keys = append(keys[:5], "…")
 	}
-	return nil, errors.New("say which key; nothing was changed. It can be " + strings.Join(keys, ", "))
+	return nil, errors.New("the key is ambiguous, so nothing was changed. Give one of " + strings.Join(keys, ", "))
 }
 
 func (c *keyChange) inspectAfterChange() (*operate.Key, error) {
 	k, err := operate.Look(context.Background(), c.server, cmp.Or(c.literal, c.before.Key))
 	if err != nil {
-		return nil, fmt.Errorf("it is done, but how the key is now is not known: %w", err)
+		return nil, fmt.Errorf("the change was made, but reading the key's new state failed: %w", err)
 	}
 	k.SayForgotten(c.before.Forgot)
 	k.LookInOtherDatabases(context.Background(), c.server, c.db)

@@ -33,11 +33,11 @@ func (e replyError) withAdvice() string {
 	case strings.HasPrefix(text, "NOAUTH"):
 		return "NOAUTH the server wants a password: give it with --password-file"
 	case strings.HasPrefix(text, "WRONGPASS"):
-		return "it does not accept the password: " + text
+		return "the server does not accept the password: " + text
 	case strings.HasPrefix(text, "CLUSTERDOWN"):
 		return text + "; stint status shows the nodes of the cluster"
 	case strings.HasPrefix(text, "USAGEGAP"):
-		return text + "; stint gaps lists the gaps, and stint gaps accept ID lets exports pass one"
+		return text + "; stint gaps lists the gaps, and stint gaps accept ID allows exports despite a gap"
 	case strings.HasPrefix(text, "NOHISTORY"):
 		return text + "; --partial exports what is stored"
 	default:

@@ -61,7 +61,7 @@ func (c *configCommand) Validate() error {
 		}
 		c.paths, c.Args = c.Args, nil
 	case len(c.Args) > maxArgs:
-		return fmt.Errorf("config %s has an argument too many: %q", c.Action, c.Args[maxArgs])
+		return fmt.Errorf("config %s has an unexpected argument: %q", c.Action, c.Args[maxArgs])
 	}
 	for i, arg := range c.Args {
 		n, err := strconv.ParseUint(arg, 10, 63)
@@ -72,11 +72,11 @@ func (c *configCommand) Validate() error {
 	}
 	switch {
 	case c.Kind != "" && c.Action != "show":
-		return cli.Invalid("kind", "it belongs to stint config show")
+		return cli.Invalid("kind", "only valid with stint config show")
 	case c.Kind != "" && checkKind("kind", c.Kind) != nil:
 		return checkKind("kind", c.Kind)
 	case c.IfRevision != nil && c.Action != "rollback":
-		return cli.Invalid("if-revision", "it belongs to stint config rollback")
+		return cli.Invalid("if-revision", "only valid with stint config rollback")
 	}
 	return c.Remote.Validate()
 }

@@ -60,7 +60,7 @@ func (d *documents) readPaths(paths []string, stdin io.Reader, configKeys map[st
 		case !slices.Contains(kinds, kind):
 			return wrongFileKindError(name, data, kind)
 		case earlier >= 0 && kind == string(embedded.Rules):
-			return fmt.Errorf("%s and %s are both files of %s: a revision has one, so join them", d.files[earlier].Name, name, kind)
+			return fmt.Errorf("%s and %s are both %s files, but a revision can have only one: merge them", d.files[earlier].Name, name, kind)
 		}
 		d.files = append(d.files, render.File{Kind: kind, Name: name, Text: string(data)})
 	}
@@ -105,7 +105,7 @@ func wrongFileKindError(name string, data []byte, kind string) error {
 	if err := rules.CheckYAML(name, data); kind == "config" && err != nil {
 		return err
 	}
-	return fmt.Errorf("%s is a file for --%s, which stays on each node: want policies, rules or Envoy rules", name, kind)
+	return fmt.Errorf("%s is a file for --%s, which is set on each node and cannot be applied: want policies, rules or Envoy rules", name, kind)
 }
 
 func (d *documents) readFile(path string, stdin io.Reader) (name string, data []byte, err error) {
@@ -139,7 +139,7 @@ func (d *documents) readDir(dir string, configKeys map[string]bool) error {
 	}
 	for _, f := range files {
 		if kind, _ := check.KindOf(f.Name, f.Text, configKeys); kind != envoyKind && slices.Contains(kinds, kind) {
-			return fmt.Errorf("%s is a file of %s, but a directory stands for Envoy rules: name the files themselves", f.Name, kind)
+			return fmt.Errorf("%s is a %s file, but a directory may contain only Envoy rules: list the files individually", f.Name, kind)
 		}
 		d.files = append(d.files, render.File{Kind: envoyKind, Name: f.Name, Text: string(f.Text)})
 	}
@@ -171,7 +171,7 @@ func (d *documents) buildApplyArgs(stderr io.Writer) (args []string, err error) 
 		args = append(args, text)
 	}
 	if size > maxSent {
-		return nil, fmt.Errorf("the files have %d bytes together: want at most 30 MiB", size)
+		return nil, fmt.Errorf("the files total %d bytes: want at most 30 MiB", size)
 	}
 	return args, nil
 }

@@ -41,14 +41,14 @@ func (c *gapsCommand) Validate() error {
 	case c.Action == "accept" && c.ID == "":
 		return errors.New("gaps accept wants an ID, which stint gaps shows")
 	case c.Action == "accept" && len(c.Note) > gap.MaxNote:
-		return cli.Invalid("note", fmt.Sprintf("it has %d bytes, and may have %d", len(c.Note), gap.MaxNote))
+		return cli.Invalid("note", fmt.Sprintf("%d bytes exceed the limit of %d", len(c.Note), gap.MaxNote))
 	case c.Action == "accept":
 	case c.Action != "" && c.Action != "list":
 		return fmt.Errorf("gaps has no action %q: want list or accept", c.Action)
 	case c.ID != "":
 		return fmt.Errorf("gaps list takes no argument, but has %q", c.ID)
 	case c.Note != "":
-		return cli.Invalid("note", "it belongs to stint gaps accept")
+		return cli.Invalid("note", "only valid with stint gaps accept")
 	}
 	return c.Remote.Validate()
 }

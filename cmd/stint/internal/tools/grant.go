@@ -42,7 +42,7 @@ func (g *grantCommand) Validate() error {
 	var ok bool
 	g.units, ok = parseSignedAmount(g.Units)
 	if !ok || g.units == 0 {
-		return fmt.Errorf("%.40q is no amount: want %s; -5000 takes grants back", g.Units, wantAmount)
+		return fmt.Errorf("%.40q is not an amount: want %s; -5000 takes grants back", g.Units, wantAmount)
 	}
 	if g.ID == "" {
 		return cli.Invalid("id", "it is required, so that a retry counts once: give the number of the order, like --id order-7")

@@ -68,14 +68,14 @@ func (c *importCommand) Validate() error {
 	}
 	for _, pattern := range c.Match {
 		if len(pattern) > command.MaxPattern {
-			return cli.Invalid("match", fmt.Sprintf("a pattern has up to %d bytes", command.MaxPattern))
+			return cli.Invalid("match", fmt.Sprintf("a pattern may have at most %d bytes", command.MaxPattern))
 		}
 	}
 	switch {
 	case c.SourcePassword != "" && c.SourcePasswordFile != "":
 		return cli.Invalid("source-password-file", "a password is given by --source-password too: give one of them")
 	case (c.SourceCert == "") != (c.SourceKey == ""):
-		return cli.Invalid("source-cert", "--source-cert and --source-key belong together")
+		return cli.Invalid("source-cert", "--source-cert and --source-key must be given together")
 	}
 	inAddr := len(c.Addr) > 0 && urlHasDatabase(c.Addr[0]) // check first, because Remote.Validate replaces the URL with its parts
 	if err := c.Remote.Validate(); err != nil {
@@ -113,7 +113,7 @@ func (c *importCommand) parseSource(inAddr bool) error {
 	c.database = cmp.Or(c.source.DB, c.DB)
 	switch {
 	case inURL && (inOption || inAddr) && c.source.DB != c.DB:
-		return cli.Invalid("db", fmt.Sprintf("database %d of the source cannot go to %d: each keeps its number", c.source.DB, c.DB))
+		return cli.Invalid("db", fmt.Sprintf("database %d of the source cannot be imported into database %d: keys keep their database number", c.source.DB, c.DB))
 	case !inURL && !inOption:
 		c.database = redisimport.AllDatabases
 	}
@@ -199,7 +199,7 @@ func explainAuthError(err error) string {
 	case strings.Contains(reply, "without any password configured"), strings.Contains(reply, "no password is set"):
 		return "wants no password: leave it out"
 	}
-	return "has replied an error to AUTH (" + errorCode(err) + ")"
+	return "rejected AUTH (" + errorCode(err) + ")"
 }
 
 // addTLSAdvice adds advice on the TLS options to an error from connecting to the source.

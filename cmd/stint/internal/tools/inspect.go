@@ -78,12 +78,12 @@ func describeClusterBackup(path string, info *cluster.BackupInfo) string {
 	latest := func(info *cluster.BackupInfo) string { return time.Unix(0, info.Latest).UTC().Format(time.RFC3339Nano) }
 	switch {
 	case info.Set != nil:
-		fmt.Fprintf(&b, "%s is the backup of a cluster with %s, and whole\n", path, formatShardCount(info))
+		fmt.Fprintf(&b, "%s is the backup of a cluster with %s, and is intact\n", path, formatShardCount(info))
 	case info.Shard != 0:
-		fmt.Fprintf(&b, "%s is shard %d of a restored backup, and whole\n", path, info.Shard)
+		fmt.Fprintf(&b, "%s is shard %d of a restored backup, and is intact\n", path, info.Shard)
 		line("slots", info.Slots)
 	default:
-		fmt.Fprintf(&b, "%s is the backup of a cluster, and whole\n", path)
+		fmt.Fprintf(&b, "%s is the backup of a cluster, and is intact\n", path)
 		line("cluster", info.Cluster)
 	}
 	line("keys", info.Keys)
@@ -135,9 +135,9 @@ func formatShardCount(info *cluster.BackupInfo) string {
 func checkReadableOffline(c persist.Contents, dir string) error {
 	switch {
 	case c.RaftLog || c.Snapshots:
-		return fmt.Errorf("the directory %s is that of a node with durability strict, whose state only the running server can give: stint backup FILE --from ADDR copies it, and stint inspect FILE shows the copy", dir)
+		return fmt.Errorf("the directory %s belongs to a node with durability strict, whose state can be read only from the running server: stint backup FILE --from ADDR copies it, and stint inspect FILE shows the copy", dir)
 	case c.Import:
-		return fmt.Errorf("the directory %s holds a restored backup that no server has begun with yet: copy the file %s", dir, filepath.Join(dir, cluster.ImportFile))
+		return fmt.Errorf("the directory %s holds a restored backup that no server has loaded yet: copy the file %s", dir, filepath.Join(dir, cluster.ImportFile))
 	}
 	return nil
 }

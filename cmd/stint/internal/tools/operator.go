@@ -90,7 +90,7 @@ func newOperatorCommand(name, help string, fields any, o *Operator, failureCode 
 		case replyErr != "" || errors.As(err, &replyErr):
 			err = errors.New(render.Printable(replyErr.withAdvice()))
 		case errors.Is(err, errTimeout):
-			err = fmt.Errorf("%s has not responded within %v: --timeout waits longer", o.Addr[0], server.FormatDuration(o.Timeout))
+			err = fmt.Errorf("%s has not responded within %v: raise --timeout to wait longer", o.Addr[0], server.FormatDuration(o.Timeout))
 		}
 		return failureCode, err
 	})

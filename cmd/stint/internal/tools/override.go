@@ -54,7 +54,7 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	if err != nil && !before.Known() {
 		before.LookInOtherDatabases(context.Background(), change.server, o.db)
 		if others := before.OtherDatabases; others != nil {
-			err = fmt.Errorf("%s has no usage in database %d, but in database %d: to unblock it there, use --db %[3]d", before.Key, o.db, others[0])
+			err = fmt.Errorf("%s has no usage in database %d, but has some in database %d: to unblock it there, use --db %[3]d", before.Key, o.db, others[0])
 		}
 	}
 	if err != nil {
@@ -143,7 +143,7 @@ func (c *overrideCommand) Validate() (err error) {
 func (c *overrideCommand) run(o *operation) (int, error) {
 	switch {
 	case c.End && (c.Name == "" || len(c.Limit) > 0 || c.For != "" || c.Until != "" || c.Note != ""):
-		return 0, cli.Invalid("end", "it wants the key and nothing else: stint override api:acme --end")
+		return 0, cli.Invalid("end", "takes only a key: stint override api:acme --end")
 	case c.End:
 		return c.endOverride(o)
 	case len(c.Limit) > 0:
@@ -166,7 +166,7 @@ func (c *overrideCommand) endOverride(o *operation) (int, error) {
 	case err != nil:
 		return 0, err
 	case change.before.Exception == nil:
-		return 0, fmt.Errorf("%s has no override: stint override lists those there are", change.before.Key)
+		return 0, fmt.Errorf("%s has no override: stint override lists all overrides", change.before.Key)
 	}
 	if err := change.before.End(context.Background(), change.server, c.KeepBlock); err != nil {
 		return 0, err
@@ -218,9 +218,9 @@ func periodUntil(text string, now time.Time) (string, error) {
 	}
 	switch {
 	case !ok:
-		return "", cli.Invalid("until", fmt.Sprintf("%q is no time: want 2030-02-01, or '2030-02-01 09:00'", text))
+		return "", cli.Invalid("until", fmt.Sprintf("%q is not a time: want 2030-02-01, or '2030-02-01 09:00'", text))
 	case !end.After(now):
-		return "", cli.Invalid("until", fmt.Sprintf("%s is over, by the server's clock: nothing was changed", text))
+		return "", cli.Invalid("until", fmt.Sprintf("%s is in the past, by the server's clock: nothing was changed", text))
 	}
 	return fmt.Sprint(end.UnixMilli()-now.UnixMilli(), "ms"), nil
 }

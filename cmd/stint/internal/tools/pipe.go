@@ -63,7 +63,7 @@ func diagnoseMangledBackup(path string) string {
 	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
 		return "is compressed: unpack it with gunzip"
 	case bytes.HasPrefix(head, []byte("\xff\xfe")):
-		return "is UTF-16 text, which the > of Windows PowerShell makes of a backup: take it again from cmd or PowerShell 7.4"
+		return "is UTF-16 text, as written by > in Windows PowerShell: take the backup again from cmd or PowerShell 7.4"
 	case start > 0 && bytes.IndexByte(head[:start], 0) < 0: // after binary data, the magic may instead begin a later shard of a corrupt file
 		line, _, _ := bytes.Cut(head[:start], []byte("\n"))
 		return fmt.Sprintf("has %d bytes before the backup, beginning with %.80q: take it again without 2>&1 and -t, or cut them off with tail -c +%d", start, line, start+1)

@@ -170,7 +170,7 @@ func TestAGrantCountsOnce(t *testing.T) {
 	d := newDesk(t, "POLICY SET quota calendar-window 1000 month", "POLICY SET api 1 1/s", "LIMIT quota acme 1000")
 	d.want("why quota:acme", "What you can do:\n  stint grant ", " quota:acme 100 --id support-20300110-000000\n")
 	d.want("grant quota:acme 5000", "--id", "exit 2")
-	d.want("grant quota:acme 0 --id a", "no amount", "exit 2")
+	d.want("grant quota:acme 0 --id a", "not an amount", "exit 2")
 	d.want("grant api:acme 5 --id a", "not a calendar quota", "exit 1")
 	d.want("grant acme 5000 --id a", "needs the whole key", "exit 1")
 	d.want("grant quota:acme -10 --id z", "Took nothing back")

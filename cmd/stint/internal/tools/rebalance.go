@@ -74,7 +74,7 @@ func (c *shardsCommand) runRebalanceOrRemove(o *operation, shards render.Shards)
 	case err != nil && isDefiniteRejection(err) && !m.accepted, errors.Is(err, errStopped):
 		return err
 	case err != nil:
-		return fmt.Errorf("%s. Slots that were to move go on moving: %s shows the rest, and stint shards rebalance --stop ends it",
+		return fmt.Errorf("%s. The slots keep moving in the background: %s shows the progress, and stint shards rebalance --stop stops them",
 			strings.TrimSuffix(errorTextWithAdvice(err), "."), again+o.Reach)
 	}
 	took := time.Since(begun).Round(100 * time.Millisecond)
@@ -98,7 +98,7 @@ func (c *shardsCommand) runRebalanceOrRemove(o *operation, shards render.Shards)
 	})
 }
 
-var errStopped = errors.New("somebody has stopped it. Slots that have moved stay where they are")
+var errStopped = errors.New("the rebalance or removal was stopped by another command. Slots that have moved stay where they are")
 
 func isTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)

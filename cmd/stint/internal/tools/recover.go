@@ -155,7 +155,7 @@ func (c *recoverCommand) recoverRunningNode(confirmed bool) (plan []string, err 
 	}
 	r, err := q.call(append([]string{"RAFT", "RECOVER", action}, c.Nodes...)...)
 	if err != nil && confirmed && !errors.As(err, new(replyError)) {
-		return nil, fmt.Errorf("the recovery may or may not be requested, which the log of the node shows: %w", err)
+		return nil, fmt.Errorf("the recovery may or may not have been requested (check the node's log): %w", err)
 	}
 	for _, line := range r.Items {
 		plan = append(plan, line.Text)

@@ -25,7 +25,7 @@ const tlsPrefix = "tls:"
 
 var (
 	errNoListener = errors.New("no server listens")
-	errNoTLS      = errors.New("it does not speak TLS: leave tls: out of the address")
+	errNoTLS      = errors.New("the server does not speak TLS: leave tls: out of the address")
 )
 
 // Remote has the options for reaching a running server. They have the same names as those of the server, so a command
@@ -69,7 +69,7 @@ func (r *Remote) Validate() error {
 	case r.Requirepass != "" && r.RequirepassFile != "":
 		return bad("requirepass-file", "a password is given by --requirepass too: give one of them")
 	case (r.Cert == "") != (r.Key == ""):
-		return bad("cert", "--cert and --key belong together")
+		return bad("cert", "--cert and --key must be given together")
 	case r.Timeout <= 0 || r.Timeout > time.Hour:
 		return bad("timeout", "%v is out of range: want above 0, up to 1h", server.FormatDuration(r.Timeout))
 	}
@@ -98,7 +98,7 @@ func (r *Remote) connect() (*respClient, error) {
 	}
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist):
-		hint := cmp.Or(r.hint, "start one (stint without a command does), or say where it is with --addr")
+		hint := cmp.Or(r.hint, "start one with stint serve, or give its address with --addr")
 		return nil, fmt.Errorf("%w at %s: %s: %w", errNoListener, r.Addr[0], hint, err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return nil, fmt.Errorf("the server at %s cannot be reached in %v", r.Addr[0], server.FormatDuration(r.Timeout))
@@ -206,7 +206,7 @@ func dialServer(ctx context.Context, addr string, config *tls.Config) (net.Conn,
 		if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) {
 			return nil, errNoTLS
 		}
-		return nil, fmt.Errorf("there is no agreement on TLS: %w", err)
+		return nil, fmt.Errorf("the TLS handshake failed: %w", err)
 	}
 	return c, nil
 }

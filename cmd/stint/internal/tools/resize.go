@@ -46,7 +46,7 @@ func (c *resizeCommand) Validate() error {
 	}
 	switch {
 	case c.Members == "":
-		return cli.Invalid("members", "a file with the new list is needed")
+		return cli.Invalid("members", "the new members file is required")
 	case c.Timeout <= 0:
 		return cli.Invalid("timeout", "it must be above 0")
 	case (c.RaftTLSCert == "") != (c.RaftTLSKey == "") || (c.RaftTLSCert == "") != (c.RaftTLSCA == ""):

@@ -66,7 +66,7 @@ func (c *restoreCommand) run(p *cli.Process) error {
 	}
 	for _, flag := range []string{"wait", "if-awaited"} {
 		if c.command.Typed(flag) != nil {
-			return cli.Invalid(flag, "it is of use with a running node only: give --to too")
+			return cli.Invalid(flag, "applies only to a running node: give --to too")
 		}
 	}
 	// Verify the whole backup first, so that an invalid file leaves no directory behind.
@@ -101,7 +101,7 @@ func (c *restoreCommand) loadAndVerifyBackup(stdin io.Reader) (err error) {
 		c.path, err = backupDir(c.File).newest()
 		c.name = c.path
 	case statErr == nil && !info.Mode().IsRegular():
-		err = fmt.Errorf("%s is no regular file, so it is no backup; - reads one from the standard input", c.File)
+		err = fmt.Errorf("%s is not a regular file; use - to read a backup from the standard input", c.File)
 	}
 	if err != nil {
 		return err
@@ -222,7 +222,7 @@ func (c *restoreCommand) restoreToDir(w io.Writer) error {
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(w, "restored %s into %s: %d changes, last flush %s; start the server with --dir %s, and with --durability strict to begin a cluster of it\n",
+		_, err = fmt.Fprintf(w, "restored %s into %s: %d changes, last flush %s; start the server with --dir %s, and with --durability strict to start a cluster from it\n",
 			c.name, c.Dir, info.Changes, info.Saved.UTC().Format(time.RFC3339), c.Dir)
 		return errors.Join(err, printJournalWarning(w, info), c.printClockNotice(w, info.Latest, latest))
 	}
@@ -239,7 +239,7 @@ func (c *restoreCommand) restoreToDir(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	next := "start a server with --durability strict --dir " + c.Dir + ", or the node of a new cluster that is to bring the state along"
+	next := "start a server with --durability strict --dir " + c.Dir + ", or bootstrap a new cluster from a node with that directory"
 	if info.Shard != 0 {
 		next = "start one node of a new cluster with --raft-addr and --dir " + c.Dir + ". " + connectShards
 	}
@@ -257,7 +257,7 @@ func (c *restoreCommand) printClockNotice(w io.Writer, restored, reset int64) (e
 	case c.ResetClock:
 		_, err = fmt.Fprintln(w, "the clock of the backup is not ahead, so it is unchanged")
 	case ahead > clockWarningThreshold:
-		_, err = fmt.Fprintf(w, "warning: the clock of the backup is %s ahead of this machine's, and stays so. If this machine's is right, restore with --reset-clock\n", ahead.Round(time.Second))
+		_, err = fmt.Fprintf(w, "warning: the clock of the backup is %s ahead of this machine's, and was not reset. If this machine's clock is right, restore with --reset-clock\n", ahead.Round(time.Second))
 	}
 	return err
 }
@@ -272,7 +272,7 @@ func (c *restoreCommand) selectShard(backup *cluster.BackupInfo) (int, error) {
 		return 0, nil
 	}
 	if backup == nil || backup.Set == nil {
-		return 0, fmt.Errorf("%s is no backup of a cluster with shards: restore it without --shard", c.name)
+		return 0, fmt.Errorf("%s is not a backup of a cluster with shards: restore it without --shard", c.name)
 	}
 	var ids []string
 	for _, s := range backup.Set.Shards {

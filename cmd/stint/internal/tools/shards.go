@@ -73,11 +73,11 @@ func (c *shardsCommand) Validate() error {
 	}
 	switch {
 	case c.Force && c.Action != "add":
-		return cli.Invalid("force", "it belongs to stint shards add")
+		return cli.Invalid("force", "only valid with stint shards add")
 	case c.Stop && c.Action != "rebalance":
-		return cli.Invalid("stop", "it belongs to stint shards rebalance, where it also ends a removal")
+		return cli.Invalid("stop", "only valid with stint shards rebalance, where it also ends a removal")
 	case c.Lost && c.Action != "remove":
-		return cli.Invalid("lost", "it belongs to stint shards remove")
+		return cli.Invalid("lost", "only valid with stint shards remove")
 	}
 	return c.Remote.Validate()
 }
@@ -168,18 +168,18 @@ func (c *shardsCommand) fetchNewShardRaftAddr() (string, error) {
 // leaderRaftAddrFromInfo returns the leader's Raft address from the INFO of the server at addr, or an error if that
 // server cannot become a shard.
 func leaderRaftAddrFromInfo(i health.Info, addr string) (string, error) {
-	const start = "start an empty cluster with --raft-addr, for which one node will do"
+	const start = "start an empty cluster with --raft-addr (one node is enough)"
 	switch leader := i["raft_leader_raft_addr"]; {
 	case i["stint_version"] == "":
 		return "", fmt.Errorf("the server at %s is not stint: %s", addr, start)
 	case i["upstream"] != "":
 		return "", fmt.Errorf("the server at %s is a sidecar, which has no keys: %s", addr, start)
 	case i["raft_state"] == "", leader == "local":
-		return "", fmt.Errorf("the server at %s is no cluster: %s", addr, start)
+		return "", fmt.Errorf("the server at %s is not a cluster node: %s", addr, start)
 	case leader == "":
 		return "", fmt.Errorf("the cluster at %s has no leader (%s): try again when stint status --addr %[1]s finds one", addr, i["raft_why_not_serving"])
 	case i.Number("raft_format_level") < store.ShardsLevel:
-		return "", fmt.Errorf("the cluster at %s is too old: it has format level %d, and a shard needs %d. Upgrade all its nodes; that one runs stint %s",
+		return "", fmt.Errorf("the cluster at %s is too old: it has format level %d, and a shard needs %d. Upgrade all its nodes; that node runs stint %s",
 			addr, i.Number("raft_format_level"), store.ShardsLevel, i["stint_version"])
 	default:
 		return leader, nil

@@ -24,9 +24,9 @@ func TestShardsRefusesWrongArguments(t *testing.T) {
 		`"nowhere"`:                 {Action: "add", Target: "nowhere"},
 		`not ""`:                    {Action: "remove"},
 		`not "0"`:                   {Action: "remove", Target: "0"},
-		"--force: it belongs":       {Action: "remove", Target: "2", Force: true},
-		"--stop: it belongs":        {Action: "remove", Target: "2", Stop: true},
-		"--lost: it belongs":        {Action: "rebalance", Lost: true},
+		"--force: only valid":       {Action: "remove", Target: "2", Force: true},
+		"--stop: only valid":        {Action: "remove", Target: "2", Stop: true},
+		"--lost: only valid":        {Action: "rebalance", Lost: true},
 		"--addr: an address is nee": {Action: "list"},
 	} {
 		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), want) {
@@ -40,7 +40,7 @@ func TestAddKnowsWhatCannotBeAShard(t *testing.T) {
 		"h:7390":             {},
 		"is not stint":       {"stint_version": ""},
 		"is a sidecar":       {"upstream": "u:1", "raft_state": ""},
-		"is no cluster":      {"raft_state": ""},
+		"is not a cluster":   {"raft_state": ""},
 		"with --raft-addr":   {"raft_leader_raft_addr": "local"},
 		"no leader (alone)":  {"raft_leader_raft_addr": "", "raft_why_not_serving": "alone"},
 		"has format level 7": {"raft_format_level": "7"},

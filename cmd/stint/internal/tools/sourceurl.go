@@ -78,7 +78,7 @@ func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379"))
 	switch {
 	case (s.Cert == "") != (s.Key == ""):
-		return nil, errors.New("the URL's parameters ssl_certfile and ssl_keyfile belong together")
+		return nil, errors.New("the URL's parameters ssl_certfile and ssl_keyfile must be given together")
 	case socket:
 		addr = "unix:" + u.Path
 	case s.secure:
@@ -123,9 +123,9 @@ func (s *sourceURL) applyQuery(query string) error {
 		case strings.Contains(written, "@"), unknown && strings.Contains(pair, "@"): // an unescaped ? in the password was parsed as the start of the query
 			return errSourcePassword
 		case unknown && afterPassword:
-			return errors.New("a parameter after the URL's password is unknown: remove it, or write an & of the password as %26")
+			return errors.New("a parameter after the URL's password is unknown: remove it, or write any & in the password as %26")
 		case badEscape != nil:
-			return fmt.Errorf("the URL's parameter %s has a %% that begins no escape: write it as %%25", label)
+			return fmt.Errorf("the URL's parameter %s has an invalid percent escape: write a literal %% as %%25", label)
 		case err != nil:
 			return fmt.Errorf("the URL's parameter %s %w", label, err)
 		}

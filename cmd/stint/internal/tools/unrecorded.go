@@ -32,7 +32,7 @@ func describeUnrecorded(r resp.Reply, err error) (lines []string) {
 	case isUnknownCommand(err):
 		return nil
 	case err != nil:
-		return []string{"it is unknown what failure modes have allowed, and which settlements came too late: " + err.Error()}
+		return []string{"cannot read the unrecorded usage (requests that a failure mode allowed, and late settlements): " + err.Error()}
 	case len(r.Items) < fields: // the policy has no history
 		return nil
 	}

@@ -40,7 +40,7 @@ func (c *restoreCommand) restoreToNode(p *cli.Process, node *endpoint) error {
 	case errorCode(replyErr) == "NOTYET" && c.Wait == 0:
 		replyErr += "; --wait keeps trying"
 	}
-	return fmt.Errorf("the node at %s does not take the backup: %s", node, replyErr.withAdvice())
+	return fmt.Errorf("the node at %s rejected the backup: %s", node, replyErr.withAdvice())
 }
 
 func (c *restoreCommand) upload(p *cli.Process, node *endpoint) error {
@@ -138,7 +138,7 @@ func sendBackupFile(node *endpoint, f *os.File) error {
 		}
 	}
 	if _, err = q.callTransferStep("RAFT", "RESTORE", "COMMIT"); err != nil && errorCode(err) == "" {
-		return permanentError{fmt.Errorf("the node at %s may or may not have taken the backup, which stint status shows: %w", node, err)}
+		return permanentError{fmt.Errorf("the node at %s may or may not have accepted the backup (check stint status): %w", node, err)}
 	}
 	return err
 }

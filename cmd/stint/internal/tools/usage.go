@@ -51,14 +51,14 @@ func (u *usageCommand) Validate() error {
 	// An empty value is wrong too: a script's unset variable must not bill the current period, or warn every customer.
 	if u.Over != nil {
 		if _, err := strconv.ParseUint(strings.TrimSuffix(*u.Over, "%"), 10, 31); err != nil {
-			return cli.Invalid("over", fmt.Sprintf("%q is no percentage: want a whole number, like 80%%", *u.Over))
+			return cli.Invalid("over", fmt.Sprintf("%q is not a percentage: want a whole number, like 80%%", *u.Over))
 		}
 	}
 	if u.Period != nil && !slices.ContainsFunc([]string{"2006", "2006-01", time.DateOnly}, func(layout string) bool {
 		_, err := time.Parse(layout, *u.Period)
 		return err == nil
 	}) {
-		return cli.Invalid("period", fmt.Sprintf("%q is no date: want a month like 2026-11, a year or a day", *u.Period))
+		return cli.Invalid("period", fmt.Sprintf("%q is not a date: want a month like 2026-11, a year or a day", *u.Period))
 	}
 	if u.Ended && u.Period == nil {
 		return cli.Invalid("ended", "it needs --period, like --period 2026-11")
@@ -196,7 +196,7 @@ func (u *usageCommand) fetchPage(o *operation, cursor string) (resp.Reply, error
 	return o.callWithTimeout(args...)
 }
 
-var errUsageReply = errors.New("the reply to USAGESCAN has another form than this version of stint expects")
+var errUsageReply = errors.New("the reply to USAGESCAN is not in the format that this version of stint expects")
 
 func parseUsagePage(r resp.Reply) (page usagePage, err error) {
 	number := func(r resp.Reply) int64 {

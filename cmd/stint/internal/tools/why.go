@@ -72,7 +72,7 @@ func parsePastTime(text string, now time.Time) (time.Time, error) {
 	if t, ok := parseDateTime(text, now.Location()); ok {
 		return t, nil
 	}
-	return now, cli.Invalid("at", fmt.Sprintf("%q is no time: want 01:40, or '2026-12-24 01:40'", text))
+	return now, cli.Invalid("at", fmt.Sprintf("%q is not a time: want 01:40, or '2026-12-24 01:40'", text))
 }
 
 // parseDateTime reads a date with a time of day.
@@ -91,7 +91,7 @@ func (w *whyCommand) run(o *operation) (int, error) {
 		return 0, err
 	}
 	for _, shard := range w.missing {
-		fmt.Fprintln(o.stderr, "stint: other keys may contain it too", shard)
+		fmt.Fprintln(o.stderr, "stint: other keys may match too", shard)
 	}
 	if w.At != "" {
 		printOtherDatabasesNote(o)
@@ -118,7 +118,7 @@ func (w *whyCommand) run(o *operation) (int, error) {
 		if len(keys) == 1 {
 			o.Key(keys[0])
 			if !all {
-				fmt.Fprintln(o.W, "\nOther keys may contain it too: not all were searched, and --timeout 1m searches longer.")
+				fmt.Fprintln(o.W, "\nOther keys may match too: not all were searched, and --timeout 1m searches longer.")
 			}
 		} else {
 			o.Keys(keys, w.Name, all)
@@ -149,7 +149,7 @@ func (w *whyCommand) reportDenialsAtTime(o *operation, keys []*operate.Key) (cod
 	for _, k := range keys {
 		t, _ := parsePastTime(w.At, time.UnixMilli(k.TimeMs).In(o.Zone))
 		if t.UnixMilli() > k.TimeMs {
-			return 0, cli.Invalid("at", w.At+" is still to come")
+			return 0, cli.Invalid("at", w.At+" is in the future")
 		}
 		if t.UnixMilli() < k.RememberedMs() {
 			if err := k.Recall(context.Background(), o); err != nil {
@@ -228,7 +228,7 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	case w.missing != nil:
 		return nil, false, fmt.Errorf("no key with %s was found %s", whole.Key, strings.Join(w.missing, " "))
 	case !all:
-		return nil, false, fmt.Errorf("no key with %s is among the first %d of %d: --timeout 1m searches longer", whole.Key, found.Searched, found.Total)
+		return nil, false, fmt.Errorf("no key contains %s among the first %d of %d keys: --timeout 1m searches longer", whole.Key, found.Searched, found.Total)
 	}
 	searched := "none is in use now"
 	if found.Total > 0 {

@@ -64,7 +64,7 @@ func appendLicences(b *bytes.Buffer, component, dir string) error {
 		return e.IsDir() || strings.HasSuffix(e.Name(), ".go") || !licenceFile.MatchString(e.Name())
 	})
 	if len(list) == 0 {
-		return fmt.Errorf("%s has no licence file in %s: find out under which terms it may be passed on", component, dir)
+		return fmt.Errorf("%s has no licence file in %s: find out under which terms it may be redistributed", component, dir)
 	}
 	for _, e := range list {
 		data, err := os.ReadFile(filepath.Join(dir, e.Name()))

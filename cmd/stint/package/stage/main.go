@@ -18,7 +18,7 @@ import (
 
 func main() {
 	if len(os.Args) < 4 {
-		fmt.Fprintln(os.Stderr, "usage: stage FOLDER COMMIT OS/ARCH…")
+		fmt.Fprintln(os.Stderr, "usage: stage DIR COMMIT OS/ARCH…")
 		os.Exit(2)
 	}
 	if err := stageRelease(os.Args[1], os.Args[2], os.Args[3:]); err != nil {
