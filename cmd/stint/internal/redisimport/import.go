@@ -85,7 +85,9 @@ type importer struct {
 	tally  *reportBuilder
 	envoy  envoyKeys // possible Envoy counters found in the current pass
 
-	inPlace bool // source and target are the same stint, which envoyproxy/ratelimit uses as its Redis; counters are converted, not copied
+	// inPlace is set if the source and the target are the same stint, which envoyproxy/ratelimit uses as its Redis.
+	// Counters are then converted, and nothing is copied.
+	inPlace bool
 }
 
 var errSameServer = errors.New("the source and the target are the same server: give stint's address with --addr")

@@ -227,7 +227,9 @@ func (r *sourceReader) dropHashesWithFieldTTLs(entries []*entry) (kept []*entry,
 			ttls := replies[0]
 			replies = replies[1:]
 			switch {
-			case errorCode(ttls) == "ERR": // any ERR counts as an unknown command, since proxies word it differently; NOPERM does not rule out field TTLs
+			// Any ERR counts as an unknown command, because proxies word that error differently. NOPERM does not
+			// count, because the fields may still have TTLs.
+			case errorCode(ttls) == "ERR":
 				r.source.fieldTTL = false
 			case !r.checkReply(e, ttls):
 				continue
