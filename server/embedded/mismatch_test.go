@@ -67,7 +67,7 @@ func TestARuleWithoutItsPolicyIsAProblemAtOnce(t *testing.T) {
 		r := redisOf(t, w.s)
 		do(t, r, "AUTH", "old")
 		reload(w.cfg.RulesFile, "rules:\n- {match: {path: /a}, policy: api}\n- policy: later\n")
-		want("1", `A rule names a policy that does not exist: the one at `+w.cfg.RulesFile+`:3 (policy "later")`)
+		want("1", `A rule names a policy that does not exist: the rule at `+w.cfg.RulesFile+`:3 (policy "later")`)
 		do(t, r, "POLICY", "SET", "later", "concurrency", "5", "1m")
 		want("1", "limits concurrency")
 		do(t, r, "POLICY", "SET", "later", "5", "1/s")

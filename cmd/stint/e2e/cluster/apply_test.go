@@ -149,7 +149,7 @@ func TestApplyShowsConfirmsAndRollsBack(t *testing.T) {
 		s.want(0, "Revisions 1 and 1 do not differ", "config", "diff", "1", "1")
 		s.want(1, "revision 2 has no rules", "config", "show", "--kind", "rules")
 		for _, action := range []string{"show", "diff", "rollback"} {
-			s.want(1, "there is no revision 9: those from 1 to 2 are kept", "config", action, "9")
+			s.want(1, "there is no revision 9: the history has revisions 1 to 2", "config", action, "9")
 			s.want(2, "wants a revision", "config", action, "0")
 		}
 		s.want(0, "From revision 2 back to revision 1", "config", "rollback", "--dry-run")
