@@ -13,56 +13,56 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// limitByLoan is Limit from a loan. After false nothing has happened.
-func (c *Client) limitByLoan(ctx context.Context, r *Result, policy, key string, options []Option) (ok bool) {
+// tryLimitFromLoan is Limit from a loan. After false nothing has happened.
+func (c *Client) tryLimitFromLoan(ctx context.Context, r *Result, policy, key string, options []Option) (ok bool) {
 	var q borrow.Request
 	q.Policy, q.Key.Key, q.Cost, ok = policy, key, 1, true
 	if len(options) > 0 {
-		q.Cost, ok = onlyCost(options)
+		q.Cost, ok = costIfOnlyOption(options)
 	}
 	if !ok || ctx.Err() != nil || !c.loans.Take(&q) {
 		return false
 	}
-	r.fromLoan(&q)
-	c.learner.noteUse(policy)
-	c.note(policy, key, limit.Consume, r)
+	r.fillFromLoan(&q)
+	c.learner.scheduleFetch(policy)
+	c.cacheBlockState(policy, key, limit.Consume, r)
 	return true
 }
 
-// fromLoan fills a zero Result.
-func (r *Result) fromLoan(q *borrow.Request) {
-	r.set(&q.Result, q.Cost, limit.Consume)
+// fillFromLoan fills a zero Result.
+func (r *Result) fillFromLoan(q *borrow.Request) {
+	r.fillFromDecision(&q.Result, q.Cost, limit.Consume)
 	r.Local = true
 	if !r.Allowed {
 		r.Reason = q.Reason.String()
 	}
-	r.taken, r.asked, r.lender = r.Granted, q.At, q.Policy
+	r.taken, r.sentAt, r.loanPolicy = r.Granted, q.At, q.Policy
 	r.onlyBlocks = q.OnlyBlocks
 }
 
-// refundToLoan is Refund for tokens that are not reported yet. After false nothing has happened.
-func (c *Client) refundToLoan(key string, q *question) (r Result, ok bool) {
-	key, ok = strings.CutPrefix(key, withoutTier(q.origin.lender)+":")
+// tryRefundToLoan is Refund for tokens that are not reported yet. After false nothing has happened.
+func (c *Client) tryRefundToLoan(key string, q *question) (r Result, ok bool) {
+	key, ok = strings.CutPrefix(key, withoutTier(q.origin.loanPolicy)+":")
 	if !ok {
 		return r, false
 	}
-	back := borrow.Request{Key: borrow.Key{Policy: q.origin.lender, Key: key}, Cost: min(q.cost, q.of.Units), At: q.origin.asked}
+	back := borrow.Request{Key: borrow.Key{Policy: q.origin.loanPolicy, Key: key}, Cost: min(q.cost, q.refundOf.Units), At: q.origin.sentAt}
 	back.OnlyBlocks = q.origin.onlyBlocks
 	if ok = c.loans.Refund(&back); ok {
-		r.set(&back.Result, 0, limit.Consume)
+		r.fillFromDecision(&back.Result, 0, limit.Consume)
 		r.Local = true
 	}
 	return r, ok
 }
 
-// limitAllByLoans is LimitAll from loans. Without results nothing has happened.
-func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Result, []Result) {
+// tryLimitAllFromLoans is LimitAll from loans. Without results nothing has happened.
+func (c *Client) tryLimitAllFromLoans(ctx context.Context, requests []Request) (Result, []Result) {
 	var few [4]borrow.Request
 	all := few[:0]
-	checksAddress := addressOf(requests) != "" && (c.direct != nil || !c.isOldNode(int(c.at.Load())%len(c.nodes)))
+	checksAddress := firstAddress(requests) != "" && (c.direct != nil || !c.nodeLacksUnlessBlocked(int(c.currentNode.Load())%len(c.nodes)))
 	for i := range requests {
 		q := &requests[i].q
-		if !q.plain() {
+		if !q.hasOnlyCost() {
 			return Result{}, nil
 		}
 		all = append(all, borrow.Request{Key: borrow.Key{Policy: q.policy, Key: q.key}, Cost: q.cost})
@@ -77,57 +77,57 @@ func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Resul
 	each, wait := make([]Result, len(all)), time.Duration(0)
 	for i := range each {
 		r := &each[i]
-		r.fromLoan(&all[i])
+		r.fillFromLoan(&all[i])
 		if first >= 0 {
 			r.taken = 0
 		}
-		c.learner.noteUse(all[i].Policy)
-		c.note(all[i].Policy, all[i].Key.Key, limit.Consume, r)
+		c.learner.scheduleFetch(all[i].Policy)
+		c.cacheBlockState(all[i].Policy, all[i].Key.Key, limit.Consume, r)
 		wait = time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // Never, which is −1, is the longest
 	}
-	whole := together(each, first < 0, first, wait)
+	whole := combineResults(each, first < 0, first, wait)
 	whole.Local = true
 	return whole, each
 }
 
-// sendLoans is the borrow.Send of the client. Its commands are no calls for Stats or the breaker, and no mode answers them.
-func (c *Client) sendLoans(ctx context.Context, commands [][]string) []any {
+// sendBorrowCommands is the borrow.Send of the client. Its commands are no calls for Stats or the breaker, and no mode answers them.
+func (c *Client) sendBorrowCommands(ctx context.Context, commands [][]string) []any {
 	replies := make([]any, len(commands))
 	if c.direct != nil {
-		for i, words := range commands {
-			replies[i] = c.borrowDirect(ctx, words)
+		for i, args := range commands {
+			replies[i] = c.sendBorrowDirect(ctx, args)
 		}
 		return replies
 	}
-	at := c.at.Load()
+	at := c.currentNode.Load()
 	pipe := c.nodes[int(at)%len(c.nodes)].Pipeline()
 	sent := make([]*redis.Cmd, len(commands))
-	for i, words := range commands {
-		sent[i] = pipe.Do(ctx, argsOf(words)...)
+	for i, args := range commands {
+		sent[i] = pipe.Do(ctx, toAnySlice(args)...)
 	}
 	_, _ = pipe.Exec(ctx) // each command has its own error
 	for i, cmd := range sent {
 		replies[i] = cmd.Val()
 		if reply.IsError(cmd.Err()) {
-			replies[i] = refusal(cmd.Err())
+			replies[i] = toBorrowRefusal(cmd.Err())
 		}
 	}
 	if replies[len(replies)-1] == nil {
-		c.at.CompareAndSwap(at, at+1)
+		c.currentNode.CompareAndSwap(at, at+1)
 	}
 	return replies
 }
 
-func (c *Client) borrowDirect(ctx context.Context, words []string) any {
-	value, err := c.direct.execWords(ctx, words)
+func (c *Client) sendBorrowDirect(ctx context.Context, args []string) any {
+	value, err := c.direct.execUncounted(ctx, args)
 	if reply.IsError(err) {
-		return refusal(err)
+		return toBorrowRefusal(err)
 	}
 	return value
 }
 
-// refusal returns what an error reply is to a borrower: nothing, if it is that of an outage.
-func refusal(err error) any {
+// toBorrowRefusal returns what an error reply is to a borrower: nothing, if it is that of an outage.
+func toBorrowRefusal(err error) any {
 	if reply.KindOf(err).IsOutage() {
 		return nil
 	}

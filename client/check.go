@@ -12,17 +12,17 @@ import (
 // N for units per second, or N/P as in 100/m or 7/250ms. Options: Cost, ID, TTL, and one of
 // Peek, Force and AtMost.
 func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate string, options ...Option) (r Result, err error) {
-	if cost, ok := c.plainCost(ctx, options); ok {
+	if cost, ok := c.costIfFastPath(ctx, options); ok {
 		now := c.direct.now()
 		if d, ok := c.direct.server.Throttle(now, key, capacity, rate, cost); ok {
-			r.set(&d, cost, limit.Consume)
-			r.fromServer(now, limit.Consume, "", "")
-			c.counts.count(r.Allowed)
+			r.fillFromDecision(&d, cost, limit.Consume)
+			r.fillServerFields(now, limit.Consume, "", "")
+			c.counts.countDecision(r.Allowed)
 			return r, nil
 		}
 	}
 	q := question{algorithm: "token-bucket", size: capacity, rate: rate, key: key}
-	return c.ask(ctx, "THROTTLE", &q, options)
+	return c.runCheck(ctx, "THROTTLE", &q, options)
 }
 
 // Leak queues in a leaky bucket, which holds up to capacity units and drains at rate,
@@ -30,46 +30,46 @@ func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate 
 // Options: Cost, Peek, MaxWait, ID, TTL.
 func (c *Client) Leak(ctx context.Context, key string, capacity int64, rate string, options ...Option) (Result, error) {
 	q := question{algorithm: "leaky-bucket", size: capacity, rate: rate, key: key}
-	return c.ask(ctx, "LEAK", &q, options)
+	return c.runCheck(ctx, "LEAK", &q, options)
 }
 
 // Window allows up to limit units in each period of whole milliseconds. The window
 // slides, estimated by two counters. Options: Cost, Fixed or Log, Peek or Force, ID, TTL.
 func (c *Client) Window(ctx context.Context, key string, limit int64, per time.Duration, options ...Option) (Result, error) {
 	q := question{algorithm: "sliding-window", size: limit, per: per, timed: true, key: key}
-	return c.ask(ctx, "WINDOW", &q, options)
+	return c.runCheck(ctx, "WINDOW", &q, options)
 }
 
-// ask sends the command for a question. Without a decision, the mode answers.
-func (c *Client) ask(ctx context.Context, command string, asked *question, options []Option) (Result, error) {
+// runCheck sends the command for a question. Without a decision, the mode answers.
+func (c *Client) runCheck(ctx context.Context, command string, spec *question, options []Option) (Result, error) {
 	if c.direct != nil && c.retry == 0 {
-		return c.askDirect(ctx, command, asked, options)
+		return c.runCheckDirect(ctx, command, spec, options)
 	}
-	q := new(*asked) // options make it escape, which askDirect must not pay for
-	q.apply(options)
-	q.asked = time.Now()
+	q := new(*spec) // options make it escape, which runCheckDirect must not pay for
+	q.applyOptions(options)
+	q.sentAt = time.Now()
 	if c.retry > 0 {
 		o := c.checkWithIDs(ctx, command, []Request{{*q}}, "")
-		r, err := c.result(q, o.reply, o.err)
-		c.retriedLeases.note(&o, q, &r)
+		r, err := c.handleCheckReply(q, o.reply, o.err)
+		c.retriedLeases.addIfRetried(&o, q, &r)
 		if !r.Allowed {
 			c.cancelCheck(&o)
 		}
 		return r, err
 	}
-	reply, err := c.do(ctx, q.command(command)...)
-	return c.result(q, reply, err)
+	reply, err := c.do(ctx, q.commandArgs(command)...)
+	return c.handleCheckReply(q, reply, err)
 }
 
-// result reads what do has returned for a question.
-func (c *Client) result(q *question, reply any, err error) (Result, error) {
+// handleCheckReply reads what do has returned for a question.
+func (c *Client) handleCheckReply(q *question, reply any, err error) (Result, error) {
 	if err != nil {
-		return c.answer(q, err)
+		return c.applyFailureMode(q, err)
 	}
-	c.notePolicy(q.policy)
-	r, err := q.read(reply, 0)
-	c.noteReply(q, &r)
-	return c.counts.decided(r, err)
+	c.recordPolicyUse(q.policy)
+	r, err := q.parseReply(reply, 0)
+	c.cacheBlockStateForCheck(q, &r)
+	return c.counts.countResult(r, err)
 }
 
 // Refund gives units back to a limiter of any kind but leases, at most until it is full,
@@ -78,22 +78,22 @@ func (c *Client) result(q *question, reply any, err error) (Result, error) {
 // refilled since are given back a second time. To correct an estimate, Reserve is safer.
 func (c *Client) Refund(ctx context.Context, key string, units int64, options ...Option) (Result, error) {
 	q := question{}
-	q.apply(options)
+	q.applyOptions(options)
 	q.cost = units
-	key = c.tiers.counterOf(key)
-	if c.local != nil && c.local.alone {
+	key = c.tiers.stripKnownTier(key)
+	if c.local != nil && c.local.noServer {
 		return c.local.refund(key, &q)
 	}
 	if c.loans != nil && q.origin != nil && q.origin.Local && ctx.Err() == nil {
-		if r, ok := c.refundToLoan(key, &q); ok {
+		if r, ok := c.tryRefundToLoan(key, &q); ok {
 			return r, nil
 		}
 	}
-	reply, err := c.do(ctx, q.words("REFUND", key)...)
+	reply, err := c.do(ctx, q.appendCostAndOptions("REFUND", key)...)
 	if err != nil {
 		return Result{}, err
 	}
-	return (&question{}).read(reply, 0)
+	return (&question{}).parseReply(reply, 0)
 }
 
 // Limit decides under a policy: one that the server knows by name, or one written out
@@ -103,34 +103,34 @@ func (c *Client) Refund(ctx context.Context, key string, units int64, options ..
 // Wherever a check names a policy, policy@tier chooses one of its tiers, as in quota@pro. All tiers share the key's
 // counter, and an unknown one gets the policy's own limit. Never take a tier from the caller that you limit.
 func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (r Result, err error) {
-	if c.loans != nil && c.limitByLoan(ctx, &r, policy, key, options) {
+	if c.loans != nil && c.tryLimitFromLoan(ctx, &r, policy, key, options) {
 		return r, nil
 	}
-	if cost, ok := c.plainCost(ctx, options); ok {
+	if cost, ok := c.costIfFastPath(ctx, options); ok {
 		now := c.direct.now()
 		if d, ok := c.direct.server.Limit(now, policy, key, cost); ok {
-			r.set(&d.Result, cost, limit.Consume)
-			r.fromServer(now, limit.Consume, d.Reason.String(), "")
-			c.counts.count(r.Allowed)
-			c.notePolicy(policy)
-			c.note(policy, key, limit.Consume, &r)
+			r.fillFromDecision(&d.Result, cost, limit.Consume)
+			r.fillServerFields(now, limit.Consume, d.Reason.String(), "")
+			c.counts.countDecision(r.Allowed)
+			c.recordPolicyUse(policy)
+			c.cacheBlockState(policy, key, limit.Consume, &r)
 			return r, nil
 		}
 	}
 	q := question{policy: policy, key: key}
-	return c.ask(ctx, "LIMIT", &q, options)
+	return c.runCheck(ctx, "LIMIT", &q, options)
 }
 
 // NextUnit returns how long it is until a request of cost 1 can pass under a policy: 0 if it can now, or
 // Never. It takes nothing, and is no decision in Stats. Of the modes, only Local works without the server.
 func (c *Client) NextUnit(ctx context.Context, policy, key string) (time.Duration, error) {
 	q := question{policy: policy, key: key}
-	q.apply([]Option{Peek()})
+	q.applyOptions([]Option{Peek()})
 	var r Result
-	o := c.doIdempotent(ctx, q.command("LIMIT")...)
+	o := c.doIdempotent(ctx, q.commandArgs("LIMIT")...)
 	err := o.err
 	if err == nil {
-		r, err = q.read(o.reply, 0)
+		r, err = q.parseReply(o.reply, 0)
 	} else if c.local != nil && errors.Is(err, ErrUnavailable) {
 		r, err = c.local.decide(&q)
 	}
@@ -144,7 +144,7 @@ type Request struct{ q question }
 // the longest TTL and the shortest MaxWait hold for all.
 func For(policy, key string, options ...Option) Request {
 	r := Request{question{policy: policy, key: key}}
-	r.q.apply(options)
+	r.q.applyOptions(options)
 	return r
 }
 
@@ -157,61 +157,61 @@ func For(policy, key string, options ...Option) Request {
 // Allowed is true where a request's own limit would allow it, even if nothing was taken.
 func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []Result, error) {
 	if c.loans != nil {
-		if all, each := c.limitAllByLoans(ctx, requests); each != nil {
+		if all, each := c.tryLimitAllFromLoans(ctx, requests); each != nil {
 			return all, each, nil
 		}
 	}
-	asked := time.Now()
+	sentAt := time.Now()
 	if c.retry > 0 {
 		o := c.checkWithIDs(ctx, "LIMITALL", requests, "")
-		all, each, err := c.results(requests, asked, o.reply, o.err)
+		all, each, err := c.handleLimitAllReply(requests, sentAt, o.reply, o.err)
 		for i := range each {
-			c.retriedLeases.note(&o, &requests[i].q, &each[i])
+			c.retriedLeases.addIfRetried(&o, &requests[i].q, &each[i])
 		}
 		if !all.Allowed {
 			c.cancelCheck(&o)
 		}
 		return all, each, err
 	}
-	reply, err := c.do(ctx, commandFor("LIMITALL", requests)...)
-	return c.results(requests, asked, reply, err)
+	reply, err := c.do(ctx, buildCheckCommand("LIMITALL", requests)...)
+	return c.handleLimitAllReply(requests, sentAt, reply, err)
 }
 
-// results is result for LIMITALL.
-func (c *Client) results(requests []Request, asked time.Time, reply any, err error) (Result, []Result, error) {
+// handleLimitAllReply is result for LIMITALL.
+func (c *Client) handleLimitAllReply(requests []Request, sentAt time.Time, reply any, err error) (Result, []Result, error) {
 	if err != nil {
-		return c.answerAll(requests, err)
+		return c.applyFailureModeToAll(requests, err)
 	}
 	for i := range requests {
-		c.notePolicy(requests[i].q.policy)
+		c.recordPolicyUse(requests[i].q.policy)
 	}
-	all, each, err := parseAll(requests, reply, asked)
+	all, each, err := parseLimitAllReply(requests, reply, sentAt)
 	if err == nil {
-		_, _ = c.counts.decided(all, nil)
+		_, _ = c.counts.countResult(all, nil)
 	}
 	for i := range each {
-		c.noteReply(&requests[i].q, &each[i])
+		c.cacheBlockStateForCheck(&requests[i].q, &each[i])
 	}
 	return all, each, err
 }
 
-func parseAll(requests []Request, reply any, asked time.Time) (Result, []Result, error) {
-	rest, n, err := integers(reply, 0, 3)
+func parseLimitAllReply(requests []Request, reply any, sentAt time.Time) (Result, []Result, error) {
+	rest, n, err := readIntegers(reply, 0, 3)
 	if err != nil {
 		return Result{}, nil, err
 	}
 	if len(rest) == 0 {
-		return Result{}, nil, errReply
+		return Result{}, nil, errUnexpectedReply
 	}
 	entries, ok := rest[0].([]any)
 	if !ok || len(entries) != len(requests) || n[1] >= int64(len(requests)) || (n[0] != 1 && n[1] < 0) {
-		return Result{}, nil, errReply
+		return Result{}, nil, errUnexpectedReply
 	}
 	each := make([]Result, len(requests))
 	for i := range each {
 		q := requests[i].q
-		q.asked = asked
-		each[i], err = q.read(entries[i], 1)
+		q.sentAt = sentAt
+		each[i], err = q.parseReply(entries[i], 1)
 		if err != nil {
 			return Result{}, nil, err
 		}
@@ -219,17 +219,17 @@ func parseAll(requests []Request, reply any, asked time.Time) (Result, []Result,
 			each[i].taken = 0
 		}
 	}
-	return together(each, n[0] == 1, int(n[1]), milliseconds(n[2])), each, nil
+	return combineResults(each, n[0] == 1, int(n[1]), durationFromMs(n[2])), each, nil
 }
 
-// together is the Result about all requests. If they are not allowed, index is the first
+// combineResults is the Result about all requests. If they are not allowed, index is the first
 // that was refused.
-func together(each []Result, allowed bool, index int, wait time.Duration) Result {
+func combineResults(each []Result, allowed bool, firstDenied int, wait time.Duration) Result {
 	if !allowed {
-		all := each[index]
+		all := each[firstDenied]
 		all.RetryAfter = wait
 		for i := range each {
-			mayShareCounter := i != index && each[i].RetryAfter == Never && each[i].Limit == all.Limit
+			mayShareCounter := i != firstDenied && each[i].RetryAfter == Never && each[i].Limit == all.Limit
 			if mayShareCounter { // then the sum of their costs was denied
 				all.costFits = false
 			}

@@ -27,33 +27,35 @@ type question struct {
 	byCHECK  bool   // the reply is of CHECK, which does not say whether the key or the address is blocked
 	isLease  bool   // the middleware knows that id names a lease
 	id       string // of the request or the lease; may be empty
-	terms
-	of      limit.Taken
-	origin  *Result  // that of Of
-	options []string // the words after the cost
+	sharedOptions
+	refundOf limit.Taken
+	origin   *Result  // that of Of
+	options  []string // the words after the cost
 
-	asked time.Time // just before it was sent
+	sentAt time.Time // just before it was sent
 }
 
-// terms are the options that LIMITALL has once for all its limits. They are sent after the others.
-type terms struct {
+// sharedOptions are the options that LIMITALL has once for all its limits. They are sent after the others.
+type sharedOptions struct {
 	ttl     time.Duration // 0: the default
 	maxWait time.Duration // as in engine.Request
 }
 
-func (q *question) apply(options []Option) {
+func (q *question) applyOptions(options []Option) {
 	q.cost = 1
 	for _, o := range options {
 		o(q)
 	}
 }
 
-// plain reports whether no option but Cost has an effect.
-func (q *question) plain() bool { return len(q.options) == 0 && q.terms.sent(false) == terms{} }
+// hasOnlyCost reports whether no option but Cost has an effect.
+func (q *question) hasOnlyCost() bool {
+	return len(q.options) == 0 && q.sharedOptions.withoutUnusedTTL(false) == sharedOptions{}
+}
 
-// sent returns the terms for a command. The server rejects a TTL without an ID, so that is left out, unless it is
+// withoutUnusedTTL returns the terms for a command. The server rejects a TTL without an ID, so that is left out, unless it is
 // invalid and the caller should hear of it.
-func (t terms) sent(hasID bool) terms {
+func (t sharedOptions) withoutUnusedTTL(hasID bool) sharedOptions {
 	if !hasID && validTTL(t.ttl) {
 		t.ttl = 0
 	}
@@ -61,37 +63,37 @@ func (t terms) sent(hasID bool) terms {
 }
 
 func validTTL(d time.Duration) bool {
-	return d >= 0 && int64(d) <= engine.MaxReceiptTTL && d == whole(d)
+	return d >= 0 && int64(d) <= engine.MaxReceiptTTL && d == truncateToMs(d)
 }
 
-// command returns the words of a command that checks one limit.
-func (q *question) command(name string) []any {
-	t := q.terms.sent(q.id != "")
+// commandArgs returns the words of a command that checks one limit.
+func (q *question) commandArgs(name string) []any {
+	t := q.sharedOptions.withoutUnusedTTL(q.id != "")
 	if name == "LIMIT" {
 		args := append(make([]any, 0, 6+len(q.options)), name, q.policy, q.key)
-		return appendAddress(t.appendTerms(q.words(args...)), q.address)
+		return appendUnlessBlocked(t.appendSharedOptions(q.appendCostAndOptions(args...)), q.address)
 	}
-	return t.appendTerms(q.words(name, q.key, q.size, string(q.appendPace(nil))))
+	return t.appendSharedOptions(q.appendCostAndOptions(name, q.key, q.size, string(q.appendRateOrPeriod(nil))))
 }
 
-// commandFor returns the words of LIMITALL, or those of another command for its one request.
-func commandFor(name string, requests []Request) []any {
+// buildCheckCommand returns the words of LIMITALL, or those of another command for its one request.
+func buildCheckCommand(name string, requests []Request) []any {
 	if name != "LIMITALL" {
-		return requests[0].q.command(name)
+		return requests[0].q.commandArgs(name)
 	}
 	args := make([]any, 1, 3+5*len(requests))
 	args[0] = "LIMITALL"
 	hasID := false
 	for i := range requests {
 		q := &requests[i].q
-		args = q.words(append(args, q.policy, q.key)...)
+		args = q.appendCostAndOptions(append(args, q.policy, q.key)...)
 		hasID = hasID || q.id != ""
 	}
-	return appendAddress(termsOf(requests).sent(hasID).appendTerms(args), addressOf(requests))
+	return appendUnlessBlocked(mergeSharedOptions(requests).withoutUnusedTTL(hasID).appendSharedOptions(args), firstAddress(requests))
 }
 
-// termsOf returns the longest TTL and the shortest wait. A negative TTL wins, so that it is reported.
-func termsOf(requests []Request) (t terms) {
+// mergeSharedOptions returns the longest TTL and the shortest wait. A negative TTL wins, so that it is reported.
+func mergeSharedOptions(requests []Request) (t sharedOptions) {
 	for i := range requests {
 		q := &requests[i].q
 		t.ttl = time.Duration(max(uint64(t.ttl), uint64(q.ttl)))
@@ -102,25 +104,25 @@ func termsOf(requests []Request) (t terms) {
 	return t
 }
 
-func (t terms) appendTerms(args []any) []any {
+func (t sharedOptions) appendSharedOptions(args []any) []any {
 	if t.maxWait != 0 {
 		args = append(args, "MAXWAIT", string(t.appendMaxWait(nil)))
 	}
 	if t.ttl != 0 {
-		args = append(args, "TTL", period(t.ttl))
+		args = append(args, "TTL", formatDuration(t.ttl))
 	}
 	return args
 }
 
-func (t terms) appendMaxWait(b []byte) []byte {
+func (t sharedOptions) appendMaxWait(b []byte) []byte {
 	if t.maxWait == limit.NoWait {
 		return append(b, '0')
 	}
-	return appendPeriod(b, t.maxWait)
+	return appendDuration(b, t.maxWait)
 }
 
-// words appends cost and options as they are sent.
-func (q *question) words(args ...any) []any {
+// appendCostAndOptions appends cost and options as they are sent.
+func (q *question) appendCostAndOptions(args ...any) []any {
 	args = append(args, q.cost)
 	for _, word := range q.options {
 		args = append(args, word)
@@ -128,19 +130,19 @@ func (q *question) words(args ...any) []any {
 	return args
 }
 
-// appendPace appends the rate, period or time to live.
-func (q *question) appendPace(b []byte) []byte {
+// appendRateOrPeriod appends the rate, period or time to live.
+func (q *question) appendRateOrPeriod(b []byte) []byte {
 	if q.timed {
-		return appendPeriod(b, q.per)
+		return appendDuration(b, q.per)
 	}
 	return append(b, q.rate...)
 }
 
-// period writes a duration as commands read it. They have whole milliseconds;
+// formatDuration writes a duration as commands read it. They have whole milliseconds;
 // another is sent as it is, and the server says what is wrong with it.
-func period(d time.Duration) string { return string(appendPeriod(nil, d)) }
+func formatDuration(d time.Duration) string { return string(appendDuration(nil, d)) }
 
-func appendPeriod(b []byte, d time.Duration) []byte {
+func appendDuration(b []byte, d time.Duration) []byte {
 	if d%time.Millisecond != 0 {
 		return append(b, d.String()...)
 	}

@@ -16,18 +16,18 @@ type Option func(*question)
 func Cost(units int64) Option { return func(q *question) { q.cost = units } }
 
 // Peek returns what the decision would be, and takes nothing.
-func Peek() Option { return inMode(limit.Peek, "PEEK") }
+func Peek() Option { return newModeOption(limit.Peek, "PEEK") }
 
 // Force takes the cost even beyond the limit, for a cost that is known only afterwards.
 // Token buckets and windows have it.
-func Force() Option { return inMode(limit.Force, "FORCE") }
+func Force() Option { return newModeOption(limit.Force, "FORCE") }
 
 // AtMost takes as much of the cost as there is; Result.Granted says how much. Token
 // buckets and windows have it.
-func AtMost() Option { return inMode(limit.AtMost, "ATMOST") }
+func AtMost() Option { return newModeOption(limit.AtMost, "ATMOST") }
 
-func inMode(m limit.Mode, word string) Option {
-	return func(q *question) { q.mode, q.options = m, append(q.options, word) }
+func newModeOption(m limit.Mode, keyword string) Option {
+	return func(q *question) { q.mode, q.options = m, append(q.options, keyword) }
 }
 
 // ID names a request, in 1 to 128 bytes. If it is allowed, it leaves a receipt: the same request is then allowed again
@@ -51,7 +51,7 @@ func TTL(d time.Duration) Option { return func(q *question) { q.ttl = d } }
 // MaxWait has a leaky bucket deny a request whose Delay would be longer than d, rounded down to milliseconds. With 0
 // or less, a request is allowed only if it need not wait. Policies of other algorithms delay nothing, and ignore it.
 func MaxWait(d time.Duration) Option {
-	d = whole(min(d, limit.MaxPeriod))
+	d = truncateToMs(min(d, limit.MaxPeriod))
 	if d <= 0 {
 		d = limit.NoWait
 	}
@@ -59,14 +59,14 @@ func MaxWait(d time.Duration) Option {
 }
 
 // Fixed has Window count in windows that follow one another.
-func Fixed() Option { return inWindow("fixed-window", "FIXED") }
+func Fixed() Option { return newWindowOption("fixed-window", "FIXED") }
 
 // Log has Window count exactly for every stretch of time as long as the period. It takes
 // 16 bytes of the server's memory for each request that counts.
-func Log() Option { return inWindow("sliding-log", "LOG") }
+func Log() Option { return newWindowOption("sliding-log", "LOG") }
 
-func inWindow(algorithm, word string) Option {
-	return func(q *question) { q.algorithm, q.options = algorithm, append(q.options, word) }
+func newWindowOption(algorithm, keyword string) Option {
+	return func(q *question) { q.algorithm, q.options = algorithm, append(q.options, keyword) }
 }
 
 // Of tells Refund the Result of the request that took the units, so that units which have
@@ -79,21 +79,21 @@ func Of(r Result) Option {
 		// refund takes longer to arrive than the request did.
 		age := time.Millisecond
 		if r.taken > 0 {
-			age += time.Since(r.asked).Truncate(time.Millisecond)
+			age += time.Since(r.sentAt).Truncate(time.Millisecond)
 		}
-		q.of, q.origin = limit.Taken{Age: int64(age), Units: r.taken}, &r
-		q.options = append(q.options, "AGE", period(age), "OF", strconv.FormatInt(r.taken, 10))
+		q.refundOf, q.origin = limit.Taken{Age: int64(age), Units: r.taken}, &r
+		q.options = append(q.options, "AGE", formatDuration(age), "OF", strconv.FormatInt(r.taken, 10))
 	}
 }
 
-// onlyCost returns the cost of a call, and whether no other option has an effect.
-func onlyCost(options []Option) (cost int64, ok bool) {
+// costIfOnlyOption returns the cost of a call, and whether no other option has an effect.
+func costIfOnlyOption(options []Option) (cost int64, ok bool) {
 	if len(options) == 0 {
 		return 1, true
 	}
-	x := exchanges.Get().(*exchange)
-	defer x.free()
-	x.q.options, x.q.terms = x.q.options[:0], terms{}
-	x.q.apply(options)
-	return x.q.cost, x.q.plain()
+	x := directCallPool.Get().(*directCall)
+	defer x.returnToPool()
+	x.q.options, x.q.sharedOptions = x.q.options[:0], sharedOptions{}
+	x.q.applyOptions(options)
+	return x.q.cost, x.q.hasOnlyCost()
 }

@@ -48,41 +48,41 @@ type Result struct {
 	costFits   bool // of one that can never pass, although its limit resets: the cost is within Limit
 
 	// For Of: how many units the server took, and when the request was about to be sent.
-	taken  int64
-	asked  time.Time
-	lender string // of a Local one: the policy of its loan, with the tier
+	taken      int64
+	sentAt     time.Time
+	loanPolicy string // of a Local one: the policy of its loan, with the tier
 }
 
-// isSpent reports whether a lifetime quota or a lack of kept units has denied the request. Other limits have at least
+// isBalanceSpent reports whether a lifetime quota or a lack of kept units has denied the request. Other limits have at least
 // one unit, and renew in full.
-func (r *Result) isSpent() bool {
+func (r *Result) isBalanceSpent() bool {
 	byQuota := r.Reason == "quota" || r.Reason == "local"
 	return byQuota && r.RetryAfter == Never && (r.Limit == 0 || r.ResetAfter == Never || r.costFits)
 }
 
-// errReply: the other side is no stint server, or a much later version.
-var errReply = errors.New("client: the reply is none of a stint server")
+// errUnexpectedReply: the other side is no stint server, or a much later version.
+var errUnexpectedReply = errors.New("client: the reply is none of a stint server")
 
-// integers reads n integers from the place at on.
-func integers(reply any, at, n int) ([]any, []int64, error) {
+// readIntegers reads n integers from the place at on.
+func readIntegers(reply any, offset, n int) ([]any, []int64, error) {
 	list, ok := reply.([]any)
-	if !ok || len(list) < at+n {
-		return nil, nil, errReply
+	if !ok || len(list) < offset+n {
+		return nil, nil, errUnexpectedReply
 	}
 	ints := make([]int64, n)
 	for i := range ints {
-		ints[i], ok = list[at+i].(int64)
+		ints[i], ok = list[offset+i].(int64)
 		if !ok {
-			return nil, nil, errReply
+			return nil, nil, errUnexpectedReply
 		}
 	}
-	return list[at+n:], ints, nil
+	return list[offset+n:], ints, nil
 }
 
-// read reads a decision: five integers from the place at on, then under a policy a reason, and the id of a
+// parseReply reads a decision: five integers from the place at on, then under a policy a reason, and the id of a
 // lease if there is one.
-func (q *question) read(reply any, at int) (Result, error) {
-	rest, n, err := integers(reply, at, 5)
+func (q *question) parseReply(reply any, offset int) (Result, error) {
+	rest, n, err := readIntegers(reply, offset, 5)
 	if err != nil {
 		return Result{}, err
 	}
@@ -93,43 +93,43 @@ func (q *question) read(reply any, at int) (Result, error) {
 			reason, ok = rest[0].(string)
 		}
 		if !ok {
-			return Result{}, errReply
+			return Result{}, errUnexpectedReply
 		}
 		rest = rest[1:]
 	}
 	if len(rest) > 0 {
 		lease, _ = rest[0].(string) // nil when there is none
 	}
-	return q.decision((*[5]int64)(n), reason, lease), nil
+	return q.newServerResult((*[5]int64)(n), reason, lease), nil
 }
 
-// decision is the Result for a reply of the server.
-func (q *question) decision(n *[5]int64, reason, lease string) Result {
+// newServerResult is the Result for a reply of the server.
+func (q *question) newServerResult(n *[5]int64, reason, lease string) Result {
 	if reason == "repeat" && (q.id == "" || q.randomID) { // the caller has asked once
 		reason = "ok"
 	}
-	r := q.result(n[0], n[1], n[2], n[3], n[4])
+	r := q.newResult(n[0], n[1], n[2], n[3], n[4])
 	if reason == reasonAddress {
 		reason, r.byAddress = "blocked", true
 	}
-	r.fromServer(q.asked, q.mode, reason, lease)
+	r.fillServerFields(q.sentAt, q.mode, reason, lease)
 	return r
 }
 
-// isLease reports whether a reply of LIMIT is that of a concurrency policy, which has a seventh field.
-func isLease(reply any) bool {
+// isLeaseReply reports whether a reply of LIMIT is that of a concurrency policy, which has a seventh field.
+func isLeaseReply(reply any) bool {
 	fields, _ := reply.([]any)
 	return len(fields) > 6
 }
 
-// byFailureMode reports whether a reason is that of a failure mode. A limit in mode error has a row only if another
+// isFailureModeReason reports whether a reason is that of a failure mode. A limit in mode error has a row only if another
 // limit denies the request.
-func byFailureMode(reason string) bool {
+func isFailureModeReason(reason string) bool {
 	return reason == "open" || reason == "closed" || reason == "local" || reason == "error"
 }
 
-// fromServer adds what only a server's decision has. reason is empty without a policy.
-func (r *Result) fromServer(asked time.Time, mode limit.Mode, reason, lease string) {
+// fillServerFields adds what only a server's decision has. reason is empty without a policy.
+func (r *Result) fillServerFields(sentAt time.Time, mode limit.Mode, reason, lease string) {
 	if reason != "" {
 		r.Reason = reason
 		if reason != "ok" { // a failure mode or a shadow policy let it pass: nothing is kept of it
@@ -138,33 +138,33 @@ func (r *Result) fromServer(asked time.Time, mode limit.Mode, reason, lease stri
 	}
 	r.Lease = lease
 	if mode != limit.Peek && r.ResetAfter != 0 { // 0: a failure mode of the server answered, and took nothing
-		r.taken, r.asked = r.Granted, asked
+		r.taken, r.sentAt = r.Granted, sentAt
 	}
 }
 
-// result is the Result for the integers of a decision.
-func (q *question) result(allowed, most, remaining, waitMs, resetMs int64) (r Result) {
-	r.set(&limit.Result{Allowed: allowed, Limit: most, Remaining: remaining, WaitMs: waitMs, ResetMs: resetMs}, q.cost, q.mode)
+// newResult is the Result for the integers of a decision.
+func (q *question) newResult(allowed, appliedLimit, remaining, waitMs, resetMs int64) (r Result) {
+	r.fillFromDecision(&limit.Result{Allowed: allowed, Limit: appliedLimit, Remaining: remaining, WaitMs: waitMs, ResetMs: resetMs}, q.cost, q.mode)
 	return r
 }
 
-// set fills a zero Result in place, because copies of it show in the time of a direct call.
-func (r *Result) set(d *limit.Result, cost int64, mode limit.Mode) {
-	r.Limit, r.Remaining, r.ResetAfter = d.Limit, d.Remaining, milliseconds(d.ResetMs)
+// fillFromDecision fills a zero Result in place, because copies of it show in the time of a direct call.
+func (r *Result) fillFromDecision(d *limit.Result, cost int64, mode limit.Mode) {
+	r.Limit, r.Remaining, r.ResetAfter = d.Limit, d.Remaining, durationFromMs(d.ResetMs)
 	if d.Allowed <= 0 {
-		r.Reason, r.RetryAfter = "quota", milliseconds(d.WaitMs)
+		r.Reason, r.RetryAfter = "quota", durationFromMs(d.WaitMs)
 		r.costFits = d.WaitMs < 0 && d.ResetMs > 0 && cost <= d.Limit
 		return
 	}
-	r.Allowed, r.Reason, r.Delay, r.Granted = true, "ok", milliseconds(d.WaitMs), cost
+	r.Allowed, r.Reason, r.Delay, r.Granted = true, "ok", durationFromMs(d.WaitMs), cost
 	if mode == limit.AtMost {
 		r.Granted = d.Allowed
 	}
 }
 
-// milliseconds is a time of the wire. −1 is Never; what is too long for a Duration
+// durationFromMs is a time of the wire. −1 is Never; what is too long for a Duration
 // is the longest.
-func milliseconds(ms int64) time.Duration {
+func durationFromMs(ms int64) time.Duration {
 	switch {
 	case ms < 0:
 		return Never

@@ -12,7 +12,7 @@ import (
 
 // shown is a Result without what only Of looks at.
 func shown(r Result) Result {
-	r.taken, r.asked = 0, time.Time{}
+	r.taken, r.sentAt = 0, time.Time{}
 	return r
 }
 

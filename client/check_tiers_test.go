@@ -20,7 +20,7 @@ func TestOnlyCheckedTiersAreStripped(t *testing.T) {
 			t.Error(err)
 		}
 		wantCommands(t, f, "LIMIT q@pro k 1", "RELEASE q:a:b id", "RELEASE q@example.com:login id", "RELEASE q@pro id")
-		if n := testing.AllocsPerRun(10, func() { c.notePolicy("q@pro") }); n != 0 {
+		if n := testing.AllocsPerRun(10, func() { c.recordPolicyUse("q@pro") }); n != 0 {
 			t.Errorf("a known tier allocates %v times", n)
 		}
 	})
@@ -28,10 +28,10 @@ func TestOnlyCheckedTiersAreStripped(t *testing.T) {
 
 func TestMadeUpTiersAreBounded(t *testing.T) {
 	bubble(t, Options{Mode: Local}, always(nil), func(t *testing.T, f *fake, c *Client) {
-		for i := range 2*maxTierWords + 1 {
-			c.notePolicy(fmt.Sprint("api@", i))
+		for i := range 2*maxTieredPolicies + 1 {
+			c.recordPolicyUse(fmt.Sprint("api@", i))
 		}
-		c.notePolicy("api@" + strings.Repeat("x", maxTierWord))
+		c.recordPolicyUse("api@" + strings.Repeat("x", maxTieredPolicyLen))
 		synctest.Wait()
 		wantCommands(t, f, "POLICY GET api")
 		words := 0

@@ -13,8 +13,8 @@ import (
 	callers "github.com/stint-dev/stint/engine/caller"
 )
 
-// probeUnlessBlocked is for how long checks go without UNLESSBLOCKED to a node that has rejected it.
-const probeUnlessBlocked = time.Minute
+// unlessBlockedProbeInterval is for how long checks go without UNLESSBLOCKED to a node that has rejected it.
+const unlessBlockedProbeInterval = time.Minute
 
 // reasonAddress is the reason of LIMIT and LIMITALL if only the address is blocked. A Result says blocked.
 const reasonAddress = "address"
@@ -27,8 +27,8 @@ var unlessBlockedWord = []byte("UNLESSBLOCKED")
 func (unlessBlocked) MarshalBinary() ([]byte, error) { return unlessBlockedWord, nil }
 func (unlessBlocked) String() string                 { return string(unlessBlockedWord) }
 
-// appendAddress ends a check with UNLESSBLOCKED, if there is an address.
-func appendAddress(args []any, address string) []any {
+// appendUnlessBlocked ends a check with UNLESSBLOCKED, if there is an address.
+func appendUnlessBlocked(args []any, address string) []any {
 	if address == "" {
 		return args
 	}
@@ -41,8 +41,8 @@ func parseAddress(address string) netip.Prefix {
 	return netip.PrefixFrom(a, a.BitLen())
 }
 
-// addressOf returns the address of the first request that has one, or "".
-func addressOf(requests []Request) string {
+// firstAddress returns the address of the first request that has one, or "".
+func firstAddress(requests []Request) string {
 	for i := range requests {
 		if address := requests[i].q.address; address != "" {
 			return address
@@ -51,8 +51,8 @@ func addressOf(requests []Request) string {
 	return ""
 }
 
-// cutAddress undoes appendAddress.
-func cutAddress(args []any) (without []any, found bool) {
+// cutUnlessBlocked undoes appendUnlessBlocked.
+func cutUnlessBlocked(args []any) (without []any, found bool) {
 	end := len(args) - 2
 	if end < 0 || args[end] != any(unlessBlocked{}) {
 		return args, false
@@ -72,8 +72,8 @@ type rejection struct {
 	connections uint64
 }
 
-// isOldNode reports whether UNLESSBLOCKED is to be left out for a node.
-func (c *Client) isOldNode(node int) bool {
+// nodeLacksUnlessBlocked reports whether UNLESSBLOCKED is to be left out for a node.
+func (c *Client) nodeLacksUnlessBlocked(node int) bool {
 	r := c.oldNodes.rejections[node].Load()
 	return r != nil && r.connections == c.dialer.CountConnections() && time.Now().Before(r.until)
 }
@@ -81,12 +81,12 @@ func (c *Client) isOldNode(node int) bool {
 // send sends a command to one node. If that is too old for UNLESSBLOCKED, it gets the check again without the option,
 // within the same ctx. So retries, failovers, the breaker and Stats never see the rejection.
 func (c *Client) send(ctx context.Context, node int, args []any) conn.Attempt {
-	without, hasAddress := cutAddress(args)
+	without, hasAddress := cutUnlessBlocked(args)
 	if !hasAddress {
 		return c.sendAsIs(ctx, node, args)
 	}
 	known := &c.oldNodes.rejections[node]
-	if c.isOldNode(node) {
+	if c.nodeLacksUnlessBlocked(node) {
 		a := c.sendAsIs(ctx, node, without)
 		if a.Err != nil && !reply.IsError(a.Err) {
 			known.Store(nil) // the only sign of a new connection with Options.Redis
@@ -101,7 +101,7 @@ func (c *Client) send(ctx context.Context, node int, args []any) conn.Attempt {
 	if reply.MayRejectAddress(a.Err) { // the option was not the cause
 		return a
 	}
-	known.Store(&rejection{time.Now().Add(probeUnlessBlocked), c.dialer.CountConnections()})
+	known.Store(&rejection{time.Now().Add(unlessBlockedProbeInterval), c.dialer.CountConnections()})
 	warned := c.oldNodes.warned.Swap(true)
 	if !warned {
 		slog.WarnContext(ctx, "stint: blocks of addresses need 0.5, so a blocked address passes with a key of its own: upgrade the server and its sidecars")

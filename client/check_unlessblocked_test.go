@@ -92,7 +92,7 @@ func TestAnOldNodeIsAskedAgainAfterAMinuteOrANewConnection(t *testing.T) {
 			}
 		}
 		wantCommands("at first", 2)
-		time.Sleep(probeUnlessBlocked - time.Second)
+		time.Sleep(unlessBlockedProbeInterval - time.Second)
 		wantCommands("within a minute", 1)
 		time.Sleep(time.Second)
 		wantCommands("after a minute", 2)
@@ -104,7 +104,7 @@ func TestAnOldNodeIsAskedAgainAfterAMinuteOrANewConnection(t *testing.T) {
 		f.took()
 		wantCommands("on a new connection", 2)
 
-		time.Sleep(probeUnlessBlocked)
+		time.Sleep(unlessBlockedProbeInterval)
 		var burst sync.WaitGroup
 		for range 8 {
 			burst.Go(func() {
@@ -124,7 +124,7 @@ func TestAnOldNodeIsAskedAgainAfterAMinuteOrANewConnection(t *testing.T) {
 func TestOnlyTheOptionMakesANodeOld(t *testing.T) {
 	bubble(t, Options{}, always(failure("ERR unknown policy 'TTL': create it")), func(t *testing.T, f *fake, c *Client) {
 		_, _, _, _ = c.admit(t.Context(), keyFromAddress)
-		if c.isOldNode(0) {
+		if c.nodeLacksUnlessBlocked(0) {
 			t.Error("an error that the check gets without the option too makes the node old")
 		}
 		f.took()

@@ -32,7 +32,7 @@ func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) 
 	}
 	for {
 		answer, err := ask(ctx)
-		if err == nil && answer.isSpent() {
+		if err == nil && answer.isBalanceSpent() {
 			return answer, ErrSpent
 		}
 		if err != nil || answer.Allowed || answer.RetryAfter == Never {

@@ -19,21 +19,21 @@ import (
 
 // Client calls one server, or the nodes of one cluster. Make it with New.
 type Client struct {
-	nodes   []*conn.Link
-	at      atomic.Uint32 // which node is asked, modulo their number
-	dialer  *conn.Dialer  // nil with Options.Redis
-	direct  *direct       // nil without Options.Direct
-	timeout time.Duration
-	mode    Mode
-	breaker breaker
-	counts  counts
-	local   *local           // nil but in mode Local
-	loans   *borrow.Borrower // nil without Options.Borrow
+	nodes       []*conn.Link
+	currentNode atomic.Uint32    // which node is asked, modulo their number
+	dialer      *conn.Dialer     // nil with Options.Redis
+	direct      *directTransport // nil without Options.Direct
+	timeout     time.Duration
+	mode        Mode
+	breaker     breaker
+	counts      callCounts
+	local       *localLimiter    // nil but in mode Local
+	loans       *borrow.Borrower // nil without Options.Borrow
 
-	minSilence     time.Duration // the shortest wait for a reply that counts as the server's failure
-	learner        *learner      // nil but in the modes Local and Policy
-	closedPolicies sync.Map      // the names, by modeName, that mode Policy denies
-	hiddenLoggedAt atomic.Int64  // see logHiddenError, ns since epoch
+	minFailureWait   time.Duration  // the shortest wait for a reply that counts as the server's failure
+	learner          *policyLearner // nil but in the modes Local and Policy
+	closedPolicies   sync.Map       // the names, by failureModeKey, that mode Policy denies
+	failOpenLoggedAt atomic.Int64   // see logFailOpenError, ns since epoch
 
 	retry         time.Duration
 	noIDsUntil    atomic.Int64 // the server is taken to be too old for IDs until then, ns since epoch
@@ -42,12 +42,12 @@ type Client struct {
 	retriedLeases retriedLeases
 	closing       chan struct{} // closed by Close, before the connections
 
-	backlog      backlog
-	reporter     reporter
+	queue        settlementQueue
+	reporter     unsettledReporter
 	flushTimeout time.Duration
 
 	denials share.Denials
-	tiers   tierWords
+	tiers   tieredPolicySet
 
 	middleware atomic.Value // see admit.Shared
 
@@ -64,18 +64,18 @@ type Client struct {
 // New makes a client. It does not connect yet. Errors are about the options.
 func New(o Options) (*Client, error) {
 	if o.Dial == nil {
-		return open(o, new(net.Dialer).DialContext)
+		return newClient(o, new(net.Dialer).DialContext)
 	}
 	if len(o.Addrs) == 0 {
 		o.Addrs = []string{"localhost:6390"}
 	}
-	return open(o, o.Dial)
+	return newClient(o, o.Dial)
 }
 
-// open is New with the means to connect.
-func open(o Options, dial conn.DialFunc) (*Client, error) {
-	minSilence := cmp.Or(o.Timeout/2, defaultMinSilence)
-	if err := o.complete(); err != nil {
+// newClient is New with the means to connect.
+func newClient(o Options, dial conn.DialFunc) (*Client, error) {
+	minFailureWait := cmp.Or(o.Timeout/2, defaultMinFailureWait)
+	if err := o.validateAndSetDefaults(); err != nil {
 		return nil, err
 	}
 	c := &Client{
@@ -85,42 +85,42 @@ func open(o Options, dial conn.DialFunc) (*Client, error) {
 		closing: make(chan struct{}),
 		closed:  make(chan struct{}),
 
-		epoch:        time.Now().Add(-time.Hour), // so that 0 is long ago
-		minSilence:   minSilence,
-		flushTimeout: o.FlushTimeout,
-		reporter:     reporter{callback: o.OnUnsettled, maxBacklog: defaultMaxUnsettled + min(o.MaxUnsettled, math.MaxInt32/2)},
+		epoch:          time.Now().Add(-time.Hour), // so that 0 is long ago
+		minFailureWait: minFailureWait,
+		flushTimeout:   o.FlushTimeout,
+		reporter:       unsettledReporter{callback: o.OnUnsettled, maxBacklog: defaultMaxUnsettled + min(o.MaxUnsettled, math.MaxInt32/2)},
 	}
-	c.backlog = backlog{client: c, size: o.MaxUnsettled}
-	c.breaker = breaker{most: o.Failures, pause: o.Pause, mode: o.Mode, onChange: o.OnChange}
+	c.queue = settlementQueue{client: c, size: o.MaxUnsettled}
+	c.breaker = breaker{maxFailures: o.Failures, pause: o.Pause, mode: o.Mode, onChange: o.OnChange}
 	if o.Direct != nil {
-		server, ok := o.Direct.Direct().(caller)
+		server, ok := o.Direct.Direct().(directServer)
 		if !ok {
 			return nil, errors.New("client: Direct must be an *embedded.Server")
 		}
-		c.direct = &direct{server: server, epoch: time.Now()}
+		c.direct = &directTransport{server: server, epoch: time.Now()}
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	c.running, c.stop = ctx, stop
 	if o.Mode == Local {
 		var err error
-		c.local, err = newLocal(o.Instances, o.Policies)
+		c.local, err = newLocalLimiter(o.Instances, o.Policies)
 		if err != nil {
 			stop()
 			return nil, err
 		}
-		c.local.alone = o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0
-		c.local.whole = c.local.alone && o.Instances <= 1
-		c.worker.Go(func() { c.local.sweep(ctx) })
-		c.startLearner(specRefresh, c.learnSpec)
+		c.local.noServer = o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0
+		c.local.soleInstance = c.local.noServer && o.Instances <= 1
+		c.worker.Go(func() { c.local.runExpirySweep(ctx) })
+		c.startPolicyLearner(specRefresh, c.learnPolicySpec)
 	}
 	if o.Mode == Policy {
-		c.startLearner(modeRefresh, c.learnMode)
+		c.startPolicyLearner(modeRefresh, c.learnFailureMode)
 	}
 	c.addNodes(&o, dial)
 	c.failedAt = make([]atomic.Int64, len(c.nodes))
 	c.oldNodes.rejections = make([]atomic.Pointer[rejection], len(c.nodes))
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
-		c.loans = borrow.New(c.sendLoans)
+		c.loans = borrow.New(c.sendBorrowCommands)
 	}
 	return c, nil
 }
@@ -164,7 +164,7 @@ func (c *Client) Close() error {
 	if c.loans != nil {
 		c.loans.Close()
 	}
-	stopped := c.backlog.flush(giveUp)
+	stopped := c.queue.flush(giveUp)
 	err := c.disconnect() // which also ends a pipeline that waits for its reply
 	if stopped != nil {
 		<-stopped

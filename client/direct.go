@@ -17,8 +17,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// caller is what the Direct method of an embedded server returns: see server/internal/direct.
-type caller interface {
+// directServer is what the Direct method of an embedded server returns: see server/internal/direct.
+type directServer interface {
 	// Exec runs a command and appends its reply to dst in RESP2. After an error other than
 	// that of ctx, the command was not run.
 	Exec(ctx context.Context, dst []byte, args ...[]byte) ([]byte, error)
@@ -28,123 +28,123 @@ type caller interface {
 	Limit(now time.Time, name, key string, cost int64) (policy.Decision, bool)
 }
 
-// direct reaches a server without a connection.
-type direct struct {
-	server caller
+// directTransport reaches a server without a connection.
+type directTransport struct {
+	server directServer
 	closed atomic.Bool
 	epoch  time.Time
 }
 
 // now reads the monotonic clock alone, at half the cost of time.Now.
-func (d *direct) now() time.Time { return d.epoch.Add(time.Since(d.epoch)) }
+func (d *directTransport) now() time.Time { return d.epoch.Add(time.Since(d.epoch)) }
 
-// exchange is the reusable memory of one direct call.
-type exchange struct {
+// directCall is the reusable memory of one direct call.
+type directCall struct {
 	q     question
 	args  [][]byte
 	text  []byte // of args
 	reply []byte
 }
 
-var exchanges = sync.Pool{New: func() any { return new(exchange) }}
+var directCallPool = sync.Pool{New: func() any { return new(directCall) }}
 
-// maxKept is the most text that a pooled exchange keeps, bytes.
-const maxKept = 16 << 10
+// maxPooledBytes is the most text that a pooled exchange keeps, bytes.
+const maxPooledBytes = 16 << 10
 
-func (x *exchange) free() {
+func (x *directCall) returnToPool() {
 	x.args, x.text = x.args[:0], x.text[:0]
-	if cap(x.text) <= maxKept {
-		exchanges.Put(x)
+	if cap(x.text) <= maxPooledBytes {
+		directCallPool.Put(x)
 	}
 }
 
-// add makes an argument of what has been appended to x.text.
-func (x *exchange) add(text []byte) {
+// finishArg makes an argument of what has been appended to x.text.
+func (x *directCall) finishArg(text []byte) {
 	x.args, x.text = append(x.args, text[len(x.text):len(text):len(text)]), text
 }
 
-func (x *exchange) word(w string)  { x.add(append(x.text, w...)) }
-func (x *exchange) number(n int64) { x.add(strconv.AppendInt(x.text, n, 10)) }
+func (x *directCall) addStringArg(w string) { x.finishArg(append(x.text, w...)) }
+func (x *directCall) addIntArg(n int64)     { x.finishArg(strconv.AppendInt(x.text, n, 10)) }
 
-// plainCost returns the cost of a call that may take the fast path: it has no other option,
+// costIfFastPath returns the cost of a call that may take the fast path: it has no other option,
 // and nothing is wrong with the client.
-func (c *Client) plainCost(ctx context.Context, options []Option) (cost int64, ok bool) {
+func (c *Client) costIfFastPath(ctx context.Context, options []Option) (cost int64, ok bool) {
 	if c.direct == nil || c.direct.closed.Load() || c.breaker.failing.Load() || ctx.Err() != nil {
 		return 0, false
 	}
-	return onlyCost(options)
+	return costIfOnlyOption(options)
 }
 
-// askDirect is ask. It allocates only for errors and leases.
-func (c *Client) askDirect(ctx context.Context, command string, asked *question, options []Option) (Result, error) {
-	x := exchanges.Get().(*exchange)
-	defer x.free()
+// runCheckDirect is ask. It allocates only for errors and leases.
+func (c *Client) runCheckDirect(ctx context.Context, command string, spec *question, options []Option) (Result, error) {
+	x := directCallPool.Get().(*directCall)
+	defer x.returnToPool()
 	q := &x.q
-	asked.options = q.options[:0]
-	*q = *asked
-	q.apply(options)
-	q.asked = c.direct.now()
-	x.word(command)
+	spec.options = q.options[:0]
+	*q = *spec
+	q.applyOptions(options)
+	q.sentAt = c.direct.now()
+	x.addStringArg(command)
 	if command == "LIMIT" {
-		x.word(q.policy)
-		x.word(q.key)
+		x.addStringArg(q.policy)
+		x.addStringArg(q.key)
 	} else {
-		x.word(q.key)
-		x.number(q.size)
-		x.add(q.appendPace(x.text))
+		x.addStringArg(q.key)
+		x.addIntArg(q.size)
+		x.finishArg(q.appendRateOrPeriod(x.text))
 	}
 	if q.cost != 1 || len(q.options) > 0 {
-		x.number(q.cost)
+		x.addIntArg(q.cost)
 	}
 	for _, w := range q.options {
-		x.word(w)
+		x.addStringArg(w)
 	}
 	if q.maxWait != 0 {
-		x.word("MAXWAIT")
-		x.add(q.appendMaxWait(x.text))
+		x.addStringArg("MAXWAIT")
+		x.finishArg(q.appendMaxWait(x.text))
 	}
-	if q.terms.sent(q.id != "").ttl != 0 {
-		x.word("TTL")
-		x.add(appendPeriod(x.text, q.ttl))
+	if q.sharedOptions.withoutUnusedTTL(q.id != "").ttl != 0 {
+		x.addStringArg("TTL")
+		x.finishArg(appendDuration(x.text, q.ttl))
 	}
 	if q.address != "" {
-		x.add(append(x.text, unlessBlockedWord...))
-		x.word(q.address)
+		x.finishArg(append(x.text, unlessBlockedWord...))
+		x.addStringArg(q.address)
 	}
-	trial, err := c.enter(ctx)
+	trial, err := c.enterBreaker(ctx)
 	if err == nil {
-		var v verdict
-		v, err = c.exec(ctx, c.timeout, x)
-		c.breaker.leave(trial, v, err)
+		var v serverHealth
+		v, err = c.execDirect(ctx, c.timeout, x)
+		c.breaker.recordOutcome(trial, v, err)
 	}
 	if err != nil {
-		return c.answer(q, err)
+		return c.applyFailureMode(q, err)
 	}
-	c.notePolicy(q.policy)
-	r, err := q.scan(x.reply)
-	c.noteReply(q, &r)
-	return c.counts.decided(r, err)
+	c.recordPolicyUse(q.policy)
+	r, err := q.parseRawReply(x.reply)
+	c.cacheBlockStateForCheck(q, &r)
+	return c.counts.countResult(r, err)
 }
 
-// tryDirect is try. A timeout of 0 leaves the bound to ctx.
-func (c *Client) tryDirect(ctx context.Context, timeout time.Duration, args []any) outcome {
-	x := exchanges.Get().(*exchange)
-	defer x.free()
-	x.q.asked = c.direct.now()
+// attemptDirect is try. A timeout of 0 leaves the bound to ctx.
+func (c *Client) attemptDirect(ctx context.Context, timeout time.Duration, args []any) outcome {
+	x := directCallPool.Get().(*directCall)
+	defer x.returnToPool()
+	x.q.sentAt = c.direct.now()
 	for _, arg := range args {
-		x.add(fmt.Append(x.text, arg))
+		x.finishArg(fmt.Append(x.text, arg))
 	}
-	v, err := c.exec(ctx, timeout, x)
+	v, err := c.execDirect(ctx, timeout, x)
 	if err != nil {
-		interrupted := isLate(err) || errors.Is(err, context.Canceled)
-		return outcome{err: err, verdict: v, unknown: interrupted || reply.KindOf(err) == reply.Indeterminate}
+		interrupted := isTimeoutError(err) || errors.Is(err, context.Canceled)
+		return outcome{err: err, health: v, unknown: interrupted || reply.KindOf(err) == reply.Indeterminate}
 	}
-	return outcome{reply: decode(x.reply), verdict: fine}
+	return outcome{reply: decodeRESP(x.reply), health: healthOK}
 }
 
-// exec runs x.args and sets x.reply. Its errors are those of do.
-func (c *Client) exec(ctx context.Context, timeout time.Duration, x *exchange) (v verdict, err error) {
-	v, limited := fine, ctx
+// execDirect runs x.args and sets x.reply. Its errors are those of do.
+func (c *Client) execDirect(ctx context.Context, timeout time.Duration, x *directCall) (v serverHealth, err error) {
+	v, limited := healthOK, ctx
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		limited, cancel = context.WithTimeout(ctx, timeout)
@@ -157,27 +157,27 @@ func (c *Client) exec(ctx context.Context, timeout time.Duration, x *exchange) (
 	switch {
 	case err == nil && len(x.reply) > 0 && x.reply[0] == '-':
 		text := serverError(bytes.TrimSuffix(x.reply[1:], crlf))
-		v, err = c.judgeReply(text)
+		v, err = c.classifyErrorReply(text)
 	case err == nil:
 	case errors.Is(err, limited.Err()):
 		// Without a Timeout the deadline is the caller's, which says nothing about the server.
-		v, err = c.judge(ctx, err, min(time.Since(x.q.asked), timeout))
+		v, err = c.classifyError(ctx, err, min(time.Since(x.q.sentAt), timeout))
 		if timeout == 0 {
-			v = neither
+			v = healthUnknown
 		}
 	default:
 		c.counts.failed.Add(1)
-		v, err = failed, fmt.Errorf("%w: %w", ErrUnavailable, err)
+		v, err = healthFailed, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return v, err
 }
 
-// execWords runs a command of the client's own, which Stats and the breaker do not see.
-func (d *direct) execWords(ctx context.Context, words []string) (any, error) {
-	x := exchanges.Get().(*exchange)
-	defer x.free()
-	for _, w := range words {
-		x.word(w)
+// execUncounted runs a command of the client's own, which Stats and the breaker do not see.
+func (d *directTransport) execUncounted(ctx context.Context, args []string) (any, error) {
+	x := directCallPool.Get().(*directCall)
+	defer x.returnToPool()
+	for _, w := range args {
+		x.addStringArg(w)
 	}
 	encoded, err := d.server.Exec(ctx, nil, x.args...)
 	switch {
@@ -186,7 +186,7 @@ func (d *direct) execWords(ctx context.Context, words []string) (any, error) {
 	case encoded[0] == '-':
 		return nil, serverError(bytes.TrimSuffix(encoded[1:], crlf))
 	}
-	return decode(encoded), nil
+	return decodeRESP(encoded), nil
 }
 
 // serverError is an error reply, and a redis.Error like those over a connection.

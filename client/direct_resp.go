@@ -4,14 +4,14 @@ import "bytes"
 
 var crlf = []byte("\r\n")
 
-// scanner reads the RESP2 reply to a direct call. After an error it returns zeros.
-type scanner struct {
+// respScanner reads the RESP2 reply to a direct call. After an error it returns zeros.
+type respScanner struct {
 	rest []byte
 	bad  bool
 }
 
-// number reads a line with an integer after the sign of its type.
-func (s *scanner) number(kind byte) (n int64) {
+// readInt reads a line with an integer after the sign of its type.
+func (s *respScanner) readInt(kind byte) (n int64) {
 	b, i, sign := s.rest, 1, int64(1)
 	if len(b) > 1 && b[1] == '-' {
 		i, sign = 2, -1
@@ -27,13 +27,13 @@ func (s *scanner) number(kind byte) (n int64) {
 	return sign * n
 }
 
-// text reads a string, or returns nil for null.
-func (s *scanner) text() (text []byte) {
+// readString reads a string, or returns nil for null.
+func (s *respScanner) readString() (text []byte) {
 	if len(s.rest) > 0 && s.rest[0] == '+' {
 		text, s.rest, _ = bytes.Cut(s.rest[1:], crlf)
 		return text
 	}
-	switch n := s.number('$'); {
+	switch n := s.readInt('$'); {
 	case n < 0:
 	case n > int64(len(s.rest)-2):
 		s.rest, s.bad = nil, true
@@ -43,57 +43,57 @@ func (s *scanner) text() (text []byte) {
 	return text
 }
 
-// value reads anything, with arrays up to depth deep.
-func (s *scanner) value(depth int) any {
+// readValue reads anything, with arrays up to depth deep.
+func (s *respScanner) readValue(depth int) any {
 	switch {
 	case len(s.rest) > 0 && s.rest[0] == ':':
-		return s.number(':')
+		return s.readInt(':')
 	case len(s.rest) > 0 && s.rest[0] == '*' && depth > 0:
 		var list []any
-		for n := s.number('*'); n > 0 && !s.bad; n-- {
-			list = append(list, s.value(depth-1))
+		for n := s.readInt('*'); n > 0 && !s.bad; n-- {
+			list = append(list, s.readValue(depth-1))
 		}
 		return list
 	}
-	if text := s.text(); text != nil {
+	if text := s.readString(); text != nil {
 		return string(text)
 	}
 	return nil
 }
 
-// decode returns a reply in the types of go-redis, or nil if it is malformed.
-func decode(reply []byte) any {
-	s := scanner{rest: reply}
-	if v := s.value(8); !s.bad {
+// decodeRESP returns a reply in the types of go-redis, or nil if it is malformed.
+func decodeRESP(reply []byte) any {
+	s := respScanner{rest: reply}
+	if v := s.readValue(8); !s.bad {
 		return v
 	}
 	return nil
 }
 
-// scan is read without the allocations of decode.
-func (q *question) scan(reply []byte) (Result, error) {
-	s := scanner{rest: reply}
+// parseRawReply is read without the allocations of decode.
+func (q *question) parseRawReply(reply []byte) (Result, error) {
+	s := respScanner{rest: reply}
 	var n [5]int64
-	left := s.number('*') - 5
+	left := s.readInt('*') - 5
 	for i := range n {
-		n[i] = s.number(':')
+		n[i] = s.readInt(':')
 	}
 	var reason, lease string
 	if q.policy != "" {
-		reason, left = reasonOf(s.text()), left-1
+		reason, left = internReason(s.readString()), left-1
 	}
 	if left > 0 {
-		lease = string(s.text())
+		lease = string(s.readString())
 	}
 	if s.bad || left < 0 {
-		return Result{}, errReply
+		return Result{}, errUnexpectedReply
 	}
-	return q.decision(&n, reason, lease), nil
+	return q.newServerResult(&n, reason, lease), nil
 }
 
 var reasons = []string{"ok", "quota", "exempt", "reduced", "banned", "blocked", "shadow", "repeat", reasonAddress}
 
-func reasonOf(text []byte) string {
+func internReason(text []byte) string {
 	for _, known := range reasons {
 		if string(text) == known {
 			return known

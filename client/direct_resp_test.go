@@ -16,8 +16,8 @@ func FuzzScanAgreesWithRead(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, reply []byte, policy string) {
 		q := question{policy: policy, cost: 1}
-		fast, err := q.scan(reply)
-		if slow, other := q.read(decode(reply), 0); err == nil && other == nil && fast != slow {
+		fast, err := q.parseRawReply(reply)
+		if slow, other := q.parseReply(decodeRESP(reply), 0); err == nil && other == nil && fast != slow {
 			t.Errorf("%q: %+v, but %+v", reply, fast, slow)
 		}
 	})

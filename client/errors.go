@@ -17,22 +17,22 @@ var ErrUnavailable = errors.New("no decision to be had")
 // errOverloaded is the timeout of a call while the server decides others.
 var errOverloaded = fmt.Errorf("%w: no reply in time, but other calls get theirs: the server is overloaded", ErrUnavailable)
 
-// lateError is any other timeout. It names the time that the attempt has waited, because the caller's deadline or a
+// timeoutError is any other timeout. It names the time that the attempt has waited, because the caller's deadline or a
 // timeout of Options.Redis can end an attempt before Options.Timeout.
-type lateError struct{ waited time.Duration }
+type timeoutError struct{ waited time.Duration }
 
-func (e lateError) Error() string {
+func (e timeoutError) Error() string {
 	if e.waited < time.Millisecond {
 		return fmt.Sprintf("%v: no reply in time", ErrUnavailable)
 	}
 	return fmt.Sprintf("%v: no reply within %v", ErrUnavailable, e.waited.Truncate(time.Millisecond))
 }
 
-func (lateError) Unwrap() error { return ErrUnavailable }
+func (timeoutError) Unwrap() error { return ErrUnavailable }
 
-// isLate does not unwrap err, because an open breaker wraps the timeout of an earlier call.
-func isLate(err error) bool {
-	_, ok := err.(lateError)
+// isTimeoutError does not unwrap err, because an open breaker wraps the timeout of an earlier call.
+func isTimeoutError(err error) bool {
+	_, ok := err.(timeoutError)
 	return ok
 }
 
@@ -62,22 +62,22 @@ type replyError struct{ is, reply error }
 func (e *replyError) Error() string   { return e.reply.Error() }
 func (e *replyError) Unwrap() []error { return []error{e.is, e.reply} }
 
-// verdict is what a call says about the server.
-type verdict uint8
+// serverHealth is what a call says about the server.
+type serverHealth uint8
 
 const (
-	neither verdict = iota // nothing: the caller gave up
-	fine                   // it decides
-	failed
+	healthUnknown serverHealth = iota // nothing: the caller gave up
+	healthOK                          // it decides
+	healthFailed
 )
 
 // asNoPermission returns the error for an authentication failure, which no longer wraps ErrUnavailable.
 func asNoPermission(err error) error { return &replyError{ErrNoPermission, errors.New(err.Error())} }
 
-// judge says what an error of go-redis means for a call that took so long.
-func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verdict, error) {
+// classifyError says what an error of go-redis means for a call that took so long.
+func (c *Client) classifyError(ctx context.Context, err error, took time.Duration) (serverHealth, error) {
 	if reply.IsError(err) {
-		return c.judgeReply(err)
+		return c.classifyErrorReply(err)
 	}
 	if !conn.IsUnsent(err) {
 		c.counts.unknown.Add(1)
@@ -85,24 +85,24 @@ func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verd
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		c.counts.canceled.Add(1)
-		return neither, ctx.Err()
+		return healthUnknown, ctx.Err()
 	case conn.IsTimeout(err):
 		c.counts.late.Add(1)
-		if took < c.minSilence {
+		if took < c.minFailureWait {
 			// The caller had less time than a server may take.
-			return neither, lateError{took}
+			return healthUnknown, timeoutError{took}
 		}
-		return failed, lateError{took}
+		return healthFailed, timeoutError{took}
 	}
 	c.counts.failed.Add(1)
-	return failed, fmt.Errorf("%w: %w", ErrUnavailable, err)
+	return healthFailed, fmt.Errorf("%w: %w", ErrUnavailable, err)
 }
 
-// judgeReply is judge for an error that the server replied.
-func (c *Client) judgeReply(err error) (verdict, error) {
+// classifyErrorReply is judge for an error that the server replied.
+func (c *Client) classifyErrorReply(err error) (serverHealth, error) {
 	kind := reply.KindOf(err)
 	if kind == reply.TooOld || reply.IsOldLeader(err) { // no outage, or an upgrade would open the breaker
-		return fine, &replyError{ErrUnsupported, err}
+		return healthOK, &replyError{ErrUnsupported, err}
 	}
 	if kind.IsOutage() {
 		c.counts.failed.Add(1)
@@ -110,13 +110,13 @@ func (c *Client) judgeReply(err error) (verdict, error) {
 			c.counts.unknown.Add(1)
 		}
 		if reply.IsLostShard(err) { // an open breaker would stop the limits of the other shards
-			return fine, fmt.Errorf("%w: %w", ErrUnavailable, err)
+			return healthOK, fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
-		return failed, fmt.Errorf("%w: %w", ErrUnavailable, err)
+		return healthFailed, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	switch kind {
 	case reply.IDUsed, reply.IDSettled, reply.CostFinal, reply.LeaseCost:
-		return fine, &replyError{ErrConflict, err}
+		return healthOK, &replyError{ErrConflict, err}
 	case reply.OutOfMemory:
 		err = &replyError{ErrOOM, err}
 	case reply.NoPermission:
@@ -128,5 +128,5 @@ func (c *Client) judgeReply(err error) (verdict, error) {
 		err = &replyError{ErrUnknownPolicy, err}
 	}
 	c.counts.invalid.Add(1)
-	return fine, err
+	return healthOK, err
 }

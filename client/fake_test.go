@@ -112,7 +112,7 @@ type bufferedConn struct {
 }
 
 func newBufferedConn(conn net.Conn) bufferedConn {
-	c := bufferedConn{conn, make(chan []byte, 2*tripSize)}
+	c := bufferedConn{conn, make(chan []byte, 2*maxBatchSize)}
 	go func() {
 		defer conn.Close()
 		for reply := <-c.replies; reply != nil; reply = <-c.replies {
@@ -219,7 +219,7 @@ func bubbleWithDefaults(t *testing.T, o Options, answer func([]string) any, test
 		if o.Addrs == nil {
 			o.Addrs = []string{"server:1"}
 		}
-		c, err := open(o, f.dialNetwork)
+		c, err := newClient(o, f.dialNetwork)
 		if err != nil {
 			t.Fatal(err)
 		}

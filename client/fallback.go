@@ -59,27 +59,27 @@ func (m Mode) String() string {
 // failsOpen reports whether the mode can allow a request that the server has not decided.
 func (m Mode) failsOpen() bool { return m == Open || m == Local || m == Policy }
 
-// answer is the mode's answer to a question that the server did not decide because of err.
-func (c *Client) answer(q *question, err error) (Result, error) {
+// applyFailureMode is the mode's answer to a question that the server did not decide because of err.
+func (c *Client) applyFailureMode(q *question, err error) (Result, error) {
 	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, c.counts.rejected(err)
+		return Result{}, c.counts.countIfInvalid(err)
 	}
 	c.counts.undecided.Add(1)
-	if r, ok := c.denied(q); ok {
+	if r, ok := c.findCachedBlock(q); ok {
 		return r, nil
 	}
-	if err := c.screenError(err); err != nil {
+	if err := c.errorDespiteFailureMode(err); err != nil {
 		return Result{}, err
 	}
 	if c.mode == Local {
 		c.tiers.add(q.policy)
 		return c.local.decide(q)
 	}
-	return q.outright(c.modeFor(q.policy)), nil
+	return q.failOpenOrClosed(c.failureModeFor(q.policy)), nil
 }
 
-// screenError returns the error for the caller of an undecided check, or nil if the mode answers.
-func (c *Client) screenError(err error) error {
+// errorDespiteFailureMode returns the error for the caller of an undecided check, or nil if the mode answers.
+func (c *Client) errorDespiteFailureMode(err error) error {
 	rejected := conn.IsAuthFailure(err)
 	overloaded := err == errOverloaded
 	switch {
@@ -88,41 +88,41 @@ func (c *Client) screenError(err error) error {
 	case c.mode == Policy && overloaded, c.mode == Error:
 		return err
 	case c.mode.failsOpen() && (rejected || overloaded):
-		c.logHiddenError(err)
+		c.logFailOpenError(err)
 	}
 	return nil
 }
 
-// logHiddenError reports, once a minute, that requests pass although the server is up.
-func (c *Client) logHiddenError(err error) {
+// logFailOpenError reports, once a minute, that requests pass although the server is up.
+func (c *Client) logFailOpenError(err error) {
 	now := int64(time.Since(c.epoch))
-	last := c.hiddenLoggedAt.Load()
-	if now-last >= int64(time.Minute) && c.hiddenLoggedAt.CompareAndSwap(last, now) {
+	last := c.failOpenLoggedAt.Load()
+	if now-last >= int64(time.Minute) && c.failOpenLoggedAt.CompareAndSwap(last, now) {
 		slog.Error("stint: requests pass without the server's decision", "mode", c.mode.String(), "err", err)
 	}
 }
 
-// outright is the answer of the modes Open and Closed.
-func (q *question) outright(m Mode) Result {
+// failOpenOrClosed is the answer of the modes Open and Closed.
+func (q *question) failOpenOrClosed(m Mode) Result {
 	if m == Closed {
 		return Result{Limit: q.size, RetryAfter: time.Second, Reason: "closed"}
 	}
 	return Result{Allowed: true, Granted: q.cost, Limit: q.size, Reason: "open"}
 }
 
-// answerAll is answer for LimitAll.
-func (c *Client) answerAll(requests []Request, err error) (Result, []Result, error) {
+// applyFailureModeToAll is answer for LimitAll.
+func (c *Client) applyFailureModeToAll(requests []Request, err error) (Result, []Result, error) {
 	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, nil, c.counts.rejected(err)
+		return Result{}, nil, c.counts.countIfInvalid(err)
 	}
 	c.counts.undecided.Add(1)
-	if all, each := c.deniedAll(requests); each != nil {
+	if all, each := c.findCachedBlocks(requests); each != nil {
 		return all, each, nil
 	}
 	if len(requests) == 0 {
 		return Result{}, nil, err
 	}
-	if err := c.screenError(err); err != nil {
+	if err := c.errorDespiteFailureMode(err); err != nil {
 		return Result{}, nil, err
 	}
 	if c.mode == Local {
@@ -134,11 +134,11 @@ func (c *Client) answerAll(requests []Request, err error) (Result, []Result, err
 	each := make([]Result, len(requests))
 	for i := range each {
 		q := &requests[i].q
-		each[i] = q.outright(c.modeFor(q.policy))
+		each[i] = q.failOpenOrClosed(c.failureModeFor(q.policy))
 	}
 	denied := slices.IndexFunc(each, func(r Result) bool { return !r.Allowed })
 	if denied < 0 {
-		return together(each, true, 0, 0), each, nil
+		return combineResults(each, true, 0, 0), each, nil
 	}
-	return together(each, false, denied, each[denied].RetryAfter), each, nil
+	return combineResults(each, false, denied, each[denied].RetryAfter), each, nil
 }

@@ -19,38 +19,38 @@ const (
 	learnTimeout = time.Second
 )
 
-// learner knows which policies the modes Local and Policy have to read from the server.
-type learner struct {
+// policyLearner knows which policies the modes Local and Policy have to read from the server.
+type policyLearner struct {
 	wanted chan string
 
-	fresh sync.Map // the names, by modeName, that were wanted since the last refresh
+	fresh sync.Map // the names, by failureModeKey, that were wanted since the last refresh
 	count atomic.Int32
 }
 
-// noteUse has a policy read in the background, unless that has happened since the last refresh. It takes no lock then.
-func (l *learner) noteUse(word string) {
-	if l == nil || word == "" {
+// scheduleFetch has a policy read in the background, unless that has happened since the last refresh. It takes no lock then.
+func (l *policyLearner) scheduleFetch(policyRef string) {
+	if l == nil || policyRef == "" {
 		return
 	}
-	_, fresh := l.fresh.Load(modeName(word))
+	_, fresh := l.fresh.Load(failureModeKey(policyRef))
 	if fresh || l.count.Load() >= engine.MaxPolicies {
 		return
 	}
-	name := strings.Clone(withoutTier(word)) // a made-up tier may be long
-	if _, raced := l.fresh.LoadOrStore(modeName(name), nil); raced {
+	name := strings.Clone(withoutTier(policyRef)) // a made-up tier may be long
+	if _, raced := l.fresh.LoadOrStore(failureModeKey(name), nil); raced {
 		return
 	}
 	select {
 	case l.wanted <- name:
 		l.count.Add(1)
 	default: // the next use asks again
-		l.fresh.Delete(modeName(name))
+		l.fresh.Delete(failureModeKey(name))
 	}
 }
 
-// startLearner calls learn for the policies in use, until Close. After an error, what is known of a policy stays.
-func (c *Client) startLearner(refresh time.Duration, learn func(ctx context.Context, send sendFunc, name string) error) {
-	l := &learner{wanted: make(chan string, 64)}
+// startPolicyLearner calls learn for the policies in use, until Close. After an error, what is known of a policy stays.
+func (c *Client) startPolicyLearner(refresh time.Duration, learn func(ctx context.Context, send sendFunc, name string) error) {
+	l := &policyLearner{wanted: make(chan string, 64)}
 	c.learner = l
 	c.worker.Go(func() {
 		tick := time.NewTicker(refresh)
@@ -72,19 +72,19 @@ func (c *Client) startLearner(refresh time.Duration, learn func(ctx context.Cont
 // sendFunc sends a command that may be repeated.
 type sendFunc func(ctx context.Context, args ...string) (reply any, err error)
 
-// learnSpec reads a policy with its tiers for mode Local, unless it is written out or in Options.Policies.
-func (c *Client) learnSpec(ctx context.Context, send sendFunc, name string) error {
-	if modeName(name) == inlineName || c.local.configured[name] {
+// learnPolicySpec reads a policy with its tiers for mode Local, unless it is written out or in Options.Policies.
+func (c *Client) learnPolicySpec(ctx context.Context, send sendFunc, name string) error {
+	if failureModeKey(name) == inlineName || c.local.configured[name] {
 		return nil
 	}
 	reply, err := send(ctx, "POLICY", "GET", name)
 	if err != nil {
 		return err
 	}
-	fields := fieldsOf(reply)
+	fields := replyAsMap(reply)
 	spec, _ := fields["spec"].(string)
 	if tiers, ok := fields["tiers"].(string); ok {
 		spec += " " + tiers
 	}
-	return c.local.set(name, spec)
+	return c.local.setPolicy(name, spec)
 }

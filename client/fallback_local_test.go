@@ -438,7 +438,7 @@ func TestTooLargeACostIsNoSpentBalance(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close() })
 		for i, requests := range [][]Request{{For("quota", "k")}, {For("quota", "k", Cost(11))}, {half, half}} {
 			r, _, err := c.LimitAll(t.Context(), requests...)
-			if err != nil || r.isSpent() || (r.RetryAfter == Never) != (i > 0) {
+			if err != nil || r.isBalanceSpent() || (r.RetryAfter == Never) != (i > 0) {
 				t.Errorf("%d instances, request %d: %+v, %v", instances, i, r, err)
 			}
 		}

@@ -38,6 +38,6 @@ func (c *Client) sendGrant(ctx context.Context, args ...any) (added bool, err er
 		timeout = max(timeout, grantTimeout)
 	}
 	// As in Settle, the circuit breaker is left out: a payment is worth waiting for.
-	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome { return c.tryWithin(ctx, timeout, args) })
-	return c.readFlag(&o)
+	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome { return c.attemptWithTimeout(ctx, timeout, args) })
+	return c.parseBoolReply(&o)
 }

@@ -16,7 +16,7 @@ import (
 // If the reply is lost, the place may be taken until the lease runs out.
 func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.Duration, options ...Option) (Result, error) {
 	q := question{algorithm: "concurrency", size: limit, per: ttl, timed: true, key: key}
-	return c.ask(ctx, "ACQUIRE", &q, options)
+	return c.runCheck(ctx, "ACQUIRE", &q, options)
 }
 
 // Renew has a lease run out ttl from now. It returns false if the lease has run out
@@ -25,11 +25,11 @@ func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.
 // Under a policy the key is policy:key, without a tier. The client removes a tier under which it has checked itself, as
 // in jobs@pro:acme. It leaves any other key as it is, because q@example.com:login is a legal key of Acquire.
 func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration) (bool, error) {
-	key = c.tiers.counterOf(key)
+	key = c.tiers.stripKnownTier(key)
 	if lease == "" || c.local.renew(key, lease, ttl) {
 		return true, nil
 	}
-	return c.yes(ctx, "RENEW", key, lease, period(ttl))
+	return c.sendLeaseCommand(ctx, "RENEW", key, lease, formatDuration(ttl))
 }
 
 // Release ends a lease. It returns false if the lease has run out already. The key is
@@ -38,16 +38,16 @@ func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration
 // If Options.Retry got the lease after a lost attempt, Release ends it with SETTLE, so that the lost attempt cannot
 // arrive late and take it again. It falls back to RELEASE if the server is too old or the user lacks +settle.
 func (c *Client) Release(ctx context.Context, key, lease string) (bool, error) {
-	key = c.tiers.counterOf(key)
+	key = c.tiers.stripKnownTier(key)
 	if lease == "" || c.local.release(key, lease) {
 		return true, nil
 	}
-	return c.release(ctx, key, lease)
+	return c.releaseOnServer(ctx, key, lease)
 }
 
-// yes sends a command that replies 1 or 0.
-func (c *Client) yes(ctx context.Context, args ...any) (bool, error) {
-	if c.local != nil && c.local.alone {
+// sendLeaseCommand sends a command that replies 1 or 0.
+func (c *Client) sendLeaseCommand(ctx context.Context, args ...any) (bool, error) {
+	if c.local != nil && c.local.noServer {
 		return false, nil // it would be here
 	}
 	o := c.doIdempotent(ctx, args...)
@@ -56,7 +56,7 @@ func (c *Client) yes(ctx context.Context, args ...any) (bool, error) {
 	}
 	n, ok := o.reply.(int64)
 	if !ok {
-		return false, errReply
+		return false, errUnexpectedReply
 	}
 	return n == 1 || (o.unknown && args[0] == "RELEASE"), nil // by the attempt whose reply was lost
 }
@@ -74,10 +74,10 @@ type retriedLeases struct {
 	set map[leaseName]struct{}
 }
 
-// note adds the lease of a result, if the request needs that.
-func (l *retriedLeases) note(o *outcome, q *question, r *Result) {
+// addIfRetried adds the lease of a result, if the request needs that.
+func (l *retriedLeases) addIfRetried(o *outcome, q *question, r *Result) {
 	if o.unknown && o.err == nil && r.Lease != "" && (q.id == "" || q.randomID) {
-		l.add(leaseName{string(q.name()), r.Lease})
+		l.add(leaseName{string(q.counterKey()), r.Lease})
 	}
 }
 
@@ -96,9 +96,9 @@ func (l *retriedLeases) add(name leaseName) {
 	l.set[name] = struct{}{}
 }
 
-// take removes a lease, and reports whether it was there. So a second Release is a RELEASE and returns false, whereas
+// remove removes a lease, and reports whether it was there. So a second Release is a RELEASE and returns false, whereas
 // SETTLE would reply 1 again.
-func (l *retriedLeases) take(name leaseName) bool {
+func (l *retriedLeases) remove(name leaseName) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, ok := l.set[name]
@@ -106,10 +106,10 @@ func (l *retriedLeases) take(name leaseName) bool {
 	return ok
 }
 
-// release ends a lease on the server.
-func (c *Client) release(ctx context.Context, key, lease string) (bool, error) {
-	if name := (leaseName{key, lease}); c.retriedLeases.take(name) {
-		ok, err := c.yes(ctx, "SETTLE", key, lease, 0)
+// releaseOnServer ends a lease on the server.
+func (c *Client) releaseOnServer(ctx context.Context, key, lease string) (bool, error) {
+	if name := (leaseName{key, lease}); c.retriedLeases.remove(name) {
+		ok, err := c.sendLeaseCommand(ctx, "SETTLE", key, lease, 0)
 		if err == nil {
 			return ok, nil
 		}
@@ -119,5 +119,5 @@ func (c *Client) release(ctx context.Context, key, lease string) (bool, error) {
 		}
 		// The server is too old or out of memory, or the user lacks the right. RELEASE may work all the same.
 	}
-	return c.yes(ctx, "RELEASE", key, lease)
+	return c.sendLeaseCommand(ctx, "RELEASE", key, lease)
 }

@@ -33,12 +33,12 @@ func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration,
 	if lease == "" {
 		return work(ctx)
 	}
-	key = c.tiers.counterOf(key)
+	key = c.tiers.stripKnownTier(key)
 	held, lose := context.WithCancelCause(ctx)
 	renewed := make(chan struct{})
 	go func() {
 		defer close(renewed)
-		c.renewals(held, key, lease, ttl, lose)
+		c.renewLeaseLoop(held, key, lease, ttl, lose)
 	}()
 	defer func() {
 		lose(nil)
@@ -54,8 +54,8 @@ func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration,
 	return work(held)
 }
 
-// renewals renews the lease until ctx ends or it is lost.
-func (c *Client) renewals(ctx context.Context, key, lease string, ttl time.Duration, lose context.CancelCauseFunc) {
+// renewLeaseLoop renews the lease until ctx ends or it is lost.
+func (c *Client) renewLeaseLoop(ctx context.Context, key, lease string, ttl time.Duration, lose context.CancelCauseFunc) {
 	over := time.AfterFunc(ttl, func() { lose(ErrLeaseLost) })
 	defer over.Stop()
 	tick := time.NewTicker(ttl / 3)
@@ -67,7 +67,7 @@ func (c *Client) renewals(ctx context.Context, key, lease string, ttl time.Durat
 		case <-tick.C:
 		}
 		began := time.Now()
-		ok, err := c.Renew(ctx, key, lease, whole(ttl))
+		ok, err := c.Renew(ctx, key, lease, truncateToMs(ttl))
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -80,5 +80,5 @@ func (c *Client) renewals(ctx context.Context, key, lease string, ttl time.Durat
 	}
 }
 
-// whole is d without parts of a millisecond.
-func whole(d time.Duration) time.Duration { return d.Truncate(time.Millisecond) }
+// truncateToMs is d without parts of a millisecond.
+func truncateToMs(d time.Duration) time.Duration { return d.Truncate(time.Millisecond) }

@@ -84,7 +84,7 @@ func TestRetriedLeasesAreBounded(t *testing.T) {
 	for i := range maxRetriedLeases + 1 {
 		l.add(leaseName{"k", strconv.Itoa(i)})
 	}
-	if len(l.set) != maxRetriedLeases || !l.take(leaseName{"k", strconv.Itoa(maxRetriedLeases)}) {
+	if len(l.set) != maxRetriedLeases || !l.remove(leaseName{"k", strconv.Itoa(maxRetriedLeases)}) {
 		t.Errorf("%d are kept, or not the latest", len(l.set))
 	}
 }

@@ -32,36 +32,36 @@ func init() {
 // not, whatever it was charged is cancelled. If it does, the charges stay, or a limit that could be decided would stop
 // counting; release, unless it is nil, must then be called when the handler ends.
 func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
-	var asked time.Time
+	var sentAt time.Time
 	if c.loans != nil {
-		asked = time.Now()
+		sentAt = time.Now()
 	}
 	if c.direct != nil || len(c.nodes) == 0 {
 		all, each, err = c.admitInProcess(ctx, limits)
 	} else {
 		all, each, release, err = c.admitRemote(ctx, limits)
 	}
-	all.Allowed = all.Allowed || c.passesDespite(err, limits)
+	all.Allowed = all.Allowed || c.failsOpenOnError(err, limits)
 	for i := 0; c.loans != nil && i < len(each); i++ {
 		if l := &limits[i]; l.Address != "" && !each[i].Local {
-			c.loans.Clear(&borrow.Key{Policy: l.Policy, From: l.Address}, asked, each[i].Reason)
+			c.loans.Clear(&borrow.Key{Policy: l.Policy, From: l.Address}, sentAt, each[i].Reason)
 		}
 	}
 	return all, each, release, err
 }
 
-// passesDespite reports whether a request runs although its check has ended in an error. If its limits fail open,
+// failsOpenOnError reports whether a request runs although its check has ended in an error. If its limits fail open,
 // neither a deleted policy nor a server without memory stops requests. An error that a request can cause, such as a wrong
 // cost, always does, or callers could get around the limit that way.
-func (c *Client) passesDespite(err error, limits []admit.Limit) bool {
+func (c *Client) failsOpenOnError(err error, limits []admit.Limit) bool {
 	if !errors.Is(err, ErrUnknownPolicy) && !errors.Is(err, ErrOOM) {
 		return false
 	}
-	return !slices.ContainsFunc(limits, func(l admit.Limit) bool { return !c.modeFor(l.Policy).failsOpen() })
+	return !slices.ContainsFunc(limits, func(l admit.Limit) bool { return !c.failureModeFor(l.Policy).failsOpen() })
 }
 
-// requestsOf returns the command for the limits, its requests, and the ID of their leases, or "".
-func requestsOf(limits []admit.Limit) (command string, requests []Request, id string) {
+// buildAdmissionRequests returns the command for the limits, its requests, and the ID of their leases, or "".
+func buildAdmissionRequests(limits []admit.Limit) (command string, requests []Request, id string) {
 	command, requests = "LIMIT", make([]Request, len(limits))
 	for i, l := range limits {
 		q := &requests[i].q
@@ -86,7 +86,7 @@ func requestsOf(limits []admit.Limit) (command string, requests []Request, id st
 func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all Result, each []Result, err error) {
 	switch l := &limits[0]; {
 	case len(limits) > 1 || l.Running:
-		_, requests, _ := requestsOf(limits)
+		_, requests, _ := buildAdmissionRequests(limits)
 		return c.LimitAll(ctx, requests...)
 	case l.Address != "" && c.direct != nil:
 		all, err = c.limitUnlessBlocked(ctx, l)
@@ -102,53 +102,53 @@ func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all 
 func (c *Client) limitUnlessBlocked(ctx context.Context, l *admit.Limit) (Result, error) {
 	q := question{policy: l.Policy, key: l.Key, address: l.Address, cost: l.Cost}
 	if c.loans != nil {
-		if _, each := c.limitAllByLoans(ctx, []Request{{q}}); each != nil {
+		if _, each := c.tryLimitAllFromLoans(ctx, []Request{{q}}); each != nil {
 			return each[0], nil
 		}
 	}
 	if l.Cost == 1 {
-		return c.ask(ctx, "LIMIT", &q, nil)
+		return c.runCheck(ctx, "LIMIT", &q, nil)
 	}
-	return c.ask(ctx, "LIMIT", &q, []Option{Cost(l.Cost)})
+	return c.runCheck(ctx, "LIMIT", &q, []Option{Cost(l.Cost)})
 }
 
 func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
-	command, requests, id := requestsOf(limits)
+	command, requests, id := buildAdmissionRequests(limits)
 	if c.loans != nil {
-		all, each = c.limitAllByLoans(ctx, requests)
+		all, each = c.tryLimitAllFromLoans(ctx, requests)
 	}
-	asked, o := time.Now(), outcome{}
+	sentAt, o := time.Now(), outcome{}
 	if each == nil {
 		o = c.sendAdmission(ctx, command, requests, id)
 		for i := range requests {
 			requests[i].q.byCHECK = o.byCHECK
 		}
 		if o.rows == nil && o.err == nil { // the reply of LIMIT
-			requests[0].q.asked = asked
-			all, err = c.result(&requests[0].q, o.reply, nil)
+			requests[0].q.sentAt = sentAt
+			all, err = c.handleCheckReply(&requests[0].q, o.reply, nil)
 			each = []Result{all}
 		} else {
-			all, each, err = c.results(requests, asked, o.reply, o.err)
+			all, each, err = c.handleLimitAllReply(requests, sentAt, o.reply, o.err)
 		}
 	}
 	if len(limits) == 1 && each != nil {
 		all = each[0]
 	}
-	if !all.Allowed && !c.passesDespite(err, limits) {
+	if !all.Allowed && !c.failsOpenOnError(err, limits) {
 		c.cancelCheck(&o)
 		return all, each, nil, err
 	}
 	for i := range each {
-		c.retriedLeases.note(&o, &requests[i].q, &each[i])
+		c.retriedLeases.addIfRetried(&o, &requests[i].q, &each[i])
 	}
-	return all, each, c.unknownLeases(&o, limits, each), err
+	return all, each, c.uncertainLeaseReleaser(&o, limits, each), err
 }
 
 // sendAdmission sends LIMIT or LIMITALL, and then CHECK if their error has left limits out.
 func (c *Client) sendAdmission(ctx context.Context, command string, requests []Request, id string) (o outcome) {
 	var ttl time.Duration // retries need the default
 	if c.retry == 0 {
-		ttl = whole(2*c.timeout) + admitMargin
+		ttl = truncateToMs(2*c.timeout) + admitMargin
 	}
 	// Only Retry adds IDs to the first attempt. Their receipts cost the server several times the check, and a sidecar
 	// decides no request with an ID from its loans.
@@ -157,13 +157,13 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 	} else {
 		o = c.sendCheck(ctx, 0, command, requests)
 	}
-	if !c.needsCheck(&o) {
+	if !c.shouldResendAsCHECK(&o) {
 		return o
 	}
 	if o.unknown && slices.ContainsFunc(o.sent, func(r Request) bool { return r.q.id == "" }) {
 		// The request may be charged already. At no cost, it still learns whether a limit fails closed.
 		probe := c.sendCHECK(ctx, withID(withTTL(withoutCost(requests), ttl), rand.Text()))
-		if probe.err == nil && probe.denied() {
+		if probe.err == nil && probe.hasDeniedRow() {
 			o.reply, o.rows, o.byCHECK, o.err = probe.reply, probe.rows, true, nil
 		}
 		// In a pipeline, a shard that is down gives INDETERMINATE too. The probe tells that from a failover. The request's
@@ -181,14 +181,14 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 		return o
 	}
 	if o.unknown {
-		again.unknown, again.asked, again.expiry.earliest = true, o.asked, o.expiry.earliest
+		again.unknown, again.sentAt, again.expiry.earliest = true, o.sentAt, o.expiry.earliest
 	}
 	return again
 }
 
-// needsCheck reports whether CHECK may deny or count a request for which LIMIT or LIMITALL has got an error reply.
-func (c *Client) needsCheck(o *outcome) bool {
-	if !reply.IsError(o.err) || o.verdict == neither { // an open breaker repeats an earlier error
+// shouldResendAsCHECK reports whether CHECK may deny or count a request for which LIMIT or LIMITALL has got an error reply.
+func (c *Client) shouldResendAsCHECK(o *outcome) bool {
+	if !reply.IsError(o.err) || o.health == healthUnknown { // an open breaker repeats an earlier error
 		return false
 	}
 	if reply.KindOf(o.err) == reply.Indeterminate {
@@ -200,8 +200,8 @@ func (c *Client) needsCheck(o *outcome) bool {
 // spansSlots reports whether requests may be on several shards. Otherwise LIMITALL has applied the failure modes of all
 // of them, and CHECK would charge a local share a second time.
 func spansSlots(requests []Request) bool {
-	first := slot.Of(requests[0].q.name())
-	return slices.ContainsFunc(requests[1:], func(r Request) bool { return slot.Of(r.q.name()) != first })
+	first := slot.Of(requests[0].q.counterKey())
+	return slices.ContainsFunc(requests[1:], func(r Request) bool { return slot.Of(r.q.counterKey()) != first })
 }
 
 // sendCHECK makes one attempt for requests that share an ID. The reply has the form of LIMITALL's. The error is
@@ -215,14 +215,14 @@ func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
 		q := &requests[i].q
 		args = append(args, q.policy, q.key, q.cost)
 	}
-	ttl, asked := receiptTTL(requests), time.Now()
-	args = termsOf(requests).appendTerms(append(args, "ID", requests[0].q.id))
-	o := c.doFor(ctx, 0, appendAddress(args, addressOf(requests))...)
+	ttl, sentAt := receiptTTL(requests), time.Now()
+	args = mergeSharedOptions(requests).appendSharedOptions(append(args, "ID", requests[0].q.id))
+	o := c.doWithRetries(ctx, 0, appendUnlessBlocked(args, firstAddress(requests))...)
 	if errors.Is(o.err, ErrUnsupported) || errors.Is(o.err, ErrNoPermission) {
-		c.noCheckUntil.Store(int64(time.Since(c.epoch) + probeIDs))
+		c.noCheckUntil.Store(int64(time.Since(c.epoch) + featureProbeInterval))
 		return outcome{err: ErrUnsupported}
 	}
-	o.sent, o.asked, o.expiry = requests, asked, lifetime{asked.Add(ttl), time.Now().Add(ttl)}
+	o.sent, o.sentAt, o.expiry = requests, sentAt, expiryBounds{sentAt.Add(ttl), time.Now().Add(ttl)}
 	o.partial = errors.Is(o.err, ErrOOM) && len(requests) > 1
 	if o.err == nil {
 		o.err = o.decodeCHECK()
@@ -234,12 +234,12 @@ func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
 func (o *outcome) decodeCHECK() error {
 	fields, _ := o.reply.([]any)
 	if len(fields) < 5 {
-		return errReply
+		return errUnexpectedReply
 	}
 	status, _ := fields[0].(int64)
 	o.rows, _ = fields[4].([]any)
 	if o.rows == nil {
-		return errReply
+		return errUnexpectedReply
 	}
 	allowed, firstDenied := int64(1), -1
 	if status != http.StatusOK {
@@ -254,10 +254,10 @@ func (o *outcome) decodeCHECK() error {
 	return nil
 }
 
-func (o *outcome) denied() bool { return slices.ContainsFunc(o.rows, rowDenies) }
+func (o *outcome) hasDeniedRow() bool { return slices.ContainsFunc(o.rows, rowDenies) }
 
 func rowDenies(row any) bool {
-	_, allowed, err := integers(row, 1, 1)
+	_, allowed, err := readIntegers(row, 1, 1)
 	return err == nil && allowed[0] == 0
 }
 
@@ -284,17 +284,17 @@ func withoutCost(requests []Request) []Request {
 	return free
 }
 
-// unknownLeases returns a function that releases the leases which the server may have granted without saying so, or nil
+// uncertainLeaseReleaser returns a function that releases the leases which the server may have granted without saying so, or nil
 // if there can be none.
-func (c *Client) unknownLeases(o *outcome, limits []admit.Limit, each []Result) func() {
+func (c *Client) uncertainLeaseReleaser(o *outcome, limits []admit.Limit, each []Result) func() {
 	if !o.unknown && !o.partial {
 		return nil
 	}
 	var b bill
-	for i, s := range settlementsOf(o.sent) {
+	for i, s := range newSettlements(o.sent) {
 		q := &o.sent[i].q
 		mayLease := limits[i].Running || len(limits) == 1 // LIMIT takes a lease without being told
-		decided := o.err == nil && each != nil && !byFailureMode(each[i].Reason)
+		decided := o.err == nil && each != nil && !isFailureModeReason(each[i].Reason)
 		if mayLease && !limits[i].Held && q.randomID && !decided {
 			s.state = stateUnknownAlgorithm
 			if limits[i].Running {
@@ -310,6 +310,6 @@ func (c *Client) unknownLeases(o *outcome, limits []admit.Limit, each []Result) 
 	}
 	return func() {
 		b.expiry.latest = time.Now().Add(leaseWindow)
-		c.abandon(b)
+		c.cancelInBackground(b)
 	}
 }

@@ -122,12 +122,12 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 func TestAdmitDoesWithoutCheck(t *testing.T) {
 	for _, rejection := range []failure{"NOPERM no permission to run 'check'", "ERR unknown command 'CHECK', with args beginning with: "} {
 		bubble(t, Options{Mode: Open}, byCommand(map[string]any{"LIMIT": full, "CHECK": rejection}), func(t *testing.T, f *fake, c *Client) {
-			for _, want := range []int{2, 1, 2} { // CHECK is tried again after probeIDs
+			for _, want := range []int{2, 1, 2} { // CHECK is tried again after featureProbeInterval
 				all, _, _, err := c.admit(t.Context(), oneLimit)
 				if sent := f.took(); !all.Allowed || !errors.Is(err, ErrOOM) || len(sent) != want {
 					t.Errorf("%s: admit = %+v, %v, and sent %q", rejection, all, err, sent)
 				}
-				time.Sleep(probeIDs / 2)
+				time.Sleep(featureProbeInterval / 2)
 			}
 		})
 	}
@@ -184,7 +184,7 @@ func TestALocalShareIsSpentDespiteTheBreakerAndDeadNodes(t *testing.T) {
 			const share = 20
 			replies := slices.Repeat([]any{noQuorum}, share)
 			f := newFake(t, inTurn(append(replies, []any{0, 0, 600, []any{limitRow(0, "local"), limitRow(1, "error")}})...))
-			c, err := open(Options{Addrs: addrs, Mode: Open}, func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := newClient(Options{Addrs: addrs, Mode: Open}, func(ctx context.Context, network, addr string) (net.Conn, error) {
 				if addr != "up:1" {
 					return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 				}

@@ -15,14 +15,14 @@ func init() {
 
 func (c *Client) inspect(ctx context.Context, key string) (map[any]any, error) {
 	reply, err := c.do(ctx, "INSPECT", key)
-	if errors.Is(err, errAlone) { // nothing is stored from before this process
+	if errors.Is(err, errNoServer) { // nothing is stored from before this process
 		return nil, nil
 	}
-	return fieldsOf(reply), err
+	return replyAsMap(reply), err
 }
 
-// fieldsOf reads a reply that is a map, or returns nil.
-func fieldsOf(reply any) map[any]any {
+// replyAsMap reads a reply that is a map, or returns nil.
+func replyAsMap(reply any) map[any]any {
 	fields, _ := reply.(map[any]any)
 	if list, ok := reply.([]any); ok { // RESP2
 		fields = make(map[any]any)

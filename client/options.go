@@ -111,12 +111,12 @@ const (
 	defaultMaxUnsettled = 10_000
 	defaultTimeout      = time.Second
 
-	// defaultMinSilence is far below defaultTimeout, so that callers with short deadlines of their own open the breaker.
-	defaultMinSilence = 25 * time.Millisecond
+	// defaultMinFailureWait is far below defaultTimeout, so that callers with short deadlines of their own open the breaker.
+	defaultMinFailureWait = 25 * time.Millisecond
 )
 
-// complete sets defaults, and returns an error for options that cannot be.
-func (o *Options) complete() error {
+// validateAndSetDefaults sets defaults, and returns an error for options that cannot be.
+func (o *Options) validateAndSetDefaults() error {
 	switch {
 	case o.Username != "" && o.Password == "": // go-redis would not log in, and be the default user
 		return errors.New("client: Username needs a Password; for a user with nopass, any will do")
@@ -126,7 +126,7 @@ func (o *Options) complete() error {
 		return errors.New("client: Addrs, Dial, Redis or Direct must say where the server is, or Mode be Local")
 	case o.Redis != nil && (len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
 		return errors.New("client: Redis takes the place of Addrs, Password, TLS and Dial")
-	case !endsInTime(o.Redis):
+	case !honorsDeadlines(o.Redis):
 		return errors.New("client: Redis must be made with ContextTimeoutEnabled, or calls would outlast Timeout")
 	case o.Timeout < 0 || o.Pause < 0 || o.Failures < 0 || o.Instances < 0:
 		return errors.New("client: Timeout, Failures, Pause and Instances must not be negative")
@@ -141,7 +141,7 @@ func (o *Options) complete() error {
 		o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
 	}
 	if o.Mode == Policy && o.OnChange == nil {
-		o.OnChange = logChange
+		o.OnChange = logBreakerChange
 	}
 	o.Failures = cmp.Or(o.Failures, 5)
 	o.Pause = cmp.Or(o.Pause, time.Second)
@@ -150,8 +150,8 @@ func (o *Options) complete() error {
 	return nil
 }
 
-// endsInTime says whether a client heeds deadlines. Unknown clients are trusted.
-func endsInTime(r redis.UniversalClient) bool {
+// honorsDeadlines says whether a client heeds deadlines. Unknown clients are trusted.
+func honorsDeadlines(r redis.UniversalClient) bool {
 	switch r := r.(type) {
 	case *redis.Client:
 		return r.Options().ContextTimeoutEnabled

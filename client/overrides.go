@@ -35,47 +35,47 @@ type Override struct {
 // Here and in the other calls for overrides and blocks, a tier in policy is ignored and no failure mode applies. A
 // server before 0.5 is ErrUnsupported, except in Overrides.
 func (c *Client) Override(ctx context.Context, policy, key, limit string, duration time.Duration, note string) error {
-	words := strings.Fields(limit)
-	if len(words) == 0 || strings.EqualFold(words[len(words)-1], "NOTE") { // KEEPBLOCK would become the note
+	limitArgs := strings.Fields(limit)
+	if len(limitArgs) == 0 || strings.EqualFold(limitArgs[len(limitArgs)-1], "NOTE") { // KEEPBLOCK would become the note
 		return fmt.Errorf(`client: the limit of Override is %q: want one such as "100 10/s", "x10", "+500" or "OPEN"`, limit)
 	}
 	args := []any{"OVERRIDE", "SET", withoutTier(policy), key}
-	for _, word := range words {
+	for _, word := range limitArgs {
 		args = append(args, word)
 	}
 	args = append(args, "KEEPBLOCK")
 	if duration > 0 {
-		duration = max(whole(duration), time.Millisecond) // time.Until has fractions
+		duration = max(truncateToMs(duration), time.Millisecond) // time.Until has fractions
 	}
 	if duration != 0 {
-		args = append(args, "FOR", period(duration))
+		args = append(args, "FOR", formatDuration(duration))
 	}
 	if note != "" {
 		args = append(args, "NOTE", note) // last, or the note IF would be taken for that option
 	}
-	if strings.ContainsAny(words[0][:1], "+xX") {
-		return c.sendRaise(ctx, words[0], args)
+	if strings.ContainsAny(limitArgs[0][:1], "+xX") {
+		return c.sendRaiseOverride(ctx, limitArgs[0], args)
 	}
-	return c.adviseUpgrade(c.doIdempotent(ctx, args...).err)
+	return c.addUpgradeHint(c.doIdempotent(ctx, args...).err)
 }
 
-// sendRaise makes one attempt. That goes for a factor too, since a standing one compounds under a policy without tiers.
-func (c *Client) sendRaise(ctx context.Context, raise string, args []any) error {
-	o := c.doFor(ctx, 0, args...)
+// sendRaiseOverride makes one attempt. That goes for a factor too, since a standing one compounds under a policy without tiers.
+func (c *Client) sendRaiseOverride(ctx context.Context, raise string, args []any) error {
+	o := c.doWithRetries(ctx, 0, args...)
 	if o.unknown {
 		return fmt.Errorf("client: the raise %s may have been applied, so call Overrides before you repeat it: %w", raise, o.err)
 	}
 	if reply.KindOf(o.err) == reply.OldRaise {
 		o.err = &replyError{ErrUnsupported, o.err}
 	}
-	return c.adviseUpgrade(o.err)
+	return c.addUpgradeHint(o.err)
 }
 
 // EndOverride ends the limits, raises and exemptions of a key, and reports whether it found any. Its blocks, billing day
 // and usage stay.
 func (c *Client) EndOverride(ctx context.Context, policy, key string) (found bool, err error) {
 	o := c.doIdempotent(ctx, "OVERRIDE", "DEL", withoutTier(policy), key, "KEEPDAY", "KEEPBLOCK")
-	return c.readFlag(&o)
+	return c.parseBoolReply(&o)
 }
 
 // Block denies all requests of a key under all tiers of a policy, for a duration, or until Unblock if that is 0. Its
@@ -90,9 +90,9 @@ func (c *Client) Block(ctx context.Context, policy, key string, duration time.Du
 func (c *Client) Unblock(ctx context.Context, policy, key string) (found bool, err error) {
 	o := c.doIdempotent(ctx, "OVERRIDE", "DEL", withoutTier(policy), key, "BLOCK")
 	if o.err == nil {
-		c.forgetBlock(policy, key)
+		c.dropCachedBlock(policy, key)
 	}
-	return c.readFlag(&o)
+	return c.parseBoolReply(&o)
 }
 
 // Overrides returns the overrides and blocks of a key: the one that applies, and then those that it covers or raises.
@@ -101,40 +101,40 @@ func (c *Client) Overrides(ctx context.Context, policy, key string) ([]Override,
 	if o.err != nil || o.reply == nil {
 		return nil, o.err
 	}
-	layers, several := fieldsOf(o.reply)["layers"].([]any)
+	layers, several := replyAsMap(o.reply)["layers"].([]any)
 	if !several {
 		layers = []any{o.reply}
 	}
 	all := make([]Override, len(layers))
 	for i, layer := range layers {
-		fields := fieldsOf(layer)
+		fields := replyAsMap(layer)
 		limit, hasLimit := fields["override"].(string)
 		ms, hasEnd := fields["override_ms"].(int64)
 		note, _ := fields["note"].(string)
 		if !hasLimit || !hasEnd {
-			return nil, errReply
+			return nil, errUnexpectedReply
 		}
-		all[i] = Override{Limit: limit, EndsAfter: milliseconds(ms), Note: note}
+		all[i] = Override{Limit: limit, EndsAfter: durationFromMs(ms), Note: note}
 	}
 	return all, nil
 }
 
-// readFlag reads the outcome of a command of release 0.5 that replies 1 or 0.
-func (c *Client) readFlag(o *outcome) (bool, error) {
+// parseBoolReply reads the outcome of a command of release 0.5 that replies 1 or 0.
+func (c *Client) parseBoolReply(o *outcome) (bool, error) {
 	if o.err != nil {
-		return false, c.adviseUpgrade(o.err)
+		return false, c.addUpgradeHint(o.err)
 	}
 	n, ok := o.reply.(int64)
 	if !ok {
-		return false, errReply
+		return false, errUnexpectedReply
 	}
 	return n == 1, nil
 }
 
-// adviseUpgrade passes on the error of a command of release 0.5 or later. An older server calls that a syntax error, so
+// addUpgradeHint passes on the error of a command of release 0.5 or later. An older server calls that a syntax error, so
 // the way out is added.
-func (c *Client) adviseUpgrade(err error) error {
-	if errors.Is(c.counts.rejected(err), ErrUnsupported) {
+func (c *Client) addUpgradeHint(err error) error {
+	if errors.Is(c.counts.countIfInvalid(err), ErrUnsupported) {
 		return fmt.Errorf("client: this call needs a later stint on every node, so upgrade the server: %w", err)
 	}
 	return err

@@ -28,7 +28,7 @@ func (c *Client) Require(ctx context.Context, policies ...string) error {
 		return errors.New("client: Require needs a policy")
 	}
 	errs := make([]error, len(policies))
-	runAll(len(policies), func(i int) {
+	runConcurrently(len(policies), func(i int) {
 		if err := c.requirePolicy(ctx, policies[i]); err != nil {
 			errs[i] = fmt.Errorf("client: policy %q: %w", policies[i], err)
 		}
@@ -41,31 +41,31 @@ func (c *Client) Require(ctx context.Context, policies ...string) error {
 	return errors.Join(errs...)
 }
 
-func (c *Client) requirePolicy(ctx context.Context, word string) error {
-	if c.local != nil && c.local.alone {
-		_, err := c.local.limit(&question{policy: word})
+func (c *Client) requirePolicy(ctx context.Context, policyRef string) error {
+	if c.local != nil && c.local.noServer {
+		_, err := c.local.resolvePolicy(&question{policy: policyRef})
 		return err
 	}
-	if err := c.learnMode(ctx, c.sendRequired, word); err != nil {
+	if err := c.learnFailureMode(ctx, c.sendForRequire, policyRef); err != nil {
 		return err
 	}
 	// Checks go by LIMIT, which is a right of its own.
-	if _, err := c.sendRequired(ctx, "LIMIT", word, probeKey, "0"); err != nil {
+	if _, err := c.sendForRequire(ctx, "LIMIT", policyRef, probeKey, "0"); err != nil {
 		return err
 	}
 	if c.local == nil {
 		return nil
 	}
-	return c.learnSpec(ctx, c.sendRequired, withoutTier(word))
+	return c.learnPolicySpec(ctx, c.sendForRequire, withoutTier(policyRef))
 }
 
-// sendRequired leaves the circuit breaker out, so that each Require sees the server as it is now.
-func (c *Client) sendRequired(ctx context.Context, words ...string) (any, error) {
+// sendForRequire leaves the circuit breaker out, so that each Require sees the server as it is now.
+func (c *Client) sendForRequire(ctx context.Context, args ...string) (any, error) {
 	if err := c.checkSendable(ctx); err != nil {
 		return nil, err
 	}
 	timeout := max(c.timeout, learnTimeout) // a Timeout that suits checks may be too short to connect
-	o := c.retryUntilDecided(ctx, c.retry, func(ctx context.Context) outcome { return c.tryWithin(ctx, timeout, argsOf(words)) })
+	o := c.retryUntilDecided(ctx, c.retry, func(ctx context.Context) outcome { return c.attemptWithTimeout(ctx, timeout, toAnySlice(args)) })
 	switch {
 	case conn.IsAuthFailure(o.err):
 		return nil, asNoPermission(o.err)

@@ -59,36 +59,36 @@ type Reservation struct {
 // the request. To give up instead, call Cancel after a denial, or Client.Settle with costs of 0 after an error.
 func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Option) (*Reservation, error) {
 	var given question
-	given.apply(options)
-	if err := checkReserve(requests, &given); err != nil {
+	given.applyOptions(options)
+	if err := validateReserveArgs(requests, &given); err != nil {
 		return nil, err
 	}
 	r := &Reservation{ID: given.id, client: c}
 	if given.id == "" {
 		r.ID = rand.Text()
 	}
-	ttl, asked := cmp.Or(given.ttl, reservationTTL), time.Now()
+	ttl, sentAt := cmp.Or(given.ttl, reservationTTL), time.Now()
 	requests = withID(requests, r.ID)
 	for i := range requests {
 		q := &requests[i].q
-		q.ttl, q.asked, q.randomID = ttl, asked, given.id == ""
+		q.ttl, q.sentAt, q.randomID = ttl, sentAt, given.id == ""
 		q.maxWait = cmp.Or(q.maxWait, given.maxWait)
 	}
-	o, rows, err := r.check(ctx, requests)
-	r.bill = bill{identity: identity{id: r.ID, randomID: given.id == "", expiry: o.expiry, reservedAt: asked}, settlements: settlementsOf(requests)}
+	o, rows, err := r.runCheck(ctx, requests)
+	r.bill = bill{requestIdentity: requestIdentity{id: r.ID, randomID: given.id == "", expiry: o.expiry, reservedAt: sentAt}, settlements: newSettlements(requests)}
 	r.bill.local = c.local != nil && o.err != nil && r.Allowed
 	for i := range requests {
 		s, q := &r.bill.settlements[i], &requests[i].q
 		var granted int64
 		if rows != nil {
-			granted, s.lease = r.Each[i].Granted, isLease(rows[i])
+			granted, s.lease = r.Each[i].Granted, isLeaseReply(rows[i])
 		} else if c.local != nil {
 			s.lease = c.local.limitsConcurrency(q)
 		}
-		s.setState(r.stateOf(i, &o, rows), granted)
+		s.setState(r.initialSettlementState(i, &o, rows), granted)
 	}
 	if !r.Allowed && given.id == "" {
-		c.abandon(r.bill)
+		c.cancelInBackground(r.bill)
 		r.bill = bill{}
 	}
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 	return r, nil
 }
 
-func checkReserve(requests []Request, given *question) error {
+func validateReserveArgs(requests []Request, given *question) error {
 	switch {
 	case len(requests) == 0:
 		return errors.New("client: Reserve needs a request")
@@ -117,12 +117,12 @@ func checkReserve(requests []Request, given *question) error {
 	return nil
 }
 
-// check sends the requests and sets the results. rows are the server's decisions, each in the form of LIMIT's reply.
-func (r *Reservation) check(ctx context.Context, requests []Request) (o outcome, rows []any, err error) {
+// runCheck sends the requests and sets the results. rows are the server's decisions, each in the form of LIMIT's reply.
+func (r *Reservation) runCheck(ctx context.Context, requests []Request) (o outcome, rows []any, err error) {
 	c, q := r.client, &requests[0].q
 	if len(requests) == 1 {
 		o = c.sendCheck(ctx, c.retryWindow(q.ttl), "LIMIT", requests)
-		r.Result, err = c.result(q, o.reply, o.err)
+		r.Result, err = c.handleCheckReply(q, o.reply, o.err)
 		if err == nil && o.err == nil {
 			rows = []any{o.reply}
 		}
@@ -130,17 +130,17 @@ func (r *Reservation) check(ctx context.Context, requests []Request) (o outcome,
 		return o, rows, err
 	}
 	o = c.sendCheck(ctx, c.retryWindow(q.ttl), "LIMITALL", requests)
-	r.Result, r.Each, err = c.results(requests, q.asked, o.reply, o.err)
+	r.Result, r.Each, err = c.handleLimitAllReply(requests, q.sentAt, o.reply, o.err)
 	if err == nil && o.err == nil {
-		for _, row := range o.reply.([]any)[3].([]any) { // parseAll has checked the shape
+		for _, row := range o.reply.([]any)[3].([]any) { // parseLimitAllReply has checked the shape
 			rows = append(rows, row.([]any)[1:])
 		}
 	}
 	return o, rows, err
 }
 
-// stateOf returns what the server has of request i.
-func (r *Reservation) stateOf(i int, o *outcome, rows []any) settlementState {
+// initialSettlementState returns what the server has of request i.
+func (r *Reservation) initialSettlementState(i int, o *outcome, rows []any) settlementState {
 	if rows == nil { // it has not decided
 		switch {
 		case o.unknown:
@@ -155,11 +155,11 @@ func (r *Reservation) stateOf(i int, o *outcome, rows []any) settlementState {
 		return stateAbsent
 	}
 	switch own := &r.Each[i]; {
-	case byFailureMode(own.Reason) && (r.Allowed || o.unknown): // the server may have lost an attempt of its own
+	case isFailureModeReason(own.Reason) && (r.Allowed || o.unknown): // the server may have lost an attempt of its own
 		return stateUncertain
-	case byFailureMode(own.Reason):
+	case isFailureModeReason(own.Reason):
 		return stateAbsent
-	case r.Allowed && isLease(rows[i]) && own.Lease == "": // exempt, in shadow, or of cost 0
+	case r.Allowed && isLeaseReply(rows[i]) && own.Lease == "": // exempt, in shadow, or of cost 0
 		return stateAbsent
 	case r.Allowed:
 		return stateCharged
@@ -167,7 +167,7 @@ func (r *Reservation) stateOf(i int, o *outcome, rows []any) settlementState {
 		return stateUncertain
 	case slices.Contains(rows[i].([]any), "repeat"): // charged before another shard denied; own.Reason hides that under a random ID
 		return stateMaybeCharged
-	case own.Allowed && isLease(rows[i]) && r.bill.spansSlots():
+	case own.Allowed && isLeaseReply(rows[i]) && r.bill.spansSlots():
 		return stateRaced
 	}
 	return stateAbsent
@@ -202,7 +202,7 @@ func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	if len(costs) != len(r.bill.settlements) {
 		return fmt.Errorf("client: Settle needs a cost for each of the %d requests, and got %d", len(r.bill.settlements), len(costs))
 	}
-	return r.finish(ctx, slices.Clone(costs))
+	return r.settleLocked(ctx, slices.Clone(costs))
 }
 
 // Cancel is Settle at no cost. It does nothing on a nil Reservation or after Settle, even one that failed, so it can be
@@ -216,10 +216,10 @@ func (r *Reservation) Cancel() error {
 	if r.settled || len(r.bill.settlements) == 0 {
 		return nil
 	}
-	return r.finish(context.Background(), make([]int64, len(r.bill.settlements)))
+	return r.settleLocked(context.Background(), make([]int64, len(r.bill.settlements)))
 }
 
-func (r *Reservation) finish(ctx context.Context, costs []int64) error {
+func (r *Reservation) settleLocked(ctx context.Context, costs []int64) error {
 	if r.final != nil { // the server may forget them after 30 s
 		if !slices.Equal(costs, r.final) {
 			return fmt.Errorf("client: %w: the reservation is settled at %v, which is final", ErrConflict, r.final)

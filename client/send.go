@@ -15,23 +15,23 @@ import (
 // do runs one command and returns its reply. An error wraps ErrUnavailable if the mode
 // may answer instead. Others are the context's or the server's.
 func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
-	trial, err := c.enter(ctx)
+	trial, err := c.enterBreaker(ctx)
 	if err != nil {
 		return nil, err
 	}
-	v := neither // stays so if a hook panics
-	defer func() { c.breaker.leave(trial, v, err) }()
-	o := c.try(ctx, args)
-	v = o.verdict
+	v := healthUnknown // stays so if a hook panics
+	defer func() { c.breaker.recordOutcome(trial, v, err) }()
+	o := c.attempt(ctx, args)
+	v = o.health
 	return o.reply, o.err
 }
 
-// enter returns an error if a call is not to be sent. Otherwise the call must leave the breaker.
-func (c *Client) enter(ctx context.Context) (trial bool, err error) {
+// enterBreaker returns an error if a call is not to be sent. Otherwise the call must leave the breaker.
+func (c *Client) enterBreaker(ctx context.Context) (trial bool, err error) {
 	if err := c.checkSendable(ctx); err != nil {
 		return false, err
 	}
-	if trial, err = c.breaker.enter(); err != nil {
+	if trial, err = c.breaker.allowCall(); err != nil {
 		c.counts.skipped.Add(1)
 	}
 	return trial, err
@@ -43,60 +43,60 @@ func (c *Client) checkSendable(ctx context.Context) error {
 		return err
 	}
 	if len(c.nodes) == 0 && c.direct == nil {
-		return errAlone
+		return errNoServer
 	}
 	return nil
 }
 
-// try is one attempt within Timeout, whatever the breaker says. Its errors are those of do.
-func (c *Client) try(ctx context.Context, args []any) outcome {
-	return c.tryWithin(ctx, c.timeout, args)
+// attempt is one attempt within Timeout, whatever the breaker says. Its errors are those of do.
+func (c *Client) attempt(ctx context.Context, args []any) outcome {
+	return c.attemptWithTimeout(ctx, c.timeout, args)
 }
 
-func (c *Client) tryWithin(ctx context.Context, timeout time.Duration, args []any) outcome {
+func (c *Client) attemptWithTimeout(ctx context.Context, timeout time.Duration, args []any) outcome {
 	if c.direct != nil {
-		return c.tryDirect(ctx, timeout, args)
+		return c.attemptDirect(ctx, timeout, args)
 	}
-	began, at := time.Now(), c.at.Load()
+	began, at := time.Now(), c.currentNode.Load()
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	a := c.send(limited, int(at)%len(c.nodes), args)
 	if len(c.nodes) > 1 && a.Repeatable() {
 		a = c.failover(limited, a, args)
-		if c.at.CompareAndSwap(at, uint32(a.Node)) {
+		if c.currentNode.CompareAndSwap(at, uint32(a.Node)) {
 			at = uint32(a.Node)
 		}
 	}
 	if a.Err == nil {
-		return outcome{reply: a.Reply, verdict: fine, unknown: a.Unknown}
+		return outcome{reply: a.Reply, health: healthOK, unknown: a.Unknown}
 	}
 	took := time.Since(began)
-	v, err := c.judge(ctx, a.Err, min(took, timeout))
-	if isLate(err) && c.nodes[a.Node].DecidedDuring(took) {
-		v = neither
+	v, err := c.classifyError(ctx, a.Err, min(took, timeout))
+	if isTimeoutError(err) && c.nodes[a.Node].DecidedDuring(took) {
+		v = healthUnknown
 		err = errOverloaded
 	}
 	if a.Err == conn.ErrNotSent {
-		v = neither
+		v = healthUnknown
 	}
 	stays := isReachable(err) && a.Repeatable()
-	if v == failed && !stays {
+	if v == healthFailed && !stays {
 		// Of all calls that fail on this node now, the first moves on to the next node.
-		c.at.CompareAndSwap(at, at+1)
+		c.currentNode.CompareAndSwap(at, at+1)
 	}
 	if a.SharesFailure {
-		v = neither
+		v = healthUnknown
 	}
-	return outcome{err: err, verdict: v, unknown: conn.MayBeApplied(a.Err), shared: a.Shared}
+	return outcome{err: err, health: v, unknown: conn.MayBeApplied(a.Err), shared: a.Shared}
 }
 
-// tryPipeline is try for idempotent commands in the background. They go to one node, modulo the number of nodes, and
+// attemptPipeline is try for idempotent commands in the background. They go to one node, modulo the number of nodes, and
 // only ctx bounds them.
-func (c *Client) tryPipeline(ctx context.Context, node uint32, commands [][]any) []outcome {
+func (c *Client) attemptPipeline(ctx context.Context, node uint32, commands [][]any) []outcome {
 	outcomes := make([]outcome, len(commands))
 	if c.direct != nil { // concurrent calls share a commit, as those of a pipeline do
-		runAll(len(commands), func(i int) {
-			outcomes[i] = c.tryDirect(ctx, 0, commands[i])
+		runConcurrently(len(commands), func(i int) {
+			outcomes[i] = c.attemptDirect(ctx, 0, commands[i])
 			if errors.Is(outcomes[i].err, context.Canceled) { // by Close
 				outcomes[i].err = errClosed
 			}
@@ -116,7 +116,7 @@ func (c *Client) tryPipeline(ctx context.Context, node uint32, commands [][]any)
 		}
 		o := outcome{reply: a.Reply, unknown: conn.MayBeApplied(a.Err)}
 		if reply.IsError(a.Err) {
-			_, o.err = c.judgeReply(a.Err)
+			_, o.err = c.classifyErrorReply(a.Err)
 		} else if a.Err != nil {
 			o.err = fmt.Errorf("%w: %w", ErrUnavailable, a.Err)
 		}
@@ -126,20 +126,20 @@ func (c *Client) tryPipeline(ctx context.Context, node uint32, commands [][]any)
 }
 
 // sendUncounted makes one attempt that is no call for Stats or the breaker.
-func (c *Client) sendUncounted(ctx context.Context, words ...string) (any, error) {
+func (c *Client) sendUncounted(ctx context.Context, args ...string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(c.timeout, learnTimeout))
 	defer cancel()
 	if c.direct != nil {
-		return c.direct.execWords(ctx, words)
+		return c.direct.execUncounted(ctx, args)
 	}
-	a := c.send(ctx, int(c.at.Load())%len(c.nodes), argsOf(words))
+	a := c.send(ctx, int(c.currentNode.Load())%len(c.nodes), toAnySlice(args))
 	return a.Reply, a.Err
 }
 
-func argsOf(words []string) []any {
-	args := make([]any, len(words))
-	for i, word := range words {
-		args[i] = word
+func toAnySlice(strs []string) []any {
+	args := make([]any, len(strs))
+	for i, s := range strs {
+		args[i] = s
 	}
 	return args
 }

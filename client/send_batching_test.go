@@ -70,7 +70,7 @@ func TestBurstPassesNoSpentKey(t *testing.T) {
 	for _, callers := range []int{256, 2560} {
 		bubbleWithDefaults(t, Options{Mode: Open}, always(spentBucket), func(t *testing.T, f *fake, c *Client) {
 			trips := moveAway(f, 80*time.Millisecond)
-			runAll(callers, func(int) { _, _ = throttle(t, c) })
+			runConcurrently(callers, func(int) { _, _ = throttle(t, c) })
 			if s := c.Stats(); s.Refused != int64(callers) || trips.Load() > int64(callers)/16 {
 				t.Errorf("%d calls took %d round trips: %+v", callers, trips.Load(), s)
 			}
@@ -82,7 +82,7 @@ func TestSlowServerKeepsUp(t *testing.T) {
 	for _, ms := range []time.Duration{20, 100, 200, 300, 400} {
 		bubbleWithDefaults(t, Options{Mode: Open}, always(spentBucket), func(t *testing.T, f *fake, c *Client) {
 			moveAway(f, ms*time.Millisecond)
-			runAll(256, func(caller int) {
+			runConcurrently(256, func(caller int) {
 				time.Sleep(time.Duration(caller) * time.Millisecond)
 				for range 10 {
 					_, _ = throttle(t, c)
@@ -147,7 +147,7 @@ func TestFrozenServerIsNoOverload(t *testing.T) {
 	bubbleWithDefaults(t, Options{Mode: Policy}, always(yes), func(t *testing.T, f *fake, c *Client) {
 		moveAway(f, 5*time.Millisecond)
 		time.AfterFunc(22*time.Millisecond, func() { f.set(false, always(silence{})) })
-		runAll(1000, func(int) {
+		runConcurrently(1000, func(int) {
 			for range 5 {
 				if r, err := throttle(t, c); !r.Allowed {
 					t.Errorf("%+v, %v", r, err)
@@ -170,7 +170,7 @@ func TestWaitForOwnPoolOpensNoBreaker(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		runAll(100, func(int) { _, _ = throttle(t, c) })
+		runConcurrently(100, func(int) { _, _ = throttle(t, c) })
 		synctest.Wait() // for a last dial
 		if s := c.Stats(); s.Active || s.Late < 50 {
 			t.Errorf("%+v", s)
@@ -183,7 +183,7 @@ func TestCallersDeadlineCountsForTheBreaker(t *testing.T) {
 		bubbleWithDefaults(t, Options{Mode: Open}, always(silence{}), func(t *testing.T, _ *fake, c *Client) {
 			ctx, cancel := context.WithTimeout(t.Context(), deadline)
 			defer cancel()
-			runAll(5, func(int) { _, _ = c.Throttle(ctx, "k", 10, "100/m") })
+			runConcurrently(5, func(int) { _, _ = c.Throttle(ctx, "k", 10, "100/m") })
 			if s := c.Stats(); s.Active != opens {
 				t.Errorf("after %v: %+v", deadline, s)
 			}
@@ -212,7 +212,7 @@ func TestBatchEndsWithItsCallers(t *testing.T) {
 		moveAway(f, 400*time.Millisecond) // for the greeting too
 		ctx, cancel := context.WithTimeout(t.Context(), 600*time.Millisecond)
 		defer cancel()
-		runAll(10, func(int) { _, _ = c.Throttle(ctx, "k", 10, "100/m") })
+		runConcurrently(10, func(int) { _, _ = c.Throttle(ctx, "k", 10, "100/m") })
 		time.Sleep(time.Minute)
 		if sent := f.took(); len(sent) > 0 {
 			t.Errorf("sent after their deadline: %q", sent)

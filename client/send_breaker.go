@@ -18,100 +18,100 @@ import (
 // A server that replies that it cannot decide one request may still deny the next, by the failure mode of a policy. So in
 // a mode that fails open, an open breaker holds no call back for as long as the server replies.
 type breaker struct {
-	most     int
-	pause    time.Duration
-	mode     Mode
-	onChange func(Change) // may be nil
+	maxFailures int
+	pause       time.Duration
+	mode        Mode
+	onChange    func(Change) // may be nil
 
 	failing atomic.Bool // row > 0; without it, calls that succeed need no lock
 
-	mu      sync.Mutex
-	row     int       // failures in a row
-	why     error     // open: what callers are told; nil: closed
-	replies bool      // the last failure was a reply of a node without a quorum
-	trying  bool      // a trial is under way
-	next    time.Time // open: when the next may begin
-	without int64     // open: calls without a decision, the one that opened it included
-	changes []Change  // that onChange has not been told yet
-	telling bool      // a caller is telling them
+	mu            sync.Mutex
+	failures      int       // failures in a row
+	openErr       error     // open: what callers are told; nil: closed
+	serverReplies bool      // the last failure was a reply of a node without a quorum
+	trialRunning  bool      // a trial is under way
+	nextTrial     time.Time // open: when the next may begin
+	undecided     int64     // open: calls without a decision, the one that opened it included
+	changes       []Change  // that onChange has not been told yet
+	notifying     bool      // a caller is telling them
 }
 
-// enter says whether a call may ask the server: if not, the error says why. If so, the
+// allowCall says whether a call may ask the server: if not, the error says why. If so, the
 // caller must call leave afterwards.
-func (b *breaker) enter() (trial bool, err error) {
+func (b *breaker) allowCall() (trial bool, err error) {
 	if !b.failing.Load() {
 		return false, nil
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.why == nil {
+	if b.openErr == nil {
 		return false, nil
 	}
-	if b.trying || time.Now().Before(b.next) {
-		if b.replies && b.mode.failsOpen() {
+	if b.trialRunning || time.Now().Before(b.nextTrial) {
+		if b.serverReplies && b.mode.failsOpen() {
 			return false, nil
 		}
-		b.without++
-		return false, b.why
+		b.undecided++
+		return false, b.openErr
 	}
-	b.trying = true
+	b.trialRunning = true
 	return true, nil
 }
 
-// leave notes how a call went.
-func (b *breaker) leave(trial bool, v verdict, err error) {
-	if v == fine && !b.failing.Load() {
+// recordOutcome notes how a call went.
+func (b *breaker) recordOutcome(trial bool, v serverHealth, err error) {
+	if v == healthOK && !b.failing.Load() {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if v == failed {
+	if v == healthFailed {
 		kind := reply.KindOf(err)
-		b.replies = kind == reply.ClusterDown || kind == reply.Indeterminate
+		b.serverReplies = kind == reply.ClusterDown || kind == reply.Indeterminate
 	}
 	switch {
 	case trial:
-		b.trying = false
-		b.next = time.Now().Add(b.pause)
-		if v == failed { // an outage may have become a wrong password
+		b.trialRunning = false
+		b.nextTrial = time.Now().Add(b.pause)
+		if v == healthFailed { // an outage may have become a wrong password
 			b.setCause(err)
 		}
-		if v == fine {
-			b.row, b.why = 0, nil
-			b.changes = append(b.changes, Change{Mode: b.mode, Answered: b.without})
+		if v == healthOK {
+			b.failures, b.openErr = 0, nil
+			b.changes = append(b.changes, Change{Mode: b.mode, Answered: b.undecided})
 		}
-	case b.why != nil: // only a trial closes it, so that mixed replies cause few changes
-	case v == fine:
-		b.row = 0
-	case v == failed:
-		b.row++
-		if b.row >= b.most {
+	case b.openErr != nil: // only a trial closes it, so that mixed replies cause few changes
+	case v == healthOK:
+		b.failures = 0
+	case v == healthFailed:
+		b.failures++
+		if b.failures >= b.maxFailures {
 			b.setCause(err)
-			b.next = time.Now().Add(b.pause)
-			b.without = 0
+			b.nextTrial = time.Now().Add(b.pause)
+			b.undecided = 0
 			b.changes = append(b.changes, Change{Active: true, Mode: b.mode, Err: err})
 		}
 	}
-	if b.why != nil && errors.Is(err, ErrUnavailable) {
-		b.without++
+	if b.openErr != nil && errors.Is(err, ErrUnavailable) {
+		b.undecided++
 	}
-	b.failing.Store(b.row > 0)
-	b.tell()
+	b.failing.Store(b.failures > 0)
+	b.notifyChanges()
 }
 
 func (b *breaker) setCause(err error) {
-	b.why = fmt.Errorf("%w (not asked, after %d failures in a row)", err, b.row)
+	b.openErr = fmt.Errorf("%w (not asked, after %d failures in a row)", err, b.failures)
 }
 
-// tell calls onChange for each change, in order. mu is held, except during onChange, so
+// notifyChanges calls onChange for each change, in order. mu is held, except during onChange, so
 // that this may use the client. Only one caller tells at a time; others leave their
 // changes to it.
-func (b *breaker) tell() {
-	if b.telling {
+func (b *breaker) notifyChanges() {
+	if b.notifying {
 		return
 	}
-	b.telling = true
-	defer func() { b.telling = false }()
+	b.notifying = true
+	defer func() { b.notifying = false }()
 	for len(b.changes) > 0 {
 		change := b.changes[0]
 		b.changes = b.changes[1:]
@@ -125,15 +125,15 @@ func (b *breaker) tell() {
 	}
 }
 
-// active says whether the breaker is open.
-func (b *breaker) active() bool {
+// isOpen says whether the breaker is open.
+func (b *breaker) isOpen() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.why != nil
+	return b.openErr != nil
 }
 
-// logChange is the OnChange of mode Policy. A reply may be that of the server's failure mode, so it promises no decisions.
-func logChange(change Change) {
+// logBreakerChange is the OnChange of mode Policy. A reply may be that of the server's failure mode, so it promises no decisions.
+func logBreakerChange(change Change) {
 	if change.Active {
 		slog.Warn("stint: the circuit breaker has opened, so each limit fails as its policy says", "err", change.Err)
 		return

@@ -61,7 +61,7 @@ func TestServerIsLeftAlone(t *testing.T) {
 		ask("ok", 0, 1)
 		ask("ok", 0, 1)
 
-		want := []Change{{Active: true, Mode: Open, Err: lateError{c.timeout}}, {Mode: Open, Answered: 18}} // the call that began it included
+		want := []Change{{Active: true, Mode: Open, Err: timeoutError{c.timeout}}, {Mode: Open, Answered: 18}} // the call that began it included
 		if !reflect.DeepEqual(changes, want) {
 			t.Errorf("told %+v", changes)
 		}
@@ -130,7 +130,7 @@ func TestOnChangeMayAsk(t *testing.T) {
 		f := newFake(t, always(silence{}))
 		var c *Client
 		told := 0
-		c, err := open(Options{Addrs: []string{"a:1"}, Mode: Open, Failures: 1, OnChange: func(change Change) {
+		c, err := newClient(Options{Addrs: []string{"a:1"}, Mode: Open, Failures: 1, OnChange: func(change Change) {
 			told++
 			if r, err := throttle(t, c); change.Active && (err != nil || r.Reason != "open") {
 				t.Errorf("got %+v, %v", r, err)

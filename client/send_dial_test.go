@@ -105,7 +105,7 @@ func TestLateConnectionServesTheNextCall(t *testing.T) {
 		}
 		for i, refuses := range []bool{true, false, false} {
 			f.set(refuses, always(yes))
-			if r, err := throttle(t, c); r.Allowed != (i == 2) || (i < 2 && !isLate(err)) {
+			if r, err := throttle(t, c); r.Allowed != (i == 2) || (i < 2 && !isTimeoutError(err)) {
 				t.Errorf("call %d: %+v, %v", i, r, err)
 			}
 			time.Sleep(time.Second)

@@ -8,9 +8,9 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// retryNode is how long a node that has not decided a call is left out of failovers. So an outage of all nodes costs
+// nodeCooldown is how long a node that has not decided a call is left out of failovers. So an outage of all nodes costs
 // few calls a round of them, and a new leader is found soon.
-const retryNode = 100 * time.Millisecond
+const nodeCooldown = 100 * time.Millisecond
 
 // sendAsIs is send without its fallback.
 func (c *Client) sendAsIs(ctx context.Context, node int, args []any) conn.Attempt {
@@ -32,7 +32,7 @@ func (c *Client) failover(ctx context.Context, first conn.Attempt, args []any) c
 	began, best := time.Since(c.epoch), first
 	c.failedAt[first.Node].Store(int64(began))
 	for ctx.Err() == nil {
-		node := c.rested(began)
+		node := c.pickFailoverNode(began)
 		if node < 0 {
 			break
 		}
@@ -58,10 +58,10 @@ func (c *Client) failover(ctx context.Context, first conn.Attempt, args []any) c
 	return best
 }
 
-// rested returns the node whose last failure is the oldest, or −1 if all have failed within retryNode before now. So
+// pickFailoverNode returns the node whose last failure is the oldest, or −1 if all have failed within nodeCooldown before now. So
 // a node that hangs cannot hide the others.
-func (c *Client) rested(now time.Duration) int {
-	node, oldest := -1, int64(now-retryNode)
+func (c *Client) pickFailoverNode(now time.Duration) int {
+	node, oldest := -1, int64(now-nodeCooldown)
 	for i := range c.failedAt {
 		if at := c.failedAt[i].Load(); at < oldest {
 			node, oldest = i, at

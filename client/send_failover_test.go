@@ -15,7 +15,7 @@ func TestAnotherNodeIsAsked(t *testing.T) {
 		nodes := map[string]*fake{
 			"a:1": newFake(t, always(failure("CLUSTERDOWN no leader"))), "b:1": newFake(t, always(yes)),
 		}
-		c, err := open(Options{Addrs: []string{"a:1", "b:1"}}, func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := newClient(Options{Addrs: []string{"a:1", "b:1"}}, func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return nodes[addr].dial(ctx, network, addr)
 		})
 		if err != nil {
@@ -32,7 +32,7 @@ func TestAnotherNodeIsAsked(t *testing.T) {
 		}
 		nodes["a:1"].set(false, always(yes))
 		nodes["b:1"].set(false, always(failure("INDETERMINATE outcome unknown")))
-		time.Sleep(retryNode + 1)
+		time.Sleep(nodeCooldown + 1)
 		if _, err := throttle(t, c); !errors.Is(err, ErrUnavailable) || len(nodes["a:1"].took()) > 0 {
 			t.Errorf("a call that may have been applied was repeated: %v", err)
 		}

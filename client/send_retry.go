@@ -21,8 +21,8 @@ const (
 	minBackoff = 4 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
 
-	// probeIDs is for how long calls go without IDs, or without CHECK, after a server has rejected one.
-	probeIDs = 10 * time.Second
+	// featureProbeInterval is for how long calls go without IDs, or without CHECK, after a server has rejected one.
+	featureProbeInterval = 10 * time.Second
 
 	// paymentWindow is for how long Client.Settle and Grant retry: longer than a failover, and well within the 30 s for
 	// which the server remembers a SETTLE.
@@ -37,15 +37,15 @@ const (
 type outcome struct {
 	reply   any
 	err     error // as that of do
-	verdict verdict
+	health  serverHealth
 	unknown bool // an attempt that failed may have been applied
 	shared  bool // the last attempt failed in a pipeline with other calls
 
 	// Of a check:
-	sent    []Request // with the IDs that the client has given them
-	asked   time.Time // before the first attempt
-	expiry  lifetime  // of their receipts
-	rows    []any     // of a reply of LIMITALL or CHECK
+	sent    []Request    // with the IDs that the client has given them
+	sentAt  time.Time    // before the first attempt
+	expiry  expiryBounds // of their receipts
+	rows    []any        // of a reply of LIMITALL or CHECK
 	byCHECK bool
 	partial bool // some limits may be charged in spite of the error
 }
@@ -63,17 +63,17 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 	}
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		last := try(ctx)
-		timedOut := isLate(last.err) || last.err == errOverloaded
+		timedOut := isTimeoutError(last.err) || last.err == errOverloaded
 		if o.err != nil && timedOut && !time.Now().Before(end) { // the window has cut it short, so the earlier error says more
 			last.err = o.err
-			last.verdict = o.verdict
+			last.health = o.health
 		}
 		o.shared = last.shared
 		o.reply, o.err = last.reply, last.err
-		o.verdict = cmp.Or(last.verdict, o.verdict) // the last attempt may have been too short to tell
+		o.health = cmp.Or(last.health, o.health) // the last attempt may have been too short to tell
 		o.unknown = o.unknown || last.unknown
 		pause := withJitter(backoff)
-		if !c.transient(o.err) || pause >= time.Until(end) {
+		if !c.isRetryable(o.err) || pause >= time.Until(end) {
 			return o
 		}
 		select {
@@ -84,7 +84,7 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 		}
 		if errors.Is(ctx.Err(), context.Canceled) {
 			c.counts.canceled.Add(1)
-			o.err, o.verdict = ctx.Err(), neither
+			o.err, o.health = ctx.Err(), healthUnknown
 		}
 		if ctx.Err() != nil { // past the deadline, the mode answers
 			return o
@@ -95,36 +95,36 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 
 func withJitter(backoff time.Duration) time.Duration { return backoff/2 + mathrand.N(backoff/2) }
 
-// transient reports whether another attempt may get the decision that one has not.
-func (c *Client) transient(err error) bool {
+// isRetryable reports whether another attempt may get the decision that one has not.
+func (c *Client) isRetryable(err error) bool {
 	if !errors.Is(err, ErrUnavailable) || errors.Is(err, redis.ErrClosed) {
 		return false
 	}
 	if kind := reply.KindOf(err); kind != reply.None {
 		return kind != reply.Unauthorized
 	}
-	return c.direct == nil || isLate(err) || err == errFailureMode // otherwise the embedded server has stopped
+	return c.direct == nil || isTimeoutError(err) || err == errFailureMode // otherwise the embedded server has stopped
 }
 
-// guarded is repeat behind the breaker. All attempts are one call for that, or it would open early in each failover.
-func (c *Client) guarded(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
-	trial, err := c.enter(ctx)
+// retryBehindBreaker is repeat behind the breaker. All attempts are one call for that, or it would open early in each failover.
+func (c *Client) retryBehindBreaker(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
+	trial, err := c.enterBreaker(ctx)
 	if err != nil {
 		return outcome{err: err}
 	}
-	defer func() { c.breaker.leave(trial, o.verdict, o.err) }()
+	defer func() { c.breaker.recordOutcome(trial, o.health, o.err) }()
 	return c.retryUntilDecided(ctx, window, try)
 }
 
-// doFor is do for a command that may be sent again for the time of window.
-func (c *Client) doFor(ctx context.Context, window time.Duration, args ...any) outcome {
-	return c.guarded(ctx, window, func(ctx context.Context) outcome { return c.try(ctx, args) })
+// doWithRetries is do for a command that may be sent again for the time of window.
+func (c *Client) doWithRetries(ctx context.Context, window time.Duration, args ...any) outcome {
+	return c.retryBehindBreaker(ctx, window, func(ctx context.Context) outcome { return c.attempt(ctx, args) })
 }
 
 // doIdempotent is do for a command that needs no ID to be sent again.
 func (c *Client) doIdempotent(ctx context.Context, args ...any) (o outcome) {
 	if c.retry > 0 {
-		return c.doFor(ctx, c.retry, args...)
+		return c.doWithRetries(ctx, c.retry, args...)
 	}
 	o.reply, o.err = c.do(ctx, args...)
 	return o
@@ -136,12 +136,12 @@ func (c *Client) retryWindow(ttl time.Duration) time.Duration {
 	return min(c.retry, cmp.Or(ttl, time.Duration(engine.DefaultReceiptTTL))/2)
 }
 
-// sendCheck is doFor for a check.
+// sendCheck is doWithRetries for a check.
 func (c *Client) sendCheck(ctx context.Context, window time.Duration, command string, requests []Request) outcome {
-	asked := time.Now()
-	expiry := lifetime{earliest: asked.Add(receiptTTL(requests))}
-	o := c.guarded(ctx, window, func(ctx context.Context) outcome {
-		last := c.try(ctx, commandFor(command, requests))
+	sentAt := time.Now()
+	expiry := expiryBounds{earliest: sentAt.Add(receiptTTL(requests))}
+	o := c.retryBehindBreaker(ctx, window, func(ctx context.Context) outcome {
+		last := c.attempt(ctx, buildCheckCommand(command, requests))
 		expiry.latest = time.Now().Add(receiptTTL(requests))
 		if last.unknown && window > 0 && command != "ACQUIRE" { // which takes no TTL
 			requests = withResentTTL(requests)
@@ -151,7 +151,7 @@ func (c *Client) sendCheck(ctx context.Context, window time.Duration, command st
 	if expiry.latest.IsZero() { // the breaker has held it back
 		expiry.latest = expiry.earliest
 	}
-	o.sent, o.asked, o.expiry = requests, asked, expiry
+	o.sent, o.sentAt, o.expiry = requests, sentAt, expiry
 	if fields, _ := o.reply.([]any); command == "LIMITALL" && len(fields) > 3 {
 		o.rows, _ = fields[3].([]any)
 	}
@@ -160,7 +160,7 @@ func (c *Client) sendCheck(ctx context.Context, window time.Duration, command st
 
 // receiptTTL is for how long the receipts of a check live.
 func receiptTTL(requests []Request) time.Duration {
-	return cmp.Or(termsOf(requests).ttl, time.Duration(engine.DefaultReceiptTTL))
+	return cmp.Or(mergeSharedOptions(requests).ttl, time.Duration(engine.DefaultReceiptTTL))
 }
 
 // withResentTTL returns requests with a TTL of at least resentTTL. It leaves the TTL of a caller's ID, because the caller
@@ -181,7 +181,7 @@ func withResentTTL(requests []Request) []Request {
 // checkWithIDs sends a check, and retries it under Options.Retry. Requests that have no ID get id, or a new one if that is
 // empty, provided that the server takes IDs.
 func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Request, id string) outcome {
-	window := c.retryWindow(termsOf(requests).ttl)
+	window := c.retryWindow(mergeSharedOptions(requests).ttl)
 	if !slices.ContainsFunc(requests, func(r Request) bool { return r.q.id == "" && r.q.mode != limit.Peek }) {
 		return c.sendCheck(ctx, window, command, requests)
 	}
@@ -195,7 +195,7 @@ func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Re
 		}
 		// If a newer node has counted an earlier attempt, the request now counts twice. That is better than a mode that
 		// lets it pass unchecked.
-		c.noIDsUntil.Store(int64(time.Since(c.epoch) + probeIDs))
+		c.noIDsUntil.Store(int64(time.Since(c.epoch) + featureProbeInterval))
 	}
 	if c.retry > 0 {
 		c.counts.withoutID.Add(1)

@@ -177,7 +177,7 @@ func TestIDsPauseForAnOldServer(t *testing.T) {
 			if _, err := c.Limit(t.Context(), "p", "k", ID("mine")); !errors.Is(err, ErrUnsupported) || len(f.took()) != 1 {
 				t.Errorf("%s: with the caller's ID: %v", text, err)
 			}
-			time.Sleep(probeIDs)
+			time.Sleep(featureProbeInterval)
 			f.set(false, inTurn(hangUp{}, yes))
 			if r, _ := throttle(t, c); r.Reason != "ok" || !strings.Contains(f.took()[1], " ID ") {
 				t.Errorf("%s: after the upgrade: %+v", text, r)

@@ -12,15 +12,15 @@ import (
 
 var errFailureMode = fmt.Errorf("%w: a failure mode of the server has answered", ErrUnavailable)
 
-// lifetime bounds when the receipts of a request expire, on the monotonic clock. The bounds differ after a resend,
+// expiryBounds bounds when the receipts of a request expire, on the monotonic clock. The bounds differ after a resend,
 // because the client cannot tell which attempt has left the receipt.
-type lifetime struct{ earliest, latest time.Time }
+type expiryBounds struct{ earliest, latest time.Time }
 
-// identity is what the settlements of one request share.
-type identity struct {
+// requestIdentity is what the settlements of one request share.
+type requestIdentity struct {
 	id       string
 	randomID bool // the client has made id, so no other request has it
-	expiry   lifetime
+	expiry   expiryBounds
 
 	reservedAt time.Time
 }
@@ -32,7 +32,7 @@ const unknownCharge = -1
 // itself: nextCommand says what to send, and applyOutcome takes the reply. Every command can be sent again.
 // Its rules are those of testdata/settlement.json, which the Python and Node packages run too.
 type settlement struct {
-	identity
+	requestIdentity
 	policy, key string
 	name        string // policy:key
 	cost        int64
@@ -42,7 +42,7 @@ type settlement struct {
 	lease       bool  // it is known to be a lease or a place in a leaky bucket, which are not billed
 	state       settlementState
 
-	sent      step
+	sent      settlementStep
 	lostReply bool            // of a SETTLE
 	claimErr  error           // such as a deleted policy, which matters only if there is no receipt
 	err       error           // of the last attempt
@@ -64,11 +64,11 @@ const (
 	stateFinal                                   // its final cost, or the queue has that; the server may forget it after 30 s, so it is not sent again
 )
 
-// step is a kind of command for a settlement.
-type step uint8
+// settlementStep is a kind of command for a settlement.
+type settlementStep uint8
 
 const (
-	settleStep step = iota
+	settleStep settlementStep = iota
 
 	// claimStep makes sure that there is a receipt, by a request of cost 0. SETTLE can then charge the whole cost, and an
 	// attempt that arrives late is a conflict and charges nothing.
@@ -132,7 +132,7 @@ func (s *settlement) mayHaveExpired() bool {
 	return !s.expiry.earliest.IsZero() && !time.Now().Before(s.expiry.earliest)
 }
 
-func (s *settlement) nextStep() step {
+func (s *settlement) nextStep() settlementStep {
 	switch s.state {
 	case stateRaced:
 		return probeStep
@@ -160,19 +160,19 @@ func (s *settlement) nextCommand() []any {
 	case claimStep:
 		// A settlement is claimed once, so the receipt must last as long as the reservation. The lower bound leaves time for
 		// the SETTLE of one that is about to expire.
-		left := whole(time.Until(s.expiry.latest)) + time.Millisecond
+		left := truncateToMs(time.Until(s.expiry.latest)) + time.Millisecond
 		ttl := min(max(left, time.Duration(engine.DefaultReceiptTTL)), time.Duration(engine.MaxReceiptTTL))
-		return []any{"LIMIT", s.policy, s.key, 0, "FORCE", "ID", s.id, "TTL", period(ttl)}
+		return []any{"LIMIT", s.policy, s.key, 0, "FORCE", "ID", s.id, "TTL", formatDuration(ttl)}
 	}
 	return []any{"SETTLE", s.name, s.id, s.cost}
 }
 
 // applyOutcome takes the outcome of nextCommand. It reports false if that command has to be sent again.
 func (s *settlement) applyOutcome(o outcome) (advanced bool) {
-	var row Result
+	var result Result
 	if o.err == nil && s.sent != settleStep && s.sent != releaseStep {
-		row, o.err = (&question{policy: s.policy}).read(o.reply, 0)
-		if byFailureMode(row.Reason) {
+		result, o.err = (&question{policy: s.policy}).parseReply(o.reply, 0)
+		if isFailureModeReason(result.Reason) {
 			o.err = errFailureMode
 		}
 	}
@@ -180,17 +180,17 @@ func (s *settlement) applyOutcome(o outcome) (advanced bool) {
 	if s.sent == settleStep && o.unknown {
 		s.lostReply = true
 	}
-	if isCurable(o.err) {
+	if isRecoverable(o.err) {
 		return false
 	}
 	switch s.sent {
 	case claimStep:
-		s.applyClaim(&row, o.err)
+		s.applyClaim(&result, o.err)
 	case probeStep:
-		s.applyProbe(&row, &o)
+		s.applyProbe(&result, &o)
 	case peekStep:
 		s.state = stateMaybeLeased
-		if o.err == nil && !isLease(o.reply) {
+		if o.err == nil && !isLeaseReply(o.reply) {
 			s.state = stateAbsent
 		}
 	case releaseStep:
@@ -225,7 +225,7 @@ func (s *settlement) applyClaim(row *Result, err error) {
 // applyAllowedClaim handles a claim that has found no receipt of an attempt.
 func (s *settlement) applyAllowedClaim() {
 	if s.charged == unknownCharge && s.mayHaveExpired() { // SETTLE could charge the request a second time
-		s.giveUp(UnsettledExpired, noReceipt(s.id, s.name))
+		s.giveUp(UnsettledExpired, noReceiptError(s.id, s.name))
 		return
 	}
 	s.charged = 0
@@ -244,7 +244,7 @@ func (s *settlement) applyProbe(row *Result, o *outcome) {
 	switch {
 	case o.err != nil, row.Reason == "repeat": // a receipt is a conflict, unless the estimate was 0 too
 		s.state = stateMaybeCharged
-	case isLease(o.reply):
+	case isLeaseReply(o.reply):
 		s.state = stateMaybeLeased
 		s.lease = true
 	default:
@@ -263,17 +263,17 @@ func (s *settlement) applySettle(o *outcome) {
 	case o.err != nil:
 		s.reason = UnsettledRejected
 	case !ok:
-		s.giveUp(UnsettledRejected, errReply)
+		s.giveUp(UnsettledRejected, errUnexpectedReply)
 	case known == 1:
 		s.state = stateFinal
 	case s.state == stateMaybeCharged:
 		s.finishWithoutReceipt()
 	case s.claimErr != nil:
-		s.giveUp(UnsettledRejected, errors.Join(noReceipt(s.id, s.name), s.claimErr))
+		s.giveUp(UnsettledRejected, errors.Join(noReceiptError(s.id, s.name), s.claimErr))
 	case s.mayHaveExpired():
-		s.giveUp(UnsettledExpired, noReceipt(s.id, s.name))
+		s.giveUp(UnsettledExpired, noReceiptError(s.id, s.name))
 	default:
-		s.giveUp(UnsettledUnknown, noReceipt(s.id, s.name))
+		s.giveUp(UnsettledUnknown, noReceiptError(s.id, s.name))
 	}
 }
 
@@ -281,7 +281,7 @@ func (s *settlement) applySettle(o *outcome) {
 // a receipt would still live.
 func (s *settlement) finishWithoutReceipt() {
 	if s.mayHaveExpired() {
-		s.giveUp(UnsettledExpired, noReceipt(s.id, s.name))
+		s.giveUp(UnsettledExpired, noReceiptError(s.id, s.name))
 		return
 	}
 	s.state = stateAbsent
@@ -292,6 +292,6 @@ func (s *settlement) giveUp(reason UnsettledReason, err error) {
 	s.err = err
 }
 
-func noReceipt(id string, keys ...string) error {
+func noReceiptError(id string, keys ...string) error {
 	return fmt.Errorf("client: %w: ID %q is unknown or has expired under %q", ErrNoReceipt, id, keys)
 }

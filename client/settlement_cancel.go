@@ -19,13 +19,13 @@ func (c *Client) cancelCheck(o *outcome) {
 		if state == stateAbsent {
 			continue
 		}
-		b.identity = identity{id: q.id, randomID: true, expiry: o.expiry, reservedAt: o.asked}
-		s := settlementOf(q)
+		b.requestIdentity = requestIdentity{id: q.id, randomID: true, expiry: o.expiry, reservedAt: o.sentAt}
+		s := newSettlement(q)
 		s.state = state
 		b.settlements = append(b.settlements, s)
 	}
 	if b.settlements != nil {
-		c.abandon(b)
+		c.cancelInBackground(b)
 	}
 }
 
@@ -47,13 +47,13 @@ func (o *outcome) stateAfterDenial(i int) settlementState {
 	return stateAbsent
 }
 
-// abandon cancels in the background what a request that does not run may have been charged. Its caller's time may be
+// cancelInBackground cancels in the background what a request that does not run may have been charged. Its caller's time may be
 // used up.
-func (c *Client) abandon(b bill) {
+func (c *Client) cancelInBackground(b bill) {
 	for i := range b.settlements {
 		b.settlements[i].cost = 0
 	}
 	for _, s := range b.pendingSettlements() {
-		c.backlog.add(s)
+		c.queue.add(s)
 	}
 }

@@ -18,30 +18,30 @@ import (
 )
 
 const (
-	// tripSize is the most commands that are under way at once.
-	tripSize = 128
+	// maxBatchSize is the most commands that are under way at once.
+	maxBatchSize = 128
 
-	// tripTimeout bounds a pipeline. No caller waits for it, so it outlasts the 3.5 s for which a node with the default
+	// batchTimeout bounds a pipeline. No caller waits for it, so it outlasts the 3.5 s for which a node with the default
 	// settings resends to a silent shard. Only then does the node reply for the keys of the other shards.
-	tripTimeout = 4 * time.Second
+	batchTimeout = 4 * time.Second
 
-	// maxTripPause bounds the backoff between trips that achieve nothing.
-	maxTripPause = 500 * time.Millisecond
+	// maxBatchBackoff bounds the backoff between trips that achieve nothing.
+	maxBatchBackoff = 500 * time.Millisecond
 
-	// warningPause is the least time between two warnings that the queue is in use.
-	warningPause = time.Minute
+	// warningInterval is the least time between two warnings that the queue is in use.
+	warningInterval = time.Minute
 )
 
 var errClosed = fmt.Errorf("%w: %w", ErrUnavailable, redis.ErrClosed)
 
-// backlog is the queue of settlements that wait for the end of an outage. One goroutine sends them in rounds, so that those of a lost
+// settlementQueue is the queue of settlements that wait for the end of an outage. One goroutine sends them in rounds, so that those of a lost
 // shard cannot hold up the others for good. It runs only while there are any.
-type backlog struct {
+type settlementQueue struct {
 	client *Client
 	size   int
 
 	mu          sync.Mutex
-	settlements ranking
+	settlements settlementHeap
 	added       uint64
 	idle        chan struct{} // closed when the goroutine ends; nil if there is none
 	closed      bool
@@ -49,8 +49,8 @@ type backlog struct {
 	warnedAt    time.Time
 }
 
-// queued is a settlement in the queue.
-type queued struct {
+// queuedSettlement is a settlement in the queue.
+type queuedSettlement struct {
 	settlement
 	stake   int64 // as of the time when it was added
 	order   uint64
@@ -58,22 +58,22 @@ type queued struct {
 	sending bool // the goroutine owns settlement
 }
 
-func (q *backlog) countSettlements() int {
+func (q *settlementQueue) countSettlements() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.settlements)
 }
 
-func (q *backlog) isClosed() bool {
+func (q *settlementQueue) isClosed() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.closed
 }
 
 // add queues a copy of s. It reports false after Close.
-func (q *backlog) add(s *settlement) bool {
-	victim, open := q.insert(&queued{settlement: *s, stake: s.unitsAtStake()})
-	if open && s.changesBill() && q.takeWarning() {
+func (q *settlementQueue) add(s *settlement) bool {
+	victim, open := q.insert(&queuedSettlement{settlement: *s, stake: s.unitsAtStake()})
+	if open && s.changesBill() && q.tryClaimWarning() {
 		slog.Warn("stint: costs are waiting for the server, and are lost if the process exits without Client.Close", "err", s.err)
 	}
 	if victim != nil {
@@ -83,7 +83,7 @@ func (q *backlog) add(s *settlement) bool {
 }
 
 // insert returns the settlement that it has given up, if any.
-func (q *backlog) insert(item *queued) (victim *queued, open bool) {
+func (q *settlementQueue) insert(item *queuedSettlement) (victim *queuedSettlement, open bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
@@ -100,39 +100,39 @@ func (q *backlog) insert(item *queued) (victim *queued, open bool) {
 	if len(q.settlements) <= q.size {
 		return nil, true
 	}
-	victim = heap.Pop(&q.settlements).(*queued)
-	if victim.sending { // it may yet succeed, so finishTrip decides
+	victim = heap.Pop(&q.settlements).(*queuedSettlement)
+	if victim.sending { // it may yet succeed, so finishBatch decides
 		return nil, true
 	}
 	victim.reason = UnsettledQueueFull
 	return victim, true
 }
 
-// takeWarning reports whether to warn that the queue is in use. Go has no exit hook, so that warning is the only trace of
+// tryClaimWarning reports whether to warn that the queue is in use. Go has no exit hook, so that warning is the only trace of
 // the costs of a program that does not call Close.
-func (q *backlog) takeWarning() bool {
+func (q *settlementQueue) tryClaimWarning() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.warned || time.Since(q.warnedAt) < warningPause {
+	if q.warned || time.Since(q.warnedAt) < warningInterval {
 		return false
 	}
 	q.warned, q.warnedAt = q.idle != nil, time.Now()
 	return true
 }
 
-// sendRounds runs until the queue is empty. Once the client has stopped, finishTrip empties it.
-func (q *backlog) sendRounds() {
+// sendRounds runs until the queue is empty. Once the client has stopped, finishBatch empties it.
+func (q *settlementQueue) sendRounds() {
 	c := q.client
-	node, backoff := c.at.Load(), minBackoff
+	node, backoff := c.currentNode.Load(), minBackoff
 	for round := q.beginRound(); round != nil; round = q.beginRound() {
 		// The highest stakes go first, because Close may not leave time for all.
-		slices.SortFunc(round, func(a, b *queued) int { return compareRanks(b, a) })
-		for items := range slices.Chunk(round, tripSize) {
+		slices.SortFunc(round, func(a, b *queuedSettlement) int { return comparePriority(b, a) })
+		for items := range slices.Chunk(round, maxBatchSize) {
 			// Of long keys, an older sidecar's first read holds fewer than conn.PipelineSize, so those of a lost shard must not always lead.
 			rand.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
-			items = q.beginTrip(items)
-			advanced := q.sendTrip(node, items)
-			q.finishTrip(items)
+			items = q.beginBatch(items)
+			advanced := q.sendBatch(node, items)
+			q.finishBatch(items)
 			if advanced < len(items) {
 				node++ // another may reach the leader or the shard
 			}
@@ -144,13 +144,13 @@ func (q *backlog) sendRounds() {
 			case <-time.After(withJitter(backoff)):
 			case <-c.running.Done():
 			}
-			backoff = min(2*backoff, maxTripPause)
+			backoff = min(2*backoff, maxBatchBackoff)
 		}
 	}
 }
 
 // beginRound returns all settlements. If there are none, the goroutine must end.
-func (q *backlog) beginRound() []*queued {
+func (q *settlementQueue) beginRound() []*queuedSettlement {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.settlements) == 0 {
@@ -160,19 +160,19 @@ func (q *backlog) beginRound() []*queued {
 	return slices.Clone(q.settlements)
 }
 
-// beginTrip takes those of the items that are still in the queue.
-func (q *backlog) beginTrip(items []*queued) []*queued {
+// beginBatch takes those of the items that are still in the queue.
+func (q *settlementQueue) beginBatch(items []*queuedSettlement) []*queuedSettlement {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	items = slices.DeleteFunc(items, func(item *queued) bool { return item.index < 0 })
+	items = slices.DeleteFunc(items, func(item *queuedSettlement) bool { return item.index < 0 })
 	for _, item := range items {
 		item.sending = true
 	}
 	return items
 }
 
-// sendTrip sends the next command of each item, and returns how many have advanced.
-func (q *backlog) sendTrip(node uint32, items []*queued) (advanced int) {
+// sendBatch sends the next command of each item, and returns how many have advanced.
+func (q *settlementQueue) sendBatch(node uint32, items []*queuedSettlement) (advanced int) {
 	c := q.client
 	if len(items) == 0 || c.running.Err() != nil {
 		return 0
@@ -184,12 +184,12 @@ func (q *backlog) sendTrip(node uint32, items []*queued) (advanced int) {
 		}
 		commands[i] = item.nextCommand()
 	}
-	ctx, cancel := context.WithTimeout(c.running, max(c.timeout, tripTimeout))
+	ctx, cancel := context.WithTimeout(c.running, max(c.timeout, batchTimeout))
 	defer cancel()
 	pipelines := slices.Collect(slices.Chunk(commands, conn.PipelineSize))
 	outcomes := make([][]outcome, len(pipelines))
 	// At once, or each would wait for a silent shard in turn.
-	runAll(len(pipelines), func(i int) { outcomes[i] = c.tryPipeline(ctx, node, pipelines[i]) })
+	runConcurrently(len(pipelines), func(i int) { outcomes[i] = c.attemptPipeline(ctx, node, pipelines[i]) })
 	for i, o := range slices.Concat(outcomes...) {
 		if items[i].applyOutcome(o) {
 			advanced++
@@ -198,16 +198,16 @@ func (q *backlog) sendTrip(node uint32, items []*queued) (advanced int) {
 	return advanced
 }
 
-// finishTrip removes the items that are finished or hopeless. Expiry counts only after a failed attempt, because a lease
+// finishBatch removes the items that are finished or hopeless. Expiry counts only after a failed attempt, because a lease
 // can outlive its reservation's TTL.
-func (q *backlog) finishTrip(items []*queued) {
+func (q *settlementQueue) finishBatch(items []*queuedSettlement) {
 	c := q.client
 	for _, item := range items {
 		switch {
 		case !item.isPending():
-		case c.running.Err() != nil || c.hasLostServer(&item.settlement):
+		case c.running.Err() != nil || c.failedByShutdown(&item.settlement):
 			item.reason = UnsettledClosed
-		case isCurable(item.err) && !time.Now().Before(item.expiry.latest):
+		case isRecoverable(item.err) && !time.Now().Before(item.expiry.latest):
 			item.reason = UnsettledExpired
 		}
 	}
@@ -217,7 +217,7 @@ func (q *backlog) finishTrip(items []*queued) {
 }
 
 // releaseItems ends the goroutine's ownership of the items, and returns those that are given up.
-func (q *backlog) releaseItems(items []*queued) (givenUp []*queued) {
+func (q *settlementQueue) releaseItems(items []*queuedSettlement) (givenUp []*queuedSettlement) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, item := range items {
@@ -235,18 +235,18 @@ func (q *backlog) releaseItems(items []*queued) (givenUp []*queued) {
 	return givenUp
 }
 
-// isCurable reports whether time or an operator may end an error. That includes a rejected password.
-func isCurable(err error) bool { return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOOM) }
+// isRecoverable reports whether time or an operator may end an error. That includes a rejected password.
+func isRecoverable(err error) bool { return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOOM) }
 
-// hasLostServer reports whether the last attempt of s has found the client closed, or its embedded server stopped.
-func (c *Client) hasLostServer(s *settlement) bool {
+// failedByShutdown reports whether the last attempt of s has found the client closed, or its embedded server stopped.
+func (c *Client) failedByShutdown(s *settlement) bool {
 	_, replied := errors.AsType[redis.Error](s.err)
-	return errors.Is(s.err, ErrUnavailable) && !replied && !c.transient(s.err)
+	return errors.Is(s.err, ErrUnavailable) && !replied && !c.isRetryable(s.err)
 }
 
 // flush waits until the queue is empty or the deadline has passed, and then closes it to new settlements. The goroutine gives
 // up the rest when the client stops; stopped is closed after that.
-func (q *backlog) flush(deadline time.Time) (stopped <-chan struct{}) {
+func (q *settlementQueue) flush(deadline time.Time) (stopped <-chan struct{}) {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	for {
@@ -265,30 +265,30 @@ func (q *backlog) flush(deadline time.Time) (stopped <-chan struct{}) {
 	}
 }
 
-// ranking is a heap of the queue's settlements, for container/heap. The first is the one that a full queue gives up.
-type ranking []*queued
+// settlementHeap is a heap of the queue's settlements, for container/heap. The first is the one that a full queue gives up.
+type settlementHeap []*queuedSettlement
 
-// compareRanks orders settlements by their stakes. Of equal ones the oldest is first, because it has had the most attempts.
-func compareRanks(a, b *queued) int {
+// comparePriority orders settlements by their stakes. Of equal ones the oldest is first, because it has had the most attempts.
+func comparePriority(a, b *queuedSettlement) int {
 	return cmp.Or(cmp.Compare(a.stake, b.stake), cmp.Compare(a.order, b.order))
 }
 
-func (r ranking) Len() int { return len(r) }
+func (r settlementHeap) Len() int { return len(r) }
 
-func (r ranking) Less(i, j int) bool { return compareRanks(r[i], r[j]) < 0 }
+func (r settlementHeap) Less(i, j int) bool { return comparePriority(r[i], r[j]) < 0 }
 
-func (r ranking) Swap(i, j int) {
+func (r settlementHeap) Swap(i, j int) {
 	r[i], r[j] = r[j], r[i]
 	r[i].index, r[j].index = i, j
 }
 
-func (r *ranking) Push(x any) {
-	item := x.(*queued)
+func (r *settlementHeap) Push(x any) {
+	item := x.(*queuedSettlement)
 	item.index = len(*r)
 	*r = append(*r, item)
 }
 
-func (r *ranking) Pop() any {
+func (r *settlementHeap) Pop() any {
 	last := len(*r) - 1
 	item := (*r)[last]
 	(*r)[last] = nil

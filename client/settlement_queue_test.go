@@ -262,7 +262,7 @@ func TestTheQueueWarnsWhenItComesIntoUse(t *testing.T) {
 		for i, x := range []struct {
 			outage time.Duration
 			want   int
-		}{{time.Second, 1}, {2 * warningPause, 2}, {time.Second, 3}, {time.Second, 3}} {
+		}{{time.Second, 1}, {2 * warningInterval, 2}, {time.Second, 3}, {time.Second, 3}} {
 			f.set(false, healthy)
 			first, second := mustReserve(t, c, "k"), mustReserve(t, c, "k")
 			f.set(false, always(noQuorum))
@@ -275,7 +275,7 @@ func TestTheQueueWarnsWhenItComesIntoUse(t *testing.T) {
 				t.Errorf("outage %d: %d warnings, want %d", i, got, x.want)
 			}
 			if i == 1 {
-				time.Sleep(warningPause)
+				time.Sleep(warningInterval)
 			}
 		}
 	})
@@ -297,7 +297,7 @@ func TestAFullQueueGivesUpTheFewestUnits(t *testing.T) {
 				{a, 400, ""}, {b, 510, ""}, {open, 100, "p:b 510 queue_full"}, {d, 499, "p:d 499 queue_full"}, {e, 0, "p:a 400 queue_full"},
 			} {
 				mustSettle(t, x.r, x.cost)
-				time.Sleep(tripTimeout)
+				time.Sleep(batchTimeout)
 				if got := l.take(); strings.TrimSuffix(got, " maybe") != x.want || c.Stats().Queued > 2 {
 					t.Errorf("%v: given up: %q, want %q", outage, got, x.want)
 				}
@@ -316,11 +316,11 @@ func TestALostShardHoldsUpNeitherOtherKeysNorGoroutines(t *testing.T) {
 	}
 	bubble(t, Options{FlushTimeout: time.Millisecond}, answer, func(t *testing.T, f *fake, c *Client) {
 		before, later := runtime.NumGoroutine(), time.Now().Add(time.Hour)
-		for _, key := range append(slices.Repeat([]string{"down"}, 3*tripSize), "up") {
-			c.abandon(bill{identity: identity{id: "a", expiry: lifetime{later, later}}, settlements: []settlement{{name: key, state: stateMaybeCharged}}})
+		for _, key := range append(slices.Repeat([]string{"down"}, 3*maxBatchSize), "up") {
+			c.cancelInBackground(bill{requestIdentity: requestIdentity{id: "a", expiry: expiryBounds{later, later}}, settlements: []settlement{{name: key, state: stateMaybeCharged}}})
 		}
 		time.Sleep(time.Second)
-		if more := runtime.NumGoroutine() - before; !slices.Contains(f.took(), "SETTLE up a 0") || c.Stats().Queued != 3*tripSize || more > 4*tripSize/conn.PipelineSize {
+		if more := runtime.NumGoroutine() - before; !slices.Contains(f.took(), "SETTLE up a 0") || c.Stats().Queued != 3*maxBatchSize || more > 4*maxBatchSize/conn.PipelineSize {
 			t.Errorf("%d more goroutines, %+v", more, c.Stats())
 		}
 	})
@@ -348,7 +348,7 @@ func TestCloseFlushesTheQueue(t *testing.T) {
 			defer time.AfterFunc(x.lasts, func() { f.set(false, always(1)) }).Stop()
 			began := time.Now()
 			_ = c.Close()
-			if took, got := time.Since(began), l.take(); took < x.took || took > x.took+maxTripPause || got != x.want {
+			if took, got := time.Since(began), l.take(); took < x.took || took > x.took+maxBatchBackoff || got != x.want {
 				t.Errorf("%s: Close took %v, and gave up: %s", name, took, got)
 			}
 			err := tooLate.Settle(t.Context(), 8)
@@ -421,7 +421,7 @@ func TestADenialByAFailureModeIsCancelledIfAnotherNodeMayHaveCharged(t *testing.
 			"cut:1":    newFake(t, always([]any{"CLUSTERDOWN no leader", limitRow(0, "closed")[1:]})),
 			"leader:1": newFake(t, inTurn(hangUp{}, failure(conflicts[0]), 1)),
 		}
-		c, err := open(Options{Addrs: []string{"cut:1", "leader:1"}}, func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := newClient(Options{Addrs: []string{"cut:1", "leader:1"}}, func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return nodes[addr].dial(ctx, network, addr)
 		})
 		if err != nil {

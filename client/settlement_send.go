@@ -13,24 +13,24 @@ import (
 
 // bill is the final costs of a request, with a settlement for each of its limits.
 type bill struct {
-	identity
+	requestIdentity
 	settlements []settlement
 	local       bool // mode Local may have receipts too
 
 	reported map[string]int64 // costs that were given up, by key; a caller may try them again
 }
 
-func settlementsOf(requests []Request) []settlement {
+func newSettlements(requests []Request) []settlement {
 	settlements := make([]settlement, len(requests))
 	for i := range requests {
-		settlements[i] = settlementOf(&requests[i].q)
+		settlements[i] = newSettlement(&requests[i].q)
 	}
 	return settlements
 }
 
-func settlementOf(q *question) settlement {
+func newSettlement(q *question) settlement {
 	return settlement{
-		policy: q.policy, key: q.key, name: string(q.name()),
+		policy: q.policy, key: q.key, name: string(q.counterKey()),
 		cost: q.cost, estimate: q.cost, charged: unknownCharge, atMost: q.mode == limit.AtMost, lease: q.isLease,
 	}
 }
@@ -45,7 +45,7 @@ func (b *bill) pendingSettlements() (pending []*settlement) {
 		if at := slices.IndexFunc(pending, func(p *settlement) bool { return p.name == s.name }); at >= 0 {
 			pending[at].merge(&s)
 		} else {
-			s.identity = b.identity
+			s.requestIdentity = b.requestIdentity
 			pending = append(pending, &s)
 		}
 	}
@@ -95,10 +95,10 @@ func (b *bill) markReported(s *settlement) bool {
 // No failure mode applies. Errors: ErrUnavailable, after which it may be called again; ErrNoReceipt and ErrConflict, after
 // which the other limits are settled; ErrUnsupported.
 func (c *Client) Settle(ctx context.Context, id string, requests ...Request) error {
-	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.plain() || r.q.ttl != 0 }) {
+	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.hasOnlyCost() || r.q.ttl != 0 }) {
 		return errors.New("client: Settle needs one request or more, with no option but Cost")
 	}
-	pending, err := c.beginSettlement(&bill{identity: identity{id: id}, settlements: settlementsOf(requests), local: c.local != nil})
+	pending, err := c.beginSettlement(&bill{requestIdentity: requestIdentity{id: id}, settlements: newSettlements(requests), local: c.local != nil})
 	if len(pending) == 0 {
 		return err
 	}
@@ -112,7 +112,7 @@ func (c *Client) Settle(ctx context.Context, id string, requests ...Request) err
 		first = false
 		return outcome{err: joinErrors(pending)}
 	})
-	return c.counts.rejected(o.err)
+	return c.counts.countIfInvalid(o.err)
 }
 
 // joinErrors returns the error of a settlement that is worth another attempt, or else those of all that have failed.
@@ -143,7 +143,7 @@ func (c *Client) beginSettlement(b *bill) ([]*settlement, error) {
 	}
 	if b.local {
 		err := c.local.settleLocally(b)
-		if c.local.alone {
+		if c.local.noServer {
 			return nil, err
 		}
 	}
@@ -157,14 +157,14 @@ func (c *Client) settleOrQueue(ctx context.Context, b *bill) error {
 	if len(pending) == 0 {
 		return err
 	}
-	if !c.breaker.active() || c.backlog.isClosed() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(c.timeout, tripTimeout))
+	if !c.breaker.isOpen() || c.queue.isClosed() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(c.timeout, batchTimeout))
 		defer cancel()
 		c.trySettle(ctx, pending, true)
 	}
 	var errs []error
 	for _, s := range pending {
-		if c.hasLostServer(s) {
+		if c.failedByShutdown(s) {
 			s.reason = UnsettledClosed
 		}
 		if s.reason != "" {
@@ -174,13 +174,13 @@ func (c *Client) settleOrQueue(ctx context.Context, b *bill) error {
 			}
 			continue
 		}
-		if s.isPending() && !c.backlog.add(s) {
+		if s.isPending() && !c.queue.add(s) {
 			errs = append(errs, errClosed)
 			continue
 		}
 		b.markFinal(s.name)
 	}
-	return c.counts.rejected(errors.Join(errs...))
+	return c.counts.countIfInvalid(errors.Join(errs...))
 }
 
 // trySettle sends the commands of the settlements until each is finished or has met an outage.
@@ -189,10 +189,10 @@ func (c *Client) trySettle(ctx context.Context, settlements []*settlement, first
 		return
 	}
 	// At once, or a shard that hangs would use up the time of the others.
-	runAll(len(settlements), func(i int) {
+	runConcurrently(len(settlements), func(i int) {
 		s := settlements[i]
 		for advanced := true; advanced && s.isPending(); {
-			advanced = s.applyOutcome(c.try(ctx, s.nextCommand()))
+			advanced = s.applyOutcome(c.attempt(ctx, s.nextCommand()))
 		}
 	})
 }
@@ -207,7 +207,7 @@ func (c *Client) trySettleTogether(ctx context.Context, settlements []*settlemen
 	for _, s := range settlements {
 		args = append(args, s.name, s.id, s.cost)
 	}
-	o := c.try(ctx, args)
+	o := c.attempt(ctx, args)
 	known, _ := o.reply.([]any)
 	if len(known) != len(settlements) && !errors.Is(o.err, ErrUnavailable) {
 		return false
@@ -221,8 +221,8 @@ func (c *Client) trySettleTogether(ctx context.Context, settlements []*settlemen
 	return true
 }
 
-// runAll calls f with 0 to n−1 concurrently, and waits.
-func runAll(n int, f func(i int)) {
+// runConcurrently calls f with 0 to n−1 concurrently, and waits.
+func runConcurrently(n int, f func(i int)) {
 	var all sync.WaitGroup
 	for i := 1; i < n; i++ {
 		all.Go(func() { f(i) })

@@ -80,8 +80,8 @@ func (r *settlementRule) makeSettlement() *settlement {
 		AtMost()(&request.q)
 	}
 	now := time.Now()
-	s := settlementOf(&request.q)
-	s.identity = identity{id: "r", randomID: !r.From.OwnID, expiry: lifetime{now.Add(time.Minute), now.Add(10 * time.Minute)}, reservedAt: now}
+	s := newSettlement(&request.q)
+	s.requestIdentity = requestIdentity{id: "r", randomID: !r.From.OwnID, expiry: expiryBounds{now.Add(time.Minute), now.Add(10 * time.Minute)}, reservedAt: now}
 	s.state = settlementStates[r.From.State]
 	s.cost = r.From.Cost
 	s.lease = r.From.Lease
@@ -96,9 +96,9 @@ func (table *settlementTable) runEvents(t *testing.T, f *fake, c *Client, rule *
 	for i, event := range rule.Events {
 		passUntil(event.Sent)
 		f.set(false, always(fakeReplyOf(table.Replies[event.Reply])))
-		ttl := period(time.Until(s.expiry.latest) + time.Millisecond)
+		ttl := formatDuration(time.Until(s.expiry.latest) + time.Millisecond)
 		want := strings.NewReplacer("{cost}", fmt.Sprint(s.cost), "{ttl}", ttl).Replace(table.Commands[event.Send])
-		o := c.try(t.Context(), s.nextCommand())
+		o := c.attempt(t.Context(), s.nextCommand())
 		if sent := strings.Join(f.took(), "; "); sent != want {
 			t.Fatalf("event %d: sent %q, want %q", i, sent, want)
 		}

@@ -40,9 +40,9 @@ const (
 	UnsettledRejected  UnsettledReason = "rejected"   // by an error that no retry cures, such as ErrNoPermission
 )
 
-// reporter logs what is given up, and passes it to the callback. That has a goroutine of its own while there is a
+// unsettledReporter logs what is given up, and passes it to the callback. That has a goroutine of its own while there is a
 // backlog, so it holds up neither callers nor the queue.
-type reporter struct {
+type unsettledReporter struct {
 	callback   func(Unsettled) // may be nil
 	maxBacklog int
 	reported   atomic.Int64
@@ -52,7 +52,7 @@ type reporter struct {
 	idle    chan struct{} // closed when the goroutine ends; nil if there is none
 }
 
-func (r *reporter) report(s *settlement) {
+func (r *unsettledReporter) report(s *settlement) {
 	// A lease without a receipt has ended by itself.
 	if s.lease && !errors.Is(s.err, ErrNoReceipt) {
 		r.reported.Add(1)
@@ -70,14 +70,14 @@ func (r *reporter) report(s *settlement) {
 		"key", u.Key, "id", u.ID, "cost", u.Cost, "reason", string(u.Reason), "charged", u.Charged, "reserved_at", u.ReservedAt,
 		"maybe_applied", u.MaybeApplied, "err", u.Err,
 	}
-	if r.callback != nil && !r.schedule(u) {
+	if r.callback != nil && !r.enqueueCallback(u) {
 		attrs = append(attrs, "callback", "skipped, because OnUnsettled is too slow")
 	}
 	slog.Error("stint: a cost is not settled", attrs...)
 }
 
-// schedule reports false if the backlog is full.
-func (r *reporter) schedule(u Unsettled) bool {
+// enqueueCallback reports false if the backlog is full.
+func (r *unsettledReporter) enqueueCallback(u Unsettled) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.backlog) >= r.maxBacklog {
@@ -91,7 +91,7 @@ func (r *reporter) schedule(u Unsettled) bool {
 	return true
 }
 
-func (r *reporter) deliverBacklog() {
+func (r *unsettledReporter) deliverBacklog() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for len(r.backlog) > 0 {
@@ -104,7 +104,7 @@ func (r *reporter) deliverBacklog() {
 }
 
 // deliverUnlocked gives up mu for the time of the callback.
-func (r *reporter) deliverUnlocked(u Unsettled) {
+func (r *unsettledReporter) deliverUnlocked(u Unsettled) {
 	r.mu.Unlock()
 	defer r.mu.Lock()
 	defer func() {
@@ -116,7 +116,7 @@ func (r *reporter) deliverUnlocked(u Unsettled) {
 }
 
 // awaitDelivery waits until the callback has had the backlog, or the deadline has passed.
-func (r *reporter) awaitDelivery(deadline time.Time) {
+func (r *unsettledReporter) awaitDelivery(deadline time.Time) {
 	r.mu.Lock()
 	idle := r.idle
 	r.mu.Unlock()

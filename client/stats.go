@@ -41,34 +41,34 @@ type Stats struct {
 	Loans borrow.Stats
 }
 
-type counts struct {
-	allowed, refused, invalid, late, failed, skipped, canceled, unknown, undecided atomic.Int64
+type callCounts struct {
+	allowed, denied, invalid, late, failed, skipped, canceled, unknown, undecided atomic.Int64
 
 	retried, withoutID atomic.Int64
 }
 
-// decided counts a decision of the server, and passes it on.
-func (n *counts) decided(r Result, err error) (Result, error) {
+// countResult counts a decision of the server, and passes it on.
+func (n *callCounts) countResult(r Result, err error) (Result, error) {
 	if err == nil {
-		n.count(r.Allowed)
+		n.countDecision(r.Allowed)
 	}
 	return r, err
 }
 
-// rejected passes on an error that a caller gets. It counts those that judgeReply does not, because the client provokes
+// countIfInvalid passes on an error that a caller gets. It counts those that classifyErrorReply does not, because the client provokes
 // them on purpose too.
-func (n *counts) rejected(err error) error {
+func (n *callCounts) countIfInvalid(err error) error {
 	if errors.Is(err, ErrConflict) || errors.Is(err, ErrUnsupported) {
 		n.invalid.Add(1)
 	}
 	return err
 }
 
-func (n *counts) count(allowed bool) {
+func (n *callCounts) countDecision(allowed bool) {
 	if allowed {
 		n.allowed.Add(1)
 	} else {
-		n.refused.Add(1)
+		n.denied.Add(1)
 	}
 }
 
@@ -80,11 +80,11 @@ func (c *Client) Stats() Stats {
 		loans = c.loans.Stats()
 	}
 	return Stats{
-		Allowed: n.allowed.Load() + loans.Allowed, Refused: n.refused.Load() + loans.Refused, Loans: loans, Invalid: n.invalid.Load(),
+		Allowed: n.allowed.Load() + loans.Allowed, Refused: n.denied.Load() + loans.Refused, Loans: loans, Invalid: n.invalid.Load(),
 		Late: n.late.Load(), Failed: n.failed.Load(), Skipped: n.skipped.Load(),
 		Canceled: n.canceled.Load(), Unknown: n.unknown.Load(),
 		Retried: n.retried.Load(), WithoutID: n.withoutID.Load(),
-		Stranded: c.reporter.reported.Load(), Queued: int64(c.backlog.countSettlements()),
-		Undecided: n.undecided.Load(), Active: c.breaker.active(),
+		Stranded: c.reporter.reported.Load(), Queued: int64(c.queue.countSettlements()),
+		Undecided: n.undecided.Load(), Active: c.breaker.isOpen(),
 	}
 }

@@ -44,17 +44,17 @@ func (c *Client) Usage(ctx context.Context, policy, key string) ([]Period, error
 	}
 	rows, _ := o.reply.([]any)
 	if len(rows) == 0 {
-		return nil, errReply
+		return nil, errUnexpectedReply
 	}
 	periods := make([]Period, len(rows))
 	for i, row := range rows {
-		rest, n, err := integers(row, 1, 6)
+		rest, n, err := readIntegers(row, 1, 6)
 		if err != nil {
 			return nil, err
 		}
 		date, ok := row.([]any)[0].(string)
 		if !ok {
-			return nil, errReply
+			return nil, errUnexpectedReply
 		}
 		periods[i] = Period{
 			Date: date, Start: time.UnixMilli(n[0]).UTC(),

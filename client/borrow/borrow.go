@@ -58,7 +58,7 @@ type Stats struct {
 type Borrower struct {
 	send  Send
 	epoch time.Time
-	table table
+	table loanTable
 
 	clearances clearances
 
@@ -80,7 +80,7 @@ type Borrower struct {
 func New(send Send) *Borrower {
 	b := &Borrower{send: send, epoch: time.Now(), wake: make(chan struct{}, 1), stop: make(chan struct{})}
 	b.table.init()
-	b.worker.Go(b.work)
+	b.worker.Go(b.runWorker)
 	return b
 }
 
@@ -97,25 +97,25 @@ func (b *Borrower) Take(r *Request) bool {
 	now := b.now()
 	l, from, hash := b.table.find(&r.Key)
 	if l == nil {
-		if b.table.heat(hash, now) {
-			b.add(r.Key, from, hash, now)
+		if b.table.countAndCheckHot(hash, now) {
+			b.trackKey(r.Key, from, hash, now)
 		}
 		return false
 	}
-	if b.lacksClearance(l, &r.Key, now) {
+	if b.needsAddressCheck(l, &r.Key, now) {
 		return false
 	}
 	l.mu.Lock()
-	l.demand(r.Cost)
-	decided := l.answer(r, now)
+	l.recordDemand(r.Cost)
+	decided := l.decideWithoutCharging(r, now)
 	if decided {
 		l.charge(r)
-		l.count(r.Allowed > 0)
+		l.countDecision(r.Allowed > 0)
 	}
-	urgent := l.urgent(r.Cost, decided)
+	urgent := l.expediteRenewal(r.Cost, decided)
 	l.mu.Unlock()
 	if urgent {
-		b.call()
+		b.wakeWorker()
 	}
 	r.At = b.epoch.Add(time.Duration(now))
 	return decided
@@ -140,8 +140,8 @@ func (b *Borrower) Refund(r *Request) bool {
 // maxLimits is that of LIMITALL.
 const maxLimits = 64
 
-// share is what the requests of TakeAll need from one loan.
-type share struct {
+// loanRequest is what the requests of TakeAll need from one loan.
+type loanRequest struct {
 	*loan
 	Request
 }
@@ -153,85 +153,85 @@ func (b *Borrower) TakeAll(all []Request) bool {
 		return false
 	}
 	now := b.now()
-	var few [4]share
+	var few [4]loanRequest
 	var of [maxLimits]*loan
 	shares, hashes, whole := few[:0], uint64(0), true
 	for i := range all {
 		l, _, hash := b.table.find(&all[i].Key)
 		of[i], hashes, whole = l, hashes+hash, whole && l != nil
-		if all[i].Cost < 1 || all[i].Cost > maxTotal || (l != nil && b.lacksClearance(l, &all[i].Key, now)) {
+		if all[i].Cost < 1 || all[i].Cost > maxTotal || (l != nil && b.needsAddressCheck(l, &all[i].Key, now)) {
 			return false
 		}
-		if j := slices.IndexFunc(shares, func(s share) bool { return s.loan == l }); j >= 0 {
+		if j := slices.IndexFunc(shares, func(s loanRequest) bool { return s.loan == l }); j >= 0 {
 			shares[j].Cost += all[i].Cost
 		} else {
-			shares = append(shares, share{l, Request{Cost: all[i].Cost}})
+			shares = append(shares, loanRequest{l, Request{Cost: all[i].Cost}})
 		}
 	}
 	if !whole {
 		// It is the combination that must be hot: a loan for a global limit is of no use beside a cold key.
-		if b.table.heat(hashes, now) {
+		if b.table.countAndCheckHot(hashes, now) {
 			for i := range all {
 				if l, from, hash := b.table.find(&all[i].Key); l == nil {
-					b.add(all[i].Key, from, hash, now)
+					b.trackKey(all[i].Key, from, hash, now)
 				}
 			}
 		}
 		return false
 	}
-	decided, urgent := takeShares(shares, now)
+	decided, urgent := decideAtomically(shares, now)
 	if urgent {
-		b.call()
+		b.wakeWorker()
 	}
 	for i := 0; decided && i < len(all); i++ {
 		all[i].At = b.epoch.Add(time.Duration(now))
-		all[i].Decision = shares[slices.IndexFunc(shares, func(s share) bool { return s.loan == of[i] })].Decision
+		all[i].Decision = shares[slices.IndexFunc(shares, func(s loanRequest) bool { return s.loan == of[i] })].Decision
 	}
 	return decided
 }
 
-// takeShares decides on different loans at one instant.
-func takeShares(shares []share, now int64) (decided, urgent bool) {
-	slices.SortFunc(shares, func(a, b share) int { return cmp.Compare(a.serial, b.serial) })
-	var coldest *share // of those that are not open
-	for i := range shares {
-		s := &shares[i]
+// decideAtomically decides on different loans at one instant.
+func decideAtomically(requests []loanRequest, now int64) (decided, urgent bool) {
+	slices.SortFunc(requests, func(a, b loanRequest) int { return cmp.Compare(a.serial, b.serial) })
+	var coldest *loanRequest // of those that are not open
+	for i := range requests {
+		s := &requests[i]
 		s.mu.Lock()
-		if !s.open() && (coldest == nil || s.declined.Load() || (!coldest.declined.Load() && s.seen.Load() < coldest.seen.Load())) {
+		if !s.isOpen() && (coldest == nil || s.declined.Load() || (!coldest.declined.Load() && s.seen.Load() < coldest.seen.Load())) {
 			coldest = s
 		}
 	}
 	decided, allowed := true, true
-	for i := range shares {
-		s := &shares[i]
-		decided = s.answer(&s.Request, now) && decided
+	for i := range requests {
+		s := &requests[i]
+		decided = s.decideWithoutCharging(&s.Request, now) && decided
 		allowed = allowed && s.Allowed > 0
 	}
 	if decided {
-		shares[0].count(allowed)
+		requests[0].countDecision(allowed)
 	}
-	for i := range shares {
-		s := &shares[i]
+	for i := range requests {
+		s := &requests[i]
 		// The others could not use more tokens before the coldest key has its own.
 		if coldest == nil || coldest == s {
 			switch {
 			case !decided:
-				s.demand(s.Cost)
+				s.recordDemand(s.Cost)
 			case allowed || s.Allowed == 0:
-				s.demand(s.Cost)
+				s.recordDemand(s.Cost)
 				s.charge(&s.Request)
 			default:
-				s.standBy(s.Cost)
+				s.recordDeniedByOtherLimit(s.Cost)
 			}
-			urgent = s.urgent(s.Cost, decided) || urgent
+			urgent = s.expediteRenewal(s.Cost, decided) || urgent
 		}
 		s.mu.Unlock()
 	}
 	return decided, urgent
 }
 
-// add begins to watch a key, if there is room and nobody is in the way. Otherwise later requests try again.
-func (b *Borrower) add(key Key, from string, hash uint64, now int64) {
+// trackKey begins to watch a key, if there is room and nobody is in the way. Otherwise later requests try again.
+func (b *Borrower) trackKey(key Key, from string, hash uint64, now int64) {
 	key.From = from
 	if !b.mu.TryLock() {
 		return
@@ -240,17 +240,17 @@ func (b *Borrower) add(key Key, from string, hash uint64, now int64) {
 	if b.closed || len(b.loans) == maxKeys {
 		return
 	}
-	if place := b.table.place(&key, hash); place != nil {
+	if place := b.table.findFreeSlot(&key, hash); place != nil {
 		b.serial++
 		l := newLoan(&key, hash, b.serial, now)
 		place.Store(l)
 		b.loans = append(b.loans, l)
-		b.call()
+		b.wakeWorker()
 	}
 }
 
-// call wakes the worker.
-func (b *Borrower) call() {
+// wakeWorker wakes the worker.
+func (b *Borrower) wakeWorker() {
 	select {
 	case b.wake <- struct{}{}:
 	default:
@@ -265,7 +265,7 @@ func (b *Borrower) Stats() Stats {
 	s.Commands = b.commands.Load()
 	for _, l := range b.loans {
 		l.mu.Lock()
-		l.addTo(&s)
+		l.addToStats(&s)
 		l.mu.Unlock()
 	}
 	return s

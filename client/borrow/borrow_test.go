@@ -74,7 +74,7 @@ func TestChangesArriveWithinAHorizon(t *testing.T) {
 					t.Errorf("the reason is %v", r.Reason)
 				}
 				w.must(c.undo)
-				ask(b, hot, time.Duration(askAgain+lookAgain))
+				ask(b, hot, time.Duration(probeInterval+idleCheckInterval))
 				warm(t, b, hot)
 			}, api)
 		})
@@ -117,13 +117,13 @@ func TestEitherClockEndsALoan(t *testing.T) {
 			return &loan{account: account{id: "a", stock: 5, until: instant{10 * ms, time.Now().UnixNano() + 10*ms}}}
 		}
 		use := &Request{Cost: 1}
-		if l := fresh(); !l.answer(use, 10*ms-1) || l.answer(use, 10*ms) {
+		if l := fresh(); !l.decideWithoutCharging(use, 10*ms-1) || l.decideWithoutCharging(use, 10*ms) {
 			t.Error("the monotonic clock does not end it")
 		}
 		l := fresh()
-		before := l.answer(use, 0)
+		before := l.decideWithoutCharging(use, 0)
 		<-time.After(10 * time.Millisecond)
-		if !before || l.answer(use, awake) {
+		if !before || l.decideWithoutCharging(use, wallCheckInterval) {
 			t.Error("the wall clock does not end it")
 		}
 	})
@@ -153,7 +153,7 @@ func TestEveryTokenIsAccountedForAtTheEnd(t *testing.T) {
 				if s.Keys+s.Tokens != 0 || c.Allowed != s.Allowed || c.Spent != s.Allowed || c.Lent != c.Spent+c.Returned || c.Borrows != s.Commands {
 					t.Errorf("the server has counted %+v, the borrower %+v", c, s)
 				}
-				<-time.After(time.Duration(forgetIdle + 2*lookAgain))
+				<-time.After(time.Duration(forgetIdle + 2*idleCheckInterval))
 				if _, local := ask(b, hot, trip); local || len(b.snapshot()) > 0 || b.Stats() != s {
 					t.Errorf("the key is not forgotten: %+v", b.Stats())
 				}

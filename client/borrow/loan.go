@@ -20,16 +20,16 @@ type loan struct {
 	hash   uint64
 	serial uint64 // the order of locking
 
-	due      atomic.Int64 // when the worker is to look at it
-	lending  atomic.Bool  // a loan is open or about to be, so requests need not count in seen
-	seen     atomic.Int64 // requests while it was not
-	declined atomic.Bool  // the server lends nothing for it
-	guarded  atomic.Bool  // an address needs a clearance to use it
+	due              atomic.Int64 // when the worker is to look at it
+	lending          atomic.Bool  // a loan is open or about to be, so requests need not count in seen
+	seen             atomic.Int64 // requests while it was not
+	declined         atomic.Bool  // the server lends nothing for it
+	hasAddressBlocks atomic.Bool  // an address needs a clearance to use it
 
 	mu sync.Mutex
 	account
 	terms
-	usage
+	demandEstimator
 	decided [2]int64 // for Stats: refused, allowed
 	armed   bool     // a request may call the worker early
 	low     int64    // the stock below which it does
@@ -38,19 +38,19 @@ type loan struct {
 
 // account is the totals of one id. The server's loan is never smaller than the stock.
 type account struct {
-	id               string // empty: there is no loan
-	stock            int64  // the total that was granted, less used and back
-	used, back       int64
-	allowed, refused int64
-	banned           int64
-	reported         int64 // used, in the last command
-	reportedAt       int64
-	until            instant // the stock and the refusal are void from then on
-	checkWall        int64   // when to read the wall clock again
+	id              string // empty: there is no loan
+	stock           int64  // the total that was granted, less used and back
+	used, back      int64
+	allowed, denied int64
+	banned          int64
+	reported        int64 // used, in the last command
+	reportedAt      int64
+	until           instant // the stock and the refusal are void from then on
+	checkWall       int64   // when to read the wall clock again
 
-	// refusal is the reason for requests that the stock cannot serve, until the next reply. With ReasonOK, they go to
+	// denyReason is the reason for requests that the stock cannot serve, until the next reply. With ReasonOK, they go to
 	// the server.
-	refusal policy.Reason
+	denyReason policy.Reason
 }
 
 // terms is what the server said last.
@@ -66,28 +66,28 @@ const never = -1
 
 func newLoan(k *Key, hash, serial uint64, now int64) *loan {
 	key := Key{strings.Clone(k.Policy), strings.Clone(k.Key), strings.Clone(k.Counter), strings.Clone(k.From), k.OnlyBlocks}
-	return &loan{key: key, hash: hash, serial: serial, usage: usage{since: now}, schedule: schedule{warmAt: now}}
+	return &loan{key: key, hash: hash, serial: serial, demandEstimator: demandEstimator{since: now}, schedule: schedule{warmAt: now}}
 }
 
-func (l *loan) open() bool { return l.id != "" }
+func (l *loan) isOpen() bool { return l.id != "" }
 
-// suits reports whether a cost is for a loan. A large one would leave much of the capacity idle in loans.
-func (l *loan) suits(cost int64) bool { return cost == 1 || (cost > 0 && cost <= l.limit/10) }
+// acceptsCost reports whether a cost is for a loan. A large one would leave much of the capacity idle in loans.
+func (l *loan) acceptsCost(cost int64) bool { return cost == 1 || (cost > 0 && cost <= l.limit/10) }
 
-// demand notes a request for the size of the next loan.
-func (l *loan) demand(cost int64) {
-	if l.suits(cost) {
-		l.usage.add(cost)
+// recordDemand notes a request for the size of the next loan.
+func (l *loan) recordDemand(cost int64) {
+	if l.acceptsCost(cost) {
+		l.demandEstimator.recordRequest(cost)
 	}
 }
 
-// awake is a time in which no machine is suspended and resumed, on its monotonic clock: stopping and restarting the
+// wallCheckInterval is a time in which no machine is suspended and resumed, on its monotonic clock: stopping and restarting the
 // tasks and devices alone takes milliseconds.
-const awake = int64(50 * time.Microsecond)
+const wallCheckInterval = int64(50 * time.Microsecond)
 
-// valid is checked at each use, because a process that was paused must not spend what the server has written off
+// isValid is checked at each use, because a process that was paused must not spend what the server has written off
 // meanwhile.
-func (l *loan) valid(now int64) bool {
+func (l *loan) isValid(now int64) bool {
 	if now >= l.until.mono {
 		return false
 	}
@@ -95,14 +95,14 @@ func (l *loan) valid(now int64) bool {
 		if time.Now().UnixNano() >= l.until.wall {
 			return false
 		}
-		l.checkWall = now + awake
+		l.checkWall = now + wallCheckInterval
 	}
 	return true
 }
 
-// answer answers r without charging it, or returns false.
-func (l *loan) answer(r *Request, now int64) bool {
-	if !l.valid(now) || !l.suits(r.Cost) {
+// decideWithoutCharging answers r without charging it, or returns false.
+func (l *loan) decideWithoutCharging(r *Request, now int64) bool {
+	if !l.isValid(now) || !l.acceptsCost(r.Cost) {
 		return false
 	}
 	r.Result = limit.Result{Limit: l.limit, Remaining: l.stock, ResetMs: msUntil(l.resetAt, now)}
@@ -111,11 +111,11 @@ func (l *loan) answer(r *Request, now int64) bool {
 		r.Remaining += max(l.free, 0)
 		return true
 	}
-	r.Reason, r.WaitMs = l.refusal, msUntil(l.retryAt, now)
+	r.Reason, r.WaitMs = l.denyReason, msUntil(l.retryAt, now)
 	if r.WaitMs > 0 && r.Reason < policy.ReasonBanned {
 		r.WaitMs += (r.Cost - l.stock - 1) * l.perToken / 1_000_000
 	}
-	return l.refusal != policy.ReasonOK
+	return l.denyReason != policy.ReasonOK
 }
 
 // msUntil rounds up, to at least 1.
@@ -135,7 +135,7 @@ func (l *loan) charge(r *Request) {
 	case r.Reason >= policy.ReasonBanned:
 		l.banned++
 	default:
-		l.refused++
+		l.denied++
 	}
 }
 
@@ -148,7 +148,7 @@ func (l *loan) refund(tokens, at int64) bool {
 	return true
 }
 
-func (l *loan) count(allowed bool) {
+func (l *loan) countDecision(allowed bool) {
 	if allowed {
 		l.decided[1]++
 	} else {
@@ -159,12 +159,12 @@ func (l *loan) count(allowed bool) {
 // enoughToMeasure is how many requests for a key without a loan make the worker look early.
 const enoughToMeasure = 16
 
-// urgent reports whether the worker must be called after a request.
-func (l *loan) urgent(cost int64, decided bool) bool {
+// expediteRenewal reports whether the worker must be called after a request.
+func (l *loan) expediteRenewal(cost int64, decided bool) bool {
 	switch {
 	case !l.armed, decided && l.stock >= l.low:
 		return false
-	case !l.open() && l.requests < enoughToMeasure, !decided && (cost <= l.stock || !l.suits(cost)):
+	case !l.isOpen() && l.requests < enoughToMeasure, !decided && (cost <= l.stock || !l.acceptsCost(cost)):
 		return false
 	}
 	l.armed, l.early = false, true
@@ -172,11 +172,11 @@ func (l *loan) urgent(cost int64, decided bool) bool {
 	return true
 }
 
-func (l *loan) addTo(s *Stats) {
+func (l *loan) addToStats(s *Stats) {
 	s.Refused += l.decided[0]
 	s.Allowed += l.decided[1]
 	s.Tokens += l.stock
-	if l.open() {
+	if l.isOpen() {
 		s.Keys++
 	}
 }

@@ -14,10 +14,10 @@ import (
 const (
 	ms = int64(time.Millisecond)
 
-	lookAgain  = int64(time.Second)      // at a key without a loan
-	askAgain   = 10 * int64(time.Second) // a server that lends nothing for a key
-	maxPause   = int64(time.Second)      // before a dry bucket is asked again, unless the server names a longer wait
-	retryAfter = 100 * ms                // a command without a reply
+	idleCheckInterval = int64(time.Second)      // at a key without a loan
+	probeInterval     = 10 * int64(time.Second) // a server that lends nothing for a key
+	maxPause          = int64(time.Second)      // before a dry bucket is asked again, unless the server names a longer wait
+	retryAfter        = 100 * ms                // a command without a reply
 
 	// A key without a loan keeps its place while it has keepRequests in every forgetIdle, which is the least that can get one.
 	forgetIdle   = 3 * int64(time.Second)
@@ -37,8 +37,8 @@ type schedule struct {
 	returning bool // the next command only returns tokens, ahead of renewAt
 }
 
-// order is one BORROW under way.
-type order struct {
+// pendingBorrow is one BORROW under way.
+type pendingBorrow struct {
 	*loan
 	want    int64
 	spent   int64 // USED + BACK
@@ -46,80 +46,80 @@ type order struct {
 	closing bool
 }
 
-// plan returns the command that is due, if any. gone says that the key is to be forgotten.
-func (l *loan) plan(now, rtt int64, closing bool) (o order, words []string, gone bool) {
-	if seen := l.seen.Load(); l.open() || seen-l.seenThen >= keepRequests {
+// planNextCommand returns the command that is due, if any. gone says that the key is to be forgotten.
+func (l *loan) planNextCommand(now, rtt int64, closing bool) (o pendingBorrow, args []string, gone bool) {
+	if seen := l.seen.Load(); l.isOpen() || seen-l.seenThen >= keepRequests {
 		l.warmAt, l.seenThen = now, seen
 	}
-	o, l.armed = order{loan: l}, false
+	o, l.armed = pendingBorrow{loan: l}, false
 	if !l.returning || closing {
 		lasts := l.horizon
 		if lasts > 0 {
 			lasts = max(lasts, 2*rtt) // with a distant server, a loan must last for this trip and the next
 		}
-		l.measure(now, lasts, l.size)
+		l.updateEstimate(now, lasts, l.size)
 		l.size = 0
-		if !closing && l.hot(lasts, l.open()) {
-			l.size = l.usage.want(lasts, l.limit)
+		if !closing && l.isHot(lasts, l.isOpen()) {
+			l.size = l.demandEstimator.targetLoanSize(lasts, l.limit)
 		}
 		o.want, o.closing = l.size, l.size == 0
 		if l.stock > 2*l.size {
-			l.giveBack(l.stock - l.size)
+			l.markReturned(l.stock - l.size)
 		}
 	}
 	switch {
-	case l.open() && o.closing:
-		l.refusal = policy.ReasonOK
-	case l.open():
+	case l.isOpen() && o.closing:
+		l.denyReason = policy.ReasonOK
+	case l.isOpen():
 	case o.want > 0:
 		l.id = rand.Text()[:16] // 80 bits
 		l.lending.Store(true)
 	case closing || now-l.warmAt >= forgetIdle:
 		return o, nil, true
-	case (l.horizon == 0 || l.guarded.Load()) && now >= l.probeAt:
-		return o, l.command(probeID, 0), false
+	case (l.horizon == 0 || l.hasAddressBlocks.Load()) && now >= l.probeAt:
+		return o, l.borrowArgs(probeID, 0), false
 	default:
-		l.watch(now)
+		l.becomeIdle(now)
 		return o, nil, false
 	}
 	l.reported, l.reportedAt = l.used, now
 	o.spent, o.ttl = l.used+l.back, min(3*l.horizon+4*rtt+ms, engine.MaxLoanTTL)/ms*ms
-	words = append(l.command(l.id, o.want), "TTL", strconv.FormatInt(o.ttl/ms, 10)+"ms")
+	args = append(l.borrowArgs(l.id, o.want), "TTL", strconv.FormatInt(o.ttl/ms, 10)+"ms")
 	for _, total := range [...]struct {
 		word       string
 		n, without int64
-	}{{"USED", l.used, 0}, {"BACK", l.back, 0}, {"ALLOWED", l.allowed, l.used}, {"REFUSED", l.refused, 0}, {"BANNED", l.banned, 0}} {
+	}{{"USED", l.used, 0}, {"BACK", l.back, 0}, {"ALLOWED", l.allowed, l.used}, {"REFUSED", l.denied, 0}, {"BANNED", l.banned, 0}} {
 		if total.n != total.without {
-			words = append(words, total.word, strconv.FormatInt(total.n, 10))
+			args = append(args, total.word, strconv.FormatInt(total.n, 10))
 		}
 	}
-	return o, words, false
+	return o, args, false
 }
 
-func (l *loan) command(id string, want int64) []string {
-	words := append(make([]string, 0, 16), "BORROW", l.key.Policy, l.key.Key, id, strconv.FormatInt(want, 10))
+func (l *loan) borrowArgs(id string, want int64) []string {
+	args := append(make([]string, 0, 16), "BORROW", l.key.Policy, l.key.Key, id, strconv.FormatInt(want, 10))
 	if l.key.OnlyBlocks {
-		words = append(words, "UNLESSBLOCKED", l.key.From)
+		args = append(args, "UNLESSBLOCKED", l.key.From)
 	} else if l.key.From != "" {
-		words = append(words, "FROM", l.key.From)
+		args = append(args, "FROM", l.key.From)
 	}
 	if l.key.Counter != "" {
-		words = append(words, "COUNTER", l.key.Counter)
+		args = append(args, "COUNTER", l.key.Counter)
 	}
-	return words
+	return args
 }
 
-func (l *loan) giveBack(tokens int64) { l.stock, l.back = l.stock-tokens, l.back+tokens }
+func (l *loan) markReturned(tokens int64) { l.stock, l.back = l.stock-tokens, l.back+tokens }
 
-// watch waits for demand, without a loan.
-func (l *loan) watch(now int64) {
+// becomeIdle waits for demand, without a loan.
+func (l *loan) becomeIdle(now int64) {
 	l.account, l.size, l.returning, l.armed = account{}, 0, false, l.horizon > 0
 	l.lending.Store(false)
-	l.due.Store(now + lookAgain)
+	l.due.Store(now + idleCheckInterval)
 }
 
-// grant is a reply of BORROW.
-type grant struct {
+// borrowReply is a reply of BORROW.
+type borrowReply struct {
 	total, limit, free, waitMs, resetMs, horizonMs int64
 	reason                                         string
 	addressBlocks                                  bool
@@ -128,7 +128,7 @@ type grant struct {
 // maxMs keeps the times of a reply within an int64 of ns: 146 years.
 const maxMs = math.MaxInt64 / 2 / ms
 
-func readGrant(reply any) (g grant, ok bool) {
+func parseBorrowReply(reply any) (g borrowReply, ok bool) {
 	list, _ := reply.([]any)
 	if len(list) < 7 {
 		return g, false
@@ -148,54 +148,54 @@ func readGrant(reply any) (g grant, ok bool) {
 }
 
 // applyReply takes the reply to an order that was sent at sent. Requests have gone on using the stock meanwhile.
-func (o *order) applyReply(reply any, sent instant, now, rtt int64) {
+func (o *pendingBorrow) applyReply(reply any, sent instant, now, rtt int64) {
 	l := o.loan
 	if reply == nil {
-		l.unanswered(o.closing, now)
+		l.handleMissingReply(o.closing, now)
 		return
 	}
-	g, ok := readGrant(reply)
+	g, ok := parseBorrowReply(reply)
 	l.horizon = 0
 	if ok {
-		l.take(&g, now)
+		l.updateTerms(&g, now)
 	}
-	l.probeAt = now + askAgain
+	l.probeAt = now + probeInterval
 	l.declined.Store(l.horizon == 0)
 	switch had := l.stock + l.used + l.back; {
-	case !ok || !l.open(): // after an error, a loan is left to expire
-		l.watch(now)
+	case !ok || !l.isOpen(): // after an error, a loan is left to expire
+		l.becomeIdle(now)
 		if l.requests >= enoughToMeasure && l.armed {
-			l.urgent(1, false)
+			l.expediteRenewal(1, false)
 		}
 	case g.reason == "lost" || g.total < had: // the latter: a late copy has restarted an id that had expired
 		l.account, l.returning = account{}, false
 		l.due.Store(0)
 	case o.closing && g.total == o.spent:
-		l.watch(now)
+		l.becomeIdle(now)
 	default:
 		l.stock += g.total - had
 		// The server counts the TTL from a later time. The margin is for a clock that runs faster.
 		valid := o.ttl - o.ttl/100
 		l.until, l.checkWall = instant{sent.mono + valid, sent.wall + valid}, 0
-		l.renewed(o, &g, g.total-had, sent.mono, now, rtt)
+		l.scheduleNextRenewal(o, &g, g.total-had, sent.mono, now, rtt)
 	}
 }
 
-// unanswered keeps the stock until it expires. Other requests go to the server, and so to the failure mode.
-func (l *loan) unanswered(closing bool, now int64) {
-	if l.refusal < policy.ReasonBanned {
-		l.refusal = policy.ReasonOK
+// handleMissingReply keeps the stock until it expires. Other requests go to the server, and so to the failure mode.
+func (l *loan) handleMissingReply(closing bool, now int64) {
+	if l.denyReason < policy.ReasonBanned {
+		l.denyReason = policy.ReasonOK
 	}
 	if closing && now >= l.until.mono {
-		l.watch(now)
+		l.becomeIdle(now)
 		return
 	}
 	l.returning = false
 	l.due.Store(now + retryAfter)
 }
 
-// take notes the terms of a reply.
-func (l *loan) take(g *grant, now int64) {
+// updateTerms notes the terms of a reply.
+func (l *loan) updateTerms(g *borrowReply, now int64) {
 	at := func(wait int64) int64 {
 		if wait < 0 {
 			return never
@@ -203,60 +203,60 @@ func (l *loan) take(g *grant, now int64) {
 		return now + min(wait, maxMs)*ms
 	}
 	l.terms = terms{limit: g.limit, free: g.free, horizon: g.horizonMs * ms, retryAt: at(g.waitMs), resetAt: at(g.resetMs)}
-	l.guarded.Store(g.addressBlocks && reasonOf(g.reason) < policy.ReasonBanned) // the key's block or ban holds for any address
+	l.hasAddressBlocks.Store(g.addressBlocks && parseDenyReason(g.reason) < policy.ReasonBanned) // the key's block or ban holds for any address
 	l.perToken = min(max(g.resetMs, 0), maxMs) * ms / max(g.limit-min(g.free, g.limit), g.limit/10, 1)
 }
 
-// renewed decides how to go on after a reply that has granted got tokens.
-func (l *loan) renewed(o *order, g *grant, got, sent, now, rtt int64) {
-	reason, surplus := reasonOf(g.reason), int64(0)
+// scheduleNextRenewal decides how to go on after a reply that has granted got tokens.
+func (l *loan) scheduleNextRenewal(o *pendingBorrow, g *borrowReply, got, sent, now, rtt int64) {
+	reason, surplus := parseDenyReason(g.reason), int64(0)
 	switch {
 	case l.horizon == 0 || o.closing: // plan closes it
-		l.giveBack(l.stock)
-		l.refusal, l.returning = policy.ReasonOK, false
+		l.markReturned(l.stock)
+		l.denyReason, l.returning = policy.ReasonOK, false
 		l.due.Store(0)
 		return
 	case reason >= policy.ReasonBanned:
-		l.refusal, l.renewAt, surplus = reason, sent+l.horizon, l.stock
+		l.denyReason, l.renewAt, surplus = reason, sent+l.horizon, l.stock
 		if l.retryAt != never {
 			l.renewAt = min(l.renewAt, max(l.retryAt, now+min(l.horizon, maxPause)/4))
 		}
 	case l.returning: // nothing was asked for, so the reply does not say whether there is any
-		if l.refusal >= policy.ReasonBanned { // it has ended
-			l.refusal, l.renewAt = policy.ReasonOK, now
+		if l.denyReason >= policy.ReasonBanned { // it has ended
+			l.denyReason, l.renewAt = policy.ReasonOK, now
 		}
 	case g.free < 0 || got*4 < o.want-(g.total-got-o.spent):
 		// The bucket is dry. At random, so that all borrowers get their turn.
-		l.refusal = max(reason, policy.ReasonQuota)
+		l.denyReason = max(reason, policy.ReasonQuota)
 		pause := min(l.horizon, maxPause)
 		l.renewAt = min(sent+l.horizon, max(l.retryAt, now+pause/4+random.Int64N(pause*3/4)))
 		surplus = min(l.stock, -g.free) // the limit was lowered, or a cost was forced
-		if l.stock < l.most {
+		if l.stock < l.recentMaxCost {
 			surplus = l.stock // if all kept a part of a request, none could pass
 		}
 	default:
-		l.refusal, l.renewAt = policy.ReasonOK, sent+l.horizon
+		l.denyReason, l.renewAt = policy.ReasonOK, sent+l.horizon
 	}
 	if l.retryAt != never {
 		l.retryAt = max(l.retryAt, l.renewAt)
 	}
-	l.low, l.armed = 0, l.refusal == policy.ReasonOK
+	l.low, l.armed = 0, l.denyReason == policy.ReasonOK
 	if l.armed {
 		held := g.total - o.spent
-		l.low = max(1, min(max(held/8, l.reserve(rtt)), held/2))
+		l.low = max(1, min(max(held/8, l.refillThreshold(rtt)), held/2))
 	}
 	l.due.Store(l.renewAt)
 	l.returning = surplus > 0
 	if l.returning {
-		l.giveBack(surplus)
+		l.markReturned(surplus)
 		l.due.Store(0)
 	} else if l.stock < l.low {
-		l.urgent(1, true)
+		l.expediteRenewal(1, true)
 	}
 }
 
-// reasonOf returns the reason with that word, among those that refuse for a loan, or else ReasonOK.
-func reasonOf(word string) policy.Reason {
+// parseDenyReason returns the reason with that word, among those that refuse for a loan, or else ReasonOK.
+func parseDenyReason(word string) policy.Reason {
 	for r := policy.ReasonQuota; r <= policy.ReasonBlocked; r++ {
 		if r.String() == word {
 			return r

@@ -22,17 +22,17 @@ const (
 // anyCaller is the From of a loan that all addresses share.
 const anyCaller = "*"
 
-// table finds loans without a lock, and counts the requests of other keys without remembering them. Its size is fixed.
-type table struct {
+// loanTable finds loans without a lock, and counts the requests of other keys without remembering them. Its size is fixed.
+type loanTable struct {
 	seed   maphash.Seed
 	loans  [sets][ways]atomic.Pointer[loan]
 	recent [counters]atomic.Uint64 // 32 bits of a hash, 24 of a window's number, 8 of a count
 }
 
-func (t *table) init() { t.seed = maphash.MakeSeed() }
+func (t *loanTable) init() { t.seed = maphash.MakeSeed() }
 
 // find returns the loan for a request, or nil, and the From and the hash that it has or would have.
-func (t *table) find(k *Key) (l *loan, from string, hash uint64) {
+func (t *loanTable) find(k *Key) (l *loan, from string, hash uint64) {
 	hash = maphash.String(t.seed, k.Key) ^ bits.RotateLeft64(maphash.String(t.seed, k.Policy), 21)
 	if k.From != "" || k.OnlyBlocks {
 		l = t.lookUp(k, anyCaller, hash)
@@ -44,11 +44,11 @@ func (t *table) find(k *Key) (l *loan, from string, hash uint64) {
 	return t.lookUp(k, k.From, hash), k.From, hash
 }
 
-func (t *table) lookUp(k *Key, from string, hash uint64) *loan {
+func (t *loanTable) lookUp(k *Key, from string, hash uint64) *loan {
 	set := &t.loans[hash%sets]
 	for i := range set {
 		l := set[i].Load()
-		if l == nil || l.hash != hash || l.key.Key != k.Key || l.key.Policy != k.Policy || !same(l.key.Counter, k.Counter) || !same(l.key.From, from) {
+		if l == nil || l.hash != hash || l.key.Key != k.Key || l.key.Policy != k.Policy || !equalStrings(l.key.Counter, k.Counter) || !equalStrings(l.key.From, from) {
 			continue
 		}
 		if l.key.OnlyBlocks != k.OnlyBlocks {
@@ -62,12 +62,12 @@ func (t *table) lookUp(k *Key, from string, hash uint64) *loan {
 	return nil
 }
 
-// same is ==, without a call for strings that are usually empty.
-func same(a, b string) bool { return len(a)|len(b) == 0 || a == b }
+// equalStrings is ==, without a call for strings that are usually empty.
+func equalStrings(a, b string) bool { return len(a)|len(b) == 0 || a == b }
 
-// place returns a free place for a key, or nil if it is there already, too long, or its set is full. Calls of it and
+// findFreeSlot returns a free place for a key, or nil if it is there already, too long, or its set is full. Calls of it and
 // of remove do not overlap.
-func (t *table) place(k *Key, hash uint64) *atomic.Pointer[loan] {
+func (t *loanTable) findFreeSlot(k *Key, hash uint64) *atomic.Pointer[loan] {
 	if len(k.Policy)+len(k.Key) >= engine.MaxKey || len(k.Counter)+len(k.From) > engine.MaxKey || t.lookUp(k, k.From, hash) != nil {
 		return nil
 	}
@@ -80,16 +80,16 @@ func (t *table) place(k *Key, hash uint64) *atomic.Pointer[loan] {
 	return nil
 }
 
-func (t *table) remove(l *loan) {
+func (t *loanTable) remove(l *loan) {
 	set := &t.loans[l.hash%sets]
 	for i := range set {
 		set[i].CompareAndSwap(l, nil)
 	}
 }
 
-// heat counts a request of a key without a loan, and reports whether that is hot. Another key with the same counter
+// countAndCheckHot counts a request of a key without a loan, and reports whether that is hot. Another key with the same counter
 // lowers the count before it takes over, so a flood of cold keys does not hide a hot one. A race only loses a count.
-func (t *table) heat(hash uint64, now int64) bool {
+func (t *loanTable) countAndCheckHot(hash uint64, now int64) bool {
 	counter := &t.recent[hash%counters]
 	was, window := counter.Load(), uint64(now>>windowBits)&(1<<24-1)
 	mine, count := hash>>32<<32|window<<8, was&0xff

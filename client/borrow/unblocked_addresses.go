@@ -19,23 +19,23 @@ type clearances [1 << 13]atomic.Uint64
 func (b *Borrower) Clear(k *Key, asked time.Time, reason string) {
 	switch reason {
 	case "ok", "exempt", "quota", "reduced":
-		slot, value := b.locateClearance(k, int64(asked.Sub(b.epoch)))
+		slot, value := b.addressClearanceSlot(k, int64(asked.Sub(b.epoch)))
 		slot.Store(value)
 	}
 }
 
-// lacksClearance reports whether a request must go to the server for its address. It is then no demand for the loan.
-func (b *Borrower) lacksClearance(l *loan, k *Key, now int64) bool {
-	return l.guarded.Load() && !b.isCleared(k, now)
+// needsAddressCheck reports whether a request must go to the server for its address. It is then no demand for the loan.
+func (b *Borrower) needsAddressCheck(l *loan, k *Key, now int64) bool {
+	return l.hasAddressBlocks.Load() && !b.isAddressCleared(k, now)
 }
 
-func (b *Borrower) isCleared(k *Key, now int64) bool {
-	slot, value := b.locateClearance(k, now)
+func (b *Borrower) isAddressCleared(k *Key, now int64) bool {
+	slot, value := b.addressClearanceSlot(k, now)
 	return slot.Load() == value
 }
 
-// locateClearance returns the slot of a key's address, and its value if the address is cleared at a time.
-func (b *Borrower) locateClearance(k *Key, at int64) (*atomic.Uint64, uint64) {
+// addressClearanceSlot returns the slot of a key's address, and its value if the address is cleared at a time.
+func (b *Borrower) addressClearanceSlot(k *Key, at int64) (*atomic.Uint64, uint64) {
 	rule, _, _ := strings.Cut(k.Counter, ":")
 	var hash uint64
 	for _, part := range [...]string{k.Policy, rule, k.From} {

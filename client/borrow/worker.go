@@ -9,15 +9,15 @@ import (
 // tripTimeout bounds a pipeline. No request waits for it.
 const tripTimeout = time.Second
 
-// work sends the commands that are due, all in one pipeline, until Close. So a loan has one command under way at most.
-func (b *Borrower) work() {
+// runWorker sends the commands that are due, all in one pipeline, until Close. So a loan has one command under way at most.
+func (b *Borrower) runWorker() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	for !b.stopped() {
-		orders, commands, next := b.collect(false)
+	for !b.isStopped() {
+		orders, commands, next := b.collectDueCommands(false)
 		if len(orders) > 0 {
 			ctx, cancel := context.WithTimeout(context.Background(), tripTimeout)
-			b.trip(ctx, orders, commands)
+			b.sendPipeline(ctx, orders, commands)
 			cancel()
 			next = 0
 		}
@@ -28,10 +28,10 @@ func (b *Borrower) work() {
 		case <-timer.C:
 		}
 	}
-	b.returnAll()
+	b.returnAllLoans()
 }
 
-func (b *Borrower) stopped() bool {
+func (b *Borrower) isStopped() bool {
 	select {
 	case <-b.stop:
 		return true
@@ -40,8 +40,8 @@ func (b *Borrower) stopped() bool {
 	}
 }
 
-// collect plans the loans that are due, and returns how long it is until the next one is.
-func (b *Borrower) collect(closing bool) (orders []order, commands [][]string, next time.Duration) {
+// collectDueCommands plans the loans that are due, and returns how long it is until the next one is.
+func (b *Borrower) collectDueCommands(closing bool) (orders []pendingBorrow, commands [][]string, next time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := b.now()
@@ -50,14 +50,14 @@ func (b *Borrower) collect(closing bool) (orders []order, commands [][]string, n
 		if closing || l.due.Load() <= now {
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			o, words, gone := l.plan(now, b.rtt, closing)
+			o, args, gone := l.planNextCommand(now, b.rtt, closing)
 			if gone {
-				l.addTo(&b.retired)
+				l.addToStats(&b.retired)
 				b.table.remove(l)
 				return true
 			}
-			if words != nil {
-				orders, commands = append(orders, o), append(commands, words)
+			if args != nil {
+				orders, commands = append(orders, o), append(commands, args)
 			}
 		}
 		next = min(next, time.Duration(l.due.Load()-now))
@@ -66,7 +66,7 @@ func (b *Borrower) collect(closing bool) (orders []order, commands [][]string, n
 	return orders, commands, next
 }
 
-func (b *Borrower) trip(ctx context.Context, orders []order, commands [][]string) {
+func (b *Borrower) sendPipeline(ctx context.Context, orders []pendingBorrow, commands [][]string) {
 	b.commands.Add(int64(len(commands)))
 	sent := instant{b.now(), time.Now().UnixNano()}
 	replies := b.send(ctx, commands)
@@ -85,13 +85,13 @@ func (b *Borrower) trip(ctx context.Context, orders []order, commands [][]string
 	}
 }
 
-// returnAll closes the loans. The second round is for tokens of which only the first reply tells.
-func (b *Borrower) returnAll() {
+// returnAllLoans closes the loans. The second round is for tokens of which only the first reply tells.
+func (b *Borrower) returnAllLoans() {
 	ctx, cancel := context.WithTimeout(context.Background(), tripTimeout)
 	defer cancel()
 	for range 2 {
-		if orders, commands, _ := b.collect(true); len(orders) > 0 && ctx.Err() == nil {
-			b.trip(ctx, orders, commands)
+		if orders, commands, _ := b.collectDueCommands(true); len(orders) > 0 && ctx.Err() == nil {
+			b.sendPipeline(ctx, orders, commands)
 		}
 	}
 	b.mu.Lock()

@@ -10,18 +10,18 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// inputs is what the keys of this package read from a request.
-type inputs struct {
+// keyInputs is what the keys of this package read from a request.
+type keyInputs struct {
 	proxies       []netip.Prefix // of the first Address or Network that has any
 	addressFields []string       // of Header, with names like X-Real-Ip
 	keyFields     []string       // of Header, with other names, in canonical form
 }
 
-func (in inputs) plus(other inputs) inputs {
+func (in keyInputs) merge(other keyInputs) keyInputs {
 	if len(in.proxies) == 0 {
 		in.proxies = other.proxies
 	}
-	return inputs{in.proxies, slices.Concat(in.addressFields, other.addressFields), slices.Concat(in.keyFields, other.keyFields)}
+	return keyInputs{in.proxies, slices.Concat(in.addressFields, other.addressFields), slices.Concat(in.keyFields, other.keyFields)}
 }
 
 // clientAddress is where a request comes from. It is for blocks, marks and warnings, and never makes a key.
@@ -31,13 +31,13 @@ type clientAddress struct {
 	untrusted string // a field like X-Real-Ip in which a public peer has named an address, or ""
 }
 
-// locate returns the client's address: by the proxies if there are any, else by a field like X-Real-Ip from a peer that
+// resolveClientAddress returns the client's address: by the proxies if there are any, else by a field like X-Real-Ip from a peer that
 // is not public, and otherwise the peer's.
-func (in *inputs) locate(r *http.Request) clientAddress {
-	peer := behindProxies(r, nil)
+func (in *keyInputs) resolveClientAddress(r *http.Request) clientAddress {
+	peer := addressBehindProxies(r, nil)
 	from := clientAddress{addr: peer, peer: peer}
 	if len(in.proxies) > 0 {
-		from.addr = behindProxies(r, in.proxies)
+		from.addr = addressBehindProxies(r, in.proxies)
 	}
 	for _, name := range in.addressFields {
 		named, ok := caller.ParseAddress(strings.TrimSpace(r.Header.Get(name)))
@@ -59,8 +59,8 @@ func isProxy(a netip.Addr, proxies []netip.Prefix) bool {
 	return !a.IsValid() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// behindProxies returns the last address on the request's way that is not a proxy's. It is not valid if there is none.
-func behindProxies(r *http.Request, proxies []netip.Prefix) netip.Addr {
+// addressBehindProxies returns the last address on the request's way that is not a proxy's. It is not valid if there is none.
+func addressBehindProxies(r *http.Request, proxies []netip.Prefix) netip.Addr {
 	client, _ := caller.ParseAddress(r.RemoteAddr) // not valid: a Unix socket
 	if len(proxies) == 0 {
 		return client
@@ -87,8 +87,8 @@ func orUnspecified(a netip.Addr) netip.Addr {
 
 // formatAddress is a.String, or "" if a is not valid. It does not allocate if the request's RemoteAddr has that text.
 func formatAddress(a netip.Addr, r *http.Request) string {
-	var room [len("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff")]byte
-	text := a.AppendTo(room[:0])
+	var buf [len("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff")]byte
+	text := a.AppendTo(buf[:0])
 	peer := strings.TrimPrefix(r.RemoteAddr, "[")
 	if len(text) <= len(peer) && peer[:len(text)] == string(text) {
 		return peer[:len(text)]

@@ -21,7 +21,7 @@ func TestTheClientsAddress(t *testing.T) {
 		{Address().Or(Header("X-Real-Ip")), "198.51.100.1"},
 		{Header("CF-Connecting-IP").Or(Address(proxies)), "2001:db8::7"},
 	} {
-		if got := formatAddress(c.key.unwrap().inputs.locate(r).addr, r); got != c.want {
+		if got := formatAddress(c.key.unwrap().inputs.resolveClientAddress(r).addr, r); got != c.want {
 			t.Errorf("key %d: %s, want %s", i, got, c.want)
 		}
 	}
@@ -31,7 +31,7 @@ func TestAWarningIfTooFewProxiesAreTrusted(t *testing.T) {
 	for hops, want := range map[string]bool{"198.51.100.1, 172.16.0.1": true, "192.168.0.1, 172.16.0.1": false, "172.16.0.1, 198.51.100.1": false} {
 		c := alone(t)
 		New(c, "ten", Address("10.0.0.0/8"))(respond(http.StatusOK)).ServeHTTP(httptest.NewRecorder(), from("10.0.0.1:80", "X-Forwarded-For", hops))
-		if got := sharedBy(c).warnings[proxyAddress].Load(); got != want {
+		if got := sharedStateFor(c).warnings[proxyAddress].Load(); got != want {
 			t.Errorf("%s: warned: %v", hops, got)
 		}
 	}
@@ -44,11 +44,11 @@ func FuzzForwardedAddresses(f *testing.F) {
 	proxies, listed := parseProxies([]string{"10.0.0.0/8"}), netip.MustParseAddr("192.168.0.7")
 	f.Fuzz(func(t *testing.T, forged string) {
 		r := from("10.0.0.1:80", "X-Forwarded-For", forged)
-		if !behindProxies(r, proxies).IsValid() {
+		if !addressBehindProxies(r, proxies).IsValid() {
 			t.Error("the peer's address is lost")
 		}
 		r.Header.Set("X-Forwarded-For", forged+", 192.168.0.7, 10.0.0.2")
-		if got := behindProxies(r, proxies); got != listed || forwardsOthers(r.Header, listed) {
+		if got := addressBehindProxies(r, proxies); got != listed || proxyHeadersOmit(r.Header, listed) {
 			t.Errorf("the client is %v", got)
 		}
 		r.Header.Set("X-Forwarded-For", forged+", 198.51.100.1, 192.168.0.7")

@@ -14,10 +14,10 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 )
 
-// part is what a request takes from one limit in one layer.
-type part struct {
+// limitCharge is what a request takes from one limit in one layer.
+type limitCharge struct {
 	*limit
-	visit   *visit
+	layer   *layerContext
 	id      string // its key
 	address string // the client's, or "" if there is none or it is the key
 	cost    int64
@@ -29,21 +29,21 @@ type part struct {
 	// Under visit.mu, once it is recorded:
 	paid      int64 // due, less refunds
 	withdrawn bool  // its layer no longer wants the cost charged
-	earlier   *part
+	earlier   *limitCharge
 }
 
-// name is the name of the limiter on the server.
-func (p *part) name() string { return p.base + ":" + p.id }
+// counterKey is the name of the limiter on the server.
+func (p *limitCharge) counterKey() string { return p.base + ":" + p.id }
 
-// passage is the way of one request through one layer.
-type passage struct {
+// requestCheck is the way of one request through one layer.
+type requestCheck struct {
 	*middleware
 	r     *http.Request
 	from  clientAddress
-	visit *visit
+	layer *layerContext
 
 	// After check:
-	parts   []part
+	charges []limitCharge
 	delay   time.Duration
 	release func() // unless it is nil, it ends the leases that the request may hold after an error
 }
@@ -53,30 +53,30 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		next.ServeHTTP(w, r)
 		return
 	}
-	p := passage{middleware: m, r: r, from: m.inputs.locate(r), visit: beginVisit(r, m)}
-	m.shared.warnings.checkAddress(r, p.from)
+	p := requestCheck{middleware: m, r: r, from: m.inputs.resolveClientAddress(r), layer: newLayerContext(r, m)}
+	m.shared.warnings.warnIfAddressSuspect(r, p.from)
 	if isPreflight(r, m.inputs.keyFields) {
 		servePreflight(w, p, next)
 		return
 	}
-	p.admit(w, func() { p.run(w, next) })
+	p.admit(w, func() { p.runHandler(w, next) })
 }
 
 // admit checks the request, and either denies it or calls work when its turn has come.
-func (p *passage) admit(w http.ResponseWriter, work func()) {
+func (p *requestCheck) admit(w http.ResponseWriter, work func()) {
 	ctx := p.r.Context()
 	defer p.releaseUnknownLeases()
 	d := p.check(ctx)
-	shown := p.visit.withEarlierLimits(*d, p.parts, p.fields)
+	shown := p.layer.withEarlierLimits(*d, p.charges, p.fields)
 	p.fields.Set(w.Header(), &shown, time.Now())
 	if !d.Allowed {
-		exposeFields(w.Header(), p.r)
-		p.refuse(w, p.r, d)
+		exposeHeadersToCORS(w.Header(), p.r)
+		p.deny(w, p.r, d)
 		return
 	}
-	p.hold(p.parts, func() {
-		if !delay(ctx, p.delay) { // running the handler now would let callers skip the queue by hanging up
-			exposeFields(w.Header(), p.r)
+	p.holdLeases(p.charges, func() {
+		if !sleepContext(ctx, p.delay) { // running the handler now would let callers skip the queue by hanging up
+			exposeHeadersToCORS(w.Header(), p.r)
 			http.Error(w, "The request ended while it waited for its turn.", http.StatusServiceUnavailable)
 			return
 		}
@@ -85,42 +85,42 @@ func (p *passage) admit(w http.ResponseWriter, work func()) {
 }
 
 // check charges what the request still owes, and returns the decision.
-func (p *passage) check(ctx context.Context) *Decision {
-	p.parts = p.makeParts(ctx)
-	p.visit.deduct(p.parts)
-	all, err := p.send(ctx)
+func (p *requestCheck) check(ctx context.Context) *Decision {
+	p.charges = p.buildCharges(ctx)
+	p.layer.deductEarlierCharges(p.charges)
+	all, err := p.sendCharges(ctx)
 	p.delay = all.Delay
-	d := p.decision(ctx, &all, p.parts)
+	d := p.buildDecision(ctx, &all, p.charges)
 	if err != nil {
 		d = Decision{Wait: time.Second, Allowed: all.Allowed}
 	}
 	p.observe(p.r, &d, err)
 	if d.Allowed && err == nil {
-		p.visit.record(p.parts)
+		p.layer.recordCharges(p.charges)
 	}
 	return &d
 }
 
-func (p *passage) makeParts(ctx context.Context) []part {
+func (p *requestCheck) buildCharges(ctx context.Context) []limitCharge {
 	cost := int64(1)
 	if p.cost != nil {
 		cost = p.cost(p.r)
 	}
-	parts := p.visit.room[:0]
-	if len(p.limits) > cap(parts) {
-		parts = make([]part, 0, len(p.limits))
+	charges := p.layer.chargeBuf[:0]
+	if len(p.limits) > cap(charges) {
+		charges = make([]limitCharge, 0, len(p.limits))
 	}
 	address := formatAddress(p.from.addr, p.r)
 	for i := range p.limits {
 		l := &p.limits[i]
-		s := l.key.of(p.r)
+		s := l.key.keysForRequest(p.r)
 		if s.custom {
-			p.shared.warnings.checkKey(p.r, s.key, l.base)
+			p.shared.warnings.warnIfKeyIsAddress(p.r, s.key, l.base)
 		}
 		if s.ofPeer {
-			p.shared.warnings.checkFallback(p.r, p.from, l.base)
+			p.shared.warnings.warnIfProxyIsKey(p.r, p.from, l.base)
 		}
-		added := part{limit: l, visit: p.visit, id: p.former.choose(ctx, l.base, s), cost: cost}
+		added := limitCharge{limit: l, layer: p.layer, id: p.legacy.chooseKey(ctx, l.base, s), cost: cost}
 		if added.id != address {
 			added.address = address
 		}
@@ -128,22 +128,22 @@ func (p *passage) makeParts(ctx context.Context) []part {
 			added.cost = 1
 		}
 		// Two keys can be equal, as when both fall back to the address. Their counter is charged once.
-		if !slices.ContainsFunc(parts, func(other part) bool { return other.base == l.base && other.id == added.id }) {
-			parts = append(parts, added)
+		if !slices.ContainsFunc(charges, func(other limitCharge) bool { return other.base == l.base && other.id == added.id }) {
+			charges = append(charges, added)
 		}
 	}
-	return parts
+	return charges
 }
 
 // admitRequest is the client's check for middleware, which is no part of its API.
 var admitRequest = admit.Func.(func(*client.Client, context.Context, []admit.Limit) (client.Result, []client.Result, func(), error))
 
-// send fills in the results of the parts that need a check, and returns that of all together, which says whether the
+// sendCharges fills in the results of the parts that need a check, and returns that of all together, which says whether the
 // request runs even if there is an error.
-func (p *passage) send(ctx context.Context) (all client.Result, err error) {
-	limits := make([]admit.Limit, 0, len(p.parts))
-	for i := range p.parts {
-		if t := &p.parts[i]; t.covered == nil {
+func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, err error) {
+	limits := make([]admit.Limit, 0, len(p.charges))
+	for i := range p.charges {
+		if t := &p.charges[i]; t.covered == nil {
 			limits = append(limits, admit.Limit{Policy: t.policy, Key: t.id, Address: t.address, Cost: t.due, Running: t.running, Held: t.running && t.due == 0})
 		}
 	}
@@ -152,40 +152,40 @@ func (p *passage) send(ctx context.Context) (all client.Result, err error) {
 	}
 	var each []client.Result
 	all, each, p.release, err = admitRequest(p.client, ctx, limits)
-	for i := range p.parts {
-		if t := &p.parts[i]; t.covered == nil && len(each) > 0 {
+	for i := range p.charges {
+		if t := &p.charges[i]; t.covered == nil && len(each) > 0 {
 			t.result, each = each[0], each[1:]
 		}
 	}
 	return all, err
 }
 
-func (p *passage) releaseUnknownLeases() {
+func (p *requestCheck) releaseUnknownLeases() {
 	if p.release != nil {
 		p.release()
 	}
 }
 
-// hold keeps the leases of parts until work returns or panics.
-func (p *passage) hold(parts []part, work func()) {
-	first := slices.IndexFunc(parts, func(t part) bool { return t.result.Lease != "" })
+// holdLeases keeps the leases of parts until work returns or panics.
+func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
+	first := slices.IndexFunc(charges, func(t limitCharge) bool { return t.result.Lease != "" })
 	if first < 0 {
 		work()
 		return
 	}
-	t := &parts[first]
-	defer p.visit.endLease(t)
+	t := &charges[first]
+	defer p.layer.endLease(t)
 	// The last lease to run out is the new one, so its time to live is that until the reset. The handler
 	// goes on if the lease is lost: an outage of the server is not to end long responses.
 	ttl := max(t.result.ResetAfter, 3*time.Millisecond)
-	_ = p.client.Hold(context.WithoutCancel(p.r.Context()), t.name(), t.result.Lease, ttl, func(context.Context) error {
-		p.hold(parts[first+1:], work)
+	_ = p.client.Hold(context.WithoutCancel(p.r.Context()), t.counterKey(), t.result.Lease, ttl, func(context.Context) error {
+		p.holdLeases(charges[first+1:], work)
 		return nil
 	})
 }
 
-// delay holds a request back for a leaky bucket. It returns false if ctx ends first.
-func delay(ctx context.Context, d time.Duration) bool {
+// sleepContext holds a request back for a leaky bucket. It returns false if ctx ends first.
+func sleepContext(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return true
 	}
@@ -199,9 +199,9 @@ func delay(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// run runs the handler, and gives back what the request has taken if its status says so.
-func (p *passage) run(w http.ResponseWriter, next http.Handler) {
-	p.visit.passOn(p.r, p.r.Pattern, func(r *http.Request) {
+// runHandler runs the handler, and gives back what the request has taken if its status says so.
+func (p *requestCheck) runHandler(w http.ResponseWriter, next http.Handler) {
+	p.layer.serveWithRequestCopy(p.r, p.r.Pattern, func(r *http.Request) {
 		if p.refund == nil {
 			next.ServeHTTP(w, r)
 			return
@@ -211,21 +211,21 @@ func (p *passage) run(w http.ResponseWriter, next http.Handler) {
 }
 
 // refundByStatus applies the option Refund.
-func (p *passage) refundByStatus(status int) {
+func (p *requestCheck) refundByStatus(status int) {
 	if p.refund == nil || !p.refund(status) {
 		return
 	}
-	p.giveBack(func(r refund, err error) {
-		slog.ErrorContext(p.r.Context(), "stint: a refund has failed, so the request may stay charged", "key", r.of.name(), "cost", r.units, "err", err)
+	p.refundCharges(func(r refund, err error) {
+		slog.ErrorContext(p.r.Context(), "stint: a refund has failed, so the request may stay charged", "key", r.of.counterKey(), "cost", r.units, "err", err)
 	})
 }
 
-// giveBack refunds what only this layer has wanted charged.
-func (p *passage) giveBack(failed func(refund, error)) {
-	for i := range p.parts {
-		for _, r := range p.visit.withdraw(&p.parts[i]) {
+// refundCharges refunds what only this layer has wanted charged.
+func (p *requestCheck) refundCharges(failed func(refund, error)) {
+	for i := range p.charges {
+		for _, r := range p.layer.withdrawCharge(&p.charges[i]) {
 			// The request has no ID, so a refund that was sent again could count twice.
-			_, err := p.client.Refund(context.WithoutCancel(p.r.Context()), r.of.name(), r.units, client.Of(r.of.result))
+			_, err := p.client.Refund(context.WithoutCancel(p.r.Context()), r.of.counterKey(), r.units, client.Of(r.of.result))
 			if err != nil && r.of.result.Reason == "ok" { // otherwise it has taken nothing
 				failed(r, err)
 			}

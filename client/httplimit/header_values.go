@@ -12,8 +12,8 @@ import (
 )
 
 // withoutTier returns the policy that a word such as api@pro names.
-func withoutTier(word string) string {
-	name, _, _ := policy.CutTier([]byte(word))
+func withoutTier(policyRef string) string {
+	name, _, _ := policy.CutTier([]byte(policyRef))
 	return string(name)
 }
 
@@ -27,18 +27,18 @@ func parseInline(text string) *policy.Policy {
 	return p
 }
 
-// decision turns the client's results into what the headers are written from.
-func (m *middleware) decision(ctx context.Context, all *client.Result, parts []part) Decision {
-	d := Decision{Allowed: all.Allowed, Wait: all.RetryAfter, Limits: make([]answer.Limit, len(parts))}
-	for i := range parts {
-		p, l := &parts[i], &d.Limits[i]
+// buildDecision turns the client's results into what the headers are written from.
+func (m *middleware) buildDecision(ctx context.Context, all *client.Result, charges []limitCharge) Decision {
+	d := Decision{Allowed: all.Allowed, Wait: all.RetryAfter, Limits: make([]answer.Limit, len(charges))}
+	for i := range charges {
+		p, l := &charges[i], &d.Limits[i]
 		p.shown = l
 		if p.covered != nil {
 			*l = *p.covered
 			continue
 		}
-		*l = p.describe()
-		if d.Allowed && m.fields&^RetryAfterMs != 0 && p.needsNext(l) {
+		*l = p.toHeaderLimit()
+		if d.Allowed && m.fields&^RetryAfterMs != 0 && p.needsNextUnitLookup(l) {
 			if next, err := m.client.NextUnit(ctx, p.policy, p.id); err == nil { // otherwise Reset is a safe bound
 				l.Next = min(max(next, time.Millisecond), l.Reset)
 				l.Lifetime = next == client.Never // the last kept unit is spent
@@ -48,7 +48,7 @@ func (m *middleware) decision(ctx context.Context, all *client.Result, parts []p
 	return d
 }
 
-func (p *part) describe() answer.Limit {
+func (p *limitCharge) toHeaderLimit() answer.Limit {
 	r := &p.result
 	name, _, _ := strings.Cut(p.base, ":") // of a policy that is written out: the algorithm
 	l := answer.Limit{
@@ -71,9 +71,9 @@ func (p *part) describe() answer.Limit {
 	return l
 }
 
-// needsNext reports whether the time until the next unit is worth a second round trip. The reply has only the
+// needsNextUnitLookup reports whether the time until the next unit is worth a second round trip. The reply has only the
 // time until the whole limit is back, and a caller who is told r=0 sends nothing for that long.
-func (p *part) needsNext(l *answer.Limit) bool {
+func (p *limitCharge) needsNextUnitLookup(l *answer.Limit) bool {
 	if p.inline != nil && (p.inline.Kind == algorithm.KindFixed || p.inline.Kind == algorithm.KindCalendar) {
 		return false
 	}

@@ -30,22 +30,22 @@ type Key func(*http.Request) string
 // the check of the value, or limit addresses too, with And.
 func Header(name string) Key {
 	namesAddress := caller.NamesAddress(name)
-	in := inputs{keyFields: []string{http.CanonicalHeaderKey(name)}}
+	in := keyInputs{keyFields: []string{http.CanonicalHeaderKey(name)}}
 	if namesAddress {
-		in = inputs{addressFields: []string{name}}
+		in = keyInputs{addressFields: []string{name}}
 	} else if isSentInPreflights(name) {
-		in = inputs{}
+		in = keyInputs{}
 	}
-	return speller(func(r *http.Request) spelling {
+	return keyFormsFunc(func(r *http.Request) keyForms {
 		value := strings.TrimSpace(r.Header.Get(name))
-		s := unchanged(notAddress(value))
+		s := identicalKeyForms(emptyIfAddress(value))
 		if namesAddress {
 			if a, ok := caller.ParseAddress(value); ok {
-				return spelling{key: addressSpelling(a, r).key, former: s.former, shared: s.former == ""}
+				return keyForms{key: addressKeyForms(a, r).key, legacy: s.legacy, shared: s.legacy == ""}
 			}
 		}
-		var room [longest]byte
-		if key := (caller.Prefix{}).AppendValue(room[:0], name, s.key); string(key) != s.key {
+		var buf [maxKeyLen]byte
+		if key := (caller.Prefix{}).AppendValue(buf[:0], name, s.key); string(key) != s.key {
 			s.key = string(key)
 		}
 		return s
@@ -56,12 +56,12 @@ func Header(name string) Key {
 func Cookie(name string) Key {
 	return func(r *http.Request) string {
 		value, _ := caller.Cookie(r.Header["Cookie"], name)
-		return notAddress(value)
+		return emptyIfAddress(value)
 	}
 }
 
-// notAddress is value, unless it looks like a key of Address: nobody is to use up the limit of another's address.
-func notAddress(value string) string {
+// emptyIfAddress is value, unless it looks like a key of Address: nobody is to use up the limit of another's address.
+func emptyIfAddress(value string) string {
 	value = strings.TrimSpace(value)
 	host, _, _ := strings.Cut(value, "/")
 	if _, ok := policy.ParseNetwork([]byte(host)); ok {
@@ -79,16 +79,16 @@ func notAddress(value string) string {
 // can send it. Address panics if one of them is not an address or range.
 func Address(proxies ...string) Key {
 	trusted := parseProxies(proxies)
-	return speller(func(r *http.Request) spelling { return addressSpelling(behindProxies(r, trusted), r) }).asKey(inputs{proxies: trusted})
+	return keyFormsFunc(func(r *http.Request) keyForms { return addressKeyForms(addressBehindProxies(r, trusted), r) }).asKey(keyInputs{proxies: trusted})
 }
 
-// addressSpelling returns the keys of Address. Earlier releases counted every IPv6 address by its /64.
-func addressSpelling(a netip.Addr, r *http.Request) spelling {
+// addressKeyForms returns the keys of Address. Earlier releases counted every IPv6 address by its /64.
+func addressKeyForms(a netip.Addr, r *http.Request) keyForms {
 	if !a.Is6() {
-		return unchanged(formatAddress(orUnspecified(a), r))
+		return identicalKeyForms(formatAddress(orUnspecified(a), r))
 	}
 	network, _ := a.Prefix(64)
-	s := unchanged(network.String())
+	s := identicalKeyForms(network.String())
 	if (caller.Prefix{}).Of(a) != network {
 		host, common := caller.IPv4(a)
 		s.key, s.shared = string(caller.Prefix{}.Append(nil, a)), !host.IsValid() || common >= 64
@@ -102,57 +102,57 @@ func Network(ipv4, ipv6 int, proxies ...string) Key {
 		panic(fmt.Sprintf("httplimit: the prefix lengths are %d and %d: want 1 to 32 for IPv4, and 1 to 128 for IPv6", ipv4, ipv6))
 	}
 	trusted, prefix := parseProxies(proxies), caller.Prefix{IPv4: ipv4, IPv6: ipv6}
-	return speller(func(r *http.Request) spelling {
-		return unchanged(string(prefix.Append(nil, orUnspecified(behindProxies(r, trusted)))))
-	}).asKey(inputs{proxies: trusted})
+	return keyFormsFunc(func(r *http.Request) keyForms {
+		return identicalKeyForms(string(prefix.Append(nil, orUnspecified(addressBehindProxies(r, trusted)))))
+	}).asKey(keyInputs{proxies: trusted})
 }
 
 // Or is k, or the other key for requests whose k is "".
 func (k Key) Or(other Key) Key {
 	first, second := k.unwrap(), other.unwrap()
-	return speller(func(r *http.Request) spelling {
-		s := first.speller(r)
-		if s.key == "" || s.former == "" {
-			s = s.or(second.speller(r))
+	return keyFormsFunc(func(r *http.Request) keyForms {
+		s := first.keyFormsFunc(r)
+		if s.key == "" || s.legacy == "" {
+			s = s.fillEmptyFrom(second.keyFormsFunc(r))
 		}
 		return s
-	}).asKey(first.inputs.plus(second.inputs))
+	}).asKey(first.inputs.merge(second.inputs))
 }
 
 // Combine makes one key of several: requests share a limit if all of their keys are equal. An empty one stands
 // for the address of the peer, which may be a proxy: give it Or(Address(proxies...)) to count the client's.
 func Combine(keys ...Key) Key {
-	parts := make([]speller, len(keys))
-	var in inputs
+	parts := make([]keyFormsFunc, len(keys))
+	var in keyInputs
 	for i, k := range keys {
 		part := k.unwrap()
-		parts[i], in = part.speller, in.plus(part.inputs)
+		parts[i], in = part.keyFormsFunc, in.merge(part.inputs)
 	}
 	namesClient := len(in.proxies) > 0 || len(in.addressFields) > 0
-	return speller(func(r *http.Request) spelling {
-		var key, former []byte // former stays nil while it is the same
+	return keyFormsFunc(func(r *http.Request) keyForms {
+		var key, legacy []byte // former stays nil while it is the same
 		shared, ofPeer := false, false
 		for _, part := range parts {
-			s := part.of(r)
-			if former != nil {
-				former = appendPart(former, s.former)
-			} else if s.former != s.key {
-				former = appendPart(slices.Clone(key), s.former)
+			s := part.keysForRequest(r)
+			if legacy != nil {
+				legacy = appendKeyPart(legacy, s.legacy)
+			} else if s.legacy != s.key {
+				legacy = appendKeyPart(slices.Clone(key), s.legacy)
 			}
-			key, shared = appendPart(key, s.key), shared || s.shared
+			key, shared = appendKeyPart(key, s.key), shared || s.shared
 			ofPeer = ofPeer || (s.ofPeer && !namesClient)
 		}
-		s := spelling{key: string(key), shared: shared, ofPeer: ofPeer}
-		s.former = s.key
-		if former != nil {
-			s.former = string(former)
+		s := keyForms{key: string(key), shared: shared, ofPeer: ofPeer}
+		s.legacy = s.key
+		if legacy != nil {
+			s.legacy = string(legacy)
 		}
 		return s
 	}).asKey(in)
 }
 
-// appendPart writes a part's length too, so that "a" and "bc" are not "ab" and "c".
-func appendPart(all []byte, part string) []byte {
+// appendKeyPart writes a part's length too, so that "a" and "bc" are not "ab" and "c".
+func appendKeyPart(all []byte, part string) []byte {
 	if len(all) > 0 {
 		all = append(all, ' ')
 	}

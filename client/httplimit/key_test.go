@@ -11,7 +11,7 @@ import (
 )
 
 // of is the key under which a request counts if nothing is stored under its former key.
-func (k Key) of(r *http.Request) string { return k.unwrap().of(r).key }
+func (k Key) of(r *http.Request) string { return k.unwrap().keysForRequest(r).key }
 
 // from is a request from an address, with header fields as names and values in turn.
 func from(peer string, fields ...string) *http.Request {
@@ -97,7 +97,7 @@ func TestKeys(t *testing.T) {
 	}
 	long := Header("X-Api-Key")
 	a, b := long.of(from("192.0.2.1:80", "X-Api-Key", strings.Repeat("x", 10_000))), long.of(from("192.0.2.1:80", "X-Api-Key", strings.Repeat("x", 10_001)))
-	if len(a) > longest || a == b {
+	if len(a) > maxKeyLen || a == b {
 		t.Errorf("long keys become %q and %q", a, b)
 	}
 }
@@ -121,8 +121,8 @@ func TestCombineNeverMixesParts(t *testing.T) {
 }
 
 func TestAHeaderInItsUsualSpellingIsNotCopied(t *testing.T) {
-	key, r, f := Header("Authorization").unwrap().speller, from("10.0.0.1:80", "Authorization", "Bearer t"), new(formerKeys)
-	if n := testing.AllocsPerRun(100, func() { f.choose(r.Context(), "p", key.of(r)) }); n > 1 { // that of notAddress
+	key, r, f := Header("Authorization").unwrap().keyFormsFunc, from("10.0.0.1:80", "Authorization", "Bearer t"), new(legacyKeys)
+	if n := testing.AllocsPerRun(100, func() { f.chooseKey(r.Context(), "p", key.keysForRequest(r)) }); n > 1 { // that of emptyIfAddress
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -13,43 +13,43 @@ type limit struct {
 	owner   *middleware
 	policy  string // as it is checked, perhaps with a tier
 	base    string // without the tier, as in the names of counters
-	key     speller
+	key     keyFormsFunc
 	running bool           // it needs the id of a lease
 	inline  *policy.Policy // nil for a named policy
 }
 
 type middleware struct {
 	client  *client.Client
-	shared  *shared
+	shared  *sharedState
 	limits  []limit
-	inputs  inputs // of all keys
-	former  formerKeys
+	inputs  keyInputs // of all keys
+	legacy  legacyKeys
 	cost    func(*http.Request) int64
 	skip    func(*http.Request) bool
 	refund  func(status int) bool
 	fields  answer.Fields
-	refuse  func(http.ResponseWriter, *http.Request, *Decision)
+	deny    func(http.ResponseWriter, *http.Request, *Decision)
 	observe func(*http.Request, *Decision, error)
 }
 
-// shared is what all middleware of one client has in common.
-type shared struct {
-	warnings warnings
-	marks    *marks
+// sharedState is what all middleware of one client has in common.
+type sharedState struct {
+	warnings   warnings
+	preflights *preflightGate
 }
 
-func sharedBy(c *client.Client) *shared {
+func sharedStateFor(c *client.Client) *sharedState {
 	place := admit.Shared(c)
 	if place.Load() == nil {
-		place.CompareAndSwap(nil, &shared{marks: newMarks()})
+		place.CompareAndSwap(nil, &sharedState{preflights: newPreflightGate()})
 	}
-	return place.Load().(*shared)
+	return place.Load().(*sharedState)
 }
 
 func (m *middleware) addLimit(policy string, key Key, running bool) {
 	k, base := key.unwrap(), withoutTier(policy)
-	m.limits = append(m.limits, limit{owner: m, policy: policy, base: base, key: k.speller, running: running, inline: parseInline(base)})
-	m.inputs = m.inputs.plus(k.inputs)
+	m.limits = append(m.limits, limit{owner: m, policy: policy, base: base, key: k.keyFormsFunc, running: running, inline: parseInline(base)})
+	m.inputs = m.inputs.merge(k.inputs)
 }
 
 // New makes a middleware that lets a request pass if the policy allows it, and otherwise says when to
@@ -63,8 +63,8 @@ func (m *middleware) addLimit(policy string, key Key, running bool) {
 // such as 10 s: the middleware renews the place of a long request, and denied callers are told to come back
 // after that time.
 func New(limits *client.Client, policy string, key Key, options ...Option) func(http.Handler) http.Handler {
-	m := &middleware{client: limits, shared: sharedBy(limits), fields: RateLimit, refuse: refuse, observe: new(errorLog).observe}
-	m.former.client = limits
+	m := &middleware{client: limits, shared: sharedStateFor(limits), fields: RateLimit, deny: writeDenial, observe: new(errorLog).observe}
+	m.legacy.client = limits
 	m.addLimit(policy, key, false)
 	for _, o := range options {
 		o(m)
@@ -74,7 +74,7 @@ func New(limits *client.Client, policy string, key Key, options ...Option) func(
 	}
 }
 
-func refuse(w http.ResponseWriter, _ *http.Request, d *Decision) {
+func writeDenial(w http.ResponseWriter, _ *http.Request, d *Decision) {
 	status := d.Status()
 	w.WriteHeader(status)
 	_, _ = w.Write(d.Problem(status)) // the caller may have gone

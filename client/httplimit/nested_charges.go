@@ -8,18 +8,18 @@ import (
 
 // sharesCharge reports whether two parts of a request have one counter, and the layer of one encloses the other's. Layers
 // that run one after the other, or side by side, each stand for a run of a handler.
-func (p *part) sharesCharge(other *part) bool {
+func (p *limitCharge) sharesCharge(other *limitCharge) bool {
 	sameCounter := p.id == other.id && p.base == other.base && p.owner.client == other.owner.client
-	return sameCounter && (p.visit.isWithin(other.visit) || other.visit.isWithin(p.visit))
+	return sameCounter && (p.layer.isWithin(other.layer) || other.layer.isWithin(p.layer))
 }
 
-// deduct sets what is left to charge for each part after the earlier layers, and whether that needs a check. Those are
+// deductEarlierCharges sets what is left to charge for each part after the earlier layers, and whether that needs a check. Those are
 // the enclosing layers, except for a preflight that is charged afterwards, from the inside out.
-func (v *visit) deduct(parts []part) {
+func (v *layerContext) deductEarlierCharges(charges []limitCharge) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for i := range parts {
-		p := &parts[i]
+	for i := range charges {
+		p := &charges[i]
 		p.due = p.cost
 		for e := v.latest; e != nil && p.cost >= 0; e = e.earlier { // a negative cost is to get its error
 			if !p.sharesCharge(e) || e.withdrawn {
@@ -37,12 +37,12 @@ func (v *visit) deduct(parts []part) {
 	}
 }
 
-// record notes the parts of a layer that has allowed the request, except those for which there was no decision.
-func (v *visit) record(parts []part) {
+// recordCharges notes the parts of a layer that has allowed the request, except those for which there was no decision.
+func (v *layerContext) recordCharges(charges []limitCharge) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for i := range parts {
-		p := &parts[i]
+	for i := range charges {
+		p := &charges[i]
 		if p.covered != nil || (p.result.Allowed && p.result.Reason != "open" && p.result.Reason != "error") {
 			p.paid, p.earlier, v.latest = p.due, v.latest, p
 		}
@@ -51,13 +51,13 @@ func (v *visit) record(parts []part) {
 
 // refund is a number of units to give back of what a part was charged.
 type refund struct {
-	of    *part
+	of    *limitCharge
 	units int64
 }
 
-// withdraw ends the claim of a part, and returns what was charged for withdrawn parts beyond the highest cost that their
+// withdrawCharge ends the claim of a part, and returns what was charged for withdrawn parts beyond the highest cost that their
 // other layers still claim. A lease is released instead.
-func (v *visit) withdraw(p *part) (refunds []refund) {
+func (v *layerContext) withdrawCharge(p *limitCharge) (refunds []refund) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	p.withdrawn = true
@@ -66,7 +66,7 @@ func (v *visit) withdraw(p *part) (refunds []refund) {
 			continue
 		}
 		credit := e.cost - e.due // other layers have paid for the units up to this one
-		kept := max(v.highestClaim(e)-credit, 0)
+		kept := max(v.maxActiveCost(e)-credit, 0)
 		if e.paid > kept {
 			refunds = append(refunds, refund{e, e.paid - kept})
 			e.paid = kept
@@ -75,8 +75,8 @@ func (v *visit) withdraw(p *part) (refunds []refund) {
 	return refunds
 }
 
-// highestClaim returns the highest cost of the parts that share p's charge and are not withdrawn. The caller holds mu.
-func (v *visit) highestClaim(p *part) (cost int64) {
+// maxActiveCost returns the highest cost of the parts that share p's charge and are not withdrawn. The caller holds mu.
+func (v *layerContext) maxActiveCost(p *limitCharge) (cost int64) {
 	for e := v.latest; e != nil; e = e.earlier {
 		if !e.withdrawn && p.sharesCharge(e) {
 			cost = max(cost, e.cost)
@@ -86,7 +86,7 @@ func (v *visit) highestClaim(p *part) (cost int64) {
 }
 
 // endLease notes that a part's lease is released, so that a layer which comes after it takes its own.
-func (v *visit) endLease(p *part) {
+func (v *layerContext) endLease(p *limitCharge) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	p.withdrawn, p.paid = true, 0
@@ -94,12 +94,12 @@ func (v *visit) endLease(p *part) {
 
 // withEarlierLimits returns d with the limits of earlier layers, because a layer replaces their header fields. It leaves
 // out those that a later layer has checked again, and those whose layer does not show these fields.
-func (v *visit) withEarlierLimits(d Decision, parts []part, fields answer.Fields) Decision {
+func (v *layerContext) withEarlierLimits(d Decision, charges []limitCharge, fields answer.Fields) Decision {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for e := v.latest; e != nil; e = e.earlier {
 		hidden := fields&^RetryAfterMs&^e.owner.fields != 0
-		replaced := slices.ContainsFunc(parts, func(p part) bool { return p.base == e.base })
+		replaced := slices.ContainsFunc(charges, func(p limitCharge) bool { return p.base == e.base })
 		for later := v.latest; later != e && !replaced; later = later.earlier {
 			replaced = later.base == e.base && (later.owner != e.owner || later.id == e.id)
 		}

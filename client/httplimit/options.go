@@ -52,7 +52,7 @@ func Fields(f answer.Fields) Option { return func(m *middleware) { m.fields = f 
 // set already, and d.Status() is the status to send. Content-Type is application/problem+json: set it to
 // what you write.
 func Refuse(refuse func(w http.ResponseWriter, r *http.Request, d *Decision)) Option {
-	return func(m *middleware) { m.refuse = refuse }
+	return func(m *middleware) { m.deny = refuse }
 }
 
 // Observe calls a function with each decision, for logs and metrics. An error says why the client made none; it is

@@ -34,9 +34,9 @@ func isSentInPreflights(name string) bool {
 
 // servePreflight charges a preflight only if it reaches a handler. It takes the passage by value, so that those of
 // other requests stay on the stack.
-func servePreflight(w http.ResponseWriter, p passage, next http.Handler) {
+func servePreflight(w http.ResponseWriter, p requestCheck, next http.Handler) {
 	if isGorillaCORS(next) {
-		p.shared.warnings.warn(p.r, corsInside)
+		p.shared.warnings.warnOnce(p.r, corsInside)
 		next.ServeHTTP(w, p.r)
 		return
 	}
@@ -46,12 +46,12 @@ func servePreflight(w http.ResponseWriter, p passage, next http.Handler) {
 	}
 	address := caller.Prefix{}.Of(orUnspecified(p.from.addr))
 	mark := func() {
-		last := p.shared.marks.mark(address)
+		last := p.shared.preflights.markAddress(address)
 		if last {
-			p.shared.warnings.warn(p.r, allMarked)
+			p.shared.warnings.warnOnce(p.r, allMarked)
 		}
 	}
-	endTurn, unchecked := p.shared.marks.awaitTurn(p.r.Context(), address, p.visit)
+	endTurn, unchecked := p.shared.preflights.awaitTurn(p.r.Context(), address, p.layer)
 	if !unchecked {
 		p.checkPreflightFirst(w, next, mark)
 		return
@@ -86,42 +86,42 @@ func isGorillaCORS(next http.Handler) bool {
 }
 
 // checkPreflightFirst treats a preflight like any request, and gives its charge back if it turns out to be free.
-func (p *passage) checkPreflightFirst(w http.ResponseWriter, next http.Handler, onHandler func()) {
+func (p *requestCheck) checkPreflightFirst(w http.ResponseWriter, next http.Handler, onHandler func()) {
 	p.admit(w, func() {
-		o := outcome{onHandler: onHandler, hideFields: true}
-		p.watch(&o, w, next)
+		o := preflightObserver{onHandler: onHandler, hideFields: true}
+		p.runAndObservePreflight(&o, w, next)
 		if o.reachedHandler {
 			p.refundByStatus(o.status)
 			return
 		}
-		p.giveBack(func(_ refund, err error) { p.shared.warnings.warn(p.r, preflightNotRefunded, "err", err) })
+		p.refundCharges(func(_ refund, err error) { p.shared.warnings.warnOnce(p.r, preflightNotRefunded, "err", err) })
 	})
 }
 
 // chargePreflightAfterwards runs a preflight unchecked, and charges it as soon as it is seen to have reached a handler.
-func (p *passage) chargePreflightAfterwards(w http.ResponseWriter, next http.Handler, onHandler func()) {
+func (p *requestCheck) chargePreflightAfterwards(w http.ResponseWriter, next http.Handler, onHandler func()) {
 	defer func() {
-		p.hold(p.parts, func() {}) // which releases the leases of the check
+		p.holdLeases(p.charges, func() {}) // which releases the leases of the check
 		p.releaseUnknownLeases()
 	}()
-	o := outcome{onHandler: func() {
+	o := preflightObserver{onHandler: func() {
 		onHandler()
 		p.check(context.WithoutCancel(p.r.Context()))
 	}}
-	p.watch(&o, w, next)
+	p.runAndObservePreflight(&o, w, next)
 	if o.reachedHandler {
 		p.refundByStatus(o.status)
 	}
 }
 
-// watch runs a preflight, and fills in its outcome.
-func (p *passage) watch(o *outcome, w http.ResponseWriter, next http.Handler) {
+// runAndObservePreflight runs a preflight, and fills in its outcome.
+func (p *requestCheck) runAndObservePreflight(o *preflightObserver, w http.ResponseWriter, next http.Handler) {
 	o.original = p.r
-	p.visit.passOn(p.r, cmp.Or(p.r.Pattern, unrouted), func(r *http.Request) { o.serve(w, r, next) })
-	if o.byInnerCORS() {
-		p.shared.warnings.warn(p.r, corsInside)
+	p.layer.serveWithRequestCopy(p.r, cmp.Or(p.r.Pattern, unrouted), func(r *http.Request) { o.serve(w, r, next) })
+	if o.answeredByInnerCORS() {
+		p.shared.warnings.warnOnce(p.r, corsInside)
 	}
 	if o.reachedHandler && o.looksLikeCORS {
-		p.shared.warnings.warn(p.r, preflightsCharged)
+		p.shared.warnings.warnOnce(p.r, preflightsCharged)
 	}
 }

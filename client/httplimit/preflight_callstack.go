@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// position is where in the chain of handlers a goroutine is. Only its stack shows that a layer has passed a request on,
+// handlerPosition is where in the chain of handlers a goroutine is. Only its stack shows that a layer has passed a request on,
 // because net/http gives the next handler the same request and ResponseWriter.
-type position struct {
+type handlerPosition struct {
 	depth int  // the number of ServeHTTP calls under way
 	byMux bool // a ServeMux is answering by itself, with 404, 405 or a redirect
 }
 
-func currentPosition() (p position) {
+func currentHandlerPosition() (p handlerPosition) {
 	callers := make([]uintptr, 64)
 	n := runtime.Callers(0, callers)
 	for n == len(callers) {
@@ -26,7 +26,7 @@ func currentPosition() (p position) {
 		if strings.HasSuffix(frame.Function, ".ServeHTTP") {
 			p.depth++
 		}
-		if frame.Function == "net/http.(*ServeMux).ServeHTTP" && isMuxAnswer(callee) {
+		if frame.Function == "net/http.(*ServeMux).ServeHTTP" && isBuiltinMuxHandler(callee) {
 			p.byMux = true
 		}
 		if frame.Function != "net/http.HandlerFunc.ServeHTTP" {
@@ -36,7 +36,7 @@ func currentPosition() (p position) {
 	return p
 }
 
-func isMuxAnswer(function string) bool {
+func isBuiltinMuxHandler(function string) bool {
 	return function == "net/http.NotFound" || function == "net/http.(*redirectHandler).ServeHTTP" ||
 		strings.HasPrefix(function, "net/http.(*ServeMux).findHandler.")
 }

@@ -17,9 +17,9 @@ const (
 	maxTurnWait = time.Second
 )
 
-// marks decides which preflights may run unchecked: one at a time for each address, until one of them reaches a handler
+// preflightGate decides which preflights may run unchecked: one at a time for each address, until one of them reaches a handler
 // and so marks the address.
-type marks struct {
+type preflightGate struct {
 	slots chan struct{} // holds a value for each mark and each unchecked preflight
 
 	mu        sync.Mutex
@@ -29,8 +29,8 @@ type marks struct {
 	clearAt   time.Time     // after the last mark
 }
 
-func newMarks() *marks {
-	return &marks{
+func newPreflightGate() *preflightGate {
+	return &preflightGate{
 		slots: make(chan struct{}, maxMarks), allMarked: make(chan struct{}),
 		marked: make(map[netip.Prefix]bool), turns: make(map[netip.Prefix]*turn),
 	}
@@ -39,36 +39,36 @@ func newMarks() *marks {
 // turn is an address's right to run an unchecked preflight. It exists while a request has it or waits for it.
 type turn struct {
 	taken   chan struct{} // holds a value while a request has it; waiters get it in order
-	holder  *visit
+	holder  *layerContext
 	hasSlot bool // the holder has one of marks.slots, which has not gone to a mark
 	users   int
 }
 
 // awaitTurn reports whether a preflight may run unchecked. If so, it must call end once its outcome is clear.
-func (m *marks) awaitTurn(ctx context.Context, address netip.Prefix, v *visit) (end func(), ok bool) {
-	t, allMarked, nested := m.join(address, v)
+func (m *preflightGate) awaitTurn(ctx context.Context, address netip.Prefix, v *layerContext) (end func(), ok bool) {
+	t, allMarked, nested := m.joinTurnQueue(address, v)
 	if t == nil {
 		return func() {}, nested
 	}
-	deadline := v.turnDeadline()
+	deadline := v.preflightWaitDeadline()
 	if !acquire(ctx, t.taken, deadline, allMarked) {
-		m.leave(address, t)
+		m.leaveTurnQueue(address, t)
 		return nil, false
 	}
 	end = func() {
-		m.vacate(t)
-		m.leave(address, t)
+		m.releaseTurn(t)
+		m.leaveTurnQueue(address, t)
 	}
-	if !m.isMarked(address) && acquire(ctx, m.slots, deadline, allMarked) && m.occupy(address, t, v) {
-		v.stopWaiting()
+	if !m.isMarked(address) && acquire(ctx, m.slots, deadline, allMarked) && m.takeTurn(address, t, v) {
+		v.endPreflightWait()
 		return end, true
 	}
 	end()
 	return nil, false
 }
 
-// join returns the turn to wait for, or nil if the address is marked or an outer layer has the turn.
-func (m *marks) join(address netip.Prefix, v *visit) (t *turn, allMarked <-chan struct{}, nested bool) {
+// joinTurnQueue returns the turn to wait for, or nil if the address is marked or an outer layer has the turn.
+func (m *preflightGate) joinTurnQueue(address netip.Prefix, v *layerContext) (t *turn, allMarked <-chan struct{}, nested bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.isMarkedLocked(address) {
@@ -86,15 +86,15 @@ func (m *marks) join(address netip.Prefix, v *visit) (t *turn, allMarked <-chan 
 	return t, m.allMarked, false
 }
 
-// occupy notes that a request has the turn and a slot, and reports whether its address is still unmarked.
-func (m *marks) occupy(address netip.Prefix, t *turn, v *visit) bool {
+// takeTurn notes that a request has the turn and a slot, and reports whether its address is still unmarked.
+func (m *preflightGate) takeTurn(address netip.Prefix, t *turn, v *layerContext) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	t.holder, t.hasSlot = v, true
 	return !m.isMarkedLocked(address)
 }
 
-func (m *marks) vacate(t *turn) {
+func (m *preflightGate) releaseTurn(t *turn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t.hasSlot {
@@ -104,7 +104,7 @@ func (m *marks) vacate(t *turn) {
 	<-t.taken
 }
 
-func (m *marks) leave(address netip.Prefix, t *turn) {
+func (m *preflightGate) leaveTurnQueue(address netip.Prefix, t *turn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	t.users--
@@ -139,8 +139,8 @@ func acquire(ctx context.Context, semaphore chan<- struct{}, deadline time.Time,
 	return false
 }
 
-// turnDeadline is the same for all layers of a request.
-func (l *ledger) turnDeadline() time.Time {
+// preflightWaitDeadline is the same for all layers of a request.
+func (l *requestState) preflightWaitDeadline() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.waitUntil.IsZero() {
@@ -149,21 +149,21 @@ func (l *ledger) turnDeadline() time.Time {
 	return l.waitUntil
 }
 
-// stopWaiting keeps an inner layer that finds another address from waiting for the slot of its own request.
-func (l *ledger) stopWaiting() {
+// endPreflightWait keeps an inner layer that finds another address from waiting for the slot of its own request.
+func (l *requestState) endPreflightWait() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.waitUntil = time.Now()
 }
 
-func (m *marks) isMarked(address netip.Prefix) bool {
+func (m *preflightGate) isMarked(address netip.Prefix) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.isMarkedLocked(address)
 }
 
 // isMarkedLocked also clears the marks when their time is over.
-func (m *marks) isMarkedLocked(address netip.Prefix) bool {
+func (m *preflightGate) isMarkedLocked(address netip.Prefix) bool {
 	if len(m.marked) == maxMarks && !time.Now().Before(m.clearAt) {
 		clear(m.marked)
 		m.allMarked = make(chan struct{})
@@ -174,9 +174,9 @@ func (m *marks) isMarkedLocked(address netip.Prefix) bool {
 	return len(m.marked) == maxMarks || m.marked[address]
 }
 
-// mark marks an address, and reports whether that was the last mark. The mark takes the slot of the address's unchecked
+// markAddress marks an address, and reports whether that was the last mark. The mark takes the slot of the address's unchecked
 // preflight, or a free one. If there is neither, the preflight was checked first, and the mark is left to a later one.
-func (m *marks) mark(address netip.Prefix) (last bool) {
+func (m *preflightGate) markAddress(address netip.Prefix) (last bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.isMarkedLocked(address) {

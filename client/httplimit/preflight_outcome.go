@@ -14,17 +14,17 @@ import (
 // 404 from a handler's.
 const unrouted = "preflight"
 
-// signs are the header fields with which a CORS layer or a router answers a preflight.
-type signs struct{ cors, allow bool }
+// preflightHeaders are the header fields with which a CORS layer or a router answers a preflight.
+type preflightHeaders struct{ cors, allow bool }
 
-func signsOf(h http.Header) signs {
+func findPreflightHeaders(h http.Header) preflightHeaders {
 	cors := h["Access-Control-Allow-Methods"] != nil || h["Access-Control-Allow-Headers"] != nil ||
-		listsName(h["Vary"], "Access-Control-Request-Method")
-	return signs{cors: cors, allow: h["Allow"] != nil}
+		headerListContains(h["Vary"], "Access-Control-Request-Method")
+	return preflightHeaders{cors: cors, allow: h["Allow"] != nil}
 }
 
-// outcome tells from the response whether a preflight has reached a handler.
-type outcome struct {
+// preflightObserver tells from the response whether a preflight has reached a handler.
+type preflightObserver struct {
 	onHandler  func() // is called once, before the caller gets the part of the response that shows it
 	hideFields bool   // a free preflight is to lose the rate limit fields that it has got
 
@@ -37,56 +37,56 @@ type outcome struct {
 	header   http.Header
 	pattern  string // of r, as last seen
 	noRoute  bool
-	at       position // of the latest use of the ResponseWriter
+	at       handlerPosition // of the latest use of the ResponseWriter
 
 	// A layer that has set its fields and passed the request on has not answered it.
-	outer  signs // what was set further out
-	passed signs // that, and what was set before the request was last routed or passed on
+	outer  preflightHeaders // what was set further out
+	passed preflightHeaders // that, and what was set before the request was last routed or passed on
 
-	own  signs  // what the one who has answered has set
-	body string // so far, while it repeats Allow
+	own  preflightHeaders // what the one who has answered has set
+	body string           // so far, while it repeats Allow
 }
 
 // serve runs next, whose ResponseWriter keeps the optional interfaces of w.
-func (o *outcome) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+func (o *preflightObserver) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	o.r, o.header, o.pattern = r, w.Header(), r.Pattern
-	o.outer = signsOf(o.header)
+	o.outer = findPreflightHeaders(o.header)
 	o.passed = o.outer
 	returned := false
 	defer func() {
 		if !returned {
-			o.reachHandler()
+			o.markHandlerReached()
 		}
 	}()
 	next.ServeHTTP(httpsnoop.Wrap(w, o.hooks()), r)
 	returned = true
 	gaveUp := o.status == 0 && r.Context().Err() != nil // as a handler may before it has written anything
 	if gaveUp || r.Method != http.MethodOptions {
-		o.reachHandler()
+		o.markHandlerReached()
 	}
-	o.noteStatus(http.StatusOK)
-	if o.body != "" && strings.TrimSpace(o.body) != o.allowed() {
-		o.reachHandler()
+	o.observeStatus(http.StatusOK)
+	if o.body != "" && strings.TrimSpace(o.body) != o.allowHeader() {
+		o.markHandlerReached()
 	}
 }
 
-func (o *outcome) hooks() httpsnoop.Hooks {
+func (o *preflightObserver) hooks() httpsnoop.Hooks {
 	return httpsnoop.Hooks{
 		Header: func(next httpsnoop.HeaderFunc) httpsnoop.HeaderFunc {
 			return func() http.Header {
-				o.noteUse()
+				o.trackRouting()
 				return next()
 			}
 		},
 		WriteHeader: func(next httpsnoop.WriteHeaderFunc) httpsnoop.WriteHeaderFunc {
 			return func(status int) {
-				o.noteStatus(status)
+				o.observeStatus(status)
 				next(status)
 			}
 		},
 		Write: func(next httpsnoop.WriteFunc) httpsnoop.WriteFunc {
 			return func(b []byte) (int, error) {
-				o.noteBody(b)
+				o.observeBody(b)
 				return next(b)
 			}
 		},
@@ -95,13 +95,13 @@ func (o *outcome) hooks() httpsnoop.Hooks {
 		},
 		Flush: func(next httpsnoop.FlushFunc) httpsnoop.FlushFunc {
 			return func() {
-				o.noteStatus(http.StatusOK)
+				o.observeStatus(http.StatusOK)
 				next()
 			}
 		},
 		Hijack: func(next httpsnoop.HijackFunc) httpsnoop.HijackFunc {
 			return func() (net.Conn, *bufio.ReadWriter, error) {
-				o.reachHandler()
+				o.markHandlerReached()
 				return next()
 			}
 		},
@@ -109,19 +109,19 @@ func (o *outcome) hooks() httpsnoop.Hooks {
 }
 
 // Write takes the body that is sent by ReadFrom.
-func (o *outcome) Write(b []byte) (int, error) {
-	o.noteBody(b)
+func (o *preflightObserver) Write(b []byte) (int, error) {
+	o.observeBody(b)
 	return len(b), nil
 }
 
-// noteUse looks whether the request has been routed or passed on since the last use of the ResponseWriter.
-func (o *outcome) noteUse() {
+// trackRouting looks whether the request has been routed or passed on since the last use of the ResponseWriter.
+func (o *preflightObserver) trackRouting() {
 	if o.status != 0 {
 		return
 	}
-	at, routed := currentPosition(), o.r.Pattern != o.pattern
+	at, routed := currentHandlerPosition(), o.r.Pattern != o.pattern
 	if routed || at.depth > o.at.depth {
-		o.passed = signsOf(o.header)
+		o.passed = findPreflightHeaders(o.header)
 	}
 	o.at = at
 	if routed {
@@ -132,13 +132,13 @@ func (o *outcome) noteUse() {
 	}
 }
 
-func (o *outcome) noteStatus(status int) {
+func (o *preflightObserver) observeStatus(status int) {
 	informational := status < http.StatusOK && status != http.StatusSwitchingProtocols
 	if o.status != 0 || informational {
 		return
 	}
-	o.noteUse()
-	o.status, o.own = status, signsOf(o.header)
+	o.trackRouting()
+	o.status, o.own = status, findPreflightHeaders(o.header)
 	o.looksLikeCORS = status/100 == 2 && (o.own.cors || o.header["Access-Control-Allow-Origin"] != nil)
 	others := o.passed
 	if strings.HasPrefix(o.pattern, "OPTIONS ") { // such a route is there to answer for the layers inside the limiter
@@ -147,40 +147,40 @@ func (o *outcome) noteStatus(status int) {
 	o.own.cors = o.own.cors && !others.cors
 	o.own.allow = o.own.allow && !others.allow && status/100 == 2
 	if !o.answeredByRouter() && !o.own.cors && !o.own.allow {
-		o.reachHandler()
+		o.markHandlerReached()
 	}
 	if o.hideFields && !o.reachedHandler {
-		for _, name := range ownFields {
+		for _, name := range rateLimitHeaders {
 			o.header.Del(name)
 		}
 	}
 }
 
-func (o *outcome) noteBody(b []byte) {
-	o.noteStatus(http.StatusOK)
+func (o *preflightObserver) observeBody(b []byte) {
+	o.observeStatus(http.StatusOK)
 	o.looksLikeCORS = o.looksLikeCORS && len(b) == 0
 	if len(b) == 0 || o.reachedHandler || o.answeredByRouter() {
 		return
 	}
-	if !o.own.allow || len(o.body)+len(b) > len(o.allowed())+len("\r\n") {
-		o.reachHandler()
+	if !o.own.allow || len(o.body)+len(b) > len(o.allowHeader())+len("\r\n") {
+		o.markHandlerReached()
 		return
 	}
 	o.body += string(b)
 }
 
-func (o *outcome) allowed() string { return strings.Join(o.header["Allow"], ", ") }
+func (o *preflightObserver) allowHeader() string { return strings.Join(o.header["Allow"], ", ") }
 
 // answeredByRouter reports whether the response is a router's own. Other routers than ServeMux show that only by a 405.
-func (o *outcome) answeredByRouter() bool {
+func (o *preflightObserver) answeredByRouter() bool {
 	inRoute := o.pattern != "" && o.pattern != unrouted
 	return o.at.byMux || (o.status == http.StatusMethodNotAllowed && !inRoute) || (o.status == http.StatusNotFound && o.noRoute)
 }
 
-// byInnerCORS reports whether a CORS layer inside the middleware has answered.
-func (o *outcome) byInnerCORS() bool { return !o.reachedHandler && o.own.cors }
+// answeredByInnerCORS reports whether a CORS layer inside the middleware has answered.
+func (o *preflightObserver) answeredByInnerCORS() bool { return !o.reachedHandler && o.own.cors }
 
-func (o *outcome) reachHandler() {
+func (o *preflightObserver) markHandlerReached() {
 	if !o.reachedHandler {
 		o.reachedHandler = true
 		o.onHandler()

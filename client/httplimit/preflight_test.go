@@ -135,7 +135,7 @@ func TestWhichPreflightsAreFree(t *testing.T) {
 				}
 				preflight(h, "/a")
 				wantCharged(t, limits, c.want.charged)
-				warned := &sharedBy(limits).warnings
+				warned := &sharedStateFor(limits).warnings
 				if got := (result{c.want.charged, warned[corsInside].Load(), warned[preflightsCharged].Load()}); got != c.want {
 					t.Errorf("got %+v, want %+v", got, c.want)
 				}
@@ -210,7 +210,7 @@ func TestAPreflightWaitsForASecondAtMostAndNeverForItself(t *testing.T) {
 
 		began := time.Now()
 		preflight(limited(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { inner.ServeHTTP(w, r.Clone(r.Context())) })), "/")
-		if took, turns := time.Since(began), len(sharedBy(c).marks.turns); took != time.Minute || turns != 0 {
+		if took, turns := time.Since(began), len(sharedStateFor(c).preflights.turns); took != time.Minute || turns != 0 {
 			t.Errorf("a cloned request takes %v, and %d turns are left", took, turns)
 		}
 	})
@@ -241,7 +241,7 @@ func TestManyAddressesGetFewPreflightsPastASpentLimit(t *testing.T) {
 		flood("within the hour", 0)
 		time.Sleep(time.Second)
 		flood("after the hour", maxMarks)
-		if !sharedBy(c).warnings[allMarked].Load() {
+		if !sharedStateFor(c).warnings[allMarked].Load() {
 			t.Error("there is no warning")
 		}
 	})
@@ -261,7 +261,7 @@ func TestFreePreflightsOfManyAddressesWaitForEachOther(t *testing.T) {
 			all.Go(func() { h.ServeHTTP(httptest.NewRecorder(), preflightFrom(i)) })
 		}
 		all.Wait()
-		if m := sharedBy(c).marks; time.Since(began) != 3*time.Millisecond || len(m.slots)+len(m.turns) != 0 {
+		if m := sharedStateFor(c).preflights; time.Since(began) != 3*time.Millisecond || len(m.slots)+len(m.turns) != 0 {
 			t.Errorf("they take %v, and leave %d slots and %d turns", time.Since(began), len(m.slots), len(m.turns))
 		}
 	})

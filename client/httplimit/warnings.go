@@ -26,7 +26,7 @@ const (
 	preflightNotRefunded
 )
 
-const corsCure = "answer preflights in a CORS layer before the limiter, as in cors(limited(handler))"
+const corsAdvice = "answer preflights in a CORS layer before the limiter, as in cors(limited(handler))"
 
 var warningTexts = [...]string{
 	noAddress: "stint: a request has no client address, as on a Unix socket, so all such callers share one limit and cannot be blocked: " +
@@ -40,10 +40,10 @@ var warningTexts = [...]string{
 	keyIsAddress: "stint: a key is an address, so a caller who chooses the key can use up another's limit or get its overrides: " +
 		`return "" from your key function for the client's address, or use httplimit.Header or httplimit.Address`,
 	corsInside: "stint: a CORS layer runs after the limiter, so it cannot add to a 429 and a browser hides that from the page. " +
-		"If it passes preflights on, a handler that replies to them without a body may not be charged: " + corsCure,
-	preflightsCharged: "stint: preflights are charged, because they reach a handler although it replies only with CORS fields: " + corsCure,
+		"If it passes preflights on, a handler that replies to them without a body may not be charged: " + corsAdvice,
+	preflightsCharged: "stint: preflights are charged, because they reach a handler although it replies only with CORS fields: " + corsAdvice,
 	allMarked: "stint: preflights from many addresses have reached a handler, so for an hour all preflights are checked first, " +
-		"and those of a caller without a limit left are denied: " + corsCure,
+		"and those of a caller without a limit left are denied: " + corsAdvice,
 	preflightNotRefunded: "stint: a preflight that reached no handler stays charged, because its refund has failed: " +
 		"allow the user REFUND, or wrap the limiter in the CORS layer",
 }
@@ -51,41 +51,41 @@ var warningTexts = [...]string{
 // warnings logs each warning once.
 type warnings [len(warningTexts)]atomic.Bool
 
-func (w *warnings) warn(r *http.Request, kind warning, attrs ...any) {
+func (w *warnings) warnOnce(r *http.Request, kind warning, attrs ...any) {
 	warned := w[kind].Load() || w[kind].Swap(true)
 	if !warned {
 		slog.WarnContext(r.Context(), warningTexts[kind], attrs...)
 	}
 }
 
-// checkAddress warns if the client's address is likely to be wrong.
-func (w *warnings) checkAddress(r *http.Request, from clientAddress) {
+// warnIfAddressSuspect warns if the client's address is likely to be wrong.
+func (w *warnings) warnIfAddressSuspect(r *http.Request, from clientAddress) {
 	if !from.addr.IsValid() {
-		w.warn(r, noAddress)
+		w.warnOnce(r, noAddress)
 		return
 	}
-	if !w[proxyAddress].Load() && isInternal(from.addr) && (forwardsOthers(r.Header, from.addr) || followsPublicHop(r.Header, from.addr)) {
-		w.warn(r, proxyAddress, "address", from.addr)
+	if !w[proxyAddress].Load() && isInternal(from.addr) && (proxyHeadersOmit(r.Header, from.addr) || followsPublicHop(r.Header, from.addr)) {
+		w.warnOnce(r, proxyAddress, "address", from.addr)
 	}
 	if from.untrusted != "" && !w[chosenAddress].Load() {
-		w.warn(r, chosenAddress, "header", from.untrusted, "peer", from.peer)
+		w.warnOnce(r, chosenAddress, "header", from.untrusted, "peer", from.peer)
 	}
 }
 
-// checkFallback warns if a request without a key counts for a peer that another key knows to be a proxy.
-func (w *warnings) checkFallback(r *http.Request, from clientAddress, policyName string) {
+// warnIfProxyIsKey warns if a request without a key counts for a peer that another key knows to be a proxy.
+func (w *warnings) warnIfProxyIsKey(r *http.Request, from clientAddress, policyName string) {
 	if from.addr != from.peer && !w[proxyIsKey].Load() {
-		w.warn(r, proxyIsKey, "policy", policyName)
+		w.warnOnce(r, proxyIsKey, "policy", policyName)
 	}
 }
 
-// checkKey warns if the server takes the result of an application's key function for an address or a network.
-func (w *warnings) checkKey(r *http.Request, key, policyName string) {
+// warnIfKeyIsAddress warns if the server takes the result of an application's key function for an address or a network.
+func (w *warnings) warnIfKeyIsAddress(r *http.Request, key, policyName string) {
 	if w[keyIsAddress].Load() || !strings.ContainsAny(key, ".:") {
 		return
 	}
 	if _, ok := policy.ParseNetwork([]byte(key)); ok {
-		w.warn(r, keyIsAddress, "policy", policyName)
+		w.warnOnce(r, keyIsAddress, "policy", policyName)
 	}
 }
 
@@ -96,13 +96,13 @@ func isInternal(a netip.Addr) bool {
 	return a.IsPrivate() || a.IsLoopback() || a.IsLinkLocalUnicast() || sharedAddressSpace.Contains(a)
 }
 
-// forwardsOthers reports whether a request has a proxy's header fields, of which none lists an address.
-func forwardsOthers(h http.Header, a netip.Addr) bool {
+// proxyHeadersOmit reports whether a request has a proxy's header fields, of which none lists an address.
+func proxyHeadersOmit(h http.Header, a netip.Addr) bool {
 	forwarded := false
 	for _, name := range [...]string{"X-Forwarded-For", "Forwarded", "X-Real-Ip"} {
 		for _, line := range h[name] {
 			forwarded = true
-			for word := range strings.FieldsFuncSeq(line, separatesHops) {
+			for word := range strings.FieldsFuncSeq(line, isHopSeparator) {
 				if listed, _ := caller.ParseAddress(word); listed == a {
 					return false
 				}
@@ -116,7 +116,7 @@ func forwardsOthers(h http.Header, a netip.Addr) bool {
 func followsPublicHop(h http.Header, a netip.Addr) bool {
 	public := false
 	for _, line := range h["X-Forwarded-For"] {
-		for word := range strings.FieldsFuncSeq(line, separatesHops) {
+		for word := range strings.FieldsFuncSeq(line, isHopSeparator) {
 			hop, ok := caller.ParseAddress(word)
 			if public && hop == a {
 				return true
@@ -127,4 +127,4 @@ func followsPublicHop(h http.Header, a netip.Addr) bool {
 	return false
 }
 
-func separatesHops(c rune) bool { return strings.ContainsRune(",;=\" \t", c) }
+func isHopSeparator(c rune) bool { return strings.ContainsRune(",;=\" \t", c) }

@@ -36,7 +36,7 @@ type batcher struct {
 
 	mu        sync.Mutex
 	trips     int // under way
-	ownTrips  int // those of them that a call makes alone
+	soloTrips int // those of them that a call makes alone
 	inFlight  int // commands in batches
 	window    int // no batch starts with so many in flight
 	lastStart time.Time
@@ -71,19 +71,19 @@ func (b *batcher) send(ctx context.Context, cmd *redis.Cmd) Attempt {
 	}
 	// An overloaded server gives connections equal shares. So beside many batches, one call at a time goes alone, and
 	// its quick reply shows that there is no outage.
-	probes := b.ownTrips == 0 && b.inFlight >= minWindow
-	if b.closed || b.isQuiet() || probes {
-		b.ownTrips++
+	probes := b.soloTrips == 0 && b.inFlight >= minWindow
+	if b.closed || b.canSendImmediately() || probes {
+		b.soloTrips++
 		b.trips++
 		b.lastStart = now
 		b.mu.Unlock()
-		defer b.endOwnTrip()
+		defer b.endSoloRoundTrip()
 		return b.link.sendAlone(ctx, cmd)
 	}
 	deadline, _ := ctx.Deadline()
 	call := &batchedCall{cmd: cmd, queuedAt: now, deadline: deadline, done: make(chan struct{})}
 	b.waiting = append(b.waiting, call)
-	b.startTrips(now)
+	b.startDueBatches(now)
 	b.mu.Unlock()
 	return b.awaitResult(ctx, call)
 }
@@ -94,7 +94,7 @@ func (b *batcher) awaitResult(ctx context.Context, call *batchedCall) Attempt {
 		return call.result
 	case <-ctx.Done():
 	}
-	if b.withdraw(call) {
+	if b.cancelIfUnsent(call) {
 		return Attempt{Err: ErrNotSent}
 	}
 	// A cancelled caller still needs the reply to what was sent: it may hold a lease.
@@ -112,8 +112,8 @@ func (b *batcher) awaitResult(ctx context.Context, call *batchedCall) Attempt {
 	}
 }
 
-// withdraw keeps a call from being sent, and reports false if it is too late for that.
-func (b *batcher) withdraw(call *batchedCall) bool {
+// cancelIfUnsent keeps a call from being sent, and reports false if it is too late for that.
+func (b *batcher) cancelIfUnsent(call *batchedCall) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	wasWaiting := !call.claimed
@@ -121,11 +121,11 @@ func (b *batcher) withdraw(call *batchedCall) bool {
 	return wasWaiting
 }
 
-func (b *batcher) endOwnTrip() {
+func (b *batcher) endSoloRoundTrip() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.ownTrips--
-	b.endTrip()
+	b.soloTrips--
+	b.endRoundTrip()
 }
 
 // runBatch makes a round trip that has started with load commands in flight, its own included.
@@ -135,14 +135,14 @@ func (b *batcher) runBatch(calls []*batchedCall, load int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.inFlight -= len(calls)
-	b.fitWindow(load, time.Since(began))
-	b.endTrip()
+	b.adjustWindow(load, time.Since(began))
+	b.endRoundTrip()
 }
 
-// fitWindow keeps no more commands in flight than the server decides for this process in a third of the timeout. With a
+// adjustWindow keeps no more commands in flight than the server decides for this process in a third of the timeout. With a
 // small share of an overloaded server, every batch would otherwise be charged, and then be late. A server that is
 // only slow causes no backlog, and keeps its window.
-func (b *batcher) fitWindow(load int, took time.Duration) {
+func (b *batcher) adjustWindow(load int, took time.Duration) {
 	target := b.link.timeout / 3
 	fits := int(min(maxWindow, float64(load)*float64(target)/float64(max(took, 1))))
 	backlog := len(b.waiting) > PipelineSize
@@ -154,19 +154,19 @@ func (b *batcher) fitWindow(load int, took time.Duration) {
 	}
 }
 
-// endTrip needs mu.
-func (b *batcher) endTrip() {
+// endRoundTrip needs mu.
+func (b *batcher) endRoundTrip() {
 	b.trips--
 	if len(b.waiting) > 0 {
-		b.startTrips(time.Now())
+		b.startDueBatches(time.Now())
 	}
 }
 
-// startTrips sends the batches that are due. mu is held.
-func (b *batcher) startTrips(now time.Time) {
+// startDueBatches sends the batches that are due. mu is held.
+func (b *batcher) startDueBatches(now time.Time) {
 	for len(b.waiting) > 0 && b.trips < maxTrips && b.inFlight < b.window {
 		delay := b.batchDelay() - now.Sub(b.lastStart)
-		due := b.isQuiet() || len(b.waiting) >= PipelineSize || delay <= 0
+		due := b.canSendImmediately() || len(b.waiting) >= PipelineSize || delay <= 0
 		if !due {
 			b.setTimer(delay)
 			return
@@ -183,9 +183,9 @@ func (b *batcher) startTrips(now time.Time) {
 	}
 }
 
-// isQuiet reports whether a trip starts without waiting for more calls. Beside a batch it does not, because a cluster
+// canSendImmediately reports whether a trip starts without waiting for more calls. Beside a batch it does not, because a cluster
 // commits one batch at a time, and a small one costs nearly as much as a full one.
-func (b *batcher) isQuiet() bool { return b.trips < EagerTrips && b.inFlight == 0 }
+func (b *batcher) canSendImmediately() bool { return b.trips < EagerTrips && b.inFlight == 0 }
 
 // batchDelay is for how long slow round trips hold back a batch that is not full. If it waited for their end, a distant
 // server would cost a call two round trips, and two dead connections would stop all calls. It grows with each trip, so
@@ -197,16 +197,16 @@ func (b *batcher) batchDelay() time.Duration {
 
 func (b *batcher) setTimer(delay time.Duration) {
 	if b.timer == nil {
-		b.timer = time.AfterFunc(delay, b.endDelay)
+		b.timer = time.AfterFunc(delay, b.onBatchDelayExpired)
 		return
 	}
 	b.timer.Reset(delay)
 }
 
-func (b *batcher) endDelay() {
+func (b *batcher) onBatchDelayExpired() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.startTrips(time.Now())
+	b.startDueBatches(time.Now())
 }
 
 // takeBatch removes the next batch from the queue, and sheds the calls that have waited for half of the timeout. In an
@@ -256,7 +256,7 @@ func (l *Link) sendBatch(calls []*batchedCall) {
 	defer cancel()
 	pipe := l.redis.Pipeline()
 	for _, call := range calls {
-		_ = pipe.Process(ctx, once{call.cmd}) // it only queues
+		_ = pipe.Process(ctx, noRetryCmd{call.cmd}) // it only queues
 	}
 	_, failure := pipe.Exec(ctx)
 	var down, broken bool
@@ -268,7 +268,7 @@ func (l *Link) sendBatch(calls []*batchedCall) {
 		}
 		a := AttemptOf(value, err)
 		a.Shared = len(calls) > 1
-		l.noteAttempt(&a)
+		l.recordAttempt(&a)
 		switch {
 		case reply.KindOf(a.Err) == reply.ClusterDown:
 			a.skipped = down
@@ -279,5 +279,5 @@ func (l *Link) sendBatch(calls []*batchedCall) {
 		}
 		call.finish(a)
 	}
-	l.replaceLateConnection(failure)
+	l.reconnectAfterTimeout(failure)
 }

@@ -70,7 +70,7 @@ func (d *Dialer) NewLink(addr string) *Link {
 	var onConnect func(context.Context, *redis.Conn) error
 	dialTimeout := max(d.config.Timeout, minDialTimeout) // go-redis dials without the call's context
 	if d.config.Failover {
-		onConnect = markFallbacks
+		onConnect = enableFallbackMarks
 		dialTimeout = minDialTimeout // a dead host must leave the call time for the other nodes
 	}
 	r := redis.NewClient(&redis.Options{
@@ -94,12 +94,12 @@ func (d *Dialer) NewLink(addr string) *Link {
 		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
-	r.AddHook(greetingHook{})
+	r.AddHook(helloHook{})
 	return newLink(r, d, d.config.Timeout)
 }
 
 // connect never fails. After some failures go-redis would stop connecting for calls, and
-// try by itself once a second, on a goroutine that Close does not end. So it gets a noConn
+// try by itself once a second, on a goroutine that Close does not end. So it gets a failedConn
 // instead, on which everything fails, and discards that when it checks idle connections.
 func (d *Dialer) connect(ctx context.Context, network, addr string) (net.Conn, error) {
 	d.mu.Lock()
@@ -116,17 +116,17 @@ func (d *Dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 	defer context.AfterFunc(d.ctx, cancel)()
 	conn, err := d.config.Dial(ctx, network, addr)
 	if err != nil {
-		return noConn{wrapped{err}}, nil
+		return failedConn{wrappedError{err}}, nil
 	}
 	d.connections.Add(1)
 	resetOnClose(conn)
 	if d.config.TLS == nil {
 		return conn, nil
 	}
-	secured, err := d.secure(ctx, conn, addr)
+	secured, err := d.handshakeTLS(ctx, conn, addr)
 	if err != nil {
 		_ = conn.Close()
-		return noConn{wrapped{&net.OpError{Op: "dial", Net: network, Err: err}}}, nil
+		return failedConn{wrappedError{&net.OpError{Op: "dial", Net: network, Err: err}}}, nil
 	}
 	return secured, nil
 }
@@ -150,10 +150,10 @@ func (d *Dialer) CountConnections() uint64 {
 	return d.connections.Load()
 }
 
-// greet makes a connection to r ready, in place of one that a late call has cost. Otherwise
+// warmUpConnection makes a connection to r ready, in place of one that a late call has cost. Otherwise
 // go-redis would greet the server within the time of the next call and drop the connection
 // when that is over, so that a slow server would never be asked anything.
-func (d *Dialer) greet(r redis.UniversalClient) {
+func (d *Dialer) warmUpConnection(r redis.UniversalClient) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
@@ -166,9 +166,9 @@ func (d *Dialer) greet(r redis.UniversalClient) {
 	})
 }
 
-// secure speaks TLS on conn. It expects the name in the configuration, or else the
+// handshakeTLS speaks TLS on conn. It expects the name in the configuration, or else the
 // address's.
-func (d *Dialer) secure(ctx context.Context, conn net.Conn, addr string) (net.Conn, error) {
+func (d *Dialer) handshakeTLS(ctx context.Context, conn net.Conn, addr string) (net.Conn, error) {
 	config := d.config.TLS
 	if config.ServerName == "" {
 		if host, _, err := net.SplitHostPort(addr); err == nil {
@@ -188,22 +188,22 @@ func (d *Dialer) Close() {
 	d.pending.Wait()
 }
 
-// wrapped is a wrapper for an error, because go-redis takes one off.
-type wrapped struct{ error }
+// wrappedError is a wrapper for an error, because go-redis takes one off.
+type wrappedError struct{ error }
 
-func (w wrapped) Unwrap() error { return w.error }
+func (w wrappedError) Unwrap() error { return w.error }
 
-// noConn stands for a connection that could not be made because of err.
-type noConn struct{ err error }
+// failedConn stands for a connection that could not be made because of err.
+type failedConn struct{ err error }
 
-func (c noConn) Read([]byte) (int, error)         { return 0, c.err }
-func (c noConn) Write([]byte) (int, error)        { return 0, c.err }
-func (c noConn) Close() error                     { return nil }
-func (c noConn) LocalAddr() net.Addr              { return &net.TCPAddr{} }
-func (c noConn) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
-func (c noConn) SetDeadline(time.Time) error      { return nil }
-func (c noConn) SetReadDeadline(time.Time) error  { return nil }
-func (c noConn) SetWriteDeadline(time.Time) error { return nil }
+func (c failedConn) Read([]byte) (int, error)         { return 0, c.err }
+func (c failedConn) Write([]byte) (int, error)        { return 0, c.err }
+func (c failedConn) Close() error                     { return nil }
+func (c failedConn) LocalAddr() net.Addr              { return &net.TCPAddr{} }
+func (c failedConn) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
+func (c failedConn) SetDeadline(time.Time) error      { return nil }
+func (c failedConn) SetReadDeadline(time.Time) error  { return nil }
+func (c failedConn) SetWriteDeadline(time.Time) error { return nil }
 
 // SyscallConn is what the check of idle connections looks at.
-func (c noConn) SyscallConn() (syscall.RawConn, error) { return nil, c.err }
+func (c failedConn) SyscallConn() (syscall.RawConn, error) { return nil, c.err }

@@ -42,7 +42,7 @@ func IsTimeout(err error) bool {
 func IsAuthFailure(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plain := errors.AsType[tls.RecordHeaderError](err)
-	_, unwelcome := errors.AsType[turnedAway](err)
+	_, unwelcome := errors.AsType[connRejectedError](err)
 	return untrusted || plain || unwelcome || isTLSAlert(err) || reply.KindOf(err) == reply.Unauthorized
 }
 

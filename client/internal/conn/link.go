@@ -58,10 +58,10 @@ func newLink(r redis.UniversalClient, dialer *Dialer, timeout time.Duration) *Li
 // Pipeline returns a pipeline that bypasses the batchers, for commands in the background.
 func (l *Link) Pipeline() redis.Pipeliner { return l.redis.Pipeline() }
 
-// once is a command that go-redis does not repeat.
-type once struct{ redis.Cmder }
+// noRetryCmd is a command that go-redis does not repeat.
+type noRetryCmd struct{ redis.Cmder }
 
-func (once) NoRetry() bool { return true }
+func (noRetryCmd) NoRetry() bool { return true }
 
 // Send makes one attempt. ctx must have a deadline.
 func (l *Link) Send(ctx context.Context, args []any) Attempt {
@@ -105,34 +105,34 @@ func (l *Link) chooseBatcher(args []any) *batcher {
 }
 
 func (l *Link) sendAlone(ctx context.Context, cmd *redis.Cmd) Attempt {
-	err := l.redis.Process(ctx, once{cmd})
+	err := l.redis.Process(ctx, noRetryCmd{cmd})
 	a := AttemptOf(cmd.Val(), err)
-	l.noteAttempt(&a)
-	l.replaceLateConnection(err)
+	l.recordAttempt(&a)
+	l.reconnectAfterTimeout(err)
 	return a
 }
 
-func (l *Link) noteAttempt(a *Attempt) {
+func (l *Link) recordAttempt(a *Attempt) {
 	now := time.Since(l.epoch)
 	if a.Decided() {
 		l.decidedAt.Store(int64(now))
 	}
-	if spreadsInPipeline(a.Err) {
+	if shouldPauseBatching(a.Err) {
 		l.pausedUntil.Store(int64(now + batchingPause))
 	}
 }
 
-// spreadsInPipeline reports whether an error shows that a command may fare worse in a pipeline than alone. After
+// shouldPauseBatching reports whether an error shows that a command may fare worse in a pipeline than alone. After
 // CLUSTERDOWN, the server applies no failure mode to the rest of a pipeline. Beside a command that ran, a lost shard is
 // INDETERMINATE, although nothing was charged. A protocol error closes the connection.
-func spreadsInPipeline(err error) bool {
+func shouldPauseBatching(err error) bool {
 	kind := reply.KindOf(err)
 	return kind == reply.ClusterDown || kind == reply.Protocol || (kind == reply.Indeterminate && reply.IsLostShard(err))
 }
 
-func (l *Link) replaceLateConnection(err error) {
+func (l *Link) reconnectAfterTimeout(err error) {
 	if l.dialer != nil && IsTimeout(err) {
-		l.dialer.greet(l.redis)
+		l.dialer.warmUpConnection(l.redis)
 	}
 }
 

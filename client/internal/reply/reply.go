@@ -92,14 +92,14 @@ func KindOf(err error) Kind {
 	}
 	text := reply.Error()
 	for _, entry := range kindsByPrefix {
-		if beginsWith(text, entry.prefixes...) {
+		if hasAnyPrefix(text, entry.prefixes...) {
 			return entry.kind
 		}
 	}
 	switch {
-	case lacksReceipts(text), IsOldLeader(err):
+	case isFromServerWithoutReceipts(text), IsOldLeader(err):
 		return TooOld
-	case beginsWith(text, "ERR syntax error: want CHECK") && !strings.Contains(text, "UNLESSBLOCKED"):
+	case hasAnyPrefix(text, "ERR syntax error: want CHECK") && !strings.Contains(text, "UNLESSBLOCKED"):
 		return OldCheck
 	case raiseAsLimit.MatchString(text):
 		return OldRaise
@@ -107,9 +107,9 @@ func KindOf(err error) Kind {
 	return Invalid
 }
 
-// lacksReceipts tells a server before 0.4 from a misplaced option, by the valid options that the reply lists.
-func lacksReceipts(text string) bool {
-	if !beginsWith(text, "ERR invalid option 'ID'", "ERR invalid option 'TTL'", "ERR invalid option 'MAXWAIT'", "ERR wrong number of arguments for 'limitall'") {
+// isFromServerWithoutReceipts tells a server before 0.4 from a misplaced option, by the valid options that the reply lists.
+func isFromServerWithoutReceipts(text string) bool {
+	if !hasAnyPrefix(text, "ERR invalid option 'ID'", "ERR invalid option 'TTL'", "ERR invalid option 'MAXWAIT'", "ERR wrong number of arguments for 'limitall'") {
 		return false
 	}
 	_, valid, _ := strings.Cut(text, ": ")
@@ -133,7 +133,7 @@ func IsOldLeader(err error) bool {
 }
 
 // IsProtectedMode reports whether an Unauthorized reply is due to protected mode, and not to a rejected password.
-func IsProtectedMode(err error) bool { return beginsWith(replyText(err), "DENIED") }
+func IsProtectedMode(err error) bool { return hasAnyPrefix(replyText(err), "DENIED") }
 
 // NamesTier reports whether the reply for an unknown policy quotes a tier too. Only a server without tiers does that.
 func NamesTier(err error) bool {
@@ -149,7 +149,7 @@ func MayRejectAddress(err error) bool {
 	if err == nil {
 		return false
 	}
-	return KindOf(err) == OldCheck || beginsWith(replyText(err), "ERR invalid option 'UNLESSBLOCKED'",
+	return KindOf(err) == OldCheck || hasAnyPrefix(replyText(err), "ERR invalid option 'UNLESSBLOCKED'",
 		"ERR wrong number of arguments for 'limit", "ERR unknown policy 'TTL'", "ERR invalid cost 'UNLESSBLOCKED'")
 }
 
@@ -167,6 +167,6 @@ func replyText(err error) string {
 	return ""
 }
 
-func beginsWith(text string, prefixes ...string) bool {
+func hasAnyPrefix(text string, prefixes ...string) bool {
 	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(text, p) })
 }
