@@ -13,7 +13,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// tryLimitFromLoan is Limit from a loan. After false nothing has happened.
+// tryLimitFromLoan decides a Limit call from borrowed tokens, and fills r. If it returns false, nothing was
+// charged.
 func (c *Client) tryLimitFromLoan(ctx context.Context, r *Result, policy, key string, options []Option) (ok bool) {
 	var q borrow.Request
 	q.Policy, q.Key.Key, q.Cost, ok = policy, key, 1, true
@@ -29,7 +30,7 @@ func (c *Client) tryLimitFromLoan(ctx context.Context, r *Result, policy, key st
 	return true
 }
 
-// fillFromLoan fills a zero Result.
+// fillFromLoan copies a decision made from borrowed tokens into r, which must be the zero value.
 func (r *Result) fillFromLoan(q *borrow.Request) {
 	r.fillFromDecision(&q.Result, q.Cost, limit.Consume)
 	r.Local = true
@@ -40,7 +41,8 @@ func (r *Result) fillFromLoan(q *borrow.Request) {
 	r.onlyBlocks = q.OnlyBlocks
 }
 
-// tryRefundToLoan is Refund for tokens that are not reported yet. After false nothing has happened.
+// tryRefundToLoan refunds borrowed tokens whose use has not been reported to the server yet. If it returns false,
+// nothing was refunded.
 func (c *Client) tryRefundToLoan(key string, q *question) (r Result, ok bool) {
 	key, ok = strings.CutPrefix(key, withoutTier(q.origin.loanPolicy)+":")
 	if !ok {
@@ -55,7 +57,8 @@ func (c *Client) tryRefundToLoan(key string, q *question) (r Result, ok bool) {
 	return r, ok
 }
 
-// tryLimitAllFromLoans is LimitAll from loans. Without results nothing has happened.
+// tryLimitAllFromLoans decides a LimitAll call from borrowed tokens. If it returns a nil slice, nothing was
+// charged.
 func (c *Client) tryLimitAllFromLoans(ctx context.Context, requests []Request) (Result, []Result) {
 	var few [4]borrow.Request
 	all := few[:0]
@@ -83,14 +86,15 @@ func (c *Client) tryLimitAllFromLoans(ctx context.Context, requests []Request) (
 		}
 		c.learner.scheduleFetch(all[i].Policy)
 		c.cacheBlockState(all[i].Policy, all[i].Key.Key, limit.Consume, r)
-		wait = time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // Never, which is −1, is the longest
+		wait = time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // compared as unsigned, so that Never (−1) is the longest wait
 	}
 	whole := combineResults(each, first < 0, first, wait)
 	whole.Local = true
 	return whole, each
 }
 
-// sendBorrowCommands is the borrow.Send of the client. Its commands are no calls for Stats or the breaker, and no mode answers them.
+// sendBorrowCommands implements borrow.Send. The commands bypass the call counts in Stats, the circuit breaker and
+// the failure mode.
 func (c *Client) sendBorrowCommands(ctx context.Context, commands [][]string) []any {
 	replies := make([]any, len(commands))
 	if c.direct != nil {
@@ -126,7 +130,8 @@ func (c *Client) sendBorrowDirect(ctx context.Context, args []string) any {
 	return value
 }
 
-// toBorrowRefusal returns what an error reply is to a borrower: nothing, if it is that of an outage.
+// toBorrowRefusal converts an error reply to the form that borrow.Send returns: nil for an outage, and otherwise a
+// borrow.Refusal.
 func toBorrowRefusal(err error) any {
 	if reply.KindOf(err).IsOutage() {
 		return nil

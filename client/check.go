@@ -40,12 +40,13 @@ func (c *Client) Window(ctx context.Context, key string, limit int64, per time.D
 	return c.runCheck(ctx, "WINDOW", &q, options)
 }
 
-// runCheck sends the command for a question. Without a decision, the mode answers.
+// runCheck applies the options and sends a check of a single limit. If the server makes no decision, the failure
+// mode applies.
 func (c *Client) runCheck(ctx context.Context, command string, spec *question, options []Option) (Result, error) {
 	if c.direct != nil && c.retry == 0 {
 		return c.runCheckDirect(ctx, command, spec, options)
 	}
-	q := new(*spec) // options make it escape, which runCheckDirect must not pay for
+	q := new(*spec) // a copy: applying options moves q to the heap, and runCheckDirect must not allocate
 	q.applyOptions(options)
 	q.sentAt = time.Now()
 	if c.retry > 0 {
@@ -61,7 +62,8 @@ func (c *Client) runCheck(ctx context.Context, command string, spec *question, o
 	return c.handleCheckReply(q, reply, err)
 }
 
-// handleCheckReply reads what do has returned for a question.
+// handleCheckReply converts the reply to a single check into a Result, and updates Stats and the block cache. If
+// err is not nil, it applies the failure mode instead.
 func (c *Client) handleCheckReply(q *question, reply any, err error) (Result, error) {
 	if err != nil {
 		return c.applyFailureMode(q, err)
@@ -72,10 +74,11 @@ func (c *Client) handleCheckReply(q *question, reply any, err error) (Result, er
 	return c.counts.countResult(r, err)
 }
 
-// Refund gives units back to a limiter of any kind but leases, at most until it is full,
-// and returns its state. The key is that of Renew. Option: Of,
-// with the Result of the request that took the units. Without it, units that have
-// refilled since are given back a second time. To correct an estimate, Reserve is safer.
+// Refund gives units back to a limiter of any kind but leases, at most until the limiter is full, and returns its
+// state. The key has the same form as in Renew.
+//
+// Pass the option Of with the Result of the request that took the units. Without Of, units that have refilled since
+// are given back a second time. To correct an estimate, Reserve is safer.
 func (c *Client) Refund(ctx context.Context, key string, units int64, options ...Option) (Result, error) {
 	q := question{}
 	q.applyOptions(options)
@@ -96,12 +99,12 @@ func (c *Client) Refund(ctx context.Context, key string, units int64, options ..
 	return (&question{}).parseReply(reply, 0)
 }
 
-// Limit decides under a policy: one that the server knows by name, or one written out
-// like token-bucket:20:100/m. Options: Cost, Peek, ID, TTL, MaxWait, and Force and AtMost where the
-// policy's algorithm has them. With Options.Borrow, a hot key with no option but Cost and TTL is decided in this process.
+// Limit checks a key against a policy, which is either the name of a stored policy or an inline limit such as
+// token-bucket:20:100/m. Options: Cost, Peek, ID, TTL, MaxWait, and Force and AtMost where the policy's algorithm
+// has them. With Options.Borrow, a hot key with no option but Cost and TTL is decided in this process.
 //
 // Wherever a check names a policy, policy@tier chooses one of its tiers, as in quota@pro. All tiers share the key's
-// counter, and an unknown one gets the policy's own limit. Never take a tier from the caller that you limit.
+// counter, and an unknown tier gets the policy's own limit. Never take a tier from the caller that you limit.
 func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (r Result, err error) {
 	if c.loans != nil && c.tryLimitFromLoan(ctx, &r, policy, key, options) {
 		return r, nil
@@ -121,8 +124,9 @@ func (c *Client) Limit(ctx context.Context, policy, key string, options ...Optio
 	return c.runCheck(ctx, "LIMIT", &q, options)
 }
 
-// NextUnit returns how long it is until a request of cost 1 can pass under a policy: 0 if it can now, or
-// Never. It takes nothing, and is no decision in Stats. Of the modes, only Local works without the server.
+// NextUnit returns how long it is until a request of cost 1 can pass under a policy: 0 if it can pass now, or
+// Never. NextUnit charges nothing, and does not count as a decision in Stats. If the server is unavailable, it
+// returns an error in every failure mode but Local.
 func (c *Client) NextUnit(ctx context.Context, policy, key string) (time.Duration, error) {
 	q := question{policy: policy, key: key}
 	q.applyOptions([]Option{Peek()})
@@ -137,24 +141,26 @@ func (c *Client) NextUnit(ctx context.Context, policy, key string) (time.Duratio
 	return r.RetryAfter, err
 }
 
-// Request is one of those that LimitAll or Reserve decides together. For makes it.
+// Request is one limit in a call of LimitAll or Reserve. Create a Request with For.
 type Request struct{ q question }
 
-// For is a request under a policy. Options: Cost, ID, TTL and MaxWait. In LimitAll a concurrency policy needs an ID, and
-// the longest TTL and the shortest MaxWait hold for all.
+// For returns a Request for a key under a policy. Options: Cost, ID, TTL and MaxWait. In LimitAll, a concurrency
+// policy needs an ID, and the longest TTL and the shortest MaxWait apply to all requests.
 func For(policy, key string, options ...Option) Request {
 	r := Request{question{policy: policy, key: key}}
 	r.q.applyOptions(options)
 	return r
 }
 
-// LimitAll takes from all limits or, if one denies, from none. It takes at most 64
-// requests. With Options.Borrow it is decided in this process if all its limits have loans.
+// LimitAll checks up to 64 requests together: it charges all limits or, if one denies, none. With Options.Borrow,
+// the call is decided in this process if all its limits have loans.
 //
-// The first Result is about all together. If they are allowed, its Delay is the longest.
-// If not, it is the Result of the first request that was denied, with the RetryAfter
-// after which all would pass. The others are the Results of the requests, in their order.
-// Allowed is true where a request's own limit would allow it, even if nothing was taken.
+// The single Result is the combined decision. If the call is allowed, Delay is the longest delay of any request. If
+// it is denied, this is the Result of the first denied request, with the RetryAfter after which all requests would
+// pass.
+//
+// The slice has a Result for each request, in order. There, Allowed is true if the request's own limit would allow
+// it, even if nothing was charged.
 func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []Result, error) {
 	if c.loans != nil {
 		if all, each := c.tryLimitAllFromLoans(ctx, requests); each != nil {
@@ -177,7 +183,7 @@ func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []R
 	return c.handleLimitAllReply(requests, sentAt, reply, err)
 }
 
-// handleLimitAllReply is result for LIMITALL.
+// handleLimitAllReply is like handleCheckReply, for the reply to LIMITALL.
 func (c *Client) handleLimitAllReply(requests []Request, sentAt time.Time, reply any, err error) (Result, []Result, error) {
 	if err != nil {
 		return c.applyFailureModeToAll(requests, err)
@@ -222,15 +228,15 @@ func parseLimitAllReply(requests []Request, reply any, sentAt time.Time) (Result
 	return combineResults(each, n[0] == 1, int(n[1]), durationFromMs(n[2])), each, nil
 }
 
-// combineResults is the Result about all requests. If they are not allowed, index is the first
-// that was refused.
+// combineResults returns the combined Result of a LimitAll call. If the call is denied, firstDenied is the index of
+// the first denied request.
 func combineResults(each []Result, allowed bool, firstDenied int, wait time.Duration) Result {
 	if !allowed {
 		all := each[firstDenied]
 		all.RetryAfter = wait
 		for i := range each {
 			mayShareCounter := i != firstDenied && each[i].RetryAfter == Never && each[i].Limit == all.Limit
-			if mayShareCounter { // then the sum of their costs was denied
+			if mayShareCounter { // the denial may be for the sum of both requests' costs
 				all.costFits = false
 			}
 		}

@@ -11,30 +11,31 @@ import (
 // the command does not have, and for two that do not go together.
 type Option func(*question)
 
-// Cost is how many units to take: 0 to 2^53−1, 1 without this option. 0 takes nothing and
-// tells the state.
+// Cost sets how many units to take, from 0 to 2^53−1. The default is 1. A cost of 0 only reads the limit's state.
 func Cost(units int64) Option { return func(q *question) { q.cost = units } }
 
 // Peek returns what the decision would be, and takes nothing.
 func Peek() Option { return newModeOption(limit.Peek, "PEEK") }
 
-// Force takes the cost even beyond the limit, for a cost that is known only afterwards.
-// Token buckets and windows have it.
+// Force takes the cost even beyond the limit, for a cost that is known only afterwards. Token buckets and windows
+// support this option.
 func Force() Option { return newModeOption(limit.Force, "FORCE") }
 
-// AtMost takes as much of the cost as there is; Result.Granted says how much. Token
-// buckets and windows have it.
+// AtMost takes as much of the cost as is available, and Result.Granted says how much. Token buckets and windows
+// support this option.
 func AtMost() Option { return newModeOption(limit.AtMost, "ATMOST") }
 
 func newModeOption(m limit.Mode, keyword string) Option {
 	return func(q *question) { q.mode, q.options = m, append(q.options, keyword) }
 }
 
-// ID names a request, in 1 to 128 bytes. If it is allowed, it leaves a receipt: the same request is then allowed again
-// and charged nothing, with the reason "repeat" under a policy, and Client.Settle can correct its cost. So never take an
-// ID from the caller that you limit. Such a request is not decided from a loan.
+// ID sets the request ID, an idempotency key of 1 to 128 bytes. If the request is allowed, the server stores a
+// receipt. A repeat of the request is then allowed without a charge, with the reason "repeat" under a policy, and
+// Client.Settle can correct its cost. Because repeats are free, never take an ID from the caller that you limit. A
+// request with an ID is not decided from a loan.
 //
-// For a concurrency limit it names the lease, and a repeated check renews it. Without this option the server names it.
+// For a concurrency limit, the ID names the lease, and a repeated check renews the lease. Without this option, the
+// server generates the lease's ID.
 func ID(id string) Option {
 	return func(q *question) {
 		if id != "" {
@@ -43,13 +44,16 @@ func ID(id string) Option {
 	}
 }
 
-// TTL is how long the receipt of a request with an ID lives: whole milliseconds, at most 24 h. 0 is the default: 30 s,
-// or 10 minutes for Reserve. It does not change when a lease runs out. A check that leaves no receipt ignores it:
-// one without an ID from you or from Options.Retry, a Peek, or one that is decided from a loan.
+// TTL sets how long the server keeps the receipt of a request with an ID: whole milliseconds, at most 24 h. 0
+// selects the default, which is 30 s, or 10 minutes for Reserve. TTL does not change when a lease expires.
+//
+// Checks that leave no receipt ignore TTL: a Peek, a check that is decided from a loan, and a check that has no ID,
+// either from you or from Options.Retry.
 func TTL(d time.Duration) Option { return func(q *question) { q.ttl = d } }
 
-// MaxWait has a leaky bucket deny a request whose Delay would be longer than d, rounded down to milliseconds. With 0
-// or less, a request is allowed only if it need not wait. Policies of other algorithms delay nothing, and ignore it.
+// MaxWait makes a leaky bucket deny a request whose Delay would be longer than d, rounded down to milliseconds.
+// With 0 or less, a request is allowed only if it need not wait. Policies of other algorithms delay nothing, and
+// ignore it.
 func MaxWait(d time.Duration) Option {
 	d = truncateToMs(min(d, limit.MaxPeriod))
 	if d <= 0 {
@@ -58,11 +62,11 @@ func MaxWait(d time.Duration) Option {
 	return func(q *question) { q.maxWait = d }
 }
 
-// Fixed has Window count in windows that follow one another.
+// Fixed makes Window use fixed windows instead of a sliding window.
 func Fixed() Option { return newWindowOption("fixed-window", "FIXED") }
 
-// Log has Window count exactly for every stretch of time as long as the period. It takes
-// 16 bytes of the server's memory for each request that counts.
+// Log makes Window use a sliding log, which enforces the limit exactly over every interval of the period's length.
+// The log takes 16 bytes of the server's memory for each counted request.
 func Log() Option { return newWindowOption("sliding-log", "LOG") }
 
 func newWindowOption(algorithm, keyword string) Option {
@@ -74,9 +78,9 @@ func newWindowOption(algorithm, keyword string) Option {
 // nothing: it was denied, or only a failure mode or a shadow policy let it pass.
 func Of(r Result) Option {
 	return func(q *question) {
-		// If the age were too short, units that have refilled would be given back. So it counts
-		// from before the request was sent, and is rounded up. It is still too short if the
-		// refund takes longer to arrive than the request did.
+		// If the age were underestimated, units that have already refilled would be refunded. So the age is
+		// measured from before the request was sent, and is rounded up. It is still too short if the refund takes
+		// longer to reach the server than the request did.
 		age := time.Millisecond
 		if r.taken > 0 {
 			age += time.Since(r.sentAt).Truncate(time.Millisecond)
@@ -86,7 +90,7 @@ func Of(r Result) Option {
 	}
 }
 
-// costIfOnlyOption returns the cost of a call, and whether no other option has an effect.
+// costIfOnlyOption returns the cost that the options set. ok is false if an option other than Cost has an effect.
 func costIfOnlyOption(options []Option) (cost int64, ok bool) {
 	if len(options) == 0 {
 		return 1, true

@@ -8,20 +8,20 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Never is the RetryAfter of a request for which waiting does not help: it costs more than the limit, or than what is
-// left of a balance that does not renew, or its key is blocked without an end.
+// Never is the RetryAfter of a request for which waiting does not help: its cost exceeds the limit or the rest of a
+// balance that does not renew, or its key is blocked indefinitely.
 const Never time.Duration = -1
 
 // Result is the decision on a check. Its times are whole milliseconds, rounded up, so
 // that waiting that long is enough.
 type Result struct {
-	// Allowed: go on.
+	// Allowed reports whether the request may proceed.
 	Allowed bool
-	// Granted is how many units were allowed: the cost, or with AtMost as much of it as
-	// there was; 0 if denied.
+	// Granted is how many units were allowed: the whole cost, or with AtMost the part that was available. It is 0
+	// if the request is denied.
 	Granted int64
-	// Limit is the limit that was applied, units, with raises and grants. It is 0 if it is not known, and for a calendar
-	// quota without any units.
+	// Limit is the limit that was applied, in units, including raises and grants. It is 0 if it is not known, and
+	// for a calendar quota without any units.
 	Limit int64
 	// Remaining is how many whole units are left; below 0 after Force.
 	Remaining int64
@@ -31,11 +31,16 @@ type Result struct {
 	// Delay is how long to hold an allowed request back, so that requests go out at a
 	// constant rate. Only leaky buckets have it.
 	Delay time.Duration
-	// ResetAfter is how long until the limit is as new if no other request comes; Never for a lifetime quota in use.
+	// ResetAfter is how long until the limit is fully replenished, if no other request comes. It is Never for a
+	// lifetime quota in use.
 	ResetAfter time.Duration
-	// Reason is ok or quota, and under a policy also reduced, banned, blocked, exempt, shadow, or repeat for an ID of
-	// yours that was allowed before. It is open, closed or local if a failure mode applied, the server's or this client's.
-	// It is error for a limit in that mode which was not decided, while another limit denied the request.
+	// Reason explains the decision:
+	//
+	//   - "ok" or "quota", for an ordinary allowed or denied request
+	//   - "reduced", "banned", "blocked", "exempt" or "shadow", only under a policy
+	//   - "repeat", under a policy, if a request with your ID was allowed before
+	//   - "open", "closed" or "local", if that failure mode of the server or of this client applied
+	//   - "error", for an undecided limit with the failure mode error, if another limit denied the request
 	Reason string
 	// Lease is the id of the lease that a concurrency limit granted, else empty.
 	Lease string
@@ -43,27 +48,28 @@ type Result struct {
 	// are estimates then. It is false if a failure mode applied, even the mode Local.
 	Local bool
 
-	onlyBlocks bool // of a Local one: its loan is that for requests with an address
-	byAddress  bool // of a blocked one: the address is blocked, and the key is not
-	costFits   bool // of one that can never pass, although its limit resets: the cost is within Limit
+	onlyBlocks bool // if Local: the borrow.Key.OnlyBlocks of the loan, needed to find the loan again
+	byAddress  bool // if blocked: the block is on the client address, not on the key
+	costFits   bool // RetryAfter is Never, although the cost is within Limit and the limit resets
 
-	// For Of: how many units the server took, and when the request was about to be sent.
+	// The option Of needs to know how many units the server charged, and the time just before the request was sent.
 	taken      int64
 	sentAt     time.Time
-	loanPolicy string // of a Local one: the policy of its loan, with the tier
+	loanPolicy string // if Local: the loan's policy, including the tier
 }
 
-// isBalanceSpent reports whether a lifetime quota or a lack of kept units has denied the request. Other limits have at least
-// one unit, and renew in full.
+// isBalanceSpent reports whether the request was denied by a balance that does not renew: a lifetime quota, or the
+// prepaid units of GrantKept. All other limits have at least one unit, and renew in full.
 func (r *Result) isBalanceSpent() bool {
 	byQuota := r.Reason == "quota" || r.Reason == "local"
 	return byQuota && r.RetryAfter == Never && (r.Limit == 0 || r.ResetAfter == Never || r.costFits)
 }
 
-// errUnexpectedReply: the other side is no stint server, or a much later version.
+// errUnexpectedReply means that the peer is not a stint server, or runs a much later version.
 var errUnexpectedReply = errors.New("client: the reply is none of a stint server")
 
-// readIntegers reads n integers from the place at on.
+// readIntegers reads n integers from an array reply, starting at offset. It returns the elements that follow them,
+// and the integers.
 func readIntegers(reply any, offset, n int) ([]any, []int64, error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) < offset+n {
@@ -79,8 +85,8 @@ func readIntegers(reply any, offset, n int) ([]any, []int64, error) {
 	return list[offset+n:], ints, nil
 }
 
-// parseReply reads a decision: five integers from the place at on, then under a policy a reason, and the id of a
-// lease if there is one.
+// parseReply parses a decision from an array reply. Starting at offset, the reply has five integers, a reason if
+// the check named a policy, and optionally a lease ID.
 func (q *question) parseReply(reply any, offset int) (Result, error) {
 	rest, n, err := readIntegers(reply, offset, 5)
 	if err != nil {
@@ -98,14 +104,14 @@ func (q *question) parseReply(reply any, offset int) (Result, error) {
 		rest = rest[1:]
 	}
 	if len(rest) > 0 {
-		lease, _ = rest[0].(string) // nil when there is none
+		lease, _ = rest[0].(string) // the field is null if no lease was granted
 	}
 	return q.newServerResult((*[5]int64)(n), reason, lease), nil
 }
 
-// newServerResult is the Result for a reply of the server.
+// newServerResult builds a Result from the parsed fields of the server's reply.
 func (q *question) newServerResult(n *[5]int64, reason, lease string) Result {
-	if reason == "repeat" && (q.id == "" || q.randomID) { // the caller has asked once
+	if reason == "repeat" && (q.id == "" || q.randomID) { // hide the client's own retries from the caller
 		reason = "ok"
 	}
 	r := q.newResult(n[0], n[1], n[2], n[3], n[4])
@@ -116,39 +122,41 @@ func (q *question) newServerResult(n *[5]int64, reason, lease string) Result {
 	return r
 }
 
-// isLeaseReply reports whether a reply of LIMIT is that of a concurrency policy, which has a seventh field.
+// isLeaseReply reports whether a reply to LIMIT comes from a concurrency policy. Such a reply has a seventh field.
 func isLeaseReply(reply any) bool {
 	fields, _ := reply.([]any)
 	return len(fields) > 6
 }
 
-// isFailureModeReason reports whether a reason is that of a failure mode. A limit in mode error has a row only if another
-// limit denies the request.
+// isFailureModeReason reports whether a reply's reason shows that a failure mode applied. The reason "error"
+// appears only if another limit denies the same request.
 func isFailureModeReason(reason string) bool {
 	return reason == "open" || reason == "closed" || reason == "local" || reason == "error"
 }
 
-// fillServerFields adds what only a server's decision has. reason is empty without a policy.
+// fillServerFields sets the reason, the lease, and the fields needed for a refund. reason is empty if the check
+// named no policy.
 func (r *Result) fillServerFields(sentAt time.Time, mode limit.Mode, reason, lease string) {
 	if reason != "" {
 		r.Reason = reason
-		if reason != "ok" { // a failure mode or a shadow policy let it pass: nothing is kept of it
+		if reason != "ok" { // no lease and nothing to refund, as when a failure mode or a shadow policy allowed the request
 			return
 		}
 	}
 	r.Lease = lease
-	if mode != limit.Peek && r.ResetAfter != 0 { // 0: a failure mode of the server answered, and took nothing
+	if mode != limit.Peek && r.ResetAfter != 0 { // ResetAfter is 0 if the server applied a failure mode and charged nothing
 		r.taken, r.sentAt = r.Granted, sentAt
 	}
 }
 
-// newResult is the Result for the integers of a decision.
+// newResult builds a Result from the five integers of a decision.
 func (q *question) newResult(allowed, appliedLimit, remaining, waitMs, resetMs int64) (r Result) {
 	r.fillFromDecision(&limit.Result{Allowed: allowed, Limit: appliedLimit, Remaining: remaining, WaitMs: waitMs, ResetMs: resetMs}, q.cost, q.mode)
 	return r
 }
 
-// fillFromDecision fills a zero Result in place, because copies of it show in the time of a direct call.
+// fillFromDecision copies d into r, which must be the zero value. It works in place, because copying a Result
+// measurably slows a direct call.
 func (r *Result) fillFromDecision(d *limit.Result, cost int64, mode limit.Mode) {
 	r.Limit, r.Remaining, r.ResetAfter = d.Limit, d.Remaining, durationFromMs(d.ResetMs)
 	if d.Allowed <= 0 {
@@ -162,8 +170,8 @@ func (r *Result) fillFromDecision(d *limit.Result, cost int64, mode limit.Mode) 
 	}
 }
 
-// durationFromMs is a time of the wire. −1 is Never; what is too long for a Duration
-// is the longest.
+// durationFromMs converts milliseconds from a reply to a Duration. −1 becomes Never, and a value that would
+// overflow becomes the maximum Duration.
 func durationFromMs(ms int64) time.Duration {
 	switch {
 	case ms < 0:

@@ -8,27 +8,29 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// withoutTier returns the policy that a word such as quota@pro names.
+// withoutTier strips the tier from a policy reference: "quota@pro" becomes "quota".
 func withoutTier(policyRef string) string {
 	name, _, _ := policy.CutTier([]byte(policyRef))
 	return policyRef[:len(name)]
 }
 
 const (
-	// maxTieredPolicies bounds tieredPolicySet, because a tier may be made up. Beyond it they are collected anew.
+	// maxTieredPolicies bounds the size of a tieredPolicySet, because tier names can be arbitrary. A full set is
+	// cleared.
 	maxTieredPolicies = 1 << 12
-	// maxTieredPolicyLen is the length of the longest word whose tier can exist, bytes.
+	// maxTieredPolicyLen is the maximum length in bytes of a policy@tier whose tier can exist.
 	maxTieredPolicyLen = 2*policy.MaxName + 1
 )
 
-// tieredPolicySet are the words such as jobs@pro under which this client has checked. They tell the key jobs@pro:acme, which
-// a caller has made of a policy and its tier, from a key such as q@example.com:login, which must stay as it is.
+// tieredPolicySet holds the policy@tier references, such as jobs@pro, that this client has used in checks. It
+// distinguishes the key jobs@pro:acme, whose tier must be stripped, from a key such as q@example.com:login, which
+// must stay unchanged.
 type tieredPolicySet struct {
-	set   sync.Map // of strings
+	set   sync.Map // the keys are policy@tier strings
 	count atomic.Int32
 }
 
-// add notes the policy of a check. It allocates only for a new tier.
+// add records policyRef if it has a tier. It allocates only for a new tier.
 func (t *tieredPolicySet) add(policyRef string) {
 	if len(policyRef) > maxTieredPolicyLen || len(withoutTier(policyRef)) == len(policyRef) {
 		return
@@ -43,7 +45,8 @@ func (t *tieredPolicySet) add(policyRef string) {
 	t.set.Store(strings.Clone(policyRef), nil)
 }
 
-// stripKnownTier returns the name of the counter that a caller means by a key.
+// stripKnownTier turns policy@tier:key into the counter's name, policy:key, if policy@tier is in the set. It
+// returns any other key unchanged.
 func (t *tieredPolicySet) stripKnownTier(key string) string {
 	policyRef, rest, found := strings.Cut(key, ":")
 	if _, known := t.set.Load(policyRef); !found || !known {
@@ -52,7 +55,7 @@ func (t *tieredPolicySet) stripKnownTier(key string) string {
 	return withoutTier(policyRef) + ":" + rest
 }
 
-// recordPolicyUse notes that the server has decided a check under a policy, which may have a tier.
+// recordPolicyUse records that the server has decided a check under a policy, which may have a tier.
 func (c *Client) recordPolicyUse(policyRef string) {
 	c.tiers.add(policyRef)
 	c.learner.scheduleFetch(policyRef)

@@ -13,13 +13,15 @@ import (
 	callers "github.com/stint-dev/stint/engine/caller"
 )
 
-// unlessBlockedProbeInterval is for how long checks go without UNLESSBLOCKED to a node that has rejected it.
+// unlessBlockedProbeInterval is how long the client omits UNLESSBLOCKED for a node that has rejected the option.
 const unlessBlockedProbeInterval = time.Minute
 
-// reasonAddress is the reason of LIMIT and LIMITALL if only the address is blocked. A Result says blocked.
+// reasonAddress is the reason that LIMIT and LIMITALL reply if the address is blocked but the key is not.
+// Result.Reason reports it as "blocked".
 const reasonAddress = "address"
 
-// unlessBlocked is the option's word among the arguments of a command. Its type tells it from a key with that text.
+// unlessBlocked is the keyword UNLESSBLOCKED as a command argument. It has its own type so that it cannot be
+// confused with a key of the same text.
 type unlessBlocked struct{}
 
 var unlessBlockedWord = []byte("UNLESSBLOCKED")
@@ -27,7 +29,7 @@ var unlessBlockedWord = []byte("UNLESSBLOCKED")
 func (unlessBlocked) MarshalBinary() ([]byte, error) { return unlessBlockedWord, nil }
 func (unlessBlocked) String() string                 { return string(unlessBlockedWord) }
 
-// appendUnlessBlocked ends a check with UNLESSBLOCKED, if there is an address.
+// appendUnlessBlocked appends UNLESSBLOCKED and the address to a check's arguments, unless the address is empty.
 func appendUnlessBlocked(args []any, address string) []any {
 	if address == "" {
 		return args
@@ -60,26 +62,28 @@ func cutUnlessBlocked(args []any) (without []any, found bool) {
 	return slices.Clip(args[:end]), true
 }
 
-// oldNodes knows which nodes are too old for UNLESSBLOCKED.
+// oldNodes records which nodes are too old to support UNLESSBLOCKED.
 type oldNodes struct {
-	rejections []atomic.Pointer[rejection] // by node
+	rejections []atomic.Pointer[rejection] // indexed like Client.nodes
 	warned     atomic.Bool
 }
 
-// rejection holds until a time, or until the client connects again, as it does after the node's upgrade.
+// rejection records that a node has rejected UNLESSBLOCKED. The record expires at until, or when the client opens a
+// new connection, as happens after the node is upgraded.
 type rejection struct {
 	until       time.Time
 	connections uint64
 }
 
-// nodeLacksUnlessBlocked reports whether UNLESSBLOCKED is to be left out for a node.
+// nodeLacksUnlessBlocked reports whether a node has recently rejected UNLESSBLOCKED, so that the option should be
+// omitted.
 func (c *Client) nodeLacksUnlessBlocked(node int) bool {
 	r := c.oldNodes.rejections[node].Load()
 	return r != nil && r.connections == c.dialer.CountConnections() && time.Now().Before(r.until)
 }
 
-// send sends a command to one node. If that is too old for UNLESSBLOCKED, it gets the check again without the option,
-// within the same ctx. So retries, failovers, the breaker and Stats never see the rejection.
+// send sends a command to one node. If the node is too old for UNLESSBLOCKED, send repeats the check without the
+// option, within the same ctx. So retries, failovers, the breaker and Stats never see the rejection.
 func (c *Client) send(ctx context.Context, node int, args []any) conn.Attempt {
 	without, hasAddress := cutUnlessBlocked(args)
 	if !hasAddress {
@@ -89,7 +93,7 @@ func (c *Client) send(ctx context.Context, node int, args []any) conn.Attempt {
 	if c.nodeLacksUnlessBlocked(node) {
 		a := c.sendAsIs(ctx, node, without)
 		if a.Err != nil && !reply.IsError(a.Err) {
-			known.Store(nil) // the only sign of a new connection with Options.Redis
+			known.Store(nil) // with Options.Redis, a connection error is the only sign of a reconnect
 		}
 		return a
 	}
@@ -98,7 +102,7 @@ func (c *Client) send(ctx context.Context, node int, args []any) conn.Attempt {
 		return a
 	}
 	a = c.sendAsIs(ctx, node, without)
-	if reply.MayRejectAddress(a.Err) { // the option was not the cause
+	if reply.MayRejectAddress(a.Err) { // the check fails without UNLESSBLOCKED too
 		return a
 	}
 	known.Store(&rejection{time.Now().Add(unlessBlockedProbeInterval), c.dialer.CountConnections()})

@@ -17,10 +17,10 @@ var ErrSpent = errors.New("client: the balance is spent, and only a grant adds t
 //		return limits.Throttle(ctx, "imports", 10, "100/m")
 //	})
 //
-// It returns the denial at once if RetryAfter is Never, or if the next try would come after longest (0: no bound) or
-// after the context's deadline. It returns an error if ask does, or if the context is cancelled. The denial of a
-// lifetime quota comes with ErrSpent. So does one for lack of kept units, unless the cost exceeds a Limit above 0: the
-// reply is then that of any request that is too large.
+// It returns the denial at once if RetryAfter is Never, or if the next try would come after longest (0: no bound)
+// or after the context's deadline. It returns an error if ask does, or if the context is cancelled. A denial by a
+// lifetime quota is returned with ErrSpent. So is a denial for lack of GrantKept units, unless the cost exceeds a
+// positive Limit, because that reply cannot be distinguished from the reply to any other oversized request.
 //
 // A denied request takes nothing, so checking again does no harm.
 func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) (Result, error)) (Result, error) {

@@ -20,24 +20,24 @@ import (
 // Client calls one server, or the nodes of one cluster. Make it with New.
 type Client struct {
 	nodes       []*conn.Link
-	currentNode atomic.Uint32    // which node is asked, modulo their number
+	currentNode atomic.Uint32    // index of the node that gets calls, modulo len(nodes)
 	dialer      *conn.Dialer     // nil with Options.Redis
 	direct      *directTransport // nil without Options.Direct
 	timeout     time.Duration
 	mode        Mode
 	breaker     breaker
 	counts      callCounts
-	local       *localLimiter    // nil but in mode Local
+	local       *localLimiter    // nil unless the mode is Local
 	loans       *borrow.Borrower // nil without Options.Borrow
 
-	minFailureWait   time.Duration  // the shortest wait for a reply that counts as the server's failure
-	learner          *policyLearner // nil but in the modes Local and Policy
-	closedPolicies   sync.Map       // the names, by failureModeKey, that mode Policy denies
-	failOpenLoggedAt atomic.Int64   // see logFailOpenError, ns since epoch
+	minFailureWait   time.Duration  // timeouts shorter than this do not count as server failures
+	learner          *policyLearner // nil unless the mode is Local or Policy
+	closedPolicies   sync.Map       // set of policies that fail closed in mode Policy, keyed by failureModeKey
+	failOpenLoggedAt atomic.Int64   // when logFailOpenError last logged, in ns since epoch
 
 	retry         time.Duration
-	noIDsUntil    atomic.Int64 // the server is taken to be too old for IDs until then, ns since epoch
-	noCheckUntil  atomic.Int64 // the same for CHECK, which the user may also lack
+	noIDsUntil    atomic.Int64 // when to try request IDs again after an old server rejected them, in ns since epoch
+	noCheckUntil  atomic.Int64 // when to try CHECK again after it was unsupported or not permitted, in ns since epoch
 	oldNodes      oldNodes
 	retriedLeases retriedLeases
 	closing       chan struct{} // closed by Close, before the connections
@@ -49,19 +49,19 @@ type Client struct {
 	denials share.Denials
 	tiers   tieredPolicySet
 
-	middleware atomic.Value // see admit.Shared
+	middleware atomic.Value // state shared by all middleware of this client; see admit.Shared
 
 	failedAt []atomic.Int64 // when each node last left a call undecided, ns since epoch
 	epoch    time.Time
 
-	running   context.Context // ends in Close, after the flush
+	running   context.Context // cancelled by Close, after the settlement queue is flushed
 	stop      context.CancelFunc
 	worker    sync.WaitGroup
 	closeOnce sync.Once
 	closed    chan struct{} // closed when Close has ended the connections
 }
 
-// New makes a client. It does not connect yet. Errors are about the options.
+// New returns a client without connecting yet. It returns an error only for invalid options.
 func New(o Options) (*Client, error) {
 	if o.Dial == nil {
 		return newClient(o, new(net.Dialer).DialContext)
@@ -72,7 +72,7 @@ func New(o Options) (*Client, error) {
 	return newClient(o, o.Dial)
 }
 
-// newClient is New with the means to connect.
+// newClient is like New, but takes the dial function as a parameter.
 func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 	minFailureWait := cmp.Or(o.Timeout/2, defaultMinFailureWait)
 	if err := o.validateAndSetDefaults(); err != nil {
@@ -85,7 +85,7 @@ func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 		closing: make(chan struct{}),
 		closed:  make(chan struct{}),
 
-		epoch:          time.Now().Add(-time.Hour), // so that 0 is long ago
+		epoch:          time.Now().Add(-time.Hour), // backdated, so that a zero timestamp is far in the past
 		minFailureWait: minFailureWait,
 		flushTimeout:   o.FlushTimeout,
 		reporter:       unsettledReporter{callback: o.OnUnsettled, maxBacklog: defaultMaxUnsettled + min(o.MaxUnsettled, math.MaxInt32/2)},
@@ -144,10 +144,11 @@ func (c *Client) addNodes(o *Options, dial conn.DialFunc) {
 	}
 }
 
-// Close returns borrowed tokens, flushes the queue of final costs, and ends all connections and all work in the background.
-// It then waits for OnUnsettled to get what is left. The flush and that wait together take up to FlushTimeout.
+// Close returns borrowed tokens, flushes the queue of final costs, and ends all connections and all work in the
+// background. It then waits for OnUnsettled to be called for the costs that were not sent. The flush and that wait
+// together take up to FlushTimeout.
 //
-// The mode applies to calls that are under way or come later. Close may be called again.
+// The failure mode applies to calls that are under way or come later. Close may be called again.
 func (c *Client) Close() error {
 	first := false
 	c.closeOnce.Do(func() { first = true })
@@ -165,7 +166,7 @@ func (c *Client) Close() error {
 		c.loans.Close()
 	}
 	stopped := c.queue.flush(giveUp)
-	err := c.disconnect() // which also ends a pipeline that waits for its reply
+	err := c.disconnect() // also aborts any pipeline that is waiting for a reply
 	if stopped != nil {
 		<-stopped
 	}
@@ -179,7 +180,7 @@ func (c *Client) disconnect() error {
 		c.direct.closed.Store(true)
 	}
 	c.stop()
-	defer c.worker.Wait() // last, because only a closed connection ends the wait for a reply
+	defer c.worker.Wait() // wait last: a worker blocked on a reply returns only once its connection is closed
 	if c.dialer == nil {
 		return nil
 	}
@@ -193,5 +194,5 @@ func (c *Client) disconnect() error {
 	return errors.Join(errs...)
 }
 
-// Mode is that of the Options.
+// Mode returns the failure mode that was set in Options.Mode.
 func (c *Client) Mode() Mode { return c.mode }

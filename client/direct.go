@@ -17,18 +17,19 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// directServer is what the Direct method of an embedded server returns: see server/internal/direct.
+// directServer is the interface of the value that an embedded server's Direct method returns. See
+// server/internal/direct.
 type directServer interface {
-	// Exec runs a command and appends its reply to dst in RESP2. After an error other than
-	// that of ctx, the command was not run.
+	// Exec runs a command and appends its RESP2 reply to dst. Any error other than ctx.Err() means that the command
+	// did not run.
 	Exec(ctx context.Context, dst []byte, args ...[]byte) ([]byte, error)
 
-	// The fast path. After false nothing has happened, and the call needs Exec.
+	// Throttle and Limit are the fast path. If they return false, they had no effect, and the caller must use Exec.
 	Throttle(now time.Time, key string, capacity int64, rate string, cost int64) (limit.Result, bool)
 	Limit(now time.Time, name, key string, cost int64) (policy.Decision, bool)
 }
 
-// directTransport reaches a server without a connection.
+// directTransport calls an embedded server in this process, without a connection.
 type directTransport struct {
 	server directServer
 	closed atomic.Bool
@@ -38,17 +39,17 @@ type directTransport struct {
 // now reads the monotonic clock alone, at half the cost of time.Now.
 func (d *directTransport) now() time.Time { return d.epoch.Add(time.Since(d.epoch)) }
 
-// directCall is the reusable memory of one direct call.
+// directCall holds the reusable buffers for one call to an embedded server.
 type directCall struct {
 	q     question
 	args  [][]byte
-	text  []byte // of args
+	text  []byte // backing buffer for args
 	reply []byte
 }
 
 var directCallPool = sync.Pool{New: func() any { return new(directCall) }}
 
-// maxPooledBytes is the most text that a pooled exchange keeps, bytes.
+// maxPooledBytes is the largest argument buffer with which a directCall is returned to the pool.
 const maxPooledBytes = 16 << 10
 
 func (x *directCall) returnToPool() {
@@ -58,7 +59,7 @@ func (x *directCall) returnToPool() {
 	}
 }
 
-// finishArg makes an argument of what has been appended to x.text.
+// finishArg adds an argument to x.args. text must be x.text with the new argument appended.
 func (x *directCall) finishArg(text []byte) {
 	x.args, x.text = append(x.args, text[len(x.text):len(text):len(text)]), text
 }
@@ -66,8 +67,8 @@ func (x *directCall) finishArg(text []byte) {
 func (x *directCall) addStringArg(w string) { x.finishArg(append(x.text, w...)) }
 func (x *directCall) addIntArg(n int64)     { x.finishArg(strconv.AppendInt(x.text, n, 10)) }
 
-// costIfFastPath returns the cost of a call that may take the fast path: it has no other option,
-// and nothing is wrong with the client.
+// costIfFastPath returns a call's cost, and whether the call can take the embedded server's fast path. That
+// requires an open client without recent failures, a live ctx, and no option other than Cost.
 func (c *Client) costIfFastPath(ctx context.Context, options []Option) (cost int64, ok bool) {
 	if c.direct == nil || c.direct.closed.Load() || c.breaker.failing.Load() || ctx.Err() != nil {
 		return 0, false
@@ -75,7 +76,7 @@ func (c *Client) costIfFastPath(ctx context.Context, options []Option) (cost int
 	return costIfOnlyOption(options)
 }
 
-// runCheckDirect is ask. It allocates only for errors and leases.
+// runCheckDirect implements runCheck for an embedded server. It allocates only for errors and leases.
 func (c *Client) runCheckDirect(ctx context.Context, command string, spec *question, options []Option) (Result, error) {
 	x := directCallPool.Get().(*directCall)
 	defer x.returnToPool()
@@ -126,7 +127,7 @@ func (c *Client) runCheckDirect(ctx context.Context, command string, spec *quest
 	return c.counts.countResult(r, err)
 }
 
-// attemptDirect is try. A timeout of 0 leaves the bound to ctx.
+// attemptDirect sends a command to the embedded server once. If timeout is 0, only ctx bounds the call.
 func (c *Client) attemptDirect(ctx context.Context, timeout time.Duration, args []any) outcome {
 	x := directCallPool.Get().(*directCall)
 	defer x.returnToPool()
@@ -142,7 +143,7 @@ func (c *Client) attemptDirect(ctx context.Context, timeout time.Duration, args 
 	return outcome{reply: decodeRESP(x.reply), health: healthOK}
 }
 
-// execDirect runs x.args and sets x.reply. Its errors are those of do.
+// execDirect runs x.args on the embedded server and sets x.reply. It returns the same errors as Client.do.
 func (c *Client) execDirect(ctx context.Context, timeout time.Duration, x *directCall) (v serverHealth, err error) {
 	v, limited := healthOK, ctx
 	if timeout > 0 {
@@ -160,7 +161,8 @@ func (c *Client) execDirect(ctx context.Context, timeout time.Duration, x *direc
 		v, err = c.classifyErrorReply(text)
 	case err == nil:
 	case errors.Is(err, limited.Err()):
-		// Without a Timeout the deadline is the caller's, which says nothing about the server.
+		// Without Options.Timeout, the deadline that expired is the caller's own, so it is no evidence of a server
+		// failure.
 		v, err = c.classifyError(ctx, err, min(time.Since(x.q.sentAt), timeout))
 		if timeout == 0 {
 			v = healthUnknown
@@ -172,7 +174,7 @@ func (c *Client) execDirect(ctx context.Context, timeout time.Duration, x *direc
 	return v, err
 }
 
-// execUncounted runs a command of the client's own, which Stats and the breaker do not see.
+// execUncounted runs an internal command of the client, bypassing Stats and the circuit breaker.
 func (d *directTransport) execUncounted(ctx context.Context, args []string) (any, error) {
 	x := directCallPool.Get().(*directCall)
 	defer x.returnToPool()
@@ -189,7 +191,8 @@ func (d *directTransport) execUncounted(ctx context.Context, args []string) (any
 	return decodeRESP(encoded), nil
 }
 
-// serverError is an error reply, and a redis.Error like those over a connection.
+// serverError is an error reply from the embedded server. It implements redis.Error, as error replies from a
+// connection do.
 type serverError string
 
 func (e serverError) Error() string { return string(e) }

@@ -10,7 +10,7 @@ type respScanner struct {
 	bad  bool
 }
 
-// readInt reads a line with an integer after the sign of its type.
+// readInt reads a line that consists of the RESP type byte kind and an integer.
 func (s *respScanner) readInt(kind byte) (n int64) {
 	b, i, sign := s.rest, 1, int64(1)
 	if len(b) > 1 && b[1] == '-' {
@@ -43,7 +43,7 @@ func (s *respScanner) readString() (text []byte) {
 	return text
 }
 
-// readValue reads anything, with arrays up to depth deep.
+// readValue reads a value of any type. Arrays may be nested up to depth levels.
 func (s *respScanner) readValue(depth int) any {
 	switch {
 	case len(s.rest) > 0 && s.rest[0] == ':':
@@ -61,7 +61,7 @@ func (s *respScanner) readValue(depth int) any {
 	return nil
 }
 
-// decodeRESP returns a reply in the types of go-redis, or nil if it is malformed.
+// decodeRESP decodes a reply into the types that go-redis uses. It returns nil if the reply is malformed.
 func decodeRESP(reply []byte) any {
 	s := respScanner{rest: reply}
 	if v := s.readValue(8); !s.bad {
@@ -70,7 +70,7 @@ func decodeRESP(reply []byte) any {
 	return nil
 }
 
-// parseRawReply is read without the allocations of decode.
+// parseRawReply is like parseReply, but reads RESP2 bytes directly, to avoid the allocations of decodeRESP.
 func (q *question) parseRawReply(reply []byte) (Result, error) {
 	s := respScanner{rest: reply}
 	var n [5]int64

@@ -3,7 +3,7 @@
 //
 //	limits, err := client.New(client.Options{
 //		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Policy,   // in an outage, each limit fails as its policy says
+//		Mode:  client.Policy,   // in an outage, each limit follows its policy's failure mode
 //		Retry: 5 * time.Second, // limits hold through a failover or a restart
 //	})
 //	if err != nil {
@@ -32,7 +32,7 @@
 //   - Without a decision, the failure mode in Options.Mode applies.
 //   - After some failures in a row a circuit breaker opens, and the failure mode
 //     applies without a request to the server.
-//   - A final cost or a cancellation that meets an outage is queued, and sent until its receipt expires. Call Close
+//   - A final cost or a cancellation is queued during an outage, and resent until its receipt expires. Call Close
 //     before the process exits, which flushes that queue.
 //
 // A Client may be used from any number of goroutines. Make one for the whole
@@ -43,8 +43,8 @@
 //	client.go, options.go  New, Close and Options
 //	check*.go              Throttle, Limit and the other checks: their options, commands and results
 //	lease*.go              Acquire, Renew, Release and Hold
-//	send*.go               a command's way to a node: timeouts, retries, failover and the circuit breaker
-//	errors.go              the exported errors, and what each failure counts as
+//	send*.go               sending a command: timeouts, retries, failover and the circuit breaker
+//	errors.go              the exported errors, and the classification of failures
 //	fallback*.go           the failure modes, and the policies and blocks that they remember
 //	settlement*.go         final costs and cancellations: the state machine, Settle, and the queue for outages
 //	borrow_wiring.go       Options.Borrow, on top of package borrow

@@ -10,15 +10,15 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// ErrUnavailable: the server made no decision. The error beside it says why. Decisions
-// return it only in mode Error, and in mode Policy for an overload; all other calls return it in every mode.
+// ErrUnavailable means that the server made no decision. The error that wraps it gives the cause. Checks return it
+// only in mode Error, and in mode Policy for an overload. All other calls return it in every mode.
 var ErrUnavailable = errors.New("no decision to be had")
 
-// errOverloaded is the timeout of a call while the server decides others.
+// errOverloaded means that a call timed out while the server was still deciding other calls.
 var errOverloaded = fmt.Errorf("%w: no reply in time, but other calls get theirs: the server is overloaded", ErrUnavailable)
 
-// timeoutError is any other timeout. It names the time that the attempt has waited, because the caller's deadline or a
-// timeout of Options.Redis can end an attempt before Options.Timeout.
+// timeoutError is a timeout that is not attributed to overload. It reports how long the attempt waited, because the
+// caller's deadline or a timeout of Options.Redis can end an attempt before Options.Timeout.
 type timeoutError struct{ waited time.Duration }
 
 func (e timeoutError) Error() string {
@@ -36,17 +36,19 @@ func isTimeoutError(err error) bool {
 	return ok
 }
 
-// Errors that no mode replaces. Their text is the server's.
+// These errors are returned in every failure mode. Test for them with errors.Is: the returned error has the
+// server's message.
 var (
 	// ErrUnknownPolicy: the server has no policy of that name. It may be misspelled or
 	// deleted: decide in your program whether the request passes then.
 	ErrUnknownPolicy = errors.New("the policy is unknown")
-	// ErrOOM: the server has no memory for this key. It still decides on those that it has.
+	// ErrOOM means that the server has no memory for this key. The server still decides checks of existing keys.
 	ErrOOM = errors.New("the server's memory limit is reached")
 	// ErrNoPermission: the server's ACL file denies the user this command or key. Other calls are not affected.
 	// Require, and checks in mode Policy, also return it for a rejected password or certificate.
 	ErrNoPermission = errors.New("the user has no permission")
-	// ErrConflict: the ID belongs to a request, a lease or a grant of another amount, or to one that is settled. Nothing was changed.
+	// ErrConflict means that the ID was already used for a request, lease or grant with a different amount, or is
+	// already settled. Nothing was changed.
 	ErrConflict = errors.New("the ID is in use")
 	// ErrUnsupported: the server, a sidecar or a node of the cluster is too old for this call, such as one with an ID.
 	ErrUnsupported = errors.New("the server is too old")
@@ -56,25 +58,27 @@ var (
 // was charged stays charged.
 var ErrNoReceipt = errors.New("no receipt")
 
-// replyError is an error that the server replied, which can be told by errors.Is.
+// replyError pairs an error reply from the server with a sentinel error for errors.Is.
 type replyError struct{ is, reply error }
 
 func (e *replyError) Error() string   { return e.reply.Error() }
 func (e *replyError) Unwrap() []error { return []error{e.is, e.reply} }
 
-// serverHealth is what a call says about the server.
+// serverHealth is what the outcome of a call shows about the server. It is the input of the circuit breaker.
 type serverHealth uint8
 
 const (
-	healthUnknown serverHealth = iota // nothing: the caller gave up
-	healthOK                          // it decides
+	healthUnknown serverHealth = iota // no evidence either way, as when the caller gave up
+	healthOK                          // the server is making decisions
 	healthFailed
 )
 
-// asNoPermission returns the error for an authentication failure, which no longer wraps ErrUnavailable.
+// asNoPermission converts an authentication failure into an error that wraps ErrNoPermission instead of
+// ErrUnavailable.
 func asNoPermission(err error) error { return &replyError{ErrNoPermission, errors.New(err.Error())} }
 
-// classifyError says what an error of go-redis means for a call that took so long.
+// classifyError counts an error of go-redis in Stats, and returns the server's health and the error for the caller.
+// took is the duration of the call.
 func (c *Client) classifyError(ctx context.Context, err error, took time.Duration) (serverHealth, error) {
 	if reply.IsError(err) {
 		return c.classifyErrorReply(err)
@@ -89,7 +93,7 @@ func (c *Client) classifyError(ctx context.Context, err error, took time.Duratio
 	case conn.IsTimeout(err):
 		c.counts.late.Add(1)
 		if took < c.minFailureWait {
-			// The caller had less time than a server may take.
+			// The caller's deadline was too short to blame the timeout on the server.
 			return healthUnknown, timeoutError{took}
 		}
 		return healthFailed, timeoutError{took}
@@ -98,10 +102,10 @@ func (c *Client) classifyError(ctx context.Context, err error, took time.Duratio
 	return healthFailed, fmt.Errorf("%w: %w", ErrUnavailable, err)
 }
 
-// classifyErrorReply is judge for an error that the server replied.
+// classifyErrorReply implements classifyError for an error reply from the server.
 func (c *Client) classifyErrorReply(err error) (serverHealth, error) {
 	kind := reply.KindOf(err)
-	if kind == reply.TooOld || reply.IsOldLeader(err) { // no outage, or an upgrade would open the breaker
+	if kind == reply.TooOld || reply.IsOldLeader(err) { // not counted as an outage, so that an upgrade does not open the breaker
 		return healthOK, &replyError{ErrUnsupported, err}
 	}
 	if kind.IsOutage() {
@@ -109,7 +113,7 @@ func (c *Client) classifyErrorReply(err error) (serverHealth, error) {
 		if kind == reply.Indeterminate {
 			c.counts.unknown.Add(1)
 		}
-		if reply.IsLostShard(err) { // an open breaker would stop the limits of the other shards
+		if reply.IsLostShard(err) { // only one shard is down; opening the breaker would also stop checks on the others
 			return healthOK, fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 		return healthFailed, fmt.Errorf("%w: %w", ErrUnavailable, err)
@@ -122,7 +126,7 @@ func (c *Client) classifyErrorReply(err error) (serverHealth, error) {
 	case reply.NoPermission:
 		err = &replyError{ErrNoPermission, err}
 	case reply.UnknownPolicy:
-		if reply.NamesTier(err) { // not ErrUnsupported, after which checks would go without IDs
+		if reply.NamesTier(err) { // not ErrUnsupported, which would make the client stop sending request IDs
 			err = fmt.Errorf("client: tiers need stint 0.5 on every node, so upgrade the server: %w", err)
 		}
 		err = &replyError{ErrUnknownPolicy, err}

@@ -10,17 +10,18 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Mode is a failure mode. It applies when the server makes no decision, because it cannot be reached, replies too late,
-// or says that it cannot decide.
+// Mode is a failure mode. It applies when the server makes no decision, because it cannot be reached, replies too
+// late, or says that it cannot decide.
 //
-// In every mode, a key that the server has reported to this client as blocked or banned stays denied while that lasts.
-// So does a blocked address that package httplimit has met, whatever key it sends.
+// In every mode, a key that the server has reported to this client as blocked or banned stays denied until the
+// block or ban expires. So does a blocked address that package httplimit has seen, whatever key it sends.
 //
-// If a reply was late or lost, the server may have counted the request although the mode applied: see Stats.Unknown.
+// If a reply was late or lost, the server may have counted the request although the mode applied: see
+// Stats.Unknown.
 //
-// A mode does not hide errors that the caller has to know: wrong arguments, a key of another kind, an unknown policy, a
-// missing permission, or a server without memory. Open, Closed and Local do apply when the server rejects the password or
-// is overloaded. Open and Local log that with log/slog, once a minute.
+// A mode does not hide errors that the caller has to know: wrong arguments, a key of another kind, an unknown
+// policy, a missing permission, or a server without memory. Open, Closed and Local do apply when the server rejects
+// the password or is overloaded. Open and Local log that with log/slog, once a minute.
 type Mode uint8
 
 const (
@@ -30,18 +31,21 @@ const (
 	Open
 	// Closed denies, with the reason "closed" and a wait of 1 s.
 	Closed
-	// Local decides in this process, with the reason "local", by each limit divided by
-	// Options.Instances, but at least 1. Limit and Remaining are of that share. SHADOW,
-	// JITTER, BAN and SCALE of a policy hold, but overrides do not. Under a policy that is not known yet, or when
-	// 64 MiB are used up, it acts as Open. It denies under a lifetime quota, with a wait of 1 s, because only the server
-	// knows a balance.
-	Local
-	// Policy fails each limit as its policy's FAIL says, or else the server's --fail. It acts as Closed for closed and
-	// local. It acts as Open for the others, for a policy that this client has never heard of, and for calls without a
-	// policy, such as Throttle. A rejected password and an overloaded server are errors.
+	// Local decides in this process, with the reason "local". It enforces a share of each limit: the limit divided
+	// by Options.Instances, but at least 1. Result.Limit and Result.Remaining refer to that share. A policy's
+	// SHADOW, JITTER, BAN and SCALE apply, but overrides do not.
 	//
-	// The client learns a failure mode from Require, after a policy's first check, and every 10 s while it is in use. If the
-	// user lacks the rights for its CHECK, the policy counts as closed.
+	// Local acts as Open for a policy that is not known yet, and when its 64 MiB of memory are used up. It denies
+	// requests under a lifetime quota, with a wait of 1 s, because only the server knows the balance.
+	Local
+	// Policy makes each limit follow its policy's failure mode (FAIL), or else the server's --fail. If that failure
+	// mode is closed or local, Policy acts as Closed. It acts as Open for other failure modes, for a policy that
+	// this client has not learned, and for calls without a policy, such as Throttle. A rejected password and an
+	// overloaded server are errors.
+	//
+	// The client learns a policy's failure mode in Require, after the policy's first check, and every 10 s while
+	// the policy is in use. It uses CHECK for that. If the user lacks permission for that CHECK, the policy fails
+	// closed.
 	Policy
 )
 
@@ -59,7 +63,8 @@ func (m Mode) String() string {
 // failsOpen reports whether the mode can allow a request that the server has not decided.
 func (m Mode) failsOpen() bool { return m == Open || m == Local || m == Policy }
 
-// applyFailureMode is the mode's answer to a question that the server did not decide because of err.
+// applyFailureMode returns the result of a check that failed with err. Cached blocks and bans take precedence over
+// the failure mode. Errors that do not wrap ErrUnavailable are returned unchanged.
 func (c *Client) applyFailureMode(q *question, err error) (Result, error) {
 	if !errors.Is(err, ErrUnavailable) {
 		return Result{}, c.counts.countIfInvalid(err)
@@ -78,7 +83,8 @@ func (c *Client) applyFailureMode(q *question, err error) (Result, error) {
 	return q.failOpenOrClosed(c.failureModeFor(q.policy)), nil
 }
 
-// errorDespiteFailureMode returns the error for the caller of an undecided check, or nil if the mode answers.
+// errorDespiteFailureMode returns the error that the caller of an undecided check must get, or nil if the failure
+// mode is to decide the check.
 func (c *Client) errorDespiteFailureMode(err error) error {
 	rejected := conn.IsAuthFailure(err)
 	overloaded := err == errOverloaded
@@ -93,7 +99,7 @@ func (c *Client) errorDespiteFailureMode(err error) error {
 	return nil
 }
 
-// logFailOpenError reports, once a minute, that requests pass although the server is up.
+// logFailOpenError logs, at most once a minute, that requests are failing open although the server is up.
 func (c *Client) logFailOpenError(err error) {
 	now := int64(time.Since(c.epoch))
 	last := c.failOpenLoggedAt.Load()
@@ -102,7 +108,7 @@ func (c *Client) logFailOpenError(err error) {
 	}
 }
 
-// failOpenOrClosed is the answer of the modes Open and Closed.
+// failOpenOrClosed returns the fixed Result of the failure mode Open or Closed.
 func (q *question) failOpenOrClosed(m Mode) Result {
 	if m == Closed {
 		return Result{Limit: q.size, RetryAfter: time.Second, Reason: "closed"}
@@ -110,7 +116,7 @@ func (q *question) failOpenOrClosed(m Mode) Result {
 	return Result{Allowed: true, Granted: q.cost, Limit: q.size, Reason: "open"}
 }
 
-// applyFailureModeToAll is answer for LimitAll.
+// applyFailureModeToAll is like applyFailureMode, for the requests of LimitAll.
 func (c *Client) applyFailureModeToAll(requests []Request, err error) (Result, []Result, error) {
 	if !errors.Is(err, ErrUnavailable) {
 		return Result{}, nil, c.counts.countIfInvalid(err)

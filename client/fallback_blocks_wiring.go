@@ -8,20 +8,22 @@ import (
 	"github.com/stint-dev/stint/engine/share"
 )
 
-// cacheBlockState remembers a block or a ban in the server's result for a key, or its end.
+// cacheBlockState records whether the server's result shows a key as blocked or banned, so that the client can
+// still deny the key during an outage.
 func (c *Client) cacheBlockState(policy, key string, mode limit.Mode, r *Result) {
 	if policy != "" && mode != limit.Force && c.mayChangeBlockCache(r) {
 		c.updateBlockCache(policy, key, "", r)
 	}
 }
 
-// cacheBlockStateForCheck is note for a question, which may have an address.
+// cacheBlockStateForCheck is like cacheBlockState, but also handles a block of the check's client address.
 func (c *Client) cacheBlockStateForCheck(q *question, r *Result) {
 	if q.policy == "" || q.mode == limit.Force || !c.mayChangeBlockCache(r) {
 		return
 	}
 	if q.byCHECK && q.address != "" && r.Reason == "blocked" {
-		return // or a blocked address could take down any key for an outage
+		// The block may be on the address. Caching it for the key would let that address lock out any key during an outage.
+		return
 	}
 	c.updateBlockCache(q.policy, q.key, q.address, r)
 }
@@ -43,15 +45,16 @@ func (c *Client) updateBlockCache(policy, key, address string, r *Result) {
 	c.denials.Note(time.Now().UnixNano(), share.Caller{Key: stored, UnlessBlocked: parseAddress(address)}, reason, r.Limit, waitMs)
 }
 
-// dropCachedBlock drops a block that this client has ended, or it would come back in an outage. A ban stays.
+// dropCachedBlock removes a block that this client has lifted from the cache, so that it is not enforced in a later
+// outage. A cached ban stays.
 func (c *Client) dropCachedBlock(policy, key string) {
 	if r, ok := c.findCachedBlock(&question{policy: policy, key: key}); ok && r.Reason == "blocked" {
 		c.cacheBlockState(policy, key, limit.Consume, &Result{Reason: "ok"})
 	}
 }
 
-// findCachedBlock returns the block or the ban that the server has last replied for a question's key, or the block of its address,
-// if it still holds.
+// findCachedBlock returns a denial if the cache has an unexpired block or ban of the check's key, or an unexpired
+// block of its address.
 func (c *Client) findCachedBlock(q *question) (Result, bool) {
 	if q.policy == "" || q.mode == limit.Force {
 		return Result{}, false
@@ -62,8 +65,9 @@ func (c *Client) findCachedBlock(q *question) (Result, bool) {
 	return r, ok
 }
 
-// findCachedBlocks is denied for LimitAll. The other requests are allowed by the mode, and nothing is taken for them.
-// Without results, none is denied.
+// findCachedBlocks is like findCachedBlock, for the requests of LimitAll. It returns a nil slice if no request is
+// blocked or banned. Otherwise the remaining requests are reported as allowed by the failure mode, and are not
+// charged.
 func (c *Client) findCachedBlocks(requests []Request) (Result, []Result) {
 	first, wait, each := -1, time.Duration(0), make([]Result, len(requests))
 	for i := range requests {
@@ -75,7 +79,7 @@ func (c *Client) findCachedBlocks(requests []Request) (Result, []Result) {
 		} else if first < 0 {
 			first = i
 		}
-		each[i], wait = r, time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // Never, which is −1, is the longest
+		each[i], wait = r, time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // compared as unsigned, so that Never (−1) is the longest wait
 	}
 	if first < 0 {
 		return Result{}, nil

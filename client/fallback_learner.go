@@ -15,19 +15,20 @@ const (
 	specRefresh = time.Minute
 	modeRefresh = 10 * time.Second
 
-	// learnTimeout bounds such a read, for which nobody waits.
+	// learnTimeout bounds a background read of a policy. No caller waits for that read.
 	learnTimeout = time.Second
 )
 
-// policyLearner knows which policies the modes Local and Policy have to read from the server.
+// policyLearner tracks which policies must be fetched from the server for the failure modes Local and Policy.
 type policyLearner struct {
 	wanted chan string
 
-	fresh sync.Map // the names, by failureModeKey, that were wanted since the last refresh
+	fresh sync.Map // set of policies scheduled since the last refresh, keyed by failureModeKey
 	count atomic.Int32
 }
 
-// scheduleFetch has a policy read in the background, unless that has happened since the last refresh. It takes no lock then.
+// scheduleFetch schedules a background read of a policy. If one was already scheduled since the last refresh, it
+// returns without taking a lock.
 func (l *policyLearner) scheduleFetch(policyRef string) {
 	if l == nil || policyRef == "" {
 		return
@@ -36,19 +37,20 @@ func (l *policyLearner) scheduleFetch(policyRef string) {
 	if fresh || l.count.Load() >= engine.MaxPolicies {
 		return
 	}
-	name := strings.Clone(withoutTier(policyRef)) // a made-up tier may be long
+	name := strings.Clone(withoutTier(policyRef)) // cloned so as not to retain the tier, which can be arbitrarily long
 	if _, raced := l.fresh.LoadOrStore(failureModeKey(name), nil); raced {
 		return
 	}
 	select {
 	case l.wanted <- name:
 		l.count.Add(1)
-	default: // the next use asks again
+	default: // the queue is full; the policy's next use tries again
 		l.fresh.Delete(failureModeKey(name))
 	}
 }
 
-// startPolicyLearner calls learn for the policies in use, until Close. After an error, what is known of a policy stays.
+// startPolicyLearner starts a goroutine that calls learn for the policies in use, until Close. If learn fails, the
+// client keeps what it learned earlier.
 func (c *Client) startPolicyLearner(refresh time.Duration, learn func(ctx context.Context, send sendFunc, name string) error) {
 	l := &policyLearner{wanted: make(chan string, 64)}
 	c.learner = l
@@ -72,7 +74,8 @@ func (c *Client) startPolicyLearner(refresh time.Duration, learn func(ctx contex
 // sendFunc sends a command that may be repeated.
 type sendFunc func(ctx context.Context, args ...string) (reply any, err error)
 
-// learnPolicySpec reads a policy with its tiers for mode Local, unless it is written out or in Options.Policies.
+// learnPolicySpec fetches a policy and its tiers for mode Local. It skips inline limits and the policies of
+// Options.Policies.
 func (c *Client) learnPolicySpec(ctx context.Context, send sendFunc, name string) error {
 	if failureModeKey(name) == inlineName || c.local.configured[name] {
 		return nil

@@ -17,7 +17,7 @@ import (
 	"github.com/stint-dev/stint/engine/share"
 )
 
-// localMemory bounds what is kept for mode Local, bytes.
+// localMemory is the memory limit of mode Local, in bytes.
 const localMemory = 64 << 20
 
 var (
@@ -27,13 +27,13 @@ var (
 	errNoServer = fmt.Errorf("%w: there is no server", ErrUnavailable)
 )
 
-// localLimiter decides in this process, by its share of each limit. Commands are decided as
-// the policy that says the same.
+// localLimiter implements mode Local: it decides checks in this process, against this process's share of each
+// limit. Commands without a policy, such as THROTTLE, are converted to the equivalent inline policy.
 type localLimiter struct {
-	share        *share.Share    // has the policies too
+	share        *share.Share    // holds the counters and the policies
 	configured   map[string]bool // the names of Options.Policies
-	noServer     bool            // there is no server
-	soleInstance bool            // nor another instance
+	noServer     bool            // the client was configured without a server
+	soleInstance bool            // noServer is set, and no other process shares the limits
 }
 
 func newLocalLimiter(instances int64, policies map[string]string) (*localLimiter, error) {
@@ -69,10 +69,10 @@ func (l *localLimiter) setPolicy(name, spec string) error {
 	if err != nil {
 		return err
 	}
-	p.History = 0 // nothing reads it here, and it would fill localMemory
+	p.History = 0 // the client never reads the usage history, which would fill localMemory
 	tx := l.beginTx()
 	if old := tx.Policy([]byte(name)); old != nil && policy.CheckEdit(&old.Policy, &p) != nil {
-		tx.DeletePolicy([]byte(name)) // as on the server, where this cannot have been an edit
+		tx.DeletePolicy([]byte(name)) // not a legal edit, so the policy must have been deleted and recreated on the server
 	}
 	return tx.SetPolicy(p)
 }
@@ -85,8 +85,8 @@ type decider interface {
 	LimitAll([]engine.Request) (denied int, err error)
 }
 
-// deciderOf returns what decides in a transaction. A share has no part of a lifetime quota, but a process that has all
-// counts knows the balance.
+// deciderOf returns the underlying engine.Tx if this process is the sole instance, and otherwise tx. A share.Tx
+// denies requests under lifetime quotas, but a sole instance sees all usage and so knows the balance.
 func (l *localLimiter) deciderOf(tx *share.Tx) decider {
 	if l.soleInstance {
 		return tx.Tx
@@ -94,8 +94,8 @@ func (l *localLimiter) deciderOf(tx *share.Tx) decider {
 	return tx
 }
 
-// resolvePolicy is the limit that a question is about, share.Unknown if this process does not know the policy. Errors
-// are the caller's.
+// resolvePolicy validates a check and returns its policy, or share.Unknown if this process has not learned the
+// policy. An error means that the caller's arguments are invalid.
 func (l *localLimiter) resolvePolicy(q *question) (*engine.Policy, error) {
 	if q.cost < 0 || q.cost > limit.MaxUnits {
 		return nil, errCost
@@ -133,7 +133,7 @@ func (l *localLimiter) resolvePolicy(q *question) (*engine.Policy, error) {
 	return p, nil
 }
 
-// decide answers one question.
+// decide decides a check of a single limit in this process.
 func (l *localLimiter) decide(q *question) (Result, error) {
 	p, err := l.resolvePolicy(q)
 	if err != nil {
@@ -149,11 +149,11 @@ func (l *localLimiter) decide(q *question) (Result, error) {
 	return l.newResult(q, &r, err), nil
 }
 
-// decideAll answers LimitAll.
+// decideAll decides a LimitAll call in this process.
 func (l *localLimiter) decideAll(requests []Request) (Result, []Result, error) {
 	now, t := time.Now(), mergeSharedOptions(requests)
-	var all []engine.Request         // those for the same limit are one
-	of := make([]int, len(requests)) // which of all decides on a request
+	var all []engine.Request         // requests for the same counter are merged into one entry
+	of := make([]int, len(requests)) // maps an index in requests to an index in all
 	for i := range requests {
 		q := &requests[i].q
 		p, err := l.resolvePolicy(q)
@@ -184,7 +184,7 @@ func (l *localLimiter) decideAll(requests []Request) (Result, []Result, error) {
 		if !allowed {
 			each[i].Lease, each[i].taken = "", 0
 		}
-		// All together wait for the slowest: to go on if they are allowed, else to ask again.
+		// The combined wait is the longest Delay if the call is allowed, and otherwise the longest RetryAfter.
 		switch r := &each[i]; {
 		case allowed:
 			wait = max(wait, r.Delay)
@@ -197,7 +197,7 @@ func (l *localLimiter) decideAll(requests []Request) (Result, []Result, error) {
 	return combineResults(each, allowed, slices.Index(of, first), wait), each, nil
 }
 
-// receiptTTL is the TTL of an engine.Request, for a call that has ttl.
+// receiptTTL returns the value for engine.Request.TTL: 0 if the check has no ID, and otherwise ttl or the default.
 func (q *question) receiptTTL(ttl time.Duration) int64 {
 	if q.id == "" {
 		return 0
@@ -205,9 +205,9 @@ func (q *question) receiptTTL(ttl time.Duration) int64 {
 	return cmp.Or(int64(ttl), engine.DefaultReceiptTTL)
 }
 
-// settleLocally settles the receipts and leases that were granted here.
+// settleLocally settles the receipts and leases that mode Local created in this process.
 func (l *localLimiter) settleLocally(b *bill) (err error) {
-	costs := make(map[string]int64) // settlements with the same key were one request
+	costs := make(map[string]int64) // summed per key, because requests with the same key were charged as one
 	for _, s := range b.settlements {
 		costs[s.name] += s.cost
 		if costs[s.name] > limit.MaxUnits {
@@ -230,13 +230,14 @@ func (l *localLimiter) settleLocally(b *bill) (err error) {
 	return err
 }
 
-// limitsConcurrency reports whether a question is known to be for a lease.
+// limitsConcurrency reports whether a check's policy is known to be a concurrency limit.
 func (l *localLimiter) limitsConcurrency(q *question) bool {
 	p, err := l.resolvePolicy(q)
 	return err == nil && p.Kind == limit.KindLeases
 }
 
-// wrapEngineError gives an error of the engine the type that it has from a server.
+// wrapEngineError wraps an error of the local engine. ID conflicts match ErrConflict, as they do when a server
+// reports them.
 func wrapEngineError(err error) error {
 	wrapped := fmt.Errorf("client: %w", err)
 	switch err {
@@ -251,20 +252,21 @@ func isOutOfMemory(err error) bool {
 	return errors.Is(err, engine.ErrOOM)
 }
 
-// newResult is the Result of a decision by this process. err is isOutOfMemory's, nil if it was made.
+// newResult builds the Result of a decision made in this process. err is nil, or an out-of-memory error, in which
+// case the check fails open.
 func (l *localLimiter) newResult(q *question, d *engine.Request, err error) Result {
 	if err != nil || d.Policy == &share.Unknown {
 		return q.failOpenOrClosed(Open)
 	}
 	r := q.newResult(d.Allowed, d.Limit, d.Remaining, d.WaitMs, d.ResetMs)
 	tooLarge := d.Reason == engine.ReasonQuota && q.mode != limit.AtMost && d.Cost > limit.WindowLimitOf(d.Policy.Limit).Limit
-	if l.noServer && d.Policy.Kind == limit.KindCalendar && tooLarge { // a share waits for the grants that a server may know
+	if l.noServer && d.Policy.Kind == limit.KindCalendar && tooLarge { // with a server, the wait stays finite, because the server may know of grants
 		r.RetryAfter = Never
 	}
 	if d.Policy.Kind == limit.KindLeases && d.Reason == engine.ReasonOK && r.Granted > 0 && q.mode != limit.Peek {
 		r.Lease = string(d.ID)
 	}
-	if l.noServer && d.Reason == engine.ReasonOK && q.mode != limit.Peek { // a server can give nothing back of it
+	if l.noServer && d.Reason == engine.ReasonOK && q.mode != limit.Peek { // a server could not refund units that were charged locally
 		r.taken, r.sentAt = r.Granted, q.sentAt
 	}
 	r.Reason = "local"
@@ -274,7 +276,7 @@ func (l *localLimiter) newResult(q *question, d *engine.Request, err error) Resu
 	return r
 }
 
-// refund is Refund without a server.
+// refund implements Client.Refund for a client without a server.
 func (l *localLimiter) refund(key string, q *question) (Result, error) {
 	if q.cost < 0 || q.cost > limit.MaxUnits {
 		return Result{}, errCost
@@ -288,7 +290,7 @@ func (l *localLimiter) refund(key string, q *question) (Result, error) {
 	return q.newResult(r.Allowed, r.Limit, r.Remaining, r.WaitMs, r.ResetMs), nil
 }
 
-// counterKey is the key under which the server keeps the limiter.
+// counterKey returns the key under which the server stores the check's counter.
 func (q *question) counterKey() []byte {
 	if q.policy == "" {
 		return []byte(q.key)
@@ -296,7 +298,7 @@ func (q *question) counterKey() []byte {
 	return engine.NamedKey(nil, []byte(q.policy), []byte(q.key))
 }
 
-// idOrRandom is the id that the caller has given, or a new one.
+// idOrRandom returns the check's ID, or a new random ID if it has none.
 func (q *question) idOrRandom() []byte {
 	if q.id != "" {
 		return []byte(q.id)
@@ -304,7 +306,7 @@ func (q *question) idOrRandom() []byte {
 	return []byte(rand.Text())
 }
 
-// renew renews a lease that was granted here, and says whether there is one.
+// renew renews a lease that this process granted, and reports whether the lease exists.
 func (l *localLimiter) renew(key, lease string, ttl time.Duration) bool {
 	if l == nil || ttl < limit.MinPeriod || ttl > limit.MaxPeriod {
 		return false
@@ -315,7 +317,7 @@ func (l *localLimiter) renew(key, lease string, ttl time.Duration) bool {
 	return ok && err == nil
 }
 
-// release ends a lease that was granted here, and says whether there was one.
+// release ends a lease that this process granted, and reports whether the lease existed.
 func (l *localLimiter) release(key, lease string) bool {
 	if l == nil {
 		return false

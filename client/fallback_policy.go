@@ -12,12 +12,13 @@ import (
 // probeKey is the key of the check that reads a policy's failure mode. That check costs 0, so the key is never stored.
 const probeKey = "stint-require"
 
-// inlineName stands for all limits that are written out. They have no FAIL of their own, and share the server's --fail.
+// inlineName is the failureModeKey of all inline limits. They have no FAIL of their own, and share the server's
+// --fail.
 const inlineName = ":"
 
 var errUndecidedProbe = fmt.Errorf("%w: the server has applied a failure mode", ErrUnavailable)
 
-// failureModeKey returns the name under which the failure mode of a check's policy is kept.
+// failureModeKey returns the key under which a policy's failure mode is cached.
 func failureModeKey(policyRef string) string {
 	name := withoutTier(policyRef)
 	if strings.Contains(name, ":") {
@@ -26,7 +27,7 @@ func failureModeKey(policyRef string) string {
 	return name
 }
 
-// failureModeFor returns the mode that applies to a policy, which is never Policy.
+// failureModeFor returns the effective failure mode for a policy. The mode Policy is resolved to Open or Closed.
 func (c *Client) failureModeFor(policyRef string) Mode {
 	if c.mode != Policy {
 		return c.mode
@@ -37,11 +38,12 @@ func (c *Client) failureModeFor(policyRef string) Mode {
 	return Open
 }
 
-// learnFailureMode reads the failure mode of a policy. POLICY GET would not show the server's --fail, nor the right to check.
+// learnFailureMode fetches and caches a policy's failure mode. It uses CHECK, because POLICY GET shows neither the
+// server's --fail nor whether the user may check the policy.
 func (c *Client) learnFailureMode(ctx context.Context, send sendFunc, policyRef string) error {
 	// A concurrency policy needs the ID.
 	value, err := send(ctx, "CHECK", policyRef, probeKey, "0", "ID", rand.Text(), "TTL", "1s", "WITH", "MODES")
-	if reply.KindOf(err) == reply.NoPermission { // or a missing right would turn FAIL closed off unnoticed
+	if reply.KindOf(err) == reply.NoPermission { // assume closed, so that a missing permission cannot silently disable FAIL closed
 		c.closedPolicies.Store(failureModeKey(policyRef), nil)
 	}
 	if err != nil {

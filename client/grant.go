@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// grantTimeout is the least time for an attempt of a grant, whose reply may wait for the server's disk.
+// grantTimeout is the minimum timeout for one attempt of GRANT, whose reply may wait for the server's disk.
 const grantTimeout = time.Second
 
 // Grant adds units to the calendar quota of a key for its current period, on top of any tier or override. Under a
@@ -21,8 +21,9 @@ func (c *Client) Grant(ctx context.Context, policy, key string, units int64, id 
 	return c.sendGrant(ctx, "GRANT", withoutTier(policy), key, units, "ID", id)
 }
 
-// GrantKept is Grant for units that last until they are spent. A key spends them after its allowance and the period's
-// own grants. Units below 0 may take the kept units below 0, so a refund that overtakes its payment cancels it.
+// GrantKept is Grant for units that last until they are spent. A key spends them after its allowance and the
+// period's own grants. Negative units can make this balance negative, so a refund that arrives before its payment
+// still cancels the payment.
 //
 // Until every node and sidecar runs stint 0.6, the error is ErrUnsupported, and nothing is granted.
 func (c *Client) GrantKept(ctx context.Context, policy, key string, units int64, id string) (added bool, err error) {
@@ -37,7 +38,7 @@ func (c *Client) sendGrant(ctx context.Context, args ...any) (added bool, err er
 	if timeout > 0 {
 		timeout = max(timeout, grantTimeout)
 	}
-	// As in Settle, the circuit breaker is left out: a payment is worth waiting for.
+	// Like Settle, Grant bypasses the circuit breaker: for a payment, waiting is better than failing fast.
 	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome { return c.attemptWithTimeout(ctx, timeout, args) })
 	return c.parseBoolReply(&o)
 }

@@ -9,21 +9,22 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Acquire requests a lease, of which up to limit units are held at a time. It runs out
-// after ttl, in whole milliseconds, unless Renew or Hold renews it: so a program that
-// crashes frees its place. Options: Cost, ID.
+// Acquire requests a lease under a concurrency limit, which allows up to limit units to be held at a time. The
+// lease expires after ttl, in whole milliseconds, unless Renew or Hold renews it, so a crashed program does not
+// keep its units. Options: Cost, ID.
 //
-// If the reply is lost, the place may be taken until the lease runs out.
+// If the reply is lost, the units may stay taken until the lease expires.
 func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.Duration, options ...Option) (Result, error) {
 	q := question{algorithm: "concurrency", size: limit, per: ttl, timed: true, key: key}
 	return c.runCheck(ctx, "ACQUIRE", &q, options)
 }
 
-// Renew has a lease run out ttl from now. It returns false if the lease has run out
-// already. An empty lease, which a failure mode grants, never runs out.
+// Renew sets a lease to expire ttl from now. It returns false if the lease has already expired. An empty lease,
+// which a failure mode grants, never expires.
 //
-// Under a policy the key is policy:key, without a tier. The client removes a tier under which it has checked itself, as
-// in jobs@pro:acme. It leaves any other key as it is, because q@example.com:login is a legal key of Acquire.
+// Under a policy, the key is policy:key, without a tier. A key such as jobs@pro:acme also works if this client has
+// made a check under jobs@pro. Other keys with an @ are left unchanged, because q@example.com:login is a legal key
+// of Acquire.
 func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration) (bool, error) {
 	key = c.tiers.stripKnownTier(key)
 	if lease == "" || c.local.renew(key, lease, ttl) {
@@ -32,8 +33,8 @@ func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration
 	return c.sendLeaseCommand(ctx, "RENEW", key, lease, formatDuration(ttl))
 }
 
-// Release ends a lease. It returns false if the lease has run out already. The key is
-// that of Renew. For an empty lease it returns true.
+// Release ends a lease. It returns false if the lease has already expired. The key has the same form as in Renew.
+// For an empty lease it returns true.
 //
 // If Options.Retry got the lease after a lost attempt, Release ends it with SETTLE, so that the lost attempt cannot
 // arrive late and take it again. It falls back to RELEASE if the server is too old or the user lacks +settle.
@@ -45,10 +46,10 @@ func (c *Client) Release(ctx context.Context, key, lease string) (bool, error) {
 	return c.releaseOnServer(ctx, key, lease)
 }
 
-// sendLeaseCommand sends a command that replies 1 or 0.
+// sendLeaseCommand sends RENEW, RELEASE or SETTLE for a lease, and converts the reply of 1 or 0 to a bool.
 func (c *Client) sendLeaseCommand(ctx context.Context, args ...any) (bool, error) {
 	if c.local != nil && c.local.noServer {
-		return false, nil // it would be here
+		return false, nil // no server, and the caller has not found the lease locally
 	}
 	o := c.doIdempotent(ctx, args...)
 	if o.err != nil {
@@ -58,23 +59,26 @@ func (c *Client) sendLeaseCommand(ctx context.Context, args ...any) (bool, error
 	if !ok {
 		return false, errUnexpectedReply
 	}
-	return n == 1 || (o.unknown && args[0] == "RELEASE"), nil // by the attempt whose reply was lost
+	return n == 1 || (o.unknown && args[0] == "RELEASE"), nil // an attempt whose reply was lost may have released the lease
 }
 
-// maxRetriedLeases bounds retriedLeases, which keeps those that expire or are released by another process.
+// maxRetriedLeases bounds retriedLeases. Entries would otherwise leak for leases that expire or are released by
+// another process.
 const maxRetriedLeases = 1 << 14
 
 type leaseName struct{ key, id string }
 
-// retriedLeases are leases with a random ID for which an earlier attempt may still be on its way to the server. After
-// RELEASE it would take the lease again, and nobody would release that. SETTLE makes it an error. A caller's own ID is
-// never here, because the caller may use it again right after Release.
+// retriedLeases is the set of leases with a client-generated ID for which an earlier attempt may still be in
+// flight. If that attempt arrived after RELEASE, it would acquire the lease again, and nobody would release it. So
+// these leases are ended with SETTLE, which makes the late attempt fail.
+//
+// Leases with a caller-supplied ID are never added, because the caller may reuse the ID right after Release.
 type retriedLeases struct {
 	mu  sync.Mutex
 	set map[leaseName]struct{}
 }
 
-// addIfRetried adds the lease of a result, if the request needs that.
+// addIfRetried adds the lease in r if its ID is client-generated and an earlier attempt had an unknown outcome.
 func (l *retriedLeases) addIfRetried(o *outcome, q *question, r *Result) {
 	if o.unknown && o.err == nil && r.Lease != "" && (q.id == "" || q.randomID) {
 		l.add(leaseName{string(q.counterKey()), r.Lease})
@@ -88,7 +92,7 @@ func (l *retriedLeases) add(name leaseName) {
 		l.set = make(map[leaseName]struct{})
 	}
 	if len(l.set) == maxRetriedLeases {
-		for victim := range l.set { // any: it is merely ended by RELEASE
+		for victim := range l.set { // evict an arbitrary lease, which will then be ended with plain RELEASE
 			delete(l.set, victim)
 			break
 		}
@@ -96,8 +100,8 @@ func (l *retriedLeases) add(name leaseName) {
 	l.set[name] = struct{}{}
 }
 
-// remove removes a lease, and reports whether it was there. So a second Release is a RELEASE and returns false, whereas
-// SETTLE would reply 1 again.
+// remove deletes a lease from the set, and reports whether it was present. A second Release of the lease therefore
+// sends RELEASE and returns false, whereas SETTLE would reply 1 again.
 func (l *retriedLeases) remove(name leaseName) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -117,7 +121,8 @@ func (c *Client) releaseOnServer(ctx context.Context, key, lease string) (bool, 
 			c.retriedLeases.add(name) // the caller may try again
 			return false, err
 		}
-		// The server is too old or out of memory, or the user lacks the right. RELEASE may work all the same.
+		// SETTLE failed because the server is too old or out of memory, or the user lacks the permission. RELEASE
+		// may still work.
 	}
 	return c.sendLeaseCommand(ctx, "RELEASE", key, lease)
 }

@@ -6,13 +6,12 @@ import (
 	"time"
 )
 
-// ErrLeaseLost: the lease ran out or was released while Hold held it. The context of the
-// function ends with this cause.
+// ErrLeaseLost means that a lease expired or was released during Hold. The context of Hold's work function is
+// cancelled with this cause.
 var ErrLeaseLost = errors.New("client: the lease is lost")
 
-// Hold keeps the lease Result.Lease while work runs: it renews the lease every third of
-// ttl, and releases it when work returns or panics. The key is that of Renew, and ttl is
-// at least 3 ms.
+// Hold keeps the lease Result.Lease while work runs: it renews the lease every third of ttl, and releases it when
+// work returns or panics. The key has the same form as in Renew, and ttl is at least 3 ms.
 //
 //	result, err := limits.Acquire(ctx, "reports", 3, 30*time.Second)
 //	if err != nil || !result.Allowed {
@@ -20,12 +19,12 @@ var ErrLeaseLost = errors.New("client: the lease is lost")
 //	}
 //	err = limits.Hold(ctx, "reports", result.Lease, 30*time.Second, report)
 //
-// If the lease is lost, work's context ends with the cause ErrLeaseLost, because others may
-// take the place then. If the server cannot be reached, Hold keeps trying, and the lease is
-// lost when ttl has passed since the last renewal.
+// If the lease is lost, work's context ends with the cause ErrLeaseLost, because others may then acquire its units.
+// If the server cannot be reached, Hold keeps trying, and the lease is lost when ttl has passed since the last
+// renewal.
 //
-// Hold returns the error of work, joined with ErrLeaseLost if the lease was lost. An empty
-// lease, which a failure mode grants, is never lost.
+// Hold returns the error of work, joined with ErrLeaseLost if the lease was lost. An empty lease, which a failure
+// mode grants, is never lost.
 func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration, work func(context.Context) error) (err error) {
 	if ttl < 3*time.Millisecond {
 		return errors.New("client: a lease is held for a ttl of 3 ms or more")
@@ -47,14 +46,13 @@ func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration,
 			err = errors.Join(err, ErrLeaseLost)
 			return
 		}
-		// The caller may have gone; the place is to be free all the same. If this
-		// fails the lease runs out.
+		// Release the lease even if ctx is cancelled. If Release fails, the lease expires by itself.
 		_, _ = c.Release(context.WithoutCancel(ctx), key, lease)
 	}()
 	return work(held)
 }
 
-// renewLeaseLoop renews the lease until ctx ends or it is lost.
+// renewLeaseLoop renews the lease until ctx ends or the lease is lost.
 func (c *Client) renewLeaseLoop(ctx context.Context, key, lease string, ttl time.Duration, lose context.CancelCauseFunc) {
 	over := time.AfterFunc(ttl, func() { lose(ErrLeaseLost) })
 	defer over.Stop()
@@ -73,12 +71,11 @@ func (c *Client) renewLeaseLoop(ctx context.Context, key, lease string, ttl time
 			return
 		case ok:
 			over.Reset(ttl - time.Since(began))
-		case !errors.Is(err, ErrUnavailable): // no error either: there is no such lease
+		case !errors.Is(err, ErrUnavailable): // includes a nil error, which means that the lease does not exist
 			lose(ErrLeaseLost)
 			return
 		}
 	}
 }
 
-// truncateToMs is d without parts of a millisecond.
 func truncateToMs(d time.Duration) time.Duration { return d.Truncate(time.Millisecond) }

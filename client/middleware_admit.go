@@ -16,11 +16,11 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// admitMargin is for how much longer than its two attempts the receipts of the middleware's check live. It covers the
-// server's own resending, and a cancellation.
+// admitMargin is added to the timeouts of two attempts to get the receipt TTL of a middleware check. It leaves time
+// for the server's own resending, and for a cancellation.
 const admitMargin = 5 * time.Second
 
-// leaseWindow is for how long the middleware tries to release a lease whose TTL no reply has told it.
+// leaseWindow is how long the middleware keeps trying to release a lease whose TTL it does not know.
 const leaseWindow = 10 * time.Minute
 
 func init() {
@@ -28,9 +28,11 @@ func init() {
 	admit.Shared = func(c any) *atomic.Value { return &c.(*Client).middleware }
 }
 
-// admit is the check of the middleware. all.Allowed says whether the request runs, even if there is an error. If it does
-// not, whatever it was charged is cancelled. If it does, the charges stay, or a limit that could be decided would stop
-// counting; release, unless it is nil, must then be called when the handler ends.
+// admit checks the limits of an HTTP request for package httplimit. all.Allowed says whether the request may run,
+// even if err is not nil.
+//
+// If the request may not run, its charges are cancelled. If it may run, the charges stay, so that the limits that
+// could be decided keep counting. The caller must then call release, unless it is nil, when the handler ends.
 func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
 	var sentAt time.Time
 	if c.loans != nil {
@@ -50,9 +52,9 @@ func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, e
 	return all, each, release, err
 }
 
-// failsOpenOnError reports whether a request runs although its check has ended in an error. If its limits fail open,
-// neither a deleted policy nor a server without memory stops requests. An error that a request can cause, such as a wrong
-// cost, always does, or callers could get around the limit that way.
+// failsOpenOnError reports whether a request may run although its check failed with err. That is the case for an
+// unknown policy or a server without memory, if all limits fail open. An error that a request can provoke, such as
+// an invalid cost, never fails open, because callers could use it to bypass the limit.
 func (c *Client) failsOpenOnError(err error, limits []admit.Limit) bool {
 	if !errors.Is(err, ErrUnknownPolicy) && !errors.Is(err, ErrOOM) {
 		return false
@@ -60,7 +62,8 @@ func (c *Client) failsOpenOnError(err error, limits []admit.Limit) bool {
 	return !slices.ContainsFunc(limits, func(l admit.Limit) bool { return !c.failureModeFor(l.Policy).failsOpen() })
 }
 
-// buildAdmissionRequests returns the command for the limits, its requests, and the ID of their leases, or "".
+// buildAdmissionRequests converts the middleware's limits to requests, and chooses between LIMIT and LIMITALL. id
+// is the ID generated for their leases, or "" if no limit is marked Running.
 func buildAdmissionRequests(limits []admit.Limit) (command string, requests []Request, id string) {
 	command, requests = "LIMIT", make([]Request, len(limits))
 	for i, l := range limits {
@@ -98,7 +101,8 @@ func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all 
 	return all, []Result{all}, err
 }
 
-// limitUnlessBlocked is Limit for a request with an address, which the fast path of Options.Direct does not take.
+// limitUnlessBlocked is like Limit, but also checks whether the client address is blocked. The fast path of
+// Options.Direct does not support addresses.
 func (c *Client) limitUnlessBlocked(ctx context.Context, l *admit.Limit) (Result, error) {
 	q := question{policy: l.Policy, key: l.Key, address: l.Address, cost: l.Cost}
 	if c.loans != nil {
@@ -123,7 +127,7 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 		for i := range requests {
 			requests[i].q.byCHECK = o.byCHECK
 		}
-		if o.rows == nil && o.err == nil { // the reply of LIMIT
+		if o.rows == nil && o.err == nil { // a reply to LIMIT, which has no per-limit rows
 			requests[0].q.sentAt = sentAt
 			all, err = c.handleCheckReply(&requests[0].q, o.reply, nil)
 			each = []Result{all}
@@ -144,14 +148,15 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 	return all, each, c.uncertainLeaseReleaser(&o, limits, each), err
 }
 
-// sendAdmission sends LIMIT or LIMITALL, and then CHECK if their error has left limits out.
+// sendAdmission sends LIMIT or LIMITALL. After an error that may have left some limits unenforced, it sends the
+// request again as CHECK.
 func (c *Client) sendAdmission(ctx context.Context, command string, requests []Request, id string) (o outcome) {
-	var ttl time.Duration // retries need the default
+	var ttl time.Duration // stays 0 with Options.Retry, because retries need the default TTL
 	if c.retry == 0 {
 		ttl = truncateToMs(2*c.timeout) + admitMargin
 	}
-	// Only Retry adds IDs to the first attempt. Their receipts cost the server several times the check, and a sidecar
-	// decides no request with an ID from its loans.
+	// The first attempt gets request IDs only with Options.Retry. A receipt costs the server several times as much
+	// as the check itself, and a sidecar cannot decide a request with an ID from its loans.
 	if c.retry > 0 {
 		o = c.checkWithIDs(ctx, command, requests, id)
 	} else {
@@ -161,13 +166,15 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 		return o
 	}
 	if o.unknown && slices.ContainsFunc(o.sent, func(r Request) bool { return r.q.id == "" }) {
-		// The request may be charged already. At no cost, it still learns whether a limit fails closed.
+		// The request may already be charged, so probe with a cost of 0. The probe still shows whether a limit
+		// fails closed.
 		probe := c.sendCHECK(ctx, withID(withTTL(withoutCost(requests), ttl), rand.Text()))
 		if probe.err == nil && probe.hasDeniedRow() {
 			o.reply, o.rows, o.byCHECK, o.err = probe.reply, probe.rows, true, nil
 		}
-		// In a pipeline, a shard that is down gives INDETERMINATE too. The probe tells that from a failover. The request's
-		// other limits must then count, or every burst would pass them.
+		// In a shared pipeline, INDETERMINATE can mean either a failover or a shard that is down, and the probe
+		// distinguishes the two. If a shard is down, the request's other limits must still be charged, or every
+		// burst would bypass them.
 		shardIsDown := o.shared && reply.IsLostShard(o.err) && reply.IsLostShard(probe.err)
 		if !shardIsDown || !spansSlots(o.sent) {
 			return o
@@ -186,9 +193,10 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 	return again
 }
 
-// shouldResendAsCHECK reports whether CHECK may deny or count a request for which LIMIT or LIMITALL has got an error reply.
+// shouldResendAsCHECK reports whether CHECK could still deny or charge a request after LIMIT or LIMITALL got an
+// error reply.
 func (c *Client) shouldResendAsCHECK(o *outcome) bool {
-	if !reply.IsError(o.err) || o.health == healthUnknown { // an open breaker repeats an earlier error
+	if !reply.IsError(o.err) || o.health == healthUnknown { // the error may be an earlier call's, repeated by the open breaker
 		return false
 	}
 	if reply.KindOf(o.err) == reply.Indeterminate {
@@ -197,15 +205,17 @@ func (c *Client) shouldResendAsCHECK(o *outcome) bool {
 	return errors.Is(o.err, ErrOOM) || (reply.IsLostShard(o.err) && spansSlots(o.sent))
 }
 
-// spansSlots reports whether requests may be on several shards. Otherwise LIMITALL has applied the failure modes of all
-// of them, and CHECK would charge a local share a second time.
+// spansSlots reports whether the requests' keys are in different hash slots, and so possibly on different shards.
+// If they are not, LIMITALL has already applied every limit's failure mode, and a CHECK would charge the failure
+// mode local twice.
 func spansSlots(requests []Request) bool {
 	first := slot.Of(requests[0].q.counterKey())
 	return slices.ContainsFunc(requests[1:], func(r Request) bool { return slot.Of(r.q.counterKey()) != first })
 }
 
-// sendCHECK makes one attempt for requests that share an ID. The reply has the form of LIMITALL's. The error is
-// ErrUnsupported if the server is too old or the user lacks the permission; neither is then asked again for a while.
+// sendCHECK sends one CHECK for requests that share an ID, and converts the reply to LIMITALL's format. If the
+// server is too old or the user lacks the permission, the error is ErrUnsupported, and CHECK is not tried again for
+// featureProbeInterval.
 func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
 	if time.Since(c.epoch) < time.Duration(c.noCheckUntil.Load()) {
 		return outcome{err: ErrUnsupported}
@@ -230,7 +240,7 @@ func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
 	return o
 }
 
-// decodeCHECK replaces a reply of CHECK by the reply of LIMITALL with the same decision.
+// decodeCHECK converts o.reply from CHECK's format to LIMITALL's.
 func (o *outcome) decodeCHECK() error {
 	fields, _ := o.reply.([]any)
 	if len(fields) < 5 {
@@ -248,7 +258,7 @@ func (o *outcome) decodeCHECK() error {
 	o.reply, o.byCHECK = []any{allowed, int64(firstDenied), fields[3], o.rows}, true
 	if body, _ := fields[2].(string); status == http.StatusServiceUnavailable {
 		var problem struct{ Code string }
-		_ = json.Unmarshal([]byte(body), &problem) // the denial stands, whatever its body
+		_ = json.Unmarshal([]byte(body), &problem) // the request is denied even if the body is malformed
 		o.unknown = problem.Code == "outcome_unknown"
 	}
 	return nil
@@ -261,8 +271,8 @@ func rowDenies(row any) bool {
 	return err == nil && allowed[0] == 0
 }
 
-// withTTL returns a copy of requests in which those that have no ID yet have ttl. Leases need none, and older servers
-// take none.
+// withTTL returns a copy of requests with ttl set on each request that has no ID yet. That skips leases, which need
+// no TTL option, and older servers reject the option.
 func withTTL(requests []Request, ttl time.Duration) []Request {
 	requests = slices.Clone(requests)
 	for i := range requests {
@@ -284,8 +294,8 @@ func withoutCost(requests []Request) []Request {
 	return free
 }
 
-// uncertainLeaseReleaser returns a function that releases the leases which the server may have granted without saying so, or nil
-// if there can be none.
+// uncertainLeaseReleaser returns a function that releases any leases that the server may have granted although no
+// reply confirmed them. It returns nil if there can be no such lease.
 func (c *Client) uncertainLeaseReleaser(o *outcome, limits []admit.Limit, each []Result) func() {
 	if !o.unknown && !o.partial {
 		return nil
@@ -293,7 +303,7 @@ func (c *Client) uncertainLeaseReleaser(o *outcome, limits []admit.Limit, each [
 	var b bill
 	for i, s := range newSettlements(o.sent) {
 		q := &o.sent[i].q
-		mayLease := limits[i].Running || len(limits) == 1 // LIMIT takes a lease without being told
+		mayLease := limits[i].Running || len(limits) == 1 // LIMIT takes a lease under a concurrency policy even if Running is not set
 		decided := o.err == nil && each != nil && !isFailureModeReason(each[i].Reason)
 		if mayLease && !limits[i].Held && q.randomID && !decided {
 			s.state = stateUnknownAlgorithm

@@ -15,16 +15,16 @@ func init() {
 
 func (c *Client) inspect(ctx context.Context, key string) (map[any]any, error) {
 	reply, err := c.do(ctx, "INSPECT", key)
-	if errors.Is(err, errNoServer) { // nothing is stored from before this process
+	if errors.Is(err, errNoServer) { // without a server, no keys survive from earlier processes
 		return nil, nil
 	}
 	return replyAsMap(reply), err
 }
 
-// replyAsMap reads a reply that is a map, or returns nil.
+// replyAsMap returns the fields of a map reply, or nil for a reply of another type.
 func replyAsMap(reply any) map[any]any {
 	fields, _ := reply.(map[any]any)
-	if list, ok := reply.([]any); ok { // RESP2
+	if list, ok := reply.([]any); ok { // RESP2 encodes a map as an array of names and values
 		fields = make(map[any]any)
 		for ; len(list) > 1; list = list[2:] {
 			if name, ok := list[0].(string); ok {

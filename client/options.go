@@ -12,57 +12,58 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Options of a Client. Addrs, Dial, Redis or Direct must be set, or Mode be Local; everything else has a default.
+// Options configures a Client. One of Addrs, Dial, Redis and Direct must be set, unless Mode is Local. All other
+// fields have defaults.
 type Options struct {
-	// Addrs are where the server listens: host:port, or unix:/path. Of a cluster
-	// name all nodes: a call that one cannot decide goes to the next, and a
-	// node's failure mode applies only if no node decides within Timeout.
-	// With several addresses, each node gets 1 s to connect, however long Timeout is.
+	// Addrs are where the server listens: host:port, or unix:/path. For a cluster, list all nodes: a call that one
+	// node cannot decide goes to the next, and a node's failure mode applies only if no node decides within
+	// Timeout. With several addresses, each node gets 1 s to connect, however long Timeout is.
 	//
-	// Without an address, in mode Local, there is no server: this process decides everything
-	// by Policies. It forgets all counts when it ends.
+	// Without an address, in mode Local, there is no server: this process decides everything by Policies. It
+	// forgets all counts when it ends.
 	Addrs    []string
-	Username string // of the server's ACL file; "": default
+	Username string // a user in the server's ACL file; "" is the default user
 	Password string
 	TLS      *tls.Config // nil: no TLS
 
-	// Dial, if not nil, makes the connections. Without Addrs it gets localhost:6390, which the
-	// Dial of an embedded.Server ignores.
+	// Dial, if not nil, opens the connections. If Addrs is empty, Dial is called with localhost:6390. The Dial
+	// method of an embedded.Server ignores the address.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	// Direct is an *embedded.Server to call without a connection, in place of all other ways
-	// to reach a server. With it, a Timeout of 0 leaves the bound to the server's DecisionTimeout.
-	// A single node without strict durability cannot lose a reply, so it needs no Retry. A timeout
-	// always counts as an outage here, never as overload.
+	// Direct is an *embedded.Server to call without a connection, in place of all other ways to reach a server. If
+	// Timeout is 0, calls are then bounded by the server's DecisionTimeout. A single node without strict durability
+	// cannot lose a reply, so it needs no Retry. A timeout always counts as an outage here, never as overload.
 	Direct interface{ Direct() any }
 
-	// Redis takes the place of Addrs, Password, TLS and Dial, for settings that they do not
-	// have. Make it with ContextTimeoutEnabled. Decisions are not repeated, whatever its
-	// MaxRetries, but hooks and proxies must not repeat them either. Close does not close it.
-	// Calls share no round trips on it, so give its pool a connection for each concurrent call.
-	// Its own timeouts hold too, so raise them for a Timeout above go-redis's default of 5 s.
+	// Redis is your own go-redis client, for settings that Options lacks. It replaces Addrs, Password, TLS and
+	// Dial, and must have ContextTimeoutEnabled set. Client.Close does not close it.
+	//
+	// Checks ignore its MaxRetries, and hooks and proxies must not resend them either. Concurrent calls are not
+	// pipelined together, so the pool needs a connection for each. The go-redis timeouts also apply, so raise them
+	// for a Timeout above their default of 5 s.
 	Redis redis.UniversalClient
 
-	// Timeout bounds each call, connecting and waiting inside the client included. 0 is 1 s. An earlier deadline of the
-	// context holds too.
+	// Timeout bounds each call, including the time to connect and to queue inside the client. The default is 1 s.
+	// An earlier deadline of the context also applies.
 	Timeout time.Duration
 
 	// Retry, if not 0, gives each check a random ID, and sends it again after a lost connection, a timeout or an
-	// outage until so much time has passed since the call began: 5 s outlast a failover. The server counts it once.
-	// Timeout then bounds each attempt, and Mode applies after the last. Retries also end at the deadline of the
-	// context, and after half of the receipt's TTL, so by default after 15 s. Refund and a raise by Override are
-	// never sent again. Without Retry, Mode applies to the checks that meet a failover, so a spent key can pass.
+	// outage for up to this long after the call began. 5 s is enough for a failover. The server charges the check
+	// only once. Timeout then bounds each attempt, and Mode applies after the last. Retries also end at the
+	// deadline of the context, and after half of the receipt's TTL, so by default after 15 s. Refund and a raise by
+	// Override are never sent again. Without Retry, Mode applies to checks during a failover, so a key that is over
+	// its limit can pass.
 	//
 	// If a check that may have been applied ends in an error or a denial, the client cancels it in the background.
-	// After an attempt whose reply is lost, the next ones ask for a TTL of at least 10 minutes, because a frozen node
-	// applies the lost one whenever it wakes. The TTL of your own ID stays as it is.
+	// After an attempt whose reply is lost, later attempts ask for a TTL of at least 10 minutes, because a frozen
+	// node applies the lost attempt whenever it wakes. The TTL of your own ID stays as it is.
 	//
-	// The server keeps a receipt for each such check that it allows. Checks that are decided from loans need none. With a
-	// server that is too old for IDs, checks are sent once and without: see Stats.WithoutID.
+	// The server keeps a receipt for each such check that it allows. Checks that are decided from loans need none.
+	// With a server that is too old for IDs, checks are sent once, without an ID: see Stats.WithoutID.
 	//
-	// The ID also names a lease, so a retry takes no second place. Renew, Release, Usage, Peek and the calls for
-	// overrides are retried too. The circuit breaker counts calls, not attempts, so checks wait at the start of a long
-	// outage and fail fast after that. A decision by the server's own failure mode is not retried.
+	// The ID also names a lease, so a retry does not acquire a second lease. Renew, Release, Usage, Peek and the
+	// calls for overrides are retried too. The circuit breaker counts calls, not attempts, so checks wait at the
+	// start of a long outage and fail fast after that. A decision by the server's own failure mode is not retried.
 	Retry time.Duration
 
 	// Borrow lets Limit and LimitAll decide hot keys of token buckets in this process, from tokens that the server
@@ -73,8 +74,8 @@ type Options struct {
 
 	// Mode is the failure mode, for when the server makes no decision. Policy suits most programs. The zero Mode is Error.
 	Mode Mode
-	// Instances is how many processes share the limits, for mode Local: each admits its
-	// part. 0 is 1.
+	// Instances is how many processes share the limits. In mode Local, each process allows an equal share of each
+	// limit. The default is 1.
 	Instances int64
 	// Policies are limits by name for mode Local, as in POLICY SET:
 	// {"api": "20 100/m TIER pro 200 1000/m"}. Others are learned from the server
@@ -82,12 +83,12 @@ type Options struct {
 	// time/tzdata.
 	Policies map[string]string
 
-	// After this many consecutive Failures, the circuit breaker opens for a Pause. Then one call
-	// tries the server again. The defaults are 5 failures and 1 s. In the modes Policy, Open and Local, all calls still
-	// go to a server that replies that it has no quorum, because a policy's FAIL may deny them.
+	// After this many consecutive Failures, the circuit breaker opens for a Pause. Then one call tries the server
+	// again. The defaults are 5 failures and 1 s. In the modes Policy, Open and Local, all calls still go to a
+	// server that replies that it has no quorum, because a policy's FAIL may deny them.
 	//
-	// A timeout is no failure while the server decides other calls. Nor is a deadline of the context below half of
-	// Timeout, or below 25 ms if Timeout is not set.
+	// A timeout does not count as a failure while the server decides other calls. Nor does a deadline of the
+	// context below half of Timeout, or below 25 ms if Timeout is not set.
 	Failures int
 	Pause    time.Duration
 
@@ -95,15 +96,19 @@ type Options struct {
 	// and in order. A caller of the client waits for it, so it should be quick. Without it, mode Policy logs with log/slog.
 	OnChange func(Change)
 
-	// MaxUnsettled is how many final costs and cancellations can wait for the end of an outage, one for each limit of a
-	// request. 0 is 10,000. A full queue gives up the one that changes the bill by the fewest units.
+	// MaxUnsettled is how many final costs and cancellations can be queued during an outage. A request takes one
+	// entry for each of its limits. The default is 10,000. A full queue drops the entry that changes the bill by
+	// the fewest units.
 	MaxUnsettled int
-	// FlushTimeout bounds Close, which keeps sending them. 0 is 10 s. Its last tenth is kept for OnUnsettled.
+	// FlushTimeout bounds how long Close keeps sending queued final costs and cancellations. The default is 10 s.
+	// The last tenth is reserved for calls of OnUnsettled.
 	FlushTimeout time.Duration
-	// OnUnsettled is called for each of them that the client gives up, even if a caller gets the error too. It runs on
-	// another goroutine, one call at a time. Each is also logged by log/slog, which is the only record of those that a slow
-	// callback lets pile up beyond 10,000 plus MaxUnsettled. It is not called if the bill is right all the same: for a
-	// final cost that equals what was charged, or for a lease, which is only logged.
+	// OnUnsettled is called for each final cost or cancellation that the client gives up on, even if a caller also
+	// gets the error. It runs on a separate goroutine, one call at a time.
+	//
+	// Each such cost is also logged with log/slog. If a slow callback falls behind by more than 10,000 plus
+	// MaxUnsettled calls, further costs are only logged. OnUnsettled is not called if the bill is correct anyway:
+	// for a final cost that equals the charge, or for a lease, which is only logged.
 	OnUnsettled func(Unsettled)
 }
 
@@ -111,14 +116,14 @@ const (
 	defaultMaxUnsettled = 10_000
 	defaultTimeout      = time.Second
 
-	// defaultMinFailureWait is far below defaultTimeout, so that callers with short deadlines of their own open the breaker.
+	// defaultMinFailureWait is the shortest timeout that counts as a server failure if Options.Timeout is not set.
+	// It is far below defaultTimeout, so that calls with short context deadlines can still open the breaker.
 	defaultMinFailureWait = 25 * time.Millisecond
 )
 
-// validateAndSetDefaults sets defaults, and returns an error for options that cannot be.
 func (o *Options) validateAndSetDefaults() error {
 	switch {
-	case o.Username != "" && o.Password == "": // go-redis would not log in, and be the default user
+	case o.Username != "" && o.Password == "": // go-redis would skip authentication and act as the default user
 		return errors.New("client: Username needs a Password; for a user with nopass, any will do")
 	case o.Direct != nil && (o.Redis != nil || len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
 		return errors.New("client: Direct takes the place of Addrs, Password, TLS, Dial and Redis")
@@ -150,7 +155,8 @@ func (o *Options) validateAndSetDefaults() error {
 	return nil
 }
 
-// honorsDeadlines says whether a client heeds deadlines. Unknown clients are trusted.
+// honorsDeadlines reports whether a go-redis client respects context deadlines. It returns true for unknown client
+// types.
 func honorsDeadlines(r redis.UniversalClient) bool {
 	switch r := r.(type) {
 	case *redis.Client:

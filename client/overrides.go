@@ -12,31 +12,33 @@ import (
 
 // Override is one of the overrides of a key.
 type Override struct {
-	// Limit is in the words of Client.Override, or BLOCK.
+	// Limit has the same syntax as in Client.Override, or is "BLOCK".
 	Limit string
-	// EndsAfter is how long it still lasts, or Never.
+	// EndsAfter is the time until the override expires, or Never.
 	EndsAfter time.Duration
 	Note      string
 }
 
-// Override gives a key another limit under all tiers of a policy, for a duration, or until EndOverride if that is 0.
-// A limit without a duration replaces all others. A temporary one replaces the temporary limits that end no later or
-// differ only in their end, and the rest applies again when it ends. The note is for operators, and may be empty.
+// Override gives a key another limit under all tiers of a policy, for the given duration. With a duration of 0, the
+// limit lasts until EndOverride and replaces all of the key's other limits. A temporary limit replaces only those
+// temporary limits that expire no later or differ only in their expiry. The key's other limits apply again when it
+// expires. The note is for operators, and may be empty.
 //
-// limit is written as in OVERRIDE SET: a whole limit such as "100 10/s" or "5000 month", a raise such as "x10" or "+500",
-// or "OPEN" for an exemption. A raise applies on top of what the key has. A blocked key stays blocked.
+// limit is written as in OVERRIDE SET: a whole limit such as "100 10/s" or "5000 month", a raise such as "x10" or
+// "+500", or "OPEN" for an exemption. A raise applies on top of the key's current limit. A blocked key stays
+// blocked.
 //
-// "day 15" sets the billing day of a monthly quota, alone or after a whole limit, as in "5000 month day 15 tz Europe/Berlin".
-// Alone, it takes no duration and keeps the key's other overrides.
+// "day 15" sets the billing day of a monthly quota, alone or after a whole limit, as in "5000 month day 15 tz
+// Europe/Berlin". Alone, it takes no duration and keeps the key's other overrides.
 //
-// A raise is never sent again, even with Options.Retry, because it could apply twice. After ErrUnavailable, Overrides
-// shows whether it has applied. For units that a customer has bought, use Grant.
+// A raise is never sent again, even with Options.Retry, because it could apply twice. After ErrUnavailable,
+// Overrides shows whether it has applied. For units that a customer has bought, use Grant.
 //
-// Here and in the other calls for overrides and blocks, a tier in policy is ignored and no failure mode applies. A
-// server before 0.5 is ErrUnsupported, except in Overrides.
+// Here and in the other calls for overrides and blocks, a tier in policy is ignored and no failure mode applies.
+// With a server older than 0.5, the error is ErrUnsupported, except in Overrides.
 func (c *Client) Override(ctx context.Context, policy, key, limit string, duration time.Duration, note string) error {
 	limitArgs := strings.Fields(limit)
-	if len(limitArgs) == 0 || strings.EqualFold(limitArgs[len(limitArgs)-1], "NOTE") { // KEEPBLOCK would become the note
+	if len(limitArgs) == 0 || strings.EqualFold(limitArgs[len(limitArgs)-1], "NOTE") { // a trailing NOTE would take the appended KEEPBLOCK as its text
 		return fmt.Errorf(`client: the limit of Override is %q: want one such as "100 10/s", "x10", "+500" or "OPEN"`, limit)
 	}
 	args := []any{"OVERRIDE", "SET", withoutTier(policy), key}
@@ -45,13 +47,13 @@ func (c *Client) Override(ctx context.Context, policy, key, limit string, durati
 	}
 	args = append(args, "KEEPBLOCK")
 	if duration > 0 {
-		duration = max(truncateToMs(duration), time.Millisecond) // time.Until has fractions
+		duration = max(truncateToMs(duration), time.Millisecond) // a duration from time.Until has fractions of a millisecond
 	}
 	if duration != 0 {
 		args = append(args, "FOR", formatDuration(duration))
 	}
 	if note != "" {
-		args = append(args, "NOTE", note) // last, or the note IF would be taken for that option
+		args = append(args, "NOTE", note) // NOTE goes last, so that a note "IF" is not parsed as the option IF
 	}
 	if strings.ContainsAny(limitArgs[0][:1], "+xX") {
 		return c.sendRaiseOverride(ctx, limitArgs[0], args)
@@ -59,7 +61,8 @@ func (c *Client) Override(ctx context.Context, policy, key, limit string, durati
 	return c.addUpgradeHint(c.doIdempotent(ctx, args...).err)
 }
 
-// sendRaiseOverride makes one attempt. That goes for a factor too, since a standing one compounds under a policy without tiers.
+// sendRaiseOverride sends a raise without retries, because raises are not idempotent. That includes factors such as
+// x10: permanent factors compound under a policy without tiers.
 func (c *Client) sendRaiseOverride(ctx context.Context, raise string, args []any) error {
 	o := c.doWithRetries(ctx, 0, args...)
 	if o.unknown {
@@ -78,8 +81,8 @@ func (c *Client) EndOverride(ctx context.Context, policy, key string) (found boo
 	return c.parseBoolReply(&o)
 }
 
-// Block denies all requests of a key under all tiers of a policy, for a duration, or until Unblock if that is 0. Its
-// other overrides apply again afterwards. The note is for operators, and may be empty.
+// Block denies all requests of a key under all tiers of a policy, for the given duration, or until Unblock if the
+// duration is 0. The key's other overrides apply again afterwards. The note is for operators, and may be empty.
 //
 // A short block never ends a longer one. To shorten a block, call Unblock and then Block.
 func (c *Client) Block(ctx context.Context, policy, key string, duration time.Duration, note string) error {
@@ -95,7 +98,8 @@ func (c *Client) Unblock(ctx context.Context, policy, key string) (found bool, e
 	return c.parseBoolReply(&o)
 }
 
-// Overrides returns the overrides and blocks of a key: the one that applies, and then those that it covers or raises.
+// Overrides returns the overrides and blocks of a key. The first is the override in effect, and is followed by the
+// overrides that it hides or raises.
 func (c *Client) Overrides(ctx context.Context, policy, key string) ([]Override, error) {
 	o := c.doIdempotent(ctx, "OVERRIDE", "GET", withoutTier(policy), key)
 	if o.err != nil || o.reply == nil {
@@ -119,7 +123,7 @@ func (c *Client) Overrides(ctx context.Context, policy, key string) ([]Override,
 	return all, nil
 }
 
-// parseBoolReply reads the outcome of a command of release 0.5 that replies 1 or 0.
+// parseBoolReply converts a reply of 1 or 0 to a bool, for a command that needs stint 0.5 or later.
 func (c *Client) parseBoolReply(o *outcome) (bool, error) {
 	if o.err != nil {
 		return false, c.addUpgradeHint(o.err)
@@ -131,8 +135,8 @@ func (c *Client) parseBoolReply(o *outcome) (bool, error) {
 	return n == 1, nil
 }
 
-// addUpgradeHint passes on the error of a command of release 0.5 or later. An older server calls that a syntax error, so
-// the way out is added.
+// addUpgradeHint wraps an ErrUnsupported with advice to upgrade, because an older server reports a newer command
+// only as a syntax error. It returns other errors unchanged.
 func (c *Client) addUpgradeHint(err error) error {
 	if errors.Is(c.counts.countIfInvalid(err), ErrUnsupported) {
 		return fmt.Errorf("client: this call needs a later stint on every node, so upgrade the server: %w", err)

@@ -10,12 +10,13 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// Require is for the start of an application. It verifies that the policies exist and that this client may check them,
-// and learns what the modes Policy and Local need for an outage. It charges nothing: it checks the key stint-require at
-// a cost of 0, for which the user needs +check and +limit.
+// Require should be called when an application starts. It verifies that the policies exist and that this client may
+// check them, and learns what the modes Policy and Local need for an outage. It charges nothing: it checks the key
+// stint-require at a cost of 0, for which the user needs +check and +limit.
 //
-// The error is ErrUnknownPolicy, or ErrNoPermission for a rejected password or certificate and for a missing right. It is
-// ErrUnavailable only if an outage is all that is wrong, so this starts during an outage, but not with a mistake:
+// The error is ErrUnknownPolicy, or ErrNoPermission for a rejected password or certificate and for a missing
+// permission. It is ErrUnavailable only if an outage is the sole problem. So the following code starts during an
+// outage, but exits on a misconfiguration:
 //
 //	err := limits.Require(ctx, "api", "login")
 //	if err != nil && !errors.Is(err, client.ErrUnavailable) {
@@ -49,7 +50,7 @@ func (c *Client) requirePolicy(ctx context.Context, policyRef string) error {
 	if err := c.learnFailureMode(ctx, c.sendForRequire, policyRef); err != nil {
 		return err
 	}
-	// Checks go by LIMIT, which is a right of its own.
+	// Ordinary checks use LIMIT, which needs a separate ACL permission from CHECK.
 	if _, err := c.sendForRequire(ctx, "LIMIT", policyRef, probeKey, "0"); err != nil {
 		return err
 	}
@@ -59,7 +60,8 @@ func (c *Client) requirePolicy(ctx context.Context, policyRef string) error {
 	return c.learnPolicySpec(ctx, c.sendForRequire, withoutTier(policyRef))
 }
 
-// sendForRequire leaves the circuit breaker out, so that each Require sees the server as it is now.
+// sendForRequire sends a command for Require. It bypasses the circuit breaker, so that each Require sees the
+// server's current state.
 func (c *Client) sendForRequire(ctx context.Context, args ...string) (any, error) {
 	if err := c.checkSendable(ctx); err != nil {
 		return nil, err
@@ -69,7 +71,7 @@ func (c *Client) sendForRequire(ctx context.Context, args ...string) (any, error
 	switch {
 	case conn.IsAuthFailure(o.err):
 		return nil, asNoPermission(o.err)
-	case errors.Is(o.err, ErrOOM): // a flood must not keep an application from starting
+	case errors.Is(o.err, ErrOOM): // reported as an outage, so that a flood of keys cannot keep an application from starting
 		return nil, fmt.Errorf("%w: %w", ErrUnavailable, o.err)
 	case reply.KindOf(o.err) == reply.OldCheck:
 		return nil, fmt.Errorf("%w: Require needs stint 0.5", ErrUnsupported)

@@ -14,13 +14,15 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// reservationTTL is the default. It is generous because a settled receipt is the first to be evicted.
+// reservationTTL is the default TTL of a reservation's receipts. It can be generous, because the server evicts
+// settled receipts first.
 const reservationTTL = 10 * time.Minute
 
 // Reservation is a request whose final cost is not known yet. Reserve makes it. Its methods may be called from any
 // goroutine.
 type Reservation struct {
-	// Result is about all limits together, as that of LimitAll. With one limit, it is that limit's.
+	// Result is the combined decision on all limits, as in LimitAll. With a single limit, it is that limit's
+	// Result.
 	Result
 	// Each has the Results of the requests, in their order.
 	Each []Result
@@ -48,15 +50,17 @@ type Reservation struct {
 //	tokens, err := generate(ctx, prompt) // 0 if it fails
 //	return errors.Join(err, r.Settle(context.WithoutCancel(ctx), 1, tokens))
 //
-// Settle after failed work too, as here. Cancel would give the request back as well, and retries would have no limit.
+// Settle after failed work too, as here. Cancel would give the request back as well, and retries would have no
+// limit.
 //
-// Options: ID, which is random by default; TTL, within which to settle, by default 10 minutes; and MaxWait. A single
-// request may have Force or AtMost. Reserve never uses loans, and is retried under Options.Retry. A server without
-// receipts is ErrUnsupported in every mode.
+// Options: ID, which is random by default; TTL, within which to settle, by default 10 minutes; and MaxWait. A
+// single request may have Force or AtMost. Reserve never uses loans, and is retried under Options.Retry. If the
+// server is too old for receipts, the error is ErrUnsupported in every mode.
 //
 // An error or a denial can leave units charged, after a lost reply or a race between shards. Under a random ID, the
-// client cancels them in the background, as Cancel does. Under yours it leaves them, so that the same Reserve can complete
-// the request. To give up instead, call Cancel after a denial, or Client.Settle with costs of 0 after an error.
+// client cancels them in the background, as Cancel does. Under an ID that you supplied, the units stay charged, so
+// that repeating the Reserve can complete the request. To give up instead, call Cancel after a denial, or
+// Client.Settle with costs of 0 after an error.
 func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Option) (*Reservation, error) {
 	var given question
 	given.applyOptions(options)
@@ -139,9 +143,9 @@ func (r *Reservation) runCheck(ctx context.Context, requests []Request) (o outco
 	return o, rows, err
 }
 
-// initialSettlementState returns what the server has of request i.
+// initialSettlementState infers from the check's outcome whether the server has charged request i.
 func (r *Reservation) initialSettlementState(i int, o *outcome, rows []any) settlementState {
-	if rows == nil { // it has not decided
+	if rows == nil { // the server made no decision
 		switch {
 		case o.unknown:
 			return stateUncertain
@@ -155,17 +159,17 @@ func (r *Reservation) initialSettlementState(i int, o *outcome, rows []any) sett
 		return stateAbsent
 	}
 	switch own := &r.Each[i]; {
-	case isFailureModeReason(own.Reason) && (r.Allowed || o.unknown): // the server may have lost an attempt of its own
+	case isFailureModeReason(own.Reason) && (r.Allowed || o.unknown): // an attempt that the server itself forwarded may have been applied
 		return stateUncertain
 	case isFailureModeReason(own.Reason):
 		return stateAbsent
-	case r.Allowed && isLeaseReply(rows[i]) && own.Lease == "": // exempt, in shadow, or of cost 0
+	case r.Allowed && isLeaseReply(rows[i]) && own.Lease == "": // no lease was taken: an exempt key, a shadow policy, or a cost of 0
 		return stateAbsent
 	case r.Allowed:
 		return stateCharged
 	case o.unknown:
 		return stateUncertain
-	case slices.Contains(rows[i].([]any), "repeat"): // charged before another shard denied; own.Reason hides that under a random ID
+	case slices.Contains(rows[i].([]any), "repeat"): // charged before another shard denied; own.Reason hides "repeat" for a random ID
 		return stateMaybeCharged
 	case own.Allowed && isLeaseReply(rows[i]) && r.bill.spansSlots():
 		return stateRaced
@@ -180,18 +184,21 @@ func (b *bill) spansSlots() bool {
 }
 
 // Settle sets the final costs, one for each request in their order. A lower cost gives back what has not refilled
-// already, and a higher one is charged even beyond the limit. A lease is released, whatever its cost. Until then it
-// keeps the TTL of its policy, so for longer work call Client.Renew with the reservation's ID.
+// already, and a higher one is charged even beyond the limit. A lease is released, whatever its cost. Until then
+// the lease keeps the TTL of its policy, so for longer work call Client.Renew with the reservation's ID.
 //
-// Settle makes one attempt within Options.Timeout, even if ctx has ended. If that meets an outage or full memory, or the
-// circuit breaker is open, it queues the costs and returns nil. The client then sends them until the TTL has passed, and
-// tells Options.OnUnsettled if it gives up. Queued costs are final: another cost is ErrConflict.
+// Settle makes one attempt within Options.Timeout, even if ctx has ended. If the server is unavailable or out of
+// memory, or the circuit breaker is open, Settle queues the costs and returns nil. The client then sends them until
+// the TTL has passed, and tells Options.OnUnsettled if it gives up. Queued costs are final: another cost is
+// ErrConflict.
 //
-// Errors are those that no retry cures, such as ErrNoReceipt, ErrConflict and ErrNoPermission. The other limits are
-// settled all the same. ErrUnavailable says that the client is closed, or that its embedded server has stopped.
+// Settle returns only errors that a retry cannot fix, such as ErrNoReceipt, ErrConflict and ErrNoPermission. The
+// other limits are still settled. ErrUnavailable says that the client is closed, or that its embedded server has
+// stopped.
 //
-// If a failure mode allowed the request, Settle charges the final cost now, provided that the server is back within the
-// TTL. It leaves out leaky buckets and leases, because the work is over. Mode Local also corrects its own share.
+// If a failure mode allowed the request, Settle charges the final cost now, provided that the server is back within
+// the TTL. It leaves out leaky buckets and leases, because the work is over. Mode Local also corrects its own
+// share.
 func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	if r == nil || !r.Allowed {
 		return fmt.Errorf("client: %w: the reservation was not allowed", ErrNoReceipt)
@@ -205,8 +212,8 @@ func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	return r.settleLocked(ctx, slices.Clone(costs))
 }
 
-// Cancel is Settle at no cost. It does nothing on a nil Reservation or after Settle, even one that failed, so it can be
-// deferred. It takes no context, because that of the request has often ended by then.
+// Cancel settles all requests at a cost of 0. It does nothing on a nil Reservation or after Settle, even a failed
+// Settle, so it can be deferred. It takes no context, because the request's context has often ended by then.
 func (r *Reservation) Cancel() error {
 	if r == nil {
 		return nil
@@ -220,7 +227,7 @@ func (r *Reservation) Cancel() error {
 }
 
 func (r *Reservation) settleLocked(ctx context.Context, costs []int64) error {
-	if r.final != nil { // the server may forget them after 30 s
+	if r.final != nil { // compare locally, because the server may forget settled costs after 30 s
 		if !slices.Equal(costs, r.final) {
 			return fmt.Errorf("client: %w: the reservation is settled at %v, which is final", ErrConflict, r.final)
 		}

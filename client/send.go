@@ -12,21 +12,22 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// do runs one command and returns its reply. An error wraps ErrUnavailable if the mode
-// may answer instead. Others are the context's or the server's.
+// do sends one command through the circuit breaker and returns its reply. The error wraps ErrUnavailable if the
+// failure mode may apply. Any other error comes from the context or is the server's error reply.
 func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
 	trial, err := c.enterBreaker(ctx)
 	if err != nil {
 		return nil, err
 	}
-	v := healthUnknown // stays so if a hook panics
+	v := healthUnknown // the value that the breaker gets if a go-redis hook panics
 	defer func() { c.breaker.recordOutcome(trial, v, err) }()
 	o := c.attempt(ctx, args)
 	v = o.health
 	return o.reply, o.err
 }
 
-// enterBreaker returns an error if a call is not to be sent. Otherwise the call must leave the breaker.
+// enterBreaker returns an error if the call must not be sent. Otherwise the caller must call breaker.recordOutcome
+// afterwards.
 func (c *Client) enterBreaker(ctx context.Context) (trial bool, err error) {
 	if err := c.checkSendable(ctx); err != nil {
 		return false, err
@@ -48,7 +49,8 @@ func (c *Client) checkSendable(ctx context.Context) error {
 	return nil
 }
 
-// attempt is one attempt within Timeout, whatever the breaker says. Its errors are those of do.
+// attempt makes one attempt within Options.Timeout, without consulting the circuit breaker. It returns the same
+// errors as Client.do.
 func (c *Client) attempt(ctx context.Context, args []any) outcome {
 	return c.attemptWithTimeout(ctx, c.timeout, args)
 }
@@ -81,7 +83,7 @@ func (c *Client) attemptWithTimeout(ctx context.Context, timeout time.Duration, 
 	}
 	stays := isReachable(err) && a.Repeatable()
 	if v == healthFailed && !stays {
-		// Of all calls that fail on this node now, the first moves on to the next node.
+		// Switch to the next node. If several calls fail on this node at once, only the first advances the index.
 		c.currentNode.CompareAndSwap(at, at+1)
 	}
 	if a.SharesFailure {
@@ -90,14 +92,14 @@ func (c *Client) attemptWithTimeout(ctx context.Context, timeout time.Duration, 
 	return outcome{err: err, health: v, unknown: conn.MayBeApplied(a.Err), shared: a.Shared}
 }
 
-// attemptPipeline is try for idempotent commands in the background. They go to one node, modulo the number of nodes, and
-// only ctx bounds them.
+// attemptPipeline sends idempotent background commands once, as a pipeline. node is an index modulo the number of
+// nodes. Only ctx bounds the call.
 func (c *Client) attemptPipeline(ctx context.Context, node uint32, commands [][]any) []outcome {
 	outcomes := make([]outcome, len(commands))
-	if c.direct != nil { // concurrent calls share a commit, as those of a pipeline do
+	if c.direct != nil { // run concurrently, so that the commands share a commit as a pipeline would
 		runConcurrently(len(commands), func(i int) {
 			outcomes[i] = c.attemptDirect(ctx, 0, commands[i])
-			if errors.Is(outcomes[i].err, context.Canceled) { // by Close
+			if errors.Is(outcomes[i].err, context.Canceled) { // cancelled by Client.Close
 				outcomes[i].err = errClosed
 			}
 		})
@@ -111,7 +113,7 @@ func (c *Client) attemptPipeline(ctx context.Context, node uint32, commands [][]
 	_, failure := pipe.Exec(ctx)
 	for i, cmd := range sent {
 		a := conn.AttemptOf(cmd.Val(), cmd.Err())
-		if a.Reply == nil && a.Err == nil { // a hook has ended the pipeline
+		if a.Reply == nil && a.Err == nil { // a go-redis hook has aborted the pipeline
 			a.Err = failure
 		}
 		o := outcome{reply: a.Reply, unknown: conn.MayBeApplied(a.Err)}
@@ -125,7 +127,7 @@ func (c *Client) attemptPipeline(ctx context.Context, node uint32, commands [][]
 	return outcomes
 }
 
-// sendUncounted makes one attempt that is no call for Stats or the breaker.
+// sendUncounted sends a command once, bypassing Stats and the circuit breaker.
 func (c *Client) sendUncounted(ctx context.Context, args ...string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(c.timeout, learnTimeout))
 	defer cancel()

@@ -11,33 +11,33 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// breaker keeps callers from waiting for a server that does not answer. After most
-// failures in a row it opens: the server is not asked. After each pause one call, the
-// trial, asks it again. When the server decides a trial the breaker closes.
+// breaker is a circuit breaker, which keeps callers from waiting for an unresponsive server. It opens after
+// maxFailures consecutive failures, and calls then fail without being sent. After each pause, it lets one trial
+// call through (the half-open state). It closes when the server decides a trial call.
 //
-// A server that replies that it cannot decide one request may still deny the next, by the failure mode of a policy. So in
-// a mode that fails open, an open breaker holds no call back for as long as the server replies.
+// A server that replies that it cannot decide one request may still deny the next, by a policy's failure mode. So
+// if the client's mode fails open, an open breaker lets all calls through for as long as the server keeps replying.
 type breaker struct {
 	maxFailures int
 	pause       time.Duration
 	mode        Mode
 	onChange    func(Change) // may be nil
 
-	failing atomic.Bool // row > 0; without it, calls that succeed need no lock
+	failing atomic.Bool // mirrors failures > 0, so that successful calls can skip the lock
 
 	mu            sync.Mutex
-	failures      int       // failures in a row
-	openErr       error     // open: what callers are told; nil: closed
+	failures      int       // consecutive failures
+	openErr       error     // returned to callers while the breaker is open; nil while it is closed
 	serverReplies bool      // the last failure was a reply of a node without a quorum
-	trialRunning  bool      // a trial is under way
-	nextTrial     time.Time // open: when the next may begin
-	undecided     int64     // open: calls without a decision, the one that opened it included
-	changes       []Change  // that onChange has not been told yet
-	notifying     bool      // a caller is telling them
+	trialRunning  bool      // a trial call is in flight
+	nextTrial     time.Time // while open: the earliest time for the next trial call
+	undecided     int64     // while open: calls without a decision, including the call that opened the breaker
+	changes       []Change  // state changes not yet passed to onChange
+	notifying     bool      // a goroutine is running notifyChanges
 }
 
-// allowCall says whether a call may ask the server: if not, the error says why. If so, the
-// caller must call leave afterwards.
+// allowCall returns an error if the open breaker rejects the call. Otherwise the caller must call recordOutcome
+// afterwards.
 func (b *breaker) allowCall() (trial bool, err error) {
 	if !b.failing.Load() {
 		return false, nil
@@ -58,7 +58,7 @@ func (b *breaker) allowCall() (trial bool, err error) {
 	return true, nil
 }
 
-// recordOutcome notes how a call went.
+// recordOutcome records the result of a call, and opens or closes the breaker accordingly.
 func (b *breaker) recordOutcome(trial bool, v serverHealth, err error) {
 	if v == healthOK && !b.failing.Load() {
 		return
@@ -73,14 +73,14 @@ func (b *breaker) recordOutcome(trial bool, v serverHealth, err error) {
 	case trial:
 		b.trialRunning = false
 		b.nextTrial = time.Now().Add(b.pause)
-		if v == healthFailed { // an outage may have become a wrong password
+		if v == healthFailed { // the cause can change, for example from an outage to a wrong password
 			b.setCause(err)
 		}
 		if v == healthOK {
 			b.failures, b.openErr = 0, nil
 			b.changes = append(b.changes, Change{Mode: b.mode, Answered: b.undecided})
 		}
-	case b.openErr != nil: // only a trial closes it, so that mixed replies cause few changes
+	case b.openErr != nil: // only a trial call closes the breaker, so that mixed replies do not make it flap
 	case v == healthOK:
 		b.failures = 0
 	case v == healthFailed:
@@ -103,9 +103,9 @@ func (b *breaker) setCause(err error) {
 	b.openErr = fmt.Errorf("%w (not asked, after %d failures in a row)", err, b.failures)
 }
 
-// notifyChanges calls onChange for each change, in order. mu is held, except during onChange, so
-// that this may use the client. Only one caller tells at a time; others leave their
-// changes to it.
+// notifyChanges calls onChange for each pending change, in order. The caller holds mu, which is released during
+// onChange so that the callback can use the client. Only one goroutine notifies at a time, and it also delivers the
+// changes that others add meanwhile.
 func (b *breaker) notifyChanges() {
 	if b.notifying {
 		return
@@ -125,14 +125,14 @@ func (b *breaker) notifyChanges() {
 	}
 }
 
-// isOpen says whether the breaker is open.
 func (b *breaker) isOpen() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.openErr != nil
 }
 
-// logBreakerChange is the OnChange of mode Policy. A reply may be that of the server's failure mode, so it promises no decisions.
+// logBreakerChange is the default Options.OnChange in mode Policy. Its message says that the server replies again,
+// not that it decides again, because the reply may come from the server's failure mode.
 func logBreakerChange(change Change) {
 	if change.Active {
 		slog.Warn("stint: the circuit breaker has opened, so each limit fails as its policy says", "err", change.Err)
@@ -141,15 +141,16 @@ func logBreakerChange(change Change) {
 	slog.Info("stint: the circuit breaker has closed, because the server replies again", "undecided", change.Answered)
 }
 
-// Change says that the circuit breaker has opened, so that the failure mode applies to every call, or that it has closed.
+// Change reports that the circuit breaker has opened (Active is true) or closed. While it is open, the failure mode
+// applies to every call.
 type Change struct {
 	Active   bool
 	Mode     Mode
-	Err      error // Active: the last failure, which wraps ErrUnavailable
-	Answered int64 // ended: calls without a decision since it began
+	Err      error // if Active: the last failure, which wraps ErrUnavailable
+	Answered int64 // if not Active: how many calls got no decision while the breaker was open
 }
 
-// String says it in a sentence, for a log.
+// String describes the change in a sentence, for logging.
 func (c Change) String() string {
 	if c.Active {
 		return fmt.Sprintf("stint does not decide, so that mode %v answers: %v", c.Mode, c.Err)

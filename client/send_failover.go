@@ -8,26 +8,27 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// nodeCooldown is how long a node that has not decided a call is left out of failovers. So an outage of all nodes costs
-// few calls a round of them, and a new leader is found soon.
+// nodeCooldown is how long failovers skip a node after it has failed to decide a call. It is long enough that few
+// calls try every node during a total outage, and short enough that a new leader is found quickly.
 const nodeCooldown = 100 * time.Millisecond
 
-// sendAsIs is send without its fallback.
+// sendAsIs sends a command to one node. Unlike send, it never removes UNLESSBLOCKED for an old node.
 func (c *Client) sendAsIs(ctx context.Context, node int, args []any) conn.Attempt {
 	a := c.nodes[node].Send(ctx, args)
 	a.Node = node
 	return a
 }
 
-// isReachable reports whether a node that has failed with this error is better than a dead one. Without a quorum it
-// still counts and denies by failure modes, and a wrong password must not pass for an outage. So calls stay with it, and
-// failover looks for a better one.
+// isReachable reports whether err shows that the node is up, but has no quorum or has failed authentication. Such a
+// node is preferable to a dead one: without a quorum it still enforces failure modes, and a wrong password must not
+// be mistaken for an outage. So it remains the current node while failover looks for a healthy one.
 func isReachable(err error) bool {
 	return reply.KindOf(err) == reply.ClusterDown || conn.IsAuthFailure(err)
 }
 
-// failover repeats a command on the other nodes until one decides or may have. Without a decision it returns the
-// first answer of a node's failure mode, which knows more than this client's, or else that of a node that can be reached.
+// failover resends a command to the other nodes until one decides it or may have applied it. If no node decides, it
+// prefers the first reply from a node's failure mode, which is better informed than the client's failure mode, and
+// next the error of a reachable node.
 func (c *Client) failover(ctx context.Context, first conn.Attempt, args []any) conn.Attempt {
 	began, best := time.Since(c.epoch), first
 	c.failedAt[first.Node].Store(int64(began))
@@ -58,8 +59,8 @@ func (c *Client) failover(ctx context.Context, first conn.Attempt, args []any) c
 	return best
 }
 
-// pickFailoverNode returns the node whose last failure is the oldest, or −1 if all have failed within nodeCooldown before now. So
-// a node that hangs cannot hide the others.
+// pickFailoverNode returns the node that failed least recently, so that a hanging node cannot keep the others from
+// being tried. It returns −1 if all nodes have failed within the last nodeCooldown.
 func (c *Client) pickFailoverNode(now time.Duration) int {
 	node, oldest := -1, int64(now-nodeCooldown)
 	for i := range c.failedAt {

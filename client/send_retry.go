@@ -17,40 +17,43 @@ import (
 )
 
 const (
-	// The pause between two attempts doubles from minBackoff to maxBackoff, and a random half of it is left out.
+	// The backoff between attempts doubles from minBackoff to maxBackoff. Jitter shortens each pause by up to half.
 	minBackoff = 4 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
 
-	// featureProbeInterval is for how long calls go without IDs, or without CHECK, after a server has rejected one.
+	// featureProbeInterval is how long the client stops using request IDs, or CHECK, after a server has rejected
+	// that feature.
 	featureProbeInterval = 10 * time.Second
 
-	// paymentWindow is for how long Client.Settle and Grant retry: longer than a failover, and well within the 30 s for
+	// paymentWindow is how long Client.Settle and Grant retry: longer than a failover, and well within the 30 s for
 	// which the server remembers a SETTLE.
 	paymentWindow = 10 * time.Second
 
-	// resentTTL is the least TTL of a random ID that is sent again. A frozen node applies the abandoned attempt whenever
-	// it wakes, and the receipt of the next attempt must still be there.
+	// resentTTL is the minimum receipt TTL when a check with a random ID is resent. A frozen node applies the
+	// abandoned attempt whenever it resumes, and the retry's receipt must still exist then to prevent a double
+	// charge.
 	resentTTL = 10 * time.Minute
 )
 
-// outcome is what all attempts of a call have come to.
+// outcome is the combined result of all attempts of a call.
 type outcome struct {
 	reply   any
-	err     error // as that of do
+	err     error // the same errors as Client.do returns
 	health  serverHealth
 	unknown bool // an attempt that failed may have been applied
 	shared  bool // the last attempt failed in a pipeline with other calls
 
-	// Of a check:
-	sent    []Request    // with the IDs that the client has given them
-	sentAt  time.Time    // before the first attempt
-	expiry  expiryBounds // of their receipts
-	rows    []any        // of a reply of LIMITALL or CHECK
+	// The remaining fields are set only for checks.
+	sent    []Request    // the requests as sent, including client-generated IDs
+	sentAt  time.Time    // read just before the first attempt
+	expiry  expiryBounds // when the requests' receipts expire
+	rows    []any        // the per-limit rows of a reply to LIMITALL or CHECK
 	byCHECK bool
 	partial bool // some limits may be charged in spite of the error
 }
 
-// retryUntilDecided makes attempts until one gets a decision, ctx ends, or window has passed. The first has all of Timeout.
+// retryUntilDecided calls try until an attempt gets a decision, ctx ends, or window has passed. The first attempt
+// gets the full Options.Timeout, even if window is shorter.
 func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
 	end := time.Now().Add(window)
 	if window > 0 {
@@ -64,13 +67,13 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		last := try(ctx)
 		timedOut := isTimeoutError(last.err) || last.err == errOverloaded
-		if o.err != nil && timedOut && !time.Now().Before(end) { // the window has cut it short, so the earlier error says more
+		if o.err != nil && timedOut && !time.Now().Before(end) { // the retry window cut this attempt short, so report the earlier error
 			last.err = o.err
 			last.health = o.health
 		}
 		o.shared = last.shared
 		o.reply, o.err = last.reply, last.err
-		o.health = cmp.Or(last.health, o.health) // the last attempt may have been too short to tell
+		o.health = cmp.Or(last.health, o.health) // keep the earlier health if the last attempt was inconclusive
 		o.unknown = o.unknown || last.unknown
 		pause := withJitter(backoff)
 		if !c.isRetryable(o.err) || pause >= time.Until(end) {
@@ -86,7 +89,7 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 			c.counts.canceled.Add(1)
 			o.err, o.health = ctx.Err(), healthUnknown
 		}
-		if ctx.Err() != nil { // past the deadline, the mode answers
+		if ctx.Err() != nil { // the deadline has passed: keep the last error, so that the failure mode applies
 			return o
 		}
 		c.counts.retried.Add(1)
@@ -95,7 +98,7 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 
 func withJitter(backoff time.Duration) time.Duration { return backoff/2 + mathrand.N(backoff/2) }
 
-// isRetryable reports whether another attempt may get the decision that one has not.
+// isRetryable reports whether another attempt may succeed after err.
 func (c *Client) isRetryable(err error) bool {
 	if !errors.Is(err, ErrUnavailable) || errors.Is(err, redis.ErrClosed) {
 		return false
@@ -103,10 +106,11 @@ func (c *Client) isRetryable(err error) bool {
 	if kind := reply.KindOf(err); kind != reply.None {
 		return kind != reply.Unauthorized
 	}
-	return c.direct == nil || isTimeoutError(err) || err == errFailureMode // otherwise the embedded server has stopped
+	return c.direct == nil || isTimeoutError(err) || err == errFailureMode // any other error of a direct call means that the embedded server has stopped
 }
 
-// retryBehindBreaker is repeat behind the breaker. All attempts are one call for that, or it would open early in each failover.
+// retryBehindBreaker runs retryUntilDecided through the circuit breaker. The breaker counts all attempts as one
+// call, because it would otherwise open early in every failover.
 func (c *Client) retryBehindBreaker(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
 	trial, err := c.enterBreaker(ctx)
 	if err != nil {
@@ -116,12 +120,12 @@ func (c *Client) retryBehindBreaker(ctx context.Context, window time.Duration, t
 	return c.retryUntilDecided(ctx, window, try)
 }
 
-// doWithRetries is do for a command that may be sent again for the time of window.
+// doWithRetries is like Client.do, but retries the command for up to window.
 func (c *Client) doWithRetries(ctx context.Context, window time.Duration, args ...any) outcome {
 	return c.retryBehindBreaker(ctx, window, func(ctx context.Context) outcome { return c.attempt(ctx, args) })
 }
 
-// doIdempotent is do for a command that needs no ID to be sent again.
+// doIdempotent sends a command that is safe to resend without a request ID, and retries it if Options.Retry is set.
 func (c *Client) doIdempotent(ctx context.Context, args ...any) (o outcome) {
 	if c.retry > 0 {
 		return c.doWithRetries(ctx, c.retry, args...)
@@ -130,25 +134,26 @@ func (c *Client) doIdempotent(ctx context.Context, args ...any) (o outcome) {
 	return o
 }
 
-// retryWindow is for how long a request may be sent again whose receipt lives for ttl, or by default if that is 0. The
-// other half of the receipt's life is for an attempt that is delayed on its way.
+// retryWindow returns how long a request may be retried: Options.Retry, but at most half of the receipt's TTL. The
+// other half covers an attempt that is delayed in transit. A ttl of 0 means the default TTL.
 func (c *Client) retryWindow(ttl time.Duration) time.Duration {
 	return min(c.retry, cmp.Or(ttl, time.Duration(engine.DefaultReceiptTTL))/2)
 }
 
-// sendCheck is doWithRetries for a check.
+// sendCheck sends a check and retries it for up to window. The outcome records the requests as sent, and when their
+// receipts expire.
 func (c *Client) sendCheck(ctx context.Context, window time.Duration, command string, requests []Request) outcome {
 	sentAt := time.Now()
 	expiry := expiryBounds{earliest: sentAt.Add(receiptTTL(requests))}
 	o := c.retryBehindBreaker(ctx, window, func(ctx context.Context) outcome {
 		last := c.attempt(ctx, buildCheckCommand(command, requests))
 		expiry.latest = time.Now().Add(receiptTTL(requests))
-		if last.unknown && window > 0 && command != "ACQUIRE" { // which takes no TTL
+		if last.unknown && window > 0 && command != "ACQUIRE" { // ACQUIRE has no TTL option
 			requests = withResentTTL(requests)
 		}
 		return last
 	})
-	if expiry.latest.IsZero() { // the breaker has held it back
+	if expiry.latest.IsZero() { // no attempt was made, as when the breaker is open
 		expiry.latest = expiry.earliest
 	}
 	o.sent, o.sentAt, o.expiry = requests, sentAt, expiry
@@ -158,16 +163,17 @@ func (c *Client) sendCheck(ctx context.Context, window time.Duration, command st
 	return o
 }
 
-// receiptTTL is for how long the receipts of a check live.
+// receiptTTL returns how long the server keeps the receipts of a check.
 func receiptTTL(requests []Request) time.Duration {
 	return cmp.Or(mergeSharedOptions(requests).ttl, time.Duration(engine.DefaultReceiptTTL))
 }
 
-// withResentTTL returns requests with a TTL of at least resentTTL. It leaves the TTL of a caller's ID, because the caller
-// may use that ID for a new request afterwards, and an invalid one, of which the caller should hear.
+// withResentTTL returns requests with a TTL of at least resentTTL. It changes nothing if the caller supplied an ID,
+// because the caller may reuse that ID once its TTL has passed. It also keeps an invalid TTL, so that the caller
+// gets the error.
 func withResentTTL(requests []Request) []Request {
 	keepsTTL := func(r Request) bool { return !r.q.randomID || !validTTL(r.q.ttl) }
-	leavesReceipt := func(r Request) bool { return !r.q.isLease } // older servers take no TTL, and leases need none
+	leavesReceipt := func(r Request) bool { return !r.q.isLease } // leases need no TTL option, and older servers reject it
 	if slices.ContainsFunc(requests, keepsTTL) || !slices.ContainsFunc(requests, leavesReceipt) {
 		return requests
 	}
@@ -178,14 +184,14 @@ func withResentTTL(requests []Request) []Request {
 	return requests
 }
 
-// checkWithIDs sends a check, and retries it under Options.Retry. Requests that have no ID get id, or a new one if that is
-// empty, provided that the server takes IDs.
+// checkWithIDs sends a check, and retries it under Options.Retry. If the server supports request IDs, each request
+// without an ID is given id, or a random ID if id is empty.
 func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Request, id string) outcome {
 	window := c.retryWindow(mergeSharedOptions(requests).ttl)
 	if !slices.ContainsFunc(requests, func(r Request) bool { return r.q.id == "" && r.q.mode != limit.Peek }) {
 		return c.sendCheck(ctx, window, command, requests)
 	}
-	if command == "ACQUIRE" || time.Since(c.epoch) >= time.Duration(c.noIDsUntil.Load()) { // every release has lease IDs
+	if command == "ACQUIRE" || time.Since(c.epoch) >= time.Duration(c.noIDsUntil.Load()) { // all server versions support IDs in ACQUIRE
 		if id == "" {
 			id = rand.Text()
 		}
@@ -193,8 +199,8 @@ func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Re
 		if command == "ACQUIRE" || !errors.Is(o.err, ErrUnsupported) {
 			return o
 		}
-		// If a newer node has counted an earlier attempt, the request now counts twice. That is better than a mode that
-		// lets it pass unchecked.
+		// Resend without IDs. If a newer node has already charged an earlier attempt, the request is charged twice,
+		// which is better than letting it fail open.
 		c.noIDsUntil.Store(int64(time.Since(c.epoch) + featureProbeInterval))
 	}
 	if c.retry > 0 {
@@ -209,12 +215,12 @@ func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Re
 	return c.sendCheck(ctx, 0, command, requests)
 }
 
-// withID returns a copy of requests in which those without an ID have id, which the client has made.
+// withID returns a copy of requests in which each request without an ID is given the client-generated id.
 func withID(requests []Request, id string) []Request {
 	requests = slices.Clone(requests)
 	for i := range requests {
 		if q := &requests[i].q; q.id == "" {
-			q.options = slices.Clip(q.options) // other goroutines may use the original
+			q.options = slices.Clip(q.options) // force append to copy, because other goroutines may share the slice
 			q.setRandomID(id)
 		}
 	}

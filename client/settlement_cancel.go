@@ -6,13 +6,13 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// cancelCheck cancels what a check that was not allowed may have been charged under a random ID. It sends nothing after an
-// ordinary denial, or an error that says that nothing was applied.
+// cancelCheck cancels any charges that a denied or failed check may have left under a client-generated ID. It sends
+// nothing after an ordinary denial, or after an error that guarantees that nothing was applied.
 func (c *Client) cancelCheck(o *outcome) {
 	var b bill
 	for i := range o.sent {
 		q := &o.sent[i].q
-		if !q.randomID || q.mode == limit.Peek || q.mode == limit.Force { // Force is for work that is done
+		if !q.randomID || q.mode == limit.Peek || q.mode == limit.Force { // Force charges for work already done, so its charge stays
 			continue
 		}
 		state := o.stateAfterDenial(i)
@@ -29,10 +29,10 @@ func (c *Client) cancelCheck(o *outcome) {
 	}
 }
 
-// stateAfterDenial returns what the server has of request i of a check that was not allowed.
+// stateAfterDenial infers whether the server may have charged request i of a denied or failed check.
 func (o *outcome) stateAfterDenial(i int) settlementState {
 	switch {
-	case o.unknown && o.sent[i].q.policy == "": // a claim needs a policy
+	case o.unknown && o.sent[i].q.policy == "": // stateUncertain would lead to claimStep, which needs a policy
 		return stateMaybeCharged
 	case o.unknown:
 		return stateUncertain
@@ -47,8 +47,8 @@ func (o *outcome) stateAfterDenial(i int) settlementState {
 	return stateAbsent
 }
 
-// cancelInBackground cancels in the background what a request that does not run may have been charged. Its caller's time may be
-// used up.
+// cancelInBackground queues the cancellation of any charges of a request that will not run. It does not wait for
+// the server, because the caller's deadline may have passed.
 func (c *Client) cancelInBackground(b bill) {
 	for i := range b.settlements {
 		b.settlements[i].cost = 0

@@ -18,24 +18,26 @@ import (
 )
 
 const (
-	// maxBatchSize is the most commands that are under way at once.
+	// maxBatchSize is the maximum number of commands that the settlement queue has in flight.
 	maxBatchSize = 128
 
-	// batchTimeout bounds a pipeline. No caller waits for it, so it outlasts the 3.5 s for which a node with the default
-	// settings resends to a silent shard. Only then does the node reply for the keys of the other shards.
+	// batchTimeout bounds a pipeline of settlements. No caller waits for it, so it can exceed the 3.5 s for which a
+	// node with default settings keeps resending to an unresponsive shard. The node holds back the replies for
+	// other shards' keys until then.
 	batchTimeout = 4 * time.Second
 
-	// maxBatchBackoff bounds the backoff between trips that achieve nothing.
+	// maxBatchBackoff bounds the backoff between batches that make no progress.
 	maxBatchBackoff = 500 * time.Millisecond
 
-	// warningInterval is the least time between two warnings that the queue is in use.
+	// warningInterval is the minimum time between two warnings that costs are queued.
 	warningInterval = time.Minute
 )
 
 var errClosed = fmt.Errorf("%w: %w", ErrUnavailable, redis.ErrClosed)
 
-// settlementQueue is the queue of settlements that wait for the end of an outage. One goroutine sends them in rounds, so that those of a lost
-// shard cannot hold up the others for good. It runs only while there are any.
+// settlementQueue holds the settlements that wait for the end of an outage. One goroutine sends them, and runs only
+// while the queue is not empty. It tries every settlement once per round, so that settlements for an unavailable
+// shard cannot block the others.
 type settlementQueue struct {
 	client *Client
 	size   int
@@ -45,17 +47,17 @@ type settlementQueue struct {
 	added       uint64
 	idle        chan struct{} // closed when the goroutine ends; nil if there is none
 	closed      bool
-	warned      bool // since the queue was last empty
+	warned      bool // a warning was logged since the queue was last empty
 	warnedAt    time.Time
 }
 
 // queuedSettlement is a settlement in the queue.
 type queuedSettlement struct {
 	settlement
-	stake   int64 // as of the time when it was added
+	stake   int64 // unitsAtStake at the time of insertion
 	order   uint64
-	index   int  // in the ranking; −1 once it has left
-	sending bool // the goroutine owns settlement
+	index   int  // position in the heap; −1 after removal
+	sending bool // the sender goroutine currently owns the settlement
 }
 
 func (q *settlementQueue) countSettlements() int {
@@ -82,7 +84,8 @@ func (q *settlementQueue) add(s *settlement) bool {
 	return open
 }
 
-// insert returns the settlement that it has given up, if any.
+// insert adds item to the queue, and starts the sender goroutine if needed. victim is the settlement that was
+// dropped because the queue is full or closed, or nil.
 func (q *settlementQueue) insert(item *queuedSettlement) (victim *queuedSettlement, open bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -101,15 +104,15 @@ func (q *settlementQueue) insert(item *queuedSettlement) (victim *queuedSettleme
 		return nil, true
 	}
 	victim = heap.Pop(&q.settlements).(*queuedSettlement)
-	if victim.sending { // it may yet succeed, so finishBatch decides
+	if victim.sending { // the victim is in flight and may still succeed, so leave it to finishBatch
 		return nil, true
 	}
 	victim.reason = UnsettledQueueFull
 	return victim, true
 }
 
-// tryClaimWarning reports whether to warn that the queue is in use. Go has no exit hook, so that warning is the only trace of
-// the costs of a program that does not call Close.
+// tryClaimWarning reports whether the caller should now log the rate-limited warning that costs are queued. Go has
+// no exit hook, so if a program exits without Close, that warning is the only trace of the lost costs.
 func (q *settlementQueue) tryClaimWarning() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -125,16 +128,18 @@ func (q *settlementQueue) sendRounds() {
 	c := q.client
 	node, backoff := c.currentNode.Load(), minBackoff
 	for round := q.beginRound(); round != nil; round = q.beginRound() {
-		// The highest stakes go first, because Close may not leave time for all.
+		// Send the largest corrections first, because Close may not leave time for all.
 		slices.SortFunc(round, func(a, b *queuedSettlement) int { return comparePriority(b, a) })
 		for items := range slices.Chunk(round, maxBatchSize) {
-			// Of long keys, an older sidecar's first read holds fewer than conn.PipelineSize, so those of a lost shard must not always lead.
+			// Shuffle, so that settlements for an unavailable shard are not always first. An older sidecar skips
+			// the rest of a pipeline if it can decide nothing in its first read, and with long keys that read holds
+			// fewer than conn.PipelineSize commands.
 			rand.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
 			items = q.beginBatch(items)
 			advanced := q.sendBatch(node, items)
 			q.finishBatch(items)
 			if advanced < len(items) {
-				node++ // another may reach the leader or the shard
+				node++ // another node may be able to reach the leader or the shard
 			}
 			if advanced > 0 || len(items) == 0 {
 				backoff = minBackoff
@@ -160,7 +165,7 @@ func (q *settlementQueue) beginRound() []*queuedSettlement {
 	return slices.Clone(q.settlements)
 }
 
-// beginBatch takes those of the items that are still in the queue.
+// beginBatch marks the items that are still queued as being sent, and returns them.
 func (q *settlementQueue) beginBatch(items []*queuedSettlement) []*queuedSettlement {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -188,7 +193,7 @@ func (q *settlementQueue) sendBatch(node uint32, items []*queuedSettlement) (adv
 	defer cancel()
 	pipelines := slices.Collect(slices.Chunk(commands, conn.PipelineSize))
 	outcomes := make([][]outcome, len(pipelines))
-	// At once, or each would wait for a silent shard in turn.
+	// Send the pipelines concurrently, so that their waits for an unresponsive shard overlap.
 	runConcurrently(len(pipelines), func(i int) { outcomes[i] = c.attemptPipeline(ctx, node, pipelines[i]) })
 	for i, o := range slices.Concat(outcomes...) {
 		if items[i].applyOutcome(o) {
@@ -198,8 +203,8 @@ func (q *settlementQueue) sendBatch(node uint32, items []*queuedSettlement) (adv
 	return advanced
 }
 
-// finishBatch removes the items that are finished or hopeless. Expiry counts only after a failed attempt, because a lease
-// can outlive its reservation's TTL.
+// finishBatch removes the items that are finished or can no longer succeed. An item is dropped as expired only
+// after a failed attempt, because a lease can outlive its reservation's TTL.
 func (q *settlementQueue) finishBatch(items []*queuedSettlement) {
 	c := q.client
 	for _, item := range items {
@@ -235,17 +240,20 @@ func (q *settlementQueue) releaseItems(items []*queuedSettlement) (givenUp []*qu
 	return givenUp
 }
 
-// isRecoverable reports whether time or an operator may end an error. That includes a rejected password.
+// isRecoverable reports whether an error may go away by itself or be fixed by an operator. That includes a rejected
+// password.
 func isRecoverable(err error) bool { return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOOM) }
 
-// failedByShutdown reports whether the last attempt of s has found the client closed, or its embedded server stopped.
+// failedByShutdown reports whether the last attempt of s failed because the client is closed or its embedded server
+// has stopped.
 func (c *Client) failedByShutdown(s *settlement) bool {
 	_, replied := errors.AsType[redis.Error](s.err)
 	return errors.Is(s.err, ErrUnavailable) && !replied && !c.isRetryable(s.err)
 }
 
-// flush waits until the queue is empty or the deadline has passed, and then closes it to new settlements. The goroutine gives
-// up the rest when the client stops; stopped is closed after that.
+// flush waits until the queue is empty or the deadline has passed, and then closes the queue to new settlements.
+// When the client stops, the sender goroutine drops the remaining settlements and closes stopped. stopped is nil if
+// no sender is running.
 func (q *settlementQueue) flush(deadline time.Time) (stopped <-chan struct{}) {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
@@ -265,10 +273,11 @@ func (q *settlementQueue) flush(deadline time.Time) (stopped <-chan struct{}) {
 	}
 }
 
-// settlementHeap is a heap of the queue's settlements, for container/heap. The first is the one that a full queue gives up.
+// settlementHeap implements heap.Interface. Its root is the settlement that a full queue drops.
 type settlementHeap []*queuedSettlement
 
-// comparePriority orders settlements by their stakes. Of equal ones the oldest is first, because it has had the most attempts.
+// comparePriority orders settlements by increasing units at stake. In a tie, the oldest has the lowest priority,
+// because it has had the most attempts.
 func comparePriority(a, b *queuedSettlement) int {
 	return cmp.Or(cmp.Compare(a.stake, b.stake), cmp.Compare(a.order, b.order))
 }

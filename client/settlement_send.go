@@ -15,9 +15,9 @@ import (
 type bill struct {
 	requestIdentity
 	settlements []settlement
-	local       bool // mode Local may have receipts too
+	local       bool // the localLimiter may also hold receipts for the request
 
-	reported map[string]int64 // costs that were given up, by key; a caller may try them again
+	reported map[string]int64 // costs already reported as unsettled, by key, so that a caller's retry is not reported again
 }
 
 func newSettlements(requests []Request) []settlement {
@@ -35,8 +35,8 @@ func newSettlement(q *question) settlement {
 	}
 }
 
-// pendingSettlements returns a copy of the settlements that need the server. Those with the same key become one, because the
-// server has one receipt for them.
+// pendingSettlements returns copies of the settlements that must be sent to the server. Settlements with the same
+// key are merged, because they share one receipt on the server.
 func (b *bill) pendingSettlements() (pending []*settlement) {
 	for _, s := range b.settlements {
 		if s.state == stateAbsent || s.state == stateFinal {
@@ -72,7 +72,7 @@ func (b *bill) markFinal(name string) {
 	}
 }
 
-// markReported notes that a settlement is given up, and reports whether that is news.
+// markReported records that s was given up. It returns false if the same key and cost were already recorded.
 func (b *bill) markReported(s *settlement) bool {
 	if cost, ok := b.reported[s.name]; ok && cost == s.cost {
 		return false
@@ -84,16 +84,16 @@ func (b *bill) markReported(s *settlement) bool {
 	return true
 }
 
-// Settle sets the final costs of the request with that ID, which any process may have made with Reserve or the option
-// ID. Each request has the policy, the key, and the final Cost; 0 cancels. For Throttle, Window and Leak the policy is "".
-// Its tier does not matter, so tokens settles what tokens@pro has reserved.
+// Settle sets the final costs of the request with that ID, which any process may have made with Reserve or the
+// option ID. Each request has the policy, the key, and the final Cost; 0 cancels. For Throttle, Window and Leak the
+// policy is "". The policy's tier is ignored, so "tokens" settles a reservation made under "tokens@pro".
 //
-// Unlike Reservation.Settle it queues nothing, so nil means that the server has the costs, and a job that stores its ID
-// may then forget it. It retries for 10 s or until the deadline of ctx, also without Options.Retry. It ignores the
-// cancellation of ctx and always makes one attempt, so that a caller who hangs up pays all the same.
+// Unlike Reservation.Settle it queues nothing, so nil means that the server has the costs, and a job that stores
+// its ID may then forget it. It retries for 10 s or until the deadline of ctx, also without Options.Retry. It
+// ignores the cancellation of ctx and always makes one attempt, so that a caller who disconnects is still charged.
 //
-// No failure mode applies. Errors: ErrUnavailable, after which it may be called again; ErrNoReceipt and ErrConflict, after
-// which the other limits are settled; ErrUnsupported.
+// No failure mode applies. Errors: ErrUnavailable, after which it may be called again; ErrNoReceipt and
+// ErrConflict, after which the other limits are settled; ErrUnsupported.
 func (c *Client) Settle(ctx context.Context, id string, requests ...Request) error {
 	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.hasOnlyCost() || r.q.ttl != 0 }) {
 		return errors.New("client: Settle needs one request or more, with no option but Cost")
@@ -115,7 +115,8 @@ func (c *Client) Settle(ctx context.Context, id string, requests ...Request) err
 	return c.counts.countIfInvalid(o.err)
 }
 
-// joinErrors returns the error of a settlement that is worth another attempt, or else those of all that have failed.
+// joinErrors returns the first error that wraps ErrUnavailable, so that the caller retries. If there is none, it
+// joins the errors of all failed settlements.
 func joinErrors(settlements []*settlement) error {
 	var errs []error
 	for _, s := range settlements {
@@ -129,7 +130,8 @@ func joinErrors(settlements []*settlement) error {
 	return errors.Join(errs...)
 }
 
-// beginSettlement checks the costs, corrects the share of mode Local, and returns the settlements for the server.
+// beginSettlement validates the costs, applies them to the counters of mode Local, and returns the settlements to
+// send to the server.
 func (c *Client) beginSettlement(b *bill) ([]*settlement, error) {
 	isInvalid := func(s *settlement) bool { return s.cost < 0 || s.cost > limit.MaxUnits }
 	for i := range b.settlements {
@@ -150,8 +152,8 @@ func (c *Client) beginSettlement(b *bill) ([]*settlement, error) {
 	return pending, nil
 }
 
-// settleOrQueue makes one attempt, and queues the settlements that an outage has left. Its errors are those that no retry
-// cures.
+// settleOrQueue tries once to settle b, and queues the settlements that are still pending because of an outage. It
+// returns only errors that a retry cannot fix.
 func (c *Client) settleOrQueue(ctx context.Context, b *bill) error {
 	pending, err := c.beginSettlement(b)
 	if len(pending) == 0 {
@@ -188,7 +190,7 @@ func (c *Client) trySettle(ctx context.Context, settlements []*settlement, first
 	if first && c.trySettleTogether(ctx, settlements) {
 		return
 	}
-	// At once, or a shard that hangs would use up the time of the others.
+	// Settle concurrently, so that a hanging shard does not use up the other settlements' time.
 	runConcurrently(len(settlements), func(i int) {
 		s := settlements[i]
 		for advanced := true; advanced && s.isPending(); {
@@ -197,8 +199,8 @@ func (c *Client) trySettle(ctx context.Context, settlements []*settlement, first
 	})
 }
 
-// trySettleTogether is the usual case, in which one SETTLE does for several limits. It reports false if each needs its
-// own command, as after an error reply, which does not tell which settlements were settled.
+// trySettleTogether settles several limits with one SETTLE, which is the usual case. It returns false if each limit
+// needs its own command, for example after an error reply, which does not say which limits were settled.
 func (c *Client) trySettleTogether(ctx context.Context, settlements []*settlement) bool {
 	if len(settlements) == 1 || slices.ContainsFunc(settlements, func(s *settlement) bool { return s.nextStep() != settleStep }) {
 		return false

@@ -11,11 +11,11 @@ import (
 // Unsettled is a final cost that the client has given up on. To correct the bill, add Cost − Charged to the period of
 // ReservedAt, unless Charged is −1 or MaybeApplied is set. See Options.OnUnsettled.
 type Unsettled struct {
-	Key    string // of the counter, as in SETTLE: policy:key, without a tier
+	Key    string // the counter's key, as in SETTLE: policy:key, without a tier
 	ID     string
 	Cost   int64 // 0 for a cancellation
 	Reason UnsettledReason
-	Err    error // of the last attempt; nil if there was none
+	Err    error // the error of the last attempt; nil if no attempt was made
 
 	// Charged is what is on the bill in place of Cost: the estimate, or 0 if a failure mode allowed the request and it was
 	// never charged. It is −1 if the client cannot know, as after a lost reply to the request.
@@ -23,25 +23,27 @@ type Unsettled struct {
 	// ReservedAt is when the request was made, on this machine's clock.
 	ReservedAt time.Time
 
-	// MaybeApplied says that the bill may be right already. Either an attempt has lost its reply, and the server, which
-	// may forget a settled ID after 30 s, could not confirm the cost. Or this cancels a request that may never have been charged.
+	// MaybeApplied reports that the bill may already be correct, for one of two reasons. The reply to an attempt
+	// was lost, and the server could not confirm the cost later, since it may forget a settled ID after 30 s. Or
+	// this is the cancellation of a request that may never have been charged.
 	MaybeApplied bool
 }
 
 // UnsettledReason says why the client has given up on a cost.
 type UnsettledReason string
 
-// The reasons are those of the Python and Node packages.
+// The Python and Node packages use the same reasons.
 const (
 	UnsettledExpired   UnsettledReason = "expired"    // the receipt's TTL has passed
 	UnsettledUnknown   UnsettledReason = "unknown"    // the server has no receipt, although the TTL has not passed
 	UnsettledQueueFull UnsettledReason = "queue_full" // see Options.MaxUnsettled
 	UnsettledClosed    UnsettledReason = "closed"     // the client was closed, or its embedded server has stopped
-	UnsettledRejected  UnsettledReason = "rejected"   // by an error that no retry cures, such as ErrNoPermission
+	UnsettledRejected  UnsettledReason = "rejected"   // an error that a retry cannot fix, such as ErrNoPermission
 )
 
-// unsettledReporter logs what is given up, and passes it to the callback. That has a goroutine of its own while there is a
-// backlog, so it holds up neither callers nor the queue.
+// unsettledReporter logs the settlements that the client gives up on, and passes them to Options.OnUnsettled. The
+// callback runs on its own goroutine, started on demand, so that it blocks neither callers nor the settlement
+// queue.
 type unsettledReporter struct {
 	callback   func(Unsettled) // may be nil
 	maxBacklog int
@@ -53,7 +55,7 @@ type unsettledReporter struct {
 }
 
 func (r *unsettledReporter) report(s *settlement) {
-	// A lease without a receipt has ended by itself.
+	// ErrNoReceipt means that the lease has already expired, which needs no warning.
 	if s.lease && !errors.Is(s.err, ErrNoReceipt) {
 		r.reported.Add(1)
 		slog.Warn("stint: a lease is left to expire", "key", s.name, "id", s.id, "reason", string(s.reason), "err", s.err)
@@ -76,7 +78,7 @@ func (r *unsettledReporter) report(s *settlement) {
 	slog.Error("stint: a cost is not settled", attrs...)
 }
 
-// enqueueCallback reports false if the backlog is full.
+// enqueueCallback queues u for the callback. It returns false if the backlog is full.
 func (r *unsettledReporter) enqueueCallback(u Unsettled) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,7 +105,7 @@ func (r *unsettledReporter) deliverBacklog() {
 	r.backlog, r.idle = nil, nil
 }
 
-// deliverUnlocked gives up mu for the time of the callback.
+// deliverUnlocked runs the callback with mu released, and logs a panic in it. The caller holds mu.
 func (r *unsettledReporter) deliverUnlocked(u Unsettled) {
 	r.mu.Unlock()
 	defer r.mu.Lock()
@@ -115,7 +117,7 @@ func (r *unsettledReporter) deliverUnlocked(u Unsettled) {
 	r.callback(u)
 }
 
-// awaitDelivery waits until the callback has had the backlog, or the deadline has passed.
+// awaitDelivery waits until the callback has processed the backlog, or the deadline has passed.
 func (r *unsettledReporter) awaitDelivery(deadline time.Time) {
 	r.mu.Lock()
 	idle := r.idle

@@ -10,15 +10,15 @@ import (
 // Stats counts calls by their outcome, since the client was made. Late, Failed and Unknown count each attempt of a call
 // that is retried.
 type Stats struct {
-	Allowed, Refused int64 // the server's decisions, and those from loans
+	Allowed, Refused int64 // checks allowed and denied, by the server or from loans
 	Invalid          int64 // the server's errors that are the caller's fault
 	Late             int64 // no reply in time
-	Failed           int64 // no connection, or the reply that it cannot decide
-	Skipped          int64 // not sent, after failures in a row
+	Failed           int64 // connection failures, and replies that the server cannot decide
+	Skipped          int64 // not sent, because the circuit breaker was open
 	Canceled         int64 // the caller gave up
 
-	// Unknown are those of Late, Failed and Canceled that the server may have counted all the
-	// same. They are sent again only with an ID.
+	// Unknown counts the Late, Failed and Canceled calls that the server may still have applied. Such calls are
+	// resent only if they have an ID.
 	Unknown int64
 
 	// Retried are the attempts after the first: see Options.Retry, Client.Settle and Reservation.Settle.
@@ -29,7 +29,7 @@ type Stats struct {
 	// Stranded are the final costs and cancellations that the client has given up: see Options.OnUnsettled. Leases that
 	// could not be released count too.
 	Stranded int64
-	// Queued are those that wait for the server now: see Options.MaxUnsettled.
+	// Queued is the number of final costs and cancellations now waiting for the server: see Options.MaxUnsettled.
 	Queued int64
 
 	// Undecided are the checks to which the failure mode applied, including mode Error.
@@ -37,7 +37,7 @@ type Stats struct {
 	// Active: the circuit breaker is open, so the failure mode applies to every check.
 	Active bool
 
-	// Loans is about Options.Borrow.
+	// Loans holds the statistics of Options.Borrow.
 	Loans borrow.Stats
 }
 
@@ -47,7 +47,7 @@ type callCounts struct {
 	retried, withoutID atomic.Int64
 }
 
-// countResult counts a decision of the server, and passes it on.
+// countResult counts r as allowed or denied if err is nil, and returns both unchanged.
 func (n *callCounts) countResult(r Result, err error) (Result, error) {
 	if err == nil {
 		n.countDecision(r.Allowed)
@@ -55,8 +55,8 @@ func (n *callCounts) countResult(r Result, err error) (Result, error) {
 	return r, err
 }
 
-// countIfInvalid passes on an error that a caller gets. It counts those that classifyErrorReply does not, because the client provokes
-// them on purpose too.
+// countIfInvalid counts an ErrConflict or ErrUnsupported that is about to reach the caller, and returns err
+// unchanged. classifyErrorReply does not count these errors, because the client also provokes them on purpose.
 func (n *callCounts) countIfInvalid(err error) error {
 	if errors.Is(err, ErrConflict) || errors.Is(err, ErrUnsupported) {
 		n.invalid.Add(1)

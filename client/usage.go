@@ -7,19 +7,21 @@ import (
 
 // Period is what a key has used of a calendar quota in one period.
 type Period struct {
-	// Date is the day on which it begins in the policy's time zone, like 2026-11-01. For a lifetime quota it is "lifetime".
+	// Date is the day on which the period begins in the policy's time zone, like 2026-11-01. For a lifetime quota
+	// it is "lifetime".
 	Date string
-	// It lasts from Start until just before End. Both are in UTC. A lifetime quota has no end, so its End is the zero Time.
+	// The period lasts from Start until just before End. Both are in UTC. A lifetime quota has no end, so its End
+	// is the zero Time.
 	Start, End time.Time
-	// Used are the units to bill, with those of Exempt, and with estimates that are not settled.
+	// Used is the number of units to bill. It includes Exempt, and estimates that are not settled.
 	Used int64
-	// Limit is the key's quota with its grants, and Remaining what is left of it; below 0 after Force or a higher settled cost.
-	// After a downgrade, Used and Remaining need not add up to Limit.
+	// Limit is the key's quota including grants, and Remaining is the unused part. Remaining can be negative after
+	// Force or a higher settled cost. After a downgrade, Used and Remaining need not add up to Limit.
 	Limit, Remaining int64
 	// Exempt are the units that were used under an exemption.
 	Exempt int64
 
-	// The rest is zero until every node runs stint 0.6.
+	// The following fields are zero until every node runs stint 0.6.
 
 	// Granted is the part of Limit that comes from grants, including kept ones.
 	Granted int64
@@ -29,14 +31,15 @@ type Period struct {
 	Settled int64
 	// SettledKnown is false without a history, and for a period that began before every node ran stint 0.6.
 	SettledKnown bool
-	// Kept is what is left now of the units of GrantKept, and may be below 0. It is 0 in past periods.
+	// Kept is the current balance of units from GrantKept, and may be negative. It is 0 in past periods.
 	Kept int64
 }
 
-// Usage returns what a key has used of a calendar-window policy: the current period, and then the past ones that the
-// policy's HISTORY keeps, newest first. It needs a server, and no failure mode applies.
+// Usage returns what a key has used of a calendar-window policy: the current period, and then the past ones that
+// the policy's HISTORY keeps, newest first. It needs a server, and no failure mode applies.
 //
-// The current Limit is that of the tier in policy, or without one that of the key's last check in this period.
+// If policy names a tier, that tier determines the current period's Limit. Otherwise the key's last check in this
+// period does.
 func (c *Client) Usage(ctx context.Context, policy, key string) ([]Period, error) {
 	o := c.doIdempotent(ctx, "USAGE", policy, key)
 	if o.err != nil {

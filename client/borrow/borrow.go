@@ -20,41 +20,43 @@ import (
 // string, a Refusal, or nil if the server made no decision. The commands may be sent twice.
 type Send func(ctx context.Context, commands [][]string) (replies []any)
 
-// Refusal is an error reply that is no outage, such as that of a server without BORROW.
+// Refusal is an error reply that rejects the command and does not indicate an outage, as from a server that lacks
+// BORROW.
 type Refusal string
 
-// Key names a limit in the words of BORROW.
+// Key identifies a limit by the arguments of BORROW.
 type Key struct {
 	Policy, Key string
-	Counter     string // the key of a rule with this inline limit; usually empty
+	Counter     string // the counter key of a rule, if Policy is that rule's inline limit; usually empty
 
 	// From is the caller's address, or empty. All addresses share one loan, unless the policy has overrides of
 	// addresses or networks.
 	From string
 
-	// OnlyBlocks says that From is the address of UNLESSBLOCKED. Then all addresses always share one loan, but while the
-	// policy has a blocked address, each needs a clearance: see Borrower.Clear.
+	// OnlyBlocks means that From is checked only for blocks (UNLESSBLOCKED), so all addresses always share one
+	// loan. While the policy has any blocked address, an address can use the loan only after the server has
+	// confirmed that it is not blocked: see Borrower.Clear.
 	OnlyBlocks bool
 }
 
-// Request asks for tokens, and has the answer. Its Remaining and ResetMs are estimates: they lack what others have
-// used since the last report.
+// Request is a request for tokens, and receives the decision. Remaining and ResetMs are estimates, because they
+// omit what other borrowers have used since the last report.
 type Request struct {
 	Key
 	Cost int64
 	policy.Decision
-	At time.Time // of the decision
+	At time.Time // when the decision was made
 }
 
 // Stats describes a Borrower.
 type Stats struct {
-	Allowed, Refused int64 // its decisions
-	Commands         int64 // that it has sent
-	Keys, Tokens     int64 // loans that it holds now, and what is left of them
+	Allowed, Refused int64 // requests allowed and denied from loans
+	Commands         int64 // BORROW commands sent
+	Keys, Tokens     int64 // open loans, and the unused tokens in them
 }
 
-// Borrower finds the hot keys among those that it is asked for, and keeps a loan for each. It takes about 0.4 MiB, and
-// 0.6 KiB and the key for each of up to 10,000 hot keys. Any number of goroutines may use it.
+// Borrower detects hot keys among the requests that it sees, and keeps a loan for each. It uses about 0.4 MiB, plus
+// 0.6 KiB and the key's length for each of up to 10,000 hot keys. It is safe for concurrent use.
 type Borrower struct {
 	send  Send
 	epoch time.Time
@@ -66,17 +68,17 @@ type Borrower struct {
 	stop     chan struct{}
 	closing  sync.Once
 	worker   sync.WaitGroup
-	rtt      int64 // of recent trips, ns; the worker's
+	rtt      int64 // recent round-trip time in ns; used only by the worker goroutine
 	commands atomic.Int64
 
-	mu      sync.Mutex // before that of any loan
-	loans   []*loan    // all of the table
-	serial  uint64     // of the newest
-	retired Stats      // the decisions of loans that are gone
+	mu      sync.Mutex // lock order: before any loan.mu
+	loans   []*loan    // every loan in table
+	serial  uint64     // serial number of the newest loan
+	retired Stats      // decision counts of removed loans
 	closed  bool
 }
 
-// New starts a Borrower, which Close ends.
+// New starts a Borrower. Call Close to stop it.
 func New(send Send) *Borrower {
 	b := &Borrower{send: send, epoch: time.Now(), wake: make(chan struct{}, 1), stop: make(chan struct{})}
 	b.table.init()
@@ -84,15 +86,16 @@ func New(send Send) *Borrower {
 	return b
 }
 
-// instant is a time on two clocks, ns. A loan must be valid on both, because the wall clock can step back, and the
-// monotonic one stops while the machine is suspended.
+// instant is a reading of the monotonic clock and the wall clock, in ns. A loan must be valid on both, because the
+// wall clock can step back, and the monotonic one stops while the machine is suspended.
 type instant struct{ mono, wall int64 }
 
 // now reads the monotonic clock alone, at half the cost of time.Now.
 func (b *Borrower) now() int64 { return int64(time.Since(b.epoch)) }
 
-// Take decides a request from a loan. After false nothing was taken, and the caller asks the server. It never waits for
-// the server, allocates only when a key becomes hot, and keeps no string of r.
+// Take decides a request from a loan. If it returns false, nothing was charged, and the caller must send the
+// request to the server. Take never waits for the server, allocates only when a key becomes hot, and does not
+// retain the strings in r.
 func (b *Borrower) Take(r *Request) bool {
 	now := b.now()
 	l, from, hash := b.table.find(&r.Key)
@@ -121,8 +124,9 @@ func (b *Borrower) Take(r *Request) bool {
 	return decided
 }
 
-// Refund gives back r.Cost tokens of a request that was allowed at r.At, and sets its Decision to the state of the key. It
-// returns false if the server already knows of them: then it is for REFUND, which could not give back more than is used.
+// Refund gives back r.Cost tokens of a request that was allowed at r.At, and sets r.Decision to the key's state. It
+// returns false if the tokens were already reported to the server as used, and the caller must then send REFUND.
+// Unreported tokens are refunded here because REFUND cannot give back more than the server knows to be used.
 func (b *Borrower) Refund(r *Request) bool {
 	l, _, _ := b.table.find(&r.Key)
 	if l == nil {
@@ -137,17 +141,17 @@ func (b *Borrower) Refund(r *Request) bool {
 	return true
 }
 
-// maxLimits is that of LIMITALL.
+// maxLimits is the maximum number of requests in TakeAll, the same as in LIMITALL.
 const maxLimits = 64
 
-// loanRequest is what the requests of TakeAll need from one loan.
+// loanRequest is the sum of the requests in one TakeAll call that use the same loan.
 type loanRequest struct {
 	*loan
 	Request
 }
 
-// TakeAll is Take for several requests: all are charged, or none. It decides only if each has a loan. If one refuses,
-// the others have the answers that they would have had, with nothing taken.
+// TakeAll is like Take for several requests: all are charged, or none. It decides only if every request has a loan.
+// If one request is denied, the others still get their own limit's decision, but are not charged.
 func (b *Borrower) TakeAll(all []Request) bool {
 	if len(all) == 0 || len(all) > maxLimits {
 		return false
@@ -169,7 +173,8 @@ func (b *Borrower) TakeAll(all []Request) bool {
 		}
 	}
 	if !whole {
-		// It is the combination that must be hot: a loan for a global limit is of no use beside a cold key.
+		// Track whether the combination of keys is hot. A loan for a hot global limit is useless if a cold key
+		// sends the request to the server anyway.
 		if b.table.countAndCheckHot(hashes, now) {
 			for i := range all {
 				if l, from, hash := b.table.find(&all[i].Key); l == nil {
@@ -190,10 +195,11 @@ func (b *Borrower) TakeAll(all []Request) bool {
 	return decided
 }
 
-// decideAtomically decides on different loans at one instant.
+// decideAtomically locks the requests' loans, which must be distinct, and charges all or none. urgent means that
+// the caller must wake the worker.
 func decideAtomically(requests []loanRequest, now int64) (decided, urgent bool) {
 	slices.SortFunc(requests, func(a, b loanRequest) int { return cmp.Compare(a.serial, b.serial) })
-	var coldest *loanRequest // of those that are not open
+	var coldest *loanRequest // among keys without an open loan: one that the server declined, or else the least requested
 	for i := range requests {
 		s := &requests[i]
 		s.mu.Lock()
@@ -212,7 +218,8 @@ func decideAtomically(requests []loanRequest, now int64) (decided, urgent bool) 
 	}
 	for i := range requests {
 		s := &requests[i]
-		// The others could not use more tokens before the coldest key has its own.
+		// While a key lacks a loan, record demand only for the coldest key. The other loans could not use more
+		// tokens until then.
 		if coldest == nil || coldest == s {
 			switch {
 			case !decided:
@@ -230,7 +237,8 @@ func decideAtomically(requests []loanRequest, now int64) (decided, urgent bool) 
 	return decided, urgent
 }
 
-// trackKey begins to watch a key, if there is room and nobody is in the way. Otherwise later requests try again.
+// trackKey starts measuring the demand for a hot key. It does nothing if the table is full or b.mu is contended,
+// and later requests try again.
 func (b *Borrower) trackKey(key Key, from string, hash uint64, now int64) {
 	key.From = from
 	if !b.mu.TryLock() {
@@ -249,7 +257,6 @@ func (b *Borrower) trackKey(key Key, from string, hash uint64, now int64) {
 	}
 }
 
-// wakeWorker wakes the worker.
 func (b *Borrower) wakeWorker() {
 	select {
 	case b.wake <- struct{}{}:
@@ -271,8 +278,8 @@ func (b *Borrower) Stats() Stats {
 	return s
 }
 
-// Close reports what was used and returns the rest, within two seconds. Afterwards Take decides nothing. Close may be
-// called again.
+// Close reports the used tokens to the server and returns the unused ones, within two seconds. Afterwards Take
+// always returns false. Close may be called again.
 func (b *Borrower) Close() {
 	b.closing.Do(func() { close(b.stop) })
 	b.worker.Wait()

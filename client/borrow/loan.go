@@ -10,56 +10,56 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// maxTotal is the largest number of BORROW.
+// maxTotal is the largest token count that BORROW accepts.
 const maxTotal = limit.MaxUnits
 
-// loan is what a Borrower knows of a hot key. This file has what requests do with it; renew.go has the worker's part.
-// Times are ns on the Borrower's monotonic clock.
+// loan is a Borrower's state for one hot key. This file has the methods of the request path, and renew.go has the
+// worker's methods. Times are in ns on the Borrower's monotonic clock.
 type loan struct {
 	key    Key
 	hash   uint64
-	serial uint64 // the order of locking
+	serial uint64 // loans are locked in increasing order of serial
 
-	due              atomic.Int64 // when the worker is to look at it
-	lending          atomic.Bool  // a loan is open or about to be, so requests need not count in seen
-	seen             atomic.Int64 // requests while it was not
-	declined         atomic.Bool  // the server lends nothing for it
-	hasAddressBlocks atomic.Bool  // an address needs a clearance to use it
+	due              atomic.Int64 // when the worker must next process the loan
+	lending          atomic.Bool  // a loan is open or being opened, so requests do not increment seen
+	seen             atomic.Int64 // number of requests while lending was false
+	declined         atomic.Bool  // the server does not lend tokens for this key
+	hasAddressBlocks atomic.Bool  // the policy blocks some addresses, so each address needs Borrower.Clear first
 
 	mu sync.Mutex
 	account
 	terms
 	demandEstimator
-	decided [2]int64 // for Stats: refused, allowed
-	armed   bool     // a request may call the worker early
-	low     int64    // the stock below which it does
+	decided [2]int64 // numbers of denied and allowed requests, for Stats
+	armed   bool     // a request may wake the worker before the due time
+	low     int64    // low-water mark: a request wakes the worker if stock falls below it
 	schedule
 }
 
-// account is the totals of one id. The server's loan is never smaller than the stock.
+// account holds the running totals of one loan ID. The server never counts fewer outstanding tokens than stock.
 type account struct {
 	id              string // empty: there is no loan
-	stock           int64  // the total that was granted, less used and back
+	stock           int64  // tokens available: the total granted, minus used and back
 	used, back      int64
 	allowed, denied int64
 	banned          int64
-	reported        int64 // used, in the last command
+	reported        int64 // the value of used that was last sent to the server
 	reportedAt      int64
-	until           instant // the stock and the refusal are void from then on
+	until           instant // when stock and denyReason expire
 	checkWall       int64   // when to read the wall clock again
 
-	// denyReason is the reason for requests that the stock cannot serve, until the next reply. With ReasonOK, they go to
-	// the server.
+	// denyReason is the reason with which requests are denied if they cost more than stock, until the next reply.
+	// If it is ReasonOK, such requests go to the server instead.
 	denyReason policy.Reason
 }
 
-// terms is what the server said last.
+// terms holds the limit's state from the latest reply to BORROW.
 type terms struct {
 	limit, free int64
-	horizon     int64 // 0: not known, or it lends nothing
-	retryAt     int64 // when a refused request for one token may pass; never: it will not
-	resetAt     int64 // likewise
-	perToken    int64 // about how long one takes to refill
+	horizon     int64 // the renewal interval; 0 if unknown, or if the server does not lend
+	retryAt     int64 // when a denied request for one token may pass, or the constant never
+	resetAt     int64 // when the bucket is full again, or the constant never
+	perToken    int64 // approximate time to refill one token
 }
 
 const never = -1
@@ -71,22 +71,23 @@ func newLoan(k *Key, hash, serial uint64, now int64) *loan {
 
 func (l *loan) isOpen() bool { return l.id != "" }
 
-// acceptsCost reports whether a cost is for a loan. A large one would leave much of the capacity idle in loans.
+// acceptsCost reports whether a request of this cost may be decided from the loan. Large costs are excluded,
+// because they would leave much of the capacity idle in loans.
 func (l *loan) acceptsCost(cost int64) bool { return cost == 1 || (cost > 0 && cost <= l.limit/10) }
 
-// recordDemand notes a request for the size of the next loan.
+// recordDemand counts a request towards the size of the next loan.
 func (l *loan) recordDemand(cost int64) {
 	if l.acceptsCost(cost) {
 		l.demandEstimator.recordRequest(cost)
 	}
 }
 
-// wallCheckInterval is a time in which no machine is suspended and resumed, on its monotonic clock: stopping and restarting the
-// tasks and devices alone takes milliseconds.
+// wallCheckInterval is how long, on the monotonic clock, isValid may skip reading the wall clock. No machine can
+// suspend and resume within it: just stopping and restarting tasks and devices takes milliseconds.
 const wallCheckInterval = int64(50 * time.Microsecond)
 
-// isValid is checked at each use, because a process that was paused must not spend what the server has written off
-// meanwhile.
+// isValid reports whether the loan is unexpired. It is checked at each use, because a process that was paused must
+// not spend tokens of a loan that has meanwhile expired on the server.
 func (l *loan) isValid(now int64) bool {
 	if now >= l.until.mono {
 		return false
@@ -100,7 +101,7 @@ func (l *loan) isValid(now int64) bool {
 	return true
 }
 
-// decideWithoutCharging answers r without charging it, or returns false.
+// decideWithoutCharging fills in r's decision. It returns false if the request must go to the server instead.
 func (l *loan) decideWithoutCharging(r *Request, now int64) bool {
 	if !l.isValid(now) || !l.acceptsCost(r.Cost) {
 		return false
@@ -118,7 +119,7 @@ func (l *loan) decideWithoutCharging(r *Request, now int64) bool {
 	return l.denyReason != policy.ReasonOK
 }
 
-// msUntil rounds up, to at least 1.
+// msUntil returns the milliseconds from now until at, rounded up and at least 1, or −1 if at is never.
 func msUntil(at, now int64) int64 {
 	if at == never {
 		return -1
@@ -126,7 +127,7 @@ func msUntil(at, now int64) int64 {
 	return max(at-now-1, 0)/1_000_000 + 1
 }
 
-// charge makes the answer to r count.
+// charge applies r's decision to the loan: it deducts the tokens, or counts the denial.
 func (l *loan) charge(r *Request) {
 	switch {
 	case r.Allowed > 0:
@@ -139,7 +140,8 @@ func (l *loan) charge(r *Request) {
 	}
 }
 
-// refund gives back tokens that were taken at, if the server has not been told that they are used.
+// refund gives back tokens that were taken at the given time. It returns false if their use was already reported to
+// the server.
 func (l *loan) refund(tokens, at int64) bool {
 	if at <= l.reportedAt || tokens < 1 || tokens > l.used-l.reported {
 		return false
@@ -156,10 +158,11 @@ func (l *loan) countDecision(allowed bool) {
 	}
 }
 
-// enoughToMeasure is how many requests for a key without a loan make the worker look early.
+// enoughToMeasure is the number of requests after which a key without a loan wakes the worker early.
 const enoughToMeasure = 16
 
-// expediteRenewal reports whether the worker must be called after a request.
+// expediteRenewal makes the loan due immediately if a request shows that more tokens are needed. If it returns
+// true, the worker must be woken.
 func (l *loan) expediteRenewal(cost int64, decided bool) bool {
 	switch {
 	case !l.armed, decided && l.stock >= l.low:

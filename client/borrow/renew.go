@@ -14,39 +14,42 @@ import (
 const (
 	ms = int64(time.Millisecond)
 
-	idleCheckInterval = int64(time.Second)      // at a key without a loan
-	probeInterval     = 10 * int64(time.Second) // a server that lends nothing for a key
-	maxPause          = int64(time.Second)      // before a dry bucket is asked again, unless the server names a longer wait
-	retryAfter        = 100 * ms                // a command without a reply
+	idleCheckInterval = int64(time.Second)      // how often the worker reconsiders a key without a loan
+	probeInterval     = 10 * int64(time.Second) // how often to ask again if the server does not lend for a key
+	maxPause          = int64(time.Second)      // longest pause before borrowing from an empty bucket again, unless the server names a longer wait
+	retryAfter        = 100 * ms                // pause before retrying a command that got no reply
 
-	// A key without a loan keeps its place while it has keepRequests in every forgetIdle, which is the least that can get one.
+	// A key without a loan stays in the table while it gets keepRequests requests per forgetIdle. That is the
+	// lowest rate that can qualify for a loan.
 	forgetIdle   = 3 * int64(time.Second)
 	keepRequests = 9
 
-	// probeID is the id of a command that only asks for the horizon. The server keeps nothing of it.
+	// probeID is the loan ID of a BORROW that only asks for the horizon. The server stores nothing for such a
+	// command.
 	probeID = "-"
 )
 
-// schedule is what only the worker needs of a loan.
+// schedule holds the fields of a loan that only the worker uses.
 type schedule struct {
-	warmAt    int64 // when it last had a loan, or enough requests
+	warmAt    int64 // when the key last had an open loan, or enough requests to stay in the table
 	seenThen  int64
 	probeAt   int64
-	size      int64 // that the loan was to have last
+	size      int64 // the loan's latest target size
 	renewAt   int64
 	returning bool // the next command only returns tokens, ahead of renewAt
 }
 
-// pendingBorrow is one BORROW under way.
+// pendingBorrow is a BORROW command in flight.
 type pendingBorrow struct {
 	*loan
 	want    int64
-	spent   int64 // USED + BACK
+	spent   int64 // the sum of the command's USED and BACK
 	ttl     int64
 	closing bool
 }
 
-// planNextCommand returns the command that is due, if any. gone says that the key is to be forgotten.
+// planNextCommand returns the BORROW to send for the loan now, or nil args if none is needed. gone means that the
+// key should be removed from the table.
 func (l *loan) planNextCommand(now, rtt int64, closing bool) (o pendingBorrow, args []string, gone bool) {
 	if seen := l.seen.Load(); l.isOpen() || seen-l.seenThen >= keepRequests {
 		l.warmAt, l.seenThen = now, seen
@@ -55,7 +58,7 @@ func (l *loan) planNextCommand(now, rtt int64, closing bool) (o pendingBorrow, a
 	if !l.returning || closing {
 		lasts := l.horizon
 		if lasts > 0 {
-			lasts = max(lasts, 2*rtt) // with a distant server, a loan must last for this trip and the next
+			lasts = max(lasts, 2*rtt) // with a distant server, a loan must last for this round trip and the next
 		}
 		l.updateEstimate(now, lasts, l.size)
 		l.size = 0
@@ -111,7 +114,7 @@ func (l *loan) borrowArgs(id string, want int64) []string {
 
 func (l *loan) markReturned(tokens int64) { l.stock, l.back = l.stock-tokens, l.back+tokens }
 
-// becomeIdle waits for demand, without a loan.
+// becomeIdle resets the key to having no open loan, and schedules the next check of its demand.
 func (l *loan) becomeIdle(now int64) {
 	l.account, l.size, l.returning, l.armed = account{}, 0, false, l.horizon > 0
 	l.lending.Store(false)
@@ -125,7 +128,7 @@ type borrowReply struct {
 	addressBlocks                                  bool
 }
 
-// maxMs keeps the times of a reply within an int64 of ns: 146 years.
+// maxMs caps the durations in a reply at 146 years, so that they fit in an int64 of ns.
 const maxMs = math.MaxInt64 / 2 / ms
 
 func parseBorrowReply(reply any) (g borrowReply, ok bool) {
@@ -143,11 +146,12 @@ func parseBorrowReply(reply any) (g borrowReply, ok bool) {
 			return g, false
 		}
 	}
-	g.addressBlocks = len(list) > 7 && list[7] == int64(1) // a release before 0.5 has no such field, and checks no address
+	g.addressBlocks = len(list) > 7 && list[7] == int64(1) // servers before 0.5 omit this field, and do not check addresses
 	return g, g.total >= 0 && g.total <= maxTotal && g.limit > 0 && g.limit <= maxTotal && g.horizonMs >= 0 && g.horizonMs*3 <= engine.MaxLoanTTL/ms
 }
 
-// applyReply takes the reply to an order that was sent at sent. Requests have gone on using the stock meanwhile.
+// applyReply updates the loan with the server's reply to the command. Requests have kept spending tokens since the
+// command was sent.
 func (o *pendingBorrow) applyReply(reply any, sent instant, now, rtt int64) {
 	l := o.loan
 	if reply == nil {
@@ -167,21 +171,23 @@ func (o *pendingBorrow) applyReply(reply any, sent instant, now, rtt int64) {
 		if l.requests >= enoughToMeasure && l.armed {
 			l.expediteRenewal(1, false)
 		}
-	case g.reason == "lost" || g.total < had: // the latter: a late copy has restarted an id that had expired
+	case g.reason == "lost" || g.total < had: // a smaller total means that a delayed duplicate has reopened an expired loan ID
 		l.account, l.returning = account{}, false
 		l.due.Store(0)
 	case o.closing && g.total == o.spent:
 		l.becomeIdle(now)
 	default:
 		l.stock += g.total - had
-		// The server counts the TTL from a later time. The margin is for a clock that runs faster.
+		// Count the TTL from the time of sending, which is before the server starts counting. The 1% margin covers
+		// a server clock that runs faster.
 		valid := o.ttl - o.ttl/100
 		l.until, l.checkWall = instant{sent.mono + valid, sent.wall + valid}, 0
 		l.scheduleNextRenewal(o, &g, g.total-had, sent.mono, now, rtt)
 	}
 }
 
-// handleMissingReply keeps the stock until it expires. Other requests go to the server, and so to the failure mode.
+// handleMissingReply handles a BORROW that got no decision. The borrowed tokens stay usable until the loan expires.
+// Requests beyond them go to the server, where the failure mode applies if it is still down.
 func (l *loan) handleMissingReply(closing bool, now int64) {
 	if l.denyReason < policy.ReasonBanned {
 		l.denyReason = policy.ReasonOK
@@ -194,7 +200,7 @@ func (l *loan) handleMissingReply(closing bool, now int64) {
 	l.due.Store(now + retryAfter)
 }
 
-// updateTerms notes the terms of a reply.
+// updateTerms stores the limit's state from a reply to BORROW.
 func (l *loan) updateTerms(g *borrowReply, now int64) {
 	at := func(wait int64) int64 {
 		if wait < 0 {
@@ -203,15 +209,16 @@ func (l *loan) updateTerms(g *borrowReply, now int64) {
 		return now + min(wait, maxMs)*ms
 	}
 	l.terms = terms{limit: g.limit, free: g.free, horizon: g.horizonMs * ms, retryAt: at(g.waitMs), resetAt: at(g.resetMs)}
-	l.hasAddressBlocks.Store(g.addressBlocks && parseDenyReason(g.reason) < policy.ReasonBanned) // the key's block or ban holds for any address
+	l.hasAddressBlocks.Store(g.addressBlocks && parseDenyReason(g.reason) < policy.ReasonBanned) // a blocked or banned key is denied from any address
 	l.perToken = min(max(g.resetMs, 0), maxMs) * ms / max(g.limit-min(g.free, g.limit), g.limit/10, 1)
 }
 
-// scheduleNextRenewal decides how to go on after a reply that has granted got tokens.
+// scheduleNextRenewal sets the next renewal time, the deny reason and the low-water mark after a reply, and gives
+// back surplus tokens. got is the number of newly granted tokens.
 func (l *loan) scheduleNextRenewal(o *pendingBorrow, g *borrowReply, got, sent, now, rtt int64) {
 	reason, surplus := parseDenyReason(g.reason), int64(0)
 	switch {
-	case l.horizon == 0 || o.closing: // plan closes it
+	case l.horizon == 0 || o.closing: // planNextCommand will close the loan
 		l.markReturned(l.stock)
 		l.denyReason, l.returning = policy.ReasonOK, false
 		l.due.Store(0)
@@ -221,18 +228,18 @@ func (l *loan) scheduleNextRenewal(o *pendingBorrow, g *borrowReply, got, sent, 
 		if l.retryAt != never {
 			l.renewAt = min(l.renewAt, max(l.retryAt, now+min(l.horizon, maxPause)/4))
 		}
-	case l.returning: // nothing was asked for, so the reply does not say whether there is any
-		if l.denyReason >= policy.ReasonBanned { // it has ended
+	case l.returning: // the command only returned tokens, so the reply does not show whether the bucket is empty
+		if l.denyReason >= policy.ReasonBanned { // the ban or block has ended
 			l.denyReason, l.renewAt = policy.ReasonOK, now
 		}
 	case g.free < 0 || got*4 < o.want-(g.total-got-o.spent):
-		// The bucket is dry. At random, so that all borrowers get their turn.
+		// The bucket is empty. Retry after a random pause, so that all borrowers get a turn.
 		l.denyReason = max(reason, policy.ReasonQuota)
 		pause := min(l.horizon, maxPause)
 		l.renewAt = min(sent+l.horizon, max(l.retryAt, now+pause/4+random.Int64N(pause*3/4)))
-		surplus = min(l.stock, -g.free) // the limit was lowered, or a cost was forced
+		surplus = min(l.stock, -g.free) // free is negative if the limit was lowered or a cost was forced
 		if l.stock < l.recentMaxCost {
-			surplus = l.stock // if all kept a part of a request, none could pass
+			surplus = l.stock // if every borrower kept less than one request's cost, no request could pass
 		}
 	default:
 		l.denyReason, l.renewAt = policy.ReasonOK, sent+l.horizon
@@ -255,7 +262,7 @@ func (l *loan) scheduleNextRenewal(o *pendingBorrow, g *borrowReply, got, sent, 
 	}
 }
 
-// parseDenyReason returns the reason with that word, among those that refuse for a loan, or else ReasonOK.
+// parseDenyReason parses a reason with which a loan can deny requests. It returns ReasonOK for any other text.
 func parseDenyReason(word string) policy.Reason {
 	for r := policy.ReasonQuota; r <= policy.ReasonBlocked; r++ {
 		if r.String() == word {

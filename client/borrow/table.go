@@ -13,7 +13,8 @@ const (
 	sets    = 4096
 	ways    = 8
 
-	// A key is worth a question to the server after hotRequests within one window of 2^windowBits ns, about a second.
+	// A key becomes a candidate for a loan after hotRequests requests within one window of 2^windowBits ns, about a
+	// second.
 	hotRequests = 8
 	windowBits  = 30
 	counters    = 8192
@@ -22,16 +23,18 @@ const (
 // anyCaller is the From of a loan that all addresses share.
 const anyCaller = "*"
 
-// loanTable finds loans without a lock, and counts the requests of other keys without remembering them. Its size is fixed.
+// loanTable is a fixed-size, set-associative table of loans with lock-free lookups. It also counts requests for
+// keys without a loan, by hash, without storing those keys.
 type loanTable struct {
 	seed   maphash.Seed
 	loans  [sets][ways]atomic.Pointer[loan]
-	recent [counters]atomic.Uint64 // 32 bits of a hash, 24 of a window's number, 8 of a count
+	recent [counters]atomic.Uint64 // each packs 32 bits of a key's hash, a 24-bit window number and an 8-bit count
 }
 
 func (t *loanTable) init() { t.seed = maphash.MakeSeed() }
 
-// find returns the loan for a request, or nil, and the From and the hash that it has or would have.
+// find returns the loan for a key, or nil. It also returns the From and the hash under which the loan is stored, or
+// would be.
 func (t *loanTable) find(k *Key) (l *loan, from string, hash uint64) {
 	hash = maphash.String(t.seed, k.Key) ^ bits.RotateLeft64(maphash.String(t.seed, k.Policy), 21)
 	if k.From != "" || k.OnlyBlocks {
@@ -62,11 +65,11 @@ func (t *loanTable) lookUp(k *Key, from string, hash uint64) *loan {
 	return nil
 }
 
-// equalStrings is ==, without a call for strings that are usually empty.
+// equalStrings reports whether a == b. It avoids a runtime call in the usual case that both are empty.
 func equalStrings(a, b string) bool { return len(a)|len(b) == 0 || a == b }
 
-// findFreeSlot returns a free place for a key, or nil if it is there already, too long, or its set is full. Calls of it and
-// of remove do not overlap.
+// findFreeSlot returns a free slot for a key, or nil if the key is already present, is too long, or maps to a full
+// set. Calls of findFreeSlot and remove must be serialized.
 func (t *loanTable) findFreeSlot(k *Key, hash uint64) *atomic.Pointer[loan] {
 	if len(k.Policy)+len(k.Key) >= engine.MaxKey || len(k.Counter)+len(k.From) > engine.MaxKey || t.lookUp(k, k.From, hash) != nil {
 		return nil
@@ -87,8 +90,9 @@ func (t *loanTable) remove(l *loan) {
 	}
 }
 
-// countAndCheckHot counts a request of a key without a loan, and reports whether that is hot. Another key with the same counter
-// lowers the count before it takes over, so a flood of cold keys does not hide a hot one. A race only loses a count.
+// countAndCheckHot counts a request for a key without a loan, and reports whether the key is now hot. A colliding
+// key must count the shared counter down before taking it over, so a flood of cold keys does not hide a hot key. A
+// race only loses a count.
 func (t *loanTable) countAndCheckHot(hash uint64, now int64) bool {
 	counter := &t.recent[hash%counters]
 	was, window := counter.Load(), uint64(now>>windowBits)&(1<<24-1)

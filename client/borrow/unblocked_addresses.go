@@ -7,15 +7,17 @@ import (
 	"time"
 )
 
-// clearances are the addresses that the server has found not blocked under a policy in the current second. A loan for each
-// address would do without them, but would leave much of a key's burst idle.
+// clearances caches the addresses that the server has confirmed as not blocked under a policy in the current
+// second. The alternative, a loan for each address, would leave much of a key's burst idle.
 //
-// A slot has a hash plus the second. An address that loses it to another costs one more request to the server.
+// Each slot holds the sum of a hash and the second. A collision only costs one more request to the server.
 type clearances [1 << 13]atomic.Uint64
 
-// Clear lets the address of a key with OnlyBlocks use the loans of its policy, until at most a second after asked. reason is
-// that of the server's reply to a check with UNLESSBLOCKED, which was sent then. Any reason that does not show that the
-// address is free of blocks is ignored.
+// Clear records that the address k.From is not blocked. Requests from it with OnlyBlocks can then use the loans of
+// k.Policy, until at most a second after asked.
+//
+// asked is when a check with UNLESSBLOCKED was sent, and reason is from the server's reply to that check. Clear
+// does nothing unless the reason proves that the address is not blocked.
 func (b *Borrower) Clear(k *Key, asked time.Time, reason string) {
 	switch reason {
 	case "ok", "exempt", "quota", "reduced":
@@ -24,7 +26,8 @@ func (b *Borrower) Clear(k *Key, asked time.Time, reason string) {
 	}
 }
 
-// needsAddressCheck reports whether a request must go to the server for its address. It is then no demand for the loan.
+// needsAddressCheck reports whether a request must go to the server to find out if its address is blocked. Such a
+// request does not count as demand for the loan.
 func (b *Borrower) needsAddressCheck(l *loan, k *Key, now int64) bool {
 	return l.hasAddressBlocks.Load() && !b.isAddressCleared(k, now)
 }
@@ -34,7 +37,8 @@ func (b *Borrower) isAddressCleared(k *Key, now int64) bool {
 	return slot.Load() == value
 }
 
-// addressClearanceSlot returns the slot of a key's address, and its value if the address is cleared at a time.
+// addressClearanceSlot returns the cache slot for k's address, and the value that marks the address as not blocked
+// at the given time.
 func (b *Borrower) addressClearanceSlot(k *Key, at int64) (*atomic.Uint64, uint64) {
 	rule, _, _ := strings.Cut(k.Counter, ":")
 	var hash uint64

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// tripTimeout bounds a pipeline. No request waits for it.
+// tripTimeout bounds a pipeline of BORROW commands. No request waits for that pipeline.
 const tripTimeout = time.Second
 
-// runWorker sends the commands that are due, all in one pipeline, until Close. So a loan has one command under way at most.
+// runWorker sends the commands that are due, one pipeline at a time, until Close. A loan therefore has at most one
+// command in flight.
 func (b *Borrower) runWorker() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -40,7 +41,8 @@ func (b *Borrower) isStopped() bool {
 	}
 }
 
-// collectDueCommands plans the loans that are due, and returns how long it is until the next one is.
+// collectDueCommands returns the commands for the loans that are due, and the time until the next loan is due. It
+// also removes idle keys.
 func (b *Borrower) collectDueCommands(closing bool) (orders []pendingBorrow, commands [][]string, next time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -74,8 +76,8 @@ func (b *Borrower) sendPipeline(ctx context.Context, orders []pendingBorrow, com
 	if len(replies) != len(orders) {
 		replies = make([]any, len(orders))
 	}
-	if replies[0] != nil { // it rises at once, and falls slowly
-		b.rtt = max(min(now-sent.mono, int64(tripTimeout)), b.rtt-b.rtt/8) // a longer one was a pause
+	if replies[0] != nil { // the round-trip estimate rises at once, and decays slowly
+		b.rtt = max(min(now-sent.mono, int64(tripTimeout)), b.rtt-b.rtt/8) // a sample above tripTimeout means that the process was paused
 	}
 	for i := range orders {
 		o := &orders[i]
@@ -85,7 +87,8 @@ func (b *Borrower) sendPipeline(ctx context.Context, orders []pendingBorrow, com
 	}
 }
 
-// returnAllLoans closes the loans. The second round is for tokens of which only the first reply tells.
+// returnAllLoans closes all loans. A second round returns any tokens that the borrower learns of only from the
+// first round's replies.
 func (b *Borrower) returnAllLoans() {
 	ctx, cancel := context.WithTimeout(context.Background(), tripTimeout)
 	defer cancel()

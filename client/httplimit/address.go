@@ -10,11 +10,11 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// keyInputs is what the keys of this package read from a request.
+// keyInputs describes the trusted proxies and the request headers that this package's Key functions use.
 type keyInputs struct {
-	proxies       []netip.Prefix // of the first Address or Network that has any
-	addressFields []string       // of Header, with names like X-Real-Ip
-	keyFields     []string       // of Header, with other names, in canonical form
+	proxies       []netip.Prefix // trusted proxies, from the first Address or Network that lists any
+	addressFields []string       // names passed to Header that carry a client address, such as X-Real-Ip
+	keyFields     []string       // other names passed to Header, in canonical form
 }
 
 func (in keyInputs) merge(other keyInputs) keyInputs {
@@ -24,15 +24,17 @@ func (in keyInputs) merge(other keyInputs) keyInputs {
 	return keyInputs{in.proxies, slices.Concat(in.addressFields, other.addressFields), slices.Concat(in.keyFields, other.keyFields)}
 }
 
-// clientAddress is where a request comes from. It is for blocks, marks and warnings, and never makes a key.
+// clientAddress is the origin of a request. It is used for address blocks, preflight tracking and warnings, but
+// never as a rate limit key.
 type clientAddress struct {
 	addr      netip.Addr // not valid for a Unix socket
 	peer      netip.Addr
-	untrusted string // a field like X-Real-Ip in which a public peer has named an address, or ""
+	untrusted string // name of a header such as X-Real-Ip in which an untrusted public peer sent an address, or ""
 }
 
-// resolveClientAddress returns the client's address: by the proxies if there are any, else by a field like X-Real-Ip from a peer that
-// is not public, and otherwise the peer's.
+// resolveClientAddress returns the client's address. If trusted proxies are configured, it uses X-Forwarded-For.
+// Otherwise it uses a header such as X-Real-Ip, provided that the peer is not public, and falls back to the peer's
+// address.
 func (in *keyInputs) resolveClientAddress(r *http.Request) clientAddress {
 	peer := addressBehindProxies(r, nil)
 	from := clientAddress{addr: peer, peer: peer}
@@ -59,9 +61,11 @@ func isProxy(a netip.Addr, proxies []netip.Prefix) bool {
 	return !a.IsValid() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// addressBehindProxies returns the last address on the request's way that is not a proxy's. It is not valid if there is none.
+// addressBehindProxies walks back from the peer through X-Forwarded-For, and returns the first address that is not
+// a trusted proxy. If all are proxies, it returns the farthest. The result is invalid if the request has no address
+// at all.
 func addressBehindProxies(r *http.Request, proxies []netip.Prefix) netip.Addr {
-	client, _ := caller.ParseAddress(r.RemoteAddr) // not valid: a Unix socket
+	client, _ := caller.ParseAddress(r.RemoteAddr) // an invalid address means a Unix socket
 	if len(proxies) == 0 {
 		return client
 	}
@@ -77,7 +81,7 @@ func addressBehindProxies(r *http.Request, proxies []netip.Prefix) netip.Addr {
 	return client
 }
 
-// orUnspecified returns the address under which a request counts. All those without one share 0.0.0.0.
+// orUnspecified returns a, or 0.0.0.0 if a is invalid. All requests without an address thus share one key.
 func orUnspecified(a netip.Addr) netip.Addr {
 	if !a.IsValid() {
 		return netip.IPv4Unspecified()

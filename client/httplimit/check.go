@@ -14,38 +14,38 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 )
 
-// limitCharge is what a request takes from one limit in one layer.
+// limitCharge is one request's charge against one limit, in one middleware layer.
 type limitCharge struct {
 	*limit
 	layer   *layerContext
-	id      string // its key
-	address string // the client's, or "" if there is none or it is the key
+	id      string // the rate limit key
+	address string // the client address, or "" if there is none or it equals the key
 	cost    int64
-	due     int64         // cost, less what earlier layers have charged
-	covered *answer.Limit // if not nil, an earlier layer's decision stands and there is no check
+	due     int64         // cost minus the units that earlier layers have charged
+	covered *answer.Limit // an earlier layer's decision, reused instead of a new check; or nil
 	result  client.Result
 	shown   *answer.Limit
 
-	// Under visit.mu, once it is recorded:
-	paid      int64 // due, less refunds
-	withdrawn bool  // its layer no longer wants the cost charged
+	// After recordCharges, these fields are guarded by layer.mu.
+	paid      int64 // due minus refunds
+	withdrawn bool  // the layer has asked for a refund or released its lease
 	earlier   *limitCharge
 }
 
-// counterKey is the name of the limiter on the server.
+// counterKey returns the key under which the server stores the counter.
 func (p *limitCharge) counterKey() string { return p.base + ":" + p.id }
 
-// requestCheck is the way of one request through one layer.
+// requestCheck is the state of one request while one middleware layer checks and serves it.
 type requestCheck struct {
 	*middleware
 	r     *http.Request
 	from  clientAddress
 	layer *layerContext
 
-	// After check:
+	// These fields are set by the check method.
 	charges []limitCharge
 	delay   time.Duration
-	release func() // unless it is nil, it ends the leases that the request may hold after an error
+	release func() // releases any leases that the request may hold after an error; may be nil
 }
 
 func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
@@ -62,7 +62,7 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	p.admit(w, func() { p.runHandler(w, next) })
 }
 
-// admit checks the request, and either denies it or calls work when its turn has come.
+// admit checks the request, and either writes a denial or calls work, after any delay from a leaky bucket.
 func (p *requestCheck) admit(w http.ResponseWriter, work func()) {
 	ctx := p.r.Context()
 	defer p.releaseUnknownLeases()
@@ -84,7 +84,7 @@ func (p *requestCheck) admit(w http.ResponseWriter, work func()) {
 	})
 }
 
-// check charges what the request still owes, and returns the decision.
+// check charges the part of the request's cost that earlier layers have not charged, and returns the decision.
 func (p *requestCheck) check(ctx context.Context) *Decision {
 	p.charges = p.buildCharges(ctx)
 	p.layer.deductEarlierCharges(p.charges)
@@ -135,11 +135,11 @@ func (p *requestCheck) buildCharges(ctx context.Context) []limitCharge {
 	return charges
 }
 
-// admitRequest is the client's check for middleware, which is no part of its API.
+// admitRequest is the unexported method Client.admit, obtained through package admit.
 var admitRequest = admit.Func.(func(*client.Client, context.Context, []admit.Limit) (client.Result, []client.Result, func(), error))
 
-// sendCharges fills in the results of the parts that need a check, and returns that of all together, which says whether the
-// request runs even if there is an error.
+// sendCharges checks the charges that no earlier layer covers, and stores the result of each. It returns the
+// combined result, whose Allowed says whether the request may run even if err is not nil.
 func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, err error) {
 	limits := make([]admit.Limit, 0, len(p.charges))
 	for i := range p.charges {
@@ -166,7 +166,7 @@ func (p *requestCheck) releaseUnknownLeases() {
 	}
 }
 
-// holdLeases keeps the leases of parts until work returns or panics.
+// holdLeases keeps the charges' leases renewed until work returns or panics, and then releases them.
 func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
 	first := slices.IndexFunc(charges, func(t limitCharge) bool { return t.result.Lease != "" })
 	if first < 0 {
@@ -175,8 +175,8 @@ func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
 	}
 	t := &charges[first]
 	defer p.layer.endLease(t)
-	// The last lease to run out is the new one, so its time to live is that until the reset. The handler
-	// goes on if the lease is lost: an outage of the server is not to end long responses.
+	// The new lease is the last to expire, so ResetAfter equals its TTL. The handler keeps running if the lease is
+	// lost, because a server outage should not abort long responses.
 	ttl := max(t.result.ResetAfter, 3*time.Millisecond)
 	_ = p.client.Hold(context.WithoutCancel(p.r.Context()), t.counterKey(), t.result.Lease, ttl, func(context.Context) error {
 		p.holdLeases(charges[first+1:], work)
@@ -184,7 +184,7 @@ func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
 	})
 }
 
-// sleepContext holds a request back for a leaky bucket. It returns false if ctx ends first.
+// sleepContext waits for d, the delay from a leaky bucket. It returns false if ctx ends first.
 func sleepContext(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return true
@@ -199,7 +199,7 @@ func sleepContext(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// runHandler runs the handler, and gives back what the request has taken if its status says so.
+// runHandler runs the handler, and refunds the request if the option Refund selects the response's status.
 func (p *requestCheck) runHandler(w http.ResponseWriter, next http.Handler) {
 	p.layer.serveWithRequestCopy(p.r, p.r.Pattern, func(r *http.Request) {
 		if p.refund == nil {
@@ -220,13 +220,13 @@ func (p *requestCheck) refundByStatus(status int) {
 	})
 }
 
-// refundCharges refunds what only this layer has wanted charged.
+// refundCharges refunds this layer's charges, except for the units that other layers still charge.
 func (p *requestCheck) refundCharges(failed func(refund, error)) {
 	for i := range p.charges {
 		for _, r := range p.layer.withdrawCharge(&p.charges[i]) {
-			// The request has no ID, so a refund that was sent again could count twice.
+			// Refunds are not retried: the request has no ID, so a retry could refund twice.
 			_, err := p.client.Refund(context.WithoutCancel(p.r.Context()), r.of.counterKey(), r.units, client.Of(r.of.result))
-			if err != nil && r.of.result.Reason == "ok" { // otherwise it has taken nothing
+			if err != nil && r.of.result.Reason == "ok" { // with any other reason, there was nothing to refund
 				failed(r, err)
 			}
 		}

@@ -12,8 +12,8 @@ var rateLimitHeaders = [...]string{
 	"X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset",
 }
 
-// exposeHeadersToCORS lets the page that has sent a request read the fields of its denial. Whether it may read the response at
-// all is for the application's CORS layer to say.
+// exposeHeadersToCORS adds the rate limit headers to Access-Control-Expose-Headers, so that a cross-origin page can
+// read them on a denial. The application's CORS layer still decides whether the page may read the response at all.
 func exposeHeadersToCORS(h http.Header, r *http.Request) {
 	if r.Header["Origin"] == nil {
 		return
@@ -30,7 +30,7 @@ func exposeHeadersToCORS(h http.Header, r *http.Request) {
 	}
 }
 
-// headerListContains reports whether the lines of a field such as Vary have a name, in any case.
+// headerListContains reports whether a comma-separated header such as Vary lists name, ignoring case.
 func headerListContains(lines []string, name string) bool {
 	for _, line := range lines {
 		for listed := range strings.SplitSeq(line, ",") {

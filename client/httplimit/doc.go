@@ -2,7 +2,7 @@
 //
 //	limits, err := client.New(client.Options{
 //		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Policy,   // in an outage, each limit fails as its policy says
+//		Mode:  client.Policy,   // in an outage, each limit follows its policy's failure mode
 //		Retry: 5 * time.Second, // limits hold through a failover or a restart
 //	})
 //	if err != nil {
@@ -38,14 +38,14 @@
 //
 // In RateLimit, t is the seconds until the next unit is available. For a named policy, a sliding window or a
 // sliding log, the middleware looks that up in a second round trip when no unit is left; before that, t is the
-// time until the whole limit is back. Only a policy that is written out has w in RateLimit-Policy.
+// time until the whole limit is back. Only an inline limit has w in RateLimit-Policy.
 //
 // Under a leaky bucket, a request waits for its turn. If its context ends first, it gets status 503 and the
 // handler does not run.
 //
 // # The client's address
 //
-// A request without a key counts for the address of its peer. So behind proxies, name them even if you count by
+// A request without a key is counted under its peer's address. So behind proxies, name them even if you count by
 // something else:
 //
 //	key := httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))
@@ -57,7 +57,7 @@
 // [Key.Or] and [Combine]. Without one it comes from a [Header] with a name like X-Real-Ip, unless the peer has a public
 // address, and otherwise from RemoteAddr.
 //
-// Each of these signs of a wrong setup is logged by log/slog once for a client, with its cure: a request has no
+// Each of these signs of a wrong setup is logged by log/slog once per client, with the fix: a request has no
 // address, the address looks like a proxy's, a public peer names the address in a header, a key function of yours
 // returns an address, a CORS layer runs after the limiter, or preflights reach handlers.
 //
@@ -67,7 +67,7 @@
 // one lease. Under another tier it is checked again, but pays only the difference. Its response has one RateLimit item
 // for each policy, the latest.
 //
-// Layers know a request by its context, its Header map and its RequestURI. A subrequest that differs in one of them pays
+// Layers identify a request by its context, its Header map and its RequestURI. A subrequest that differs in one of them pays
 // for itself. A handler that passes on its own request, or a shallow copy, pays again for each further time that it
 // enters a layer with the same policies.
 //
@@ -86,7 +86,7 @@
 // # Keys of earlier releases
 //
 // Earlier releases stored "bearer t" or a NAT64 network as a key of its own. Such a key stays in use while it has a block
-// or another override, or has usage and today's key has none. For a request with such a spelling, the middleware
+// or another override, or has usage and the canonical key has none. For a request with such a key, the middleware
 // looks both keys up with INSPECT, once a second at most. If it cannot, it uses the earlier key.
 //
 // # Without a decision

@@ -9,10 +9,11 @@ import (
 	"time"
 )
 
-// errorLog logs once a second at most, because an outage fails every request and would bury its own cause.
+// errorLog logs failed checks at most once a second. An outage fails every request, and a line for each would bury
+// the cause.
 type errorLog struct {
-	second   atomic.Int64 // of the last line, unix time
-	requests atomic.Int64 // that have failed since
+	second   atomic.Int64 // Unix time of the last log line
+	requests atomic.Int64 // failed requests since the last log line
 }
 
 func (l *errorLog) observe(r *http.Request, d *Decision, err error) {

@@ -11,14 +11,14 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 )
 
-// withoutTier returns the policy that a word such as api@pro names.
+// withoutTier strips the tier from a policy reference: "api@pro" becomes "api".
 func withoutTier(policyRef string) string {
 	name, _, _ := policy.CutTier([]byte(policyRef))
 	return string(name)
 }
 
-// parseInline returns a policy that is written out, or nil for a name. An invalid one is reported when it is
-// used.
+// parseInline parses an inline limit such as token-bucket:20:100/m. It returns nil for a policy name, and for an
+// invalid limit, whose error is reported when the limit is checked.
 func parseInline(text string) *policy.Policy {
 	p := new(policy.Policy)
 	if !policy.IsInline([]byte(text)) || policy.ParseInline([]byte(text), p) != nil {
@@ -27,7 +27,7 @@ func parseInline(text string) *policy.Policy {
 	return p
 }
 
-// buildDecision turns the client's results into what the headers are written from.
+// buildDecision converts the client's results into the Decision from which the response headers are written.
 func (m *middleware) buildDecision(ctx context.Context, all *client.Result, charges []limitCharge) Decision {
 	d := Decision{Allowed: all.Allowed, Wait: all.RetryAfter, Limits: make([]answer.Limit, len(charges))}
 	for i := range charges {
@@ -39,9 +39,9 @@ func (m *middleware) buildDecision(ctx context.Context, all *client.Result, char
 		}
 		*l = p.toHeaderLimit()
 		if d.Allowed && m.fields&^RetryAfterMs != 0 && p.needsNextUnitLookup(l) {
-			if next, err := m.client.NextUnit(ctx, p.policy, p.id); err == nil { // otherwise Reset is a safe bound
+			if next, err := m.client.NextUnit(ctx, p.policy, p.id); err == nil { // on an error, Reset serves as a safe upper bound
 				l.Next = min(max(next, time.Millisecond), l.Reset)
-				l.Lifetime = next == client.Never // the last kept unit is spent
+				l.Lifetime = next == client.Never // Never means that the prepaid balance (GrantKept) is spent
 			}
 		}
 	}
@@ -50,19 +50,20 @@ func (m *middleware) buildDecision(ctx context.Context, all *client.Result, char
 
 func (p *limitCharge) toHeaderLimit() answer.Limit {
 	r := &p.result
-	name, _, _ := strings.Cut(p.base, ":") // of a policy that is written out: the algorithm
+	name, _, _ := strings.Cut(p.base, ":") // an inline limit is named after its algorithm
 	l := answer.Limit{
 		Name: name, Quota: r.Limit, Allowed: r.Allowed, Remaining: r.Remaining,
 		Wait: r.RetryAfter, Reset: r.ResetAfter, Reason: r.Reason, Shadow: r.Reason == "shadow",
 	}
-	// The reply does not name the period, but only a balance can be 0, never come back, or deny for good a cost within it.
+	// The reply does not say whether the limit is a balance that never renews, so infer it. Only such a balance can
+	// have a limit of 0, never reset, or permanently deny a cost that is within the limit.
 	spent := r.Reason == "quota" && r.RetryAfter == client.Never && p.due <= r.Limit
 	l.Lifetime = spent || r.Limit == 0 || (r.ResetAfter == client.Never && r.Reason != "blocked")
-	if p.inline != nil && algorithm.WindowLimitOf(p.inline.Limit).Limit == r.Limit { // otherwise a share or an override decided, at another rate
+	if p.inline != nil && algorithm.WindowLimitOf(p.inline.Limit).Limit == r.Limit { // a different limit means a local share or an override, whose rate differs too
 		l.Describe(p.inline, time.Now().UnixNano())
-		l.Leaky = false // the middleware waits, so its user has no delay to apply
+		l.Leaky = false // the middleware applies the delay itself
 	}
-	if r.Reason == "error" { // it was not decided, so the header fields have nothing to tell of it
+	if r.Reason == "error" { // omit an undecided limit from the headers
 		l.Quota = 0
 	}
 	if p.running {
@@ -71,8 +72,9 @@ func (p *limitCharge) toHeaderLimit() answer.Limit {
 	return l
 }
 
-// needsNextUnitLookup reports whether the time until the next unit is worth a second round trip. The reply has only the
-// time until the whole limit is back, and a caller who is told r=0 sends nothing for that long.
+// needsNextUnitLookup reports whether to spend a second round trip on finding out when the next unit is available.
+// The reply gives only the time until the limit has fully refilled, and a caller who sees r=0 in the RateLimit
+// header would pause for that long.
 func (p *limitCharge) needsNextUnitLookup(l *answer.Limit) bool {
 	if p.inline != nil && (p.inline.Kind == algorithm.KindFixed || p.inline.Kind == algorithm.KindCalendar) {
 		return false

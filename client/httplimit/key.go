@@ -12,22 +12,22 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Key says whose a request is. Requests with equal keys share a limit. A request whose key is "" counts for
-// the address of its peer, as with Address(). Behind a proxy, add Or(Address(proxies...)).
+// Key returns the rate limit key of a request. Requests with equal keys share a limit. If the key is "", the
+// request is counted under its peer's address, as with Address(). Behind a proxy, add Or(Address(proxies...)).
 //
-// Any function will do, such as one that takes the user from the request's context. With one that always
-// returns the same text, all requests share one limit.
+// Any function will do, such as one that takes the user from the request's context. If it returns a constant, all
+// requests share one limit.
 //
-// Pass the keys of this package on as they are. Called by a function of yours, Header and Address return what the
-// request has, without giving a caller's several spellings one key.
+// Pass this package's Keys to the middleware directly, without wrapping them. When your own function calls a Key
+// from Header or Address, the result is not canonicalized, so one caller can have several keys.
 type Key func(*http.Request) string
 
-// Header takes the value of a header field, such as X-Api-Key. The scheme of credentials ignores case, so
-// "bearer t" counts as "Bearer t". In a field with a name like X-Real-Ip or CF-Connecting-IP, which your proxy must
-// set, an address counts as with Address.
+// Header returns a Key that uses the value of a header field, such as X-Api-Key. The scheme of credentials ignores
+// case, so "bearer t" counts as "Bearer t". In a field with a name like X-Real-Ip or CF-Connecting-IP, which your
+// proxy must set, an address counts as with Address.
 //
-// A caller who makes up a new value for each request is never denied. So let the middleware come after
-// the check of the value, or limit addresses too, with And.
+// A caller who makes up a new value for each request is never denied. So authenticate the value before this
+// middleware runs, or limit addresses too, with And.
 func Header(name string) Key {
 	namesAddress := caller.NamesAddress(name)
 	in := keyInputs{keyFields: []string{http.CanonicalHeaderKey(name)}}
@@ -52,7 +52,7 @@ func Header(name string) Key {
 	}).asKey(in)
 }
 
-// Cookie takes the value of a cookie, which a caller can make up just as that of a header field.
+// Cookie returns a Key that uses the value of a cookie. As with Header, a caller can make up values.
 func Cookie(name string) Key {
 	return func(r *http.Request) string {
 		value, _ := caller.Cookie(r.Header["Cookie"], name)
@@ -60,7 +60,8 @@ func Cookie(name string) Key {
 	}
 }
 
-// emptyIfAddress is value, unless it looks like a key of Address: nobody is to use up the limit of another's address.
+// emptyIfAddress returns the trimmed value, or "" if it looks like an IP address or network. That stops a caller
+// from using up the limit of someone else's address.
 func emptyIfAddress(value string) string {
 	value = strings.TrimSpace(value)
 	host, _, _ := strings.Cut(value, "/")
@@ -70,19 +71,20 @@ func emptyIfAddress(value string) string {
 	return value
 }
 
-// Address takes the client's address. Of an IPv6 address it takes the first 64 bits, because a single
-// customer of a provider has all addresses that begin with them. An address of NAT64, 6to4 or Teredo counts as
-// the IPv4 address that it stands for.
+// Address returns a Key that uses the client's IP address. For IPv6 it uses the first 64 bits, because a provider
+// assigns that whole prefix to a single customer. An address of NAT64, 6to4 or Teredo counts as the IPv4 address
+// that it stands for.
 //
-// Behind proxies, give their addresses, like "10.0.0.0/8" or "192.0.2.7". Then the client's address is the
-// last one in X-Forwarded-For that is not a proxy's. Without proxies that field is ignored, because anybody
-// can send it. Address panics if one of them is not an address or range.
+// Behind proxies, give their addresses, like "10.0.0.0/8" or "192.0.2.7". Then the client's address is the last one
+// in X-Forwarded-For that is not a proxy's. Without proxies that field is ignored, because anybody can send it.
+// Address panics if a proxy is not an address or range.
 func Address(proxies ...string) Key {
 	trusted := parseProxies(proxies)
 	return keyFormsFunc(func(r *http.Request) keyForms { return addressKeyForms(addressBehindProxies(r, trusted), r) }).asKey(keyInputs{proxies: trusted})
 }
 
-// addressKeyForms returns the keys of Address. Earlier releases counted every IPv6 address by its /64.
+// addressKeyForms returns the canonical and legacy keys of an address. Earlier releases counted every IPv6 address
+// by its /64.
 func addressKeyForms(a netip.Addr, r *http.Request) keyForms {
 	if !a.Is6() {
 		return identicalKeyForms(formatAddress(orUnspecified(a), r))
@@ -107,7 +109,7 @@ func Network(ipv4, ipv6 int, proxies ...string) Key {
 	}).asKey(keyInputs{proxies: trusted})
 }
 
-// Or is k, or the other key for requests whose k is "".
+// Or returns a Key that uses k, and falls back to other if k returns "".
 func (k Key) Or(other Key) Key {
 	first, second := k.unwrap(), other.unwrap()
 	return keyFormsFunc(func(r *http.Request) keyForms {
@@ -119,8 +121,9 @@ func (k Key) Or(other Key) Key {
 	}).asKey(first.inputs.merge(second.inputs))
 }
 
-// Combine makes one key of several: requests share a limit if all of their keys are equal. An empty one stands
-// for the address of the peer, which may be a proxy: give it Or(Address(proxies...)) to count the client's.
+// Combine makes one key of several: requests share a limit if all of their keys are equal. An empty key is replaced
+// by the peer's address, which may belong to a proxy. To use the client's address instead, add
+// Or(Address(proxies...)) to that key.
 func Combine(keys ...Key) Key {
 	parts := make([]keyFormsFunc, len(keys))
 	var in keyInputs
@@ -130,7 +133,7 @@ func Combine(keys ...Key) Key {
 	}
 	namesClient := len(in.proxies) > 0 || len(in.addressFields) > 0
 	return keyFormsFunc(func(r *http.Request) keyForms {
-		var key, legacy []byte // former stays nil while it is the same
+		var key, legacy []byte // legacy stays nil as long as it equals key
 		shared, ofPeer := false, false
 		for _, part := range parts {
 			s := part.keysForRequest(r)
@@ -151,7 +154,7 @@ func Combine(keys ...Key) Key {
 	}).asKey(in)
 }
 
-// appendKeyPart writes a part's length too, so that "a" and "bc" are not "ab" and "c".
+// appendKeyPart appends part with a length prefix, so that the parts "a", "bc" and "ab", "c" give different keys.
 func appendKeyPart(all []byte, part string) []byte {
 	if len(all) > 0 {
 		all = append(all, ' ')

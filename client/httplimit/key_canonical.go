@@ -10,20 +10,20 @@ import (
 	"sync/atomic"
 )
 
-// keyForms is the key of a request, and the one that earlier releases gave it.
+// keyForms holds a request's canonical key, and the legacy key that earlier releases used for the same request.
 type keyForms struct {
 	key, legacy string
-	shared      bool // former was also the key of other callers, as behind NAT64, so its usage is not this caller's
+	shared      bool // other callers had the same legacy key, as behind NAT64, so its usage is not this caller's
 	custom      bool // key is from a function of the application
-	ofPeer      bool // key is the peer's address, because the request has none
+	ofPeer      bool // key fell back to the peer's address, because the request has no key
 }
 
 func identicalKeyForms(key string) keyForms { return keyForms{key: key, legacy: key} }
 
-// keyFormsFunc is a Key that knows both spellings.
+// keyFormsFunc is like Key, but returns both the canonical and the legacy key.
 type keyFormsFunc func(*http.Request) keyForms
 
-// asKey wraps a speller in the released type Key, which has no room for a second result.
+// asKey wraps s in the public type Key, which can return only one string. Key.unwrap recovers s.
 func (s keyFormsFunc) asKey(in keyInputs) Key {
 	return (&wrappedKey{keyFormsFunc: s, inputs: in}).legacyKey
 }
@@ -34,11 +34,12 @@ type wrappedKey struct {
 	warned atomic.Bool // not a sync.Once, behind which all requests would wait for a stalled log
 }
 
-// unwrapKey is the key of the context with which Key.unwrap asks for what is wrapped.
+// unwrapKey is the context key through which Key.unwrap retrieves the *wrappedKey behind a Key.
 type unwrapKey struct{}
 
-// legacyKey is what an application gets that calls the Key itself. It stores the result without looking for the former
-// key, so a new spelling would drop usage and blocks.
+// legacyKey runs when an application calls a Key of this package itself. It returns the legacy form, because the
+// application's result is used without a lookup of legacy keys, so the canonical form would lose existing usage and
+// blocks.
 func (w *wrappedKey) legacyKey(r *http.Request) string {
 	if found, ok := r.Context().Value(unwrapKey{}).(**wrappedKey); ok {
 		*found = w
@@ -55,8 +56,9 @@ func (w *wrappedKey) legacyKey(r *http.Request) string {
 	return s.legacy
 }
 
-// unwrap returns what a Key of this package wraps. Those are method values of one method, and so have the same
-// code pointer. An application's function is never called with a made-up request.
+// unwrap returns the wrappedKey behind a Key of this package, or a new wrappedKey around an application's function.
+// This package's Keys are all method values of legacyKey, and are recognized by their code pointer. So an
+// application's function is never called with the dummy request.
 func (k Key) unwrap() (w *wrappedKey) {
 	if reflect.ValueOf(k).Pointer() != reflect.ValueOf(new(wrappedKey).legacyKey).Pointer() {
 		return &wrappedKey{keyFormsFunc: func(r *http.Request) keyForms {
@@ -68,10 +70,11 @@ func (k Key) unwrap() (w *wrappedKey) {
 	return w
 }
 
-// maxKeyLen is the longest key that is sent as it is, in bytes.
+// maxKeyLen is the length in bytes above which a key is replaced by its hash.
 const maxKeyLen = 256
 
-// keysForRequest returns the keys under which the request counts, which are neither empty nor long.
+// keysForRequest returns the request's canonical and legacy keys. An empty key is replaced by the peer's address,
+// and a long key by its hash.
 func (s keyFormsFunc) keysForRequest(r *http.Request) keyForms {
 	got := s(r)
 	if got.key == "" || got.legacy == "" {
@@ -88,7 +91,7 @@ func (s keyFormsFunc) keysForRequest(r *http.Request) keyForms {
 	return got
 }
 
-// fillEmptyFrom fills in the empty keys of s.
+// fillEmptyFrom returns s with its empty keys replaced by the keys of other.
 func (s keyForms) fillEmptyFrom(other keyForms) keyForms {
 	if s.key == "" {
 		s.key, s.shared, s.custom, s.ofPeer = other.key, other.shared, other.custom, other.ofPeer

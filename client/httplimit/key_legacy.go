@@ -12,24 +12,25 @@ import (
 	"github.com/stint-dev/stint/client/internal/inspect"
 )
 
-// keyStatus is how strongly a stored key claims a request. The order is that of server/internal/legacykey, so that rules and
-// the middleware choose alike.
+// keyStatus says what the server stores for a key. Between a request's legacy and canonical keys, the higher status
+// wins. The order matches server/internal/legacykey, so that rules and the middleware choose the same key.
 type keyStatus uint8
 
 const (
 	unused keyStatus = iota
 	counted
 	banned
-	networkOverridden // the override is that of a network around the key
+	networkOverridden // a network that contains the key has an override
 	overridden
 	blocked
 	unknown // the lookup has failed
 )
 
 const (
-	// statusTTL is how long a lookup is trusted. An operator or a process of an earlier release may write the key.
+	// statusTTL is how long a key's status is cached. An operator or a process of an earlier release may change the
+	// key at any time.
 	statusTTL = time.Second
-	// warnEvery is the least time between two warnings.
+	// warnEvery is the minimum time between two warnings.
 	warnEvery = time.Minute
 )
 
@@ -39,23 +40,25 @@ type cachedStatus struct {
 	until  time.Time
 }
 
-// legacyKeys keeps the usage and the overrides that earlier releases stored under another spelling of a key: its caller
-// goes on counting there for as long as that key has the stronger claim.
+// legacyKeys preserves the usage and overrides that earlier releases stored under a non-canonical key. A caller
+// keeps being counted under the legacy key for as long as it has a higher keyStatus than the canonical key.
 type legacyKeys struct {
 	client *client.Client
 	known  [1024]atomic.Pointer[cachedStatus]
-	warned atomic.Int64 // unix time
+	warned atomic.Int64 // Unix time of the last warning
 }
 
 var seed = maphash.MakeSeed()
 
-// chooseKey returns the key under which a request counts. Of equal claims, today's key wins.
+// chooseKey returns the key under which a request is counted. If both keys have the same status, the canonical key
+// wins.
 func (f *legacyKeys) chooseKey(ctx context.Context, policy string, s keyForms) string {
 	if s.key == s.legacy {
 		return s.key
 	}
 	legacyStatus := f.lookUpStatus(ctx, policy+":"+s.legacy)
-	// A shared key is often a proxy's address, and the exemption of the proxy's network is not meant for its callers.
+	// A shared legacy key is often a proxy's address, and an exemption of the proxy's network is not meant for the
+	// callers behind it.
 	if legacyStatus == unused || (s.shared && legacyStatus < overridden) {
 		return s.key
 	}
@@ -68,7 +71,8 @@ func (f *legacyKeys) chooseKey(ctx context.Context, policy string, s keyForms) s
 	return s.legacy
 }
 
-// lookUpStatus looks a stored key up. If that fails, the last result stands.
+// lookUpStatus returns a key's status from the cache or from INSPECT. If INSPECT fails, it returns the stale cached
+// status, or unknown.
 func (f *legacyKeys) lookUpStatus(ctx context.Context, name string) keyStatus {
 	slot := &f.known[maphash.String(seed, name)%uint64(len(f.known))]
 	c := unknown
@@ -83,7 +87,7 @@ func (f *legacyKeys) lookUpStatus(ctx context.Context, name string) keyStatus {
 		c = parseKeyStatus(fields)
 	case ctx.Err() != nil:
 		return c
-	case !errors.Is(err, client.ErrUnavailable): // an outage has its own reports
+	case !errors.Is(err, client.ErrUnavailable): // outages are reported elsewhere
 		f.warn(ctx, "a key cannot be looked up, so one caller may count under several keys, or several under one: allow the user INSPECT", "err", err)
 	}
 	slot.Store(&cachedStatus{name, c, time.Now().Add(statusTTL)})

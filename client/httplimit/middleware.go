@@ -11,10 +11,10 @@ import (
 
 type limit struct {
 	owner   *middleware
-	policy  string // as it is checked, perhaps with a tier
-	base    string // without the tier, as in the names of counters
+	policy  string // the policy as sent in checks, including any tier
+	base    string // the policy without the tier, as in counter keys
 	key     keyFormsFunc
-	running bool           // it needs the id of a lease
+	running bool           // a concurrency limit from AndRunning, which needs a lease ID
 	inline  *policy.Policy // nil for a named policy
 }
 
@@ -22,7 +22,7 @@ type middleware struct {
 	client  *client.Client
 	shared  *sharedState
 	limits  []limit
-	inputs  keyInputs // of all keys
+	inputs  keyInputs // merged from the keys of all limits
 	legacy  legacyKeys
 	cost    func(*http.Request) int64
 	skip    func(*http.Request) bool
@@ -32,7 +32,7 @@ type middleware struct {
 	observe func(*http.Request, *Decision, error)
 }
 
-// sharedState is what all middleware of one client has in common.
+// sharedState is the state that all middleware of one client shares.
 type sharedState struct {
 	warnings   warnings
 	preflights *preflightGate
@@ -52,16 +52,16 @@ func (m *middleware) addLimit(policy string, key Key, running bool) {
 	m.inputs = m.inputs.merge(k.inputs)
 }
 
-// New makes a middleware that lets a request pass if the policy allows it, and otherwise says when to
-// come back. The policy is one that the server knows by name, or one written out like
-// token-bucket:20:100/m. Requests with equal keys share the limit.
+// New makes a middleware that lets a request pass if the policy allows it, and otherwise says when to come back.
+// The policy is either the name of a stored policy or an inline limit such as token-bucket:20:100/m. Requests with
+// equal keys share the limit.
 //
-// A name may have a tier, as in api@pro. Make a middleware for each tier and choose one by the caller's plan: they share
-// the counters, and their responses name the policy without the tier.
+// A name may have a tier, as in api@pro. Make a middleware for each tier and choose one by the caller's plan: they
+// share the counters, and their responses name the policy without the tier.
 //
-// Under a policy of concurrency a request counts for as long as its handler runs. Choose a short time to live,
-// such as 10 s: the middleware renews the place of a long request, and denied callers are told to come back
-// after that time.
+// Under a concurrency policy, a request counts for as long as its handler runs. Choose a short time to live, such
+// as 10 s: the middleware renews the lease of a long request, and denied callers are told to come back after that
+// time.
 func New(limits *client.Client, policy string, key Key, options ...Option) func(http.Handler) http.Handler {
 	m := &middleware{client: limits, shared: sharedStateFor(limits), fields: RateLimit, deny: writeDenial, observe: new(errorLog).observe}
 	m.legacy.client = limits
@@ -77,5 +77,5 @@ func New(limits *client.Client, policy string, key Key, options ...Option) func(
 func writeDenial(w http.ResponseWriter, _ *http.Request, d *Decision) {
 	status := d.Status()
 	w.WriteHeader(status)
-	_, _ = w.Write(d.Problem(status)) // the caller may have gone
+	_, _ = w.Write(d.Problem(status)) // the caller may have disconnected
 }

@@ -6,27 +6,30 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 )
 
-// sharesCharge reports whether two parts of a request have one counter, and the layer of one encloses the other's. Layers
-// that run one after the other, or side by side, each stand for a run of a handler.
+// sharesCharge reports whether two charges are for the same counter and come from nested layers, so that the
+// request pays only once. Layers that run sequentially or concurrently each run a handler, and are charged
+// separately.
 func (p *limitCharge) sharesCharge(other *limitCharge) bool {
 	sameCounter := p.id == other.id && p.base == other.base && p.owner.client == other.owner.client
 	return sameCounter && (p.layer.isWithin(other.layer) || other.layer.isWithin(p.layer))
 }
 
-// deductEarlierCharges sets what is left to charge for each part after the earlier layers, and whether that needs a check. Those are
-// the enclosing layers, except for a preflight that is charged afterwards, from the inside out.
+// deductEarlierCharges reduces each charge by the units that earlier layers have charged, and marks the charges
+// that need no new check. The earlier layers are normally the enclosing ones. For a preflight that is charged after
+// it ran, they are the inner ones.
 func (v *layerContext) deductEarlierCharges(charges []limitCharge) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for i := range charges {
 		p := &charges[i]
 		p.due = p.cost
-		for e := v.latest; e != nil && p.cost >= 0; e = e.earlier { // a negative cost is to get its error
+		for e := v.latest; e != nil && p.cost >= 0; e = e.earlier { // leave a negative cost unchanged, so that the check rejects it
 			if !p.sharesCharge(e) || e.withdrawn {
 				continue
 			}
 			p.due = min(p.due, max(p.cost-e.cost, 0))
-			// Another tier has another limit, and another address may be blocked.
+			// Reuse a decision only for the same tier and address: another tier has a different limit, and another
+			// address may be blocked.
 			if p.covered == nil && e.policy == p.policy && e.address == p.address {
 				p.covered = e.shown
 			}
@@ -37,7 +40,8 @@ func (v *layerContext) deductEarlierCharges(charges []limitCharge) {
 	}
 }
 
-// recordCharges notes the parts of a layer that has allowed the request, except those for which there was no decision.
+// recordCharges records the charges of a layer that has allowed the request, for later layers to deduct. It skips
+// undecided charges.
 func (v *layerContext) recordCharges(charges []limitCharge) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -49,14 +53,15 @@ func (v *layerContext) recordCharges(charges []limitCharge) {
 	}
 }
 
-// refund is a number of units to give back of what a part was charged.
+// refund is a number of units to give back from one charge.
 type refund struct {
 	of    *limitCharge
 	units int64
 }
 
-// withdrawCharge ends the claim of a part, and returns what was charged for withdrawn parts beyond the highest cost that their
-// other layers still claim. A lease is released instead.
+// withdrawCharge marks p as withdrawn, and returns the refunds that are now due: the units paid for withdrawn
+// charges beyond the highest cost that other layers still charge. Leases are skipped, because they are released
+// instead.
 func (v *layerContext) withdrawCharge(p *limitCharge) (refunds []refund) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -65,7 +70,7 @@ func (v *layerContext) withdrawCharge(p *limitCharge) (refunds []refund) {
 		if !e.withdrawn || !p.sharesCharge(e) || e.result.Lease != "" {
 			continue
 		}
-		credit := e.cost - e.due // other layers have paid for the units up to this one
+		credit := e.cost - e.due // the part of e's cost that earlier layers paid
 		kept := max(v.maxActiveCost(e)-credit, 0)
 		if e.paid > kept {
 			refunds = append(refunds, refund{e, e.paid - kept})
@@ -75,7 +80,8 @@ func (v *layerContext) withdrawCharge(p *limitCharge) (refunds []refund) {
 	return refunds
 }
 
-// maxActiveCost returns the highest cost of the parts that share p's charge and are not withdrawn. The caller holds mu.
+// maxActiveCost returns the highest cost among the charges that are shared with p and not withdrawn. The caller
+// holds mu.
 func (v *layerContext) maxActiveCost(p *limitCharge) (cost int64) {
 	for e := v.latest; e != nil; e = e.earlier {
 		if !e.withdrawn && p.sharesCharge(e) {
@@ -85,15 +91,16 @@ func (v *layerContext) maxActiveCost(p *limitCharge) (cost int64) {
 	return cost
 }
 
-// endLease notes that a part's lease is released, so that a layer which comes after it takes its own.
+// endLease records that p's lease is released, so that a later layer acquires its own lease.
 func (v *layerContext) endLease(p *limitCharge) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	p.withdrawn, p.paid = true, 0
 }
 
-// withEarlierLimits returns d with the limits of earlier layers, because a layer replaces their header fields. It leaves
-// out those that a later layer has checked again, and those whose layer does not show these fields.
+// withEarlierLimits adds the limits of earlier layers to d, because each layer overwrites the rate limit headers.
+// It omits limits that a later layer has checked again, and limits whose own layer is not configured to send these
+// headers.
 func (v *layerContext) withEarlierLimits(d Decision, charges []limitCharge, fields answer.Fields) Decision {
 	v.mu.Lock()
 	defer v.mu.Unlock()

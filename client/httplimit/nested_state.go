@@ -12,30 +12,30 @@ import (
 	"unsafe"
 )
 
-// layerContext is the stay of one request in one layer. It is the context of the request that the layer passes on, and holds
-// that request too, so that it takes one allocation.
+// layerContext is the context that one middleware layer attaches to a request, so that nested layers can find its
+// charges. It also holds the request copy for the next handler, so that both take a single allocation.
 type layerContext struct {
 	context.Context
 	*requestState
-	parent *layerContext // the enclosing one, perhaps of another request, or nil
-	ended  atomic.Bool   // its context may outlive it, in a request that is served again
+	parent *layerContext // the enclosing layer, which may belong to another request; or nil
+	ended  atomic.Bool   // the handler has returned; the context can live on in a request that is served again
 
-	admitted []*middleware // under mu: the layers that have joined its ledger from directly inside it
+	admitted []*middleware // directly nested layers that have shared this layer's requestState; guarded by mu
 
 	passed    http.Request
 	chargeBuf [1]limitCharge
-	own       requestState // is used if it is the first of its request
+	own       requestState // storage for requestState, used only in a request's outermost layer
 }
 
-// requestState is what the layers of one request have in common.
+// requestState is the state that all middleware layers of one request share.
 type requestState struct {
-	// These identify the request, because a subrequest may inherit its context.
+	// header and uri identify the request. The context cannot, because a subrequest may inherit it.
 	header http.Header
 	uri    string
 
 	mu        sync.Mutex   // a handler may run layers on other goroutines
-	latest    *limitCharge // of those that have been allowed; part.earlier leads to the others
-	waitUntil time.Time    // of a preflight: when all layers stop waiting for their turn
+	latest    *limitCharge // head of the list of allowed charges, linked by limitCharge.earlier
+	waitUntil time.Time    // for a preflight: the deadline of awaitTurn, shared by all layers
 }
 
 type layerContextKey struct{}
@@ -51,7 +51,8 @@ func (v *layerContext) Value(key any) any {
 // String keeps the request's header out of a log that prints the context.
 func (v *layerContext) String() string { return fmt.Sprintf("%v.WithValue(httplimit)", v.Context) }
 
-// newLayerContext returns a visit with the ledger of the enclosing layer, or with a new one if r is another request.
+// newLayerContext returns the context for a layer that r enters. It shares the enclosing layer's requestState,
+// unless r is a different request.
 func newLayerContext(r *http.Request, m *middleware) *layerContext {
 	parent, _ := r.Context().Value(layerContextKey{}).(*layerContext)
 	for parent != nil && parent.ended.Load() {
@@ -69,8 +70,9 @@ func (l *requestState) isForRequest(r *http.Request) bool {
 	return l.uri == r.RequestURI && reflect.ValueOf(l.header).UnsafePointer() == reflect.ValueOf(r.Header).UnsafePointer()
 }
 
-// markFirstEntry reports whether a layer is entered from this visit for the first time. A second time it gets a subrequest,
-// which may be a shallow copy. Layers are compared by their policies, because a handler may make one for each use.
+// markFirstEntry records that m is entered from within this layer, and reports whether this is the first time. A
+// second entry is a subrequest, even if it is a shallow copy of the same request. Middleware is compared by its
+// policies, because a handler may create a new instance for each use.
 func (v *layerContext) markFirstEntry(m *middleware) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -93,15 +95,16 @@ func (v *layerContext) isWithin(outer *layerContext) bool {
 	return false
 }
 
-// serveWithRequestCopy calls serve with a copy of r that has the visit, and the given Pattern. Afterwards r gets what was stored in the
-// copy, such as the route, path values, forms or another context, as if the handler had been given r itself.
+// serveWithRequestCopy calls serve with a copy of r that has v as its context, and the given Pattern. Afterwards it
+// copies any changes back to r, such as the route, path values, forms or a new context, as if the handler had been
+// given r itself.
 func (v *layerContext) serveWithRequestCopy(r *http.Request, pattern string, serve func(*http.Request)) {
 	v.passed = *r.WithContext(v)
 	v.passed.Pattern = pattern
 	before := v.passed
 	defer func() {
 		v.ended.Store(true)
-		if isShallowEqual(&before, &v.passed) { // r is not written, because goroutines may share it
+		if isShallowEqual(&before, &v.passed) { // nothing changed: avoid writing to r, which other goroutines may share
 			return
 		}
 		after := v.passed

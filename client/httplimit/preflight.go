@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// isPreflight reports whether a request has the form of a browser's CORS preflight, which carries neither data nor
-// credentials, such as the fields that are the middleware's keys.
+// isPreflight reports whether a request looks like a browser's CORS preflight, which has no body and no
+// credentials. The headers in keyFields count as credentials.
 func isPreflight(r *http.Request, keyFields []string) bool {
 	h := r.Header
 	if r.Method != http.MethodOptions || h.Get("Origin") == "" || h.Get("Access-Control-Request-Method") == "" {
@@ -32,8 +32,8 @@ func isSentInPreflights(name string) bool {
 		strings.HasPrefix(name, "accept-") || strings.HasPrefix(name, "sec-")
 }
 
-// servePreflight charges a preflight only if it reaches a handler. It takes the passage by value, so that those of
-// other requests stay on the stack.
+// servePreflight serves a CORS preflight, and charges it only if it reaches a handler. p is passed by value, so
+// that the requestCheck of ordinary requests does not escape to the heap.
 func servePreflight(w http.ResponseWriter, p requestCheck, next http.Handler) {
 	if isGorillaCORS(next) {
 		p.shared.warnings.warnOnce(p.r, corsInside)
@@ -74,8 +74,9 @@ func hasNoRoute(next http.Handler, r *http.Request) bool {
 	return pattern == ""
 }
 
-// isGorillaCORS reports whether next is the CORS layer of gorilla/handlers, set to answer every OPTIONS request. Its
-// response cannot always tell: for GET and POST it lists no methods, and for an unknown origin it is a bare 200.
+// isGorillaCORS reports whether next is the CORS layer of gorilla/handlers, configured to answer every OPTIONS
+// request. That layer cannot always be recognized by its response: it lists no methods for GET and POST, and sends
+// a bare 200 for an unknown origin.
 func isGorillaCORS(next http.Handler) bool {
 	layer := reflect.Indirect(reflect.ValueOf(next))
 	if layer.Kind() != reflect.Struct || layer.Type().Name() != "cors" {
@@ -85,7 +86,8 @@ func isGorillaCORS(next http.Handler) bool {
 	return passes.Kind() == reflect.Bool && !passes.Bool()
 }
 
-// checkPreflightFirst treats a preflight like any request, and gives its charge back if it turns out to be free.
+// checkPreflightFirst checks a preflight before running it, like any request, and refunds it if it reaches no
+// handler.
 func (p *requestCheck) checkPreflightFirst(w http.ResponseWriter, next http.Handler, onHandler func()) {
 	p.admit(w, func() {
 		o := preflightObserver{onHandler: onHandler, hideFields: true}
@@ -101,7 +103,7 @@ func (p *requestCheck) checkPreflightFirst(w http.ResponseWriter, next http.Hand
 // chargePreflightAfterwards runs a preflight unchecked, and charges it as soon as it is seen to have reached a handler.
 func (p *requestCheck) chargePreflightAfterwards(w http.ResponseWriter, next http.Handler, onHandler func()) {
 	defer func() {
-		p.holdLeases(p.charges, func() {}) // which releases the leases of the check
+		p.holdLeases(p.charges, func() {}) // with no work to do, this just releases the check's leases
 		p.releaseUnknownLeases()
 	}()
 	o := preflightObserver{onHandler: func() {
@@ -114,7 +116,7 @@ func (p *requestCheck) chargePreflightAfterwards(w http.ResponseWriter, next htt
 	}
 }
 
-// runAndObservePreflight runs a preflight, and fills in its outcome.
+// runAndObservePreflight passes a preflight to next, and records in o whether it reached a handler.
 func (p *requestCheck) runAndObservePreflight(o *preflightObserver, w http.ResponseWriter, next http.Handler) {
 	o.original = p.r
 	p.layer.serveWithRequestCopy(p.r, cmp.Or(p.r.Pattern, unrouted), func(r *http.Request) { o.serve(w, r, next) })

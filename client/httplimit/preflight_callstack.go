@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// handlerPosition is where in the chain of handlers a goroutine is. Only its stack shows that a layer has passed a request on,
-// because net/http gives the next handler the same request and ResponseWriter.
+// handlerPosition is a goroutine's position in the chain of HTTP handlers. Only the call stack shows that a layer
+// has passed a request on, because the next handler gets the same request and ResponseWriter.
 type handlerPosition struct {
-	depth int  // the number of ServeHTTP calls under way
+	depth int  // the number of ServeHTTP calls on the stack
 	byMux bool // a ServeMux is answering by itself, with 404, 405 or a redirect
 }
 

@@ -8,25 +8,27 @@ import (
 )
 
 const (
-	// maxMarks bounds the marks and the unchecked preflights together, and so the handlers that a caller with many
-	// addresses can run beyond its limit.
+	// maxMarks bounds the sum of marked addresses and running unchecked preflights (see preflightGate). It thus
+	// bounds how often a caller with many addresses can run a handler beyond its limit.
 	maxMarks = 16
-	// allMarkedFor is for how long every address counts as marked after the last mark.
+	// allMarkedFor is how long all preflights are checked in advance once maxMarks addresses are marked.
 	allMarkedFor = time.Hour
-	// maxTurnWait is for how long a preflight waits for the outcome of others.
+	// maxTurnWait is how long a preflight waits for other unchecked preflights, before it is checked in advance
+	// instead.
 	maxTurnWait = time.Second
 )
 
-// preflightGate decides which preflights may run unchecked: one at a time for each address, until one of them reaches a handler
-// and so marks the address.
+// preflightGate decides which CORS preflights may run without being checked first. Each address may run one such
+// preflight at a time. Once a preflight reaches a handler, its address is marked, and later preflights from that
+// address are checked in advance.
 type preflightGate struct {
-	slots chan struct{} // holds a value for each mark and each unchecked preflight
+	slots chan struct{} // semaphore with a slot taken for each marked address and each unchecked preflight
 
 	mu        sync.Mutex
 	marked    map[netip.Prefix]bool
 	turns     map[netip.Prefix]*turn
-	allMarked chan struct{} // is closed by the last mark
-	clearAt   time.Time     // after the last mark
+	allMarked chan struct{} // closed when maxMarks addresses are marked
+	clearAt   time.Time     // when to unmark all addresses; set when maxMarks is reached
 }
 
 func newPreflightGate() *preflightGate {
@@ -36,15 +38,17 @@ func newPreflightGate() *preflightGate {
 	}
 }
 
-// turn is an address's right to run an unchecked preflight. It exists while a request has it or waits for it.
+// turn is a per-address lock that a request holds while it runs as an unchecked preflight. It exists only while a
+// request holds it or waits for it.
 type turn struct {
-	taken   chan struct{} // holds a value while a request has it; waiters get it in order
+	taken   chan struct{} // full while a request holds the lock; waiters are served in order
 	holder  *layerContext
-	hasSlot bool // the holder has one of marks.slots, which has not gone to a mark
+	hasSlot bool // the holder owns a slot in preflightGate.slots that markAddress has not taken over
 	users   int
 }
 
-// awaitTurn reports whether a preflight may run unchecked. If so, it must call end once its outcome is clear.
+// awaitTurn waits up to maxTurnWait for permission to run a preflight unchecked. If ok is true, the caller must
+// call end once it knows whether the preflight reached a handler.
 func (m *preflightGate) awaitTurn(ctx context.Context, address netip.Prefix, v *layerContext) (end func(), ok bool) {
 	t, allMarked, nested := m.joinTurnQueue(address, v)
 	if t == nil {
@@ -67,7 +71,8 @@ func (m *preflightGate) awaitTurn(ctx context.Context, address netip.Prefix, v *
 	return nil, false
 }
 
-// joinTurnQueue returns the turn to wait for, or nil if the address is marked or an outer layer has the turn.
+// joinTurnQueue registers a waiter for the address's lock, and returns the lock. It returns nil if the address is
+// marked, or if an enclosing layer already holds the lock (nested).
 func (m *preflightGate) joinTurnQueue(address netip.Prefix, v *layerContext) (t *turn, allMarked <-chan struct{}, nested bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -86,7 +91,8 @@ func (m *preflightGate) joinTurnQueue(address netip.Prefix, v *layerContext) (t 
 	return t, m.allMarked, false
 }
 
-// takeTurn notes that a request has the turn and a slot, and reports whether its address is still unmarked.
+// takeTurn records that v holds the address's lock and a semaphore slot, and reports whether the address is still
+// unmarked.
 func (m *preflightGate) takeTurn(address netip.Prefix, t *turn, v *layerContext) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -122,7 +128,8 @@ func tryAcquire(semaphore chan<- struct{}) bool {
 	}
 }
 
-// acquire waits for room in a semaphore. It takes what is free even after the deadline.
+// acquire waits for a slot in a semaphore, and reports whether it got one. A free slot is taken even after the
+// deadline.
 func acquire(ctx context.Context, semaphore chan<- struct{}, deadline time.Time, abort <-chan struct{}) bool {
 	if tryAcquire(semaphore) {
 		return true
@@ -139,7 +146,7 @@ func acquire(ctx context.Context, semaphore chan<- struct{}, deadline time.Time,
 	return false
 }
 
-// preflightWaitDeadline is the same for all layers of a request.
+// preflightWaitDeadline returns the deadline for awaitTurn, which is the same for all layers of a request.
 func (l *requestState) preflightWaitDeadline() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,7 +156,8 @@ func (l *requestState) preflightWaitDeadline() time.Time {
 	return l.waitUntil
 }
 
-// endPreflightWait keeps an inner layer that finds another address from waiting for the slot of its own request.
+// endPreflightWait makes the request's deadline for awaitTurn expire now. Otherwise an inner layer that resolves a
+// different client address could wait for the slot that its own request holds.
 func (l *requestState) endPreflightWait() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,7 +170,8 @@ func (m *preflightGate) isMarked(address netip.Prefix) bool {
 	return m.isMarkedLocked(address)
 }
 
-// isMarkedLocked also clears the marks when their time is over.
+// isMarkedLocked reports whether preflights from an address must be checked in advance. It first unmarks all
+// addresses if allMarkedFor has passed. The caller holds mu.
 func (m *preflightGate) isMarkedLocked(address netip.Prefix) bool {
 	if len(m.marked) == maxMarks && !time.Now().Before(m.clearAt) {
 		clear(m.marked)
@@ -174,8 +183,10 @@ func (m *preflightGate) isMarkedLocked(address netip.Prefix) bool {
 	return len(m.marked) == maxMarks || m.marked[address]
 }
 
-// markAddress marks an address, and reports whether that was the last mark. The mark takes the slot of the address's unchecked
-// preflight, or a free one. If there is neither, the preflight was checked first, and the mark is left to a later one.
+// markAddress records that a preflight from the address has reached a handler, and reports whether this call
+// reached maxMarks. The mark takes over the semaphore slot of the address's unchecked preflight, or takes a free
+// slot. If there is neither, the preflight was checked in advance, and the address stays unmarked until a later
+// preflight.
 func (m *preflightGate) markAddress(address netip.Prefix) (last bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

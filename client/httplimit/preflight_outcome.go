@@ -10,11 +10,12 @@ import (
 	"github.com/felixge/httpsnoop"
 )
 
-// unrouted is the Pattern of a preflight until a ServeMux sees it. That stores "" if it has no route, which tells its own
-// 404 from a handler's.
+// unrouted is a placeholder for a preflight's Request.Pattern. A ServeMux without a matching route overwrites it
+// with "", which distinguishes the mux's own 404 from a handler's 404.
 const unrouted = "preflight"
 
-// preflightHeaders are the header fields with which a CORS layer or a router answers a preflight.
+// preflightHeaders records whether a response has the headers with which a CORS layer (cors) or a router (allow)
+// answers a preflight.
 type preflightHeaders struct{ cors, allow bool }
 
 func findPreflightHeaders(h http.Header) preflightHeaders {
@@ -23,31 +24,33 @@ func findPreflightHeaders(h http.Header) preflightHeaders {
 	return preflightHeaders{cors: cors, allow: h["Allow"] != nil}
 }
 
-// preflightObserver tells from the response whether a preflight has reached a handler.
+// preflightObserver watches the response to a preflight, to infer whether the preflight reached an application
+// handler.
 type preflightObserver struct {
-	onHandler  func() // is called once, before the caller gets the part of the response that shows it
-	hideFields bool   // a free preflight is to lose the rate limit fields that it has got
+	onHandler  func() // called once when a handler is detected, before that part of the response is sent
+	hideFields bool   // remove the rate limit headers if the preflight reaches no handler
 
 	reachedHandler bool
 	status         int  // 0 until the header is written
 	looksLikeCORS  bool // the response is 2xx, has CORS fields and is empty so far
 
-	original *http.Request // as the layer has got it
-	r        *http.Request // as it has passed it on
+	original *http.Request // the request as this layer received it
+	r        *http.Request // the copy that was passed to the next handler
 	header   http.Header
-	pattern  string // of r, as last seen
+	pattern  string // the last observed value of r.Pattern
 	noRoute  bool
-	at       handlerPosition // of the latest use of the ResponseWriter
+	at       handlerPosition // where the ResponseWriter was last used
 
-	// A layer that has set its fields and passed the request on has not answered it.
-	outer  preflightHeaders // what was set further out
-	passed preflightHeaders // that, and what was set before the request was last routed or passed on
+	// Headers from layers that passed the request on. They are ignored, because those layers did not write the
+	// response.
+	outer  preflightHeaders // set by layers outside this middleware
+	passed preflightHeaders // set before the request was last routed or passed on, including outer
 
-	own  preflightHeaders // what the one who has answered has set
-	body string           // so far, while it repeats Allow
+	own  preflightHeaders // set by the handler or layer that wrote the response
+	body string           // the body so far, while it could still be a copy of the Allow header
 }
 
-// serve runs next, whose ResponseWriter keeps the optional interfaces of w.
+// serve runs next with a wrapper of w that observes the response, and keeps w's optional interfaces.
 func (o *preflightObserver) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	o.r, o.header, o.pattern = r, w.Header(), r.Pattern
 	o.outer = findPreflightHeaders(o.header)
@@ -60,7 +63,7 @@ func (o *preflightObserver) serve(w http.ResponseWriter, r *http.Request, next h
 	}()
 	next.ServeHTTP(httpsnoop.Wrap(w, o.hooks()), r)
 	returned = true
-	gaveUp := o.status == 0 && r.Context().Err() != nil // as a handler may before it has written anything
+	gaveUp := o.status == 0 && r.Context().Err() != nil // a cancelled handler may return without writing anything
 	if gaveUp || r.Method != http.MethodOptions {
 		o.markHandlerReached()
 	}
@@ -108,13 +111,13 @@ func (o *preflightObserver) hooks() httpsnoop.Hooks {
 	}
 }
 
-// Write takes the body that is sent by ReadFrom.
+// Write observes the body bytes that are sent through ReadFrom.
 func (o *preflightObserver) Write(b []byte) (int, error) {
 	o.observeBody(b)
 	return len(b), nil
 }
 
-// trackRouting looks whether the request has been routed or passed on since the last use of the ResponseWriter.
+// trackRouting detects whether the request has been routed or passed on since the last use of the ResponseWriter.
 func (o *preflightObserver) trackRouting() {
 	if o.status != 0 {
 		return
@@ -126,7 +129,7 @@ func (o *preflightObserver) trackRouting() {
 	o.at = at
 	if routed {
 		o.pattern, o.noRoute = o.r.Pattern, o.r.Pattern == ""
-		if o.original.Pattern != o.pattern { // an outer layer judges the same response, and cannot wait for the copy back
+		if o.original.Pattern != o.pattern { // update it now: an outer layer observes the same response before the request is copied back
 			o.original.Pattern = o.pattern
 		}
 	}
@@ -141,7 +144,7 @@ func (o *preflightObserver) observeStatus(status int) {
 	o.status, o.own = status, findPreflightHeaders(o.header)
 	o.looksLikeCORS = status/100 == 2 && (o.own.cors || o.header["Access-Control-Allow-Origin"] != nil)
 	others := o.passed
-	if strings.HasPrefix(o.pattern, "OPTIONS ") { // such a route is there to answer for the layers inside the limiter
+	if strings.HasPrefix(o.pattern, "OPTIONS ") { // an OPTIONS route responds on behalf of the inner layers, so their headers count as its own
 		others = o.outer
 	}
 	o.own.cors = o.own.cors && !others.cors
@@ -171,7 +174,8 @@ func (o *preflightObserver) observeBody(b []byte) {
 
 func (o *preflightObserver) allowHeader() string { return strings.Join(o.header["Allow"], ", ") }
 
-// answeredByRouter reports whether the response is a router's own. Other routers than ServeMux show that only by a 405.
+// answeredByRouter reports whether a router generated the response itself. Routers other than ServeMux are
+// recognized only by a 405.
 func (o *preflightObserver) answeredByRouter() bool {
 	inRoute := o.pattern != "" && o.pattern != unrouted
 	return o.at.byMux || (o.status == http.StatusMethodNotAllowed && !inRoute) || (o.status == http.StatusNotFound && o.noRoute)

@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// warning is a sign that the application is set up wrongly.
+// warning identifies a likely misconfiguration of the application.
 type warning uint8
 
 const (
@@ -72,14 +72,16 @@ func (w *warnings) warnIfAddressSuspect(r *http.Request, from clientAddress) {
 	}
 }
 
-// warnIfProxyIsKey warns if a request without a key counts for a peer that another key knows to be a proxy.
+// warnIfProxyIsKey is called when a request without a key is counted under its peer's address. It warns if the
+// middleware's other keys show that the peer is a proxy.
 func (w *warnings) warnIfProxyIsKey(r *http.Request, from clientAddress, policyName string) {
 	if from.addr != from.peer && !w[proxyIsKey].Load() {
 		w.warnOnce(r, proxyIsKey, "policy", policyName)
 	}
 }
 
-// warnIfKeyIsAddress warns if the server takes the result of an application's key function for an address or a network.
+// warnIfKeyIsAddress warns if an application's key function has returned a key that the server will treat as an
+// address or a network.
 func (w *warnings) warnIfKeyIsAddress(r *http.Request, key, policyName string) {
 	if w[keyIsAddress].Load() || !strings.ContainsAny(key, ".:") {
 		return
@@ -89,14 +91,16 @@ func (w *warnings) warnIfKeyIsAddress(r *http.Request, key, policyName string) {
 	}
 }
 
-// sharedAddressSpace is that of carrier-grade NAT (RFC 6598), which some clouds use for their load balancers.
+// sharedAddressSpace is the address range of carrier-grade NAT (RFC 6598), which some clouds use for their load
+// balancers.
 var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
 
 func isInternal(a netip.Addr) bool {
 	return a.IsPrivate() || a.IsLoopback() || a.IsLinkLocalUnicast() || sharedAddressSpace.Contains(a)
 }
 
-// proxyHeadersOmit reports whether a request has a proxy's header fields, of which none lists an address.
+// proxyHeadersOmit reports whether a request has proxy headers such as X-Forwarded-For, but none of them lists the
+// address a.
 func proxyHeadersOmit(h http.Header, a netip.Addr) bool {
 	forwarded := false
 	for _, name := range [...]string{"X-Forwarded-For", "Forwarded", "X-Real-Ip"} {

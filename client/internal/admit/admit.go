@@ -1,22 +1,25 @@
-// Package admit lets the middleware check a request by the server's failure rule, for which the client's API has no method.
+// Package admit gives package httplimit access to the client's unexported check for middleware, which follows the
+// server's failure rule.
 package admit
 
 import "sync/atomic"
 
-// Limit is what a request takes from one limit.
+// Limit describes a request's charge against one limit.
 type Limit struct {
 	Policy, Key string
 	Cost        int64
-	Running     bool // it takes a lease, which needs an ID
-	Held        bool // the request has that lease already, and takes no other
+	Running     bool // a concurrency limit, whose lease needs an ID
+	Held        bool // the request already holds this limit's lease, and takes no second one
 
-	// Address is the client's, whose block denies the request whatever its key. It is empty if there is none, or if it is Key.
+	// Address is the client address. If it is blocked, the request is denied whatever its key. Address is empty if
+	// the request has no address, or if it would equal Key.
 	Address string
 }
 
-// Func is the method admit of client.Client as a function. Package client sets this variable, and so its type, which has
-// types of that package, cannot be named here.
+// Func holds the method expression (*client.Client).admit, and is set by package client. It is declared as any,
+// because naming its type would cause an import cycle.
 var Func any
 
-// Shared returns the place for what all middleware of a *client.Client has in common. Package client sets this variable.
+// Shared returns the storage for the state that all middleware of a *client.Client shares. Package client sets this
+// variable.
 var Shared func(client any) *atomic.Value

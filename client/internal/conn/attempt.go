@@ -12,7 +12,7 @@ import (
 type Attempt struct {
 	Node  int // the node's index, which the caller of Send sets
 	Reply any
-	Err   error // of go-redis
+	Err   error // the error from go-redis
 
 	// Fallback says that Reply comes from the node's failure mode, and that this node has applied nothing.
 	Fallback bool
@@ -23,11 +23,12 @@ type Attempt struct {
 	Shared bool
 	// skipped says that the node has not looked at the command, because an earlier one of its pipeline got CLUSTERDOWN.
 	skipped bool
-	// SharesFailure says that another call has the same error of the same connection, which the breaker counts once.
+	// SharesFailure means that an earlier call in the pipeline got the same connection error, so the circuit
+	// breaker must not count it again.
 	SharesFailure bool
 }
 
-// AttemptOf reads what go-redis has returned for a command.
+// AttemptOf converts the value and error of a go-redis command into an Attempt.
 func AttemptOf(value any, err error) Attempt {
 	a := Attempt{Reply: value, Err: err}
 	if errors.Is(a.Err, redis.Nil) { // a null reply
@@ -37,13 +38,14 @@ func AttemptOf(value any, err error) Attempt {
 		a.Reply = pair[1]
 		a.Fallback = true
 	}
-	if err, ok := a.Reply.(redis.Error); ok { // the arguments are wrong, on any node
+	if err, ok := a.Reply.(redis.Error); ok { // invalid arguments, which every node would reject
 		return Attempt{Err: err}
 	}
 	return a
 }
 
-// Repeatable reports whether the command has certainly not been applied, for a reason that another node may not have.
+// Repeatable reports whether the command can be retried on another node: it was certainly not applied, and the
+// cause may be specific to this node.
 func (a *Attempt) Repeatable() bool {
 	if a.Err == nil {
 		return a.Fallback
@@ -51,10 +53,10 @@ func (a *Attempt) Repeatable() bool {
 	if kind := reply.KindOf(a.Err); kind != reply.None {
 		return kind.IsOutage() && kind != reply.Indeterminate
 	}
-	return IsUnsent(a.Err) && a.Err != ErrNotSent // all nodes share an overload
+	return IsUnsent(a.Err) && a.Err != ErrNotSent // ErrNotSent means overload, which affects all nodes
 }
 
-// Decided reports whether the node could decide, if only that the command is wrong.
+// Decided reports whether the node made a decision. Rejecting an invalid command counts as a decision.
 func (a *Attempt) Decided() bool {
 	if kind := reply.KindOf(a.Err); kind != reply.None {
 		return !kind.IsOutage()

@@ -12,33 +12,35 @@ import (
 )
 
 const (
-	// PipelineSize is the maximum number of commands in one pipeline. If a sidecar before 0.6 can decide nothing of its
-	// first read, which holds about 40 commands, it does not run the rest of the pipeline.
+	// PipelineSize is the maximum number of commands in one pipeline. It fits in a sidecar's first socket read of
+	// about 40 commands, because a sidecar before 0.6 skips the rest of a pipeline if it can decide no command in
+	// that read.
 	PipelineSize = 32
 
-	// EagerTrips is how many calls at a time make round trips of their own.
+	// EagerTrips is how many concurrent calls are sent individually before batching starts.
 	EagerTrips = 2
 
-	// maxTrips bounds the round trips of a batcher.
+	// maxTrips bounds the concurrent round trips of a batcher.
 	maxTrips = 16
 
 	// The bounds of batcher.window.
 	minWindow = 2 * PipelineSize
 	maxWindow = maxTrips * PipelineSize
 
-	// MaxDelayStep bounds the delay that each round trip under way adds to a batch that is not full: see batchDelay.
+	// MaxDelayStep is the most that each round trip in flight adds to the delay of a partial batch: see batchDelay.
 	MaxDelayStep = 10 * time.Millisecond
 )
 
-// batcher lets concurrent calls share round trips. While few are under way, a call makes its own, on its own goroutine.
+// batcher combines concurrent calls into pipelines. While few round trips are in flight, a call is sent
+// individually, on the caller's goroutine.
 type batcher struct {
 	link *Link
 
 	mu        sync.Mutex
-	trips     int // under way
-	soloTrips int // those of them that a call makes alone
-	inFlight  int // commands in batches
-	window    int // no batch starts with so many in flight
+	trips     int // round trips in flight
+	soloTrips int // round trips in flight that carry a single unbatched call
+	inFlight  int // commands in flight in batches
+	window    int // congestion window: no batch starts while inFlight is at least this
 	lastStart time.Time
 	waiting   []*batchedCall // oldest first
 	timer     *time.Timer    // starts the next trip after the batch delay
@@ -51,7 +53,7 @@ type batchedCall struct {
 	cmd      *redis.Cmd
 	queuedAt time.Time
 	deadline time.Time
-	claimed  bool // by a trip, or by a caller who has given up; under batcher.mu
+	claimed  bool // taken into a batch, or cancelled by its caller; guarded by batcher.mu
 
 	done   chan struct{} // closed when result is set
 	result Attempt
@@ -62,15 +64,15 @@ func (call *batchedCall) finish(result Attempt) {
 	close(call.done)
 }
 
-// send returns by the deadline of ctx, which must have one.
+// send sends cmd, individually or in a batch. ctx must have a deadline, and send returns by then.
 func (b *batcher) send(ctx context.Context, cmd *redis.Cmd) Attempt {
 	now := time.Now()
 	b.mu.Lock()
-	if b.trips == 0 { // any overload is over
+	if b.trips == 0 { // nothing is in flight, so any overload is over
 		b.window = maxWindow
 	}
-	// An overloaded server gives connections equal shares. So beside many batches, one call at a time goes alone, and
-	// its quick reply shows that there is no outage.
+	// An overloaded server serves all connections equally. So while many batches are in flight, send one call at a
+	// time individually, as a probe: its quick reply distinguishes overload from an outage.
 	probes := b.soloTrips == 0 && b.inFlight >= minWindow
 	if b.closed || b.canSendImmediately() || probes {
 		b.soloTrips++
@@ -97,7 +99,7 @@ func (b *batcher) awaitResult(ctx context.Context, call *batchedCall) Attempt {
 	if b.cancelIfUnsent(call) {
 		return Attempt{Err: ErrNotSent}
 	}
-	// A cancelled caller still needs the reply to what was sent: it may hold a lease.
+	// The command was sent, so wait for the reply even if ctx is cancelled: the reply may grant a lease.
 	if left := time.Until(call.deadline); left > 0 {
 		select {
 		case <-call.done:
@@ -128,7 +130,8 @@ func (b *batcher) endSoloRoundTrip() {
 	b.endRoundTrip()
 }
 
-// runBatch makes a round trip that has started with load commands in flight, its own included.
+// runBatch sends one batch and adjusts the window. load is the number of commands in flight when the batch started,
+// including the batch itself.
 func (b *batcher) runBatch(calls []*batchedCall, load int) {
 	began := time.Now()
 	b.link.sendBatch(calls)
@@ -139,9 +142,9 @@ func (b *batcher) runBatch(calls []*batchedCall, load int) {
 	b.endRoundTrip()
 }
 
-// adjustWindow keeps no more commands in flight than the server decides for this process in a third of the timeout. With a
-// small share of an overloaded server, every batch would otherwise be charged, and then be late. A server that is
-// only slow causes no backlog, and keeps its window.
+// adjustWindow applies backpressure: it limits the commands in flight to as many as the server decides for this
+// process in a third of the timeout. Otherwise, on an overloaded server, every batch could be charged and then time
+// out. The window shrinks only if calls are queuing up, so a server that is merely slow does not reduce it.
 func (b *batcher) adjustWindow(load int, took time.Duration) {
 	target := b.link.timeout / 3
 	fits := int(min(maxWindow, float64(load)*float64(target)/float64(max(took, 1))))
@@ -154,7 +157,7 @@ func (b *batcher) adjustWindow(load int, took time.Duration) {
 	}
 }
 
-// endRoundTrip needs mu.
+// endRoundTrip records the end of a round trip, and starts any batches that are due. The caller holds mu.
 func (b *batcher) endRoundTrip() {
 	b.trips--
 	if len(b.waiting) > 0 {
@@ -183,13 +186,14 @@ func (b *batcher) startDueBatches(now time.Time) {
 	}
 }
 
-// canSendImmediately reports whether a trip starts without waiting for more calls. Beside a batch it does not, because a cluster
-// commits one batch at a time, and a small one costs nearly as much as a full one.
+// canSendImmediately reports whether a round trip may start without waiting for more calls. It is false while a
+// batch is in flight, because a cluster commits one batch at a time, and a small batch costs nearly as much as a
+// full one.
 func (b *batcher) canSendImmediately() bool { return b.trips < EagerTrips && b.inFlight == 0 }
 
-// batchDelay is for how long slow round trips hold back a batch that is not full. If it waited for their end, a distant
-// server would cost a call two round trips, and two dead connections would stop all calls. It grows with each trip, so
-// that small batches do not use up maxTrips.
+// batchDelay returns how long a partial batch waits while other round trips are in flight. If the batch waited for
+// them to finish, a call to a distant server would take two round trips, and two dead connections would stall all
+// calls. The delay grows with the number of round trips, so that small batches do not use up maxTrips.
 func (b *batcher) batchDelay() time.Duration {
 	step := min(MaxDelayStep, b.link.timeout/100)
 	return step * time.Duration(max(1, b.trips-1))
@@ -213,7 +217,7 @@ func (b *batcher) onBatchDelayExpired() {
 // overload, each call would otherwise be sent just before its deadline, and be charged without getting its reply.
 func (b *batcher) takeBatch(now time.Time) []*batchedCall {
 	maxWait := b.link.timeout / 2
-	if b.window == minWindow { // the round trips can get no shorter, so they need more of the time
+	if b.window == minWindow { // the window cannot shrink further, so leave more of the timeout for the round trip
 		maxWait /= 4
 	}
 	calls := make([]*batchedCall, 0, min(len(b.waiting), PipelineSize))
@@ -234,7 +238,7 @@ func (b *batcher) takeBatch(now time.Time) []*batchedCall {
 	return calls
 }
 
-// close fails the waiting calls, and waits for the trips. Their connections must be closed already.
+// close fails the queued calls, and waits for the batches in flight. The connections must already be closed.
 func (b *batcher) close() {
 	b.mu.Lock()
 	b.closed = true
@@ -249,20 +253,22 @@ func (b *batcher) close() {
 	b.senders.Wait()
 }
 
-// sendBatch finishes calls with one round trip, which ends when the last of their callers gives up.
+// sendBatch sends calls as one pipeline and delivers their results. The pipeline uses the latest of the calls'
+// deadlines.
 func (l *Link) sendBatch(calls []*batchedCall) {
 	last := slices.MaxFunc(calls, func(a, b *batchedCall) int { return a.deadline.Compare(b.deadline) })
 	ctx, cancel := context.WithDeadline(context.Background(), last.deadline)
 	defer cancel()
 	pipe := l.redis.Pipeline()
 	for _, call := range calls {
-		_ = pipe.Process(ctx, noRetryCmd{call.cmd}) // it only queues
+		_ = pipe.Process(ctx, noRetryCmd{call.cmd}) // Process only queues the command
 	}
 	_, failure := pipe.Exec(ctx)
 	var down, broken bool
 	for _, call := range calls {
 		value, err := call.cmd.Result()
-		// go-redis gives the connection's error to the commands that had their replies, too. A cut reply is a nil slice.
+		// After a connection error, go-redis also sets the error on commands whose replies have arrived, so clear
+		// it for those. A truncated reply is a nil slice.
 		if fields, _ := value.([]any); fields != nil {
 			err = nil
 		}

@@ -16,14 +16,15 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// minDialTimeout is the least time for connecting, the TLS handshake included. A call may end earlier, and leave the
-// connection to the next one.
+// minDialTimeout is the minimum timeout for connecting, including the TLS handshake. If a call times out earlier,
+// the dial continues, and a later call uses the connection.
 const minDialTimeout = time.Second
 
 // batcherConns is how many connections the two batchers of a link can use at a time.
 const batcherConns = 2 * (maxTrips + 1)
 
-// countSpareConns returns how many more the pool has, for calls that go alone. It is go-redis's default for a pool.
+// countSpareConns returns how many connections the pool has beyond batcherConns, for unbatched calls. It equals
+// go-redis's default pool size.
 func countSpareConns() int { return 10 * runtime.GOMAXPROCS(0) }
 
 // PoolSize returns the maximum number of connections to one node.
@@ -38,18 +39,19 @@ type Config struct {
 	TLS      *tls.Config // nil: no TLS
 	Username string
 	Password string
-	Timeout  time.Duration // of a call
+	Timeout  time.Duration // timeout of one call
 
-	// Failover says that there are several nodes. Dials then end sooner, and nodes are asked to mark an Attempt.Fallback.
+	// Failover is set if there are several nodes. Dials then time out sooner, and nodes are asked to mark replies
+	// that come from a failure mode (see Attempt.Fallback).
 	Failover bool
 }
 
 // Dialer connects for go-redis. Unlike go-redis, it can cancel the dials that are under way, and wait for them.
 type Dialer struct {
 	config Config
-	ctx    context.Context // ends with the client
+	ctx    context.Context // cancelled when the client closes
 
-	connections atomic.Uint64 // that have been made
+	connections atomic.Uint64 // number of connections opened so far
 
 	mu      sync.Mutex
 	closed  bool
@@ -71,7 +73,7 @@ func (d *Dialer) NewLink(addr string) *Link {
 	dialTimeout := max(d.config.Timeout, minDialTimeout) // go-redis dials without the call's context
 	if d.config.Failover {
 		onConnect = enableFallbackMarks
-		dialTimeout = minDialTimeout // a dead host must leave the call time for the other nodes
+		dialTimeout = minDialTimeout // dialling a dead host must not use up the time for trying other nodes
 	}
 	r := redis.NewClient(&redis.Options{
 		OnConnect:             onConnect,
@@ -85,12 +87,13 @@ func (d *Dialer) NewLink(addr string) *Link {
 		MaxRetries:            -1,
 		ContextTimeoutEnabled: true,
 		PoolSize:              PoolSize(),
-		PipelinePoolSize:      -1, // one pool, so that a pipeline gets a connection that was greeted
-		// Only the context's deadline ends these waits. The defaults of 5 to 6 s would cut a longer Timeout short.
+		PipelinePoolSize:      -1, // a single pool, so that pipelines also get the connections from warmUpConnection
+		// Disable these timeouts, so that only the context's deadline applies. Their defaults of 5 to 6 s would cut
+		// a longer Timeout short.
 		ReadTimeout:  -1,
 		WriteTimeout: -1,
 		PoolTimeout:  math.MaxInt64, // -1 would not wait at all
-		// What would be sent first on every new connection, and is of no use here.
+		// Skip the setup commands that go-redis would send on every new connection, which are of no use here.
 		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
@@ -98,9 +101,9 @@ func (d *Dialer) NewLink(addr string) *Link {
 	return newLink(r, d, d.config.Timeout)
 }
 
-// connect never fails. After some failures go-redis would stop connecting for calls, and
-// try by itself once a second, on a goroutine that Close does not end. So it gets a failedConn
-// instead, on which everything fails, and discards that when it checks idle connections.
+// connect dials for go-redis, but hides dial errors from it. After several such errors, go-redis would stop
+// dialling for calls, and retry once a second on a goroutine that Close does not stop. So connect returns a
+// failedConn instead, whose reads and writes fail, and which go-redis discards when it checks idle connections.
 func (d *Dialer) connect(ctx context.Context, network, addr string) (net.Conn, error) {
 	d.mu.Lock()
 	if d.closed {
@@ -131,14 +134,15 @@ func (d *Dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 	return secured, nil
 }
 
-// resetOnClose has the kernel drop what it has not delivered when the connection is closed. It would otherwise deliver
-// those requests when a partition ends, and they would count although their callers have given up or sent them again.
+// resetOnClose sets SO_LINGER to 0, so that the kernel discards undelivered data when the connection is closed.
+// Otherwise those requests would arrive after a network partition heals, and be charged although their callers have
+// given up or retried.
 func resetOnClose(conn net.Conn) {
-	if secured, ok := conn.(*tls.Conn); ok { // from Config.Dial
+	if secured, ok := conn.(*tls.Conn); ok { // Config.Dial may return a TLS connection
 		conn = secured.NetConn()
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // the connection works without it
+		_ = tcp.SetLinger(0) // best effort
 	}
 }
 
@@ -150,9 +154,9 @@ func (d *Dialer) CountConnections() uint64 {
 	return d.connections.Load()
 }
 
-// warmUpConnection makes a connection to r ready, in place of one that a late call has cost. Otherwise
-// go-redis would greet the server within the time of the next call and drop the connection
-// when that is over, so that a slow server would never be asked anything.
+// warmUpConnection prepares a connection in the background, to replace one that was closed after a timeout.
+// Otherwise go-redis would run the HELLO handshake within the next call's deadline and drop the connection when
+// that expires, so no command would ever reach a slow server.
 func (d *Dialer) warmUpConnection(r redis.UniversalClient) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -162,12 +166,12 @@ func (d *Dialer) warmUpConnection(r redis.UniversalClient) {
 	d.pending.Go(func() {
 		ctx, cancel := context.WithTimeout(d.ctx, minDialTimeout)
 		defer cancel()
-		_ = r.Ping(ctx).Err() // the next call sees how it went
+		_ = r.Ping(ctx).Err() // the next call will report any failure
 	})
 }
 
-// handshakeTLS speaks TLS on conn. It expects the name in the configuration, or else the
-// address's.
+// handshakeTLS runs the client's TLS handshake on conn. If the configuration has no ServerName, it uses the host in
+// addr.
 func (d *Dialer) handshakeTLS(ctx context.Context, conn net.Conn, addr string) (net.Conn, error) {
 	config := d.config.TLS
 	if config.ServerName == "" {
@@ -180,7 +184,7 @@ func (d *Dialer) handshakeTLS(ctx context.Context, conn net.Conn, addr string) (
 	return secured, secured.HandshakeContext(ctx)
 }
 
-// Close waits until nothing connects or greets any more. The context of NewDialer must have ended.
+// Close waits for all dials and connection warm-ups to finish. The context passed to NewDialer must have ended.
 func (d *Dialer) Close() {
 	d.mu.Lock()
 	d.closed = true
@@ -188,7 +192,7 @@ func (d *Dialer) Close() {
 	d.pending.Wait()
 }
 
-// wrappedError is a wrapper for an error, because go-redis takes one off.
+// wrappedError adds a layer of wrapping to an error, because go-redis unwraps errors once.
 type wrappedError struct{ error }
 
 func (w wrappedError) Unwrap() error { return w.error }
@@ -205,5 +209,5 @@ func (c failedConn) SetDeadline(time.Time) error      { return nil }
 func (c failedConn) SetReadDeadline(time.Time) error  { return nil }
 func (c failedConn) SetWriteDeadline(time.Time) error { return nil }
 
-// SyscallConn is what the check of idle connections looks at.
+// SyscallConn returns the dial error, so that go-redis's check of idle connections discards c.
 func (c failedConn) SyscallConn() (syscall.RawConn, error) { return nil, c.err }

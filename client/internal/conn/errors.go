@@ -12,10 +12,10 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// ErrNotSent is the timeout of a call that was still waiting for a round trip.
+// ErrNotSent means that a call timed out in the batch queue, before it was sent.
 var ErrNotSent = fmt.Errorf("not sent: %w", context.DeadlineExceeded)
 
-// IsUnsent reports whether err is from before anything could be sent.
+// IsUnsent reports whether err occurred before any part of the command was sent.
 func IsUnsent(err error) bool {
 	var network *net.OpError
 	return (errors.As(err, &network) && network.Op == "dial") || errors.Is(err, redis.ErrClosed) || err == ErrNotSent ||
@@ -30,7 +30,7 @@ func MayBeApplied(err error) bool {
 	return err != nil && !IsUnsent(err)
 }
 
-// IsTimeout reports whether err is a timeout, including one of the wait for a connection of the pool.
+// IsTimeout reports whether err is a timeout, including a timeout while waiting for a pooled connection.
 func IsTimeout(err error) bool {
 	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
 		return true

@@ -10,13 +10,15 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// connRejectedError is the reply of a server that wants TLS or is in protected mode, and then closes the connection.
+// connRejectedError is the reply that a server sends before closing a connection, because it requires TLS or is in
+// protected mode.
 type connRejectedError string
 
 func (e connRejectedError) Error() string { return string(e) }
 
-// helloHook keeps that reply. go-redis takes any error reply to HELLO for an old Redis and goes on, so the call would
-// see only a closed connection, which looks like an outage.
+// helloHook turns a server's rejection of a new connection into a dial error. go-redis assumes that any error reply
+// to HELLO comes from an old Redis and ignores it, so the call would see only a closed connection, which looks like
+// an outage.
 type helloHook struct{}
 
 func (helloHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
@@ -36,8 +38,8 @@ func (helloHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proce
 	return next
 }
 
-// enableFallbackMarks asks a new connection to tell failure modes from decisions. An older server refuses, and is used
-// without.
+// enableFallbackMarks asks the server to mark the replies on this connection that come from a failure mode. If an
+// older server rejects the request, the connection is used without such marks.
 func enableFallbackMarks(ctx context.Context, conn *redis.Conn) error {
 	err := conn.Process(ctx, redis.NewCmd(ctx, "HELLO", 3, "FALLBACK"))
 	if _, refused := errors.AsType[redis.Error](err); refused {

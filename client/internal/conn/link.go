@@ -11,32 +11,33 @@ import (
 )
 
 const (
-	// MaxBatchedArgument is the longest argument in a shared pipeline, bytes. One above the server's --max-argument closes
-	// the connection, and that is at least this.
+	// MaxBatchedArgument is the maximum length in bytes of an argument in a shared pipeline. An argument above the
+	// server's --max-argument closes the connection, and that flag cannot be lower than this value.
 	MaxBatchedArgument = 4096
 
-	// batchingPause is for how long calls go alone after an error that spreads in a pipeline.
+	// batchingPause is how long batching is disabled after an error that can affect other commands in a pipeline.
 	batchingPause = 2 * time.Second
 
-	// shortDeadline is the server's default --decision-timeout, for which a key of a silent shard holds up its pipeline.
-	// A call that has no more time than that shares a round trip only if it would otherwise wait for a connection.
+	// shortDeadline equals the server's default --decision-timeout, which is how long a key on an unresponsive
+	// shard can stall a pipeline. A call with no more time left than this is batched only if no spare connection is
+	// free.
 	shortDeadline = 500 * time.Millisecond
 )
 
 // Link sends commands to one node, alone or in shared pipelines.
 type Link struct {
 	redis   redis.UniversalClient
-	dialer  *Dialer       // nil after WrapRedis: the application's hooks expect each command with its own context
+	dialer  *Dialer       // nil after WrapRedis, which disables batching: the application's hooks expect each command's own context
 	timeout time.Duration // Config.Timeout, for the batchers
 	epoch   time.Time
 
 	checks    batcher
-	followUps batcher // of allowed requests, which a flood of checks must not starve
+	followUps batcher // for SETTLE, RENEW, RELEASE and REFUND, which a flood of checks must not starve
 
 	spareConns chan struct{} // a semaphore for the calls with a shortDeadline
 
 	decidedAt   atomic.Int64 // when the node last decided a call, ns since epoch
-	pausedUntil atomic.Int64 // see batchingPause, ns since epoch
+	pausedUntil atomic.Int64 // when batching resumes after a batchingPause, in ns since epoch
 }
 
 // WrapRedis returns a Link over the application's own go-redis client. Calls share no pipelines on such a Link.
@@ -47,7 +48,7 @@ func newLink(r redis.UniversalClient, dialer *Dialer, timeout time.Duration) *Li
 		redis:      r,
 		dialer:     dialer,
 		timeout:    timeout,
-		epoch:      time.Now().Add(-time.Hour), // so that 0 is long ago
+		epoch:      time.Now().Add(-time.Hour), // backdated, so that a zero timestamp is far in the past
 		spareConns: make(chan struct{}, countSpareConns()),
 	}
 	l.checks.link = l
@@ -58,7 +59,7 @@ func newLink(r redis.UniversalClient, dialer *Dialer, timeout time.Duration) *Li
 // Pipeline returns a pipeline that bypasses the batchers, for commands in the background.
 func (l *Link) Pipeline() redis.Pipeliner { return l.redis.Pipeline() }
 
-// noRetryCmd is a command that go-redis does not repeat.
+// noRetryCmd wraps a command so that go-redis does not retry it.
 type noRetryCmd struct{ redis.Cmder }
 
 func (noRetryCmd) NoRetry() bool { return true }
@@ -85,7 +86,8 @@ func (l *Link) Send(ctx context.Context, args []any) Attempt {
 	return a
 }
 
-// chooseBatcher returns nil for a command that goes alone, such as GRANT, whose wait for the disk would delay others.
+// chooseBatcher returns the batcher for a command, or nil if the command must be sent individually. An example is
+// GRANT, whose wait for the disk would delay the rest of a batch.
 func (l *Link) chooseBatcher(args []any) *batcher {
 	if l.dialer == nil || int64(time.Since(l.epoch)) < l.pausedUntil.Load() {
 		return nil
@@ -122,9 +124,13 @@ func (l *Link) recordAttempt(a *Attempt) {
 	}
 }
 
-// shouldPauseBatching reports whether an error shows that a command may fare worse in a pipeline than alone. After
-// CLUSTERDOWN, the server applies no failure mode to the rest of a pipeline. Beside a command that ran, a lost shard is
-// INDETERMINATE, although nothing was charged. A protocol error closes the connection.
+// shouldPauseBatching reports whether err shows that commands may currently fare worse in a pipeline than
+// individually:
+//
+//   - After CLUSTERDOWN, the server applies no failure mode to the rest of the pipeline.
+//   - A command for an unavailable shard gets INDETERMINATE if another command of the pipeline ran, although it
+//     was not charged.
+//   - A protocol error closes the connection.
 func shouldPauseBatching(err error) bool {
 	kind := reply.KindOf(err)
 	return kind == reply.ClusterDown || kind == reply.Protocol || (kind == reply.Indeterminate && reply.IsLostShard(err))
@@ -136,8 +142,9 @@ func (l *Link) reconnectAfterTimeout(err error) {
 	}
 }
 
-// DecidedDuring reports whether the node has decided other calls during a wait that ends now. The first tenth is left
-// out, because the calls that are under way when a node freezes have seen its last replies.
+// DecidedDuring reports whether the node has decided any call during a wait of the given length that ends now. It
+// ignores the first tenth of the wait, because a node's last replies before a freeze can arrive just after the wait
+// began.
 func (l *Link) DecidedDuring(wait time.Duration) bool {
 	silence := time.Since(l.epoch) - time.Duration(l.decidedAt.Load())
 	return silence < wait-wait/10

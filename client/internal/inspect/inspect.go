@@ -3,6 +3,6 @@ package inspect
 
 import "context"
 
-// Key returns the fields that INSPECT replies for a stored key, and none if the key is unused. client is a
-// *client.Client, whose package sets this variable. The call is no decision, so no failure mode answers it.
+// Key returns the fields of INSPECT's reply for a stored key, or no fields if the key is unused. client must be a
+// *client.Client. No failure mode applies, because the call is not a check. Package client sets this variable.
 var Key func(ctx context.Context, client any, key string) (fields map[any]any, err error)

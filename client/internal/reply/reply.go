@@ -28,14 +28,14 @@ const (
 	Unavailable   Kind = "unavailable"   // the node is loading, read-only or at its connection limit
 	Unauthorized  Kind = "unauthorized"
 
-	IDUsed    Kind = "id_used"    // by a request or a grant of another amount
-	IDSettled Kind = "id_settled" // in reply to a check
-	CostFinal Kind = "cost_final" // in reply to SETTLE with another cost
+	IDUsed    Kind = "id_used"    // the ID was used by a request or a grant of a different amount
+	IDSettled Kind = "id_settled" // a check has reused the ID of a settled request
+	CostFinal Kind = "cost_final" // SETTLE has named a request that is already settled at a different cost
 	LeaseCost Kind = "lease_cost"
 
 	TooOld   Kind = "too_old"
-	OldCheck Kind = "old_check" // CHECK of 0.4 has neither UNLESSBLOCKED nor WITH MODES
-	OldRaise Kind = "old_raise" // 0.4 takes a raise for a malformed limit, which in any other command it is
+	OldCheck Kind = "old_check" // the server runs 0.4, whose CHECK has neither UNLESSBLOCKED nor WITH MODES
+	OldRaise Kind = "old_raise" // a raise such as x10 was rejected as a limit; implies a 0.4 server only after OVERRIDE SET
 
 	CannotForce   Kind = "cannot_force"
 	NeedsTLS      Kind = "needs_tls"
@@ -46,12 +46,13 @@ const (
 	Invalid       Kind = "invalid" // any other reply
 )
 
-// IsOutage reports whether the call did not cause the error: the server decides nothing for this client now.
+// IsOutage reports whether the error means that the server currently cannot serve this client, as opposed to a
+// problem with the command.
 func (k Kind) IsOutage() bool {
 	return k == ClusterDown || k == Indeterminate || k == Unavailable || k == Unauthorized
 }
 
-// kindsByPrefix is searched in order, because some prefixes begin with later ones.
+// kindsByPrefix is searched in order, so specific prefixes must come before more general ones.
 var kindsByPrefix = []struct {
 	kind     Kind
 	prefixes []string
@@ -71,11 +72,11 @@ var kindsByPrefix = []struct {
 	{Protocol, []string{"ERR Protocol error"}},
 	{TooOld, []string{
 		"ERR some nodes of the cluster cannot read this kind of value",
-		// 0.5
+		// Sent by stint 0.5.
 		"ERR GRANT must end with ID",
-		// 0.4
+		// Sent by stint 0.4.
 		"ERR unknown command 'GRANT'", "ERR invalid option 'KEEPBLOCK'", "ERR wrong number of arguments for 'override|del'",
-		// 0.3
+		// Sent by stint 0.3.
 		"ERR unknown command 'SETTLE'", "ERR unknown command 'USAGE'", "ERR unknown command 'CHECK'",
 		"ERR option ID does not ", "ERR unknown policy 'MAXWAIT'",
 	}},
@@ -107,13 +108,14 @@ func KindOf(err error) Kind {
 	return Invalid
 }
 
-// isFromServerWithoutReceipts tells a server before 0.4 from a misplaced option, by the valid options that the reply lists.
+// isFromServerWithoutReceipts reports whether an error about an option comes from a server before 0.4, rather than
+// from a misplaced option. It distinguishes the two by the valid options that the reply lists.
 func isFromServerWithoutReceipts(text string) bool {
 	if !hasAnyPrefix(text, "ERR invalid option 'ID'", "ERR invalid option 'TTL'", "ERR invalid option 'MAXWAIT'", "ERR wrong number of arguments for 'limitall'") {
 		return false
 	}
 	_, valid, _ := strings.Cut(text, ": ")
-	return !strings.Contains(valid, "TTL") && valid != "want ID" // ACQUIRE has only ID in any release
+	return !strings.Contains(valid, "TTL") && valid != "want ID" // "want ID" comes from ACQUIRE, which has no TTL option in any release
 }
 
 // IsError reports whether err is or wraps an error reply, as opposed to a failure of the connection.
@@ -122,12 +124,13 @@ func IsError(err error) bool {
 	return replied
 }
 
-// IsLostShard reports whether the reply of an outage says that other shards still decide.
+// IsLostShard reports whether an error reply says that the outage affects only some shards.
 func IsLostShard(err error) bool {
 	return store.ParseReply(replyText(err)).Cause == store.CauseSomeKeys
 }
 
-// IsOldLeader reports whether the leader lacks the command. A node may reply that as an outage.
+// IsOldLeader reports whether an error reply says that the leader does not know the command. Such a reply may have
+// the error code of an outage.
 func IsOldLeader(err error) bool {
 	return store.ParseReply(replyText(err)).Cause == store.CauseUnknownCommand
 }
@@ -143,8 +146,9 @@ func NamesTier(err error) bool {
 	return len(name) != len(word)
 }
 
-// MayRejectAddress reports whether an error is what a release before 0.5 replies to UNLESSBLOCKED. Their LIMITALL takes
-// the option, and a TTL before it, for one more limit. That is no kind, because only a second attempt can tell.
+// MayRejectAddress reports whether err could be how a server before 0.5 rejects UNLESSBLOCKED. LIMITALL on such a
+// server parses the option, and a TTL before it, as one more limit. This is not a Kind, because only a second
+// attempt without the option can confirm the cause.
 func MayRejectAddress(err error) bool {
 	if err == nil {
 		return false
@@ -153,7 +157,8 @@ func MayRejectAddress(err error) bool {
 		"ERR wrong number of arguments for 'limit", "ERR unknown policy 'TTL'", "ERR invalid cost 'UNLESSBLOCKED'")
 }
 
-// IsFallbackMark reports whether the first of a reply's two elements says that a failure mode gave the second.
+// IsFallbackMark reports whether the first element of a two-element reply marks the second as the result of a
+// failure mode.
 func IsFallbackMark(element any) bool {
 	text, _ := element.(string)
 	return strings.HasPrefix(text, "CLUSTERDOWN ")
