@@ -66,7 +66,7 @@ func (r *Result) isBalanceSpent() bool {
 }
 
 // errUnexpectedReply means that the peer is not a stint server, or runs a much later version.
-var errUnexpectedReply = errors.New("client: the reply is none of a stint server")
+var errUnexpectedReply = errors.New("client: unexpected reply format; check that the server is stint")
 
 // readIntegers reads n integers from an array reply, starting at offset. It returns the elements that follow them,
 // and the integers.

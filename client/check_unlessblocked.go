@@ -108,7 +108,7 @@ func (c *Client) send(ctx context.Context, node int, args []any) conn.Attempt {
 	known.Store(&rejection{time.Now().Add(unlessBlockedProbeInterval), c.dialer.CountConnections()})
 	warned := c.oldNodes.warned.Swap(true)
 	if !warned {
-		slog.WarnContext(ctx, "stint: blocks of addresses need 0.5, so a blocked address passes with a key of its own: upgrade the server and its sidecars")
+		slog.WarnContext(ctx, "stint: blocks of addresses need 0.5, but a node runs an older version, so a blocked IP address is not denied when it uses another key: upgrade the server and its sidecars")
 	}
 	return a
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrSpent is the error of Wait for a request that a lifetime quota or a spent prepaid balance denies.
-var ErrSpent = errors.New("client: the balance is spent, and only a grant adds to it")
+var ErrSpent = errors.New("client: the balance is spent and does not refill; add units with a grant")
 
 // Wait repeats a check until it is allowed. In between it waits for Result.RetryAfter, and up to a tenth longer, so
 // that callers do not all come back at once.

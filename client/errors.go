@@ -12,10 +12,10 @@ import (
 
 // ErrUnavailable means that the server made no decision. The error that wraps it gives the cause. Checks return it
 // only in mode Error, and in mode Policy for an overload. All other calls return it in every mode.
-var ErrUnavailable = errors.New("no decision to be had")
+var ErrUnavailable = errors.New("rate limiter unavailable")
 
 // errOverloaded means that a call timed out while the server was still deciding other calls.
-var errOverloaded = fmt.Errorf("%w: no reply in time, but other calls get theirs: the server is overloaded", ErrUnavailable)
+var errOverloaded = fmt.Errorf("%w: the server is overloaded: this call timed out while others got replies", ErrUnavailable)
 
 // timeoutError is a timeout that is not attributed to overload. It reports how long the attempt waited, because the
 // caller's deadline or a timeout of Options.Redis can end an attempt before Options.Timeout.

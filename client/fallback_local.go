@@ -21,10 +21,10 @@ import (
 const localMemory = 64 << 20
 
 var (
-	errOption   = errors.New("client: an option that this limit does not have")
+	errOption   = errors.New("client: an option (Force, AtMost or MaxWait) is not supported by this limit's algorithm")
 	errCost     = errors.New("client: the cost must be 0 to 9007199254740991")
-	errIDOrTTL  = errors.New("client: an ID has at most 128 bytes, and a TTL is whole milliseconds up to 24 h")
-	errNoServer = fmt.Errorf("%w: there is no server", ErrUnavailable)
+	errIDOrTTL  = errors.New("client: invalid ID or TTL: an ID must be at most 128 bytes, and a TTL must be whole milliseconds up to 24 h")
+	errNoServer = fmt.Errorf("%w: no server is configured", ErrUnavailable)
 )
 
 // localLimiter implements mode Local: it decides checks in this process, against this process's share of each

@@ -122,9 +122,9 @@ func TestLocalFaults(t *testing.T) {
 			"invalid period '1.5ms'": func() (Result, error) { return c.Window(ctx, "k", 1, 1500*time.Microsecond) },
 			"the cost must be":       func() (Result, error) { return c.Throttle(ctx, "k", 10, "5", Cost(-1)) },
 			"a key has 1 to 4096":    func() (Result, error) { return c.Throttle(ctx, "", 10, "5") },
-			"does not have":          func() (Result, error) { return c.Leak(ctx, "k", 10, "5", Force()) },
-			"limit does not have":    func() (Result, error) { return c.Leak(ctx, "k", 10, "5", AtMost()) },
-			"an option that this":    func() (Result, error) { return c.Acquire(ctx, "k", 10, time.Second, Force()) },
+			"is not supported":       func() (Result, error) { return c.Leak(ctx, "k", 10, "5", Force()) },
+			"by this limit's":        func() (Result, error) { return c.Leak(ctx, "k", 10, "5", AtMost()) },
+			"an option (Force":       func() (Result, error) { return c.Acquire(ctx, "k", 10, time.Second, Force()) },
 			"invalid algorithm 'x'":  func() (Result, error) { return c.Limit(ctx, "x:1:1", "k") },
 			"already exists with a different cost": func() (Result, error) {
 				c.Acquire(ctx, "k", 9, time.Second, ID("a"))

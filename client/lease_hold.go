@@ -27,7 +27,7 @@ var ErrLeaseLost = errors.New("client: the lease is lost")
 // mode grants, is never lost.
 func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration, work func(context.Context) error) (err error) {
 	if ttl < 3*time.Millisecond {
-		return errors.New("client: a lease is held for a ttl of 3 ms or more")
+		return errors.New("client: the ttl of Hold must be at least 3 ms")
 	}
 	if lease == "" {
 		return work(ctx)

@@ -124,13 +124,13 @@ const (
 func (o *Options) validateAndSetDefaults() error {
 	switch {
 	case o.Username != "" && o.Password == "": // go-redis would skip authentication and act as the default user
-		return errors.New("client: Username needs a Password; for a user with nopass, any will do")
+		return errors.New("client: Username needs a Password; for a user with nopass, any password works")
 	case o.Direct != nil && (o.Redis != nil || len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
-		return errors.New("client: Direct takes the place of Addrs, Password, TLS, Dial and Redis")
+		return errors.New("client: Options.Direct cannot be combined with Addrs, Password, TLS, Dial or Redis")
 	case o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0 && o.Mode != Local:
-		return errors.New("client: Addrs, Dial, Redis or Direct must say where the server is, or Mode be Local")
+		return errors.New("client: no server is configured: set Options.Addrs, Dial, Redis or Direct, or set Mode to Local")
 	case o.Redis != nil && (len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
-		return errors.New("client: Redis takes the place of Addrs, Password, TLS and Dial")
+		return errors.New("client: Options.Redis cannot be combined with Addrs, Password, TLS or Dial")
 	case !honorsDeadlines(o.Redis):
 		return errors.New("client: Redis must be made with ContextTimeoutEnabled, or calls would outlast Timeout")
 	case o.Timeout < 0 || o.Pause < 0 || o.Failures < 0 || o.Instances < 0:

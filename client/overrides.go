@@ -39,7 +39,7 @@ type Override struct {
 func (c *Client) Override(ctx context.Context, policy, key, limit string, duration time.Duration, note string) error {
 	limitArgs := strings.Fields(limit)
 	if len(limitArgs) == 0 || strings.EqualFold(limitArgs[len(limitArgs)-1], "NOTE") { // a trailing NOTE would take the appended KEEPBLOCK as its text
-		return fmt.Errorf(`client: the limit of Override is %q: want one such as "100 10/s", "x10", "+500" or "OPEN"`, limit)
+		return fmt.Errorf(`client: invalid limit %q for Override: want a value such as "100 10/s", "x10", "+500" or "OPEN"`, limit)
 	}
 	args := []any{"OVERRIDE", "SET", withoutTier(policy), key}
 	for _, word := range limitArgs {
@@ -139,7 +139,7 @@ func (c *Client) parseBoolReply(o *outcome) (bool, error) {
 // only as a syntax error. It returns other errors unchanged.
 func (c *Client) addUpgradeHint(err error) error {
 	if errors.Is(c.counts.countIfInvalid(err), ErrUnsupported) {
-		return fmt.Errorf("client: this call needs a later stint on every node, so upgrade the server: %w", err)
+		return fmt.Errorf("client: this call needs a newer version of stint on every node, so upgrade the server: %w", err)
 	}
 	return err
 }

@@ -100,7 +100,7 @@ func (b *breaker) recordOutcome(trial bool, v serverHealth, err error) {
 }
 
 func (b *breaker) setCause(err error) {
-	b.openErr = fmt.Errorf("%w (not asked, after %d failures in a row)", err, b.failures)
+	b.openErr = fmt.Errorf("%w (not sent: the circuit breaker is open after %d consecutive failures)", err, b.failures)
 }
 
 // notifyChanges calls onChange for each pending change, in order. The caller holds mu, which is released during
@@ -135,7 +135,7 @@ func (b *breaker) isOpen() bool {
 // not that it decides again, because the reply may come from the server's failure mode.
 func logBreakerChange(change Change) {
 	if change.Active {
-		slog.Warn("stint: the circuit breaker has opened, so each limit fails as its policy says", "err", change.Err)
+		slog.Warn("stint: the circuit breaker has opened, so each limit follows its policy's failure mode", "err", change.Err)
 		return
 	}
 	slog.Info("stint: the circuit breaker has closed, because the server replies again", "undecided", change.Answered)
@@ -153,7 +153,7 @@ type Change struct {
 // String describes the change in a sentence, for logging.
 func (c Change) String() string {
 	if c.Active {
-		return fmt.Sprintf("stint does not decide, so that mode %v answers: %v", c.Mode, c.Err)
+		return fmt.Sprintf("stint is unavailable, so the failure mode %v applies: %v", c.Mode, c.Err)
 	}
-	return fmt.Sprintf("stint decides again; %d calls had no decision", c.Answered)
+	return fmt.Sprintf("stint is available again; %d calls had no decision", c.Answered)
 }

@@ -65,7 +65,7 @@ func TestServerIsLeftAlone(t *testing.T) {
 		if !reflect.DeepEqual(changes, want) {
 			t.Errorf("told %+v", changes)
 		}
-		if got := changes[1].String(); got != "stint decides again; 18 calls had no decision" {
+		if got := changes[1].String(); got != "stint is available again; 18 calls had no decision" {
 			t.Errorf("the log has %q", got)
 		}
 		if s := c.Stats(); s.Skipped != 16 || s.Late != 10 || s.Undecided != 26 || s.Allowed != 5 || s.Active {
@@ -94,7 +94,7 @@ func TestManyFailuresAtATimeAreOneChange(t *testing.T) {
 // TestErrorSaysWhyItIsNotAsked: with mode Error, at once.
 func TestErrorSaysWhyItIsNotAsked(t *testing.T) {
 	bubble(t, Options{Failures: 1}, always(failure("CLUSTERDOWN no leader")), func(t *testing.T, f *fake, c *Client) {
-		for i, want := range []string{"CLUSTERDOWN no leader", "CLUSTERDOWN no leader (not asked, after 1 failures in a row)"} {
+		for i, want := range []string{"CLUSTERDOWN no leader", "CLUSTERDOWN no leader (not sent: the circuit breaker is open after 1 consecutive failures)"} {
 			if _, err := throttle(t, c); !errors.Is(err, ErrUnavailable) || !strings.HasSuffix(err.Error(), want) {
 				t.Errorf("call %d: %v", i, err)
 			}

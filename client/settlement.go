@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-var errFailureMode = fmt.Errorf("%w: a failure mode of the server has answered", ErrUnavailable)
+var errFailureMode = fmt.Errorf("%w: the server could not decide and applied its failure mode", ErrUnavailable)
 
 // expiryBounds are the earliest and latest times at which a request's receipts can expire, on the monotonic clock.
 // The bounds differ after a resend, because the client cannot tell which attempt created the receipt.

@@ -76,7 +76,7 @@ func (q *settlementQueue) isClosed() bool {
 func (q *settlementQueue) add(s *settlement) bool {
 	victim, open := q.insert(&queuedSettlement{settlement: *s, stake: s.unitsAtStake()})
 	if open && s.changesBill() && q.tryClaimWarning() {
-		slog.Warn("stint: costs are waiting for the server, and are lost if the process exits without Client.Close", "err", s.err)
+		slog.Warn("stint: final costs are queued until the server is available, and will be lost if the process exits without Client.Close", "err", s.err)
 	}
 	if victim != nil {
 		q.client.reporter.report(&victim.settlement)

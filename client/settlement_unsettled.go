@@ -58,7 +58,7 @@ func (r *unsettledReporter) report(s *settlement) {
 	// ErrNoReceipt means that the lease has already expired, which needs no warning.
 	if s.lease && !errors.Is(s.err, ErrNoReceipt) {
 		r.reported.Add(1)
-		slog.Warn("stint: a lease is left to expire", "key", s.name, "id", s.id, "reason", string(s.reason), "err", s.err)
+		slog.Warn("stint: a lease could not be released, and is left to expire", "key", s.name, "id", s.id, "reason", string(s.reason), "err", s.err)
 	}
 	if !s.changesBill() {
 		return

@@ -106,7 +106,7 @@ func parseProxies(proxies []string) []netip.Prefix {
 		var err error
 		trusted[i], err = parsePrefix(p)
 		if err != nil {
-			panic(fmt.Sprintf("httplimit: the proxies %q are neither an address nor a range like 10.0.0.0/8", p))
+			panic(fmt.Sprintf("httplimit: invalid proxy %q: want an IP address or a CIDR range like 10.0.0.0/8", p))
 		}
 	}
 	return trusted

@@ -22,6 +22,6 @@ func (l *errorLog) observe(r *http.Request, d *Decision, err error) {
 	}
 	l.requests.Add(1)
 	if now := time.Now().Unix(); l.second.Swap(now) != now {
-		slog.ErrorContext(r.Context(), "the limit of a request cannot be checked", "passes", d.Allowed, "err", err, "requests", l.requests.Swap(0))
+		slog.ErrorContext(r.Context(), "stint: cannot check the rate limit of a request", "passes", d.Allowed, "err", err, "requests", l.requests.Swap(0))
 	}
 }

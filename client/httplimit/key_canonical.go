@@ -51,7 +51,7 @@ func (w *wrappedKey) legacyKey(r *http.Request) string {
 	}
 	warned := w.warned.Swap(true)
 	if !warned {
-		slog.WarnContext(r.Context(), "a key of httplimit is called by another function, so one caller may count under several keys, or several under one: pass it to New, And, Or or Combine itself")
+		slog.WarnContext(r.Context(), "an httplimit.Key is called by another function, so keys are not canonicalized and callers may be miscounted: pass the Key directly to New, And, Or or Combine")
 	}
 	return s.legacy
 }

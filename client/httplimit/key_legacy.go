@@ -66,7 +66,7 @@ func (f *legacyKeys) chooseKey(ctx context.Context, policy string, s keyForms) s
 		return s.key
 	}
 	if s.shared && legacyStatus == overridden {
-		f.warn(ctx, "several callers count under one key, because it has an override from before they were told apart: remove that", "policy", policy)
+		f.warn(ctx, "several callers share a legacy key from an earlier release, because that key has an override: remove the override to count them separately", "policy", policy)
 	}
 	return s.legacy
 }
@@ -88,7 +88,7 @@ func (f *legacyKeys) lookUpStatus(ctx context.Context, name string) keyStatus {
 	case ctx.Err() != nil:
 		return c
 	case !errors.Is(err, client.ErrUnavailable): // outages are reported elsewhere
-		f.warn(ctx, "a key cannot be looked up, so one caller may count under several keys, or several under one: allow the user INSPECT", "err", err)
+		f.warn(ctx, "cannot look up a key, so callers may be counted under the legacy keys of an earlier release: allow INSPECT for this user in the ACL", "err", err)
 	}
 	slot.Store(&cachedStatus{name, c, time.Now().Add(statusTTL)})
 	return c

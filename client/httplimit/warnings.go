@@ -33,19 +33,19 @@ var warningTexts = [...]string{
 		`have the proxy send X-Forwarded-For, and give the middleware the key httplimit.Address("127.0.0.1"), alone or in Or`,
 	proxyAddress: "stint: the client address looks like a proxy's, so all callers behind it share one limit and cannot be blocked: " +
 		`name all your proxies in a key of the middleware, as in httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))`,
-	proxyIsKey: "stint: a request without a key counts for its peer's address, which looks like a proxy's, so all such callers share one limit: " +
+	proxyIsKey: "stint: a request without a key is counted under its peer's address, which looks like a proxy's, so all such callers share one limit: " +
 		`add .Or(httplimit.Address("10.0.0.0/8")) to the key of this policy, with the addresses of your proxies`,
-	chosenAddress: "stint: a public peer has sent the client address in a header, so it may be chosen by the caller, and blocks apply to it only as a key: " +
+	chosenAddress: "stint: a public peer has sent the client address in a header, so the address may be chosen by the caller; it is used as a key, but not for address blocks: " +
 		"use httplimit.Address with the addresses of your proxies. If this peer is your own proxy and nobody else can connect, you can ignore this",
-	keyIsAddress: "stint: a key is an address, so a caller who chooses the key can use up another's limit or get its overrides: " +
+	keyIsAddress: "stint: a key is an address, so a caller who chooses the key can use up the limit of someone else's IP address, or get that address's overrides: " +
 		`return "" from your key function for the client's address, or use httplimit.Header or httplimit.Address`,
-	corsInside: "stint: a CORS layer runs after the limiter, so it cannot add to a 429 and a browser hides that from the page. " +
-		"If it passes preflights on, a handler that replies to them without a body may not be charged: " + corsAdvice,
-	preflightsCharged: "stint: preflights are charged, because they reach a handler although it replies only with CORS fields: " + corsAdvice,
+	corsInside: "stint: a CORS layer runs after the limiter, so 429 responses lack CORS headers and browsers hide them from the page. " +
+		"If the layer passes preflights on, a handler that replies to them without a body may not be charged: " + corsAdvice,
+	preflightsCharged: "stint: preflights are charged, because they reach an application handler, even though that handler only sends CORS headers: " + corsAdvice,
 	allMarked: "stint: preflights from many addresses have reached a handler, so for an hour all preflights are checked first, " +
-		"and those of a caller without a limit left are denied: " + corsAdvice,
+		"and are denied if the caller has used up its limit: " + corsAdvice,
 	preflightNotRefunded: "stint: a preflight that reached no handler stays charged, because its refund has failed: " +
-		"allow the user REFUND, or wrap the limiter in the CORS layer",
+		"allow REFUND for this user in the ACL, or wrap the limiter in the CORS layer",
 }
 
 // warnings logs each warning once.

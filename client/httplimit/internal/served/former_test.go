@@ -117,7 +117,7 @@ func TestOneCallerHasOneCounterAndKeepsWhatIsStored(t *testing.T) {
 		{"a network's block", Address(), "OVERRIDE|SET|p|2002:c000:221::/48|BLOCK", requests{sixToFour}, "n", ""},
 		{"a block of NAT64", Address(), "OVERRIDE|SET|p|64:ff9b::/64|BLOCK", requests{nat1}, "n", ""},
 		{"the exemption of a proxy's network", real, "OVERRIDE|SET|p|10.0.0.0/8|OPEN", requests{realIP("192.0.2.1"), realIP("192.0.2.1")}, "yn", ""},
-		{"the exemption of a proxy", real, "OVERRIDE|SET|p|10.0.0.1|OPEN", requests{realIP("192.0.2.1"), realIP("192.0.2.1")}, "yy", "several callers count under one key"},
+		{"the exemption of a proxy", real, "OVERRIDE|SET|p|10.0.0.1|OPEN", requests{realIP("192.0.2.1"), realIP("192.0.2.1")}, "yy", "several callers share a legacy key"},
 
 		{"inside another function", func(r *http.Request) string { return "x" + auth(r) }, "LIMIT|p|xbearer t", requests{token("bearer t"), token("bearer t")}, "nn", "is called by another function"},
 	} {
@@ -160,7 +160,7 @@ func TestAUserWithoutInspectKeepsFormerKeysAndIsWarned(t *testing.T) {
 	u := upgrade(t, "user app on nopass ~* +limit +@connection\n")
 	u.do("LIMIT|p|bearer t")
 	u.limit(client.Options{Dial: u.server.Dial, Username: "app", Password: "any", Timeout: time.Minute}, Header("Authorization"))
-	if got := u.passes(token("bearer t"), token("BEARER u")); got != "ny" || strings.Count(u.log.String(), "allow the user INSPECT") != 1 {
+	if got := u.passes(token("bearer t"), token("BEARER u")); got != "ny" || strings.Count(u.log.String(), "allow INSPECT for this user") != 1 {
 		t.Errorf("passed: %s, and the log has %q", got, &u.log)
 	}
 }
