@@ -138,8 +138,8 @@ func TestRestoreNamesWhatAPipeHasDone(t *testing.T) {
 		_, whole, _ := piped("", nil, "backup", "-", "--from", addr)
 		for _, x := range []struct{ input, want string }{
 			{"", "is empty"},
-			{whole[:len(whole)/2], "cut"},
-			{whole[:len(whole)-1], "cut"},
+			{whole[:len(whole)/2], "truncated"},
+			{whole[:len(whole)-1], "truncated"},
 			{strings.ReplaceAll(whole, "\n", "\r\n"), "without -t"},
 			{"Defaulted container\n" + whole, `20 bytes before the backup, beginning with "Defaulted container"`},
 			{"error: no such pod\n", "is not a state file"},
