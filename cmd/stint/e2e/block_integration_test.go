@@ -48,7 +48,7 @@ func TestBlockReachesGateways(t *testing.T) {
 		status, _, _ := askHTTP(t, n.HTTP()+"/check", "X-Forwarded-For", address)
 		return status == 200
 	}
-	n.says(1, "stint: say which key; nothing was changed. It can be api:203.0.113.9, @shop:203.0.113.9\n", "block", "203.0.113.9")
+	n.says(1, "stint: the key is ambiguous, so nothing was changed. Give one of api:203.0.113.9, @shop:203.0.113.9\n", "block", "203.0.113.9")
 	for _, c := range []struct {
 		typed, key, counter, caller string
 		passes                      func(string) bool

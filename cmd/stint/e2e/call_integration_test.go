@@ -52,7 +52,7 @@ func TestCall(t *testing.T) {
 		{"NOPE --x -1 -inf", 1, "", "stint: ERR unknown command 'NOPE', with args beginning with: '--x' '-1' '-inf'"},
 		{"", 2, "", "Usage: stint call [options] COMMAND [ARGUMENT…]\n\nExamples:\n"},
 		{"--timeout 0 PING", 2, "", "stint: --timeout: "},
-		{"--requirepass wrong PING", 1, "", "stint: it does not accept the password: WRONGPASS"},
+		{"--requirepass wrong PING", 1, "", "stint: the server does not accept the password: WRONGPASS"},
 		{"--requirepass= PING", 1, "", "stint: NOAUTH the server wants a password: give it with --password-file\n"},
 	} {
 		code, stdout, stderr := tool(t, append([]string{"call", "--addr", s.Addr, "--requirepass", "secret"}, strings.Fields(x.args)...)...)

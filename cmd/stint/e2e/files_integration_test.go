@@ -41,7 +41,7 @@ func TestTooFewOpenFilesAreRefused(t *testing.T) {
 				continue // they are refused for another reason
 			}
 			code, output := limited(t, limit, args...)
-			if code != 1 || !strings.HasPrefix(output, "stint: the system lets this process open ") || strings.Count(output, "\n") != 1 {
+			if code != 1 || !strings.HasPrefix(output, "stint: the open file limit is ") || strings.Count(output, "\n") != 1 {
 				t.Errorf("ulimit %s, %q: exit code %d, %.300s", limit, args, code, output)
 			}
 		}
@@ -93,7 +93,7 @@ func TestUnknownVariablesAreWarnedOf(t *testing.T) {
 	s := launchBy(t, []string{"env", "STINT_DIRR=x", "STINT_KEYS=true", "STINT_SERVICE_HOST=x"}, "--durability", "none")
 	s.awaitListening()
 	s.Stop() // completes the log
-	if strings.Count(s.Log(), "looks like an option but is none") != 1 || !strings.Contains(s.Log(), "name=STINT_DIRR") {
+	if strings.Count(s.Log(), "variable that matches no option") != 1 || !strings.Contains(s.Log(), "name=STINT_DIRR") {
 		t.Errorf("want a warning of STINT_DIRR alone:\n%s", s.Log())
 	}
 }

@@ -90,7 +90,7 @@ What you can do:
       Gives this key alone a burst of 200, then 1,000 a minute, for 12 hours. It keeps its usage, and may go on immediately.
 `, "why", "ACME")
 	n.says(0, "Denied most, a minute:\n  api:acme-corp  ", "top")
-	n.says(1, "stint: say which key; nothing was changed. It can be api:acme, api:acme-corp\n", "unblock", "acme")
+	n.says(1, "stint: the key is ambiguous, so nothing was changed. Give one of api:acme, api:acme-corp\n", "unblock", "acme")
 	n.says(0, "api:acme-corp passes now. Nothing is used: all 20 are left.", "unblock", "acme-corp")
 	expect(t, fmt.Sprint(n.Do("LIMIT", "api", "acme-corp", "20")), "[1 20 0 0 12000 ok]")
 
@@ -135,7 +135,7 @@ func TestErrorsAtNight(t *testing.T) {
 	t.Parallel()
 	n := &night{t: t, Server: start(t, "--requirepass", "secret")}
 	n.says(2, "stint: NOAUTH the server wants a password: give it with --password-file\n", "why", "acme")
-	n.says(2, "stint: it does not accept the password: WRONGPASS ", "why", "acme", "--requirepass", "wrong")
+	n.says(2, "stint: the server does not accept the password: WRONGPASS ", "why", "acme", "--requirepass", "wrong")
 	n.says(1, "stint: NOAUTH ", "unblock", "acme")
 	n.says(2, "stint: --password-file: the password cannot be read", "top", "--password-file", "/none")
 	n.says(1, "stint: there is no key acme, and no policy: stint why searches for a part of a key\n", "block", "acme", "--requirepass", "secret")
@@ -305,5 +305,5 @@ func TestKeysInUseAreSuggestedFirst(t *testing.T) {
 	expect(t, n.Do("POLICY", "SET", "api", "20", "100/m"), "OK")
 	expect(t, n.Do("POLICY", "SET", "quota", "calendar-window", "1000", "month"), "OK")
 	n.Do("LIMIT", "quota", "initech-llc")
-	n.says(1, "stint: say which key; nothing was changed. It can be quota:initech-llc, api:Initech, quota:Initech\n", "override", "Initech", "x10")
+	n.says(1, "stint: the key is ambiguous, so nothing was changed. Give one of quota:initech-llc, api:Initech, quota:Initech\n", "override", "Initech", "x10")
 }

@@ -150,7 +150,7 @@ func TestAServiceManagerThatIsNotThereStopsNothing(t *testing.T) {
 		testnet.Eventually(t, "the end of the reload is told", func() bool { return strings.Count(s.Log(), `message="READY=1"`) == 2 })
 		s.Stop()
 		for _, message := range []string{"READY=1", "RELOADING=1", "STOPPING=1"} {
-			if n := strings.Count(s.Log(), "the service manager cannot be told how far the server is"); n != 5 || !strings.Contains(s.Log(), "message=\""+message+"\"") {
+			if n := strings.Count(s.Log(), "the service manager cannot be told the server's state"); n != 5 || !strings.Contains(s.Log(), "message=\""+message+"\"") {
 				t.Errorf("%s: %d warnings, want 5, one of them of %s:\n%s", name, n, message, s.Log())
 			}
 		}

@@ -146,7 +146,7 @@ func TestMaxclientsBeyondTheOpenFilesIsRefused(t *testing.T) {
 	s.awaitListening()
 	c := s.Dial()
 	got, _ := c.Do("CONFIG", "SET", "maxclients", "118").(Error)
-	if !strings.Contains(string(got), "open 150 files only, sure to be enough for 117 clients") || !strings.Contains(string(got), "ulimit -n") {
+	if !strings.Contains(string(got), "limit is 150, which is only enough for 117 clients") || !strings.Contains(string(got), "ulimit -n") {
 		t.Errorf("118 clients: %q", got)
 	}
 	expect(t, c.Do("CONFIG", "SET", "maxclients", "117"), "OK")

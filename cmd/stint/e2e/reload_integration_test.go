@@ -193,7 +193,7 @@ func TestAStopDoesNotWaitForAFileThatHangs(t *testing.T) {
 	})
 	defer w.Close()
 	s.Stop()
-	if log := s.Log(); !strings.Contains(log, "gives neither data nor an error") {
+	if log := s.Log(); !strings.Contains(log, "is still blocked reading a file") {
 		t.Errorf("the log does not say that a file hangs:\n%s", log)
 	}
 }

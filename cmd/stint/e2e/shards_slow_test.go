@@ -125,7 +125,7 @@ func TestShardsAddRefusesBadTargets(t *testing.T) {
 	harness.Launch(t, harness.Command{Args: []string{"--addr", sidecar, "--upstream", nobody, "--requirepass", shardPassword}}).AwaitLog("msg=listening")
 	for want, addr := range map[string]string{
 		"no server listens":    nobody,
-		"is no cluster":        start(t, "--requirepass", shardPassword).Addr,
+		"is not a cluster":     start(t, "--requirepass", shardPassword).Addr,
 		"with --raft-addr":     start(t, "--requirepass", shardPassword, "--durability", "strict").Addr,
 		"the same password":    start(t, "--requirepass", "another-password").Addr,
 		"is a sidecar":         sidecar,
@@ -170,11 +170,11 @@ func TestShardsGrowAndShrink(t *testing.T) {
 	shardsAt(t, second, "remove", "2").ends(1, "a rebalance is running")
 	shardsAt(t, second, "list").ends(1, "STALLED")
 	statusOf(t, 1, "--addr", nodes[2].Addr, "--requirepass", shardPassword).problem(t, "rebalance", stalls)
-	watcher.signal(os.Interrupt).ends(1, "go on moving")
+	watcher.signal(os.Interrupt).ends(1, "keep moving")
 	shardsAt(t, nodes[1], "rebalance").says("Resuming").signal(os.Kill).ends(-1, "")
 	watcher = shardsAt(t, nodes[1], "rebalance").says("Resuming")
 	shardsAt(t, second, "rebalance", "--stop").ends(0, "Stopped")
-	watcher.ends(1, "somebody has stopped it")
+	watcher.ends(1, "was stopped by another command")
 
 	leader := slices.IndexFunc(nodes, func(s *Server) bool { return infoField(s.login().Do("INFO"), "raft_state") == "leader" })
 	watcher = shardsAt(t, nodes[leader], "rebalance").says(stalls)

@@ -99,7 +99,7 @@ func TestStatusOfAServerWithAProblem(t *testing.T) {
 
 	s = start(t, "--requirepass", "secret")
 	statusOf(t, 1, "--addr", s.Addr).problem(t, "refused", "NOAUTH")
-	statusOf(t, 1, "--addr", s.Addr, "--requirepass", "wrong").problem(t, "refused", "it does not accept the password")
+	statusOf(t, 1, "--addr", s.Addr, "--requirepass", "wrong").problem(t, "refused", "the server does not accept the password")
 	path := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(path, []byte("secret\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func TestStatusOverTLSAndSockets(t *testing.T) {
 		{slices.Concat([]string{"--addr", "tls:" + addr, "--cacert", clients.File}, shown), "certificate signed by unknown authority"},
 		{slices.Concat([]string{"--addr", "tls:" + addr, "--cacert", a.File, "--sni", "other.test"}, shown), "other.test"},
 		{[]string{"--addr", "tls:" + addr, "--cacert", a.File}, "certificate required"},
-		{[]string{"--addr", "tls:" + s.Addr}, "it does not speak TLS"},
+		{[]string{"--addr", "tls:" + s.Addr}, "the server does not speak TLS"},
 	} {
 		statusOf(t, 2, x.args...).problem(t, "unreachable", x.want)
 	}
@@ -238,7 +238,7 @@ func TestStatusOfNobody(t *testing.T) {
 	}
 	for args, want := range map[string]string{
 		"--addr x": `--addr: "x" is not an address`, "--addr 127.0.0.1:0": "port 0", "--timeout 0": "--timeout: ", "--for 2h": "--for: ",
-		"--cert x": "--cert and --key belong together", "--cacert /none": "--cacert: the file cannot be read", "--requirepass a --requirepass-file b": "give one of them",
+		"--cert x": "--cert and --key must be given together", "--cacert /none": "--cacert: the file cannot be read", "--requirepass a --requirepass-file b": "give one of them",
 	} {
 		if code, stdout, stderr := tool(t, slices.Concat([]string{"status"}, strings.Fields(args))...); code != 2 || stdout != "" || !strings.Contains(stderr, want) {
 			t.Errorf("%s: exit code %d, %q, want %q", args, code, stderr, want)

@@ -93,8 +93,8 @@ func TestBadFilesChangeNothing(t *testing.T) {
 			s.want(1, want, "apply", "--yes", s.file("bad.yaml", text))
 		}
 		s.want(1, "give --yes", "apply", s.file("bad.yaml", apiPolicy(1000)), "--remove", "envoy-rules")
-		s.want(1, "both files of rules", "apply", s.file("rules1.yaml", loginRule), s.file("rules2.yaml", loginRule))
-		s.want(1, "a directory stands for Envoy rules", "apply", s.dir)
+		s.want(1, "are both rules files", "apply", s.file("rules1.yaml", loginRule), s.file("rules2.yaml", loginRule))
+		s.want(1, "a directory may contain only Envoy rules", "apply", s.dir)
 		s.want(1, "cannot be read", "apply", filepath.Join(s.dir, "missing.yaml"))
 		s.want(1, "both given and removed", "apply", first, "--remove", "policies")
 		s.want(1, "want printable text", "apply", s.file("next.yaml", apiPolicy(7)), "--author", "a\nb")

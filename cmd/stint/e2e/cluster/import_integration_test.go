@@ -201,7 +201,7 @@ func TestImportFromRedisClusterWhileASlotMoves(t *testing.T) {
 	}
 	m.want(0, "201 unchanged", "import", m.url)
 	m.send(first, "ACL SETUSER importer -cluster|slots")
-	m.want(1, "whose masters the import finds with CLUSTER SLOTS", "import", m.url)
+	m.want(1, "listing its masters with CLUSTER SLOTS failed", "import", m.url)
 }
 
 func TestImportCopiesEveryTypeToEveryTopology(t *testing.T) {

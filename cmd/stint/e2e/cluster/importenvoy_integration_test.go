@@ -138,7 +138,7 @@ func TestKeysOfAnotherLimiterDoNotFailTheImport(t *testing.T) {
 		m.hit("rate_limit_alice", 3600, 5)
 		m.hit("rate_limit_my_shop", 3600, 5)
 		m.hit("dummy_shop_visits_alice", 3600, 5)
-		m.want(0, "3 not converted: they have no domain", "import", m.url)
+		m.want(0, "3 not converted: they match no domain", "import", m.url)
 		m.want(1, "3 not converted: no descriptor", "import", m.url, "--envoy-key-prefix", "prod:")
 	})
 }

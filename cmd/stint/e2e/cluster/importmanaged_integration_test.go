@@ -169,7 +169,7 @@ func TestImportBlamesThePasswordOnlyIfItIsWrong(t *testing.T) {
 			"DENIED Redis is running in protected mode":                       "protected mode",
 			"ERR wrong number of arguments for 'auth' command":                "has no users",
 			"ERR Client sent AUTH, but no password is set":                    "wants no password",
-			"ERR unknown command 'AUTH', with args beginning with: 'hunter2'": "has replied an error to AUTH",
+			"ERR unknown command 'AUTH', with args beginning with: 'hunter2'": "rejected AUTH",
 			"ERR invalid password":                                            "does not accept the user and password",
 		} {
 			m.throughProxy(replying("-"+reply+"\r\n", "AUTH"))

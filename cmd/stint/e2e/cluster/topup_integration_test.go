@@ -54,8 +54,8 @@ func TestThePrintedCommandEndsOnlyTheChange(t *testing.T) {
 		s.want(0, "The exemption lasts until", "why", "plan:pass")
 		s.script("DEBUG CLOCK 1894233600005000000", "OVERRIDE SET plan pass 600 month FOR 1d") // 5 ms later
 		s.want(0, "this applies again: 600 a month, until Fri 11 Jan 00:00", "override", "plan:pass", "open", "--for", "1h")
-		s.want(2, "is over", "block", "plan:k", "--until", "2030-01-01")
-		s.want(2, "is no time", "block", "plan:k", "--until", "Friday")
+		s.want(2, "is in the past", "block", "plan:k", "--until", "2030-01-01")
+		s.want(2, "is not a time", "block", "plan:k", "--until", "Friday")
 		s.want(2, "either", "override", "plan:k", "x2", "--until", "2030-02-01", "--for", "1h")
 		s.script("OVERRIDE SET plan long BLOCK FOR 1d", "OVERRIDE SET plan short 200 month FOR 1h")
 		s.want(0, "this applies again: blocked, until", "block", "plan:long", "--for", "1h")

@@ -47,7 +47,7 @@ func TestUsersWhoMayExportNeedNoNewRight(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.want(0, ": 1, with 70 units", "usage", "plan", "--user", "billing", "--password-file", password)
-		s.want(0, "it is unknown what failure modes", "usage", "plan", "--user", "tenant", "--password-file", password, "--readable")
+		s.want(0, "cannot read the unrecorded usage", "usage", "plan", "--user", "tenant", "--password-file", password, "--readable")
 	})
 }
 

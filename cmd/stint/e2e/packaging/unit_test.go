@@ -22,10 +22,10 @@ func setting(t *testing.T, name string) string {
 
 // TestTheUnitLetsTheServerStop holds the unit to the server's own limits.
 func TestTheUnitLetsTheServerStop(t *testing.T) {
-	// stopLimit in cmd/stint/signals.go, after which the server ends by itself.
-	own := regexp.MustCompile(`stopLimit +=[ ]*(\d+) \* time\.Millisecond`).FindStringSubmatch(read(t, "cmd/stint/signals.go"))
+	// shutdownTimeout in cmd/stint/signals.go, after which the server ends by itself.
+	own := regexp.MustCompile(`shutdownTimeout +=[ ]*(\d+) \* time\.Millisecond`).FindStringSubmatch(read(t, "cmd/stint/signals.go"))
 	if own == nil {
-		t.Fatal("cmd/stint/signals.go has no stopLimit in milliseconds")
+		t.Fatal("cmd/stint/signals.go has no shutdownTimeout in milliseconds")
 	}
 	limit, err := time.ParseDuration(own[1] + "ms")
 	if err != nil {
