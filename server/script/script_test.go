@@ -72,6 +72,14 @@ func TestModuloIsTheSameOnEveryProcessor(t *testing.T) {
 	}
 }
 
+// The expected text is that of C's printf.
+func TestTheAlternateFloatFormKeepsTheSign(t *testing.T) {
+	got, err := run(t, &Machine{MaxMemory: 4 << 20}, "return string.format('%#.0f %#g %#.0e', -1, -1.5, -2)")
+	if want := "$20\r\n-1. -1.50000 -2.e+00\r\n"; got != want || err != nil {
+		t.Errorf("got %q, %v, want %q", got, err, want)
+	}
+}
+
 // slow is a host whose commands take a second, and that stops scripts after a minute.
 type slow struct {
 	bounded

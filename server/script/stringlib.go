@@ -480,7 +480,7 @@ func (l *formatSpec) appendFloat(out []byte, f float64, form byte) []byte {
 	if finite && l.hasFlag('#') {
 		size = alternateFloatForm(size, form|0x20, precision)
 	}
-	s = l.signPrefix(len(size) < len(s) && s[0] == '-') + size
+	s = l.signPrefix(s[0] == '-') + size
 	if form < 'a' {
 		s = strings.ToUpper(s)
 	}
