@@ -30,9 +30,9 @@ type restoreWait struct {
 	claimed atomic.Bool // this node is about to install a backup, or has done so
 }
 
-// begin starts waiting if AwaitRestore is set, unless the node is already a member and has no import pending. It
+// startIfConfigured starts waiting if AwaitRestore is set, unless the node is already a member and has no import pending. It
 // also deletes leftover uploads.
-func (w *restoreWait) begin(g *Group, isMember bool) {
+func (w *restoreWait) startIfConfigured(g *Group, isMember bool) {
 	w.g = g
 	imports := g.hasImport()
 	w.waiting.Store(g.cfg.Port != nil && g.cfg.Port.AwaitRestore && (!isMember || imports))
@@ -45,9 +45,9 @@ func (w *restoreWait) begin(g *Group, isMember bool) {
 	}
 }
 
-// end stops waiting. It is safe to call as soon as a leader is known, because a leader finishes its import before
+// stopWaiting stops waiting. It is safe to call as soon as a leader is known, because a leader finishes its import before
 // it serves requests.
-func (w *restoreWait) end() { w.waiting.Store(false) }
+func (w *restoreWait) stopWaiting() { w.waiting.Store(false) }
 
 // updateFromProbes updates the wait from one round of the join loop's probes. If the cluster already exists but has
 // no leader, the wait ends: that is an ordinary outage, in which a replacement node applies failure modes like any
@@ -57,7 +57,7 @@ func (w *restoreWait) updateFromProbes(found []peer.Info) {
 	exists := slices.ContainsFunc(found, func(n peer.Info) bool { return n.Member })
 	w.arrived.Store(imports || exists)
 	if leader, _ := peer.FindLeader(found); exists && !imports && leader == "" {
-		w.end()
+		w.stopWaiting()
 	}
 }
 
@@ -112,7 +112,7 @@ func (f uploadFile) Close() error {
 // Every node must reply, because an unreachable node may belong to an existing cluster or hold another backup.
 // installBackup sets claimed before this check, so at most one of two concurrent restores succeeds.
 func (w *restoreWait) checkRestoreAllowed() error {
-	own := w.g.describeSelf()
+	own := w.g.localPeerInfo()
 	found, missing := []peer.Info{own}, map[string]error(nil)
 	if own.Cluster == "" && !own.Import {
 		found, missing = w.g.probeAll(own.Join)

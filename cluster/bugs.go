@@ -35,8 +35,8 @@ func dropReceipts(ks *engine.Keyspace) {
 	_ = ks.Install(ks.Latest(), deletes) // on an error the bug has no effect, which fails the test
 }
 
-// breaksCommits reports whether the enabled bug requires commitWithBug in place of commitEntry.
-func (s bugSwitch) breaksCommits() bool { return s.Has(seeded.EarlyReply) || s.Has(seeded.EarlyDrop) }
+// hasCommitBug reports whether the enabled bug requires commitWithBug in place of commitEntry.
+func (s bugSwitch) hasCommitBug() bool { return s.Has(seeded.EarlyReply) || s.Has(seeded.EarlyDrop) }
 
 // commitWithBug is a deliberately broken commitEntry that implements seeded.EarlyReply and seeded.EarlyDrop.
 func (p *proposer) commitWithBug(data []byte, now int64) error {

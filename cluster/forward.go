@@ -15,7 +15,7 @@ func (g *Group) forwardToLeader(pb *pendingBatch, leader leaderRoute) {
 		g.retryBatch(pb, leader)
 		return
 	}
-	if pb.claim() {
+	if pb.tryClaim() {
 		g.count.add(&g.count.Forwarded, 1)
 		g.sendBatch(pb, remoteNode{g.calls, leader.addr, string(leader.peer)}, leader)
 	}

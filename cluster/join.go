@@ -98,5 +98,5 @@ type joinRequest struct {
 }
 
 func (g *Group) askToJoin(ctx context.Context, addr, leader string) error {
-	return g.callLeader(ctx, addr, leader, rpc.KindJoin, joinRequest{string(g.id), g.cfg.NodeID, g.addr(), formatLevel(), "strict"})
+	return g.sendControlRPC(ctx, addr, leader, rpc.KindJoin, joinRequest{string(g.id), g.cfg.NodeID, g.addr(), formatLevel(), "strict"})
 }

@@ -15,7 +15,7 @@ import (
 // tryToBootstrap bootstraps a cluster from the probed nodes, if this node is the one to do so. That is the node
 // with an ImportFile, or else the node with the lowest --join address.
 func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason string, err error) {
-	own := g.describeSelf()
+	own := g.localPeerInfo()
 	if len(own.Join) != own.Expect {
 		return false, fmt.Sprintf("--join lists %d addresses, and --bootstrap-expect is %d", len(own.Join), own.Expect), nil
 	}

@@ -54,7 +54,7 @@ func (g *Group) updateRoute() {
 	if r == (leaderRoute{}) {
 		g.leaderlessSince = time.Now()
 	} else {
-		g.restoreWait.end()
+		g.restoreWait.stopWaiting()
 	}
 	if r.peer != "" {
 		g.discoveredAddrs.Clear() // the addresses in the new leader's configuration take precedence

@@ -50,7 +50,7 @@ func (g *Group) watchLeader(observations <-chan raft.Observation, notify <-chan 
 	}
 }
 
-// retryPause is the delay between retries or polls, for example before leadOnce runs again or a batch is resent.
+// retryPause is the delay between retries or polls, for example before serveAsLeader runs again or a batch is resent.
 const retryPause = 20 * time.Millisecond
 
 // runLeaderLoop acts as the leader until ctx is canceled or leadership is lost. Whenever an entry's outcome is
@@ -61,7 +61,7 @@ func (g *Group) runLeaderLoop(ctx context.Context) {
 	defer stop()
 	g.readers.Go(func() { g.progress.watchForStall(watching, g) })
 	for ctx.Err() == nil && g.raft.State() == raft.Leader {
-		err := g.leadOnce(ctx)
+		err := g.serveAsLeader(ctx)
 		g.term.Store(0)
 		g.updateRoute()
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errDeposed) {
@@ -74,9 +74,9 @@ func (g *Group) runLeaderLoop(ctx context.Context) {
 	}
 }
 
-// leadOnce commits a barrier, sets up the proposer, and serves batches until an error occurs. The barrier is valid
+// serveAsLeader commits a barrier, sets up the proposer, and serves batches until an error occurs. The barrier is valid
 // only if the term is the same before and after it.
-func (g *Group) leadOnce(ctx context.Context) error {
+func (g *Group) serveAsLeader(ctx context.Context) error {
 	term := g.raft.CurrentTerm()
 	if err := g.awaitFuture(g.raft.Barrier(enqueueTimeout)); err != nil {
 		return err

@@ -9,10 +9,10 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// relocateMember records a member's new address. The member must reply there with its Raft ID, which is unique to
+// updateMemberAddress records a member's new address. The member must reply there with its Raft ID, which is unique to
 // its data directory. The change is rejected if the member is also alive at its old address: the directory must
 // have been copied, and two nodes with one ID could vote twice.
-func (g *Group) relocateMember(ctx context.Context, s raft.Server, addr string) error {
+func (g *Group) updateMemberAddress(ctx context.Context, s raft.Server, addr string) error {
 	if string(s.Address) == addr {
 		g.discoveredAddrs.Delete(s.ID)
 		return nil

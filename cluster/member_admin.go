@@ -86,7 +86,7 @@ func (g *Group) runAdminCommand(c adminCommand) error {
 	case r.peer == "":
 		return &adminError{Text: g.noLeaderReason(), NoLead: true}
 	}
-	err := g.callLeader(ctx, r.addr, string(r.peer), rpc.KindAdmin, c)
+	err := g.sendControlRPC(ctx, r.addr, string(r.peer), rpc.KindAdmin, c)
 	switch {
 	case err == nil, errors.As(err, new(*adminError)):
 		return err

@@ -91,7 +91,7 @@ func (g *Group) maintainMembership(ctx context.Context) {
 		case <-ticker.C:
 		}
 		if s, err := g.findMember(string(g.id)); err == nil {
-			_ = g.relocateMember(ctx, s, g.addr())
+			_ = g.updateMemberAddress(ctx, s, g.addr())
 		}
 		// Failed steps are retried on the next tick.
 		g.publishCertExpiry(ctx)
@@ -173,7 +173,7 @@ func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 	for _, s := range config.Servers {
 		switch {
 		case string(s.ID) == r.ID:
-			return g.relocateMember(ctx, s, r.Addr)
+			return g.updateMemberAddress(ctx, s, r.Addr)
 		case identity.NodeName(string(s.ID)) == r.Node:
 			old = &s
 		case string(s.Address) == r.Addr:

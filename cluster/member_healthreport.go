@@ -129,7 +129,7 @@ func (g *Group) updateMember(ctx context.Context, m state.Member) error {
 	if err != nil {
 		return adminErrorf("%s", removedNodeReason(m.Node, m.Addr))
 	}
-	if err := g.relocateMember(ctx, s, m.Addr); err != nil {
+	if err := g.updateMemberAddress(ctx, s, m.Addr); err != nil {
 		return err
 	}
 	known := g.state.View().Members[m.ID]

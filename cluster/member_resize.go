@@ -72,8 +72,8 @@ type resizer struct {
 }
 
 var (
-	errHandedOver  = errors.New("the leader is not in the new member list, and the leadership transfer has not finished")
-	errSuspectList = errors.New("nothing is changed")
+	errTransferPending = errors.New("the leader is not in the new member list, and the leadership transfer has not finished")
+	errSuspectList     = errors.New("nothing is changed")
 )
 
 // tryResize probes the cluster and makes the required changes, all of which are idempotent.
@@ -117,7 +117,7 @@ func (r resizer) tryResize(ctx context.Context) error {
 	if err := r.checkListForTypos(ctx, leader, found); err != nil {
 		return err
 	}
-	var fit []state.Server // listed voters that follow this leader
+	var liveVoters []state.Server // listed voters that follow this leader
 	staying := 0
 	for _, s := range leader.Servers {
 		i := slices.IndexFunc(members, func(n peer.Info) bool { return n.ID == s.ID && n.Leader == leader.ID })
@@ -131,20 +131,20 @@ func (r resizer) tryResize(ctx context.Context) error {
 		}
 		staying++
 		if i >= 0 {
-			fit = append(fit, s)
+			liveVoters = append(liveVoters, s)
 		}
 	}
-	if slices.ContainsFunc(leader.Servers, leaves) && 2*len(fit) <= staying {
+	if slices.ContainsFunc(leader.Servers, leaves) && 2*len(liveVoters) <= staying {
 		return fmt.Errorf("only %d of the %d remaining voters respond, which is not a quorum: start the others first. The list is %s",
-			len(fit), staying, strings.Join(r.Members, ", "))
+			len(liveVoters), staying, strings.Join(r.Members, ", "))
 	}
 	if !r.isListed(leader.Addr) {
-		for _, s := range fit {
+		for _, s := range liveVoters {
 			if err = r.sendAdminCommand(ctx, leader, "transfer", s, "takes over the leadership"); err == nil {
 				break
 			}
 		}
-		return cmp.Or(err, errHandedOver)
+		return cmp.Or(err, errTransferPending)
 	}
 	var errs []error // continue after an error: demoting a live voter may fail until a dead voter is demoted
 	for _, s := range leader.Servers {

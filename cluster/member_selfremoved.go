@@ -88,5 +88,5 @@ func (m *removalWatch) checkRemoved(g *Group, r leaderRoute) (removed, known boo
 		return !slices.ContainsFunc(leaders, listsThis), true
 	}
 	_, wasMember := g.state.View().Members[string(g.id)]
-	return true, wasMember && !listsThis(g.describeSelf())
+	return true, wasMember && !listsThis(g.localPeerInfo())
 }

@@ -82,7 +82,7 @@ func (g *Group) shutDown(ctx context.Context) error {
 }
 
 // drainInFlightEntries waits for in-flight entries before Raft is shut down. A shutdown drops their futures, which
-// would leak the goroutines started by awaitCall. After ctx is done it still waits briefly, and for as long as a
+// would leak the goroutines started by awaitRaftCall. After ctx is done it still waits briefly, and for as long as a
 // log write is hung.
 func (g *Group) drainInFlightEntries(ctx context.Context) {
 	done := make(chan struct{})

@@ -51,7 +51,7 @@ type guardedState struct {
 func (s guardedState) Apply(e *raft.Log) any {
 	s.g.deferred.awaitDurable(e.Index)
 	if s.g.failure() != nil {
-		return nil // awaitCall reports the failure to the proposer
+		return nil // awaitRaftCall reports the failure to the proposer
 	}
 	return s.State.Apply(e)
 }

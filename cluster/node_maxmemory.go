@@ -22,7 +22,7 @@ func (g *Group) ShareMaxMemory(bytes int64) error {
 	tell := func(addr, id string) error {
 		ctx, cancel := context.WithTimeout(g.ctx, statsTimeout)
 		defer cancel()
-		return g.callLeader(ctx, addr, id, rpc.KindMaxMemory, bytes)
+		return g.sendControlRPC(ctx, addr, id, rpc.KindMaxMemory, bytes)
 	}
 	leader := g.leader()
 	if leader.peer != "" {

@@ -118,7 +118,7 @@ func (g *Group) startOrJoinCluster() error {
 	if err := checkImportMarker(&g.cfg, member, g.hasImport()); err != nil {
 		return err
 	}
-	g.restoreWait.begin(g, member)
+	g.restoreWait.startIfConfigured(g, member)
 	switch {
 	case has:
 		if err := g.recoverQuorum(); err != nil {

@@ -35,7 +35,7 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 	case rpc.KindForward:
 		g.runForwarded(payload, reply)
 	case rpc.KindProbe:
-		replyJSON(g.describeSelf())
+		replyJSON(g.localPeerInfo())
 	case rpc.KindPoll:
 		replyJSON(g.failover.ServePoll(payload))
 	case rpc.KindClock:

@@ -11,8 +11,8 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// describeSelf returns this node's reply to a probe.
-func (g *Group) describeSelf() peer.Info {
+// localPeerInfo returns this node's reply to a probe.
+func (g *Group) localPeerInfo() peer.Info {
 	n := peer.Info{
 		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Cluster: g.currentClusterID(), Level: formatLevel(),
 		Durability: "strict", Import: g.hasImport(), Stopping: g.stopping.Load(), Restoring: g.restoreWait.claimed.Load(),
@@ -36,7 +36,7 @@ func (g *Group) describeSelf() peer.Info {
 func (g *Group) probeAll(addrs []string) (found []peer.Info, missing map[string]error) {
 	return peer.ProbeAll(addrs, func(addr string) (peer.Info, error) {
 		if addr == g.addr() {
-			return g.describeSelf(), nil
+			return g.localPeerInfo(), nil
 		}
 		n, err := g.probeNode(g.ctx, addr, "")
 		if err == nil && n.Addr != addr { // stale DNS may have left the pooled connection pointing at another node

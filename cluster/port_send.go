@@ -32,9 +32,9 @@ func (g *Group) callJSON(ctx context.Context, addr, to string, kind uint8, reque
 	return rpc.CallJSON(ctx, g.calls, addr, to, kind, request, reply)
 }
 
-// callLeader sends an RPC whose reply is empty on success. If the receiver rejects the request, the error is an
+// sendControlRPC sends an RPC whose reply is empty on success. If the receiver rejects the request, the error is an
 // *adminError.
-func (g *Group) callLeader(ctx context.Context, addr, id string, kind uint8, request any) error {
+func (g *Group) sendControlRPC(ctx context.Context, addr, id string, kind uint8, request any) error {
 	var rejection *adminError
 	if err := g.callJSON(ctx, addr, id, kind, request, &rejection); err != nil || rejection == nil {
 		return err

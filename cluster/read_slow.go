@@ -13,7 +13,7 @@ import (
 func (g *Group) runSlowRead(pb *pendingBatch) {
 	g.slowRead <- struct{}{}
 	term := g.term.Load()
-	if !pb.claim() {
+	if !pb.tryClaim() {
 		<-g.slowRead
 		return
 	}

@@ -38,13 +38,13 @@ func (g *Group) sendToShard(pb *pendingBatch) {
 		g.completeBatch(pb, stateQueued, store.NotApplied, store.CauseOther.Reason(to.Why))
 	case to.Why != "":
 		g.retryBatch(pb, leaderRoute{})
-	case pb.claim():
+	case pb.tryClaim():
 		g.sendBatch(pb, remoteNode{g.siblings, to.Node.Addr, to.Node.ID}, leaderRoute{})
 	}
 }
 
-// retryShard resends a batch to another shard after retryPause.
-func (g *Group) retryShard(pb *pendingBatch) {
+// retryShardBatch resends a batch to another shard after retryPause.
+func (g *Group) retryShardBatch(pb *pendingBatch) {
 	g.shards.Suspect(pb.shard)
 	time.AfterFunc(retryPause, func() {
 		if pb.state.Load() == stateQueued {

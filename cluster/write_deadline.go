@@ -95,8 +95,8 @@ type deadlines struct {
 
 	mu       sync.Mutex
 	batches  []*pendingBatch
-	spare    []*pendingBatch // an empty slice that checkAll swaps with batches
-	checking bool            // checkAll is scheduled or running
+	spare    []*pendingBatch // an empty slice that expireOverdueBatches swaps with batches
+	checking bool            // expireOverdueBatches is scheduled or running
 }
 
 func (d *deadlines) monitorFor(p remoteNode) *leaderMonitor {
@@ -113,11 +113,11 @@ func (d *deadlines) add(pb *pendingBatch) {
 	d.batches = append(d.batches, pb)
 	if !d.checking {
 		d.checking = true
-		time.AfterFunc(d.timeout/16, d.checkAll)
+		time.AfterFunc(d.timeout/16, d.expireOverdueBatches)
 	}
 }
 
-func (d *deadlines) checkAll() {
+func (d *deadlines) expireOverdueBatches() {
 	d.mu.Lock()
 	all := d.batches
 	d.batches = d.spare
@@ -135,7 +135,7 @@ func (d *deadlines) checkAll() {
 	clear(left)
 	d.spare, d.checking = all[:0], len(d.batches) > 0
 	if d.checking {
-		time.AfterFunc(d.timeout/16, d.checkAll)
+		time.AfterFunc(d.timeout/16, d.expireOverdueBatches)
 	}
 }
 

@@ -109,7 +109,7 @@ func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest 
 	}()
 	g.count.add(&g.count.Batches, len(p.ran))
 	switch {
-	case data != nil && g.bugs.breaksCommits():
+	case data != nil && g.bugs.hasCommitBug():
 		err = p.commitWithBug(data, now)
 	case data != nil:
 		ran := time.Now()
@@ -178,7 +178,7 @@ func (p *proposer) runOnOverlay(batches []*pendingBatch) (data []byte, now int64
 				rest = batches[i:]
 				break
 			}
-			if pb == nil || (pb.state.Load() != stateRunning && !pb.claim()) {
+			if pb == nil || (pb.state.Load() != stateRunning && !pb.tryClaim()) {
 				continue // the batch has timed out or already failed
 			}
 			if shard != nil {
@@ -311,11 +311,11 @@ func isNotApplied(err error) bool {
 // the entry's outcome is unknown.
 func (p *proposer) commitEntry(data []byte, now int64) error {
 	g := p.g
-	// Call Apply inside awaitCall's goroutine. Go's scheduler runs the most recently woken goroutine first, and
+	// Call Apply inside awaitRaftCall's goroutine. Go's scheduler runs the most recently woken goroutine first, and
 	// that should be Raft's. Otherwise Raft would queue behind all the connections woken by the previous round's
 	// replies.
 	var f raft.ApplyFuture
-	if err := g.awaitCall(func() error { f = g.raft.Apply(data, enqueueTimeout); return f.Error() }); isNotApplied(err) {
+	if err := g.awaitRaftCall(func() error { f = g.raft.Apply(data, enqueueTimeout); return f.Error() }); isNotApplied(err) {
 		return errNotApplied
 	} else if err != nil {
 		return err
@@ -331,9 +331,9 @@ func (p *proposer) commitEntry(data []byte, now int64) error {
 }
 
 // awaitFuture waits until f completes or Raft has stopped. Some futures never complete after a shutdown.
-func (g *Group) awaitFuture(f raft.Future) error { return g.awaitCall(f.Error) }
+func (g *Group) awaitFuture(f raft.Future) error { return g.awaitRaftCall(f.Error) }
 
-func (g *Group) awaitCall(wait func() error) error {
+func (g *Group) awaitRaftCall(wait func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- wait() }()
 	select {

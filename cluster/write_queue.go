@@ -59,9 +59,9 @@ const (
 	stateDone
 )
 
-// claim moves a queued batch to stateRunning, giving the caller exclusive access. It returns false if the batch has
+// tryClaim moves a queued batch to stateRunning, giving the caller exclusive access. It returns false if the batch has
 // timed out.
-func (pb *pendingBatch) claim() bool { return pb.state.CompareAndSwap(stateQueued, stateRunning) }
+func (pb *pendingBatch) tryClaim() bool { return pb.state.CompareAndSwap(stateQueued, stateRunning) }
 
 // resetToQueued discards the replies of a batch that definitely was not applied, and moves it back to stateQueued.
 // It returns false if the batch has timed out.
@@ -265,7 +265,7 @@ func (g *Group) dispatchWaiting() {
 // differs from tried, or after retryPause. Its timeout keeps running.
 func (g *Group) retryBatch(pb *pendingBatch, tried leaderRoute) {
 	if pb.shard != 0 {
-		g.retryShard(pb)
+		g.retryShardBatch(pb)
 		return
 	}
 	g.mu.Lock()

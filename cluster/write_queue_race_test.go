@@ -20,7 +20,7 @@ func TestADeadlineDuringARetryIsNeverNotApplied(t *testing.T) {
 		tk := &pendingBatch{batch: b}
 		var retries sync.WaitGroup
 		retries.Go(func() {
-			for i := 0; tk.claim(); i++ {
+			for i := 0; tk.tryClaim(); i++ {
 				tk.mayHaveWritten = true
 				tk.state.Store(stateInFlight)
 				if i == 1000 || !tk.resetToQueued() {

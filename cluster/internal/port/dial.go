@@ -173,7 +173,7 @@ func (p *Port) dialHintedIPs(ctx context.Context, addr string, h hello, nameEnde
 			break
 		}
 		p.markHintFailing(k.Hint)
-		if h.probe && isDown(last.err) {
+		if h.probe && isPeerDownError(last.err) {
 			break
 		}
 		tried = k.verified

@@ -16,20 +16,20 @@ var ErrDown = errors.New("the node is down")
 // Probe sends a probe RPC (Version1.Probe) on a new connection, so that an error never comes from a stale pooled
 // connection.
 func (p *Port) Probe(ctx context.Context, addr, id string) ([]byte, error) {
-	reply, err := p.probe(ctx, addr, id)
+	reply, err := p.probeOnNewConn(ctx, addr, id)
 	verdict := err
 	if both, ok := errors.AsType[*fallbackError](err); ok {
 		verdict = both.hint // trust the result at the node's last known IP, because DNS may be stale
 	}
-	if isDown(verdict) {
+	if isPeerDownError(verdict) {
 		err = fmt.Errorf("%w: %w", ErrDown, err)
 	}
 	return reply, err
 }
 
-// isDown recognises a connection that was refused or reset, or closed by a proxy without a backend. Timeouts, DNS
+// isPeerDownError recognises a connection that was refused or reset, or closed by a proxy without a backend. Timeouts, DNS
 // and TLS errors and a lack of sockets say nothing about the peer's process.
-func isDown(err error) bool {
+func isPeerDownError(err error) bool {
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		return refused.Code == WrongReceiver
 	}
@@ -39,7 +39,7 @@ func isDown(err error) bool {
 	return errors.Is(err, io.EOF)
 }
 
-func (p *Port) probe(ctx context.Context, addr, id string) (reply []byte, err error) {
+func (p *Port) probeOnNewConn(ctx context.Context, addr, id string) (reply []byte, err error) {
 	c, _, err := p.dialAndHandshake(ctx, addr, hello{To: id, probe: true})
 	if err != nil {
 		return nil, err

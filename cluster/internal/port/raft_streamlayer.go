@@ -59,7 +59,7 @@ func IsStale(err error) bool {
 	if wrapped, ok := err.(interface{ Cause() error }); ok {
 		err = wrapped.Cause()
 	}
-	return isDown(err)
+	return isPeerDownError(err)
 }
 
 // dialSelf connects to this node through an in-memory pipe, because behind NAT a node may be unable to reach its

@@ -31,7 +31,7 @@ func (p *Port) verifyPeerVersion(ctx context.Context, version uint8, addr, id st
 	if version > 1 {
 		return nil
 	}
-	reply, err := p.probe(ctx, addr, id)
+	reply, err := p.probeOnNewConn(ctx, addr, id)
 	if err != nil {
 		// Do not wrap err: a *RefusedError here, as from another node at a stale address, does not mean that the
 		// peer is incompatible.

@@ -110,7 +110,7 @@ func (s Side) verdictForConflicts(conflicts []peer.Info) Verdict {
 			"stint status on a dropped node says how to back it up"}
 	case hasMajority && s.HasLeader && len(listed) > 0:
 		return Verdict{Text: who + ". This node's cluster has a majority of the listed nodes, and goes on. If the list is right, " +
-			"stop " + joinAddrs(listed) + ", move the data directory there away, and start it with this node's list"}
+			"stop " + formatNodeList(listed) + ", move the data directory there away, and start it with this node's list"}
 	case len(listed) == 0:
 		return Verdict{Text: who + ". The two sides disagree about the members, and each grants the full limit: " +
 			"compare their lists, correct the wrong one, and run stint status again"}
@@ -135,7 +135,7 @@ func describeConflicts(conflicts []peer.Info) string {
 	return strings.Join(clauses, "; ")
 }
 
-func joinAddrs(nodes []peer.Info) string {
+func formatNodeList(nodes []peer.Info) string {
 	var names []string
 	for _, n := range nodes {
 		names = append(names, "the node at "+n.ProbedAddr)
