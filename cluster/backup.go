@@ -71,8 +71,8 @@ func (g *Group) appliedIndexAfterBarrier() (uint64, error) {
 	if g.term.Load() == 0 {
 		return 0, errNoLeader
 	}
-	// A restore reports usage as missing from the backup's latest timestamp on, which in an idle cluster may be
-	// days old. Commit an empty entry to advance that timestamp.
+	// After a restore, usage from the backup's latest timestamp onward is reported as missing. In an idle cluster
+	// that timestamp may be days old, so commit an empty entry to advance it.
 	if (shardHost{g}).LeaderNow() > g.cfg.Keyspace.Latest()+maxLogTimeLag {
 		ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
 		defer cancel()

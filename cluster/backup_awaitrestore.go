@@ -45,8 +45,8 @@ func (w *restoreWait) startIfConfigured(g *Group, isMember bool) {
 	}
 }
 
-// stopWaiting stops waiting. It is safe to call as soon as a leader is known, because a leader finishes its import before
-// it serves requests.
+// stopWaiting ends the wait for a backup. It is safe to call as soon as a leader is known, because a leader
+// finishes its import before it serves requests.
 func (w *restoreWait) stopWaiting() { w.waiting.Store(false) }
 
 // updateFromProbes updates the wait from one round of the join loop's probes. If the cluster already exists but has

@@ -42,7 +42,7 @@ type clusterClock struct {
 	log      *slog.Logger
 
 	leader atomic.Pointer[leaderClock] // the clock of this node's latest term as leader; nil if it has never led
-	frozen atomic.Int64                // the test clock: notFrozen, or unix ns
+	frozen atomic.Int64                // the time at which tests have frozen the clock, in Unix ns, or notFrozen
 	skew   atomic.Int64                // how far the local wall clock was ahead when it was rejected as skewed, in ns
 
 	mu         sync.Mutex   // held while wallOffset or the keyspace's offset changes
@@ -60,7 +60,7 @@ type clockHost interface {
 	Leads() bool // the node is elected and has started serving requests
 }
 
-// notFrozen is the value of the test clock while the real clock runs.
+// notFrozen is the value of clusterClock.frozen while the clock runs normally.
 const notFrozen = -1
 
 func (c *clusterClock) freezeAt(ns int64) {

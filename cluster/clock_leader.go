@@ -14,7 +14,7 @@ import (
 // leaderClock is the decision clock while this node is the leader. It starts at a time derived from a majority's
 // clock readings and then follows the monotonic clock, so wall clock changes do not affect it.
 type leaderClock struct {
-	frozen *atomic.Int64 // notFrozen, or unix ns
+	frozen *atomic.Int64 // points to clusterClock.frozen
 	wall   func() time.Time
 
 	mu     sync.Mutex
@@ -22,7 +22,7 @@ type leaderClock struct {
 	start  time.Time // the monotonic reading that corresponds to anchor
 }
 
-// now returns the time, or latest if that is later.
+// now returns the clock's current value, or latest if that is later. Both are Unix nanoseconds.
 func (c *leaderClock) now(latest int64) int64 { return c.timeAt(c.wall(), latest) }
 
 // timeAt returns the clock's value at the monotonic reading mono, or latest if that is later.

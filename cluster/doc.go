@@ -3,12 +3,12 @@
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
 // A Group is one node's replica, and implements store.Store. Every node accepts batches of commands, and the leader
-// runs them. Their changes go into the log, and their replies go out when a majority of the nodes has the
-// changes on disk. A read-only batch writes no entry, but waits for a quorum to confirm that this node is still the
-// leader, as in Raft's read index protocol.
+// runs them. Their changes go into the log, and their replies go out when a majority of the nodes has the changes
+// on disk. A batch that changes nothing needs no entry, but waits for a quorum to confirm that this node is still
+// the leader, as in Raft's read index protocol.
 //
-// docs/internals/invariants.md lists the rules that make this safe. There are no globals, so several Groups can live
-// in one process. A Group without a port is a cluster of one node, which is how a single server makes every
+// docs/internals/invariants.md lists the rules that make this safe. There are no globals, so several Groups can
+// live in one process. A Group without a port is a cluster of one node, which is how a single server makes every
 // decision durable.
 //
 // The package knows no commands and talks to no clients: the store.Executor that it gets runs the commands.
@@ -50,8 +50,8 @@
 // # The write path
 //
 // Group.Run (write_queue.go) takes a batch, and a follower forwards it (forward.go). The leader's proposer
-// (write_proposer.go) runs all queued batches on an overlay of the committed state, and proposes the write set as one
-// entry (group commit).
+// (write_proposer.go) runs all queued batches on an overlay of the committed state, and proposes the write set as
+// one entry (group commit).
 //
 //   - The leader syncs an entry while it replicates it, so a commit takes one sync and one round trip
 //     (log_deferredsync.go). Changes of the members, barriers and all entries of a bbolt log are synced before they are
@@ -64,36 +64,36 @@
 //   - A batch times out only if its leader makes no progress (write_deadline.go). Overload causes backpressure
 //     instead, because each connection has only one batch in flight.
 //
-// A batch that is not decided has a store.Reason: a cause that programs branch on, and a text for people. Only the text
-// travels between nodes, and other releases match it. So package store alone formats and parses it.
+// A batch that is not decided has a store.Reason: a cause that programs branch on, and a text for people. Only the
+// text travels between nodes, and other releases match it. So package store alone formats and parses it.
 //
 // # The life of a node
 //
-// A new node probes the nodes of --join (join.go). If all are new, one of them bootstraps the cluster. Otherwise the
-// leader adds the node as a non-voter, and promotes it when it has kept up for 5 seconds (member_changes.go). A server
-// ID has a random part that is created with the data directory, and the handshake names the cluster, the sender and the
-// receiver. Each node reports to the leader four times a second (member_healthreport.go).
+// A new node probes the nodes of --join (join.go). If all are new, one of them bootstraps the cluster. Otherwise
+// the leader adds the node as a non-voter, and promotes it when it has kept up for 5 seconds (member_changes.go). A
+// server ID has a random part that is created with the data directory, and the handshake names the cluster, the
+// sender and the receiver. Each node reports to the leader four times a second (member_healthreport.go).
 //
-// A follower has caught up if it had every committed entry within the last two election timeouts, and since it was last
-// unreachable. It gets up to 256 entries or 4 MiB for each round trip. A node so distant that the quorum commits more
-// in that time stays behind and is never ready; at 80 ms, that is 3,200 entries a second.
+// A follower has caught up if it had every committed entry within the last two election timeouts, and since it was
+// last unreachable. It gets up to 256 entries or 4 MiB for each round trip. A node so distant that the quorum
+// commits more in that time stays behind and is never ready; at 80 ms, that is 3,200 entries a second.
 //
-// At a restart, the node applies its log up to the second-to-last proposal (log_replay.go). A leader has one entry in flight,
-// so each proposal proves that its predecessor is committed. An empty entry follows each election and each change of a
-// policy or an override, so that the replay includes that change.
+// At a restart, the node applies its log up to the second-to-last proposal (log_replay.go). A leader has one entry
+// in flight, so each proposal proves that its predecessor is committed. An empty entry follows each election and
+// each change of a policy or an override, so that the replay includes that change.
 //
-// A leader that stops pauses its proposer between two entries, and transfers the leadership to a voter that has them
-// all (leader_transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have all their
-// replies. They send the batches that it did not accept to the new leader.
+// A leader that stops pauses its proposer between two entries, and transfers the leadership to a voter that has
+// them all (leader_transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have all
+// their replies. They send the batches that it did not accept to the new leader.
 //
-// A snapshot starts between two entries, when the log has grown by half the size of the last snapshot and by at least
-// Config.SnapshotBytes.
+// A snapshot starts between two entries, when the log has grown by half the size of the last snapshot and by at
+// least Config.SnapshotBytes.
 //
 // # Time
 //
 // A new leader starts from its wall clock, unless that is more than 5 s ahead of what the log and its peers' clocks
-// suggest. From then on it uses only its monotonic clock. A reply that is more than a second past the log's latest time
-// waits until that time is committed.
+// suggest. From then on it uses only its monotonic clock. A reply that is more than a second past the log's latest
+// time waits until that time is committed.
 //
 // Each node reads the voters' wall clocks every second, and a new leader does so before it decides. A node's offset
 // between the wall clock and the decision clock changes only if a majority contradicts it. The offset converts unix
@@ -120,8 +120,9 @@
 //	maintainMembership        promotes non-voters and removes departed nodes
 //	progress.watchForStall    resigns if nothing is committed
 //
-// runJoinLoop runs until the node is a member, and splitBrain.Run checks for a split brain from the start. Slow reads and slow
-// responses to peers get a goroutine each. Raft, the transport and the shard coordinator have their own.
+// runJoinLoop runs until the node is a member, and splitBrain.Run checks for a split brain from the start. Slow
+// reads and slow responses to peers get a goroutine each. Raft, the transport and the shard coordinator have their
+// own.
 //
 // # Locks
 //

@@ -52,7 +52,7 @@ func (g *Group) runJoinLoop() {
 func (g *Group) tryToJoin() (joined bool, reason string, err error) {
 	join, expect := g.cfg.Port.seedAddrs()
 	found, missing := g.probeAll(join)
-	g.stoppedPeers.recordProbes(found, missing, join, len(missing)) // all missing nodes must be stopped: an unreachable node may be serving, or be a single server
+	g.stoppedPeers.recordProbes(found, missing, join, len(missing)) // every missing node must be known to be stopped: one that is only unreachable may still be serving
 	g.restoreWait.updateFromProbes(found)
 	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	for _, n := range members {

@@ -39,7 +39,7 @@ func (g *Group) leader() leaderRoute {
 // updateRoute refreshes the route to the leader from Raft's state, and dispatches the waiting batches.
 func (g *Group) updateRoute() {
 	defer g.dispatchWaiting()
-	defer g.signalChange() // even if the route stays: the members may have changed
+	defer g.signalChange() // signal even if the route is unchanged, because the membership may have changed
 	g.mu.Lock()
 	r := leaderRoute{self: g.term.Load() != 0}
 	if addr, id := g.raft.LeaderWithID(); !r.self && id != g.id {

@@ -141,8 +141,8 @@ func (w *watchedLog) Get(key []byte) ([]byte, error) {
 	return w.LogStore.Get(key)
 }
 
-// GetLog reads an entry. On a read error it fail-stops the node and returns a no-op entry with term 0, because Raft
-// could panic on the error; see node_failstop.go.
+// GetLog reads an entry. On any error other than raft.ErrLogNotFound, it fail-stops the node and returns a no-op
+// entry with term 0, because Raft could panic on the error; see node_failstop.go.
 func (w *watchedLog) GetLog(index uint64, e *raft.Log) error {
 	if w.failure() == nil {
 		err := w.LogStore.GetLog(index, e)

@@ -22,8 +22,9 @@ import (
 // ResizeConfig holds the parameters of Resize.
 type ResizeConfig struct {
 	Members []string // Raft addresses of the desired voters
-	// Join lists the addresses of nodes that may be about to leave. If no cluster member responds, Resize succeeds
-	// only if each of these nodes has no data or has a hostname that does not resolve.
+	// Join lists the addresses of nodes that may be about to leave. If no cluster member responds, Resize fails
+	// while an unreachable node in Join, but not in Members, may be a voter. A node whose hostname does not resolve
+	// counts as gone.
 	Join []string
 	// MustRespond makes Resize fail if no listed node responds, because all addresses may be misspelled.
 	MustRespond bool
@@ -81,8 +82,8 @@ func (r resizer) tryResize(ctx context.Context) error {
 	found, failed := r.probeAll(ctx, slices.Concat(r.Members, r.Join))
 	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	if len(members) == 0 {
-		// A single server is recognized by its Raft port accepting and then closing connections. In that case there
-		// is no cluster, so a node that is down cannot be a voter.
+		// A single server is recognized by its Raft port accepting and then closing connections. If the only listed
+		// node is a single server, a node that refuses connections is not treated as a possible voter.
 		first := failed[r.Members[0]]
 		single := len(r.Members) == 1 && (errors.Is(first, io.EOF) || errors.Is(first, syscall.ECONNRESET))
 		for _, addr := range r.Join {

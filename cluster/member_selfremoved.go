@@ -71,7 +71,7 @@ func (m *removalWatch) checkRemoved(g *Group, r leaderRoute) (removed, known boo
 	foreign := func(n peer.Info) bool { return n.Cluster != g.currentClusterID() || n.ID == string(g.id) }
 	found, failed := g.probeAll(addrs)
 	found = slices.DeleteFunc(found, foreign)
-	var expected []string // only listed voters, because a rollout will not restart unlisted ones
+	var expected []string // omits voters that the members file excludes, because a rollout will not restart them
 	config := g.latestConfiguration()
 	for _, s := range config.Servers {
 		if s.Suffrage == raft.Voter && !g.cfg.Port.membersFileOmits(string(s.Address)) {

@@ -17,7 +17,7 @@ const (
 	refusedFor    = 10 * time.Second
 	unresolvedFor = 35 * time.Second
 
-	quorumStoppedTTL = 2 * peer.ProbeTimeout // longer than the time between a leaderless node's probes
+	quorumStoppedTTL = 2 * peer.ProbeTimeout // how long a detection stays valid; a leaderless node probes more often than this
 )
 
 // stoppedPeerTracker detects that the quorum is lost because peers are not running, rather than through a fault of

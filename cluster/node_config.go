@@ -23,9 +23,9 @@ type Config struct {
 	// Port configures the Raft port. It is nil for a single node without peers.
 	Port *PortConfig
 
-	Keyspace  *engine.Keyspace // empty; the Group fills it
+	Keyspace  *engine.Keyspace // must be empty; the Group loads the replicated state into it
 	Executor  store.Executor
-	Begin     func(*engine.Tx) // optional transaction, committed before a new leader serves requests and whenever the format level rises
+	Begin     func(*engine.Tx) // optional transaction, committed before a new leader serves requests and when the format level rises; with shards, only on the first shard
 	Log       LogStore         // closed by Close
 	Snapshots raft.SnapshotStore
 
@@ -65,7 +65,7 @@ type Config struct {
 	Clients []string // addresses at which clients reach this node
 	Version string   // the release of this binary
 
-	DecisionTimeout time.Duration // how long a command may wait; 0: 500 ms
+	DecisionTimeout time.Duration // how long a command waits for a leader that makes no progress; 0: 500 ms
 	ElectionTimeout time.Duration // how long a node waits for the leader before an election; 0: 1 s
 	SnapshotBytes   int64         // minimum log size that triggers a snapshot; 0: 64 MiB
 
@@ -101,7 +101,8 @@ type PortConfig struct {
 	// GetClientTLS, if set, replaces ClientTLS at each dial, so that certificates and CAs can be reloaded. On the
 	// server side, use ServerTLS.GetConfigForClient.
 	GetClientTLS func() *tls.Config
-	// CertificateExpiry, if set, returns when this node's certificate expires. It must return quickly.
+	// CertificateExpiry, if set, returns the time at which other nodes will stop accepting this node's certificate.
+	// It must return quickly.
 	CertificateExpiry func() time.Time
 
 	// Join lists the Raft addresses to probe for an existing cluster, and may include this node's address. Expect,
@@ -137,5 +138,5 @@ type Calls interface {
 	Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error)
 }
 
-// DecisionTimeout is how long a command may wait.
+// DecisionTimeout returns how long a command waits for a leader that makes no progress.
 func (g *Group) DecisionTimeout() time.Duration { return g.cfg.DecisionTimeout }

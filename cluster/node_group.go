@@ -90,7 +90,7 @@ type Group struct {
 	restoreWait     restoreWait
 	caughtUp        atomic.Bool                 // this node's log is up to date; see updateCaughtUp
 	changing        chan struct{}               // a lock, held while the leader waits for a change of the membership
-	lastReportReply atomic.Pointer[leaderReply] // nil if the leader has not replied
+	lastReportReply atomic.Pointer[leaderReply] // nil before the leader's first reply, and after a failed report
 	discoveredAddrs sync.Map                    // raft.ServerID to string: addresses found by rediscoverPeers, which override the Raft configuration
 	statsTimedOut   sync.Map                    // raft.ServerID to time.Time: when a stats request to the node last timed out
 	problem         atomic.Pointer[string]      // why this node cannot join or work with its cluster; nil if no problem is known

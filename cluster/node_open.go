@@ -114,7 +114,7 @@ func (g *Group) startOrJoinCluster() error {
 			return err
 		}
 	}
-	member := has || g.currentClusterID() != "" // a node has only a cluster ID if it was added but stopped before receiving any entries
+	member := has || g.currentClusterID() != "" // a node that was added, but stopped before receiving any entries, has a cluster ID and no Raft state
 	if err := checkImportMarker(&g.cfg, member, g.hasImport()); err != nil {
 		return err
 	}

@@ -67,9 +67,9 @@ func (p *Peers) requestRevision(r *store.Request) uint64 {
 	return p.MatchedUnder(r)
 }
 
-// Shards lists the members of all shards, and returns this node's Raft ID. Each member has its IDs, address, Voter
-// and Leader set. An unsharded cluster is listed as the first shard. Shards does not take the apply lock, so it may
-// be called from Config.Begin and from a function passed to Update.
+// Shards lists the members of all shards, and returns this node's Raft ID. Each member has at least NodeID,
+// ServerID, Addr, Voter and Leader filled in. An unsharded cluster is listed as the first shard. Shards does not
+// take the apply lock, so it may be called from Config.Begin and from a function passed to Update.
 func (p *Peers) Shards() (all []store.Shard, self string) {
 	g := p.g
 	if !g.isReady() {

@@ -34,7 +34,8 @@ func (in *inbox) handleRequest(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if in.g.failure() != nil {
-			// Raft would report a mismatch, and the leader would back up past the start of this node's log.
+			// Reply with an error. On a failed node Raft would report a log mismatch, and the leader would rewind
+			// past the start of this node's log.
 			rpc.Respond(new(raft.AppendEntriesResponse), errNodeFailed)
 			return
 		}
@@ -58,7 +59,8 @@ func (in *inbox) fixAppendRequest(req *raft.AppendEntriesRequest) *raft.AppendEn
 	}
 	corrected := *req
 	if !in.g.bugs.Has(seeded.NoCommitBound) {
-		// Raft would commit up to this node's last entry, which may be an uncommitted entry of an earlier leader.
+		// Cap the commit index at the last entry that this request verifies. Otherwise Raft would commit up to this
+		// node's last entry, which may be an uncommitted entry of an earlier leader.
 		corrected.LeaderCommitIndex = min(req.LeaderCommitIndex, verified)
 	}
 	if followsSnapshot {

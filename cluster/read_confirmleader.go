@@ -12,8 +12,8 @@ import (
 
 // confirmLeadership is the quorum check of Raft's read index protocol. It waits until a quorum has acknowledged a
 // request that was sent in term, no earlier than since. That proves that this node was still the leader at since,
-// and had every entry committed until then. It returns false if leadership may have been lost, or if ctx is done
-// first.
+// and so held all entries that were committed by then. It returns false if leadership may have been lost, or if ctx
+// is done first.
 func (g *Group) confirmLeadership(ctx context.Context, term uint64, since time.Time) bool {
 	asked := false
 	for {

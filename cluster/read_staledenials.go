@@ -60,8 +60,9 @@ func newStaleDenials(g *Group) *staleDenials {
 	return d
 }
 
-// tryDeny completes the batch and returns true if all its requests can be denied on the fast path. Otherwise it
-// leaves the batch and the stats unchanged. For revision, see pendingBatch.revision.
+// tryDeny sets the batch's replies and outcome, and returns true, if all its requests can be denied on the fast
+// path. It does not call b.Done. If it returns false, the batch and the stats are unchanged. For revision, see
+// pendingBatch.revision.
 func (d *staleDenials) tryDeny(b *store.Batch, revision uint64) bool {
 	if d == nil {
 		return false

@@ -58,8 +58,8 @@ func (g *Group) requestRecoveryByFile() error {
 	return nil
 }
 
-// runRequestedRecovery carries out the stored recovery request, if any. It discards a request that has expired or
-// no longer passes the safety checks.
+// runRequestedRecovery carries out the stored recovery request, if any. Unless the recovery has already begun, it
+// discards a request that has expired or no longer passes the safety checks.
 func (g *Group) runRequestedRecovery() error {
 	request, err := recovery.LoadRequest(g.cfg.Log)
 	if request == nil {

@@ -9,7 +9,7 @@ import (
 
 // Limits of one group commit.
 const (
-	entryBytes     = 1 << 20 // approximate write set size at which an entry is full
+	entryBytes     = 1 << 20 // approximate maximum of an entry's target size; see adjustEntrySize
 	minTargetBytes = 128 << 10
 	// maxEntryBytes is the hard limit of an entry. Nodes must be able to write an entry within the decision
 	// timeout, or they would retry it forever.
@@ -28,9 +28,9 @@ func (p *proposer) isEntryFull(tx *engine.Tx) bool {
 	return p.overlay.Size()+p.scripts.Size()+tx.Retain(0) >= max(p.targetBytes, minTargetBytes)
 }
 
-// adjustEntrySize sets the next entry's target size. Like TCP slow start, it doubles the size after a fast commit
-// and halves it after a slow one. On a slow link or disk, large entries under heavy load would otherwise exceed the
-// decision timeout.
+// adjustEntrySize sets the next entry's target size. Like TCP slow start, the target is twice the last entry's size
+// after a fast commit, up to entryBytes, and half that entry's size after a slow commit. On a slow link or disk,
+// large entries under heavy load would otherwise exceed the decision timeout.
 func (p *proposer) adjustEntrySize(committedBytes int, took time.Duration) {
 	p.targetBytes = committedBytes / 2
 	if took < p.g.cfg.DecisionTimeout/4 {

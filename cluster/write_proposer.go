@@ -95,8 +95,9 @@ func (p *proposer) serve(ctx context.Context) error {
 }
 
 // runRound performs one group commit: it runs batches in order, commits their write set, and replies. A round
-// without writes only confirms leadership, as in a read index. runRound returns the batches to retry, which either
-// did not run or definitely were not applied.
+// without writes only confirms leadership, as in a read index, unless the log's timestamp lags by more than
+// maxLogTimeLag. Then it commits an empty entry. runRound returns the batches to retry, which either did not run or
+// definitely were not applied.
 func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest []*pendingBatch, err error) {
 	g := p.g
 	g.progress.beginRound()
@@ -116,7 +117,8 @@ func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest 
 		err = p.commitEntry(data, now)
 		p.adjustEntrySize(len(data), time.Since(ran))
 	case now > p.loggedTime+maxLogTimeLag:
-		// Commit the current time, so that the next leader's clock cannot start before these replies.
+		// Commit the current time, so that the next leader's clock cannot start earlier than the time used for
+		// these replies.
 		err = p.commitEntry(p.appendEntryHeader(state.Effects, now, nil), now)
 	default:
 		if !g.confirmLeadership(ctx, p.term, begun) {
@@ -339,7 +341,7 @@ func (g *Group) awaitRaftCall(wait func() error) error {
 	select {
 	case err := <-done:
 		if err == nil && g.failure() != nil {
-			return raft.ErrRaftShutdown // committed, but perhaps not applied here
+			return raft.ErrRaftShutdown // the entry is committed, but this failed node may not have applied it
 		}
 		return err
 	case <-g.halted:

@@ -42,7 +42,7 @@ type pendingBatch struct {
 	monitor         atomic.Pointer[leaderMonitor] // the leader that the batch is waiting for; nil if none yet
 	earlierProgress atomic.Pointer[time.Time]     // the latest progress of leaders that the batch waited for earlier
 
-	// Inputs of the scheduler (write_fairness.go). Unlike batch, these fields may be read without calling claim.
+	// Inputs of the scheduler (write_fairness.go). Unlike batch, these fields may be read without calling tryClaim.
 	size   int    // number of requests
 	script uint64 // hash of the batch's first script, or 0
 	// Scheduler state, used only by the proposer's goroutine.

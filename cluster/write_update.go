@@ -10,9 +10,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Update runs f as a transaction on the leader, and returns once its writes are committed. In a sharded cluster it
-// works only on the first shard's leader, and f must not touch keys of other shards; see engine.Tx.Confine. f never
-// runs after Update has returned, so it may write to the caller's variables.
+// Update runs f as a transaction, and returns once its writes are committed. It returns store.ErrNotLeader unless
+// this node is the leader or, in a sharded cluster, the first shard's leader. f must not touch keys of other
+// shards; see engine.Tx.Confine. f never runs after Update has returned, so it may write to the caller's variables.
 func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 	if g.term.Load() == 0 || !g.state.Shard().First() {
 		return store.ErrNotLeader

@@ -58,7 +58,7 @@ func (d *Detector) Run(ctx context.Context) {
 	for {
 		suspected := d.suspected
 		if pause < idle {
-			suspected = nil // a flood of failing calls must not become a flood of probes
+			suspected = nil // ignore new suspicions during the backoff, so that a flood of failing calls does not become a flood of probes
 		}
 		select {
 		case <-ctx.Done():

@@ -29,8 +29,8 @@ func (d *Detector) ownBallot() Ballot {
 	if !d.host.CanVote() {
 		return Ballot{}
 	}
-	// Use NewestTerm: Raft clears the leader before it stores a candidate's term, and no leader in the old term
-	// would look like a newly lost leader.
+	// Use NewestTerm, because Raft clears the leader before it stores a candidate's new term. With the old term, a
+	// running election would look like a newly lost leader.
 	term := d.host.NewestTerm()
 	r := d.host.Raft()
 	_, leader := r.LeaderWithID()

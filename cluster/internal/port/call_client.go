@@ -13,7 +13,7 @@ import (
 
 const (
 	maxQueuedBytes = 64 << 20        // backpressure limit per connection, on outstanding calls or on unsent replies
-	idleTimeout    = 3 * time.Second // an RPC connection that receives nothing for this long is considered dead
+	idleTimeout    = 3 * time.Second // an outgoing RPC connection that receives nothing for this long is considered dead
 	writeTimeout   = 5 * time.Second // how long a write may make no progress
 	redialAfter    = 50 * time.Millisecond
 )

@@ -38,7 +38,7 @@ func (p *Port) trackConn(socket net.Conn) (*conn, error) {
 // given up.
 func (c *conn) resetOnClose() {
 	if tcp, ok := c.socket.(interface{ SetLinger(seconds int) error }); ok {
-		_ = tcp.SetLinger(0) // it fails only on a broken socket
+		_ = tcp.SetLinger(0) // SetLinger fails only on a broken socket
 	}
 }
 

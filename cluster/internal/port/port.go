@@ -3,8 +3,8 @@
 // the intended receiver, so a replaced node or a node of another cluster is rejected before it can do harm. TLS is
 // mutual. Without TLS, the port has no authentication.
 //
-// Only package cluster uses this package. Payloads are opaque, and each call is sent at most once. An error tells
-// whether the peer may have received the call.
+// Only package cluster and its internal packages use this package. Payloads are opaque, and each call is sent at
+// most once. An error tells whether the peer may have received the call.
 package port
 
 import (
@@ -46,7 +46,8 @@ type Options struct {
 	// copies its argument.
 	Serve func(kind uint8, payload []byte, reply func(payload []byte))
 
-	// Lost is called when an outgoing RPC connection closes or cannot be established. It must not block.
+	// Lost is called when an outgoing RPC connection closes or cannot be established, except for Foreign calls. It
+	// must not block.
 	Lost func(id string)
 
 	// Misdirected is called with the advertised address of a caller that expected a different node or cluster. It

@@ -27,8 +27,9 @@ func (p *Port) Probe(ctx context.Context, addr, id string) ([]byte, error) {
 	return reply, err
 }
 
-// isPeerDownError recognises a connection that was refused or reset, or closed by a proxy without a backend. Timeouts, DNS
-// and TLS errors and a lack of sockets say nothing about the peer's process.
+// isPeerDownError reports whether err shows that the peer is not running: the connection was refused, reset, closed
+// by a proxy without a backend, or reached a different node. Timeouts, DNS and TLS errors and a lack of local
+// sockets say nothing about the peer's process.
 func isPeerDownError(err error) bool {
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		return refused.Code == WrongReceiver

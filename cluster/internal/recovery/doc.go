@@ -1,9 +1,9 @@
-// Package recovery decides whether a cluster that has lost its quorum may be shrunk to its survivors, and stores the
-// request to do so. It needs no running Raft. Package cluster carries a request out.
+// Package recovery decides whether a cluster that has lost its quorum may be shrunk to its survivors, and stores
+// the request to do so. It needs no running Raft. Package cluster carries a request out.
 //
 // A new membership can be forced only while Raft is stopped. So a recovery is requested first, and carried out by
-// the node's next start. That start always consumes the request. It discards a request that is old, or whose checks
-// no longer hold, so that a forgotten request cannot split a cluster that has got its quorum back.
+// the node's next start. That start discards a request that is old, or whose checks no longer hold, so that a
+// forgotten request cannot split a cluster that has got its quorum back.
 //
 //	plan.go          the plan that the operator reads, and its recheck at the next start
 //	safetychecks.go  when a recovery is rejected

@@ -100,7 +100,7 @@ func (d *Detector) Run(ctx context.Context, p *port.Port, host Host, interval ti
 func (d *Detector) probeForConflicts(ctx context.Context, p *port.Port, host Host) Verdict {
 	s := host.Side()
 	addrs := slices.Concat(d.takeRejectedCallers(), s.expectedAddrs())
-	for _, n := range d.conflicts { // keep probing known conflicts, because their calls to this node back off
+	for _, n := range d.conflicts { // keep probing known conflicting nodes, because their own calls to this node back off
 		addrs = append(addrs, n.ProbedAddr)
 	}
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return !s.hasState() || addr == s.Addr || slices.Contains(s.Alive, addr) })
