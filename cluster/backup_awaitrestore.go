@@ -74,7 +74,7 @@ func (w *restoreWait) waitReason() string {
 	case arrived:
 		return "this node is loading the state of its cluster"
 	case hasProblem:
-		return *problem + ". If it is new, " + reasonAwaitingRestore
+		return *problem + ". If this is a new cluster, " + reasonAwaitingRestore
 	}
 	return reasonAwaitingRestore
 }
@@ -132,7 +132,7 @@ func (w *restoreWait) checkRestoreAllowed() error {
 	case own.Expect == 0:
 		return errors.New("this node is not configured to bootstrap a cluster: start all nodes with --bootstrap-expect")
 	case len(missing) > 0:
-		return fmt.Errorf("%w: all nodes must be up, and these do not answer: %s", store.ErrRestoreLater, strings.Join(slices.Sorted(maps.Keys(missing)), ", "))
+		return fmt.Errorf("%w: all nodes must be up, but these nodes do not answer: %s", store.ErrRestoreLater, strings.Join(slices.Sorted(maps.Keys(missing)), ", "))
 	case otherRestore >= 0:
 		return fmt.Errorf("%w: node %s is receiving a backup too; run one stint restore at a time", store.ErrRestoreLater, found[otherRestore].Node)
 	}

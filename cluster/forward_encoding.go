@@ -78,7 +78,7 @@ func hasAtomic(b *store.Batch) bool {
 	return b.Atomic || slices.ContainsFunc(b.Requests, func(r store.Request) bool { return r.Atomic })
 }
 
-var errMalformedBatch = errors.New("a forwarded batch cannot be read")
+var errMalformedBatch = errors.New("the forwarded batch is malformed")
 
 // unknownCommandError returns the error for a forwarded batch that uses a command or feature of a newer release.
 func unknownCommandError(what string) error {

@@ -62,7 +62,7 @@ func (g *Group) tryToJoin() (joined bool, reason string, err error) {
 	}
 	switch {
 	case g.cfg.Port.membersFileOmits(g.addr()):
-		return false, "its own address " + g.addr() + " is not in its members file", nil
+		return false, "this node's address " + g.addr() + " is not in its members file", nil
 	case len(members) > 0 && g.hasImport():
 		reason = fmt.Sprintf("this node has data to import, but there is a cluster already at %s: to join without that data, move this node's data directory away", members[0].Addr)
 		if g.cfg.Port.declaredMembers() != nil { // wait, because the members file may change; the split-brain detector keeps this node from serving

@@ -21,9 +21,9 @@ import (
 // nodes may be a majority and hold the only good copy.
 
 const (
-	causeDiverged = "the cluster has other entries than those that this node has applied, as after a node's disk was restored from an older image"
-	adviceRestart = "start it again, and it rebuilds its state from the leader's log"
-	adviceWipe    = "move its data away and start it with an empty data directory, so that it copies the leader's state"
+	causeDiverged = "this node has applied entries that conflict with the cluster's log, which can happen after a node's disk was restored from an older image"
+	adviceRestart = "restart this node, so that it rebuilds its state from the leader's log"
+	adviceWipe    = "move this node's data away and start it with an empty data directory, so that it copies the leader's state"
 )
 
 // divergenceGuard detects entries from the leader that conflict with entries this node considers committed.

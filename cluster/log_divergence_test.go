@@ -126,7 +126,7 @@ func TestAFollowerOfARestoredLeaderDoesNotKeepTheLostEntries(t *testing.T) {
 					s.awaitFailure(t, witness, "empty data directory")
 					s.refusesToStart(t, witness)
 				} else {
-					s.awaitFailure(t, witness, "start it again")
+					s.awaitFailure(t, witness, "restart this node")
 				}
 				s.start(witness)
 				s.awaitEqualStates(t)

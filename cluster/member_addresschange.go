@@ -20,7 +20,7 @@ func (g *Group) updateMemberAddress(ctx context.Context, s raft.Server, addr str
 	node := identity.NodeName(string(s.ID))
 	if s.ID != g.id {
 		if _, err := g.probeNode(ctx, addr, s.ID); err != nil {
-			return adminErrorf("the leader does not reach node %s at %s: is --raft-advertise right, and the port open? %v", node, addr, err)
+			return adminErrorf("the leader cannot reach node %s at %s: check --raft-advertise, and that the port is open: %v", node, addr, err)
 		}
 		n, err := g.probeNode(ctx, g.addressOf(s), s.ID)
 		if (err == nil && n.Addr != addr) || (err != nil && !g.isUnresponsive(s.ID)) {

@@ -61,7 +61,7 @@ func (g *Group) checkQuorumWithout(s raft.Server, config raft.Configuration) err
 	case others == 0:
 		return adminErrorf("%s is the only voter: it cannot be removed or demoted", node)
 	default:
-		return adminErrorf("without %s there is no majority: %d of the %d other voters are alive; start the dead ones or remove them first", node, alive, others)
+		return adminErrorf("removing or demoting %s would leave no majority: %d of the %d other voters are alive; start or remove the dead voters first", node, alive, others)
 	}
 }
 
@@ -123,7 +123,7 @@ func (g *Group) promoteCaughtUpNode(config raft.Configuration, v state.View, kep
 			if err := g.changeMembership(config, raft.AddVoter, s.ID, s.Address); err != nil {
 				g.log.Warn("a node that has caught up could not be made a voter; retrying", "node", identity.NodeName(string(s.ID)), "error", err)
 			} else {
-				g.log.Info("a node has caught up and votes from now on", "node", identity.NodeName(string(s.ID)))
+				g.log.Info("a node has caught up and was promoted to voter", "node", identity.NodeName(string(s.ID)))
 			}
 			return false
 		}
@@ -202,7 +202,7 @@ func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 func (g *Group) removeWipedNode(ctx context.Context, s raft.Server, m state.Member) error {
 	node, config := identity.NodeName(string(s.ID)), g.latestConfiguration()
 	if !g.isUnresponsive(s.ID) {
-		return adminErrorf("there is a node %s already, at %s, and it is alive: give the new one another --node-id", node, s.Address)
+		return adminErrorf("a node named %s is already running at %s: give the new node another --node-id", node, s.Address)
 	}
 	// Mark the old record as replaced first, so that the node is still reported as missing if this leader fails
 	// before adding the new ID.

@@ -70,7 +70,7 @@ func (r *reconciler) reconcile(ctx context.Context, list []string) {
 		reason = r.removeSurplusMember(ctx, list, config, absent, surplus)
 	}
 	if reason != "" && reason != r.waitReason {
-		g.log.Info("a node that the members file omits is not removed yet", "why", reason)
+		g.log.Info("postponing the removal of a node that is not in the members file", "why", reason)
 	}
 	r.waitReason = reason
 }
@@ -107,7 +107,7 @@ func (r *reconciler) reclaimMembership(ctx context.Context) {
 	case !g.isDemoted():
 		r.reclaimingSince = time.Time{}
 	case time.Since(r.reclaimingSince) >= reclaimVoteAfter && g.Promote(string(g.id)) == nil:
-		g.log.Info("this node is in its members file, and votes again")
+		g.log.Info("this node was promoted back to voter, because its members file lists it")
 	}
 }
 
@@ -135,7 +135,7 @@ func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, con
 		case !agreeing[s.ID] && !g.isUnresponsive(s.ID): // the node may have a newer members file, and may be serving clients
 			err = adminErrorf("%s is running with a different members file", node)
 		case s.Suffrage == raft.Voter && joining >= 0:
-			err = adminErrorf("%s has no vote yet", identity.NodeName(string(config.Servers[joining].ID)))
+			err = adminErrorf("the listed node %s is not a voter yet", identity.NodeName(string(config.Servers[joining].ID)))
 		case s.ID == g.id:
 			err = r.handOverLeadership(ctx, config, surplus)
 		default:
@@ -143,7 +143,7 @@ func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, con
 				err = g.changeMembership(config, raft.RemoveServer, s.ID, "")
 			}
 			if err == nil {
-				g.log.Info("a node is removed, because the members file omits it", "node", node)
+				g.log.Info("removed a node that is not in the members file", "node", node)
 			}
 		}
 		if err == nil {

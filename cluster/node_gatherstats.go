@@ -24,7 +24,7 @@ const (
 // statsReply is the reply to rpc.KindCounts. Older nodes reply with an adminError, which leaves Counts nil.
 type statsReply struct{ Counts *store.NodeCounts }
 
-const reasonNoReply = "it does not answer"
+const reasonNoReply = "the node does not answer"
 
 // AskNodes queries the stats of all nodes in all shards concurrently. A node that does not reply within half a
 // second is listed with Err set.
@@ -33,7 +33,7 @@ func (g *Group) AskNodes(ctx context.Context, q store.Query) []store.NodeCounts 
 	case g.calls == nil:
 		return []store.NodeCounts{g.localStats(&q)}
 	case !g.isReady():
-		others := store.NodeCounts{Node: "the rest of the cluster", Err: errors.New("this node has not joined it yet")}
+		others := store.NodeCounts{Node: "the rest of the cluster", Err: errors.New("this node has not joined the cluster yet")}
 		return []store.NodeCounts{g.localStats(&q), others}
 	}
 	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
@@ -100,10 +100,10 @@ func (g *Group) fetchNodeStats(ctx context.Context, calls Calls, id, addr string
 	case err == nil && reply.Counts != nil:
 		return *reply.Counts
 	case err == nil:
-		return missing("it runs an older version, which does not support stats queries")
+		return missing("the node runs an older version, which does not support stats queries")
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		g.statsTimedOut.Store(raft.ServerID(id), time.Now())
 		return missing(reasonNoReply)
 	}
-	return missing("it cannot be reached")
+	return missing("the node cannot be reached")
 }

@@ -74,14 +74,14 @@ func TestEveryNodeIsAskedWhatItHasCounted(t *testing.T) {
 		}
 
 		older.Store(true)
-		if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:it runs an older version, which does not support stats queries n2:3 3 3]"; got != want {
+		if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:the node runs an older version, which does not support stats queries n2:3 3 3]"; got != want {
 			t.Errorf("with an older node: %s, want %s", got, want)
 		}
 		older.Store(false)
 		hangs.Store(true)
 		begun := time.Now()
 		for range 100 {
-			if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:it does not answer n2:3 3 3]"; got != want {
+			if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:the node does not answer n2:3 3 3]"; got != want {
 				t.Errorf("with a node that hangs: %s, want %s", got, want)
 			}
 		}
@@ -91,7 +91,7 @@ func TestEveryNodeIsAskedWhatItHasCounted(t *testing.T) {
 		hangs.Store(false)
 		time.Sleep(statsBackoff)
 		s.halt(2)
-		if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:2 2 2 n2:it cannot be reached]"; got != want {
+		if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:2 2 2 n2:the node cannot be reached]"; got != want {
 			t.Errorf("with a dead node: %s, want %s", got, want)
 		}
 		s.start(2)

@@ -27,7 +27,7 @@ func (g *Group) ShareMaxMemory(bytes int64) error {
 	leader := g.leader()
 	if leader.peer != "" {
 		if err := tell(leader.addr, string(leader.peer)); err != nil {
-			return adminErrorf("the leader, %s, enforces this limit and has not confirmed it: send the command there; RAFT LEADER has its address: %v", identity.NodeName(string(leader.peer)), err)
+			return adminErrorf("the leader, %s, enforces maxmemory and has not confirmed the new value: send the command to the leader, whose address RAFT LEADER shows: %v", identity.NodeName(string(leader.peer)), err)
 		}
 	}
 	var told sync.WaitGroup

@@ -49,7 +49,7 @@ func TestAReplyTooLargeToForward(t *testing.T) {
 	sent := &pendingBatch{batch: b, mayHaveWritten: true}
 	sent.state.Store(stateInFlight)
 	new(Group).handleLeaderReply(sent, leaderRoute{}, nil, fmt.Errorf("%w: the reply is %w", port.ErrLost, port.ErrTooLarge))
-	if b.Outcome != store.Unknown || !strings.Contains(b.Why, "ask for less") {
+	if b.Outcome != store.Unknown || !strings.Contains(b.Why, "smaller requests") {
 		t.Errorf("%v: %s", b.Outcome, b.Why)
 	}
 }

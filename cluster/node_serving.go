@@ -37,7 +37,7 @@ func (g *Group) recordProblem(reason string) {
 	if reason == "" {
 		g.problem.Store(nil)
 	} else if was := g.problem.Swap(&reason); was == nil || *was != reason {
-		g.log.Warn("something is wrong between this node and its cluster", "why", reason)
+		g.log.Warn("this node has a cluster membership or connectivity problem", "why", reason)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 // when the server exits.
 const restartAfter = 2 * time.Second
 
-var errRestartToRecover = errors.New("a quorum recovery is requested, which the next start carries out: start this node again within 15 minutes")
+var errRestartToRecover = errors.New("stopping for a quorum recovery, which runs at the next start: start this node again within 15 minutes")
 
 // Recover plans a quorum recovery that shrinks the cluster to the nodes named in keep, or to this node if keep is
 // empty. It returns one line of description per member, or an error if the recovery is unsafe. If confirmed is

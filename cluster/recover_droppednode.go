@@ -42,7 +42,7 @@ func (s *recoveryWatch) watch(g *Group, calls port.Foreign) {
 		if i := slices.IndexFunc(found, recovered); i >= 0 {
 			reason := droppedNodeReason(found[i].Node, g.cfg.NodeID, g.cfg.Clients)
 			s.reason.Store(&reason)
-			g.log.Error("this node serves no clients any more", "why", reason)
+			g.log.Error("this node was dropped by a quorum recovery and has stopped serving clients", "why", reason)
 			g.signalChange()
 			return
 		}
@@ -62,6 +62,6 @@ func droppedNodeReason(survivor, node string, clients []string) string {
 		from = clients[0]
 	}
 	return fmt.Sprintf("node %[1]s has recovered the cluster from a quorum loss without this node, %[2]s, which may have usage that %[1]s lacks. "+
-		"First back it up: stint backup %[2]s.backup --from %[3]s. Then either restore that as a new cluster, or keep the recovered one: "+
+		"First back up this node: stint backup %[2]s.backup --from %[3]s. Then either restore the backup as a new cluster, or keep the recovered cluster: "+
 		"stop %[2]s, move its data directory away and start it again", survivor, node, from)
 }

@@ -82,7 +82,7 @@ var (
 	reasonLeaderLost    = store.CauseOther.Reason("the leader was lost before it had answered")
 	reasonQueueFull     = store.CauseOther.Reason("the request queue is full")
 	reasonTooLarge      = store.CauseOther.Reason("the request is too large to forward: send it directly to the leader")
-	reasonReplyTooLarge = store.CauseOther.Reason("the request was executed, but the reply has more than 64 MiB: ask for less at a time")
+	reasonReplyTooLarge = store.CauseOther.Reason("the request was executed, but the reply has more than 64 MiB: split it into smaller requests")
 	reasonPanic         = store.CauseOther.Reason("the command has failed: this is a bug in stint")
 	reasonDeposed       = store.CauseDeposed.Reason("")
 	reasonStopping      = store.CauseStopping.Reason("")

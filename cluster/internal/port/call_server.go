@@ -28,7 +28,7 @@ func (p *Port) serveCalls(h hello, c *conn) {
 		f, err := readFrame(r, p.o.MaxFrame, nil)
 		if err != nil {
 			if !errors.Is(err, net.ErrClosed) {
-				p.o.Log.Debug("a connection for calls has ended", "node", h.From, "remote", c.RemoteAddr(), "error", err)
+				p.o.Log.Debug("an incoming RPC connection was closed", "node", h.From, "remote", c.RemoteAddr(), "error", err)
 			}
 			return
 		}

@@ -62,7 +62,7 @@ func (p *Port) serverHandshake(c *conn) (h hello, err error) {
 		if err := t.HandshakeContext(p.ctx); err != nil {
 			if header := new(tls.RecordHeaderError); errors.As(err, header) && isHello(header.RecordHeader) {
 				err = errors.New("a peer connected without TLS: all nodes need the same Raft TLS settings")
-				_, _ = c.Write(appendHelloReply(nil, 0, &RefusedError{NotServing, "TLS is needed here"}))
+				_, _ = c.Write(appendHelloReply(nil, 0, &RefusedError{NotServing, "the receiving node requires TLS"}))
 			}
 			return h, fmt.Errorf("%w: %w", errTLS, err)
 		}
@@ -115,11 +115,11 @@ func (p *Port) checkHello(h hello) error {
 	case p.o.Single:
 		return &RefusedError{SingleServer, fmt.Sprintf("%s runs as a single server", self.ID)}
 	case h.Cluster != "" && self.Cluster != "" && h.Cluster != self.Cluster:
-		return &RefusedError{WrongCluster, fmt.Sprintf("%s belongs to cluster %s, and this is cluster %s", h.From, h.Cluster, self.Cluster)}
+		return &RefusedError{WrongCluster, fmt.Sprintf("%s belongs to cluster %s, but the receiving node is in cluster %s", h.From, h.Cluster, self.Cluster)}
 	case h.Raft && !raft:
 		return &RefusedError{NotServing, fmt.Sprintf("%s is not accepting Raft connections yet", self.ID)}
 	case h.Raft && h.Cluster != self.Cluster:
-		return &RefusedError{WrongCluster, fmt.Sprintf("%s belongs to cluster %q, and this is cluster %q", h.From, h.Cluster, self.Cluster)}
+		return &RefusedError{WrongCluster, fmt.Sprintf("%s belongs to cluster %q, but the receiving node is in cluster %q", h.From, h.Cluster, self.Cluster)}
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func (p *Port) logRejectedConn(c *conn, h hello, err error) {
 	case p.ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 		return
 	case errors.As(err, &refused):
-		key, message = "refuse "+h.From+refused.Text, "a node is refused on the Raft port"
+		key, message = "refuse "+h.From+refused.Text, "rejected a peer's handshake on the Raft port"
 	case errors.Is(err, errTLS) && !errors.Is(err, io.EOF):
 		key, message = "tls", "TLS failed on the Raft port"
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):

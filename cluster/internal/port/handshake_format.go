@@ -154,7 +154,7 @@ func readHello(r io.Reader) (h hello, err error) {
 		return h, errNotStint
 	}
 	if peerMin > maxVersion || peerMax < minVersion {
-		return h, &RefusedError{WrongVersion, fmt.Sprintf("the receiver supports protocol versions %d to %d, but the caller needs %d to %d: upgrade one node at a time, without skipping releases",
+		return h, &RefusedError{WrongVersion, fmt.Sprintf("the receiver supports protocol versions %d to %d, but the caller supports %d to %d: upgrade one node at a time, without skipping releases",
 			minVersion, maxVersion, peerMin, peerMax)}
 	}
 	h.Version = min(peerMax, maxVersion)

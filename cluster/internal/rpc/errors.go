@@ -25,7 +25,7 @@ func (e *Error) Unknown() bool { return e.Unclear }
 
 // These errors guarantee that nothing was changed.
 var (
-	ErrNotReady error = &Error{Text: "this node does not take part in a cluster yet", NoLead: true}
+	ErrNotReady error = &Error{Text: "this node has not joined a cluster yet", NoLead: true}
 	ErrNoLeader error = &Error{Text: "no leader is known: a quorum is unreachable, or an election is in progress", NoLead: true}
 	ErrDeposed  error = &Error{Text: store.CauseDeposed.Reason("").String(), NoLead: true}
 )

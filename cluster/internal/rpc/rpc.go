@@ -60,7 +60,7 @@ func CallJSON(ctx context.Context, calls Caller, addr, to string, kind uint8, re
 func Decode[T any](payload []byte, f func(T) error) error {
 	var v T
 	if err := json.Unmarshal(payload, &v); err != nil {
-		return Errorf("the request cannot be read: %v", err)
+		return Errorf("cannot decode the RPC request: %v", err)
 	}
 	return f(v)
 }

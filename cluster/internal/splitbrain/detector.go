@@ -86,7 +86,7 @@ func (d *Detector) Run(ctx context.Context, p *port.Port, host Host, interval ti
 		case verdict.Text == "":
 			log.Info("this node no longer detects a split brain (second limiter)")
 		default:
-			log.Error("there is a second limiter", "why", verdict.Text)
+			log.Error("split brain: there is a second limiter", "why", verdict.Text)
 		}
 		select {
 		case <-ctx.Done():

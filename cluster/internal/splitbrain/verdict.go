@@ -103,13 +103,13 @@ func (s Side) verdictForConflicts(conflicts []peer.Info) Verdict {
 	who := describeConflicts(conflicts)
 	switch {
 	case !hasMajority && slices.ContainsFunc(listed, s.isOutvotedBy):
-		return Verdict{Outvoted: true, Text: who + ". This node lacks a majority of the listed nodes, so it decides nothing. " +
+		return Verdict{Outvoted: true, Text: who + ". This node lacks a majority of the listed nodes, so it does not serve clients. " +
 			"If the list is wrong, correct it. To join that cluster, stop this node, move its data directory away and start it again; its usage is not carried over"}
 	case slices.ContainsFunc(conflicts, s.sharesHistory):
 		return Verdict{Text: who + ". A quorum recovery has separated the two sides: run stint recover on each node that was to be kept. " +
 			"stint status on a dropped node says how to back it up"}
 	case hasMajority && s.HasLeader && len(listed) > 0:
-		return Verdict{Text: who + ". This node's cluster has a majority of the listed nodes, and goes on. If the list is right, " +
+		return Verdict{Text: who + ". This node's cluster has a majority of the listed nodes, and keeps serving. If the list is right, " +
 			"stop " + formatNodeList(listed) + ", move the data directory there away, and start it with this node's list"}
 	case len(listed) == 0:
 		return Verdict{Text: who + ". The two sides disagree about the members, and each grants the full limit: " +
@@ -127,7 +127,7 @@ func describeConflicts(conflicts []peer.Info) string {
 		case SingleServerCluster:
 			clauses = append(clauses, fmt.Sprintf("the node at %s runs as a single server", n.ProbedAddr))
 		case "":
-			clauses = append(clauses, fmt.Sprintf("node %.64s at %s has a state of its own", n.Node, n.ProbedAddr))
+			clauses = append(clauses, fmt.Sprintf("node %.64s at %s has its own data to bootstrap a cluster from", n.Node, n.ProbedAddr))
 		default:
 			clauses = append(clauses, fmt.Sprintf("node %.64s at %s is in another cluster, %.64s", n.Node, n.ProbedAddr, n.Cluster))
 		}
