@@ -190,8 +190,8 @@ func countRows(trees []subtree) (n int) {
 	return n
 }
 
-// generation returns the generation for r's new nodes, allocating one on first use.
-func (r *rowTree) generation() uint64 {
+// ensureGeneration returns the generation for r's new nodes, allocating one on first use.
+func (r *rowTree) ensureGeneration() uint64 {
 	if r.gen == 0 {
 		r.gen = lastGeneration.Add(1)
 	}
@@ -202,7 +202,7 @@ func (r *rowTree) generation() uint64 {
 // for extra bytes.
 func (r *rowTree) makeWritable(t *subtree, extra int) {
 	switch {
-	case t.gen == r.generation():
+	case t.gen == r.ensureGeneration():
 	case t.node == r.single:
 		t.b, t.gen = append(r.spare[:0], t.b...), r.gen
 	case t.children != nil:
@@ -307,7 +307,7 @@ func (r *rowTree) splitIntoPages(b []byte, full bool) (pages []subtree) {
 			}
 			end += size
 		}
-		pages, b = append(pages, subtree{&node{b: slices.Clone(b[:end]), gen: r.generation()}, n}), b[end:]
+		pages, b = append(pages, subtree{&node{b: slices.Clone(b[:end]), gen: r.ensureGeneration()}, n}), b[end:]
 	}
 	return pages
 }
@@ -317,7 +317,7 @@ func (r *rowTree) buildParents(trees []subtree) []subtree {
 	parents := make([]subtree, max(1, len(trees)/fanout))
 	for i := range parents {
 		n := len(trees) / (len(parents) - i)
-		parents[i], trees = subtree{&node{children: slices.Clone(trees[:n]), gen: r.generation()}, countRows(trees[:n])}, trees[n:]
+		parents[i], trees = subtree{&node{children: slices.Clone(trees[:n]), gen: r.ensureGeneration()}, countRows(trees[:n])}, trees[n:]
 	}
 	return parents
 }

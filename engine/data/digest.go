@@ -24,19 +24,19 @@ func (o *Object) Digest() (digest uint64, large bool) {
 		digest = o.large.textDigest
 	case o.large.Len() > 0:
 		o.large.applyPending()
-		digest = o.large.rows.layout.digest(o.large.rows.node)
+		digest = o.large.rows.layout.subtreeDigest(o.large.rows.node)
 	}
 	return statehash.Words(digest, int64(o.typ), int64(o.large.Len()), o.until), true
 }
 
-func (s rowLayout) digest(p *node) (sum uint64) {
+func (s rowLayout) subtreeDigest(p *node) (sum uint64) {
 	sum = p.digest.Load()
 	if sum != 0 {
 		return sum &^ digestValid
 	}
 	sum = s.extendDigest(0, p.b)
 	for _, c := range p.children {
-		sum = mulAdd(sum, radixPower(c.n), s.digest(c.node))
+		sum = mulAddModPrime(sum, radixPower(c.n), s.subtreeDigest(c.node))
 	}
 	p.digest.Store(sum | digestValid)
 	return sum
@@ -46,7 +46,7 @@ func (s rowLayout) digest(p *node) (sum uint64) {
 func (s rowLayout) extendDigest(sum uint64, b []byte) uint64 {
 	for len(b) > 0 {
 		size := s.skipRows(b, 1)
-		sum, b = mulAdd(sum, radix, statehash.Bytes(b[:size])>>3), b[size:]
+		sum, b = mulAddModPrime(sum, radix, statehash.Bytes(b[:size])>>3), b[size:]
 	}
 	return sum
 }
@@ -75,11 +75,11 @@ func (r *rowTree) digestAfter(c *change) (cached uint64) {
 		return 0
 	}
 	removed := r.layout.extendDigest(0, first.b[:r.layout.skipRows(first.b, c.remove)])
-	return mulAdd(prime-removed, radixPower(r.n-c.remove), sum) | digestValid
+	return mulAddModPrime(prime-removed, radixPower(r.n-c.remove), sum) | digestValid
 }
 
-// mulAdd is (a·b + c) mod prime, for numbers up to prime.
-func mulAdd(a, b, c uint64) uint64 {
+// mulAddModPrime is (a·b + c) mod prime, for numbers up to prime.
+func mulAddModPrime(a, b, c uint64) uint64 {
 	hi, lo := bits.Mul64(a, b)
 	x := (hi<<3 | lo>>61) + lo&prime + c
 	x = x>>61 + x&prime
@@ -95,7 +95,7 @@ var powers = func() (p [8][256]uint64) {
 	for i := range p {
 		x := uint64(1)
 		for j := range p[i] {
-			p[i][j], x = x, mulAdd(x, base, 0)
+			p[i][j], x = x, mulAddModPrime(x, base, 0)
 		}
 		base = x
 	}
@@ -106,7 +106,7 @@ func radixPower(n int) uint64 {
 	x := powers[0][byte(n)]
 	for i := 1; n > 255; i++ {
 		n >>= 8
-		x = mulAdd(x, powers[i][byte(n)], 0)
+		x = mulAddModPrime(x, powers[i][byte(n)], 0)
 	}
 	return x
 }

@@ -15,13 +15,13 @@ const maxText = 512 << 20
 // is shorter than offset. ok is false if o is not a long string, or the result would be too long. The change needs
 // format level 5.
 func (o *Object) AppendWrite(dst []byte, offset int, part []byte) (change []byte, ok bool) {
-	if !o.canWrite(uint64(offset), part) {
+	if !o.canWriteText(uint64(offset), part) {
 		return dst, false
 	}
 	return append(binary.AppendUvarint(append(dst, changeText), uint64(offset)), part...), true
 }
 
-func (o *Object) canWrite(offset uint64, part []byte) bool {
+func (o *Object) canWriteText(offset uint64, part []byte) bool {
 	return o.typ == String && o.large != nil && offset <= maxText && offset+uint64(len(part)) <= maxText
 }
 

@@ -268,7 +268,7 @@ func (o *Object) CanChange(c *limit.Change) error {
 		}
 		return o.large.CanApply(b)
 	case changeText:
-		if offset, part, ok := uvarint(b); !ok || !o.canWrite(offset, part) {
+		if offset, part, ok := uvarint(b); !ok || !o.canWriteText(offset, part) {
 			return fmt.Errorf("%w: string write is out of range, or its target is not a long string", ErrDamaged)
 		}
 		return nil

@@ -183,7 +183,7 @@ func (s *Stack) Push(p *policy.Policy, o policy.Override, keepBlock bool) error 
 	if o.Rule == policy.SameLimit && s.HasRule() {
 		top := &s.Layers[s.activeLayerIndex()]
 		top.Note = cmp.Or(o.Note, top.Note)
-	} else if err := s.pushRule(p, o, keepBlock); err != nil {
+	} else if err := s.pushOverrideLayer(p, o, keepBlock); err != nil {
 		return err
 	}
 	for i := range s.Layers {
@@ -194,7 +194,7 @@ func (s *Stack) Push(p *policy.Policy, o policy.Override, keepBlock bool) error 
 	return nil
 }
 
-func (s *Stack) pushRule(p *policy.Policy, o policy.Override, keepBlock bool) error {
+func (s *Stack) pushOverrideLayer(p *policy.Policy, o policy.Override, keepBlock bool) error {
 	if o.Rule == policy.SameLimit && len(s.Layers) > 0 {
 		o.Note = cmp.Or(o.Note, s.Layers[0].Note)
 	}

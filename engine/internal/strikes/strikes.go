@@ -28,9 +28,9 @@ const minBuckets = 8 // the number of buckets is always a power of two
 
 // Counts holds the denial count of each key. The zero value is ready and uses no memory.
 type Counts struct {
-	entries []entry  // densely packed
-	buckets []uint16 // hash chain heads, by the low bits of the ID: entry index + 1, or 0
-	hand    int      // sweep cursor; entries from this index on were checked in this pass
+	entries     []entry  // densely packed
+	buckets     []uint16 // hash chain heads, by the low bits of the ID: entry index + 1, or 0
+	sweepCursor int      // sweep cursor; entries from this index on were checked in this pass
 }
 
 type entry struct {
@@ -104,16 +104,16 @@ func (c *Counts) Bytes() int {
 func (c *Counts) sweepExpired(now int64) (fewest int) {
 	fewest = -1
 	for range min(sweepSteps, len(c.entries)) {
-		if c.hand == 0 || c.hand > len(c.entries) {
-			c.hand = len(c.entries)
+		if c.sweepCursor == 0 || c.sweepCursor > len(c.entries) {
+			c.sweepCursor = len(c.entries)
 		}
-		c.hand--
-		e := &c.entries[c.hand]
+		c.sweepCursor--
+		e := &c.entries[c.sweepCursor]
 		if e.end <= now {
-			c.removeEntry(c.hand)
+			c.removeEntry(c.sweepCursor)
 			fewest = -1 // the removal may have moved the candidate
 		} else if fewest < 0 || e.n < c.entries[fewest].n {
-			fewest = c.hand
+			fewest = c.sweepCursor
 		}
 	}
 	// Shrink only when far below half full, so that the table does not alternate between shrinking and growing.

@@ -136,7 +136,7 @@ func (t *Table) check() error {
 	}
 	for _, l := range []*recordQueue{&t.dirty.dead, &t.dirty.pending.dead, &t.dirty.pending.saved, &t.frozen.saved} {
 		for c := l.head; c != nil; c = c.next {
-			bytes += cap(c.data) + logChunkBytes - logChunkCapacity
+			bytes += cap(c.data) + queueChunkBytes - queueChunkCapacity
 		}
 	}
 	if int64(bytes) != t.acct.bytes {

@@ -15,11 +15,11 @@ func (t *Table) Persistent() int { return t.persistent }
 // only for the kind check.
 func (t *Table) adjustPersistentCount(rec []byte, delta int) {
 	if k := limit.Kind(rec[offKind]); k == limit.KindNumber || k == limit.KindData || k == limit.KindLayers {
-		t.adjustValueCounts(rec, delta)
+		t.adjustPersistentAndObjectCounts(rec, delta)
 	}
 }
 
-func (t *Table) adjustValueCounts(rec []byte, delta int) {
+func (t *Table) adjustPersistentAndObjectCounts(rec []byte, delta int) {
 	if t.countObject != nil && holdsObject(kindOf(rec)) {
 		t.countObject(keyOf(rec), t.objectOf(rec), int32(delta))
 	}

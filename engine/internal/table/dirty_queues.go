@@ -63,32 +63,32 @@ func (l *refList) pop(a *memAccount) Ref {
 // value, value.
 type recordQueue struct {
 	n          int
-	head, tail *logChunk
+	head, tail *queueChunk
 }
 
-type logChunk struct {
-	next   *logChunk
+type queueChunk struct {
+	next   *queueChunk
 	from   int
 	data   []byte
 	shared *limit.Value // if set, data holds a single key, and this is its value
 }
 
 const (
-	logChunkCapacity = 4 << 10
-	logChunkBytes    = logChunkCapacity + int(unsafe.Sizeof(logChunk{}))
+	queueChunkCapacity = 4 << 10
+	queueChunkBytes    = queueChunkCapacity + int(unsafe.Sizeof(queueChunk{}))
 )
 
-var logChunks = sync.Pool{New: func() any { return &logChunk{data: make([]byte, 0, logChunkCapacity)} }}
+var queueChunks = sync.Pool{New: func() any { return &queueChunk{data: make([]byte, 0, queueChunkCapacity)} }}
 
 func (l *recordQueue) push(a *memAccount, key, value []byte) {
 	need := len(key) + len(value) + 2*binary.MaxVarintLen32
 	c := l.tail
 	if c == nil || len(c.data)+need > cap(c.data) {
-		if need <= logChunkCapacity {
-			c = logChunks.Get().(*logChunk)
+		if need <= queueChunkCapacity {
+			c = queueChunks.Get().(*queueChunk)
 			c.next, c.from, c.data = nil, 0, c.data[:0]
 		} else {
-			c = &logChunk{data: make([]byte, 0, need)}
+			c = &queueChunk{data: make([]byte, 0, need)}
 		}
 		l.appendChunk(a, c)
 	}
@@ -98,7 +98,7 @@ func (l *recordQueue) push(a *memAccount, key, value []byte) {
 // pushValue adds a key with its current value. It uses buf, and returns it for reuse.
 func (l *recordQueue) pushValue(a *memAccount, key []byte, v *limit.Value, buf []byte) []byte {
 	if shared, ok := v.Share(); ok {
-		c := &logChunk{data: make([]byte, 0, len(key)+2*binary.MaxVarintLen32), shared: new(limit.Value)} // sized so that no second key fits
+		c := &queueChunk{data: make([]byte, 0, len(key)+2*binary.MaxVarintLen32), shared: new(limit.Value)} // sized so that no second key fits
 		*c.shared = shared
 		l.appendChunk(a, c)
 		l.writeEntry(c, key, nil)
@@ -112,8 +112,8 @@ func (l *recordQueue) pushValue(a *memAccount, key []byte, v *limit.Value, buf [
 	return buf
 }
 
-func (l *recordQueue) appendChunk(a *memAccount, c *logChunk) {
-	a.forceReserve(cap(c.data) + logChunkBytes - logChunkCapacity)
+func (l *recordQueue) appendChunk(a *memAccount, c *queueChunk) {
+	a.forceReserve(cap(c.data) + queueChunkBytes - queueChunkCapacity)
 	if l.tail == nil {
 		l.head = c
 	} else {
@@ -122,7 +122,7 @@ func (l *recordQueue) appendChunk(a *memAccount, c *logChunk) {
 	l.tail = c
 }
 
-func (l *recordQueue) writeEntry(c *logChunk, key, value []byte) {
+func (l *recordQueue) writeEntry(c *queueChunk, key, value []byte) {
 	c.data = binary.AppendUvarint(c.data, uint64(len(key)))
 	c.data = append(c.data, key...)
 	c.data = binary.AppendUvarint(c.data, uint64(len(value)))
@@ -158,15 +158,15 @@ func (l *recordQueue) dropOldest(a *memAccount) {
 		if l.head == nil {
 			l.tail = nil
 		}
-		a.release(cap(c.data) + logChunkBytes - logChunkCapacity)
-		if cap(c.data) == logChunkCapacity && c.shared == nil {
-			logChunks.Put(c)
+		a.release(cap(c.data) + queueChunkBytes - queueChunkCapacity)
+		if cap(c.data) == queueChunkCapacity && c.shared == nil {
+			queueChunks.Put(c)
 		}
 	}
 }
 
 // readField returns the length-prefixed bytes at offset at, and the offset after them.
-func (c *logChunk) readField(at int) (b []byte, end int) {
+func (c *queueChunk) readField(at int) (b []byte, end int) {
 	n, w := binary.Uvarint(c.data[at:])
 	end = at + w + int(n)
 	return c.data[at+w : end], end

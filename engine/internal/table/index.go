@@ -138,9 +138,9 @@ func (s *segment) isFull() bool { return s.count >= s.lines/blockLines*blockFull
 // isFull reports whether the line has no free entry, in which case a probe continues with the next line.
 func (l *indexLine) isFull() bool { return l[lineWords-1] != 0 }
 
-// shiftInMatch shifts m left, and sets its lowest bit if the top half of x is all ones. That takes two instructions: an
+// shiftInMatchBit shifts m left, and sets its lowest bit if the top half of x is all ones. That takes two instructions: an
 // addition, and one with its carry.
-func shiftInMatch(m, x uint64) uint64 {
+func shiftInMatchBit(m, x uint64) uint64 {
 	_, carry := bits.Add64(x, 1<<32, 0)
 	m, _ = bits.Add64(m, m, carry)
 	return m
@@ -149,14 +149,14 @@ func shiftInMatch(m, x uint64) uint64 {
 // matchHash returns a bitmask of the entries with the given hash. If hash is 0, empty entries match too.
 func (l *indexLine) matchHash(hash uint32) uint32 {
 	inverse := uint64(^hash) << 32 // turns an equal hash into all ones
-	m := shiftInMatch(0, l[7]^inverse)
-	m = shiftInMatch(m, l[6]^inverse)
-	m = shiftInMatch(m, l[5]^inverse)
-	m = shiftInMatch(m, l[4]^inverse)
-	m = shiftInMatch(m, l[3]^inverse)
-	m = shiftInMatch(m, l[2]^inverse)
-	m = shiftInMatch(m, l[1]^inverse)
-	m = shiftInMatch(m, l[0]^inverse)
+	m := shiftInMatchBit(0, l[7]^inverse)
+	m = shiftInMatchBit(m, l[6]^inverse)
+	m = shiftInMatchBit(m, l[5]^inverse)
+	m = shiftInMatchBit(m, l[4]^inverse)
+	m = shiftInMatchBit(m, l[3]^inverse)
+	m = shiftInMatchBit(m, l[2]^inverse)
+	m = shiftInMatchBit(m, l[1]^inverse)
+	m = shiftInMatchBit(m, l[0]^inverse)
 	return uint32(m)
 }
 

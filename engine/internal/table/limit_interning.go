@@ -43,7 +43,7 @@ type limitInterner struct {
 	count       func(n int32) // see Options.CountLimits
 }
 
-func (l *limitInterner) at(i uint32) *limit.Params {
+func (l *limitInterner) limitAt(i uint32) *limit.Params {
 	return &l.chunks[i/limitsPerChunk].params[i%limitsPerChunk]
 }
 
@@ -69,7 +69,7 @@ func (l *limitInterner) intern(p limit.Params) (uint32, bool) {
 		}
 	}
 	i := l.allocSlot()
-	*l.at(i), *l.refCount(i) = p, 1
+	*l.limitAt(i), *l.refCount(i) = p, 1
 	l.last = i
 	if l.index != nil {
 		l.index.insert(f, Ref(i+1))
@@ -81,11 +81,11 @@ func (l *limitInterner) find(p limit.Params) (uint32, bool) {
 	if l.used == 0 {
 		return 0, false
 	}
-	if *l.at(l.last) == p && *l.refCount(l.last) > 0 {
+	if *l.limitAt(l.last) == p && *l.refCount(l.last) > 0 {
 		return l.last, true
 	}
 	if l.index != nil {
-		ref := l.index.lookup(l.hashOf(p), func(r Ref) bool { return *l.at(uint32(r) - 1) == p })
+		ref := l.index.lookup(l.hashOf(p), func(r Ref) bool { return *l.limitAt(uint32(r) - 1) == p })
 		return uint32(ref) - 1, ref != NoRef
 	}
 	c := l.chunks[0]
@@ -158,7 +158,7 @@ func (l *limitInterner) release(i uint32) {
 		return
 	}
 	if l.index != nil {
-		l.index.remove(l.hashOf(*l.at(i)), Ref(i+1))
+		l.index.remove(l.hashOf(*l.limitAt(i)), Ref(i+1))
 	}
 	n, at := i/limitsPerChunk+1, i%limitsPerChunk
 	c := l.chunks[n-1]

@@ -125,7 +125,7 @@ func TestLimitsUnderRandomUse(t *testing.T) {
 			if len(held) == 0 || rnd.IntN(10) < 8 == grow {
 				a := rnd.Int64N(700)
 				i, ok := l.intern(limit.Params{A: a})
-				if is, known := number[a]; !ok || (known && users[is] > 0 && is != i) || *l.at(i) != (limit.Params{A: a}) {
+				if is, known := number[a]; !ok || (known && users[is] > 0 && is != i) || *l.limitAt(i) != (limit.Params{A: a}) {
 					t.Fatalf("limit %d has the number %d, had %d", a, i, is)
 				}
 				number[a] = i

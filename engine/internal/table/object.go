@@ -17,9 +17,9 @@ func holdsObject(k limit.Kind) bool { return k > limit.KindSliding && k.HasObjec
 // objectOf returns the object of a record that holds one.
 func (t *Table) objectOf(rec []byte) limit.Object { return t.objects[uint32(stateWord(rec, 0))] }
 
-// objectBytes returns the memory that addObject needs. Callers reserve it first, so that a rejected write allocates
+// objectBytesNeeded returns the memory that addObject needs. Callers reserve it first, so that a rejected write allocates
 // nothing.
-func objectBytes(v *limit.Value, c *limit.Change) int {
+func objectBytesNeeded(v *limit.Value, c *limit.Change) int {
 	switch {
 	case !holdsObject(v.Kind):
 		return 0
@@ -36,7 +36,7 @@ func (t *Table) addObject(v *limit.Value, c *limit.Change) uint32 {
 		return 0
 	}
 	if v.Object == nil {
-		taken := objectBytes(v, c)
+		taken := objectBytesNeeded(v, c)
 		v.Object = v.Kind.NewObject()
 		v.Object.Change(c)
 		t.acct.release(taken - v.Object.Bytes()) // the reservation was an upper bound

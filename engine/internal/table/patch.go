@@ -155,7 +155,7 @@ func (t *Table) takeTailPatch(rec []byte) []byte {
 		return nil
 	}
 	tail, ok := codec.AppendTail(d.buf[:0], kindOf(rec), t.objectOf(rec).(codec.Series), n)
-	if cap(tail) <= logChunkCapacity {
+	if cap(tail) <= queueChunkCapacity {
 		d.buf = tail
 	}
 	if !ok {

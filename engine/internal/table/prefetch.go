@@ -33,7 +33,7 @@ func Prefetch(probes []Probe) (sum uint64) {
 		if p := &probes[i]; p.first != nil {
 			sum += uint64(*p.first + *p.last)
 			if l := &p.Table.limits; l.used > 0 {
-				sum += uint64(l.at(l.last).A)
+				sum += uint64(l.limitAt(l.last).A)
 			}
 		}
 	}

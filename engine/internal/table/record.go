@@ -101,7 +101,7 @@ func banExpiryOf(rec []byte) int64 {
 // readValue fills v with the value of a record.
 func (t *Table) readValue(rec []byte, v *limit.Value) {
 	v.Kind = kindOf(rec)
-	v.Limit = *t.limits.at(limitIDOf(rec))
+	v.Limit = *t.limits.limitAt(limitIDOf(rec))
 	v.Object = nil
 	v.Ban = banExpiryOf(rec)
 	if holdsObject(v.Kind) {

@@ -88,14 +88,14 @@ func (p *page) hasFreeSlot() bool {
 
 // slab is the slab allocator for a table's records.
 type slab struct {
-	pages     []page // number 0 is not used
-	minExpiry int64  // lower bound on the minExpiry of all pages
-	acct      *memAccount
-	unused    []uint32
-	partial   [maxClasses]uint32 // for each size class, the first page with a free slot
-	count     [maxClasses]uint32 // number of pages in each size class
-	spare     [pageSizes][]byte  // one empty page of each size; avoids garbage when a key is repeatedly created and deleted
-	hand      int                // page cursor of the expiry sweep
+	pages       []page // number 0 is not used
+	minExpiry   int64  // lower bound on the minExpiry of all pages
+	acct        *memAccount
+	unused      []uint32
+	partial     [maxClasses]uint32 // for each size class, the first page with a free slot
+	count       [maxClasses]uint32 // number of pages in each size class
+	spare       [pageSizes][]byte  // one empty page of each size; avoids garbage when a key is repeatedly created and deleted
+	sweepCursor int                // page cursor of the expiry sweep
 }
 
 func (s *slab) init(a *memAccount) {

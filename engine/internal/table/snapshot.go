@@ -30,7 +30,7 @@ func (t *Table) Freeze(latest int64) {
 		panic("table: Freeze called while a snapshot is still open")
 	}
 	*f = snapshotState{on: true, seen: f.seen ^ flagFrozen, latest: latest, page: 1}
-	t.watched = true
+	t.needsBeforeWrite = true
 }
 
 // saveForSnapshot saves the current value of a record that is about to be modified or deleted.
@@ -111,6 +111,6 @@ func (t *Table) nextSnapshotSlot() []byte {
 func (t *Table) closeSnapshot() {
 	f := &t.frozen
 	*f = snapshotState{seen: f.seen}
-	t.watched = t.dirty.track
+	t.needsBeforeWrite = t.dirty.track
 	t.value = limit.Value{}
 }

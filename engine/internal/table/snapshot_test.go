@@ -192,7 +192,7 @@ func TestEveryChangeSavesForAView(t *testing.T) {
 						t.Fatalf("%d bytes more are reserved after a view", tab.acct.bytes-idle)
 					}
 					mustCheck(t, tab)
-					if tab.watched != track {
+					if tab.needsBeforeWrite != track {
 						t.Fatal("without a view, writes still look for one")
 					}
 				}

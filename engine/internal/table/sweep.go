@@ -74,13 +74,13 @@ func (t *Table) nextPageToSweep(now int64) uint32 {
 	}
 	minExpiry := int64(math.MaxInt64)
 	for range len(s.pages) {
-		s.hand++
-		if s.hand >= len(s.pages) {
-			s.hand = 0
+		s.sweepCursor++
+		if s.sweepCursor >= len(s.pages) {
+			s.sweepCursor = 0
 		}
-		if p := &s.pages[s.hand]; p.data != nil {
+		if p := &s.pages[s.sweepCursor]; p.data != nil {
 			if p.minExpiry <= now {
-				return uint32(s.hand)
+				return uint32(s.sweepCursor)
 			}
 			minExpiry = min(minExpiry, p.minExpiry)
 		}

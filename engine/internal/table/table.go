@@ -66,12 +66,12 @@ type Options struct {
 type Table struct {
 	// In each of these structs, the fields that every decision reads come first. There are many tables, and their
 	// metadata should not evict records from the CPU cache.
-	index   index
-	limits  limitInterner
-	watched bool // writes must call beforeWrite, because changes are tracked or a snapshot is open
-	dirty   dirtyTracker
-	slab    slab
-	frozen  snapshotState
+	index            index
+	limits           limitInterner
+	needsBeforeWrite bool // writes must call beforeWrite, because changes are tracked or a snapshot is open
+	dirty            dirtyTracker
+	slab             slab
+	frozen           snapshotState
 
 	acct        memAccount
 	hash        func([]byte) uint64
@@ -105,7 +105,7 @@ func New(o Options) *Table {
 	t.index.init(&t.acct)
 	t.limits.acct, t.limits.hash, t.limits.count = &t.acct, o.Hash, o.CountLimits
 	t.dirty.init(&t.acct, o.Track)
-	t.watched = o.Track
+	t.needsBeforeWrite = o.Track
 	return t
 }
 
@@ -183,7 +183,7 @@ func (t *Table) Get(hash uint64, key []byte, v *limit.Value) Ref {
 // p and is not banned, as in nearly all decisions.
 func (t *Table) Bucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, ok bool) {
 	rec := t.slab.slot(ref)
-	if layoutOfRecord(rec) != recordLayout(k) || *t.limits.at(limitIDOf(rec)) != *p {
+	if layoutOfRecord(rec) != recordLayout(k) || *t.limits.limitAt(limitIDOf(rec)) != *p {
 		return limit.Bucket{}, false
 	}
 	return limit.Bucket{FullAt: stateWord(rec, 0), Rem: stateWord(rec, 1)}, true
@@ -193,7 +193,7 @@ func (t *Table) Bucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, 
 // banned, or its kind or limit differs.
 func (t *Table) BannedBucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, until int64) {
 	rec := t.slab.slot(ref)
-	if layoutOfRecord(rec) != recordLayout(k)|layoutBanned || *t.limits.at(limitIDOf(rec)) != *p {
+	if layoutOfRecord(rec) != recordLayout(k)|layoutBanned || *t.limits.limitAt(limitIDOf(rec)) != *p {
 		return limit.Bucket{}, 0
 	}
 	return limit.Bucket{FullAt: stateWord(rec, 0), Rem: stateWord(rec, 1)}, stateWord(rec, 2)
@@ -203,7 +203,7 @@ func (t *Table) BannedBucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bu
 // expires no earlier and the page's minExpiry stays valid. PutBucket cannot fail for lack of memory.
 func (t *Table) PutBucket(ref Ref, b limit.Bucket) {
 	rec := t.slab.slot(ref)
-	if t.watched {
+	if t.needsBeforeWrite {
 		t.beforeWrite(ref, rec)
 	}
 	setStateWord(rec, 0, b.FullAt)
@@ -222,7 +222,7 @@ func (t *Table) Number(ref Ref) (until, n int64, ok bool) {
 // PutNumber updates in place an integer that Number returned. It cannot fail for lack of memory.
 func (t *Table) PutNumber(ref Ref, n int64) {
 	rec := t.slab.slot(ref)
-	if t.watched {
+	if t.needsBeforeWrite {
 		t.beforeWrite(ref, rec)
 	}
 	setStateWord(rec, 1, n)
@@ -252,7 +252,7 @@ func (t *Table) Put(hash uint64, key []byte, ref Ref, v *limit.Value) error {
 // the budget is used up.
 func (t *Table) setRecordLimit(rec []byte, p limit.Params) {
 	i := limitIDOf(rec)
-	if *t.limits.at(i) == p {
+	if *t.limits.limitAt(i) == p {
 		return
 	}
 	force := t.acct.force
@@ -301,7 +301,7 @@ func (t *Table) replaceValue(hash uint64, key []byte, ref Ref, v *limit.Value, c
 		return t.moveToLargerSlot(hash, key, ref, v, c)
 	}
 	// The slot is large enough.
-	for !t.acct.tryReserve(objectBytes(v, c)) {
+	for !t.acct.tryReserve(objectBytesNeeded(v, c)) {
 		if !t.reclaimMemory(ref) {
 			return ErrFull
 		}
@@ -342,7 +342,7 @@ func (t *Table) allocRecord(key []byte, v *limit.Value, c *limit.Change) (Ref, b
 	if !ok {
 		return NoRef, false
 	}
-	if object := objectBytes(v, c); t.acct.tryReserve(object) {
+	if object := objectBytesNeeded(v, c); t.acct.tryReserve(object) {
 		if ref, ok := t.slab.alloc(sizeClassFor(recordSize(layoutForValue(v), len(key)))); ok {
 			t.writeRecord(t.slab.slot(ref), i, t.addObject(v, c), key, v)
 			t.slab.lowerMinExpiry(ref, v.Expiry())

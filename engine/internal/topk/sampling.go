@@ -173,16 +173,16 @@ func (w *Watch) Top(now int64, denied bool, f func(db uint8, key []byte, estimat
 	if denied {
 		s = &t.denied
 	}
-	maxError := t.normalize(t.maxError) + int64(t.skipped)*fixedOne
+	maxError := t.divideByDecayWeight(t.maxError) + int64(t.skipped)*fixedOne
 	for i, c := range s.counts {
-		n := t.normalize(c.n)
+		n := t.divideByDecayWeight(c.n)
 		estimate := roundFixedPoint(n)
 		if estimate == 0 {
 			continue
 		}
 		e := &s.entries[i]
 		off := min(maxError, samplingErrorBound(n))
-		low, high := roundFixedPoint(max(0, t.normalize(e.guaranteed)-off)), roundFixedPoint(n+off)
+		low, high := roundFixedPoint(max(0, t.divideByDecayWeight(e.guaranteed)-off)), roundFixedPoint(n+off)
 		f(e.db, e.key, estimate, max(estimate-low, high-estimate))
 	}
 }
@@ -198,18 +198,20 @@ func (w *Watch) Bytes() int {
 	return int(unsafe.Sizeof(*w.sampler)) + w.sampler.busy.memoryUsage() + w.sampler.denied.memoryUsage()
 }
 
-// normalize divides a stored count by the current decay weight, giving a fixed-point count. It divides before
+// divideByDecayWeight divides a stored count by the current decay weight, giving a fixed-point count. It divides before
 // multiplying, to avoid overflow.
-func (t *sampler) normalize(n int64) int64 { return n/t.unit*fixedOne + n%t.unit*fixedOne/t.unit }
+func (t *sampler) divideByDecayWeight(n int64) int64 {
+	return n/t.unit*fixedOne + n%t.unit*fixedOne/t.unit
+}
 
 // decay ages all counts to the second of now. It is small enough to be inlined.
 func (t *sampler) decay(now int64) {
 	if second := now / int64(time.Second); second > t.second {
-		t.advanceTo(second)
+		t.decayToSecond(second)
 	}
 }
 
-func (t *sampler) advanceTo(second int64) {
+func (t *sampler) decayToSecond(second int64) {
 	times := uint64(second/secondsPerHalfLife - t.second/secondsPerHalfLife)
 	t.second = second
 	t.unit = decayWeights[second%secondsPerHalfLife]

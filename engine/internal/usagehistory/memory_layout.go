@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// record is a Period in memory, without its grantSums. Histories can be most of a server's memory, so it is packed.
-type record struct {
+// periodRecord is a Period in memory, without its grantSums. Histories can be most of a server's memory, so it is packed.
+type periodRecord struct {
 	start, end            int64  // unix seconds << dateBits, with Date (start) or LastDay (end) in the low bits
 	limit                 uint64 // Limit in the low limitBits, and a tag in the high bits
 	used, exempt, settled int64
@@ -26,19 +26,19 @@ const (
 	forgivenBit = 1 << limitBits // bit of grantSums.carried that holds Period.Forgiven
 
 	// periodBytes is the memory of a past period without grants or overage.
-	periodBytes = int(unsafe.Sizeof(record{}))
+	periodBytes = int(unsafe.Sizeof(periodRecord{}))
 	sumsBytes   = int(unsafe.Sizeof(grantSums{}))
 )
 
-func (r *record) startsAt() int64  { return r.start >> dateBits * second }
-func (r *record) endsAt() int64    { return r.end >> dateBits * second }
-func (r *record) isItemized() bool { return r.end != 0 && r.settled != notItemized }
-func (r *record) tag() int         { return int(r.limit >> limitBits) }
-func (r *record) setTag(tag int)   { r.limit = r.limit&limit.MaxUnits | uint64(tag)<<limitBits }
+func (r *periodRecord) startsAt() int64  { return r.start >> dateBits * second }
+func (r *periodRecord) endsAt() int64    { return r.end >> dateBits * second }
+func (r *periodRecord) isItemized() bool { return r.end != 0 && r.settled != notItemized }
+func (r *periodRecord) tag() int         { return int(r.limit >> limitBits) }
+func (r *periodRecord) setTag(tag int)   { r.limit = r.limit&limit.MaxUnits | uint64(tag)<<limitBits }
 
 // packedPeriod is a complete Period in packed form.
 type packedPeriod struct {
-	record
+	periodRecord
 	grantSums
 }
 
@@ -93,7 +93,7 @@ func newPastPeriods(n int, entryAt func(i int) packedPeriod) pastPeriods {
 	if n == 0 {
 		return pastPeriods{}
 	}
-	records := make([]record, n)
+	records := make([]periodRecord, n)
 	l := pastPeriods{memory: unsafe.Pointer(&records[0]), count: uint16(n)}
 	var sums []grantSums
 	for i := range records {
@@ -103,7 +103,7 @@ func newPastPeriods(n int, entryAt func(i int) packedPeriod) pastPeriods {
 			sums = append(sums, e.grantSums)
 			e.setTag(len(sums))
 		}
-		records[i] = e.record
+		records[i] = e.periodRecord
 		l.itemized = l.itemized || e.isItemized()
 	}
 	if len(sums) > 0 {
@@ -115,9 +115,11 @@ func newPastPeriods(n int, entryAt func(i int) packedPeriod) pastPeriods {
 	return l
 }
 
-func (l *pastPeriods) len() int          { return int(l.count) }
-func (l *pastPeriods) memoryUsage() int  { return l.len()*periodBytes + int(l.numSums)*sumsBytes }
-func (l *pastPeriods) records() []record { return unsafe.Slice((*record)(l.memory), l.count) }
+func (l *pastPeriods) len() int         { return int(l.count) }
+func (l *pastPeriods) memoryUsage() int { return l.len()*periodBytes + int(l.numSums)*sumsBytes }
+func (l *pastPeriods) records() []periodRecord {
+	return unsafe.Slice((*periodRecord)(l.memory), l.count)
+}
 
 func (l *pastPeriods) grantSums() []grantSums {
 	if l.numSums == 0 {
@@ -127,7 +129,7 @@ func (l *pastPeriods) grantSums() []grantSums {
 }
 
 func (l *pastPeriods) entryAt(i int) packedPeriod {
-	e := packedPeriod{record: l.records()[i]}
+	e := packedPeriod{periodRecord: l.records()[i]}
 	if tag := e.tag(); tag > 0 {
 		e.grantSums = l.grantSums()[tag-1]
 	}

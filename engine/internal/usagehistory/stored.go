@@ -97,7 +97,7 @@ func (s *Stored) endLastPeriod(next int64, keep int) {
 // replacePastPeriod replaces the past period that starts at p.Start. It returns the number of past periods from
 // that one to the end, or 0 if there is no match.
 func (s *Stored) replacePastPeriod(p Period) (tail int) {
-	i := slices.IndexFunc(s.past.records(), func(old record) bool { return old.startsAt() == p.Start })
+	i := slices.IndexFunc(s.past.records(), func(old periodRecord) bool { return old.startsAt() == p.Start })
 	if i < 0 {
 		return 0
 	}
