@@ -222,7 +222,7 @@ func cloneWithCapacity(b []byte, extra int) []byte {
 	return append(slices.Grow([]byte(nil), len(b)+extra), b...)
 }
 
-// insert inserts b, which encodes n rows, at position s. times is the number of copies to insert.
+// insert inserts b, which encodes n rows, at position s. The times argument is the number of copies of b to insert.
 func (r *rowTree) insert(s position, n int, b []byte, times int) {
 	if times > 1 && times*len(b) <= pageBytes {
 		n, b, times = n*times, bytes.Repeat(b, times), 1

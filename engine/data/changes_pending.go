@@ -21,7 +21,7 @@ const (
 // defersChanges reports whether the next change becomes pending.
 func (v *Value) defersChanges() bool { return v.borrowed && v.Record }
 
-// deferChange adds a change that note has just recorded.
+// deferChange adds c to the pending changes. recordChange must have just appended c to v.Changes.
 func (v *Value) deferChange(c change) {
 	removed := v.sizeOfRows(c.rank, c.remove)
 	c.b = v.Changes[len(v.Changes)-len(c.b):]

@@ -106,7 +106,7 @@ func (v *Value) Len() int {
 	return v.rows.n + v.pending.n
 }
 
-// Text returns the bytes of a string. They are valid until it changes.
+// Text returns the contents of a string value. The slice is valid until v changes.
 func (v *Value) Text() []byte { return v.text }
 
 // SetText changes a string.
@@ -140,7 +140,7 @@ func (v *Value) Pick(ranks []int, f func(*Row)) {
 	}
 }
 
-// Get finds a member or a field. It is not for lists.
+// Get returns the row of the member or field text. It must not be called on a list.
 func (v *Value) Get(text []byte) (row Row, ok bool) {
 	v.applyPendingIfNeeded()
 	if v.Type == SortedSet {

@@ -132,8 +132,8 @@ func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
 			d.add(ids[keyAlone], denial{engine.ReasonBanned, most, until})
 		}
 	case engine.ReasonOK.String(), engine.ReasonExempt.String(), engine.ReasonQuota.String(), engine.ReasonReduced.String():
-		// An entry that has the UnlessBlocked address as its key is kept, because a node older than 0.5 may have
-		// ignored UnlessBlocked.
+		// The caller is no longer blocked or banned. If the UnlessBlocked address is also cached as a blocked key,
+		// that entry stays, because a node older than 0.5 may have ignored UnlessBlocked.
 		d.remove(now, &ids)
 	}
 }

@@ -152,7 +152,8 @@ var anyLimit = engine.NewPolicy(policy.Policy{Kind: limit.KindFixed, Limit: limi
 // retryMs is the retry delay for a request that may pass as soon as the outage is over.
 const retryMs = 1000
 
-// retryableIfWithinLimit replaces a wait of "never" with retryMs if cost is within the full limit, whole.
+// retryableIfWithinLimit replaces a wait of "never" with retryMs if cost does not exceed whole, the undivided
+// limit.
 func retryableIfWithinLimit(r limit.Result, cost, whole int64) limit.Result {
 	if r.WaitMs < 0 && cost <= whole {
 		r.WaitMs = retryMs

@@ -1,5 +1,5 @@
 // Package unrecorded counts usage that never reached a usage history, such as requests allowed by a failure mode,
-// so that an export can report it.
+// so that an export can report it. For usage that was recorded and then lost, see package gap.
 //
 // Applications should not import it: it is a part of the server.
 package unrecorded
@@ -29,7 +29,7 @@ func (c *Counts) Fields() [5]*int64 {
 	return [...]*int64{&c.Allowed, &c.AllowedUnits, &c.Offered, &c.Late, &c.LateUnits}
 }
 
-// Add adds more, whose fields must not be negative, to c. The sums saturate.
+// Add adds the given counts, which must not be negative, to c. The sums saturate.
 func (c *Counts) Add(more Counts) {
 	from := more.Fields()
 	for i, n := range c.Fields() {

@@ -143,7 +143,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return nil, fmt.Errorf("%w: invalid key length %d", ErrDamaged, n)
 	}
 	c.Key, b = b[w:w+int(n)], b[w+int(n):]
-	if c.Op == OpPolicy { // fast path: there may be 10,000 policies, and a trial Set for each costs more than applying it
+	if c.Op == OpPolicy { // decode directly: with 10,000 policies, the temporary Set used below would cost more than applying them
 		if p, err := policy.Decode(c.Key); err == nil && p.Name != "" {
 			return b, nil
 		}

@@ -184,7 +184,7 @@ type RawEffect struct {
 	Anew bool
 	V    limit.Value // the new value; for an object, only Kind, Limit and Ban are set
 
-	Drop, Pop int    // number of oldest and of newest log entries to remove
+	Drop, Pop int    // for a sliding log: how many of its oldest (Drop) and newest (Pop) entries to remove
 	Changes   []byte // the changes to an object, still encoded
 	Count     int    // number of changes in Changes
 

@@ -33,10 +33,11 @@ type Entry struct {
 //
 //	account  head, number of entries, entries
 //	change   head, time of the change, optional entry; or 0, tagOverage, new Overage
-//	head     [0, tagSaved, Saved] if savedLevel is needed, [0, tagSpending, Spending] if spendingLevel is needed, the other fields
+//	head     [0, tagSaved, Saved], [0, tagSpending, Spending], Mark, Start, End, Units, Count
 //	entry    ID, flags, absolute value of Units, Until
 //
-// A change replaces the head and drops expired entries. If it changes Mark, it drops all old entries.
+// The sections in brackets are optional, and need savedLevel and spendingLevel respectively. A change with a head
+// replaces the account's head and drops expired entries. If Mark differs, it drops all old entries.
 type Account struct {
 	Head
 	entries []Entry // oldest first; shared between copies, so never modified in place

@@ -23,7 +23,7 @@ type Head struct {
 // Spending tracks the kept units, which roll over between periods, and the overage charged against grants. A
 // nonzero Spending needs format level 13.
 type Spending struct {
-	Kept      int64 // units that roll over, before this period's overage is deducted; a refund can make it negative
+	Kept      int64 // units that roll over, before this period's overage is deducted; negative if more were revoked than were left
 	KeptCount int64 // number of grants that added to Kept since Kept was last used up
 
 	// Running is zero unless Head.TracksOverage is true. It duplicates the counter's overage, because the counter
@@ -64,7 +64,7 @@ func (h *Head) Add(e *Entry, r Running) {
 		h.Kept += e.Units
 		h.KeptCount += counts
 	} else {
-		missing := max(-e.Units-h.Units, 0) // the part of a refund that exceeds Units comes off the grants that ended early
+		missing := max(-e.Units-h.Units, 0) // units revoked in excess of h.Units are deducted from the grants that ended early
 		h.Saved.Ended.Units = max(h.Saved.Ended.Units-missing, 0)
 		h.Units = max(h.Units+e.Units, 0)
 		h.Count += counts
@@ -157,8 +157,8 @@ func (s Supply) In(window *limit.Params) int64 {
 	return s.Units
 }
 
-// Allowance returns the window's limit minus the granted units. A limit that is lower than the grants, as version
-// 0.5 could store, cannot include them and is returned unchanged.
+// Allowance returns the window's limit minus the granted units. Version 0.5 could store a limit that is lower than
+// the granted units. Such a limit cannot include them, and is returned unchanged.
 func (s Supply) Allowance(window *limit.Params) int64 {
 	granted := s.In(window)
 	units := view.Units(*window)

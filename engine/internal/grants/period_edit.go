@@ -20,7 +20,7 @@ type Saved struct {
 	Restored int64
 }
 
-// Ended holds the totals of the shorter periods that ended before Saved.Until.
+// Ended holds the grant totals of the key's periods that ended before Saved.Until.
 type Ended struct {
 	At           int64 // when the latest period ended, unix ns
 	Units, Count int64 // units and number of the periods' grants, spent or not
@@ -37,8 +37,8 @@ func (s *Saved) EndsWith(w Window) bool { return w.Matches(Window{Start: w.Start
 // OutlastsAnyMonth reports whether the saved period ends at least 31 days after the grants ended.
 func (s *Saved) OutlastsAnyMonth() bool { return s.Until-s.Ended.At >= longestMonth }
 
-// Save records that an edit moves the key out of a period that would have lasted until end. From now on the account
-// tracks the overage, starting from r.
+// Save records that an edit moves the key out of a period that would have lasted until end. If the account has
+// grants, it tracks the overage from now on, starting from r.
 func (h *Head) Save(end int64, r Running, now int64) {
 	if now >= h.Saved.Until {
 		h.Saved.Ended = Ended{}

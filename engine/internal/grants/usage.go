@@ -5,7 +5,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// maxUsed is the highest count of a calendar window.
+// maxUsed is the maximum usage that a calendar quota's counter can hold.
 const maxUsed = 2 * limit.MaxUnits
 
 // Usage is the usage of a calendar quota. Overage is the part of Used that exceeded the allowance at the time it
@@ -22,7 +22,8 @@ func UsageOf(v *limit.Value, allowance int64) Usage {
 }
 
 // Store writes u to the counter v, as the inverse of UsageOf. The overage is stored only if it cannot be derived
-// from the count, which happens after the allowance changes. Other counters keep their size and format level.
+// from the count, which happens after the allowance changes. A counter without a stored overage is smaller, and
+// needs no higher format level.
 func (u Usage) Store(v *limit.Value, allowance int64) {
 	view.ClearUsage(v)
 	counter := view.Quota(v)

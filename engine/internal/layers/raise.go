@@ -58,8 +58,8 @@ func (s *Stack) pushAddition(o policy.Override) {
 	s.Layers[at] = inheritNote(o, s.Layers[at])
 }
 
-// pushFactor adds an xN raise. If the key already has the same factor, only its expiry is extended, so running an
-// x10 runbook twice gives 10 times the limit and not 100.
+// pushFactor adds an xN raise. If the key already has the same factor, and both are temporary or both permanent,
+// they become one layer with the later expiry. Running an x10 runbook twice thus gives 10 times the limit, not 100.
 func (s *Stack) pushFactor(o policy.Override) {
 	at := slices.IndexFunc(s.Layers, func(old policy.Override) bool {
 		return old.Rule == policy.Times && old.Limit == o.Limit && isPermanent(old) == isPermanent(o)
@@ -102,8 +102,9 @@ func inheritNote(o, old policy.Override) policy.Override {
 	return o
 }
 
-// countRaises returns the number of raises, including those that pushRaiseAsFixedLimits converted to temporary
-// limits.
+// countRaises returns the number of layers that count towards MaxRaises: the raises, and all but one of the
+// temporary limits and exemptions. Temporary limits count because pushRaiseAsFixedLimits stores raises in that
+// form.
 func (s *Stack) countRaises() (n int) {
 	temporary := 0
 	for _, o := range s.Layers {
@@ -143,7 +144,7 @@ func (s *Stack) pushRaiseAsFixedLimits(p *policy.Policy, raise policy.Override) 
 		}
 	}
 	e := raisedAt(raise.Until)
-	endsAtZero := view.Units(e.Limit) == 0 && !p.IsLifetime() // not for a lifetime quota, where earlier releases accept such a raise
+	endsAtZero := view.Units(e.Limit) == 0 && !p.IsLifetime() // lifetime quotas are excluded, because earlier releases accept a factor on their limit of 0
 	layer := policy.Override{Rule: policy.OtherLimit, Limit: e.Limit, Zone: e.Zone, Note: raise.Note, Until: raise.Until}
 	switch {
 	case endsAtZero && view.Units(raisedAt(0).Limit) == 0:

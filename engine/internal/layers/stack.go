@@ -20,8 +20,9 @@ import (
 // MaxRaises is the maximum number of raises (xN or +N) that a key can have at once.
 const MaxRaises = 12
 
-// maxTemporary is the maximum number of temporary limits in a stack, and separately of temporary blocks. A further
-// one replaces the newest instead of failing, because earlier releases accept such a command.
+// maxTemporary is the maximum number of temporary limits and exemptions in a stack, and separately of temporary
+// blocks. At the maximum, a new layer replaces the newest instead of being rejected, because earlier releases
+// accept such a command.
 const maxTemporary = 8
 
 // maxLayers bounds a decoded stack. It exceeds the sum of the maximums for all kinds of layer.

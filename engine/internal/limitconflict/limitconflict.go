@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// replacementsBeforeHold is how many times a limit must be replaced, in close succession relative to its
-	// window, before it is held. A few changes are legitimate: the test vectors replace one key's limit up to three
-	// times.
+	// replacementsBeforeHold is how many times a limit must be replaced before it is held. Each replacement must
+	// follow the previous one within two of the limit's windows. A few changes are legitimate: the test vectors
+	// replace one key's limit up to three times.
 	replacementsBeforeHold = 8
 
 	initialHold  = 60_000_000_000 // how long a limit is held after it was last sent, in ns; capped at its window
@@ -78,9 +78,9 @@ func (t *Table) Sent(key uint64, p limit.Params, now int64) {
 	}
 }
 
-// Shorten is called before a request with a shorter window replaces a counter's limit, longer. holds reports that
-// longer is held and must stay. again reports that longer has been replaced before. If peek is set, the replacement
-// is not recorded.
+// Shorten is called before a request with a shorter window replaces a counter's current limit, which is passed as
+// longer. The result holds is true if the current limit is held and must stay, and again is true if it was replaced
+// recently. If peek is set, nothing is recorded, and again equals holds.
 func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, peek bool, now int64) (holds, again bool) {
 	s, id, window := &t.stripes[key%stripes], conflictKey{key, longer}, Window(k, longer)
 	s.mu.Lock()
@@ -107,8 +107,8 @@ func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, peek bool
 	return false, again
 }
 
-// Decide decides a request with a shorter window on the conflict's second counter, while the limit longer is held.
-// A sliding log is approximated by a sliding window, which needs no memory per request.
+// Decide decides a request with a shorter window on the conflict's second counter, while the limit passed as longer
+// is held. A sliding log is approximated by a sliding window, which needs no memory per request.
 func (t *Table) Decide(key uint64, longer limit.Params, q limit.Request, now int64) limit.Result {
 	s, id := &t.stripes[key%stripes], conflictKey{key, longer}
 	if q.Kind == limit.KindLog {

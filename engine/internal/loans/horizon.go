@@ -15,9 +15,9 @@ const (
 	tokensPerRenewal = 25
 )
 
-// HorizonMs returns the interval at which borrowers must report, for a bucket with capacity admit, or 0 if lending
-// is not worthwhile. A shorter horizon leaves fewer tokens idle in loans, and a longer one saves commands.
-// configured is the policy's horizon in ns, or 0 for automatic.
+// HorizonMs returns the interval at which borrowers must report, or 0 if lending is not worthwhile. admit is the
+// bucket's effective capacity. A shorter horizon leaves fewer tokens idle in loans, and a longer one saves
+// commands. configured is the policy's horizon in ns, or 0 for automatic.
 func (w *View) HorizonMs(admit, configured int64) int64 {
 	fill := limit.BucketLimit{Capacity: admit, Rate: w.limit.Rate}.FillNs() / 1_000_000
 	if configured > 0 { // cap it: a bucket that fills up between two reports wastes refill

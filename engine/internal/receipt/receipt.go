@@ -32,7 +32,8 @@ func NameOf(key, id []byte) (n Name) {
 	return n
 }
 
-// MemoOf is like NameOf for an internal record. The name is in key's hash slot, but no request ID maps to it.
+// MemoOf is like NameOf, but for the engine's own deduplication records. The name is in key's hash slot, and
+// differs from the names of requests' receipts.
 func MemoOf(key, id []byte) Name {
 	n := NameOf(key, id)
 	n[KeyBytes-1] ^= 1
@@ -81,7 +82,7 @@ type Receipt struct {
 	Kind  limit.Kind
 	Limit limit.Params
 
-	Cost    int64 // units requested
+	Cost    int64 // units requested, or the final cost if Settled
 	Taken   int64 // units charged to the counter; for a leaky bucket, Cost or 0
 	DelayMs int64 // leaky buckets only
 

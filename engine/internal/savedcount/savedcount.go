@@ -34,9 +34,9 @@ type Count struct {
 	Usage
 }
 
-// appliesToWindow reports whether c applies to a key that is now in window w. w may be c's own window, or the same
-// period with a billing day or zone that changed in the meantime. The second case excludes a count that was already
-// converted to another day or zone, which must not count twice.
+// appliesToWindow reports whether the saved count c applies to a key that is now in window w. It does if w is c.In.
+// It also does if only the billing day or zone differs and the count would carry over into w, unless c was already
+// converted to another day or zone and would count twice.
 func (c *Count) appliesToWindow(w grants.Window, now int64) bool {
 	return c.In.Matches(w) || (!c.In.HasPeriodOf(c.Next) && c.In.CarriesInto(w, now))
 }

@@ -6,7 +6,7 @@ import "sync/atomic"
 type Budget struct {
 	used atomic.Int64
 	max  atomic.Int64
-	base atomic.Int64 // lowest usage since Rebase; if it exceeds max, headroom is measured from here
+	base atomic.Int64 // lowest usage since Rebase, adjusted by shiftHeadroomBase; if above max, headroom is measured from here
 }
 
 // NewBudget makes a budget of max bytes; 0 means no limit.

@@ -55,7 +55,7 @@ func (t *Table) CountLive(now int64) (live int) {
 				}
 			}
 		}
-		p.minExpiry = minExpiry // this never lowers it, so slab.minExpiry remains a lower bound
+		p.minExpiry = minExpiry // the page's minExpiry never falls here, so slab.minExpiry remains a lower bound
 	}
 	t.value = limit.Value{}
 	return live

@@ -15,8 +15,8 @@ import (
 // flag therefore implies that the ref is in the list, but the list may also hold duplicates and refs without a
 // flag. A drain skips refs without a flag, and pruning removes them.
 //
-// flagPersisted says that the record was drained or loaded, so a copy exists outside the table. Only then does a
-// deletion need a tombstone.
+// flagPersisted says that the record was drained, dumped or loaded, so a copy exists outside the table. Only then
+// does a deletion need a tombstone.
 const (
 	flagListed    = 1 << 0 // this bit and the next alternate as the current and the pending flag
 	flagPersisted = 1 << 2
@@ -39,7 +39,7 @@ type dirtyTracker struct {
 	cur     uint8 // flag bit of the slots in the current list
 	old     uint8 // flag bit of the slots in the pending list
 	refs    refList
-	round   uint8       // flagRound value of slots that are new or already pruned in this pass; between passes, of all listed slots
+	round   uint8       // the flagRound value of listed slots that the current pruning pass need not check; flips when a pass starts
 	prune   int         // number of refs at the front of the list that this pruning pass has yet to check
 	dead    recordQueue // tombstones: keys
 	pending struct {
@@ -176,10 +176,15 @@ func (d *dirtyTracker) pendingLen() int {
 	return d.pending.refs.n + d.pending.dead.n + d.pending.saved.n
 }
 
-// DrainSome emits up to n pending changes, and reports whether more remain. Deleted keys go to del first, followed
-// by the records as they were at the Cut. A record that was written after the Cut goes to saved, encoded by
-// limit.AppendValue. (Decoding a 30 MB sliding log only to encode it again would hold the caller's lock too long.)
-// Other records go to put, as do pre-images taken with limit.Value.Share.
+// DrainSome emits up to n pending changes, and reports whether more remain. It emits the deleted keys first, and
+// then the records as they were at the Cut. The callbacks receive:
+//
+//	del    a deleted key
+//	saved  a patch (see TrackPatches), or a pre-image encoded by limit.AppendValue
+//	put    any other record, including a pre-image taken with limit.Value.Share
+//
+// A pre-image is the old value of a record that was written after the Cut. It is passed on encoded, because
+// decoding a 30 MB sliding log only to encode it again would hold the caller's lock too long.
 //
 // A key that was deleted and recreated may go to del and then to put or saved. put and saved get each key at most
 // once. Keys and values are valid only during the call, and the callbacks must not use the table.

@@ -137,7 +137,8 @@ func (l *recordQueue) peek() (key, value []byte) {
 	return key, value
 }
 
-// visitOldest passes the oldest entry to saved if its value is encoded, or to put if it is a shared limit.Value.
+// visitOldest calls the saved callback with the oldest entry if its value is encoded, or the put callback if the
+// value is a shared limit.Value.
 func (l *recordQueue) visitOldest(put func(key []byte, v *limit.Value), saved func(key, value []byte)) {
 	key, value := l.peek()
 	if v := l.head.shared; v != nil {

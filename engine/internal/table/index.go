@@ -138,8 +138,8 @@ func (s *segment) isFull() bool { return s.count >= s.lines/blockLines*blockFull
 // isFull reports whether the line has no free entry, in which case a probe continues with the next line.
 func (l *indexLine) isFull() bool { return l[lineWords-1] != 0 }
 
-// shiftInMatchBit shifts m left, and sets its lowest bit if the top half of x is all ones. That takes two instructions: an
-// addition, and one with its carry.
+// shiftInMatchBit shifts the match mask m left, and sets its lowest bit if the top half of x is all ones. It
+// compiles to two instructions: an add and an add-with-carry.
 func shiftInMatchBit(m, x uint64) uint64 {
 	_, carry := bits.Add64(x, 1<<32, 0)
 	m, _ = bits.Add64(m, m, carry)

@@ -98,7 +98,7 @@ func (t *Table) addChangeToPatch(rec []byte, p limit.Params, c *limit.Change) {
 // start at this point from the dumped value.
 func (t *Table) markDumpInPatch(rec []byte) {
 	if codec.IsSeries(kindOf(rec)) && t.objectOf(rec).Until(limit.Params{}) <= t.now {
-		markSeriesFullyDirty(rec) // the dump omits the expired series, but an earlier transaction may still extend its TTL
+		markSeriesFullyDirty(rec) // the dump omits an expired series, but a transaction that is already running may still extend its TTL
 	}
 	if patch := t.dirty.patches.take(&t.acct, rec); patch != nil {
 		t.storePatch(rec, t.appendDigestGuard(patch, rec))

@@ -5,10 +5,9 @@ import (
 )
 
 // Scan calls f for records in memory order, starting at cursor, which is 0 or the result of the previous call. It
-// stops after examining the given number of slots, and done reports that the scan is complete. A record that exists
-// throughout the scan is always visited. A record that is created, is deleted or changes its kind meanwhile may be
-// missed or visited twice. Cursors are below 2^32. Keys and values are valid only during the call, and f must not
-// use the table.
+// stops after examining the given number of slots, and done reports that the scan is complete. A record that is
+// created, is deleted or moves during the scan (see Put) may be missed or visited twice. Every other record is
+// visited. Cursors are below 2^32. Keys and values are valid only during the call, and f must not use the table.
 func (t *Table) Scan(cursor uint64, slots int, f func(key []byte, v *limit.Value)) (next uint64, done bool) {
 	return t.scanAndSetFlags(cursor, slots, 0, f)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // Ref is the address of a record: the number of its page (21 bits) and the offset in it, in units of 8 bytes (11
-// bits). A record never moves while it exists.
+// bits). A record moves only if a new value needs a larger slot; see Table.Put.
 type Ref uint32
 
 // NoRef is the null Ref. Page number 0 is never used.

@@ -46,10 +46,10 @@ func (t *Table) saveForSnapshot(rec []byte) {
 }
 
 // FrozenSome emits records of the open snapshot, each exactly once. It examines up to n slots, reports whether more
-// remain, and closes the snapshot at the end. As in DrainSome, records that changed after Freeze go to saved,
-// encoded by limit.AppendValue, and the others go to put. To abandon the snapshot, pass nil for both callbacks
-// until the result is false. Keys and values are valid only during the call, and the callbacks must not use the
-// table.
+// remain, and closes the snapshot at the end. As in DrainSome, the saved callback gets the old values of changed
+// records, encoded by limit.AppendValue. The put callback gets unchanged records, and old values taken with
+// limit.Value.Share. To abandon the snapshot, pass nil for both callbacks until the result is false. Keys and
+// values are valid only during the call, and the callbacks must not use the table.
 func (t *Table) FrozenSome(n int, put func(key []byte, v *limit.Value), saved func(key, value []byte)) (more bool) {
 	f := &t.frozen
 	if !f.on {

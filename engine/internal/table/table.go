@@ -2,7 +2,7 @@
 // many small records:
 //
 //   - Records live in slabs: pointer-free pages of up to 16 KiB with slots of one size. The garbage collector
-//     sees only the pages, 25,000 for ten million records. A record does not move while it exists.
+//     sees only the pages, 25,000 for ten million records. A record moves only if it outgrows its slot.
 //   - The index uses extendible hashing in blocks of 1 KiB. It is never rehashed as a whole: the largest growth
 //     step moves about 800 words, and the load factor stays between 65 and 81%.
 //   - Limits are interned, so a record holds only a 4-byte ID for its limit.
@@ -31,10 +31,10 @@ const MaxKey = 4096
 
 // Errors of Put, ChangeObject and Load.
 var (
-	// ErrFull: the budget has no memory left, even after expired records of this table were freed. Nothing
-	// was changed.
+	// ErrFull means that the budget is used up, even after this table's expired records were freed. The write had
+	// no effect.
 	ErrFull = errors.New("the memory limit is reached")
-	// ErrKey: the key is empty or too long.
+	// ErrKey means that the key is empty or too long.
 	ErrKey = fmt.Errorf("a key has 1 to %d bytes", MaxKey)
 )
 
@@ -159,7 +159,8 @@ func (t *Table) Read(ref Ref, v *limit.Value) {
 	t.readValue(t.slab.slot(ref), v)
 }
 
-// Kind returns the kind of the record at ref.
+// Kind returns the stored kind of the record at ref. For a calendar counter with a stored overage, that is
+// kindOverage rather than limit.KindCalendar.
 func (t *Table) Kind(ref Ref) limit.Kind { return kindOf(t.slab.slot(ref)) }
 
 // HasRoom reports whether there are free slots for n new records of kind k with keys of keyLen bytes.
@@ -229,8 +230,9 @@ func (t *Table) PutNumber(ref Ref, n int64) {
 }
 
 // Put stores v under key. ref must be the result of Get for the key, with no write in between. The table takes
-// ownership of v's object; use ChangeObject to modify it. A record whose kind changes may move. After ErrFull or
-// ErrKey nothing has changed. Put always succeeds if the record keeps its layout and has no object.
+// ownership of v's object; use ChangeObject to modify it. A record may move to a larger slot if it changes its
+// kind, or gains a ban or a stored overage. After ErrFull or ErrKey nothing has changed. Put always succeeds if the
+// record keeps its layout and has no object.
 func (t *Table) Put(hash uint64, key []byte, ref Ref, v *limit.Value) error {
 	if ref == NoRef {
 		return t.insert(hash, key, v, &noChange)
@@ -372,9 +374,9 @@ func (t *Table) writeRecord(rec []byte, limitID, objectID uint32, key []byte, v 
 	t.adjustPersistentCount(rec, +1)
 }
 
-// Delete removes a record. If tombstone is set and the key was ever drained or loaded, the next checkpoint reports
-// the deletion. Pass false only if the persisted state does not need to learn of the deletion, as when the deletion
-// is loaded from there.
+// Delete removes a record. If tombstone is set and the record was drained, dumped or loaded, the next checkpoint
+// reports the deletion. Pass false only if the deletion need not be persisted, for example because it was itself
+// loaded from a checkpoint.
 func (t *Table) Delete(hash uint64, ref Ref, tombstone bool) {
 	if rec := t.slab.slot(ref); kindOf(rec) == limit.KindLeases {
 		g := t.objectOf(rec).(*limit.Leases)

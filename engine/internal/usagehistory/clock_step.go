@@ -14,8 +14,8 @@ import (
 // cancels the release.
 const releasedEpoch = limit.MaxBan
 
-// Margin is how long before a period's start its first request may occur without counting as misdated, in ns. It
-// covers the 5 s of clock skew that a cluster tolerates, in either direction.
+// Margin is the tolerance for misdated usage, in ns: a period's first request may precede the period's start by
+// this much. It covers the 5 s of clock skew that a cluster tolerates, in either direction.
 const Margin = 10 * second
 
 // Released reports whether the history has been released, and so will expire at Expires.

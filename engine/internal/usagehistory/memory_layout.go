@@ -22,7 +22,7 @@ const (
 	dateBits    = 27
 	dateMask    = 1<<dateBits - 1
 	limitBits   = 53             // the other 11 bits hold a tag of up to MaxKeep
-	notItemized = -2             // value of record.settled for a period that is not itemized
+	notItemized = -2             // value of periodRecord.settled for a period that is not itemized
 	forgivenBit = 1 << limitBits // bit of grantSums.carried that holds Period.Forgiven
 
 	// periodBytes is the memory of a past period without grants or overage.
