@@ -36,15 +36,15 @@ func (c Cause) Explain() string {
 	case Flush:
 		return "the database was flushed"
 	case LostShard:
-		return "a shard was removed with its data lost"
+		return "a shard was removed and its data was lost"
 	case Recovery:
 		return "the cluster was recovered without its quorum"
 	case Crash:
-		return "the server stopped before it had flushed"
+		return "the server stopped before flushing its state to disk"
 	case History:
 		return "the policy had no HISTORY, or a shorter one"
 	case Clock:
-		return "the clock was ahead, so it was recorded in a later period"
+		return "the clock was ahead, so the usage was recorded in a later period"
 	case Several:
 		return "the state was lost several times"
 	}

@@ -35,7 +35,7 @@ var (
 	// no effect.
 	ErrFull = errors.New("the memory limit is reached")
 	// ErrKey means that the key is empty or too long.
-	ErrKey = fmt.Errorf("a key has 1 to %d bytes", MaxKey)
+	ErrKey = fmt.Errorf("key length must be 1 to %d bytes", MaxKey)
 )
 
 // Options of a Table.
