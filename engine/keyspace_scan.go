@@ -63,8 +63,11 @@ const (
 
 // Scan iterates over the selected database incrementally. Start with cursor 0, and pass the returned cursor until
 // it is 0 again. Each call passes about count unexpired keys to f, or fewer if the tables are sparse. f must not
-// retain key or use tx. A key that exists throughout the iteration is visited at least once; keys added or removed
-// meanwhile may be missed. An invalid cursor resumes at an arbitrary position or ends the iteration.
+// retain key or use tx. An invalid cursor resumes at an arbitrary position or ends the iteration.
+//
+// A key that exists throughout the iteration is visited at least once, unless its record moves because the key changes
+// its kind or gains a ban or a stored overage. Keys added or removed meanwhile may be missed too. ScanUsage iterates
+// in hash order, and is not affected by such moves.
 func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)) (next uint64) {
 	tx.End()
 	left := max(count, 1)
