@@ -84,7 +84,7 @@ func (g *Leases) Find(id []byte, now int64) (Lease, bool) {
 
 // Live returns the number of leases that have not expired by now, and the units they hold.
 func (g *Leases) Live(now int64) (n int, units int64) {
-	first, units := g.liveRange(now)
+	first, units := g.findUnexpired(now)
 	return g.Len() - first, units
 }
 
@@ -223,9 +223,9 @@ func (g *Leases) searchOrder(expiry int64, id []byte) int {
 	return lo
 }
 
-// liveRange returns the position of the first lease that has not expired by now, and the units held by all
+// findUnexpired returns the position of the first lease that has not expired by now, and the units held by all
 // unexpired leases.
-func (g *Leases) liveRange(now int64) (first int, units int64) {
+func (g *Leases) findUnexpired(now int64) (first int, units int64) {
 	if g.Expiry() <= now {
 		return g.Len(), 0
 	}

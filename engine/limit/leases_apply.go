@@ -86,7 +86,7 @@ func (g *Leases) sizeForInsert(n int, id []byte) (capacity, width int) {
 
 // dropExpired removes the leases that have expired by now, and returns their number.
 func (g *Leases) dropExpired(now int64) int {
-	first, units := g.liveRange(now)
+	first, units := g.findUnexpired(now)
 	if first == 0 {
 		return 0
 	}

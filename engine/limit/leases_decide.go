@@ -50,7 +50,7 @@ func LeaseLimitOf(p Params) LeaseLimit { return LeaseLimit{Limit: p.A, TTL: p.C}
 // Acquire scans the leases that have expired but are not yet dropped. A denial also scans either the leases that
 // must expire or the leases that may stay, whichever hold fewer units.
 func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64) (LeaseChange, Result, error) {
-	first, units := g.liveRange(now)
+	first, units := g.findUnexpired(now)
 	res := l.baseResult(g, units, now)
 	held := -1
 	if cost > 0 {
@@ -92,7 +92,7 @@ func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64)
 }
 
 // timeWhenUnitsFallTo returns the time at which enough leases have expired that the rest hold at most target units.
-// first and units are the results of liveRange, and units must exceed target.
+// first and units are the results of findUnexpired, and units must exceed target.
 func (g *Leases) timeWhenUnitsFallTo(first int, units, target int64) int64 {
 	// Scan from the nearer end. Usually only a few leases must expire, but after the limit was lowered only a few
 	// may stay.
@@ -136,7 +136,7 @@ func Release(g *Leases, id []byte, now int64) (LeaseChange, bool) {
 // Look returns the limit, the remaining units and the time until all leases expire, as of now. Allowed is always 1
 // and WaitMs 0.
 func (l LeaseLimit) Look(g *Leases, now int64) Result {
-	_, units := g.liveRange(now)
+	_, units := g.findUnexpired(now)
 	res := l.baseResult(g, units, now)
 	res.Allowed = 1
 	return res

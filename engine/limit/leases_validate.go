@@ -50,7 +50,7 @@ func (g *Leases) CanChange(c *Change) error { return g.Check(c.Lease) }
 // Check validates a decoded change before it is passed to Apply. It returns an error wrapping ErrDamaged unless a
 // decision on g could have produced c.
 func (g *Leases) Check(c LeaseChange) error {
-	first, units := g.liveRange(c.Now)
+	first, units := g.findUnexpired(c.Now)
 	n := g.Len() - first
 	if s := g.findLiveSlot(c.ID, c.Now); s >= 0 {
 		n--

@@ -94,7 +94,7 @@ func (g *Leases) applyToView(c LeaseChange) (expired int) {
 	cell.set(c.Cost, c.Expiry)
 	cell.setID(c.ID)
 	w.changes = append(w.changes, LeaseChange{c.Now, cell.id(), c.Cost, c.Expiry})
-	expired, _ = g.liveRange(c.Now)
+	expired, _ = g.findUnexpired(c.Now)
 	g.removeFromView(0, expired)
 	if len(c.ID) == 0 {
 		return expired

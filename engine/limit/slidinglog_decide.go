@@ -19,7 +19,7 @@ func (l WindowLimit) DecideLog(g *Log, cost int64, m Mode, now int64) (LogChange
 // unmodified log, so it also drops the skipped entries.
 func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int64) (LogChange, Result, error) {
 	var c LogChange
-	first, sum := l.liveLogRange(g, skip, now)
+	first, sum := l.findUnexpiredEntries(g, skip, now)
 	res := Result{Limit: l.Limit}
 	reset := int64(0)
 	if sum > 0 {
@@ -55,9 +55,9 @@ func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int
 	return c, res, nil
 }
 
-// liveLogRange returns the index of the first unexpired entry at or after skip, and the total cost of the entries
+// findUnexpiredEntries returns the index of the first unexpired entry at or after skip, and the total cost of the entries
 // from that index on.
-func (l WindowLimit) liveLogRange(g *Log, skip int, now int64) (first int, sum int64) {
+func (l WindowLimit) findUnexpiredEntries(g *Log, skip int, now int64) (first int, sum int64) {
 	n := g.Len()
 	if skip >= n {
 		return n, 0
@@ -73,8 +73,8 @@ func (l WindowLimit) liveLogRange(g *Log, skip int, now int64) (first int, sum i
 // ConvertLog returns the change that converts g from the limit old to l at time now: it drops the entries that have
 // expired under either period. A different Limit needs no conversion.
 func (l WindowLimit) ConvertLog(g *Log, old WindowLimit, now int64) LogChange {
-	first, _ := old.liveLogRange(g, 0, now)
-	first, _ = l.liveLogRange(g, first, now)
+	first, _ := old.findUnexpiredEntries(g, 0, now)
+	first, _ = l.findUnexpiredEntries(g, first, now)
 	return LogChange{Drop: first}
 }
 
@@ -86,7 +86,7 @@ func (l WindowLimit) ConvertLog(g *Log, old WindowLimit, now int64) LogChange {
 // entry, which expires later, would free the units for too long. Nothing is refunded if the entry may already have
 // expired, or if more than maxLogMoved entries follow it.
 func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogChange, Result) {
-	first, sum := l.liveLogRange(g, 0, now)
+	first, sum := l.findUnexpiredEntries(g, 0, now)
 	end, refundable := g.Len(), sum // the refund comes from the entries before end, whose costs add up to refundable
 	if of.Age > 0 && sum > 0 {
 		sent := now - of.Age
@@ -132,7 +132,7 @@ func (l WindowLimit) LookLog(g *Log, now int64) Result {
 
 // LiveLog returns the number of entries that have not expired by now.
 func (l WindowLimit) LiveLog(g *Log, now int64) int {
-	first, _ := l.liveLogRange(g, 0, now)
+	first, _ := l.findUnexpiredEntries(g, 0, now)
 	return g.Len() - first
 }
 

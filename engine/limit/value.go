@@ -129,7 +129,7 @@ func (v *Value) Look(now int64) Result {
 	case KindLeases:
 		return LeaseLimitOf(v.Limit).Look(v.Leases(), now)
 	case KindCalendar:
-		return v.lookCalendar(now)
+		return v.calendarStatus(now)
 	}
 	if o, ok := v.Object.(interface{ Look(Params, int64) Result }); ok {
 		return o.Look(v.Limit, now)

@@ -116,10 +116,10 @@ func (v *Value) refundCalendar(units int64, of Taken, now int64) Result {
 	}
 	v.W[0] = max(0, v.W[0]-units)
 	v.W[1] = min(v.W[1], v.W[0]+1)
-	return v.lookCalendar(now)
+	return v.calendarStatus(now)
 }
 
-func (v *Value) lookCalendar(now int64) Result {
+func (v *Value) calendarStatus(now int64) Result {
 	l, count := CalendarLimitOf(v.Limit), v.W[0]
 	if now >= l.End {
 		count = 0

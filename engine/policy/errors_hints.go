@@ -27,14 +27,14 @@ const (
 // WantRate describes valid rates, with a hint for arg, which limit.ParseRate has rejected. The text follows "want"
 // in an error.
 func WantRate(arg []byte) string {
-	return wantRate + notationHint(arg) + endlessHint(arg, endlessQuota)
+	return wantRate + notationHint(arg) + infinitePeriodHint(arg, endlessQuota)
 }
 
 // WantPeriod is like WantRate for an argument that limit.ParsePeriod has rejected.
-func WantPeriod(arg []byte) string { return wantPeriodWithHints(arg, endlessTime) }
+func WantPeriod(arg []byte) string { return describeValidPeriods(arg, endlessTime) }
 
-func wantPeriodWithHints(arg []byte, ifEndless string) string {
-	return wantPeriod + notationHint(arg) + endlessHint(arg, ifEndless)
+func describeValidPeriods(arg []byte, ifEndless string) string {
+	return wantPeriod + notationHint(arg) + infinitePeriodHint(arg, ifEndless)
 }
 
 // Warning returns a message if the policy is valid but may allow less than its configured limit, and otherwise "".
@@ -60,8 +60,8 @@ func notationHint(arg []byte) string {
 	return ""
 }
 
-// endlessHint returns the advice if arg is a period that never ends.
-func endlessHint(arg []byte, advice string) string {
+// infinitePeriodHint returns the advice if arg is a period that never ends.
+func infinitePeriodHint(arg []byte, advice string) string {
 	if len(arg) > maxShown {
 		return ""
 	}

@@ -37,9 +37,9 @@ func (l formerHistory) isObsolete(now int64) bool {
 	return l.retention == 0 || now-max(l.retention, longestPeriod) > l.graceEnd
 }
 
-// expiredGap returns the periods that have aged out of the former History by now. It adds one day to cover all time
+// agedOutPeriods returns the periods that have aged out of the former History by now. It adds one day to cover all time
 // zones.
-func (l formerHistory) expiredGap(now int64) historyGap {
+func (l formerHistory) agedOutPeriods(now int64) historyGap {
 	if now <= l.retention {
 		return historyGap{}
 	}
@@ -78,7 +78,7 @@ func (s *Set) continueHistoryCoverage(p, old *Policy) historyCoverage {
 	r, had, has := old.coverageAfterCalendarEdit(p, s.now), old.Retention(), p.Retention()
 	switch inGrace := s.now+backfillTime <= r.former.graceEnd; { // backfillTime is a margin for shards that receive the edit late
 	case inGrace && has != had:
-		r.gap = r.gap.union(r.former.expiredGap(s.now))
+		r.gap = r.gap.union(r.former.agedOutPeriods(s.now))
 		if has < had {
 			r.former.graceEnd = max(r.former.graceEnd, old.gracePeriodEnd(s.now))
 		}
@@ -95,7 +95,7 @@ func (s *Set) continueHistoryCoverage(p, old *Policy) historyCoverage {
 		if lost.from <= lost.to {
 			s.lost = append(s.lost, lost)
 		}
-		r.gap = r.gap.union(r.former.expiredGap(s.now))
+		r.gap = r.gap.union(r.former.agedOutPeriods(s.now))
 		r.former.graceEnd = p.gracePeriodEnd(s.now)
 	}
 	if !p.hasCalendarPeriods() {

@@ -56,7 +56,7 @@ func (s *Set) dropObsoleteTombstones() {
 			continue
 		}
 		last, err := Decode([]byte(record))
-		if err != nil || (last.coverage.former.isObsolete(s.now) && s.activeOrRetired(last.Name) == nil) {
+		if err != nil || (last.coverage.former.isObsolete(s.now) && s.findActiveOrRetired(last.Name) == nil) {
 			s.Attach(name, "")
 		}
 	}

@@ -126,7 +126,7 @@ func (r *OverrideRequest) parseOption(p *Policy, option string, at int, value []
 		var ok bool
 		r.Length, ok = limit.ParsePeriod(value)
 		if !ok {
-			return invalidArgError(at, "time after FOR", value, wantPeriodWithHints(value, endlessOverride))
+			return invalidArgError(at, "time after FOR", value, describeValidPeriods(value, endlessOverride))
 		}
 	case "NOTE":
 		if len(value) > MaxNote {

@@ -62,8 +62,8 @@ var (
 	asRate = regexp.MustCompile(`(?i)^([0-9][0-9.,]*[a-z ]*?) *(?:(?:/|\bper\b) *(.*)|[rq]p([sm]))$`)
 )
 
-// isCountNoun reports whether text may follow the count of a rate without changing it, as " requests" does.
-func isCountNoun(text []byte) bool {
+// isRequestsSuffix reports whether text may follow the count of a rate without changing it, as " requests" does.
+func isRequestsSuffix(text []byte) bool {
 	r, ok := limit.ParseExactRate(slices.Concat([]byte("1"), text, []byte("/s")))
 	return ok && r.Count == 1 && r.Period == 1e9
 }
@@ -95,7 +95,7 @@ func (a *algorithm) parseLimitArgs(args [][]byte) (limit.Params, *Error) {
 	if r, ok := limit.ParseExactRate(slices.Concat(count, []byte("/s"))); ok && r.Period == 1e9 { // a whole number, perhaps 10k
 		count = strconv.AppendInt(nil, r.Count, 10)
 	}
-	if noun, isZero := bytes.CutPrefix(count, []byte("0")); isZero && isCountNoun(noun) {
+	if noun, isZero := bytes.CutPrefix(count, []byte("0")); isZero && isRequestsSuffix(noun) {
 		count = count[:1]
 	}
 	if _, bare := limit.ParseUnits(period); bare {
@@ -136,14 +136,14 @@ func (a *algorithm) parseParams(first, second []byte) (limit.Params, *Error) {
 				return limit.WindowLimit{Limit: units, Period: p.nominal}.Params(), nil
 			}
 		}
-		return limit.Params{}, invalidArgError(2, a.params[1], second, wantCalendar+endlessHint(second, endlessQuota))
+		return limit.Params{}, invalidArgError(2, a.params[1], second, wantCalendar+infinitePeriodHint(second, endlessQuota))
 	}
 	period, ok := limit.ParsePeriod(second)
 	if !ok && a.kind == limit.KindLeases {
 		return limit.Params{}, invalidArgError(2, a.params[1], second, WantPeriod(second))
 	}
 	if !ok {
-		return limit.Params{}, invalidArgError(2, a.params[1], second, wantPeriodWithHints(second, endlessQuota))
+		return limit.Params{}, invalidArgError(2, a.params[1], second, describeValidPeriods(second, endlessQuota))
 	}
 	return limit.WindowLimit{Limit: units, Period: period}.Params(), nil
 }

@@ -133,7 +133,7 @@ func (s *Set) Finish() (fresh []uint32) {
 func (s *Set) Get(name []byte) *Named { return s.byName[string(name)] }
 
 // Len returns the number of policies, excluding rule records.
-func (s *Set) Len() int { return s.count(false) }
+func (s *Set) Len() int { return s.countRulesOrPolicies(false) }
 
 // List returns all policies and rule records, sorted by name.
 func (s *Set) List() []*Named {
@@ -149,16 +149,16 @@ func (s *Set) sortedPolicies() []*Named {
 
 // Put adds p, or replaces the policy with the same name. The only error is ErrPolicies.
 func (s *Set) Put(p Policy) error {
-	if s.byName[p.Name] == nil && s.count(IsRule(p.Name)) >= MaxPolicies {
+	if s.byName[p.Name] == nil && s.countRulesOrPolicies(IsRule(p.Name)) >= MaxPolicies {
 		return ErrPolicies
 	}
 	s.putKeepingOverrides(p)
 	return nil
 }
 
-// count returns the number of rule records if rules is true, and otherwise the number of policies. MaxPolicies
+// countRulesOrPolicies returns the number of rule records if rules is true, and otherwise the number of policies. MaxPolicies
 // applies to each separately.
-func (s *Set) count(rules bool) int {
+func (s *Set) countRulesOrPolicies(rules bool) int {
 	if rules {
 		return s.rules
 	}
@@ -169,14 +169,14 @@ func (s *Set) count(rules bool) int {
 // replaces.
 func (s *Set) putKeepingOverrides(p Policy) {
 	p.copyOverrideMetadata(&Policy{})
-	if old := s.activeOrRetired(p.Name); old != nil {
+	if old := s.findActiveOrRetired(p.Name); old != nil {
 		p.copyOverrideMetadata(&old.Policy)
 		p.Migrated = p.Migrated || old.Migrated
 	}
-	former := cmp.Or(s.takeTombstone(p.Name), s.activeOrRetired(p.Name))
+	former := cmp.Or(s.takeTombstone(p.Name), s.findActiveOrRetired(p.Name))
 	p.coverage = s.nextHistoryCoverage(&p, former)
 	p.calendarEdit = s.nextCalendarEdit(&p, former)
-	p.lifetimeStart = s.lifetimeQuotaStart(&p, s.activeOrRetired(p.Name))
+	p.lifetimeStart = s.lifetimeQuotaStart(&p, s.findActiveOrRetired(p.Name))
 	s.put(p)
 }
 
@@ -232,12 +232,12 @@ func (n *Named) generation() int64 {
 // obsolete.
 func (s *Set) Unmarked(old *Set) bool {
 	for name, p := range old.byName {
-		if p.Overrides > 0 && s.activeOrRetired(name).generation() != p.Overrides {
+		if p.Overrides > 0 && s.findActiveOrRetired(name).generation() != p.Overrides {
 			return true
 		}
 	}
 	for name, p := range old.retired {
-		if p.Overrides > 0 && s.activeOrRetired(name).generation() != p.Overrides {
+		if p.Overrides > 0 && s.findActiveOrRetired(name).generation() != p.Overrides {
 			return true
 		}
 	}
@@ -248,7 +248,7 @@ func (s *Set) Unmarked(old *Set) bool {
 func (s *Set) put(p Policy) {
 	s.edits++
 	var slot uint32
-	if old := s.activeOrRetired(p.Name); old != nil {
+	if old := s.findActiveOrRetired(p.Name); old != nil {
 		slot = old.Slot
 		s.deleteRetired(p.Name)
 	} else {

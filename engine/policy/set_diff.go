@@ -33,7 +33,7 @@ func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
 		}
 	}
 	if kept < len(old.byName) {
-		dropped := slices.DeleteFunc(slices.Collect(maps.Keys(old.byName)), func(name string) bool { return s.activeOrRetired(name) != nil })
+		dropped := slices.DeleteFunc(slices.Collect(maps.Keys(old.byName)), func(name string) bool { return s.findActiveOrRetired(name) != nil })
 		slices.Sort(dropped)
 		for _, name := range dropped {
 			f(DropPolicy, []byte(name))

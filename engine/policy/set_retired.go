@@ -19,8 +19,8 @@ type retiredPolicy struct {
 // Retired returns the retired policy with that name, or nil.
 func (s *Set) Retired(name []byte) *Named { return s.retired[string(name)].Named }
 
-// activeOrRetired returns the policy with that name, retired or not.
-func (s *Set) activeOrRetired(name string) *Named {
+// findActiveOrRetired returns the policy with that name, retired or not.
+func (s *Set) findActiveOrRetired(name string) *Named {
 	if p := s.byName[name]; p != nil {
 		return p
 	}
@@ -87,7 +87,7 @@ func (s *Set) mutableRetired() map[string]retiredPolicy {
 func (s *Set) diffRetired(old *Set, f func(op uint8, body []byte)) {
 	var names []string
 	for name := range old.retired {
-		if s.activeOrRetired(name) == nil {
+		if s.findActiveOrRetired(name) == nil {
 			names = append(names, name)
 		}
 	}

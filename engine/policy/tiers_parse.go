@@ -65,7 +65,7 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 	units, isNumber := limit.ParseUnits(args[0])
 	if isNumber && endsLimit(1) {
 		if units == 0 && view.Units(p.Limit) > 0 {
-			return 0, p.zeroTierError(args[0])
+			return 0, p.zeroTierLimitError(args[0])
 		}
 		view.SetUnits(&t.Limit, units)
 		return 1, nil
@@ -82,15 +82,15 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 		return 0, &Error{Text: "tier " + Quote([]byte(t.Name)) + " must have the " + a.params[1] + " of its policy, " + Pace(p.Kind, p.Limit) +
 			", because all tiers share a counter: give only its limit", Index: n - 1}
 	case view.Units(l) == 0 && view.Units(p.Limit) > 0:
-		return 0, p.zeroTierError(args[0])
+		return 0, p.zeroTierLimitError(args[0])
 	default:
 		view.SetUnits(&t.Limit, view.Units(l))
 	}
 	return n, nil
 }
 
-// zeroTierError returns the error for a tier with the limit 0 under a policy whose limit is positive.
-func (p *Policy) zeroTierError(arg []byte) *Error {
+// zeroTierLimitError returns the error for a tier with the limit 0 under a policy whose limit is positive.
+func (p *Policy) zeroTierLimitError(arg []byte) *Error {
 	want := wantUnits
 	if p.Kind == limit.KindCalendar {
 		want = "at least the limit of the policy: for a tier of 0, give the policy the limit 0"

@@ -57,9 +57,9 @@ type conn struct {
 
 // collectedBatch describes commands that were passed to the session but not yet flushed.
 type collectedBatch struct {
-	count     int
-	continued bool  // more of the pipeline may follow; passed to Session.Flush as cut
-	fault     error // protocol error in the input after these commands, or nil
+	count       int
+	continued   bool  // more of the pipeline may follow; passed to Session.Flush as cut
+	protocolErr error // protocol error in the input after these commands, or nil
 }
 
 // serve is the connection's goroutine. It runs for a new connection, and again after each handoff from an event
@@ -206,11 +206,11 @@ func (c *conn) runCollectedBatch() (end bool) {
 	if left.count > 0 && !c.runQueuedCommands(left.continued) {
 		return true
 	}
-	if left.fault != nil {
-		c.handleProtocolError(left.fault)
+	if left.protocolErr != nil {
+		c.handleProtocolError(left.protocolErr)
 		c.flushAndLinger()
 	}
-	return left.fault != nil
+	return left.protocolErr != nil
 }
 
 // wouldBlockOnDisk reports whether the collected commands will wait for disk I/O. They must not hold a fairness

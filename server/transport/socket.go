@@ -15,9 +15,9 @@ import (
 // disconnected.
 type socket struct {
 	net.Conn
-	writeTimeout  time.Duration
-	writeDeadline time.Time // deadline currently set on Conn
-	verifies      bool      // the TLS handshake requires a client certificate
+	writeTimeout       time.Duration
+	writeDeadline      time.Time // deadline currently set on Conn
+	requiresClientCert bool      // the TLS handshake requires a client certificate
 }
 
 const (

@@ -63,11 +63,11 @@ func (TLSAddr) Network() string { return "tls" }
 // certificate that --tls-ca has signed.
 func Verifies(nc net.Conn) bool {
 	s, ok := socketOf(nc)
-	return ok && s.verifies
+	return ok && s.requiresClientCert
 }
 
 // newTLSServerConn returns the server's side of a TLS connection over nc.
 func newTLSServerConn(nc net.Conn, config *tls.Config) *tls.Conn {
 	verifies := config.ClientAuth == tls.RequireAndVerifyClientCert
-	return tls.Server(&socket{Conn: nc, writeTimeout: writeTimeout, verifies: verifies}, config)
+	return tls.Server(&socket{Conn: nc, writeTimeout: writeTimeout, requiresClientCert: verifies}, config)
 }
