@@ -290,8 +290,8 @@ func mulDivCeil(x uint128, m, d int64, maxResult uint128) uint128 {
 // Refund returns units to the bucket, at most until it is full. The Result is the same as from Look after the
 // refund.
 //
-// If Taken describes the original request, units that may have refilled since that request are not refunded. Up to
-// Count·Age/Period units refill in of.Age, so the refund is:
+// If the original request is known (of.Age > 0), units that may have refilled since that request are not refunded.
+// Up to Count·Age/Period units refill in of.Age, so the refund is:
 //
 //	min(units, of.Units − Count·Age/Period)
 func (l BucketLimit) Refund(b Bucket, units int64, of Taken, now int64) (Bucket, Result) {

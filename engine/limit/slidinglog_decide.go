@@ -81,10 +81,10 @@ func (l WindowLimit) ConvertLog(g *Log, old WindowLimit, now int64) LogChange {
 // RefundLog subtracts units from the newest entries, down to an empty log. g is not modified and may be nil; pass
 // the returned change to Apply. The Result is the same as from LookLog after the change.
 //
-// If Taken describes the original request, the units are subtracted from that request's entry and then from older
-// entries. The request's entry is taken to be the first one at or after the time it was sent. Refunding a newer
-// entry, which expires later, would free the units for too long. Nothing is refunded if the entry may already have
-// expired, or if more than maxLogMoved entries follow it.
+// If the original request is known (of.Age > 0), the units are subtracted from that request's entry and then from
+// older entries. The request's entry is taken to be the first one recorded within maxDelay after the request
+// was sent. Refunding a newer entry, which expires later, would free the units for too long. Nothing is refunded if
+// the entry may already have expired, or if more than maxLogMoved entries follow it.
 func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogChange, Result) {
 	first, sum := l.findUnexpiredEntries(g, 0, now)
 	end, refundable := g.Len(), sum // the refund comes from the entries before end, whose costs add up to refundable
@@ -105,7 +105,8 @@ func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogCha
 	if units == refundable {
 		c.Drop = end
 	} else if units > 0 {
-		// Find the last entry that survives the refund: the first at which the costs add up to left or more.
+		// Find the last entry that survives the refund: the first whose cumulative cost reaches the units that are
+		// left.
 		left := uint64(refundable - units)
 		base := g.sumBefore(first)
 		last := g.search(first, func(e *LogEntry) bool { return e.Sum-base >= left })

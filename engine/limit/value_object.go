@@ -108,7 +108,8 @@ func (v *Value) Leases() *Leases {
 }
 
 // Share returns a cheap snapshot of a value whose Object is large. Later changes to the Object do not affect the
-// snapshot, so it can be encoded without a lock. ok is false if the value is not large.
+// snapshot, so it can be encoded without a lock. ok is false if the Object is not large, or its kind does not
+// support snapshots.
 func (v *Value) Share() (copied Value, ok bool) {
 	o, ok := v.Object.(interface{ Share() (Object, bool) })
 	if !ok {

@@ -59,8 +59,8 @@ func (l WindowLimit) ConvertFixed(w Fixed, old WindowLimit, now int64) Fixed {
 	return w
 }
 
-// RefundFixed subtracts units from the count, down to 0. Nothing is refunded if Taken describes a request sent in
-// an earlier window. The Result is the same as from LookFixed after the refund.
+// RefundFixed subtracts units from the count, down to 0. Nothing is refunded if the original request is known
+// (of.Age > 0) and was sent in an earlier window. The Result is the same as from LookFixed after the refund.
 func (l WindowLimit) RefundFixed(w Fixed, units int64, of Taken, now int64) (Fixed, Result) {
 	w = l.advanceFixed(w, now)
 	if of.Age > 0 {

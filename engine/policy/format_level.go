@@ -8,8 +8,8 @@ const ReceiptsLevel = 10
 // history, and saving only the tail of a key's usage history and grants.
 const InvoiceLevel = 12
 
-// OverageLevel is the format level that introduced grants that pay for overage or are kept, overage and settled
-// usage in usage histories, and a limit of 0 for any calendar quota.
+// OverageLevel is the format level that introduced four features: grants that pay for overage, grants that are
+// kept, the recording of overage and settled usage in usage histories, and a limit of 0 for any calendar quota.
 const OverageLevel = 13
 
 // SavedCountLevel is the format level that introduced saving a calendar quota's count when its counter is

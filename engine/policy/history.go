@@ -48,8 +48,8 @@ func (r *historyCoverage) dateFields() [3]*calendar.Date {
 	return [...]*calendar.Date{&r.gap.began, &r.gap.ended, &r.edited}
 }
 
-// historyGap identifies the periods whose usage is missing or incomplete: every period that started on or before
-// the date began, or finished on or before the date ended.
+// historyGap identifies the periods whose usage is missing or incomplete. A period is in the gap if its start date
+// ≤ began, or its end date ≤ ended.
 type historyGap struct{ began, ended calendar.Date }
 
 func (g historyGap) union(h historyGap) historyGap {
@@ -124,9 +124,9 @@ func (p *Policy) coverageAfterCalendarEdit(next *Policy, now int64) historyCover
 // a different epoch has missed requests.
 func (p *Policy) HistoryEpoch() int64 { return p.coverage.epoch }
 
-// HistoryGap returns which periods may be missing or incomplete at now (wall clock, unix ns): every period that
-// started on or before the date began, or finished on or before the date ended. aged reports that the newest of
-// these periods were recorded, but have since aged out of History.
+// HistoryGap returns which periods may be missing or incomplete at now (wall clock, unix ns). A period is affected
+// if its start date ≤ began, or its end date ≤ ended. aged reports that the newest of these periods were
+// recorded, but have since aged out of History.
 func (p *Policy) HistoryGap(now int64) (began, ended calendar.Date, aged bool) {
 	unrecorded, dropped := p.coverage.gap, p.historyGapUntil(p.HistoryStart(now))
 	if p.History == 0 {
@@ -140,8 +140,9 @@ func (p *Policy) HistoryGap(now int64) (began, ended calendar.Date, aged bool) {
 // changed, or 0.
 func (p *Policy) CalendarEdited() calendar.Date { return p.coverage.edited }
 
-// Today returns the date at now (wall clock, unix ns) in the policy's time zone. Changing the zone never moves the
-// date backwards, because earlier days may already have been invoiced.
+// Today returns the date at now (wall clock, unix ns) in the policy's time zone, but no earlier than
+// CalendarEdited. So changing the zone of a policy with a History cannot move the date back to a day that may
+// already be invoiced.
 func (p *Policy) Today(now int64) calendar.Date { return max(p.Zone.Date(now), p.coverage.edited) }
 
 // HistoryStart returns the start of the oldest period that the policy retains at now. Without History, that is the

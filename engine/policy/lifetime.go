@@ -22,9 +22,9 @@ func isLifetime(kind limit.Kind, l limit.Params) bool {
 // IsLifetime reports whether the policy is a calendar window that never renews.
 func (p *Policy) IsLifetime() bool { return isLifetime(p.Kind, p.Limit) }
 
-// CheckEdit returns an error if next must not replace old. A policy cannot be changed from or to a lifetime quota.
-// The first would end its balances. With the second, the counters and grants of idle keys would still expire with
-// their old period.
+// CheckEdit returns an error if next must not replace old. A lifetime quota cannot become another type of policy,
+// because its balances would be lost. Nor can another policy become a lifetime quota, because the counters and
+// grants of idle keys would still expire with their old period.
 func CheckEdit(old, next *Policy) *Error {
 	const advice = ": use another name, or delete the policy first"
 	name := "policy " + Quote([]byte(old.Name))

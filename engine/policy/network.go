@@ -176,8 +176,8 @@ func (p *Policy) HasNetworks(n netip.Prefix) bool {
 }
 
 // SharedNetwork returns the address or network whose callers are all covered by an override on key. It returns an
-// invalid Prefix if the override applies to that key only. This includes the keys that rules count by: "ip="
-// followed by an IPv4 address or an IPv6 /64.
+// invalid Prefix if the override applies to that key only. That is also the case for a rule's per-address key,
+// which is "ip=" followed by an IPv4 address or an IPv6 /64.
 func SharedNetwork(key []byte) netip.Prefix {
 	n, _ := ParseNetwork(key)
 	if counted := (n.Addr().Is4() && n.IsSingleIP()) || n.Bits() == 64; counted && string(key) == "ip="+string(AppendNetwork(nil, n)) {

@@ -58,7 +58,8 @@ func isPartOfRateOrPeriod(word []byte) bool { return perWord.Match(word) || cale
 
 var (
 	perWord = regexp.MustCompile(`(?i)/|\bper\b|[rq]p[sm]$`)
-	// asRate splits a rate into its count and period. Two numbers before the period are a capacity and a rate.
+	// asRate splits a rate into its count and period. It does not match text with two numbers before the period,
+	// such as "20 100/m", because that is a capacity and a rate.
 	asRate = regexp.MustCompile(`(?i)^([0-9][0-9.,]*[a-z ]*?) *(?:(?:/|\bper\b) *(.*)|[rq]p([sm]))$`)
 )
 
@@ -83,7 +84,8 @@ func (a *algorithm) parseLimitArgs(args [][]byte) (limit.Params, *Error) {
 	}
 	if a.kind == limit.KindBucket || a.kind == limit.KindLeak {
 		if r, ok := limit.ParseRate(text); ok {
-			// Tools disagree on the burst of a plain rate: 1 in some, the whole count in others.
+			// Require an explicit capacity, because other tools disagree on a plain rate's burst: 1 in some, the
+			// whole count in others.
 			return limit.Params{}, &Error{Text: "rate " + Quote(text) + " needs a capacity (the burst) before it, like 20 " + r.String(), Index: 1}
 		}
 		if calendarUnit.Match(text) {

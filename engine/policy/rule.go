@@ -30,8 +30,8 @@ func (s *Set) Rules() (all []*Named) {
 	return all
 }
 
-// ForRule is like Inline, but the overrides of the rule with the given record apply. record is nil if the rule has
-// no record.
+// ForRule is like Inline for a rule's limit, and also applies the rule's overrides. record is the rule's entry in
+// the Set, or nil if it has none.
 func ForRule(p Policy, record *Named) Named {
 	if record != nil {
 		p.Overrides, p.lengths, p.days = record.Overrides, record.lengths, record.days

@@ -22,10 +22,10 @@ var ErrPolicies = errors.New("there can be at most 10000 policies")
 type Named struct {
 	Policy
 	Slot  uint32 // index of the policy's statistics, unique within the Set
-	Plain bool   // eligible for the fast path: a bucket without shadow mode, scaling or overrides
+	Plain bool   // eligible for the fast path: a bucket without shadow mode, scaling or overrides; it may have bans and jitter
 
-	// Usual is the policy to use for keys without an override. It is nil if no key has an override; then use the
-	// Named itself.
+	// Usual is the policy to use for keys without an override. It is nil if the policy has no generation (Overrides
+	// is 0); then use the Named itself.
 	Usual *Named
 
 	// From is the caller's address, set only in a per-request copy. Overrides on networks that contain the address

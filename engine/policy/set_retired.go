@@ -41,7 +41,7 @@ func (s *Set) Revise(all []Policy, hash string, revision uint64) error {
 	})
 }
 
-// RetiredSince counts the policies that this revision and later ones have retired.
+// RetiredSince returns the number of policies retired by the given revision or a later one.
 func (s *Set) RetiredSince(revision uint64) (n int) {
 	for _, r := range s.retired {
 		if r.revision >= revision {
@@ -51,7 +51,8 @@ func (s *Set) RetiredSince(revision uint64) (n int) {
 	return n
 }
 
-// ForgetRetired deletes the policies that revisions before this one have retired, and so ends their overrides.
+// ForgetRetired deletes the policies that were retired before the given revision, which makes their overrides
+// obsolete.
 func (s *Set) ForgetRetired(revision uint64) {
 	for name, r := range s.retired {
 		if r.revision < revision {

@@ -5,8 +5,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A calendar quota with the limit 0 allows only what was granted. Inline limits and rules have no grants, so they cannot
-// have that limit.
+// A calendar quota with the limit 0 allows only units that were added with GRANT. Inline limits and rules have no
+// grants, so their limit cannot be 0.
 
 const wantUnitsOrPolicy = wantUnits + ", because a limit of 0 needs grants, and only a named policy has grants"
 

@@ -76,7 +76,7 @@ const (
 
 // Errors with which a node rejects a backup to restore.
 var (
-	ErrNotAwaited   = errors.New("the server is not waiting for a restore") // the deployment already has a state
+	ErrNotAwaited   = errors.New("the server is not waiting for a restore") // the deployment already has a state, or is a single server
 	ErrRestoreLater = errors.New("the backup cannot be restored yet")       // the same request may succeed later
 )
 

@@ -37,7 +37,8 @@ const (
 	CauseRebalanceBusy    // a different Rebalance.Token holds the rebalance; a retry succeeds once that hold expires
 	CauseRebalanceStopped // an operator has stopped the rebalance; a retry would start a new one
 
-	// CauseBehind means that the shard lacks a policy of the sender's revision of the configuration. A retry may succeed.
+	// CauseBehind means that the shard has not yet received a policy from the sender's configuration revision. A
+	// retry may succeed.
 	CauseBehind
 )
 

@@ -1,12 +1,12 @@
-// Package store defines the interface between the server's front ends and whatever executes their commands: a local
-// engine, a Raft group, a shard router or a sidecar's upstream.
+// Package store defines the interface between the server's front ends and the back end that executes their
+// commands: a local engine, a Raft group, a shard router or a sidecar's upstream.
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
-// The pipeline of a connection becomes one Batch. The server fills it and passes it to a Store. The Store
-// runs every request, in order, through its Executor, and the replies come back as bytes. A Store may end a
-// batch early, so that no client makes others wait or fills the memory. The session puts the remaining
-// requests into its next batch.
+// The pipeline of a connection becomes one Batch. The server fills it and passes it to a Store. The Store runs
+// every request, in order, through its Executor, and the replies come back as bytes. A Store may end a batch early,
+// so that no client makes others wait or fills the memory. The session puts the remaining requests into its next
+// batch.
 package store
 
 import (

@@ -21,7 +21,7 @@ type Limits struct {
 	MaxArgumentBefore  int // bytes of one argument before authentication
 }
 
-// DefaultLimits returns the server's default limits. MaxArgument matches the most that a cluster writes at a time.
+// DefaultLimits returns the server's default limits. MaxArgument equals the size limit of a Raft log entry.
 // MaxCommand, 32 MiB, is many times the largest command of a real client, yet a few such commands do no harm.
 // MaxInline is small, because inline commands are typed by hand and may arrive before authentication.
 func DefaultLimits() Limits {
@@ -159,8 +159,8 @@ const maxShort = 99
 
 // Short is a fast path that validates and parses a command in one pass, for an authenticated client. It accepts a
 // complete, valid command whose count and lengths have one or two digits, as nearly all do. It returns the
-// arguments, stored in the buffer room, and the command's length. For other input, or if room is too small, n is 0
-// and the caller must use Next.
+// arguments, which use the room parameter as their backing array, and the command's length. For other input, or if
+// room is too small, n is 0 and the caller must use Next.
 func (g *Guard) Short(room [][]byte, b []byte, l *Limits) (args [][]byte, n int) {
 	if g.pos > 0 || l.MaxArgument < maxShort { // once Next has started on a command, do not rescan it for every fragment
 		return nil, 0

@@ -186,7 +186,7 @@ func (l *eventLoop) serveInput(c *conn, in []byte) {
 		if count > 0 {
 			c.commands.Add(uint64(count))
 			for more := true; more; {
-				// Commands that are served here have small replies, so a batch needs no write of its own.
+				// Commands that run on a loop have small replies, so keep buffering even if Flush asks for a write.
 				var end error
 				c.out, more, end = c.sess.Flush(c.out, n != needInput || len(in) > 0)
 				if end != nil {

@@ -42,7 +42,7 @@ type Server struct {
 	failure     atomic.Pointer[error] // error of the first event loop that failed; set with mu held
 	held        atomic.Int64          // bytes of large input buffers
 	heldReplies atomic.Int64          // bytes of large output buffers
-	flushing    atomic.Int64          // number of connections waiting in Flush, with Options.FlushWaits
+	flushing    atomic.Int64          // with Options.FlushWaits, the number of connections with a batch in Flush or pending on an event loop
 	rejecting   atomic.Int64          // number of rejected connections that are being closed
 
 	rejected, acceptErrors, protocolErrors, panics atomic.Uint64

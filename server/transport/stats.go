@@ -16,7 +16,7 @@ type Stats struct {
 	ProtocolErrors uint64 // connections closed for invalid input
 	Panics         uint64 // connections closed because their handler panicked
 	IdleClosed     uint64 // connections closed for being idle, or for stalling within a large command
-	SlowClosed     uint64 // connections closed because the client did not read its replies, or a memory limit was reached
+	SlowClosed     uint64 // connections closed for unread or oversized replies, or because a memory limit was reached
 	TLSClosed      uint64 // protocol errors that were TLS handshakes
 	HTTPClosed     uint64 // protocol errors that were HTTP requests
 	TLSFailed      uint64 // connections closed because their TLS handshake failed
