@@ -21,7 +21,7 @@ var (
 const (
 	endlessQuota    = "; a quota that never renews is a policy like calendar-window 100 lifetime"
 	endlessOverride = "; an override without FOR lasts until it is deleted"
-	endlessTime     = "; it cannot be endless: write a long time, like 3650d"
+	endlessTime     = "; the duration must be finite: use a long one, like 3650d"
 )
 
 // WantRate describes valid rates, with a hint for arg, which limit.ParseRate has rejected. The text follows "want"

@@ -15,8 +15,8 @@ func TestErrorsNameTheCause(t *testing.T) {
 		"sliding-log 100 lifetime":    lifetime,
 		"sliding-window 100 .inf":     lifetime,
 		"20 100/forever":              lifetime,
-		"concurrency 3 forever":       "it cannot be endless",
-		"20 1/s BAN 5 1m permanent":   "it cannot be endless",
+		"concurrency 3 forever":       "the duration must be finite",
+		"20 1/s BAN 5 1m permanent":   "the duration must be finite",
 
 		"calendar-window 100,000 month":          "without commas",
 		"token-bucket 1,000 1/s":                 "without commas",

@@ -160,7 +160,7 @@ func (p *Policy) HistoryStart(now int64) int64 {
 func (p *Policy) checkHistory() error {
 	switch {
 	case p.History > 0 && p.Kind != limit.KindCalendar:
-		return errors.New("only a calendar window has a history")
+		return errors.New("HISTORY is only valid for calendar-window")
 	case p.coverage.epoch > limit.MaxBan:
 		return fmt.Errorf("usage history start time %d is out of range", p.coverage.epoch)
 	case p.coverage.former.graceEnd > limit.MaxBan, p.coverage.former.retention > limit.MaxBan:
@@ -168,7 +168,7 @@ func (p *Policy) checkHistory() error {
 	case p.calendarEdit.at >= limit.MaxBan:
 		return fmt.Errorf("last calendar edit time %d is out of range", p.calendarEdit.at)
 	case p.History > maxHistory:
-		return fmt.Errorf("a history has at most %d periods, not %d", maxHistory, p.History)
+		return fmt.Errorf("HISTORY must be at most %d periods, not %d", maxHistory, p.History)
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func CheckEdit(old, next *Policy) *Error {
 	case old.IsLifetime():
 		return &Error{Text: name + " is a lifetime quota, and changing its period or algorithm would discard its balances" + advice, Index: -1}
 	}
-	return &Error{Text: name + " renews, so its usage and grants cannot become the balances of a lifetime quota" + advice, Index: -1}
+	return &Error{Text: name + " renews over time and cannot be changed to a lifetime quota, because its existing usage and grants would still expire" + advice, Index: -1}
 }
 
 // lifetimeQuotaStart returns p.lifetimeStart for when p replaces old, which may be nil. Deleting a policy removes
@@ -59,9 +59,9 @@ func (p *Policy) checkLifetime() error {
 	case p.History > 0:
 		return errors.New(errLifetimeHistory)
 	case p.Zone != nil:
-		return errors.New("a lifetime quota has no time zone")
+		return errors.New("a lifetime quota cannot have a time zone")
 	case p.Name == "" || IsRule(p.Name):
-		return errors.New("only a policy with a name can be a lifetime quota")
+		return errors.New("a lifetime quota requires a named policy, not an inline limit or a rule")
 	}
 	return nil
 }

@@ -53,9 +53,9 @@ func (p *Policy) checkHorizon() error {
 	switch {
 	case p.Horizon == 0:
 	case p.Kind != limit.KindBucket:
-		return errors.New("only a token bucket has a horizon")
+		return errors.New("a loan horizon (BORROW) is only valid for token-bucket")
 	case p.Horizon != NoLoans && !isValidHorizon(p.Horizon):
-		return fmt.Errorf("a horizon must be whole milliseconds from 10 ms to 10 min, not %d ns", p.Horizon)
+		return fmt.Errorf("the loan horizon (BORROW) must be whole milliseconds from 10 ms to 10 min, not %d ns", p.Horizon)
 	}
 	return nil
 }

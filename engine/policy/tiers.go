@@ -151,9 +151,9 @@ func (p *Policy) checkTiers() error {
 	all := p.Tiers.All()
 	switch {
 	case len(all) > MaxTiers:
-		return fmt.Errorf("a policy has at most %d tiers, not %d", MaxTiers, len(all))
+		return fmt.Errorf("a policy can have at most %d tiers, not %d", MaxTiers, len(all))
 	case len(all) > 0 && (p.Name == "" || IsRule(p.Name)):
-		return errors.New("only a policy with a name can have tiers")
+		return errors.New("tiers require a named policy, not an inline limit or a rule")
 	case packTiers(all) != p.Tiers:
 		return errors.New("encoded tiers are truncated or out of order")
 	}

@@ -23,9 +23,9 @@ func (r *tierParser) parse(p *Policy, args [][]byte, at int) (next int, err *Err
 	removesAll := matchesKeyword(args[at], "tiers")
 	switch {
 	case removesAll && (at+1 == len(args) || !matchesKeyword(args[at+1], "none")):
-		return 0, &Error{Text: "TIERS must be followed by none, which removes them all: to define one, write TIER, its name and its limit", Index: at}
+		return 0, &Error{Text: "TIERS must be followed by none, which removes all tiers: to define a tier, write TIER name limit", Index: at}
 	case r.none || (removesAll && len(r.all) > 0):
-		return 0, &Error{Text: "TIERS none removes all tiers, so it cannot go with TIER or be given twice", Index: at}
+		return 0, &Error{Text: "TIERS none removes all tiers, so it cannot be combined with TIER or given twice", Index: at}
 	case removesAll:
 		r.none = true
 		return at + 2, nil
@@ -36,7 +36,7 @@ func (r *tierParser) parse(p *Policy, args [][]byte, at int) (next int, err *Err
 	case slices.ContainsFunc(r.all, func(t Tier) bool { return t.Name == string(args[at+1]) }):
 		return 0, &Error{Text: "tier " + Quote(args[at+1]) + " is given twice", Index: at + 1}
 	case len(r.all) == MaxTiers:
-		return 0, &Error{Text: "a policy has at most " + strconv.Itoa(MaxTiers) + " tiers: give single customers an override", Index: at + 1}
+		return 0, &Error{Text: "a policy can have at most " + strconv.Itoa(MaxTiers) + " tiers: use overrides for individual customers", Index: at + 1}
 	}
 	t, first := Tier{Name: string(args[at+1])}, at+2
 	n, err := t.parseLimit(p, args[first:])

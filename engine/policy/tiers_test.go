@@ -52,7 +52,7 @@ func TestTiersInWords(t *testing.T) {
 		{[]string{tiered + " TIER pro"}, "tier 'pro' is given twice"},
 		{[]string{tiered + " TIERS none"}, "TIERS none removes all tiers"},
 		{[]string{month + " TIERS pro 100"}, "TIERS must be followed by none"},
-		{[]string{tooMany}, "a policy has at most 32 tiers"},
+		{[]string{tooMany}, "a policy can have at most 32 tiers"},
 		{[]string{"fixed-window 0 1d"}, "invalid limit '0'"},
 		{[]string{"calendar-window 0 lifetime HISTORY 1"}, "a lifetime quota has no past periods"},
 		{[]string{"calendar-window 0 lifetime TZ UTC"}, "a lifetime quota never renews"},

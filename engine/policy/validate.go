@@ -38,15 +38,15 @@ func (p *Policy) Check() error {
 	case p.Migrated && !IsRule(p.Name):
 		return errors.New("the Migrated flag is only valid for a rule")
 	case p.Zone != nil && p.Kind != limit.KindCalendar:
-		return fmt.Errorf("%s has no time zone", p.Algorithm())
+		return fmt.Errorf("a time zone is not valid for %s", p.Algorithm())
 	case p.Day != 0 && !isMonthly(p.Kind, p.Limit):
-		return errors.New("only a calendar window of a month has a billing day")
+		return errors.New("a billing day is only valid for calendar-window with the period month")
 	case p.Day == 1 || p.Day > calendar.MaxDay:
 		return fmt.Errorf("a billing day must be 2 to 31, or 0 for the 1st, not %d", p.Day)
 	case (p.days || p.zeros || p.grants) && p.Overrides == 0:
 		return errors.New("policy is flagged as having grants or overrides, but has no override generation")
 	case isZeroQuota(p.Kind, p.Limit) && (p.Name == "" || IsRule(p.Name)):
-		return errors.New("only a policy with a name can have the limit 0")
+		return errors.New("a limit of 0 requires a named policy, not an inline limit or a rule")
 	}
 	return cmp.Or(p.checkHorizon(), p.checkHistory(), p.checkLifetime(), p.checkTiers(), p.Ban.check())
 }
@@ -60,13 +60,13 @@ func checkLimit(kind limit.Kind, p limit.Params) error {
 		return limit.BucketLimitOf(p).Check()
 	case limit.KindFixed, limit.KindSliding, limit.KindLog, limit.KindLeases:
 		if view.Rate(p).Count != 0 {
-			return fmt.Errorf("%s has no rate", (&Policy{Kind: kind}).Algorithm())
+			return fmt.Errorf("a rate is not valid for %s", (&Policy{Kind: kind}).Algorithm())
 		}
 		// A lease TTL has the same bounds as a window's period.
 		return limit.WindowLimitOf(p).Check(kind)
 	case limit.KindCalendar:
 		if view.Rate(p).Count != 0 || view.Period(p) != calendarPeriodOf(view.Period(p)).nominal {
-			return errors.New("a calendar window is a day, week, month, year or lifetime")
+			return errors.New("calendar-window must have the period day, week, month, year or lifetime, and no rate")
 		}
 		if view.Units(p) == 0 {
 			return nil
@@ -81,11 +81,11 @@ func (b Ban) check() error {
 		return nil
 	}
 	if b.After < 1 || b.After > limit.MaxUnits {
-		return errors.New("a ban must come after 1 to 9007199254740991 denials")
+		return errors.New("the ban threshold must be 1 to 9007199254740991 denials")
 	}
 	for _, ns := range [...]int64{b.Within, b.For} {
 		if ns < limit.MinPeriod || ns > limit.MaxPeriod || ns%limit.MinPeriod != 0 {
-			return fmt.Errorf("a ban's times must be whole milliseconds from 1 ms to 2^61 ns, not %d ns", ns)
+			return fmt.Errorf("the ban period and duration must be whole milliseconds from 1 ms to 2^61 ns, not %d ns", ns)
 		}
 	}
 	return nil

@@ -145,7 +145,7 @@ func (s *ClusterStatus) Ready() (ok bool, why string) {
 	}
 	for _, n := range s.Nodes {
 		if n.ServerID == s.ServerID && n.Role() == RoleJoining {
-			return false, "this node copies the state and has no vote yet: wait for it before you stop or replace another one"
+			return false, "this node is still joining the cluster and has no vote yet: wait for it before you stop or replace another one"
 		}
 		if n.ServerID == s.ServerID && n.CatchingUp {
 			return false, "this node is catching up with the leader: wait for it before you stop or replace another one"

@@ -63,7 +63,7 @@ var (
 	errBulk      = &ProtocolError{"invalid bulk length", disconnect.Protocol}
 	errArgs      = &ProtocolError{"invalid multibulk length", disconnect.ArgumentCount}
 	errArg       = &ProtocolError{"invalid bulk length", disconnect.Argument}
-	errNoCRLF    = &ProtocolError{"an argument is longer than its length says", disconnect.Protocol}
+	errNoCRLF    = &ProtocolError{"bulk string does not end with CRLF at its declared length", disconnect.Protocol}
 	errInline    = &ProtocolError{"too big inline request", disconnect.Inline}
 	errArgsAuth  = &ProtocolError{"unauthenticated multibulk length", disconnect.Unauthenticated}
 	errArgAuth   = &ProtocolError{"unauthenticated bulk length", disconnect.Unauthenticated}
@@ -320,5 +320,5 @@ func parseLength(b []byte, i, max int) (n, end int, v Verdict) {
 }
 
 func commandTooLongError(l *Limits) *ProtocolError {
-	return &ProtocolError{"a command of more than " + strconv.Itoa(l.MaxCommand) + " bytes", disconnect.Command}
+	return &ProtocolError{"command exceeds the size limit of " + strconv.Itoa(l.MaxCommand) + " bytes", disconnect.Command}
 }

@@ -36,7 +36,7 @@ func CheckHostPort(a string) error {
 		return fmt.Errorf("%q is not an address: want host:port, like 127.0.0.1:6390, or unix:/path", a)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || (port != strconv.FormatUint(n, 10)) {
-		return fmt.Errorf("%q has no port from 0 to 65535", a)
+		return fmt.Errorf("%q has no port number in the range 0 to 65535", a)
 	}
 	return nil
 }

@@ -160,7 +160,7 @@ func (c *conn) teardown(panicValue any) {
 	}
 	defer func() {
 		if panicValue := recover(); panicValue != nil {
-			c.reportPanic("ending a session panicked", panicValue)
+			c.reportPanic("panic while closing a client session", panicValue)
 		}
 	}()
 	c.sess.Closed()
@@ -287,7 +287,7 @@ func (c *conn) reportSessionEnd(end error) {
 func (c *conn) handleProtocolError(fault error) {
 	c.s.protocolErrors.Add(1)
 	c.reportProtocolError(fault)
-	c.s.o.Log.Debug("a client does not speak the protocol, the connection is closed", "id", c.info.ID, "error", fault)
+	c.s.o.Log.Debug("closing a client connection after a protocol error", "id", c.info.ID, "error", fault)
 	switch {
 	case errors.Is(fault, resp.ErrTLS):
 		n := c.s.tlsClosed.Add(1)
@@ -446,7 +446,7 @@ func (c *conn) growInputBuffer() bool {
 	if withinShare {
 		w.Error("ERR the command is too large for the free memory: raise the memory cap of the server (or GOMEMLIMIT), or send less")
 	} else {
-		w.Error("ERR the unfinished commands of all clients together are too large")
+		w.Error("ERR the input buffers of all clients exceed their shared memory limit")
 	}
 	c.out = w.B
 	return false

@@ -346,7 +346,7 @@ func TestUnfinishedCommandsTogetherAreBounded(t *testing.T) {
 	testnet.Eventually(t, "the second half command is held", func() bool { return s.Stats().Held == 512<<10 })
 	third := dial(t, addr)
 	go func() { _, _ = io.WriteString(third.Conn, half) }()
-	if got := third.end(); got != "-ERR the unfinished commands of all clients together are too large\r\n" {
+	if got := third.end(); got != "-ERR the input buffers of all clients exceed their shared memory limit\r\n" {
 		t.Errorf("over the bound: %q", got)
 	}
 	testnet.Eventually(t, "what the refused one held is given back", func() bool { return s.Stats().Held == 512<<10 })

@@ -86,7 +86,7 @@ func (c *conn) checkIdleTimeouts() (tooLong bool) {
 func (c *conn) reportIdleTimeout() {
 	c.s.idleClosed.Add(1)
 	c.reportDisconnect(disconnect.Idle)
-	c.s.o.Log.Debug("a client has sent nothing for too long, the connection is closed", "id", c.info.ID)
+	c.s.o.Log.Debug("closing a client connection after the idle timeout", "id", c.info.ID)
 }
 
 // interruptRead wakes the connection's goroutine from a blocked read. Before the session exists, that would abort a

@@ -67,13 +67,13 @@ func removeStaleSocket(ctx context.Context, path string) error {
 		return err
 	}
 	if info.Mode()&fs.ModeSocket == 0 {
-		return errors.New("there is a file of that name, and it is not a socket")
+		return errors.New("the path already exists and is not a socket")
 	}
 	dialer := net.Dialer{Timeout: time.Second}
 	nc, err := dialer.DialContext(ctx, "unix", path)
 	if err == nil {
 		_ = nc.Close()
-		return errors.New("another process listens there")
+		return errors.New("the socket is in use by another process")
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) {
 		return fmt.Errorf("check whether the socket is in use: %w", err)

@@ -32,7 +32,7 @@ func TestUnixSocketServesAndLeavesNoFile(t *testing.T) {
 	if !<-unix {
 		t.Error("the session is not told that it is on a unix socket")
 	}
-	if _, err := Listen(t.Context(), "unix:"+path); err == nil || !strings.Contains(err.Error(), "another process listens there") {
+	if _, err := Listen(t.Context(), "unix:"+path); err == nil || !strings.Contains(err.Error(), "the socket is in use by another process") {
 		t.Errorf("a second listener on the path: %v", err)
 	}
 	dial(t, "unix:"+path).ping()

@@ -294,8 +294,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 	select {
 	case <-finished:
-		return fmt.Errorf("transport: %d connections were closed before their commands were done: %w", len(left), ctx.Err())
+		return fmt.Errorf("transport: shutdown closed %d connections before their commands finished: %w", len(left), ctx.Err())
 	case <-time.After(graceAfterForce):
-		return fmt.Errorf("transport: %d connections still wait for a decision: %w", len(s.openConns()), ctx.Err())
+		return fmt.Errorf("transport: %d connections are still blocked in a command after a forced shutdown: %w", len(s.openConns()), ctx.Err())
 	}
 }

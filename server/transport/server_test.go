@@ -164,7 +164,7 @@ func TestShutdownDoesNotWaitForADecisionThatNeverComes(t *testing.T) {
 		defer cancel()
 		start := time.Now()
 		err := s.Shutdown(ctx)
-		if err == nil || !strings.Contains(err.Error(), "1 connections still wait") {
+		if err == nil || !strings.Contains(err.Error(), "1 connections are still blocked") {
 			t.Errorf("shutdown returns %v, want how many still wait", err)
 		}
 		if took := time.Since(start); took != 3*time.Second+graceAfterForce {

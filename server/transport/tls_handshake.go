@@ -40,7 +40,7 @@ func (c *conn) handshakeIfTLS() bool {
 	}
 	if t.ConnectionState().Version == 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) {
 		// Not counted as a failure: load balancer health checks connect and disconnect without a handshake.
-		c.s.o.Log.Debug("a client left before its TLS handshake", "id", c.info.ID, "error", err)
+		c.s.o.Log.Debug("a client disconnected before its TLS handshake", "id", c.info.ID, "error", err)
 		return false
 	}
 	n := c.s.tlsFailed.Add(1)
