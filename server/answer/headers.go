@@ -85,12 +85,12 @@ func (f Fields) Each(d *Decision, now time.Time, set func(name, value string)) {
 // EachField is like Fields.Each, but each value is valid only until set returns.
 func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name string, value []byte)) {
 	if !d.Allowed {
-		set("Cache-Control", r.textValue("no-store"))
-		set("Content-Type", r.textValue("application/problem+json"))
+		set("Cache-Control", r.bufferHeaderText("no-store"))
+		set("Content-Type", r.bufferHeaderText("application/problem+json"))
 		if d.Wait != Never {
-			set("Retry-After", r.intValue(Seconds(d.Wait)))
+			set("Retry-After", r.bufferHeaderInt(Seconds(d.Wait)))
 			if f&RetryAfterMs != 0 {
-				set("Retry-After-Ms", r.intValue(ceilToUnits(d.Wait, time.Millisecond)))
+				set("Retry-After-Ms", r.bufferHeaderInt(ceilToUnits(d.Wait, time.Millisecond)))
 			}
 		}
 	}
@@ -112,10 +112,10 @@ func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name
 	}
 	first := &d.Limits[limits[0].index]
 	setThree := func(quota, remaining, reset string, resetValue int64) {
-		set(quota, r.intValue(first.Quota))
-		set(remaining, r.intValue(max(0, first.Remaining)))
+		set(quota, r.bufferHeaderInt(first.Quota))
+		set(remaining, r.bufferHeaderInt(max(0, first.Remaining)))
 		if first.Reset != Never && !first.neverRenews() { // there may be no reset time, for example for a permanently blocked caller
-			set(reset, r.intValue(resetValue))
+			set(reset, r.bufferHeaderInt(resetValue))
 		}
 	}
 	if f&RateLimitDraft6 != 0 {
@@ -147,14 +147,14 @@ func (r *Renderer) policyParameters(d *Decision, i int) []byte {
 	return last.parameters
 }
 
-// textValue copies s into the reusable buffer for header values, and returns the buffer.
-func (r *Renderer) textValue(s string) []byte {
+// bufferHeaderText copies s into the reusable buffer for header values, and returns the buffer.
+func (r *Renderer) bufferHeaderText(s string) []byte {
 	r.value = append(r.value[:0], s...)
 	return r.value
 }
 
-// intValue formats n, capped at maxInteger, into the reusable buffer for header values, and returns the buffer.
-func (r *Renderer) intValue(n int64) []byte {
+// bufferHeaderInt formats n, capped at maxInteger, into the reusable buffer for header values, and returns the buffer.
+func (r *Renderer) bufferHeaderInt(n int64) []byte {
 	r.value = format.AppendInt(r.value[:0], min(n, maxInteger))
 	return r.value
 }

@@ -132,8 +132,8 @@ func (c *Ctx) parseBorrowRequest(values *borrowValues) engine.Borrowing {
 	q.Used, q.Back, q.Refused, q.Banned = total(borrowUsed, 0), total(borrowBack, 0), total(borrowRefused, 0), total(borrowBanned, 0)
 	q.Allowed, q.AnyCaller = total(borrowAllowed, q.Used), string(values[borrowFrom]) == anyCaller
 	q.AnyUnblocked = string(values[borrowUnlessBlocked]) == anyCaller
-	if word := values[borrowUnlessBlocked]; word != nil && !q.AnyUnblocked {
-		c.rejectArg("address", word, "*, because one loan serves all addresses")
+	if arg := values[borrowUnlessBlocked]; arg != nil && !q.AnyUnblocked {
+		c.rejectArg("address", arg, "*, because one loan serves all addresses")
 	}
 	if ttl := values[borrowTTL]; ttl != nil {
 		q.TTL = c.parsePeriodArg("TTL", ttl)

@@ -189,9 +189,9 @@ func runExec(c *Ctx) {
 		if n < 0 || n > len(rest) {
 			panic("command: malformed EXEC arguments, not built by a Transaction")
 		}
-		words := rest[:n]
+		taken := rest[:n]
 		rest = rest[n:]
-		return words
+		return taken
 	}
 	var digits [watchHashDigits]byte
 	for len(rest) > 0 && rest[0][0] == 'w' {
@@ -203,7 +203,7 @@ func runExec(c *Ctx) {
 			return
 		}
 	}
-	words := func(head []byte) int {
+	argCount := func(head []byte) int {
 		if head[0] == 'r' {
 			return 1
 		}
@@ -212,12 +212,12 @@ func runExec(c *Ctx) {
 	}
 	n := 0
 	for left := rest; len(left) > 0; n++ {
-		left = left[1+words(left[0]):]
+		left = left[1+argCount(left[0]):]
 	}
 	c.W.Array(n)
 	for len(rest) > 0 {
 		head := take(1)[0]
-		args := take(words(head))
+		args := take(argCount(head))
 		if head[0] == 'r' {
 			c.W.B = append(c.W.B, args[0]...)
 		} else if cmd, line := c.table.findQueuedCommand(head, args); cmd == nil || cmd.Run == nil {

@@ -22,14 +22,14 @@ func (t *Table) WithoutNewWords(r *store.Request) [][]byte {
 	if t.All[r.Cmd].Traits.Route != traits.ByQueue {
 		return check.WithoutUnlessBlocked(r.Args)
 	}
-	var words [][]byte
+	var stripped [][]byte
 	copied := 0
 	t.EachQueued(r.Args, func(cmd *Command, first int, args [][]byte) {
 		kept := check.WithoutUnlessBlocked(args)
 		head := binary.AppendUvarint(slices.Clone(r.Args[first-1][:3]), uint64(len(kept))) // same header format as Transaction.Queued
 		head = binary.AppendUvarint(head, uint64(cmd.Index()))
-		words = append(append(append(words, r.Args[copied:first-1]...), head), kept...)
+		stripped = append(append(append(stripped, r.Args[copied:first-1]...), head), kept...)
 		copied = first + len(args)
 	})
-	return append(words, r.Args[copied:]...)
+	return append(stripped, r.Args[copied:]...)
 }

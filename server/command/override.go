@@ -272,8 +272,8 @@ func runOverrideDel(c *Ctx) {
 // parseOverrideDelOptions reads the options of OVERRIDE DEL. On failure it writes the error reply.
 func (c *Ctx) parseOverrideDelOptions() (e engine.Ending, ok bool) {
 	options := map[string]*bool{"BLOCK": &e.OnlyBlocks, "TOP": &e.OnlyTop, "KEEPDAY": &e.KeepDay, "KEEPBLOCK": &e.KeepBlock}
-	for _, word := range c.Args[4:] {
-		given := options[strings.ToUpper(string(word[:min(len(word), maxName)]))]
+	for _, arg := range c.Args[4:] {
+		given := options[strings.ToUpper(string(arg[:min(len(arg), maxName)]))]
 		if given == nil || *given {
 			c.W.Error(ErrArity(c.cmd))
 			return e, false

@@ -19,14 +19,14 @@ func AsksSince(c *Command, args [][]byte) bool {
 
 // parseSinceOptions parses the options after the token of POLICY LIST SINCE.
 func parseSinceOptions(args [][]byte) (policies, first bool, unknown []byte) {
-	for _, word := range args[4:] {
+	for _, arg := range args[4:] {
 		switch {
-		case EqualFold(word, "POLICIES"):
+		case EqualFold(arg, "POLICIES"):
 			policies = true
-		case EqualFold(word, "FIRST"):
+		case EqualFold(arg, "FIRST"):
 			first = true
 		default:
-			return false, false, append([]byte{}, word...)
+			return false, false, append([]byte{}, arg...)
 		}
 	}
 	return policies, first, nil

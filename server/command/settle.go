@@ -42,7 +42,7 @@ func (s *settlement) parseArgs(c *Ctx) bool {
 		return false
 	}
 	for i := range s.n {
-		key, id, word := args[i*settleEntryArgs], args[i*settleEntryArgs+1], args[i*settleEntryArgs+2]
+		key, id, costArg := args[i*settleEntryArgs], args[i*settleEntryArgs+1], args[i*settleEntryArgs+2]
 		if !c.Key(key) || !c.validateID(id, false) {
 			return false
 		}
@@ -51,7 +51,7 @@ func (s *settlement) parseArgs(c *Ctx) bool {
 			at++
 		}
 		s.first[i] = uint8(at)
-		s.costs[at] += c.parseUnitsArg("cost", word, 0, limit.MaxUnits-s.costs[at])
+		s.costs[at] += c.parseUnitsArg("cost", costArg, 0, limit.MaxUnits-s.costs[at])
 		if c.takeArgRejected() {
 			return false
 		}

@@ -95,13 +95,13 @@ func (s *loanSpender) Policy(name []byte) *engine.Policy {
 func (s *loanSpender) Limit(p *engine.Policy, _ []byte, cost int64, m limit.Mode, id []byte) (engine.Decision, error) {
 	one := [1]engine.Request{{Policy: p, Cost: cost, ID: id}}
 	if m == limit.Consume {
-		s.spend(one[:])
+		s.decideFromLoans(one[:])
 	}
 	return one[0].Decision, nil
 }
 
 func (s *loanSpender) LimitAll(all []engine.Request) (refused int, err error) {
-	s.spend(all)
+	s.decideFromLoans(all)
 	for i := range all {
 		if s.taken && all[i].Reason.Refuses() {
 			return i, nil
@@ -110,9 +110,9 @@ func (s *loanSpender) LimitAll(all []engine.Request) (refused int, err error) {
 	return -1, nil
 }
 
-// spend tries to decide requests from loans. It does nothing unless there is exactly one request for each limit of
+// decideFromLoans tries to decide requests from loans. It does nothing unless there is exactly one request for each limit of
 // the command.
-func (s *loanSpender) spend(requests []engine.Request) {
+func (s *loanSpender) decideFromLoans(requests []engine.Request) {
 	all := s.buildSpendings(requests[0].Policy)
 	defer clear(all)
 	s.all = all

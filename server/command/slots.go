@@ -87,11 +87,11 @@ type Policies func(name []byte) bool
 
 // overrideTargetName returns the name under which OVERRIDE stores its keys. If no policy has the given name, it is
 // taken as a rule name without the leading @.
-func overrideTargetName(word []byte, exists Policies) []byte {
-	if policy.IsRule(word) || exists(word) {
-		return word
+func overrideTargetName(name []byte, exists Policies) []byte {
+	if policy.IsRule(name) || exists(name) {
+		return name
 	}
-	return append([]byte{'@'}, word...)
+	return append([]byte{'@'}, name...)
 }
 
 // keyArgs returns a slice in which the command's keys are at indexes 0, step, 2*step and so on.

@@ -11,8 +11,8 @@ import (
 // quota:acme, is never settled or released. The key cannot be treated as an alias, because it is also a valid key
 // in its own right.
 func (c *Ctx) reportTierInKey(key []byte) {
-	word, _, hasPrefix := bytes.Cut(key, []byte(":"))
-	name, tier, hasTier := policy.CutTier(word)
+	prefix, _, hasPrefix := bytes.Cut(key, []byte(":"))
+	name, tier, hasTier := policy.CutTier(prefix)
 	e := c.executor
 	if !hasPrefix || !hasTier || e == nil || e.UnknownTiers == nil || c.Tx.Preparing() {
 		return

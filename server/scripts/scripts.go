@@ -29,25 +29,25 @@ type Library struct {
 	Cluster  Cluster        // nil: SCRIPT acts on this node alone; set before the first connection
 	Sharded  func() bool    // reports whether the Cluster has shards; nil means no shards
 
-	mu         sync.RWMutex
-	bySHA      map[string]*cachedScript
-	byText     map[uint64]*cachedScript // keyed by a fast hash of the text, so that EVAL need not compute a SHA-1
-	replicated map[string]string        // texts that the cluster has pinned, by SHA-1
-	seed       maphash.Seed
-	bytes      int // total size of the evictable scripts
-	pinned     int // total size of the pinned scripts, in bytes
+	mu             sync.RWMutex
+	bySHA          map[string]*cachedScript
+	byText         map[uint64]*cachedScript // keyed by a fast hash of the text, so that EVAL need not compute a SHA-1
+	replicated     map[string]string        // texts that the cluster has pinned, by SHA-1
+	seed           maphash.Seed
+	evictableBytes int // total size of the evictable scripts
+	pinnedBytes    int // total size of the pinned scripts, in bytes
 
 	compiling sync.Mutex // held while compiling a large script
 
-	began    atomic.Uint64 // number of scripts that have begun
-	killed   atomic.Uint64 // scripts up to this number must stop
-	machines sync.Pool
-	cpuSlots chan struct{} // semaphore that limits how many long-running scripts use a CPU at once
+	lastStarted   atomic.Uint64 // number of scripts that have begun
+	killedThrough atomic.Uint64 // scripts up to this number must stop
+	runnerPool    sync.Pool
+	cpuSlots      chan struct{} // semaphore that limits how many long-running scripts use a CPU at once
 }
 
 type cachedScript struct {
 	text   []byte
-	loaded bool        // pinned by SCRIPT LOAD, so only SCRIPT FLUSH removes it
+	pinned bool        // pinned by SCRIPT LOAD, so only SCRIPT FLUSH removes it
 	local  atomic.Bool // the script is not replicated, so EVALSHA is forwarded with its text
 	*script.Script
 }
@@ -74,7 +74,7 @@ const largeText = 32 << 10
 func (l *Library) Usage() (scripts, bytes int) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	scripts, bytes = len(l.bySHA), l.bytes+l.pinned
+	scripts, bytes = len(l.bySHA), l.evictableBytes+l.pinnedBytes
 	for sha, text := range l.replicated {
 		bytes += len(text) + entryBytes
 		if l.bySHA[sha] == nil {
@@ -92,14 +92,14 @@ func New() *Library {
 }
 
 func (l *Library) clearCache() {
-	l.bySHA, l.byText, l.bytes, l.pinned = map[string]*cachedScript{}, map[uint64]*cachedScript{}, 0, 0
+	l.bySHA, l.byText, l.evictableBytes, l.pinnedBytes = map[string]*cachedScript{}, map[uint64]*cachedScript{}, 0, 0
 }
 
 func (l *Library) evictUnpinned() {
-	isUnpinned := func(k *cachedScript) bool { return !k.loaded }
+	isUnpinned := func(k *cachedScript) bool { return !k.pinned }
 	maps.DeleteFunc(l.bySHA, func(_ string, k *cachedScript) bool { return isUnpinned(k) })
 	maps.DeleteFunc(l.byText, func(_ uint64, k *cachedScript) bool { return isUnpinned(k) })
-	l.bytes = 0
+	l.evictableBytes = 0
 }
 
 // Commands returns the scripting commands.
@@ -167,19 +167,19 @@ func (l *Library) compileAndCache(text []byte, pin bool) (k *cachedScript, line 
 	defer l.mu.Unlock()
 	if cached := l.bySHA[k.SHA()]; cached != nil {
 		k = cached
-		if k.loaded {
+		if k.pinned {
 			return k, ""
 		}
-		l.bytes -= k.size() // the size is added back below
+		l.evictableBytes -= k.size() // the size is added back below
 	}
-	k.loaded = pin && l.pinned+k.size() <= maxPinned
-	if k.loaded {
-		l.pinned += k.size()
+	k.pinned = pin && l.pinnedBytes+k.size() <= maxPinned
+	if k.pinned {
+		l.pinnedBytes += k.size()
 	} else {
-		if l.bytes+k.size() > maxBytes {
+		if l.evictableBytes+k.size() > maxBytes {
 			l.evictUnpinned()
 		}
-		l.bytes += k.size()
+		l.evictableBytes += k.size()
 	}
 	l.byText[hash], l.bySHA[k.SHA()] = k, k
 	return k, ""
@@ -258,11 +258,11 @@ func (l *Library) run(c *command.Ctx, k *cachedScript, readOnly bool) {
 		c.W.Error("ERR Can not execute a script with write flag using *_ro command.")
 		return
 	}
-	r, _ := l.machines.Get().(*runner)
+	r, _ := l.runnerPool.Get().(*runner)
 	if r == nil {
 		r = new(runner)
 	}
-	r.Library, r.ctx, r.db, r.readOnly, r.number, r.started = l, c, c.DB, readOnly || noWrites, l.began.Add(1), false
+	r.Library, r.ctx, r.db, r.readOnly, r.number, r.started = l, c, c.DB, readOnly || noWrites, l.lastStarted.Add(1), false
 	r.now, r.rights = 0, acl.RightsOf(c.Caller)
 	var err error
 	c.Tx.Savepoint(func() bool {
@@ -286,7 +286,7 @@ func (l *Library) run(c *command.Ctx, k *cachedScript, readOnly bool) {
 		c.W.Error("ERR the script was stopped and has changed nothing: it needed more than 64 MiB of memory")
 	}
 	r.ctx, r.rights = nil, nil
-	l.machines.Put(r)
+	l.runnerPool.Put(r)
 }
 
 func (l *Library) commandIndex(name []byte) int32 {
@@ -351,6 +351,6 @@ func (l *Library) runScriptFlush(c *command.ConnCtx) {
 }
 
 func (l *Library) runScriptKill(c *command.ConnCtx) {
-	l.killed.Store(l.began.Load())
+	l.killedThrough.Store(l.lastStarted.Load())
 	c.W.OK()
 }

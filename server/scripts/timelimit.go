@@ -47,7 +47,7 @@ func (r *runner) Continue() int {
 		r.stopReason = fmt.Sprintf("it ran for more than %v", maxTime)
 	case r.ctx.Tx.Exclusive() && threadCPUTime()-r.cpuAtStart > exclusiveTime:
 		r.stopReason = fmt.Sprintf("it worked for more than %v while others waited", exclusiveTime)
-	case r.number <= r.killed.Load():
+	case r.number <= r.killedThrough.Load():
 		r.stopReason = "SCRIPT KILL came"
 	default:
 		r.acquireCPUSlot()

@@ -42,9 +42,9 @@ func (s *Session) resolveUser(users *acl.Set) {
 	s.access = access{users: users, user: user, rights: user.Rights()}
 }
 
-// permittedPrefix returns the items from w.next up to the first item that the ACL forbids. If the item at w.next is
+// leadingPermittedCommands returns the items from w.next up to the first item that the ACL forbids. If the item at w.next is
 // itself forbidden, it returns the denial instead.
-func (s *Session) permittedPrefix(w *pipelineWork) ([]store.Request, *acl.Denial) {
+func (s *Session) leadingPermittedCommands(w *pipelineWork) ([]store.Request, *acl.Denial) {
 	rights := s.access.rights
 	if rights == nil {
 		return w.items[w.next:], nil

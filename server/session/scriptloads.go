@@ -18,7 +18,7 @@ const maxLoads = 64
 // contains them.
 func (s *Session) runScriptLoads(w *pipelineWork, loads []store.Request, out []byte) []byte {
 	if w.next >= w.loadsEnd {
-		items, _ := s.permittedPrefix(w)
+		items, _ := s.leadingPermittedCommands(w)
 		ahead := s.leadingScriptLoads(items[1:])
 		var texts [][]byte
 		bytesLeft := maxSharedBatchBytes

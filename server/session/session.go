@@ -65,12 +65,12 @@ type Session struct {
 
 	port *discovery.Client // nil unless the client connected to the Redis Cluster port
 
-	find command.Finder
-	tx   *transaction // nil: no transaction
+	finder command.Finder
+	tx     *transaction // nil: no transaction
 
 	pipe pipeline
 
-	end error // if set, why the connection closes after the pending replies; further commands are ignored
+	closeReason error // if set, why the connection closes after the pending replies; further commands are ignored
 }
 
 // Reasons to close a connection.
@@ -83,12 +83,12 @@ var (
 
 // replyTooLargeError means that a reply is too large to be sent.
 type replyTooLargeError struct {
-	command      string
-	bytes, bound int
+	command         string
+	bytes, maxBytes int
 }
 
 func (e *replyTooLargeError) Error() string {
-	return fmt.Sprintf("the reply to %s has %d bytes, want at most %d", e.command, e.bytes, e.bound)
+	return fmt.Sprintf("the reply to %s has %d bytes, want at most %d", e.command, e.bytes, e.maxBytes)
 }
 
 // OverOutput is a marker method by which callers recognize an oversized reply.
@@ -109,7 +109,7 @@ func New(server *introspect.Server, info Info) *Session {
 	s := &Session{
 		server: server,
 		conn:   server.NewConn(info.ID, info.Addr, info.LocalAddr),
-		find:   command.Finder{Table: server.Commands},
+		finder: command.Finder{Table: server.Commands},
 
 		maxOutput: info.MaxOutput,
 		accepted:  introspect.Ticks(),
@@ -209,7 +209,7 @@ func (s *Session) Closed() {
 	if s.work != nil && !s.work.submitted { // the store may still be using a submitted batch
 		s.work.free()
 	}
-	s.work, s.end = nil, errClosed
+	s.work, s.closeReason = nil, errClosed
 }
 
 // Command adds one command to the pipeline. args is the name and the arguments, and must not be modified until the
@@ -219,10 +219,10 @@ func (s *Session) Closed() {
 // large reply. Scripts and transactions are still queued; if one turns out to be slow, Flush returns an error that
 // has a Late method.
 func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
-	if s.end != nil || len(args) == 0 {
+	if s.closeReason != nil || len(args) == 0 {
 		return true
 	}
-	cmd, line := s.find.Find(args)
+	cmd, line := s.finder.Find(args)
 	isCheck := cmd != nil && cmd.Name == "check"
 	if isCheck {
 		line = checkSyntaxError(cmd, args)
@@ -244,7 +244,7 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 		return false
 	}
 	if cmd == nil && looksLikeHTTP(args[0]) {
-		s.end = resp.ErrHTTP
+		s.closeReason = resp.ErrHTTP
 		return true
 	}
 	if s.work == nil {
@@ -290,7 +290,7 @@ func looksLikeHTTP(name []byte) bool {
 func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end error) {
 	w := s.work
 	if w == nil {
-		return out, false, s.end
+		return out, false, s.closeReason
 	}
 	// Detach w first: if a command panics, w is in an unknown state and must not be reused.
 	s.work = nil
@@ -310,9 +310,9 @@ func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end erro
 	}
 	w.free()
 	if end != nil {
-		s.end = end
+		s.closeReason = end
 	}
-	return out, false, s.end
+	return out, false, s.closeReason
 }
 
 // run executes commands in order until none is left or out reaches resp.FlushBytes. The size is checked only after
@@ -358,7 +358,7 @@ func (s *Session) runNext(w *pipelineWork, out []byte) (replies []byte, n int, e
 		out, n = s.awaitSubmitted(w, out)
 		return out, n, nil
 	}
-	items, out := s.admit(w, out)
+	items, out := s.admitCommands(w, out)
 	if len(items) == 0 {
 		return out, 1, nil
 	}
@@ -379,14 +379,14 @@ func (s *Session) runNext(w *pipelineWork, out []byte) (replies []byte, n int, e
 	return out, n, nil
 }
 
-// admit returns the items from w.next on that the user may run on this node. If the first item is rejected, admit
+// admitCommands returns the items from w.next on that the user may run on this node. If the first item is rejected, admit
 // returns none and appends the error to out. The order of the cases decides which error a client gets.
-func (s *Session) admit(w *pipelineWork, out []byte) (items []store.Request, replies []byte) {
+func (s *Session) admitCommands(w *pipelineWork, out []byte) (items []store.Request, replies []byte) {
 	items = w.items[w.next:]
 	item := &items[0]
 	var denial *acl.Denial
 	if s.access.rights != nil {
-		items, denial = s.permittedPrefix(w)
+		items, denial = s.leadingPermittedCommands(w)
 	}
 	moved := ""
 	if s.port != nil && denial == nil {
@@ -606,7 +606,7 @@ func isAllowedWhileSubscribed(c *command.Command) bool {
 }
 
 // commandAt returns the command at index in the command table.
-func (s *Session) commandAt(index int32) *command.Command { return s.find.All[index] }
+func (s *Session) commandAt(index int32) *command.Command { return s.finder.All[index] }
 
 // appendError appends an error reply, whose encoding is the same in RESP2 and RESP3.
 func appendError(out []byte, line string) []byte {

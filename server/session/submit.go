@@ -15,7 +15,7 @@ import (
 
 // CanSubmit reports whether the connection is in a state in which Submit can accept a pipeline.
 func (s *Session) CanSubmit() bool {
-	return s.end == nil && s.conn.Authenticated && s.tx == nil && s.port == nil && s.conn.Inbox == nil && s.server.Asker.CanSubmit()
+	return s.closeReason == nil && s.conn.Authenticated && s.tx == nil && s.port == nil && s.conn.Inbox == nil && s.server.Asker.CanSubmit()
 }
 
 // Submit passes the collected commands to the store without blocking. If they do not form a single batch, it does
@@ -23,7 +23,7 @@ func (s *Session) CanSubmit() bool {
 // In both cases the caller must then call Flush with the same value of cut.
 func (s *Session) Submit(cut bool, answered func()) bool {
 	w := s.work
-	if w == nil || !s.refreshACL() || !s.CanSubmit() || !s.isOneBatch(w) {
+	if w == nil || !s.refreshACL() || !s.CanSubmit() || !s.fitsOneBatch(w) {
 		return false
 	}
 	start := introspect.Ticks()
@@ -39,12 +39,12 @@ func (s *Session) Submit(cut bool, answered func()) bool {
 	return true
 }
 
-// isOneBatch reports whether run would pass all items to the store in one batch, and do nothing else.
-func (s *Session) isOneBatch(w *pipelineWork) bool {
+// fitsOneBatch reports whether run would pass all items to the store in one batch, and do nothing else.
+func (s *Session) fitsOneBatch(w *pipelineWork) bool {
 	if w.audits {
 		return false
 	}
-	permitted, _ := s.permittedPrefix(w)
+	permitted, _ := s.leadingPermittedCommands(w)
 	if len(permitted) < len(w.items) {
 		return false
 	}

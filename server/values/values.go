@@ -37,19 +37,19 @@ type commandRow struct {
 	syntax  string
 	summary string
 	run     func(*command.Ctx)
-	keys    keys
+	keys    keyLayout
 	traits  traits.Set
 }
 
-// keys says which arguments are keys.
-type keys uint8
+// keyLayout says which arguments are keys.
+type keyLayout uint8
 
 const (
-	first    keys = iota
-	noKey         // the command has no keys
-	firstTwo      // the first two arguments
-	all           // all arguments
-	pairs         // every second argument: key value key value …
+	first    keyLayout = iota
+	noKey              // the command has no keys
+	firstTwo           // the first two arguments
+	all                // all arguments
+	pairs              // every second argument: key value key value …
 )
 
 // Common combinations of command flags.
