@@ -7,7 +7,7 @@ import (
 )
 
 // Pacing of the expiry sweep. It runs every maintenanceEvery and works for at most sweepFor, so it uses at most a
-// tenth of a CPU. After every sweepSteps steps, it pauses for at most sweepRest.
+// tenth of a CPU. After each call of Keyspace.Sweep, which takes sweepSteps steps, it pauses for at most sweepRest.
 const (
 	maintenanceEvery = 100 * time.Millisecond
 	sweepFor         = 10 * time.Millisecond
@@ -22,8 +22,8 @@ const clockTolerance = 5 * time.Second
 const sampleEvery = 10
 
 // runMaintenance is the goroutine for periodic work. It sweeps expired keys and monitors the clock and memory use.
-// It also records LATENCY events for slow sweeps, slow flushes and process pauses, which it detects by a late
-// round.
+// It also records LATENCY events for slow sweeps, slow flushes and process pauses. A round that starts late
+// indicates a pause.
 func (s *Server) runMaintenance() {
 	ticker := time.NewTicker(maintenanceEvery)
 	defer ticker.Stop()
@@ -50,8 +50,9 @@ func (s *Server) runMaintenance() {
 	}
 }
 
-// sweepExpiredKeys frees expired keys, such as buckets that have refilled. After each step it pauses for as long as
-// the step took (at most sweepRest), so that requests on the same CPU wait for one step instead of the whole sweep.
+// sweepExpiredKeys frees expired keys, such as buckets that have refilled. After each call of Keyspace.Sweep it
+// sleeps for as long as the call took (at most sweepRest), so that requests on the same CPU wait for one call
+// instead of the whole sweep.
 func (s *Server) sweepExpiredKeys() {
 	for worked := time.Duration(0); worked < sweepFor; {
 		begun := time.Now()

@@ -14,8 +14,8 @@ import (
 // wrong file was given.
 const maxPassword = 4096
 
-// byteOrderMark is U+FEFF in UTF-8. Some editors begin every file with it; nobody sees it,
-// and no client sends it.
+// byteOrderMark is U+FEFF in UTF-8. Some editors add it invisibly to the start of a file. It is stripped from
+// secrets, because clients do not send it.
 const byteOrderMark = "\xef\xbb\xbf"
 
 // ReadSecret reads the first line of a file, as the server and the command line tools do. secret is a label for

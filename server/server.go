@@ -47,7 +47,7 @@ import (
 type Config struct {
 	// Keyspace holds the limiter state. It must already be loaded.
 	Keyspace *engine.Keyspace
-	// Persist saves the keyspace. If it is nil, nothing is saved.
+	// Persist saves the keyspace. If Persist is nil, nothing is saved.
 	Persist introspect.Persister
 	// Backup returns a point-in-time copy of the whole state.
 	Backup func() (io.ReadCloser, error)
@@ -379,7 +379,7 @@ func (s *Server) checkProtectedMode(nc net.Conn) string {
 	case network.Name:
 		return errProtected
 	}
-	return "" // unix sockets and Config.Listener are accepted too
+	return "" // a client without a TCP address, such as on a unix socket, counts as local
 }
 
 // transportStats returns the counts of the transport since the last CONFIG RESETSTAT.
@@ -446,8 +446,8 @@ func (s *Server) SetPassword(plain string) (changed bool) {
 	return true
 }
 
-// Addrs returns where the server listens, after Listen. If the configuration says port 0, it has the port
-// that the system chose. The network of a TLS address is "tls".
+// Addrs returns the addresses of the listeners, after Listen. A configured port 0 is replaced by the port that the
+// system chose. The network of a TLS address is "tls".
 func (s *Server) Addrs() []net.Addr {
 	addrs := make([]net.Addr, len(s.listeners))
 	for i, l := range s.listeners {
@@ -461,8 +461,8 @@ func (s *Server) allListeners() []net.Listener {
 	return slices.DeleteFunc(all, func(l net.Listener) bool { return l == nil })
 }
 
-// Serve serves until Shutdown, and then returns nil. If a listener fails for good, it returns earlier with an
-// error, and Shutdown must still be called.
+// Serve serves clients until Shutdown, and then returns nil. If a listener fails permanently, Serve returns its
+// error early, and Shutdown must still be called.
 func (s *Server) Serve() error {
 	if !s.startBackgroundJobs() {
 		return nil

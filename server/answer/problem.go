@@ -35,7 +35,7 @@ func (d *Decision) denialKind() *denial {
 		}
 	}
 	switch {
-	case longest == nil, longest.Reason == "closed": // nothing was decided
+	case longest == nil, longest.Reason == "closed": // the request was denied without a decision (fail closed)
 		return &down
 	case longest.Reason == "reduced":
 		return &reduced

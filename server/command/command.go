@@ -28,8 +28,8 @@ import (
 )
 
 // Command is one row of the command table. Exactly one of Run, Conn and Sub is set, except that a container (a
-// command with subcommands) may also have Conn. Conn then handles a call without a subcommand or, if the arity
-// requires a subcommand, an unknown one.
+// command with subcommands) may set both Sub and Conn. If the container's arity allows a call without a subcommand,
+// Conn handles that call. Otherwise Conn handles unknown subcommands.
 type Command struct {
 	Name    string // lower case; for a subcommand only its own part, "setname"
 	Group   string // one of Groups
@@ -188,7 +188,7 @@ type Ctx struct {
 	// command sets GaveUp (would block), and its changes are rolled back.
 	Brief, GaveUp bool
 
-	Debug      bool          // commands for tests are allowed
+	Debug      bool          // test-only commands (DEBUG) are allowed
 	ScriptTime time.Duration // time limit for a script; 0: five seconds
 	Log        *slog.Logger  // receives warnings and the log output of scripts; nil discards them
 

@@ -8,9 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// In a sharded cluster, all keys of a script or transaction must be in one hash slot. Keys on one shard would be
-// enough to run it, but the next rebalance could then break the application. In a cluster without shards,
-// violations are only recorded.
+// In a sharded cluster, all keys of a script or transaction must be in one hash slot. A script with keys in
+// different slots of one shard could run today, but would break when a rebalance separates the slots. In a cluster
+// without shards, violations are only recorded.
 
 // Errors for scripts and transactions in a sharded cluster.
 const (

@@ -94,7 +94,8 @@ func ErrInvalid(what string, arg []byte, want string) string {
 	return check.ErrInvalid(what, arg, want)
 }
 
-// ErrFill is the error for a capacity and a rate that are valid, but together take too long to fill.
+// ErrFill is the error for a bucket whose capacity and rate are each valid, but which would take too long to
+// refill.
 func ErrFill(capacity, rate []byte) string {
 	return "ERR capacity " + policy.Quote(capacity) + " at rate " + policy.Quote(rate) +
 		" takes more than 146 years to fill: want a lower capacity or a higher rate"

@@ -59,8 +59,8 @@ func runGrant(c *Ctx) {
 	c.writeBoolOrError(added, err)
 }
 
-// isWideNetwork reports whether key is a network whose addresses have separate counters. Single addresses and IPv6
-// /64 networks are not, because each is counted as one key.
+// isWideNetwork reports whether key is a network whose addresses have separate counters. It returns false for a
+// single address and for an IPv6 /64 network, because each of these has one counter.
 func isWideNetwork(key []byte) bool {
 	n := policy.SharedNetwork(key)
 	return n.IsValid() && !n.IsSingleIP() && (n.Addr().Is4() || n.Bits() != 64)

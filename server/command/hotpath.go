@@ -76,7 +76,7 @@ type Executor struct {
 	// that MGET of one large string a million times does not use up all memory.
 	MaxOutput int
 
-	// Log, if not nil, receives what scripts log.
+	// Log, if not nil, receives warnings and the log output of scripts.
 	Log *slog.Logger
 
 	// Rules, if not nil, lets commands refer to a rule's inline limit by name, such as @login.
@@ -156,8 +156,9 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 	return out, ran
 }
 
-// Answer runs a request that the store could not decide against the fallback Decider by, and appends the reply.
-// LIMIT and LIMITALL report the failure mode as the reason. The command must have Policies set.
+// Answer handles a request that the store could not decide. It runs the request against by, the fallback Decider,
+// and appends the reply to out. LIMIT and LIMITALL report the failure mode as the reason. The command must have
+// Policies set.
 //
 // If the Decider has a Rules method, commands use those rules. If it has a FailureModes method, each limit of a
 // check has its own mode, which is passed to the Decider in the policy's Fail field.

@@ -115,8 +115,8 @@ func (c *Ctx) Keys(args [][]byte) bool {
 	return true
 }
 
-// unlockEvery is the maximum number of keys that a command handles without releasing the stripe lock. Otherwise a
-// command that repeats one key a million times would block the whole stripe.
+// unlockEvery is the number of keys after which Breathe releases the stripe lock. Otherwise a command that repeats
+// one key a million times would block the whole stripe.
 const unlockEvery = 128
 
 // Breathe periodically releases the stripe lock. A multi-key command that handles its keys one at a time calls it

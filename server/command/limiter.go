@@ -221,8 +221,8 @@ func (c *Ctx) convertRedisCellKey(l limit.BucketLimit, m limit.Mode) error {
 	return c.Tx.AdoptCell(c.Args[1], l)
 }
 
-// ceilSeconds rounds up to seconds. The milliseconds were rounded up already, which does not change the
-// result.
+// ceilSeconds converts milliseconds to seconds, rounding up. ms is itself rounded up, but rounding up twice gives
+// the same result as rounding up once.
 func ceilSeconds(ms int64) int64 { return (ms + 999) / 1000 }
 
 // maxHolders is how many leases or loans INSPECT shows.

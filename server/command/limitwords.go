@@ -11,14 +11,16 @@ import (
 
 // LimitWords holds the arguments of one limit of LIMITALL or ENFORCE.
 type LimitWords struct {
-	Words    [][]byte // the command's head followed by the Words of only some limits is also a valid command
-	CostAt   int      // index of the cost in Words
+	// Words holds the limit's arguments. The head that EachLimit returns, followed by the Words of only some of the
+	// limits, is also a valid command.
+	Words    [][]byte
+	CostAt   int // index of the cost in Words
 	Slot     uint16
 	Together bool // all limits with this flag are charged atomically
 }
 
-// EachLimit calls f for each limit of a LIMITALL or ENFORCE. It does not call f if the number or syntax of the
-// limits is invalid. It returns the arguments before the first limit.
+// EachLimit calls f for each limit of a LIMITALL or ENFORCE. It does not call f if args cannot be split into a
+// valid number of limits. It returns the arguments before the first limit.
 func EachLimit(c *Command, args [][]byte, f func(LimitWords)) (head [][]byte) {
 	parsed := check.Parse(c.check, args)
 	defer parsed.Free()

@@ -79,8 +79,8 @@ func (c *Ctx) writeMatchingOverrides(prefix, pattern []byte, maxCount int64) {
 	c.writeOverrides(c.Tx.OverridesFunc(wanted), prefix, maxCount)
 }
 
-// maxOverrideScan is the maximum number of overrides that one OVERRIDE SCAN reads. In a cluster, the scan blocks
-// decisions.
+// maxOverrideScan is the approximate maximum number of overrides that one OVERRIDE SCAN reads. In a cluster, the
+// scan blocks decisions.
 const maxOverrideScan = 2000
 
 func runOverrideScan(c *Ctx) {

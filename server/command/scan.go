@@ -85,8 +85,8 @@ func runScan(c *Ctx) {
 			return
 		}
 	}
-	// The reply begins with the number of keys, which is known only at the end. So they are collected
-	// separately.
+	// Collect the keys in a separate buffer, because the reply starts with their count, which is known only at the
+	// end.
 	found := keyScanner{pattern: pattern, kind: kind, w: resp.Writer{Proto: c.W.Proto}}
 	step := int64(scanStep)
 	if pattern != nil {

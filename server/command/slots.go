@@ -135,8 +135,8 @@ func OneSlot(slots []uint16) bool {
 	return !slices.ContainsFunc(slots, func(n uint16) bool { return n != slots[0] })
 }
 
-// appendLimitSlots appends the hash slot of each limit of a check. It appends nothing if the number or syntax of
-// the limits is invalid.
+// appendLimitSlots appends the hash slot of each limit of a check. It appends nothing if args cannot be split into
+// a valid number of limits.
 func appendLimitSlots(dst []uint16, cmd check.Command, args [][]byte) []uint16 {
 	c := check.Parse(cmd, args)
 	defer c.Free()

@@ -22,7 +22,8 @@ type Clock struct {
 	// that is ahead raises it.
 	offset atomic.Int64
 
-	// frozen is the time at which a test has frozen the clock, or the constant running.
+	// frozen is the time at which a test has frozen the clock, in unix ns. While the clock is not frozen, it holds
+	// the sentinel value running.
 	frozen atomic.Int64
 
 	mu         sync.Mutex       // guards writes to wallOffset and keyspace

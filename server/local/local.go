@@ -30,8 +30,8 @@ func New(ks *engine.Keyspace, clock *Clock, exec store.Executor) *Store {
 	return &Store{ks: ks, clock: clock, exec: exec}
 }
 
-// Run executes the batch synchronously and always returns true. If the replies grow large, it executes only a
-// prefix, and truncates b.Requests to match.
+// Run executes the batch synchronously and always returns true. If the replies of a non-atomic batch grow large, or
+// a command would block, it stops early and truncates b.Requests to match.
 func (s *Store) Run(b *store.Batch) bool {
 	if b.Atomic {
 		s.runAtomic(b)

@@ -39,8 +39,8 @@ type Library struct {
 
 	compiling sync.Mutex // held while compiling a large script
 
-	lastStarted   atomic.Uint64 // number of scripts that have begun
-	killedThrough atomic.Uint64 // scripts up to this number must stop
+	lastStarted   atomic.Uint64 // sequence number of the most recently started script
+	killedThrough atomic.Uint64 // set by SCRIPT KILL: scripts up to this sequence number must stop
 	runnerPool    sync.Pool
 	cpuSlots      chan struct{} // semaphore that limits how many long-running scripts use a CPU at once
 }

@@ -7,7 +7,7 @@
 // store.Batch. Commands about the connection run between the batches. Replies keep the order of the commands.
 //
 // A command such as THROTTLE is queued by Command. Flush then calls run, which loops over runNext. runNext asks
-// admit whether the command may run, and passes it to the store with runBatch.
+// admitCommands whether the command may run, and passes it to the store with runBatch.
 //
 // A batch ends after store.ReplyBytes of replies, which bounds what a small request can make the server buffer.
 // Slow commands and those with large replies run alone.
@@ -234,7 +234,8 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 		return false
 	}
 	audits := cmd != nil && s.mayNeedAudit(cmd.Index())
-	if audits { // only audited commands can need an upgrade, so rate limit checks skip this test
+	// Test only auditable commands for a required upgrade, so that rate limit checks do not pay for the test.
+	if audits {
 		line = s.upgradeRequiredError(cmd, args)
 		if line != "" {
 			cmd = nil
@@ -379,8 +380,9 @@ func (s *Session) runNext(w *pipelineWork, out []byte) (replies []byte, n int, e
 	return out, n, nil
 }
 
-// admitCommands returns the items from w.next on that the user may run on this node. If the first item is rejected, admit
-// returns none and appends the error to out. The order of the cases decides which error a client gets.
+// admitCommands returns the items from w.next on that the user may run on this node. If the first item is
+// rejected, it returns no items and appends the error to out. The order of the cases decides which error a client
+// gets.
 func (s *Session) admitCommands(w *pipelineWork, out []byte) (items []store.Request, replies []byte) {
 	items = w.items[w.next:]
 	item := &items[0]
@@ -433,8 +435,8 @@ func (s *Session) runUnbatched(w *pipelineWork, transactional bool, out []byte) 
 	return s.runConnCommand(w, s.commandAt(item.Cmd), item.Args, out)
 }
 
-// exceedsMaxOutput reports whether the last of n replies, which have size bytes in all, is too large to be sent.
-// A batch ends at store.ReplyBytes, so only its last reply can be larger.
+// exceedsMaxOutput reports whether the last of n replies is too large to be sent. size is the total for all n
+// replies, in bytes. A batch ends once it reaches store.ReplyBytes, so only its last reply can exceed that size.
 func (s *Session) exceedsMaxOutput(size, n int) bool {
 	if s.maxOutput <= 0 || size <= s.maxOutput || n == 0 {
 		return false

@@ -39,7 +39,7 @@ func (s *Session) Submit(cut bool, answered func()) bool {
 	return true
 }
 
-// fitsOneBatch reports whether run would pass all items to the store in one batch, and do nothing else.
+// fitsOneBatch reports whether Session.run would do nothing but pass all of w.items to the store as a single batch.
 func (s *Session) fitsOneBatch(w *pipelineWork) bool {
 	if w.audits {
 		return false

@@ -238,7 +238,8 @@ func mget(c *command.Ctx) {
 	}
 }
 
-// parseMSetKeys returns the keys of MSET, or nil if a value is missing. On failure it writes the error reply.
+// parseMSetKeys returns the keys of MSET. If a value is missing or a key is invalid, it writes the error reply and
+// returns nil.
 func parseMSetKeys(c *command.Ctx) (keys [][]byte) {
 	if len(c.Args)%2 == 0 {
 		c.WrongArity()

@@ -143,8 +143,9 @@ func checkMemoryAndReopen(c *command.Ctx, v *data.Value, size int) (_ *data.Valu
 	return openValue(c, c.Args[1], v.Type) // another client may have changed the value meanwhile
 }
 
-// openValueForInsert opens the value of the command's first key, to which the remaining arguments will be added.
-// For large values it also checks the memory limit.
+// openValueForInsert opens the value of the command's first key, to which the remaining arguments will be added. If
+// the added data (for a string, the resulting value) is at least memoryCheckBytes long, it also checks the memory
+// limit.
 func openValueForInsert(c *command.Ctx, t data.Type) (v *data.Value, found, ok bool) {
 	if v, found, ok = openValue(c, c.Args[1], t); !ok {
 		return nil, false, false
