@@ -39,7 +39,7 @@ func (s *Server) logEngineEvents() {
 			tierInKey = time.Now()
 		}
 		if n := s.cfg.Keyspace.ReceiptStats().EvictedOpen; n > evictions && time.Since(evicted) >= warningsEvery {
-			s.cfg.Log.Warn("receipts are evicted before they were settled, so a retry may count twice or an estimate stay charged: raise --max-memory, or use a shorter TTL", "count", n-evictions)
+			s.cfg.Log.Warn("receipts are evicted before being settled, so retries may be charged twice and estimated costs may never be corrected: raise --max-memory, or use a shorter TTL", "count", n-evictions)
 			evicted, evictions = time.Now(), n
 		}
 	}
@@ -59,7 +59,7 @@ func (s *Server) logCostOverCapacity() bool {
 	calls, more := s.cfg.Keyspace.TooCostly().Take()
 	for _, c := range calls {
 		s.cfg.Log.Warn("THROTTLE was called with a cost above the capacity, which is always denied. The syntax is THROTTLE key capacity rate [cost]: "+
-			"where throttlecrab has THROTTLE key 10 100 60, write THROTTLE key 10 100/60s",
+			"if you are migrating from throttlecrab, replace THROTTLE key 10 100 60 with THROTTLE key 10 100/60s",
 			"key", c.Key, "cost", c.Cost, "capacity", c.Capacity, "others", more)
 	}
 	return len(calls) > 0
@@ -72,7 +72,7 @@ func (s *Server) logUnknownTier(warned time.Time) bool {
 	if t == nil || !t.At.After(warned) {
 		return false
 	}
-	s.cfg.Log.Warn("a check names an unknown tier, so it gets the policy's own limit: add the tier to the policy, or correct the caller or the rule",
+	s.cfg.Log.Warn("a check names an unknown tier, so the policy's base limit applies: add the tier to the policy, or correct the caller or the rule",
 		"policy", t.Policy, "tier", t.Tier)
 	return true
 }
@@ -84,7 +84,7 @@ func (s *Server) logTierBeforeUpgrade(warned time.Time) bool {
 	if t == nil || !t.At.After(warned) {
 		return false
 	}
-	s.cfg.Log.Warn("a check names a tier before all nodes are upgraded, so it gets the policy's own limit: finish the upgrade, and then add the tier to the policy",
+	s.cfg.Log.Warn("a check names a tier before all nodes are upgraded, so the policy's base limit applies: finish the upgrade, and then add the tier to the policy",
 		"policy", t.Policy, "tier", t.Tier)
 	return true
 }
@@ -105,7 +105,7 @@ func (s *Server) logTierInKey(warned time.Time) bool {
 func (s *Server) logLimitConflicts() bool {
 	calls, more := s.cfg.Keyspace.Disputed().Take()
 	for _, c := range calls {
-		s.cfg.Log.Warn("callers keep sending different limits for one key, which has one counter: give each limit its own key, or use a policy",
+		s.cfg.Log.Warn("callers keep sending different limits for one key, so these limits share a single counter: give each limit its own key, or use a policy",
 			"key", c.Key, "db", c.DB, "others", more)
 	}
 	return len(calls) > 0

@@ -331,7 +331,7 @@ func (s *Server) logOutage(active bool, reason string, answered int64) {
 		s.cfg.Log.Error("no decision can be made", "why", reason, "answered_by", mode.String())
 		return
 	}
-	s.cfg.Log.Info("decisions are made again", "answered_meanwhile", answered, "answered_by", s.info.Asker.Mode.String())
+	s.cfg.Log.Info("the outage has ended: rate limit decisions are made again", "answered_meanwhile", answered, "answered_by", s.info.Asker.Mode.String())
 }
 
 // Info returns the server's runtime state and statistics.

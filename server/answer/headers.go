@@ -46,7 +46,7 @@ func ParseFields(names []string) (f Fields, err error) {
 		f |= 1 << i
 	}
 	if f&XRateLimit != 0 && f&XRateLimitEpoch != 0 {
-		return 0, fmt.Errorf("x-ratelimit and x-ratelimit-epoch are the same header fields: choose one")
+		return 0, fmt.Errorf("x-ratelimit and x-ratelimit-epoch set the same header fields: choose one")
 	}
 	return f, nil
 }

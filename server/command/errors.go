@@ -73,9 +73,9 @@ func ErrUnknown(args [][]byte) string {
 var unknownHints = func() map[string]string {
 	hints := map[string]string{}
 	for names, hint := range map[string]string{
-		"monitor":           "INFO tells what the server does: see docs/reference/info.md",
+		"monitor":           "use INFO to monitor the server: see docs/reference/info.md",
 		"shutdown":          "SIGTERM stops the server and loses nothing: see docs/operate/configuration.md#signals",
-		"replicaof slaveof": "nodes join a cluster by --join: see docs/operate/clusters.md",
+		"replicaof slaveof": "use --join to add a node to a cluster: see docs/operate/clusters.md",
 	} {
 		for _, name := range strings.Fields(names) {
 			hints[name] = "(" + hint + ")"

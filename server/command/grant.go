@@ -85,7 +85,7 @@ func (c *Ctx) parseGrantArgs() (units int64, id []byte, keep, ok bool) {
 	case !ok || units == 0:
 		c.W.Error(ErrInvalid("units", c.Args[3], describeIntRange(1, limit.MaxUnits)+", or such a number with a minus sign to take grants back"))
 	case len(rest) != 2 || !EqualFold(rest[0], "ID"):
-		c.W.Error("ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once; only KEEP may follow")
+		c.W.Error("ERR GRANT must end with ID <id> [KEEP]: use a unique id, such as the order number, so that a retry is not counted twice")
 	case len(rest[1]) == 0 || len(rest[1]) > engine.MaxGrantID:
 		c.W.Error(ErrInvalid("id", rest[1], "1 to "+strconv.Itoa(engine.MaxGrantID)+" bytes"))
 	default:

@@ -52,7 +52,7 @@ func TestAnotherAlgorithmIsLogged(t *testing.T) {
 	r := newRoom(t)
 	r.exec.Log = slog.New(slog.NewTextHandler(&log, nil))
 	r.pipe(t, "POLICY SET api 1 1/s", "POLICY SET api 2 2/s", "POLICY SET api fixed-window 2 1s")
-	if strings.Count(log.String(), "another algorithm") != 1 {
+	if strings.Count(log.String(), "algorithm has changed") != 1 {
 		t.Errorf("want one warning:\n%s", &log)
 	}
 }

@@ -85,7 +85,7 @@ type overrideTarget struct {
 func (c *Ctx) parseOverrideTarget() (t overrideTarget, ok bool) {
 	t.name = c.Args[2]
 	if policy.IsInline(t.name) {
-		c.W.Error("ERR a limit that is written out has no overrides: make a policy of it with POLICY SET, or name its rule as RULES LIST does")
+		c.W.Error("ERR an inline limit cannot have overrides: create a policy with POLICY SET, or use the rule name shown by RULES LIST")
 		return t, false
 	}
 	if !c.requireNoTier(t.name) {

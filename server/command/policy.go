@@ -97,17 +97,17 @@ func runPolicySet(c *Ctx) {
 	c.scratch().reset()
 	if log := c.Log; log != nil && old != nil && old.Kind != p.Kind {
 		c.Tx.After(func() {
-			log.Warn("a policy has another algorithm: usage, blocks and exemptions stay, but check the overrides that have a limit", "policy", old.Name)
+			log.Warn("a policy's algorithm has changed: usage, blocks and exemptions are kept, but review the overrides that set a limit", "policy", old.Name)
 		})
 	}
 	if log := c.Log; log != nil && old != nil && old.Kind == limit.KindLeases && p.Kind != old.Kind {
 		c.Tx.After(func() {
-			log.Warn("a policy no longer limits concurrency: callers that end their leases with SETTLE at 0 now cancel their requests, and are not limited", "policy", old.Name)
+			log.Warn("a policy no longer limits concurrency: SETTLE with cost 0 now refunds the request instead of releasing a lease, so callers that send it are not limited", "policy", old.Name)
 		})
 	}
 	if log := c.Log; log != nil && old != nil && p.Retention() < old.Retention() {
 		c.Tx.After(func() {
-			log.Warn("a policy keeps less usage history, or none: if that is a mistake, set it back now", "policy", old.Name, "was", strings.Join(old.Words(), " "))
+			log.Warn("a policy now keeps less usage history, or none: if this was a mistake, restore the previous definition now", "policy", old.Name, "was", strings.Join(old.Words(), " "))
 		})
 	}
 	if old != nil {
@@ -127,7 +127,7 @@ func (c *Ctx) warnOfDroppedTiers(old, next *policy.Policy) {
 		return
 	}
 	c.Tx.After(func() {
-		log.Warn("POLICY SET has dropped tiers, whose callers get the policy's own limit: if that is a mistake, set the policy again with all tiers",
+		log.Warn("POLICY SET has dropped tiers, so callers in those tiers get the policy's base limit: if this was a mistake, set the policy again with all tiers",
 			"policy", old.Name, "dropped", dropped, "was", strings.Join(old.Words(), " "))
 	})
 }

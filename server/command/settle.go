@@ -38,7 +38,7 @@ func (s *settlement) parseArgs(c *Ctx) bool {
 		c.W.Error(ErrArity(c.cmd))
 		return false
 	case s.n > MaxLimits:
-		c.W.Error("ERR too many requests: SETTLE takes at most 64")
+		c.W.Error("ERR too many requests in one SETTLE: the maximum is 64")
 		return false
 	}
 	for i := range s.n {

@@ -170,8 +170,8 @@ func runUsageScan(c *Ctx) {
 		return
 	}
 	if otherDB != c.DB {
-		c.W.Error(fmt.Sprintf("OTHERDB policy %s also has usage in database %d, which this export of database %d lacks: "+
-			"export each with ONLYDB, or --db and --only-db of stint usage", policy.Quote(c.Args[1]), otherDB, c.DB))
+		c.W.Error(fmt.Sprintf("OTHERDB policy %s also has usage in database %d, which is missing from this export of database %d: "+
+			"export each database separately with ONLYDB (stint usage --db N --only-db)", policy.Quote(c.Args[1]), otherDB, c.DB))
 		return
 	}
 	c.W.Array(3)

@@ -50,7 +50,7 @@ func (c *Ctx) warnOfLostGrants(old *policy.Named, next *policy.Policy) {
 		return
 	}
 	c.Tx.After(func() {
-		log.Warn("after POLICY SET, any grants of the policy "+effect+": POLICY GRANTS counts them. If that is a mistake, set the policy back now",
+		log.Warn("after POLICY SET, any grants of the policy "+effect+": POLICY GRANTS shows how many grants exist. If this was a mistake, restore the previous definition now",
 			"policy", old.Name, "was", strings.Join(old.Words(), " "))
 	})
 }

@@ -126,7 +126,7 @@ func TestOutputBoundIsOfOneReply(t *testing.T) {
 	if string(out) != "+0 db0 resp2\r\n+first db0 resp2\r\n" || more || !errors.As(end, &over) || !over.OverOutput() || len(f.batches) != 2 {
 		t.Errorf("a reply over the bound: %q, more %v, end %v", out, more, end)
 	}
-	if text := fmt.Sprint(end); text != fmt.Sprintf("the reply to scan has %d bytes, want at most %d", longest, longest-1) {
+	if text := fmt.Sprint(end); text != fmt.Sprintf("the reply to scan is %d bytes, which exceeds the output limit of %d", longest, longest-1) {
 		t.Errorf("the reason is %q", text)
 	}
 	if reply, end := send(s, "PING"); reply != "" || !end {

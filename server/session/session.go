@@ -88,7 +88,7 @@ type replyTooLargeError struct {
 }
 
 func (e *replyTooLargeError) Error() string {
-	return fmt.Sprintf("the reply to %s has %d bytes, want at most %d", e.command, e.bytes, e.maxBytes)
+	return fmt.Sprintf("the reply to %s is %d bytes, which exceeds the output limit of %d", e.command, e.bytes, e.maxBytes)
 }
 
 // OverOutput is a marker method by which callers recognize an oversized reply.
