@@ -189,7 +189,7 @@ func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
 		case p == nil:
 			s.log.Warn("a policy is deleted with its overrides and blocks, because this node's policies file lacks it", "policy", old.Name, "file", s.path)
 		case p.Kind != old.Kind:
-			s.log.Warn("a policy has another algorithm: usage, blocks and exemptions stay, but check the overrides that have a limit", "policy", old.Name)
+			s.log.Warn("a policy's algorithm has changed: usage, blocks and exemptions are kept, but review the overrides that set a limit", "policy", old.Name)
 		}
 	}
 	switch {

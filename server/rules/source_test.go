@@ -109,7 +109,7 @@ func TestAnotherAlgorithmInTheFileIsLogged(t *testing.T) {
 		writePolicies(t, path, limit)
 		source.Reload(local.New(s.ks, local.NewClock(0), nil))
 	}
-	if strings.Count(s.log.String(), "another algorithm") != 1 {
+	if strings.Count(s.log.String(), "algorithm has changed") != 1 {
 		t.Errorf("want one warning:\n%s", &s.log)
 	}
 }

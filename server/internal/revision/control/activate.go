@@ -75,7 +75,7 @@ func (c *Controller) logPolicyChanges(before, after *policy.Set) {
 		c.o.Log.Warn("the revision drops policies; stint config rollback brings them back with their overrides and blocks", "count", n, "policies", dropped[:min(n, maxNamed)])
 	}
 	for _, name := range converted[:min(len(converted), maxNamed)] {
-		c.o.Log.Warn("a policy has another algorithm: usage, blocks and exemptions stay, but check the overrides that have a limit", "policy", name)
+		c.o.Log.Warn("a policy's algorithm has changed: usage, blocks and exemptions are kept, but review the overrides that set a limit", "policy", name)
 	}
 }
 

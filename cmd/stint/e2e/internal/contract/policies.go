@@ -253,7 +253,7 @@ var Policies = []Scenario{
 	{"an OVERRIDE that makes no sense is refused", []Step{
 		{0, "POLICY SET sense token-bucket 2 1", "OK"},
 		{0, "OVERRIDE SET nobody k OPEN", "-ERR unknown policy 'nobody': create it with POLICY SET, or give a limit in its place, like token-bucket:20:100/m"},
-		{0, "OVERRIDE SET token-bucket:1:1 k OPEN", "-ERR a limit that is written out has no overrides: make a policy of it with POLICY SET, or name its rule as RULES LIST does"},
+		{0, "OVERRIDE SET token-bucket:1:1 k OPEN", "-ERR an inline limit cannot have overrides: create a policy with POLICY SET, or use the rule name shown by RULES LIST"},
 		{0, "OVERRIDE SET sense k sliding-log 5 1m", "-ERR invalid override 'sliding-log': want OPEN, BLOCK, xN, +N, or capacity and rate as for token-bucket"},
 		{0, "OVERRIDE SET sense k 5 1h", "-ERR invalid rate '1h': want N or N/P with P like 30s, m, 1h"},
 		{0, "OVERRIDE SET sense k OPEN FOR 0", "-ERR invalid time after FOR '0': want a time like 30s, 15m, 1h or 1d (a plain number is seconds), from 1ms to 73 years"},
