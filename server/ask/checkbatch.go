@@ -228,7 +228,7 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	} else {
 		r = q.decideAfterPartialFailure(parsed, cause)
 	}
-	c.charged = c.charged || r.Allowed || r.isChargedButNotAllowed() || (r.cause != nil && r.cause.lost)
+	c.charged = c.charged || r.Allowed || r.isChargedButNotAllowed() || (r.cause != nil && r.cause.outcomeUnknown)
 	if r.failed || r.isInvalid() {
 		w.B = append(w.B, reply...)
 		return

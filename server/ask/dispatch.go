@@ -144,12 +144,12 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 	defer f.free()
 	switch {
 	case f.command == check.CmdEnforce && !b.isQuery(): // the ENFORCE is from a sidecar, which applies its rules' failure modes itself
-		f.useOnlyOverrides()
+		f.disableFailureModes()
 		f.strictest.isCheck = false
-	case f.hasErrorMode() && f.check.SpansSlots() && store.ParseReply(line).Cause == store.CauseSomeKeys:
+	case f.isFailErrorMode() && f.check.SpansSlots() && store.ParseReply(line).Cause == store.CauseSomeKeys:
 		// The router has already applied the failure modes of the limits on the unavailable shard. The failure
 		// modes of the limits on healthy shards must not apply.
-		f.useOnlyOverrides()
+		f.disableFailureModes()
 		b.noteFailure(i, noteShardLost)
 	}
 	// Some clients resend a whole pipeline after CLUSTERDOWN, so once one request gets that error, the later ones
@@ -157,7 +157,7 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 	// one failed request would disable the limits of the next.
 	answerable := outcome != store.NotApplied || b.isFromCheck(i) || b.isQuery()
 	if answerable && a.Exclusion() == "" && d.writeFallback(f) {
-		a.outages().countFallback(f.answeringMode())
+		a.outages().countFallback(f.decidingFailureMode())
 		return outcome
 	}
 	failed := f.strictest
@@ -212,14 +212,14 @@ func (d dispatcher) writeDenialForLostReply(i int, line string) bool {
 	f := newFallback(d.asker, &b.Requests[i], nil, check.LostReply)
 	defer f.free()
 	if !b.isFromCheck(i) {
-		f.useOnlyOverrides()
+		f.disableFailureModes()
 	}
 	out, verdict := f.appendReply(b.Out)
 	if verdict != check.Deny {
 		return false
 	}
 	b.Out = out
-	if by := f.answeringMode(); by.mode == policy.FailClosed {
+	if by := f.decidingFailureMode(); by.mode == policy.FailClosed {
 		d.asker.outages().recordFailureAndFallback(line, by)
 		b.noteFailure(i, noteReplyLost)
 	}

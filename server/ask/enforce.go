@@ -28,11 +28,11 @@ func (q *query) enforceLimits(c *check.Check) result {
 	d := dispatcher{a, b}
 	d.submit(rejection)
 	if b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand {
-		return q.enforceByOlderCommands(c) // a leader from before format level 4 lacks ENFORCE
+		return q.enforceWithLegacyCommands(c) // a leader from before format level 4 lacks ENFORCE
 	}
 	q.reportDuration(begun)
 	if b.Outcome == store.NotApplied {
-		return q.fallBackAfterOutage(c, b.Why)
+		return q.fallBackForUnapplied(c, b.Why)
 	}
 	d.completeReplies()
 	r := q.readEnforceReply(c, b.Out)
@@ -82,9 +82,9 @@ func (q *query) readEnforceReply(c *check.Check, reply []byte) (r result) {
 	return r
 }
 
-// fallBackAfterOutage applies failure modes to the batch's ENFORCE command, which the store did not apply for the
+// fallBackForUnapplied applies failure modes to the batch's ENFORCE command, which the store did not apply for the
 // given reason.
-func (q *query) fallBackAfterOutage(c *check.Check, reason string) result {
+func (q *query) fallBackForUnapplied(c *check.Check, reason string) result {
 	cause, outages := parseError(command.ErrDown(reason)), q.asker.outages()
 	outages.recordFailure(reason)
 	r, by := q.applyFailureModes(c, check.NotApplied, cause)
@@ -104,11 +104,11 @@ func (q *query) fallBackAfterError(c *check.Check, cause *Error) result {
 		return failedResult(cause)
 	}
 	failure := check.NoRoom
-	if cause.lost {
+	if cause.outcomeUnknown {
 		failure = check.LostReply
 	}
 	r, by := q.applyFailureModes(c, failure, cause)
-	if cause.lost && !r.failed { // the dispatcher counts fallbacks only for unapplied requests, not for lost replies
+	if cause.outcomeUnknown && !r.failed { // the dispatcher counts fallbacks only for unapplied requests, not for lost replies
 		q.asker.outages().recordFailureAndFallback(cause.Text, by)
 	}
 	if failure == check.NoRoom {
@@ -146,11 +146,11 @@ func (q *query) applyFailureModes(c *check.Check, failure check.Failure, cause *
 		f.strictest.mode = policy.FailError
 		return failedResult(cause), f.strictest
 	}
-	if f.hasErrorMode() {
+	if f.isFailErrorMode() {
 		r.cause = cause
 	}
 	f.countUnrecordedUsage(reply, false)
-	return r, f.answeringMode()
+	return r, f.decidingFailureMode()
 }
 
 // effectiveFailure returns check.Excluded if this node is excluded from its deployment, and otherwise failure.
@@ -161,10 +161,10 @@ func effectiveFailure(a *Asker, failure check.Failure) check.Failure {
 	return failure
 }
 
-// enforceByOlderCommands replaces enforceLimits during a rolling upgrade, while the leader does not support
+// enforceWithLegacyCommands replaces enforceLimits during a rolling upgrade, while the leader does not support
 // ENFORCE. In that phase, counters are still stored under their legacy keys.
-func (q *query) enforceByOlderCommands(c *check.Check) result {
-	r := q.decideTogether(c)
+func (q *query) enforceWithLegacyCommands(c *check.Check) result {
+	r := q.decideWithLimitAll(c)
 	if r.cause != nil {
 		return q.fallBackAfterError(c, r.cause)
 	}

@@ -24,8 +24,8 @@ type Error struct {
 	// a denial to return instead.
 	notApplied bool
 
-	lost bool       // the request was sent, and its outcome is unknown
-	code check.Code // if empty, Code derives the code from the other fields
+	outcomeUnknown bool       // the request was sent, and its outcome is unknown
+	code           check.Code // if empty, Code derives the code from the other fields
 }
 
 func (e *Error) Error() string { return e.Text }
@@ -33,7 +33,7 @@ func (e *Error) Error() string { return e.Text }
 // Code classifies the error for programs.
 func (e *Error) Code() check.Code {
 	switch {
-	case e.lost:
+	case e.outcomeUnknown:
 		return check.CodeOutcomeUnknown
 	case e.code != "":
 		return e.code
@@ -76,7 +76,7 @@ func parseError(line string) *Error {
 	}
 	word, _, _ := strings.Cut(line, " ")
 	e.Down = word != "ERR" && word != "WRONGTYPE"
-	e.partial, e.notApplied, e.lost = word == "OOM", word == "CLUSTERDOWN", word == "INDETERMINATE"
+	e.partial, e.notApplied, e.outcomeUnknown = word == "OOM", word == "CLUSTERDOWN", word == "INDETERMINATE"
 	e.partlyCharged = e.partial && strings.HasSuffix(line, check.PartlyCharged)
 	return e
 }
@@ -89,10 +89,10 @@ func convertReaderError(err error) *Error {
 	return errCorruptReply
 }
 
-// withOutcome returns a copy of the error that says whether the request may have been applied.
-func (e *Error) withOutcome(unknown bool) *Error {
+// withUnknownOutcome returns a copy of the error that says whether the request may have been applied.
+func (e *Error) withUnknownOutcome(unknown bool) *Error {
 	own := *e
-	own.lost = unknown
+	own.outcomeUnknown = unknown
 	return &own
 }
 

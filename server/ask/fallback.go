@@ -91,24 +91,24 @@ func (f *fallback) resolveFailureModes(chosen []policy.FailMode, server policy.F
 
 func (f *fallback) free() { f.check.Free() }
 
-// hasErrorMode reports whether the strictest mode is FailError, so that the request gets an error unless a limit
+// isFailErrorMode reports whether the strictest mode is FailError, so that the request gets an error unless a limit
 // denies it.
-func (f *fallback) hasErrorMode() bool { return f.strictest.mode == policy.FailError }
+func (f *fallback) isFailErrorMode() bool { return f.strictest.mode == policy.FailError }
 
-// useOnlyOverrides sets every limit to FailError, so that the request gets an error unless a block or a ban denies
+// disableFailureModes sets every limit to FailError, so that the request gets an error unless a block or a ban denies
 // it.
-func (f *fallback) useOnlyOverrides() {
+func (f *fallback) disableFailureModes() {
 	f.modes, f.strictest.mode, f.strictestAnswer = nil, policy.FailError, appliedMode{}
 }
 
-// answeringMode returns the failure mode that decided the request. It is valid after appendReply has returned a
+// decidingFailureMode returns the failure mode that decided the request. It is valid after appendReply has returned a
 // verdict other than Fail.
-func (f *fallback) answeringMode() appliedMode { return cmp.Or(f.strictestAnswer, f.strictest) }
+func (f *fallback) decidingFailureMode() appliedMode { return cmp.Or(f.strictestAnswer, f.strictest) }
 
 // appendReply decides the request and appends its reply, which is an error if the arguments are invalid. If the
 // verdict is Fail, the client must get the store's error instead of this reply.
 func (f *fallback) appendReply(out []byte) ([]byte, check.Verdict) {
-	if f.hasErrorMode() && f.command == check.NoCommand { // no block or ban can apply: the command has an inline limit, or is not a check
+	if f.isFailErrorMode() && f.command == check.NoCommand { // no block or ban can apply: the command has an inline limit, or is not a check
 		return out, check.Fail
 	}
 	defer f.unlockLocalShare()

@@ -70,7 +70,7 @@ func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 	}
 	q := newQuery(a, 0)
 	defer q.free()
-	r := q.decideTogether(q.buildCheck(limits, Terms{}))
+	r := q.decideWithLimitAll(q.buildCheck(limits, Terms{}))
 	if err := checkLeasesNotRepeats(limits, &r.Decision); err != nil {
 		return answer.Decision{}, err
 	}

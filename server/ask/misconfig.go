@@ -14,7 +14,7 @@ func (a *Asker) Audit(log *slog.Logger, limits []Limit, d *answer.Decision) {
 	for i := range limits {
 		name := limits[i].Policy
 		if i >= len(d.Limits) || d.Limits[i].Quota == 0 { // the policy may be missing, but the node cannot tell during an outage
-			if !a.Outage() && a.policies().isMissing(name) {
+			if !a.Outage() && a.policies().isPolicyMissing(name) {
 				a.Wiring.Report(log, check.WiringUnknownPolicy, "policy", string(name))
 			}
 		} else if l := &d.Limits[i]; d.Allowed && l.Leaky && l.Wait > 0 && !l.Shadow {

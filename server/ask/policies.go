@@ -90,9 +90,9 @@ func (l policyLookup) resolvePolicy(word []byte) (p policy.Policy) {
 	return p
 }
 
-// isMissing reports whether word names a policy that does not exist. A policy that a revision has retired is not
+// isPolicyMissing reports whether word names a policy that does not exist. A policy that a revision has retired is not
 // missing, because rules can still use it.
-func (l policyLookup) isMissing(word []byte) bool {
+func (l policyLookup) isPolicyMissing(word []byte) bool {
 	name := check.PolicyName(word)
 	if policy.CheckName(name) != nil {
 		return false

@@ -86,9 +86,9 @@ func (q *query) resetBatch() {
 
 // addRequest adds a command to the batch, with the failure modes that its caller chose.
 func (q *query) addRequest(args [][]byte, modes ...policy.FailMode) *Error {
-	cmd, wrong := q.asker.Table.Find(args)
-	if wrong != "" {
-		return &Error{Text: wrong}
+	cmd, errText := q.asker.Table.Find(args)
+	if errText != "" {
+		return &Error{Text: errText}
 	}
 	q.modes = append(q.modes, modes...)
 	q.batch.Requests = append(q.batch.Requests, store.Request{Args: args, Cmd: cmd.Index(), DB: q.db, Proto: resp.RESP2})

@@ -120,7 +120,7 @@ func (r resender) retryableRequests(b *Batch, replies [][]byte, sent time.Time) 
 		cmd := table.All[request.Cmd]
 		slots, place := table.Slots(cmd, request.Args, hasPolicy, nil)
 		outcome := check.OutcomeOf(replies[i])
-		if outcome == store.Unknown && !slices.ContainsFunc(slots, overtaken.Has) && !settlesAny(cmd, request.Args, laterIDs) {
+		if outcome == store.Unknown && !slices.ContainsFunc(slots, overtaken.Has) && !settlesAnyID(cmd, request.Args, laterIDs) {
 			if ttl := command.IdempotentFor(cmd, request.Args); ttl > 0 {
 				all = append(all, retryableRequest{i, sent.Add(ttl - attemptTimeouts*r.asker.Timeout)})
 			}
@@ -164,8 +164,8 @@ func collectIDs(ids map[string]bool, cmd *command.Command, args [][]byte) {
 	}
 }
 
-// settlesAny reports whether a command is a SETTLE of one of these IDs.
-func settlesAny(cmd *command.Command, args [][]byte, ids map[string]bool) bool {
+// settlesAnyID reports whether a command is a SETTLE of one of these IDs.
+func settlesAnyID(cmd *command.Command, args [][]byte, ids map[string]bool) bool {
 	for at := 2; cmd.Name == "settle" && at < len(args); at += cmd.Step {
 		if ids[string(args[at])] {
 			return true

@@ -66,7 +66,7 @@ func (q *query) decideSeparately(c *check.Check) (r result) {
 		}
 	}
 	for _, round := range rounds {
-		if err := q.decideEach(round); err != nil {
+		if err := q.decideSingleChecks(round); err != nil {
 			return result{cause: err}
 		}
 	}
@@ -96,7 +96,7 @@ func (q *query) planForceRounds(all []*singleCheck) (rounds [2][]*singleCheck, _
 		peek.Mode = limit.Peek
 		probes = append(probes, &singleCheck{Check: free}, &singleCheck{Check: peek})
 	}
-	if err := q.decideEach(probes); err != nil {
+	if err := q.decideSingleChecks(probes); err != nil {
 		return rounds, err
 	}
 	for i, s := range all {
@@ -119,7 +119,7 @@ func (q *query) fallBackForUndecided(all []*singleCheck, m limit.Mode) (cause *E
 			charged = charged || (decided && s.granted > 0)
 			continue
 		}
-		cause, lost = cmp.Or(cause, s.err), lost || s.err.lost
+		cause, lost = cmp.Or(cause, s.err), lost || s.err.outcomeUnknown
 		r, l := q.fallBackAfterError(&s.Check, s.err), s.limit()
 		denied = denied || !r.Allowed
 		if r.failed {
@@ -134,12 +134,12 @@ func (q *query) fallBackForUndecided(all []*singleCheck, m limit.Mode) (cause *E
 	if cause == nil {
 		return nil
 	}
-	return cause.withOutcome(m != limit.Peek && (lost || (charged && denied))) // the caller must not assume that nothing was charged
+	return cause.withUnknownOutcome(m != limit.Peek && (lost || (charged && denied))) // the caller must not assume that nothing was charged
 }
 
-// decideEach sends the checks in as many batches as the store needs. It returns the first error that is not caused
+// decideSingleChecks sends the checks in as many batches as the store needs. It returns the first error that is not caused
 // by an outage.
-func (q *query) decideEach(all []*singleCheck) (err *Error) {
+func (q *query) decideSingleChecks(all []*singleCheck) (err *Error) {
 	for len(all) > 0 && err == nil {
 		all, err = q.decideInOneBatch(all)
 	}

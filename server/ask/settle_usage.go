@@ -25,9 +25,9 @@ func (a *Asker) Settle(limits []Limit, id string) (known []bool, err error) {
 		}
 		args = append(args, l.Stored(), l.Lease, q.encoder.Number(l.Cost))
 	}
-	reply, wrong := q.sendCommand(args)
-	if wrong != nil {
-		return nil, wrong
+	reply, sendErr := q.sendCommand(args)
+	if sendErr != nil {
+		return nil, sendErr
 	}
 	if len(limits) > 1 {
 		_, err = reply.Array()
@@ -57,13 +57,13 @@ type Period struct {
 func (a *Asker) Periods(name, key string) ([]Period, error) {
 	q := newQuery(a, 0)
 	defer q.free()
-	reply, wrong := q.sendCommand([][]byte{q.encoder.Word("USAGE"), q.encoder.Word(name), q.encoder.Word(key)})
-	if wrong != nil {
-		return nil, wrong
+	reply, sendErr := q.sendCommand([][]byte{q.encoder.Word("USAGE"), q.encoder.Word(name), q.encoder.Word(key)})
+	if sendErr != nil {
+		return nil, sendErr
 	}
 	rows, err := reply.Array()
 	if err != nil {
-		return nil, convertReaderError(err).withOutcome(false) // USAGE is read-only, so nothing can have been applied
+		return nil, convertReaderError(err).withUnknownOutcome(false) // USAGE is read-only, so nothing can have been applied
 	}
 	var periods []Period
 	for range rows {

@@ -14,11 +14,11 @@ import (
 func (a *Asker) AnswerLostShard(r *store.Request, modes []policy.FailMode, why string, denied bool) (reply []byte, failed bool) {
 	f := newFallback(a, r, modes, check.NotApplied)
 	defer f.free()
-	f.denied, f.keepShares = denied, denied || (f.hasErrorMode() && f.command == check.CmdLimitAll)
+	f.denied, f.keepShares = denied, denied || (f.isFailErrorMode() && f.command == check.CmdLimitAll)
 	a.outages().recordFailure(why)
 	reply, verdict := f.appendReply(nil)
 	if verdict != check.Fail {
-		a.outages().countFallback(f.answeringMode())
+		a.outages().countFallback(f.decidingFailureMode())
 	}
 	if verdict == check.Allow {
 		f.countUnrecordedUsage(reply, false)

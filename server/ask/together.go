@@ -12,7 +12,7 @@ func (q *query) decideCheck(c *check.Check) result {
 	if c.Mode != limit.Consume {
 		return q.decideSeparately(c)
 	}
-	r := q.decideTogether(c)
+	r := q.decideWithLimitAll(c)
 	switch {
 	case r.cause == nil || r.isInvalid():
 		return r
@@ -22,9 +22,9 @@ func (q *query) decideCheck(c *check.Check) result {
 	return q.fallBackAfterError(c, r.cause)
 }
 
-// decideTogether sends a LIMITALL, and a command for each separate limit. After an error there is no decision.
-func (q *query) decideTogether(c *check.Check) result {
-	together, err := q.addRequestsFor(c)
+// decideWithLimitAll sends a LIMITALL, and a command for each separate limit. After an error there is no decision.
+func (q *query) decideWithLimitAll(c *check.Check) result {
+	together, err := q.buildLimitAllBatch(c)
 	if err != nil {
 		return result{cause: err}
 	}
@@ -65,8 +65,8 @@ func (q *query) decideTogether(c *check.Check) result {
 	return result{Decision: d}
 }
 
-// addRequestsFor fills the batch for decideTogether, and returns the number of limits in its LIMITALL.
-func (q *query) addRequestsFor(c *check.Check) (together int, err *Error) {
+// buildLimitAllBatch fills the batch for decideWithLimitAll, and returns the number of limits in its LIMITALL.
+func (q *query) buildLimitAllBatch(c *check.Check) (together int, err *Error) {
 	q.resetBatch()
 	var buf [8]policy.FailMode
 	modes := buf[:0]
@@ -108,10 +108,10 @@ func (q *query) decideAfterPartialFailure(c *check.Check, cause *Error) (r resul
 			r.cause = &Error{Text: r.cause.Text, Down: true} // ENFORCE applied a failure mode for this error too, so there is a decision
 		}
 	} else {
-		r = q.decideStrictThenLenient(c, cause)
+		r = q.decideFailClosedOrLocalFirst(c, cause)
 	}
 	if r.cause != nil && r.isChargedButNotAllowed() {
-		r.cause = r.cause.withOutcome(true) // the caller must not assume that nothing was charged
+		r.cause = r.cause.withUnknownOutcome(true) // the caller must not assume that nothing was charged
 	}
 	return r
 }
@@ -130,10 +130,10 @@ func (r *result) isChargedButNotAllowed() bool {
 	return false
 }
 
-// decideStrictThenLenient first decides, atomically, the limits whose failure mode can deny (closed or local), so
+// decideFailClosedOrLocalFirst first decides, atomically, the limits whose failure mode can deny (closed or local), so
 // that such a denial charges nothing. It then decides each remaining limit separately. The failed LIMITALL has just
 // shown that no counter denies, so only a race can leave a denied request charged.
-func (q *query) decideStrictThenLenient(c *check.Check, cause *Error) result {
+func (q *query) decideFailClosedOrLocalFirst(c *check.Check, cause *Error) result {
 	var strict, lenient []int
 	for i := range c.Limits {
 		if mode := q.resolveFailureMode(&c.Limits[i]).mode; mode == policy.FailClosed || mode == policy.FailLocal {
@@ -149,7 +149,7 @@ func (q *query) decideStrictThenLenient(c *check.Check, cause *Error) result {
 	rest := c.Subset(lenient)
 	if len(strict) > 0 {
 		part := c.Subset(strict)
-		first := q.decideTogether(part)
+		first := q.decideWithLimitAll(part)
 		if first.cause != nil && !first.isInvalid() {
 			first = q.fallBackAfterError(part, first.cause)
 		}

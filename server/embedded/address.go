@@ -31,8 +31,8 @@ func (c *Config) webPorts() []webPort {
 	return append(c.decisionPorts(), webPort{"admin-addr", c.AdminAddr})
 }
 
-// isExposed reports whether other machines can connect to addr without a client certificate.
-func (c *Config) isExposed(addr string) bool {
+// isExposedAddr reports whether other machines can connect to addr without a client certificate.
+func (c *Config) isExposedAddr(addr string) bool {
 	bare, secure := strings.CutPrefix(addr, tlsPrefix)
 	host, _, err := net.SplitHostPort(bare)
 	return err == nil && !isLoopback(host) && (!secure || c.TLSCA == "")

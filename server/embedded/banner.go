@@ -67,16 +67,16 @@ func (s *Server) warnRiskyConfig() {
 	users := s.secrets.users.Current()
 	open := s.cfg.Unprotected && s.secrets.password == "" && (!users.FromFile() || users.Find("").NoPass())
 	for _, a := range s.cfg.redisAddrs() {
-		if open && s.cfg.isExposed(a) {
+		if open && s.cfg.isExposedAddr(a) {
 			s.log.Warn("everyone who can reach this address may use the server: there is no password and protected mode is off", "addr", a)
 		}
 	}
 	for _, p := range s.cfg.decisionPorts() {
-		if s.cfg.isExposed(p.addr) && s.cfg.HTTPTokenFile == "" {
+		if s.cfg.isExposedAddr(p.addr) && s.cfg.HTTPTokenFile == "" {
 			s.log.Warn("everyone who can reach this address may use up the limits of others: there is no --http-token-file and protected mode is off", "addr", p.addr)
 		}
 	}
-	if s.cfg.isExposed(s.cfg.AdminAddr) {
+	if s.cfg.isExposedAddr(s.cfg.AdminAddr) {
 		may := "read the metrics and policies without a password"
 		if !strings.HasPrefix(s.cfg.AdminAddr, tlsPrefix) {
 			may += "; a password given to the admin UI is not encrypted"

@@ -13,7 +13,7 @@ import (
 // countGrants implements control.Options.CountGrants. It runs POLICY GRANTS instead of reading the keyspace,
 // because only the router reaches all shards.
 func (s *Server) countGrants(ctx context.Context, policy string) (int64, error) {
-	calls := s.ownCalls.Load()
+	calls := s.directCaller.Load()
 	if calls == nil {
 		return 0, errors.New("the leader is starting")
 	}

@@ -25,7 +25,7 @@ func (c *Config) checkHTTP() error {
 		return optionErrorf("http-previous-token-file", "this option only adds a second token during a rotation: give --http-token-file too")
 	}
 	for _, p := range c.decisionPorts() {
-		if c.isExposed(p.addr) && c.HTTPTokenFile == "" && !c.Unprotected {
+		if c.isExposedAddr(p.addr) && c.HTTPTokenFile == "" && !c.Unprotected {
 			return optionErrorf(p.flag, "%q can be reached by other machines, so anyone could use up the limits of others: give --http-token-file too, or a loopback address like 127.0.0.1:6380, or a tls: address and --tls-ca, or --protected-mode no to let everybody in", p.addr)
 		}
 	}

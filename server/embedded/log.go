@@ -9,8 +9,8 @@ import (
 
 // Maximum times to wait for the log queue to drain.
 const (
-	flushAtExit   = time.Second
-	flushOnReturn = 250 * time.Millisecond // before Start and Reload return, because their callers may inspect the log
+	logFlushTimeoutAtExit   = time.Second
+	logFlushTimeoutOnReturn = 250 * time.Millisecond // before Start and Reload return, because their callers may inspect the log
 )
 
 // QueueLog returns a logger that queues lines for h and never blocks, and a function that waits a bounded time for
@@ -18,7 +18,7 @@ const (
 // command calls it so that its own lines share the server's queue.
 func QueueLog(h slog.Handler) (log *slog.Logger, flush func()) {
 	queue := logqueue.New(h)
-	return slog.New(queue), func() { queue.Flush(flushAtExit) }
+	return slog.New(queue), func() { queue.Flush(logFlushTimeoutAtExit) }
 }
 
 // newQueuedLogHandler returns the server's log handler. Once stopping is closed, clients no longer wait for their

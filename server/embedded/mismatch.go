@@ -29,7 +29,7 @@ func (s *Server) driftStatus() *drift.Status {
 	}
 	inUse := drift.Rules{Requests: s.catalog.InUse(revision.Rules), Envoy: s.catalog.InUse(revision.EnvoyRules)}
 	needsPolicies := inUse.Requests != nil || inUse.Envoy != nil || len(o.State.Unbilled) > 0
-	if needsPolicies && s.knowsPolicies() {
+	if needsPolicies && s.hasReceivedPolicies() {
 		tx := s.ks.Begin(0)
 		inUse.Policies = tx.PolicySet()
 		tx.End()
@@ -41,9 +41,9 @@ func (s *Server) driftStatus() *drift.Status {
 	return status
 }
 
-// knowsPolicies reports whether this node's copy of the policies is usable. It is false if the node may not have
+// hasReceivedPolicies reports whether this node's copy of the policies is usable. It is false if the node may not have
 // received them yet.
-func (s *Server) knowsPolicies() bool {
+func (s *Server) hasReceivedPolicies() bool {
 	if s.view.State().Manages(revision.Policies) {
 		return true
 	}

@@ -24,8 +24,8 @@ type Network interface {
 	Dial(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// listenContext returns a context that makes network.Listen use Config.Network, if it is set.
-func (c *Config) listenContext(ctx context.Context) context.Context {
+// withNetworkListener returns a context that makes network.Listen use Config.Network, if it is set.
+func (c *Config) withNetworkListener(ctx context.Context) context.Context {
 	if c.Network == nil {
 		return ctx
 	}

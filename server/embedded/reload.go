@@ -118,7 +118,7 @@ func (s *Server) Reload(ctx context.Context) error {
 	if isClosed(s.stopping) {
 		return ErrClosed
 	}
-	defer s.flushLog(flushOnReturn)
+	defer s.flushLog(logFlushTimeoutOnReturn)
 	trigger := watch.Signal
 	if s.cfg.Standalone == nil {
 		trigger = "Reload"

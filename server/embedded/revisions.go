@@ -37,7 +37,7 @@ type configuration struct {
 	revisions *control.Controller // nil in a sidecar
 	peers     *cluster.Peers      // nil unless durability is strict
 
-	ownCalls atomic.Pointer[direct.Caller] // same as Server.calls; atomic because RPCs from other nodes may read it during startup
+	directCaller atomic.Pointer[direct.Caller] // same as Server.calls; atomic because RPCs from other nodes may read it during startup
 }
 
 // loadConfigFiles reads the policies, rules and Envoy rules files. An invalid file is fatal, unless the node can
@@ -160,19 +160,19 @@ func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
 	if own == nil || f.Err() != nil || (k == revision.Policies && !state.Manages(k)) { // rules.Source has already logged the result
 		return
 	}
-	read, counts, where := "the rules are read again", " and in force", []any{"path", f.Path}
+	msg, inForce, attrs := "the rules are read again", " and in force", []any{"path", f.Path}
 	if k == revision.Policies {
-		read, counts, where = "the policies file is read again", " and in force", []any{"file", f.Path, "policies", len(own.Policies.All)}
+		msg, inForce, attrs = "the policies file is read again", " and in force", []any{"file", f.Path, "policies", len(own.Policies.All)}
 	}
 	switch {
 	case !state.Manages(k), s.cfg.isSidecar(), own.Digest == state.Current.Documents[k].Digest:
-		read += counts
+		msg += inForce
 	case own.Digest == state.Adopted[k].Digest:
-		read += "; an applied revision stays in force until the files change"
+		msg += "; an applied revision stays in force until the files change"
 	case s.cfg.isClustered():
-		read += "; the change takes effect once a majority of voters (of shard 1, if sharded) have loaded it"
+		msg += "; the change takes effect once a majority of voters (of shard 1, if sharded) have loaded it"
 	}
-	s.log.Info(watch.Attempt{Trigger: trigger}.Say(read), where...)
+	s.log.Info(watch.Attempt{Trigger: trigger}.Say(msg), attrs...)
 }
 
 // unappliedPoliciesError means that the policies file is valid, but the leader could not apply it. It occurs only
@@ -208,17 +208,17 @@ func (s *Server) namesUnknownPolicy(cmd *command.Command, r *store.Request) bool
 // adoptConfigFiles applies this node's configuration files, except where a revision takes precedence. It runs
 // before the node's first decision as a leader or a single server.
 func (s *Server) adoptConfigFiles(tx *engine.Tx) error {
-	refused := s.revisions.Begin(tx)
+	rejection := s.revisions.Begin(tx)
 	if s.cfg.PoliciesFile != "" && s.policies.Loaded() == nil { // an invalid file must not be treated like having no policies file
-		return refused
+		return rejection
 	}
-	return cmp.Or(s.policies.Begin(tx), refused)
+	return cmp.Or(s.policies.Begin(tx), rejection)
 }
 
-// editsLifetimeQuota reports whether the policies file is valid, but makes a forbidden edit to a stored policy (see
+// hasForbiddenPolicyEdit reports whether the policies file is valid, but makes a forbidden edit to a stored policy (see
 // revision.CheckEdits). Validating the file before a restart cannot detect this, so it must not keep a server that
 // has a stored revision from starting.
-func (s *Server) editsLifetimeQuota(tx *engine.Tx) bool {
+func (s *Server) hasForbiddenPolicyEdit(tx *engine.Tx) bool {
 	own := s.policies.Loaded()
 	return own != nil && revision.CheckEdits(tx.PolicySet(), own.Policies.All...) != nil
 }

@@ -61,7 +61,7 @@ func (s *secrets) logWarnings(log *slog.Logger) {
 	warnInvisibleChars("the password", s.password, log)
 	s.tokens.warnInvisibleChars(log)
 	warnInvisibleChars("the upstream's password", s.upstreamPassword, log)
-	s.warnCertificates(time.Now(), log)
+	s.warnCertificateProblems(time.Now(), log)
 }
 
 // loadPassword returns the password that clients must give, "" for none.

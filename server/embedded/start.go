@@ -39,7 +39,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		s.process = *cfg.Standalone
 	}
 	s.process.Version = cmp.Or(s.process.Version, introspect.BuildVersion())
-	if err := s.open(cfg.listenContext(ctx)); err != nil {
+	if err := s.open(cfg.withNetworkListener(ctx)); err != nil {
 		s.stop(context.Background(), err)
 		return nil, s.err
 	}
@@ -66,7 +66,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 			return nil, errors.Join(err, s.Shutdown(ctx))
 		}
 	}
-	s.flushLog(flushOnReturn)
+	s.flushLog(logFlushTimeoutOnReturn)
 	return s, nil
 }
 
@@ -118,7 +118,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 		s.upstream.Start(s.info.Commands, s.info.Failed)
 	}
 	s.calls = direct.New(s.info, &conf)
-	s.ownCalls.Store(s.calls)
+	s.directCaller.Store(s.calls)
 	if err := s.redis.Listen(ctx); err != nil {
 		return listenError(err, "addr")
 	}
@@ -225,7 +225,7 @@ func (s *Server) applyPolicies() error {
 	}
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
-	stored := (s.canStartFromStoredRevision(nil) || s.editsLifetimeQuota(tx)) && s.view.State().Manages(revision.Policies)
+	stored := (s.canStartFromStoredRevision(nil) || s.hasForbiddenPolicyEdit(tx)) && s.view.State().Manages(revision.Policies)
 	if err := s.adoptConfigFiles(tx); err != nil && !stored { // with a stored revision, the controller logs the error instead
 		return optionErrorf("policies", "%s: %v", s.cfg.PoliciesFile, err)
 	}

@@ -92,7 +92,7 @@ func (s *Server) stop(ctx context.Context, startErr error) {
 		err = errors.Join(*failure, err)
 	}
 	s.err = s.cfg.rewordError(errors.Join(startErr, err))
-	s.flushLog(min(flushAtExit, stopLog-time.Since(begun)))
+	s.flushLog(min(logFlushTimeoutAtExit, stopLog-time.Since(begun)))
 }
 
 // tearDown stops every component that was started. The order matters:

@@ -95,7 +95,7 @@ func warnCertificateValidity(i transport.CertificateInfo, now time.Time, log *sl
 
 func formatUTC(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-func (s *secrets) warnCertificates(now time.Time, log *slog.Logger) {
+func (s *secrets) warnCertificateProblems(now time.Time, log *slog.Logger) {
 	if s.certs != nil {
 		warnCertificateValidity(s.certs.Info(), now, log)
 	}

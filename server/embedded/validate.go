@@ -35,7 +35,7 @@ func (c Config) Validate() error {
 		return c.rewordError(err)
 	}
 	queue := c.newQueuedLogHandler(nil)
-	defer queue.Flush(flushAtExit)
+	defer queue.Flush(logFlushTimeoutAtExit)
 	log := slog.New(queue)
 	loaded, err := c.loadSecrets(log)
 	loaded.logWarnings(log)

@@ -28,7 +28,7 @@ func (s *Server) runPeriodicWarnings() {
 		s.logConfigDrift()
 		select {
 		case now := <-certificate.C:
-			s.secrets.warnCertificates(now, s.log)
+			s.secrets.warnCertificateProblems(now, s.log)
 		case <-policies.C:
 		case <-s.stopping:
 			return

@@ -15,7 +15,7 @@ func ParseProxies(texts []string) ([]netip.Prefix, error) {
 	var all []netip.Prefix
 	for _, text := range texts {
 		p, err := netip.ParsePrefix(text)
-		if a, wrong := netip.ParseAddr(text); wrong == nil {
+		if a, addrErr := netip.ParseAddr(text); addrErr == nil {
 			a = a.Unmap().WithZone("")
 			p, err = netip.PrefixFrom(a, a.BitLen()), nil
 		}

@@ -53,10 +53,10 @@ func strictDecoder(text []byte) *json.Decoder {
 	return d
 }
 
-// isPlainCheck reports whether the body is a check without options. Callers of plain checks may fail open after a
+// isCheckWithoutOptions reports whether the body is a check without options. Callers of plain checks may fail open after a
 // 400, so ambiguous input is accepted in its strictest interpretation. In any other request it is rejected, because
 // it could affect billing.
-func (b *requestBody) isPlainCheck(settling bool) bool {
+func (b *requestBody) isCheckWithoutOptions(settling bool) bool {
 	return !settling && b.ID == nil && b.TTL == nil && b.Mode == nil && b.MaxWait == nil
 }
 
@@ -98,7 +98,7 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 		return nil, t, err
 	}
 	switch {
-	case b.Checks.members > 1 && !b.isPlainCheck(settling):
+	case b.Checks.members > 1 && !b.isCheckWithoutOptions(settling):
 		return nil, t, errors.New("the member checks is repeated: put all checks in one list")
 	case len(b.Checks.all) > command.MaxLimits:
 		return nil, t, fmt.Errorf("too many limits: want at most %d checks", command.MaxLimits)
@@ -116,9 +116,9 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 		}
 		nullCost := string(c.Cost) == "null"
 		switch {
-		case c.Lease.flaw != "": // different lease IDs could decode to the same string and count as one lease
+		case c.Lease.invalidUnicode != "": // different lease IDs could decode to the same string and count as one lease
 			return nil, t, c.Lease.encodingError(fmt.Sprintf("checks[%d].lease", i))
-		case c.Key.flaw != "" && !b.isPlainCheck(settling): // tolerated in a plain check, where colliding keys merely share a limit
+		case c.Key.invalidUnicode != "" && !b.isCheckWithoutOptions(settling): // tolerated in a plain check, where colliding keys merely share a limit
 			return nil, t, c.Key.encodingError(fmt.Sprintf("checks[%d].key", i))
 		case command.EqualFold(l.Policy, "ID"): // LIMITALL would parse this name as its ID option
 			return nil, t, fmt.Errorf("unknown policy %s: that name is reserved", policy.Quote(l.Policy))
@@ -170,7 +170,7 @@ func (b *requestBody) parseOptions() (t ask.Terms, err error) {
 		return t, fmt.Errorf("invalid %s %s: want %s", field, policy.Quote([]byte(value)), want)
 	}
 	if b.ID != nil {
-		if b.ID.flaw != "" { // different IDs could decode to the same string and be treated as retries
+		if b.ID.invalidUnicode != "" { // different IDs could decode to the same string and be treated as retries
 			return t, b.ID.encodingError("id")
 		}
 		t.ID = b.ID.text

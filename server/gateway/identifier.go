@@ -11,8 +11,8 @@ import (
 // identifier is a JSON string that names a request, a lease or a key. encoding/json replaces invalid UTF-8 and lone
 // surrogates with U+FFFD, so different names can collide. identifier records whether such a replacement happened.
 type identifier struct {
-	text string
-	flaw string // describes the first replaced sequence; empty if nothing was replaced
+	text           string
+	invalidUnicode string // describes the first replaced sequence; empty if nothing was replaced
 }
 
 func (id *identifier) UnmarshalJSON(literal []byte) error {
@@ -22,13 +22,13 @@ func (id *identifier) UnmarshalJSON(literal []byte) error {
 	if err := json.Unmarshal(literal, &id.text); err != nil {
 		return err
 	}
-	id.flaw = describeInvalidUnicode(literal)
+	id.invalidUnicode = describeInvalidUnicode(literal)
 	return nil
 }
 
 // encodingError returns the error for a JSON member that contains invalid Unicode.
 func (id *identifier) encodingError(member string) error {
-	return fmt.Errorf("invalid %s: it has %s; send valid Unicode in UTF-8, and binary data as hex or Base64", member, id.flaw)
+	return fmt.Errorf("invalid %s: it has %s; send valid Unicode in UTF-8, and binary data as hex or Base64", member, id.invalidUnicode)
 }
 
 // describeInvalidUnicode describes the first invalid UTF-8 byte or lone surrogate in a well-formed JSON string, or

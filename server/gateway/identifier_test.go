@@ -55,8 +55,8 @@ func FuzzIdentifier(f *testing.F) {
 		}
 		var decoded string
 		text = sent.ReplaceAllString(strings.ReplaceAll(text, "\ufffd", "x"), "fffc")
-		if err := json.Unmarshal([]byte(`"`+text+`"`), &decoded); err != nil || strings.Contains(decoded, "\ufffd") != (id.flaw != "") {
-			t.Errorf("%q decodes to %q (%v), and has the flaw %q", text, decoded, err, id.flaw)
+		if err := json.Unmarshal([]byte(`"`+text+`"`), &decoded); err != nil || strings.Contains(decoded, "\ufffd") != (id.invalidUnicode != "") {
+			t.Errorf("%q decodes to %q (%v), and has the flaw %q", text, decoded, err, id.invalidUnicode)
 		}
 	})
 }

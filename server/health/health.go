@@ -14,10 +14,10 @@ import (
 
 // Thresholds for reporting a problem.
 const (
-	fullPercent    = 90               // percentage of the memory or connection limit
-	maxClockOffset = 5 * time.Second  // how far the clock of decisions may differ from the wall clock
-	staleAtLeast   = 60 * time.Second // changes may stay unflushed for this long, or for staleRounds flush intervals if that is longer
-	staleRounds    = 10
+	fullPercent           = 90               // percentage of the memory or connection limit
+	maxClockOffset        = 5 * time.Second  // how far the clock of decisions may differ from the wall clock
+	minUnflushedAge       = 60 * time.Second // changes may stay unflushed for this long, or for maxUnflushedIntervals flush intervals if that is longer
+	maxUnflushedIntervals = 10
 
 	// evictionNotice is how long the eviction of an unsettled receipt keeps being reported.
 	evictionNotice = 5 * time.Minute
@@ -106,7 +106,7 @@ func (c *checker) checkDisk() {
 	switch failing := c.Number("flush_failing"); {
 	case failing > 0:
 		c.addCritical("flush", "The state cannot be written", "%d attempts in a row have failed, and a %s loses all changes of the last %s. The last error: %s", failing, crash, unsaved, c.Info["flush_last_error"])
-	case c.Info["durability"] != "none" && changes > 0 && unsaved > max(staleAtLeast, staleRounds*c.Span("flush_interval_ms", time.Millisecond)):
+	case c.Info["durability"] != "none" && changes > 0 && unsaved > max(minUnflushedAge, maxUnflushedIntervals*c.Span("flush_interval_ms", time.Millisecond)):
 		c.addWarning("flush", "The disk cannot keep up", "%d changes are not on disk yet, and the last flush was %s ago. A %s loses them", changes, unsaved, crash)
 	}
 	if c.Number("journal_failing") > 0 && c.Number("flush_failing") == 0 { // a failing flush is already reported above

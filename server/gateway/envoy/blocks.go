@@ -22,14 +22,14 @@ func (r *request) findRuleIgnoringOverride(x *descriptor, all *rules.Envoy) {
 	plain := &descriptor{entries: slices.Clone(x.entries)}
 	plain.limit = all.Find(r.domain, plain.entries)
 	if plain.isLimited() {
-		x.inFile = plain.limit.Policy
+		x.rulePolicy = plain.limit.Policy
 	} else {
 		plain.entries = x.entries
 		plain.limit = x.limit // no rule limits x, so check the override's key without the unit
 	}
 	if !plain.limit.Shadow && !x.refund {
 		r.canonicalizeEntries(plain, all)
-		x.plain = plain
+		x.withoutOverride = plain
 	}
 }
 
@@ -42,12 +42,12 @@ func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []i
 		if x.isLimited() {
 			at++
 		}
-		if x.plain == nil {
+		if x.withoutOverride == nil {
 			continue
 		}
-		l := x.plain.buildLimit(r.domain, r.asked[at].From)
-		if x.plain.canonical != nil {
-			x.plain.useCanonicalKey(a, &l, r.domain)
+		l := x.withoutOverride.buildLimit(r.domain, r.limits[at].From)
+		if x.withoutOverride.canonical != nil {
+			x.withoutOverride.useCanonicalKey(a, &l, r.domain)
 		}
 		if r.enforcesKey(l.Stored()) { // the key is already checked, and the store would merge both checks under the lower limit
 			continue
@@ -65,7 +65,7 @@ func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []i
 // enforcesKey reports whether r.asked already enforces a limit on the stored key, which makes a block check
 // unnecessary.
 func (r *request) enforcesKey(key []byte) bool {
-	return slices.ContainsFunc(r.asked, func(l ask.Limit) bool {
+	return slices.ContainsFunc(r.limits, func(l ask.Limit) bool {
 		return (l.Apart == ask.Together || l.Apart == ask.Force) && bytes.Equal(l.Stored(), key)
 	})
 }
@@ -74,14 +74,14 @@ func (r *request) enforcesKey(key []byte) bool {
 // one result for each limit, or none if the request failed. cause says why a limit was not decided.
 func (h *Handler) enforceWithBlockChecks(r *request) (answers []answer.Limit, cause error) {
 	checks, owners := r.buildBlockChecks(h.Asker)
-	d, _, cause := h.Asker.Enforce(append(slices.Clip(r.asked), checks...))
-	h.Asker.Audit(h.Log, r.asked, &d)
+	d, _, cause := h.Asker.Enforce(append(slices.Clip(r.limits), checks...))
+	h.Asker.Audit(h.Log, r.limits, &d)
 	if len(d.Limits) == 0 {
 		return nil, cause
 	}
-	answers = d.Limits[:len(r.asked)]
+	answers = d.Limits[:len(r.limits)]
 	inDebt := false
-	for i, found := range d.Limits[len(r.asked):] {
+	for i, found := range d.Limits[len(r.limits):] {
 		if check.Reason(found.Reason).IsBlockOrBan() {
 			l := &answers[owners[i]]
 			l.Allowed = false
@@ -105,7 +105,7 @@ func (h *Handler) enforceWithBlockChecks(r *request) (answers []answer.Limit, ca
 func (h *Handler) retryWithoutBlockChecks(r *request, answers []answer.Limit, cause error) ([]answer.Limit, error) {
 	var together []ask.Limit
 	var indexes []int
-	for i, l := range r.asked {
+	for i, l := range r.limits {
 		if l.Apart != ask.Together {
 			continue
 		}

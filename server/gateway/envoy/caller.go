@@ -38,7 +38,7 @@ func (x *descriptor) useCanonicalKey(a *ask.Asker, l *ask.Limit, domain []byte) 
 	old := legacykey.Key{Key: l.Key, Counter: l.Counter}
 	l.Key = rulekey.Descriptor(domain, x.canonical)
 	if l.Counter != nil {
-		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.inFile)
+		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.rulePolicy)
 	}
 	if a != nil {
 		legacykey.Choose(a, l, old)

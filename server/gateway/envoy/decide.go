@@ -66,19 +66,19 @@ func (r *request) buildLimits(a *ask.Asker) []ask.Limit {
 	for i := range r.descriptors {
 		if x := &r.descriptors[i]; x.isLimited() {
 			x.setCost(r.hits)
-			r.asked = append(r.asked, x.buildLimit(r.domain, client))
+			r.limits = append(r.limits, x.buildLimit(r.domain, client))
 			if x.canonical != nil {
-				x.useCanonicalKey(a, &r.asked[len(r.asked)-1], r.domain)
+				x.useCanonicalKey(a, &r.limits[len(r.limits)-1], r.domain)
 			}
 		}
 	}
-	return r.asked
+	return r.limits
 }
 
 // toGRPCError converts a server error to a gRPC status. Envoy then applies its failure_mode_deny setting.
 func toGRPCError(err error) error {
-	var wrong *ask.Error
-	if !errors.As(err, &wrong) || wrong.Down {
+	var askErr *ask.Error
+	if !errors.As(err, &askErr) || askErr.Down {
 		return grpcErrorf(codes.Unavailable, "%v", err)
 	}
 	return grpcErrorf(codes.FailedPrecondition, "%v", err)
@@ -118,8 +118,8 @@ func (r *request) matchRules(all *rules.Envoy) (err error) {
 		if x.limit != nil && slices.Contains(replaced, x.limit.Name) {
 			x.limit = nil
 		}
-		if x.plain != nil && slices.Contains(replaced, x.plain.limit.Name) {
-			x.plain = nil
+		if x.withoutOverride != nil && slices.Contains(replaced, x.withoutOverride.limit.Name) {
+			x.withoutOverride = nil
 		}
 	}
 	return nil
@@ -153,10 +153,10 @@ func (x *descriptor) isLimited() bool { return x.limit != nil && !x.limit.Unlimi
 func (x *descriptor) buildLimit(domain []byte, client netip.Prefix) ask.Limit {
 	l := ask.Limit{Policy: x.limit.Policy, Key: rulekey.Descriptor(domain, x.entries), Cost: x.cost, Apart: x.apart, From: client}
 	if x.override == nil {
-		x.inFile = l.Policy
+		x.rulePolicy = l.Policy
 	}
 	if policy.IsInline(l.Policy) {
-		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.inFile)
+		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.rulePolicy)
 	}
 	for _, e := range x.entries {
 		if n, ok := policy.ParseNetwork(e.Value); ok && (n.IsSingleIP() || !l.From.IsValid()) && rulekey.NamesAddress(string(e.Key)) {

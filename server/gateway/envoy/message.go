@@ -24,8 +24,8 @@ type request struct {
 	descriptors []descriptor
 	hits        uint32 // cost for descriptors without their own hits_addend; 0 means 1
 
-	asked []ask.Limit // the limits to check, filled by buildLimits
-	value []byte      // scratch buffer for canonicalizeEntries
+	limits []ask.Limit // the limits to check, filled by buildLimits
+	value  []byte      // scratch buffer for canonicalizeEntries
 }
 
 // requests pools request values of a typical size.
@@ -48,8 +48,8 @@ func (r *request) release() {
 		clear(x.entries)
 		*x = descriptor{entries: x.entries[:0]}
 	}
-	clear(r.asked)
-	*r = request{descriptors: r.descriptors[:0], asked: r.asked[:0], value: r.value[:0]}
+	clear(r.limits)
+	*r = request{descriptors: r.descriptors[:0], limits: r.limits[:0], value: r.value[:0]}
 	requests.Put(r)
 }
 
@@ -62,13 +62,13 @@ type descriptor struct {
 	refund   bool // the hits are refunded instead of charged
 
 	// The fields below are set while the descriptor is matched and decided.
-	limit     *rules.EnvoyLimit  // nil if no limit applies
-	canonical []rules.EnvoyEntry // the entries in canonical form; nil if they are used as sent
-	inFile    []byte             // the limit from the rules file, which a limit override replaces
-	plain     *descriptor        // this descriptor without its limit override, for the block check; nil if none is needed
-	cost      int64
-	apart     ask.Apart
-	answer    *answer.Limit // nil: there is nothing to decide
+	limit           *rules.EnvoyLimit  // nil if no limit applies
+	canonical       []rules.EnvoyEntry // the entries in canonical form; nil if they are used as sent
+	rulePolicy      []byte             // the limit from the rules file, which a limit override replaces
+	withoutOverride *descriptor        // this descriptor without its limit override, for the block check; nil if none is needed
+	cost            int64
+	apart           ask.Apart
+	answer          *answer.Limit // nil: there is nothing to decide
 }
 
 // limitOverride is a limit that Envoy sends with a descriptor, in place of the limit from the rules.
@@ -84,7 +84,7 @@ const (
 )
 
 var (
-	errMessage            = grpcErrorf(codes.InvalidArgument, "the message is not a valid RateLimitRequest")
+	errMalformedMessage   = grpcErrorf(codes.InvalidArgument, "the message is not a valid RateLimitRequest")
 	errTooManyDescriptors = grpcErrorf(codes.InvalidArgument, "the request has more than %d descriptors", maxDescriptors)
 	errTooManyLimits      = grpcErrorf(codes.InvalidArgument, "the request has more than %d descriptors with a limit", maxLimits)
 )
@@ -101,7 +101,7 @@ func forEachProtoField(b []byte, f func(tag, n uint64, b []byte) error) error {
 	for len(b) > 0 {
 		field, kind, size := protowire.ConsumeTag(b)
 		if size < 0 {
-			return errMessage
+			return errMalformedMessage
 		}
 		b = b[size:]
 		var n uint64
@@ -115,7 +115,7 @@ func forEachProtoField(b []byte, f func(tag, n uint64, b []byte) error) error {
 			size = protowire.ConsumeFieldValue(field, kind, b)
 		}
 		if size < 0 {
-			return errMessage
+			return errMalformedMessage
 		}
 		b = b[size:]
 		if err := f(protowire.EncodeTag(field, kind), n, value); err != nil {

@@ -23,7 +23,7 @@ func (h *Handler) denyZeroQuotaChecks(r *request, answers []answer.Limit) {
 		if !x.isLimited() {
 			continue
 		}
-		asked := r.asked[at]
+		asked := r.limits[at]
 		l := &answers[at]
 		at++
 		together := x.apart == ask.Together
@@ -67,7 +67,7 @@ func (h *Handler) isAllowedWithZeroQuota(x *descriptor, l *answer.Limit) bool {
 // appendRefunds appends a refund for each all-or-nothing limit that was charged, and adds the cost back to
 // Remaining in answers.
 func (r *request) appendRefunds(to []ask.Limit, answers []answer.Limit) []ask.Limit {
-	for i, asked := range r.asked {
+	for i, asked := range r.limits {
 		l := &answers[i]
 		if asked.Apart == ask.Together && asked.Cost > 0 && check.Reason(l.Reason) == check.ReasonOK {
 			l.Remaining += asked.Cost
