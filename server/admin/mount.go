@@ -36,7 +36,7 @@ func NewHandler(node *introspect.Server, log *slog.Logger) *Handler {
 	return h
 }
 
-// ServeHTTP accepts a prefix that was stripped with or without its trailing slash.
+// ServeHTTP serves the admin routes. The mount prefix may have been stripped with or without its trailing slash.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !strings.HasPrefix(r.URL.Path, "/") {
 		if sent, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && sent != "" && !strings.HasSuffix(sent, "/") {

@@ -35,13 +35,13 @@ type Asker struct {
 
 	// Failed, if not nil, is called for each command that gets an error because it was not decided.
 	Failed func(cmd int32, reply []byte)
-	// Took, if not nil, is called with the duration of each call of Limits.
+	// Took, if not nil, is called with the duration of each batch of checks that Limits, Check or Enforce sends.
 	Took func(time.Duration)
 
 	// Fields selects the HTTP headers included in the reply to CHECK.
 	Fields answer.Fields
 
-	// The remaining fields are for a cluster or a sidecar, whose store can be unavailable.
+	// Most of the remaining fields are needed only with Raft or in a sidecar, where the store can be unavailable.
 
 	// Enqueue, if not nil, is the non-blocking variant of Store.Run that Submit uses. It cannot route to other
 	// shards, so it is not used once Sharded returns true.
@@ -82,14 +82,15 @@ type Asker struct {
 	// Older, if not nil, reports that the cluster's format level is below policy.RulesLevel.
 	Older func() bool
 
-	// BeforePlans, if not nil, reports that the cluster or the upstream is below policy.PlansLevel. It may wait.
+	// BeforePlans, if not nil, reports whether the format level of the cluster or the upstream is below
+	// policy.PlansLevel, so that tiers are not supported yet. It may block.
 	BeforePlans func() bool
 
-	// BeforeOverage, if not nil, reports that the cluster is below policy.OverageLevel.
+	// BeforeOverage, if not nil, reports whether the cluster's format level is below policy.OverageLevel.
 	BeforeOverage func() bool
 
-	// File looks up a policy in this node's policies file, for a node that has no replicated state yet. It is nil
-	// if there is no file.
+	// File, if not nil, looks up a policy in this node's policies file. It is needed while the node has no
+	// replicated state yet.
 	File func(name []byte) *engine.Policy
 
 	// Changed, if not nil, is called when an outage begins, with the reason, and when it ends, with the
@@ -99,7 +100,7 @@ type Asker struct {
 	// Mode. It must not call the Asker.
 	Differs func(policy string, mode policy.FailMode)
 
-	// Refused, if not nil, is called for each key that a failure mode denies.
+	// Refused, if not nil, is called for each key that a failure mode denies during an outage, except in a peek.
 	Refused func(db uint8, key []byte, mode policy.FailMode, waitMs int64)
 
 	// Answered counts the commands that the store did not decide, indexed by the failure mode applied. Unknown
@@ -112,7 +113,7 @@ type Asker struct {
 
 	// Wiring counts requests of misconfigured gateways, on all ports of the node.
 	Wiring check.WiringErrors
-	// Errors counts the errors that checks get. The front ends report them.
+	// Errors counts the errors returned for checks. The front ends update it.
 	Errors checkerr.Errors
 	// UnknownTiers, if not nil, is shared with the store's command.Executor.
 	UnknownTiers *check.UnknownTiers
@@ -129,8 +130,8 @@ func (a *Asker) Exclusion() string {
 	return a.Excluded()
 }
 
-// decisionTime returns the current time for decisions, unix ns. A single node sets neither Now nor Clock. The
-// result is then 0, which makes transactions use the keyspace's own time.
+// decisionTime returns the current time for decisions, unix ns. A single node without a Raft log sets neither Now
+// nor Clock. The result is then 0, which makes transactions use the keyspace's own time.
 func (a *Asker) decisionTime() int64 {
 	switch {
 	case a.Now != nil:

@@ -61,8 +61,8 @@ func NewBatch() *Batch {
 	return b
 }
 
-// isQuery reports whether the batch comes from this node's HTTP or Envoy front end rather than from a RESP
-// connection.
+// isQuery reports whether a query built the batch, as for HTTP and Envoy checks. It is false for the pipeline of a
+// RESP connection.
 func (b *Batch) isQuery() bool { return len(b.Modes) > 0 }
 
 func (b *Batch) isFromCheck(i int) bool { return i < len(b.fromCheck) && b.fromCheck[i] }

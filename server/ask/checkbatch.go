@@ -183,7 +183,7 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 		changed = mapAddressReasonToBlocked(rows) // safe to overwrite changed: mapRepeatReasonToOK never changes a denial
 	}
 	if slices.ContainsFunc(rows, func(r check.Row) bool { return r.WaitMs < 0 && r.Reason == check.ReasonQuota }) {
-		parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // the costs distinguish an exhausted balance from a request that is too large
+		parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // parse the costs, which distinguish an exhausted balance from a request that is too large
 	}
 	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
 	c.describer.beginTx(c.asker, c.requests[i].DB, parsed.Limits)
@@ -249,7 +249,7 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	}
 }
 
-// rowsOfResult returns the rows that a LIMITALL would have replied.
+// rowsOfResult converts r to the rows of a LIMITALL reply.
 func (c *checkBatch) rowsOfResult(parsed *check.Check, r *result) []check.Row {
 	rows := make([]check.Row, len(r.Limits))
 	for i, l := range r.Limits {

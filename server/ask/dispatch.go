@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Ask passes the batch to the store and waits for the decision. Afterwards b.Out has a reply to each of b.Requests,
-// which the store may have truncated. The outcome covers the whole batch:
+// Ask passes the batch to the store and waits for the decision. The store may run only a prefix of the batch, and
+// then shortens b.Requests. Afterwards b.Out has a reply to each of b.Requests. The outcome covers the whole batch:
 //
 //   - Decided: the store or a failure mode has decided every request.
 //   - NotApplied: some replies are the error CLUSTERDOWN. Nothing was applied, so all requests may be sent again.
@@ -197,7 +197,7 @@ func (d dispatcher) writeFallback(f *fallback) bool {
 // if one applies, and otherwise the error in line. It returns the batch's updated outcome.
 func (d dispatcher) answerUnknownOutcome(i int, line string, outcome store.Outcome) store.Outcome {
 	d.asker.Unknown.Add(1)
-	if !d.batch.isQuery() && d.writeDenialForLostReply(i, line) { // a query applies the modes itself
+	if !d.batch.isQuery() && d.writeDenialForLostReply(i, line) { // a query applies the failure modes itself
 		return outcome
 	}
 	d.writeError(i, line)

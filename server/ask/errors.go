@@ -13,7 +13,7 @@ import (
 // Error explains why a check was not decided. Text is the message of the command's error reply.
 type Error struct {
 	Text string
-	// Down: the check is valid, but the server cannot decide now.
+	// Down means that the check is valid, but the server cannot decide it now, as in an outage or with full memory.
 	Down bool
 
 	// partial means that only some limits failed, because memory is full or their shard is down. Nothing was
@@ -89,7 +89,7 @@ func convertReaderError(err error) *Error {
 	return errCorruptReply
 }
 
-// withUnknownOutcome returns a copy of the error that says whether the request may have been applied.
+// withUnknownOutcome returns a copy of e that records whether the request may have been applied.
 func (e *Error) withUnknownOutcome(unknown bool) *Error {
 	own := *e
 	own.outcomeUnknown = unknown
@@ -105,7 +105,7 @@ func (e *Error) orNil() error {
 }
 
 // IsFull reports whether an error from Limits is an out-of-memory error. Nothing was charged in that case, so the
-// caller may retry with Enforce.
+// caller may retry with Enforce. The exception is a cross-shard request whose error ends in check.PartlyCharged.
 func IsFull(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && strings.HasPrefix(e.Text, "OOM ")

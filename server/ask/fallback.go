@@ -24,10 +24,10 @@ type fallback struct {
 	request  *store.Request
 	command  check.Command
 	failure  check.Failure
-	check    *check.Check // has no Limits for commands with an inline limit, such as THROTTLE
+	check    *check.Check // has no Limits for commands that take no policy, such as THROTTLE
 
 	modes           []policy.FailMode // the failure mode of each limit
-	strictest       appliedMode       // the strictest mode among the limits that are not exempt
+	strictest       appliedMode       // the strictest mode among the limits, ignoring exempt limits unless all are exempt
 	strictestAnswer appliedMode       // like strictest, but ignoring FailError; zero if no limit has another mode
 
 	keepShares bool      // do not charge local shares, because the request is already denied or will be decided again
@@ -108,7 +108,7 @@ func (f *fallback) decidingFailureMode() appliedMode { return cmp.Or(f.strictest
 // appendReply decides the request and appends its reply, which is an error if the arguments are invalid. If the
 // verdict is Fail, the client must get the store's error instead of this reply.
 func (f *fallback) appendReply(out []byte) ([]byte, check.Verdict) {
-	if f.isFailErrorMode() && f.command == check.NoCommand { // no block or ban can apply: the command has an inline limit, or is not a check
+	if f.isFailErrorMode() && f.command == check.NoCommand { // no block or ban can apply: the command takes no policy (like THROTTLE), or is not a check
 		return out, check.Fail
 	}
 	defer f.unlockLocalShare()
@@ -207,7 +207,7 @@ func (f *fallback) chargeLocalShares(all []engine.Request, indexes []int) (at in
 	return -1, nil
 }
 
-// peekLocalShares is chargeLocalShares without charging.
+// peekLocalShares is like chargeLocalShares, but charges nothing.
 func (f *fallback) peekLocalShares(all []engine.Request, indexes []int) (at int, err error) {
 	for _, i := range indexes {
 		r := &all[i]
@@ -273,7 +273,8 @@ func (f *fallback) decideByFailureMode(p *engine.Policy, key []byte, cost int64,
 	return d, nil
 }
 
-// decideInline decides a command with an inline limit, such as THROTTLE. Such limits have no overrides.
+// decideInline decides a command that takes its limit as arguments instead of a policy, such as THROTTLE. Overrides
+// do not apply to such commands.
 func (f *fallback) decideInline(key []byte, capacity, cost int64, m limit.Mode, byShare func() (limit.Result, error)) (r limit.Result, err error) {
 	mode := f.strictest.mode
 	if mode != policy.FailLocal {
@@ -285,8 +286,8 @@ func (f *fallback) decideInline(key []byte, capacity, cost int64, m limit.Mode, 
 	return r, nil
 }
 
-// recordDenial does nothing unless r is a denial. It marks the request as denied and calls Asker.Refused, so that
-// the REFUSALS command also lists denials during outages.
+// recordDenial does nothing unless r is a denial. It marks the request as denied and, except for a peek or
+// check.NoRoom, calls Asker.Refused, so that the REFUSALS command also lists denials during outages.
 func (f *fallback) recordDenial(key []byte, r *limit.Result, mode policy.FailMode, m limit.Mode) {
 	if !r.Refused() {
 		return

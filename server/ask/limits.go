@@ -78,8 +78,8 @@ func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 }
 
 // Check decides an application's request, whose limits must all be Together. cause is nil or an *Error. If the
-// error has Down set, d comes from failure modes. Any other error means that the request is invalid and there is no
-// decision.
+// error has Down set, failure modes were applied to some or all limits in d. Any other error means that the request
+// is invalid and there is no decision.
 //
 // granted holds the units granted by each limit. A nil granted means the full costs if the request is allowed, and
 // nothing if it is denied.
@@ -135,7 +135,7 @@ func (a *Asker) FailMode(limits []Limit) policy.FailMode {
 }
 
 // WithoutRules decides a gateway's request by the server's failure mode, on a node that does not know the rules.
-// why explains why they are unknown. The results are as for Enforce.
+// The argument why is the reason that the rules are unknown. The results are as for Enforce.
 func (a *Asker) WithoutRules(why string) (d answer.Decision, ok bool, cause error) {
 	why = "the rules are not known: " + why
 	by := a.policies().resolveFailureMode(nil, policy.FailDefault, a.Mode, effectiveFailure(a, check.NotApplied)) // as for an unknown policy

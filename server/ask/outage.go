@@ -126,8 +126,8 @@ func (o outageTracker) countFallback(by appliedMode) {
 }
 
 // recordFailureAndFallback calls recordFailure and countFallback for a request that the dispatcher has not counted.
-// It does nothing on a single node, where Clock is nil. Such a node has no outages, and fails to decide only after
-// it has stopped.
+// It does nothing on a single node without a Raft log, where Clock is nil. Such a node has no outages, and fails to
+// decide only after it has stopped.
 func (o outageTracker) recordFailureAndFallback(reason string, by appliedMode) {
 	if o.asker.Clock != nil {
 		o.recordFailure(reason)

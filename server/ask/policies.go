@@ -68,7 +68,8 @@ func (l policyLookup) findUnstoredRule(name []byte) *engine.Policy {
 // in the cluster still need the legacy keys.
 func (l policyLookup) usesRuleCounterKeys() bool { return l.older == nil || !l.older() }
 
-// findPolicyOrUnknown is findPolicy, but returns share.Unknown for a name that only the other nodes may know.
+// findPolicyOrUnknown is like findPolicy, but returns share.Unknown for a valid name that is not found, because
+// other nodes may have that policy.
 func (l policyLookup) findPolicyOrUnknown(name []byte) *engine.Policy {
 	if p := l.findPolicy(name); p != nil {
 		return p
@@ -138,6 +139,7 @@ func (l policyLookup) resolveFailureMode(word []byte, chosen, server policy.Fail
 }
 
 // effectiveFailureMode returns the first mode that is set among chosen, p.Fail and server, or FailError if none is.
+// For a lifetime quota, FailLocal becomes FailClosed.
 func effectiveFailureMode(p *policy.Policy, chosen, server policy.FailMode) policy.FailMode {
 	mode := cmp.Or(chosen, p.Fail, server, policy.FailError)
 	if mode == policy.FailLocal && p.IsLifetime() {
@@ -146,8 +148,8 @@ func effectiveFailureMode(p *policy.Policy, chosen, server policy.FailMode) poli
 	return mode
 }
 
-// decideByOverride returns the decision on a key that is blocked, banned or exempt. That needs no counter, so the node
-// can make it alone.
+// decideByOverride decides for a key that is blocked, banned or exempt. Such a decision needs no counter, so this
+// node can make it without the store.
 func (l policyLookup) decideByOverride(now int64, db uint8, p *engine.Policy, key []byte, cost int64, m limit.Mode) (d engine.Decision, ok bool) {
 	tx := l.state.Begin(now)
 	defer tx.End()

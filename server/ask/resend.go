@@ -87,7 +87,7 @@ func (r resender) resendUnknown(b *Batch, sent time.Time) {
 }
 
 // sendAttempt resends the given requests of b, using retry as the batch. It stores their decisions in replies, and
-// returns the requests that are still undecided.
+// returns the requests that need another attempt.
 func (r resender) sendAttempt(retry, b *Batch, requests []retryableRequest, replies [][]byte) (left []retryableRequest) {
 	retry.Requests, retry.Out = retry.Requests[:0], nil // do not reuse Out: replies still points into it
 	for _, q := range requests {
@@ -146,8 +146,8 @@ func (r resender) retryableRequests(b *Batch, replies [][]byte, sent time.Time) 
 	return all
 }
 
-// collectIDs adds the command's request and lease IDs to ids. The command is a check under policies, or has an
-// inline limit like THROTTLE.
+// collectIDs adds the command's request and lease IDs to ids. The command must be a check, such as LIMIT or
+// THROTTLE.
 func collectIDs(ids map[string]bool, cmd *command.Command, args [][]byte) {
 	kind := check.CommandNamed(cmd.Name)
 	if kind == check.NoCommand {

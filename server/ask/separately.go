@@ -115,7 +115,7 @@ func (q *query) fallBackForUndecided(all []*singleCheck, m limit.Mode) (cause *E
 	lost, charged, denied := false, false, false
 	for _, s := range all {
 		if s.err == nil {
-			decided := !check.Reason(s.decision.Reason).IsFailureMode() // the store itself applies modes to some keys
+			decided := !check.Reason(s.decision.Reason).IsFailureMode() // the store may itself have applied a failure mode
 			charged = charged || (decided && s.granted > 0)
 			continue
 		}
@@ -137,8 +137,8 @@ func (q *query) fallBackForUndecided(all []*singleCheck, m limit.Mode) (cause *E
 	return cause.withUnknownOutcome(m != limit.Peek && (lost || (charged && denied))) // the caller must not assume that nothing was charged
 }
 
-// decideSingleChecks sends the checks in as many batches as the store needs. It returns the first error that is not caused
-// by an outage.
+// decideSingleChecks sends the checks in as many batches as the store needs. It returns an error only if a check is
+// invalid. An error with Down set is stored in the check instead.
 func (q *query) decideSingleChecks(all []*singleCheck) (err *Error) {
 	for len(all) > 0 && err == nil {
 		all, err = q.decideInOneBatch(all)
@@ -146,8 +146,8 @@ func (q *query) decideSingleChecks(all []*singleCheck) (err *Error) {
 	return err
 }
 
-// decideInOneBatch sends the checks in one batch, and returns those that the store did not get to. It stops at the
-// first error that is not caused by an outage.
+// decideInOneBatch sends the checks in one batch, and returns those that the store did not get to. It stops with an
+// error at the first invalid check.
 func (q *query) decideInOneBatch(all []*singleCheck) (rest []*singleCheck, _ *Error) {
 	q.resetBatch()
 	for _, s := range all {

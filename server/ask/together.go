@@ -98,9 +98,9 @@ func (q *query) encodeSeparateLimit(l *check.Limit) [][]byte {
 	return q.encoder.Limit(&check.Check{Shadow: l.Handling == check.Shadow}, &plain)
 }
 
-// decideAfterPartialFailure decides a check whose LIMITALL failed because of only some limits, and charged nothing.
-// The caller may fail open, so the healthy limits must still be charged, or they would never deny. In addition,
-// LIMITALL itself does not apply --fail.
+// decideAfterPartialFailure decides a check whose LIMITALL failed because of only some of its limits (see
+// Error.partial). The caller may fail open, so the healthy limits must still be charged, or they would never deny.
+// In addition, LIMITALL itself does not apply --fail.
 func (q *query) decideAfterPartialFailure(c *check.Check, cause *Error) (r result) {
 	if !hasIDOrMaxWait(c) { // ENFORCE does all of this atomically
 		r = q.enforceLimits(c)

@@ -42,16 +42,16 @@ type Change struct {
 	Rollback bool   // restore an earlier revision, as a new one
 	To       uint64 // the revision that Rollback restores; 0: the one before the current
 
-	// IfRevision, if not nil, makes the change fail with ErrConflict unless the current revision has this number. 0
-	// requires that no revision exists yet. To make exactly the change that a dry run showed, point IfRevision at
-	// the dry run's ChangeResult.Base.
+	// IfRevision, if not nil, makes the change fail with ErrConflict unless the current revision has this number.
+	// The value 0 requires that no revision exists yet. To make exactly the change that a dry run showed, point
+	// IfRevision at the dry run's ChangeResult.Base.
 	IfRevision *uint64
 	DryRun     bool   // only compute the result; it needs no confirmation
 	Confirmed  bool   // the change may drop policies, end limits and reset counters
 	Author     string // optional; the revision's author is "application (Author)"
 }
 
-// ChangeResult is what Apply has done, or in a dry run would do.
+// ChangeResult describes the change that Apply has made or, in a dry run, would make.
 type ChangeResult struct {
 	Base     uint64 // the revision that the change is compared with; 0: there was none
 	Revision uint64 // the new revision; 0 after a dry run, and if nothing changes
@@ -224,9 +224,9 @@ func (s *Server) Revision(ctx context.Context, number uint64) (r Revision, err e
 	return r, err
 }
 
-// Diff returns the differences between two retained revisions. to == 0 selects the current revision, and from == 0
-// selects the predecessor of the target revision. To compare files with the current revision, call Apply with
-// DryRun.
+// Diff returns the differences between two retained revisions. If to is 0, the target is the current revision. If
+// from is 0, the target is compared with its predecessor. To compare files with the current revision, call Apply
+// with DryRun.
 func (s *Server) Diff(ctx context.Context, from, to uint64) (all []Difference, err error) {
 	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		d, err := s.revisions.Diff(ctx, from, to)

@@ -78,11 +78,11 @@ type Config struct {
 	EnableDebugCommand bool   `name:"enable-debug-command" help:"Allow DEBUG, which can stop the clock and delete everything. For tests only." group:"Testing"`
 	DebugClock         *int64 `name:"debug-clock" help:"Start with the clock stopped at this unix time in nanoseconds. For tests only." placeholder:"NS" group:"Testing"`
 
-	// Now replaces time.Now as the clock of decisions. Like time.Now, it must have a monotonic reading if its wall clock
-	// can step. Timeouts and failure modes do not use it.
+	// Now replaces time.Now as the clock of decisions. If its wall time can jump, its results must carry a
+	// monotonic reading, like those of time.Now. Timeouts and failure modes do not use it.
 	Now func() time.Time
 
-	// Network opens every TCP port and connection of the server. If it is nil, the operating system does.
+	// Network opens every TCP port and connection of the server. If it is nil, package net is used.
 	Network Network
 
 	// Logger receives the server's log. Audit lines are passed to it regardless of its level. If it is nil,
@@ -156,7 +156,7 @@ type Standalone struct {
 	LogFormat  string         // for CONFIG GET
 	LogLevel   *slog.LevelVar // the level of Config.Logger, which CONFIG SET loglevel changes
 
-	// CheckClients, if not nil, vetoes CONFIG SET maxclients.
+	// CheckClients, if not nil, validates the value of CONFIG SET maxclients. An error rejects the change.
 	CheckClients func(n int) error
 	// Loaded, if not nil, is called after the keyspace is loaded and before clients can connect, so that the caller
 	// can set the memory limit.

@@ -70,7 +70,7 @@ func (s *Server) shutdownDecisionPorts(ctx context.Context) error {
 	return errors.Join(s.http.Shutdown(ctx), <-grpc)
 }
 
-// notServingReason says why load balancers should avoid this node, or "".
+// notServingReason returns the reason why load balancers should avoid this node, or "".
 func (s *Server) notServingReason() string {
 	if s.stopBegun.Load() {
 		return "the server is stopping"
@@ -91,8 +91,8 @@ func (s *Server) Handler() http.Handler { return s.rejectAfterShutdown(s.checks)
 // AdminHandler returns the routes of Config.AdminAddr for the program's own HTTP server: the admin UI, /metrics,
 // /healthz and /readyz. Mount it at the root or with http.StripPrefix. After a stop it responds with status 503.
 //
-// Anyone who can reach it can read metrics, policies and rules. Keys need the password; without one they are hidden, unless
-// Config.Unprotected is set.
+// Anyone who can reach it can read metrics, policies and rules. Access to keys needs the password. If no password
+// is configured, keys are hidden, unless Config.Unprotected is set.
 func (s *Server) AdminHandler() http.Handler {
 	s.adminHandlerMu.Lock()
 	defer s.adminHandlerMu.Unlock()

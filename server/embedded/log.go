@@ -21,8 +21,8 @@ func QueueLog(h slog.Handler) (log *slog.Logger, flush func()) {
 	return slog.New(queue), func() { queue.Flush(logFlushTimeoutAtExit) }
 }
 
-// newQueuedLogHandler returns the server's log handler. Once stopping is closed, clients no longer wait for their
-// audit lines.
+// newQueuedLogHandler returns the server's log handler. Once stopping is closed, audited commands no longer block
+// on a stalled log.
 func (c *Config) newQueuedLogHandler(stopping <-chan struct{}) *logqueue.Handler {
 	to := c.Logger
 	if to == nil {

@@ -107,13 +107,13 @@ func (s *Server) policiesAppliedSinceError(err error) bool {
 	return file.Applied(tx)
 }
 
-// Reload reads the files that the Config names again, as SIGHUP does for the stint command: policies, rules, members, users,
-// passwords, the HTTP token, and all certificates. Where a file has an error, its previous content
-// stays in use and the others are reloaded all the same. The errors are logged and returned. With Config.Watch, a
-// changed file is reloaded without a call.
+// Reload rereads the files named in the Config, as SIGHUP does for the stint command: policies, rules, members,
+// users, passwords, the HTTP token, and all certificates. If a file has an error, its previous content stays in
+// use, and the other files are still reloaded. The errors are logged and returned. With Config.Watch, changed files
+// are reloaded automatically.
 //
-// In a cluster, call it on every node: policies and rules come into force when most voters have loaded them. ctx bounds
-// the wait for a quorum.
+// In a cluster, call Reload on every node: policies and rules take effect once a majority of voters have loaded
+// them. ctx bounds the wait for a quorum.
 func (s *Server) Reload(ctx context.Context) error {
 	if isClosed(s.stopping) {
 		return ErrClosed
@@ -144,7 +144,7 @@ func (s *Server) Reload(ctx context.Context) error {
 	return s.cfg.rewordError(errors.Join(errs...))
 }
 
-// reloadFile reloads the file of one option on request, and returns the error that it logs.
+// reloadFile reloads the file of one option. A failure to load the file is both logged and returned.
 func (s *Server) reloadFile(ctx context.Context, option string, trigger watch.Trigger) error {
 	f := s.fileForOption(option)
 	if f == nil {

@@ -215,9 +215,9 @@ func (s *Server) adoptConfigFiles(tx *engine.Tx) error {
 	return cmp.Or(s.policies.Begin(tx), rejection)
 }
 
-// hasForbiddenPolicyEdit reports whether the policies file is valid, but makes a forbidden edit to a stored policy (see
-// revision.CheckEdits). Validating the file before a restart cannot detect this, so it must not keep a server that
-// has a stored revision from starting.
+// hasForbiddenPolicyEdit reports whether the policies file is valid, but changes a stored policy to or from a
+// lifetime quota, which is forbidden (see revision.CheckEdits). Validating the file before a restart cannot detect
+// this, so it must not keep a server that has a stored revision from starting.
 func (s *Server) hasForbiddenPolicyEdit(tx *engine.Tx) bool {
 	own := s.policies.Loaded()
 	return own != nil && revision.CheckEdits(tx.PolicySet(), own.Policies.All...) != nil

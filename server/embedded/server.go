@@ -45,7 +45,7 @@ type Server struct {
 
 	upstream *upstream.Store // nil unless this is a sidecar
 
-	// Each field below is nil if it is not configured, or if Start failed before creating it.
+	// Each field in this group is nil if it is not configured, or if Start failed before creating it.
 	redis    *server.Server
 	info     *introspect.Server // the result of redis.Info()
 	pipes    *pipe.Listener
@@ -107,7 +107,7 @@ func (s *Server) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return c, nil
 }
 
-// Direct is what client.New calls for client.Options{Direct: srv}. Its result is opaque.
+// Direct is called by client.New for client.Options{Direct: srv}. Its result is opaque.
 func (s *Server) Direct() any {
 	if s == nil { // Start failed and returned nil
 		return nil
@@ -115,7 +115,7 @@ func (s *Server) Direct() any {
 	return s.calls
 }
 
-// readyPoll is how often WaitReady looks at the cluster.
+// readyPoll is the polling interval of WaitReady and of other waits for the cluster.
 const readyPoll = 10 * time.Millisecond
 
 // WaitReady waits until the server can decide, as /readyz reports it: with Raft, until there is a leader and this node
@@ -149,8 +149,8 @@ func (s *Server) isReady() (ok bool, reason string) {
 	return status.Ready()
 }
 
-// Backup writes a consistent copy of the whole state to w while the server goes on deciding. `stint restore` turns it
-// into a data directory. ctx can end the writing, but not the snapshot before it.
+// Backup writes a consistent copy of the whole state to w while the server keeps serving. `stint restore` turns the
+// copy into a data directory. Canceling ctx stops the writing to w, but does not interrupt taking the snapshot.
 func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 	if !s.calls.Enter() {
 		return ErrClosed
@@ -176,7 +176,7 @@ func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 // such as a failed write to the Raft log.
 func (s *Server) Done() <-chan struct{} { return s.done }
 
-// Err returns why the server has stopped by itself, or why its final flush has failed. It is nil while the server
+// Err returns the fatal error that stopped the server, or the error of its final flush. It is nil while the server
 // runs, and after a clean Shutdown.
 func (s *Server) Err() error {
 	if !isClosed(s.done) {

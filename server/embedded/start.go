@@ -257,8 +257,9 @@ func (s *Server) openStateFile() (loss gap.Loss, err error) {
 	return i.Loss, nil
 }
 
-// recordUsageGap records possibly lost usage as a gap on a single server. A server without calendar quotas records
-// nothing, so that its format level stays unchanged and it can still be downgraded.
+// recordUsageGap records possibly lost usage as a gap on a single server. If a gap cannot affect billing (see
+// engine.Gaps.Matter), it records nothing, so that the format level stays unchanged and the server can still be
+// downgraded.
 func (s *Server) recordUsageGap(loss gap.Loss) {
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
@@ -278,7 +279,7 @@ func (s *Server) stateFileOptions() persist.Options {
 	}
 }
 
-// newBackupFunc returns a function that copies the state through a temporary file in dir.
+// newBackupFunc returns a function that copies the state through a temporary file in tempDir.
 func (s *Server) newBackupFunc(tempDir string) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return persist.BackupRunningWith(s.ks, tempDir, s.stateFileOptions()) }
 }

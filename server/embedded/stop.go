@@ -62,7 +62,7 @@ func (s *Server) stop(ctx context.Context, startErr error) {
 	delayed := s.cfg.ShutdownDelay > 0 && startErr == nil && s.failure.Load() == nil && ctx.Err() == nil
 	inFlight := ctx
 	if s.cfg.ShutdownDelay > 0 && s.cfg.Standalone != nil {
-		inFlight = context.Background() // a second signal skips the delay, but cuts off no request
+		inFlight = context.Background() // a second signal skips the delay, but does not abort in-flight requests
 	}
 	result := make(chan error, 1)
 	go func() {

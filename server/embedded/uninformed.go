@@ -27,9 +27,9 @@ func (s *Server) rulesUnknownReason() string {
 	return ""
 }
 
-// rulesProvisionalReason returns the reason why a new node must not yet send its cluster checks based on its own
-// rules files, or "". If such a check waited for the node to join, it would be decided under the cluster's
-// revision, which may lack these rules and their policies.
+// rulesProvisionalReason returns the reason why a new node's own rules are still provisional, or "". Checks based
+// on provisional rules must not wait for the node to join its cluster. They would then be decided under the
+// cluster's revision, which may lack these rules and their policies.
 func (s *Server) rulesProvisionalReason() string {
 	if s.caughtUp.Load() || s.view.State().Current.Number > 0 {
 		return ""

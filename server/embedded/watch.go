@@ -36,7 +36,7 @@ func (s *Server) runPeriodicWarnings() {
 	}
 }
 
-// watchFiles implements Config.Watch: it runs the file watchers until the server stops.
+// watchFiles runs the file watchers for Config.Watch and the members file, until the server stops.
 func (s *Server) watchFiles() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var watchers sync.WaitGroup

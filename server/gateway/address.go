@@ -30,7 +30,7 @@ func ParseProxies(texts []string) ([]netip.Prefix, error) {
 // origin describes the sender of a request, according to the proxies' forwarding headers.
 type origin struct {
 	client   netip.Addr // zero if the headers contain no address
-	isCaller bool       // client is the real caller, not a proxy that has hidden its caller's address
+	isCaller bool       // true if client is the real caller; false if it is unknown, or a proxy that hid its caller's address
 	host     string     // set only from the Forwarded header
 }
 

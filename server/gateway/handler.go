@@ -27,7 +27,7 @@ const tokenHeader = "X-Stint-Token"
 type Handler struct {
 	Asker   *ask.Asker
 	Fields  answer.Fields                // header fields that tell callers about their limits
-	Token   introspect.Password          // requests must send this token in X-Stint-Token
+	Token   introspect.Password          // if set, requests must send this token in X-Stint-Token
 	Rules   *rules.Live[[]rules.Request] // nil if there are no rules
 	Proxies []netip.Prefix               // proxies whose X-Forwarded-For entries are trusted
 	Log     *slog.Logger

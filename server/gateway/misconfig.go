@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// detectMisconfig reports every sign of a misconfigured gateway in a request, and not just the one that decides the
-// response, so that one look at the log shows all there is to fix.
+// detectMisconfig reports every sign of a misconfigured gateway in a request. It does not stop at the first, so
+// that the log shows all the necessary fixes at once.
 func (h *Handler) detectMisconfig(r *http.Request, path string, authorized bool) {
 	noToken, wrongToken := check.WiringNoToken, check.WiringWrongToken
 	switch {

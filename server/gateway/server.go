@@ -38,7 +38,7 @@ const (
 	maxBody   = 64 << 10 // bytes of a JSON request body
 	maxWindow = 64 << 10 // HTTP/2 flow control window, in bytes
 	maxFrame  = 16 << 10 // bytes of an HTTP/2 frame
-	maxStream = 100      // requests at a time on one HTTP/2 connection
+	maxStream = 100      // concurrent requests on one HTTP/2 connection
 )
 
 // Server serves one address by HTTP until Shutdown. A nil Server serves nothing.

@@ -52,8 +52,8 @@ func (i Info) Drift() (all []Drift) {
 	return all
 }
 
-// checkDrift adds the drift findings that are problems. So that checkConfigFiles does not report them twice, it
-// returns the set of this node's problems that they cover: the options whose files fail to load, and "mismatch".
+// checkDrift adds the drift findings that are problems. It returns which of this node's problems they cover, so
+// that checkConfigFiles does not repeat them. The keys are the options whose files fail to load, and "mismatch".
 func (c *checker) checkDrift() (explained map[string]bool) {
 	explained = map[string]bool{}
 	for _, d := range c.Drift() {

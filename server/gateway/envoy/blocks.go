@@ -16,7 +16,7 @@ import (
 // this "block check" is an ordinary limit: it is routed to the key's shard, a sidecar caches its result for
 // outages, and older nodes can decide it.
 
-// findRuleIgnoringOverride looks up the rule that x would match without its limit override, and sets x.plain if x
+// findRuleIgnoringOverride looks up the rule that x would match without its limit override, and sets x.withoutOverride if x
 // needs a block check.
 func (r *request) findRuleIgnoringOverride(x *descriptor, all *rules.Envoy) {
 	plain := &descriptor{entries: slices.Clone(x.entries)}
@@ -33,7 +33,7 @@ func (r *request) findRuleIgnoringOverride(x *descriptor, all *rules.Envoy) {
 	}
 }
 
-// buildBlockChecks returns the block checks that r.asked needs. owners[i] is the index in r.asked of the limit
+// buildBlockChecks returns the block checks that r.limits needs. owners[i] is the index in r.limits of the limit
 // override that checks[i] belongs to.
 func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []int) {
 	at := -1
@@ -62,7 +62,7 @@ func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []i
 	return checks, owners
 }
 
-// enforcesKey reports whether r.asked already enforces a limit on the stored key, which makes a block check
+// enforcesKey reports whether r.limits already enforces a limit on the stored key, which makes a block check
 // unnecessary.
 func (r *request) enforcesKey(key []byte) bool {
 	return slices.ContainsFunc(r.limits, func(l ask.Limit) bool {
@@ -70,7 +70,7 @@ func (r *request) enforcesKey(key []byte) bool {
 	})
 }
 
-// enforceWithBlockChecks decides r.asked, and denies limit overrides whose caller is blocked or banned. It returns
+// enforceWithBlockChecks decides r.limits, and denies limit overrides whose caller is blocked or banned. It returns
 // one result for each limit, or none if the request failed. cause says why a limit was not decided.
 func (h *Handler) enforceWithBlockChecks(r *request) (answers []answer.Limit, cause error) {
 	checks, owners := r.buildBlockChecks(h.Asker)

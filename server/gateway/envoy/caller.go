@@ -32,8 +32,8 @@ func (r *request) canonicalizeEntries(x *descriptor, all *rules.Envoy) {
 
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// useCanonicalKey switches l from the key as sent to the canonical key. If the Asker is not nil, l keeps the key as
-// sent while that legacy key is still in use.
+// useCanonicalKey switches l from the key as sent to the canonical key. If the Asker is not nil, legacykey.Choose
+// may keep the key as sent, to preserve its existing usage or overrides.
 func (x *descriptor) useCanonicalKey(a *ask.Asker, l *ask.Limit, domain []byte) {
 	old := legacykey.Key{Key: l.Key, Counter: l.Counter}
 	l.Key = rulekey.Descriptor(domain, x.canonical)

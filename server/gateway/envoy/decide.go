@@ -59,7 +59,7 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 	return d, nil
 }
 
-// buildLimits fills r.asked with a limit for each limited descriptor, and returns it. Call it only once per
+// buildLimits fills r.limits with a limit for each limited descriptor, and returns it. Call it only once per
 // request.
 func (r *request) buildLimits(a *ask.Asker) []ask.Limit {
 	client := r.clientAddress()

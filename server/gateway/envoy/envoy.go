@@ -70,7 +70,7 @@ func grpcErrorf(code codes.Code, format string, args ...any) error {
 	return &grpcError{status.Newf(code, format, args...)}
 }
 
-// HasRules reports whether there are rules for Envoy now, or may be some that this node does not know.
+// HasRules reports whether Envoy rules exist, or may exist without this node knowing them yet.
 func (h *Handler) HasRules() bool {
 	missing, unknown := h.Rules.Missing()
 	return !missing || unknown != ""

@@ -8,7 +8,7 @@ import (
 
 // denyZeroQuotaChecks denies checks with 0 hits against a quota of 0, where the real cost would be force-charged
 // later. A cost of 0 fits any limit, so every caller who has never paid would otherwise get one free request.
-// answers holds the results for r.asked.
+// answers holds the results for r.limits.
 //
 // The effective quota, including grants, is known only from the store's reply. So these callers, and no others,
 // need a second command. That command requests one unit, so that the denial is counted like any other, and refunds
