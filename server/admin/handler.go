@@ -21,8 +21,8 @@ import (
 // index is the response body at / for clients that do not ask for HTML.
 const index = `stint, for operators: open this address in a browser, or request
 
-/metrics          figures for Prometheus
-/readyz           200 if this node decides and has its vote, else 503 and why
+/metrics          metrics for Prometheus
+/readyz           200 if this node can decide and is a voter, else 503 with the reason
 /readyz?serving   for load balancers: also 200 while --fail open or local decides
 /readyz?rollout   for Kubernetes: the same once it has been ready, and 200 while a quorum is not running
 /healthz          200 while the process runs

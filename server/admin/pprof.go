@@ -97,7 +97,7 @@ func serveNamedProfile(w http.ResponseWriter, r *http.Request, name string) {
 		}
 		_ = p.WriteTo(w, debug) // fails only if the client is gone
 	case secondsParam(r) == 0 || debug != 0:
-		writeProfileError(w, http.StatusBadRequest, "a delta profile needs a positive number of seconds, and no debug")
+		writeProfileError(w, http.StatusBadRequest, "a delta profile needs a positive number of seconds, and cannot be combined with the debug parameter")
 	default:
 		if err := writeDeltaProfile(w, r, p); err != nil {
 			writeProfileError(w, http.StatusInternalServerError, err.Error())

@@ -14,7 +14,7 @@ func (h *handler) serveSidecarIndex(w http.ResponseWriter, r *http.Request) {
 		status = http.StatusOK
 	}
 	_, paths, _ := strings.Cut(index, "\n")
-	writePlainText(w, status, "This is a sidecar. Keys, policies and the admin UI are at its upstream "+h.node.Sidecar.Name()+". Here are\n"+paths)
+	writePlainText(w, status, "This is a sidecar. Keys, policies and the admin UI are at its upstream "+h.node.Sidecar.Name()+". This port serves:\n"+paths)
 }
 
 // collectKeyspaceOrUpstream emits the keyspace metrics or, in a sidecar, the upstream metrics. A sidecar has no

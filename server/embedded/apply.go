@@ -94,10 +94,10 @@ type Revision struct {
 // Errors of Apply, Revisions, Revision and Diff, for errors.Is. Every error except ErrIndeterminate means that
 // nothing was changed.
 var (
-	ErrInvalid       = errors.New("stint: a file or an argument is invalid, or the revision is not kept")
+	ErrInvalid       = errors.New("stint: a file or an argument is invalid, or the revision is not in the history")
 	ErrConflict      = errors.New("stint: the current revision does not match Change.IfRevision")
 	ErrUnconfirmed   = errors.New("stint: the change needs Change.Confirmed")
-	ErrUpgrading     = errors.New("stint: some node runs a release without revisions")
+	ErrUpgrading     = errors.New("stint: a node runs a release that does not support revisions")
 	ErrUnavailable   = errors.New("stint: there is no leader; a retry may succeed")
 	ErrIndeterminate = errors.New("stint: the outcome is unknown: the change may have been applied, or may be applied later")
 )

@@ -62,7 +62,7 @@ func formatAddrAsFlag(a net.Addr) string {
 func (s *Server) warnRiskyConfig() {
 	s.secrets.logWarnings(s.log)
 	if s.cfg.EnableDebugCommand || s.cfg.DebugClock != nil {
-		s.log.Warn("this server is for tests: DEBUG is allowed or the clock is frozen", "enable-debug-command", s.cfg.EnableDebugCommand, "frozen", s.cfg.DebugClock != nil)
+		s.log.Warn("this server is for tests only: DEBUG is enabled or the clock is frozen", "enable-debug-command", s.cfg.EnableDebugCommand, "frozen", s.cfg.DebugClock != nil)
 	}
 	users := s.secrets.users.Current()
 	open := s.cfg.Unprotected && s.secrets.password == "" && (!users.FromFile() || users.Find("").NoPass())

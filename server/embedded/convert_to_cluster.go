@@ -123,7 +123,7 @@ func writeImportFile(source, dest string, log *slog.Logger) (err error) {
 	tmp := dest + unfinishedSuffix
 	out, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("write the state for the cluster: %w", err)
+		return fmt.Errorf("write the cluster's import file: %w", err)
 	}
 	defer func() {
 		if err != nil {
@@ -150,7 +150,7 @@ func writeImportFile(source, dest string, log *slog.Logger) (err error) {
 		err = persist.Rename(tmp, dest)
 	}
 	if err != nil {
-		return fmt.Errorf("write the state for the cluster: %w", err)
+		return fmt.Errorf("write the cluster's import file: %w", err)
 	}
 	return nil
 }

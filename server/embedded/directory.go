@@ -33,9 +33,9 @@ func checkDirContents(c persist.Contents, dir string, durability Durability) err
 	const other = "choose another directory with --dir"
 	switch {
 	case c.State && (c.RaftLog || c.Snapshots):
-		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s of a node with durability strict: decide which to keep, and move the other away", dir, persist.FileName, persist.LogFileName)
+		return fmt.Errorf("the directory %s holds two states, %s (a single server's state file) and %s (the Raft log of durability strict): decide which to keep, and move the other away", dir, persist.FileName, persist.LogFileName)
 	case c.State && c.Import:
-		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s, a restored backup: move %[3]s away to keep the server's state, or move %[2]s away to start from the backup", dir, persist.FileName, cluster.ImportFile)
+		return fmt.Errorf("the directory %s holds two states, %s (a single server's state file) and %s (a restored backup): move %[3]s away to keep the server's state, or move %[2]s away to start from the backup", dir, persist.FileName, cluster.ImportFile)
 	case c.Snapshots && !c.RaftLog:
 		return fmt.Errorf("the directory %s holds snapshots of a node with durability strict, but not its log %s: put the log back, or move the directory away and restore a backup or join the cluster again", dir, persist.LogFileName)
 	case durability == DurabilityStrict:

@@ -217,7 +217,7 @@ func TestHealthChecksNeedNoTokenAndEndWithTheServer(t *testing.T) {
 	if resp, err := watch.Recv(); err != nil || resp.Status != healthpb.HealthCheckResponse_SERVING {
 		t.Fatalf("Watch: %v %v", resp, err)
 	}
-	if err := s.Shutdown(t.Context()); err != nil || strings.Contains(log.String(), "cut off") {
+	if err := s.Shutdown(t.Context()); err != nil || strings.Contains(log.String(), "were aborted") {
 		t.Errorf("%v\n%s", err, &log)
 	}
 	if resp, err := watch.Recv(); err != nil || resp.Status != healthpb.HealthCheckResponse_NOT_SERVING {

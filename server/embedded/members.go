@@ -36,7 +36,7 @@ func (r Raft) Members() ([]string, error) {
 	case err != nil:
 		return nil, optionErrorf("members", "the file cannot be read: %v", err)
 	case len(data) > maxMembersFile:
-		return nil, optionErrorf("members", "%s has more than 1 MiB: is it the right file?", r.MembersFile)
+		return nil, optionErrorf("members", "%s is larger than 1 MiB: is it the right file?", r.MembersFile)
 	}
 	addrs, err := cluster.ParseMembers(input.Text(data))
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *Server) loadMembersFile(p *cluster.PortConfig) {
 	}
 	p.Members = s.members.get
 	if addrs, err := s.cfg.Raft.Members(); err != nil {
-		s.log.Error("the members file is invalid, so this node starts with the members in its log", "error", s.cfg.rewordError(err))
+		s.log.Error("the members file is invalid, so this node starts with the members in its Raft log", "error", s.cfg.rewordError(err))
 		s.fileForOption("members").Rejected(err)
 	} else {
 		s.members.addrs.Store(&addrs)

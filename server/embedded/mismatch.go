@@ -84,7 +84,7 @@ func (s *Server) logConfigDrift() {
 	differing := map[string]bool{}
 	warn := func(option string, since time.Time, text string) {
 		if !m.logged[option] && !differing[option] {
-			s.log.Warn("a file of this node differs from the one in force", "option", option, "since", since.UTC().Format(time.RFC3339), "problem", text)
+			s.log.Warn("a configuration file on this node differs from the active configuration", "option", option, "since", since.UTC().Format(time.RFC3339), "problem", text)
 		}
 		differing[option] = true
 	}
@@ -102,7 +102,7 @@ func (s *Server) logConfigDrift() {
 	}
 	for option := range m.logged {
 		if !differing[option] {
-			s.log.Info("a file of this node matches the one in force again", "option", option)
+			s.log.Info("a configuration file on this node matches the active configuration again", "option", option)
 		}
 	}
 	m.logged = differing

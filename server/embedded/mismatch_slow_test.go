@@ -41,7 +41,7 @@ func TestALastingMismatchOfPoliciesFilesIsReported(t *testing.T) {
 		reload(7, w)
 		w.wantMismatch(false, 1)
 		w.pass(policyCheckInterval)
-		if strings.Count(w.log.String(), "matches the one in force again") != 1 {
+		if strings.Count(w.log.String(), "matches the active configuration again") != 1 {
 			t.Errorf("the log:\n%s", &w.log)
 		}
 	})
@@ -54,7 +54,7 @@ func (w *watching) wantMismatch(want bool, warnings int) {
 	if (info["policies_mismatch"] == "1") != want || info["reload_failing"] != "" ||
 		(len(problems) == 1 && problems[0].Name == "policies") != want ||
 		strings.Contains(metrics, "\nstint_policies_failing 1\n") != want ||
-		strings.Count(w.log.String(), "differs from the one in force") != warnings {
+		strings.Count(w.log.String(), "differs from the active configuration") != warnings {
 		w.Fatalf("want %t and %d warnings: INFO has %q, the problems are %v\n%s", want, warnings, info["policies_mismatch"], problems, &w.log)
 	}
 }
@@ -88,7 +88,7 @@ func TestANodeWithoutThePoliciesFileIsReported(t *testing.T) {
 		agree()
 		w.wantMismatch(false, 1)
 		w.pass(policyCheckInterval)
-		if strings.Count(w.log.String(), "matches the one in force again") != 1 {
+		if strings.Count(w.log.String(), "matches the active configuration again") != 1 {
 			t.Errorf("the log:\n%s", &w.log)
 		}
 		w.replicate(policiesWith(10))

@@ -106,7 +106,7 @@ func (c *Config) checkRaft() error {
 	}
 	listens, _, _ := net.SplitHostPort(c.Raft.Addr)
 	if files == 0 && !c.Raft.Insecure && !isLoopback(listens) {
-		return optionErrorf("raft-addr", "%s can be reached from elsewhere, and the port has no password: give --raft-tls-cert, --raft-tls-key and --raft-tls-ca, or --raft-insecure if the network is safe", c.Raft.Addr)
+		return optionErrorf("raft-addr", "%s can be reached by other machines, and the Raft port has no password: give --raft-tls-cert, --raft-tls-key and --raft-tls-ca, or --raft-insecure if the network is safe", c.Raft.Addr)
 	}
 	return nil
 }

@@ -168,7 +168,7 @@ func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
 	case !state.Manages(k), s.cfg.isSidecar(), own.Digest == state.Current.Documents[k].Digest:
 		msg += inForce
 	case own.Digest == state.Adopted[k].Digest:
-		msg += "; an applied revision stays in force until the files change"
+		msg += "; the revision made by apply or rollback stays in force until the files change"
 	case s.cfg.isClustered():
 		msg += "; the change takes effect once a majority of voters (of shard 1, if sharded) have loaded it"
 	}

@@ -250,7 +250,7 @@ func (s *Server) openStateFile() (loss gap.Loss, err error) {
 	case err != nil:
 		return loss, err
 	case i.Created:
-		s.log.Info("a new state file was made", "dir", dir)
+		s.log.Info("created a new state file", "dir", dir)
 	default:
 		s.log.Info("the state is loaded", "dir", dir, "keys", s.countKeys(), "bytes", i.Bytes, "took", i.Took.Round(time.Millisecond), "last_flush", formatUTC(i.Saved))
 	}

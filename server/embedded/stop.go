@@ -86,7 +86,7 @@ func (s *Server) stop(ctx context.Context, startErr error) {
 	select {
 	case err = <-result:
 	case <-time.After(stopLimit):
-		err = errors.New("the shutdown is blocked by the disk, and goes on in the background: decisions since the last flush may be lost")
+		err = errors.New("the shutdown is blocked by the disk, and continues in the background: decisions since the last flush may be lost")
 	}
 	if failure := s.failure.Load(); failure != nil {
 		err = errors.Join(*failure, err)
@@ -137,7 +137,7 @@ func (s *Server) drainRequests(caller context.Context) {
 	} {
 		all.Go(func() {
 			if err := shutdown(ctx); err != nil {
-				s.log.Warn("some "+what+" were cut off", "error", err)
+				s.log.Warn("some "+what+" were aborted during shutdown", "error", err)
 			}
 		})
 	}

@@ -109,10 +109,10 @@ func (h *Handler) collectLimits(c *checkScratch, r *http.Request, subpath string
 func (m *Match) denialDetail() string {
 	switch part := m.Missing.String(); {
 	case !m.Ambiguous:
-		return "This request has no " + part + ", which its limit is counted by."
+		return "This request has no " + part + ", which the rate limit uses as its key."
 	case m.Missing.From == "query":
-		return "This request's " + part + ", which its limit is counted by, is ambiguous: send it once, under exactly that name, between & and &, without NUL, and with ; and # percent-encoded."
+		return "This request's " + part + ", which the rate limit uses as its key, is ambiguous: send it once, under exactly that name, separated by &, without NUL, and with ; and # percent-encoded."
 	default:
-		return "This request's " + part + ", which its limit is counted by, is ambiguous: send a path without dot segments and NUL."
+		return "This request's " + part + ", which the rate limit uses as its key, is ambiguous: send a path without dot segments and NUL."
 	}
 }

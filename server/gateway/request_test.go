@@ -108,7 +108,7 @@ func TestTheQueryBelowCheckIsTheRequests(t *testing.T) {
 	}{{"/check/a?k=1", 200}, {"/check/b?k=01", 429}, {"/check?k=1", 200}, {"/check/a?k=1&k=2", 403}} {
 		if w := h.ask("GET "+c.target, "X-Forwarded-Uri", fmt.Sprint("/?k=x", i)); w.Code != c.status {
 			t.Errorf("%s: %d %s", c.target, w.Code, w.Body)
-		} else if w.Code == 403 && !strings.Contains(detail(t, w), "query:k, which its limit is counted by, is ambiguous") {
+		} else if w.Code == 403 && !strings.Contains(detail(t, w), "query:k, which the rate limit uses as its key, is ambiguous") {
 			t.Error(w.Body)
 		}
 	}

@@ -45,7 +45,7 @@ func (p Problem) String() string { return p.Title + ": " + p.Text }
 func Judge(i Info) []Problem {
 	c := checker{Info: i, problems: []Problem{}}
 	if i["stint_version"] == "" {
-		c.addCritical("other", "This is not stint", "the server there says that it is Redis %s", i["redis_version"])
+		c.addCritical("other", "This is not stint", "the server identifies itself as Redis %s", i["redis_version"])
 		return c.problems
 	}
 	c.checkCluster()
@@ -167,8 +167,8 @@ func (c *checker) checkTiers() {
 		c.addWarning("unknown_tier", "Checks name an unknown tier", "%s, so they get the policy's own limit. Add the tier, or correct the caller or the rule", text)
 	}
 	if text := c.Info["tier_in_key_recent"]; text != "" {
-		c.addWarning("tier_in_key", "Settlements, refunds or leases miss their counter",
-			"they name %s, and so change nothing. A 0.4 client cannot reserve or lease under a tier: upgrade it, or leave the tier out of the key", text)
+		c.addWarning("tier_in_key", "Settlements, refunds or leases use the wrong key",
+			"they name %s, and so have no effect. A 0.4 client cannot reserve or lease under a tier: upgrade it, or leave the tier out of the key", text)
 	}
 }
 
@@ -196,9 +196,9 @@ func (c *checker) checkClocks() {
 	}
 	switch ahead := c.Span("clock_ahead_ms", time.Millisecond); {
 	case ahead > maxClockOffset:
-		c.addWarning("clock", "The wall clock was set back", "it is %s behind the time of decisions, so fixed windows are out of step with it. If it is wrong, set it. If it is right, %s", ahead, fix)
+		c.addWarning("clock", "The wall clock was set back", "it is %s behind the clock used for decisions, so fixed windows are misaligned. If the wall clock is wrong, correct it. Otherwise %s", ahead, fix)
 	case ahead < -maxClockOffset:
-		c.addWarning("clock", "The wall clock was set forward", "it is %s ahead of the time of decisions, so calendar quotas renew late. If it is wrong, set it. If it is right, restart this leader: limits then refill as if that time had passed", -ahead)
+		c.addWarning("clock", "The wall clock was set forward", "it is %s ahead of the clock used for decisions, so calendar quotas renew late. If the wall clock is wrong, correct it. Otherwise restart this leader: limits then refill as if that time had passed", -ahead)
 	}
 	if ms := c.Number("raft_clock_refused_ms"); ms > 0 {
 		c.addWarning("clock", "The wall clock of this node is wrong", "it is %d ms ahead of the cluster, which ignores it: set the clock", ms)
@@ -239,9 +239,9 @@ func (c *checker) checkRaftCertificate(node string, expiry int64) {
 	title, until := "The Raft certificate of node "+node, time.Unix(expiry, 0).UTC()
 	switch left := until.Sub(c.Now()); {
 	case left <= 0:
-		c.addCritical("raft_certificate", title+" has expired", "it or its CA expired on %s, so new connections fail, and a restart or an election can stop the cluster: "+fix, until.Format(time.RFC3339))
+		c.addCritical("raft_certificate", title+" has expired", "the certificate or its CA expired on %s, so new connections fail, and a restart or an election can stop the cluster: "+fix, until.Format(time.RFC3339))
 	case left < CertificateNotice:
-		c.addWarning("raft_certificate", title+" expires soon", "it or its CA expires on %s: "+fix, until.Format(time.RFC3339))
+		c.addWarning("raft_certificate", title+" expires soon", "the certificate or its CA expires on %s: "+fix, until.Format(time.RFC3339))
 	}
 }
 
@@ -283,13 +283,13 @@ func (c *checker) checkNode(name string, n Node) {
 	switch {
 	case n["role"] == "non-voter" && c.Number("raft_members_declared") > 0: // the node is leaving; if it stays, it is reported as members drift
 	case n["role"] == "joining":
-		c.addWarning("vote", name+" has no vote yet", "do not stop or replace another node until the one at %s has its vote", n["raft"])
+		c.addWarning("vote", name+" has no vote yet", "do not stop or replace another node until the node at %s is a voter", n["raft"])
 	case n["alive"] == "0":
 		c.addWarning("node", name+" does not respond", "the leader cannot reach it at %s", n["raft"])
 	case n["catching_up"] == "1":
-		c.addWarning("behind", name+" is catching up", "do not stop or replace another node until the one at %s has all committed entries", n["raft"])
+		c.addWarning("behind", name+" is catching up", "do not stop or replace another node until the node at %s has all committed entries", n["raft"])
 	case n["alive"] == "unknown":
-		c.addWarning("node", name+" may not be alive", "nobody knows yet whether it responds at %s: try again in a moment", n["raft"])
+		c.addWarning("node", name+" may not be alive", "it is not known yet whether the node responds at %s: try again in a moment", n["raft"])
 	}
 }
 

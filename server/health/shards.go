@@ -59,7 +59,7 @@ func (i Info) ShardOf() func(key string) int {
 func (c *checker) checkShards() {
 	switch {
 	case c.Info["shard_awaited"] == "1":
-		c.addCritical("shard_awaited", "This cluster waits to become a shard", "it decides nothing until stint shards add, run against an existing shard, has added it and it has copied the policies from shard 1")
+		c.addCritical("shard_awaited", "This cluster waits to become a shard", "it serves no checks until it is added and has copied the policies from shard 1: run stint shards add against an existing shard")
 	case c.Info["shard_removed"] == "1":
 		c.addCritical("shard_removed", "The shard of this node has been removed", "point its clients at the other shards, and stop its nodes")
 		return
@@ -74,7 +74,7 @@ func (c *checker) checkShards() {
 		case s.Down != "":
 			c.addCritical("shard", name+" is down", "%s. Its keys, in %d of %d slots, get their failure mode", strings.TrimSuffix(s.Down, "."), s.Slots, slot.Count)
 		case s.Behind:
-			c.addWarning("catalog", name+" is behind", "it decides without the last change of the policies, network overrides or scripts: check that it reaches shard 1")
+			c.addWarning("catalog", name+" is behind", "the shard lacks the latest change to the policies, network overrides or scripts: check that it can reach shard 1")
 		}
 		if s.Self || s.Down != "" {
 			continue // other checks cover this node's own shard, and a shard that is down has no current stats

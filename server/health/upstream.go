@@ -17,6 +17,6 @@ func (c *checker) checkUpstream() {
 		c.addCritical("upstream_rules", "This sidecar does not enforce the rules of its upstream", "%s", text)
 	}
 	if text := c.Info["upstream_recent_error"]; text != "" {
-		c.addCritical("upstream_error", "This sidecar had an error from its upstream in the last minute", "%s. docs/guides/hot-keys.md lists the rights that its user needs", text)
+		c.addCritical("upstream_error", "This sidecar had an error from its upstream in the last minute", "%s. docs/guides/hot-keys.md lists the permissions that the sidecar's user needs", text)
 	}
 }
