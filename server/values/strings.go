@@ -559,12 +559,14 @@ func addIntWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, adde
 		return nil, nil, "ERR LBOUND can't be greater than UBOUND"
 	}
 	after := n + more
-	if over := more > 0 && after < n; over || after > high {
+	overflows := more > 0 && after < n
+	underflows := more < 0 && after > n
+	if overflows || (!underflows && after > high) {
 		after = high
 		if !saturate {
 			return text, nil, ""
 		}
-	} else if under := more < 0 && after > n; under || after < low {
+	} else if underflows || after < low {
 		after = low
 		if !saturate {
 			return text, nil, ""
