@@ -31,17 +31,17 @@ type Line struct {
 
 // Write logs a line, unless log is nil, and waits until it is written: see logqueue.Handler.Audit. Only the goroutine of
 // the client that has made the change may call it.
-func Write(log *slog.Logger, l Line) { write(log, l, (*logqueue.Handler).Audit) }
+func Write(log *slog.Logger, l Line) { logLine(log, l, (*logqueue.Handler).Audit) }
 
 // Post is like Write, but never blocks, so shared goroutines may call it. The caller must apply backpressure: see
 // Congested.
-func Post(log *slog.Logger, l Line) { write(log, l, (*logqueue.Handler).Keep) }
+func Post(log *slog.Logger, l Line) { logLine(log, l, (*logqueue.Handler).Keep) }
 
 // Congested reports whether the log is stalled and its queue of audit lines is full.
 func Congested(log *slog.Logger) bool { return logqueue.Of(log).Congested() }
 
-// write logs l regardless of the log level, because a client could raise the level with CONFIG SET.
-func write(log *slog.Logger, l Line, enqueue func(*logqueue.Handler, slog.Record)) {
+// logLine logs l regardless of the log level, because a client could raise the level with CONFIG SET.
+func logLine(log *slog.Logger, l Line, enqueue func(*logqueue.Handler, slog.Record)) {
 	if log == nil {
 		return
 	}

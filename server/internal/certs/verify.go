@@ -41,7 +41,7 @@ func (s *Set) ValidAt(now time.Time) error {
 // certificate for host and as a client certificate.
 func (s *Set) VerifyPeer(host string, now time.Time) error {
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if err := s.verify(host, usage, now); err != nil {
+		if err := s.verifyChain(host, usage, now); err != nil {
 			return &Error{"cert", fmt.Errorf("the certificate in %s must be valid for %s, allow serverAuth and clientAuth, and chain to a CA in %s: %w",
 				s.files.Cert, host, s.files.CA, err)}
 		}
@@ -55,7 +55,7 @@ func (s *Set) PeerExpiry() time.Time {
 	ends := slices.Concat(s.chain, s.CAs)
 	slices.SortFunc(ends, func(a, b *x509.Certificate) int { return b.NotAfter.Compare(a.NotAfter) })
 	for _, c := range ends {
-		if s.verify("", x509.ExtKeyUsageAny, c.NotAfter) == nil {
+		if s.verifyChain("", x509.ExtKeyUsageAny, c.NotAfter) == nil {
 			return c.NotAfter
 		}
 	}
@@ -63,7 +63,7 @@ func (s *Set) PeerExpiry() time.Time {
 	return until
 }
 
-func (s *Set) verify(host string, usage x509.ExtKeyUsage, at time.Time) error {
+func (s *Set) verifyChain(host string, usage x509.ExtKeyUsage, at time.Time) error {
 	_, err := s.chain[0].Verify(x509.VerifyOptions{
 		DNSName: host, Roots: s.Pool, Intermediates: newCertPool(s.chain[1:]), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage},
 	})

@@ -38,8 +38,8 @@ type droppedCostDetector struct {
 }
 
 type descriptorCalls struct {
-	checked, denied time.Time // times of the last check with 0 hits and of the last denied cost
-	logArgs         []any     // built once, to avoid an allocation per call
+	lastZeroHits, lastDenied time.Time // times of the last check with 0 hits and of the last denied cost
+	logArgs                  []any     // built once, to avoid an allocation per call
 }
 
 // NoteZeroHits records a check with 0 hits on a descriptor that lacks "force: true".
@@ -47,7 +47,7 @@ func (e *WiringErrors) NoteZeroHits(rules EnvoyRules, descriptor string) {
 	d, now := &e.dropped, time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.getOrCreateEntry(rules, descriptor, now).checked = now
+	d.getOrCreateEntry(rules, descriptor, now).lastZeroHits = now
 }
 
 // NoteDeniedCost records that a cost was denied, and so not charged, on a descriptor that lacks "force: true". It
@@ -56,7 +56,7 @@ func (e *WiringErrors) NoteDeniedCost(log *slog.Logger, rules EnvoyRules, descri
 	d, now := &e.dropped, time.Now()
 	d.mu.Lock()
 	calls := d.getOrCreateEntry(rules, descriptor, now)
-	calls.denied = now
+	calls.lastDenied = now
 	dropped := calls.hasRecentlyDroppedCost(now)
 	d.mu.Unlock()
 	if dropped {
@@ -65,7 +65,7 @@ func (e *WiringErrors) NoteDeniedCost(log *slog.Logger, rules EnvoyRules, descri
 }
 
 func (c *descriptorCalls) hasRecentlyDroppedCost(now time.Time) bool {
-	return now.Sub(c.checked) <= costReportWindow && now.Sub(c.denied) <= problemTTL
+	return now.Sub(c.lastZeroHits) <= costReportWindow && now.Sub(c.lastDenied) <= problemTTL
 }
 
 func (d *droppedCostDetector) getOrCreateEntry(rules EnvoyRules, descriptor string, now time.Time) *descriptorCalls {
@@ -78,7 +78,7 @@ func (d *droppedCostDetector) getOrCreateEntry(rules EnvoyRules, descriptor stri
 	}
 	if len(d.byDescriptor) >= d.pruneAt { // edits leave the entries of removed descriptors behind
 		maps.DeleteFunc(d.byDescriptor, func(_ string, c *descriptorCalls) bool {
-			return now.Sub(c.checked) > costReportWindow && now.Sub(c.denied) > problemTTL
+			return now.Sub(c.lastZeroHits) > costReportWindow && now.Sub(c.lastDenied) > problemTTL
 		})
 		d.pruneAt = 2 * len(d.byDescriptor)
 	}

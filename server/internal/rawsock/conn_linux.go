@@ -46,7 +46,7 @@ type transfer struct {
 	err error
 }
 
-func wrap(tcp *net.TCPConn) net.Conn {
+func wrapTCPConn(tcp *net.TCPConn) net.Conn {
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return tcp

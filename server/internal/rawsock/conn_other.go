@@ -4,4 +4,4 @@ package rawsock
 
 import "net"
 
-func wrap(c *net.TCPConn) net.Conn { return c }
+func wrapTCPConn(c *net.TCPConn) net.Conn { return c }

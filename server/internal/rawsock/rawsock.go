@@ -21,7 +21,7 @@ func (l listener) Accept() (net.Conn, error) {
 // Conn wraps a TCP connection to use raw system calls. Other connections are returned unchanged.
 func Conn(c net.Conn) net.Conn {
 	if tcp, ok := c.(*net.TCPConn); ok {
-		return wrap(tcp)
+		return wrapTCPConn(tcp)
 	}
 	return c
 }

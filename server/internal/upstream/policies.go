@@ -35,7 +35,7 @@ func (s *Store) applyPollResult(p *pollResult) {
 		}
 	}
 	if p.revision != nil {
-		s.activateRevision(p.revision)
+		s.preloadRulesAndLogRevision(p.revision)
 	}
 	if p.lacksRevisions || p.token != "" {
 		s.lacksRevisions.Store(p.lacksRevisions)
@@ -136,8 +136,8 @@ func replacePolicies(set *policy.Set, fromFile, others []policy.Policy, number u
 	return nil
 }
 
-// activateRevision parses the rules of a new revision before a request has to, and logs the revision.
-func (s *Store) activateRevision(r *revision.Revision) {
+// preloadRulesAndLogRevision parses the rules of a new revision before a request has to, and logs the revision.
+func (s *Store) preloadRulesAndLogRevision(r *revision.Revision) {
 	if s.rulesProblem() == "" && r.Number > 0 { // otherwise rules.Live logs the problem
 		s.o.Log.Info("this sidecar follows a revision of its upstream", "revision", r.Number, "author", r.Author, "source", string(r.Source), "for", s.followedRuleKinds())
 	}

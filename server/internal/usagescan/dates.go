@@ -66,8 +66,8 @@ func (d Dates) checkPeriodStarted(p *engine.Policy, now int64) error {
 	return fmt.Errorf("ERR no period of policy '%s' has begun in %s: the previous period began on %v", p.Name, d.text, date)
 }
 
-// checkRetainedByStartDate returns an error if a period that began on one of the dates may be missing from a history.
-func (d Dates) checkRetainedByStartDate(p *engine.Policy, now int64) error {
+// checkHistoryCoversStartDates returns an error if a period that began on one of the dates may be missing from a history.
+func (d Dates) checkHistoryCoversStartDates(p *engine.Policy, now int64) error {
 	switch gap, _, aged := p.HistoryGap(now); {
 	case d.first > gap:
 		return nil
@@ -80,8 +80,8 @@ func (d Dates) checkRetainedByStartDate(p *engine.Policy, now int64) error {
 	}
 }
 
-// checkRetainedByEndDate returns an error if a period that ended on one of the dates may be missing from a history.
-func (d Dates) checkRetainedByEndDate(p *engine.Policy, now int64) error {
+// checkHistoryCoversEndDates returns an error if a period that ended on one of the dates may be missing from a history.
+func (d Dates) checkHistoryCoversEndDates(p *engine.Policy, now int64) error {
 	switch _, last, _ := p.HistoryGap(now); {
 	case p.History == 0:
 		return d.noHistoryError(p)

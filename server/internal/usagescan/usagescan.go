@@ -77,9 +77,9 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db ui
 		err = fmt.Errorf("ERR %s is not over yet, so more periods may end in it", q.Dates.text)
 	case q.Dates == Dates{}, q.Partial:
 	case q.Ended:
-		err = q.Dates.checkRetainedByEndDate(p, now)
+		err = q.Dates.checkHistoryCoversEndDates(p, now)
 	default:
-		err = cmp.Or(q.Dates.checkPeriodStarted(p, now), q.Dates.checkRetainedByStartDate(p, now))
+		err = cmp.Or(q.Dates.checkPeriodStarted(p, now), q.Dates.checkHistoryCoversStartDates(p, now))
 	}
 	err = cmp.Or(err, misdated, gaps.err())
 	if c.Position == 0 {
