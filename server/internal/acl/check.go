@@ -54,7 +54,7 @@ func (u *User) NeededBy(cmd *command.Command) bool {
 	return u.users.catalog[cmd.Index()].checkedAtRunTime && (cmd.Group == "scripts" || !seesAll)
 }
 
-// Runs reports whether the user may run a command, given suitable keys.
+// Runs reports whether the user's command rules allow cmd. It does not check keys.
 func (u *User) Runs(cmd *command.Command) bool { return u.allowed[cmd.Index()] }
 
 // Check returns nil if the user may run the command. args must satisfy the command's arity. Check allocates only

@@ -53,7 +53,7 @@ const (
 	warnInterval  = time.Minute // minimum time between warnings for one reason
 )
 
-// Denied records a denial of the user.
+// Denied records in the ACL log that u was denied access.
 func (u *User) Denied(d *Denial, in Context, by Client) { u.users.Log.recordAndWarn(d, in, by, true) }
 
 // recordAndWarn records a denial and logs a rate-limited warning. The user name is logged only if known is true,

@@ -89,7 +89,7 @@ func (us *Users) newUser(name string) *User {
 	return &User{Name: name, allowed: make([]bool, len(us.catalog)), users: us}
 }
 
-// synonyms are the words that stand for another rule.
+// synonyms maps keywords to the equivalent rules.
 var synonyms = map[string]string{"allkeys": "~*", "allchannels": "&*", "allcommands": "+@all", "nocommands": "-@all"}
 
 // applyRule adds one rule. Later rules override earlier ones.

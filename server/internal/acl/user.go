@@ -75,7 +75,7 @@ func (p *keyPattern) matches(key []byte) bool {
 	return command.Match(p.glob, key)
 }
 
-// Rights returns the user, or nil if it may do everything and needs no checks.
+// Rights returns u, or nil if u is unrestricted and so needs no permission checks.
 func (u *User) Rights() *User {
 	if u == nil || u.unrestricted {
 		return nil
@@ -83,7 +83,7 @@ func (u *User) Rights() *User {
 	return u
 }
 
-// RightsOf returns the rights of a request's caller, or nil if it may do everything.
+// RightsOf returns the user whose permissions are attached to a request, or nil if none are attached.
 func RightsOf(c *store.Caller) *User {
 	if c == nil || c.Rights == nil {
 		return nil

@@ -46,7 +46,8 @@ type Password interface {
 	Check(plain []byte) bool
 }
 
-// New returns users without a file. Commands are checked by their index in t, or in an equal table. log may be nil.
+// New returns a Users with only the default user and no ACL file. Commands are identified by their index, so they
+// must come from t or an identical table. log may be nil.
 func New(t *command.Table, log *slog.Logger) *Users {
 	us := &Users{table: t, catalog: newCatalog(t), inspect: t.Named([]byte("inspect")).Index()}
 	us.usageScan = t.Named([]byte("usagescan")).Index()

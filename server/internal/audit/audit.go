@@ -29,12 +29,12 @@ type Line struct {
 	Decision bool // a sidecar awaits the reply, so log without blocking; a stalled log may drop the line
 }
 
-// Write logs a line, unless log is nil, and waits until it is written: see logqueue.Handler.Audit. Only the goroutine of
-// the client that has made the change may call it.
+// Write logs l and waits until the line is written: see logqueue.Handler.Audit. It does nothing if log is nil.
+// Because it may block, call it only on the goroutine of the client that made the change.
 func Write(log *slog.Logger, l Line) { logLine(log, l, (*logqueue.Handler).Audit) }
 
-// Post is like Write, but never blocks, so shared goroutines may call it. The caller must apply backpressure: see
-// Congested.
+// Post is like Write, but never blocks, so it is safe on a goroutine that other clients depend on. The caller must
+// apply backpressure: see Congested.
 func Post(log *slog.Logger, l Line) { logLine(log, l, (*logqueue.Handler).Keep) }
 
 // Congested reports whether the log is stalled and its queue of audit lines is full.
@@ -88,7 +88,7 @@ func NewLog(log *slog.Logger, t *command.Table, state *engine.Keyspace) Log {
 	return l
 }
 
-// DroppedLines counts the lines that the server's log has lost, audit lines or not.
+// DroppedLines returns how many lines of any kind the server's log has lost.
 func (l *Log) DroppedLines() int64 { return logqueue.Of(l.log).Dropped() }
 
 // May is like the package-level May, but takes a command index.

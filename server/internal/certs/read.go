@@ -17,7 +17,7 @@ import (
 
 const pemCertHeader = "-----BEGIN CERTIFICATE-----"
 
-// Files are the paths of a certificate chain, its key, and optionally the CAs of the other side.
+// Files holds the paths of a certificate chain, its private key and, optionally, the CAs used to verify peers.
 type Files struct{ Cert, Key, CA string }
 
 // Error says which file cannot be used and why.
@@ -28,7 +28,7 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Err.Error() }
 
-// Set is the content of the files at one moment.
+// Set holds the parsed contents of Files.
 type Set struct {
 	Pair tls.Certificate
 	CAs  []*x509.Certificate

@@ -83,7 +83,7 @@ type Check struct {
 	Malformed bool
 }
 
-// Period is an option with a duration.
+// Period is the value of a duration option, such as TTL or MAXWAIT.
 type Period struct {
 	Word  []byte // the raw argument; nil if the option is not given
 	Nanos int64  // set by the parser, which also applies the default

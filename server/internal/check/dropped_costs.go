@@ -19,9 +19,9 @@ const (
 	maxListedNames = 5
 )
 
-// EnvoyRules are the rules for Envoy that are in use.
+// EnvoyRules gives access to the active Envoy rules.
 type EnvoyRules interface {
-	// EachUnforced calls visit for each descriptor that has a policy and lacks force.
+	// EachUnforced calls visit for each descriptor that has a policy but lacks "force: true".
 	EachUnforced(visit func(descriptor string))
 }
 
@@ -87,8 +87,8 @@ func (d *droppedCostDetector) getOrCreateEntry(rules EnvoyRules, descriptor stri
 	return calls
 }
 
-// DescribeDroppedCosts names the descriptors that have recently dropped a cost and still lack force, in one line, or
-// returns "".
+// DescribeDroppedCosts returns a one-line list of the descriptors that recently left a cost uncharged and still
+// lack "force: true", or "" if there are none.
 func (e *WiringErrors) DescribeDroppedCosts() string {
 	d, now := &e.dropped, time.Now()
 	recent := map[string]bool{}

@@ -26,7 +26,7 @@ func (e *Encoder) Reset() {
 	e.args, e.text = e.args[:0], e.text[:0]
 }
 
-// Limit returns the LIMIT for one limit of c.
+// Limit encodes l, one of the limits of c, as a LIMIT command.
 func (e *Encoder) Limit(c *Check, l *Limit) [][]byte {
 	first := len(e.args)
 	e.args = append(e.args, limitArg, l.Policy, l.Key, e.encodeCost(l))
@@ -44,7 +44,7 @@ func (e *Encoder) Limit(c *Check, l *Limit) [][]byte {
 	return slices.Clip(e.args[first:])
 }
 
-// LimitAll returns the LIMITALL for the limits of c that are Together.
+// LimitAll encodes the all-or-nothing (Together) limits of c as a LIMITALL command.
 func (e *Encoder) LimitAll(c *Check) [][]byte {
 	first := len(e.args)
 	e.args = append(e.args, limitAllArg)

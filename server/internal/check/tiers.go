@@ -84,15 +84,15 @@ const (
 	problemTTL = 5 * time.Minute
 )
 
-// UnknownTiers records the checks that name a tier which their policy lacks, and other tiers that have no effect. Callers
-// may make names up, so it keeps only a count and one recent sample of each kind. The zero value is ready, and safe for
-// concurrent use.
+// UnknownTiers records tier names that have no effect, mainly because the policy lacks the tier. Callers can send
+// arbitrary names, so it keeps only a count and one recent sample of each kind. The zero value is ready to use, and
+// safe for concurrent use.
 type UnknownTiers struct {
 	// Early samples the tiers that checks name during an upgrade, before any policy can have tiers. These are not
 	// reported as a health problem, because the upgrade waits for nodes to be healthy.
 	Early TierSample
-	// InKey samples the tiers that commands wrongly include in a counter's key (api@pro:alice), which then does not
-	// match the counter.
+	// InKey samples tiers that a command wrongly included in a stored key, such as api@pro:alice instead of
+	// api:alice. Such a command misses the counter.
 	InKey TierSample
 
 	count atomic.Int64
@@ -124,7 +124,8 @@ func (s *TierSample) Recent() *UnknownTier {
 	return last
 }
 
-// Report counts and samples an unknown tier, on the node that decides. For early, see Early.
+// Report counts and samples an unknown tier. The node that decides the check calls it. If early is set, the sample
+// goes to u.Early.
 func (u *UnknownTiers) Report(name, tier []byte, early bool) {
 	u.count.Add(1)
 	u.Sample(name, tier, early)

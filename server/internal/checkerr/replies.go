@@ -10,7 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/redisnames"
 )
 
-// MayHave reports whether replies may contain an error. It is for the hot path: most replies have no minus sign.
+// MayHave reports whether replies may contain an error reply. It is a cheap filter for the hot path, as most
+// replies contain no '-' byte.
 func MayHave(replies []byte) bool {
 	for at := 0; ; at++ {
 		i := bytes.IndexByte(replies[at:], '-')
@@ -66,7 +67,7 @@ func (e *Errors) recordCommandError(cmd *command.Command, line, client string) {
 	if c == invalid && cmd.Name == "exec" { // if EXEC itself was rejected, the cause follows the EXECABORT prefix
 		c = classifyError(strings.TrimPrefix(line, "EXECABORT Transaction discarded because of: "))
 	}
-	if !isUsedByLimiters(cmd) && (c != noAuth || cmd.Group == "connection") { // auth errors count for other commands too: some libraries give up at INFO
+	if !isUsedByLimiters(cmd) && (c != noAuth || cmd.Group == "connection") { // missing auth also counts for commands such as INFO, where some libraries give up
 		return
 	}
 	scripted := cmd.Group == "scripts" || cmd.Name == "exec"

@@ -45,7 +45,7 @@ var loggableErrors = regexp.MustCompile(strings.Join([]string{
 
 var policyName = regexp.MustCompile(`^ERR unknown (?:policy|rule) '[^']*'`)
 
-// loggableErrorText returns the part of the error of a script or transaction that may be logged, or "".
+// loggableErrorText returns the part of a script or transaction error that is safe to log, or "".
 func loggableErrorText(line string, c cause) string {
 	if c == unknownPolicy { // as outside of scripts, the name of a policy is no secret
 		return policyName.FindString(line)

@@ -7,9 +7,9 @@ import (
 	"github.com/stint-dev/stint/server/local"
 )
 
-// sealableStore wraps a single node's store so that no decision is acknowledged after the final flush. Such late
-// decisions can happen because shutdown cannot stop the host application's goroutines, such as a handler that waits
-// for a request body.
+// sealableStore wraps a single node's store so that a decision that misses the final flush is not acknowledged.
+// Such late decisions can happen because shutdown cannot stop the host application's goroutines, such as a handler
+// that waits for a request body.
 type sealableStore struct {
 	*local.Store
 	sealed atomic.Bool // if still false after a decision, the final flush includes that decision

@@ -21,11 +21,12 @@ type Cluster struct {
 	TLS  bool   // whether the Cluster port uses TLS
 
 	Leads  func() bool            // reports whether this node is the leader; nil without Raft
-	Shards func() *store.ShardMap // is nil or returns nil if the cluster is not sharded
+	Shards func() *store.ShardMap // returns the shard map; without sharding, the func or its result is nil
 }
 
-// PublicAddr returns the address at which other machines can reach a listener, or "" if no such address is known.
-// advertise and raftAddr may be empty.
+// PublicAddr returns the address to publish for a listener. It returns "" if the address is unknown, or if the
+// listener is on loopback with no advertised address while the Raft port is not on loopback. advertise and raftAddr
+// may be empty.
 func PublicAddr(bound net.Addr, advertise, raftAddr string) string {
 	e, ok := parseEndpoint(cmp.Or(advertise, bound.String()))
 	raft, hasRaft := parseEndpoint(raftAddr)

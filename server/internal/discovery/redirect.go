@@ -27,7 +27,7 @@ func (cl *Client) Begin() {
 	cl.routes = routingSnapshot{shards: cl.cluster.shardMap(), leads: cl.cluster.isLeader()}
 }
 
-// Redirect is the slot of a command, and the node that should get it.
+// Redirect is a MOVED redirection: the command's hash slot, and the node to send the command to.
 type Redirect struct {
 	slot uint16
 	to   endpoint

@@ -44,8 +44,8 @@ type TLS struct {
 	from, config *tls.Config
 }
 
-// Listen opens host:port or tls:host:port. It returns t if the address has TLS, and nil otherwise. Connections are
-// plain in both cases, until they are passed to Server.
+// Listen opens a listener on host:port or tls:host:port. The returned *TLS is t if addr has the tls: prefix, and
+// nil otherwise. The listener itself does no TLS: pass each connection to TLS.Server.
 func Listen(ctx context.Context, addr string, t *TLS) (net.Listener, *TLS, error) {
 	bare, secure := strings.CutPrefix(addr, "tls:")
 	switch {
@@ -94,8 +94,8 @@ func (t *TLS) Server(c net.Conn) net.Conn {
 	return tls.Server(c, t.config)
 }
 
-// Handshake performs the TLS handshake if c is a TLS connection. It calls report on failure, unless the client sent
-// nothing, as with a TCP probe.
+// Handshake performs the TLS handshake if c is a TLS connection. It calls report on failure, unless the server
+// closed the connection or the client sent nothing, as with a TCP probe.
 func Handshake(c net.Conn, report func(check.WiringCause, ...any)) error {
 	t, ok := c.(*tls.Conn)
 	if !ok {

@@ -55,7 +55,8 @@ func (s *Server) admitCall(ctx context.Context, call *tap.Info) (context.Context
 		return ctx, errToken
 	}
 
-	// Every sign of a misconfigured Envoy is reported, so that one look at the log shows all there is to fix.
+	// Report every misconfiguration of this call, not just the first, so that the log shows everything that needs
+	// fixing.
 	var err error
 	if s.Call == nil || (s.HasRules != nil && !s.HasRules()) {
 		s.reportMisconfiguration(ctx, check.WiringEnvoyNoRules)

@@ -64,7 +64,8 @@ func (s *crossShardCheck) hasFailed() bool {
 	return s.failure.reply != nil || s.failure.outcome != store.Decided
 }
 
-// maxIndependent bounds the goroutines of one pipeline.
+// maxIndependent is the maximum number of cross-shard requests of one pipeline that run concurrently, each on its
+// own goroutine.
 const maxIndependent = 256
 
 // countIndependentRequests returns how many leading LIMITALL, ENFORCE or SETTLE requests can run concurrently.
@@ -133,7 +134,7 @@ func (c *batchRunner) runCrossShard(r *store.Request, modes [][]policy.FailMode,
 	}
 	line, _ := check.ErrorOf(s.failure.reply)
 	wasRepeat := slices.ContainsFunc(s.rows, func(r limitState) bool { return r.Reason == check.ReasonRepeat })
-	if s.charged && !wasRepeat && strings.HasPrefix(string(line), "OOM ") { // tell CHECK, whose retry will find the receipts of these charges
+	if s.charged && !wasRepeat && strings.HasPrefix(string(line), "OOM ") { // CHECK retries after OOM, and must know that its first attempt was partly charged
 		return errorResult(string(line) + check.PartlyCharged)
 	}
 	return s.failure
@@ -221,7 +222,8 @@ func (s *crossShardCheck) prepareLimits(limits []int) {
 	s.sendLimits(limits, true)
 }
 
-// requestsLeft is how many more requests like this one a limit allows.
+// requestsLeft returns how many more requests of the same cost limit i would allow. It returns math.MaxInt64 if the
+// cost is 0 or the row's reason is not "ok".
 func (s *crossShardCheck) requestsLeft(i int) int64 {
 	cost := s.check.Limits[i].Cost
 	if cost <= 0 || s.rows[i].Reason != check.ReasonOK {

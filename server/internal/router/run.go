@@ -14,8 +14,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Run implements store.Store. With shards it waits for the outcome, and may decide only some requests of a batch, as
-// ask.Asker.Partial describes. Requests for one slot run in their order.
+// Run implements store.Store. In a sharded cluster, it blocks until the outcome is known, and may decide only some
+// requests of the batch: see ask.Asker.Partial. Requests for the same slot run in order.
 func (r *Router) Run(b *store.Batch) bool {
 	if r.isUnsupportedRevisionPoll(b) {
 		w := resp.Writer{B: b.Out, Proto: b.Requests[0].Proto}

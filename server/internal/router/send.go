@@ -102,7 +102,8 @@ func (c *batchRunner) shouldRetry(p *shardBatch) bool {
 	return true
 }
 
-// lagCooldown is how long a shard counts as lagging after it has failed a request.
+// lagCooldown is how long requests fail fast after one has failed because its shard lacked a revision. See
+// shouldWaitForRevision.
 const lagCooldown = time.Second
 
 // shouldWaitForRevision reports whether a request should wait for its shard to receive a revision. After one such

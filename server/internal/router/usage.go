@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/usagescan"
 )
 
-// runUsageScanStep runs one step of USAGESCAN on the shard of its cursor. The shards end the scan themselves, once they have
-// read every slot, so an outdated map cannot make it miss keys.
+// runUsageScanStep runs one USAGESCAN step on the cursor's shard. The scan ends only when a shard finds that every
+// slot has been read, so a stale shard map on this node cannot cause missed keys.
 func (c *batchRunner) runUsageScanStep(m *store.ShardMap, r *store.Request) result {
 	cursor, ok := usagescan.ParseCursor(r.Args[2])
 	if !ok {

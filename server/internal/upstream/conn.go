@@ -182,7 +182,7 @@ func (c *conn) readLoop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.first != nil {
-		c.onLost(cmp.Or(c.err, err)) // before failing the calls, so that they do not redial this node
+		c.onLost(cmp.Or(c.err, err)) // before failing the calls, so that their callers do not redial this node
 	}
 	c.closeLocked(err)
 	for c.first != nil {

@@ -66,7 +66,8 @@ func (s *Store) handleNodeUnavailable(n *node, err error) {
 	}
 }
 
-// isIndeterminateError reports whether a node does not know if a command was applied.
+// isIndeterminateError reports whether err is INDETERMINATE, meaning that the command may or may not have been
+// applied.
 func isIndeterminateError(err error) bool { return errorCode(err) == "INDETERMINATE" }
 
 // recentWindow is how long an error stays in Status, and the minimum interval between repeated log lines.
@@ -78,8 +79,9 @@ type problem struct {
 	at, logged time.Time
 }
 
-// reportError counts and logs an error that does not cause a failover. A permission error disables a limit just as
-// an outage does, but no health check shows it.
+// reportError counts and logs an error that does not cause a failover: a permission error, or a failure to read the
+// upstream's configuration. A permission error disables a limit just as an outage does, but no health check shows
+// it.
 func (s *Store) reportError(err error) {
 	s.errors.Add(1)
 	old, p := s.problem.Load(), &problem{text: err.Error(), at: time.Now()}

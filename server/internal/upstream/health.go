@@ -26,7 +26,7 @@ func (s *Store) markDegraded(reason string) {
 	}
 }
 
-// Degraded says in one line why the upstream has recently left some limits undecided, or is empty.
+// Degraded returns a one-line reason if the upstream has recently left some limits undecided, and "" otherwise.
 func (s *Store) Degraded() string { return s.degraded.Load().textIfNewerThan(degradedFor) }
 
 // textIfNewerThan returns the problem's text, or "" if the problem occurred at least age ago.

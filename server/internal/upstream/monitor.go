@@ -34,8 +34,8 @@ func (s *Store) swapRoute(old *route, next route) {
 	}
 }
 
-// waitForNode returns the current node. It waits only for the first search after a failure, so that an outage does not
-// cost every request a timeout.
+// waitForNode returns the current node. After a node fails, it waits for the first attempt to find a replacement.
+// If that attempt fails too, it returns an error at once, so that an outage does not cost every request a timeout.
 func (s *Store) waitForNode(deadline time.Time) (*node, error) {
 	for {
 		r := s.route.Load()

@@ -136,7 +136,8 @@ func replacePolicies(set *policy.Set, fromFile, others []policy.Policy, number u
 	return nil
 }
 
-// preloadRulesAndLogRevision parses the rules of a new revision before a request has to, and logs the revision.
+// preloadRulesAndLogRevision parses the rules of a new revision eagerly, so that no request has to, and logs the
+// revision.
 func (s *Store) preloadRulesAndLogRevision(r *revision.Revision) {
 	if s.rulesProblem() == "" && r.Number > 0 { // otherwise rules.Live logs the problem
 		s.o.Log.Info("this sidecar follows a revision of its upstream", "revision", r.Number, "author", r.Author, "source", string(r.Source), "for", s.followedRuleKinds())
@@ -151,7 +152,8 @@ func (s *Store) followedRuleKinds() string {
 	return strings.Join(kinds, ",")
 }
 
-// rulesProblem says in one line why the sidecar does not enforce the rules of the revision that it follows, or is empty.
+// rulesProblem returns a one-line reason if the sidecar cannot enforce the rules of its current revision, and ""
+// otherwise.
 func (s *Store) rulesProblem() string {
 	if len(s.o.Follows) > 0 {
 		if err := s.o.Rules.Trouble(); err != nil {

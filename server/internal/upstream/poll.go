@@ -30,7 +30,7 @@ const (
 
 // pollResult is the configuration that a node returned to one poll.
 type pollResult struct {
-	err            error // a permission error or an invalid reply; the node is still usable
+	err            error // a NOPERM or ERR reply, or a malformed reply; the node is still usable
 	lacksRevisions bool  // the node, or another in its cluster, does not support revisions
 	// lacksKeys is set if the user may list the policies but not read the rules. That is enough for a sidecar
 	// without gateways.

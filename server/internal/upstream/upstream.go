@@ -1,8 +1,9 @@
 // Package upstream is the store of a sidecar. It decides hot keys with borrowed tokens, and forwards other limiter
 // commands to a server or a cluster. Sessions, gateways, users and failure modes work as on any server.
 //
-// A request is retried only if a node reports that it did not run. If no node ran the request, the outcome is
-// store.NotApplied. If the request was sent but got no reply, the outcome is store.Unknown.
+// Once a request has been sent, this package resends it only if the node reports that the request did not run. If
+// no node ran the request, the outcome is store.NotApplied. If the request was sent but got no reply, the outcome
+// is store.Unknown.
 package upstream
 
 import (
@@ -43,8 +44,8 @@ type Options struct {
 	Rules   *rules.Catalog  // the rules of the revision in Keyspace
 }
 
-// Store is a store.Store that may decide a part of a batch: see ask.Asker.Partial. Make it with New, then Start and
-// Close it. Its methods are safe for concurrent use.
+// Store is a sidecar's store.Store. It may decide only some requests of a batch: see ask.Asker.Partial. Create it
+// with New, then call Start and finally Close. Its methods are safe for concurrent use.
 type Store struct {
 	// Now returns the time for the sidecar's decisions, in Unix nanoseconds. It may be replaced before the first
 	// request.
@@ -117,7 +118,7 @@ func (s *Store) Start(table *command.Table, failed func(cmd int32, reply []byte)
 	s.borrower = borrow.New(s.sendBorrows)
 }
 
-// Close returns the loans and closes the connections, within two seconds.
+// Close gives borrowed tokens back to the upstream and closes the connections. It takes at most two seconds.
 func (s *Store) Close() {
 	if s.borrower != nil {
 		s.borrower.Close()
@@ -154,7 +155,7 @@ func (s *Store) Name() string { return s.name }
 // Sidecars returns the number of sidecars that share each limit in the "local" failure mode.
 func (s *Store) Sidecars() int { return s.o.Sidecars }
 
-// Down says in one line why nothing can be forwarded, or is empty.
+// Down returns a one-line reason if no upstream node is available, and "" otherwise.
 func (s *Store) Down() string { return s.route.Load().downReason() }
 
 func (r *route) downReason() string {
@@ -171,7 +172,7 @@ type Status struct {
 	Degraded     string    // why the upstream recently left some limits undecided
 	Memory       string    // a warning if the upstream's memory is nearly full
 	Connects     int64     // how often a node was chosen
-	Errors       int64     // number of permission errors and failures to read policies
+	Errors       int64     // number of permission errors and failures to read the configuration
 	RecentError  string    // the last such error, if under a minute old
 	PoliciesRead time.Time // when the policies were last read; zero if never
 
@@ -185,7 +186,7 @@ type Status struct {
 	Keys, Tokens     int64 // keys and tokens currently on loan
 }
 
-// Status returns the state at about this time.
+// Status returns the sidecar's current state. The fields are not read atomically.
 func (s *Store) Status() Status {
 	r, loans := s.route.Load(), s.borrower.Stats()
 	status := Status{

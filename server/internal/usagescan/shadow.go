@@ -14,7 +14,7 @@ type shadowUse int
 
 const (
 	noShadow   shadowUse = iota
-	someShadow           // shadow mode in a rule, a check or an earlier policy version has let a request pass
+	someShadow           // a request has passed in shadow mode, set by a rule, a check or an earlier policy version
 	allShadow            // the policy has SHADOW
 )
 

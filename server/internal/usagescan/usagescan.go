@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// After these errors a new scan can succeed.
+// These errors invalidate the cursor, but a new scan can succeed.
 var (
 	ErrMoved  = staleCursorError("slots have moved between shards")
 	errLeader = staleCursorError("the server has restarted or its leader has changed")
@@ -28,7 +28,7 @@ func staleCursorError(reason string) error {
 // Query says which usage to show. It must be the same in all steps of a scan.
 type Query struct {
 	Dates   Dates // if zero, selects the period that was current when the scan began
-	Ended   bool  // match periods by their LastDay; once Dates are past, no request can change the selection
+	Ended   bool  // match periods by their last day instead of their first; once Dates are past, the selection is final
 	Over    int64 // only keys that have used at least this percentage of their limit
 	Partial bool  // export the stored usage even if it may be incomplete
 	DB      uint8 // the selected database
