@@ -167,7 +167,7 @@ func (us *Users) handleACLLoad(c *command.ConnCtx) {
 	if us.Reload == nil {
 		c.W.Error("ERR This Redis instance is not configured to use an ACL file: start stint with --aclfile")
 	} else if err := us.Reload(); err != nil {
-		c.W.Error("ERR " + strings.Join(strings.Fields(err.Error()), " ") + "; the users from before stay in use")
+		c.W.Error("ERR " + strings.Join(strings.Fields(err.Error()), " ") + "; the previously loaded users remain in effect")
 	} else {
 		c.W.OK()
 	}

@@ -109,12 +109,12 @@ const maxFile = 4 << 20
 func (us *Users) Read(path string, hasRequirePass bool) (*Set, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("the users cannot be read: %w", err)
+		return nil, fmt.Errorf("the ACL file cannot be read: %w", err)
 	}
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err != nil {
-		return nil, fmt.Errorf("the users cannot be read: %w", err)
+		return nil, fmt.Errorf("the ACL file cannot be read: %w", err)
 	}
 	if len(data) > maxFile {
 		return nil, fmt.Errorf("%s is larger than %d MiB: is it the right file?", path, maxFile>>20)

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-var errPanic = status.Error(codes.Internal, "the call has failed: the log of the server says why")
+var errPanic = status.Error(codes.Internal, "internal error: see the server's log")
 
 // recoverUnaryInterceptor turns a panic in a health check into an error for that call.
 func (s *Service) recoverUnaryInterceptor(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (_ any, err error) {

@@ -121,5 +121,5 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	// and GracefulStop then returns.
 	_ = s.conns.Close()
 	s.conns.closeConnsIf(func(*conn) bool { return true })
-	return fmt.Errorf("calls over gRPC were cut off: %w", ctx.Err())
+	return fmt.Errorf("shutdown aborted gRPC calls in flight: %w", ctx.Err())
 }

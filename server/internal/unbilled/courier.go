@@ -63,7 +63,7 @@ func (c *Courier) Finish() {
 		c.sendPendingCounts() // also send counts that accumulated behind a retried delivery
 	}
 	for name, n := range c.Tally.Pending() {
-		c.Log.Warn("the counts of unrecorded usage could not be stored before the stop, so stint usage may not report them",
+		c.Log.Warn("the counts of unrecorded usage could not be stored before shutdown, so stint usage may not report them",
 			"policy", name, "allowed", n.Allowed, "allowed_units", n.AllowedUnits, "late", n.Late, "late_units", n.LateUnits)
 	}
 }

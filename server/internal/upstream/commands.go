@@ -41,7 +41,7 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 			}
 		}
 	case c.Name == "hello" && isSidecarHello(args):
-		return "ERR this is a sidecar of " + s.name + ", and cannot be an upstream: give --upstream the address of a server that keeps the limits"
+		return "ERR this is a sidecar of " + s.name + ", and cannot be an upstream: give --upstream the address of a server that is not a sidecar"
 	case inMulti && !c.Store() && (c.Group != "transactions" || c.Name == "unwatch") && c.Name != "quit" && c.Name != "reset":
 		return "ERR this is a sidecar, whose transactions run at its upstream " + s.name + ": send " + displayName(c) + " outside of MULTI"
 	}

@@ -91,7 +91,7 @@ func (s *Store) reportError(err error) {
 		p.logged = p.at
 	}
 	if s.problem.CompareAndSwap(old, p) && logs {
-		s.o.Log.Error("the upstream rejected a command from this sidecar: see the required permissions in docs/guides/hot-keys.md; this is logged once a minute at most", "upstream", s.name, "error", err)
+		s.o.Log.Error("the upstream rejected a command, or this sidecar cannot load the upstream's configuration: for a permission error, see docs/guides/hot-keys.md; this is logged once a minute at most", "upstream", s.name, "error", err)
 	}
 }
 

@@ -137,7 +137,7 @@ func (s *Store) dialAndLogin(n *node, db, proto uint8, timeout time.Duration, on
 	err = c.roundTrip(call)
 	if refused := cmp.Or(errorFromReply(call.reply(0)), errorFromReply(call.reply(call.count-2)), err); refused != nil {
 		if errorCode(refused) == "NOAUTH" {
-			refused = replyError("NOAUTH the upstream wants a password: set --upstream-password-file")
+			refused = replyError("NOAUTH the upstream requires a password: set --upstream-password-file")
 		}
 		c.close(refused)
 		return nil, refused

@@ -212,7 +212,7 @@ func (s *Store) classifyOutcome(f forwardedRequest, b *store.Batch) (store.Outco
 func reasonFromError(err error) store.Reason { return store.CauseOther.Reason(err.Error()) }
 
 // reasonLacksEnforce makes ask.Asker fall back from ENFORCE to older commands.
-var reasonLacksEnforce = store.CauseUnknownCommand.Reason(" ENFORCE: the upstream is of an older release")
+var reasonLacksEnforce = store.CauseUnknownCommand.Reason(" ENFORCE: the upstream runs an older release")
 
 // isEnforceBatch reports whether b is a single ENFORCE, as sent for a gateway's request.
 func (s *Store) isEnforceBatch(b *store.Batch) bool {

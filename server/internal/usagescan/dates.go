@@ -92,5 +92,5 @@ func (d Dates) checkHistoryCoversEndDates(p *engine.Policy, now int64) error {
 }
 
 func (d Dates) noHistoryError(p *engine.Policy) error {
-	return fmt.Errorf("NOHISTORY policy '%s' has not kept %s: without the option HISTORY, a period is gone when it ends", p.Name, d.text)
+	return fmt.Errorf("NOHISTORY policy '%s' has not kept %s: without the option HISTORY, usage is discarded when its period ends", p.Name, d.text)
 }
