@@ -102,8 +102,8 @@ func (c *batchRunner) shouldRetry(p *shardBatch) bool {
 	return true
 }
 
-// lagCooldown is how long requests fail fast after one has failed because its shard lacked a revision. See
-// shouldWaitForRevision.
+// lagCooldown is how long the router stops waiting for lagging shards after a request has failed because its shard
+// lacked a revision. See shouldWaitForRevision.
 const lagCooldown = time.Second
 
 // shouldWaitForRevision reports whether a request should wait for its shard to receive a revision. After one such
