@@ -74,7 +74,7 @@ function captureTimers(): Timers {
   };
 }
 
-function captureReadings(): Omit<Clock, keyof Timers> {
+function captureClocks(): Omit<Clock, keyof Timers> {
   // eslint-disable-next-line no-restricted-globals, no-restricted-properties -- workerd has no contexts, and its uptime is always 0
   if (IS_WORKERD) return { readWall: Date.now, readMonotonic: performance.now.bind(performance) };
   return {
@@ -84,4 +84,4 @@ function captureReadings(): Omit<Clock, keyof Timers> {
 }
 
 /** The package's own tests replace its members to run in virtual time. */
-export const clock: Clock = { ...captureTimers(), ...captureReadings() };
+export const clock: Clock = { ...captureTimers(), ...captureClocks() };

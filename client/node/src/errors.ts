@@ -84,12 +84,12 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
 }
 
 /** The server checks the exact length. A huge argument must not reach it, because it would close the shared connection. */
-export function checkName(what: string, name: unknown): string {
-  if (typeof name !== "string") throw new InvalidRequest(`a ${what} is a string, not of type ${typeof name}`);
-  if (name === "" || name.length > MAX_KEY) throw new InvalidRequest(`a ${what} has 1 to ${MAX_KEY} bytes, not ${Buffer.byteLength(name)}`);
+export function checkName(label: string, name: unknown): string {
+  if (typeof name !== "string") throw new InvalidRequest(`a ${label} is a string, not of type ${typeof name}`);
+  if (name === "" || name.length > MAX_KEY) throw new InvalidRequest(`a ${label} has 1 to ${MAX_KEY} bytes, not ${Buffer.byteLength(name)}`);
   return name;
 }
 
-export function checkMs(name: string, ms: unknown, least: number, most: number): void {
-  if (typeof ms !== "number" || !(ms >= least && ms <= most)) throw new TypeError(`${name} must be a number from ${least} to ${most}, not ${String(ms)}`);
+export function checkMs(name: string, ms: unknown, min: number, max: number): void {
+  if (typeof ms !== "number" || !(ms >= min && ms <= max)) throw new TypeError(`${name} must be a number from ${min} to ${max}, not ${String(ms)}`);
 }

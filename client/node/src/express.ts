@@ -1,12 +1,12 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Request, RequestHandler } from "express";
 import "./index.js"; // loads all that needs Node's modules: see runtime.ts
-import { makeSlot } from "./slot.js";
+import { makeWeakField } from "./weakfield.js";
 import { addFields } from "./web/fields.js";
 import { forgetCharges } from "./web/layers.js";
-import { type Exchange, type Framework, Gate, type MiddlewareOptions } from "./web/middleware.js";
-import { ALLOW_METHODS, type Evidence, hasPreflightFields, intercept } from "./web/outcome.js";
-import type { Cures } from "./web/warnings.js";
+import { type Exchange, type Framework, MiddlewareLayer, type MiddlewareOptions } from "./web/middleware.js";
+import { ALLOW_METHODS, type HandlerEvidence, hasPreflightFields, intercept } from "./web/outcome.js";
+import type { SetupHints } from "./web/warnings.js";
 
 export { header } from "./web/keys.js";
 export type RateLimitOptions = MiddlewareOptions<Request>;
@@ -18,7 +18,7 @@ interface Router {
 }
 
 /** Express's additions to a request, which one of plain `http` lacks. */
-interface Additions {
+interface ExpressFields {
   /** Express 4 has `_router`, and throws if `router` is read. */
   app?: { settings?: Record<string, unknown>; _router?: unknown; router?: unknown };
   route?: unknown;
@@ -26,19 +26,19 @@ interface Additions {
   next?: unknown;
 }
 
-const EXPRESS_CURES: Cures = {
+const EXPRESS_HINTS: SetupHints = {
   socket: 'call app.set("trust proxy", 1)',
   proxy: 'set "trust proxy" to the addresses or the number of your proxies, as in app.set("trust proxy", 1)',
   cors: "call app.use(cors()) before app.use(rateLimit(...))",
   hiddenHandler: "a handler in the same route",
 };
 const SET_IP = "set req.ip before the limiter to the address that your own proxy has added to X-Forwarded-For";
-const PLAIN_CURES: Cures = { socket: SET_IP, proxy: SET_IP, cors: "add the CORS headers and respond to OPTIONS before you call the limiter", hiddenHandler: "a handler behind it" };
+const PLAIN_HINTS: SetupHints = { socket: SET_IP, proxy: SET_IP, cors: "add the CORS headers and respond to OPTIONS before you call the limiter", hiddenHandler: "a handler behind it" };
 
 const EXPRESS: Framework<Request> = {
-  cures: (req) => ((req as Additions).app ? EXPRESS_CURES : PLAIN_CURES),
-  trustsEveryProxy: (req) => (req as Additions).app?.settings?.["trust proxy"] === true,
-  observe: observeLayers,
+  hints: (req) => ((req as ExpressFields).app ? EXPRESS_HINTS : PLAIN_HINTS),
+  trustsEveryProxy: (req) => (req as ExpressFields).app?.settings?.["trust proxy"] === true,
+  observePreflight: observeLayers,
 };
 
 /**
@@ -46,12 +46,12 @@ const EXPRESS: Framework<Request> = {
  * which follows the setting `trust proxy`, or else that of the socket.
  */
 export function rateLimit(options: RateLimitOptions): PlainHandler & RequestHandler {
-  const gate = new Gate(options, EXPRESS);
+  const layer = new MiddlewareLayer(options, EXPRESS);
   return (incoming: IncomingMessage, res: ServerResponse, next: (error?: unknown) => void) => {
     const req = incoming as Request;
-    watchDispatches(req);
+    watchSubrequests(req);
     const exchange = { request: req, incoming: req, response: res, reply: undefined, ip: req.ip ?? req.socket.remoteAddress };
-    gate
+    layer
       .decide(exchange)
       .then((verdict) => {
         // Earlier middleware has begun a stream, or has responded after a timeout.
@@ -68,14 +68,14 @@ export function rateLimit(options: RateLimitOptions): PlainHandler & RequestHand
 
 const watched = new WeakSet<Router>();
 /** The main routers of the apps in which a request has met a limiter, outermost first. */
-const visited = makeSlot<IncomingMessage, Router[]>();
+const visited = makeWeakField<IncomingMessage, Router[]>();
 
 /**
  * A request that enters such an app again is a subrequest. Nothing on the request shows that: with the same URL twice,
  * it looks like one that goes through several routers.
  */
-function watchDispatches(req: Request): void {
-  const { app } = req as Additions;
+function watchSubrequests(req: Request): void {
+  const { app } = req as ExpressFields;
   const router = (app?._router ?? app?.router) as Router | undefined;
   if (typeof router?.handle !== "function") return;
   const routers = visited.get(req);
@@ -83,10 +83,10 @@ function watchDispatches(req: Request): void {
   else if (!routers.includes(router)) routers.push(router);
   if (watched.has(router)) return;
   watched.add(router);
-  forgetOnReentry(router);
+  forgetChargesOnReentry(router);
 }
 
-function forgetOnReentry(router: Router): void {
+function forgetChargesOnReentry(router: Router): void {
   intercept(router, "handle", (req, res) => {
     const routers = visited.get(req as IncomingMessage);
     if (!routers?.includes(router)) return;
@@ -96,13 +96,13 @@ function forgetOnReentry(router: Router): void {
 }
 
 /** Several limiters share one observer of a request. */
-const observed = makeSlot<Request, Evidence>();
+const observed = makeWeakField<Request, HandlerEvidence>();
 
 /** A route is no proof of a handler, because `app.options("/", cors())` is one too. What counts is who sets the CORS fields. */
-function observeLayers({ request, response }: Exchange<Request>): Evidence {
+function observeLayers({ request, response }: Exchange<Request>): HandlerEvidence {
   const known = observed.get(request);
   if (known) return known;
-  const req = request as Additions;
+  const req = request as ExpressFields;
   let inheritsCors = hasPreflightFields(response);
   intercept(response, "setHeader", (name) => {
     if (String(name).toLowerCase() === ALLOW_METHODS) inheritsCors = false;
@@ -118,9 +118,9 @@ function observeLayers({ request, response }: Exchange<Request>): Evidence {
       inheritsCors = hasPreflightFields(response);
     },
   });
-  const evidence: Evidence = {
+  const evidence: HandlerEvidence = {
     ranHandler: () => false,
-    isOwnResponse: ({ status, body, ended, hasAllow, repeatsAllow }) => {
+    isFrameworkResponse: ({ status, body, ended, hasAllow, repeatsAllow }) => {
       if (repeatsAllow) return true;
       // On plain `http`, these may come from any router. Express itself never sends them.
       if (req.app === undefined) return status === 405 || (hasAllow && ended && body === "");

@@ -1,10 +1,10 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest, HookHandlerDoneFunction, RouteHandlerMethod } from "fastify";
 import "./index.js"; // loads all that needs Node's modules: see runtime.ts
-import { makeSlot } from "./slot.js";
+import { makeWeakField } from "./weakfield.js";
 import { addFields } from "./web/fields.js";
-import { type Exchange, type Framework, Gate, type MiddlewareOptions, type Verdict } from "./web/middleware.js";
-import { type Evidence, hasPreflightFields, intercept } from "./web/outcome.js";
-import type { Cures } from "./web/warnings.js";
+import { type Exchange, type Framework, MiddlewareLayer, type MiddlewareOptions, type Verdict } from "./web/middleware.js";
+import { type HandlerEvidence, hasPreflightFields, intercept } from "./web/outcome.js";
+import type { SetupHints } from "./web/warnings.js";
 
 export { header } from "./web/keys.js";
 
@@ -17,7 +17,7 @@ export type RateLimitOptions = MiddlewareOptions<FastifyRequest> & {
 
 type Hook = (request: FastifyRequest, reply: FastifyReply, done: HookHandlerDoneFunction) => void;
 
-const CURES: Cures = {
+const HINTS: SetupHints = {
   socket: "create the server with trustProxy: (address, hop) => hop === 0",
   proxy: 'set trustProxy to the addresses of your proxies, as in Fastify({ trustProxy: "10.0.0.0/8" })',
   cors: "register @fastify/cors before the limiter",
@@ -25,31 +25,31 @@ const CURES: Cures = {
 };
 
 const FASTIFY: Framework<FastifyRequest> = {
-  cures: () => CURES,
+  hints: () => HINTS,
   trustsEveryProxy: () => false, // Fastify does not show its option
-  observe: observeHooks,
+  observePreflight: observeHooks,
 };
 
 /** The requests of OPTIONS that have got as far as their route's handler. */
-const handled = makeSlot<FastifyRequest, true>();
+const handled = makeWeakField<FastifyRequest, true>();
 
 /** Returns a hook for single routes. The client's address is `request.ip`, which follows the option `trustProxy`. */
 export function rateLimitHook(options: MiddlewareOptions<FastifyRequest>): Hook {
-  const gate = new Gate(options, FASTIFY);
-  return makeHook((exchange) => gate.decide(exchange, reachesHandler(exchange.request)));
+  const layer = new MiddlewareLayer(options, FASTIFY);
+  return makeHook((exchange) => layer.decide(exchange, reachesHandler(exchange.request)));
 }
 
 /** A plugin that limits all routes of the context in which it is registered. */
 export function rateLimit(app: FastifyInstance, { hook = "onRequest", ...options }: RateLimitOptions): Promise<void> {
   return new Promise((resolve) => {
     if (!HOOKS.includes(hook)) throw new TypeError(`the option hook must be one of ${HOOKS.join(", ")}`);
-    const gate = new Gate(options, FASTIFY);
+    const layer = new MiddlewareLayer(options, FASTIFY);
     const isLast = hook === "preHandler";
     // All three take the same function.
-    app.addHook(hook as "onRequest", makeHook((exchange) => gate.decide(exchange, isLast && reachesHandler(exchange.request))));
+    app.addHook(hook as "onRequest", makeHook((exchange) => layer.decide(exchange, isLast && reachesHandler(exchange.request))));
     if (!isLast) {
       // A later hook may answer a preflight, which is therefore checked only when its handler is next.
-      const check = makeHook((exchange) => gate.decideBeforeHandler(exchange));
+      const check = makeHook((exchange) => layer.decideBeforeHandler(exchange));
       app.addHook("preHandler", (request, reply, done) => (reachesHandler(request) ? check(request, reply, done) : done()));
     }
     app.addHook("onRoute", (route) => void (route.handler = watchHandler(route.handler)));
@@ -79,7 +79,7 @@ function reachesHandler(request: FastifyRequest & { corsPreflightEnabled?: boole
   return request.corsPreflightEnabled !== false || corsIsOff;
 }
 
-function observeHooks(exchange: Exchange<FastifyRequest & { corsPreflightEnabled?: boolean }>): Evidence {
+function observeHooks(exchange: Exchange<FastifyRequest & { corsPreflightEnabled?: boolean }>): HandlerEvidence {
   const { request } = exchange;
   const reply = exchange.reply as FastifyReply;
   const hasCorsRoute = isCorsRoute(request);
@@ -90,7 +90,7 @@ function observeHooks(exchange: Exchange<FastifyRequest & { corsPreflightEnabled
   intercept(reply, "send", () => (sendsCors ??= hasPreflightFields(reply)));
   return {
     ranHandler: () => handled.get(request) === true && !hasCorsRoute,
-    isOwnResponse: ({ status, body, ended }) => {
+    isFrameworkResponse: ({ status, body, ended }) => {
       if (status === 404) return isUnrouted && body.startsWith('{"message":"Route OPTIONS:');
       // With preflightContinue, the route of @fastify/cors responds.
       return hasCorsRoute && request.corsPreflightEnabled === true && status === 200 && ended && body === "";

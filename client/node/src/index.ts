@@ -1,5 +1,5 @@
 // The package is CommonJS alone, which `import` loads too.
-import { endLoading } from "./runtime.js";
+import { removeRequireShim } from "./runtime.js";
 
 export { addressKey } from "./web/address.js";
 export type { Unsettled } from "./calls/backlog.js";
@@ -15,4 +15,4 @@ export type { UnsettledReason } from "./calls/settlement.js";
 // Compilers to CommonJS accept a default import, and look for it here.
 export * as default from "./index.js";
 
-endLoading();
+removeRequireShim();

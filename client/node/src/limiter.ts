@@ -3,21 +3,21 @@ import type { ConnectionOptions } from "node:tls";
 import { Backlog, type Unsettled } from "./calls/backlog.js";
 import { cancelCheck, withdrawOnAbort } from "./calls/cancel.js";
 import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./calls/plans.js";
-import { type MakeCheck, Policies } from "./calls/policies.js";
+import { type MakeCheck, PolicyCache } from "./calls/policies.js";
 import { SETTLED_MS } from "./calls/settlement.js";
 import { Waiters } from "./calls/waiters.js";
 import { Call } from "./connection/call.js";
 import { parseEndpoints } from "./connection/endpoint.js";
-import { kindOf } from "./connection/replies.js";
+import { errorKind } from "./connection/replies.js";
 import { DEFAULT_TIMEOUT_MS, Transport } from "./connection/transport.js";
 import { checkMs, checkName, checkOptions, Denied, InvalidRequest, Unavailable } from "./errors.js";
 import { Log } from "./log.js";
 import { counterName } from "./names.js";
-import { Accounts } from "./reservations/account.js";
-import { Handle, type OpenReservation } from "./reservations/open.js";
-import { Bill, checkCost, type Reservation } from "./reservations/reservation.js";
-import { checkId, decideOnce } from "./reservations/reuse.js";
-import { byFailureMode, type Limit, type Limits, type Override, parseCheck, parseOverrides, parsePeek, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
+import { OpenAccounts } from "./reservations/account.js";
+import { ReservationHandle, type OpenReservation } from "./reservations/open.js";
+import { TrackedCheck, checkCost, type Reservation } from "./reservations/reservation.js";
+import { checkId, checkWithGivenId } from "./reservations/reuse.js";
+import { isFailureModeReason, type Limit, type Limits, type Override, parseCheck, parseOverrides, parsePeek, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
 import { isAbort, MAX_TIMER_MS, sleep } from "./timers.js";
 
 const MAX_LIMITS = 64;
@@ -85,9 +85,9 @@ export class Limiter {
   readonly #log = new Log();
   readonly #waiters: Waiters;
   readonly #backlog: Backlog;
-  readonly #accounts: Accounts;
-  readonly #policies = new Policies();
-  readonly #makeCheck: MakeCheck = (limits, needsId) => this.#check(limits, needsId ? this.#newId() : this.#optionalId());
+  readonly #accounts: OpenAccounts;
+  readonly #policies = new PolicyCache();
+  readonly #makeCheck: MakeCheck = (limits, needsId) => this.#makeCheckCall(limits, needsId ? this.#newId() : this.#optionalId());
   readonly #idPrefix = randomBytes(12).toString("base64url");
   #ids = 0;
   #closed = false;
@@ -106,7 +106,7 @@ export class Limiter {
     this.#grants = new Transport(endpoints, options.timeoutMs, this.#log);
     this.#waiters = new Waiters(this.#transport);
     this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
-    this.#accounts = new Accounts(this.#backlog, this.#log);
+    this.#accounts = new OpenAccounts(this.#backlog, this.#log);
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
   }
@@ -130,15 +130,15 @@ export class Limiter {
   /** Checks a request against up to 64 limits. If one denies, none is charged. */
   limit(limits: readonly Limit[]): Promise<Result>;
   async limit(policy: string | readonly Limit[], key?: string, cost?: number): Promise<Result> {
-    const limits = toLimits(policy, key, cost);
-    return this.#decide(this.#check(limits, this.#optionalId()), limits);
+    const limits = parseLimits(policy, key, cost);
+    return this.#sendCheck(this.#makeCheckCall(limits, this.#optionalId()), limits);
   }
 
   /** Returns what `limit` would decide now, and charges nothing. The result has no headers. */
   async peek(policy: string, key: string, options: PeekOptions = {}): Promise<Result> {
     checkOptions(options, ["cost"]);
     const { cost = 1 } = options;
-    this.#checkOpen();
+    this.#throwIfClosed();
     const args = [checkName("policy", policy), checkName("key", key), String(checkCost(cost)), "PEEK"];
     return parsePeek(policy, await this.#transport.send(new Call("limit", args, Infinity)));
   }
@@ -146,13 +146,13 @@ export class Limiter {
   /** Checks a request against a token bucket without a policy, as in `throttle("alice", 20, "100/m")`. The result has no headers. */
   async throttle(key: string, capacity: number, rate: string | number, cost = 1): Promise<Result> {
     const args = [checkName("key", key), String(capacity), checkName("rate", String(rate)), String(checkCost(cost))];
-    const call = this.#call("throttle", args, this.#optionalId());
-    return this.#decide(call, [{ policy: "", key, cost }], parseThrottle);
+    const call = this.#makeCall("throttle", args, this.#optionalId());
+    return this.#sendCheck(call, [{ policy: "", key, cost }], parseThrottle);
   }
 
   /** Returns what a key has used of a calendar quota: the current period, and then those of its history. */
   async usage(policy: string, key: string): Promise<Period[]> {
-    this.#checkOpen();
+    this.#throwIfClosed();
     return parseUsage(await this.#transport.send(new Call("usage", [checkName("policy", policy), checkName("key", key)], Infinity)));
   }
 
@@ -161,11 +161,11 @@ export class Limiter {
     checkOptions(options, ["cost", "timeoutMs", "signal"]);
     const { cost = 1, timeoutMs = Infinity, signal } = options;
     checkMs("timeoutMs", timeoutMs, 0, Infinity);
-    const limits = toLimits(policy, key, cost);
+    const limits = parseLimits(policy, key, cost);
     // Each tier has a queue of its own, because a denial under one says nothing about another.
-    const result = await this.#waiters.take(`${policy}:${key}`, cost, timeoutMs, signal, {
+    const result = await this.#waiters.waitUntilAllowed(`${policy}:${key}`, cost, timeoutMs, signal, {
       make: (leftMs) => {
-        const call = this.#check(limits, this.#optionalId());
+        const call = this.#makeCheckCall(limits, this.#optionalId());
         if (leftMs < Infinity) call.args.push("MAXWAIT", `${Math.floor(Math.min(leftMs, MAX_TIMER_MS))}ms`);
         return call;
       },
@@ -185,12 +185,12 @@ export class Limiter {
   reserve<T>(limits: readonly Limit[], block: Block<T>): Promise<T>;
   reserve<T>(limits: readonly Limit[], options: ReserveOptions, block: Block<T>): Promise<T>;
   async reserve<T>(first: string | readonly Limit[], ...rest: unknown[]): Promise<T> {
-    const block = checkBlock(rest.pop() as Block<T>);
+    const block = checkCallback(rest.pop() as Block<T>);
     const { limits, onFailure, ttlMs, signal, id } = parseReservation(first, rest);
-    const { result, bill } = await this.#acquire(limits, ttlMs, id, signal);
+    const { result, tracked } = await this.#sendTrackedCheck(limits, ttlMs, id, signal);
     if (!result.allowed) throw new Denied(result);
-    const reservation: Reservation = { id: bill.id, result, signal: bill.signal, settle: (costs) => bill.record(costs) };
-    return this.#run(result, bill, signal, () => block(reservation), onFailure);
+    const reservation: Reservation = { id: tracked.id, result, signal: tracked.signal, settle: (costs) => tracked.recordCosts(costs) };
+    return this.#runAndSettle(result, tracked, signal, () => block(reservation), onFailure);
   }
 
   /**
@@ -202,16 +202,16 @@ export class Limiter {
   async open(first: string | readonly Limit[], ...rest: unknown[]): Promise<OpenReservation> {
     if (typeof rest.at(-1) === "function") throw new TypeError("open runs no function: use reserve for a block");
     const { limits, onFailure, ttlMs, signal, id } = parseReservation(first, rest);
-    const { result, bill } = await this.#acquire(limits, ttlMs, id, signal, false);
+    const { result, tracked } = await this.#sendTrackedCheck(limits, ttlMs, id, signal, false);
     if (!result.allowed) throw new Denied(result);
     try {
       await sleep(result.delayMs, signal);
       signal?.throwIfAborted();
     } catch (error) {
-      await bill.end();
+      await tracked.end();
       throw error;
     }
-    return new Handle(this.#accounts, bill, { ttlMs, onFailure }, result, signal);
+    return new ReservationHandle(this.#accounts, tracked, { ttlMs, onFailure }, result, signal);
   }
 
   /**
@@ -219,12 +219,12 @@ export class Limiter {
    * not know the ID. It is safe to repeat.
    */
   async settle(policy: string, key: string, id: string, cost: number): Promise<boolean> {
-    this.#checkOpen();
+    this.#throwIfClosed();
     const name = counterName(checkName("policy", policy), checkName("key", key));
     const call = new Call("settle", [name, checkId(id), String(checkCost(cost))], SETTLED_MS);
-    call.lane = "upkeep";
+    call.lane = "urgent";
     const reply = await this.#transport.send(call).catch((error: unknown) => {
-      if (kindOf(error) !== "cost_final") throw error;
+      if (errorKind(error) !== "cost_final") throw error;
       const what = `the ID ${JSON.stringify(id)} under ${JSON.stringify(policy)} is already settled at another cost than ${cost}`;
       throw new InvalidRequest(`${what}, and that is final: correct the invoice if it is wrong`);
     });
@@ -239,14 +239,14 @@ export class Limiter {
    * If the lease is lost, the signal is aborted, and LeaseLost is thrown when the block ends.
    */
   async lease<T>(policy: string, key: string, block: (signal: AbortSignal) => T | PromiseLike<T>): Promise<T> {
-    checkBlock(block);
-    const { result, bill } = await this.#acquire(toLimits(policy, key), this.#ttlMs);
-    if (result.limits[0]!.lease === undefined && !byFailureMode(result.reason)) {
-      if (result.allowed) await bill.end();
+    checkCallback(block);
+    const { result, tracked } = await this.#sendTrackedCheck(parseLimits(policy, key), this.#ttlMs);
+    if (result.limits[0]!.lease === undefined && !isFailureModeReason(result.reason)) {
+      if (result.allowed) await tracked.end();
       throw new InvalidRequest(`policy "${policy}" does not limit concurrency: use limit or reserve`);
     }
     if (!result.allowed) throw new Denied(result);
-    return this.#run(result, bill, undefined, () => block(bill.signal));
+    return this.#runAndSettle(result, tracked, undefined, () => block(tracked.signal));
   }
 
   /**
@@ -255,7 +255,7 @@ export class Limiter {
    */
   async grant(policy: string, key: string, units: number, options: GrantOptions): Promise<boolean> {
     const call = makeGrant(policy, key, units, options);
-    this.#checkOpen();
+    this.#throwIfClosed();
     try {
       return Number(await sendChange(this.#grants, call)) === 1;
     } catch (error) {
@@ -287,7 +287,7 @@ export class Limiter {
 
   /** Returns the overrides and blocks of a key, beginning with the one that applies. */
   async overrides(policy: string, key: string): Promise<Override[]> {
-    this.#checkOpen();
+    this.#throwIfClosed();
     return parseOverrides(await this.#transport.send(makeOverrideGet(policy, key)));
   }
 
@@ -308,7 +308,7 @@ export class Limiter {
   }
 
   /** Sends a check. Unless it is allowed, what it may have been charged is cancelled in the background. */
-  async #decide(call: Call, limits: Limits, parse = parseCheck): Promise<Result> {
+  async #sendCheck(call: Call, limits: Limits, parse = parseCheck): Promise<Result> {
     try {
       const result = parse(await this.#transport.send(call));
       if (!result.allowed) cancelCheck(this.#backlog, call, limits, result);
@@ -320,18 +320,18 @@ export class Limiter {
   }
 
   /** Sends a check with an ID, and keeps track of its receipts and leases if it is allowed. */
-  async #acquire(limits: Limits, ttlMs: number, givenId?: string, signal?: AbortSignal, keepsAlive = true): Promise<{ result: Result; bill: Bill }> {
+  async #sendTrackedCheck(limits: Limits, ttlMs: number, givenId?: string, signal?: AbortSignal, keepsAlive = true): Promise<{ result: Result; tracked: TrackedCheck }> {
     const id = givenId ?? this.#newId();
-    const call = this.#check(limits, id, ttlMs);
-    const bill = new Bill(this.#transport, this.#backlog, id, call, limits);
-    bill.keepsAlive = keepsAlive;
-    const decision = givenId === undefined ? this.#decide(call, limits) : decideOnce(this.#transport, this.#backlog, call, limits);
+    const call = this.#makeCheckCall(limits, id, ttlMs);
+    const tracked = new TrackedCheck(this.#transport, this.#backlog, id, call, limits);
+    tracked.keepsAlive = keepsAlive;
+    const decision = givenId === undefined ? this.#sendCheck(call, limits) : checkWithGivenId(this.#transport, this.#backlog, call, limits);
     const result = await withdrawOnAbort(decision, call, signal);
-    if (result.allowed) bill.decided(result);
-    return { result, bill };
+    if (result.allowed) tracked.recordResult(result);
+    return { result, tracked };
   }
 
-  async #run<T>(result: Result, bill: Bill, signal: AbortSignal | undefined, block: () => T | PromiseLike<T>, onFailure?: number[]): Promise<T> {
+  async #runAndSettle<T>(result: Result, tracked: TrackedCheck, signal: AbortSignal | undefined, block: () => T | PromiseLike<T>, onFailure?: number[]): Promise<T> {
     let started = false;
     let value: T;
     try {
@@ -340,44 +340,44 @@ export class Limiter {
       started = true;
       value = await block();
     } catch (error) {
-      const lost = bill.signal.reason as Error | undefined;
+      const lost = tracked.signal.reason as Error | undefined;
       const interrupted = lost !== undefined && (error === lost || (error as Error | undefined)?.cause === lost);
       // A caller who hangs up still pays.
-      if (started && (interrupted || signal?.aborted || isAbort(error))) bill.keep();
-      else if (started) bill.fallBackTo(onFailure);
-      await bill.end();
+      if (started && (interrupted || signal?.aborted || isAbort(error))) tracked.defaultToEstimates();
+      else if (started) tracked.defaultToCosts(onFailure);
+      await tracked.end();
       if (interrupted) throw lost;
-      if (bill.signal.aborted) this.#log.error("lease", (bill.signal.reason as Error).message);
+      if (tracked.signal.aborted) this.#log.error("lease", (tracked.signal.reason as Error).message);
       throw error;
     }
-    bill.keep();
-    const [error] = await bill.end();
-    const failure = (bill.signal.reason as Error | undefined) ?? error;
+    tracked.defaultToEstimates();
+    const [error] = await tracked.end();
+    const failure = (tracked.signal.reason as Error | undefined) ?? error;
     if (failure) throw failure;
     return value;
   }
 
-  #check(limits: Limits, id: string | undefined, ttlMs?: number): Call {
+  #makeCheckCall(limits: Limits, id: string | undefined, ttlMs?: number): Call {
     const args: string[] = [];
     for (const { policy, key, cost } of limits) args.push(policy, key, String(cost));
-    return this.#call("check", args, id, ttlMs);
+    return this.#makeCall("check", args, id, ttlMs);
   }
 
-  #call(name: string, args: string[], id: string | undefined, ttlMs = this.#ttlMs): Call {
-    this.#checkOpen();
+  #makeCall(name: string, args: string[], id: string | undefined, ttlMs = this.#ttlMs): Call {
+    this.#throwIfClosed();
     if (id === undefined) return new Call(name, args, 0);
     const call = new Call(name, args, ttlMs);
     call.id = id;
-    call.ttlAt = args.push("ID", id, "TTL", `${ttlMs}ms`) - 1;
+    call.ttlIndex = args.push("ID", id, "TTL", `${ttlMs}ms`) - 1;
     return call;
   }
 
   #sendChange(call: Call): Promise<unknown> {
-    this.#checkOpen();
+    this.#throwIfClosed();
     return sendChange(this.#transport, call);
   }
 
-  #checkOpen(): void {
+  #throwIfClosed(): void {
     if (this.#closed) throw new InvalidRequest("the limiter is closed");
   }
 
@@ -390,7 +390,7 @@ export class Limiter {
   }
 }
 
-function toLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
+function parseLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
   if (!Array.isArray(policy)) return [checkLimit({ policy, key, cost })];
   if (key !== undefined || cost !== undefined) throw new InvalidRequest("with an array of limits, each has its own key and cost");
   for (const limit of policy) checkOptions(limit, ["policy", "key", "cost"]);
@@ -409,7 +409,7 @@ function checkLimit({ policy, key, cost = 1 }: { policy: unknown; key: unknown; 
 
 /** Checks the arguments of `open`, and those of `reserve` without its block. Throws if the signal is aborted already. */
 function parseReservation(first: string | readonly Limit[], rest: unknown[]) {
-  const limits = Array.isArray(first) ? toLimits(first) : toLimits(first, rest.shift(), rest.shift());
+  const limits = Array.isArray(first) ? parseLimits(first) : parseLimits(first, rest.shift(), rest.shift());
   const onFailure = typeof first === "string" ? [0] : first.map(({ cost }) => (cost === undefined ? 1 : 0));
   const options = (rest[0] ?? {}) as OpenOptions;
   checkOptions(options, ["ttlMs", "signal", "id"]);
@@ -420,7 +420,7 @@ function parseReservation(first: string | readonly Limit[], rest: unknown[]) {
   return { limits, onFailure, ttlMs: Math.ceil(ttlMs), signal, id };
 }
 
-function checkBlock<F>(block: F): F {
+function checkCallback<F>(block: F): F {
   if (typeof block !== "function") throw new TypeError("the last argument must be the function to run");
   return block;
 }

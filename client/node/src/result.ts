@@ -81,27 +81,27 @@ export function parseCheck(reply: unknown): Result {
   const [status, fields, body, wait, rows] = reply as CheckReply;
   const headers: Record<string, string> = {};
   for (let i = 0; i < fields.length; i += 2) headers[lowerCase(fields[i]!)] = fields[i + 1]!;
-  return summarize(Number(status), headers, body, Number(wait), rows.map(parseRow));
+  return makeResult(Number(status), headers, body, Number(wait), rows.map(parseRow));
 }
 
 export function parsePeek(policy: string, reply: unknown): Result {
   const fields = [policy, ...(reply as unknown[])] as Row;
   const row = parseRow(fields);
   const denial = row.reason === "closed" ? 503 : 429;
-  return summarize(row.allowed ? 200 : denial, {}, "", Number(fields[4]), [row]);
+  return makeResult(row.allowed ? 200 : denial, {}, "", Number(fields[4]), [row]);
 }
 
 export function parseThrottle(reply: unknown): Result {
   const [allowed, limit, remaining, wait, reset] = reply as [Int, Int, Int, Int, Int];
   const row = parseRow(["", allowed, limit, remaining, wait, reset, Number(allowed) === 0 ? "quota" : "ok"]);
-  return summarize(row.allowed ? 200 : 429, {}, "", Number(wait), [row]);
+  return makeResult(row.allowed ? 200 : 429, {}, "", Number(wait), [row]);
 }
 
 export function parseUsage(reply: unknown): Period[] {
   return (reply as [string, ...(Int | null)[]][]).map(([period, start, end, used, limit, remaining, exempt, granted, overage, settled = null, kept]) => ({
     period,
     startMs: Number(start),
-    endMs: parseEnd(end!),
+    endMs: parseMsOrInfinity(end!),
     used: Number(used),
     limit: Number(limit),
     remaining: Number(remaining),
@@ -127,18 +127,18 @@ function findField(map: unknown, name: string): unknown {
 }
 
 /** The server writes -1 for never. */
-function parseEnd(ms: Int): number {
+function parseMsOrInfinity(ms: Int): number {
   return Number(ms) < 0 ? Infinity : Number(ms);
 }
 
 /** Reports whether a reason is that of a server's failure mode, whose answers leave no receipt. `error` comes only in a denial by another limit. */
-export function byFailureMode(reason: string): boolean {
+export function isFailureModeReason(reason: string): boolean {
   return reason === "open" || reason === "closed" || reason === "local" || reason === "error";
 }
 
 export function hasFailureModeRow(reply: unknown[]): boolean {
   const rows = reply[4];
-  return Array.isArray(rows) && rows.some((row: Row | null) => row !== null && byFailureMode(row[6]));
+  return Array.isArray(rows) && rows.some((row: Row | null) => row !== null && isFailureModeReason(row[6]));
 }
 
 /** The server has a handful of header names. A string that has been a property name before is much faster as one. */
@@ -160,7 +160,7 @@ function parseRow(row: Row): LimitResult {
     remaining: Number(row[3]),
     retryAfterMs: retryAfter(allowed, wait),
     delayMs: allowed ? wait : 0,
-    resetMs: parseEnd(row[5]),
+    resetMs: parseMsOrInfinity(row[5]),
     reason: row[6],
   };
   return row.length > 7 ? { ...result, lease: row[7] } : result;
@@ -170,14 +170,14 @@ function retryAfter(allowed: boolean, wait: number): number | null {
   return allowed ? 0 : wait < 0 ? null : wait;
 }
 
-function summarize(status: number, headers: Result["headers"], body: string, wait: number, limits: LimitResult[]): Result {
+function makeResult(status: number, headers: Result["headers"], body: string, wait: number, limits: LimitResult[]): Result {
   const allowed = status === 200;
-  const { limit, remaining, resetMs, reason } = limits.reduce(tighter);
+  const { limit, remaining, resetMs, reason } = limits.reduce(tighterLimit);
   const delayMs = allowed ? wait : 0;
   return { allowed, status, limit, remaining, retryAfterMs: retryAfter(allowed, wait), delayMs, resetMs, reason, headers, body, limits };
 }
 
-function tighter(a: LimitResult, b: LimitResult): LimitResult {
+function tighterLimit(a: LimitResult, b: LimitResult): LimitResult {
   if (a.allowed !== b.allowed) return a.allowed ? b : a;
   if (a.allowed) return b.remaining < a.remaining ? b : a;
   return (b.retryAfterMs ?? Infinity) > (a.retryAfterMs ?? Infinity) ? b : a;

@@ -4,12 +4,12 @@ declare const navigator: { userAgent?: string } | undefined;
 export const IS_WORKERD = typeof navigator === "object" && navigator.userAgent === "Cloudflare-Workers";
 
 // In an ESM bundle of esbuild, CommonJS can load Node's modules only through a global `require`. ioredis needs them too.
-const lendsRequire = !canRequire() && !("require" in globalThis);
-if (lendsRequire) Object.assign(globalThis, { require: requireBuiltin });
+const needsRequireShim = !canRequire() && !("require" in globalThis);
+if (needsRequireShim) Object.assign(globalThis, { require: requireBuiltin });
 
 /** Removes that global. Loading is synchronous, so the application never sees it. */
-export function endLoading(): void {
-  if (lendsRequire) Reflect.deleteProperty(globalThis, "require");
+export function removeRequireShim(): void {
+  if (needsRequireShim) Reflect.deleteProperty(globalThis, "require");
 }
 
 function canRequire(): boolean {

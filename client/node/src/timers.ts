@@ -1,11 +1,11 @@
 import { clock, type Timer } from "./clock.js";
-import { makeSlot } from "./slot.js";
+import { makeWeakField } from "./weakfield.js";
 
 /** The longest delay of setTimeout, which takes a longer one for 1 ms. */
 export const MAX_TIMER_MS = 2 ** 31 - 1;
 
 // Thousands of waiters may share one signal, and Node warns of a leak from its eleventh listener.
-const listeners = makeSlot<AbortSignal, Set<() => void>>();
+const listeners = makeWeakField<AbortSignal, Set<() => void>>();
 
 function listenersOf(signal: AbortSignal): Set<() => void> {
   const known = listeners.get(signal);

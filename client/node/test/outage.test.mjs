@@ -255,8 +255,8 @@ test("middleware that fails open releases only under a policy that has leases", 
   const rows = { jobs: [1, 1, 0, 0, 3000, "ok", null], api: [1, 20, 19, 0, 600, "ok"] };
   const a = await startNode(t, ([name, policy]) => ({ check: new Error("OOM no memory"), limit: rows[policy], release: 1 })[name]);
   const { limiter, pass } = setUp(t, [a]);
-  const { findAdmitter } = await import(new URL("web/admission.js", import.meta.resolve("stint")));
-  const { release } = await findAdmitter(limiter).admit([{ policy: "jobs", key: "x", cost: 1 }, { policy: "api", key: "x", cost: 1 }], { fail: "open" });
+  const { admitterFor } = await import(new URL("web/admission.js", import.meta.resolve("stint")));
+  const { release } = await admitterFor(limiter).admit([{ policy: "jobs", key: "x", cost: 1 }, { policy: "api", key: "x", cost: 1 }], { fail: "open" });
   await release();
   await pass(200);
   assert.deepEqual(a.commands.filter(([name]) => name === "release"), [["release", "jobs:x", a.commands[0][8]]]);
@@ -266,8 +266,8 @@ test("middleware releases a lease that one shard may have granted before another
   const rows = [["jobs", 1, 1, 0, 0, 3000, "ok", null], ["api", 0, 20, 0, 600, 600, "quota"]];
   const a = await startNode(t, ([name]) => (name === "check" ? [429, [], "", 600, rows] : 1));
   const { limiter } = setUp(t, [a]);
-  const { findAdmitter } = await import(new URL("web/admission.js", import.meta.resolve("stint")));
-  await findAdmitter(limiter).admit([{ policy: "jobs", key: "x", cost: 1 }, { policy: "api", key: "x", cost: 1 }], { fail: "open" });
+  const { admitterFor } = await import(new URL("web/admission.js", import.meta.resolve("stint")));
+  await admitterFor(limiter).admit([{ policy: "jobs", key: "x", cost: 1 }, { policy: "api", key: "x", cost: 1 }], { fail: "open" });
   await limiter.close();
   assert.deepEqual(a.commands.slice(1), [["release", "jobs:x", a.commands[0][8]]]);
 });

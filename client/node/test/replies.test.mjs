@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-const { decodeReply, kindOf, makeError } = await import(new URL("connection/replies.js", import.meta.resolve("stint")));
+const { decodeErrorReply, errorKind, makeError } = await import(new URL("connection/replies.js", import.meta.resolve("stint")));
 const { errors } = JSON.parse(readFileSync(new URL("../../testdata/errors.json", import.meta.url), "utf8"));
 
 const NAMES = {
@@ -20,9 +20,9 @@ const NAMES = {
 for (const { name, kind, reply, starts, contains = [], some_keys: someKeys = false } of errors.filter(({ clients }) => clients?.includes("node") ?? true)) {
   test(`the reply "${name}" is ${kind}, also with only the words that the server keeps`, () => {
     for (const text of [reply, [starts, ...contains].join(" ")]) {
-      const decoded = decodeReply(text);
+      const decoded = decodeErrorReply(text);
       const error = makeError(decoded);
-      assert.deepEqual([kindOf(error), error.name, Boolean(decoded.someKeys)], [kind, NAMES[kind] ?? "InvalidRequest", someKeys]);
+      assert.deepEqual([errorKind(error), error.name, Boolean(decoded.someKeys)], [kind, NAMES[kind] ?? "InvalidRequest", someKeys]);
     }
   });
 }

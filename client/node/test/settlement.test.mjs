@@ -6,14 +6,14 @@ import { test } from "node:test";
 const importPrivate = (file) => import(new URL(file, import.meta.resolve("stint")));
 const { Settlement } = await importPrivate("calls/settlement.js");
 const { clock } = await importPrivate("clock.js");
-const { decodeReply, kindOf, makeError } = await importPrivate("connection/replies.js");
+const { decodeErrorReply, errorKind, makeError } = await importPrivate("connection/replies.js");
 
 const table = JSON.parse(readFileSync(new URL("../../testdata/settlement.json", import.meta.url), "utf8"));
 const LIFE = { resendUntil: 59_000, earliestEnd: 60_000, latestEnd: 600_000, reservedAt: 0 };
 
 function makeReply(name) {
   const reply = table.replies[name];
-  return typeof reply === "string" ? makeError(decodeReply(reply)) : reply;
+  return typeof reply === "string" ? makeError(decodeErrorReply(reply)) : reply;
 }
 
 for (const { name, from, events, record } of table.rules.filter(({ only }) => !only)) {
@@ -32,7 +32,7 @@ for (const { name, from, events, record } of table.rules.filter(({ only }) => !o
 
       second = event.answered ?? second;
       const reply = makeReply(event.reply);
-      call.uncertain = kindOf(reply) === "indeterminate";
+      call.uncertain = errorKind(reply) === "indeterminate";
       const steps = { [settlement.state]: "retry", absent: "done", final: "done" };
       step = settlement.applyReply(call, reply);
       if (event.then in table.states) assert.deepEqual([settlement.state, step], [event.then, steps[event.then] ?? "next"]);

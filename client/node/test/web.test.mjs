@@ -14,7 +14,7 @@ import { captureLog, newLimiter, startServer, turn, until } from "./helpers.mjs"
 import { decision, setUp, startNode } from "./scripted.mjs";
 
 const { isNetwork } = await import(new URL("web/address.js", import.meta.resolve("stint")));
-const { Modes } = await import(new URL("calls/modes.js", import.meta.resolve("stint")));
+const { FailureModeCache } = await import(new URL("calls/modes.js", import.meta.resolve("stint")));
 
 const PREFLIGHT = { origin: "https://page.example", "access-control-request-method": "GET" };
 const METHODS = "access-control-allow-methods";
@@ -194,14 +194,14 @@ test("a closed policy is remembered through replies that do not tell its mode, b
 });
 
 test("a flood of names and inline limits neither displaces a closed policy nor keeps one from being learned", () => {
-  const modes = new Modes();
-  modes.learn("before", "closed", "ok");
+  const modes = new FailureModeCache();
+  modes.learnMode("before", "closed", "ok");
   for (let i = 0; i < 21_000; i++) {
-    modes.learn(`made-up-${i}`, "closed", "closed");
-    modes.learn(`token-bucket:${i}:1/s`, "closed", "ok");
+    modes.learnMode(`made-up-${i}`, "closed", "closed");
+    modes.learnMode(`token-bucket:${i}:1/s`, "closed", "ok");
   }
-  modes.learn("after", "local", "local");
-  assert.deepEqual(["before", "after", "token-bucket:0:1/s", "made-up-0"].map((name) => modes.isClosed(name)), [true, true, true, false]);
+  modes.learnMode("after", "local", "local");
+  assert.deepEqual(["before", "after", "token-bucket:0:1/s", "made-up-0"].map((name) => modes.failsClosed(name)), [true, true, true, false]);
 });
 
 test("routers that share middleware charge once and take one lease, also under another tier", async (t) => {

@@ -15,7 +15,7 @@ from test_timing import LEASED, Scripted, decision, now, row
 
 import stint
 from stint import asgi
-from stint._calls.backlog import BATCH, PIPELINE, WAITING
+from stint._calls.backlog import BATCH, PIPELINE_SIZE, QUEUED_WARNING
 from stint._connection.call import Call
 from stint._connection.replies import decode_error
 
@@ -76,7 +76,9 @@ async def test_a_queue_that_fills_warns_once_and_not_too_often(caplog: pytest.Lo
         await asyncio.sleep(outage)
         down = False
         await asyncio.sleep(2)
-        assert caplog.record_tuples == [("stint", logging.WARNING, f"stint: {WAITING}: 'CLUSTERDOWN'")] * warnings
+        assert (
+            caplog.record_tuples == [("stint", logging.WARNING, f"stint: {QUEUED_WARNING}: 'CLUSTERDOWN'")] * warnings
+        )
 
 
 @pytest.mark.parametrize("reply", [DOWN, 0])
@@ -185,7 +187,7 @@ async def test_retries_are_batched_and_a_lost_shard_starves_no_other() -> None:
     limiter = Scripted(check=ALLOWED, settle=settle)
     await asyncio.gather(bill(limiter, 499), *(bill(limiter, 0, "lost") for _ in range(3 * BATCH)))
     await asyncio.sleep(15)
-    assert queued(limiter) == 3 * BATCH and max(limiter.batches) == PIPELINE and sum(limiter.batches) < 45 * BATCH
+    assert queued(limiter) == 3 * BATCH and max(limiter.batches) == PIPELINE_SIZE and sum(limiter.batches) < 45 * BATCH
     await asyncio.sleep(16.1)
     assert (queued(limiter), reports(limiter)) == (0, [])
 

@@ -11,7 +11,7 @@ from test_timing import Scripted, decision, row
 
 import stint
 from stint import asgi
-from stint._connection.call import Call, mark_unknown
+from stint._connection.call import Call, mark_uncertain
 from stint._connection.replies import decode_error
 
 pytestmark = pytest.mark.virtual
@@ -23,7 +23,7 @@ CLOSED, ERROR = row(0, 1000, reason=b"closed"), row(reason=b"error")
 
 
 def lose(call: Call) -> stint.Unavailable:
-    mark_unknown(call)
+    mark_uncertain(call)
     return stint.Unavailable("INDETERMINATE")
 
 

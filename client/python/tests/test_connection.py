@@ -245,7 +245,9 @@ def test_a_process_ends_with_an_open_block_and_an_open_loop(server: Server) -> N
     assert server.used("api:a") == 6
 
 
-@pytest.mark.parametrize("where", ["submit", "take", "_read"], ids=["caller with lock", "link with lock", "link"])
+@pytest.mark.parametrize(
+    "where", ["submit", "take_batch", "_poll_for_reply"], ids=["caller with lock", "link with lock", "link"]
+)
 def test_an_abandoned_generator_is_settled_wherever_it_is_collected(
     where: str, server: Server, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -262,7 +264,7 @@ def test_an_abandoned_generator_is_settled_wherever_it_is_collected(
     limiter = stint.Limiter(proxy.url)
     garbage, driver = [stream()], limiter._driver()
     next(garbage[0])
-    owner = driver if where == "_read" else driver.session
+    owner = driver if where == "_poll_for_reply" else driver.session
     original = getattr(owner, where)
     monkeypatch.setattr(owner, where, collect)
     caller = threading.Thread(target=limiter.limit, args=("api", "b"), daemon=True)

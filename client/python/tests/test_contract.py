@@ -14,10 +14,10 @@ from test_middleware import messages, scope_of
 import stint
 from stint import asgi, wsgi
 from stint._calls.driver import LoopDriver
-from stint._calls.modes import MAX_UNDECIDED, Modes, find_modes
-from stint._web.memory import find_memory
+from stint._calls.modes import MAX_UNDECIDED, FailureModeCache, mode_cache_for
 from stint._web.preflight import is_preflight
-from stint._web.turns import ALL_MARKED_FOR, MAX_MARKS, PATIENCE, Turns
+from stint._web.shared import shared_state_for
+from stint._web.turns import ALL_MARKED_FOR, MAX_MARKS, MAX_WAIT, PreflightTurns
 
 USED = "api:192.0.2.1"
 PREFLIGHT = {
@@ -111,7 +111,7 @@ async def test_a_cancelled_preflight_is_charged_and_leaves_no_lease(responds: bo
 
 @pytest.mark.virtual
 async def test_preflights_take_turns() -> None:
-    loop, turns = asyncio.get_running_loop(), Turns()
+    loop, turns = asyncio.get_running_loop(), PreflightTurns()
     driver: LoopDriver = stint.AsyncLimiter("unused")._driver()
     assert await turns.take("a", driver) and await turns.take("b", driver)
     cancelled, second, third = (asyncio.create_task(turns.take("a", driver)) for _ in range(3))
@@ -119,29 +119,29 @@ async def test_preflights_take_turns() -> None:
     turns.release("a")
     cancelled.cancel()
     assert await second and loop.time() == 0
-    assert not await third and loop.time() == PATIENCE
+    assert not await third and loop.time() == MAX_WAIT
 
 
 @pytest.mark.virtual
 async def test_marks_and_turns_share_a_bound() -> None:
-    loop, turns, driver = asyncio.get_running_loop(), Turns(), stint.AsyncLimiter("unused")._driver()
+    loop, turns, driver = asyncio.get_running_loop(), PreflightTurns(), stint.AsyncLimiter("unused")._driver()
     for i in range(MAX_MARKS - 1):
-        turns.mark(str(i))
+        turns.mark_address(str(i))
     assert await turns.take("a", driver)
     second, third = (asyncio.create_task(turns.take(address, driver)) for address in "bc")
     await asyncio.sleep(0)
     turns.release("a")
     assert await second and not third.done()
-    turns.mark("b")
+    turns.mark_address("b")
     assert not await third and loop.time() == 0
 
 
 async def test_the_last_mark_holds_for_all_addresses_for_an_hour(monkeypatch: pytest.MonkeyPatch) -> None:
-    turns, driver = Turns(), stint.AsyncLimiter("unused")._driver()
+    turns, driver = PreflightTurns(), stint.AsyncLimiter("unused")._driver()
     monkeypatch.setattr("stint._web.turns.clock", lambda: 0)
-    assert [turns.mark(str(i)) for i in range(MAX_MARKS)] == [False] * (MAX_MARKS - 1) + [True]
+    assert [turns.mark_address(str(i)) for i in range(MAX_MARKS)] == [False] * (MAX_MARKS - 1) + [True]
     monkeypatch.setattr("stint._web.turns.clock", lambda: ALL_MARKED_FOR - 1)
-    assert not turns.mark("late") and not await turns.take("new", driver)
+    assert not turns.mark_address("late") and not await turns.take("new", driver)
     monkeypatch.setattr("stint._web.turns.clock", lambda: ALL_MARKED_FOR)
     assert await turns.take("new", driver) and await turns.take("0", driver)
 
@@ -187,12 +187,12 @@ async def test_a_denial_has_no_capitals_in_http_3(server: Server) -> None:
     assert dict(start["headers"])[b"access-control-expose-headers"] == b"Retry-After"
 
 
-def learn(modes: Modes, policy: bytes, mode: bytes | None, reason: bytes = b"ok") -> None:
+def learn(modes: FailureModeCache, policy: bytes, mode: bytes | None, reason: bytes = b"ok") -> None:
     modes.learn_modes([(policy, b"k", 1)], stint.Result([200, [], b"", 0, [[policy, 1, 1, 1, 0, 0, reason]], [mode]]))
 
 
 def test_a_flood_does_not_change_what_is_known_of_a_policy() -> None:
-    modes = Modes()
+    modes = FailureModeCache()
     learn(modes, b"before@pro", b"closed")
     for i in range(2 * MAX_UNDECIDED):
         learn(modes, b"made-up-%d" % i, b"closed", b"closed")
@@ -205,7 +205,10 @@ def test_a_flood_does_not_change_what_is_known_of_a_policy() -> None:
 
 def test_a_child_knows_the_modes_but_not_the_turns(monkeypatch: pytest.MonkeyPatch) -> None:
     limiter = stint.Limiter("unused")
-    learn(find_modes(limiter), b"login", b"closed")
-    turns = find_memory(limiter).find_turns()
-    monkeypatch.setattr("stint._web.memory.os", SimpleNamespace(getpid=lambda: os.getpid() + 1))
-    assert find_modes(limiter).fails_closed([(b"login", b"k", 1)]) and find_memory(limiter).find_turns() is not turns
+    learn(mode_cache_for(limiter), b"login", b"closed")
+    turns = shared_state_for(limiter).preflight_turns()
+    monkeypatch.setattr("stint._web.shared.os", SimpleNamespace(getpid=lambda: os.getpid() + 1))
+    assert (
+        mode_cache_for(limiter).fails_closed([(b"login", b"k", 1)])
+        and shared_state_for(limiter).preflight_turns() is not turns
+    )

@@ -12,9 +12,9 @@ import pytest
 from harness import Proxy, Server
 
 import stint
-from stint._calls.backlog import WAITING
+from stint._calls.backlog import QUEUED_WARNING
 
-WARNING = f"stint: {WAITING}: 'OOM full'\n"
+WARNING = f"stint: {QUEUED_WARNING}: 'OOM full'\n"
 
 # Each program settles 3 for an estimate of 10. The proxy fails that SETTLE, so only a retry can bring it.
 PROLOGUE = """

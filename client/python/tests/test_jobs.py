@@ -17,7 +17,7 @@ from stint import asgi
 from stint._calls.driver import LoopDriver
 from stint._connection.call import Call
 from stint._connection.link import Link
-from stint._connection.runtime import run
+from stint._connection.runtime import run_sync
 
 JOB = 1500  # calls, which take DistantDriver over 7 s
 
@@ -25,13 +25,13 @@ JOB = 1500  # calls, which take DistantDriver over 7 s
 class DistantDriver(LoopDriver):
     """Has a node that decides 200 commands a second."""
 
-    async def _serve(self, link: Link) -> None:
-        self.session.connected(link)
+    async def _serve_link(self, link: Link) -> None:
+        self.session.on_connected(link)
         while not link.closed:
-            commands = self.session.take(link)
+            commands = self.session.take_batch(link)
             await asyncio.sleep(max(len(commands) / 200, 0.01))
             for command in commands:
-                self.session.replied(link, decision(row()) if command[0] == b"CHECK" else 1)
+                self.session.on_reply(link, decision(row()) if command[0] == b"CHECK" else 1)
 
 
 def make_limiter(**options: Any) -> Scripted:
@@ -108,9 +108,9 @@ def test_an_interrupted_thread_withdraws_its_check() -> None:
     driver.send(call)
     call.waiter.ready = Mock(acquire=Mock(side_effect=KeyboardInterrupt))
     with pytest.raises(KeyboardInterrupt):
-        run(driver.reply(call))
+        run_sync(driver.await_reply(call))
     world.run(1)
-    assert call.sent is None
+    assert call.sent_at is None
 
 
 @pytest.mark.parametrize("fault", ["frozen", "mute", "refusing", "closing", "CLUSTERDOWN …"])
@@ -144,7 +144,7 @@ def test_a_job_keeps_its_order_through_a_late_failover(fault: str) -> None:
     world.nodes[0] = "up"
     world.run(20)
     assert find_outcomes(job) == {"decided"}
-    assert job == sorted(job, key=lambda call: call.sent or 0)
+    assert job == sorted(job, key=lambda call: call.sent_at or 0)
 
 
 def test_a_lost_shard_fails_only_its_part_of_a_job() -> None:

@@ -19,7 +19,7 @@ from harness import Proxy, Server
 
 import stint
 from stint._reservations.meter import CLOSE_TIMEOUT
-from stint._reservations.reader import IDLE
+from stint._reservations.reader import ABANDON_AFTER
 
 LIMITS = [("api", "a"), ("one", "a"), ("tokens", "a", 500)]
 
@@ -44,10 +44,10 @@ async def until(condition: Callable[[], object]) -> None:
 
 def advance(limiter: Any, seconds: float) -> None:
     """Lets time pass for the timers of open reservations."""
-    keeper = limiter._backlogs[os.getpid()].keeper
-    clock = keeper.clock
-    keeper.clock = lambda: clock() + seconds
-    keeper._worker.wake()
+    scheduler = limiter._backlogs[os.getpid()].scheduler
+    clock = scheduler.clock
+    scheduler.clock = lambda: clock() + seconds
+    scheduler._worker.wake()
 
 
 class Model:
@@ -204,7 +204,7 @@ async def test_a_cancelled_scope_ends_a_threads_stream_only_after_a_second_witho
     def model() -> Iterator[int]:
         try:
             while True:
-                verdicts.extend(stream._reader.poll(now) for now in (0.0, 100.0))
+                verdicts.extend(stream._reader.poll_abandoned(now) for now in (0.0, 100.0))
                 yield 30
         finally:
             closed.set()
@@ -220,9 +220,9 @@ async def test_a_cancelled_scope_ends_a_threads_stream_only_after_a_second_witho
         monkeypatch.setattr(stream._account, "start_polling", polls.append)
         for now in (100.0, 200.0):
             await asyncio.to_thread(next, stream)
-            verdicts.extend(stream._reader.poll(now + pause) for pause in (0.0, IDLE * 0.9))
+            verdicts.extend(stream._reader.poll_abandoned(now + pause) for pause in (0.0, ABANDON_AFTER * 0.9))
         assert verdicts == [False] * 8
-        start_polling(lambda _: polls[0](200.0 + IDLE))
+        start_polling(lambda _: polls[0](200.0 + ABANDON_AFTER))
         advance(limiter, 1)
         await until(lambda: bill(server) == (1, 0, 60))
         with pytest.raises(stint.StintError, match="was cancelled"):
@@ -346,7 +346,7 @@ async def test_a_finalizer_takes_none_of_our_locks(server: Server) -> None:
     with stint.Limiter(server.url) as limiter:
         streams = [limiter.open(LIMITS).meter([5], cost=int, base=7)]
         driver = limiter._driver()
-        with driver.lock, driver.backlog._lock, driver.backlog.keeper.lock:
+        with driver.lock, driver.backlog._lock, driver.backlog.scheduler.lock:
             finalizer = threading.Thread(target=streams.clear)
             finalizer.start()
             finalizer.join(30)
@@ -435,7 +435,7 @@ async def test_a_lease_is_renewed_after_its_event_loop_has_closed(server: Server
 
     async with stint.AsyncLimiter(server.url) as limiter:
         r, stream = await asyncio.to_thread(asyncio.run, respond())
-        lease = r._account.bill.leases[0]
+        lease = r._account.tracked.leases[0]
         expires = lease.expires
         server.send("RENEW", "one:a", r.id, "1s")
         advance(limiter, 21)

@@ -9,7 +9,7 @@ from test_session import World
 from stint import InvalidRequest, Unavailable
 from stint._connection.call import Call
 from stint._connection.link import Link
-from stint._connection.session import WITHOUT_OPTIONS
+from stint._connection.session import OMIT_OPTIONS_FOR
 
 OPTIONS = b"WITH", b"MODES"
 REJECTED = ResponseError("ERR syntax error: want CHECK policy key cost")
@@ -25,7 +25,7 @@ def submit(world: World, name: int) -> Future[Any]:
 
 def connect(world: World) -> Link:
     link = world.links[-1]
-    world.session.connected(link)
+    world.session.on_connected(link)
     return link
 
 
@@ -33,18 +33,18 @@ def test_a_rejected_batch_is_sent_again_and_the_options_return_after_a_minute() 
     world = World("up")
     session, futures = world.session, [submit(world, 1), world.call(2), submit(world, 3)]
     link = connect(world)
-    assert session.take(link) == [(1, *OPTIONS), (2,), (3, *OPTIONS)]
-    session.replied(link, REJECTED)
+    assert session.take_batch(link) == [(1, *OPTIONS), (2,), (3, *OPTIONS)]
+    session.on_reply(link, REJECTED)
     futures.append(submit(world, 4))
-    session.replied(link, 2)
-    session.replied(link, REJECTED)
-    assert session.take(link) == [(1,), (3,), (4,)]
+    session.on_reply(link, 2)
+    session.on_reply(link, REJECTED)
+    assert session.take_batch(link) == [(1,), (3,), (4,)]
     for reply in 1, 3, REJECTED:
-        session.replied(link, reply)
+        session.on_reply(link, reply)
     assert [future.result(0) for future in futures[:3]] == [1, 2, 3] and type(futures[3].result(0)) is InvalidRequest
-    world.now += WITHOUT_OPTIONS
+    world.now += OMIT_OPTIONS_FOR
     submit(world, 5)
-    assert session.take(link) == [(5, *OPTIONS)]
+    assert session.take_batch(link) == [(5, *OPTIONS)]
 
 
 def test_each_connection_is_asked_anew() -> None:
@@ -52,10 +52,10 @@ def test_each_connection_is_asked_anew() -> None:
     session, future = world.session, submit(world, 1)
     for end in Unavailable("closed"), None:
         link = connect(world)
-        assert session.take(link) == [(1, *OPTIONS)]
-        session.replied(link, REJECTED)
-        assert session.take(link) == [(1,)]
+        assert session.take_batch(link) == [(1, *OPTIONS)]
+        session.on_reply(link, REJECTED)
+        assert session.take_batch(link) == [(1,)]
         if end:
-            session.failed(link, end)
-    session.replied(link, 1)
+            session.on_link_failed(link, end)
+    session.on_reply(link, 1)
     assert future.result(0) == 1

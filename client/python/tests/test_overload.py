@@ -35,7 +35,7 @@ class SlowWorld(World):
         if self.nodes[0] != "up" or not link.connected:
             return super()._step(link)
         if not link.batch:
-            count = len(self.session.take(link))
+            count = len(self.session.take_batch(link))
             start = max(self._busy_until, self.now)
             self._busy_until = start + count / self.rate
             ends = [start + (i + 1) / self.rate if self.trickles else self._busy_until for i in range(count)]
@@ -44,7 +44,7 @@ class SlowWorld(World):
         if not due or due[0] > self.now:
             return False
         due.popleft()
-        self.session.replied(link, self.special.get(link.batch[0].command[0], "decided"))
+        self.session.on_reply(link, self.special.get(link.batch[0].command[0], "decided"))
         return True
 
     def submit(self, name: int | bytes = 0, urgent: bool = False, has_timeout: bool = False) -> Call:
@@ -92,7 +92,7 @@ def test_an_overload_is_no_outage_and_ends_with_its_cause(rate: int, trickles: b
     assert find_outcomes(burst) == {"decided", "overload"}
     assert find_outcomes(later) == {"decided"}
     assert world.longest < 5.1
-    wasted = [call for call in burst if call.sent is not None and name_outcome(call) != "decided"]
+    wasted = [call for call in burst if call.sent_at is not None and name_outcome(call) != "decided"]
     assert len(wasted) < 300  # the one full batch that shows how slow the node is
 
 
@@ -142,7 +142,7 @@ def test_a_call_is_shed_unsent_after_half_of_its_timeout() -> None:
     world = SlowWorld(1000)
     calls = [world.submit() for _ in range(4000)]
     world.run(3)
-    assert {(name_outcome(call), call.sent is None) for call in calls} == {("decided", False), ("overload", True)}
+    assert {(name_outcome(call), call.sent_at is None) for call in calls} == {("decided", False), ("overload", True)}
     assert world.longest >= 2.5
     assert world.dials == 1
 
@@ -152,7 +152,7 @@ def test_a_call_that_times_out_in_flight_may_have_been_charged() -> None:
     last = [world.submit() for _ in range(15)][-1]
     world.run(5.1)
     assert name_outcome(last) == "overload"
-    assert last.unknown
+    assert last.uncertain
 
 
 @pytest.mark.parametrize(("fault", "seconds"), [("up", 0), ("frozen", 3), ("mute", 2), ("CLUSTERDOWN …", 3)])
@@ -206,7 +206,7 @@ def test_urgent_calls_go_ahead_of_the_queue_in_their_order() -> None:
     world = SlowWorld(1000)
     world.offer_load(3000, 2)
     urgent = [world.submit(urgent=True) for _ in range(3)]
-    assert world.run(until=lambda: urgent[0].sent is not None) < 0.4
+    assert world.run(until=lambda: urgent[0].sent_at is not None) < 0.4
     assert list(world.links[0].batch)[:3] == urgent
 
 

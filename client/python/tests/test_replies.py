@@ -7,7 +7,7 @@ import pytest
 from harness import CLIENT
 
 import stint
-from stint._connection.replies import ErrorKind, affects_some_keys, decode_error, kind_of
+from stint._connection.replies import ErrorKind, affects_some_keys, decode_error, error_kind
 
 ALL = json.loads((CLIENT / "testdata" / "errors.json").read_text())["errors"]
 CASES = [case for case in ALL if "python" in case.get("clients", ["python"])]
@@ -28,7 +28,7 @@ def test_a_reply_has_its_kind(case: dict[str, Any]) -> None:
     pinned = case["starts"] + "".join(case.get("contains", []))
     for text in case["reply"], pinned:
         error = decode_error(text)
-        assert kind_of(error) == case["kind"]
+        assert error_kind(error) == case["kind"]
         assert type(error) is CLASSES.get(case["kind"], stint.InvalidRequest)
         assert affects_some_keys(error) == case.get("some_keys", False)
 
@@ -38,4 +38,4 @@ def test_every_kind_has_a_case() -> None:
 
 
 def test_a_quoted_argument_does_not_choose_the_kind() -> None:
-    assert kind_of(decode_error("ERR invalid limit 'this ID was used'")) == "invalid"
+    assert error_kind(decode_error("ERR invalid limit 'this ID was used'")) == "invalid"

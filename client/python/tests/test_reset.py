@@ -44,11 +44,11 @@ async def test_a_silent_connection_is_reset(listener: socket.socket, limiter_cla
 async def test_a_silent_connection_of_the_backlog_is_reset(
     listener: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("stint._connection.pipeline.DIAL", 30)
+    monkeypatch.setattr("stint._connection.pipeline.DIAL_TIMEOUT", 30)
     pipeline = Pipeline(parse_urls(f"127.0.0.1:{listener.getsockname()[1]}"), time.monotonic)
     accepted = asyncio.create_task(asyncio.to_thread(accept_request, listener))
     await asyncio.to_thread(pipeline.connect)
     pipeline._connection._sock.settimeout(0.01)
-    pipeline.exchange([(b"PING",)])
+    pipeline.round_trip([(b"PING",)])
     with await accepted as peer, pytest.raises(ConnectionResetError):
         peer.recv(4096)

@@ -14,7 +14,7 @@ from stint._connection.call import Call
 from stint._connection.endpoint import parse_urls
 from stint._connection.link import Link
 from stint._connection.overload import BATCH_BYTES
-from stint._connection.session import LINGER, Session
+from stint._connection.session import IDLE_TIMEOUT, Session
 from stint._nodes import Refused
 
 SOME_KEYS = "CLUSTERDOWN only some keys are affected: shard 2 is down"
@@ -39,10 +39,10 @@ class World:
         self.links.append(link)
         self.dials += 1
 
-    def wake(self, link: Link) -> None:
+    def wake_link(self, link: Link) -> None:
         assert link in self.links
 
-    def hang_up(self, link: Link) -> None:
+    def close_link(self, link: Link) -> None:
         self.links.remove(link)
 
     def start_ticks(self) -> None:
@@ -62,23 +62,23 @@ class World:
     def _step(self, link: Link) -> bool:
         state, session = self.nodes[link.index], self.session
         if state in ("refusing", "locked"):
-            session.failed(link, Refused("refused") if state == "refusing" else AuthError("WRONGPASS"))
+            session.on_link_failed(link, Refused("refused") if state == "refusing" else AuthError("WRONGPASS"))
             return True
         if not link.connected:
             if state != "frozen":
-                session.connected(link)
+                session.on_connected(link)
             return state != "frozen"
-        names = [] if link.batch else [command[0] for command in session.take(link)]
+        names = [] if link.batch else [command[0] for command in session.take_batch(link)]
         if not names:
             return False
         self.batches.append(names)
         self.received += [(link.index, name) for name in names]
         if state == "closing":
-            session.failed(link, Unavailable("closed"))
+            session.on_link_failed(link, Unavailable("closed"))
         elif state not in ("frozen", "mute"):
             for name in names:
                 replies = {"up": self.special.get(name, name), "fallback": [b"CLUSTERDOWN no leader", "open"]}
-                session.replied(link, replies.get(state, ResponseError(state)))
+                session.on_reply(link, replies.get(state, ResponseError(state)))
         return True
 
     def run(self, seconds: float = math.inf, until: Callable[[], bool] = lambda: False) -> float:
@@ -184,7 +184,7 @@ def test_a_pause_of_the_process_is_no_outage() -> None:
     world.exchange()
     world.now += 3600
     world.session.tick()
-    world.session.replied(world.links[0], "decided")
+    world.session.on_reply(world.links[0], "decided")
     assert call.result(0) == "decided"
 
 
@@ -193,7 +193,7 @@ def test_slow_replies_are_no_outage() -> None:
     calls = [world.call(i) for i in range(20)]
     for i in range(20):
         world.run(0.9)
-        world.session.replied(world.links[0], i)
+        world.session.on_reply(world.links[0], i)
     assert ([call.result(0) for call in calls[:5]], world.dials) == (list(range(5)), 1)
     assert all("overloaded" in str(call.result(0)) for call in calls[5:])
 
@@ -321,7 +321,7 @@ def test_a_cancelled_call_is_not_sent() -> None:
 def test_an_unused_session_stops(node: str) -> None:
     world = World(node)
     world.finish(world.call())
-    world.run(LINGER + 1)
+    world.run(IDLE_TIMEOUT + 1)
     assert (world.ticking, world.links) == (False, [])
     world.nodes[0] = "up"
     assert world.finish(world.call(1))[0] == 1
@@ -348,7 +348,7 @@ def test_a_call_that_is_on_its_way_at_its_deadline_may_have_been_charged() -> No
     future = call.waiter = Future[Any]()
     call.deadline = 0.5
     world.session.submit(call)
-    assert isinstance(world.finish(future)[0], Unavailable) and call.unknown
+    assert isinstance(world.finish(future)[0], Unavailable) and call.uncertain
 
 
 @pytest.mark.parametrize("nodes", [1, 2])

@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 from harness import CLIENT
 
-from stint._calls.settlement import Life, Settlement, State
-from stint._connection.replies import decode_error, kind_of
+from stint._calls.settlement import ReceiptLifetime, Settlement, State
+from stint._connection.replies import decode_error, error_kind
 
 TABLE = json.loads((CLIENT / "testdata" / "settlement.json").read_text())
 RULES = [rule for rule in TABLE["rules"] if "only" not in rule]
-LIFE = Life(resend_until=59, earliest_end=60, latest_end=600, reserved_at=0)
+LIFE = ReceiptLifetime(resend_until=59, earliest_end=60, latest_end=600, reserved_at=0)
 
 
 def make_reply(name: str) -> Any:
@@ -36,7 +36,7 @@ def test_a_rule(rule: dict[str, Any]) -> None:
         now = event.get("answered", now)
         reply = make_reply(event["reply"])
         before = settlement.state.name.lower()
-        step = settlement.apply_reply(command, reply, kind_of(reply) == "indeterminate", now)
+        step = settlement.apply_reply(command, reply, error_kind(reply) == "indeterminate", now)
         if event["then"] in TABLE["states"]:
             assert settlement.state.name.lower() == event["then"]
             assert step == {before: "retry", "absent": "done", "final": "done"}.get(event["then"], "next")

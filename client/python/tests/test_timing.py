@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import stint
-from stint._calls.backlog import POLL, Backlog
+from stint._calls.backlog import POLL_INTERVAL, Backlog
 from stint._calls.driver import LoopDriver
 from stint._connection.call import Call
 from stint._log import ErrorLog
@@ -61,14 +61,14 @@ class Scripted(stint.AsyncLimiter):
 
         def answer(call: Call) -> Any:
             self.sent.append(call.command)
-            call.sent = loop.time()
+            call.sent_at = loop.time()
             reply = replies[bytes(call.command[0]).decode().lower()]
             return reply(call) if callable(reply) else reply
 
         def exchange(commands: list[Any]) -> list[tuple[Any, bool]]:
             self.batches.append(len(commands))
             calls = [Call(command, 0, 0) for command in commands]
-            return [(answer(call), call.unknown) for call in calls]
+            return [(answer(call), call.uncertain) for call in calls]
 
         class Driver(LoopDriver):
             def send(self, call: Call) -> None:
@@ -76,10 +76,10 @@ class Scripted(stint.AsyncLimiter):
                 waiter = call.waiter = loop.create_future()
                 loop.call_later(0.01, lambda: None if waiter.done() else waiter.set_result(reply))
 
-        backlog: Any = Backlog(self._settings, self._find_keeper())
+        backlog: Any = Backlog(self._settings, self._get_scheduler())
         self._backlogs[os.getpid()] = backlog
-        backlog._worker = LoopWorker(backlog.work)
-        backlog._pipeline = SimpleNamespace(connect=lambda: None, exchange=exchange, close=lambda: None)
+        backlog._worker = LoopWorker(backlog.run_step)
+        backlog._pipeline = SimpleNamespace(connect=lambda: None, round_trip=exchange, close=lambda: None)
         backlog._reporter.wake = lambda: False  # so the callback is called at once
         self.driver = Driver(self._settings, backlog)
         self.driver.grants = Driver(self._settings, backlog)
@@ -91,7 +91,7 @@ class Scripted(stint.AsyncLimiter):
     async def names(self) -> list[bytes]:
         await self.driver.close()
         for _ in self.driver.backlog.flush(self.driver.clock()):
-            await asyncio.sleep(POLL)
+            await asyncio.sleep(POLL_INTERVAL)
         return [command[0] for command in self.sent]
 
 
@@ -118,7 +118,7 @@ async def outcome(limiter: stint.AsyncLimiter, timeout: float | None = None) -> 
 async def test_waiters_go_in_order_and_only_the_first_checks() -> None:
     limiter = Scripted(check=one_a_second())
     assert await asyncio.gather(*(outcome(limiter) for _ in range(20))) == [(True, i) for i in range(20)]
-    assert len(limiter.sent) == 39 and not limiter.driver.lines
+    assert len(limiter.sent) == 39 and not limiter.driver.wait_queues
 
 
 async def test_a_waiter_is_denied_as_soon_as_its_turn_cannot_come() -> None:
@@ -127,7 +127,7 @@ async def test_a_waiter_is_denied_as_soon_as_its_turn_cannot_come() -> None:
     await asyncio.sleep(0.1)
     assert await outcome(limiter, 0.5) == (False, 0)
     assert await waiters == [(True, 0), (True, 1), (True, 2), (False, 1), (False, 0), (True, 3)]
-    assert not limiter.driver.lines
+    assert not limiter.driver.wait_queues
 
 
 @pytest.mark.parametrize("cancelled", [[1], [2], [1, 2]])

@@ -11,7 +11,7 @@ import type { Outcome, Settlement, UnsettledReason } from "./settlement.js";
  */
 const BATCH = 32;
 /** A pause follows after this many batches in which no settlement has ended. */
-const FUTILE_BATCHES = 4;
+const MAX_FAILED_BATCHES = 4;
 const MIN_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 1000;
 /** The longest pause during a flush. */
@@ -54,7 +54,7 @@ export class Backlog {
   readonly #options: BacklogOptions;
 
   /** Their callers wait for the first attempt. */
-  readonly #attended = new Map<Settlement, { resolve: () => void; until: number }>();
+  readonly #inFlight = new Map<Settlement, { resolve: () => void; until: number }>();
   /** The least at stake first, and of those the oldest. */
   readonly #queue: Settlement[] = [];
   #order = 0;
@@ -83,22 +83,22 @@ export class Backlog {
   /** Makes the first attempt, and resolves when that has ended or is stalled. */
   settle(settlement: Settlement): Promise<void> {
     return new Promise((resolve) => {
-      this.#attended.set(settlement, { resolve, until: clock.readMonotonic() + FIRST_ATTEMPT_MS });
+      this.#inFlight.set(settlement, { resolve, until: clock.readMonotonic() + FIRST_ATTEMPT_MS });
       watchExit(this);
       this.#startPolling();
-      void this.#attempt(settlement);
+      void this.#trySettle(settlement);
     });
   }
 
   /** Settles in the background. The first attempt waits for no pause, because a receipt may have only seconds left. */
   add(settlement: Settlement): void {
     this.#enqueue(settlement);
-    if (!settlement.outcome) void this.#attempt(settlement);
+    if (!settlement.outcome) void this.#trySettle(settlement);
   }
 
   /** Reports a cost that has come after its request was settled. */
   reportExpired(settlement: Settlement): void {
-    this.#report(settlement, "expired");
+    this.#reportUnsettled(settlement, "expired");
   }
 
   /** Empties the queue within flushTimeoutMs. It also waits for outstanding calls, which may yet need a cancellation. */
@@ -111,7 +111,7 @@ export class Backlog {
       const isOver = () => {
         const now = clock.readMonotonic();
         if (now >= giveUpAt) this.abandon();
-        const busy = this.#queue.length > 0 || this.#attended.size > 0 || this.#callbacks > 0 || this.#transport.hasCallers;
+        const busy = this.#queue.length > 0 || this.#inFlight.size > 0 || this.#callbacks > 0 || this.#transport.hasCallers;
         if (busy && now < end) return false;
         resolve();
         return true;
@@ -127,19 +127,19 @@ export class Backlog {
 
   /** Gives everything up. */
   abandon(): void {
-    const all = [...this.#attended.keys(), ...this.#queue.toReversed()];
+    const all = [...this.#inFlight.keys(), ...this.#queue.toReversed()];
     for (const settlement of all) this.#finish(settlement, "closed");
     if (all.length > 0) this.#transport.disconnect(); // a dial would keep the process alive
   }
 
-  async #attempt(settlement: Settlement): Promise<void> {
+  async #trySettle(settlement: Settlement): Promise<void> {
     const outcome = await settlement.attempt(this.#transport);
     if (outcome) this.#finish(settlement, outcome);
-    else this.#defer(settlement);
+    else this.#queueForRetry(settlement);
   }
 
   /** Queues what an outage holds up. It leaves a trace, because a signal can end the process without a flush or a report. */
-  #defer(settlement: Settlement): void {
+  #queueForRetry(settlement: Settlement): void {
     this.#enqueue(settlement);
     const now = clock.readMonotonic();
     if (this.#warned || settlement.outcome || settlement.stake === 0 || now < this.#warnAt) return;
@@ -183,20 +183,20 @@ export class Backlog {
   async #retryBatches(): Promise<void> {
     this.#pause = undefined;
     this.#retrying = true;
-    let futile = 0;
-    while (futile < Math.min(FUTILE_BATCHES, this.#queue.length / BATCH)) {
+    let failedBatches = 0;
+    while (failedBatches < Math.min(MAX_FAILED_BATCHES, this.#queue.length / BATCH)) {
       const end = (this.#cursor && this.#findPosition(this.#cursor)) || this.#queue.length;
       const next = this.#queue.slice(Math.max(0, end - BATCH), end);
       this.#cursor = next[0];
       const batch = next.filter(({ call }) => !call);
       batch.push(...batch.splice(0, Math.floor(Math.random() * batch.length))); // see BATCH
-      await Promise.all(batch.map((settlement) => this.#attempt(settlement)));
+      await Promise.all(batch.map((settlement) => this.#trySettle(settlement)));
       const progress = batch.some(({ outcome }) => outcome);
-      futile = progress ? 0 : futile + 1;
+      failedBatches = progress ? 0 : failedBatches + 1;
       if (progress) this.#pauseMs = MIN_PAUSE_MS;
     }
     const now = clock.readMonotonic();
-    for (const settlement of this.#queue.filter(({ call, life }) => !call && now >= life.latestEnd)) this.#finish(settlement, "expired");
+    for (const settlement of this.#queue.filter(({ call, lifetime }) => !call && now >= lifetime.latestEnd)) this.#finish(settlement, "expired");
     this.#retrying = false;
     this.#pauseMs = this.#queue.length > 0 ? Math.min(this.#pauseMs * 2, MAX_PAUSE_MS) : MIN_PAUSE_MS;
     this.#scheduleRetries(this.#pauseMs);
@@ -208,18 +208,18 @@ export class Backlog {
     if (settlement.call) settlement.call.expires = 0; // it is not sent again
     if (settlement.order !== undefined) this.#queue.splice(this.#findPosition(settlement), 1);
     this.#releaseCaller(settlement);
-    if (this.#queue.length === 0 && this.#attended.size === 0) unwatchExit(this);
+    if (this.#queue.length === 0 && this.#inFlight.size === 0) unwatchExit(this);
     if (this.#queue.length === 0) {
       this.#warned = false;
       this.#endFlushesSoon();
     }
-    if (outcome !== "done") this.#report(settlement, outcome);
+    if (outcome !== "done") this.#reportUnsettled(settlement, outcome);
   }
 
-  #report({ name: key, id, cost, charged, life, error, lease, gone, changesBill, maybeApplied }: Settlement, reason: UnsettledReason): void {
-    if (lease && !gone) this.#log.error("release", `a lease is left to expire: ${error?.message ?? reason}`);
+  #reportUnsettled({ name: key, id, cost, charged, lifetime, error, lease, idUnknown, changesBill, maybeApplied }: Settlement, reason: UnsettledReason): void {
+    if (lease && !idUnknown) this.#log.error("release", `a lease is left to expire: ${error?.message ?? reason}`);
     if (!changesBill) return;
-    const reservedAt = new Date(life.reservedAt);
+    const reservedAt = new Date(lifetime.reservedAt);
     const what = `key ${JSON.stringify(key)}, ID ${id}, cost ${cost}, charged ${charged ?? "unknown"}, reserved at ${reservedAt.toISOString()}`;
     this.#log.write(`${maybeApplied ? "perhaps " : ""}not settled (${reason}): ${what}${error ? `: ${JSON.stringify(error.message)}` : ""}`);
     const { onUnsettled } = this.#options;
@@ -231,17 +231,17 @@ export class Backlog {
   }
 
   #releaseCaller(settlement: Settlement): void {
-    this.#attended.get(settlement)?.resolve();
-    this.#attended.delete(settlement);
+    this.#inFlight.get(settlement)?.resolve();
+    this.#inFlight.delete(settlement);
     this.#stopPolling();
   }
 
   #startPolling(): void {
-    this.#transport.urgent = true;
+    this.#transport.hasBackgroundWaiters = true;
     this.#poll ??= clock.setInterval(() => {
       const now = clock.readMonotonic();
-      for (const [settlement, { until }] of this.#attended) {
-        if (now >= until && settlement.call && this.#transport.isStalled(settlement.call)) this.#defer(settlement);
+      for (const [settlement, { until }] of this.#inFlight) {
+        if (now >= until && settlement.call && this.#transport.isStalled(settlement.call)) this.#queueForRetry(settlement);
       }
       this.#endFlushes();
     }, POLL_MS);
@@ -259,8 +259,8 @@ export class Backlog {
 
   /** Does nothing while somebody waits. */
   #stopPolling(): void {
-    if (this.#attended.size > 0 || this.#flushes.size > 0) return;
-    this.#transport.urgent = false;
+    if (this.#inFlight.size > 0 || this.#flushes.size > 0) return;
+    this.#transport.hasBackgroundWaiters = false;
     clock.clearTimer(this.#poll);
     this.#poll = undefined;
   }

@@ -1,9 +1,9 @@
 import type { Call } from "../connection/call.js";
 import { OutOfMemory } from "../errors.js";
-import { byFailureMode, type Limit, type LimitResult, type Result } from "../result.js";
+import { isFailureModeReason, type Limit, type LimitResult, type Result } from "../result.js";
 import { onAbort } from "../timers.js";
 import type { Backlog } from "./backlog.js";
-import { measureLife, Settlement, type State } from "./settlement.js";
+import { receiptLifetime, Settlement, type State } from "./settlement.js";
 
 /** Reports whether a check may have charged a limit in spite of its error. With full memory, it charges those that it can. */
 export function mayBeCharged(call: Call, limits: readonly Limit[], error: unknown): boolean {
@@ -25,12 +25,12 @@ export function cancelCheck(backlog: Backlog, call: Call, limits: readonly Requi
     return uncertain || failed ? "maybe_charged" : chooseState(outcome, outcome.limits[i]!);
   });
   if (!states.some(Boolean)) return;
-  const life = measureLife(call, uncertain);
+  const lifetime = receiptLifetime(call, uncertain);
   const byCounter = new Map<string, Settlement>();
   limits.forEach(({ policy, key, cost }, i) => {
     const state = states[i];
     if (!state) return;
-    const first = new Settlement(state, policy, key, id, life);
+    const first = new Settlement(state, policy, key, id, lifetime);
     const settlement = byCounter.get(first.name) ?? first;
     settlement.lease = !failed && !uncertain && outcome.limits[i]!.lease !== undefined;
     settlement.estimate += cost;
@@ -55,7 +55,7 @@ export function withdrawOnAbort(decision: Promise<Result>, call: Call, signal: A
 }
 
 function chooseState(result: Result, row: LimitResult): State | undefined {
-  if (!row.allowed || byFailureMode(row.reason)) return undefined;
+  if (!row.allowed || isFailureModeReason(row.reason)) return undefined;
   // One shard may have charged its limit before another denied. Nearly always it has granted no lease, which SETTLE would
   // count as a lost receipt.
   if (result.allowed || row.reason === "repeat") return "charged";

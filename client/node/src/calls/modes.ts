@@ -1,4 +1,4 @@
-import { byFailureMode } from "../result.js";
+import { isFailureModeReason } from "../result.js";
 
 /** Twice the policies that a server can have, which leaves room for those that were deleted. */
 const MAX_CLOSED = 20_000;
@@ -7,32 +7,32 @@ const MAX_UNCONFIRMED = 4096;
 const INLINE = ":";
 
 /** The policies, without tiers, whose failure mode was last seen as `closed` or `local`. */
-export class Modes {
+export class FailureModeCache {
   readonly #closed = new Set<string>();
   /** Those that only a failure mode has answered for. Their names may be made up, and must not displace the others. */
   readonly #unconfirmed = new Set<string>();
 
   /** @param reason that of the limit's row in the same reply. */
-  learn(policy: string, mode: string, reason: string): void {
+  learnMode(policy: string, mode: string, reason: string): void {
     const name = policy.includes(":") ? INLINE : policy;
     if (mode !== "closed" && mode !== "local") {
       this.#closed.delete(name);
       this.#unconfirmed.delete(name);
     } else if (!this.#closed.has(name)) {
-      if (byFailureMode(reason) && name !== INLINE) addRecent(this.#unconfirmed, name, MAX_UNCONFIRMED);
+      if (isFailureModeReason(reason) && name !== INLINE) addRecent(this.#unconfirmed, name, MAX_UNCONFIRMED);
       else addRecent(this.#closed, name, MAX_CLOSED);
     }
   }
 
-  isClosed(policy: string): boolean {
+  failsClosed(policy: string): boolean {
     const name = policy.includes(":") ? INLINE : policy;
     return this.#closed.has(name) || this.#unconfirmed.has(name);
   }
 }
 
 /** Makes a name the newest of a set, and drops the oldest beyond `most`. */
-function addRecent(names: Set<string>, name: string, most: number): void {
+function addRecent(names: Set<string>, name: string, maxSize: number): void {
   names.delete(name);
   names.add(name);
-  if (names.size > most) names.delete(names.values().next().value!);
+  if (names.size > maxSize) names.delete(names.values().next().value!);
 }

@@ -1,6 +1,6 @@
 // The commands of billing code: grants, overrides and blocks. A key has the same ones under all tiers.
 import { Call } from "../connection/call.js";
-import { kindOf, NOTHING_CHANGED } from "../connection/replies.js";
+import { errorKind, NOTHING_CHANGED } from "../connection/replies.js";
 import type { Transport } from "../connection/transport.js";
 import { checkMs, checkName, checkOptions, InvalidRequest, Unavailable } from "../errors.js";
 import { stripTier } from "../names.js";
@@ -50,8 +50,8 @@ export function makeBlock(policy: string, key: string, options: OverrideOptions)
   return makeOverrideSet(policy, key, "BLOCK", options);
 }
 
-export function makeOverrideDel(policy: string, key: string, ...words: string[]): Call {
-  return new Call("override", ["DEL", ...checkTarget(policy, key), ...words], Infinity);
+export function makeOverrideDel(policy: string, key: string, ...args: string[]): Call {
+  return new Call("override", ["DEL", ...checkTarget(policy, key), ...args], Infinity);
 }
 
 export function makeOverrideGet(policy: string, key: string): Call {
@@ -60,11 +60,11 @@ export function makeOverrideGet(policy: string, key: string): Call {
 
 /** Sends a change. Its error says whether that may have been applied, or needs a newer server. */
 export async function sendChange(transport: Transport, call: Call): Promise<unknown> {
-  call.lane = "upkeep"; // a block must get through the flood that it is to stop
+  call.lane = "urgent"; // a block must get through the flood that it is to stop
   try {
     return await transport.send(call);
   } catch (error) {
-    if (kindOf(error) === "old_raise") throw new InvalidRequest(NOTHING_CHANGED);
+    if (errorKind(error) === "old_raise") throw new InvalidRequest(NOTHING_CHANGED);
     if (!(error instanceof Unavailable) || !call.uncertain) throw error;
     const advice = call.repeatMs === 0 ? "see overrides() before a retry" : "it is safe to repeat";
     throw new (error.constructor as typeof Unavailable)(`${error.message} (the change may have been applied: ${advice})`);

@@ -2,8 +2,8 @@ import type { Call } from "../connection/call.js";
 import type { Transport } from "../connection/transport.js";
 import { AuthError, InvalidRequest, type StintError, TOO_OLD, Unavailable } from "../errors.js";
 import { stripTier } from "../names.js";
-import { byFailureMode, type Limits, parseCheck, type Result } from "../result.js";
-import { Modes } from "./modes.js";
+import { isFailureModeReason, type Limits, parseCheck, type Result } from "../result.js";
+import { FailureModeCache } from "./modes.js";
 
 /** Bounds the policies that are remembered, because a function of the request can write out any number. */
 const MAX_SEEN = 4096;
@@ -13,12 +13,12 @@ const REQUIRE_KEY = "stint-require";
 export type MakeCheck = (limits: Limits, needsId: boolean) => Call;
 
 /** What `require` and the middleware of a limiter have learned about policies. */
-export class Policies {
-  readonly #modes = new Modes();
+export class PolicyCache {
+  readonly #modes = new FailureModeCache();
   /** The policies, without tiers, that have turned out to need an ID for their leases. */
-  readonly #leasing = new Set<string>();
+  readonly #leasePolicies = new Set<string>();
   /** The policies of which the middleware has seen a row, and so knows whether they are among those. */
-  readonly #seen = new Set<string>();
+  readonly #seenPolicies = new Set<string>();
 
   /** Learns a policy from a check of cost 0, which leaves nothing to cancel. */
   async requirePolicy(transport: Transport, makeCheck: MakeCheck, policy: string): Promise<void> {
@@ -30,39 +30,39 @@ export class Policies {
     });
     if (call.optionsLeftOut) throw new InvalidRequest(`require cannot learn failure modes, because ${TOO_OLD}`);
     const result = parseCheck(reply);
-    this.learnReply(limits, result, reply);
-    if (byFailureMode(result.reason)) throw new Unavailable(`stint is unavailable: a failure mode has answered for policy "${policy}"`);
+    this.learnFromReply(limits, result, reply);
+    if (isFailureModeReason(result.reason)) throw new Unavailable(`stint is unavailable: a failure mode has answered for policy "${policy}"`);
   }
 
-  learnReply(limits: Limits, result: Result, reply: unknown): void {
+  learnFromReply(limits: Limits, result: Result, reply: unknown): void {
     const modes = (reply as unknown[])[5] as (string | null)[] | undefined;
     limits.forEach(({ policy }, i) => {
       const name = stripTier(policy);
       const row = result.limits[i];
-      if (row?.lease !== undefined) this.#leasing.add(name);
-      if (this.#seen.size < MAX_SEEN) this.#seen.add(name);
-      if (row && modes?.[i]) this.#modes.learn(name, modes[i], row.reason);
+      if (row?.lease !== undefined) this.#leasePolicies.add(name);
+      if (this.#seenPolicies.size < MAX_SEEN) this.#seenPolicies.add(name);
+      if (row && modes?.[i]) this.#modes.learnMode(name, modes[i], row.reason);
     });
   }
 
-  markLeasing(policy: string): void {
-    this.#leasing.add(stripTier(policy));
+  markLeasePolicy(policy: string): void {
+    this.#leasePolicies.add(stripTier(policy));
   }
 
   needsId(limits: Limits): boolean {
-    return this.#leasing.size > 0 && limits.some(({ policy }) => this.#leasing.has(stripTier(policy)));
+    return this.#leasePolicies.size > 0 && limits.some(({ policy }) => this.#leasePolicies.has(stripTier(policy)));
   }
 
-  isLeasing(policy: string): boolean {
-    return this.#leasing.has(stripTier(policy));
+  isLeasePolicy(policy: string): boolean {
+    return this.#leasePolicies.has(stripTier(policy));
   }
 
-  mayLease(policy: string): boolean {
+  mayBeLeasePolicy(policy: string): boolean {
     const name = stripTier(policy);
-    return this.#leasing.has(name) || !this.#seen.has(name);
+    return this.#leasePolicies.has(name) || !this.#seenPolicies.has(name);
   }
 
-  isClosed(policy: string): boolean {
-    return this.#modes.isClosed(stripTier(policy));
+  failsClosed(policy: string): boolean {
+    return this.#modes.failsClosed(stripTier(policy));
   }
 }

@@ -1,10 +1,10 @@
 import { clock } from "../clock.js";
 import { Call, type Lane, RESENT_TTL_MS } from "../connection/call.js";
-import { kindOf } from "../connection/replies.js";
+import { errorKind } from "../connection/replies.js";
 import type { Transport } from "../connection/transport.js";
 import { isTransient, StintError, Unavailable } from "../errors.js";
 import { counterName } from "../names.js";
-import { byFailureMode } from "../result.js";
+import { isFailureModeReason } from "../result.js";
 
 /** For how long the server remembers a SETTLE, and a receipt without a TTL. */
 export const SETTLED_MS = 30_000;
@@ -28,7 +28,7 @@ export type State =
   | "final"; // its final cost
 
 /** The life of a request's receipts. */
-export interface Life {
+export interface ReceiptLifetime {
   /** By the monotonic clock. */
   earliestEnd: number;
   latestEnd: number;
@@ -42,7 +42,7 @@ export interface Life {
 }
 
 /** A repeat does not renew a receipt, so the first attempt that may have been applied counts as well as the last. */
-export function measureLife(call: Call, uncertain: boolean): Life {
+export function receiptLifetime(call: Call, uncertain: boolean): ReceiptLifetime {
   const first = call.firstUncertain ?? call;
   // A resend has a longer TTL, and a frozen node applies an attempt whenever it wakes.
   const longestMs = uncertain ? Math.max(call.repeatMs, RESENT_TTL_MS) : call.repeatMs;
@@ -67,13 +67,13 @@ export class Settlement {
   charged?: number;
   /** It is known to be a lease or a place in a leaky bucket, which are not billed. */
   lease: boolean;
-  lane: Lane = "upkeep";
+  lane: Lane = "urgent";
   hasTimeout = true;
 
   /** The last error. */
   error?: StintError;
   /** The server has replied that it does not know the ID. */
-  gone = false;
+  idUnknown = false;
   /** The command that is under way. */
   call?: Call;
 
@@ -90,7 +90,7 @@ export class Settlement {
   #claimError?: StintError;
 
   /** @param policy with its tier, or "" for a throttle. */
-  constructor(public state: State, readonly policy: string, readonly key: string, readonly id: string, readonly life: Life) {
+  constructor(public state: State, readonly policy: string, readonly key: string, readonly id: string, readonly lifetime: ReceiptLifetime) {
     this.name = policy === "" ? key : counterName(policy, key);
     this.lease = state === "maybe_leased" || state === "unknown_algorithm";
   }
@@ -112,7 +112,7 @@ export class Settlement {
   }
 
   get #mayHaveExpired(): boolean {
-    return clock.readMonotonic() >= this.life.earliestEnd;
+    return clock.readMonotonic() >= this.lifetime.earliestEnd;
   }
 
   /** Sends the commands that are left, once. Returns nothing if an outage calls for another attempt. */
@@ -137,7 +137,7 @@ export class Settlement {
     if (this.state === "unknown_algorithm") return new Call("limit", [this.policy, this.key, "0", "PEEK"], SETTLED_MS);
     if (this.state === "maybe_leased") return new Call("release", [this.name, this.id], SETTLED_MS);
     // Later, a receipt may have come and gone, and the request would be charged twice.
-    const tooLate = this.cost > 0 && (clock.readWall() >= this.life.resendUntil || this.#mayHaveExpired);
+    const tooLate = this.cost > 0 && (clock.readWall() >= this.lifetime.resendUntil || this.#mayHaveExpired);
     if (this.state === "uncertain" && !tooLate) return this.#makeClaim();
     return new Call("settle", [this.name, this.id, String(this.cost)], SETTLED_MS);
   }
@@ -147,9 +147,9 @@ export class Settlement {
    * arrives late conflicts with it and charges nothing.
    */
   #makeClaim(): Call {
-    const ttl = `${Math.ceil(Math.max(this.life.latestEnd - clock.readMonotonic(), SETTLED_MS) / 1000)}s`;
+    const ttl = `${Math.ceil(Math.max(this.lifetime.latestEnd - clock.readMonotonic(), SETTLED_MS) / 1000)}s`;
     const call = new Call("limit", [this.policy, this.key, "0", "FORCE", "ID", this.id, "TTL", ttl], SETTLED_MS);
-    if (this.cost > 0) call.expires = this.life.resendUntil;
+    if (this.cost > 0) call.expires = this.lifetime.resendUntil;
     return call;
   }
 
@@ -157,12 +157,12 @@ export class Settlement {
   applyReply(call: Call, reply: unknown): Step {
     const isSettle = call.name === "settle";
     this.#lostReply ||= isSettle && call.uncertain;
-    if (Array.isArray(reply) && byFailureMode(reply[5] as string)) reply = new Unavailable("a failure mode of the server has answered");
+    if (Array.isArray(reply) && isFailureModeReason(reply[5] as string)) reply = new Unavailable("a failure mode of the server has answered");
     if (isTransient(reply)) {
       this.error = reply;
       return "retry";
     }
-    if (isSettle) return this.#applySettle(reply);
+    if (isSettle) return this.#applySettleReply(reply);
     // After an error too: the key is of another algorithm, or the user takes no leases.
     if (call.name === "release") return this.#moveTo("absent");
     if (this.state === "unknown_algorithm") {
@@ -181,7 +181,7 @@ export class Settlement {
   }
 
   #applyFailedClaim(reply: unknown): Step {
-    const kind = kindOf(reply);
+    const kind = errorKind(reply);
     if (kind === "id_used" || kind === "id_settled") {
       this.charged = kind === "id_used" ? this.estimate : undefined;
       return this.#moveTo("charged");
@@ -192,16 +192,16 @@ export class Settlement {
     return this.#moveTo("charged");
   }
 
-  #applySettle(reply: unknown): Step {
+  #applySettleReply(reply: unknown): Step {
     if (Number(reply) === 1) return this.#moveTo("final");
-    if (this.state === "maybe_charged" && kindOf(reply) === "invalid") return this.#moveTo("absent"); // such a key cannot have been charged
-    if (kindOf(reply) === "cost_final") this.charged = undefined;
+    if (this.state === "maybe_charged" && errorKind(reply) === "invalid") return this.#moveTo("absent"); // such a key cannot have been charged
+    if (errorKind(reply) === "cost_final") this.charged = undefined;
     const error = reply instanceof StintError ? reply : this.#claimError;
     if (error) {
       this.error = error;
       return "rejected";
     }
-    this.gone = true;
+    this.idUnknown = true;
     if (this.#mayHaveExpired) return "expired";
     return this.state === "maybe_charged" ? this.#moveTo("absent") : "unknown";
   }

@@ -22,7 +22,7 @@ interface Checks {
   cancel(call: Call, outcome: Result | Error): void;
 }
 
-interface Queue {
+interface WaitQueue {
   /** In order of arrival. */
   waiters: Set<Waiter>;
   /** The denial that the head is waiting out, and when it checks again. */
@@ -35,7 +35,7 @@ interface Queue {
 
 /** The callers of `wait`, in one FIFO queue per limit and key. Only the head of a queue sends checks. */
 export class Waiters {
-  readonly #queues = new Map<string, Queue>();
+  readonly #queues = new Map<string, WaitQueue>();
   readonly #transport: Transport;
 
   constructor(transport: Transport) {
@@ -43,7 +43,7 @@ export class Waiters {
   }
 
   /** Returns the first result that is allowed, without waiting out its delay. */
-  async take(name: string, cost: number, timeoutMs: number, signal: AbortSignal | undefined, checks: Checks): Promise<Result> {
+  async waitUntilAllowed(name: string, cost: number, timeoutMs: number, signal: AbortSignal | undefined, checks: Checks): Promise<Result> {
     signal?.throwIfAborted();
     const deadline = clock.readWall() + timeoutMs;
     const queue = this.#queues.get(name) ?? { waiters: new Set() };
@@ -59,7 +59,7 @@ export class Waiters {
     try {
       if (queue.waiters.size > 1) await abortable(turn, signal);
       for (;;) {
-        const result = await this.#send(checks, waiter, queue, signal);
+        const result = await this.#sendHeadCheck(checks, waiter, queue, signal);
         if (result.allowed) return result;
         // A leaky bucket with room denies only because the delay would be too long, and it would end no sooner later on.
         const tooSlow = deadline < Infinity && result.reason === "quota" && result.remaining >= cost && cost > 0;
@@ -84,7 +84,7 @@ export class Waiters {
    * Sends the head's check. In an outage, each waiter fails at its own deadline. The deadline alone is not enough,
    * because a timeout of 0 must allow for a round trip, and a blocked event loop is no outage.
    */
-  async #send(checks: Checks, head: Waiter, queue: Queue, signal?: AbortSignal): Promise<Result> {
+  async #sendHeadCheck(checks: Checks, head: Waiter, queue: WaitQueue, signal?: AbortSignal): Promise<Result> {
     const call = checks.make(Math.max(0, head.deadline - clock.readWall()));
     call.hasTimeout = head.deadline < Infinity;
     const sent = this.#transport.send(call);
@@ -93,12 +93,12 @@ export class Waiters {
     const reply = new Promise((resolve, reject) => {
       sent.then(resolve, reject);
       const enforceDeadlines = () => {
-        if (!this.#transport.isStalled(call) && !this.#transport.isLate(call)) return;
+        if (!this.#transport.isStalled(call) && !this.#transport.isPastTimeout(call)) return;
         const now = clock.readWall();
         for (const waiter of queue.waiters) {
           if (waiter.deadline > now) continue;
-          if (waiter !== head) waiter.fail(this.#transport.failure(call, true));
-          else if (call.fallback === undefined) reject(this.#transport.failure(call));
+          if (waiter !== head) waiter.fail(this.#transport.makeCallError(call, true));
+          else if (call.fallback === undefined) reject(this.#transport.makeCallError(call));
           else resolve(call.fallback);
         }
       };

@@ -4,7 +4,7 @@ import type { StintError } from "../errors.js";
 export const RESENT_TTL_MS = 600_000;
 
 /** Decides who gets a place in flight when those are scarce. Upkeep settles, renews or releases what was allowed earlier, or changes a key's limit. */
-export type Lane = "upkeep" | "cancellation" | "request";
+export type Lane = "urgent" | "cancellation" | "request";
 
 /** A command, and what has become of its attempts. */
 export class Call {
@@ -23,7 +23,7 @@ export class Call {
   /** The ID of a check that has one. */
   id?: string;
   /** The position of the ID's TTL in the arguments, if there is one. */
-  ttlAt = 0;
+  ttlIndex = 0;
   /** After this time on the wall clock it is not sent again, as when a receipt may expire before the attempt arrives. */
   expires = Infinity;
   /** The first answer of a server's failure mode. */
@@ -57,6 +57,6 @@ export class Call {
     this.uncertain = true;
     this.firstUncertain = { sentAt: this.sentAt, sentMonotonic: this.sentMonotonic };
     this.expires = Math.min(this.expires, this.sentAt + this.repeatMs - Math.min(1000, this.repeatMs / 2));
-    if (this.ttlAt > 0) this.args[this.ttlAt] = `${Math.max(this.repeatMs, RESENT_TTL_MS)}ms`;
+    if (this.ttlIndex > 0) this.args[this.ttlIndex] = `${Math.max(this.repeatMs, RESENT_TTL_MS)}ms`;
   }
 }

@@ -7,7 +7,7 @@ import { clock } from "../clock.js";
 import { AuthError, InternalError, InvalidRequest, StintError, Unavailable } from "../errors.js";
 import { IS_WORKERD } from "../runtime.js";
 import type { Endpoint } from "./endpoint.js";
-import { decodeReply, makeError } from "./replies.js";
+import { decodeErrorReply, makeError } from "./replies.js";
 
 // ioredis only frames and parses. Whatever it would send, queue or repeat by itself is off, because Transport must
 // know of each attempt.
@@ -28,7 +28,7 @@ const AS_TEXT = { replyEncoding: "utf8" } as const;
 const NO_ARGS: string[] = [];
 
 /** Reports whether an error is the server's reply, as opposed to a failure of the connection. */
-export function isReply(error: Error): boolean {
+export function isErrorReply(error: Error): boolean {
   return error instanceof ReplyError;
 }
 
@@ -98,9 +98,9 @@ export class Connection {
    * Closes at once. Outstanding commands are rejected in their order, in a later tick. Unless the connection is idle it is
    * reset, or the kernel would deliver its commands when a partition heals, and they would count again.
    */
-  close(why: Error | string, isIdle = false): void {
+  close(reason: Error | string, isIdle = false): void {
     if (this.#error) return;
-    this.#error = this.#explain(typeof why === "string" ? new Error(why) : why);
+    this.#error = this.#classifyError(typeof reason === "string" ? new Error(reason) : reason);
     // Node would put the reset off while the socket connects, and fail it once the socket has ended.
     if (!isIdle && this.writable && this.#tcp?.readyState === "open") this.#tcp.resetAndDestroy();
     this.#socket?.destroy();
@@ -145,7 +145,7 @@ export class Connection {
       auth.length > 0 && this.send("auth", auth),
       this.send("hello", fallback ? ["2", "FALLBACK"] : ["2"]).catch((error: Error) => {
         // A server that does not know FALLBACK is used without it.
-        if (!isReply(error) || !(makeError(decodeReply(error.message)) instanceof InvalidRequest)) throw error;
+        if (!isErrorReply(error) || !(makeError(decodeErrorReply(error.message)) instanceof InvalidRequest)) throw error;
       }),
       db !== "0" && this.send("select", [db]),
     ]);
@@ -153,11 +153,11 @@ export class Connection {
     await replies;
   }
 
-  #explain(error: NodeJS.ErrnoException): StintError {
+  #classifyError(error: NodeJS.ErrnoException): StintError {
     // A server that turns a client away replies before the first command, which ioredis reports as its own fault.
-    const reply = isReply(error) ? error.message : /Last error: (.*)/.exec(error.message)?.[1];
+    const reply = isErrorReply(error) ? error.message : /Last error: (.*)/.exec(error.message)?.[1];
     const message = `${this.#endpoint.name}: ${reply ?? (error.message.trim() || error.code)}`;
-    if (reply !== undefined) return makeError(decodeReply(reply), message);
+    if (reply !== undefined) return makeError(decodeErrorReply(reply), message);
     const unexpected = error instanceof TypeError || error instanceof RangeError || error instanceof ReferenceError;
     if (unexpected) return new InternalError(`${this.#endpoint.name}: the client has failed, not stint: ${String(error)}`, { cause: error });
     const untrusted = (this.#socket as TLSSocket | undefined)?.authorizationError || /^ERR_(OSSL|SSL_.*(CERTIFICATE|UNKNOWN_CA|WRONG_VERSION|HANDSHAKE_FAILURE|PROTOCOL_VERSION))/.test(error.code ?? "");
@@ -175,7 +175,7 @@ function deferConnect(socket: Socket): void {
 }
 
 /** Reports whether a connection failed because nothing listens at the address. */
-export function isRefusal(error: StintError | undefined): boolean {
+export function isConnectionRefused(error: StintError | undefined): boolean {
   const cause = error?.cause as (NodeJS.ErrnoException & { errors?: NodeJS.ErrnoException[] }) | undefined;
   return (cause?.errors ?? [cause]).some((e) => e?.code === "ECONNREFUSED" || e?.code === "ENOENT");
 }

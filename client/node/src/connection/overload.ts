@@ -4,7 +4,7 @@ import type { Call } from "./call.js";
 const MAX_WINDOW = 256;
 const MIN_WINDOW = 32;
 /** A round trip within this factor of the least is due to distance, not load. */
-const NEAR_LEAST = 1.25;
+const NEAR_MIN_FACTOR = 1.25;
 /** Per reply. A distant node has too little time to spare for a window that doubles in each round trip. */
 const DISTANT_GROWTH = 0.25;
 /**
@@ -16,12 +16,12 @@ const RECOVERY_DECISIONS = 32;
 /** Tells an overload from an outage, and decides how much is sent in one. `now` is on the watchdog's clock. */
 export class LoadControl {
   readonly #timeoutMs: number;
-  readonly #silenceMs: number;
+  readonly #maxSilenceMs: number;
 
   #window = MAX_WINDOW;
   /** The last and the least that were measured on this connection. */
   #roundTripMs = 0;
-  #leastRoundTripMs = Infinity;
+  #minRoundTripMs = Infinity;
   /** When the last decision came that was no failure mode's. Silence alone does not erase it. */
   #decidedAt = -Infinity;
   /** The sum of the times between decisions, without outages and failovers. */
@@ -30,9 +30,9 @@ export class LoadControl {
   #progressAt = -Infinity;
   #decisionsToRecover = 0;
 
-  constructor(timeoutMs: number, silenceMs: number) {
+  constructor(timeoutMs: number, maxSilenceMs: number) {
     this.#timeoutMs = timeoutMs;
-    this.#silenceMs = silenceMs;
+    this.#maxSilenceMs = maxSilenceMs;
   }
 
   /** How many calls may be in flight. */
@@ -49,17 +49,17 @@ export class LoadControl {
   }
 
   /** A call that has waited for half of its timeout must get its reply in the other half. */
-  fitWindow(roundTripMs: number): void {
+  adjustWindow(roundTripMs: number): void {
     this.#roundTripMs = roundTripMs;
-    this.#leastRoundTripMs = Math.min(this.#leastRoundTripMs, roundTripMs);
-    if (roundTripMs < this.#silenceMs / 2) this.#resizeWindow(1);
-    else if (roundTripMs > this.#silenceMs) this.#resizeWindow(-1);
-    else if (roundTripMs <= this.#leastRoundTripMs * NEAR_LEAST) this.#resizeWindow(DISTANT_GROWTH);
+    this.#minRoundTripMs = Math.min(this.#minRoundTripMs, roundTripMs);
+    if (roundTripMs < this.#maxSilenceMs / 2) this.#resizeWindow(1);
+    else if (roundTripMs > this.#maxSilenceMs) this.#resizeWindow(-1);
+    else if (roundTripMs <= this.#minRoundTripMs * NEAR_MIN_FACTOR) this.#resizeWindow(DISTANT_GROWTH);
   }
 
   /** Returns whether `decidingMs` has grown, so that more calls may be due for shedding. */
   noteDecision(now: number, endsOutage: boolean): boolean {
-    const uninterrupted = !endsOutage && now - this.#decidedAt <= this.#silenceMs;
+    const uninterrupted = !endsOutage && now - this.#decidedAt <= this.#maxSilenceMs;
     const gapMs = uninterrupted ? now - this.#decidedAt : 0;
     this.#decidedAt = now;
     this.#decidingMs += gapMs;
@@ -77,17 +77,17 @@ export class LoadControl {
   }
 
   isProgressing(now: number): boolean {
-    return now - this.#progressAt < this.#silenceMs;
+    return now - this.#progressAt < this.#maxSilenceMs;
   }
 
   /** Returns from when a call's time counts. */
-  findStart(call: Call): number {
+  timeoutStart(call: Call): number {
     return call.hasTimeout ? call.startedAt : Math.max(call.startedAt, this.#progressAt);
   }
 
   noteNewConnection(): void {
     this.#roundTripMs = 0;
-    this.#leastRoundTripMs = Infinity;
+    this.#minRoundTripMs = Infinity;
   }
 
   /** A silent node may only be busy. */

@@ -38,8 +38,8 @@ class Fifo {
  */
 export class CallQueue {
   /** These lanes also have all retries, which must arrive while their receipts live. */
-  readonly #timed: Record<Lane, Call[]> = { upkeep: [], cancellation: [], request: [] };
-  readonly #untimedUpkeep = new Fifo();
+  readonly #timed: Record<Lane, Call[]> = { urgent: [], cancellation: [], request: [] };
+  readonly #untimedUrgent = new Fifo();
   readonly #untimed = new Fifo();
   /** By requests with a timeout, since a call without one was last taken. */
   #overtakes = 0;
@@ -54,7 +54,7 @@ export class CallQueue {
   addCall(call: Call): void {
     this.#length++;
     if (call.hasTimeout || call.sentAt > 0) this.#timed[call.lane].push(call);
-    else if (call.lane === "upkeep") this.#untimedUpkeep.addCall(call);
+    else if (call.lane === "urgent") this.#untimedUrgent.addCall(call);
     else this.#untimed.addCall(call);
     if (call.sentAt > 0) this.#unsorted = true;
   }
@@ -63,9 +63,9 @@ export class CallQueue {
   takeNext(max: number, maxCancellations: number): Call[] {
     if (this.#unsorted) Object.values(this.#timed).forEach(sortByAge);
     this.#unsorted = false;
-    const { upkeep, cancellation, request } = this.#timed;
+    const { urgent, cancellation, request } = this.#timed;
     const inOneLane = request.length === this.#length || this.#untimed.length === this.#length;
-    const calls = upkeep.length > 0 ? upkeep.splice(0, max) : [];
+    const calls = urgent.length > 0 ? urgent.splice(0, max) : [];
     if (cancellation.length > 0) calls.push(...cancellation.splice(0, Math.min(maxCancellations, max - calls.length)));
     this.#fillBatch(calls, max);
     this.#length -= calls.length;
@@ -78,7 +78,7 @@ export class CallQueue {
     while (calls.length < max) {
       const timed = request[taken];
       const yields = !timed || (timed.sentAt === 0 && this.#overtakes >= TIMED_WEIGHT);
-      const untimed = yields ? (this.#untimedUpkeep.takeNext() ?? this.#untimed.takeNext()) : undefined;
+      const untimed = yields ? (this.#untimedUrgent.takeNext() ?? this.#untimed.takeNext()) : undefined;
       const call = untimed ?? timed;
       if (!call) break;
       calls.push(call);
@@ -96,7 +96,7 @@ export class CallQueue {
   }
 
   takeMatching(matches: Matcher): Call[] {
-    const untimed = this.#untimedUpkeep.takeMatching(matches).concat(this.#untimed.takeMatching(matches));
+    const untimed = this.#untimedUrgent.takeMatching(matches).concat(this.#untimed.takeMatching(matches));
     this.#length -= untimed.length;
     return this.takeMatchingTimed(matches).concat(untimed);
   }

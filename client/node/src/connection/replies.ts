@@ -63,7 +63,7 @@ export interface ErrorReply {
 
 const replies = new WeakMap<object, ErrorReply>();
 
-export function decodeReply(text: string): ErrorReply {
+export function decodeErrorReply(text: string): ErrorReply {
   for (const [kind, pattern, explain] of RULES) {
     const match = pattern.exec(text);
     if (match) return { kind, message: explain?.(text) ?? text, someKeys: text.includes("only some keys are affected"), policy: match.groups?.policy };
@@ -74,7 +74,7 @@ export function decodeReply(text: string): ErrorReply {
 /** Returns the outage and the answer of a failure mode, if a reply is marked as one, as it is after HELLO FALLBACK. */
 export function decodeFallback(reply: unknown): { outage: ErrorReply; answer: unknown } | undefined {
   if (!Array.isArray(reply) || reply.length !== 2 || typeof reply[0] !== "string") return undefined;
-  const outage = decodeReply(reply[0]);
+  const outage = decodeErrorReply(reply[0]);
   return outage.kind === "cluster_down" ? { outage, answer: reply[1] } : undefined;
 }
 
@@ -94,6 +94,6 @@ export function findReply(error: unknown): ErrorReply | undefined {
   return replies.get(error as object);
 }
 
-export function kindOf(error: unknown): ErrorKind | undefined {
+export function errorKind(error: unknown): ErrorKind | undefined {
   return findReply(error)?.kind;
 }

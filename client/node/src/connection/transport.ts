@@ -1,13 +1,13 @@
 import { clock, type Timer } from "../clock.js";
 import { AuthError, Overloaded, type StintError, Unavailable } from "../errors.js";
 import type { Log } from "../log.js";
-import { byFailureMode, hasFailureModeRow } from "../result.js";
+import { isFailureModeReason, hasFailureModeRow } from "../result.js";
 import type { Call } from "./call.js";
-import { Connection, isRefusal, isReply } from "./connection.js";
+import { Connection, isConnectionRefused, isErrorReply } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
 import { LoadControl } from "./overload.js";
 import { CallQueue } from "./queue.js";
-import { decodeFallback, decodeReply, type ErrorReply, isOutage, makeError } from "./replies.js";
+import { decodeFallback, decodeErrorReply, type ErrorReply, isOutage, makeError } from "./replies.js";
 
 export const DEFAULT_TIMEOUT_MS = 5000;
 /** So many calls are written without waiting for the next turn. The server decides one batch while this process prepares the next. */
@@ -18,16 +18,16 @@ const MAX_SILENCE_MS = 1000;
 /** After this long without a decision, a caller whose own time is up stops waiting. */
 const STALLED_MS = 300;
 const REFUSED_MS = 1000;
-const MAX_REST_MS = 500;
+const MAX_BACKOFF_MS = 500;
 /** For how long a connection gets no options of 0.5 after it has rejected them. Behind a proxy, it can outlast an upgrade. */
-const TOO_OLD_MS = 60_000;
+const OMIT_OPTIONS_MS = 60_000;
 
 interface Node {
   endpoint: Endpoint;
   /** Why it last failed, unless it has completed a handshake since. */
   error?: StintError;
   /** When it may be dialed again, on the watchdog's clock. */
-  restsUntil: number;
+  backoffUntil: number;
 }
 
 interface Link {
@@ -41,7 +41,7 @@ interface Link {
   cancellations: number;
   silentMs: number;
   /** Until when options of 0.5 are left out, by the monotonic clock. */
-  tooOldUntil?: number;
+  omitOptionsUntil?: number;
 }
 
 /**
@@ -52,7 +52,7 @@ interface Link {
  */
 export class Transport {
   /** Somebody waits for background calls, so nodes are dialed as eagerly as for other calls. */
-  urgent = false;
+  hasBackgroundWaiters = false;
   /** Is called when the last caller has its outcome. */
   onIdle?: () => void;
 
@@ -60,7 +60,7 @@ export class Transport {
   readonly #timeoutMs: number;
   /** The program has set the timeout, so every call has it. */
   readonly #hasTimeout: boolean;
-  readonly #silenceMs: number;
+  readonly #maxSilenceMs: number;
   readonly #tickMs: number;
   readonly #log: Log;
 
@@ -95,12 +95,12 @@ export class Transport {
   constructor(endpoints: Endpoint[], givenTimeoutMs: number | undefined, log: Log) {
     const timeoutMs = givenTimeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#hasTimeout = givenTimeoutMs !== undefined;
-    this.#nodes = endpoints.map((endpoint) => ({ endpoint, restsUntil: 0 }));
+    this.#nodes = endpoints.map((endpoint) => ({ endpoint, backoffUntil: 0 }));
     this.#timeoutMs = timeoutMs;
-    this.#silenceMs = Math.min(MAX_SILENCE_MS, timeoutMs / 2);
-    this.#tickMs = Math.ceil(this.#silenceMs / 10);
+    this.#maxSilenceMs = Math.min(MAX_SILENCE_MS, timeoutMs / 2);
+    this.#tickMs = Math.ceil(this.#maxSilenceMs / 10);
     this.#log = log;
-    this.#load = new LoadControl(timeoutMs, this.#silenceMs);
+    this.#load = new LoadControl(timeoutMs, this.#maxSilenceMs);
   }
 
   send(call: Call): Promise<unknown> {
@@ -118,7 +118,7 @@ export class Transport {
         if (this.#callers++ === 0) watchdog.ref();
         this.#used = true;
       }
-      if (!this.#active && this.#isDown()) return this.#giveUp(call);
+      if (!this.#active && this.#isDown()) return this.#failOrFallBack(call);
       this.#queue.addCall(call);
       if (this.#queue.length === BATCH && this.#active?.state === "up") this.#flush();
       else this.#flushSoon();
@@ -142,13 +142,13 @@ export class Transport {
     if (this.#callers > 0) return;
     for (const call of [...this.#queue.takeMatching(() => true), ...this.#parked.splice(0)]) {
       this.#outstanding--;
-      call.reject(this.failure(call));
+      call.reject(this.makeCallError(call));
     }
-    for (const link of this.#links) this.#discard(link);
+    for (const link of this.#links) this.#closeLink(link);
     this.#stopWatchdog();
     this.#stalledMs = 0;
     this.#outage = undefined;
-    for (const node of this.#nodes) [node.error, node.restsUntil] = [undefined, 0];
+    for (const node of this.#nodes) [node.error, node.backoffUntil] = [undefined, 0];
     for (const resolve of this.#closing?.splice(0) ?? []) resolve();
   }
 
@@ -158,17 +158,17 @@ export class Transport {
   }
 
   /** Reports whether an outstanding call would have ended by now if it had a timeout. */
-  isLate(call: Call): boolean {
+  isPastTimeout(call: Call): boolean {
     return this.#now - call.startedAt >= this.#timeoutMs;
   }
 
   /** Returns why a call has got no decision. `hasTimeout` is that of the caller who gets the error. */
-  failure(call: Call, hasTimeout = call.hasTimeout): StintError {
-    if (hasTimeout && this.isLate(call) && !call.missedShard && this.#load.isOverloaded(this.#now)) return this.#makeOverloadError();
+  makeCallError(call: Call, hasTimeout = call.hasTimeout): StintError {
+    if (hasTimeout && this.isPastTimeout(call) && !call.missedShard && this.#load.isOverloaded(this.#now)) return this.#makeOverloadError();
     // A wrong password must not pass for an outage, after which middleware would fail open.
     const fatal = this.#active ? undefined : this.#nodes.find(({ error }) => isFatal(error))?.error;
-    const why = (call.error ?? this.#outage)?.message ?? `no reply from ${this.#nodes.map((node) => node.endpoint.name).join(", ")}`;
-    return fatal ?? new Unavailable(`stint is unavailable: ${why}`);
+    const reason = (call.error ?? this.#outage)?.message ?? `no reply from ${this.#nodes.map((node) => node.endpoint.name).join(", ")}`;
+    return fatal ?? new Unavailable(`stint is unavailable: ${reason}`);
   }
 
   #makeOverloadError(): Overloaded {
@@ -196,16 +196,16 @@ export class Transport {
     const calls = this.#queue.takeNext(window - link.inFlight.length, Math.floor(window * CANCELLATION_SHARE) - link.cancellations);
     const now = clock.readWall();
     const monotonic = clock.readMonotonic();
-    const receive = (reply: unknown) => this.#receive(link, reply);
+    const receive = (reply: unknown) => this.#onReply(link, reply);
     for (const call of calls) {
       if (now >= call.expires) {
-        this.#giveUp(call);
+        this.#failOrFallBack(call);
         this.#flushSoon(); // no reply will free its place
         continue;
       }
       call.sentAt = now;
       call.sentMonotonic = monotonic;
-      call.optionsLeftOut = call.options !== undefined && monotonic < (link.tooOldUntil ?? -Infinity);
+      call.optionsLeftOut = call.options !== undefined && monotonic < (link.omitOptionsUntil ?? -Infinity);
       const args = call.options && !call.optionsLeftOut ? call.args.concat(call.options) : call.args;
       link.connection.send(call.name, args).then(receive, receive);
       link.inFlight.push(call);
@@ -214,39 +214,39 @@ export class Transport {
     link.connection.flush();
   }
 
-  #receive(link: Link, reply: unknown): void {
+  #onReply(link: Link, reply: unknown): void {
     const call = link.inFlight.shift()!;
     if (call.lane === "cancellation") link.cancellations--;
     if (this.#queue.length > 0) this.#flushSoon();
     if (link.state !== "retired") {
       link.silentMs = 0;
-      if (this.#load.isThrottled || this.#queue.length > BATCH) this.#load.fitWindow(clock.readMonotonic() - call.sentMonotonic);
+      if (this.#load.isThrottled || this.#queue.length > BATCH) this.#load.adjustWindow(clock.readMonotonic() - call.sentMonotonic);
     }
-    const rejection = reply instanceof Error && isReply(reply) ? decodeReply(reply.message) : undefined;
+    const rejection = reply instanceof Error && isErrorReply(reply) ? decodeErrorReply(reply.message) : undefined;
     const fallback = decodeFallback(reply);
     if (reply instanceof Error && !rejection) {
       link.connection.close(reply);
       this.#retry(call, this.#outage ?? new Unavailable(reply.message), true);
     } else if (rejection && isOutage(rejection)) {
-      this.#undecided(link, call, rejection);
+      this.#handleUndecided(link, call, rejection);
     } else if (rejection?.kind === "old_check" && call.options && !call.optionsLeftOut) {
-      link.tooOldUntil = call.sentMonotonic + TOO_OLD_MS;
+      link.omitOptionsUntil = call.sentMonotonic + OMIT_OPTIONS_MS;
       this.#requeue(call);
     } else if (fallback) {
       call.fallback ??= fallback.answer;
-      this.#undecided(link, call, fallback.outage);
+      this.#handleUndecided(link, call, fallback.outage);
     } else {
-      const decided = !isByFailureMode(call, reply);
+      const decided = !isFailureModeReply(call, reply);
       if (decided) this.#load.noteProgress(this.#now, call);
       if (decided && this.#load.noteDecision(this.#now, this.#outage !== undefined)) this.#shedRequests();
       // A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
-      this.#working(link, this.#outage === undefined || decided);
+      this.#markLinkHealthy(link, this.#outage === undefined || decided);
       if (call.missedShard) this.#lostShard = undefined;
       this.#finish(call, reply, rejection);
     }
     if (link.state === "retired" && link.inFlight.length === 0) {
       link.connection.close("replaced", true);
-      this.#forget(link);
+      this.#removeLink(link);
     }
   }
 
@@ -256,11 +256,11 @@ export class Transport {
     for (const call of shed) {
       error ??= this.#makeOverloadError();
       call.reject(error);
-      this.#countEnd(call);
+      this.#markEnded(call);
     }
   }
 
-  #working(link: Link, endsOutage = true): void {
+  #markLinkHealthy(link: Link, endsOutage = true): void {
     if (link !== this.#active) return;
     if (endsOutage) {
       this.#stalledMs = 0;
@@ -273,24 +273,24 @@ export class Transport {
     }
   }
 
-  #undecided(link: Link, call: Call, reply: ErrorReply): void {
+  #handleUndecided(link: Link, call: Call, reply: ErrorReply): void {
     const error = new Unavailable(`${link.node.endpoint.name}: ${reply.message}`);
     const uncertain = reply.kind === "indeterminate";
     if (!reply.someKeys) this.#load.noteNoQuorum();
     if (reply.someKeys) {
       this.#load.noteProgress(this.#now, call);
-      this.#working(link);
+      this.#markLinkHealthy(link);
       const seenAt = clock.readWall();
       const since = this.#lostShard && seenAt - this.#lostShard.seenAt < this.#timeoutMs ? this.#lostShard.since : this.#now;
       this.#lostShard = { since, seenAt };
       call.missedShard = true;
       call.failedAt = Math.min(call.failedAt, since);
-      call.retryAt = this.#now + this.#restMs(this.#now - since);
+      call.retryAt = this.#now + this.#backoffMs(this.#now - since);
     } else if (link.state === "up") {
       link.state = "failed";
       this.#lacksQuorum = true;
       this.#load.noteOutage();
-      this.#blame(link.node, error);
+      this.#recordNodeFailure(link.node, error);
       this.#dial();
     }
     this.#retry(call, error, uncertain);
@@ -301,7 +301,7 @@ export class Transport {
     call.error = error;
     call.failedAt = Math.min(call.failedAt, this.#now);
     if (uncertain) call.markUncertain();
-    if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, this.#isDown())) return this.#giveUp(call);
+    if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, this.#isDown())) return this.#failOrFallBack(call);
     this.#startWatchdog(); // a background call can come back after a disconnect
     if (call.retryAt > this.#now) this.#parked.push(call);
     else this.#requeue(call);
@@ -318,31 +318,31 @@ export class Transport {
   }
 
   #hasTimedOut(call: Call): boolean {
-    return this.#now - this.#load.findStart(call) >= this.#timeoutMs;
+    return this.#now - this.#load.timeoutStart(call) >= this.#timeoutMs;
   }
 
   /** Reports whether calls have stopped waiting for the outage to end. */
   #isDown(): boolean {
     if (this.#stalledMs >= this.#timeoutMs) return true;
-    if (this.#active || !this.#nodes.every(({ error }) => isRefusal(error) || isFatal(error))) return false;
+    if (this.#active || !this.#nodes.every(({ error }) => isConnectionRefused(error) || isFatal(error))) return false;
     return this.#stalledMs >= REFUSED_MS || this.#nodes.some(({ error }) => isFatal(error));
   }
 
-  #giveUp(call: Call): void {
-    if (call.fallback instanceof Error) return this.#finish(call, undefined, decodeReply(call.fallback.message));
+  #failOrFallBack(call: Call): void {
+    if (call.fallback instanceof Error) return this.#finish(call, undefined, decodeErrorReply(call.fallback.message));
     if (call.fallback !== undefined) return this.#finish(call, call.fallback);
-    call.reject(this.failure(call));
-    this.#countEnd(call);
+    call.reject(this.makeCallError(call));
+    this.#markEnded(call);
   }
 
   #finish(call: Call, reply: unknown, rejection?: ErrorReply): void {
     if (call.ended) return;
     if (rejection) call.reject(makeError(rejection));
     else call.resolve(reply);
-    this.#countEnd(call);
+    this.#markEnded(call);
   }
 
-  #countEnd(call: Call): void {
+  #markEnded(call: Call): void {
     call.ended = true;
     this.#outstanding--;
     if (!call.background) this.#callers--;
@@ -354,8 +354,8 @@ export class Transport {
   }
 
   /** Reports whether somebody waits for a call. */
-  #isAwaited(): boolean {
-    return this.#callers > 0 || this.urgent;
+  #hasWaiters(): boolean {
+    return this.#callers > 0 || this.hasBackgroundWaiters;
   }
 
   /** Dials the next node that has rested and is not being dialed. The first to complete its handshake is used. */
@@ -364,24 +364,24 @@ export class Transport {
     for (let i = 0; i < count; i++) {
       const index = (this.#nextNode + i) % count;
       const node = this.#nodes[index]!;
-      if (node.restsUntil > this.#now || this.#dials().some((link) => link.node === node)) continue;
+      if (node.backoffUntil > this.#now || this.#dialingLinks().some((link) => link.node === node)) continue;
       this.#nextNode = index + 1;
-      const connection = new Connection(node.endpoint, count > 1, () => this.#opened(link), (error) => this.#closed(link, error));
+      const connection = new Connection(node.endpoint, count > 1, () => this.#onConnected(link), (error) => this.#onLinkClosed(link, error));
       const link: Link = { node, connection, state: "dialing", inFlight: [], cancellations: 0, silentMs: 0 };
       this.#links.add(link);
       return;
     }
   }
 
-  #dials(): Link[] {
+  #dialingLinks(): Link[] {
     return [...this.#links].filter((link) => link.state === "dialing");
   }
 
   #stopDialing(): void {
-    for (const link of this.#dials()) this.#discard(link);
+    for (const link of this.#dialingLinks()) this.#closeLink(link);
   }
 
-  #opened(link: Link): void {
+  #onConnected(link: Link): void {
     const old = this.#active;
     this.#active = link;
     this.#load.noteNewConnection();
@@ -390,21 +390,21 @@ export class Transport {
     link.silentMs = 0;
     link.node.error = undefined;
     this.#stopDialing();
-    if (old?.inFlight.length === 0) this.#discard(old);
+    if (old?.inFlight.length === 0) this.#closeLink(old);
     else if (old) old.state = "retired";
     this.#flush();
   }
 
   /** Closes a link through no fault of its node. */
-  #discard(link: Link): void {
+  #closeLink(link: Link): void {
     link.state = "retired";
     link.connection.close("no longer needed", link.inFlight.length === 0);
   }
 
-  #closed(link: Link, error: StintError): void {
+  #onLinkClosed(link: Link, error: StintError): void {
     // Servers and proxies close idle connections, which is no failure.
     const failed = link.state === "dialing" || (link.state !== "retired" && link.inFlight.length > 0);
-    if (failed) this.#blame(link.node, error);
+    if (failed) this.#recordNodeFailure(link.node, error);
     else if (link.state === "up") this.#nextNode = this.#nodes.indexOf(link.node);
     if (link.state === "dialing") this.#load.noteOutage();
     if (link === this.#active) {
@@ -412,28 +412,28 @@ export class Transport {
       this.#lacksQuorum = false;
     }
     link.state = "retired";
-    if (link.inFlight.length === 0) this.#forget(link);
-    if (failed && this.#isAwaited() && this.#active?.state !== "up") this.#dial();
+    if (link.inFlight.length === 0) this.#removeLink(link);
+    if (failed && this.#hasWaiters() && this.#active?.state !== "up") this.#dial();
   }
 
-  #forget(link: Link): void {
+  #removeLink(link: Link): void {
     this.#links.delete(link);
     if (this.#queue.length > 0) this.#flushSoon();
   }
 
-  #blame(node: Node, error: StintError): void {
+  #recordNodeFailure(node: Node, error: StintError): void {
     node.error = this.#outage = error;
-    node.restsUntil = this.#now + this.#restMs(this.#stalledMs);
+    node.backoffUntil = this.#now + this.#backoffMs(this.#stalledMs);
     // Calls do not fail while another node works.
     if (error instanceof AuthError && this.#nodes.length > 1) this.#log.error("node", `a node cannot be used: ${error.message}`);
   }
 
-  #restMs(outageMs: number): number {
-    return Math.min(MAX_REST_MS, Math.max(this.#tickMs, outageMs / 4));
+  #backoffMs(outageMs: number): number {
+    return Math.min(MAX_BACKOFF_MS, Math.max(this.#tickMs, outageMs / 4));
   }
 
   #tick(): void {
-    const wanted = this.#isAwaited() || this.#used;
+    const wanted = this.#hasWaiters() || this.#used;
     const broken = this.#active?.state !== "up";
     this.#used = false;
     // In an outage the watchdog stays, so that there is a connection again before a call needs it.
@@ -442,11 +442,11 @@ export class Transport {
     if (this.#outstanding > 0 || (broken && this.#outage)) this.#stalledMs += this.#tickMs;
 
     // A socket keeps the process alive while it connects. Without callers, dials leave gaps in which it can end.
-    if (broken && (wanted || !this.#dials().some((link) => link.connection.connecting))) this.#dial();
+    if (broken && (wanted || !this.#dialingLinks().some((link) => link.connection.connecting))) this.#dial();
     for (const link of this.#links) {
       if (!awaitsReply(link)) continue;
       link.silentMs += this.#tickMs;
-      const limit = link.state === "dialing" ? Math.max(this.#timeoutMs, MAX_SILENCE_MS) : this.#silenceMs;
+      const limit = link.state === "dialing" ? Math.max(this.#timeoutMs, MAX_SILENCE_MS) : this.#maxSilenceMs;
       if (link.silentMs <= limit) continue;
       if (link === this.#active) this.#load.noteSilence();
       link.connection.close(`no reply for ${limit} ms`);
@@ -463,21 +463,21 @@ export class Transport {
   #endOverdueCalls(): void {
     // While there is a connection, each call waits for its one attempt.
     const unreachable = !this.#active && this.#isDown();
-    const isOver = (call: Call) => this.#isOverdue(call, unreachable) && !this.#hasGrace(call);
+    const isOver = (call: Call) => this.#isOverdue(call, unreachable) && !this.#isInGracePeriod(call);
     const progressing = !unreachable && this.#load.isProgressing(this.#now); // so no call without a timeout is due
-    for (const call of progressing ? this.#queue.takeMatchingTimed(isOver) : this.#queue.takeMatching(isOver)) this.#giveUp(call);
+    for (const call of progressing ? this.#queue.takeMatchingTimed(isOver) : this.#queue.takeMatching(isOver)) this.#failOrFallBack(call);
     // A call in flight keeps its place until its reply comes. One in the background would only be sent again.
     for (const call of [...this.#links].flatMap((link) => link.inFlight)) {
-      if (call.ended || call.background || !this.#hasTimedOut(call) || this.#hasGrace(call)) continue;
+      if (call.ended || call.background || !this.#hasTimedOut(call) || this.#isInGracePeriod(call)) continue;
       call.markUncertain();
-      this.#giveUp(call);
+      this.#failOrFallBack(call);
     }
   }
 
   /** A failure mode may deny any call, so one that has waited behind the retries of others gets time for its first attempt. */
-  #hasGrace(call: Call): boolean {
+  #isInGracePeriod(call: Call): boolean {
     if (!this.#lacksQuorum || call.error || !this.#isDown()) return false;
-    return this.#now - this.#load.findStart(call) < this.#timeoutMs + Math.min(STALLED_MS, this.#silenceMs);
+    return this.#now - this.#load.timeoutStart(call) < this.#timeoutMs + Math.min(STALLED_MS, this.#maxSilenceMs);
   }
 
   #startWatchdog(): Timer {
@@ -499,8 +499,8 @@ function isFatal(error: StintError | undefined): boolean {
   return error !== undefined && !(error instanceof Unavailable);
 }
 
-function isByFailureMode(call: Call, reply: unknown): boolean {
+function isFailureModeReply(call: Call, reply: unknown): boolean {
   if (!Array.isArray(reply)) return false;
-  if (call.name === "limit" && call.args.at(-1) === "PEEK") return byFailureMode(reply[5] as string);
+  if (call.name === "limit" && call.args.at(-1) === "PEEK") return isFailureModeReason(reply[5] as string);
   return call.name === "check" && hasFailureModeRow(reply);
 }

@@ -6,7 +6,7 @@ import { clock, type Timer } from "../clock.js";
 import { InvalidRequest } from "../errors.js";
 import type { Log } from "../log.js";
 import { isAbort, onAbort } from "../timers.js";
-import { type Bill, checkCost, type Costs } from "./reservation.js";
+import { type TrackedCheck, checkCost, type Costs } from "./reservation.js";
 import type { Source } from "./source.js";
 
 /** A stream is settled this long before its receipts expire, or a fifth of their TTL if that is less. */
@@ -14,43 +14,43 @@ const DEADLINE_MARGIN_MS = 5000;
 
 /** workerd lacks it before the compatibility date 2025-05-05. What is dropped there ends at its TTL. */
 const Registry = typeof FinalizationRegistry === "function" ? FinalizationRegistry : undefined;
-const droppedReservations = Registry && new Registry<Account>((account) => account.leave());
-const droppedMeters = Registry && new Registry<Account>((account) => void account.endStream());
+const droppedReservations = Registry && new Registry<ReservationAccount>((account) => account.endWithoutSettling());
+const droppedMeters = Registry && new Registry<ReservationAccount>((account) => void account.endStream());
 
 /** What a reservation has asked for. */
-export interface Terms {
+export interface ReservationTerms {
   ttlMs: number;
   /** The costs of work that fails. A limit for which that is 1 counts attempts, and not chunks. */
   onFailure: readonly number[];
 }
 
 /** The accounts of a limiter that have not ended. */
-export class Accounts {
-  readonly #open = new Set<Account>();
+export class OpenAccounts {
+  readonly #open = new Set<ReservationAccount>();
   readonly #backlog: Backlog;
 
   constructor(backlog: Backlog, readonly log: Log) {
     this.#backlog = backlog;
   }
 
-  add(account: Account): void {
+  add(account: ReservationAccount): void {
     this.#open.add(account);
     watchExit(this);
   }
 
-  delete(account: Account): void {
+  delete(account: ReservationAccount): void {
     this.#open.delete(account);
     if (this.#open.size === 0) unwatchExit(this);
   }
 
-  settleStreams(why: string): void {
-    for (const account of this.#open) account.settleEarly(why);
+  settleStreams(reason: string): void {
+    for (const account of this.#open) account.settleEarly(reason);
   }
 
   /** Is called when the event loop has run dry, so that nothing is left to end them. */
   flush(): void {
     this.settleStreams("the process is ending");
-    for (const account of this.#open) account.leave();
+    for (const account of this.#open) account.endWithoutSettling();
   }
 
   abandon(): void {
@@ -60,12 +60,12 @@ export class Accounts {
 }
 
 /** Counts and settles the costs of one open reservation. Its promises never reject, because nobody need await them. */
-export class Account {
+export class ReservationAccount {
   cancelled = false;
 
-  readonly #accounts: Accounts;
-  readonly #bill: Bill;
-  readonly #terms: Terms;
+  readonly #accounts: OpenAccounts;
+  readonly #tracked: TrackedCheck;
+  readonly #terms: ReservationTerms;
   readonly #deadline: Timer;
   readonly #stop = new AbortController();
 
@@ -74,7 +74,7 @@ export class Account {
   #source?: Source;
   #sum = 0;
   /** The provider's figures, for the limits that have one. */
-  #figures: (number | undefined)[] = [];
+  #explicitCosts: (number | undefined)[] = [];
   /** The costs that have been settled or reported. */
   #billed?: readonly number[];
   #warnedOfDrop = false;
@@ -83,11 +83,11 @@ export class Account {
   /** The signal that has ended the stream, until the reader has been told. */
   #abortedBy?: AbortSignal;
 
-  constructor(accounts: Accounts, bill: Bill, terms: Terms) {
+  constructor(accounts: OpenAccounts, tracked: TrackedCheck, terms: ReservationTerms) {
     this.#accounts = accounts;
-    this.#bill = bill;
+    this.#tracked = tracked;
     this.#terms = terms;
-    const leftMs = bill.earliestEnd - clock.readMonotonic() - Math.min(DEADLINE_MARGIN_MS, terms.ttlMs / 5);
+    const leftMs = tracked.earliestEnd - clock.readMonotonic() - Math.min(DEADLINE_MARGIN_MS, terms.ttlMs / 5);
     this.#deadline = clock.setTimeout(() => this.#expire(), Math.max(1, leftMs)).unref();
     accounts.add(this);
   }
@@ -125,7 +125,7 @@ export class Account {
     else this.#stopListening = onAbort(signal, abort);
   }
 
-  count(cost: unknown): void {
+  addChunkCost(cost: unknown): void {
     this.#sum = checkCost(this.#sum + checkCost(cost));
   }
 
@@ -142,23 +142,23 @@ export class Account {
     this.#state = "closing";
     this.#stop.abort();
     const closing = this.#source!.close();
-    const end = () => this.#end(this.#sumUp());
+    const end = () => this.#end(this.#currentCosts());
     this.#ending = closing ? closing.then(end) : end();
     return this.#ending;
   }
 
   settle(costs: Costs): Promise<void> {
-    const figures = this.#bill.parseCosts(costs);
+    const explicitCosts = this.#tracked.parseCosts(costs);
     if (this.#state === "open") {
-      this.#ending = this.#end(this.#bill.estimates.map((estimate, i) => figures[i] ?? estimate));
+      this.#ending = this.#end(this.#tracked.estimates.map((estimate, i) => explicitCosts[i] ?? estimate));
     } else if (this.#state !== "ended") {
-      this.#figures = figures.map((figure, i) => figure ?? this.#figures[i]);
+      this.#explicitCosts = explicitCosts.map((explicit, i) => explicit ?? this.#explicitCosts[i]);
       return Promise.resolve();
-    } else if (figures.some((figure, i) => figure !== undefined && figure !== this.#billed![i])) {
+    } else if (explicitCosts.some((explicit, i) => explicit !== undefined && explicit !== this.#billed![i])) {
       const billed = this.#billed!;
       if (!this.#source) throw new InvalidRequest(`the reservation has ended at a cost of ${billed.join(", ")}, not ${JSON.stringify(costs)}: settle once`);
       // An error would break a response that is complete.
-      const late = billed.map((cost, i) => figures[i] ?? cost);
+      const late = billed.map((cost, i) => explicitCosts[i] ?? cost);
       this.#warn("late", `got a cost of ${late.join(", ")} after its stream had ended at ${billed.join(", ")}: call settle inside the source, before it ends`);
       void this.#sendCosts(late);
     }
@@ -175,19 +175,19 @@ export class Account {
   }
 
   /** Settles a stream at what it has counted, although it may go on. */
-  settleEarly(why: string): void {
+  settleEarly(reason: string): void {
     if (this.#state !== "streaming" && this.#state !== "closing") return;
-    void this.#sendCosts(this.#sumUp());
-    this.#bill.loseLeases(why);
+    void this.#sendCosts(this.#currentCosts());
+    this.#tracked.markLeasesLost(reason);
   }
 
   /** Ends a reservation that has got no stream and no final cost. Its receipts stay open for another process. */
-  leave(): void {
+  endWithoutSettling(): void {
     if (this.#state !== "open") return;
     this.#markEnded();
-    this.#billed = this.#bill.estimates;
-    this.#ending = this.#bill.leaveOpen();
-    this.#warnOfDrop();
+    this.#billed = this.#tracked.estimates;
+    this.#ending = this.#tracked.leaveReceiptsOpen();
+    this.#warnDropped();
   }
 
   logSourceError(error: unknown): void {
@@ -197,33 +197,33 @@ export class Account {
 
   /** A reservation that is dropped may never be collected, so no lease outlasts the TTL. */
   #expire(): void {
-    const why = "the reservation has reached its TTL: raise ttlMs";
-    if (this.#state !== "open") return this.settleEarly(why);
-    void this.#bill.endLeases();
-    this.#bill.loseLeases(why);
-    this.#warnOfDrop();
+    const reason = "the reservation has reached its TTL: raise ttlMs";
+    if (this.#state !== "open") return this.settleEarly(reason);
+    void this.#tracked.endLeases();
+    this.#tracked.markLeasesLost(reason);
+    this.#warnDropped();
   }
 
-  #warnOfDrop(): void {
+  #warnDropped(): void {
     if (this.#warnedOfDrop) return;
     this.#warnedOfDrop = true;
-    const cure = "call the model inside the source of meter, or settle or cancel, also after an error or a hang-up";
-    this.#warn("dropped", `was dropped or left open, so unless its ID is settled, its estimate stays charged: ${cure}`);
+    const hint = "call the model inside the source of meter, or settle or cancel, also after an error or a hang-up";
+    this.#warn("dropped", `was dropped or left open, so unless its ID is settled, its estimate stays charged: ${hint}`);
   }
 
-  #warn(kind: string, what: string): void {
-    const policies = this.#bill.policies.map((policy) => JSON.stringify(policy)).join(", ");
-    this.#accounts.log.error(kind, `the reservation under ${policies} with the ID ${JSON.stringify(this.#bill.id)} ${what}`);
+  #warn(kind: string, problem: string): void {
+    const policies = this.#tracked.policies.map((policy) => JSON.stringify(policy)).join(", ");
+    this.#accounts.log.error(kind, `the reservation under ${policies} with the ID ${JSON.stringify(this.#tracked.id)} ${problem}`);
   }
 
-  #sumUp(): number[] {
-    return this.#terms.onFailure.map((attempt, i) => this.#figures[i] ?? (attempt || this.#sum));
+  #currentCosts(): number[] {
+    return this.#terms.onFailure.map((attempt, i) => this.#explicitCosts[i] ?? (attempt || this.#sum));
   }
 
   async #end(costs: readonly number[]): Promise<void> {
     this.#markEnded();
     await this.#sendCosts(costs);
-    const { signal } = this.#bill;
+    const { signal } = this.#tracked;
     if (signal.aborted) this.#accounts.log.error("lease", (signal.reason as Error).message);
   }
 
@@ -240,8 +240,8 @@ export class Account {
   async #sendCosts(costs: readonly number[]): Promise<void> {
     const billed = this.#billed;
     this.#billed = costs;
-    if (billed) return this.#bill.reportRest(costs, billed);
-    this.#bill.record(costs);
-    await this.#bill.end();
+    if (billed) return this.#tracked.reportLateCosts(costs, billed);
+    this.#tracked.recordCosts(costs);
+    await this.#tracked.end();
   }
 }

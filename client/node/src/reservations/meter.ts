@@ -2,7 +2,7 @@
 // its code, and one that waits for its source is closed only after that has yielded.
 import { InvalidRequest } from "../errors.js";
 import { abortable, isAbort } from "../timers.js";
-import type { Account } from "./account.js";
+import type { ReservationAccount } from "./account.js";
 import type { AsyncSource, SyncSource } from "./source.js";
 
 /** The chunks of a sync source. `return` closes the source, and settles in the background. */
@@ -32,11 +32,11 @@ export interface BodyMeter<T> extends AsyncMeter<T>, Record<Exclude<keyof Readab
 const DONE = Object.freeze({ done: true, value: undefined });
 
 export class SyncChunks<T> implements Meter<T> {
-  readonly #account: Account;
+  readonly #account: ReservationAccount;
   readonly #source: SyncSource<T>;
   readonly #cost: (chunk: T) => number;
 
-  constructor(account: Account, source: SyncSource<T>, cost: (chunk: T) => number) {
+  constructor(account: ReservationAccount, source: SyncSource<T>, cost: (chunk: T) => number) {
     this.#account = account;
     this.#source = source;
     this.#cost = cost;
@@ -46,7 +46,7 @@ export class SyncChunks<T> implements Meter<T> {
     try {
       const step = this.#account.isStreaming ? this.#source.read() : DONE;
       if (!step.done && this.#account.isStreaming) {
-        this.#account.count(this.#cost(step.value));
+        this.#account.addChunkCost(this.#cost(step.value));
         return step;
       }
     } catch (error) {
@@ -73,13 +73,13 @@ export class SyncChunks<T> implements Meter<T> {
 }
 
 export class AsyncChunks<T> implements AsyncMeter<T> {
-  readonly #account: Account;
+  readonly #account: ReservationAccount;
   readonly #source: AsyncSource<T>;
   readonly #cost: (chunk: T) => number;
   readonly #signal?: AbortSignal;
   #returns = 0;
 
-  constructor(account: Account, source: AsyncSource<T>, cost: (chunk: T) => number, signal?: AbortSignal) {
+  constructor(account: ReservationAccount, source: AsyncSource<T>, cost: (chunk: T) => number, signal?: AbortSignal) {
     this.#account = account;
     this.#source = source;
     this.#cost = cost;
@@ -91,7 +91,7 @@ export class AsyncChunks<T> implements AsyncMeter<T> {
     try {
       const step = this.#account.isStreaming ? await this.#read() : DONE;
       if (!step.done && this.#account.isStreaming) {
-        this.#account.count(this.#cost(step.value));
+        this.#account.addChunkCost(this.#cost(step.value));
         return step;
       }
     } catch (error) {

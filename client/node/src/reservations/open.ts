@@ -1,8 +1,8 @@
 import { checkOptions } from "../errors.js";
 import type { Result } from "../result.js";
-import { Account, type Accounts, type Terms } from "./account.js";
+import { ReservationAccount, type OpenAccounts, type ReservationTerms } from "./account.js";
 import { AsyncChunks, type AsyncMeter, type BodyMeter, type Meter, SyncChunks } from "./meter.js";
-import { type Bill, checkCost, type Costs } from "./reservation.js";
+import { type TrackedCheck, checkCost, type Costs } from "./reservation.js";
 import { type AsyncInput, AsyncSource, checkIterable, isAsyncInput, SyncSource } from "./source.js";
 
 export interface MeterOptions {
@@ -38,17 +38,17 @@ export interface OpenReservation {
 }
 
 /** What the application holds. Its account outlives it. */
-export class Handle implements OpenReservation {
+export class ReservationHandle implements OpenReservation {
   readonly id: string;
   readonly signal: AbortSignal;
-  readonly #account: Account;
+  readonly #account: ReservationAccount;
   readonly #abort?: AbortSignal;
 
-  constructor(accounts: Accounts, bill: Bill, terms: Terms, readonly result: Result, abort?: AbortSignal) {
-    this.id = bill.id;
-    this.signal = bill.signal;
+  constructor(accounts: OpenAccounts, tracked: TrackedCheck, terms: ReservationTerms, readonly result: Result, abort?: AbortSignal) {
+    this.id = tracked.id;
+    this.signal = tracked.signal;
     this.#abort = abort;
-    this.#account = new Account(accounts, bill, terms);
+    this.#account = new ReservationAccount(accounts, tracked, terms);
     this.#account.watchReservation(this);
   }
 

@@ -1,11 +1,11 @@
 import type { Backlog } from "../calls/backlog.js";
-import { type Life, measureLife, Settlement, type State } from "../calls/settlement.js";
+import { type ReceiptLifetime, receiptLifetime, Settlement, type State } from "../calls/settlement.js";
 import { clock, type Timer } from "../clock.js";
 import { Call } from "../connection/call.js";
 import type { Transport } from "../connection/transport.js";
 import { InvalidRequest, isTransient, LeaseLost, StintError } from "../errors.js";
 import { counterName, stripTier } from "../names.js";
-import { byFailureMode, type Limit, type LimitResult, type Result } from "../result.js";
+import { isFailureModeReason, type Limit, type LimitResult, type Result } from "../result.js";
 import { MAX_TIMER_MS } from "../timers.js";
 
 /** Final costs: that of the only limit, one for each limit in order, or some by the name of their policy, which needs no tier. */
@@ -23,7 +23,7 @@ export interface Reservation {
 }
 
 /** What the server has of one stored key. */
-interface Entry {
+interface CounterState {
   /** With the tier of the first limit that has this key, which is the one that the server uses. */
   policy: string;
   key: string;
@@ -40,7 +40,7 @@ interface Entry {
 }
 
 /** The receipts and leases that an allowed CHECK with an ID has left on the server. */
-export class Bill {
+export class TrackedCheck {
   /** Whether a lease keeps the process alive. */
   keepsAlive = true;
 
@@ -49,7 +49,7 @@ export class Bill {
   readonly #id: string;
   readonly #call: Call;
   readonly #limits: readonly Required<Limit>[];
-  readonly #entries = new Map<string, Entry>();
+  readonly #entries = new Map<string, CounterState>();
   readonly #lost = new AbortController();
   #final?: number[];
   #ended = false;
@@ -80,29 +80,29 @@ export class Bill {
 
   /** When the receipts expire at the earliest, by the monotonic clock. */
   get earliestEnd(): number {
-    return this.#life.earliestEnd;
+    return this.#lifetime.earliestEnd;
   }
 
-  get #life(): Life {
-    return measureLife(this.#call, this.#call.uncertain);
+  get #lifetime(): ReceiptLifetime {
+    return receiptLifetime(this.#call, this.#call.uncertain);
   }
 
   /** Takes note of what a decision has left, and starts to renew its leases. */
-  decided(result: Result, leasesOnly = false): void {
+  recordResult(result: Result, leasesOnly = false): void {
     if (leasesOnly) this.keepsAlive = false; // a request's lease can outlast the HTTP server, and must not delay the exit
     result.limits.forEach((row, i) => {
-      const state = this.#stateOf(row);
+      const state = this.#stateFromRow(row);
       const concurrency = row.lease !== undefined;
       if (state === "absent" || (leasesOnly && !concurrency)) return;
-      const entry = this.#add(i, state, concurrency);
-      if (holdsLease(entry)) this.#hold(entry, row.resetMs, this.#call.sentAt);
+      const entry = this.#addEntry(i, state, concurrency);
+      if (holdsLease(entry)) this.#scheduleRenewal(entry, row.resetMs, this.#call.sentAt);
     });
   }
 
   /** Records final costs. */
-  record(costs: Costs): void {
+  recordCosts(costs: Costs): void {
     if (this.#ended) throw new InvalidRequest("the block of the reservation has ended: settle before it returns, or use open for a stream");
-    this.keep(); // the work is done, so the error for an invalid cost must not cancel the reservation
+    this.defaultToEstimates(); // the work is done, so the error for an invalid cost must not cancel the reservation
     this.#final = this.parseCosts(costs).map((cost, i) => cost ?? this.#final![i]!);
   }
 
@@ -123,12 +123,12 @@ export class Bill {
   }
 
   /** Makes the estimates final, unless other costs are recorded. */
-  keep(): void {
+  defaultToEstimates(): void {
     this.#final ??= this.estimates;
   }
 
   /** Makes these costs final, unless others are recorded. */
-  fallBackTo(costs: number[] | undefined): void {
+  defaultToCosts(costs: number[] | undefined): void {
     this.#final ??= costs;
   }
 
@@ -148,40 +148,40 @@ export class Bill {
   }
 
   /** Releases the leases, and leaves the receipts open at their estimates. What a failure mode has allowed is billed now. */
-  async leaveOpen(): Promise<void> {
-    this.keep();
+  async leaveReceiptsOpen(): Promise<void> {
+    this.defaultToEstimates();
     await this.#endEntries(({ state, concurrency }) => concurrency || state === "uncertain");
   }
 
   /** Tells the work that its leases have been ended. */
-  loseLeases(why: string): void {
-    for (const entry of this.#entries.values()) if (holdsLease(entry)) this.#lose(entry, why);
+  markLeasesLost(reason: string): void {
+    for (const entry of this.#entries.values()) if (holdsLease(entry)) this.#markLeaseLost(entry, reason);
   }
 
   /** Reports by how much the final costs differ from those that were settled. */
-  reportRest(costs: readonly number[], settled: readonly number[]): void {
+  reportLateCosts(costs: readonly number[], settled: readonly number[]): void {
     for (const entry of this.#entries.values()) {
       if (entry.concurrency) continue;
-      const rest = new Settlement("final", entry.policy, entry.key, this.#id, this.#life);
+      const rest = new Settlement("final", entry.policy, entry.key, this.#id, this.#lifetime);
       this.#backlog.reportExpired(Object.assign(rest, { cost: sumCosts(entry, costs), charged: sumCosts(entry, settled) }));
     }
   }
 
-  async #endEntries(includes: (entry: Entry) => boolean): Promise<StintError[]> {
-    const life = this.#life;
+  async #endEntries(includes: (entry: CounterState) => boolean): Promise<StintError[]> {
+    const lifetime = this.#lifetime;
     const entries = [...this.#entries.values()].filter((entry) => !entry.ended && includes(entry));
-    const errors = await Promise.all(entries.map((entry) => this.#settle(entry, life)));
+    const errors = await Promise.all(entries.map((entry) => this.#settle(entry, lifetime)));
     return errors.filter((error) => error !== undefined);
   }
 
-  #stateOf(row: LimitResult): State {
+  #stateFromRow(row: LimitResult): State {
     // The server may have lost an attempt of its own. Without one of ours, there is no lease to end.
-    if (byFailureMode(row.reason) && row.lease === undefined) return "uncertain";
-    if (byFailureMode(row.reason)) return this.#call.uncertain ? "maybe_charged" : "absent";
+    if (isFailureModeReason(row.reason) && row.lease === undefined) return "uncertain";
+    if (isFailureModeReason(row.reason)) return this.#call.uncertain ? "maybe_charged" : "absent";
     return row.lease === null ? "absent" : "charged"; // without a lease it is exempt, in shadow, or of cost 0
   }
 
-  #add(position: number, state: State, concurrency: boolean): Entry {
+  #addEntry(position: number, state: State, concurrency: boolean): CounterState {
     const { policy, key } = this.#limits[position]!;
     const entry = this.#entries.get(counterName(policy, key)) ?? { policy, key, positions: [], state, concurrency };
     entry.positions.push(position);
@@ -190,54 +190,54 @@ export class Bill {
   }
 
   /** Renews a lease at a third of its TTL, which began at `since` or later. */
-  #hold(entry: Entry, ttlMs: number, since: number): void {
+  #scheduleRenewal(entry: CounterState, ttlMs: number, since: number): void {
     const timerMs = Math.min(ttlMs, MAX_TIMER_MS);
     const renew = async () => {
       const call = new Call("renew", [counterName(entry.policy, entry.key), this.#id, `${ttlMs}ms`], Infinity);
-      call.lane = "upkeep";
+      call.lane = "urgent";
       call.hasTimeout = true;
       const reply = await this.#transport.send(call).catch((error: StintError) => error);
       if (entry.ended || this.signal.aborted) return;
-      if (Number(reply) === 1) this.#hold(entry, ttlMs, call.sentAt);
-      else if (isTransient(reply)) entry.renewal = this.#after(timerMs / 10, () => void renew());
-      else this.#lose(entry, reply instanceof Error ? reply.message : "the server no longer has it");
+      if (Number(reply) === 1) this.#scheduleRenewal(entry, ttlMs, call.sentAt);
+      else if (isTransient(reply)) entry.renewal = this.#startTimer(timerMs / 10, () => void renew());
+      else this.#markLeaseLost(entry, reply instanceof Error ? reply.message : "the server no longer has it");
     };
     stopTimers(entry);
     const age = Math.max(0, clock.readWall() - since);
     entry.endsAt = clock.readMonotonic() + ttlMs - age;
-    entry.renewal = this.#after(timerMs / 3 - age, () => void renew());
-    entry.expiry = this.#after(timerMs - age, () => this.#lose(entry, "it was not renewed in time"));
+    entry.renewal = this.#startTimer(timerMs / 3 - age, () => void renew());
+    entry.expiry = this.#startTimer(timerMs - age, () => this.#markLeaseLost(entry, "it was not renewed in time"));
   }
 
-  #after(ms: number, callback: () => void): Timer {
+  #startTimer(ms: number, callback: () => void): Timer {
     const timer = clock.setTimeout(callback, Math.max(1, ms));
     return this.keepsAlive ? timer : timer.unref();
   }
 
-  #lose(entry: Entry, why: string): void {
+  #markLeaseLost(entry: CounterState, reason: string): void {
     stopTimers(entry);
-    this.#lost.abort(new LeaseLost(`the lease of policy "${entry.policy}" is lost: ${why}`));
+    this.#lost.abort(new LeaseLost(`the lease of policy "${entry.policy}" is lost: ${reason}`));
   }
 
-  async #settle(entry: Entry, life: Life): Promise<StintError | undefined> {
+  async #settle(entry: CounterState, lifetime: ReceiptLifetime): Promise<StintError | undefined> {
     entry.ended = true;
     stopTimers(entry);
-    const settlement = this.#makeSettlement(entry, life);
+    const settlement = this.#makeSettlement(entry, lifetime);
     await this.#backlog.settle(settlement);
-    const { outcome, error, gone } = settlement;
+    const { outcome, error, idUnknown } = settlement;
     const failure = `the request under policy "${entry.policy}" is not settled`;
     if (outcome === "rejected" && error) return new (error.constructor as typeof StintError)(`${failure}: ${error.message}`);
-    if (gone && settlement.changesBill) {
+    if (idUnknown && settlement.changesBill) {
       if (outcome === "expired") return new StintError(`${failure}: its receipt has expired, so the estimate stays charged: raise ttlMs`);
       if (outcome === "unknown") return new StintError(`${failure}: its receipt was evicted or lost, so the estimate stays charged: check the server's memory`);
     }
-    if (gone && holdsLease(entry)) this.#lose(entry, "it was over before its block ended");
+    if (idUnknown && holdsLease(entry)) this.#markLeaseLost(entry, "it was over before its block ended");
     return undefined;
   }
 
-  #makeSettlement(entry: Entry, life: Life): Settlement {
+  #makeSettlement(entry: CounterState, lifetime: ReceiptLifetime): Settlement {
     const { policy, key, state, concurrency, endsAt } = entry;
-    const settlement = new Settlement(state, policy, key, this.#id, { ...life, latestEnd: endsAt ?? life.latestEnd });
+    const settlement = new Settlement(state, policy, key, this.#id, { ...lifetime, latestEnd: endsAt ?? lifetime.latestEnd });
     settlement.lease = concurrency;
     settlement.hasTimeout = this.#call.hasTimeout;
     settlement.estimate = sumCosts(entry, this.estimates);
@@ -250,16 +250,16 @@ export class Bill {
   }
 }
 
-function holdsLease({ state, concurrency }: Entry): boolean {
+function holdsLease({ state, concurrency }: CounterState): boolean {
   return concurrency && state === "charged";
 }
 
 /** Returns the cost of a stored key, given that of each limit. */
-function sumCosts({ positions }: Entry, costs: readonly number[]): number {
+function sumCosts({ positions }: CounterState, costs: readonly number[]): number {
   return positions.reduce((sum, i) => sum + costs[i]!, 0);
 }
 
-function stopTimers(entry: Entry): void {
+function stopTimers(entry: CounterState): void {
   clock.clearTimer(entry.renewal);
   clock.clearTimer(entry.expiry);
 }

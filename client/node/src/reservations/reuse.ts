@@ -2,10 +2,10 @@
 import type { Backlog } from "../calls/backlog.js";
 import { cancelCheck } from "../calls/cancel.js";
 import { Call } from "../connection/call.js";
-import { kindOf } from "../connection/replies.js";
+import { errorKind } from "../connection/replies.js";
 import type { Transport } from "../connection/transport.js";
 import { InvalidRequest, isTransient, OutOfMemory } from "../errors.js";
-import { byFailureMode, type Limit, type Limits, parseCheck, parsePeek, type Result } from "../result.js";
+import { isFailureModeReason, type Limit, type Limits, parseCheck, parsePeek, type Result } from "../result.js";
 
 const MAX_ID = 128;
 
@@ -17,20 +17,20 @@ export function checkId(id: unknown): string {
 }
 
 /** Sends a check with the application's ID, unless the server has a receipt of that. It cancels nothing of an earlier attempt. */
-export async function decideOnce(transport: Transport, backlog: Backlog, call: Call, limits: Limits): Promise<Result> {
+export async function checkWithGivenId(transport: Transport, backlog: Backlog, call: Call, limits: Limits): Promise<Result> {
   const id = call.id!;
   // It looks first, because after a lost reply the check itself could not tell its own receipt from an earlier one.
-  await Promise.all(limits.map((limit) => rejectReceipt(transport, limit, id)));
+  await Promise.all(limits.map((limit) => throwIfIdUsed(transport, limit, id)));
   let result: Result;
   try {
     result = parseCheck(await transport.send(call));
   } catch (error) {
-    if (isConflict(error)) throw makeReuseError(id);
+    if (isIdConflict(error)) throw makeReuseError(id);
     cancelCheck(backlog, call, limits, error as Error);
     throw error;
   }
   // A denial in a partial outage also says `repeat`, of the limits that it has charged.
-  const partial = !result.allowed && result.limits.some(({ reason }) => byFailureMode(reason));
+  const partial = !result.allowed && result.limits.some(({ reason }) => isFailureModeReason(reason));
   if (!call.uncertain && !partial && result.limits.some(({ reason }) => reason === "repeat")) {
     // Another attempt has come between the look and the check. A lease may be that one's, so it is left alone.
     const isOurs = result.limits.map(({ reason, lease }) => reason !== "repeat" && lease === undefined);
@@ -41,12 +41,12 @@ export async function decideOnce(transport: Transport, backlog: Backlog, call: C
   return result;
 }
 
-async function rejectReceipt(transport: Transport, { policy, key }: Limit, id: string): Promise<void> {
+async function throwIfIdUsed(transport: Transport, { policy, key }: Limit, id: string): Promise<void> {
   let reply: unknown;
   try {
     reply = await transport.send(new Call("limit", [policy, key, "0", "ID", id, "PEEK"], Infinity));
   } catch (error) {
-    if (isConflict(error)) throw makeReuseError(id);
+    if (isIdConflict(error)) throw makeReuseError(id);
     if (isTransient(error) && !(error instanceof OutOfMemory)) throw error;
     return; // the check tells whether any other error matters
   }
@@ -54,8 +54,8 @@ async function rejectReceipt(transport: Transport, { policy, key }: Limit, id: s
 }
 
 /** Reports whether the server has a receipt of another cost, or a settled one. */
-function isConflict(error: unknown): boolean {
-  const kind = kindOf(error);
+function isIdConflict(error: unknown): boolean {
+  const kind = errorKind(error);
   return kind === "id_used" || kind === "id_settled";
 }
 

@@ -16,7 +16,7 @@ export function parseAddress(text: string | undefined): string | undefined {
   const host = text.trim().replace(/^\[(.*)\](:\d+)?$|^([^:]*):\d+$/, "$1$3").replace(/%.*/, "");
   if (isIPv4(host)) return host;
   if (!isIPv6(host)) return undefined;
-  const address = canonical(host);
+  const address = canonicalizeIPv6(host);
   const mapped = /^::ffff:(\w+):(\w+)$/.exec(address);
   return mapped ? Buffer.from(mapped[1]!.padStart(4, "0") + mapped[2]!.padStart(4, "0"), "hex").join(".") : address;
 }
@@ -38,7 +38,7 @@ export function deriveKey(address: string | undefined): string {
   // A private address is not the host that has it here, whose exemptions it would get.
   if (embedded && !NOT_PUBLIC.test(embedded)) return embedded;
   // The /64 of NAT64 and Teredo is the translator's.
-  return nat64 || teredo ? address : `${canonical(`${groups.slice(0, 4).join(":")}::`)}/64`;
+  return nat64 || teredo ? address : `${canonicalizeIPv6(`${groups.slice(0, 4).join(":")}::`)}/64`;
 }
 
 /** Private, loopback, link-local, multicast, unspecified and broadcast addresses. */
@@ -61,6 +61,6 @@ export function isNetwork(key: string): boolean {
   return bits <= 128 && (bits >= 96 || parseAddress(ipv6)!.includes(":"));
 }
 
-function canonical(ipv6: string): string {
+function canonicalizeIPv6(ipv6: string): string {
   return new URL(`http://[${ipv6}]`).hostname.slice(1, -1);
 }

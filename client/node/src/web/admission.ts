@@ -1,19 +1,19 @@
 import type { Backlog } from "../calls/backlog.js";
 import { cancelCheck, mayBeCharged } from "../calls/cancel.js";
-import type { MakeCheck, Policies } from "../calls/policies.js";
-import { measureLife, Settlement } from "../calls/settlement.js";
+import type { MakeCheck, PolicyCache } from "../calls/policies.js";
+import { receiptLifetime, Settlement } from "../calls/settlement.js";
 import type { Call } from "../connection/call.js";
 import { findReply } from "../connection/replies.js";
 import type { Transport } from "../connection/transport.js";
 import { Overloaded, StintError, Unavailable, UnknownPolicy } from "../errors.js";
 import type { Limiter } from "../limiter.js";
 import { stripTier } from "../names.js";
-import { Bill } from "../reservations/reservation.js";
+import { TrackedCheck } from "../reservations/reservation.js";
 import { type Limits, parseCheck, type Result } from "../result.js";
 import { Preflights } from "./preflight.js";
 import { Warnings } from "./warnings.js";
 
-export interface Terms {
+export interface AdmitOptions {
   /** The client's full address, whose blocks apply to every key. */
   address?: string;
   /** By default as the policies' failure modes say. */
@@ -34,7 +34,7 @@ export interface Admission {
 const admitters = new WeakMap<Limiter, Admitter>();
 
 /** Returns the one admitter of a limiter. */
-export function findAdmitter(limiter: Limiter): Admitter {
+export function admitterFor(limiter: Limiter): Admitter {
   const admitter = admitters.get(limiter) ?? new Admitter(limiter);
   admitters.set(limiter, admitter);
   return admitter;
@@ -44,7 +44,7 @@ export function findAdmitter(limiter: Limiter): Admitter {
 export class Admitter {
   readonly warnings = new Warnings();
   readonly preflights = new Preflights();
-  readonly #policies: Policies;
+  readonly #policies: PolicyCache;
   readonly #transport: Transport;
   readonly #backlog: Backlog;
   readonly #makeCheck: MakeCheck;
@@ -61,16 +61,16 @@ export class Admitter {
    * Is `limit` for middleware. If the request has taken leases, they are renewed until `release` is called. One that
    * passes after an error keeps its charges, or the limits that can be decided would stop counting.
    */
-  async admit(limits: Limits, terms: Terms): Promise<Admission> {
+  async admit(limits: Limits, options: AdmitOptions): Promise<Admission> {
     let call: Call;
     try {
-      call = this.#makeCheck(limits, terms.refundable || this.#policies.needsId(limits));
+      call = this.#makeCheck(limits, options.refundable || this.#policies.needsId(limits));
     } catch (error) {
       if (error instanceof StintError) return { outcome: error };
       throw error;
     }
     call.hasTimeout = true;
-    const { address, fail } = terms;
+    const { address, fail } = options;
     const checksBlocks = address !== undefined && limits.some(({ key }) => key !== address);
     if (checksBlocks) call.options = ["UNLESSBLOCKED", address];
     if (fail === undefined) (call.options ??= []).push("WITH", "MODES");
@@ -78,22 +78,22 @@ export class Admitter {
     try {
       reply = await this.#transport.send(call);
     } catch (error) {
-      if (error instanceof StintError) return this.#admitAfterError(call, limits, error, terms);
+      if (error instanceof StintError) return this.#admitAfterError(call, limits, error, options);
       throw error;
     }
     if (checksBlocks && call.optionsLeftOut) this.warnings.warnOfOldServer();
     const result = parseCheck(reply);
-    this.#policies.learnReply(limits, result, reply);
+    this.#policies.learnFromReply(limits, result, reply);
     if (!result.allowed) {
       cancelCheck(this.#backlog, call, limits, result);
       return { outcome: result };
     }
-    const refund = terms.refundable ? () => this.#refund(call, limits, result) : undefined;
+    const refund = options.refundable ? () => this.#refund(call, limits, result) : undefined;
     const mayHoldLease = result.limits.some((row) => row.lease || (row.lease === null && call.uncertain));
     if (call.id === undefined || !mayHoldLease) return { outcome: result, refund };
-    const bill = new Bill(this.#transport, this.#backlog, call.id, call, limits);
-    bill.decided(result, true);
-    const release = async () => [...(await bill.end()), ...(bill.signal.aborted ? [bill.signal.reason as Error] : [])];
+    const tracked = new TrackedCheck(this.#transport, this.#backlog, call.id, call, limits);
+    tracked.recordResult(result, true);
+    const release = async () => [...(await tracked.end()), ...(tracked.signal.aborted ? [tracked.signal.reason as Error] : [])];
     return { outcome: result, release, refund };
   }
 
@@ -104,34 +104,34 @@ export class Admitter {
   }
 
   /** Other errors never pass, or a caller or a wrong password could turn the limit off. */
-  #passes(error: StintError, limits: Limits, { fail }: Terms): boolean {
+  #failsOpen(error: StintError, limits: Limits, { fail }: AdmitOptions): boolean {
     if (!(error instanceof Unavailable || error instanceof UnknownPolicy)) return false;
     if (fail !== undefined || error instanceof Overloaded) return fail === "open";
-    return !limits.some(({ policy }) => this.#policies.isClosed(policy));
+    return !limits.some(({ policy }) => this.#policies.failsClosed(policy));
   }
 
-  async #admitAfterError(call: Call, limits: Limits, error: StintError, terms: Terms): Promise<Admission> {
+  async #admitAfterError(call: Call, limits: Limits, error: StintError, options: AdmitOptions): Promise<Admission> {
     const { id } = call;
-    const passes = this.#passes(error, limits, terms);
+    const passes = this.#failsOpen(error, limits, options);
     if (id === undefined) {
       const policy = stripTier(findReply(error)?.policy ?? "");
       if (!limits.some((limit) => stripTier(limit.policy) === policy)) return { outcome: error, passes };
-      this.#policies.markLeasing(policy);
-      return this.admit(limits, terms);
+      this.#policies.markLeasePolicy(policy);
+      return this.admit(limits, options);
     }
     const cancel = () => cancelCheck(this.#backlog, call, limits, error);
     if (!passes) {
       cancel();
       return { outcome: error };
     }
-    const refund = terms.refundable ? cancel : undefined;
-    const leases = limits.filter(({ policy }) => this.#policies.mayLease(policy));
+    const refund = options.refundable ? cancel : undefined;
+    const leases = limits.filter(({ policy }) => this.#policies.mayBeLeasePolicy(policy));
     if (leases.length === 0 || !mayBeCharged(call, limits, error)) return { outcome: error, passes, refund };
     const release = () => {
-      const life = measureLife(call, true);
+      const lifetime = receiptLifetime(call, true);
       for (const { policy, key } of leases) {
-        const state = this.#policies.isLeasing(policy) ? "maybe_leased" : "unknown_algorithm";
-        this.#backlog.add(new Settlement(state, policy, key, id, life));
+        const state = this.#policies.isLeasePolicy(policy) ? "maybe_leased" : "unknown_algorithm";
+        this.#backlog.add(new Settlement(state, policy, key, id, lifetime));
       }
       return Promise.resolve([]);
     };

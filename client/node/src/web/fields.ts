@@ -1,15 +1,15 @@
 // The header fields that middleware adds to a response.
 import type { Result } from "../result.js";
-import { findLayer, type Item } from "./layers.js";
+import { findLatestLayer, type HeaderItem } from "./layers.js";
 import type { Reply, Target } from "./response.js";
 
 const EXPOSE = "access-control-expose-headers";
 const LISTS = ["ratelimit", "ratelimit-policy"];
 
 /** Adds the headers of a verdict. RateLimit fields are lists, to which each layer adds its policies. */
-export function addFields(target: Target, { allowed, headers, outdated }: Pick<Result, "allowed" | "headers"> & { outdated?: readonly Item[] }): void {
+export function addFields(target: Target, { allowed, headers, outdated }: Pick<Result, "allowed" | "headers"> & { outdated?: readonly HeaderItem[] }): void {
   const { incoming, response } = target;
-  const reply = target.reply ?? findLayer(target)?.reply;
+  const reply = target.reply ?? findLatestLayer(target)?.reply;
   const source = reply ?? response;
   for (const name in headers) {
     const value = headers[name]!;
@@ -35,7 +35,7 @@ function setField(target: Target, reply: Reply | undefined, name: string, value:
   if (!target.reply) target.response.setHeader(name, value);
 }
 
-function mergeList(field: string, earlier: unknown, value: string, outdated: readonly Item[] = []): string {
+function mergeList(field: string, earlier: unknown, value: string, outdated: readonly HeaderItem[] = []): string {
   if (typeof earlier !== "string") return value;
   const items = earlier.split(", ");
   for (const { name, headers } of outdated) {

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import type { IncomingHttpHeaders } from "node:http";
 import { MAX_KEY } from "../errors.js";
 import { counterName } from "../names.js";
-import { makeSlot } from "../slot.js";
+import { makeWeakField } from "../weakfield.js";
 import { addressKey, isNetwork, parseAddress } from "./address.js";
 
 /** A request of Node, Express or Fastify. */
@@ -26,7 +26,7 @@ const MAX_BYTES_PER_CHAR = 3;
 
 const records = {
   /** The address keys that `header` has made for a request, which are no mistake of the application. */
-  headerAddresses: makeSlot<object, string[]>(),
+  headerAddresses: makeWeakField<object, string[]>(),
   /** The names of the headers by which the functions of `header` count, apart from those that a real preflight has too. */
   keyHeaders: new WeakMap<object, string>(),
 };
@@ -48,7 +48,7 @@ export function header(name: string): (request: HasHeaders) => string | undefine
   const namesAddress = NAMES_ADDRESS.test(lower) && !NAMES_DESTINATION.test(lower);
   const hasCredentials = lower.endsWith("authorization");
   const readKey = (request: HasHeaders) => {
-    const value = decodeValue(readFirst(request, lower));
+    const value = decodeValue(readFirstHeader(request, lower));
     if (namesAddress && parseAddress(value) !== undefined) {
       const key = addressKey(value);
       headerAddresses.set(request, [...(headerAddresses.get(request) ?? []), key]);
@@ -56,7 +56,7 @@ export function header(name: string): (request: HasHeaders) => string | undefine
     }
     const slash = value.indexOf("/");
     if (value === "" || isNetwork(slash < 0 ? value : value.slice(0, slash))) return undefined;
-    return spellScheme(value, hasCredentials);
+    return canonicalizeScheme(value, hasCredentials);
   };
   if (!namesAddress && !IN_PREFLIGHTS.test(lower)) keyHeaders.set(readKey, lower);
   return readKey;
@@ -79,7 +79,7 @@ export function shortenKey(policy: string, key: string): string {
 }
 
 /** Node joins the lines of a repeated header, with which a caller could give one credential many keys. */
-function readFirst(request: HasHeaders, name: string): string {
+function readFirstHeader(request: HasHeaders, name: string): string {
   const value = request.headers[name];
   if (typeof value !== "string") return String((Array.isArray(value) ? value[0] : value) ?? "");
   if (!value.includes(", ")) return value;
@@ -97,7 +97,7 @@ function decodeValue(value: string): string {
 }
 
 /** The scheme of credentials ignores case, and any number of spaces may follow it (RFC 9110, section 11). */
-function spellScheme(value: string, hasCredentials: boolean): string {
+function canonicalizeScheme(value: string, hasCredentials: boolean): string {
   const space = value.search(/[ \t]/);
   if (space < 0) return value;
   const scheme = value.slice(0, space).replace(/[A-Z]+/g, (letters) => letters.toLowerCase());

@@ -5,30 +5,30 @@ import { stripTier } from "../names.js";
 import type { Limit, Limits, Result } from "../result.js";
 import { MAX_TIMER_MS, sleep } from "../timers.js";
 import { deriveKey, isNetwork, parseAddress } from "./address.js";
-import { type Admission, type Admitter, findAdmitter } from "./admission.js";
+import { type Admission, type Admitter, admitterFor } from "./admission.js";
 import { hasKeyHeader, isHeaderAddress, shortenKey } from "./keys.js";
-import { findLayer, type Item, recordLayer, subtractCharges } from "./layers.js";
-import { type Evidence, watchOutcome } from "./outcome.js";
+import { findLatestLayer, type HeaderItem, recordLayer, subtractCharges } from "./layers.js";
+import { type HandlerEvidence, watchPreflightOutcome } from "./outcome.js";
 import { isPreflight } from "./preflight.js";
-import { handled, hasLostPeer, onClosed, type Target } from "./response.js";
-import type { Cures } from "./warnings.js";
+import { waitForHandler, hasLostPeer, onClosed, type Target } from "./response.js";
+import type { SetupHints } from "./warnings.js";
 
-type Of<Request, T> = (request: Request) => T | PromiseLike<T>;
+type FromRequest<Request, T> = (request: Request) => T | PromiseLike<T>;
 
 /** One limit of a request. */
 export interface LimitOptions<Request> {
   /** The name of a policy, or a function that returns one, such as `api@pro` for the tier of the caller's plan. */
-  policy: string | Of<Request, string>;
+  policy: string | FromRequest<Request, string>;
   /** Whose request it is. By default, and if the function returns nothing, the client's address. */
-  key?: Of<Request, string | number | bigint | readonly string[] | null | undefined>;
+  key?: FromRequest<Request, string | number | bigint | readonly string[] | null | undefined>;
   /** By default 1. */
-  cost?: number | Of<Request, number>;
+  cost?: number | FromRequest<Request, number>;
 }
 
 export type MiddlewareOptions<Request> = {
   limiter: Limiter;
   /** Lets a request pass without a check. */
-  skip?: Of<Request, boolean>;
+  skip?: FromRequest<Request, boolean>;
   /**
    * Whether requests pass or get 503 while stint is unavailable or does not know the policy. By default they get 503 if
    * one of their policies was last seen with the failure mode `closed` or `local`, or if stint is overloaded.
@@ -52,7 +52,7 @@ export type MiddlewareOptions<Request> = {
 /** The headers to add, and unless the request is allowed, the response to send. */
 export type Verdict = Pick<Result, "allowed" | "status" | "headers" | "body"> & {
   /** The earlier checks whose RateLimit items these headers replace. */
-  outdated?: readonly Item[];
+  outdated?: readonly HeaderItem[];
 };
 
 /** One request as one layer sees it. */
@@ -64,18 +64,18 @@ export interface Exchange<Request> extends Target {
 
 /** What differs between frameworks. */
 export interface Framework<Request> {
-  cures(request: Request): Cures;
+  hints(request: Request): SetupHints;
   /** Reports whether the framework is set to believe every X-Forwarded-For. */
   trustsEveryProxy(request: Request): boolean;
   /** Begins to collect what the framework shows about a preflight. */
-  observe(exchange: Exchange<Request>): Evidence;
+  observePreflight(exchange: Exchange<Request>): HandlerEvidence;
 }
 
 /** It has no outcome if earlier layers have charged all limits. */
 type Checked = Partial<Admission> & Pick<Verdict, "outdated">;
 
 const HOLD_MS = 60_000;
-const HANDLER: Evidence = { ranHandler: () => true, isOwnResponse: () => false, mayBeCorsLayer: () => false };
+const HANDLER: HandlerEvidence = { ranHandler: () => true, isFrameworkResponse: () => false, mayBeCorsLayer: () => false };
 const PASS: Verdict = { allowed: true, status: 200, headers: {}, body: "" };
 const UNAVAILABLE: Verdict = {
   allowed: false,
@@ -90,7 +90,7 @@ const UNAVAILABLE: Verdict = {
 };
 
 /** The part of middleware that is the same in every framework. */
-export class Gate<Request extends object> {
+export class MiddlewareLayer<Request extends object> {
   readonly #options: MiddlewareOptions<Request>;
   readonly #framework: Framework<Request>;
   readonly #admitter: Admitter;
@@ -109,7 +109,7 @@ export class Gate<Request extends object> {
     checkMs("holdMs", this.#holdMs, 0, MAX_TIMER_MS);
     this.#options = options;
     this.#framework = framework;
-    this.#admitter = findAdmitter(options.limiter);
+    this.#admitter = admitterFor(options.limiter);
     this.#limits = options.limits ?? [{ policy: options.policy, key: options.key, cost: options.cost }];
     if (!(this.#limits.length > 0)) throw new TypeError("the option limits must be an array of one limit or more");
     for (const limit of this.#limits) {
@@ -133,17 +133,17 @@ export class Gate<Request extends object> {
     // A browser sends no key with a preflight.
     if (isPreflight(incoming) && !this.#limits.some(({ key }) => hasKeyHeader(incoming, key))) {
       if (!reachesHandler) return this.#decidePreflight(exchange);
-      watchOutcome(exchange, [HANDLER], (fault) => this.#admitter.warnings.warnOfPreflights(fault, this.#framework.cures(request)));
+      watchPreflightOutcome(exchange, [HANDLER], (fault) => this.#admitter.warnings.warnOfPreflights(fault, this.#framework.hints(request)));
     }
-    return this.#conclude(exchange, await this.#admit(exchange, false));
+    return this.#applyAdmission(exchange, await this.#checkLimits(exchange, false));
   }
 
   /** Checks a preflight that this gate has let pass unchecked, now that the framework is about to run its handler. */
   async decideBeforeHandler(exchange: Exchange<Request>): Promise<Verdict> {
     const preflight = this.#admitter.preflights.find(exchange.incoming);
     preflight?.evidence.push(HANDLER);
-    const unchecked = preflight?.withdraw(this);
-    return unchecked ? this.#conclude(exchange, await this.#admit(exchange, false)) : PASS;
+    const unchecked = preflight?.removeLayer(this);
+    return unchecked ? this.#applyAdmission(exchange, await this.#checkLimits(exchange, false)) : PASS;
   }
 
   async #decidePreflight(exchange: Exchange<Request>): Promise<Verdict> {
@@ -151,40 +151,40 @@ export class Gate<Request extends object> {
     const { request, incoming } = exchange;
     let preflight = preflights.find(incoming);
     if (!preflight) {
-      const cures = this.#framework.cures(request);
-      preflight = await preflights.begin(exchange, deriveKey(parseAddress(exchange.ip)), (fault) => warnings.warnOfPreflights(fault, cures));
+      const hints = this.#framework.hints(request);
+      preflight = await preflights.begin(exchange, deriveKey(parseAddress(exchange.ip)), (fault) => warnings.warnOfPreflights(fault, hints));
     }
     if (!preflight) return UNAVAILABLE; // the caller has gone
-    preflight.evidence.push(this.#framework.observe(exchange));
+    preflight.evidence.push(this.#framework.observePreflight(exchange));
     if (!preflight.isCheckedFirst) {
-      preflight.defer(this, () => this.#chargeAfterwards(exchange));
+      preflight.chargeIfHandled(this, () => this.#chargeHandledPreflight(exchange));
       return PASS;
     }
-    const checked = await this.#admit(exchange, true);
+    const checked = await this.#checkLimits(exchange, true);
     if (checked.refund) preflight.refundIfFree(this, checked.refund);
-    return this.#conclude(exchange, checked);
+    return this.#applyAdmission(exchange, checked);
   }
 
-  #conclude(exchange: Exchange<Request>, { outcome, passes, release, outdated }: Checked): Verdict | Promise<Verdict> {
+  #applyAdmission(exchange: Exchange<Request>, { outcome, passes, release, outdated }: Checked): Verdict | Promise<Verdict> {
     const { request, incoming, response } = exchange;
     if (!outcome) return PASS;
     if (outcome instanceof StintError) {
-      this.#report(outcome, request, passes ? "requests pass unlimited" : "requests get 503");
-      if (release) void this.#hold(request, handled(incoming, response, this.#holdMs), release);
+      this.#reportError(outcome, request, passes ? "requests pass unlimited" : "requests get 503");
+      if (release) void this.#releaseWhenDone(request, waitForHandler(incoming, response, this.#holdMs), release);
       return passes ? PASS : this.#deny(exchange, UNAVAILABLE);
     }
     const verdict = outdated ? { ...outcome, outdated } : outcome;
     if (!verdict.allowed) return this.#deny(exchange, verdict);
-    return !release && outcome.delayMs === 0 ? verdict : this.#delayAndHold(exchange, verdict, outcome.delayMs, release);
+    return !release && outcome.delayMs === 0 ? verdict : this.#delayAndHoldLeases(exchange, verdict, outcome.delayMs, release);
   }
 
-  async #delayAndHold({ request, incoming, response }: Exchange<Request>, verdict: Verdict, delayMs: number, release: Admission["release"]): Promise<Verdict> {
+  async #delayAndHoldLeases({ request, incoming, response }: Exchange<Request>, verdict: Verdict, delayMs: number, release: Admission["release"]): Promise<Verdict> {
     const closed = new AbortController();
     onClosed(incoming, response, () => closed.abort());
     await sleep(delayMs, closed.signal).catch(() => {});
     // If the handler ran now, callers could skip the queue by hanging up.
     const runs = !closed.signal.aborted;
-    if (release) void this.#hold(request, !runs || handled(incoming, response, this.#holdMs), release);
+    if (release) void this.#releaseWhenDone(request, !runs || waitForHandler(incoming, response, this.#holdMs), release);
     return runs ? verdict : UNAVAILABLE;
   }
 
@@ -194,32 +194,32 @@ export class Gate<Request extends object> {
   }
 
   /** Charges a preflight that has reached a handler. The response is under way, so no verdict or exception can change it. */
-  async #chargeAfterwards(exchange: Exchange<Request>): Promise<void> {
+  async #chargeHandledPreflight(exchange: Exchange<Request>): Promise<void> {
     const { request, incoming, response } = exchange;
     try {
-      const { outcome, release } = await this.#admit(exchange, false);
-      if (outcome instanceof StintError) this.#report(outcome, request, "a preflight that has reached a handler may not be charged");
-      if (release) onClosed(incoming, response, () => void this.#hold(request, true, release));
+      const { outcome, release } = await this.#checkLimits(exchange, false);
+      if (outcome instanceof StintError) this.#reportError(outcome, request, "a preflight that has reached a handler may not be charged");
+      if (release) onClosed(incoming, response, () => void this.#releaseWhenDone(request, true, release));
     } catch (thrown) {
       this.#log.error("preflight", `a preflight that has reached a handler is not charged: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
     }
   }
 
   /** Checks what earlier layers have not charged. */
-  async #admit(exchange: Exchange<Request>, refundable: boolean): Promise<Checked> {
+  async #checkLimits(exchange: Exchange<Request>, refundable: boolean): Promise<Checked> {
     const { request, incoming } = exchange;
     const { warnings } = this.#admitter;
     const address = parseAddress(exchange.ip);
     const fault = warnings.findAddressFault(incoming, address, this.#framework.trustsEveryProxy(request));
-    if (fault) warnings.warnOfAddress(fault, address, this.#framework.cures(request));
+    if (fault) warnings.warnOfAddress(fault, address, this.#framework.hints(request));
 
     const given: Limit[] = [];
     for (const limit of this.#limits) {
       const policy = typeof limit.policy === "function" ? await limit.policy(request) : limit.policy;
       const name = stripTier(String(policy)); // the limiter rejects what is no string
       const found = limit.key?.(request);
-      const own = validKey(name, typeof found === "string" || found === undefined ? found : await found); // an await is costly
-      if (own && !warnings.has("address key") && isNetwork(own) && !isHeaderAddress(request, own)) warnings.warnOfAddressKey();
+      const own = toValidKey(name, typeof found === "string" || found === undefined ? found : await found); // an await is costly
+      if (own && !warnings.hasLogged("address key") && isNetwork(own) && !isHeaderAddress(request, own)) warnings.warnOfAddressKey();
       const key = own || deriveKey(address);
       // A function that returns nothing has a bug, and must not get the default.
       const cost = typeof limit.cost === "function" ? ((await limit.cost(request)) ?? NaN) : limit.cost;
@@ -237,7 +237,7 @@ export class Gate<Request extends object> {
       throw error;
     }
 
-    const earlier = findLayer(exchange);
+    const earlier = findLatestLayer(exchange);
     const rest = earlier && subtractCharges(earlier, this.#admitter, limits);
     if (rest?.due.length === 0) return {};
     const admission = await this.#admitter.admit(rest?.due ?? limits, { address, fail: this.#options.fail, refundable });
@@ -246,15 +246,15 @@ export class Gate<Request extends object> {
     return rest ? { ...admission, outdated: rest.outdated } : admission;
   }
 
-  async #hold(request: Request, done: boolean | Promise<boolean>, release: () => Promise<Error[]>): Promise<void> {
+  async #releaseWhenDone(request: Request, done: boolean | Promise<boolean>, release: () => Promise<Error[]>): Promise<void> {
     const errors: Error[] = [];
     if (!(await done)) {
       errors.push(new LeaseLost(`a handler has not ended its response ${this.#holdMs} ms after the caller hung up: end it, or raise holdMs`));
     }
-    for (const error of [...errors, ...(await release())]) this.#report(error, request, "a concurrency limit may be inexact");
+    for (const error of [...errors, ...(await release())]) this.#reportError(error, request, "a concurrency limit may be inexact");
   }
 
-  #report(error: StintError, request: Request, consequence: string): void {
+  #reportError(error: StintError, request: Request, consequence: string): void {
     this.#log.error(`${error.name} ${consequence}`, `${consequence}: ${String(error)}`);
     new Promise((resolve) => resolve(this.#options.onError?.(error, request))).catch((thrown: unknown) => {
       this.#log.error("onError", `onError has failed: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
@@ -263,7 +263,7 @@ export class Gate<Request extends object> {
 }
 
 /** Returns a key that the server accepts, or "" for none. */
-function validKey(policy: string, value: unknown): string {
+function toValidKey(policy: string, value: unknown): string {
   if (value === undefined || value === null) return "";
   const key = typeof value === "string" ? value : joinParts(Array.isArray(value) ? value : [value]);
   return shortenKey(policy, key);

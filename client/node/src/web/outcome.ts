@@ -12,7 +12,7 @@ export type Outcome = "free" | "handler";
 export type CorsFault = "late CORS" | "charged CORS";
 
 /** A response, as far as it has been written. */
-export interface Written {
+export interface WrittenResponse {
   status: number;
   body: string;
   ended: boolean;
@@ -23,11 +23,11 @@ export interface Written {
 }
 
 /** What a framework shows about a preflight. */
-export interface Evidence {
+export interface HandlerEvidence {
   /** Reports whether a handler is known to have run, which outranks the response. */
   ranHandler(): boolean;
   /** Reports whether the framework itself responds. */
-  isOwnResponse(written: Written): boolean;
+  isFrameworkResponse(written: WrittenResponse): boolean;
   /** Reports whether the layer that responds may have set the CORS fields. Those of another layer prove nothing. */
   mayBeCorsLayer(): boolean;
 }
@@ -47,7 +47,7 @@ function hasCorsFields(fields: Fields): boolean {
 }
 
 /** Calls `onOutcome` once, as soon as the outcome is clear, and before the caller gets that part of the response. */
-export function watchOutcome(target: Target, evidence: readonly Evidence[], onFault: (fault: CorsFault) => void, onOutcome?: (outcome: Outcome) => void): void {
+export function watchPreflightOutcome(target: Target, evidence: readonly HandlerEvidence[], onFault: (fault: CorsFault) => void, onOutcome?: (outcome: Outcome) => void): void {
   const { incoming, response, reply } = target;
   const hadCors = hasCorsFields(reply ?? response);
   let head: Map<string, unknown> | undefined;
@@ -61,13 +61,13 @@ export function watchOutcome(target: Target, evidence: readonly Evidence[], onFa
     if (outcome === "free" && !hadCors && hasPreflightFields(fields)) onFault("late CORS");
     onOutcome?.(outcome);
   };
-  const judge = (ended: boolean) => {
+  const inspectResponse = (ended: boolean) => {
     const status = response.statusCode;
     const succeeds = status >= 200 && status < 300;
     const allow = succeeds ? splitList(fields.getHeader("allow")).join() : "";
     const written = { status, body, ended, hasAllow: allow !== "", repeatsAllow: allow !== "" && allow === splitList(body).join() };
     const isOverridden = incoming.method !== "OPTIONS";
-    report(isOverridden ? "handler" : findOutcome(written, hasPreflightFields(fields), evidence));
+    report(isOverridden ? "handler" : classifyResponse(written, hasPreflightFields(fields), evidence));
     if (outcome === "handler" && ended && succeeds && isEmpty(body) && hasCorsFields(fields)) onFault("charged CORS");
   };
 
@@ -76,7 +76,7 @@ export function watchOutcome(target: Target, evidence: readonly Evidence[], onFa
   response.writeHead = (...args: unknown[]) => {
     const result = writeHead(...args);
     head = readHeaders(args.findLast((argument) => typeof argument === "object"));
-    if (!outcome) judge(false);
+    if (!outcome) inspectResponse(false);
     return result;
   };
   for (const method of ["write", "end"] as const) {
@@ -84,17 +84,17 @@ export function watchOutcome(target: Target, evidence: readonly Evidence[], onFa
       if (body.length >= MAX_BODY) return;
       if (typeof chunk === "string") body += chunk.slice(0, MAX_BODY);
       else if (chunk instanceof Uint8Array) body += Buffer.from(chunk.subarray(0, MAX_BODY)).toString("latin1");
-      judge(method === "end");
+      inspectResponse(method === "end");
     });
   }
   onClosed(incoming, response, () => report("handler"));
 }
 
 /** Returns nothing while the rest of the response could still make the preflight free. */
-function findOutcome(written: Written, isCors: boolean, evidence: readonly Evidence[]): Outcome | undefined {
+function classifyResponse(written: WrittenResponse, isCors: boolean, evidence: readonly HandlerEvidence[]): Outcome | undefined {
   const { status, body, ended, hasAllow } = written;
   if (evidence.some((layer) => layer.ranHandler())) return "handler";
-  if (evidence.some((layer) => layer.isOwnResponse(written))) return "free";
+  if (evidence.some((layer) => layer.isFrameworkResponse(written))) return "free";
   if (ended) return isCors && isEmpty(body) && evidence.every((layer) => layer.mayBeCorsLayer()) ? "free" : "handler";
   const mayBeFree = isCors || hasAllow || status === 404;
   return mayBeFree && isEmpty(body) ? undefined : "handler";

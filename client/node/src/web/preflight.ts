@@ -2,9 +2,9 @@
 // charged afterwards. Its address is then marked, and has its preflights checked first and refunded if they were free.
 import type { IncomingMessage } from "node:http";
 import { clock } from "../clock.js";
-import { makeSlot } from "../slot.js";
+import { makeWeakField } from "../weakfield.js";
 import { sleep } from "../timers.js";
-import { type CorsFault, type Evidence, type Outcome, watchOutcome } from "./outcome.js";
+import { type CorsFault, type HandlerEvidence, type Outcome, watchPreflightOutcome } from "./outcome.js";
 import { isClosed, type Target } from "./response.js";
 
 /** Bounds marks and unchecked preflights together, and so the handlers that a caller with many addresses can run unchecked. */
@@ -12,7 +12,7 @@ const MAX_MARKS = 16;
 /** For how long every address counts as marked after the last mark. */
 const ALL_MARKED_MS = 3_600_000;
 /** The longest wait for a turn to pass unchecked. */
-const WAIT_MS = 1000;
+const MAX_WAIT_MS = 1000;
 
 /** Reports whether a request is one that a browser sends as a preflight, which has no body and no credentials. */
 export function isPreflight(incoming: IncomingMessage & { stream?: { endAfterHeaders?: boolean } }): boolean {
@@ -33,7 +33,7 @@ export class Preflights {
   readonly #turns = new Set<string>();
   /** For each address, the preflights that wait for a turn, in order of arrival. No queue is empty. */
   readonly #queues = new Map<string, Set<AbortController>>();
-  readonly #running = makeSlot<IncomingMessage, Preflight>();
+  readonly #running = makeWeakField<IncomingMessage, Preflight>();
 
   /** Returns the preflight that an earlier layer has begun. */
   find(incoming: IncomingMessage): Preflight | undefined {
@@ -52,22 +52,22 @@ export class Preflights {
       endTurn();
       return undefined;
     }
-    const preflight = new Preflight(!hasTurn, endTurn, () => this.#mark(address, warn));
+    const preflight = new Preflight(!hasTurn, endTurn, () => this.#markAddress(address, warn));
     this.#running.set(incoming, preflight);
-    watchOutcome(target, preflight.evidence, warn, (outcome) => preflight.end(outcome));
+    watchPreflightOutcome(target, preflight.evidence, warn, (outcome) => preflight.end(outcome));
     return preflight;
   }
 
   /** Reports whether the preflight may pass unchecked. One at a time does, so a flood runs one handler beyond its limit at most. */
   async #takeTurn(address: string): Promise<boolean> {
     if (this.#isMarked(address)) return false;
-    if (this.#hasRoom() && !this.#turns.has(address)) {
+    if (this.#hasCapacity() && !this.#turns.has(address)) {
       this.#turns.add(address);
       return true;
     }
     const waiter = new AbortController();
     this.#queues.set(address, (this.#queues.get(address) ?? new Set<AbortController>()).add(waiter));
-    await sleep(WAIT_MS, waiter.signal).catch(() => {});
+    await sleep(MAX_WAIT_MS, waiter.signal).catch(() => {});
     this.#dequeue(address, waiter);
     return waiter.signal.reason === true;
   }
@@ -75,7 +75,7 @@ export class Preflights {
   #passTurn(ended: string): void {
     this.#turns.delete(ended);
     for (const [address, queue] of this.#queues) {
-      if (!this.#hasRoom()) return;
+      if (!this.#hasCapacity()) return;
       if (this.#turns.has(address)) continue;
       const [waiter] = queue;
       this.#turns.add(address);
@@ -93,7 +93,7 @@ export class Preflights {
     if (queue?.size === 0) this.#queues.delete(address);
   }
 
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     return this.#marks.size + this.#turns.size < MAX_MARKS;
   }
 
@@ -105,7 +105,7 @@ export class Preflights {
     return this.#allMarkedUntil !== undefined || this.#marks.has(address);
   }
 
-  #mark(address: string, warn: (fault: "all marked") => void): void {
+  #markAddress(address: string, warn: (fault: "all marked") => void): void {
     if (this.#isMarked(address)) return;
     this.#marks.add(address);
     const marksAll = this.#marks.size === MAX_MARKS;
@@ -123,9 +123,9 @@ export class Preflights {
 /** One preflight, in all layers of a limiter. */
 export class Preflight {
   /** Layers can be of different frameworks, each of which knows only its own routes. */
-  readonly evidence: Evidence[] = [];
+  readonly evidence: HandlerEvidence[] = [];
   readonly #endTurn: () => void;
-  readonly #mark: () => void;
+  readonly #markAddress: () => void;
   /** What each layer does once the outcome is known. */
   #entries: { layer: object; charge?: () => Promise<void>; refund?: () => void }[] = [];
   #outcome?: Outcome;
@@ -133,22 +133,22 @@ export class Preflight {
 
   constructor(public isCheckedFirst: boolean, endTurn: () => void, mark: () => void) {
     this.#endTurn = endTurn;
-    this.#mark = mark;
+    this.#markAddress = mark;
   }
 
   /** Charges the preflight if it reaches a handler. */
-  defer(layer: object, charge: () => Promise<void>): void {
+  chargeIfHandled(layer: object, charge: () => Promise<void>): void {
     this.#entries.push({ layer, charge });
-    this.#runEntries();
+    this.#chargeOrRefund();
   }
 
   refundIfFree(layer: object, refund: () => void): void {
     this.#entries.push({ layer, refund });
-    this.#runEntries();
+    this.#chargeOrRefund();
   }
 
   /** Takes a layer out, because it knows that a handler is next. Reports whether it still has to check the preflight. */
-  withdraw(layer: object): boolean {
+  removeLayer(layer: object): boolean {
     const unchecked = this.#entries.some((entry) => entry.layer === layer && entry.charge);
     this.#entries = this.#entries.filter((entry) => entry.layer !== layer);
     if (this.#entries.length === 0) {
@@ -165,20 +165,20 @@ export class Preflight {
 
   end(outcome: Outcome): void {
     this.#outcome = outcome;
-    this.#runEntries();
+    this.#chargeOrRefund();
     this.#endTurn();
   }
 
-  #runEntries(): void {
+  #chargeOrRefund(): void {
     if (this.#outcome === undefined) return;
     const entries = this.#entries.splice(0);
     if (this.#outcome !== "handler") return entries.forEach(({ refund }) => refund?.());
-    if (entries.length > 0 && !this.#denied) this.#mark();
-    void this.#chargeInTurn(entries);
+    if (entries.length > 0 && !this.#denied) this.#markAddress();
+    void this.#chargeInOrder(entries);
   }
 
   /** A layer must see what the earlier ones have charged. */
-  async #chargeInTurn(entries: { charge?: () => Promise<void> }[]): Promise<void> {
+  async #chargeInOrder(entries: { charge?: () => Promise<void> }[]): Promise<void> {
     for (const { charge } of entries) await charge?.();
   }
 }

@@ -40,7 +40,7 @@ export function onClosed(incoming: IncomingMessage, response: ServerResponse, ca
  * Resolves to true when the response has closed and the handler, which is about to run, is done with it. A handler
  * goes on after its caller has hung up. Resolves to false if it is still not done `holdMs` after that.
  */
-export function handled(incoming: IncomingMessage & { upgrade?: boolean }, response: ServerResponse, holdMs: number): Promise<boolean> {
+export function waitForHandler(incoming: IncomingMessage & { upgrade?: boolean }, response: ServerResponse, holdMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     let [ended, closed] = [response.writableEnded, false];
     let timer: Timer | undefined;

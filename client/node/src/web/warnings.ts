@@ -4,7 +4,7 @@ import { isInternal, parseAddress } from "./address.js";
 import type { CorsFault } from "./outcome.js";
 
 /** What to do in one framework. Each is a sentence without its full stop. */
-export interface Cures {
+export interface SetupHints {
   /** For a proxy at a Unix socket. */
   socket: string;
   /** For a proxy with an address. */
@@ -22,60 +22,60 @@ type Kind = AddressFault | PreflightFault | "address key" | "old server";
 /** Logs each sign of a wrong setup once. No line has a key or other text of the caller. */
 export class Warnings {
   readonly #log = new Log();
-  readonly #given = new Set<Kind>();
+  readonly #logged = new Set<Kind>();
 
-  has(kind: Kind): boolean {
-    return this.#given.has(kind);
+  hasLogged(kind: Kind): boolean {
+    return this.#logged.has(kind);
   }
 
   /** Returns a sign that the client's address is wrong, unless it has been logged. */
   findAddressFault(incoming: IncomingMessage, address: string | undefined, trustsEveryProxy: boolean): AddressFault | undefined {
-    if (trustsEveryProxy && !this.has("chosen address")) return "chosen address";
-    if (address === undefined) return this.has("no address") ? undefined : "no address";
+    if (trustsEveryProxy && !this.hasLogged("chosen address")) return "chosen address";
+    if (address === undefined) return this.hasLogged("no address") ? undefined : "no address";
     const { "x-forwarded-for": forwardedFor, forwarded, "x-real-ip": realIp } = incoming.headers;
     if (forwardedFor === undefined && forwarded === undefined && realIp === undefined) return undefined;
     const hops = forwardedFor === address ? [address] : parseList(forwardedFor);
     const at = hops.lastIndexOf(address);
-    if (!this.has("proxy's address") && isInternal(address)) {
+    if (!this.hasLogged("proxy's address") && isInternal(address)) {
       const isListed = at >= 0 || [...parseList(realIp), ...parseForwarded(forwarded)].includes(address);
       const trustsTooFew = at > 0 && hops.slice(0, at).some(isPublic);
       if (!isListed || trustsTooFew) return "proxy's address";
     }
-    if (this.has("chosen address") || at < 0) return undefined;
+    if (this.hasLogged("chosen address") || at < 0) return undefined;
     const passedPublicHop = hops.slice(at + 1).some(isPublic);
     return passedPublicHop && parseAddress(incoming.socket.remoteAddress) !== address ? "chosen address" : undefined;
   }
 
-  warnOfAddress(fault: AddressFault, address: string | undefined, cures: Cures): void {
+  warnOfAddress(fault: AddressFault, address: string | undefined, hints: SetupHints): void {
     const messages = {
-      "no address": `a request has no client address, so all such callers share the key 0.0.0.0, and no block of an address applies. For a proxy at a Unix socket, ${cures.socket}. Otherwise check what your proxy puts in X-Forwarded-For`,
-      "proxy's address": `the client address ${address} looks like a proxy's, so all callers behind it share its limits and blocks. To count each of them, ${cures.proxy}`,
-      "chosen address": `the client address may be chosen by the caller, if a hop of X-Forwarded-For is trusted that is no proxy of yours. The caller could then escape a limit or use up another's. Ignore this if the addresses after the client's are those of your own proxies or CDN. Otherwise ${cures.proxy}`,
+      "no address": `a request has no client address, so all such callers share the key 0.0.0.0, and no block of an address applies. For a proxy at a Unix socket, ${hints.socket}. Otherwise check what your proxy puts in X-Forwarded-For`,
+      "proxy's address": `the client address ${address} looks like a proxy's, so all callers behind it share its limits and blocks. To count each of them, ${hints.proxy}`,
+      "chosen address": `the client address may be chosen by the caller, if a hop of X-Forwarded-For is trusted that is no proxy of yours. The caller could then escape a limit or use up another's. Ignore this if the addresses after the client's are those of your own proxies or CDN. Otherwise ${hints.proxy}`,
     };
-    this.#warn(fault, messages[fault]);
+    this.#warnOnce(fault, messages[fault]);
   }
 
   warnOfAddressKey(): void {
-    this.#warn("address key", `a key is an address, and shares the limit of the client that has it. To count the client's address, return nothing from the key function. To count by a header, use header("X-Api-Key") of this package`);
+    this.#warnOnce("address key", `a key is an address, and shares the limit of the client that has it. To count the client's address, return nothing from the key function. To count by a header, use header("X-Api-Key") of this package`);
   }
 
-  warnOfPreflights(fault: PreflightFault, { cors, hiddenHandler }: Cures): void {
-    const cure = `Answer preflights in a CORS layer before the limiter: ${cors}`;
+  warnOfPreflights(fault: PreflightFault, { cors, hiddenHandler }: SetupHints): void {
+    const hint = `Answer preflights in a CORS layer before the limiter: ${cors}`;
     const messages = {
       "late CORS": `a CORS layer runs after the limiter, so a browser cannot read a 429. If that layer passes preflights on, ${hiddenHandler} is not charged when it replies without a body. To fix the order, ${cors}`,
-      "charged CORS": `preflights are charged, because what responds to them cannot be told from a handler. ${cure}`,
-      "all marked": `the preflights of many addresses have reached a handler, so for an hour all preflights are checked first, and a caller whose limit is spent gets 429 for them. ${cure}`,
+      "charged CORS": `preflights are charged, because what responds to them cannot be told from a handler. ${hint}`,
+      "all marked": `the preflights of many addresses have reached a handler, so for an hour all preflights are checked first, and a caller whose limit is spent gets 429 for them. ${hint}`,
     };
-    this.#warn(fault, messages[fault]);
+    this.#warnOnce(fault, messages[fault]);
   }
 
   warnOfOldServer(): void {
-    this.#warn("old server", "blocks of addresses need 0.5 on every node and sidecar. Until you upgrade stint, a blocked address passes with another key");
+    this.#warnOnce("old server", "blocks of addresses need 0.5 on every node and sidecar. Until you upgrade stint, a blocked address passes with another key");
   }
 
-  #warn(kind: Kind, message: string): void {
-    if (this.has(kind)) return;
-    this.#given.add(kind);
+  #warnOnce(kind: Kind, message: string): void {
+    if (this.hasLogged(kind)) return;
+    this.#logged.add(kind);
     this.#log.write(message);
   }
 }

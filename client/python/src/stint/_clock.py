@@ -10,5 +10,5 @@ if hasattr(time, "CLOCK_BOOTTIME"):
     clock = functools.partial(time.clock_gettime, time.CLOCK_BOOTTIME)
 
 
-def period(seconds: float) -> bytes:
+def format_duration(seconds: float) -> bytes:
     return b"%dms" % math.ceil(seconds * 1000)

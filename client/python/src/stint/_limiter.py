@@ -8,48 +8,48 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 
 from ._calls import checks, plans
-from ._calls.arguments import Key, Limits, costs_on_failure, entries_of
-from ._calls.backlog import POLL, Backlog
+from ._calls.arguments import Key, Limits, costs_on_failure, parse_limits
+from ._calls.backlog import POLL_INTERVAL, Backlog
 from ._calls.driver import LoopDriver, ThreadDriver
 from ._calls.exit import register_backlog
-from ._calls.modes import find_modes
+from ._calls.modes import mode_cache_for
 from ._calls.require import require_policies
 from ._clock import clock
-from ._connection.runtime import run
+from ._connection.runtime import run_sync
 from ._connection.settings import DEFAULT_TIMEOUT, Settings
 from ._reservations import reuse
-from ._reservations.keeper import Keeper
 from ._reservations.open import OpenReservation, open_reservation
 from ._reservations.reservation import Lease, Reservation, reserve, take_lease
+from ._reservations.scheduler import AccountScheduler
 from ._result import Override, Period, Result
 from ._unsettled import Unsettled
 
 
-class _Background:
+class _LimiterBase:
     """The backlog and the keeper of each process. What a parent has queued or opened stays the parent's."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._backlogs: dict[int, Backlog] = {}
-        self._keepers: dict[int, Keeper] = {}
+        self._keepers: dict[int, AccountScheduler] = {}
 
     def __getstate__(self) -> dict[str, object]:
         return {**vars(self), "_drivers": {}, "_backlogs": {}, "_keepers": {}}  # a copy makes its own
 
-    def _find_keeper(self) -> Keeper:
+    def _get_scheduler(self) -> AccountScheduler:
         pid = os.getpid()
-        return self._keepers.get(pid) or self._keepers.setdefault(pid, Keeper(self._settings.nodes, clock))
+        return self._keepers.get(pid) or self._keepers.setdefault(pid, AccountScheduler(self._settings.nodes, clock))
 
-    def _find_backlog(self) -> Backlog:
+    def _get_backlog(self) -> Backlog:
         pid = os.getpid()
         if pid not in self._backlogs:
-            backlog = Backlog(self._settings, self._find_keeper())
+            backlog = Backlog(self._settings, self._get_scheduler())
             register_backlog(backlog)
             self._backlogs.setdefault(pid, backlog)
         return self._backlogs[pid]
 
 
-class Limiter(_Background):
+class Limiter(_LimiterBase):
     """A client for threads and greenlets, which share one pipelined connection in each process, and one for grants.
 
     `urls` names one node or several. A call that is not decided within `timeout` seconds, in an outage or an overload,
@@ -88,7 +88,7 @@ class Limiter(_Background):
         pid = os.getpid()
         if driver := self._drivers.get(pid):
             return driver
-        return self._drivers.setdefault(pid, ThreadDriver(self._settings, self._find_backlog()))
+        return self._drivers.setdefault(pid, ThreadDriver(self._settings, self._get_backlog()))
 
     def require(self, *policies: str) -> None:
         """Verifies policies at the application's start, and learns their failure modes for the middleware.
@@ -96,27 +96,27 @@ class Limiter(_Background):
         It charges nothing. It raises UnknownPolicy or AuthError for a mistake, and otherwise Unavailable in an outage.
         """
         with copy.copy(self) as temporary:  # leaves no thread or connection in a process that is about to fork
-            run(require_policies(temporary._driver(), find_modes(self), policies))
+            run_sync(require_policies(temporary._driver(), mode_cache_for(self), policies))
 
     def limit(self, policy: str | Limits, key: Key | None = None, cost: int = 1) -> Result:
         """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
-        return run(checks.limit(self._driver(), entries_of(policy, key, cost)))
+        return run_sync(checks.limit(self._driver(), parse_limits(policy, key, cost)))
 
     def peek(self, policy: str, key: Key, cost: int = 1) -> Result:
         """Returns what `limit` would decide now, and charges nothing. The result has no headers."""
-        return run(checks.peek(self._driver(), policy, key, cost))
+        return run_sync(checks.peek(self._driver(), policy, key, cost))
 
     def throttle(self, key: Key, capacity: int, rate: str | float, cost: int = 1) -> Result:
         """Checks a token bucket without a policy, at a rate like "100/m" or 100 / 60. The result has no headers."""
-        return run(checks.throttle(self._driver(), key, capacity, rate, cost))
+        return run_sync(checks.throttle(self._driver(), key, capacity, rate, cost))
 
     def usage(self, policy: str, key: Key) -> list[Period]:
         """Returns what a key has used of a calendar quota: the current period, and then past ones, newest first."""
-        return run(checks.usage(self._driver(), policy, key))
+        return run_sync(checks.usage(self._driver(), policy, key))
 
     def wait(self, policy: str, key: Key, cost: int = 1, timeout: float | None = None) -> Result:
         """Returns when the caller may go, in the order of arrival. Raises Denied if that takes over `timeout`."""
-        return run(checks.wait(self._driver(), entries_of(policy, key, cost)[0], timeout))
+        return run_sync(checks.wait(self._driver(), parse_limits(policy, key, cost)[0], timeout))
 
     @contextmanager
     def reserve(
@@ -129,14 +129,14 @@ class Limiter(_Background):
         id: str | None = None,
     ) -> Iterator[Reservation]:
         """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
-        entries = entries_of(policy, key, cost)
-        reservation = run(reserve(self._driver(), entries, costs_on_failure(policy), ttl, id))
+        entries = parse_limits(policy, key, cost)
+        reservation = run_sync(reserve(self._driver(), entries, costs_on_failure(policy), ttl, id))
         try:
             yield reservation
         except BaseException as error:
-            run(reservation._end(error))
+            run_sync(reservation._end(error))
             raise
-        run(reservation._end(None))
+        run_sync(reservation._end(None))
 
     def open(
         self,
@@ -151,23 +151,25 @@ class Limiter(_Background):
 
         An `id` names one attempt: if the server has seen it, this raises InvalidRequest.
         """
-        entries = entries_of(policy, key, cost)
-        return run(open_reservation(self._driver(), self._find_keeper(), entries, costs_on_failure(policy), ttl, id))
+        entries = parse_limits(policy, key, cost)
+        return run_sync(
+            open_reservation(self._driver(), self._get_scheduler(), entries, costs_on_failure(policy), ttl, id)
+        )
 
     def settle(self, policy: str, key: Key, id: str, cost: int) -> bool:
         """Sets the final cost of any process's reservation. Returns False if the server does not know the ID."""
-        return run(reuse.settle(self._driver(), policy, key, id, cost))
+        return run_sync(reuse.settle(self._driver(), policy, key, id, cost))
 
     @contextmanager
     def lease(self, policy: str, key: Key) -> Iterator[Lease]:
         """Holds a place under a concurrency policy during the block, or raises Denied."""
-        lease = run(take_lease(self._driver(), entries_of(policy, key, 1)))
+        lease = run_sync(take_lease(self._driver(), parse_limits(policy, key, 1)))
         try:
             yield lease
         except BaseException as error:
-            run(lease._end(error))
+            run_sync(lease._end(error))
             raise
-        run(lease._end(None))
+        run_sync(lease._end(None))
 
     def grant(self, policy: str, key: Key, units: int, *, id: str | bytes, keep: bool = False) -> bool:
         """Adds units to a calendar quota for the current period, or with `keep` until they are spent.
@@ -175,7 +177,7 @@ class Limiter(_Background):
         Negative units take grants back. An `id` counts once within 32 days. Returns False if it has been counted
         before, which may have been by an attempt whose reply was lost.
         """
-        return run(plans.grant(self._driver(), policy, key, units, id, keep))
+        return run_sync(plans.grant(self._driver(), policy, key, units, id, keep))
 
     def override(
         self, policy: str, key: Key, limit: str, duration: float | None = None, note: str | None = None
@@ -184,23 +186,23 @@ class Limiter(_Background):
 
         "day 15" or "day 15 tz Europe/Berlin", alone or after a monthly limit, sets its billing day.
         """
-        run(plans.override(self._driver(), policy, key, limit, duration, note))
+        run_sync(plans.override(self._driver(), policy, key, limit, duration, note))
 
     def end_override(self, policy: str, key: Key) -> None:
         """Ends all limits, raises and exemptions of a key. Its blocks, grants and billing day stay."""
-        run(plans.end_override(self._driver(), policy, key))
+        run_sync(plans.end_override(self._driver(), policy, key))
 
     def block(self, policy: str, key: Key, duration: float | None = None, note: str | None = None) -> None:
         """Denies all requests of a key, for `duration` seconds or until `unblock`. A longer block stays."""
-        run(plans.block(self._driver(), policy, key, duration, note))
+        run_sync(plans.block(self._driver(), policy, key, duration, note))
 
     def unblock(self, policy: str, key: Key) -> None:
         """Ends the blocks of a key. Its usage and its other overrides stay."""
-        run(plans.unblock(self._driver(), policy, key))
+        run_sync(plans.unblock(self._driver(), policy, key))
 
     def overrides(self, policy: str, key: Key) -> list[Override]:
         """Returns the overrides and blocks of a key, beginning with the one that applies."""
-        return run(plans.overrides(self._driver(), policy, key))
+        return run_sync(plans.overrides(self._driver(), policy, key))
 
     def close(self) -> None:
         """Settles open streams, flushes what waits, and ends the connections. A later call connects again."""
@@ -209,10 +211,10 @@ class Limiter(_Background):
             driver.close()
         if backlog := self._backlogs.get(os.getpid()):
             for _ in backlog.flush(began):
-                time.sleep(POLL)
+                time.sleep(POLL_INTERVAL)
 
 
-class AsyncLimiter(_Background):
+class AsyncLimiter(_LimiterBase):
     """Limiter for asyncio. It can be made outside an event loop, and has connections in each loop that uses it."""
 
     def __init__(
@@ -245,7 +247,7 @@ class AsyncLimiter(_Background):
             for pid, loop in list(self._drivers):
                 if loop.is_closed():
                     self._drivers.pop((pid, loop), None)
-            driver = self._drivers[here] = LoopDriver(self._settings, self._find_backlog())
+            driver = self._drivers[here] = LoopDriver(self._settings, self._get_backlog())
         return driver
 
     async def require(self, *policies: str) -> None:
@@ -254,11 +256,11 @@ class AsyncLimiter(_Background):
         It charges nothing. It raises UnknownPolicy or AuthError for a mistake, and otherwise Unavailable in an outage.
         """
         async with copy.copy(self) as temporary:  # leaves nothing in this event loop, which may never run again
-            await require_policies(temporary._driver(), find_modes(self), policies)
+            await require_policies(temporary._driver(), mode_cache_for(self), policies)
 
     async def limit(self, policy: str | Limits, key: Key | None = None, cost: int = 1) -> Result:
         """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
-        return await checks.limit(self._driver(), entries_of(policy, key, cost))
+        return await checks.limit(self._driver(), parse_limits(policy, key, cost))
 
     async def peek(self, policy: str, key: Key, cost: int = 1) -> Result:
         """Returns what `limit` would decide now, and charges nothing. The result has no headers."""
@@ -274,7 +276,7 @@ class AsyncLimiter(_Background):
 
     async def wait(self, policy: str, key: Key, cost: int = 1, timeout: float | None = None) -> Result:
         """Returns when the caller may go, in the order of arrival. Raises Denied if that takes over `timeout`."""
-        return await checks.wait(self._driver(), entries_of(policy, key, cost)[0], timeout)
+        return await checks.wait(self._driver(), parse_limits(policy, key, cost)[0], timeout)
 
     @asynccontextmanager
     async def reserve(
@@ -287,7 +289,7 @@ class AsyncLimiter(_Background):
         id: str | None = None,
     ) -> AsyncIterator[Reservation]:
         """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
-        entries = entries_of(policy, key, cost)
+        entries = parse_limits(policy, key, cost)
         reservation = await reserve(self._driver(), entries, costs_on_failure(policy), ttl, id)
         try:
             yield reservation
@@ -309,8 +311,8 @@ class AsyncLimiter(_Background):
 
         An `id` names one attempt: if the server has seen it, this raises InvalidRequest.
         """
-        entries = entries_of(policy, key, cost)
-        return await open_reservation(self._driver(), self._find_keeper(), entries, costs_on_failure(policy), ttl, id)
+        entries = parse_limits(policy, key, cost)
+        return await open_reservation(self._driver(), self._get_scheduler(), entries, costs_on_failure(policy), ttl, id)
 
     async def settle(self, policy: str, key: Key, id: str, cost: int) -> bool:
         """Sets the final cost of any process's reservation. Returns False if the server does not know the ID."""
@@ -319,7 +321,7 @@ class AsyncLimiter(_Background):
     @asynccontextmanager
     async def lease(self, policy: str, key: Key) -> AsyncIterator[Lease]:
         """Holds a place under a concurrency policy during the block, or raises Denied."""
-        lease = await take_lease(self._driver(), entries_of(policy, key, 1))
+        lease = await take_lease(self._driver(), parse_limits(policy, key, 1))
         try:
             yield lease
         except BaseException as error:
@@ -371,5 +373,5 @@ class AsyncLimiter(_Background):
         if backlog := self._backlogs.get(os.getpid()):
             here, drivers = asyncio.get_running_loop(), self._drivers.copy()
             others = [driver for (_, loop), driver in drivers.items() if loop is not here and loop.is_running()]
-            for _ in backlog.flush(began, spared=others):
-                await asyncio.sleep(POLL)
+            for _ in backlog.flush(began, skip_drivers=others):
+                await asyncio.sleep(POLL_INTERVAL)

@@ -91,32 +91,32 @@ class Result:
     @property
     def limits(self) -> list[LimitResult]:
         """The result of each limit, in the order of the call."""
-        return [_decode(row) for row in self._rows]
+        return [_decode_row(row) for row in self._rows]
 
     @property
     def limit(self) -> int:
-        return self._tightest().limit
+        return self._tightest_limit().limit
 
     @property
     def remaining(self) -> int:
-        return self._tightest().remaining
+        return self._tightest_limit().remaining
 
     @property
     def reset(self) -> float:
         """When the limit has fully refilled, or math.inf if it never does."""
-        return self._tightest().reset
+        return self._tightest_limit().reset
 
     @property
     def reason(self) -> str:
-        return self._tightest().reason
+        return self._tightest_limit().reason
 
-    def _tightest(self) -> LimitResult:
+    def _tightest_limit(self) -> LimitResult:
         def rank(row: list[Any]) -> tuple[int, int]:
             if row[ALLOWED]:
                 return 2, row[REMAINING]
             return row[WAIT_MS] >= 0, -row[WAIT_MS]  # of several denials, the one that lasts longest
 
-        return _decode(min(self._rows, key=rank))
+        return _decode_row(min(self._rows, key=rank))
 
 
 def _retry_after(allowed: bool, wait_ms: int) -> float | None:
@@ -125,7 +125,7 @@ def _retry_after(allowed: bool, wait_ms: int) -> float | None:
     return None if wait_ms < 0 else wait_ms / 1000
 
 
-def _decode(row: list[Any]) -> LimitResult:
+def _decode_row(row: list[Any]) -> LimitResult:
     allowed, reason = bool(row[ALLOWED]), row[REASON].decode()
     return LimitResult(
         policy=strip_tier(row[POLICY]).decode(),

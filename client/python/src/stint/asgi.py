@@ -13,8 +13,8 @@ from ._web import middleware as _middleware
 from ._web.address import parse_address
 from ._web.keys import RequestKey
 from ._web.layers import Field
-from ._web.preflight import Answer, Routing
-from ._web.request import Cures, Forwarding
+from ._web.preflight import PreflightResponse, Routing
+from ._web.request import Forwarding, SetupHints
 from ._web.request import Request as _Request
 
 __all__ = ["RateLimitMiddleware", "Request"]
@@ -44,10 +44,10 @@ _CORS_BODIES = {
 class Request(_Request):
     """An HTTP request or a WebSocket handshake. `scope` has what outer middleware has added, such as "user"."""
 
-    _cures = Cures(
+    _hints = SetupHints(
         no_address="Have your proxy replace X-Forwarded-For, and run uvicorn with --forwarded-allow-ips='*'",
         proxy="Have your proxy set X-Forwarded-For, and name all your proxies in uvicorn's --forwarded-allow-ips",
-        chosen="Name only your own proxies in uvicorn's --forwarded-allow-ips, or have them replace X-Forwarded-For",
+        spoofable="Name only your own proxies in uvicorn's --forwarded-allow-ips, or have them replace X-Forwarded-For",
         cors="Add CORSMiddleware after RateLimitMiddleware, so that it runs first, or use stint.django. Until then, "
         "frameworks other than Starlette and FastAPI charge no preflight that a handler answers without a body",
         preflights="Answer preflights before the limiter: add CORSMiddleware after RateLimitMiddleware",
@@ -117,7 +117,7 @@ class RateLimitMiddleware:
         if not isinstance(limiter, AsyncLimiter):
             raise TypeError("ASGI middleware needs a stint.AsyncLimiter")
         self.app, self._limiter = app, limiter
-        self._gate = _middleware.Gate(
+        self._layer = _middleware.MiddlewareLayer(
             limiter,
             policy=policy,
             key=key,
@@ -135,33 +135,39 @@ class RateLimitMiddleware:
         if scope["type"] not in ("http", "websocket"):
             return await self.app(scope, receive, send)
         driver = self._limiter._driver()
-        visit = await self._gate.enter(driver, Request(scope))
-        if visit is None:
+        check = await self._layer.new_check(driver, Request(scope))
+        if check is None:
             return await self.app(scope, receive, send)
 
         async def send_with_fields(message: _Message) -> None:
             if message["type"] in _STARTS:
                 headers = list(message.get("headers", ()))
-                message = {**message, "headers": headers + _list_fields(visit, headers)}
+                message = {**message, "headers": headers + _response_headers(check, headers)}
             await send(message)
             # The application may go on with background tasks, which hold no lease.
-            if visit.hold and message["type"] == "http.response.body" and not message.get("more_body"):
-                await visit.end()
+            if check.hold and message["type"] == "http.response.body" and not message.get("more_body"):
+                await check.end()
 
         try:
-            await visit.begin()
-            result = visit.result
+            await check.begin()
+            result = check.result
             if not result.allowed:
-                return await _deny(scope, receive, send, result.status, _list_denial_fields(visit, scope), result._body)
+                return await _send_denial(
+                    scope, receive, send, result.status, _denial_headers(check, scope), result._body
+                )
             if result.delay:
                 await driver.sleep(result.delay)
-            send_on = _hold_preflight(visit, scope, send_with_fields) if visit.pending else send_with_fields
+            send_on = (
+                _buffer_preflight_response(check, scope, send_with_fields)
+                if check.preflight_pending
+                else send_with_fields
+            )
             await self.app(scope, receive, send_on)
         finally:
-            if visit.pending:
-                await _shield(visit, visit.end())
-            elif visit.hold:
-                await visit.end()
+            if check.preflight_pending:
+                await _run_shielded(check, check.end())
+            elif check.hold:
+                await check.end()
 
     async def _run_lifespan(self, scope: _Message, receive: _Receive, send: _Send) -> None:
         """Flushes after the application's own shutdown. uvicorn then ends by SIGTERM, so atexit does not run."""
@@ -190,55 +196,55 @@ class RateLimitMiddleware:
                 await send_after_flush({"type": event + ".complete"})
 
 
-def _encode(fields: list[Field], keeps_case: str = "") -> _Fields:
+def _encode_headers(fields: list[Field], keeps_case: str = "") -> _Fields:
     return [
         ((name if name == keeps_case else name.lower()).encode(), value.encode("latin-1")) for name, value in fields
     ]
 
 
-def _list_denial_fields(visit: _middleware.Visit, scope: _Message) -> _Fields:
+def _denial_headers(check: _middleware.RequestCheck, scope: _Message) -> _Fields:
     # Starlette's CORS layer replaces an EXPOSE whose name is in lowercase with its own list. uvicorn, hypercorn, daphne
     # and granian take any case, but hypercorn passes it on to HTTP/3, which forbids capitals.
-    return _encode(visit.list_denial_fields(), "" if scope.get("http_version") == "3" else _middleware.EXPOSE)
+    return _encode_headers(check.denial_headers(), "" if scope.get("http_version") == "3" else _middleware.EXPOSE)
 
 
-def _decode(fields: _Fields) -> list[Field]:
+def _decode_headers(fields: _Fields) -> list[Field]:
     return [(name.decode("latin-1"), value.decode("latin-1")) for name, value in fields]
 
 
-def _list_fields(visit: _middleware.Visit, present: _Fields) -> _Fields:
-    if visit.is_layered:
-        return _encode(visit.list_fields(_decode(present)))
-    fields = visit.result._fields
+def _response_headers(check: _middleware.RequestCheck, present: _Fields) -> _Fields:
+    if check.has_other_layers:
+        return _encode_headers(check.response_headers(_decode_headers(present)))
+    fields = check.result._fields
     return [(fields[i].lower(), fields[i + 1]) for i in range(0, len(fields), 2)]
 
 
-async def _shield(visit: _middleware.Visit, job: Awaitable[None]) -> None:
+async def _run_shielded(check: _middleware.RequestCheck, job: Awaitable[None]) -> None:
     """Lets the charge of a preflight go on after a hang-up, and ends a lease that it then takes."""
     task = asyncio.ensure_future(job)
     try:
         await asyncio.shield(task)
     except asyncio.CancelledError:
-        task.add_done_callback(lambda _: visit.abandon())
+        task.add_done_callback(lambda _: check.release_in_background())
         raise
 
 
-def _hold_preflight(visit: _middleware.Visit, scope: _Message, send: _Send) -> _Send:
+def _buffer_preflight_response(check: _middleware.RequestCheck, scope: _Message, send: _Send) -> _Send:
     """Returns a send that holds the response back until it has told whether a handler has run."""
     held: list[_Message] = []
 
     async def hold_message(message: _Message) -> None:
-        if not visit.pending or not (held or message["type"] == "http.response.start"):
+        if not check.preflight_pending or not (held or message["type"] == "http.response.start"):
             return await send(message)
         held.append(message if held else {**message, "headers": list(message.get("headers", ()))})
         status = held[0]["status"]
-        answer = Answer(status, _decode(held[0]["headers"]), _read_routing(scope, status))
+        preflight = PreflightResponse(status, _decode_headers(held[0]["headers"]), _read_routing(scope, status))
         if message["type"] in ("http.response.start", "http.response.body"):
             complete = len(held) > 1 and not message.get("more_body")
-            answer.read_body(b"".join(part.get("body", b"") for part in held), complete)
-            if answer.is_free is None:
+            preflight.inspect_body(b"".join(part.get("body", b"") for part in held), complete)
+            if preflight.is_free is None:
                 return
-        await _shield(visit, visit.conclude(answer))
+        await _run_shielded(check, check.finish_preflight(preflight))
         for part in held:
             await send(part)
 
@@ -257,7 +263,9 @@ def _read_routing(scope: _Message, status: int) -> Routing:
     )
 
 
-async def _deny(scope: _Message, receive: _Receive, send: _Send, status: int, fields: _Fields, body: bytes) -> None:
+async def _send_denial(
+    scope: _Message, receive: _Receive, send: _Send, status: int, fields: _Fields, body: bytes
+) -> None:
     response = "http.response"
     if scope["type"] == "websocket":
         response = "websocket.http.response"

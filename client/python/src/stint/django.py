@@ -18,13 +18,13 @@ from django.core.exceptions import ImproperlyConfigured
 from django.http import HttpResponse
 from django.urls import is_valid_path
 
-from ._connection.runtime import run
+from ._connection.runtime import run_sync
 from ._limiter import AsyncLimiter, Limiter
-from ._web.environ import EnvironRequest, HeldBody, wait_for_delay
+from ._web.environ import EnvironRequest, LeaseHoldingBody, wait_for_delay
 from ._web.layers import LISTS
-from ._web.middleware import EXPOSE, Gate, Visit
-from ._web.preflight import Answer, Routing
-from ._web.request import Cures
+from ._web.middleware import EXPOSE, MiddlewareLayer, RequestCheck
+from ._web.preflight import PreflightResponse, Routing
+from ._web.request import SetupHints
 
 __all__ = ["RateLimitMiddleware", "Request"]
 
@@ -41,10 +41,10 @@ _NOT_FOUND = b"The requested resource was not found on this server."  # in Djang
 class Request(EnvironRequest):
     """An HTTP request. `django` is the HttpRequest, with what earlier middleware has added, such as `user`."""
 
-    _cures = Cures(
+    _hints = SetupHints(
         no_address=_PROXY_FIX,
         proxy=f"{_PROXY_FIX}. Trust all your proxies, and not only the last",
-        chosen="Trust only your own proxies, in x_for of ProxyFix or in uvicorn's --forwarded-allow-ips",
+        spoofable="Trust only your own proxies, in x_for of ProxyFix or in uvicorn's --forwarded-allow-ips",
         cors=_CORS_FIRST,
         preflights=f"Answer preflights before the limiter. {_CORS_FIRST}",
     )
@@ -67,7 +67,7 @@ class RateLimitMiddleware:
 
     def __init__(self, get_response: Callable[[Any], Any]) -> None:
         self.get_response = get_response
-        self._limiter, self._gate = _read_setting()
+        self._limiter, self._layer = _read_setting()
         self._is_async = iscoroutinefunction(get_response)
         if self._is_async:
             markcoroutinefunction(self)
@@ -75,43 +75,43 @@ class RateLimitMiddleware:
     def __call__(self, request: Any) -> Any:
         if self._is_async:
             return self._call_async(request)
-        visits: list[Visit] = []
+        checks: list[RequestCheck] = []
         try:
-            self._enter(request, visits)
-            if not visits:
+            self._begin_check(request, checks)
+            if not checks:
                 return self.get_response(request)
-            wait_for_delay(visits[0])
-            response = _make_denial(visits[0]) or self.get_response(request)
-            return _finish_response(visits[0], request, response)
+            wait_for_delay(checks[0])
+            response = _make_denial(checks[0]) or self.get_response(request)
+            return _finish_response(checks[0], request, response)
         except BaseException:
-            _end_visits(visits)
+            _end_checks(checks)
             raise
 
     async def _call_async(self, request: Any) -> Any:
-        visits: list[Visit] = []  # not a result, which a cancelled task would not get
+        checks: list[RequestCheck] = []  # not a result, which a cancelled task would not get
         try:
-            await sync_to_async(self._enter)(request, visits)
-            if not visits:
+            await sync_to_async(self._begin_check)(request, checks)
+            if not checks:
                 return await self.get_response(request)
-            visit = visits[0]
-            if visit.result.delay:
-                await asyncio.sleep(visit.result.delay)
-            response = _make_denial(visit) or await self.get_response(request)
-            if visit.pending or visit.hold is not None:
-                return await sync_to_async(_finish_response)(visit, request, response)
-            return _finish_response(visit, request, response)
+            check = checks[0]
+            if check.result.delay:
+                await asyncio.sleep(check.result.delay)
+            response = _make_denial(check) or await self.get_response(request)
+            if check.preflight_pending or check.hold is not None:
+                return await sync_to_async(_finish_response)(check, request, response)
+            return _finish_response(check, request, response)
         except BaseException:  # a hang-up cancels the task; the request's thread ends the visit after its other work
-            await sync_to_async(_end_visits)(visits)
+            await sync_to_async(_end_checks)(checks)
             raise
 
-    def _enter(self, request: Any, visits: list[Visit]) -> None:
-        visit = run(self._gate.enter(self._limiter._driver(), Request(request)))
-        if visit is not None:
-            visits.append(visit)
-            run(visit.begin())
+    def _begin_check(self, request: Any, checks: list[RequestCheck]) -> None:
+        check = run_sync(self._layer.new_check(self._limiter._driver(), Request(request)))
+        if check is not None:
+            checks.append(check)
+            run_sync(check.begin())
 
 
-def _read_setting() -> tuple[Limiter, Gate]:
+def _read_setting() -> tuple[Limiter, MiddlewareLayer]:
     setting = getattr(settings, "STINT", None)
     if not isinstance(setting, Mapping):
         found = "missing" if setting is None else f"of type {type(setting).__name__}"
@@ -127,10 +127,10 @@ def _read_setting() -> tuple[Limiter, Gate]:
         if inspect.iscoroutinefunction(option):
             options[name] = async_to_sync(option)
     try:
-        gate = Gate(limiter, **options)
+        layer = MiddlewareLayer(limiter, **options)
     except (TypeError, ValueError) as error:
         raise ImproperlyConfigured(f"the setting STINT is wrong: {error}") from None
-    return limiter if isinstance(limiter, Limiter) else _make_blocking(limiter), gate
+    return limiter if isinstance(limiter, Limiter) else _make_blocking(limiter), layer
 
 
 def _make_blocking(limiter: AsyncLimiter) -> Limiter:
@@ -149,11 +149,11 @@ class _Denial(HttpResponse):  # type: ignore[misc, unused-ignore]
         super().__setitem__(name, value)
 
 
-def _make_denial(visit: Visit) -> Any:
-    result = visit.result
+def _make_denial(check: RequestCheck) -> Any:
+    result = check.result
     if result.allowed:
         return None
-    response = _Denial(result._body, status=result.status, headers=visit.list_denial_fields())
+    response = _Denial(result._body, status=result.status, headers=check.denial_headers())
     # Django logs each 503 as an error, which by default mails the admins. An outage is in the package's log.
     response._has_been_logged = result.status == 503
     return response
@@ -170,38 +170,38 @@ def _read_routing(request: Any, response: Any) -> Routing:
     return Routing(has_handler=request.method != "OPTIONS", has_view=has_view, own_bodies=[body] if is_own else ())
 
 
-def _finish_response(visit: Visit, request: Any, response: Any) -> Any:
+def _finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
     """Blocks only if the visit is pending or has a hold."""
-    if visit.pending:
-        answer = Answer(response.status_code, response.items(), _read_routing(request, response))
+    if check.preflight_pending:
+        preflight = PreflightResponse(response.status_code, response.items(), _read_routing(request, response))
         if not response.streaming:
-            answer.read_body(response.content, complete=True)
-        run(visit.conclude(answer))
-    if visit.result.allowed:
-        for name, value in visit.list_fields(response.items()):
+            preflight.inspect_body(response.content, complete=True)
+        run_sync(check.finish_preflight(preflight))
+    if check.result.allowed:
+        for name, value in check.response_headers(response.items()):
             is_list = name.lower() in LISTS and name in response
             response[name] = f"{response[name]}, {value}" if is_list else value
-    if visit.hold is not None and response.streaming:
-        body_class = _HeldAsyncBody if response.is_async else HeldBody
-        response.streaming_content = body_class(response.streaming_content, visit)
-    elif visit.hold is not None:
-        run(visit.end())
+    if check.hold is not None and response.streaming:
+        body_class = _LeaseHoldingAsyncBody if response.is_async else LeaseHoldingBody
+        response.streaming_content = body_class(response.streaming_content, check)
+    elif check.hold is not None:
+        run_sync(check.end())
     return response
 
 
-def _end_visits(visits: list[Visit]) -> None:
-    for visit in visits:
-        run(visit.end())
+def _end_checks(checks: list[RequestCheck]) -> None:
+    for check in checks:
+        run_sync(check.end())
 
 
-class _HeldAsyncBody:
+class _LeaseHoldingAsyncBody:
     """HeldBody for an async stream. Django calls `close` in the request's thread, but not after an exception."""
 
-    def __init__(self, body: AsyncIterator[bytes], visit: Visit) -> None:
-        self._body, self._visit = body, visit
-        weakref.finalize(self, visit.abandon)
+    def __init__(self, body: AsyncIterator[bytes], check: RequestCheck) -> None:
+        self._body, self._check = body, check
+        weakref.finalize(self, check.release_in_background)
 
-    def __aiter__(self) -> "_HeldAsyncBody":
+    def __aiter__(self) -> "_LeaseHoldingAsyncBody":
         return self
 
     async def __anext__(self) -> bytes:
@@ -212,4 +212,4 @@ class _HeldAsyncBody:
             raise
 
     def close(self) -> None:
-        run(self._visit.end())
+        run_sync(self._check.end())

@@ -8,36 +8,36 @@ from typing import Any, Literal
 
 import flask
 
-from ._connection.runtime import run
+from ._connection.runtime import run_sync
 from ._errors import StintError
 from ._limiter import Limiter
 from ._web import middleware as _middleware
-from ._web.environ import EnvironRequest, HeldBody, format_status, read_routing, wait_for_delay
+from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, read_routing, wait_for_delay
 from ._web.keys import RequestKey
-from ._web.preflight import Answer, is_preflight
-from ._web.request import Cures
+from ._web.preflight import PreflightResponse, is_preflight
+from ._web.request import SetupHints
 
 __all__ = ["RateLimit", "Request"]
 
 _PROXY_FIX = "Add app.wsgi_app = ProxyFix(app.wsgi_app, x_for=1), and have your proxy set X-Forwarded-For"
 
 # An attribute of Flask's request, because a subrequest may get a copy of the environ, and share `g`.
-_VISITS = "_stint_visits"
+_CHECKS_ATTRIBUTE = "_stint_visits"
 
 
 class Request(EnvironRequest):
     """An HTTP request. Functions run in Flask's request context, so `flask.request` and `flask.g` have the rest."""
 
-    _cures = Cures(
+    _hints = SetupHints(
         no_address=_PROXY_FIX,
         proxy=f"{_PROXY_FIX}. x_for is the number of your proxies",
-        chosen="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
+        spoofable="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
         cors="Use CORS(app) of flask-cors, which adds to the denials of stint.flask, in place of a view's decorator",
         preflights="Let CORS(app) of flask-cors answer preflights: take OPTIONS out of the methods of your routes",
     )
 
 
-class _Visits(list[_middleware.Visit]):
+class _RequestChecks(list[_middleware.RequestCheck]):
     """Those of one request, in the order of their checks."""
 
     def __init__(self) -> None:
@@ -66,7 +66,7 @@ class RateLimit:
         if not isinstance(limiter, Limiter):
             raise TypeError("the Flask extension needs a stint.Limiter")
         self._limiter = limiter
-        self._gate = _middleware.Gate(
+        self._layer = _middleware.MiddlewareLayer(
             limiter, policy=policy, key=key, cost=cost, limits=limits, skip=skip, fail=fail, on_error=on_error
         )
         if app is not None:
@@ -76,31 +76,31 @@ class RateLimit:
         app.before_request(self._check_request)
         # Unlike an after_request function, a signal gets the final response, whatever the order of the extensions.
         flask.request_finished.connect(_finish_response)
-        flask.request_tearing_down.connect(_end_visits)
+        flask.request_tearing_down.connect(_end_checks)
 
     def _check_request(self) -> Any:
         request = _get_request()
-        visits = vars(request).setdefault(_VISITS, _Visits())
-        if visits and any(visit.gate is self._gate for visit in visits):  # on an application and on its blueprint
+        checks = vars(request).setdefault(_CHECKS_ATTRIBUTE, _RequestChecks())
+        if checks and any(check.layer is self._layer for check in checks):  # on an application and on its blueprint
             return None
-        visit = run(self._gate.enter(self._limiter._driver(), Request(request.environ)))
-        if visit is None:
+        check = run_sync(self._layer.new_check(self._limiter._driver(), Request(request.environ)))
+        if check is None:
             return None
-        visits.append(visit)
-        is_automatic = is_preflight(visit.request) and _has_automatic_options(request)
+        checks.append(check)
+        is_automatic = is_preflight(check.request) and _has_automatic_options(request)
         try:
-            run(visit.begin())
+            run_sync(check.begin())
         except Exception:  # of the application's function, which may expect what no preflight has
             if not is_automatic:
                 raise
         else:
-            if visit.result.allowed:
-                wait_for_delay(visit)
+            if check.result.allowed:
+                wait_for_delay(check)
                 return None
         if is_automatic:  # of a marked address. Flask's answer is safe without the hooks that would have followed.
             return flask.current_app.make_default_options_response()
-        status = format_status(visit.result.status)
-        return flask.current_app.response_class(visit.result._body, status, visit.list_denial_fields())
+        status = format_status(check.result.status)
+        return flask.current_app.response_class(check.result._body, status, check.denial_headers())
 
 
 def _get_request() -> Any:
@@ -115,14 +115,14 @@ def _has_automatic_options(request: Any) -> bool:
     return has_decorator or getattr(request.url_rule, "provide_automatic_options", False)
 
 
-def _judge_preflight(visit: _middleware.Visit, response: Any) -> None:
+def _finish_preflight(check: _middleware.RequestCheck, response: Any) -> None:
     routing = read_routing(_get_request().environ, response.status_code)
-    answer = Answer(response.status_code, response.headers, routing)
+    preflight = PreflightResponse(response.status_code, response.headers, routing)
     # The response of an HTTPException is an iterator, whose length is known.
     is_short = response.is_sequence or (routing.own_bodies and response.content_length == len(routing.own_bodies[0]))
     if is_short:
-        answer.read_body(response.get_data(), complete=True)
-    run(visit.conclude(answer, adds_to_denials=not routing.has_view or _has_cors_extension()))
+        preflight.inspect_body(response.get_data(), complete=True)
+    run_sync(check.finish_preflight(preflight, adds_to_denials=not routing.has_view or _has_cors_extension()))
 
 
 def _has_cors_extension() -> bool:
@@ -132,23 +132,23 @@ def _has_cors_extension() -> bool:
 
 
 def _finish_response(app: object, response: Any, **_: object) -> None:
-    visits = vars(_get_request()).get(_VISITS)
-    while visits:
-        visit = visits[-1]
-        if visit.pending:
-            _judge_preflight(visit, response)
-        if visit.result.allowed:
-            response.headers.extend(visit.list_fields(response.headers))
-        if visit.hold is not None and response.is_streamed:
-            response.response = HeldBody(response.response, visit)
-        elif visit.hold is not None:
-            run(visit.end())
-        visits.pop()
+    checks = vars(_get_request()).get(_CHECKS_ATTRIBUTE)
+    while checks:
+        check = checks[-1]
+        if check.preflight_pending:
+            _finish_preflight(check, response)
+        if check.result.allowed:
+            response.headers.extend(check.response_headers(response.headers))
+        if check.hold is not None and response.is_streamed:
+            response.response = LeaseHoldingBody(response.response, check)
+        elif check.hold is not None:
+            run_sync(check.end())
+        checks.pop()
 
 
-def _end_visits(app: object, **_: object) -> None:
+def _end_checks(app: object, **_: object) -> None:
     """Ends those that got no response, because an exception propagates."""
-    visits = vars(_get_request()).get(_VISITS)
+    checks = vars(_get_request()).get(_CHECKS_ATTRIBUTE)
     # A copy of the context in another thread is torn down too, while the view still runs.
-    while visits and visits.thread == threading.get_ident():
-        run(visits.pop().end())
+    while checks and checks.thread == threading.get_ident():
+        run_sync(checks.pop().end())

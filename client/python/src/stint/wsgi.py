@@ -3,15 +3,15 @@
 from collections.abc import Callable, Iterable
 from typing import Any, Literal
 
-from ._connection.runtime import run
+from ._connection.runtime import run_sync
 from ._errors import StintError
 from ._limiter import Limiter
 from ._web import middleware as _middleware
-from ._web.environ import EnvironRequest, HeldBody, format_status, read_routing, wait_for_delay
+from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, read_routing, wait_for_delay
 from ._web.keys import RequestKey
 from ._web.layers import Field
-from ._web.preflight import Answer
-from ._web.request import Cures
+from ._web.preflight import PreflightResponse
+from ._web.request import SetupHints
 
 __all__ = ["RateLimitMiddleware", "Request"]
 
@@ -21,10 +21,10 @@ _PROXY_FIX = "Wrap the middleware in Werkzeug's ProxyFix, and have your proxy se
 class Request(EnvironRequest):
     """An HTTP request. `environ` has the rest, and a framework can make its own request of it."""
 
-    _cures = Cures(
+    _hints = SetupHints(
         no_address=_PROXY_FIX,
         proxy=f"{_PROXY_FIX}. x_for is the number of your proxies",
-        chosen="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
+        spoofable="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
         cors="Use stint.flask or stint.django, or put the CORS layer around the middleware. In other frameworks than "
         "Flask, a preflight that the layer passes on is also not charged if its handler replies without a body",
         preflights="Answer preflights in a CORS layer around the middleware, or in Flask take OPTIONS out of the route",
@@ -55,65 +55,65 @@ class RateLimitMiddleware:
         if not isinstance(limiter, Limiter):
             raise TypeError("WSGI middleware needs a stint.Limiter")
         self.app, self._limiter = app, limiter
-        self._gate = _middleware.Gate(
+        self._layer = _middleware.MiddlewareLayer(
             limiter, policy=policy, key=key, cost=cost, limits=limits, skip=skip, fail=fail, on_error=on_error
         )
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        visit = run(self._gate.enter(self._limiter._driver(), Request(environ)))
-        if visit is None:
+        check = run_sync(self._layer.new_check(self._limiter._driver(), Request(environ)))
+        if check is None:
             return self.app(environ, start_response)
 
         def start_with_fields(status: str, headers: list[Field], exc_info: Any = None) -> Any:
-            return start_response(status, [*headers, *visit.list_fields(headers)], exc_info)
+            return start_response(status, [*headers, *check.response_headers(headers)], exc_info)
 
         try:
-            run(visit.begin())
-            result = visit.result
+            run_sync(check.begin())
+            result = check.result
             if not result.allowed:
-                start_response(format_status(result.status), visit.list_denial_fields())
-                return [] if visit.request.method == "HEAD" else [result._body]
-            wait_for_delay(visit)
-            if visit.pending:
-                return self._serve_preflight(visit, environ, start_with_fields)
+                start_response(format_status(result.status), check.denial_headers())
+                return [] if check.request.method == "HEAD" else [result._body]
+            wait_for_delay(check)
+            if check.preflight_pending:
+                return self._serve_preflight(check, environ, start_with_fields)
             body = self.app(environ, start_with_fields)
         except BaseException:
-            run(visit.end())
+            run_sync(check.end())
             raise
-        return body if visit.hold is None else HeldBody(body, visit)
+        return body if check.hold is None else LeaseHoldingBody(body, check)
 
     def _serve_preflight(
-        self, visit: _middleware.Visit, environ: dict[str, Any], start_response: Callable[..., Any]
+        self, check: _middleware.RequestCheck, environ: dict[str, Any], start_response: Callable[..., Any]
     ) -> Iterable[bytes]:
         """Holds the response back until it has told whether a handler has run."""
         head: tuple[str, list[Field]] = "", []
-        answer: Answer | None = None
+        preflight: PreflightResponse | None = None
         chunks: list[bytes] = []
 
         def hold_head(status: str, headers: list[Field], exc_info: Any = None) -> Any:
-            nonlocal head, answer
-            if not visit.pending:
+            nonlocal head, preflight
+            if not check.preflight_pending:
                 return start_response(status, headers, exc_info)
             head, code = (status, headers), int(status[:3])
-            answer = Answer(code, headers, read_routing(environ, code))
+            preflight = PreflightResponse(code, headers, read_routing(environ, code))
             return chunks.append
 
         body = self.app(environ, hold_head)
         try:
             rest, complete = iter(body), False
             while True:
-                if answer is not None:
-                    answer.read_body(b"".join(chunks), complete)
-                    if answer.is_free is not None:
+                if preflight is not None:
+                    preflight.inspect_body(b"".join(chunks), complete)
+                    if preflight.is_free is not None:
                         break
                 if complete:
                     raise RuntimeError("the application has not called start_response")
                 chunk = next(rest, None)
                 complete = chunk is None
                 chunks += [chunk] if chunk else []
-            run(visit.conclude(answer))
+            run_sync(check.finish_preflight(preflight))
             start_response(*head)
         except BaseException:
-            HeldBody(body, visit).close()
+            LeaseHoldingBody(body, check).close()
             raise
-        return HeldBody(body, visit, chunks, rest)
+        return LeaseHoldingBody(body, check, chunks, rest)

@@ -19,32 +19,32 @@ MAX_TEXT = 4096  # bytes
 MAX_LIMITS = 64
 
 
-def encode(what: str, text: object) -> bytes:
+def encode_text(label: str, text: object) -> bytes:
     try:
         data = text.encode() if isinstance(text, str) else text
     except UnicodeEncodeError:
-        raise InvalidRequest(f"the {what} is not valid Unicode") from None
+        raise InvalidRequest(f"the {label} is not valid Unicode") from None
     if not isinstance(data, bytes):
-        raise InvalidRequest(f"the {what} is of type {type(text).__name__}: want a string")
+        raise InvalidRequest(f"the {label} is of type {type(text).__name__}: want a string")
     if not 0 < len(data) <= MAX_TEXT:
-        raise InvalidRequest(f"the {what} has {len(data)} bytes: want 1 to {MAX_TEXT}")
+        raise InvalidRequest(f"the {label} has {len(data)} bytes: want 1 to {MAX_TEXT}")
     return data
 
 
-def units(what: str, value: Any) -> int:
+def validate_units(label: str, value: Any) -> int:
     try:
         number = int(operator.index(value))
     except TypeError:
         number = int(value) if isinstance(value, float) and value.is_integer() else -1
     if not 0 <= number <= MAX_COST:
-        raise InvalidRequest(f"the {what} is {value!r}: want an integer from 0 to {MAX_COST}")
+        raise InvalidRequest(f"the {label} is {value!r}: want an integer from 0 to {MAX_COST}")
     return number
 
 
-def entries_of(policy: str | Limits, key: Key | None, cost: int) -> list[Entry]:
+def parse_limits(policy: str | Limits, key: Key | None, cost: int) -> list[Entry]:
     """Takes the arguments of limit and reserve in either form."""
     if not isinstance(policy, list | tuple):
-        return [(encode("policy", policy), encode("key", key), units("cost", cost))]
+        return [(encode_text("policy", policy), encode_text("key", key), validate_units("cost", cost))]
     if key is not None or cost != 1:
         raise InvalidRequest("with a list of limits, each has its own key and cost")
     if not 0 < len(policy) <= MAX_LIMITS:
@@ -52,7 +52,7 @@ def entries_of(policy: str | Limits, key: Key | None, cost: int) -> list[Entry]:
     if not all(isinstance(limit, list | tuple) and len(limit) in (2, 3) for limit in policy):
         raise InvalidRequest("each limit must be (policy, key) or (policy, key, cost)")
     return [
-        (encode("policy", name), encode("key", key), units("cost", rest[0] if rest else 1))
+        (encode_text("policy", name), encode_text("key", key), validate_units("cost", rest[0] if rest else 1))
         for name, key, *rest in policy
     ]
 

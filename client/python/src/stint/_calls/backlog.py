@@ -34,18 +34,18 @@ BATCH = 128  # retries between two pauses
 
 # Commands in one write. If a sidecar before 0.6 can decide nothing of what it reads first, it does not run the rest
 # of the pipeline, so the keys of a lost shard must not always lead a long one.
-PIPELINE = 32
+PIPELINE_SIZE = 32
 
 # In seconds:
 MIN_PAUSE, MAX_PAUSE = 0.05, 1.0  # after a batch of retries in which none has ended
 FLUSH_PAUSE = 0.2  # the longest during a flush
-LINGER = 10.0  # without work, after which the thread and the connection end
-POLL = 0.005  # of a flush
-MAX_ENDING = 1.0  # for which a flush waits for sources that are being closed, and may still tell their cost
+IDLE_TIMEOUT = 10.0  # without work, after which the thread and the connection end
+POLL_INTERVAL = 0.005  # of a flush
+MAX_CLOSE_WAIT = 1.0  # for which a flush waits for sources that are being closed, and may still tell their cost
 
 CALLBACK_SHARE = 0.1  # the end of a flush that is kept for on_unsettled
 
-WAITING = "settlements wait in memory, and are lost if the process is killed before the server takes them"
+QUEUED_WARNING = "settlements wait in memory, and are lost if the process is killed before the server takes them"
 
 _rank = attrgetter("rank")
 
@@ -53,26 +53,26 @@ _rank = attrgetter("rank")
 class OpenAccounts(Protocol):
     """The reservations that have yet to hand over their settlements."""
 
-    def has_ending(self) -> bool: ...
-    def flush(self, spared: Container[object]) -> None: ...
+    def has_closing_streams(self) -> bool: ...
+    def flush(self, skip_drivers: Container[object]) -> None: ...
 
 
 class Backlog:
-    def __init__(self, settings: Settings, keeper: OpenAccounts) -> None:
+    def __init__(self, settings: Settings, scheduler: OpenAccounts) -> None:
         self._settings = settings
         self.pid = os.getpid()
         self.clock = clock
         self._pipeline = Pipeline(settings.nodes, clock)
-        self._worker = Worker(self.work)
+        self._worker = Worker(self.run_step)
         self._reporter = Reporter(settings.on_unsettled, self._has_work)
-        self.keeper = keeper
+        self.scheduler = scheduler
         self._log = ErrorLog(clock)
 
         self._lock = threading.RLock()  # the garbage collector can end a reservation in a thread that holds it
-        self._attended: set[Settlement] = set()  # their callers are making the first attempt
+        self._in_flight: set[Settlement] = set()  # their callers are making the first attempt
         self._queue: list[Settlement] = []  # by rank: the least at stake first, and of those the oldest
         self._untried: deque[Settlement] = deque(maxlen=settings.max_unsettled)  # they wait for no pause
-        self._fresh: deque[tuple[list[Settlement], Future[None]]] = deque()  # see hand_over
+        self._submitted: deque[tuple[list[Settlement], Future[None]]] = deque()  # see hand_over
         self._order = itertools.count()
 
         self._cursor = (0, 0)  # the next retries are those below this rank, so that failing ones starve no others
@@ -82,9 +82,9 @@ class Backlog:
         self._warn_at = -math.inf
         self.exited = False  # the last flush is over
 
-    def attend(self, settlements: list[Settlement]) -> None:
+    def track_in_flight(self, settlements: list[Settlement]) -> None:
         """Notes first attempts, so that a flush finds them even if their thread or event loop never goes on."""
-        self._attended.update(settlements)
+        self._in_flight.update(settlements)
 
     def add(self, settlements: Iterable[Settlement]) -> None:
         """Takes over those that have not ended."""
@@ -94,7 +94,7 @@ class Backlog:
             elif settlement.outcome is None:
                 self._enqueue(settlement)
 
-    def hand_over(self, settlements: list[Settlement]) -> Future[None]:
+    def settle_in_background(self, settlements: list[Settlement]) -> Future[None]:
         """Makes the first attempt in a caller's place, and completes the future after it.
 
         Only what fails joins the queue, because any number of streams can end at once without an outage.
@@ -104,7 +104,7 @@ class Backlog:
             self.add(settlements)
             attempted.set_result(None)
         else:
-            self._fresh.append((settlements, attempted))
+            self._submitted.append((settlements, attempted))
             self._worker.wake()
         return attempted
 
@@ -118,7 +118,7 @@ class Backlog:
             self._finish(settlement, step)
         return step == "next" and settlement.outcome is None
 
-    def flush(self, began: float, spared: Container[object] = ()) -> Iterator[None]:
+    def flush(self, began: float, skip_drivers: Container[object] = ()) -> Iterator[None]:
         """Empties the queue within flush_timeout. Whenever it yields, its caller sleeps for POLL.
 
         It first settles the open reservations, except those of the drivers in `spared`.
@@ -129,18 +129,20 @@ class Backlog:
         end = began + timeout
         give_up = end - (timeout * CALLBACK_SHARE if self._settings.on_unsettled else 0)
         self._flush_until, self._retry_at = end, -math.inf
-        self.add(list(self._attended))
-        while self.keeper.has_ending() and self.clock() < min(began + MAX_ENDING, (began + give_up) / 2):
+        self.add(list(self._in_flight))
+        while self.scheduler.has_closing_streams() and self.clock() < min(
+            began + MAX_CLOSE_WAIT, (began + give_up) / 2
+        ):
             yield
-        self.keeper.flush(spared)
+        self.scheduler.flush(skip_drivers)
         if self._queue:
             self._worker.wake()
         while self._has_work() and self.clock() < give_up:
             if not self._worker.running and not self._worker.wake():
-                self.work()
+                self.run_step()
             yield
-        fresh = [settlement for settlements, _ in self._fresh.copy() for settlement in settlements]
-        for settlement in fresh + self._queue[::-1]:
+        submitted = [settlement for settlements, _ in self._submitted.copy() for settlement in settlements]
+        for settlement in submitted + self._queue[::-1]:
             self._finish(settlement, "closed")
         self._linger_until = -math.inf
         if self._worker.running:
@@ -148,9 +150,9 @@ class Backlog:
         while self._reporter.reports and self.clock() < end:
             yield
 
-    def work(self) -> float | None:
+    def run_step(self) -> float | None:
         """Is one step of the worker: it sends what is new, and one batch of retries if they are due."""
-        self._attempt_fresh()
+        self._send_submitted()
         if not self._has_work():
             self._untried.clear()
             self._pause = MIN_PAUSE
@@ -158,27 +160,27 @@ class Backlog:
                 return left
             self._pipeline.close()
             return None
-        self._attempt([self._untried.popleft() for _ in range(min(len(self._untried), BATCH))])
+        self._send_batch([self._untried.popleft() for _ in range(min(len(self._untried), BATCH))])
         if self._queue and self.clock() >= self._retry_at:
             self._retry_batch()
-        only_retries = self._queue and not self._untried and not self._fresh
+        only_retries = self._queue and not self._untried and not self._submitted
         return max(self._retry_at - self.clock(), 0.0) if only_retries else 0.0
 
     def _has_work(self) -> bool:
-        return bool(self._fresh or self._queue)  # in the order in which a settlement passes them
+        return bool(self._submitted or self._queue)  # in the order in which a settlement passes them
 
-    def _attempt_fresh(self) -> None:
+    def _send_submitted(self) -> None:
         """They stay listed until they have ended or are queued, so that a flush waits for them."""
-        batch = [self._fresh[i] for i in range(min(len(self._fresh), PIPELINE))]
+        batch = [self._submitted[i] for i in range(min(len(self._submitted), PIPELINE_SIZE))]
         if not batch:
             return
-        self._linger_until = self.clock() + LINGER
-        self._attempt([settlement for settlements, _ in batch for settlement in settlements])
+        self._linger_until = self.clock() + IDLE_TIMEOUT
+        self._send_batch([settlement for settlements, _ in batch for settlement in settlements])
         if os.getpid() != self.pid:  # greenlets survive a fork
             return
         for settlements, attempted in batch:
             self.add(settlements)
-            self._fresh.popleft()
+            self._submitted.popleft()
             attempted.set_result(None)
 
     def _enqueue(self, settlement: Settlement) -> None:
@@ -187,26 +189,26 @@ class Backlog:
                 return
             settlement.rank = settlement.stake, next(self._order)
             bisect.insort(self._queue, settlement, key=_rank)
-            self._attended.discard(settlement)
+            self._in_flight.discard(settlement)
             if settlement.error is None:
                 self._untried.append(settlement)
-            self._linger_until = self.clock() + LINGER
+            self._linger_until = self.clock() + IDLE_TIMEOUT
             first = len(self._queue) == 1
             surplus = self._queue[: -self._settings.max_unsettled]
-        self._warn_of_waiting(settlement)
+        self._warn_if_delayed(settlement)
         for cheapest in surplus:
             self._finish(cheapest, "queue_full")
         if first:
             self._reporter.wake()
         self._worker.wake()
 
-    def _warn_of_waiting(self, settlement: Settlement) -> None:
+    def _warn_if_delayed(self, settlement: Settlement) -> None:
         """Leaves a trace, because a signal can end the process without a flush or a report."""
         held_up = settlement.outcome is None and settlement.error is not None
         if self._warned or not held_up or not settlement.stake or self.clock() < self._warn_at:
             return
         self._warned, self._warn_at = True, self.clock() + LOG_INTERVAL
-        log(f"{WAITING}: {str(settlement.error)!r}", logging.WARNING)
+        log(f"{QUEUED_WARNING}: {str(settlement.error)!r}", logging.WARNING)
 
     def _retry_batch(self) -> None:
         with self._lock:
@@ -214,7 +216,7 @@ class Backlog:
             batch = self._queue[max(end - BATCH, 0) : end]
             self._cursor = _rank(batch[0]) if batch else (0, 0)
         random.shuffle(batch)  # see PIPELINE
-        self._attempt(batch)
+        self._send_batch(batch)
         now = self.clock()
         if any(settlement.outcome is not None for settlement in batch):
             self._pause = MIN_PAUSE
@@ -225,14 +227,14 @@ class Backlog:
             if now < self._flush_until:
                 self._retry_at = min(self._retry_at, now + FLUSH_PAUSE)
         for settlement in self._queue[:]:
-            if now >= settlement.life.latest_end and settlement.error is not None:
+            if now >= settlement.lifetime.latest_end and settlement.error is not None:
                 self._finish(settlement, "expired")
 
-    def _attempt(self, batch: list[Settlement]) -> None:
-        for start in range(0, len(batch), PIPELINE):
-            self._send_pipeline(batch[start : start + PIPELINE])
+    def _send_batch(self, batch: list[Settlement]) -> None:
+        for start in range(0, len(batch), PIPELINE_SIZE):
+            self._send_pipeline(batch[start : start + PIPELINE_SIZE])
         for settlement in batch:
-            self._warn_of_waiting(settlement)
+            self._warn_if_delayed(settlement)
 
     def _send_pipeline(self, batch: list[Settlement]) -> None:
         batch = [settlement for settlement in batch if settlement.outcome is None]
@@ -244,7 +246,7 @@ class Backlog:
                     settlement.error = error
                 return
             commands = [settlement.next_command(self.clock()) for settlement in batch]
-            replies = self._pipeline.exchange(commands)
+            replies = self._pipeline.round_trip(commands)
             if os.getpid() != self.pid:  # greenlets survive a fork
                 return
             batch = [
@@ -258,19 +260,19 @@ class Backlog:
             if settlement.outcome is not None:
                 return
             settlement.outcome = outcome
-            self._attended.discard(settlement)
+            self._in_flight.discard(settlement)
             if settlement.rank is not None:
                 del self._queue[bisect.bisect_left(self._queue, settlement.rank, key=_rank)]
             if not self._queue:
                 self._warned = False
         if outcome == "done":
             return
-        if settlement.lease and not settlement.gone:
+        if settlement.lease and not settlement.id_unknown:
             self._log.write(settlement.error or Unavailable(outcome), "a lease is left to expire")
         elif settlement.changes_bill:
             key, id = (text.decode(errors="surrogateescape") for text in (settlement.name, settlement.id))
             cost, charged, error = settlement.cost, settlement.charged, settlement.error
-            reserved_at = datetime.fromtimestamp(settlement.life.reserved_at, timezone.utc)
+            reserved_at = datetime.fromtimestamp(settlement.lifetime.reserved_at, timezone.utc)
             record = Unsettled(key, id, cost, outcome, error, settlement.maybe_applied, charged, reserved_at)
             self._reporter.report(record, in_thread=not self._is_exiting())
 

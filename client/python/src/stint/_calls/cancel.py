@@ -9,17 +9,17 @@ from .._errors import OutOfMemory, StintError
 from .._result import ALLOWED, FAILURE_MODES, LEASE, REASON, Result
 from .arguments import Entry
 from .driver import Driver
-from .settlement import Life, Settlement, State
+from .settlement import ReceiptLifetime, Settlement, State
 
 
 def may_be_applied(call: Call, outcome: Result | BaseException) -> bool:
     """Whether an attempt may have been applied, or may still arrive, that the outcome does not tell of."""
-    if call.unknown:
+    if call.uncertain:
         return True
     if isinstance(outcome, Result):  # the node may have lost its leader's reply
         return outcome.status == 503 and json.loads(outcome._body or b"{}").get("code") == "outcome_unknown"
     # A thread that is interrupted may leave its call in the queue.
-    return not isinstance(outcome, StintError) and (call.sent is not None or not call.waiter.done())
+    return not isinstance(outcome, StintError) and (call.sent_at is not None or not call.waiter.done())
 
 
 def may_be_charged(call: Call, entries: Sequence[Entry], error: BaseException) -> bool:
@@ -32,7 +32,7 @@ def cancel_check(driver: Driver, call: Call, entries: Sequence[Entry], outcome: 
 
     Each key has its own commands, so a lost shard stops no other.
     """
-    if call.id is None or driver.forked():
+    if call.id is None or driver.is_forked_copy():
         return
     uncertain = may_be_applied(call, outcome)
     states: list[State | None]
@@ -46,12 +46,12 @@ def cancel_check(driver: Driver, call: Call, entries: Sequence[Entry], outcome: 
         return
     if not any(states):
         return
-    life = Life.of(call, driver.clock(), uncertain)
+    lifetime = ReceiptLifetime.from_call(call, driver.clock(), uncertain)
     by_counter: dict[bytes, Settlement] = {}
     for i, ((policy, key, cost), state) in enumerate(zip(entries, states, strict=True)):
         if state is not None:
             lease = isinstance(outcome, Result) and not uncertain and len(outcome._rows[i]) > LEASE
-            first = Settlement(state, policy, key, call.id, life, lease=lease)
+            first = Settlement(state, policy, key, call.id, lifetime, lease=lease)
             settlement = by_counter.setdefault(first.name, first)
             settlement.estimate += cost
             if state is State.CHARGED:

@@ -3,23 +3,23 @@
 import math
 from typing import Any
 
-from .._clock import period
+from .._clock import format_duration
 from .._connection.call import Call
 from .._connection.endpoint import Command
 from .._connection.runtime import Runtime
-from .._connection.session import STALLED
+from .._connection.session import STALL_TIMEOUT
 from .._connection.settings import RECEIPT_MARGIN
 from .._errors import Denied, InvalidRequest, Overloaded, Unavailable
 from .._result import ALLOWED, REASON, WAIT_MS, Period, Result, decode_period
-from .arguments import Entry, Key, encode, units
+from .arguments import Entry, Key, encode_text, validate_units
 from .cancel import cancel_check
 from .driver import Driver
-from .waiters import Line
+from .waiters import WaitQueue
 
 MAX_PERIOD = 365 * 86400.0  # a longer timeout is sent as none
 
 
-def check_call(entries: list[Entry], options: Command, window: float, ttl: float, id: bytes | None) -> Call:
+def make_check_call(entries: list[Entry], options: Command, window: float, ttl: float, id: bytes | None) -> Call:
     command: Command = (b"CHECK",)
     size = 0
     for entry in entries:
@@ -30,7 +30,7 @@ def check_call(entries: list[Entry], options: Command, window: float, ttl: float
     return call
 
 
-def receipt(driver: Driver) -> tuple[Command, float, float, bytes | None]:
+def new_request_id_options(driver: Driver) -> tuple[Command, float, float, bytes | None]:
     """Returns the options that make a request count once, for how long it can be resent, its TTL and its ID."""
     settings = driver.settings
     if not settings.request_ids:
@@ -43,15 +43,15 @@ def resend_window(ttl: float) -> float:
     return max(ttl - RECEIPT_MARGIN, ttl / 2)
 
 
-async def ask(runtime: Runtime, call: Call) -> Any:
+async def send_and_wait(runtime: Runtime, call: Call) -> Any:
     runtime.send(call)
-    return await runtime.reply(call)
+    return await runtime.await_reply(call)
 
 
 async def await_decision(driver: Driver, call: Call, entries: list[Entry]) -> Result:
     """Waits for a CHECK. Unless it is allowed, what it may have been charged is cancelled in the background."""
     try:
-        result = Result(await driver.reply(call))
+        result = Result(await driver.await_reply(call))
     except BaseException as error:
         cancel_check(driver, call, entries, error)
         raise
@@ -61,30 +61,32 @@ async def await_decision(driver: Driver, call: Call, entries: list[Entry]) -> Re
 
 
 async def limit(driver: Driver, entries: list[Entry]) -> Result:
-    call = check_call(entries, *receipt(driver))
+    call = make_check_call(entries, *new_request_id_options(driver))
     driver.send(call)
     return await await_decision(driver, call, entries)
 
 
 async def peek(driver: Driver, policy: str, key: Key, cost: int) -> Result:
-    names = encode("policy", policy), encode("key", key)
-    call = Call((b"LIMIT", *names, units("cost", cost), b"PEEK"), sum(map(len, names)), math.inf)
-    row = [names[0], *await ask(driver, call)]
+    names = encode_text("policy", policy), encode_text("key", key)
+    call = Call((b"LIMIT", *names, validate_units("cost", cost), b"PEEK"), sum(map(len, names)), math.inf)
+    row = [names[0], *await send_and_wait(driver, call)]
     denial = 503 if row[REASON] == b"closed" else 429
     return Result([200 if row[ALLOWED] else denial, [], b"", row[WAIT_MS], [row]])
 
 
 async def throttle(driver: Driver, key: Key, capacity: int, rate: str | float, cost: int) -> Result:
-    options, window, ttl, id = receipt(driver)
-    name = encode("key", key)
-    refill = encode("rate", str(rate) if isinstance(rate, int | float) else rate)
-    cost = units("cost", cost)
-    call = Call((b"THROTTLE", name, units("capacity", capacity), refill, cost, *options), len(name + refill), window)
+    options, window, ttl, id = new_request_id_options(driver)
+    name = encode_text("key", key)
+    refill = encode_text("rate", str(rate) if isinstance(rate, int | float) else rate)
+    cost = validate_units("cost", cost)
+    call = Call(
+        (b"THROTTLE", name, validate_units("capacity", capacity), refill, cost, *options), len(name + refill), window
+    )
     call.id, call.ttl = id, ttl
     entries = [(b"", name, cost)]
     driver.send(call)
     try:
-        allowed, capacity, remaining, wait_ms, reset_ms, *_ = await driver.reply(call)
+        allowed, capacity, remaining, wait_ms, reset_ms, *_ = await driver.await_reply(call)
     except BaseException as error:
         cancel_check(driver, call, entries, error)
         raise
@@ -96,8 +98,8 @@ async def throttle(driver: Driver, key: Key, capacity: int, rate: str | float, c
 
 
 async def usage(driver: Driver, policy: str, key: Key) -> list[Period]:
-    names = encode("policy", policy), encode("key", key)
-    rows = await ask(driver, Call((b"USAGE", *names), sum(map(len, names)), math.inf))
+    names = encode_text("policy", policy), encode_text("key", key)
+    rows = await send_and_wait(driver, Call((b"USAGE", *names), sum(map(len, names)), math.inf))
     return [decode_period(row) for row in rows]
 
 
@@ -105,58 +107,58 @@ async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
     if timeout is not None and not timeout >= 0:
         raise InvalidRequest(f"the timeout is {timeout!r}: want seconds, or None")
     deadline = math.inf if timeout is None or timeout > MAX_PERIOD else driver.clock() + timeout
-    name, turn = entry[:2], driver.event()
+    name, turn = entry[:2], driver.new_event()
     with driver.lock:
-        line = driver.lines.setdefault(name, Line())
-        if line.denial is not None and deadline < line.until:
-            raise Denied(line.denial)
-        line.deadlines[turn], line.earliest = deadline, min(line.earliest, deadline)
-        first = line.first() is turn
+        queue = driver.wait_queues.setdefault(name, WaitQueue())
+        if queue.denial is not None and deadline < queue.until:
+            raise Denied(queue.denial)
+        queue.deadlines[turn], queue.earliest = deadline, min(queue.earliest, deadline)
+        first = queue.first() is turn
     try:
         while not first:
-            if await turn.wait(None if deadline == math.inf else max(deadline - driver.clock(), STALLED)):
+            if await turn.wait(None if deadline == math.inf else max(deadline - driver.clock(), STALL_TIMEOUT)):
                 break
             with driver.lock:
-                _raise_if_held_up(driver, line.call)
-        if line.denial is not None and turn not in line.deadlines:
-            raise Denied(line.denial)
-        result = await _check_until_allowed(driver, entry, line, deadline)
+                _raise_if_stalled(driver, queue.call)
+        if queue.denial is not None and turn not in queue.deadlines:
+            raise Denied(queue.denial)
+        result = await _check_until_allowed(driver, entry, queue, deadline)
     finally:
         with driver.lock:
-            if turn in line.deadlines:
-                first = line.first() is turn
-                del line.deadlines[turn]
-                if not line.deadlines:
-                    del driver.lines[name]
+            if turn in queue.deadlines:
+                first = queue.first() is turn
+                del queue.deadlines[turn]
+                if not queue.deadlines:
+                    del driver.wait_queues[name]
                 elif first:
-                    line.until = -math.inf
-                    line.first().set()
+                    queue.until = -math.inf
+                    queue.first().set()
     if result.delay:  # the server keeps this caller's place, so the next one need not wait for it
         await driver.sleep(result.delay)
     return result
 
 
-def _raise_if_held_up(driver: Driver, call: Call | None) -> None:
+def _raise_if_stalled(driver: Driver, call: Call | None) -> None:
     """Ends the wait of a caller whose time is up, given the check of the first caller in its line."""
     if call is None or call.waiter.done():
         return
     if driver.session.is_stalled(call):
-        raise Unavailable(f"stint is unavailable: {call.why}")
-    if driver.session.is_late(call):
+        raise Unavailable(f"stint is unavailable: {call.failure_reason}")
+    if driver.session.is_past_timeout(call):
         raise Overloaded("stint is overloaded: calls arrive faster than they are decided")
 
 
-async def _check_until_allowed(driver: Driver, entry: Entry, line: Line, deadline: float) -> Result:
+async def _check_until_allowed(driver: Driver, entry: Entry, queue: WaitQueue, deadline: float) -> Result:
     while True:
         left = max(deadline - driver.clock(), 0.0)
-        options, window, ttl, id = receipt(driver)
+        options, window, ttl, id = new_request_id_options(driver)
         if left != math.inf:
-            options = (b"MAXWAIT", period(left), *options)
-        call = check_call([entry], options, window, ttl, id)
+            options = (b"MAXWAIT", format_duration(left), *options)
+        call = make_check_call([entry], options, window, ttl, id)
         call.deadline = deadline
         call.has_timeout = deadline < math.inf
         driver.send(call)
-        line.call = call
+        queue.call = call
         result = await await_decision(driver, call, [entry])
         if result.allowed:
             return result
@@ -169,5 +171,5 @@ async def _check_until_allowed(driver: Driver, entry: Entry, line: Line, deadlin
         if until > deadline:
             raise Denied(result)
         with driver.lock:
-            line.pause(result, until)
+            queue.record_denial(result, until)
         await driver.sleep(pause)

@@ -10,7 +10,7 @@ from .._connection.settings import Settings
 from .._connection.threads import ThreadRuntime
 from .._log import ErrorLog
 from .backlog import Backlog
-from .waiters import Line
+from .waiters import WaitQueue
 
 
 class Driver(Runtime):
@@ -21,9 +21,11 @@ class Driver(Runtime):
         super().__init__(settings)
         self.backlog = backlog
         self.log = ErrorLog(clock)
-        self.lines: dict[tuple[bytes, bytes], Line] = {}
-        self.leasing: set[bytes] = set()  # the policies, without tiers, that the middleware has found to take leases
-        self.seen: set[bytes] = set()  # those of which it has seen a row, and so knows whether they are
+        self.wait_queues: dict[tuple[bytes, bytes], WaitQueue] = {}
+        self.lease_policies: set[bytes] = (
+            set()
+        )  # the policies, without tiers, that the middleware has found to take leases
+        self.seen_policies: set[bytes] = set()  # those of which it has seen a row, and so knows whether they are
         self._prefix = secrets.token_urlsafe(12).encode()
         self._counter = itertools.count()
 

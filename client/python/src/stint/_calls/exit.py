@@ -9,7 +9,7 @@ import time
 import weakref
 
 from .._clock import clock
-from .backlog import POLL, Backlog
+from .backlog import POLL_INTERVAL, Backlog
 
 _backlogs: "weakref.WeakSet[Backlog]" = weakref.WeakSet()
 
@@ -30,7 +30,7 @@ def _flush_all() -> None:
     began = clock()
     flushes = [backlog.flush(began) for backlog in list(_backlogs) if backlog.pid == os.getpid()]
     for _ in itertools.zip_longest(*flushes):
-        time.sleep(POLL)
+        time.sleep(POLL_INTERVAL)
 
 
 @atexit.register

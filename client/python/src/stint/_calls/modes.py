@@ -13,7 +13,7 @@ MAX_UNDECIDED = 4096
 INLINE = b":"  # stands for all inline limits, which have the server's default mode
 
 
-class Modes:
+class FailureModeCache:
     def __init__(self) -> None:
         self._closed: set[bytes] = set()  # the policies, without tiers, that were last seen as closed or local
 
@@ -21,21 +21,21 @@ class Modes:
         for i, mode in enumerate(result._modes or ()):
             if mode == b"closed" or mode == b"local":
                 if len(self._closed) < MAX_UNDECIDED or result._rows[i][REASON] not in FAILURE_MODES:
-                    self._closed.add(_name_policy(entries[i]))
+                    self._closed.add(_cache_key(entries[i]))
             elif mode is not None and self._closed:
-                self._closed.discard(_name_policy(entries[i]))
+                self._closed.discard(_cache_key(entries[i]))
 
     def fails_closed(self, entries: list[Entry]) -> bool:
-        return any(_name_policy(entry) in self._closed for entry in entries)
+        return any(_cache_key(entry) in self._closed for entry in entries)
 
 
-def _name_policy(entry: Entry) -> bytes:
+def _cache_key(entry: Entry) -> bytes:
     name = strip_tier(entry[0])
     return INLINE if INLINE in name else name
 
 
-_modes: "WeakKeyDictionary[object, Modes]" = WeakKeyDictionary()
+_modes: "WeakKeyDictionary[object, FailureModeCache]" = WeakKeyDictionary()
 
 
-def find_modes(limiter: object) -> Modes:
-    return _modes.setdefault(limiter, Modes())
+def mode_cache_for(limiter: object) -> FailureModeCache:
+    return _modes.setdefault(limiter, FailureModeCache())

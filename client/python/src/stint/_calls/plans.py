@@ -5,16 +5,16 @@ import operator
 import re
 from typing import Any
 
-from .._clock import period
+from .._clock import format_duration
 from .._connection.call import Call
 from .._connection.endpoint import Command
-from .._connection.replies import NOT_CHANGED, kind_of
+from .._connection.replies import NOT_CHANGED, error_kind
 from .._connection.runtime import Runtime
 from .._errors import InvalidRequest
 from .._names import strip_tier
 from .._result import Override, decode_overrides
-from .arguments import MAX_COST, Key, encode
-from .checks import ask
+from .arguments import MAX_COST, Key, encode_text
+from .checks import send_and_wait
 from .driver import Driver
 
 RAISE = re.compile(rb"[x+]\d+", re.IGNORECASE)
@@ -34,15 +34,15 @@ async def grant(driver: Driver, policy: str, key: Key, units: int, id: str | byt
         raise InvalidRequest(f"the units are {units!r}: want an integer from 1 to {MAX_COST}, or its negative")
     if not isinstance(keep, bool):
         raise InvalidRequest(f"keep is {keep!r}: want True or False")
-    command: Command = (b"GRANT", *_encode_target(policy, key), number, b"ID", encode("id", id))
+    command: Command = (b"GRANT", *_encode_target(policy, key), number, b"ID", encode_text("id", id))
     if keep:
         command += (b"KEEP",)
-    doubt = "the grant may have been applied: repeat it with the same id"
-    return bool(await _send_change(driver.grants, command, doubt))
+    uncertain_hint = "the grant may have been applied: repeat it with the same id"
+    return bool(await _send_change(driver.grants, command, uncertain_hint))
 
 
 async def override(driver: Driver, policy: str, key: Key, limit: str, duration: float | None, note: str | None) -> None:
-    text = b" ".join(encode("limit", limit).split())
+    text = b" ".join(encode_text("limit", limit).split())
     rule = BILLING_DAY.sub(b"", text)
     is_limit = LIMIT.fullmatch(rule) and not OPTION.search(rule)
     if not is_limit and not BILLING_DAY.fullmatch(text):
@@ -67,11 +67,13 @@ async def unblock(driver: Driver, policy: str, key: Key) -> None:
 
 async def overrides(driver: Driver, policy: str, key: Key) -> list[Override]:
     target = _encode_target(policy, key)
-    return decode_overrides(await ask(driver, Call((b"OVERRIDE", b"GET", *target), sum(map(len, target)), math.inf)))
+    return decode_overrides(
+        await send_and_wait(driver, Call((b"OVERRIDE", b"GET", *target), sum(map(len, target)), math.inf))
+    )
 
 
 def _encode_target(policy: str, key: Key) -> tuple[bytes, bytes]:
-    return strip_tier(encode("policy", policy)), encode("key", key)
+    return strip_tier(encode_text("policy", policy)), encode_text("key", key)
 
 
 async def _set_override(
@@ -81,9 +83,9 @@ async def _set_override(
     if duration is not None:
         if not isinstance(duration, int | float) or not 0 < duration < math.inf:
             raise InvalidRequest(f"the duration is {duration!r}: want seconds above 0, or None for no end")
-        command += (b"FOR", period(duration))
+        command += (b"FOR", format_duration(duration))
     if note is not None and note != "":  # last, because the server takes IF as the last word but one for an option
-        command += (b"NOTE", encode("note", note))
+        command += (b"NOTE", encode_text("note", note))
     if RAISE.match(rule):  # additions add up, and without tiers a standing factor compounds
         await _send_change(driver, command, "the raise may have been applied: see overrides() before a retry", 0.0)
     else:
@@ -91,14 +93,17 @@ async def _set_override(
 
 
 async def _send_change(
-    runtime: Runtime, command: Command, doubt: str = "the change may have been applied", window: float = math.inf
+    runtime: Runtime,
+    command: Command,
+    uncertain_hint: str = "the change may have been applied",
+    window: float = math.inf,
 ) -> Any:
-    call = Call(command, sum(len(word) for word in command if isinstance(word, bytes)), window)
-    call.doubt = doubt
+    call = Call(command, sum(len(arg) for arg in command if isinstance(arg, bytes)), window)
+    call.uncertain_hint = uncertain_hint
     call.urgent = True
     try:
-        return await ask(runtime, call)
+        return await send_and_wait(runtime, call)
     except InvalidRequest as error:
-        if kind_of(error) == "old_raise":
+        if error_kind(error) == "old_raise":
             raise InvalidRequest(NOT_CHANGED) from None
         raise

@@ -5,24 +5,24 @@ from collections.abc import Sequence
 from .._connection.call import Call
 from .._errors import TOO_OLD, InvalidRequest, StintError, Unavailable
 from .._result import FAILURE_MODES, REASON, Result
-from .arguments import Entry, encode
-from .checks import check_call
+from .arguments import Entry, encode_text
+from .checks import make_check_call
 from .driver import Driver
-from .modes import Modes
+from .modes import FailureModeCache
 
 KEY = b"stint-require"
 
 
-async def require_policies(driver: Driver, modes: Modes, policies: Sequence[str]) -> None:
+async def require_policies(driver: Driver, modes: FailureModeCache, policies: Sequence[str]) -> None:
     """Each policy has its own check, so that the error of one does not hide the failure mode of another."""
     if not policies:
         raise InvalidRequest('require needs at least one policy, as in require("api")')
-    entries = [(encode("policy", policy), KEY, 0) for policy in policies]
+    entries = [(encode_text("policy", policy), KEY, 0) for policy in policies]
     calls = [_send_check(driver, entry) for entry in entries]
     errors: list[StintError] = []
     for policy, entry, call in zip(policies, entries, calls, strict=True):
         try:
-            _learn_mode(modes, entry, Result(await driver.reply(call)))
+            _learn_mode(modes, entry, Result(await driver.await_reply(call)))
         except StintError as error:
             errors.append(type(error)(f"policy {policy!r} is required: {error}"))
     # An application may catch Unavailable and start all the same, which must not hide a mistake.
@@ -34,14 +34,14 @@ async def require_policies(driver: Driver, modes: Modes, policies: Sequence[str]
 def _send_check(driver: Driver, entry: Entry) -> Call:
     """The check has an ID because a concurrency policy needs one. At cost 0, it leaves nothing to cancel."""
     options = b"ID", driver.new_id(), b"TTL", driver.settings.receipt_ttl
-    call = check_call([entry], options, window=driver.settings.timeout, ttl=0.0, id=None)
+    call = make_check_call([entry], options, window=driver.settings.timeout, ttl=0.0, id=None)
     call.options = b"WITH", b"MODES"
-    call.doubt = "nothing was charged"
+    call.uncertain_hint = "nothing was charged"
     driver.send(call)
     return call
 
 
-def _learn_mode(modes: Modes, entry: Entry, result: Result) -> None:
+def _learn_mode(modes: FailureModeCache, entry: Entry, result: Result) -> None:
     if result._modes is None:
         raise InvalidRequest(TOO_OLD)
     modes.learn_modes([entry], result)

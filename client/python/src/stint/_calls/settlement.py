@@ -11,7 +11,7 @@ from typing import Any, Literal
 
 from .._connection.call import RESENT_TTL, Call
 from .._connection.endpoint import Command
-from .._connection.replies import kind_of
+from .._connection.replies import error_kind
 from .._errors import InternalError, StintError, Unavailable
 from .._names import counter_name
 from .._result import ALLOWED, FAILURE_MODES, LEASE, REASON
@@ -36,7 +36,7 @@ class State(enum.Enum):
 
 
 @dataclass(frozen=True)
-class Life:
+class ReceiptLifetime:
     """The life of a request's receipts, by the clock."""
 
     resend_until: float  # a request with the same ID that is sent until then finds a receipt, if there ever was one
@@ -45,10 +45,10 @@ class Life:
     reserved_at: float  # by the wall clock, in Unix seconds
 
     @classmethod
-    def of(cls, call: Call, now: float, uncertain: bool) -> "Life":
+    def from_call(cls, call: Call, now: float, uncertain: bool) -> "ReceiptLifetime":
         """A repeat does not renew a receipt, so the first attempt that may have been applied counts as well."""
-        last = now if call.sent is None else call.sent
-        first = call.resend_until - call.window if call.unknown else last
+        last = now if call.sent_at is None else call.sent_at
+        first = call.resend_until - call.window if call.uncertain else last
         # A resend has a longer TTL, and a frozen node applies an attempt whenever it wakes.
         longest = max(call.ttl, RESENT_TTL) if uncertain else call.ttl
         return cls(first + call.window, first + call.ttl, last + longest, time.time() - (now - first))
@@ -60,14 +60,14 @@ class Settlement:
     policy: bytes  # with its tier; empty for a throttle
     key: bytes
     id: bytes
-    life: Life
+    lifetime: ReceiptLifetime
     cost: int = 0
     estimate: int = 0
     charged: int | None = None  # what the bill has without this settlement, if that is known
     lease: bool = False  # it is known to be a lease or a place in a leaky bucket, which are not billed
 
     error: StintError | None = None  # the last
-    gone: bool = False  # the server has replied that it does not know the ID
+    id_unknown: bool = False  # the server has replied that it does not know the ID
 
     # These belong to Backlog.
     outcome: Step | None = None  # set once, when it ends
@@ -105,8 +105,8 @@ class Settlement:
             return b"RELEASE", self.name, self.id
         # A claim is a request of cost 0 that makes sure of a receipt. SETTLE can then charge the whole cost, and an
         # attempt that arrives late conflicts with it. Once a receipt may have come and gone, that could charge twice.
-        if self.state is State.UNCERTAIN and (self.cost == 0 or now < self.life.resend_until):
-            ttl = b"%ds" % math.ceil(max(self.life.latest_end - now, SETTLED_TTL))
+        if self.state is State.UNCERTAIN and (self.cost == 0 or now < self.lifetime.resend_until):
+            ttl = b"%ds" % math.ceil(max(self.lifetime.latest_end - now, SETTLED_TTL))
             return b"LIMIT", self.policy, self.key, 0, b"FORCE", b"ID", self.id, b"TTL", ttl
         self._lost_reply_before = self._lost_reply
         self._lost_reply = True
@@ -127,9 +127,9 @@ class Settlement:
         if command[-1] == b"PEEK":
             has_no_leases = isinstance(reply, list) and len(reply) < LEASE
             return self._move_to(State.ABSENT if has_no_leases else State.MAYBE_LEASED)
-        may_have_expired = now >= self.life.earliest_end
+        may_have_expired = now >= self.lifetime.earliest_end
         if is_settle:
-            return self._apply_settle(reply, may_have_expired)
+            return self._apply_settle_reply(reply, may_have_expired)
         if isinstance(reply, list) and reply[ALLOWED - 1]:
             return self._apply_allowed_claim(may_have_expired)
         return self._apply_failed_claim(reply)
@@ -142,7 +142,7 @@ class Settlement:
         return self._move_to(State.CHARGED if self.cost > 0 else State.ABSENT)
 
     def _apply_failed_claim(self, reply: Any) -> Step:
-        kind = kind_of(reply)
+        kind = error_kind(reply)
         if kind in ("id_used", "id_settled"):
             self.charged = self.estimate if kind == "id_used" else None
             return self._move_to(State.CHARGED)
@@ -154,18 +154,18 @@ class Settlement:
             self._claim_error = reply
         return self._move_to(State.CHARGED)
 
-    def _apply_settle(self, reply: Any, may_have_expired: bool) -> Step:
+    def _apply_settle_reply(self, reply: Any, may_have_expired: bool) -> Step:
         if reply == 1:
             return self._move_to(State.FINAL)
-        if self.state is State.MAYBE_CHARGED and kind_of(reply) == "invalid":  # such a key cannot have been charged
+        if self.state is State.MAYBE_CHARGED and error_kind(reply) == "invalid":  # such a key cannot have been charged
             return self._move_to(State.ABSENT)
-        if kind_of(reply) == "cost_final":
+        if error_kind(reply) == "cost_final":
             self.charged = None
         error = reply if isinstance(reply, StintError) else self._claim_error
         if error is not None:
             self.error = error
             return "rejected"
-        self.gone = True
+        self.id_unknown = True
         if may_have_expired:
             return "expired"
         return self._move_to(State.ABSENT) if self.state is State.MAYBE_CHARGED else "unknown"

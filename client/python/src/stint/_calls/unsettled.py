@@ -16,7 +16,7 @@ class Reporter:
 
     def __init__(self, callback: Callable[[Unsettled], object] | None, expects_more: Callable[[], bool]) -> None:
         self._callback, self._expects_more = callback, expects_more
-        self._worker = Worker(self._deliver)
+        self._worker = Worker(self._deliver_reports)
         self.reports: deque[Unsettled] = deque()  # the first stays until its call has returned
 
     def report(self, record: Unsettled, in_thread: bool) -> None:
@@ -33,19 +33,19 @@ class Reporter:
             self.reports.append(record)
             self._worker.wake()
         else:
-            self._call_back(record)
+            self._run_callback(record)
 
     def wake(self) -> bool:
         """Starts the thread ahead of the reports, because the exit may be too late for that."""
         return self._callback is not None and self._worker.wake()
 
-    def _deliver(self) -> float | None:
+    def _deliver_reports(self) -> float | None:
         while self.reports:
-            self._call_back(self.reports[0])
+            self._run_callback(self.reports[0])
             self.reports.popleft()
         return 1.0 if self._expects_more() else None
 
-    def _call_back(self, record: Unsettled) -> None:
+    def _run_callback(self, record: Unsettled) -> None:
         assert self._callback is not None
         try:
             self._callback(record)

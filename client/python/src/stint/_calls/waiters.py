@@ -7,7 +7,7 @@ from .._connection.runtime import Event
 from .._result import Result
 
 
-class Line:
+class WaitQueue:
     """The callers that wait for one policy and key. Only the first sends checks.
 
     Each tier has a line of its own, because a denial under one says nothing about another.
@@ -23,7 +23,7 @@ class Line:
     def first(self) -> Event:
         return next(iter(self.deadlines))
 
-    def pause(self, denial: Result, until: float) -> None:
+    def record_denial(self, denial: Result, until: float) -> None:
         """Wakes the callers whose turn cannot come in time, and takes them out of the line."""
         self.denial, self.until = denial, until
         if self.earliest < until:

@@ -50,7 +50,7 @@ class LoopRuntime(Runtime):
         else:
             self.session.submit(call)
 
-    async def reply(self, call: Call) -> Any:
+    async def await_reply(self, call: Call) -> Any:
         reply = await call.waiter  # type: ignore[misc]  # send has made it a future
         if isinstance(reply, StintError):
             raise reply
@@ -59,11 +59,11 @@ class LoopRuntime(Runtime):
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    def event(self) -> _Event:
+    def new_event(self) -> _Event:
         return _Event(self._loop)
 
     def spawn(self, job: Job[None]) -> asyncio.Task[None]:
-        task = self._task(job)
+        task = self._create_task(job)
         self._jobs.add(task)
         task.add_done_callback(self._jobs.discard)
         return task
@@ -83,16 +83,16 @@ class LoopRuntime(Runtime):
             await asyncio.wait(self._links.values())
 
     def dial(self, link: Link) -> None:
-        task = self._links[link] = self._task(self._serve(link))
-        task.add_done_callback(lambda _: self._ended(link))
+        task = self._links[link] = self._create_task(self._serve_link(link))
+        task.add_done_callback(lambda _: self._on_link_task_done(link))
         task._log_destroy_pending = False  # type: ignore[attr-defined]  # a loop may end with an idle connection
 
-    def wake(self, link: Link) -> None:
+    def wake_link(self, link: Link) -> None:
         idle = self._idle.pop(link, None)
         if idle is not None and not idle.done():
             idle.set_result(None)
 
-    def hang_up(self, link: Link) -> None:
+    def close_link(self, link: Link) -> None:
         task = self._links.get(link)
         if task is not None and task is not asyncio.current_task(self._loop):
             task.cancel()
@@ -101,48 +101,48 @@ class LoopRuntime(Runtime):
         self._timer = self._loop.call_later(self.session.interval, self._tick, context=contextvars.Context())
 
     def _tick(self) -> None:
-        if not self.forked() and self.session.tick():
+        if not self.is_forked_copy() and self.session.tick():
             self.start_ticks()
 
-    def _task(self, job: Job[None]) -> asyncio.Task[None]:
+    def _create_task(self, job: Job[None]) -> asyncio.Task[None]:
         # The task outlives the request that starts it, so it gets none of its context. It bypasses the loop's task
         # factory, because an eager one would enter the session from within.
         return contextvars.Context().run(lambda: asyncio.Task(job, loop=self._loop, name="stint"))
 
-    def _ended(self, link: Link) -> None:
+    def _on_link_task_done(self, link: Link) -> None:
         del self._links[link]
         self._idle.pop(link, None)
-        if not link.closed and not self.forked():
+        if not link.closed and not self.is_forked_copy():
             # All tasks were cancelled, as at the end of asyncio.run. Those that unwind may still settle, but a
             # connection that stayed open afterwards would outlive the loop.
             self.session.linger = False
             self._loop.call_later(1.0, setattr, self.session, "linger", True)
-            self.session.failed(link, Unavailable(f"{link.node.name}: the connection's task was cancelled"))
+            self.session.on_link_failed(link, Unavailable(f"{link.node.name}: the connection's task was cancelled"))
 
-    async def _serve(self, link: Link) -> None:
+    async def _serve_link(self, link: Link) -> None:
         node, session, connection, transport = link.node, self.session, None, None
         try:
-            connection = node.connection(redis.asyncio.connection, socket_timeout=None, socket_connect_timeout=None)
+            connection = node.new_connection(redis.asyncio.connection, socket_timeout=None, socket_connect_timeout=None)
             await _connect(connection)
             transport = connection._writer.transport
             set_reset_on_close(transport.get_extra_info("socket"), True)
             start_parser(connection)
-            await _write(connection, node.handshake)
+            await _write_commands(connection, node.handshake)
             for command in node.handshake:
-                check_handshake(command, await _read(connection))
-            session.connected(link)
+                check_handshake(command, await _read_reply(connection))
+            session.on_connected(link)
             while not link.closed:
-                commands = session.take(link)
+                commands = session.take_batch(link)
                 if commands:
-                    await _write(connection, commands)
+                    await _write_commands(connection, commands)
                     for _ in commands:
-                        session.replied(link, await _read(connection))
+                        session.on_reply(link, await _read_reply(connection))
                 elif not link.closed:
                     await self._wait_for_calls(link, connection)
         except Exception as error:
-            session.failed(link, node.failure(error, link.connected))
+            session.on_link_failed(link, node.classify_error(error, link.connected))
         finally:
-            if connection and transport and not self.forked() and self._loop.is_running():
+            if connection and transport and not self.is_forked_copy() and self._loop.is_running():
                 if not link.batch and not transport.is_closing():
                     set_reset_on_close(transport.get_extra_info("socket"), False)
                 transport.abort()  # closing would first flush writes and end TLS, which a frozen node never lets finish
@@ -203,14 +203,14 @@ async def _open_socket(host: str, port: int) -> socket.socket:
         raise
 
 
-async def _write(connection: Any, commands: list[Command]) -> None:
+async def _write_commands(connection: Any, commands: list[Command]) -> None:
     # A write to a closed transport raises RuntimeError in uvloop, and TypeError in some versions of asyncio.
     if connection._writer.is_closing():
         raise Unavailable("the connection was closed")
     await connection.send_packed_command(b"".join(connection.pack_commands(commands)))
 
 
-async def _read(connection: Any) -> Any:
+async def _read_reply(connection: Any) -> Any:
     try:
         return await connection.read_response(disconnect_on_error=False)  # that would end TLS in order
     except ResponseError as error:

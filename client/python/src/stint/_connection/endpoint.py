@@ -41,17 +41,17 @@ class Node:
     options: dict[str, Any]
     handshake: list[Command] = field(repr=False)
 
-    def connection(self, module: Any, **options: Any) -> Any:
+    def new_connection(self, module: Any, **options: Any) -> Any:
         """Returns an unconnected connection of redis.connection or redis.asyncio.connection, which never retries."""
-        kind, parser = _classes(module, self.kind, ssl.SSLContext)
+        kind, parser = _connection_classes(module, self.kind, ssl.SSLContext)
         return kind(protocol=2, parser_class=parser, redis_connect_func=start_parser, **self.options, **options)
 
-    def failure(self, error: BaseException, connected: bool) -> StintError:
+    def classify_error(self, error: BaseException, connected: bool) -> StintError:
         """Classifies the exception that ended a connection or its handshake."""
         if isinstance(error, StintError):
             return type(error)(f"{self.name}: {error}")
         if not isinstance(error, NETWORK_ERRORS):
-            return InternalError(f"{self.name}: the client has failed, not stint: {_describe(error)}")
+            return InternalError(f"{self.name}: the client has failed, not stint: {_describe_exception(error)}")
         cause: BaseException | None = error
         while cause is not None and not connected:  # redis-py wraps the socket's errors
             if isinstance(cause, OSError) and cause.errno in REFUSALS:
@@ -62,14 +62,14 @@ class Node:
         return Unavailable(f"{self.name}: {str(error) or type(error).__name__}")
 
 
-def _describe(error: BaseException) -> str:
+def _describe_exception(error: BaseException) -> str:
     """Names an exception and where it was raised, because callers get a copy without its traceback."""
     places = [f" ({frame.f_code.co_filename}:{line})" for frame, line in traceback.walk_tb(error.__traceback__)]
     return f"{type(error).__name__}: {error}{''.join(places[-1:])}"
 
 
 @cache
-def _classes(module: Any, kind: str, ssl_context: type) -> tuple[type, type]:
+def _connection_classes(module: Any, kind: str, ssl_context: type) -> tuple[type, type]:
     """Returns the classes of a connection and of its parser.
 
     redis-py shares TLS contexts by connection class, and one from before gevent has replaced SSLContext fails

@@ -17,12 +17,12 @@ class Link:
         self.connected = False
         self.closed = False
         self.error: StintError | None = None  # why its dial could not begin; the next tick reports it
-        self.proven = False  # it has carried a decision
+        self.has_decided = False  # it has carried a decision
         self.failing = False  # its last reply says that the node cannot decide
-        self.quiet = 0  # ticks for which it has owed a reply
-        self.options_from = -math.inf  # by the clock
+        self.silent_ticks = 0  # ticks for which it has owed a reply
+        self.omit_options_until = -math.inf  # by the clock
         self.batch: deque[Call] = deque()  # the calls that it owes a reply
-        self.returned: list[Call] = []  # those of the batch that the node could not decide
+        self.to_retry: list[Call] = []  # those of the batch that the node could not decide
 
 
 class Transport(Protocol):
@@ -31,10 +31,10 @@ class Transport(Protocol):
     def dial(self, link: Link) -> None:
         """Connects, and then serves the link through connected, take, replied and failed."""
 
-    def wake(self, link: Link) -> None:
+    def wake_link(self, link: Link) -> None:
         """Has the link call take."""
 
-    def hang_up(self, link: Link) -> None: ...
+    def close_link(self, link: Link) -> None: ...
 
     def start_ticks(self) -> None:
         """Calls tick every `interval` seconds until it returns False."""

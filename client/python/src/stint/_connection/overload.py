@@ -14,9 +14,9 @@ RECOVERY_DECISIONS = 32
 
 
 class LoadControl:
-    def __init__(self, timeout: int, silence: int) -> None:
+    def __init__(self, timeout: int, max_silence: int) -> None:
         self._timeout = timeout
-        self._silence = silence  # after which a connection is given up
+        self._max_silence = max_silence  # after which a connection is given up
         self.batch_bytes = MIN_BATCH_BYTES
         self.was_full = False  # the last batch left calls in the queue
         self.sent_at = 0  # of the last batch
@@ -25,10 +25,10 @@ class LoadControl:
         self.decisions_to_recover = 0
         self._deciding_since = math.inf  # without a failover
         self._round_trip = 0  # of the last batch, unless a failover may have held it up
-        self._least_round_trip = math.inf  # of this connection's full batches
+        self._min_round_trip = math.inf  # of this connection's full batches
 
     def note_new_connection(self) -> None:
-        self._least_round_trip = math.inf
+        self._min_round_trip = math.inf
 
     def note_decision(self, now: int, call: Call) -> None:
         self.decided_at = now
@@ -41,9 +41,9 @@ class LoadControl:
         self.note_outage()
         self.decisions_to_recover = RECOVERY_DECISIONS
 
-    def find_start(self, call: Call) -> int:
+    def timeout_start(self, call: Call) -> int:
         """Returns the tick from which a call's time counts."""
-        return call.began if call.has_timeout else max(call.began, self.progress_at)
+        return call.start_tick if call.has_timeout else max(call.start_tick, self.progress_at)
 
     def note_lost_connection(self) -> None:
         """The last decision still counts, because an overloaded node can be silent too."""
@@ -57,16 +57,16 @@ class LoadControl:
         """Takes the end of a batch. One that is too large for a slow node would be resent forever, as in an outage."""
         round_trip = now - self.sent_at
         self._round_trip = round_trip if self._deciding_since < self.sent_at else 0
-        if round_trip > self._silence:
+        if round_trip > self._max_silence:
             self.batch_bytes = max(self.batch_bytes // 4, MIN_BATCH_BYTES)
         elif self.was_full:
             self._grow_batch(round_trip)
 
     def _grow_batch(self, round_trip: int) -> None:
         """A round trip near the least suggests a distant node. In case it is a slow one, the next must still fit."""
-        self._least_round_trip = min(self._least_round_trip, round_trip)
-        if round_trip < self._silence / 3 or round_trip <= self._least_round_trip * 1.25:
-            factor = 0.9 * self._silence / round_trip if round_trip else 2
+        self._min_round_trip = min(self._min_round_trip, round_trip)
+        if round_trip < self._max_silence / 3 or round_trip <= self._min_round_trip * 1.25:
+            factor = 0.9 * self._max_silence / round_trip if round_trip else 2
             factor = min(max(factor, 1), 2)
             self.batch_bytes = min(int(self.batch_bytes * factor), BATCH_BYTES)
 

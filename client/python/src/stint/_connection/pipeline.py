@@ -9,8 +9,8 @@ from redis.exceptions import ResponseError
 
 from .._errors import StintError, Unavailable
 from .endpoint import Command, Node, check_handshake, close_connection, set_reset_on_close
-from .replies import affects_some_keys, decode_error, decode_fallback, kind_of
-from .session import DIAL, REST
+from .replies import affects_some_keys, decode_error, decode_fallback, error_kind
+from .session import BACKOFF, DIAL_TIMEOUT
 
 
 class Pipeline:
@@ -21,18 +21,20 @@ class Pipeline:
         self._index = 0
         self._connection: Any = None
         self._failure: StintError = Unavailable()
-        self._rests_until = -math.inf
+        self._backoff_until = -math.inf
 
     def connect(self) -> None:
         """Raises the error of the last node if none can be used."""
         if self._connection is not None:
             return
-        if self._clock() < self._rests_until:  # so that a flood of cancellations is no flood of dials
+        if self._clock() < self._backoff_until:  # so that a flood of cancellations is no flood of dials
             raise type(self._failure)(*self._failure.args)
         for _ in self._nodes:
             node = self._nodes[self._index]
             try:
-                self._connection = node.connection(redis.connection, socket_timeout=DIAL, socket_connect_timeout=DIAL)
+                self._connection = node.new_connection(
+                    redis.connection, socket_timeout=DIAL_TIMEOUT, socket_connect_timeout=DIAL_TIMEOUT
+                )
                 self._connection.connect()
                 set_reset_on_close(self._connection._sock, True)
                 self._write(node.handshake)
@@ -40,26 +42,26 @@ class Pipeline:
                     check_handshake(command, self._read())
                 return
             except Exception as error:
-                self._leave_node(node.failure(error, connected=False))
+                self._fail_over(node.classify_error(error, connected=False))
         raise type(self._failure)(*self._failure.args)
 
-    def exchange(self, commands: list[Command]) -> list[tuple[Any, bool]]:
+    def round_trip(self, commands: list[Command]) -> list[tuple[Any, bool]]:
         """Returns each command's reply or StintError, and whether it may have been applied in spite of that error."""
         node = self._nodes[self._index]
         replies: list[Any] = []
         try:
             self._write(commands)
             for _ in commands:
-                replies.append(_decode(self._read()))
+                replies.append(_decode_reply(self._read()))
         except Exception as error:
-            self._leave_node(node.failure(error, connected=True))
+            self._fail_over(node.classify_error(error, connected=True))
             if isinstance(error, redis.TimeoutError):  # the copy of a greenlet in a child may have read some
                 replies.clear()
         else:
             undecided = [reply for reply in replies if type(reply) is Unavailable and not affects_some_keys(reply)]
             if undecided:
-                self._leave_node(undecided[0])
-        outcomes = [(reply, kind_of(reply) == "indeterminate") for reply in replies]
+                self._fail_over(undecided[0])
+        outcomes = [(reply, error_kind(reply) == "indeterminate") for reply in replies]
         return outcomes + [(self._failure, True)] * (len(commands) - len(replies))
 
     def close(self, reset: bool = False) -> None:
@@ -67,10 +69,10 @@ class Pipeline:
         if connection is not None:
             close_connection(connection, reset)
 
-    def _leave_node(self, failure: StintError) -> None:
+    def _fail_over(self, failure: StintError) -> None:
         self.close(reset=True)
         self._index = (self._index + 1) % len(self._nodes)
-        self._failure, self._rests_until = failure, self._clock() + REST
+        self._failure, self._backoff_until = failure, self._clock() + BACKOFF
 
     def _write(self, commands: list[Command]) -> None:
         self._connection.send_packed_command([b"".join(self._connection.pack_commands(commands))])
@@ -82,7 +84,7 @@ class Pipeline:
             return error
 
 
-def _decode(reply: Any) -> Any:
+def _decode_reply(reply: Any) -> Any:
     if type(reply) is list and len(reply) == 2 and type(reply[0]) is bytes:  # see HELLO FALLBACK
         return decode_fallback(reply[0])
     return decode_error(str(reply)) if isinstance(reply, ResponseError) else reply

@@ -45,7 +45,7 @@ class CallQueue:
         """Returns None if the queue is empty, or if its next call is larger than `max_size`."""
         timed = self.timed
         untimed = self._untimed_urgent or self._untimed
-        contended = untimed and timed and timed[0].sent is None and not timed[0].urgent
+        contended = untimed and timed and timed[0].sent_at is None and not timed[0].urgent
         lane = untimed if not timed or (contended and self._overtakes >= TIMED_WEIGHT) else timed
         if not lane or lane[0].size > max_size:
             return None

@@ -65,14 +65,14 @@ def decode_error(text: str) -> StintError:
     return error
 
 
-def decode_fallback(why: bytes) -> Unavailable:
+def decode_fallback(reason: bytes) -> Unavailable:
     """Returns the reason that comes with a failure mode's answer after HELLO FALLBACK."""
-    error = Unavailable(why.decode(errors="replace"))
+    error = Unavailable(reason.decode(errors="replace"))
     vars(error)["_kind"] = _classify_reply(str(error))[0]
     return error
 
 
-def kind_of(reply: object) -> ErrorKind | None:
+def error_kind(reply: object) -> ErrorKind | None:
     """Returns None for anything but an error reply."""
     return getattr(reply, "_kind", None)
 

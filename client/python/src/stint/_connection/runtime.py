@@ -41,7 +41,7 @@ class Runtime(ABC):
         self.pid = os.getpid()
         self.renewals: set[Event] = set()  # setting one stops the renewal of a lease
 
-    def forked(self) -> bool:
+    def is_forked_copy(self) -> bool:
         """Whether this is a child's copy of the driver, which must leave the parent's sockets and leases alone."""
         return os.getpid() != self.pid
 
@@ -53,14 +53,14 @@ class Runtime(ABC):
     def send(self, call: Call) -> None: ...
 
     @abstractmethod
-    async def reply(self, call: Call) -> Any:
+    async def await_reply(self, call: Call) -> Any:
         """Waits for the reply to a call that was sent, and raises its error."""
 
     @abstractmethod
     async def sleep(self, seconds: float) -> None: ...
 
     @abstractmethod
-    def event(self) -> Event: ...
+    def new_event(self) -> Event: ...
 
     @abstractmethod
     def spawn(self, job: Job[None]) -> object:
@@ -70,16 +70,16 @@ class Runtime(ABC):
     def dial(self, link: Link) -> None: ...
 
     @abstractmethod
-    def wake(self, link: Link) -> None: ...
+    def wake_link(self, link: Link) -> None: ...
 
     @abstractmethod
-    def hang_up(self, link: Link) -> None: ...
+    def close_link(self, link: Link) -> None: ...
 
     @abstractmethod
     def start_ticks(self) -> None: ...
 
 
-def run(job: Job[T]) -> T:
+def run_sync(job: Job[T]) -> T:
     """Completes a coroutine that never suspends."""
     try:
         job.send(None)

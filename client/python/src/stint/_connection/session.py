@@ -17,23 +17,25 @@ from redis.exceptions import ResponseError
 from .._errors import InternalError, InvalidRequest, Overloaded, StintError, Unavailable
 from .._log import ErrorLog
 from .._nodes import Refused
-from .call import Call, is_by_failure_mode, mark_unknown, may_shed
+from .call import Call, is_failure_mode_reply, mark_uncertain, may_shed
 from .endpoint import Command, Node
 from .link import Link, Transport
 from .overload import LoadControl
 from .queue import CallQueue
-from .replies import affects_some_keys, decode_error, decode_fallback, kind_of
+from .replies import affects_some_keys, decode_error, decode_fallback, error_kind
 
-FRAMING = 128  # bytes that a command may have beyond its call's size
+FRAMING_BYTES = 128  # bytes that a command may have beyond its call's size
 
 # In seconds:
-REST = 0.1  # between attempts on a node, or on a lost shard
-REST_WHEN_DOWN = 0.25
-DIAL = 2.0  # for a connection and its handshake
-REFUSED = 1.0  # the timeout if nothing listens at any address
-STALLED = 0.3  # without a decision, after which a caller whose own time is up stops waiting
-LINGER = 60.0  # without calls, after which the session lets go of its connection and its timer
-WITHOUT_OPTIONS = 60.0  # after a node has rejected a check's options; what is behind a sidecar or proxy can be upgraded
+BACKOFF = 0.1  # between attempts on a node, or on a lost shard
+OUTAGE_BACKOFF = 0.25
+DIAL_TIMEOUT = 2.0  # for a connection and its handshake
+REFUSED_TIMEOUT = 1.0  # the timeout if nothing listens at any address
+STALL_TIMEOUT = 0.3  # without a decision, after which a caller whose own time is up stops waiting
+IDLE_TIMEOUT = 60.0  # without calls, after which the session lets go of its connection and its timer
+OMIT_OPTIONS_FOR = (
+    60.0  # after a node has rejected a check's options; what is behind a sidecar or proxy can be upgraded
+)
 
 
 class Session:
@@ -45,11 +47,11 @@ class Session:
         silence = min(1.0, timeout / 2)
         # Enough ticks for the turns of a busy event loop that a dial takes.
         self.interval = max(silence / 20, 0.005)
-        self._silence, self._patience = self._ticks(silence), self._ticks(timeout)
+        self._max_silence, self._timeout_ticks = self._to_ticks(silence), self._to_ticks(timeout)
         self.linger = True
         self._log = ErrorLog(clock)
 
-        self._load = LoadControl(self._patience, self._silence)
+        self._load = LoadControl(self._timeout_ticks, self._max_silence)
         self._queue = CallQueue()
         self._parked: list[Call] = []  # to be retried after a rest
         self._with_deadline: deque[Call] = deque()  # wherever they are
@@ -57,7 +59,7 @@ class Session:
         self._active: Link | None = None
         self._errors: dict[int, StintError] = {}  # of each node since the last decision
         self._tried = [0] * len(nodes)  # when each node was last dialled or failed, as a sequence number
-        self._rests = [0] * len(nodes)  # the tick before which each is not dialled
+        self._backoff_until = [0] * len(nodes)  # the tick before which each is not dialled
 
         self._ticking = False
         self._ticked = 0.0  # by the clock
@@ -65,9 +67,9 @@ class Session:
         self._oldest = 0  # no outstanding call's time counts from before this tick
         self._failed_at = -math.inf  # the tick at which an attempt last failed
         self._used = 0  # the tick of the last call
-        self._stalled = 0  # ticks for which calls have waited since the last decision
+        self._stalled_ticks = 0  # ticks for which calls have waited since the last decision
         self._down = False  # the outage has outlasted the timeout
-        self._replying = False  # a node has said that it cannot decide, and no connection has broken since
+        self._lacks_quorum = False  # a node has said that it cannot decide, and no connection has broken since
         self._shard_lost: tuple[int, int] | None = None  # the first and the last tick at which a call missed a shard
 
     def submit(self, call: Call) -> None:
@@ -75,21 +77,21 @@ class Session:
         if not self._ticking:
             self._transport.start_ticks()
             self._ticking, self._ticked = True, self._clock()
-        if self._down and self._clock() - self._ticked > max(self._timeout, REFUSED):
-            self._recover()  # the process was suspended, so what it knows of the outage is stale
+        if self._down and self._clock() - self._ticked > max(self._timeout, REFUSED_TIMEOUT):
+            self._end_outage()  # the process was suspended, so what it knows of the outage is stale
         if self._down and self._active is None:
-            self._give_up(call)
+            self._fail_or_fall_back(call)
             return
         if call.deadline < math.inf:
             self._with_deadline.append(call)
-        call.began = self._now
+        call.start_tick = self._now
         if self._has_timeout:
             call.has_timeout = True
         was_empty = self._queue.add_call(call)
         if was_empty:
-            self._advance()
+            self._send_or_dial()
 
-    def connected(self, link: Link) -> None:
+    def on_connected(self, link: Link) -> None:
         """The handshake is complete. The first link to get here becomes the active one."""
         if link.closed:
             return
@@ -99,52 +101,52 @@ class Session:
             del self._errors[link.index]
         for other in self._links[:]:
             if other is not link and not other.batch:
-                self._close(other)
+                self._close_link(other)
 
-    def take(self, link: Link) -> list[Command]:
+    def take_batch(self, link: Link) -> list[Command]:
         """Returns the next batch to write, which may be empty. The last one must have all its replies."""
         if link is not self._active:
-            self._close(link)
+            self._close_link(link)
             return []
         if link.failing and not self._down:
             return []
         commands = self._fill_batch(link) if self._queue else []
         if not commands and not self.linger:
-            self._close(link)
+            self._close_link(link)
         return commands
 
     def _fill_batch(self, link: Link) -> list[Command]:
         now = self._clock()
         queue = self._queue
         load = self._load
-        room = load.batch_bytes
+        bytes_left = load.batch_bytes
         commands: list[Command] = []
-        while call := queue.take_next(room - FRAMING if commands else math.inf):
+        while call := queue.take_next(bytes_left - FRAMING_BYTES if commands else math.inf):
             if now >= call.resend_until:
-                self._time_out(call, overloaded=load.is_deciding())
-            elif call.began < self._now and may_shed(call) and load.should_shed(call.began, self._now):
-                self._time_out(call, overloaded=True)
+                self._time_out_call(call, overloaded=load.is_deciding())
+            elif call.start_tick < self._now and may_shed(call) and load.should_shed(call.start_tick, self._now):
+                self._time_out_call(call, overloaded=True)
             elif not call.waiter.done():
-                room -= call.size + FRAMING
-                call.sent = now
-                call.options_left_out = now < link.options_from
+                bytes_left -= call.size + FRAMING_BYTES
+                call.sent_at = now
+                call.options_left_out = now < link.omit_options_until
                 link.batch.append(call)
                 commands.append(call.command if call.options_left_out else call.command + call.options)
-        link.quiet = 0
+        link.silent_ticks = 0
         load.sent_at = self._now
         load.was_full = bool(queue)
         return commands
 
-    def replied(self, link: Link, reply: Any) -> None:
+    def on_reply(self, link: Link, reply: Any) -> None:
         if link.closed:
             return
-        link.quiet = 0
+        link.silent_ticks = 0
         call = link.batch.popleft()
         undecided = None
         if type(reply) is list and len(reply) == 2 and type(reply[0]) is bytes:  # see HELLO FALLBACK
-            why, reply = reply
+            reason, reply = reply
             if not isinstance(reply, ResponseError):
-                undecided = decode_fallback(why)
+                undecided = decode_fallback(reason)
                 call.fallback = reply
         if isinstance(reply, ResponseError):
             reply = decode_error(str(reply))
@@ -152,17 +154,19 @@ class Session:
                 undecided = reply
 
         if undecided is not None:
-            self._undecided(link, call, undecided)
+            self._handle_undecided(link, call, undecided)
         elif type(reply) is InvalidRequest and _rejects_options(call, reply):
-            link.options_from = self._clock() + WITHOUT_OPTIONS
-            link.returned.append(call)
+            link.omit_options_until = self._clock() + OMIT_OPTIONS_FOR
+            link.to_retry.append(call)
         else:
-            link.proven, link.failing = True, False
+            link.has_decided, link.failing = True, False
             # A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
-            if (self._stalled or self._errors) and not (self._replying and is_by_failure_mode(call, reply)):
-                self._recover()
-            is_news = self._load.decided_at < self._now or self._load.decisions_to_recover
-            if is_news and not is_by_failure_mode(call, reply):
+            if (self._stalled_ticks or self._errors) and not (
+                self._lacks_quorum and is_failure_mode_reply(call, reply)
+            ):
+                self._end_outage()
+            needs_recording = self._load.decided_at < self._now or self._load.decisions_to_recover
+            if needs_recording and not is_failure_mode_reply(call, reply):
                 self._load.note_decision(self._now, call)
             if call.missed_shard:
                 self._shard_lost = None
@@ -171,32 +175,32 @@ class Session:
         if link.batch:
             return
         self._load.resize_batch(self._now)
-        if link.returned or link.failing:
-            self._queue.timed.extendleft(reversed(link.returned))
-            link.returned.clear()
-            self._advance()
+        if link.to_retry or link.failing:
+            self._queue.timed.extendleft(reversed(link.to_retry))
+            link.to_retry.clear()
+            self._send_or_dial()
 
-    def failed(self, link: Link, error: StintError) -> None:
+    def on_link_failed(self, link: Link, error: StintError) -> None:
         """The link is broken, or its handshake has failed."""
         if link.closed:
             return
-        self._blame(link, error)
+        self._record_node_failure(link, error)
         if link.connected:
-            self._replying = False
+            self._lacks_quorum = False
             self._load.note_lost_connection()
-        if link.batch and link.quiet > self._silence:
+        if link.batch and link.silent_ticks > self._max_silence:
             self._load.resize_batch(self._now)
         if _is_fatal(error) and len(self._nodes) > 1:  # no call fails while another node works
             self._log.write(error, "a node cannot be used")
-        if link.proven and not link.failing:  # perhaps it was only closed for being idle
-            self._rests[link.index] = 0
-        self._queue.timed.extendleft(reversed(self._retried(self._close(link))))
+        if link.has_decided and not link.failing:  # perhaps it was only closed for being idle
+            self._backoff_until[link.index] = 0
+        self._queue.timed.extendleft(reversed(self._keep_retryable(self._close_link(link))))
         fatal = sum(map(_is_fatal, self._errors.values()))
-        if fatal and fatal + self._refusals() == len(self._nodes):
+        if fatal and fatal + self._count_refused_nodes() == len(self._nodes):
             self._fail_waiting()
         if self._down and self._active is None:
             self._fail_queue()
-        self._advance()
+        self._send_or_dial()
 
     def tick(self) -> bool:
         """Advances the time by one interval, and returns whether to go on ticking."""
@@ -205,54 +209,56 @@ class Session:
         self._enforce_deadlines()
         for link in self._links[:]:
             if link.error is not None:
-                self.failed(link, link.error)
+                self.on_link_failed(link, link.error)
             elif link.batch or not link.connected:
-                link.quiet += 1
-                if link.quiet > (self._silence if link.connected else self._ticks(DIAL)):
-                    self.failed(link, Unavailable(f"{link.node.name}: no reply"))
-        if self._parked and self._now % self._ticks(REST) == 0:
-            self._queue.timed.extend(self._retried(self._parked))
+                link.silent_ticks += 1
+                if link.silent_ticks > (self._max_silence if link.connected else self._to_ticks(DIAL_TIMEOUT)):
+                    self.on_link_failed(link, Unavailable(f"{link.node.name}: no reply"))
+        if self._parked and self._now % self._to_ticks(BACKOFF) == 0:
+            self._queue.timed.extend(self._keep_retryable(self._parked))
             self._parked = []
 
         if self._queue or any(link.batch for link in self._links):
             self._used = self._now
-            self._stalled += 1
-            refused = self._refusals() == len(self._nodes)
-            if not self._down and self._stalled > min(self._patience, self._ticks(REFUSED) if refused else math.inf):
+            self._stalled_ticks += 1
+            refused = self._count_refused_nodes() == len(self._nodes)
+            if not self._down and self._stalled_ticks > min(
+                self._timeout_ticks, self._to_ticks(REFUSED_TIMEOUT) if refused else math.inf
+            ):
                 self._begin_outage()
             elif self._down and self._active is None:
                 self._fail_queue()
-        elif not self._parked and self._now - self._used > (self._ticks(LINGER) if self.linger else 0):
+        elif not self._parked and self._now - self._used > (self._to_ticks(IDLE_TIMEOUT) if self.linger else 0):
             self.close()
             self._ticking = False
             return False
         self._expire_calls()
-        self._advance(stagger=True)
+        self._send_or_dial(stagger=True)
         return True
 
     def is_stalled(self, call: Call) -> bool:
         """Whether an outstanding call is held up by an outage, as opposed to a burst or a busy process."""
         failing = 0 if call.failed_at is None else self._now - call.failed_at
-        return max(self._stalled, failing) >= self._ticks(STALLED)
+        return max(self._stalled_ticks, failing) >= self._to_ticks(STALL_TIMEOUT)
 
-    def is_late(self, call: Call) -> bool:
+    def is_past_timeout(self, call: Call) -> bool:
         """Whether an outstanding call would have ended by now if it had a timeout."""
-        return not call.has_timeout and self._now - call.began > self._patience
+        return not call.has_timeout and self._now - call.start_tick > self._timeout_ticks
 
     def close(self) -> None:
         """Fails all calls and closes all links."""
-        self._recover()
+        self._end_outage()
         self._shard_lost = None
         for link in self._links[:]:
-            self._queue.timed.extend(self._close(link))
+            self._queue.timed.extend(self._close_link(link))
         self._fail_waiting(Unavailable("the limiter was closed"))
 
-    def _advance(self, stagger: bool = False) -> None:
+    def _send_or_dial(self, stagger: bool = False) -> None:
         """Gets the queue sent, and looks for a better node if need be."""
         active = self._active
         if active is not None:
             if not active.batch and self._queue:
-                self._transport.wake(active)
+                self._transport.wake_link(active)
             if not active.failing:
                 return
         if not self._queue and not (self._down and self.linger):
@@ -261,9 +267,9 @@ class Session:
         dialling = {link.index for link in self._links if not link.connected}
         if dialling and not stagger:
             return
-        rested = [i for i, until in enumerate(self._rests) if until <= self._now and i not in dialling]
-        if rested:
-            index = min(rested, key=self._tried.__getitem__)
+        dialable = [i for i, until in enumerate(self._backoff_until) if until <= self._now and i not in dialling]
+        if dialable:
+            index = min(dialable, key=self._tried.__getitem__)
             self._tried[index] = max(self._tried) + 1
             self._links.append(Link(index, self._nodes[index]))
             self._transport.dial(self._links[-1])
@@ -273,131 +279,133 @@ class Session:
         calls = self._with_deadline
         while calls and calls[0].waiter.done():
             calls.popleft()
-        if self._stalled < self._ticks(STALLED) and self._now - self._failed_at > self._patience:
+        if self._stalled_ticks < self._to_ticks(STALL_TIMEOUT) and self._now - self._failed_at > self._timeout_ticks:
             return
         in_flight = {call for link in self._links for call in link.batch}
         self._with_deadline = deque(call for call in calls if not call.waiter.done())
         for call in self._with_deadline:
             if self._ticked >= call.deadline and self.is_stalled(call):
                 if call in in_flight:
-                    mark_unknown(call)
-                self._give_up(call)
+                    mark_uncertain(call)
+                self._fail_or_fall_back(call)
 
     def _expire_calls(self) -> None:
         """Ends the calls whose timeout is over. One that is in flight stays in its batch, which is owed a reply."""
-        cutoff = self._now - self._patience
-        if self._down and self._replying:  # the last attempts are under way; see _begin_outage
-            cutoff -= min(self._ticks(STALLED), self._silence)
+        cutoff = self._now - self._timeout_ticks
+        if self._down and self._lacks_quorum:  # the last attempts are under way; see _begin_outage
+            cutoff -= min(self._to_ticks(STALL_TIMEOUT), self._max_silence)
         if self._oldest >= cutoff:
             return
         in_flight = [call for link in self._links for call in link.batch]
-        returned = [call for link in self._links for call in link.returned]
+        returned = [call for link in self._links for call in link.to_retry]
         load = self._load
         for call in in_flight:
-            if load.find_start(call) < cutoff:
-                mark_unknown(call)
+            if load.timeout_start(call) < cutoff:
+                mark_uncertain(call)
         overloaded = load.is_overloaded(self._now)
         progressing = load.progress_at >= cutoff  # so no call without a timeout is due
         queued = self._queue.timed if progressing else self._queue
         self._oldest = load.progress_at if progressing else self._now
         for call in (*in_flight, *returned, *queued, *self._parked):
-            start = load.find_start(call)
+            start = load.timeout_start(call)
             if start < cutoff:
-                self._time_out(call, overloaded)
+                self._time_out_call(call, overloaded)
             elif start < self._oldest:
                 self._oldest = start
         if overloaded:  # otherwise they keep the session counting towards an outage, which removes them
             self._queue.timed = deque(call for call in self._queue.timed if not call.waiter.done())
 
-    def _time_out(self, call: Call, overloaded: bool) -> None:
+    def _time_out_call(self, call: Call, overloaded: bool) -> None:
         if not overloaded or call.undecided or not call.has_timeout:
-            self._give_up(call)
+            self._fail_or_fall_back(call)
         elif not call.waiter.done():
-            doubt = f" ({call.doubt})" if call.unknown else ""
-            call.waiter.set_result(Overloaded(f"stint is overloaded: calls arrive faster than they are decided{doubt}"))
+            hint = f" ({call.uncertain_hint})" if call.uncertain else ""
+            call.waiter.set_result(Overloaded(f"stint is overloaded: calls arrive faster than they are decided{hint}"))
 
-    def _undecided(self, link: Link, call: Call, error: Unavailable) -> None:
+    def _handle_undecided(self, link: Link, call: Call, error: Unavailable) -> None:
         call.undecided = True
-        if kind_of(error) == "indeterminate":
-            mark_unknown(call)
-        call.why = f"{link.node.name}: {error}"
+        if error_kind(error) == "indeterminate":
+            mark_uncertain(call)
+        call.failure_reason = f"{link.node.name}: {error}"
         if affects_some_keys(error):  # the node is fine, and so are the other shards
-            link.proven, link.failing = True, False
-            self._recover()
+            link.has_decided, link.failing = True, False
+            self._end_outage()
             self._load.note_decision(self._now, call)
-            self._miss_shard(call)
-            self._parked += self._retried([call])
+            self._note_lost_shard(call)
+            self._parked += self._keep_retryable([call])
             return
         # The link stays until another is connected. In a long outage it brings the answers of failure modes.
-        link.failing = self._replying = True
+        link.failing = self._lacks_quorum = True
         self._load.note_no_quorum()
-        self._blame(link, Unavailable(call.why))
+        self._record_node_failure(link, Unavailable(call.failure_reason))
         if self._down:
-            self._parked += self._retried([call])
+            self._parked += self._keep_retryable([call])
         else:
-            link.returned += self._retried([call])
+            link.to_retry += self._keep_retryable([call])
 
-    def _miss_shard(self, call: Call) -> None:
+    def _note_lost_shard(self, call: Call) -> None:
         """Counts the call's patience from the loss of the shard. Otherwise such calls would hold all workers."""
         first, last = self._shard_lost or (self._now, self._now)
-        if self._now - last > self._patience:
+        if self._now - last > self._timeout_ticks:
             first = self._now
         self._shard_lost, call.missed_shard = (first, self._now), True
         call.failed_at = first if call.failed_at is None else min(call.failed_at, first)
 
-    def _blame(self, link: Link, error: StintError) -> None:
+    def _record_node_failure(self, link: Link, error: StintError) -> None:
         # A rejection holds until a handshake succeeds: a reset can overtake the reason for the next one.
         # An internal error does not, or a single one would turn the outage that follows it into errors.
         last = self._errors.get(link.index)
         if _is_fatal(error) or not _is_fatal(last) or isinstance(last, InternalError):
             self._errors[link.index] = error
         self._tried[link.index] = max(self._tried) + 1
-        self._rests[link.index] = self._now + self._ticks(REST_WHEN_DOWN if self._down else REST)
+        self._backoff_until[link.index] = self._now + self._to_ticks(OUTAGE_BACKOFF if self._down else BACKOFF)
 
-    def _refusals(self) -> int:
+    def _count_refused_nodes(self) -> int:
         return sum(isinstance(error, Refused) for error in self._errors.values())
 
     def _begin_outage(self) -> None:
         self._down = True
         self._load.note_outage()
-        if self._replying and self._active is not None:
+        if self._lacks_quorum and self._active is not None:
             return  # a failure mode may deny any call, so each gets its attempt
         for link in self._links:
             for call in link.batch:
-                mark_unknown(call)
-                self._give_up(call)
+                mark_uncertain(call)
+                self._fail_or_fall_back(call)
         self._fail_queue()
 
-    def _recover(self) -> None:
-        self._stalled, self._down, self._replying = 0, False, False
+    def _end_outage(self) -> None:
+        self._stalled_ticks, self._down, self._lacks_quorum = 0, False, False
         self._errors.clear()
 
-    def _retried(self, calls: list[Call]) -> list[Call]:
+    def _keep_retryable(self, calls: list[Call]) -> list[Call]:
         """Returns the calls that get another attempt, and gives the others up."""
         again = []
         for call in calls:
             if self._may_retry(call):
                 again.append(call)
             else:
-                self._give_up(call)
+                self._fail_or_fall_back(call)
         return again
 
     def _may_retry(self, call: Call) -> bool:
         self._failed_at = self._now
         if call.failed_at is None:
             call.failed_at = self._now
-        return not self._down and self._now - call.failed_at <= self._patience and self._clock() < call.resend_until
+        return (
+            not self._down and self._now - call.failed_at <= self._timeout_ticks and self._clock() < call.resend_until
+        )
 
     def _fail_queue(self) -> None:
         for call in self._queue.take_all():
-            self._give_up(call)
+            self._fail_or_fall_back(call)
 
     def _fail_waiting(self, error: StintError | None = None) -> None:
         for call in (*self._queue.take_all(), *self._parked):
-            self._give_up(call, error)
+            self._fail_or_fall_back(call, error)
         self._parked.clear()
 
-    def _give_up(self, call: Call, error: StintError | None = None) -> None:
+    def _fail_or_fall_back(self, call: Call, error: StintError | None = None) -> None:
         if call.waiter.done():
             return
         errors = list(self._errors.values())
@@ -408,11 +416,11 @@ class Session:
         elif call.fallback is not None:
             call.waiter.set_result(call.fallback)
         else:
-            why = "; ".join(map(str, errors)) or call.why
-            doubt = f" ({call.doubt})" if call.unknown else ""
-            call.waiter.set_result(Unavailable(f"stint is unavailable: {why}{doubt}"))
+            reason = "; ".join(map(str, errors)) or call.failure_reason
+            hint = f" ({call.uncertain_hint})" if call.uncertain else ""
+            call.waiter.set_result(Unavailable(f"stint is unavailable: {reason}{hint}"))
 
-    def _close(self, link: Link) -> list[Call]:
+    def _close_link(self, link: Link) -> list[Call]:
         """Returns the calls of the link that are not decided, in their order."""
         if link.closed:
             return []
@@ -420,12 +428,12 @@ class Session:
         self._links.remove(link)
         if link is self._active:
             self._active = None
-        self._transport.hang_up(link)
+        self._transport.close_link(link)
         for call in link.batch:
-            mark_unknown(call)
-        return [*link.returned, *link.batch]
+            mark_uncertain(call)
+        return [*link.to_retry, *link.batch]
 
-    def _ticks(self, seconds: float) -> int:
+    def _to_ticks(self, seconds: float) -> int:
         return max(1, round(seconds / self.interval))
 
 
@@ -436,4 +444,4 @@ def _is_fatal(error: StintError | None) -> bool:
 
 def _rejects_options(call: Call, error: InvalidRequest) -> bool:
     """Whether a node of 0.4 has failed to parse a check, and so has applied nothing."""
-    return bool(call.options) and not call.options_left_out and kind_of(error) == "old_check"
+    return bool(call.options) and not call.options_left_out and error_kind(error) == "old_check"

@@ -3,7 +3,7 @@
 import inspect
 from collections.abc import Callable, Iterable
 
-from .._clock import period
+from .._clock import format_duration
 from .._unsettled import Unsettled
 from .endpoint import parse_urls
 
@@ -43,4 +43,4 @@ class Settings:
         self.timeout = float(timeout)
         self.has_timeout = not isinstance(timeout, _Default)
         self.request_ids = request_ids
-        self.receipt_ttl = period(timeout + RECEIPT_MARGIN)
+        self.receipt_ttl = format_duration(timeout + RECEIPT_MARGIN)

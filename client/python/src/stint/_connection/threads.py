@@ -16,10 +16,10 @@ from .._errors import StintError, Unavailable
 from .call import Call
 from .endpoint import check_handshake, close_connection, set_reset_on_close
 from .link import Link
-from .runtime import SOCKET_TIMEOUT, Job, Runtime, run
+from .runtime import SOCKET_TIMEOUT, Job, Runtime, run_sync
 from .settings import Settings
 
-POLL = 0.05  # seconds after which a thread that reads notices that its link was given up
+POLL_INTERVAL = 0.05  # seconds after which a thread that reads notices that its link was given up
 
 
 class _Waiter:
@@ -67,7 +67,7 @@ class ThreadRuntime(Runtime):
             else:
                 self.session.submit(call)
 
-    async def reply(self, call: Call) -> Any:
+    async def await_reply(self, call: Call) -> Any:
         waiter = call.waiter
         assert isinstance(waiter, _Waiter)
         try:
@@ -81,20 +81,20 @@ class ThreadRuntime(Runtime):
 
     def _withdraw_check(self, call: Call) -> None:
         """Without a timeout, an interrupted check could leave the queue after its cancellation's receipt expired."""
-        if call.has_timeout or call.urgent or self.forked():
+        if call.has_timeout or call.urgent or self.is_forked_copy():
             return
         with self.lock:
-            if call.sent is None and not call.waiter.done():
+            if call.sent_at is None and not call.waiter.done():
                 call.waiter.set_result(Unavailable("the call was interrupted"))
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    def event(self) -> _Event:
+    def new_event(self) -> _Event:
         return _Event()
 
     def spawn(self, job: Job[None]) -> None:
-        self._start(self._jobs, lambda: run(job))
+        self._start_thread(self._jobs, lambda: run_sync(job))
 
     def may_wait(self) -> bool:
         # The garbage collector ends the block of an abandoned generator in any thread, at any point. Waiting for a
@@ -116,87 +116,87 @@ class ThreadRuntime(Runtime):
 
     def dial(self, link: Link) -> None:
         try:
-            self._start(self._threads, lambda: self._serve(link))
+            self._start_thread(self._threads, lambda: self._serve_link(link))
         except RuntimeError as error:  # out of threads
-            link.error = link.node.failure(error, connected=False)
+            link.error = link.node.classify_error(error, connected=False)
 
-    def wake(self, link: Link) -> None:
+    def wake_link(self, link: Link) -> None:
         self._work.notify_all()
 
-    hang_up = wake
+    close_link = wake_link
 
     def start_ticks(self) -> None:
-        self._start(self._threads, self._tick)
+        self._start_thread(self._threads, self._run_ticker)
 
-    def _start(self, group: set[threading.Thread], work: Callable[[], None]) -> None:
+    def _start_thread(self, group: set[threading.Thread], work: Callable[[], None]) -> None:
         thread = threading.Thread(target=work, name="stint", daemon=True)
         thread.start()
         group.difference_update([other for other in list(group) if not other.is_alive()])
         group.add(thread)
 
-    def _tick(self) -> None:
-        while not self._closed.wait(self.session.interval) and not self.forked():  # greenlets survive a fork
+    def _run_ticker(self) -> None:
+        while not self._closed.wait(self.session.interval) and not self.is_forked_copy():  # greenlets survive a fork
             with self.lock:
                 if not self.session.tick():
                     return
 
-    def _serve(self, link: Link) -> None:
+    def _serve_link(self, link: Link) -> None:
         node, session, connection = link.node, self.session, None
         try:
-            connection = node.connection(
+            connection = node.new_connection(
                 redis.connection, socket_timeout=SOCKET_TIMEOUT, socket_connect_timeout=SOCKET_TIMEOUT
             )
             connection.connect()
             set_reset_on_close(connection._sock, True)
             connection.send_packed_command(connection.pack_commands(node.handshake))
             for command in node.handshake:
-                check_handshake(command, self._read(link, connection))
+                check_handshake(command, self._poll_for_reply(link, connection))
             with self.lock:
-                session.connected(link)
-            while self._exchange(link, connection):
+                session.on_connected(link)
+            while self._exchange_batch(link, connection):
                 pass
         except Exception as error:
-            if not self.forked():
+            if not self.is_forked_copy():
                 with self.lock:
-                    session.failed(link, node.failure(error, link.connected))
+                    session.on_link_failed(link, node.classify_error(error, link.connected))
         finally:
             if connection is not None:
                 close_connection(connection, reset=bool(link.batch))
 
-    def _exchange(self, link: Link, connection: Any) -> bool:
+    def _exchange_batch(self, link: Link, connection: Any) -> bool:
         """Writes a batch and reads its replies, or waits for calls. Returns whether the link is still open."""
         with self.lock:
-            if link.closed or self.forked():
+            if link.closed or self.is_forked_copy():
                 return False
             # A request without an ID cannot be sent again, so it must not go into a connection that was closed while
             # idle. Under the lock, the look at the socket comes after every call that is taken.
             if not self.settings.request_ids and connection.can_read(0):
                 raise Unavailable("the connection was closed")
-            commands = self.session.take(link)
+            commands = self.session.take_batch(link)
             if not commands:
                 if not link.closed:
                     self._work.wait()
                 return not link.closed
         connection.send_packed_command([b"".join(connection.pack_commands(commands))])
         for _ in commands:
-            reply = self._read(link, connection)
+            reply = self._poll_for_reply(link, connection)
             with self.lock:
-                self.session.replied(link, reply)
+                self.session.on_reply(link, reply)
         return True
 
-    def _read(self, link: Link, connection: Any) -> Any:
+    def _poll_for_reply(self, link: Link, connection: Any) -> Any:
         try:
             ready = False
             while not ready:
-                ready = connection.can_read(POLL)
-                if link.closed or self.forked():
+                ready = connection.can_read(POLL_INTERVAL)
+                if link.closed or self.is_forked_copy():
                     raise Unavailable("the connection was given up")
         except redis.ConnectionError:
-            return _reply(connection)  # what a server sends before it closes the connection says why
-        return _reply(connection)
+            return _read_reply(connection)  # what a server sends before it closes the connection says why
+        return _read_reply(connection)
 
 
-def _reply(connection: Any) -> Any:
+def _read_reply(connection: Any) -> Any:
     try:
         return connection.read_response()
     except ResponseError as error:

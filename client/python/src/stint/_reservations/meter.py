@@ -12,10 +12,10 @@ import weakref
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator
 from typing import Any, Generic, TypeVar
 
-from .._calls.arguments import units
+from .._calls.arguments import validate_units
 from .._errors import InvalidRequest, StintError
-from .account import Account
-from .reader import Reader
+from .account import ReservationAccount
+from .reader import ReaderWatcher
 from .source import PendingSource, aclose_sources, close_sources, find_closable, list_sources
 
 T = TypeVar("T")
@@ -26,49 +26,51 @@ _closing: set[asyncio.Task[None]] = set()  # the event loop refers to its tasks 
 
 
 class _Stream(Generic[T]):
-    def __init__(self, account: Account, sources: list[object], cost: Callable[[T], int]) -> None:
+    def __init__(self, account: ReservationAccount, sources: list[object], cost: Callable[[T], int]) -> None:
         self._account, self._sources, self._cost = account, sources, cost
         self._ended = False
         self._abandoned = False
-        self._reader = Reader(self._abandon)
+        self._reader = ReaderWatcher(self._abandon)
 
     def __del__(self) -> None:
         self._stop()
 
     def _stop(self) -> None:
-        if self._begin_end():
-            self._close_unattended()
+        if self._try_begin_close():
+            self._close_nowait()
 
-    def _count(self, chunk: T) -> None:
-        self._account.count += units("cost of a chunk", self._cost(chunk))
+    def _add_chunk_cost(self, chunk: T) -> None:
+        self._account.count += validate_units("cost of a chunk", self._cost(chunk))
 
-    def _begin_end(self) -> bool:
+    def _try_begin_close(self) -> bool:
         """Returns whether the caller is to close the source and settle. A forked child leaves both to its parent."""
         ended, self._ended = self._ended, True
-        if ended or self._account.is_inert:
+        if ended or self._account.is_forked_or_exiting:
             return False
-        self._reader.forget()
+        self._reader.stop_watching()
         if find_closable(self._sources):
-            self._account.end_within(CLOSE_TIMEOUT)
+            self._account.schedule_end(CLOSE_TIMEOUT)
         return True
 
     def _abandon(self) -> None:
-        if self._begin_end():
+        if self._try_begin_close():
             self._abandoned = True
-            self._close_unattended()
+            self._close_nowait()
 
-    def _reject_abandoned(self) -> None:
+    def _raise_if_abandoned(self) -> None:
         """A reader that comes after all must not take a part of the stream for the whole."""
         if self._abandoned:
             raise StintError("the stream was closed, because the task that read it last was cancelled or has failed")
 
-    def _close_unattended(self) -> None:
+    def _close_nowait(self) -> None:
         """Closes the source and settles without waiting. It may run in a finalizer."""
         raise NotImplementedError
 
 
 class Meter(_Stream[T], Iterator[T]):
-    def __init__(self, account: Account, source: object, iterator: Iterator[T], cost: Callable[[T], int]) -> None:
+    def __init__(
+        self, account: ReservationAccount, source: object, iterator: Iterator[T], cost: Callable[[T], int]
+    ) -> None:
         self._iterator = iterator
         super().__init__(account, list_sources(source, iterator), cost)
 
@@ -90,47 +92,53 @@ class Meter(_Stream[T], Iterator[T]):
     def __next__(self) -> T:
         if not self._ended:
             self._reader.begin_read()
-            if not self._reader.follow_task() and self._reader.follow_thread():
+            if not self._reader.watch_current_task() and self._reader.watch_cancel_scope():
                 self._account.start_polling(functools.partial(_poll_reader, weakref.ref(self)))
             try:
                 chunk = next(self._iterator)
                 if not self._ended:
-                    self._count(chunk)
+                    self._add_chunk_cost(chunk)
                     return chunk
             except BaseException:
                 self.close()
                 raise
             finally:
                 self._reader.end_read()
-                if self._ended and not self._account.is_inert:  # perhaps by another thread, while the source ran
+                if (
+                    self._ended and not self._account.is_forked_or_exiting
+                ):  # perhaps by another thread, while the source ran
                     close_sources(self._sources)
-        self._reject_abandoned()
+        self._raise_if_abandoned()
         raise StopIteration
 
     def close(self) -> None:
         """Closes the source, and settles what has come from it."""
-        if self._begin_end():
+        if self._try_begin_close():
             try:
                 close_sources(self._sources)
             finally:
                 attempt = self._account.end()
-            self._account.block_for(attempt)
+            self._account.wait_if_sync(attempt)
 
     async def aclose(self) -> None:
         """Is `close` for async code."""
         self._stop()
         await self._account.end()
 
-    def _close_unattended(self) -> None:
+    def _close_nowait(self) -> None:
         try:
             close_sources(self._sources)
         finally:
-            self._account.end_within(0.0)
+            self._account.schedule_end(0.0)
 
 
 class AsyncMeter(_Stream[T], AsyncIterator[T]):
     def __init__(
-        self, account: Account, source: object, iterator: AsyncIterator[T] | PendingSource, cost: Callable[[T], int]
+        self,
+        account: ReservationAccount,
+        source: object,
+        iterator: AsyncIterator[T] | PendingSource,
+        cost: Callable[[T], int],
     ) -> None:
         self._iterator = iterator
         super().__init__(account, list_sources(source, iterator), cost)
@@ -149,14 +157,14 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
 
     async def __anext__(self) -> T:
         if not self._ended:
-            self._reader.follow_task()
+            self._reader.watch_current_task()
             try:
                 if isinstance(self._iterator, PendingSource):
                     self._iterator = self._open_source(await self._iterator.wait())
                 if not self._ended:
                     chunk = await anext(self._iterator)
                 if not self._ended:
-                    self._count(chunk)
+                    self._add_chunk_cost(chunk)
                     return chunk
             except Exception:
                 await self.aclose()
@@ -164,18 +172,18 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
             except BaseException:  # AnyIO would cancel each further await of this task
                 self.close()
                 raise
-            if not self._account.is_inert:  # another task has closed the stream while the source ran
+            if not self._account.is_forked_or_exiting:  # another task has closed the stream while the source ran
                 await aclose_sources(self._sources)
-        self._reject_abandoned()
+        self._raise_if_abandoned()
         raise StopAsyncIteration
 
     async def aclose(self) -> None:
         """Closes the source, and settles what has come from it."""
-        if self._begin_end():
+        if self._try_begin_close():
             try:
                 await aclose_sources(self._sources)
             except BaseException:
-                self._close_unattended()
+                self._close_nowait()
                 raise
             self._account.end()
         await self._account.attempt
@@ -192,7 +200,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
         self._sources[:] = list_sources(source, iterator)
         return iterator
 
-    def _close_unattended(self) -> None:
+    def _close_nowait(self) -> None:
         loop = self._reader.loop
         if loop is not None and find_closable(self._sources):
             with contextlib.suppress(RuntimeError):  # the loop is closed
@@ -201,18 +209,18 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
         # Without a loop, the cleanup runs as far as it needs none.
         with contextlib.closing(aclose_sources(self._sources)) as job, contextlib.suppress(StopIteration):
             job.send(None)
-        self._account.end_within(0.0)
+        self._account.schedule_end(0.0)
 
 
 def _poll_reader(stream: "weakref.ref[Meter[Any]]", now: float) -> None:
     meter = stream()
-    if meter is not None and not meter._ended and meter._reader.poll(now):
+    if meter is not None and not meter._ended and meter._reader.poll_abandoned(now):
         # The source's cleanup may block, and the keeper's thread serves all streams.
         with contextlib.suppress(RuntimeError):  # out of threads: the next poll tries again
             threading.Thread(target=meter._abandon, name="stint", daemon=True).start()
 
 
-def _start_closing(sources: list[object], account: Account) -> None:
+def _start_closing(sources: list[object], account: ReservationAccount) -> None:
     def end(task: asyncio.Task[None]) -> None:
         _closing.discard(task)
         account.end()

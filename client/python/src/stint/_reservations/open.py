@@ -5,14 +5,14 @@ import weakref
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
 from typing import Any, TypeVar, overload
 
-from .._calls.arguments import Entry, units
+from .._calls.arguments import Entry, validate_units
 from .._calls.driver import Driver
 from .._errors import InvalidRequest
 from .._result import Result
-from .account import Account, running_loop
-from .keeper import Keeper
+from .account import ReservationAccount, running_loop
 from .meter import AsyncMeter, Meter
-from .reservation import Bill, decide
+from .reservation import TrackedCheck, check_or_raise
+from .scheduler import AccountScheduler
 from .source import PendingSource
 
 T = TypeVar("T")
@@ -22,25 +22,25 @@ AsyncSource = AsyncIterable[T] | Awaitable[AsyncIterable[T]]
 class OpenReservation:
     """An allowed request that ends with its stream, or with settle or cancel. Any thread or event loop can use it."""
 
-    def __init__(self, account: Account, result: Result) -> None:
+    def __init__(self, account: ReservationAccount, result: Result) -> None:
         self.result = result
         self._account = account
         self._stream: weakref.ref[Meter[Any] | AsyncMeter[Any]] | None = None
 
     def __del__(self) -> None:
         if not self._account.metered:
-            self._account.end_within(0.0)
+            self._account.schedule_end(0.0)
 
     @property
     def id(self) -> str:
         """The request ID. Store it with the job, and limiter.settle can set the cost after this process was killed."""
         self._account.id_known = True
-        return self._account.bill.id.decode()
+        return self._account.tracked.id.decode()
 
     @property
     def lost(self) -> bool:
         """Whether a lease has ended early. Others may then take its place, so the work should stop."""
-        return self._account.bill.lost
+        return self._account.tracked.lost
 
     @overload
     def meter(self, iterable: AsyncSource[T], cost: Callable[[T], int], base: int = 0) -> AsyncMeter[T]: ...
@@ -67,7 +67,7 @@ class OpenReservation:
     def _begin_stream(
         self, iterable: AsyncSource[T] | Iterable[T], cost: Callable[[T], int], base: int
     ) -> AsyncMeter[T] | Meter[T]:
-        base = units("base", base)
+        base = validate_units("base", base)
         if not callable(cost):
             raise InvalidRequest(f"the cost is {cost!r}: want a function that returns the cost of a chunk")
         stream: AsyncMeter[T] | Meter[T]
@@ -95,7 +95,7 @@ class OpenReservation:
         While a stream is under way, it only records them, and they replace its count when it ends. After that they
         go to on_unsettled. It need not be awaited; that only waits for the first attempt to settle.
         """
-        return self._account.block_for(self._account.settle(costs, by_policy))
+        return self._account.wait_if_sync(self._account.settle(costs, by_policy))
 
     def cancel(self) -> Awaitable[None]:
         """Ends the reservation and its stream at 0, but a limit without a cost counts 1. It need not be awaited."""
@@ -103,16 +103,16 @@ class OpenReservation:
         stream = None if self._stream is None else self._stream()
         if stream is not None:
             stream._stop()
-        return self._account.block_for(attempt)
+        return self._account.wait_if_sync(attempt)
 
 
 async def open_reservation(
-    driver: Driver, keeper: Keeper, entries: list[Entry], on_failure: list[int], ttl: float, id: str | None
+    driver: Driver, scheduler: AccountScheduler, entries: list[Entry], on_failure: list[int], ttl: float, id: str | None
 ) -> OpenReservation:
-    bill = Bill.for_reservation(driver, entries, ttl, id)
-    bill.renews = False  # the keeper does
-    result = await decide(bill)
-    account = Account(keeper, bill, on_failure, id_known=id is not None)
+    tracked = TrackedCheck.for_reservation(driver, entries, ttl, id)
+    tracked.renews = False  # the keeper does
+    result = await check_or_raise(tracked)
+    account = ReservationAccount(scheduler, tracked, on_failure, id_known=id is not None)
     if result.delay:
         try:
             await driver.sleep(result.delay)

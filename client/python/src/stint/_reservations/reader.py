@@ -14,10 +14,10 @@ from typing import Any
 
 from .account import running_loop
 
-IDLE = 1.0  # seconds without a read, after which a cancelled scope has abandoned the stream
+ABANDON_AFTER = 1.0  # seconds without a read, after which a cancelled scope has abandoned the stream
 
 
-class Reader:
+class ReaderWatcher:
     """The task that has read a stream last, or the one for which a worker thread of AnyIO has.
 
     A task that is cancelled or raises has abandoned the stream. One that returns proves nothing, because it may have
@@ -39,55 +39,55 @@ class Reader:
         self._idle_since = math.inf
         self._reading = False
 
-    def follow_task(self) -> bool:
+    def watch_current_task(self) -> bool:
         """Takes the current task for the reader, and returns whether there is one."""
         loop = running_loop()
         task = None if loop is None else asyncio.current_task(loop)
         if task is None:
             return False
-        if self._followed_task() is not task:
-            self.forget()
+        if self._watched_task() is not task:
+            self.stop_watching()
             self.loop, self._task = loop, weakref.ref(task)
-            task.add_done_callback(self._check_task)
+            task.add_done_callback(self._on_task_done)
         return True
 
-    def follow_thread(self) -> bool:
+    def watch_cancel_scope(self) -> bool:
         """Notes for which cancel scope this thread works, and returns whether there is one, which needs `poll`.
 
         AnyIO shields a task that waits for a thread, and has no public way to watch the scope from outside the thread.
         """
-        self.forget()
+        self.stop_watching()
         threadlocals = getattr(sys.modules.get("anyio._core._eventloop"), "threadlocals", None)
         self._scope = getattr(threadlocals, "current_cancel_scope", None)
         return self._scope is not None
 
-    def forget(self) -> None:
+    def stop_watching(self) -> None:
         """Takes the callback back, because one task may read any number of streams."""
-        task = self._followed_task()
+        task = self._watched_task()
         self._task = self._scope = None
         if task is not None and not task.done():
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 task.get_loop().call_soon_threadsafe(self._remove_callback, task)
 
-    def poll(self, now: float) -> bool:
+    def poll_abandoned(self, now: float) -> bool:
         """Returns whether the stream is abandoned. A cancelled scope alone may be a timeout around a single read."""
         is_idle = not self._reading and _is_cancelled(self._scope)
         self._idle_since = min(self._idle_since, now) if is_idle else math.inf
-        return now - self._idle_since >= IDLE
+        return now - self._idle_since >= ABANDON_AFTER
 
-    def _followed_task(self) -> asyncio.Task[Any] | None:
+    def _watched_task(self) -> asyncio.Task[Any] | None:
         task = self._task
         return None if task is None else task()
 
     def _remove_callback(self, task: asyncio.Task[Any]) -> None:
-        if self._followed_task() is not task:
-            task.remove_done_callback(self._check_task)
+        if self._watched_task() is not task:
+            task.remove_done_callback(self._on_task_done)
 
-    def _check_task(self, task: asyncio.Task[Any]) -> None:
+    def _on_task_done(self, task: asyncio.Task[Any]) -> None:
         # Task.exception would keep asyncio from logging an exception that nobody retrieves.
         failed = task.cancelled() or getattr(task, "_exception", None) is not None
         on_abandoned = self._on_abandoned()
-        if failed and on_abandoned is not None and self._followed_task() is task:
+        if failed and on_abandoned is not None and self._watched_task() is task:
             on_abandoned()
 
 

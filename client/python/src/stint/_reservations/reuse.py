@@ -4,13 +4,13 @@ import logging
 import math
 from collections.abc import Sequence
 
-from .._calls.arguments import Entry, Key, encode, units
+from .._calls.arguments import Entry, Key, encode_text, validate_units
 from .._calls.cancel import cancel_check
-from .._calls.checks import ask, resend_window
+from .._calls.checks import resend_window, send_and_wait
 from .._calls.driver import Driver
-from .._calls.settlement import SETTLED_TTL, Life, Settlement, State
+from .._calls.settlement import SETTLED_TTL, ReceiptLifetime, Settlement, State
 from .._connection.call import Call
-from .._connection.replies import kind_of
+from .._connection.replies import error_kind
 from .._errors import InvalidRequest
 from .._log import log
 from .._names import counter_name, strip_tier
@@ -20,33 +20,33 @@ MAX_ID = 128  # bytes
 
 
 def encode_id(id: str) -> bytes:
-    data = encode("id", id)
+    data = encode_text("id", id)
     if len(data) > MAX_ID:
         raise InvalidRequest(f"the id has {len(data)} bytes: want 1 to {MAX_ID}")
     return data
 
 
-async def check_new_id(driver: Driver, call: Call, entries: list[Entry], id: bytes) -> Result:
+async def check_with_given_id(driver: Driver, call: Call, entries: list[Entry], id: bytes) -> Result:
     """Sends a CHECK with a given ID, and raises if that was used before. It cancels like await_decision."""
-    await _reject_receipts(driver, entries, id)
+    await _raise_if_id_used(driver, entries, id)
     driver.send(call)
     try:
-        result = Result(await driver.reply(call))
+        result = Result(await driver.await_reply(call))
     except BaseException as error:
-        if _is_conflict(error):
-            raise _used_before(id) from None
+        if _is_id_conflict(error):
+            raise _make_reuse_error(id) from None
         cancel_check(driver, call, entries, error)
         raise
     if not result.allowed:
         cancel_check(driver, call, entries, result)
-    elif not call.unknown and any(row[REASON] == b"repeat" for row in result._rows):
+    elif not call.uncertain and any(row[REASON] == b"repeat" for row in result._rows):
         # Another attempt with this ID has come between the two requests.
         driver.backlog.add(_cancel_new_charges(driver, call, entries, id, result))
-        raise _used_before(id)
+        raise _make_reuse_error(id)
     return result
 
 
-async def _reject_receipts(driver: Driver, entries: Sequence[Entry], id: bytes) -> None:
+async def _raise_if_id_used(driver: Driver, entries: Sequence[Entry], id: bytes) -> None:
     """Looks for receipts without charging, because the reply to the check cannot always tell whose they are.
 
     After a resend, or a denial by another shard, the check's own charges are `repeat` too.
@@ -59,49 +59,51 @@ async def _reject_receipts(driver: Driver, entries: Sequence[Entry], id: bytes) 
         driver.send(call)
     for call in calls:
         try:
-            used = (await driver.reply(call))[REASON - 1] == b"repeat"
+            used = (await driver.await_reply(call))[REASON - 1] == b"repeat"
         except InvalidRequest as error:  # any other comes again with the check
-            used = _is_conflict(error)
+            used = _is_id_conflict(error)
         if used:
-            raise _used_before(id)
+            raise _make_reuse_error(id)
 
 
 def _cancel_new_charges(
     driver: Driver, call: Call, entries: Sequence[Entry], id: bytes, result: Result
 ) -> list[Settlement]:
     """Leases stay, because the other attempt may hold the same ones. Those that it does not hold expire."""
-    life = Life.of(call, driver.clock(), uncertain=False)
+    lifetime = ReceiptLifetime.from_call(call, driver.clock(), uncertain=False)
     by_counter: dict[bytes, Settlement] = {}
     for (policy, key, cost), row in zip(entries, result._rows, strict=True):
         if row[REASON] != b"repeat" and len(row) <= LEASE:
-            first = Settlement(State.CHARGED, policy, key, id, life)
+            first = Settlement(State.CHARGED, policy, key, id, lifetime)
             settlement = by_counter.setdefault(first.name, first)
             settlement.estimate += cost
             settlement.charged = settlement.estimate
     return list(by_counter.values())
 
 
-def _is_conflict(error: BaseException) -> bool:
+def _is_id_conflict(error: BaseException) -> bool:
     """Whether the server has a receipt of the ID that is settled, or of another cost."""
-    return kind_of(error) in ("id_used", "id_settled")
+    return error_kind(error) in ("id_used", "id_settled")
 
 
-def _used_before(id: bytes) -> InvalidRequest:
+def _make_reuse_error(id: bytes) -> InvalidRequest:
     return InvalidRequest(f"the id {id.decode(errors='replace')!r} was used before: give each attempt a new one")
 
 
 async def settle(driver: Driver, policy: str, key: Key, id: str, cost: int) -> bool:
-    named = encode("policy", policy)
-    name, request = counter_name(named, encode("key", key)), encode_id(id)
-    call = Call((b"SETTLE", name, request, units("cost", cost)), len(name + request), resend_window(SETTLED_TTL))
-    call.doubt = "the cost may have been settled: repeat the call"
+    named = encode_text("policy", policy)
+    name, request = counter_name(named, encode_text("key", key)), encode_id(id)
+    call = Call(
+        (b"SETTLE", name, request, validate_units("cost", cost)), len(name + request), resend_window(SETTLED_TTL)
+    )
+    call.uncertain_hint = "the cost may have been settled: repeat the call"
     call.urgent = True
     under = strip_tier(named).decode(errors="replace")
     try:
-        if await ask(driver, call):
+        if await send_and_wait(driver, call):
             return True
     except InvalidRequest as error:
-        if kind_of(error) != "cost_final":
+        if error_kind(error) != "cost_final":
             raise
         what = f"the ID {id!r} under {under!r} is already settled at another cost than {cost}"
         raise InvalidRequest(f"{what}, and that is final: correct the invoice if it is wrong") from None

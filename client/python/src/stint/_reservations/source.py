@@ -60,21 +60,21 @@ def find_closable(sources: list[Any]) -> list[Any]:
 
 def close_sources(sources: list[Any]) -> None:
     for source in find_closable(sources):
-        with _closing_of(source, sources):
+        with _guard_close(source, sources):
             if hasattr(source, "close"):
                 source.close()
 
 
 async def aclose_sources(sources: list[Any]) -> None:
     for source in find_closable(sources):
-        with _closing_of(source, sources):
+        with _guard_close(source, sources):
             closed = source.aclose() if hasattr(source, "aclose") else source.close()
             if inspect.isawaitable(closed):
                 await closed
 
 
 @contextlib.contextmanager
-def _closing_of(source: object, sources: list[Any]) -> Iterator[None]:
+def _guard_close(source: object, sources: list[Any]) -> Iterator[None]:
     """Logs an error, which must not hide why the stream has ended. A source stays listed if it is interrupted."""
     try:
         yield

@@ -24,7 +24,7 @@ NOT_PUBLIC = [
 # Those of a proxy, a load balancer or a container, as opposed to a caller's on the internet.
 INTERNAL = [*NOT_PUBLIC, *map(ip_network, ("100.64.0.0/10", "::/127", "fc00::/7", "fe80::/10"))]
 
-MAX_SPELLING = 128  # characters of an address with its zone and port; it bounds the cache, which callers can fill
+MAX_ADDRESS_LENGTH = 128  # characters of an address with its zone and port; it bounds the cache, which callers can fill
 
 _NETWORK = re.compile(rb"(?:ip=)?(\[)?([0-9a-fA-F]*[:.][0-9a-fA-F:.]+)(%[^/]*)?(?(1)\])(?:/([0-9]{1,3}))?")
 
@@ -40,7 +40,7 @@ NO_ADDRESS = Address(b"", "0.0.0.0", False)
 
 
 def parse_address(text: str) -> Address:
-    return _parse_address(text) if len(text) <= MAX_SPELLING else NO_ADDRESS
+    return _parse_address(text) if len(text) <= MAX_ADDRESS_LENGTH else NO_ADDRESS
 
 
 def is_network(key: bytes) -> bool:
@@ -76,14 +76,14 @@ def _parse_address(text: str) -> Address:
 def _make_key(address: IPv4Address | IPv6Address) -> str:
     if isinstance(address, IPv4Address):
         return str(address)
-    if (host := _embedded(address)) is not None:
+    if (host := _embedded_ipv4(address)) is not None:
         return str(host)
     if address in NAT64 or address in TEREDO:  # the /64 is the translator's
         return str(address)
     return str(IPv6Network((address, 64), strict=False))
 
 
-def _embedded(address: IPv6Address) -> IPv4Address | None:
+def _embedded_ipv4(address: IPv6Address) -> IPv4Address | None:
     host = address.teredo[1] if address.teredo else address.sixtofour
     if address in NAT64 and address.packed[8:12] == bytes(4):
         host = IPv4Address(address.packed[12:])

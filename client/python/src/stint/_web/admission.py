@@ -4,15 +4,15 @@ from collections.abc import Callable
 
 from .._calls.arguments import Entry
 from .._calls.cancel import cancel_check, may_be_charged
-from .._calls.checks import await_decision, check_call, receipt
+from .._calls.checks import await_decision, make_check_call, new_request_id_options
 from .._calls.driver import Driver
-from .._calls.settlement import SETTLED_TTL, Life, Settlement, State
+from .._calls.settlement import SETTLED_TTL, ReceiptLifetime, Settlement, State
 from .._connection.call import Call
 from .._connection.endpoint import Command
 from .._connection.settings import RECEIPT_MARGIN
 from .._errors import InvalidRequest, StintError
 from .._names import strip_tier
-from .._reservations.reservation import Bill
+from .._reservations.reservation import TrackedCheck
 from .._result import LEASE, Result
 
 MAX_SEEN = 4096  # bounds Driver.seen, because a function of the request can write out any number of policies
@@ -22,62 +22,62 @@ REFUNDABLE_TTL = 60.0  # seconds for which a charge can be given back
 class Charge:
     """An allowed check that has taken leases, which are renewed, or that may be given back."""
 
-    def __init__(self, bill: Bill, result: Result, leasing: set[bytes]) -> None:
-        bill.record(result)
-        self._bill, self._leasing = bill, leasing
+    def __init__(self, tracked: TrackedCheck, result: Result, leasing: set[bytes]) -> None:
+        tracked.record_result(result)
+        self._tracked, self._leasing = tracked, leasing
 
     async def refund(self) -> None:
-        await self._settle([0] * len(self._bill.entries))
+        await self._settle([0] * len(self._tracked.entries))
 
     async def release(self) -> None:
-        self._keep_costs()
-        await self._settle([cost for _, _, cost in self._bill.entries])
+        self._settle_only_leases()
+        await self._settle([cost for _, _, cost in self._tracked.entries])
 
-    def abandon(self) -> None:
+    def release_in_background(self) -> None:
         """Ends the leases in the background."""
-        if not self._bill.driver.forked():
-            self._keep_costs()
-            self._bill.abandon()
+        if not self._tracked.driver.is_forked_copy():
+            self._settle_only_leases()
+            self._tracked.cancel_in_background()
 
-    def _keep_costs(self) -> None:
-        for item in self._bill.items.values():
+    def _settle_only_leases(self) -> None:
+        for item in self._tracked.items.values():
             if strip_tier(item.policy) not in self._leasing:
                 item.state = State.ABSENT
 
     async def _settle(self, costs: list[int]) -> None:
-        if not self._bill.driver.forked():
-            errors = await self._bill.settle(costs)
+        if not self._tracked.driver.is_forked_copy():
+            errors = await self._tracked.settle(costs)
             if errors:
                 raise errors[0]
 
 
-class UnknownLeases:
+class PossibleLeases:
     """The leases that a check may have taken although it ended in an error. They are not renewed."""
 
-    def __init__(self, bill: Bill) -> None:
-        self._driver = driver = bill.driver
-        life = Life.of(bill.call, driver.clock(), uncertain=True)
+    def __init__(self, tracked: TrackedCheck) -> None:
+        self._driver = driver = tracked.driver
+        lifetime = ReceiptLifetime.from_call(tracked.call, driver.clock(), uncertain=True)
         self.releases: list[Settlement] = []
-        for policy, key, _ in bill.entries:
-            if strip_tier(policy) in driver.leasing:
-                self.releases.append(Settlement(State.MAYBE_LEASED, policy, key, bill.id, life, lease=True))
-            elif strip_tier(policy) not in driver.seen:
-                self.releases.append(Settlement(State.UNKNOWN_ALGORITHM, policy, key, bill.id, life, lease=True))
+        for policy, key, _ in tracked.entries:
+            if strip_tier(policy) in driver.lease_policies:
+                self.releases.append(Settlement(State.MAYBE_LEASED, policy, key, tracked.id, lifetime, lease=True))
+            elif strip_tier(policy) not in driver.seen_policies:
+                self.releases.append(Settlement(State.UNKNOWN_ALGORITHM, policy, key, tracked.id, lifetime, lease=True))
 
     async def release(self) -> None:
-        self.abandon()
+        self.release_in_background()
 
     refund = release
 
-    def abandon(self) -> None:
-        if not self._driver.forked():
+    def release_in_background(self) -> None:
+        if not self._driver.is_forked_copy():
             self._driver.backlog.add(self.releases)
 
-    def follow_check(self, check: Call) -> None:
+    def release_after_check(self, check: Call) -> None:
         """Releases behind a check that is still on its way, because the backlog's connection could overtake it."""
         driver = self._driver
-        if not driver.forked():
-            self.abandon()
+        if not driver.is_forked_copy():
+            self.release_in_background()
             for release in self.releases:
                 call = Call((b"RELEASE", release.name, release.id), len(release.name), SETTLED_TTL)
                 call.urgent = check.waiter.done()  # otherwise the check may still be in the queue
@@ -85,19 +85,19 @@ class UnknownLeases:
                 driver.send(call)
 
 
-Hold = Charge | UnknownLeases
+Hold = Charge | PossibleLeases
 
 
 async def admit(
-    driver: Driver, entries: list[Entry], options: Command, passes: Callable[[StintError], bool], refundable: bool
+    driver: Driver, entries: list[Entry], options: Command, fails_open: Callable[[StintError], bool], refundable: bool
 ) -> tuple[Call, Result | StintError, Hold | None]:
     """The check of the middleware, which cannot know beforehand whether a policy takes a lease.
 
     A request that `passes` after an error keeps its charges, or the limits that can be decided would stop counting.
     """
     policies = [strip_tier(entry[0]) for entry in entries]
-    if not driver.settings.request_ids and not refundable and driver.leasing.isdisjoint(policies):
-        call = check_call(entries, *receipt(driver))
+    if not driver.settings.request_ids and not refundable and driver.lease_policies.isdisjoint(policies):
+        call = make_check_call(entries, *new_request_id_options(driver))
         call.options = options
         call.has_timeout = True
         driver.send(call)
@@ -107,29 +107,31 @@ async def admit(
             pass
         except StintError as error:
             return call, error, None
-    bill = Bill(driver, entries, driver.settings.timeout + (REFUNDABLE_TTL if refundable else RECEIPT_MARGIN))
-    call = bill.call
+    tracked = TrackedCheck(
+        driver, entries, driver.settings.timeout + (REFUNDABLE_TTL if refundable else RECEIPT_MARGIN)
+    )
+    call = tracked.call
     call.options = options
     call.has_timeout = True
     try:
         driver.send(call)
-        result = Result(await driver.reply(call))
+        result = Result(await driver.await_reply(call))
     except StintError as error:
-        if not passes(error):
+        if not fails_open(error):
             cancel_check(driver, call, entries, error)
         elif may_be_charged(call, entries, error):
-            leases = UnknownLeases(bill)
+            leases = PossibleLeases(tracked)
             return call, error, leases if leases.releases else None
         return call, error, None
     except BaseException as error:  # a caller who hangs up still pays
         if may_be_charged(call, entries, error):
-            UnknownLeases(bill).follow_check(call)
+            PossibleLeases(tracked).release_after_check(call)
         raise
-    if len(driver.seen) < MAX_SEEN:
-        driver.seen.update(policies)
+    if len(driver.seen_policies) < MAX_SEEN:
+        driver.seen_policies.update(policies)
     leasing = {policies[i] for i, row in enumerate(result._rows) if len(row) > LEASE}
-    driver.leasing |= leasing
+    driver.lease_policies |= leasing
     if not result.allowed:
         cancel_check(driver, call, entries, result)
         return call, result, None
-    return call, result, Charge(bill, result, leasing) if leasing or refundable else None
+    return call, result, Charge(tracked, result, leasing) if leasing or refundable else None

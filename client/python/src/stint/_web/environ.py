@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from http import HTTPStatus
 from typing import Any
 
-from .._connection.runtime import run
+from .._connection.runtime import run_sync
 from .._result import Headers
 from .address import parse_address
-from .middleware import Visit
+from .middleware import RequestCheck
 from .preflight import Routing
 from .request import Forwarding, Request
 
@@ -48,22 +48,22 @@ def format_status(status: int) -> str:
     return f"{status} {HTTPStatus(status).phrase}"
 
 
-def wait_for_delay(visit: Visit) -> None:
-    if visit.result.delay:
-        time.sleep(visit.result.delay)
+def wait_for_delay(check: RequestCheck) -> None:
+    if check.result.delay:
+        time.sleep(check.result.delay)
 
 
-class HeldBody:
+class LeaseHoldingBody:
     """A response body that ends a visit. The server closes it when the response has ended or the caller has gone.
 
     `head` has the chunks that were read before, from the iterator `rest`.
     """
 
     def __init__(
-        self, body: Iterable[Any], visit: Visit, head: Iterable[bytes] = (), rest: Iterator[bytes] | None = None
+        self, body: Iterable[Any], check: RequestCheck, head: Iterable[bytes] = (), rest: Iterator[bytes] | None = None
     ) -> None:
-        self._body, self._visit, self._parts = body, visit, (head, body if rest is None else rest)
-        weakref.finalize(self, visit.abandon)  # a layer that drops a response need not close it
+        self._body, self._check, self._parts = body, check, (head, body if rest is None else rest)
+        weakref.finalize(self, check.release_in_background)  # a layer that drops a response need not close it
 
     def __iter__(self) -> Iterator[Any]:
         try:
@@ -71,16 +71,16 @@ class HeldBody:
                 for chunk in part:  # noqa: UP028 (yield from would close the body a second time)
                     yield chunk
         except Exception:  # after which Django under ASGI closes nothing
-            run(self._visit.end())
+            run_sync(self._check.end())
             raise
-        run(self._visit.end())  # test clients do not always close a body that they have read
+        run_sync(self._check.end())  # test clients do not always close a body that they have read
 
     def close(self) -> None:
         try:
             if hasattr(self._body, "close"):
                 self._body.close()
         finally:
-            run(self._visit.end())
+            run_sync(self._check.end())
 
 
 def read_routing(environ: dict[str, Any], status: int) -> Routing:

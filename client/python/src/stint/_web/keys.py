@@ -60,19 +60,19 @@ def header(name: str) -> Callable[[Request], str | None]:
         if not value.isascii():
             value = value.encode("latin-1", "replace").decode(errors="surrogateescape")
         value = value.strip(SPACES)
-        if names_address and (key := _spell_address(value)):
+        if names_address and (key := _canonicalize_address(value)):
             return HeaderKey(key)
         if not value or is_network(value.partition("/")[0].encode(errors="surrogateescape")):
             return None
         credentials = _CREDENTIALS.fullmatch(value)
         if credentials and (has_scheme or credentials[1].casefold() == "bearer"):
-            value = f"{_spell_scheme(credentials[1])} {credentials[2]}"
+            value = f"{_canonicalize_scheme(credentials[1])} {credentials[2]}"
         return HeaderKey(value)
 
     return read_key
 
 
-def _spell_address(value: str) -> str | None:
+def _canonicalize_address(value: str) -> str | None:
     """Is stricter than parse_address, which reads what a server has written."""
     host = value.strip("[]")
     if with_port := _WITH_PORT.fullmatch(value):
@@ -86,7 +86,7 @@ def _spell_address(value: str) -> str | None:
     return address.key if address.text else None
 
 
-def _spell_scheme(scheme: str) -> str:
+def _canonicalize_scheme(scheme: str) -> str:
     usual = _SCHEME_BY_FOLDED.get(scheme.casefold())
     return usual or scheme.encode(errors="surrogateescape").capitalize().decode(errors="surrogateescape")
 

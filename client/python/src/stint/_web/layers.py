@@ -17,36 +17,36 @@ NOT_CHARGED = (b"open", b"error")  # the reasons of limits that pass without a d
 _ITEM = re.compile(r'("(?:[^"\\]|\\.)*")(?:[^,"]|"[^"]*")*')
 
 
-class Record:
+class RequestCharges:
     """What the layers have done with one request."""
 
     free: bool | None = None  # of a preflight, once a layer knows
 
-    def __init__(self, gate: object) -> None:
-        self.gates = [gate]
+    def __init__(self, layer: object) -> None:
+        self.layers = [layer]
         self.unchecked: dict[object, bool] = {}  # by limiter: whether a preflight has gone first
         self._charges: list[tuple[object, Sequence[Entry]]] = []  # each with its limiter
 
     @classmethod
-    def join(cls, store: MutableMapping[str, Any], gate: object) -> "Record":
+    def register_layer(cls, store: MutableMapping[str, Any], layer: object) -> "RequestCharges":
         """A layer that has taken part before meets a subrequest with a copy of the store, which pays for itself."""
-        record: Record | None = store.get(STORE_KEY)
-        if record is None or gate in record.gates:
-            record = store[STORE_KEY] = cls(gate)
+        record: RequestCharges | None = store.get(STORE_KEY)
+        if record is None or layer in record.layers:
+            record = store[STORE_KEY] = cls(layer)
         else:
-            record.gates.append(gate)
+            record.layers.append(layer)
         return record
 
     @classmethod
-    def pass_by(cls, store: MutableMapping[str, Any], gate: object) -> None:
+    def note_skipped_layer(cls, store: MutableMapping[str, Any], layer: object) -> None:
         """For a layer that skips. It starts no record, which the subrequests of a batch would share."""
-        record: Record | None = store.get(STORE_KEY)
-        if record is not None and gate in record.gates:
+        record: RequestCharges | None = store.get(STORE_KEY)
+        if record is not None and layer in record.layers:
             del store[STORE_KEY]
         elif record is not None:
-            record.gates.append(gate)
+            record.layers.append(layer)
 
-    def subtract(self, limiter: object, entries: list[Entry]) -> list[Entry]:
+    def subtract_charges(self, limiter: object, entries: list[Entry]) -> list[Entry]:
         """Returns what is still due. Another tier has another limit, so it is checked even if nothing is."""
         if not self._charges:
             return entries
@@ -59,7 +59,7 @@ class Record:
                 due.append((policy, key, max(rest, 0)))
         return due
 
-    def add(self, limiter: object, entries: list[Entry], result: Result) -> Sequence[Entry]:
+    def record_charges(self, limiter: object, entries: list[Entry], result: Result) -> Sequence[Entry]:
         """Returns what a check has charged."""
         if not result.allowed:
             return ()
@@ -73,7 +73,7 @@ class Record:
         self._charges = [(limiter, kept) if charge[1] is charged else charge for charge in self._charges]
 
 
-def drop_superseded(fields: list[Field], present: Iterable[Field]) -> list[Field]:
+def drop_superseded_fields(fields: list[Field], present: Iterable[Field]) -> list[Field]:
     """Returns a layer's fields without what the response has from an inner layer, whose check is the later one."""
     later: dict[str, str] = {}
     for name, value in present:

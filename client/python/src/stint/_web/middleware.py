@@ -8,9 +8,9 @@ import json
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from .._calls.arguments import Entry, encode, entries_of, units
+from .._calls.arguments import Entry, encode_text, parse_limits, validate_units
 from .._calls.driver import Driver
-from .._calls.modes import find_modes
+from .._calls.modes import mode_cache_for
 from .._clock import clock
 from .._connection.endpoint import Command
 from .._errors import Overloaded, StintError, Unavailable, UnknownPolicy
@@ -19,11 +19,11 @@ from .._names import counter_name
 from .._result import Result
 from .admission import Hold, admit
 from .keys import RequestKey, make_key
-from .layers import Field, Record, drop_superseded
-from .memory import find_memory
-from .preflight import Answer, is_preflight
+from .layers import Field, RequestCharges, drop_superseded_fields
+from .preflight import PreflightResponse, is_preflight
 from .request import Request
-from .turns import Turns
+from .shared import shared_state_for
+from .turns import PreflightTurns
 
 RequestLimits = Sequence[tuple[str, RequestKey] | tuple[str, RequestKey, int]]
 
@@ -49,7 +49,7 @@ EXPOSE = "Access-Control-Expose-Headers"
 NOT_EXPOSED = ("cache-control", "content-type")  # a page may read these anyway
 
 
-class Gate:
+class MiddlewareLayer:
     """One layer of middleware."""
 
     def __init__(
@@ -78,27 +78,27 @@ class Gate:
         self._policy, self._key, self._cost, self._limits, self._skip = policy, key, cost, limits, skip
         self._fail, self._on_error = fail, on_error
         self._modes_option: Command = (b"WITH", b"MODES") if fail is None else ()
-        self.memory = find_memory(limiter)
-        self.modes = find_modes(limiter)
+        self.shared = shared_state_for(limiter)
+        self.modes = mode_cache_for(limiter)
         self.log = ErrorLog(clock)
 
-    async def enter(self, driver: Driver, request: Request) -> "Visit | None":
+    async def new_check(self, driver: Driver, request: Request) -> "RequestCheck | None":
         """Returns None if the request is skipped. A visit that has begun must be ended."""
-        if self._skip is not None and await _value(self._skip, request):
-            Record.pass_by(request._store, self)
+        if self._skip is not None and await _call_option(self._skip, request):
+            RequestCharges.note_skipped_layer(request._store, self)
             return None
-        return Visit(self, driver, request, Record.join(request._store, self))
+        return RequestCheck(self, driver, request, RequestCharges.register_layer(request._store, self))
 
-    async def list_entries(self, request: Request) -> list[Entry]:
-        warnings = self.memory.warnings
+    async def resolve_limits(self, request: Request) -> list[Entry]:
+        warnings = self.shared.warnings
         if self._limits is not None:
-            limits = await _value(self._limits, request)
+            limits = await _call_option(self._limits, request)
             limits = [(policy, make_key(policy, key, request, warnings), *cost) for policy, key, *cost in limits]
-            return _distinct(entries_of(limits, None, 1))
-        policy: Any = await _value(self._policy, request) if callable(self._policy) else self._policy
-        key = await _value(self._key, request) if self._key is not None else None
-        cost = await _value(self._cost, request) if callable(self._cost) else self._cost
-        return [(encode("policy", policy), make_key(policy, key, request, warnings), units("cost", cost))]
+            return _merge_duplicates(parse_limits(limits, None, 1))
+        policy: Any = await _call_option(self._policy, request) if callable(self._policy) else self._policy
+        key = await _call_option(self._key, request) if self._key is not None else None
+        cost = await _call_option(self._cost, request) if callable(self._cost) else self._cost
+        return [(encode_text("policy", policy), make_key(policy, key, request, warnings), validate_units("cost", cost))]
 
     def choose_options(self, entries: list[Entry], address: bytes) -> Command:
         for _, key, _ in entries:
@@ -106,7 +106,7 @@ class Gate:
                 return b"UNLESSBLOCKED", address, *self._modes_option
         return self._modes_option
 
-    def passes(self, error: StintError, entries: list[Entry]) -> bool:
+    def fails_open(self, error: StintError, entries: list[Entry]) -> bool:
         """Neither a caller nor a wrong password may turn the limit off."""
         if not isinstance(error, Unavailable | UnknownPolicy):
             return False
@@ -114,7 +114,7 @@ class Gate:
             return self._fail == "open"
         return not isinstance(error, Overloaded) and not self.modes.fails_closed(entries)
 
-    async def report(self, error: StintError, request: Request, effect: str) -> None:
+    async def report_error(self, error: StintError, request: Request, effect: str) -> None:
         self.log.write(error, effect)
         if self._on_error is not None:
             try:
@@ -124,67 +124,67 @@ class Gate:
                 self.log.write(failure, "on_error has failed")
 
 
-class Visit:
+class RequestCheck:
     """One request in one layer."""
 
     result = UNLIMITED
     hold: Hold | None = None
-    pending = False  # it is a preflight, and its response must tell whether it is free
+    preflight_pending = False  # it is a preflight, and its response must tell whether it is free
     _checked = False
-    _turns: Turns | None = None  # while it has its address's turn
+    _turns: PreflightTurns | None = None  # while it has its address's turn
     _charged: Sequence[Entry] = ()
 
-    def __init__(self, gate: Gate, driver: Driver, request: Request, record: Record) -> None:
-        self.gate, self.request, self._driver, self._record = gate, request, driver, record
+    def __init__(self, layer: MiddlewareLayer, driver: Driver, request: Request, record: RequestCharges) -> None:
+        self.layer, self.request, self._driver, self._record = layer, request, driver, record
 
     async def begin(self) -> None:
         """Checks the request, unless it is a preflight that may go first."""
         if not is_preflight(self.request):
-            self.result = await self._check(refundable=False)
+            self.result = await self._check_limits(refundable=False)
             return
-        memory, unchecked = self.gate.memory, self._record.unchecked
-        if memory not in unchecked:  # an inner layer follows the outer one, and so does not wait for it
-            turns = memory.find_turns()
-            unchecked[memory] = await turns.take(self.request.address, self._driver)
-            self._turns = turns if unchecked[memory] else None
-        if not unchecked[memory]:
-            self.result = await self._check(refundable=True)
-        self.pending = self.result.allowed
+        shared, unchecked = self.layer.shared, self._record.unchecked
+        if shared not in unchecked:  # an inner layer follows the outer one, and so does not wait for it
+            turns = shared.preflight_turns()
+            unchecked[shared] = await turns.take(self.request.address, self._driver)
+            self._turns = turns if unchecked[shared] else None
+        if not unchecked[shared]:
+            self.result = await self._check_limits(refundable=True)
+        self.preflight_pending = self.result.allowed
 
-    async def conclude(self, answer: Answer | None, adds_to_denials: bool = False) -> None:
+    async def finish_preflight(self, preflight: PreflightResponse | None, adds_to_denials: bool = False) -> None:
         """Takes the response to a pending preflight, if it has one. An inner layer has seen more, so its word counts.
 
         `adds_to_denials` says that the source of its CORS fields adds them to a denial too.
         """
-        self.pending = False
+        self.preflight_pending = False
         if self._record.free is None:
-            self._record.free = answer is not None and bool(answer.is_free)
-        warnings = self.gate.memory.warnings
+            self._record.free = preflight is not None and bool(preflight.is_free)
+        warnings = self.layer.shared.warnings
         try:
             if self._record.free:
-                if answer is not None and answer.has_cors and not adds_to_denials:
-                    warnings.note_inner_cors(self.request)
+                if preflight is not None and preflight.has_cors and not adds_to_denials:
+                    warnings.warn_of_inner_cors(self.request)
                 await self._refund()
             else:
-                if answer is not None and answer.is_meant_for_browser:
-                    warnings.note_charged_preflight(self.request)
-                await self._charge_afterwards()
+                if preflight is not None and preflight.looks_like_cors_response:
+                    warnings.warn_of_charged_preflight(self.request)
+                await self._charge_handled_preflight()
         finally:
             if self._turns is not None:
                 self._turns.release(self.request.address)
 
-    def list_fields(self, present: Iterable[Field] = ()) -> list[Field]:
+    def response_headers(self, present: Iterable[Field] = ()) -> list[Field]:
         """Returns the fields to add to the application's response, which has those that are `present`."""
         raw = self.result._fields
         fields = [(raw[i].decode("latin-1"), raw[i + 1].decode("latin-1")) for i in range(0, len(raw), 2)]
-        return drop_superseded(fields, present) if self.is_layered else fields
+        return drop_superseded_fields(fields, present) if self.has_other_layers else fields
 
     @property
-    def is_layered(self) -> bool:
-        return len(self._record.gates) > 1
+    def has_other_layers(self) -> bool:
+        return len(self._record.layers) > 1
 
-    def list_denial_fields(self) -> list[Field]:
-        fields = self.list_fields()
+    def denial_headers(self) -> list[Field]:
+        fields = self.response_headers()
         if "origin" in self.request.headers:
             exposed = [name for name, _ in fields if name.lower() not in NOT_EXPOSED]
             fields += [(EXPOSE, ", ".join(exposed))] if exposed else []
@@ -192,53 +192,53 @@ class Visit:
 
     async def end(self) -> None:
         """May be called again. A preflight that has not shown to be free by now has reached a handler."""
-        if self.pending:
-            await self.conclude(None)
+        if self.preflight_pending:
+            await self.finish_preflight(None)
         hold = self._take_hold()
         if hold is not None:
             try:
                 await hold.release()
             except StintError as error:
-                await self.gate.report(error, self.request, "a concurrency limit may be inexact")
+                await self.layer.report_error(error, self.request, "a concurrency limit may be inexact")
 
-    def abandon(self) -> None:
+    def release_in_background(self) -> None:
         """Ends the leases without waiting, as the garbage collector must."""
         hold = self._take_hold()
         if hold is not None:
-            hold.abandon()
+            hold.release_in_background()
 
     def _take_hold(self) -> Hold | None:
         hold, self.hold = self.hold, None
         if hold is not None:
-            self._record.forget_leases(self.gate.memory, self._charged, self._driver.leasing)
+            self._record.forget_leases(self.layer.shared, self._charged, self._driver.lease_policies)
         return hold
 
-    async def _check(self, refundable: bool) -> Result:
-        gate, request, memory = self.gate, self.request, self.gate.memory
+    async def _check_limits(self, refundable: bool) -> Result:
+        layer, request, shared = self.layer, self.request, self.layer.shared
         self._checked = True
-        memory.warnings.inspect_address(request)
+        shared.warnings.inspect_address(request)
         entries: list[Entry] = []
         outcome: Result | StintError
         try:
-            entries = await gate.list_entries(request)
+            entries = await layer.resolve_limits(request)
         except StintError as error:
             outcome = error
         else:
-            due = self._record.subtract(memory, entries)
+            due = self._record.subtract_charges(shared, entries)
             if not due:
                 return UNLIMITED
-            options = gate.choose_options(due, request._client.text)
+            options = layer.choose_options(due, request._client.text)
             call, outcome, self.hold = await admit(
-                self._driver, due, options, lambda error: gate.passes(error, entries), refundable
+                self._driver, due, options, lambda error: layer.fails_open(error, entries), refundable
             )
             if call.options_left_out and b"UNLESSBLOCKED" in options:
-                memory.warnings.note_old_server()
+                shared.warnings.warn_of_old_server()
             if isinstance(outcome, Result):
-                gate.modes.learn_modes(due, outcome)
-                self._charged = self._record.add(memory, due, outcome)
+                layer.modes.learn_modes(due, outcome)
+                self._charged = self._record.record_charges(shared, due, outcome)
                 return outcome
-        passes = gate.passes(outcome, entries)
-        await gate.report(outcome, request, "requests pass unlimited" if passes else "requests get 503")
+        passes = layer.fails_open(outcome, entries)
+        await layer.report_error(outcome, request, "requests pass unlimited" if passes else "requests get 503")
         return UNLIMITED if passes else UNAVAILABLE
 
     async def _refund(self) -> None:
@@ -247,25 +247,25 @@ class Visit:
             try:
                 await hold.refund()
             except StintError as error:
-                await self.gate.report(error, self.request, "a preflight may stay charged")
+                await self.layer.report_error(error, self.request, "a preflight may stay charged")
 
-    async def _charge_afterwards(self) -> None:
-        marks_all = self.gate.memory.find_turns().mark(self.request.address)
+    async def _charge_handled_preflight(self) -> None:
+        marks_all = self.layer.shared.preflight_turns().mark_address(self.request.address)
         if marks_all:
-            self.gate.memory.warnings.note_all_marked(self.request)
+            self.layer.shared.warnings.warn_of_all_marked(self.request)
         if not self._checked:
             try:
-                await self._check(refundable=False)
+                await self._check_limits(refundable=False)
             except Exception as error:  # of the application's function; the response is made, and must go out
-                self.gate.log.write(error, "a preflight that has reached a handler is not charged")
+                self.layer.log.write(error, "a preflight that has reached a handler is not charged")
 
 
-async def _value(option: Any, request: Request) -> Any:
+async def _call_option(option: Any, request: Request) -> Any:
     value = option(request)
     return await value if hasattr(value, "__await__") else value
 
 
-def _distinct(entries: list[Entry]) -> list[Entry]:
+def _merge_duplicates(entries: list[Entry]) -> list[Entry]:
     """Two keys can be equal, as when both fall back to the address. Their counter is charged once.
 
     As on the server, it is checked under the tier of the first.

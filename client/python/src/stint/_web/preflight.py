@@ -27,7 +27,7 @@ class Routing(NamedTuple):
     cors_bodies: Sequence[bytes] = ()  # those of its CORS layer's response with this status, if they are not empty
 
 
-class Answer:
+class PreflightResponse:
     """The response to a preflight. It is free only if it is the framework's own or a CORS layer's."""
 
     def __init__(self, status: int, fields: Iterable[Field], routing: Routing) -> None:
@@ -48,7 +48,7 @@ class Answer:
         if routing.has_handler or status == 405:
             self.is_free = not routing.has_handler
 
-    def read_body(self, body: bytes, complete: bool) -> None:
+    def inspect_body(self, body: bytes, complete: bool) -> None:
         """Takes all of the body that has come so far."""
         self._is_empty = self._is_empty or (complete and not body)
         if self.is_free is None and complete:
@@ -57,5 +57,5 @@ class Answer:
             self.is_free = False
 
     @property
-    def is_meant_for_browser(self) -> bool:
+    def looks_like_cors_response(self) -> bool:
         return self._is_ok and self._is_empty and self.has_cors

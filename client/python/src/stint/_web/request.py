@@ -7,12 +7,12 @@ from typing import Any, ClassVar, NamedTuple
 from .address import Address
 
 
-class Cures(NamedTuple):
+class SetupHints(NamedTuple):
     """What the warnings advise under a framework."""
 
     no_address: str
     proxy: str
-    chosen: str
+    spoofable: str
     cors: str
     preflights: str
 
@@ -32,7 +32,7 @@ class Request(ABC):
     path: str
     _client: Address
     _store: MutableMapping[str, Any]  # the scope or the environ, which all layers see
-    _cures: ClassVar[Cures]
+    _hints: ClassVar[SetupHints]
 
     @property
     @abstractmethod

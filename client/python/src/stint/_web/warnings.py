@@ -15,60 +15,60 @@ _FORWARDED_FOR = re.compile(r'(?:^|[,; \t])for="?([^,;" \t]*)', re.IGNORECASE)
 
 class Warnings:
     def __init__(self) -> None:
-        self._given: dict[str, object] = {}
+        self._logged: dict[str, object] = {}
 
     def inspect_address(self, request: Request) -> None:
         client = request._client
         if not client.text:
             if not request._is_from_test_client():
                 text = "a request has no client address, as on a Unix socket, so all such callers count as 0.0.0.0"
-                self._warn("no address", f"{text}. {request._cures.no_address}")
+                self._warn_once("no address", f"{text}. {request._hints.no_address}")
             return
         forwarding = request._find_forwarding()
         if forwarding is None:
             return
-        if not client.is_public and "proxy" not in self._given and _looks_like_proxy(client, forwarding):
+        if not client.is_public and "proxy" not in self._logged and _looks_like_proxy(client, forwarding):
             text = f"the client address {client.text.decode()} looks like a proxy's, so its callers count as one"
-            self._warn("proxy", f"{text}. {request._cures.proxy}")
-        if "chosen" not in self._given and "," in forwarding.x_forwarded_for:
+            self._warn_once("proxy", f"{text}. {request._hints.proxy}")
+        if "chosen" not in self._logged and "," in forwarding.x_forwarded_for:
             after = [hop for hop in _split_hops(client, forwarding)[1] if hop.is_public]
             if after:
-                self._warn(
+                self._warn_once(
                     "chosen",
                     f"the client address may be chosen by the caller, because {after[0].text.decode()} follows it in "
                     "X-Forwarded-For. If that is your own proxy, ignore this. Otherwise callers can evade limits and "
-                    f"blocks. {request._cures.chosen}",
+                    f"blocks. {request._hints.spoofable}",
                 )
 
     def inspect_key(self, key: bytes) -> None:
-        if "key" not in self._given and is_network(key):
-            self._warn(
+        if "key" not in self._logged and is_network(key):
+            self._warn_once(
                 "key",
                 "a function's key is an address, so it shares that address's limit, blocks and exemptions. "
                 "Return None for the client's address, and use stint.header(name) for a key that the caller sends",
             )
 
-    def note_inner_cors(self, request: Request) -> None:
+    def warn_of_inner_cors(self, request: Request) -> None:
         text = "a CORS layer runs after the rate limiter, so a page gets a network error in place of a 429"
-        self._warn("cors", f"{text}. {request._cures.cors}")
+        self._warn_once("cors", f"{text}. {request._hints.cors}")
 
-    def note_charged_preflight(self, request: Request) -> None:
+    def warn_of_charged_preflight(self, request: Request) -> None:
         text = "preflights are charged, because a handler answers them and not a CORS layer"
-        self._warn("charged preflight", f"{text}. {request._cures.preflights}")
+        self._warn_once("charged preflight", f"{text}. {request._hints.preflights}")
 
-    def note_all_marked(self, request: Request) -> None:
+    def warn_of_all_marked(self, request: Request) -> None:
         text = f"preflights are checked first for an hour, because those of {MAX_MARKS} addresses have reached handlers"
-        self._warn("all marked", f"{text}. {request._cures.preflights}")
+        self._warn_once("all marked", f"{text}. {request._hints.preflights}")
 
-    def note_old_server(self) -> None:
-        self._warn(
+    def warn_of_old_server(self) -> None:
+        self._warn_once(
             "old server",
             "blocks of addresses need 0.5 to apply to requests with another key: upgrade every node and sidecar",
         )
 
-    def _warn(self, kind: str, text: str) -> None:
+    def _warn_once(self, kind: str, text: str) -> None:
         mine = object()
-        if self._given.setdefault(kind, mine) is mine:  # atomic, without a lock that a fork could copy
+        if self._logged.setdefault(kind, mine) is mine:  # atomic, without a lock that a fork could copy
             log(text, logging.WARNING)
 
 

@@ -16,30 +16,32 @@ from .._connection.endpoint import Command, Node
 from .._connection.pipeline import Pipeline
 from .._errors import StintError, Unavailable
 from .._log import ErrorLog
-from .reservation import Bill, Item
+from .reservation import CounterState, TrackedCheck
 
-PIPELINE = 128  # renewals in one write
+PIPELINE_SIZE = 128  # renewals in one write
 
 # In seconds:
 MIN_SCAN = 0.05  # between two passes over all accounts
-LINGER = 10.0  # without accounts, after which the thread ends; also its longest sleep, which a suspend would prolong
+IDLE_TIMEOUT = (
+    10.0  # without accounts, after which the thread ends; also its longest sleep, which a suspend would prolong
+)
 
 
-class Timed(Protocol):
+class ScheduledAccount(Protocol):
     """An account, as far as it has timers."""
 
-    bill: Bill
-    due: float
+    tracked: TrackedCheck
+    next_timer: float
 
     @property
     def is_ending(self) -> bool: ...
-    def update_due(self) -> None: ...
-    def run_timers(self, now: float) -> list[Item]: ...
-    def apply_renewal(self, lease: Item, reply: Any, sent: float) -> None: ...
+    def update_next_timer(self) -> None: ...
+    def run_timers(self, now: float) -> list[CounterState]: ...
+    def apply_renewal(self, lease: CounterState, reply: Any, sent: float) -> None: ...
     def flush(self) -> None: ...
 
 
-class Keeper:
+class AccountScheduler:
     def __init__(self, nodes: list[Node], clock: Callable[[], float]) -> None:
         self.clock = clock
         self.log = ErrorLog(clock)
@@ -47,69 +49,69 @@ class Keeper:
         self.lock = threading.RLock()
         self._pid = os.getpid()
         self._pipeline = Pipeline(nodes, clock)
-        self._worker = Worker(self.work)
-        self._accounts: set[Timed] = set()
-        self._changed: deque[Timed] = deque()
+        self._worker = Worker(self.run_step)
+        self._accounts: set[ScheduledAccount] = set()
+        self._changed: deque[ScheduledAccount] = deque()
         self._scan_at = math.inf
         self._linger_until = -math.inf
 
-    def add(self, account: Timed) -> None:
+    def add(self, account: ScheduledAccount) -> None:
         self._accounts.add(account)
-        self._linger_until = self.clock() + LINGER
+        self._linger_until = self.clock() + IDLE_TIMEOUT
         self.reschedule(account)
 
-    def remove(self, account: Timed) -> None:
+    def remove(self, account: ScheduledAccount) -> None:
         self._accounts.discard(account)
 
-    def reschedule(self, account: Timed) -> None:
+    def reschedule(self, account: ScheduledAccount) -> None:
         """Is safe in a finalizer: it waits for nothing, and the thread is running as long as there is an account."""
         self._changed.append(account)
         self._worker.wake()
 
-    def has_ending(self) -> bool:
+    def has_closing_streams(self) -> bool:
         """Whether a stream has ended and is not settled yet, as while its source is being closed."""
         return self._worker.running and any(account.is_ending for account in self._accounts.copy())
 
-    def flush(self, spared: Container[object]) -> None:
+    def flush(self, skip_drivers: Container[object]) -> None:
         """Hands the backlog what the accounts have so far, except those that were opened on a driver in `spared`."""
         for account in self._accounts.copy():
-            if account.bill.driver not in spared:
+            if account.tracked.driver not in skip_drivers:
                 account.flush()
         self._linger_until = -math.inf
         if self._worker.running:
             self._worker.wake()
 
-    def work(self) -> float | None:
+    def run_step(self) -> float | None:
         """Is one step of the worker."""
         now = self.clock()
         accounts = {self._changed.popleft() for _ in range(len(self._changed))}
         for account in accounts:
-            account.update_due()
+            account.update_next_timer()
         if now >= self._scan_at:
             accounts |= self._accounts.copy()
-        self._tend([account for account in accounts if account.due <= now], now)
-        earliest = max(min((account.due for account in accounts), default=math.inf), now + MIN_SCAN)
+        self._run_due_timers([account for account in accounts if account.next_timer <= now], now)
+        earliest = max(min((account.next_timer for account in accounts), default=math.inf), now + MIN_SCAN)
         self._scan_at = earliest if now >= self._scan_at else min(self._scan_at, earliest)
         if not self._accounts and now >= self._linger_until:
             self._pipeline.close()
             return None
-        return min(max(self._scan_at - self.clock(), 0.0), LINGER)
+        return min(max(self._scan_at - self.clock(), 0.0), IDLE_TIMEOUT)
 
-    def _tend(self, accounts: list[Timed], now: float) -> None:
+    def _run_due_timers(self, accounts: list[ScheduledAccount], now: float) -> None:
         renewals = [(account, lease) for account in accounts for lease in account.run_timers(now)]
-        for start in range(0, len(renewals), PIPELINE):
-            batch, sent = renewals[start : start + PIPELINE], self.clock()
-            replies = self._exchange([account.bill.renewal_of(lease) for account, lease in batch])
+        for start in range(0, len(renewals), PIPELINE_SIZE):
+            batch, sent = renewals[start : start + PIPELINE_SIZE], self.clock()
+            replies = self._round_trip([account.tracked.renew_command(lease) for account, lease in batch])
             if os.getpid() != self._pid:  # greenlets survive a fork
                 return
             for (account, lease), reply in zip(batch, replies, strict=True):
                 account.apply_renewal(lease, reply, sent)
         for account in accounts:
-            account.update_due()
+            account.update_next_timer()
 
-    def _exchange(self, commands: list[Command]) -> list[Any]:
+    def _round_trip(self, commands: list[Command]) -> list[Any]:
         try:
             self._pipeline.connect()
         except StintError as error:  # even a wrong password may be one node's only
             return [Unavailable(*error.args)] * len(commands)
-        return [reply for reply, _ in self._pipeline.exchange(commands)]
+        return [reply for reply, _ in self._pipeline.round_trip(commands)]

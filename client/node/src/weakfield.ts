@@ -5,7 +5,7 @@ class Host {
   }
 }
 
-export interface Slot<Key, Value> {
+export interface WeakField<Key, Value> {
   get(key: Key): Value | undefined;
   set(key: Key, value: Value): void;
 }
@@ -16,7 +16,7 @@ export interface Slot<Key, Value> {
  *
  * The value is a private field of its key. A property would reach a subrequest that copies it or inherits from it.
  */
-export function makeSlot<Key extends object, Value>(): Slot<Key, Value> {
+export function makeWeakField<Key extends object, Value>(): WeakField<Key, Value> {
   return class Field extends Host {
     #value: Value | undefined;
 

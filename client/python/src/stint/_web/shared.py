@@ -1,0 +1,26 @@
+"""What all layers of middleware with one limiter know, in all threads and event loops."""
+
+import os
+from weakref import WeakKeyDictionary
+
+from .turns import PreflightTurns
+from .warnings import Warnings
+
+
+class SharedState:
+    def __init__(self) -> None:
+        self.warnings = Warnings()
+        self._turns: dict[
+            int, PreflightTurns
+        ] = {}  # by process ID, because a child does not end its parent's preflights
+
+    def preflight_turns(self) -> PreflightTurns:
+        pid = os.getpid()
+        return self._turns.get(pid) or self._turns.setdefault(pid, PreflightTurns())
+
+
+_states: "WeakKeyDictionary[object, SharedState]" = WeakKeyDictionary()
+
+
+def shared_state_for(limiter: object) -> SharedState:
+    return _states.setdefault(limiter, SharedState())
