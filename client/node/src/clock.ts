@@ -1,12 +1,12 @@
-// The only source of time. Test runners replace timers and clocks, before or after this package is loaded, but the
-// server's time goes on. A fake timer would hang a call, and a jump of a fake clock would pass for an outage or a lost lease.
+// The only source of time. Test runners replace timers and clocks, before or after this package is loaded, but the server's time
+// goes on. A fake timer would hang a call, and a jump of a fake clock would be mistaken for an outage or a lost lease.
 import { Socket } from "node:net";
 import timers from "node:timers";
 import { runInNewContext } from "node:vm";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { IS_WORKERD } from "./runtime.js";
 
-/** It keeps the process alive until `unref` is called. */
+/** A timer, which keeps the process alive until `unref` is called. */
 export interface Timer {
   ref(): this;
   unref(): this;
@@ -21,16 +21,16 @@ interface Timers {
 }
 
 interface Clock extends Timers {
-  /** In milliseconds since the epoch. It also runs while the machine is suspended. */
+  /** Returns milliseconds since the epoch. This clock also runs while the machine is suspended. */
   readWall(): number;
   /** In milliseconds. */
   readMonotonic(): number;
 }
 
-/** The idle timeout of a socket that never connects. It is a native timer that no test runner replaces. */
+/** A timer built on the idle timeout of an unconnected socket, which no test runner replaces. */
 class SocketTimer implements Timer {
   readonly #socket = new Socket();
-  /** A socket's timeout does not keep the process alive, but a port does. */
+  /** Keeps the process alive, which a socket's timeout does not. */
   readonly #port: MessagePort = new MessageChannel().port1;
 
   constructor(callback: () => void, ms: number, repeats: boolean) {
@@ -63,7 +63,7 @@ class SocketTimer implements Timer {
 /** Returns Node's timers as they are now, or substitutes if they have been replaced already. */
 function captureTimers(): Timers {
   const { setTimeout, setInterval, setImmediate, clearTimeout } = timers;
-  // The fakes of node:test have other names, and those of @sinonjs/fake-timers refer to their clock.
+  // Detect fake timers: node:test's have different function names, and @sinonjs/fake-timers adds a `clock` property.
   const native = Object.entries({ setTimeout, setInterval, setImmediate, clearTimeout }).every(([name, f]) => f.name === name && !("clock" in f));
   if (native || IS_WORKERD) return { setTimeout, setInterval, setImmediate, clearTimer: (timer) => clearTimeout(timer as NodeJS.Timeout | undefined) };
   return {
@@ -78,10 +78,10 @@ function captureClocks(): Omit<Clock, keyof Timers> {
   // eslint-disable-next-line no-restricted-globals, no-restricted-properties -- workerd has no contexts, and its uptime is always 0
   if (IS_WORKERD) return { readWall: Date.now, readMonotonic: performance.now.bind(performance) };
   return {
-    readWall: runInNewContext("Date.now") as () => number, // a new context has a Date of its own
+    readWall: runInNewContext("Date.now") as () => number, // a new context has its own Date, which is not faked
     readMonotonic: () => process.uptime() * 1000,
   };
 }
 
-/** The package's own tests replace its members to run in virtual time. */
+/** The package's timers and clocks. The package's own tests replace the members to run in virtual time. */
 export const clock: Clock = { ...captureTimers(), ...captureClocks() };

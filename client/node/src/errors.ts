@@ -13,10 +13,13 @@ export class Unavailable extends StintError {
   override name = "Unavailable";
 }
 
-/** The server decides other calls, but had no time for this one. It is no outage, or a flood would turn every limit off. */
+/**
+ * The server is deciding other calls, but too slowly to reach this call in time. This is not treated as an outage, because a
+ * flood could then make every limit fail open.
+ */
 export class Overloaded extends Unavailable {}
 
-/** An unexpected exception in this package or in ioredis. It is no outage, so middleware does not fail open. */
+/** An unexpected exception in this package or in ioredis. Middleware does not fail open on this error. */
 export class InternalError extends StintError {
   override name = "InternalError";
 }
@@ -41,7 +44,7 @@ export class UnknownPolicy extends StintError {
   override name = "UnknownPolicy";
 }
 
-/** The call is wrong, and a retry would not help. */
+/** The call is invalid, and a retry would not help. */
 export class InvalidRequest extends StintError {
   override name = "InvalidRequest";
 }
@@ -56,20 +59,20 @@ export class Denied extends StintError {
   }
 }
 
-/** A lease expired or was released while its block ran, so another job may have taken its place. */
+/** A lease expired or was released while its callback ran, so another job may have taken its concurrency slot. */
 export class LeaseLost extends StintError {
   override name = "LeaseLost";
 }
 
-// Bundles can each have a copy of the package and share a limiter, so `instanceof` tests a mark that all copies have.
-// The marks are named after these keys, because a minifier renames classes.
+// Several bundled copies of the package can share a limiter, so `instanceof` tests for a global symbol that all copies use. The
+// symbols are named after these keys, because a minifier renames classes.
 const CLASSES = { StintError, Unavailable, Overloaded, InternalError, OutOfMemory, AuthError, UnknownPolicy, InvalidRequest, Denied, LeaseLost };
 for (const [name, type] of Object.entries(CLASSES)) {
   const mark = Symbol.for(`stint.${name}`);
   Object.defineProperty(type.prototype, mark, { value: true });
   Object.defineProperty(type, Symbol.hasInstance, {
     value(this: unknown, value: Record<symbol, unknown> | undefined): boolean {
-      // A subclass of the application inherits this method.
+      // An application's subclass inherits this method, and must get the standard `instanceof` behavior.
       return this === type ? value?.[mark] === true : Function.prototype[Symbol.hasInstance].call(this, value);
     },
   });
@@ -83,7 +86,10 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
   }
 }
 
-/** The server checks the exact length. A huge argument must not reach it, because it would close the shared connection. */
+/**
+ * Validates a string argument. The server checks the exact length; this only stops a huge argument, which would make the server
+ * close the shared connection.
+ */
 export function checkName(label: string, name: unknown): string {
   if (typeof name !== "string") throw new InvalidRequest(`a ${label} is a string, not of type ${typeof name}`);
   if (name === "" || name.length > MAX_KEY) throw new InvalidRequest(`a ${label} has 1 to ${MAX_KEY} bytes, not ${Buffer.byteLength(name)}`);

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Request, RequestHandler } from "express";
-import "./index.js"; // loads all that needs Node's modules: see runtime.ts
+import "./index.js"; // first load the code that needs Node's built-in modules; see runtime.ts
 import { makeWeakField } from "./weakfield.js";
 import { addFields } from "./web/fields.js";
 import { forgetCharges } from "./web/layers.js";
@@ -17,7 +17,7 @@ interface Router {
   handle: (req: IncomingMessage, res: ServerResponse) => void;
 }
 
-/** Express's additions to a request, which one of plain `http` lacks. */
+/** The fields that Express adds to a request. A plain `http` request lacks them. */
 interface ExpressFields {
   /** Express 4 has `_router`, and throws if `router` is read. */
   app?: { settings?: Record<string, unknown>; _router?: unknown; router?: unknown };
@@ -61,18 +61,18 @@ export function rateLimit(options: RateLimitOptions): PlainHandler & RequestHand
         res.statusCode = verdict.status;
         res.end(verdict.body);
       })
-      // To next, a falsy value and "route" are no errors, and the request would pass.
+      // Wrap non-objects, because `next` does not treat a falsy value or "route" as an error, and would let the request pass.
       .catch((error: unknown) => next(typeof error === "object" && error ? error : new Error(String(error))));
   };
 }
 
 const watched = new WeakSet<Router>();
-/** The main routers of the apps in which a request has met a limiter, outermost first. */
+/** For each request, the main routers of the apps in which it has passed through a limiter, outermost first. */
 const visited = makeWeakField<IncomingMessage, Router[]>();
 
 /**
- * A request that enters such an app again is a subrequest. Nothing on the request shows that: with the same URL twice,
- * it looks like one that goes through several routers.
+ * Detects subrequests by watching for the request to re-enter the app's main router. The request itself shows no sign: a
+ * subrequest for the same URL looks like a request that passes through several routers.
  */
 function watchSubrequests(req: Request): void {
   const { app } = req as ExpressFields;
@@ -90,7 +90,7 @@ function forgetChargesOnReentry(router: Router): void {
   intercept(router, "handle", (req, res) => {
     const routers = visited.get(req as IncomingMessage);
     if (!routers?.includes(router)) return;
-    routers.length = routers.indexOf(router) + 1; // or an inner app would begin another subrequest
+    routers.length = routers.indexOf(router) + 1; // forget the inner apps, or re-entering them would count as another subrequest
     forgetCharges(res as ServerResponse);
   });
 }
@@ -98,7 +98,10 @@ function forgetChargesOnReentry(router: Router): void {
 /** Several limiters share one observer of a request. */
 const observed = makeWeakField<Request, HandlerEvidence>();
 
-/** A route is no proof of a handler, because `app.options("/", cors())` is one too. What counts is who sets the CORS fields. */
+/**
+ * Tracks which layer sets the CORS headers. A matched route does not prove that a handler ran, because `app.options("/", cors())`
+ * is also a route.
+ */
 function observeLayers({ request, response }: Exchange<Request>): HandlerEvidence {
   const known = observed.get(request);
   if (known) return known;
@@ -122,9 +125,9 @@ function observeLayers({ request, response }: Exchange<Request>): HandlerEvidenc
     ranHandler: () => false,
     isFrameworkResponse: ({ status, body, ended, hasAllow, repeatsAllow }) => {
       if (repeatsAllow) return true;
-      // On plain `http`, these may come from any router. Express itself never sends them.
+      // On plain `http`, any router may send a 405, or an empty response with Allow. Express itself sends neither.
       if (req.app === undefined) return status === 405 || (hasAllow && ended && body === "");
-      // Express removes `next` when its router is through. A 404 before that is a handler's, and so is one with another text.
+      // Express removes `next` when its router has finished. A 404 before that, or with a different body, comes from a handler.
       return status === 404 && req.route === undefined && req.next === undefined && body.includes("Cannot OPTIONS ");
     },
     mayBeCorsLayer: () => !inheritsCors,
@@ -133,5 +136,5 @@ function observeLayers({ request, response }: Exchange<Request>): HandlerEvidenc
   return evidence;
 }
 
-// As in index.ts.
+// Supports default imports in code that is compiled to CommonJS.
 export * as default from "./express.js";

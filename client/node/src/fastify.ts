@@ -1,5 +1,5 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest, HookHandlerDoneFunction, RouteHandlerMethod } from "fastify";
-import "./index.js"; // loads all that needs Node's modules: see runtime.ts
+import "./index.js"; // first load the code that needs Node's built-in modules; see runtime.ts
 import { makeWeakField } from "./weakfield.js";
 import { addFields } from "./web/fields.js";
 import { type Exchange, type Framework, MiddlewareLayer, type MiddlewareOptions, type Verdict } from "./web/middleware.js";
@@ -11,7 +11,9 @@ export { header } from "./web/keys.js";
 const HOOKS = ["onRequest", "preValidation", "preHandler"] as const;
 
 export type RateLimitOptions = MiddlewareOptions<FastifyRequest> & {
-  /** When to check. By default `onRequest`, before the body is read. Choose a later hook if the key comes from one. */
+  /**
+   * When to check. By default `onRequest`, before the body is read. Choose a later hook if the key depends on an earlier hook.
+   */
   hook?: (typeof HOOKS)[number];
 };
 
@@ -26,11 +28,11 @@ const HINTS: SetupHints = {
 
 const FASTIFY: Framework<FastifyRequest> = {
   hints: () => HINTS,
-  trustsEveryProxy: () => false, // Fastify does not show its option
+  trustsEveryProxy: () => false, // Fastify does not expose its trustProxy option
   observePreflight: observeHooks,
 };
 
-/** The requests of OPTIONS that have got as far as their route's handler. */
+/** The OPTIONS requests that have reached their route's handler. */
 const handled = makeWeakField<FastifyRequest, true>();
 
 /** Returns a hook for single routes. The client's address is `request.ip`, which follows the option `trustProxy`. */
@@ -45,7 +47,7 @@ export function rateLimit(app: FastifyInstance, { hook = "onRequest", ...options
     if (!HOOKS.includes(hook)) throw new TypeError(`the option hook must be one of ${HOOKS.join(", ")}`);
     const layer = new MiddlewareLayer(options, FASTIFY);
     const isLast = hook === "preHandler";
-    // All three take the same function.
+    // The cast is safe, because all three hooks have the same signature.
     app.addHook(hook as "onRequest", makeHook((exchange) => layer.decide(exchange, isLast && reachesHandler(exchange.request))));
     if (!isLast) {
       // A later hook may answer a preflight, which is therefore checked only when its handler is next.
@@ -57,7 +59,7 @@ export function rateLimit(app: FastifyInstance, { hook = "onRequest", ...options
   });
 }
 
-/** With a callback, the handler cannot run after a denial, however long the onSend hooks take. */
+/** Builds a callback-style hook, so that the handler cannot run after a denial, however long the onSend hooks take. */
 function makeHook(decide: (exchange: Exchange<FastifyRequest>) => Promise<Verdict>): Hook {
   return (request, reply, done) => {
     const exchange = { request, incoming: request.raw, response: reply.raw, reply, ip: request.ip };
@@ -66,13 +68,14 @@ function makeHook(decide: (exchange: Exchange<FastifyRequest>) => Promise<Verdic
         if (reply.sent) return;
         addFields(exchange, verdict);
         if (verdict.allowed) done();
-        else reply.code(verdict.status).send(Buffer.from(verdict.body)); // to a string, Fastify would add a charset
+        else reply.code(verdict.status).send(Buffer.from(verdict.body));
+          // A Buffer, because Fastify would add a charset for a string.
       })
       .catch((error: unknown) => done(error instanceof Error ? error : new Error(String(error))));
   };
 }
 
-/** Reports whether a request of OPTIONS has a route of the application, and @fastify/cors will not answer it first. */
+/** Reports whether an OPTIONS request matches an application route, and @fastify/cors will not respond first. */
 function reachesHandler(request: FastifyRequest & { corsPreflightEnabled?: boolean }): boolean {
   if (request.method !== "OPTIONS" || request.is404 || isCorsRoute(request)) return false;
   const corsIsOff = (request.routeOptions.config as { cors?: unknown }).cors === false;
@@ -85,7 +88,7 @@ function observeHooks(exchange: Exchange<FastifyRequest & { corsPreflightEnabled
   const hasCorsRoute = isCorsRoute(request);
   const isUnrouted = request.is404 || hasCorsRoute;
   const inheritsCors = hasPreflightFields(reply);
-  // Fields that an onSend hook adds are on every response.
+  // Read the headers at `send`, because those that an onSend hook adds later are on every response and prove nothing.
   let sendsCors: boolean | undefined;
   intercept(reply, "send", () => (sendsCors ??= hasPreflightFields(reply)));
   return {
@@ -110,7 +113,8 @@ function watchHandler(handler: RouteHandlerMethod): RouteHandlerMethod {
   return function (request, reply) {
     if (request.method === "OPTIONS") handled.set(request, true);
     const result: unknown = handler.call(this, request, reply);
-    // Fastify leaves the response open if an async handler returns nothing to a caller who has gone, and so its lease would stay.
+    // If an async handler returns nothing after the caller has disconnected, Fastify leaves the response open. Destroy the
+    // response to release its lease.
     if (result instanceof Promise) {
       const close = (value: unknown) => value === undefined && (request.raw.aborted || request.socket.destroyed) && reply.raw.destroy();
       result.then(close, () => {}); // Fastify handles the error
@@ -122,5 +126,5 @@ function watchHandler(handler: RouteHandlerMethod): RouteHandlerMethod {
 // Without this, the hook would apply only to routes that the plugin itself adds.
 Object.assign(rateLimit, { [Symbol.for("skip-override")]: true, [Symbol.for("fastify.display-name")]: "stint" });
 
-// As in index.ts.
+// Supports default imports in code that is compiled to CommonJS.
 export * as default from "./fastify.js";

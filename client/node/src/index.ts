@@ -1,4 +1,4 @@
-// The package is CommonJS alone, which `import` loads too.
+// The package ships only as CommonJS, which `import` can also load.
 import { removeRequireShim } from "./runtime.js";
 
 export { addressKey } from "./web/address.js";
@@ -12,7 +12,7 @@ export type { GrantOptions, OverrideOptions } from "./calls/plans.js";
 export type { Costs, Reservation } from "./reservations/reservation.js";
 export type { Limit, LimitResult, Override, Period, Result } from "./result.js";
 export type { UnsettledReason } from "./calls/settlement.js";
-// Compilers to CommonJS accept a default import, and look for it here.
+// Supports default imports in code that is compiled to CommonJS.
 export * as default from "./index.js";
 
 removeRequireShim();

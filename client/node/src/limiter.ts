@@ -26,11 +26,11 @@ const RESERVATION_TTL_MS = 600_000;
 
 export interface LimiterOptions {
   /**
-   * The longest that a call waits for its decision. Set it if request handlers call the limiter. Without it, a direct call
-   * waits its turn for as long as the server is deciding, and 5000 applies to middleware and in an outage.
+   * The max time that a call waits for its decision. Set it if request handlers call the limiter. By default, a direct call stays
+   * queued for as long as the server makes progress, and 5000 ms applies to middleware and during an outage.
    */
   timeoutMs?: number;
-  /** Whether checks carry an ID, with which a retry counts once. By default true. */
+  /** Whether checks carry a request ID, so that a retry is charged only once. By default true. */
   requestIds?: boolean;
   /** Options for `tls.connect`, for rediss:// URLs. */
   tls?: ConnectionOptions;
@@ -38,7 +38,7 @@ export interface LimiterOptions {
   onUnsettled?: (unsettled: Unsettled) => unknown;
   /** How many settlements and cancellations can wait for the end of an outage. By default 10,000. */
   maxUnsettled?: number;
-  /** For how long `close` and an orderly exit wait for those. By default 10,000. */
+  /** How long `close` and a graceful exit wait for queued settlements and cancellations. By default 10,000. */
   flushTimeoutMs?: number;
 }
 
@@ -48,27 +48,36 @@ export interface PeekOptions {
 }
 
 export interface ReserveOptions {
-  /** The time within which the block must end for its cost to be settled. By default 10 minutes. */
+  /** The time within which the callback must end for its cost to be settled. By default 10 minutes. */
   ttlMs?: number;
-  /** Ends the delay of a leaky bucket, and cancels the reservation. A block that throws after the abort pays the estimate. */
+  /**
+   * Aborting during a leaky bucket's delay cancels the reservation. A callback that throws after the abort is charged the
+   * estimate.
+   */
   signal?: AbortSignal;
-  /** Names this attempt, so that another process can settle it. An ID that was used before is an InvalidRequest. */
+  /** A request ID for this attempt, with which another process can settle it. Reusing an ID throws InvalidRequest. */
   id?: string;
 }
 
 export interface OpenOptions {
-  /** The time within which the reservation must end. A stream that lasts longer is settled just before. By default 10 minutes. */
+  /**
+   * The time within which the reservation must end. A stream that lasts longer is settled just before this TTL expires. By
+   * default 10 minutes.
+   */
   ttlMs?: number;
-  /** Cancels the reservation until `open` has returned it. Later it ends the metered stream, which pays for what has come. */
+  /**
+   * Aborting before `open` returns cancels the reservation. A later abort ends the metered stream, and the chunks read so far are
+   * charged.
+   */
   signal?: AbortSignal;
-  /** Names this attempt, so that another process can settle it. An ID that was used before is an InvalidRequest. */
+  /** A request ID for this attempt, with which another process can settle it. Reusing an ID throws InvalidRequest. */
   id?: string;
 }
 
 export interface WaitOptions {
   /** By default 1. */
   cost?: number;
-  /** The longest wait for a turn, also in an outage. By default there is no bound. */
+  /** The max time to wait, even during an outage. By default there is no limit. */
   timeoutMs?: number;
   signal?: AbortSignal;
 }
@@ -78,7 +87,10 @@ type Block<T> = (reservation: Reservation) => T | PromiseLike<T>;
 /** A client of stint. Make one for the process and share it. It connects at the first call. */
 export class Limiter {
   readonly #transport: Transport;
-  /** The reply to a grant waits for the server's disk, and so does every later command on its connection. */
+  /**
+   * Grants use a separate connection, because the reply to a grant waits for the server's disk, which would delay every later
+   * command on the same connection.
+   */
   readonly #grants: Transport;
   readonly #requestIds: boolean;
   readonly #ttlMs: number;
@@ -120,12 +132,12 @@ export class Limiter {
     for (const policy of policies) checkName("policy", policy);
     const outcomes = await Promise.allSettled(policies.map((policy) => this.#policies.requirePolicy(this.#transport, this.#makeCheck, policy)));
     const errors = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as Error] : []));
-    // An application may start in spite of an outage, which must therefore hide no other error.
+    // Throw configuration errors first, because an application may catch Unavailable and start anyway.
     const worst = errors.find((error) => !(error instanceof Unavailable)) ?? errors[0];
     if (worst) throw worst;
   }
 
-  /** Checks a request against a policy, and charges it if it is allowed. A denial is no error: test `allowed`. */
+  /** Checks a request against a policy, and charges it if it is allowed. A denial does not throw: test `allowed`. */
   limit(policy: string, key: string, cost?: number): Promise<Result>;
   /** Checks a request against up to 64 limits. If one denies, none is charged. */
   limit(limits: readonly Limit[]): Promise<Result>;
@@ -150,7 +162,7 @@ export class Limiter {
     return this.#sendCheck(call, [{ policy: "", key, cost }], parseThrottle);
   }
 
-  /** Returns what a key has used of a calendar quota: the current period, and then those of its history. */
+  /** Returns a key's usage of a calendar quota: the current period, and then past periods. */
   async usage(policy: string, key: string): Promise<Period[]> {
     this.#throwIfClosed();
     return parseUsage(await this.#transport.send(new Call("usage", [checkName("policy", policy), checkName("key", key)], Infinity)));
@@ -176,9 +188,10 @@ export class Limiter {
   }
 
   /**
-   * Charges an estimate, runs the block, and then settles the cost that the block has recorded. Without one, the
-   * estimate stays if the block returns or is aborted, and is given back if it throws. In an array, a limit without a cost
-   * counts the attempt even then. Throws Denied instead of running the block. For work that streams, use `open`.
+   * Charges an estimate, runs the callback `block`, and then settles the cost that the callback has recorded. If no cost was
+   * recorded, the estimate stays charged when the callback returns or is aborted, and is refunded when it throws. A limit that is
+   * listed in an array without a cost is charged 1 even then. If the request is denied, throws Denied without running the
+   * callback. For work that streams, use `open`.
    */
   reserve<T>(policy: string, key: string, cost: number, block: Block<T>): Promise<T>;
   reserve<T>(policy: string, key: string, cost: number, options: ReserveOptions, block: Block<T>): Promise<T>;
@@ -194,8 +207,8 @@ export class Limiter {
   }
 
   /**
-   * Charges an estimate or throws Denied, and waits out a leaky bucket's delay. The reservation outlives its handler, as
-   * that of a streamed response must. End it with `meter`, `settle` or `cancel`.
+   * Charges an estimate or throws Denied, and waits out a leaky bucket's delay. The reservation can outlive the request handler,
+   * as needed for a streamed response. End it with `meter`, `settle` or `cancel`.
    */
   open(policy: string, key: string, cost: number, options?: OpenOptions): Promise<OpenReservation>;
   open(limits: readonly Limit[], options?: OpenOptions): Promise<OpenReservation>;
@@ -235,8 +248,8 @@ export class Limiter {
   }
 
   /**
-   * Runs the block under a lease of a concurrency policy, which is renewed meanwhile. Throws Denied if there is no place.
-   * If the lease is lost, the signal is aborted, and LeaseLost is thrown when the block ends.
+   * Runs the callback `block` while holding and renewing a lease of a concurrency policy. Throws Denied if no slot is free. If
+   * the lease is lost, the signal is aborted, and LeaseLost is thrown when the callback ends.
    */
   async lease<T>(policy: string, key: string, block: (signal: AbortSignal) => T | PromiseLike<T>): Promise<T> {
     checkCallback(block);
@@ -250,8 +263,8 @@ export class Limiter {
   }
 
   /**
-   * Adds units to a calendar quota for the current period, or with `keep` until they are spent. Negative units take grants
-   * back. Returns false if the ID has been counted before, which may have been by an attempt whose reply was lost.
+   * Adds units to a calendar quota for the current period, or with `keep` until they are spent. Negative units take grants back.
+   * Returns false if the ID was already applied, possibly by an attempt whose reply was lost.
    */
   async grant(policy: string, key: string, units: number, options: GrantOptions): Promise<boolean> {
     const call = makeGrant(policy, key, units, options);
@@ -259,13 +272,16 @@ export class Limiter {
     try {
       return Number(await sendChange(this.#grants, call)) === 1;
     } catch (error) {
-      // In an outage, the dials of two transports could overlap without end, and keep the process alive.
+      // Stop redialing. In an outage, the dials of two transports could overlap forever and keep the process alive.
       this.#grants.disconnect();
       throw error;
     }
   }
 
-  /** Gives a key a limit like "100000 month", a raise like "x10" or "+500", "open", or a billing day like "day 15". A block stays. */
+  /**
+   * Gives a key a limit like "100000 month", a raise like "x10" or "+500", "open", or a billing day like "day 15". Blocks are
+   * kept.
+   */
   async override(policy: string, key: string, limit: string, options: OverrideOptions = {}): Promise<void> {
     await this.#sendChange(makeOverride(policy, key, limit, options));
   }
@@ -275,7 +291,7 @@ export class Limiter {
     await this.#sendChange(makeOverrideDel(policy, key, "KEEPDAY", "KEEPBLOCK"));
   }
 
-  /** Denies all requests of a key under a policy, for `durationMs` or until `unblock`. A longer block stays. */
+  /** Denies all requests of a key under a policy, for `durationMs` or until `unblock`. An existing longer block is kept. */
   async block(policy: string, key: string, options: OverrideOptions = {}): Promise<void> {
     await this.#sendChange(makeBlock(policy, key, options));
   }
@@ -292,8 +308,8 @@ export class Limiter {
   }
 
   /**
-   * Settles metered streams at what they have counted, waits for the outstanding calls, flushes the settlements that wait, and
-   * disconnects. Other reservations are settled when they end.
+   * Settles metered streams at their cost so far, waits for outstanding calls, flushes queued settlements, and disconnects. Other
+   * reservations are settled when they end.
    */
   async close(): Promise<void> {
     this.#closed = true;
@@ -302,12 +318,12 @@ export class Limiter {
     await Promise.all([this.#transport.close(), this.#grants.close()]);
   }
 
-  /** @internal What middleware needs. */
+  /** @internal The limiter's components that middleware uses. */
   get parts() {
     return { policies: this.#policies, transport: this.#transport, backlog: this.#backlog, makeCheck: this.#makeCheck };
   }
 
-  /** Sends a check. Unless it is allowed, what it may have been charged is cancelled in the background. */
+  /** Sends the check. After a denial or an error, cancels any charges in the background. */
   async #sendCheck(call: Call, limits: Limits, parse = parseCheck): Promise<Result> {
     try {
       const result = parse(await this.#transport.send(call));
@@ -342,7 +358,7 @@ export class Limiter {
     } catch (error) {
       const lost = tracked.signal.reason as Error | undefined;
       const interrupted = lost !== undefined && (error === lost || (error as Error | undefined)?.cause === lost);
-      // A caller who hangs up still pays.
+      // A caller who disconnects is still charged.
       if (started && (interrupted || signal?.aborted || isAbort(error))) tracked.defaultToEstimates();
       else if (started) tracked.defaultToCosts(onFailure);
       await tracked.end();
@@ -407,7 +423,7 @@ function checkLimit({ policy, key, cost = 1 }: { policy: unknown; key: unknown; 
   return { policy: checkName("policy", policy), key: checkName("key", key), cost: checkCost(cost) };
 }
 
-/** Checks the arguments of `open`, and those of `reserve` without its block. Throws if the signal is aborted already. */
+/** Validates the arguments of `open`, or of `reserve` without its callback. Throws if the signal is already aborted. */
 function parseReservation(first: string | readonly Limit[], rest: unknown[]) {
   const limits = Array.isArray(first) ? parseLimits(first) : parseLimits(first, rest.shift(), rest.shift());
   const onFailure = typeof first === "string" ? [0] : first.map(({ cost }) => (cost === undefined ? 1 : 0));

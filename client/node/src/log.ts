@@ -9,7 +9,7 @@ export class Log {
     console.error(`stint: ${message}`);
   }
 
-  /** Writes one line per kind in 10 s at most, because an outage fails every request and would bury its own cause. */
+  /** Writes at most one line per kind every 10 s, so that an outage, which fails every request, does not flood the log. */
   error(kind: string, message: string): void {
     const last = this.#kinds.get(kind);
     const now = clock.readWall();

@@ -1,6 +1,6 @@
 // The names of policies and counters. A check may name a tier, as in quota@pro, but all tiers share one counter.
 
-/** Follows the server's rule: a leading @ begins the name of a rule, and an inline limit has no tier. */
+/** Removes the @tier suffix as the server does: a leading @ starts a rule name, and an inline limit has no tier. */
 export function stripTier(policy: string): string {
   const at = policy.indexOf("@");
   return at <= 0 || policy.lastIndexOf(":", at) >= 0 ? policy : policy.slice(0, at);

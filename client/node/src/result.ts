@@ -1,6 +1,6 @@
 import { stripTier } from "./names.js";
 
-/** A request's claim on one limit. */
+/** One limit to check a request against. */
 export interface Limit {
   /** The name of a policy, with a tier as in `api@pro` or without, or an inline limit such as `token-bucket:20:100/m`. */
   policy: string;
@@ -13,7 +13,7 @@ export type Limits = readonly Required<Limit>[];
 
 /** The decision of one limit. */
 export interface LimitResult {
-  /** Without its tier. */
+  /** The policy's name, without the tier. */
   readonly policy: string;
   readonly allowed: boolean;
   readonly limit: number;
@@ -30,13 +30,16 @@ export interface LimitResult {
   readonly lease?: string | null;
 }
 
-/** A decision. `limit`, `remaining`, `resetMs` and `reason` are of the limit that denied, or else of the one with the least remaining. */
+/**
+ * A decision. `limit`, `remaining`, `resetMs` and `reason` describe the limit that denied the request or, if it is allowed, the
+ * limit with the fewest units remaining.
+ */
 export interface Result extends Omit<LimitResult, "policy" | "lease"> {
   /** The HTTP status for the caller: 200, 429 or 503. */
   readonly status: number;
   /** The HTTP headers for the caller, with names in lower case. */
   readonly headers: Readonly<Record<string, string>>;
-  /** The problem document of a denial, or "". */
+  /** The HTTP response body for a denial (JSON problem details), or else "". */
   readonly body: string;
   /** The decision of each limit, in the order of the call. */
   readonly limits: readonly LimitResult[];
@@ -53,21 +56,24 @@ export interface Period {
   readonly limit: number;
   readonly remaining: number;
   readonly exempt: number;
-  /** The part of `limit` that comes from grants, including kept ones. */
+  /** The part of `limit` that comes from grants, including grants made with `keep`. */
   readonly granted?: number;
   /** The part of `used` that the allowance did not cover. Grants pay for it. */
   readonly overage?: number;
-  /** The part of `used` whose final cost came by a settlement. Absent without a history, and for a period that began before the upgrade. */
+  /**
+   * The part of `used` whose final cost was set by a settlement. Absent without a usage history, and for a period that began
+   * before the upgrade to 0.6.
+   */
   readonly settled?: number;
-  /** What is left now of kept grants, which may be below 0. It is 0 in past periods. */
+  /** The current balance of grants made with `keep`, which may be negative. It is 0 in past periods. */
   readonly kept?: number;
 }
 
 /** One layer of a key's overrides. */
 export interface Override {
-  /** In the server's words, like `100000 month`, `x10` or `BLOCK`. */
+  /** The limit in the server's syntax, like `100000 month`, `x10` or `BLOCK`. */
   readonly limit: string;
-  /** Null if it has no end. */
+  /** Null if the override never expires. */
   readonly endsInMs: number | null;
   readonly note: string;
 }
@@ -107,7 +113,7 @@ export function parseUsage(reply: unknown): Period[] {
     remaining: Number(remaining),
     exempt: Number(exempt),
     ...(granted !== undefined && { granted: Number(granted), overage: Number(overage), kept: Number(kept) }),
-    // Not null, which would count as 0 in `used - settled`.
+    // Omit the field instead of using null, which would count as 0 in `used - settled`.
     ...(settled !== null && { settled: Number(settled) }),
   }));
 }
@@ -121,7 +127,7 @@ export function parseOverrides(reply: unknown): Override[] {
   });
 }
 
-/** Returns a value of a map, which arrives as names and values in turn. */
+/** Looks up a name in a map reply, which is an array of alternating names and values. */
 function findField(map: unknown, name: string): unknown {
   return (map as unknown[]).find((_, i, all) => i % 2 === 1 && all[i - 1] === name);
 }
@@ -131,7 +137,10 @@ function parseMsOrInfinity(ms: Int): number {
   return Number(ms) < 0 ? Infinity : Number(ms);
 }
 
-/** Reports whether a reason is that of a server's failure mode, whose answers leave no receipt. `error` comes only in a denial by another limit. */
+/**
+ * Reports whether a reason comes from a server's failure mode, which leaves no receipt. `error` appears only when another limit
+ * denies the request.
+ */
 export function isFailureModeReason(reason: string): boolean {
   return reason === "open" || reason === "closed" || reason === "local" || reason === "error";
 }
@@ -141,7 +150,10 @@ export function hasFailureModeRow(reply: unknown[]): boolean {
   return Array.isArray(rows) && rows.some((row: Row | null) => row !== null && isFailureModeReason(row[6]));
 }
 
-/** The server has a handful of header names. A string that has been a property name before is much faster as one. */
+/**
+ * Caches the server's few header names in lower case. A string that was already used as a property name is much faster to use
+ * again.
+ */
 const headerNames = new Map<string, string>();
 
 function lowerCase(name: string): string {

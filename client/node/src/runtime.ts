@@ -1,4 +1,4 @@
-// What differs where the package does not run as CommonJS in Node. index.ts loads this file first.
+// Workarounds for environments other than CommonJS on Node. index.ts loads this file first.
 declare const navigator: { userAgent?: string } | undefined;
 
 export const IS_WORKERD = typeof navigator === "object" && navigator.userAgent === "Cloudflare-Workers";
@@ -7,7 +7,7 @@ export const IS_WORKERD = typeof navigator === "object" && navigator.userAgent =
 const needsRequireShim = !canRequire() && !("require" in globalThis);
 if (needsRequireShim) Object.assign(globalThis, { require: requireBuiltin });
 
-/** Removes that global. Loading is synchronous, so the application never sees it. */
+/** Removes the temporary global `require`. Loading is synchronous, so the application never sees it. */
 export function removeRequireShim(): void {
   if (needsRequireShim) Reflect.deleteProperty(globalThis, "require");
 }

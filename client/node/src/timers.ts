@@ -1,10 +1,11 @@
 import { clock, type Timer } from "./clock.js";
 import { makeWeakField } from "./weakfield.js";
 
-/** The longest delay of setTimeout, which takes a longer one for 1 ms. */
+/** The max delay of setTimeout, which treats a longer delay as 1 ms. */
 export const MAX_TIMER_MS = 2 ** 31 - 1;
 
-// Thousands of waiters may share one signal, and Node warns of a leak from its eleventh listener.
+// Each signal gets one real listener, because thousands of waiters may share a signal, and Node warns of a leak above ten
+// listeners.
 const listeners = makeWeakField<AbortSignal, Set<() => void>>();
 
 function listenersOf(signal: AbortSignal): Set<() => void> {
@@ -16,7 +17,10 @@ function listenersOf(signal: AbortSignal): Set<() => void> {
   return all;
 }
 
-/** `pipeline` throws the second kind when the caller of a streamed response hangs up. */
+/**
+ * Reports whether an error is an abort. `pipeline` throws ERR_STREAM_PREMATURE_CLOSE when the caller of a streamed response
+ * disconnects.
+ */
 export function isAbort(error: unknown): boolean {
   const { name, code } = (error ?? {}) as NodeJS.ErrnoException;
   return name === "AbortError" || code === "ERR_STREAM_PREMATURE_CLOSE";
@@ -28,7 +32,7 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   return () => all.delete(listener);
 }
 
-/** Settles as the promise does, or rejects with the reason of the signal if that is aborted first. */
+/** Returns the promise's outcome, or rejects with the signal's reason if the signal is aborted first. */
 export function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (!signal) return promise;
   return new Promise((resolve, reject) => {

@@ -11,10 +11,11 @@ export interface WeakField<Key, Value> {
 }
 
 /**
- * Is a WeakMap for keys that live as long as a request. If a value of a real one leads back to its key, V8's young
- * collections cannot free that request, and copy it to the old generation.
+ * Returns a replacement for a WeakMap whose keys live as long as a request. If a real WeakMap's value refers back to its key,
+ * V8's minor GC cannot free the request, and promotes it to the old generation.
  *
- * The value is a private field of its key. A property would reach a subrequest that copies it or inherits from it.
+ * The value is stored in a private field of the key. An ordinary property would leak into a subrequest that copies or inherits
+ * from the request.
  */
 export function makeWeakField<Key extends object, Value>(): WeakField<Key, Value> {
   return class Field extends Host {

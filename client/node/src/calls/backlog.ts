@@ -6,38 +6,38 @@ import { unwatchExit, watchExit } from "./exit.js";
 import type { Outcome, Settlement, UnsettledReason } from "./settlement.js";
 
 /**
- * The most retries that are under way. If a sidecar before 0.6 can decide nothing of what it reads first, it does not run
- * the rest of the pipeline, so the keys of a lost shard must not always lead a long one.
+ * Max retries in flight. A sidecar older than 0.6 skips the rest of a pipeline if it can decide none of the commands that it
+ * reads first. Short, randomly rotated batches keep the keys of a lost shard from always blocking the others.
  */
 const BATCH = 32;
-/** A pause follows after this many batches in which no settlement has ended. */
+/** Retries back off after this many consecutive batches that finish no settlement. */
 const MAX_FAILED_BATCHES = 4;
 const MIN_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 1000;
 /** The longest pause during a flush. */
 const FLUSH_PAUSE_MS = 200;
-/** For how long a caller waits for a settlement that an outage holds up. */
+/** How long a caller waits for a settlement during an outage. */
 const FIRST_ATTEMPT_MS = 1000;
-/** How often callers and flushes that wait are looked at. */
+/** How often the deadlines of waiting callers and flushes are checked. */
 const POLL_MS = 50;
-/** The end of a flush that is kept for the promises of onUnsettled. */
+/** The fraction of flushTimeoutMs that is reserved for the promises that onUnsettled returns. */
 const CALLBACK_SHARE = 0.1;
 
 /** A final cost that may not have reached the server. `key`, `id` and `cost` are the arguments of its SETTLE. */
 export interface Unsettled {
-  /** As in `tokens:acme`. */
+  /** The counter's name, such as `tokens:acme`. */
   readonly key: string;
   readonly id: string;
   /** 0 for a cancellation. */
   readonly cost: number;
   readonly reason: UnsettledReason;
-  /** Of the last attempt that failed. */
+  /** The error of the last failed attempt. */
   readonly error?: StintError;
-  /** A reply was lost, so the server may have this cost after all. */
+  /** A reply was lost, so the server may have applied this cost after all. */
   readonly maybeApplied: boolean;
-  /** What the bill has without the settlement, if that is known. */
+  /** The units that stay charged without the settlement, if known. */
   readonly charged?: number;
-  /** It tells in which period the request counts. */
+  /** When the request was reserved, which identifies the quota period in which it counts. */
   readonly reservedAt: Date;
 }
 
@@ -47,27 +47,30 @@ export interface BacklogOptions {
   flushTimeoutMs: number;
 }
 
-/** Settles and cancels, and queues what an outage holds up. Only a caller or a flush that waits keeps the process alive. */
+/**
+ * Sends settlements and cancellations, and queues them during an outage. Keeps the process alive only while a caller or a flush
+ * is waiting.
+ */
 export class Backlog {
   readonly #transport: Transport;
   readonly #log: Log;
   readonly #options: BacklogOptions;
 
-  /** Their callers wait for the first attempt. */
+  /** Settlements whose callers are waiting for the first attempt. */
   readonly #inFlight = new Map<Settlement, { resolve: () => void; until: number }>();
-  /** The least at stake first, and of those the oldest. */
+  /** Sorted by rank: smallest stake first, then oldest first. */
   readonly #queue: Settlement[] = [];
   #order = 0;
-  /** The next retries are those before this one, so that failing ones starve no others. */
+  /** The next batch retries the settlements before this cursor, so that failing settlements do not starve the rest. */
   #cursor?: Settlement;
   #pauseMs = MIN_PAUSE_MS;
   #pause?: Timer;
   #retrying = false;
-  /** Since the queue was last empty. */
+  /** The warning about queued settlements was logged since the queue was last empty. */
   #warned = false;
   #warnAt = -Infinity;
 
-  /** Each returns whether its flush is over. */
+  /** One function for each running flush, which returns whether that flush is over. */
   readonly #flushes = new Set<() => boolean>();
   #poll?: Timer;
   /** The promises of onUnsettled that are pending. */
@@ -80,7 +83,7 @@ export class Backlog {
     transport.onIdle = () => this.#endFlushesSoon();
   }
 
-  /** Makes the first attempt, and resolves when that has ended or is stalled. */
+  /** Makes the first attempt to settle, and resolves when the attempt ends or stalls. */
   settle(settlement: Settlement): Promise<void> {
     return new Promise((resolve) => {
       this.#inFlight.set(settlement, { resolve, until: clock.readMonotonic() + FIRST_ATTEMPT_MS });
@@ -90,7 +93,7 @@ export class Backlog {
     });
   }
 
-  /** Settles in the background. The first attempt waits for no pause, because a receipt may have only seconds left. */
+  /** Settles in the background. The first attempt skips the backoff, because a receipt may have only seconds left. */
   add(settlement: Settlement): void {
     this.#enqueue(settlement);
     if (!settlement.outcome) void this.#trySettle(settlement);
@@ -104,7 +107,7 @@ export class Backlog {
   /** Empties the queue within flushTimeoutMs. It also waits for outstanding calls, which may yet need a cancellation. */
   flush(): Promise<void> {
     const { flushTimeoutMs, onUnsettled } = this.#options;
-    // Polls are late by up to their interval.
+    // End one interval early, because a poll can be that late.
     const end = clock.readMonotonic() + flushTimeoutMs - POLL_MS;
     const giveUpAt = end - (onUnsettled ? flushTimeoutMs * CALLBACK_SHARE : 0);
     return new Promise((resolve) => {
@@ -125,7 +128,7 @@ export class Backlog {
     });
   }
 
-  /** Gives everything up. */
+  /** Gives up all pending settlements, with the reason "closed". */
   abandon(): void {
     const all = [...this.#inFlight.keys(), ...this.#queue.toReversed()];
     for (const settlement of all) this.#finish(settlement, "closed");
@@ -138,7 +141,10 @@ export class Backlog {
     else this.#queueForRetry(settlement);
   }
 
-  /** Queues what an outage holds up. It leaves a trace, because a signal can end the process without a flush or a report. */
+  /**
+   * Queues a settlement that an outage has delayed. Logs a warning, because a signal can kill the process without a flush or a
+   * report.
+   */
   #queueForRetry(settlement: Settlement): void {
     this.#enqueue(settlement);
     const now = clock.readMonotonic();
@@ -174,12 +180,12 @@ export class Backlog {
 
   #scheduleRetries(pauseMs: number): void {
     if (this.#pause || this.#retrying || this.#queue.length === 0) return;
-    // With jitter, so that the processes of an application do not all return at once.
+    // Add jitter, so that an application's processes do not all retry at once.
     const ms = Math.min(pauseMs * (0.5 + Math.random() / 2), this.#flushes.size > 0 ? FLUSH_PAUSE_MS : Infinity);
     this.#pause = clock.setTimeout(() => void this.#retryBatches(), ms).unref();
   }
 
-  /** Goes on for as long as settlements end. */
+  /** Retries batches for as long as they finish settlements, and then backs off. */
   async #retryBatches(): Promise<void> {
     this.#pause = undefined;
     this.#retrying = true;
@@ -205,7 +211,7 @@ export class Backlog {
   #finish(settlement: Settlement, outcome: Outcome): void {
     if (settlement.outcome) return;
     settlement.outcome = outcome;
-    if (settlement.call) settlement.call.expires = 0; // it is not sent again
+    if (settlement.call) settlement.call.expires = 0; // prevents a resend
     if (settlement.order !== undefined) this.#queue.splice(this.#findPosition(settlement), 1);
     this.#releaseCaller(settlement);
     if (this.#queue.length === 0 && this.#inFlight.size === 0) unwatchExit(this);
@@ -247,7 +253,7 @@ export class Backlog {
     }, POLL_MS);
   }
 
-  /** Waits for a turn of the event loop, in which a call that has failed queues its cancellation. */
+  /** Checks the flushes in the next event loop iteration, so that a call that just failed can queue its cancellation first. */
   #endFlushesSoon(): void {
     if (this.#flushes.size > 0) clock.setImmediate(() => this.#endFlushes());
   }
@@ -257,7 +263,7 @@ export class Backlog {
     this.#stopPolling();
   }
 
-  /** Does nothing while somebody waits. */
+  /** Stops the poll timer, unless a caller or a flush is still waiting. */
   #stopPolling(): void {
     if (this.#inFlight.size > 0 || this.#flushes.size > 0) return;
     this.#transport.hasBackgroundWaiters = false;

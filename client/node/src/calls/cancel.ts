@@ -5,14 +5,17 @@ import { onAbort } from "../timers.js";
 import type { Backlog } from "./backlog.js";
 import { receiptLifetime, Settlement, type State } from "./settlement.js";
 
-/** Reports whether a check may have charged a limit in spite of its error. With full memory, it charges those that it can. */
+/**
+ * Reports whether a check may have charged a limit despite its error. A server that is out of memory still charges the limits
+ * that it can.
+ */
 export function mayBeCharged(call: Call, limits: readonly Limit[], error: unknown): boolean {
   return call.uncertain || (error instanceof OutOfMemory && limits.length > 1);
 }
 
 /**
- * Cancels a request that does not run, after its error or its result. It sends nothing unless that may have charged
- * something. Each key has its own commands, so a lost shard stops no other.
+ * Cancels the check of a request that does not run. Sends nothing unless the check may have charged a limit. Each key is
+ * cancelled with separate commands, so that a lost shard does not block the keys of other shards.
  */
 export function cancelCheck(backlog: Backlog, call: Call, limits: readonly Required<Limit>[], outcome: Result | Error): void {
   const { id } = call;
@@ -21,7 +24,8 @@ export function cancelCheck(backlog: Backlog, call: Call, limits: readonly Requi
   const uncertain = call.uncertain || (!failed && isOutcomeUnknown(outcome));
   if (failed && !mayBeCharged(call, limits, outcome)) return;
   const states = limits.map(({ policy }, i) => {
-    if (uncertain && policy !== "") return "uncertain"; // a claim needs a policy
+    // "uncertain" is resolved with a LIMIT command, which needs a policy; a throttle has none.
+    if (uncertain && policy !== "") return "uncertain";
     return uncertain || failed ? "maybe_charged" : chooseState(outcome, outcome.limits[i]!);
   });
   if (!states.some(Boolean)) return;
@@ -41,7 +45,10 @@ export function cancelCheck(backlog: Backlog, call: Call, limits: readonly Requi
   for (const settlement of byCounter.values()) backlog.add(settlement);
 }
 
-/** Settles as the decision does, unless the signal is aborted before a check without a timeout is sent. That check is then dropped. */
+/**
+ * Returns the decision. If the signal is aborted while a check without a timeout is still unsent, drops the check and rejects
+ * instead.
+ */
 export function withdrawOnAbort(decision: Promise<Result>, call: Call, signal: AbortSignal | undefined): Promise<Result> {
   if (!signal) return decision;
   return new Promise((resolve, reject) => {
@@ -56,8 +63,8 @@ export function withdrawOnAbort(decision: Promise<Result>, call: Call, signal: A
 
 function chooseState(result: Result, row: LimitResult): State | undefined {
   if (!row.allowed || isFailureModeReason(row.reason)) return undefined;
-  // One shard may have charged its limit before another denied. Nearly always it has granted no lease, which SETTLE would
-  // count as a lost receipt.
+  // One shard may have charged its limit before another shard denied the request. A possible lease is ended with RELEASE, because
+  // there is nearly always none, and SETTLE would count that as a lost receipt.
   if (result.allowed || row.reason === "repeat") return "charged";
   return row.lease === undefined ? undefined : "maybe_leased";
 }

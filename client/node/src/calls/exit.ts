@@ -1,14 +1,14 @@
 interface Queue {
   flush(): Promise<void> | void;
-  /** Reports all that is left, synchronously. */
+  /** Synchronously reports the remaining entries as unsettled. */
   abandon(): void;
 }
 
-/** The queues that have entries. All share one listener of each event, because Node warns of a leak from the eleventh. */
+/** The non-empty queues. They share one listener per process event, because Node warns of a leak above ten listeners. */
 const queues = new Set<Queue>();
 let listening = false;
 
-/** Has a queue flushed when the event loop runs dry, and abandoned when the process ends without that chance. */
+/** Registers a queue to be flushed on `beforeExit`, or abandoned if the process exits without that event. */
 export function watchExit(queue: Queue): void {
   queues.add(queue);
   if (listening) return;

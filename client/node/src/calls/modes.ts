@@ -3,16 +3,16 @@ import { isFailureModeReason } from "../result.js";
 /** Twice the policies that a server can have, which leaves room for those that were deleted. */
 const MAX_CLOSED = 20_000;
 const MAX_UNCONFIRMED = 4096;
-/** Stands for all inline limits, which have no FAIL of their own and so share the server's --fail. */
+/** The cache key of all inline limits, which have no FAIL option and so share the server's --fail. */
 const INLINE = ":";
 
 /** The policies, without tiers, whose failure mode was last seen as `closed` or `local`. */
 export class FailureModeCache {
   readonly #closed = new Set<string>();
-  /** Those that only a failure mode has answered for. Their names may be made up, and must not displace the others. */
+  /** Policies seen only in a failure mode's replies. They may not exist, and so must not evict the entries of `#closed`. */
   readonly #unconfirmed = new Set<string>();
 
-  /** @param reason that of the limit's row in the same reply. */
+  /** @param reason the limit's reason in the same reply. */
   learnMode(policy: string, mode: string, reason: string): void {
     const name = policy.includes(":") ? INLINE : policy;
     if (mode !== "closed" && mode !== "local") {
@@ -30,7 +30,7 @@ export class FailureModeCache {
   }
 }
 
-/** Makes a name the newest of a set, and drops the oldest beyond `most`. */
+/** Makes a name the newest entry of a set, and evicts the oldest entry if the set exceeds `maxSize`. */
 function addRecent(names: Set<string>, name: string, maxSize: number): void {
   names.delete(name);
   names.add(name);

@@ -1,4 +1,4 @@
-// The commands of billing code: grants, overrides and blocks. A key has the same ones under all tiers.
+// The calls for billing code: grants, overrides and blocks, all of which apply to a key under every tier.
 import { Call } from "../connection/call.js";
 import { errorKind, NOTHING_CHANGED } from "../connection/replies.js";
 import type { Transport } from "../connection/transport.js";
@@ -6,14 +6,14 @@ import { checkMs, checkName, checkOptions, InvalidRequest, Unavailable } from ".
 import { stripTier } from "../names.js";
 
 export interface GrantOptions {
-  /** A grant counts once for each ID, such as that of the order, within 32 days. */
+  /** An idempotency key, such as an order ID. Grants are deduplicated by ID for 32 days. */
   id: string;
   /** The units last until they are spent, instead of ending with the period. */
   keep?: boolean;
 }
 
 export interface OverrideOptions {
-  /** By default it has no end. */
+  /** By default the override never expires. */
   durationMs?: number;
   note?: string;
 }
@@ -21,7 +21,7 @@ export interface OverrideOptions {
 const RAISE = /^[x+]\d/i;
 const BILLING_DAY = /(^| )day \d+( tz \S+)?$/i;
 const LIMIT = /^(open|[x+]\d+|\d+\D.*)$/i;
-/** The options of OVERRIDE SET. As the last word, "day" is a period. */
+/** Matches the options of OVERRIDE SET. A trailing "day" is a quota period, not the DAY option. */
 const OPTION = / (for|note|tz|if|keepblock)( |$)| day /i;
 
 export function makeGrant(policy: string, key: string, units: number, options: GrantOptions): Call {
@@ -58,9 +58,9 @@ export function makeOverrideGet(policy: string, key: string): Call {
   return new Call("override", ["GET", ...checkTarget(policy, key)], Infinity);
 }
 
-/** Sends a change. Its error says whether that may have been applied, or needs a newer server. */
+/** Sends a grant or an override. An error says whether the change may have been applied, or needs a newer server. */
 export async function sendChange(transport: Transport, call: Call): Promise<unknown> {
-  call.lane = "urgent"; // a block must get through the flood that it is to stop
+  call.lane = "urgent"; // a block must not queue behind the flood that it is meant to stop
   try {
     return await transport.send(call);
   } catch (error) {
@@ -79,9 +79,9 @@ function makeOverrideSet(policy: string, key: string, rule: string, options: Ove
     checkMs("durationMs", durationMs, 1, Number.MAX_SAFE_INTEGER);
     args.push("FOR", `${Math.ceil(durationMs)}ms`);
   }
-  // The note is last, because the server takes IF as the last word but one for an option.
+  // NOTE goes last, because the server would parse a note "IF" as an option if it were the second to last argument.
   if (note !== "") args.push("NOTE", checkName("note", note));
-  // A raise is not resent: additions add up, and without tiers a standing factor compounds.
+  // A raise is not resent after a lost reply: additions accumulate, and without tiers a permanent factor compounds.
   return new Call("override", args, RAISE.test(rule) ? 0 : Infinity);
 }
 

@@ -5,22 +5,22 @@ import { stripTier } from "../names.js";
 import { isFailureModeReason, type Limits, parseCheck, type Result } from "../result.js";
 import { FailureModeCache } from "./modes.js";
 
-/** Bounds the policies that are remembered, because a function of the request can write out any number. */
+/** Bounds `#seenPolicies`, because a policy callback can return any number of distinct names. */
 const MAX_SEEN = 4096;
 const REQUIRE_KEY = "stint-require";
 
-/** Returns a CHECK. It has an ID if it needs one, or if the limiter gives one to every check. */
+/** Builds a CHECK, with a request ID if `needsId` or the limiter's option `requestIds` is set. */
 export type MakeCheck = (limits: Limits, needsId: boolean) => Call;
 
 /** What `require` and the middleware of a limiter have learned about policies. */
 export class PolicyCache {
   readonly #modes = new FailureModeCache();
-  /** The policies, without tiers, that have turned out to need an ID for their leases. */
+  /** The names, without tiers, of the known concurrency policies, whose checks need a request ID. */
   readonly #leasePolicies = new Set<string>();
-  /** The policies of which the middleware has seen a row, and so knows whether they are among those. */
+  /** All policies for which the middleware has seen a result, and so knows whether they take leases. */
   readonly #seenPolicies = new Set<string>();
 
-  /** Learns a policy from a check of cost 0, which leaves nothing to cancel. */
+  /** Verifies a policy and learns its failure mode with a check of cost 0, which never needs cancelling. */
   async requirePolicy(transport: Transport, makeCheck: MakeCheck, policy: string): Promise<void> {
     const limits = [{ policy, key: REQUIRE_KEY, cost: 0 }];
     const call = makeCheck(limits, true);

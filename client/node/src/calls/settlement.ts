@@ -6,7 +6,7 @@ import { isTransient, StintError, Unavailable } from "../errors.js";
 import { counterName } from "../names.js";
 import { isFailureModeReason } from "../result.js";
 
-/** For how long the server remembers a SETTLE, and a receipt without a TTL. */
+/** How long the server remembers a SETTLE, and the default TTL of a receipt. */
 export const SETTLED_MS = 30_000;
 
 /** Why a settlement was given up. */
@@ -14,34 +14,37 @@ export type UnsettledReason = "expired" | "unknown" | "queue_full" | "closed" | 
 
 export type Outcome = "done" | UnsettledReason;
 
-/** What follows a reply: the next command at once, the same one after a pause, or the end. */
+/** The action after a reply: send the next command now, retry after a backoff, or finish with an outcome. */
 type Step = "next" | "retry" | Outcome;
 
-/** What the server has of a request under one limit. */
+/** The server-side state of a request under one limit, as far as the client knows. */
 export type State =
-  | "charged" // a receipt or a lease, unless that has expired
+  | "charged" // the server has a receipt or a lease, unless it has expired
   | "uncertain" // an attempt may have been applied, or may still arrive
-  | "maybe_charged" // perhaps a receipt or a lease; nothing is lost if it has none
-  | "maybe_leased" // perhaps a lease, which is to end; any other charge stays
-  | "unknown_algorithm" // the same, if the policy limits concurrency
-  | "absent" // nothing, and it needs nothing
-  | "final"; // its final cost
+  | "maybe_charged" // there may be a receipt or a lease, but its absence is not an error
+  | "maybe_leased" // there may be a lease to release; any other charge is kept
+  | "unknown_algorithm" // like "maybe_leased", if the policy turns out to limit concurrency
+  | "absent" // the server has no charge, and nothing needs to be sent
+  | "final"; // the server has the final cost
 
-/** The life of a request's receipts. */
+/** Bounds on when a request's receipts expire. */
 export interface ReceiptLifetime {
-  /** By the monotonic clock. */
+  /** The earliest and the latest possible expiry, on the monotonic clock. */
   earliestEnd: number;
   latestEnd: number;
   /**
-   * A request with the same ID that is sent until then finds a receipt, if there ever was one. It is by the wall clock,
-   * which also runs while the machine is suspended.
+   * Until this time, a resend with the same ID finds the receipt, if one was ever created. It is on the wall clock, which also
+   * runs while the machine is suspended.
    */
   resendUntil: number;
-  /** By the wall clock. */
+  /** When the request was sent, on the wall clock. */
   reservedAt: number;
 }
 
-/** A repeat does not renew a receipt, so the first attempt that may have been applied counts as well as the last. */
+/**
+ * Computes the bounds from the last attempt and from the first attempt that may have been applied. The first attempt matters
+ * because a retry does not extend an existing receipt.
+ */
 export function receiptLifetime(call: Call, uncertain: boolean): ReceiptLifetime {
   const first = call.firstUncertain ?? call;
   // A resend has a longer TTL, and a frozen node applies an attempt whenever it wakes.
@@ -55,17 +58,17 @@ export function receiptLifetime(call: Call, uncertain: boolean): ReceiptLifetime
 }
 
 /**
- * The commands that give one counter the final cost of one request. Its rules are those of
- * client/testdata/settlement.json, which the Go and Python clients run too.
+ * A state machine that settles one request on one counter at its final cost. It follows the rules in
+ * client/testdata/settlement.json, which the Go and Python clients are also tested against.
  */
 export class Settlement {
   /** The key on the server. */
   readonly name: string;
   cost = 0;
   estimate = 0;
-  /** What the bill has without this settlement, if that is known. */
+  /** The units that stay charged without this settlement, if known. */
   charged?: number;
-  /** It is known to be a lease or a place in a leaky bucket, which are not billed. */
+  /** The request is known to hold a lease or a leaky bucket slot, neither of which is billed. */
   lease: boolean;
   lane: Lane = "urgent";
   hasTimeout = true;
@@ -77,19 +80,19 @@ export class Settlement {
   /** The command that is under way. */
   call?: Call;
 
-  // These belong to Backlog.
+  // Backlog manages `outcome`, `order` and `rank`.
   outcome?: Outcome;
-  /** From when it is queued. */
+  /** A sequence number, assigned when the settlement is queued. */
   order?: number;
-  /** The stake at that time, because a change would break the order of the queue. */
+  /** A copy of `stake` from when the settlement was queued, because the queue's sort key must not change. */
   rank = 0;
 
-  /** Of a SETTLE, which may have been applied. */
+  /** A SETTLE got no reply, and so may have been applied. */
   #lostReply = false;
-  /** Such as a deleted policy, which matters only if there is no receipt. */
+  /** Why the claim (see `#makeClaim`) failed, such as a deleted policy. Reported only if there is no receipt. */
   #claimError?: StintError;
 
-  /** @param policy with its tier, or "" for a throttle. */
+  /** @param policy includes the tier; "" for a throttle. */
   constructor(public state: State, readonly policy: string, readonly key: string, readonly id: string, readonly lifetime: ReceiptLifetime) {
     this.name = policy === "" ? key : counterName(policy, key);
     this.lease = state === "maybe_leased" || state === "unknown_algorithm";
@@ -105,7 +108,7 @@ export class Settlement {
     return !this.lease && this.charged !== this.cost;
   }
 
-  /** Reports whether the bill may be right already. A request that is cancelled may never have been charged. */
+  /** Reports whether the server may already have the right cost. A cancelled request may never have been charged. */
   get maybeApplied(): boolean {
     const underWay = this.call?.name === "settle" && this.call.sentAt > 0;
     return this.#lostReply || underWay || (this.cost === 0 && this.charged === undefined);
@@ -115,7 +118,7 @@ export class Settlement {
     return clock.readMonotonic() >= this.lifetime.earliestEnd;
   }
 
-  /** Sends the commands that are left, once. Returns nothing if an outage calls for another attempt. */
+  /** Sends the remaining commands once. Returns undefined if they must be retried because of an outage. */
   async attempt(transport: Transport): Promise<Outcome | undefined> {
     while (!this.outcome) {
       const call = this.nextCommand();
@@ -133,18 +136,19 @@ export class Settlement {
   }
 
   nextCommand(): Call {
-    // Under another algorithm, RELEASE would drop the receipt, and a delayed attempt would be charged again.
+    // Look up the algorithm first. Unless the policy limits concurrency, RELEASE would drop the receipt, and a delayed attempt
+    // would be charged again.
     if (this.state === "unknown_algorithm") return new Call("limit", [this.policy, this.key, "0", "PEEK"], SETTLED_MS);
     if (this.state === "maybe_leased") return new Call("release", [this.name, this.id], SETTLED_MS);
-    // Later, a receipt may have come and gone, and the request would be charged twice.
+    // Once an earlier receipt may have expired, claiming and settling could charge the request twice.
     const tooLate = this.cost > 0 && (clock.readWall() >= this.lifetime.resendUntil || this.#mayHaveExpired);
     if (this.state === "uncertain" && !tooLate) return this.#makeClaim();
     return new Call("settle", [this.name, this.id, String(this.cost)], SETTLED_MS);
   }
 
   /**
-   * A claim is a request of cost 0 that makes sure of a receipt. SETTLE can then charge the whole cost, and an attempt that
-   * arrives late conflicts with it and charges nothing.
+   * Builds a claim: a request of cost 0 that ensures that a receipt exists. SETTLE can then charge the whole cost, and a delayed
+   * attempt is rejected as an ID conflict and charges nothing.
    */
   #makeClaim(): Call {
     const ttl = `${Math.ceil(Math.max(this.lifetime.latestEnd - clock.readMonotonic(), SETTLED_MS) / 1000)}s`;
@@ -153,7 +157,7 @@ export class Settlement {
     return call;
   }
 
-  /** Takes a reply or a StintError. */
+  /** Advances the state with a reply or a StintError. */
   applyReply(call: Call, reply: unknown): Step {
     const isSettle = call.name === "settle";
     this.#lostReply ||= isSettle && call.uncertain;
@@ -163,7 +167,7 @@ export class Settlement {
       return "retry";
     }
     if (isSettle) return this.#applySettleReply(reply);
-    // After an error too: the key is of another algorithm, or the user takes no leases.
+    // An error also means that there is no lease: the key has another algorithm, or this user does not take leases.
     if (call.name === "release") return this.#moveTo("absent");
     if (this.state === "unknown_algorithm") {
       const hasNoLeases = Array.isArray(reply) && reply[6] === undefined;
@@ -176,7 +180,8 @@ export class Settlement {
   #applyAllowedClaim(): Step {
     if (this.charged === undefined && this.#mayHaveExpired) return "expired"; // SETTLE could charge the request a second time
     this.charged = 0;
-    // A cancellation leaves the receipt open, to stop a delayed attempt for the whole TTL. A settled one lasts 30 s.
+    // A cancellation skips SETTLE, so that the open receipt blocks a delayed attempt for its whole TTL. A settled receipt lasts
+    // only 30 s.
     return this.#moveTo(this.cost > 0 ? "charged" : "absent");
   }
 
@@ -186,7 +191,8 @@ export class Settlement {
       this.charged = kind === "id_used" ? this.estimate : undefined;
       return this.#moveTo("charged");
     }
-    if (kind === "cannot_force") this.lease = true; // a lease or a place in a queue is of no use afterwards
+    // The limit is a concurrency limit or a leaky bucket, where charging after the work is pointless.
+    if (kind === "cannot_force") this.lease = true;
     if (this.lease || this.cost === 0) return this.#moveTo("maybe_charged");
     if (reply instanceof StintError) this.#claimError = reply;
     return this.#moveTo("charged");
@@ -194,7 +200,8 @@ export class Settlement {
 
   #applySettleReply(reply: unknown): Step {
     if (Number(reply) === 1) return this.#moveTo("final");
-    if (this.state === "maybe_charged" && errorKind(reply) === "invalid") return this.#moveTo("absent"); // such a key cannot have been charged
+    // A key that SETTLE rejects as invalid cannot have been charged.
+    if (this.state === "maybe_charged" && errorKind(reply) === "invalid") return this.#moveTo("absent");
     if (errorKind(reply) === "cost_final") this.charged = undefined;
     const error = reply instanceof StintError ? reply : this.#claimError;
     if (error) {

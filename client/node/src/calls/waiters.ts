@@ -14,11 +14,11 @@ interface Waiter {
   fail: (error: StintError) => void;
 }
 
-/** What the head of a queue needs done. */
+/** The callbacks with which the head of a queue builds and cancels its checks. */
 interface Checks {
   /** Makes a check, given the time that is left. */
   make(leftMs: number): Call;
-  /** Gets the outcome of a check whose request does not run. */
+  /** Cancels any charges of a check whose request does not run. */
   cancel(call: Call, outcome: Result | Error): void;
 }
 
@@ -27,7 +27,7 @@ interface WaitQueue {
   waiters: Set<Waiter>;
   /** The denial that the head is waiting out, and when it checks again. */
   denial?: { result: Result; until: number };
-  /** A waiter with a timeout has joined. Other queues need no timer, of which a batch job would have one for each key. */
+  /** A waiter with a timeout has joined. Only such queues get a timer, so that a batch job does not start one for each key. */
   hasDeadlines?: boolean;
   /** Starts to enforce the deadlines. It is set while the head's check is outstanding. */
   startPoll?: () => void;
@@ -61,7 +61,8 @@ export class Waiters {
       for (;;) {
         const result = await this.#sendHeadCheck(checks, waiter, queue, signal);
         if (result.allowed) return result;
-        // A leaky bucket with room denies only because the delay would be too long, and it would end no sooner later on.
+        // A leaky bucket with remaining capacity denies only if the delay would exceed MAXWAIT. A retry would not get an earlier
+        // slot.
         const tooSlow = deadline < Infinity && result.reason === "quota" && result.remaining >= cost && cost > 0;
         if (result.retryAfterMs === null || tooSlow) throw new Denied(result);
         const pause = Math.max(1, result.retryAfterMs);
@@ -81,8 +82,8 @@ export class Waiters {
   }
 
   /**
-   * Sends the head's check. In an outage, each waiter fails at its own deadline. The deadline alone is not enough,
-   * because a timeout of 0 must allow for a round trip, and a blocked event loop is no outage.
+   * Sends the check of the first waiter. Each waiter fails at its own deadline, but only if the check is stalled or overdue: a
+   * timeout of 0 must allow for a round trip, and a blocked event loop is not an outage.
    */
   async #sendHeadCheck(checks: Checks, head: Waiter, queue: WaitQueue, signal?: AbortSignal): Promise<Result> {
     const call = checks.make(Math.max(0, head.deadline - clock.readWall()));
@@ -112,7 +113,7 @@ export class Waiters {
       clock.clearTimer(poll);
       queue.startPoll = undefined;
       call.expires = 0; // a waiter that has left must not be charged when the outage ends
-      // An attempt that is on its way may still be allowed.
+      // An attempt in flight may still be allowed, so cancel it when its reply arrives.
       const cancel = (outcome: Result | Error) => checks.cancel(call, outcome);
       if (!result?.allowed) void sent.then(parseCheck).then(cancel, cancel);
     }

@@ -1,46 +1,54 @@
 import type { StintError } from "../errors.js";
 
-/** The least TTL of an ID that is sent again. A frozen node applies the abandoned attempt whenever it wakes. */
+/**
+ * The minimum receipt TTL of a resent request. It is long because a frozen node applies the abandoned attempt whenever it
+ * resumes.
+ */
 export const RESENT_TTL_MS = 600_000;
 
-/** Decides who gets a place in flight when those are scarce. Upkeep settles, renews or releases what was allowed earlier, or changes a key's limit. */
+/**
+ * A call's priority when the in-flight window is full. Urgent calls are settlements, lease renewals and releases, and changes to
+ * a key's limit.
+ */
 export type Lane = "urgent" | "cancellation" | "request";
 
-/** A command, and what has become of its attempts. */
+/** A command and the state of its attempts. */
 export class Call {
   /** An attempt got no decision, but may have been applied. */
   uncertain = false;
   /** When the last attempt was sent, by the wall clock and by the monotonic clock. */
   sentAt = 0;
   sentMonotonic = 0;
-  /** The same of the first attempt that was uncertain. */
+  /** When the first uncertain attempt was sent. */
   firstUncertain?: { sentAt: number; sentMonotonic: number };
-  /** It keeps neither the process alive nor the limiter from closing. */
+  /** A background call does not keep the process alive or delay closing the limiter. */
   background = false;
   lane: Lane = "request";
-  /** Its time counts from its start. Otherwise it waits for as long as the server is deciding. */
+  /** If true, the timeout counts from `startedAt`. Otherwise the call waits as long as the server makes progress. */
   hasTimeout = false;
-  /** The ID of a check that has one. */
+  /** The check's request ID, if any. */
   id?: string;
-  /** The position of the ID's TTL in the arguments, if there is one. */
+  /** The index of the receipt TTL in `args`, or 0 if there is none. */
   ttlIndex = 0;
-  /** After this time on the wall clock it is not sent again, as when a receipt may expire before the attempt arrives. */
+  /**
+   * The wall clock time from which the call is no longer sent, for example because its receipt may expire before a retry arrives.
+   */
   expires = Infinity;
-  /** The first answer of a server's failure mode. */
+  /** The first reply from a server's failure mode, used if the retries fail. */
   fallback?: unknown;
-  /** Options of 0.5 that follow the arguments, unless the node is too old for them. */
+  /** Trailing options that need stint 0.5. They are omitted for an older node. */
   options?: string[];
-  /** The last attempt went without them. */
+  /** The last attempt was sent without `options`. */
   optionsLeftOut = false;
 
-  // The rest belongs to Transport.
+  // Transport manages the remaining fields.
   order = 0;
-  /** When it began, on the watchdog's clock, and for how long the server had been deciding by then. */
+  /** The watchdog's clock and `LoadControl.decidingMs` when the call was submitted. */
   startedAt = 0;
   decidingMsAtStart = 0;
-  /** It has its outcome, although an attempt may still be in flight. */
+  /** The call has been resolved or rejected, although an attempt may still be in flight. */
   ended = false;
-  /** Since when it has waited for a retry, and when the next one is due, on the watchdog's clock. */
+  /** When the call first failed, and when its next retry is due, on the watchdog's clock. */
   failedAt = Infinity;
   retryAt = 0;
   missedShard = false;
@@ -48,7 +56,10 @@ export class Call {
   resolve!: (reply: unknown) => void;
   reject!: (error: StintError) => void;
 
-  /** @param repeatMs for how long the server recognizes a repeat: the TTL of the ID, 0 without one, or Infinity if a repeat does no harm. */
+  /**
+   * @param repeatMs how long the server deduplicates a resend: the receipt TTL, 0 without an ID, or Infinity for an idempotent
+   * command.
+   */
   constructor(readonly name: string, readonly args: string[], readonly repeatMs: number) {}
 
   /** Notes that the last attempt may have been applied. */

@@ -9,8 +9,8 @@ import { IS_WORKERD } from "../runtime.js";
 import type { Endpoint } from "./endpoint.js";
 import { decodeErrorReply, makeError } from "./replies.js";
 
-// ioredis only frames and parses. Whatever it would send, queue or repeat by itself is off, because Transport must
-// know of each attempt.
+// ioredis is used only to encode and parse. Its own commands, offline queue and retries are disabled, because Transport must know
+// about every attempt.
 const OPTIONS = {
   lazyConnect: true,
   retryStrategy: () => null,
@@ -20,8 +20,8 @@ const OPTIONS = {
   disableClientInfo: true,
   maintNotifications: "disabled",
   protocol: 2,
-  connectTimeout: 0, // it would count the time in which the event loop was blocked
-  stringNumbers: version.startsWith("5."), // its parser rounds integers near 2^53
+  connectTimeout: 0, // ioredis's timeout would include time in which the event loop was blocked
+  stringNumbers: version.startsWith("5."), // the parser of ioredis 5 rounds integers near 2^53
 } as const;
 
 const AS_TEXT = { replyEncoding: "utf8" } as const;
@@ -32,7 +32,7 @@ export function isErrorReply(error: Error): boolean {
   return error instanceof ReplyError;
 }
 
-/** Gives ioredis a socket. Its own connector waits for process.nextTick, which Jest's fake timers hold back. */
+/** Gives ioredis a socket. The default connector waits for process.nextTick, which Jest's fake timers hold back. */
 class Connector extends AbstractConnector {
   readonly #dial: () => Promise<Socket>;
 
@@ -51,10 +51,13 @@ export class Connection {
   readonly #redis: Redis;
   readonly #endpoint: Endpoint;
   readonly #onClose: (error: StintError) => void;
-  /** Collects framed commands, as ioredis's Pipeline does, which would hold each reply back until the last has come. */
+  /**
+   * Collects encoded commands for one write. ioredis's Pipeline is not used, because it withholds all replies until the last
+   * arrives.
+   */
   readonly #batch: NonNullable<Parameters<Redis["sendCommand"]>[1]>;
   #socket?: Socket;
-  /** The same socket, or the one under its TLS. A Unix socket has none. */
+  /** The TCP socket: `#socket` itself, or the socket underneath TLS. Unset for a Unix socket. */
   #tcp?: Socket;
   #unsent = "";
   #error?: StintError;
@@ -95,13 +98,14 @@ export class Connection {
   }
 
   /**
-   * Closes at once. Outstanding commands are rejected in their order, in a later tick. Unless the connection is idle it is
-   * reset, or the kernel would deliver its commands when a partition heals, and they would count again.
+   * Closes at once. Outstanding commands are rejected in their order, in a later tick. A connection that is not idle is closed
+   * with a TCP reset. Otherwise the kernel would deliver buffered commands when a partition heals, and they would be charged
+   * again.
    */
   close(reason: Error | string, isIdle = false): void {
     if (this.#error) return;
     this.#error = this.#classifyError(typeof reason === "string" ? new Error(reason) : reason);
-    // Node would put the reset off while the socket connects, and fail it once the socket has ended.
+    // Reset only an open socket. Node defers the reset of a connecting socket, and fails it for an ended socket.
     if (!isIdle && this.writable && this.#tcp?.readyState === "open") this.#tcp.resetAndDestroy();
     this.#socket?.destroy();
     this.#onClose(this.#error);
@@ -116,31 +120,32 @@ export class Connection {
     let socket = this.#adoptSocket(startsSecure ? tls.connect(options) : net.connect(options));
     if ("port" in address && !startsSecure) this.#tcp = socket;
     if (secure && !startsSecure) {
-      // Node replaces the socket's handle for each address that it tries, and crashes if TLS has wrapped the old one.
+      // Connect before starting TLS. Node replaces the socket's handle for each address that it tries, and crashes if TLS has
+      // wrapped a replaced handle.
       await once(socket, "connect");
       socket = this.#adoptSocket(tls.connect({ host: address.host, ...secure, socket }));
       deferConnect(socket);
     }
     socket.once(secure ? "secureConnect" : "connect", () => {
-      socket.unref(); // its handle may be new
-      // By the next turn, ioredis has seen the event too and accepts commands.
+      socket.unref(); // connecting may have replaced the socket's handle
+      // By the next event loop iteration, ioredis has also seen the event and accepts commands.
       clock.setImmediate(onConnect);
     });
     return socket;
   }
 
-  /** Listens to the socket itself, because ioredis emits its changes of status through process.nextTick too. */
+  /** Listens to the socket directly, because ioredis emits status changes through process.nextTick, which tests may fake. */
   #adoptSocket(socket: Socket): Socket {
     socket.on("error", (error: Error) => this.close(error));
     socket.on("close", () => this.close("the connection was closed"));
     this.#socket = socket;
-    socket.unref(); // in workerd it returns nothing
+    socket.unref(); // not chained, because unref returns nothing in workerd
     return socket;
   }
 
   async #handshake(fallback: boolean): Promise<void> {
     const { auth, db } = this.#endpoint;
-    // HELLO is always sent, because the kernel accepts connections for a frozen process too.
+    // Always send HELLO to prove that the node is running, because the kernel also accepts connections for a frozen process.
     const replies = Promise.all([
       auth.length > 0 && this.send("auth", auth),
       this.send("hello", fallback ? ["2", "FALLBACK"] : ["2"]).catch((error: Error) => {
@@ -154,7 +159,7 @@ export class Connection {
   }
 
   #classifyError(error: NodeJS.ErrnoException): StintError {
-    // A server that turns a client away replies before the first command, which ioredis reports as its own fault.
+    // A server that rejects a connection replies before the first command. ioredis wraps that reply in an internal error.
     const reply = isErrorReply(error) ? error.message : /Last error: (.*)/.exec(error.message)?.[1];
     const message = `${this.#endpoint.name}: ${reply ?? (error.message.trim() || error.code)}`;
     if (reply !== undefined) return makeError(decodeErrorReply(reply), message);
@@ -165,7 +170,10 @@ export class Connection {
   }
 }
 
-/** Has a TLS socket count as connecting for one more turn. Otherwise ioredis would wait for process.nextTick, and not for the handshake. */
+/**
+ * Makes a TLS socket appear to be connecting for one more event loop iteration. Otherwise ioredis would wait for process.nextTick
+ * instead of the handshake.
+ */
 function deferConnect(socket: Socket): void {
   Object.assign(socket, { connecting: true });
   clock.setImmediate(() => {

@@ -15,7 +15,7 @@ export interface Endpoint {
   db: string;
 }
 
-/** Parses URLs. Its errors quote no part of one, because any part of a malformed URL may be the password. */
+/** Parses URLs. Errors never quote a URL, because any part of a malformed URL may be the password. */
 export function parseEndpoints(urls: string | readonly string[], tls?: ConnectionOptions): Endpoint[] {
   const list: unknown = typeof urls === "string" ? splitList(urls) : urls;
   if (!Array.isArray(list) || list.length === 0 || !list.every((url) => typeof url === "string")) {
@@ -28,7 +28,8 @@ export function parseEndpoints(urls: string | readonly string[], tls?: Connectio
       throw new TypeError(`URL ${i + 1} is invalid: ${(error as Error).message}`);
     }
   });
-  // Both mistakes would show only after a failover, and the first as a fresh quota for everybody.
+  // Reject mismatched databases and missing credentials or TLS now, because they would only show after a failover. Another
+  // database would give every caller a fresh quota.
   if (new Set(endpoints.map(({ db }) => Number(db))).size > 1) throw new TypeError("the URLs name different databases: give each the same one");
   if (list.some((url) => !/[/@]/.test(url)) && list.some((url) => url.includes("@") || (!tls && url.includes("rediss:")))) {
     throw new TypeError("a host without a scheme gets no password or TLS from another URL: give each node a whole URL");
@@ -48,7 +49,7 @@ function splitList(text: string): string[] {
 }
 
 function parseEndpoint(text: string, tls?: ConnectionOptions): Endpoint {
-  // URL takes credentials only before a host, which a socket does not have.
+  // The URL class accepts credentials only before a host, so a Unix socket gets a placeholder host.
   const unix = /^(?:unix:(?:\/\/([^/]*@)?)?)?(\/.*)$/.exec(text);
   const full = unix ? `unix://${unix[1] ?? ""}socket${unix[2]}` : text.includes("://") ? text : `${tls ? "rediss" : "redis"}://${text}`;
   if (!URL.canParse(full)) throw new Error("want redis://user:password@host:port/db, with special characters percent-encoded");

@@ -1,32 +1,39 @@
 import type { Call } from "./call.js";
 
-/** Bounds what a failover resends and an overload cancels. A server 80 ms away still gets 3,200 calls a second. */
+/**
+ * The max calls in flight, which bounds resends after a failover and cancellations under overload. A round trip of 80 ms still
+ * allows 3,200 calls a second.
+ */
 const MAX_WINDOW = 256;
 const MIN_WINDOW = 32;
-/** A round trip within this factor of the least is due to distance, not load. */
+/** A round trip within this factor of the minimum is attributed to network latency, not load. */
 const NEAR_MIN_FACTOR = 1.25;
-/** Per reply. A distant node has too little time to spare for a window that doubles in each round trip. */
+/**
+ * The window's growth per reply from a high-latency node, which is too close to timing out for the window to double every round
+ * trip.
+ */
 const DISTANT_GROWTH = 0.25;
 /**
- * A node without a quorum still denies blocked keys and rejects bad arguments, which must not keep a queue waiting. So
- * progress resumes only when a retry is decided, or this many calls in a row.
+ * After a quorum loss, the server counts as making progress again once it decides a retry, or this many calls in a row. One
+ * decision is not enough: a node without a quorum still denies blocked keys and rejects bad arguments, and such replies must not
+ * keep queued calls from timing out.
  */
 const RECOVERY_DECISIONS = 32;
 
-/** Tells an overload from an outage, and decides how much is sent in one. `now` is on the watchdog's clock. */
+/** Distinguishes overload from an outage, sizes the in-flight window and sheds load. `now` is on the watchdog's clock. */
 export class LoadControl {
   readonly #timeoutMs: number;
   readonly #maxSilenceMs: number;
 
   #window = MAX_WINDOW;
-  /** The last and the least that were measured on this connection. */
+  /** The latest and the shortest round trip measured on this connection. */
   #roundTripMs = 0;
   #minRoundTripMs = Infinity;
-  /** When the last decision came that was no failure mode's. Silence alone does not erase it. */
+  /** When the last decision arrived, excluding failure modes' replies. A node that merely stops replying does not reset it. */
   #decidedAt = -Infinity;
   /** The sum of the times between decisions, without outages and failovers. */
   #decidingMs = 0;
-  /** When the last decision came that shows a working server. */
+  /** When a decision last proved that the server works. */
   #progressAt = -Infinity;
   #decisionsToRecover = 0;
 
@@ -48,7 +55,10 @@ export class LoadControl {
     return this.#decidingMs;
   }
 
-  /** A call that has waited for half of its timeout must get its reply in the other half. */
+  /**
+   * Adjusts the window to a measured round trip, so that a call that was queued for half of its timeout still gets its reply in
+   * time.
+   */
   adjustWindow(roundTripMs: number): void {
     this.#roundTripMs = roundTripMs;
     this.#minRoundTripMs = Math.min(this.#minRoundTripMs, roundTripMs);
@@ -66,7 +76,7 @@ export class LoadControl {
     return gapMs > 0;
   }
 
-  /** Takes a decision, or the reply that only the call's own shard is down. */
+  /** Records progress: a decision, or a reply that only the call's own shard is down. */
   noteProgress(now: number, call: Call): void {
     this.#decisionsToRecover = call.error ? 0 : Math.max(this.#decisionsToRecover - 1, 0);
     if (this.#decisionsToRecover === 0) this.#progressAt = now;
@@ -80,7 +90,7 @@ export class LoadControl {
     return now - this.#progressAt < this.#maxSilenceMs;
   }
 
-  /** Returns from when a call's time counts. */
+  /** Returns the time from which a call's timeout is measured. */
   timeoutStart(call: Call): number {
     return call.hasTimeout ? call.startedAt : Math.max(call.startedAt, this.#progressAt);
   }
@@ -90,7 +100,7 @@ export class LoadControl {
     this.#minRoundTripMs = Infinity;
   }
 
-  /** A silent node may only be busy. */
+  /** Shrinks the window to its minimum, because an unresponsive node may only be overloaded. */
   noteSilence(): void {
     this.#window = MIN_WINDOW;
   }
@@ -99,7 +109,10 @@ export class LoadControl {
     this.#decidedAt = -Infinity;
   }
 
-  /** Without shedding, a lasting overload would send each request just before its deadline, to be charged and cancelled. */
+  /**
+   * Reports whether to drop a queued call because the server is overloaded. Without load shedding, a long queue would send each
+   * call just before its timeout, only to have it charged and then cancelled.
+   */
   shouldShed(call: Call, now: number): boolean {
     if (call.lane !== "request" || call.sentAt !== 0) return false;
     const ageMs = now - call.startedAt;
@@ -109,7 +122,7 @@ export class LoadControl {
     return tooLate || this.#decidingMs - call.decidingMsAtStart >= this.#timeoutMs / 2;
   }
 
-  /** Reports whether others were decided in the second half of the wait of a call that times out now. */
+  /** Reports whether a timeout now is due to overload: another call was decided within the last half of the timeout. */
   isOverloaded(now: number): boolean {
     return now - this.#decidedAt <= this.#timeoutMs / 2;
   }

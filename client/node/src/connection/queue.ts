@@ -1,6 +1,9 @@
 import type { Call, Lane } from "./call.js";
 
-/** Requests with a timeout that are sent for each call without one, while both kinds wait. Neither starves the other. */
+/**
+ * While calls with and without a timeout are both queued, this many checks with a timeout are sent for each call without one, so
+ * that neither kind starves.
+ */
 const TIMED_WEIGHT = 3;
 
 type Matcher = (call: Call) => boolean;
@@ -33,17 +36,17 @@ class Fifo {
 }
 
 /**
- * The calls that wait for a place in flight. Each lane has its oldest call first. Calls without a timeout wait apart for
- * their first attempt, so that a batch job does not delay the middleware.
+ * The calls that wait to be sent, oldest first within each lane. Calls without a timeout have separate queues for their first
+ * attempt, so that a batch job does not delay the middleware.
  */
 export class CallQueue {
-  /** These lanes also have all retries, which must arrive while their receipts live. */
+  /** Calls with a timeout, and all retries, which must arrive before their receipts expire. */
   readonly #timed: Record<Lane, Call[]> = { urgent: [], cancellation: [], request: [] };
   readonly #untimedUrgent = new Fifo();
   readonly #untimed = new Fifo();
-  /** By requests with a timeout, since a call without one was last taken. */
+  /** Checks with a timeout taken since the last call without a timeout. */
   #overtakes = 0;
-  /** Calls have come back for another attempt. */
+  /** Retries have been appended, so the lanes need sorting by age. */
   #unsorted = false;
   #length = 0;
 
@@ -59,7 +62,10 @@ export class CallQueue {
     if (call.sentAt > 0) this.#unsorted = true;
   }
 
-  /** Upkeep goes first. It cannot starve requests, because changes are rare, and the rest comes from requests that were sent. */
+  /**
+   * Takes up to `max` calls, urgent calls first. Urgent calls cannot starve requests, because limit changes are rare and all
+   * other urgent calls result from requests that were sent.
+   */
   takeNext(max: number, maxCancellations: number): Call[] {
     if (this.#unsorted) Object.values(this.#timed).forEach(sortByAge);
     this.#unsorted = false;
@@ -88,7 +94,7 @@ export class CallQueue {
     if (taken > 0) request.splice(0, taken);
   }
 
-  /** Leaves out the calls without a timeout that were never sent, whose number has no bound. */
+  /** Like `takeMatching`, but skips the unsent calls without a timeout, whose number is unbounded. */
   takeMatchingTimed(matches: Matcher): Call[] {
     const taken = Object.values(this.#timed).flatMap((lane) => removeMatching(lane, matches));
     this.#length -= taken.length;

@@ -1,4 +1,4 @@
-// The only file that reads the text of an error reply. client/testdata/errors.json lists what the server keeps of it.
+// The only file that parses the text of error replies. client/testdata/errors.json lists the text that the server keeps stable.
 import { AuthError, InvalidRequest, OutOfMemory, type StintError, TOO_OLD, Unavailable, UnknownPolicy } from "../errors.js";
 
 const CLASSES = {
@@ -25,7 +25,7 @@ export type ErrorKind = keyof typeof CLASSES;
 
 export const NOTHING_CHANGED = `nothing was changed, because ${TOO_OLD}`;
 
-/** The first that matches applies. Without `explain`, the reply is the error's message. */
+/** The first matching rule applies. Without `explain`, the reply itself is the error's message. */
 const RULES: [kind: ErrorKind, pattern: RegExp, explain?: (text: string) => string][] = [
   ["cluster_down", /^CLUSTERDOWN /],
   ["indeterminate", /^INDETERMINATE /],
@@ -34,7 +34,7 @@ const RULES: [kind: ErrorKind, pattern: RegExp, explain?: (text: string) => stri
   ["unauthorized", /^(NOAUTH|WRONGPASS|DENIED|ERR AUTH)/],
   ["needs_tls", /^ERR this port speaks TLS/],
   ["no_permission", /^NOPERM/],
-  // A server that has tiers names the policy alone.
+  // A server that supports tiers omits the tier from this error, so "policy@tier" suggests an old server.
   ["unknown_policy", /^ERR unknown policy '[^':@]+@/, (text) => `${text}. If the policy exists without the tier, ${TOO_OLD}`],
   ["unknown_policy", /^ERR unknown policy/],
   ["id_used", /^ERR this ID was used/],
@@ -42,20 +42,20 @@ const RULES: [kind: ErrorKind, pattern: RegExp, explain?: (text: string) => stri
   ["id_settled", /^ERR the request with this ID is settled/],
   ["cannot_force", /^ERR option FORCE does not /],
   ["needs_id", /^ERR policy '(?<policy>.*)' limits concurrency/],
-  // The rest of these two replies repeats the arguments, and a key may be a secret.
+  // The next two replies are not passed on, because they quote the arguments, and a key may be a secret.
   ["too_old", /^ERR unknown command .check/i, () => "the server has no CHECK command: it is not stint, or is too old and needs an upgrade"],
   ["too_old", /^ERR unknown command .grant/i, () => `nothing was granted, because ${TOO_OLD}`],
   ["too_old", /^ERR GRANT must end with ID/, () => "nothing was granted: for keep, upgrade every node and sidecar to stint 0.6 or later"],
   ["too_old", /^ERR (invalid option 'KEEPBLOCK'|wrong number of arguments for 'override\|del')/, () => NOTHING_CHANGED],
   ["old_check", /^ERR syntax error: want CHECK(?!.*UNLESSBLOCKED)/],
-  // Only in reply to OVERRIDE SET does it mean an old server. A malformed inline limit gets the same text.
+  // This indicates an old server only in reply to OVERRIDE SET. A malformed inline limit gets the same text.
   ["old_raise", /^ERR invalid (override|limit|capacity) '[xX+]\d+'/],
 ];
 
 export interface ErrorReply {
   kind: ErrorKind;
   message: string;
-  /** In an outage: other shards still decide, so the node is fine. */
+  /** The outage affects only some shards, and the node itself works. */
   someKeys?: boolean;
   /** With `needs_id`: the policy that limits concurrency. */
   policy?: string;
@@ -71,7 +71,10 @@ export function decodeErrorReply(text: string): ErrorReply {
   return { kind: "invalid", message: text };
 }
 
-/** Returns the outage and the answer of a failure mode, if a reply is marked as one, as it is after HELLO FALLBACK. */
+/**
+ * Splits a failure mode's reply, as marked after HELLO FALLBACK, into the outage error and the result. Returns undefined for
+ * other replies.
+ */
 export function decodeFallback(reply: unknown): { outage: ErrorReply; answer: unknown } | undefined {
   if (!Array.isArray(reply) || reply.length !== 2 || typeof reply[0] !== "string") return undefined;
   const outage = decodeErrorReply(reply[0]);
@@ -89,7 +92,7 @@ export function makeError(reply: ErrorReply, message = reply.message): StintErro
   return error;
 }
 
-/** Returns the reply behind an error of `makeError`, and nothing for any other value. */
+/** Returns the reply from which `makeError` built an error, or undefined for any other value. */
 export function findReply(error: unknown): ErrorReply | undefined {
   return replies.get(error as object);
 }

@@ -10,55 +10,64 @@ import { CallQueue } from "./queue.js";
 import { decodeFallback, decodeErrorReply, type ErrorReply, isOutage, makeError } from "./replies.js";
 
 export const DEFAULT_TIMEOUT_MS = 5000;
-/** So many calls are written without waiting for the next turn. The server decides one batch while this process prepares the next. */
+/**
+ * Once this many calls are queued, they are written without waiting for the next event loop iteration. The server can then decide
+ * one batch while this process prepares the next.
+ */
 const BATCH = 32;
-/** The part of the calls in flight that may be cancellations, of which an outage leaves thousands. */
+/** The fraction of the in-flight window that cancellations may use. An outage can leave thousands of them. */
 const CANCELLATION_SHARE = 0.25;
 const MAX_SILENCE_MS = 1000;
-/** After this long without a decision, a caller whose own time is up stops waiting. */
+/** Time without a decision after which a call is stalled, and its caller's deadline is enforced. */
 const STALLED_MS = 300;
 const REFUSED_MS = 1000;
 const MAX_BACKOFF_MS = 500;
-/** For how long a connection gets no options of 0.5 after it has rejected them. Behind a proxy, it can outlast an upgrade. */
+/**
+ * How long a connection omits `Call.options` after the node rejects them. They are then tried again, because the server behind a
+ * proxy may have been upgraded.
+ */
 const OMIT_OPTIONS_MS = 60_000;
 
 interface Node {
   endpoint: Endpoint;
-  /** Why it last failed, unless it has completed a handshake since. */
+  /** The node's last failure. A successful handshake clears it. */
   error?: StintError;
-  /** When it may be dialed again, on the watchdog's clock. */
+  /** When the node may be dialed again, on the watchdog's clock. */
   backoffUntil: number;
 }
 
 interface Link {
   node: Node;
   connection: Connection;
-  /** A failed link has replied that its node cannot decide. A retired one has been replaced, and awaits its last replies. */
+  /**
+   * `failed`: the node replied that it cannot decide. `retired`: the link was replaced or closed, and is draining its last
+   * replies.
+   */
   state: "dialing" | "up" | "failed" | "retired";
-  /** In the order of their replies. */
+  /** The calls that were sent, in the order of their replies. */
   inFlight: Call[];
-  /** How many of those are cancellations. */
+  /** The number of cancellations in `inFlight`. */
   cancellations: number;
   silentMs: number;
-  /** Until when options of 0.5 are left out, by the monotonic clock. */
+  /** The monotonic time until which calls are sent without `Call.options`. */
   omitOptionsUntil?: number;
 }
 
 /**
- * Sends calls on one pipelined connection, and moves them to another node when that one fails.
+ * Sends calls on one pipelined connection, and moves them to another node when the connection fails.
  *
- * Timeouts are measured on the watchdog's clock, which advances by one tick per turn of the event loop at most. So
- * time in which this process did not run is not held against a node, and replies are read between any two ticks.
+ * Timeouts are measured on the watchdog's clock, which advances by at most one tick per event loop iteration. So a pause of this
+ * process does not count towards a node's timeout, and replies are read between any two ticks.
  */
 export class Transport {
-  /** Somebody waits for background calls, so nodes are dialed as eagerly as for other calls. */
+  /** A caller or a flush is waiting for background calls, so nodes are dialed as eagerly as for foreground calls. */
   hasBackgroundWaiters = false;
-  /** Is called when the last caller has its outcome. */
+  /** Called when the last foreground call has ended. */
   onIdle?: () => void;
 
   readonly #nodes: Node[];
   readonly #timeoutMs: number;
-  /** The program has set the timeout, so every call has it. */
+  /** The application set the timeout, so it applies to every call. */
   readonly #hasTimeout: boolean;
   readonly #maxSilenceMs: number;
   readonly #tickMs: number;
@@ -80,15 +89,15 @@ export class Transport {
 
   #watchdog?: Timer;
   #now = 0;
-  /** There was a caller since the last tick. */
+  /** A foreground call was submitted since the last tick. */
   #used = false;
-  /** For how long calls have got no decision. */
+  /** How long calls have been waiting without any decision. */
   #stalledMs = 0;
-  /** The node in use has last failed by replying that it cannot decide, and not by silence. */
+  /** The active node's last failure was a reply that it cannot decide, rather than a timeout. */
   #lacksQuorum = false;
-  /** The last failure, until the next decision. */
+  /** The last failure. The next decision clears it. */
   #outage?: StintError;
-  /** Since when a shard is lost, on the watchdog's clock, and when it was last missed, on the wall clock. */
+  /** When a shard was first found to be down (watchdog's clock), and when it last was (wall clock). */
   #lostShard?: { since: number; seenAt: number };
   #closing?: (() => void)[];
 
@@ -129,7 +138,7 @@ export class Transport {
     return this.#callers > 0;
   }
 
-  /** Disconnects when no caller is left. A later call connects again, but for itself only. */
+  /** Disconnects once no foreground call is left. A later call reconnects, and disconnects again when it ends. */
   close(): Promise<void> {
     return new Promise((resolve) => {
       (this.#closing ??= []).push(resolve);
@@ -137,7 +146,10 @@ export class Transport {
     });
   }
 
-  /** Fails the background calls that wait, ends all links and forgets the outage, unless there are callers. */
+  /**
+   * Fails the queued background calls, closes all links and resets the outage state. Does nothing while there are foreground
+   * calls.
+   */
   disconnect(): void {
     if (this.#callers > 0) return;
     for (const call of [...this.#queue.takeMatching(() => true), ...this.#parked.splice(0)]) {
@@ -162,10 +174,12 @@ export class Transport {
     return this.#now - call.startedAt >= this.#timeoutMs;
   }
 
-  /** Returns why a call has got no decision. `hasTimeout` is that of the caller who gets the error. */
+  /**
+   * Returns the error for a call that got no decision. `hasTimeout` says whether the caller who receives the error has a timeout.
+   */
   makeCallError(call: Call, hasTimeout = call.hasTimeout): StintError {
     if (hasTimeout && this.isPastTimeout(call) && !call.missedShard && this.#load.isOverloaded(this.#now)) return this.#makeOverloadError();
-    // A wrong password must not pass for an outage, after which middleware would fail open.
+    // A wrong password must not be reported as an outage, which would make middleware fail open.
     const fatal = this.#active ? undefined : this.#nodes.find(({ error }) => isFatal(error))?.error;
     const reason = (call.error ?? this.#outage)?.message ?? `no reply from ${this.#nodes.map((node) => node.endpoint.name).join(", ")}`;
     return fatal ?? new Unavailable(`stint is unavailable: ${reason}`);
@@ -189,7 +203,7 @@ export class Transport {
     const link = this.#active;
     if (!link) return this.#links.size === 0 ? this.#dial() : undefined;
     if (!link.connection.writable) return link.connection.close("the connection was closed");
-    // Calls wait for a better node, and behind those that an old connection will hand back.
+    // Hold the queue until a working node is connected, and until an old connection's calls have been requeued ahead of it.
     if ((link.state === "failed" || this.#links.size > 1) && !this.#isDown()) return;
 
     const { window } = this.#load;
@@ -200,7 +214,7 @@ export class Transport {
     for (const call of calls) {
       if (now >= call.expires) {
         this.#failOrFallBack(call);
-        this.#flushSoon(); // no reply will free its place
+        this.#flushSoon(); // this call gets no reply that would trigger the next flush
         continue;
       }
       call.sentAt = now;
@@ -239,7 +253,7 @@ export class Transport {
       const decided = !isFailureModeReply(call, reply);
       if (decided) this.#load.noteProgress(this.#now, call);
       if (decided && this.#load.noteDecision(this.#now, this.#outage !== undefined)) this.#shedRequests();
-      // A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
+      // A failure mode's reply does not end an outage. Otherwise the next undecided calls would wait for a full timeout again.
       this.#markLinkHealthy(link, this.#outage === undefined || decided);
       if (call.missedShard) this.#lostShard = undefined;
       this.#finish(call, reply, rejection);
@@ -302,7 +316,7 @@ export class Transport {
     call.failedAt = Math.min(call.failedAt, this.#now);
     if (uncertain) call.markUncertain();
     if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, this.#isDown())) return this.#failOrFallBack(call);
-    this.#startWatchdog(); // a background call can come back after a disconnect
+    this.#startWatchdog(); // a background call can be retried after `disconnect` has stopped the watchdog
     if (call.retryAt > this.#now) this.#parked.push(call);
     else this.#requeue(call);
   }
@@ -321,7 +335,7 @@ export class Transport {
     return this.#now - this.#load.timeoutStart(call) >= this.#timeoutMs;
   }
 
-  /** Reports whether calls have stopped waiting for the outage to end. */
+  /** Reports whether the server counts as down, so that calls fail fast instead of waiting for the outage to end. */
   #isDown(): boolean {
     if (this.#stalledMs >= this.#timeoutMs) return true;
     if (this.#active || !this.#nodes.every(({ error }) => isConnectionRefused(error) || isFatal(error))) return false;
@@ -358,7 +372,7 @@ export class Transport {
     return this.#callers > 0 || this.hasBackgroundWaiters;
   }
 
-  /** Dials the next node that has rested and is not being dialed. The first to complete its handshake is used. */
+  /** Dials the next node that is neither backing off nor being dialed. The first link to complete its handshake is used. */
   #dial(): void {
     const count = this.#nodes.length;
     for (let i = 0; i < count; i++) {
@@ -395,14 +409,14 @@ export class Transport {
     this.#flush();
   }
 
-  /** Closes a link through no fault of its node. */
+  /** Closes a link without recording a failure of its node. */
   #closeLink(link: Link): void {
     link.state = "retired";
     link.connection.close("no longer needed", link.inFlight.length === 0);
   }
 
   #onLinkClosed(link: Link, error: StintError): void {
-    // Servers and proxies close idle connections, which is no failure.
+    // Servers and proxies close idle connections, which does not count as a failure.
     const failed = link.state === "dialing" || (link.state !== "retired" && link.inFlight.length > 0);
     if (failed) this.#recordNodeFailure(link.node, error);
     else if (link.state === "up") this.#nextNode = this.#nodes.indexOf(link.node);
@@ -424,7 +438,7 @@ export class Transport {
   #recordNodeFailure(node: Node, error: StintError): void {
     node.error = this.#outage = error;
     node.backoffUntil = this.#now + this.#backoffMs(this.#stalledMs);
-    // Calls do not fail while another node works.
+    // Log the error, because no call reports it while another node works.
     if (error instanceof AuthError && this.#nodes.length > 1) this.#log.error("node", `a node cannot be used: ${error.message}`);
   }
 
@@ -436,12 +450,13 @@ export class Transport {
     const wanted = this.#hasWaiters() || this.#used;
     const broken = this.#active?.state !== "up";
     this.#used = false;
-    // In an outage the watchdog stays, so that there is a connection again before a call needs it.
+    // The watchdog keeps running during an outage, to reconnect before the next call.
     if (!wanted && this.#outstanding === 0 && !this.#outage && ![...this.#links].some(awaitsReply)) return this.#stopWatchdog();
     this.#now += this.#tickMs;
     if (this.#outstanding > 0 || (broken && this.#outage)) this.#stalledMs += this.#tickMs;
 
-    // A socket keeps the process alive while it connects. Without callers, dials leave gaps in which it can end.
+    // A connecting socket keeps the process alive. Without callers, dials must not overlap, so that the process can exit between
+    // them.
     if (broken && (wanted || !this.#dialingLinks().some((link) => link.connection.connecting))) this.#dial();
     for (const link of this.#links) {
       if (!awaitsReply(link)) continue;
@@ -461,12 +476,13 @@ export class Transport {
   }
 
   #endOverdueCalls(): void {
-    // While there is a connection, each call waits for its one attempt.
+    // While there is a connection, every call waits to be sent once, even during an outage.
     const unreachable = !this.#active && this.#isDown();
     const isOver = (call: Call) => this.#isOverdue(call, unreachable) && !this.#isInGracePeriod(call);
-    const progressing = !unreachable && this.#load.isProgressing(this.#now); // so no call without a timeout is due
+    const progressing = !unreachable && this.#load.isProgressing(this.#now); // if so, no call without a timeout can have expired
     for (const call of progressing ? this.#queue.takeMatchingTimed(isOver) : this.#queue.takeMatching(isOver)) this.#failOrFallBack(call);
-    // A call in flight keeps its place until its reply comes. One in the background would only be sent again.
+    // A call that times out stays in `inFlight` until its reply arrives. Background calls are skipped, because they would only be
+    // resent.
     for (const call of [...this.#links].flatMap((link) => link.inFlight)) {
       if (call.ended || call.background || !this.#hasTimedOut(call) || this.#isInGracePeriod(call)) continue;
       call.markUncertain();
@@ -474,7 +490,10 @@ export class Transport {
     }
   }
 
-  /** A failure mode may deny any call, so one that has waited behind the retries of others gets time for its first attempt. */
+  /**
+   * Reports whether a call that was queued behind other calls' retries gets extra time for its first attempt. The attempt matters
+   * because a failure mode may deny the call.
+   */
   #isInGracePeriod(call: Call): boolean {
     if (!this.#lacksQuorum || call.error || !this.#isDown()) return false;
     return this.#now - this.#load.timeoutStart(call) < this.#timeoutMs + Math.min(STALLED_MS, this.#maxSilenceMs);
@@ -494,7 +513,7 @@ function awaitsReply(link: Link): boolean {
   return link.state === "dialing" || link.inFlight.length > 0;
 }
 
-/** Reports whether a node has turned this client away for a reason that waiting does not remove. */
+/** Reports whether a connection error is permanent, such as a wrong password, rather than an outage. */
 function isFatal(error: StintError | undefined): boolean {
   return error !== undefined && !(error instanceof Unavailable);
 }

@@ -12,19 +12,19 @@ import type { Source } from "./source.js";
 /** A stream is settled this long before its receipts expire, or a fifth of their TTL if that is less. */
 const DEADLINE_MARGIN_MS = 5000;
 
-/** workerd lacks it before the compatibility date 2025-05-05. What is dropped there ends at its TTL. */
+/** workerd lacks FinalizationRegistry before the compatibility date 2025-05-05. There, a dropped reservation ends at its TTL. */
 const Registry = typeof FinalizationRegistry === "function" ? FinalizationRegistry : undefined;
 const droppedReservations = Registry && new Registry<ReservationAccount>((account) => account.endWithoutSettling());
 const droppedMeters = Registry && new Registry<ReservationAccount>((account) => void account.endStream());
 
-/** What a reservation has asked for. */
+/** The parameters with which a reservation was opened. */
 export interface ReservationTerms {
   ttlMs: number;
-  /** The costs of work that fails. A limit for which that is 1 counts attempts, and not chunks. */
+  /** Each limit's cost if the work fails. A limit with the value 1 counts attempts instead of chunks. */
   onFailure: readonly number[];
 }
 
-/** The accounts of a limiter that have not ended. */
+/** A limiter's accounts that have not ended yet. */
 export class OpenAccounts {
   readonly #open = new Set<ReservationAccount>();
   readonly #backlog: Backlog;
@@ -47,7 +47,7 @@ export class OpenAccounts {
     for (const account of this.#open) account.settleEarly(reason);
   }
 
-  /** Is called when the event loop has run dry, so that nothing is left to end them. */
+  /** Settles the open accounts. Called when the event loop is empty, so that no application code is left to end them. */
   flush(): void {
     this.settleStreams("the process is ending");
     for (const account of this.#open) account.endWithoutSettling();
@@ -69,18 +69,18 @@ export class ReservationAccount {
   readonly #deadline: Timer;
   readonly #stop = new AbortController();
 
-  /** While it is `closing`, the stream has ended, but the source's cleanup can still call `settle`. */
+  /** In the state `closing`, the stream has ended, but the source's cleanup can still call `settle`. */
   #state: "open" | "streaming" | "closing" | "ended" = "open";
   #source?: Source;
   #sum = 0;
-  /** The provider's figures, for the limits that have one. */
+  /** The costs passed to `settle` for each limit, which replace the metered cost. */
   #explicitCosts: (number | undefined)[] = [];
   /** The costs that have been settled or reported. */
   #billed?: readonly number[];
   #warnedOfDrop = false;
   #ending = Promise.resolve();
   #stopListening?: () => void;
-  /** The signal that has ended the stream, until the reader has been told. */
+  /** The signal that ended the stream. Cleared once its reason has been thrown to the reader. */
   #abortedBy?: AbortSignal;
 
   constructor(accounts: OpenAccounts, tracked: TrackedCheck, terms: ReservationTerms) {
@@ -96,12 +96,12 @@ export class ReservationAccount {
     return this.#state === "streaming";
   }
 
-  /** Is aborted when the stream ends. */
+  /** A signal that is aborted when the stream ends. */
   get stopped(): AbortSignal {
     return this.#stop.signal;
   }
 
-  /** Has `leave` called if the application drops the reservation. */
+  /** Arranges for `endWithoutSettling` to run if the reservation is garbage-collected. */
   watchReservation(reservation: object): void {
     droppedReservations?.register(reservation, this, this);
   }
@@ -129,14 +129,14 @@ export class ReservationAccount {
     this.#sum = checkCost(this.#sum + checkCost(cost));
   }
 
-  /** Throws once, so that the reader does not take a part of the stream for the whole. */
+  /** Throws the abort reason once, so that the reader does not mistake a truncated stream for a complete one. */
   throwIfAborted(): void {
     const signal = this.#abortedBy;
     this.#abortedBy = undefined;
     signal?.throwIfAborted();
   }
 
-  /** Closes the source, and settles what has come from it. */
+  /** Closes the source, and settles the cost of the chunks read so far. */
   endStream(): Promise<void> {
     if (!this.isStreaming) return this.#ending;
     this.#state = "closing";
@@ -157,7 +157,7 @@ export class ReservationAccount {
     } else if (explicitCosts.some((explicit, i) => explicit !== undefined && explicit !== this.#billed![i])) {
       const billed = this.#billed!;
       if (!this.#source) throw new InvalidRequest(`the reservation has ended at a cost of ${billed.join(", ")}, not ${JSON.stringify(costs)}: settle once`);
-      // An error would break a response that is complete.
+      // Only warn, because raising would break a completed response.
       const late = billed.map((cost, i) => explicitCosts[i] ?? cost);
       this.#warn("late", `got a cost of ${late.join(", ")} after its stream had ended at ${billed.join(", ")}: call settle inside the source, before it ends`);
       void this.#sendCosts(late);
@@ -174,7 +174,7 @@ export class ReservationAccount {
     return this.#ending;
   }
 
-  /** Settles a stream at what it has counted, although it may go on. */
+  /** Settles a stream at its cost so far, although the stream may continue. */
   settleEarly(reason: string): void {
     if (this.#state !== "streaming" && this.#state !== "closing") return;
     void this.#sendCosts(this.#currentCosts());
@@ -195,7 +195,7 @@ export class ReservationAccount {
     this.#accounts.log.error("source", `the source of a stream has failed after its end: ${error instanceof Error ? error.stack : typeof error}`);
   }
 
-  /** A reservation that is dropped may never be collected, so no lease outlasts the TTL. */
+  /** Handles the TTL. Leases end here too, because a dropped reservation may never be garbage-collected. */
   #expire(): void {
     const reason = "the reservation has reached its TTL: raise ttlMs";
     if (this.#state !== "open") return this.settleEarly(reason);
@@ -236,7 +236,10 @@ export class ReservationAccount {
     droppedMeters?.unregister(this);
   }
 
-  /** The server settles a request once, so what comes later is reported. The backlog also reports the errors of settling. */
+  /**
+   * Settles at these costs. The server settles a request only once, so later costs are reported as unsettled. The backlog reports
+   * any errors.
+   */
   async #sendCosts(costs: readonly number[]): Promise<void> {
     const billed = this.#billed;
     this.#billed = costs;

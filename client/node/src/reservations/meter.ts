@@ -1,5 +1,5 @@
-// The iterators of `meter`. They are no generators, because a generator that is closed before its first chunk runs none of
-// its code, and one that waits for its source is closed only after that has yielded.
+// The iterators of `meter`. They are classes, because a generator that is closed before its first chunk runs none of its code,
+// and a generator that is awaiting its source cannot be closed until the source yields.
 import { InvalidRequest } from "../errors.js";
 import { abortable, isAbort } from "../timers.js";
 import type { ReservationAccount } from "./account.js";
@@ -22,8 +22,8 @@ export interface AsyncMeter<T> extends AsyncIterableIterator<T> {
 }
 
 /**
- * `new Response` takes an async iterable, but the DOM's types admit only a ReadableStream. So this type has the members of
- * one, as `never`, which cannot be called. A real stream would change the chunks that Node's `Duplex.from` reads.
+ * `new Response` takes an async iterable, but the DOM's types admit only a ReadableStream. So this type declares ReadableStream's
+ * members as `never`, which cannot be called. A real stream would change the chunks that Node's `Duplex.from` reads.
  */
 export interface BodyMeter<T> extends AsyncMeter<T>, Record<Exclude<keyof ReadableStream, typeof Symbol.asyncIterator>, never> {
   [Symbol.asyncIterator](): BodyMeter<T> & AsyncDisposable;
@@ -99,8 +99,8 @@ export class AsyncChunks<T> implements AsyncMeter<T> {
     }
     await this.#account.endStream();
     this.#account.throwIfAborted();
-    // A hang-up can come after the source has ended. If this read then ended in order, Node would close the body of
-    // a Response that it has just cancelled, and that error is uncaught.
+    // The caller can disconnect after the source has ended. If this read then returned normally, Node would close the body of a
+    // Response that it has just cancelled, which throws an uncaught error.
     const wasInterrupted = this.#returns > returnsBefore;
     if (wasInterrupted) this.#signal?.throwIfAborted();
     return DONE;
@@ -121,7 +121,7 @@ export class AsyncChunks<T> implements AsyncMeter<T> {
     return this;
   }
 
-  /** Stops waiting for the source when the stream ends. */
+  /** Reads the next chunk, but stops waiting for the source when the stream ends. */
   async #read(): Promise<IteratorResult<T>> {
     const account = this.#account;
     const read = this.#source.read();
@@ -130,10 +130,11 @@ export class AsyncChunks<T> implements AsyncMeter<T> {
     } catch (error) {
       if (!account.stopped.aborted) throw error;
     }
-    // A source that is closed fails in its own words, which is no news. An invalid figure for `settle` is.
+    // Errors from a closed source are expected and ignored. Only InvalidRequest, as for an invalid cost passed to `settle`, is
+    // logged.
     read.catch((late: unknown) => late instanceof InvalidRequest && account.logSourceError(late));
     if (!account.cancelled) return DONE;
-    // A source may cancel because it is failing, and its error must still reach the reader.
+    // A failing source may call `cancel` itself, and its error must still reach the reader.
     try {
       await Promise.race([read, this.#source.close()]);
     } catch (error) {

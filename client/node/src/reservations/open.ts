@@ -12,32 +12,35 @@ export interface MeterOptions {
 
 /** An allowed request that ends with its stream, or with `settle` or `cancel`. */
 export interface OpenReservation {
-  /** The request ID. Store it with the job, and `limiter.settle` can set the cost after this process was killed. */
+  /** The request ID. Store it with the job, so that `limiter.settle` can set the cost if this process is killed. */
   readonly id: string;
   readonly result: Result;
   /** Aborted with LeaseLost if a lease among the limits is lost. */
   readonly signal: AbortSignal;
   /**
-   * Passes the chunks of a source on, such as a generator, a Node stream or a web stream, or of a promise of one. When that ends for any
-   * reason, the source is closed, and each limit that has a cost is settled at `base` plus the `cost` of each chunk that has come.
-   * A wrong argument throws, and cancels the reservation.
+   * Yields the chunks of a source and sums their costs. The source can be a generator, a Node stream or a web stream, for
+   * example, or a promise of one. When iteration ends for any reason, the source is closed, and each limit that has a cost is
+   * settled at `base` plus the `cost` of each chunk read. An invalid argument throws, and cancels the reservation.
    */
   meter<T>(source: AsyncInput<T>, cost: (chunk: T) => number, options?: MeterOptions): BodyMeter<T>;
   meter<T>(source: Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): Meter<T>;
-  /** Without the library dom.asynciterable, the type of a web stream is not iterable. */
+  /** An overload for web streams, whose type is not iterable without TypeScript's lib dom.asynciterable. */
   meter<T>(source: ReadableStream<T>, cost: (chunk: T) => number, options?: MeterOptions): BodyMeter<T>;
   meter<T>(source: AsyncInput<T> | Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T> | Meter<T>;
   /**
-   * Ends the reservation at these costs. While a stream is under way, it only records them, and they replace its count when it
-   * ends. After that they go to `onUnsettled`. Wrong costs throw at once.
-   * The promise waits for the first attempt to settle, never rejects, and need not be awaited.
+   * Ends the reservation at these costs. During a stream, the costs are only recorded, and replace the metered cost when the
+   * stream ends. After the stream has ended, they are reported to `onUnsettled`. Invalid costs throw synchronously. The promise
+   * waits for the first attempt to settle, never rejects, and need not be awaited.
    */
   settle(costs: Costs): Promise<void>;
-  /** Ends the reservation and its stream at no cost, but a limit without a cost counts the attempt. The promise is as that of `settle`. */
+  /**
+   * Ends the reservation and its stream at cost 0. A limit that was listed without a cost is still charged 1. The promise behaves
+   * as in `settle`.
+   */
   cancel(): Promise<void>;
 }
 
-/** What the application holds. Its account outlives it. */
+/** The object that `open` returns to the application. The account outlives this handle. */
 export class ReservationHandle implements OpenReservation {
   readonly id: string;
   readonly signal: AbortSignal;

@@ -8,23 +8,23 @@ import { counterName, stripTier } from "../names.js";
 import { isFailureModeReason, type Limit, type LimitResult, type Result } from "../result.js";
 import { MAX_TIMER_MS } from "../timers.js";
 
-/** Final costs: that of the only limit, one for each limit in order, or some by the name of their policy, which needs no tier. */
+/** Final costs: a number for a single limit, an array with one cost per limit, or costs by policy name (tier optional). */
 export type Costs = number | readonly number[] | Readonly<Record<string, number>>;
 
-/** What the block of `reserve` gets. */
+/** The argument of the callback of `reserve`. */
 export interface Reservation {
-  /** The request ID. Store it with the job, and `limiter.settle` can set the cost after this process was killed. */
+  /** The request ID. Store it with the job, so that `limiter.settle` can set the cost if this process is killed. */
   readonly id: string;
   readonly result: Result;
   /** Aborted with LeaseLost if a lease among the limits is lost. */
   readonly signal: AbortSignal;
-  /** Records the final costs, which are sent when the block ends. A later call replaces them. */
+  /** Records the final costs, which are sent when the callback ends. A later call replaces them. */
   settle(costs: Costs): void;
 }
 
-/** What the server has of one stored key. */
+/** The server-side state of a check on one counter. */
 interface CounterState {
-  /** With the tier of the first limit that has this key, which is the one that the server uses. */
+  /** Includes the tier of the first limit on this counter, which is the tier that the server uses. */
   policy: string;
   key: string;
   /** The positions of the limits with this key, whose costs the server sums. */
@@ -87,7 +87,7 @@ export class TrackedCheck {
     return receiptLifetime(this.#call, this.#call.uncertain);
   }
 
-  /** Takes note of what a decision has left, and starts to renew its leases. */
+  /** Records the receipts and leases of an allowed check, and starts renewing the leases. */
   recordResult(result: Result, leasesOnly = false): void {
     if (leasesOnly) this.keepsAlive = false; // a request's lease can outlast the HTTP server, and must not delay the exit
     result.limits.forEach((row, i) => {
@@ -102,7 +102,7 @@ export class TrackedCheck {
   /** Records final costs. */
   recordCosts(costs: Costs): void {
     if (this.#ended) throw new InvalidRequest("the block of the reservation has ended: settle before it returns, or use open for a stream");
-    this.defaultToEstimates(); // the work is done, so the error for an invalid cost must not cancel the reservation
+    this.defaultToEstimates(); // the work is done, so throwing for an invalid cost must not cause a refund
     this.#final = this.parseCosts(costs).map((cost, i) => cost ?? this.#final![i]!);
   }
 
@@ -133,27 +133,27 @@ export class TrackedCheck {
   }
 
   /**
-   * Settles at the recorded costs, or else cancels, and releases the leases. What an outage holds up is left to the backlog.
-   * Returns the errors that no retry cures; the backlog has reported those that leave a bill wrong. Each key gets its own
-   * SETTLE, because an error reply would not say which of several were settled.
+   * Settles at the recorded costs, or cancels if there are none, and releases the leases. Settlements delayed by an outage are
+   * left to the backlog. Returns the permanent errors; the backlog has already reported any that leave the charged amount wrong.
+   * Each key gets its own SETTLE, because an error reply would not say which of several keys were settled.
    */
   end(): Promise<StintError[]> {
     this.#ended = true;
     return this.#endEntries(() => true);
   }
 
-  /** Releases the leases, and leaves the costs open. */
+  /** Releases the leases without settling the other limits. */
   async endLeases(): Promise<void> {
     await this.#endEntries(({ concurrency }) => concurrency);
   }
 
-  /** Releases the leases, and leaves the receipts open at their estimates. What a failure mode has allowed is billed now. */
+  /** Releases the leases, and leaves the receipts open at their estimates. A limit that a failure mode allowed is charged now. */
   async leaveReceiptsOpen(): Promise<void> {
     this.defaultToEstimates();
     await this.#endEntries(({ state, concurrency }) => concurrency || state === "uncertain");
   }
 
-  /** Tells the work that its leases have been ended. */
+  /** Aborts `signal` with LeaseLost if the check holds any lease. */
   markLeasesLost(reason: string): void {
     for (const entry of this.#entries.values()) if (holdsLease(entry)) this.#markLeaseLost(entry, reason);
   }
@@ -175,10 +175,11 @@ export class TrackedCheck {
   }
 
   #stateFromRow(row: LimitResult): State {
-    // The server may have lost an attempt of its own. Without one of ours, there is no lease to end.
+    // A failure mode's reply is uncertain, because the server may have lost the outcome of its own attempt. A lease, however,
+    // needs ending only if one of the client's attempts got no reply.
     if (isFailureModeReason(row.reason) && row.lease === undefined) return "uncertain";
     if (isFailureModeReason(row.reason)) return this.#call.uncertain ? "maybe_charged" : "absent";
-    return row.lease === null ? "absent" : "charged"; // without a lease it is exempt, in shadow, or of cost 0
+    return row.lease === null ? "absent" : "charged"; // no lease is taken for an exempt key, in shadow mode, or at cost 0
   }
 
   #addEntry(position: number, state: State, concurrency: boolean): CounterState {
@@ -189,7 +190,7 @@ export class TrackedCheck {
     return entry;
   }
 
-  /** Renews a lease at a third of its TTL, which began at `since` or later. */
+  /** Starts a lease's timers: renewal after a third of the TTL, and expiry. The TTL began no earlier than `since`. */
   #scheduleRenewal(entry: CounterState, ttlMs: number, since: number): void {
     const timerMs = Math.min(ttlMs, MAX_TIMER_MS);
     const renew = async () => {
@@ -241,7 +242,7 @@ export class TrackedCheck {
     settlement.lease = concurrency;
     settlement.hasTimeout = this.#call.hasTimeout;
     settlement.estimate = sumCosts(entry, this.estimates);
-    // A lease is settled at the cost that it was taken with, in case its policy has got another algorithm.
+    // Settle a lease at its original cost, in case the policy's algorithm has changed meanwhile.
     if (concurrency) settlement.cost = settlement.estimate;
     else if (this.#final) settlement.cost = sumCosts(entry, this.#final);
     if (state === "charged") settlement.charged = settlement.estimate;
@@ -254,7 +255,7 @@ function holdsLease({ state, concurrency }: CounterState): boolean {
   return concurrency && state === "charged";
 }
 
-/** Returns the cost of a stored key, given that of each limit. */
+/** Returns the total cost of the limits that share a counter. */
 function sumCosts({ positions }: CounterState, costs: readonly number[]): number {
   return positions.reduce((sum, i) => sum + costs[i]!, 0);
 }

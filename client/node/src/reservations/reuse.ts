@@ -1,4 +1,5 @@
-// An ID that the application gives names one attempt. To the server a second one is a retry, which would pass for free.
+// A request ID chosen by the application identifies one attempt. The server would treat a reused ID as a retry, and allow it
+// without a charge.
 import type { Backlog } from "../calls/backlog.js";
 import { cancelCheck } from "../calls/cancel.js";
 import { Call } from "../connection/call.js";
@@ -16,10 +17,13 @@ export function checkId(id: unknown): string {
   return id;
 }
 
-/** Sends a check with the application's ID, unless the server has a receipt of that. It cancels nothing of an earlier attempt. */
+/**
+ * Sends a check with the application's ID, and throws if the ID was used before. The earlier attempt's charges are not cancelled.
+ */
 export async function checkWithGivenId(transport: Transport, backlog: Backlog, call: Call, limits: Limits): Promise<Result> {
   const id = call.id!;
-  // It looks first, because after a lost reply the check itself could not tell its own receipt from an earlier one.
+  // Look for receipts first, because after a lost reply the check could not distinguish its own receipt from an earlier
+  // attempt's.
   await Promise.all(limits.map((limit) => throwIfIdUsed(transport, limit, id)));
   let result: Result;
   try {
@@ -29,10 +33,10 @@ export async function checkWithGivenId(transport: Transport, backlog: Backlog, c
     cancelCheck(backlog, call, limits, error as Error);
     throw error;
   }
-  // A denial in a partial outage also says `repeat`, of the limits that it has charged.
+  // During a partial outage, a denial also reports `repeat` for the limits that this check has charged.
   const partial = !result.allowed && result.limits.some(({ reason }) => isFailureModeReason(reason));
   if (!call.uncertain && !partial && result.limits.some(({ reason }) => reason === "repeat")) {
-    // Another attempt has come between the look and the check. A lease may be that one's, so it is left alone.
+    // Another attempt used this ID between the lookup and the check. Leases may belong to that attempt, so they are not released.
     const isOurs = result.limits.map(({ reason, lease }) => reason !== "repeat" && lease === undefined);
     cancelCheck(backlog, call, limits.filter((_, i) => isOurs[i]), { ...result, limits: result.limits.filter((_, i) => isOurs[i]) });
     throw makeReuseError(id);
@@ -48,12 +52,12 @@ async function throwIfIdUsed(transport: Transport, { policy, key }: Limit, id: s
   } catch (error) {
     if (isIdConflict(error)) throw makeReuseError(id);
     if (isTransient(error) && !(error instanceof OutOfMemory)) throw error;
-    return; // the check tells whether any other error matters
+    return; // if any other error matters, the check itself reports it
   }
   if (parsePeek(policy, reply).reason === "repeat") throw makeReuseError(id);
 }
 
-/** Reports whether the server has a receipt of another cost, or a settled one. */
+/** Reports whether the error says that the ID is already settled, or has a receipt with a different cost. */
 function isIdConflict(error: unknown): boolean {
   const kind = errorKind(error);
   return kind === "id_used" || kind === "id_settled";

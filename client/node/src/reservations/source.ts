@@ -1,12 +1,12 @@
-// Reads and closes what `meter` is given.
+// Reads and closes the sources passed to `meter`.
 import type { Readable } from "node:stream";
 import { finished } from "node:stream/promises";
 import type { ReadableStream } from "node:stream/web";
 import { clock } from "../clock.js";
 
-/** For how long the settlement waits for a source's cleanup, which may still give the provider's figure. */
+/** How long the settlement waits for a source's cleanup, which may still report the cost that the provider has counted. */
 const CLOSE_MS = 1000;
-/** The same while the source is being read. A generator then cleans up only after its next chunk, unless it is aborted too. */
+/** Replaces CLOSE_MS while a read is pending. A generator then cleans up only after its next chunk, unless it is also aborted. */
 const CLOSE_BUSY_MS = 100;
 
 /** Gets the errors that come after the end of a stream, when no reader is left to throw them to. */
@@ -43,7 +43,7 @@ export class SyncSource<T> implements Source {
 
   close(): void {
     this.#closed = true;
-    if (this.#busy) return; // a generator that has ended its own stream cannot be closed while it runs
+    if (this.#busy) return; // a running generator cannot be closed, so `read` closes it afterwards
     try {
       this.#iterator.return?.();
     } catch (error) {
@@ -97,7 +97,7 @@ export function checkIterable<T>(source: Iterable<T>): Iterable<T> {
   throw new TypeError(`the source must be a sync or async iterable, or a promise of one, not of type ${typeof source}`);
 }
 
-/** The end does not wait for a source that has not arrived. That is closed when it does. */
+/** Iterates over a promised source. Closing does not wait for the promise; a late source is closed when it arrives. */
 function openPromise<T>(promise: PromiseLike<AsyncIterable<T> | Iterable<T>>, onError: OnError): AsyncIterator<T> {
   let iterator: AsyncIterator<T> | Iterator<T> | undefined;
   let closed = false;
@@ -107,7 +107,7 @@ function openPromise<T>(promise: PromiseLike<AsyncIterable<T> | Iterable<T>>, on
     if (closed) close().catch(onError);
     return iterator;
   });
-  arrival.catch(() => {}); // a rejection before the first read would end the process; that read throws it
+  arrival.catch(() => {}); // prevent an unhandled rejection from ending the process. The first read throws the error
   return {
     async next() {
       const opened = iterator ?? (await arrival);
@@ -121,7 +121,7 @@ function openPromise<T>(promise: PromiseLike<AsyncIterable<T> | Iterable<T>>, on
   };
 }
 
-/** A stream's own iterator would not close it before the first read, nor during one. */
+/** Returns an iterator whose `return` closes the stream even before or during a read, which a stream's own iterator does not. */
 function openIterator<T>(iterable: AsyncIterable<T>): AsyncIterator<T> {
   const { getReader, pipe, destroy } = iterable as Partial<Record<"getReader" | "pipe" | "destroy", unknown>>;
   if (typeof getReader === "function") return openWebStream(iterable as ReadableStream<T>);
@@ -131,7 +131,7 @@ function openIterator<T>(iterable: AsyncIterable<T>): AsyncIterator<T> {
   return iterable[Symbol.asyncIterator]();
 }
 
-/** The streams of OpenAI's and Anthropic's SDKs have the controller of their request. */
+/** Iterates over a stream of OpenAI's or Anthropic's SDK, and closes it through its request's AbortController. */
 function openSdkStream<T>(stream: AsyncIterable<T>, controller: AbortController): AsyncIterator<T> {
   const iterator = stream[Symbol.asyncIterator]();
   let exhausted = false;
@@ -154,7 +154,7 @@ function openWebStream<T>(stream: ReadableStream<T>): AsyncIterator<T> {
   return {
     next: () => reader.read() as Promise<IteratorResult<T>>,
     async return() {
-      await reader.cancel().catch(() => {}); // it repeats the error of a stream that has failed
+      await reader.cancel().catch(() => {}); // on a failed stream, cancel rejects with the stream's error again
       return { done: true, value: undefined };
     },
   };
@@ -162,7 +162,7 @@ function openWebStream<T>(stream: ReadableStream<T>): AsyncIterator<T> {
 
 function openNodeStream<T>(stream: Readable): AsyncIterator<T> {
   const iterator = stream[Symbol.asyncIterator]() as AsyncIterator<T>;
-  stream.on("error", () => {}); // an error before the first read would end the process; that read throws it
+  stream.on("error", () => {}); // prevent an unhandled error from ending the process. The first read throws the error
   return {
     next: () => iterator.next(),
     async return() {

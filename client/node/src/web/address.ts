@@ -1,14 +1,14 @@
 import { isIPv4, isIPv6 } from "node:net";
 
 /**
- * Returns the key under which a client's address is counted, as the server and the Go middleware spell it. An IPv6
- * address counts by its /64, and one that stands for an IPv4 host as that host. What is no address counts as 0.0.0.0.
+ * Returns the key for a client's address, in the same form as the server and the Go middleware. An IPv6 address maps to its /64,
+ * or to the IPv4 host that it embeds. Anything that is not an address maps to 0.0.0.0.
  */
 export function addressKey(address: string | undefined): string {
   return deriveKey(parseAddress(address));
 }
 
-/** Returns the one spelling of an address, without its port and zone. IPv4 that is mapped into IPv6 is IPv4. */
+/** Returns the canonical form of an address, without port and zone. An IPv4-mapped IPv6 address becomes IPv4. */
 export function parseAddress(text: string | undefined): string | undefined {
   if (typeof text !== "string") return undefined;
   const ipv4 = text.startsWith("::ffff:") ? text.slice(7) : text; // the usual case on a dual-stack listener
@@ -21,7 +21,7 @@ export function parseAddress(text: string | undefined): string | undefined {
   return mapped ? Buffer.from(mapped[1]!.padStart(4, "0") + mapped[2]!.padStart(4, "0"), "hex").join(".") : address;
 }
 
-/** Is `addressKey` for a result of `parseAddress`. */
+/** Like `addressKey`, for an address that `parseAddress` has already canonicalized. */
 export function deriveKey(address: string | undefined): string {
   if (!address?.includes(":")) return address ?? "0.0.0.0";
   const [head = [], tail = []] = address.split("::").map((half) => (half ? half.split(":") : []));
@@ -35,9 +35,9 @@ export function deriveKey(address: string | undefined): string {
   if (hex.startsWith("2002")) embedded = bytes.slice(2, 6).join(".");
   else if (teredo) embedded = bytes.slice(12).map((byte) => byte ^ 0xff).join(".");
   else if (nat64 && hex.slice(16, 24) === "00000000") embedded = bytes.slice(12).join(".");
-  // A private address is not the host that has it here, whose exemptions it would get.
+  // Ignore an embedded private address, or the caller would get the exemptions of the local host with that address.
   if (embedded && !NOT_PUBLIC.test(embedded)) return embedded;
-  // The /64 of NAT64 and Teredo is the translator's.
+  // For NAT64 and Teredo, the /64 would identify the translator, not the caller.
   return nat64 || teredo ? address : `${canonicalizeIPv6(`${groups.slice(0, 4).join(":")}::`)}/64`;
 }
 
@@ -49,7 +49,7 @@ export function isInternal(address: string): boolean {
   return /^((10|127|172\.(1[6-9]|2\d|3[01])|192\.168|169\.254|100\.(6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\.|::1$|f[cd]\w\w:|fe[89ab]\w:)/.test(address);
 }
 
-/** Reports whether the server takes a key for an address or a network, to which blocks and exemptions of networks apply. */
+/** Reports whether the server parses a key as an address or a network, and so applies network blocks and exemptions. */
 export function isNetwork(key: string): boolean {
   const [, host, bracketed, length] = /^(?:ip=)?(?:([\da-fA-F]*[.:][^/]*)|\[([^/]+)\])(?:\/(\d{1,3}))?$/.exec(key) ?? [];
   const text = host ?? bracketed;

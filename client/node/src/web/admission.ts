@@ -14,33 +14,33 @@ import { Preflights } from "./preflight.js";
 import { Warnings } from "./warnings.js";
 
 export interface AdmitOptions {
-  /** The client's full address, whose blocks apply to every key. */
+  /** The client's full address. A block of this address denies the request whatever its keys are. */
   address?: string;
-  /** By default as the policies' failure modes say. */
+  /** By default, the policies' failure modes decide. */
   fail?: "open" | "closed";
   refundable: boolean;
 }
 
 export interface Admission {
   outcome: Result | StintError;
-  /** The request runs in spite of its error. */
+  /** The request fails open: it runs despite the error in `outcome`. */
   passes?: boolean;
   /** Gives the charges of a refundable request back. */
   refund?: () => void;
-  /** Ends the leases that the request may hold, and returns what has failed. */
+  /** Releases any leases that the request holds, and returns the errors. */
   release?: () => Promise<Error[]>;
 }
 
 const admitters = new WeakMap<Limiter, Admitter>();
 
-/** Returns the one admitter of a limiter. */
+/** Returns the limiter's Admitter, creating it on first use. */
 export function admitterFor(limiter: Limiter): Admitter {
   const admitter = admitters.get(limiter) ?? new Admitter(limiter);
   admitters.set(limiter, admitter);
   return admitter;
 }
 
-/** Sends the checks of a limiter's middleware, and holds what all its layers share. */
+/** Sends the checks of a limiter's middleware, and holds the state that all middleware layers share. */
 export class Admitter {
   readonly warnings = new Warnings();
   readonly preflights = new Preflights();
@@ -58,8 +58,8 @@ export class Admitter {
   }
 
   /**
-   * Is `limit` for middleware. If the request has taken leases, they are renewed until `release` is called. One that
-   * passes after an error keeps its charges, or the limits that can be decided would stop counting.
+   * The middleware's version of `Limiter.limit`. Any leases are renewed until `release` is called. A request that fails open
+   * after an error is not refunded. Otherwise the limits that can still be decided would stop counting.
    */
   async admit(limits: Limits, options: AdmitOptions): Promise<Admission> {
     let call: Call;
@@ -97,13 +97,13 @@ export class Admitter {
     return { outcome: result, release, refund };
   }
 
-  /** Leases are left to `release`. */
+  /** Refunds a check's charges. Its leases are ended separately, by `release`. */
   #refund(call: Call, limits: Limits, result: Result): void {
     const isCharge = (_: unknown, i: number) => result.limits[i]!.lease === undefined;
     cancelCheck(this.#backlog, call, limits.filter(isCharge), { ...result, limits: result.limits.filter(isCharge) });
   }
 
-  /** Other errors never pass, or a caller or a wrong password could turn the limit off. */
+  /** Reports whether a request is allowed despite `error`. Bad input or a wrong password must never disable the limit. */
   #failsOpen(error: StintError, limits: Limits, { fail }: AdmitOptions): boolean {
     if (!(error instanceof Unavailable || error instanceof UnknownPolicy)) return false;
     if (fail !== undefined || error instanceof Overloaded) return fail === "open";

@@ -16,7 +16,7 @@ export function addFields(target: Target, { allowed, headers, outdated }: Pick<R
     setField(target, reply, name, LISTS.includes(name) ? mergeList(name, source.getHeader(name), value, outdated) : value);
   }
   if (allowed || incoming.headers.origin === undefined) return;
-  // A page can read only the fields that are exposed to it.
+  // Cross-origin scripts can read these headers only if Access-Control-Expose-Headers lists them.
   const own = [...Object.keys(headers), ...LISTS.filter((name) => source.getHeader(name) !== undefined)];
   const exposed = splitList(source.getHeader(EXPOSE));
   const known = new Set(["cache-control", "content-type", ...exposed.map((name) => name.toLowerCase())]);

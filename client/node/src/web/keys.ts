@@ -1,4 +1,4 @@
-// Keys from headers. They are those of the Go middleware, so that services in both languages share a caller's counter.
+// Derives keys from headers in the same way as the Go middleware, so that services in both languages share a caller's counter.
 import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
 import type { IncomingHttpHeaders } from "node:http";
@@ -16,29 +16,29 @@ export interface HasHeaders {
 
 const NAMES_ADDRESS = /^ip$|([-_]ip|clientip|-ipv6|remote[-_]addr(ess)?|client-addr(ess)?|forwarded[-_]for|external-address)$/;
 const NAMES_DESTINATION = /(^|[-_.])(destination|dest|dst|target|server|upstream|backend|local)($|[-_.])/;
-/** A browser adds these by itself, and so also to a preflight. */
+/** Headers that a browser adds automatically, even to a preflight. */
 const IN_PREFLIGHTS = /^(host|origin|referer|user-agent|accept(-.*)?|sec-.*)$/;
 /** The spellings are part of stored keys, so the list must not change. */
 const SCHEMES = new Map(["Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth"].map((scheme) => [scheme.toLowerCase(), scheme]));
 
-/** In UTF-8, for each unit of UTF-16. */
+/** The max UTF-8 bytes per UTF-16 code unit. */
 const MAX_BYTES_PER_CHAR = 3;
 
 const records = {
-  /** The address keys that `header` has made for a request, which are no mistake of the application. */
+  /** The address keys that `header` produced for a request. They are intended, and so cause no warning. */
   headerAddresses: makeWeakField<object, string[]>(),
-  /** The names of the headers by which the functions of `header` count, apart from those that a real preflight has too. */
+  /** Maps each key function from `header` to its header name, unless a real preflight also has that header. */
   keyHeaders: new WeakMap<object, string>(),
 };
-// A key function may come from another copy of the package than the middleware, so all use the records of the first.
+// A key function and the middleware may come from different copies of the package, so all copies share the first copy's records.
 const RECORDS = Symbol.for("stint.keys");
 if (!(RECORDS in globalThis)) Reflect.defineProperty(globalThis, RECORDS, { value: records });
 const { headerAddresses, keyHeaders } = (Reflect.get(globalThis, RECORDS) ?? records) as typeof records;
 
 /**
- * Returns a key function that takes the value of a header, such as X-Api-Key. A request without it counts for the client's
- * address. So does a value that is an address, or callers could use up each other's limits. In a header with a name like
- * X-Real-Ip or CF-Connecting-IP, which your proxy must set, an address counts as that address.
+ * Returns a key function that takes the value of a header, such as X-Api-Key. A request is keyed by the client's address if the
+ * header is missing. The same applies if the value is an address, so that callers cannot use up each other's limits. In a header
+ * with a name like X-Real-Ip or CF-Connecting-IP, which your proxy must set, an address is used as the key.
  *
  * A caller who makes up a new value for each request is never denied. So check the value first, or limit addresses too.
  */
@@ -62,7 +62,7 @@ export function header(name: string): (request: HasHeaders) => string | undefine
   return readKey;
 }
 
-/** Reports whether a key function is one of `header`, and the request has its header. */
+/** Reports whether `key` was created by `header`, and the request has the header that it reads. */
 export function hasKeyHeader({ headers }: HasHeaders, key: object | undefined): boolean {
   const name = key && keyHeaders.get(key);
   return name !== undefined && headers[name] !== undefined;
@@ -78,17 +78,19 @@ export function shortenKey(policy: string, key: string): string {
   return Buffer.byteLength(counterName(policy, key)) > MAX_KEY ? `sha256:${createHash("sha256").update(key).digest("hex")}` : key;
 }
 
-/** Node joins the lines of a repeated header, with which a caller could give one credential many keys. */
+/**
+ * Returns the first value of a header. Node joins repeated headers, which would let a caller get many keys for one credential.
+ */
 function readFirstHeader(request: HasHeaders, name: string): string {
   const value = request.headers[name];
   if (typeof value !== "string") return String((Array.isArray(value) ? value[0] : value) ?? "");
   if (!value.includes(", ")) return value;
   const raw = request.raw?.rawHeaders ?? request.rawHeaders ?? [];
   const lines = raw.filter((_, i) => i % 2 === 1 && raw[i - 1]!.toLowerCase() === name);
-  return lines.join(", ") === value ? lines[0]! : value; // unless other middleware has set it
+  return lines.join(", ") === value ? lines[0]! : value; // keep a value that other middleware has set
 }
 
-/** Trims a value. Node reads its bytes as Latin-1, and keys are sent as UTF-8. */
+/** Trims a header value and decodes it as UTF-8 if it is valid. Node reads headers as Latin-1, but keys are sent as UTF-8. */
 function decodeValue(value: string): string {
   if (!/[\x80-\xff]/.test(value)) return value.trim();
   const bytes = Buffer.from(value, "latin1");
@@ -96,7 +98,10 @@ function decodeValue(value: string): string {
   return isEncoded ? bytes.toString().replace(/^\p{White_Space}+|(?<!\p{White_Space})\p{White_Space}+$/gu, "") : value;
 }
 
-/** The scheme of credentials ignores case, and any number of spaces may follow it (RFC 9110, section 11). */
+/**
+ * Normalizes the authentication scheme, which is case-insensitive and may be followed by any number of spaces (RFC 9110, section
+ * 11).
+ */
 function canonicalizeScheme(value: string, hasCredentials: boolean): string {
   const space = value.search(/[ \t]/);
   if (space < 0) return value;

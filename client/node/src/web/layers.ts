@@ -1,4 +1,4 @@
-// What the layers of middleware have charged one request, so that a counter that several of them check is charged once.
+// Tracks a request's charges across middleware layers, so that a counter checked by several layers is charged once.
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { stripTier } from "../names.js";
 import type { Limit, Limits, Result } from "../result.js";
@@ -13,22 +13,22 @@ export interface HeaderItem {
 
 /** A check that has allowed the request. */
 export interface LayerCharge {
-  /** Stands for the limiter. */
+  /** Identifies the limiter. */
   owner: object;
-  /** The limits of the check, each with all that its counter has been charged so far. */
+  /** The check's limits. Each `cost` is the total that all layers have charged to that counter so far. */
   totals: Limits;
   headers: Result["headers"];
   /** Fastify's reply, if this layer or an earlier one has set its headers there. */
   reply: Reply | undefined;
   incoming: IncomingMessage;
-  /** The request has been dispatched again since, and pays anew. */
+  /** The request has since been dispatched again as a subrequest, which is charged separately. */
   isStale: boolean;
   earlier: LayerCharge | undefined;
 }
 
 const layers = makeWeakField<ServerResponse, LayerCharge>();
 
-/** Returns the latest layer of a request. A subrequest has a message or a response of its own. */
+/** Returns a request's most recent charge. A subrequest with its own IncomingMessage or ServerResponse does not inherit it. */
 export function findLatestLayer({ incoming, response }: Target): LayerCharge | undefined {
   const layer = layers.get(response);
   return layer?.incoming === incoming ? layer : undefined;
@@ -40,12 +40,18 @@ export function recordLayer(target: Target, owner: object, totals: Limits, heade
   layers.set(response, { owner, totals, headers, reply: reply ?? earlier?.reply, incoming, isStale: false, earlier });
 }
 
-/** Makes a subrequest with the same message and response pay. The layers stay, so that it replaces their RateLimit items. */
+/**
+ * Marks the charges as stale, so that a subrequest that reuses the request and response objects is charged again. The records are
+ * kept so that the subrequest can replace their RateLimit items.
+ */
 export function forgetCharges(response: ServerResponse): void {
   for (let layer = layers.get(response); layer && !layer.isStale; layer = layer.earlier) layer.isStale = true;
 }
 
-/** Returns the limits that are still `due`, their `totals` after that check, and the items that it makes `outdated`. */
+/**
+ * Subtracts earlier layers' charges. Returns the limits still to check (`due`), their cumulative costs after that check
+ * (`totals`), and the header items that the check supersedes (`outdated`).
+ */
 export function subtractCharges(latest: LayerCharge, owner: object, limits: Limits): { due: Limits; totals: Limits; outdated: HeaderItem[] } {
   const due: Required<Limit>[] = [];
   const totals: Required<Limit>[] = [];
@@ -53,7 +59,7 @@ export function subtractCharges(latest: LayerCharge, owner: object, limits: Limi
   for (const limit of limits) {
     const found = findCharge(latest, owner, limit);
     const charge = found?.layer.isStale ? undefined : found?.layer.totals[found.index];
-    // Another tier has another limit, which may deny even at no cost.
+    // A different tier has a different limit, which may deny the request even at cost 0.
     if (charge && charge.cost >= limit.cost && charge.policy === limit.policy) continue;
     const charged = charge?.cost ?? 0;
     due.push({ ...limit, cost: Math.max(0, limit.cost - charged) });

@@ -19,7 +19,9 @@ type FromRequest<Request, T> = (request: Request) => T | PromiseLike<T>;
 export interface LimitOptions<Request> {
   /** The name of a policy, or a function that returns one, such as `api@pro` for the tier of the caller's plan. */
   policy: string | FromRequest<Request, string>;
-  /** Whose request it is. By default, and if the function returns nothing, the client's address. */
+  /**
+   * Returns the key that identifies the caller. By default, or if the function returns nothing, the key is the client's address.
+   */
   key?: FromRequest<Request, string | number | bigint | readonly string[] | null | undefined>;
   /** By default 1. */
   cost?: number | FromRequest<Request, number>;
@@ -58,20 +60,20 @@ export type Verdict = Pick<Result, "allowed" | "status" | "headers" | "body"> & 
 /** One request as one layer sees it. */
 export interface Exchange<Request> extends Target {
   request: Request;
-  /** The client's address as the framework has it. It is gone once the caller has hung up, so it is read first. */
+  /** The client's address according to the framework. It is read up front, because it is lost when the caller disconnects. */
   ip: string | undefined;
 }
 
-/** What differs between frameworks. */
+/** The framework-specific parts of the middleware. */
 export interface Framework<Request> {
   hints(request: Request): SetupHints;
-  /** Reports whether the framework is set to believe every X-Forwarded-For. */
+  /** Reports whether the framework is set to trust every X-Forwarded-For. */
   trustsEveryProxy(request: Request): boolean;
-  /** Begins to collect what the framework shows about a preflight. */
+  /** Starts collecting evidence of whether a preflight reaches a handler. */
   observePreflight(exchange: Exchange<Request>): HandlerEvidence;
 }
 
-/** It has no outcome if earlier layers have charged all limits. */
+/** The result of a layer's check. `outcome` is absent if earlier layers have already charged all limits. */
 type Checked = Partial<Admission> & Pick<Verdict, "outdated">;
 
 const HOLD_MS = 60_000;
@@ -100,7 +102,7 @@ export class MiddlewareLayer<Request extends object> {
 
   constructor(options: MiddlewareOptions<Request>, framework: Framework<Request>) {
     checkOptions(options, ["limiter", "skip", "fail", "onError", "holdMs", ...(options?.limits ? ["limits"] : ["policy", "key", "cost"])]);
-    // Each copy has its own record of what a request was charged, so two that shared a limiter would charge twice.
+    // Each copy of the package tracks a request's charges separately, so two copies that shared a limiter would charge twice.
     if (!(options.limiter instanceof Limiter)) throw new TypeError("the option limiter must be a Limiter from the same copy of the package as this middleware");
     if (![undefined, "open", "closed"].includes(options.fail)) throw new TypeError('the option fail must be "open" or "closed"');
     checkType("skip", options.skip, "function", "undefined");
@@ -128,9 +130,9 @@ export class MiddlewareLayer<Request extends object> {
     const { request, incoming } = exchange;
     const { skip } = this.#options;
     if (skip && (await skip(request))) return PASS;
-    // Without its address, a caller who hangs up at once would escape its limit and its block.
+    // A caller who disconnects immediately has no address. Deny the request, or it would evade the address's limits and blocks.
     if (exchange.ip === undefined && hasLostPeer(incoming)) return this.#deny(exchange, UNAVAILABLE);
-    // A browser sends no key with a preflight.
+    // A request with a key header is not a real preflight, because browsers never send one with a preflight.
     if (isPreflight(incoming) && !this.#limits.some(({ key }) => hasKeyHeader(incoming, key))) {
       if (!reachesHandler) return this.#decidePreflight(exchange);
       watchPreflightOutcome(exchange, [HANDLER], (fault) => this.#admitter.warnings.warnOfPreflights(fault, this.#framework.hints(request)));
@@ -138,7 +140,7 @@ export class MiddlewareLayer<Request extends object> {
     return this.#applyAdmission(exchange, await this.#checkLimits(exchange, false));
   }
 
-  /** Checks a preflight that this gate has let pass unchecked, now that the framework is about to run its handler. */
+  /** Checks a preflight that this layer has let pass unchecked, now that the framework is about to run its handler. */
   async decideBeforeHandler(exchange: Exchange<Request>): Promise<Verdict> {
     const preflight = this.#admitter.preflights.find(exchange.incoming);
     preflight?.evidence.push(HANDLER);
@@ -182,7 +184,7 @@ export class MiddlewareLayer<Request extends object> {
     const closed = new AbortController();
     onClosed(incoming, response, () => closed.abort());
     await sleep(delayMs, closed.signal).catch(() => {});
-    // If the handler ran now, callers could skip the queue by hanging up.
+    // Skip the handler after a disconnect, or callers could bypass a leaky bucket's delay by disconnecting.
     const runs = !closed.signal.aborted;
     if (release) void this.#releaseWhenDone(request, !runs || waitForHandler(incoming, response, this.#holdMs), release);
     return runs ? verdict : UNAVAILABLE;
@@ -205,7 +207,7 @@ export class MiddlewareLayer<Request extends object> {
     }
   }
 
-  /** Checks what earlier layers have not charged. */
+  /** Resolves the request's limits, and checks those that earlier layers have not fully charged. */
   async #checkLimits(exchange: Exchange<Request>, refundable: boolean): Promise<Checked> {
     const { request, incoming } = exchange;
     const { warnings } = this.#admitter;
@@ -216,15 +218,16 @@ export class MiddlewareLayer<Request extends object> {
     const given: Limit[] = [];
     for (const limit of this.#limits) {
       const policy = typeof limit.policy === "function" ? await limit.policy(request) : limit.policy;
-      const name = stripTier(String(policy)); // the limiter rejects what is no string
+      const name = stripTier(String(policy)); // a policy that is not a string is rejected later
       const found = limit.key?.(request);
-      const own = toValidKey(name, typeof found === "string" || found === undefined ? found : await found); // an await is costly
+      // Avoid the cost of an await if the key is already there.
+      const own = toValidKey(name, typeof found === "string" || found === undefined ? found : await found);
       if (own && !warnings.hasLogged("address key") && isNetwork(own) && !isHeaderAddress(request, own)) warnings.warnOfAddressKey();
       const key = own || deriveKey(address);
-      // A function that returns nothing has a bug, and must not get the default.
+      // A cost function that returns nothing has a bug, so NaN makes the check fail instead of using the default.
       const cost = typeof limit.cost === "function" ? ((await limit.cost(request)) ?? NaN) : limit.cost;
-      // Two keys can be equal, as when both fall back to the address. Their counter is charged once, the higher cost.
-      // As on the server, it is checked under the tier of the first.
+      // Merge limits that share a counter, as when two keys both fall back to the address. The counter is charged once, at the
+      // highest cost. As on the server, the first limit's tier applies.
       const same = given.find((other) => other.key === key && stripTier(String(other.policy)) === name);
       if (same) same.cost = Math.max(same.cost ?? 1, cost ?? 1);
       else given.push({ policy, key, cost });

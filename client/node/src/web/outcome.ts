@@ -1,14 +1,16 @@
-// Tells from the response to a preflight whether a handler has run.
+// Infers from the response to a CORS preflight whether a handler has run.
 import type { ServerResponse } from "node:http";
 import { splitList } from "./fields.js";
 import { onClosed, type Target } from "./response.js";
 
 export const ALLOW_METHODS = "access-control-allow-methods";
-/** More of a body than any free response needs to be recognized. */
+/** How much of the body is inspected. It is enough to recognize any response that makes a preflight free. */
 const MAX_BODY = 1024;
 
 export type Outcome = "free" | "handler";
-/** Signs of a wrong setup: a CORS layer would not see a denial, or what looks like its response is charged. */
+/**
+ * Misconfigurations: the CORS layer runs after the limiter and would miss denials, or an apparent CORS response is being charged.
+ */
 export type CorsFault = "late CORS" | "charged CORS";
 
 /** A response, as far as it has been written. */
@@ -18,17 +20,17 @@ export interface WrittenResponse {
   ended: boolean;
   /** The status is 2xx, and the header Allow is there. */
   hasAllow: boolean;
-  /** So it is, and the body lists the same methods. */
+  /** `hasAllow` is true, and the body lists the same methods as the Allow header. */
   repeatsAllow: boolean;
 }
 
-/** What a framework shows about a preflight. */
+/** Framework-specific evidence of whether a preflight has reached a handler. */
 export interface HandlerEvidence {
-  /** Reports whether a handler is known to have run, which outranks the response. */
+  /** Reports whether a handler is known to have run, regardless of what the response looks like. */
   ranHandler(): boolean;
   /** Reports whether the framework itself responds. */
   isFrameworkResponse(written: WrittenResponse): boolean;
-  /** Reports whether the layer that responds may have set the CORS fields. Those of another layer prove nothing. */
+  /** Reports whether the responding layer may have set the CORS headers itself. Headers set by another layer prove nothing. */
   mayBeCorsLayer(): boolean;
 }
 
@@ -71,7 +73,8 @@ export function watchPreflightOutcome(target: Target, evidence: readonly Handler
     if (outcome === "handler" && ended && succeeds && isEmpty(body) && hasCorsFields(fields)) onFault("charged CORS");
   };
 
-  // No event tells of these calls. `writeHead` sends nothing yet.
+  // Wrap `writeHead`, `write` and `end`, because no event reports these calls. `writeHead` sends nothing yet, so it can run
+  // first.
   const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
   response.writeHead = (...args: unknown[]) => {
     const result = writeHead(...args);
@@ -90,7 +93,10 @@ export function watchPreflightOutcome(target: Target, evidence: readonly Handler
   onClosed(incoming, response, () => report("handler"));
 }
 
-/** Returns nothing while the rest of the response could still make the preflight free. */
+/**
+ * Decides whether a handler wrote the response. Returns undefined while the rest of the response could still make the preflight
+ * free.
+ */
 function classifyResponse(written: WrittenResponse, isCors: boolean, evidence: readonly HandlerEvidence[]): Outcome | undefined {
   const { status, body, ended, hasAllow } = written;
   if (evidence.some((layer) => layer.ranHandler())) return "handler";
@@ -100,7 +106,7 @@ function classifyResponse(written: WrittenResponse, isCors: boolean, evidence: r
   return mayBeFree && isEmpty(body) ? undefined : "handler";
 }
 
-/** Express's `sendStatus(200)` writes OK. */
+/** Treats "OK" as empty too, because Express's `sendStatus(200)` writes that body. */
 function isEmpty(body: string): boolean {
   return body === "" || body === "OK";
 }
@@ -114,7 +120,7 @@ export function intercept<Method extends string>(object: Record<Method, (...args
   };
 }
 
-/** Reads the headers of `writeHead`: an object, pairs, or names and values in turn. */
+/** Reads the headers of `writeHead`: an object, pairs, or alternating names and values. */
 function readHeaders(given: unknown): Map<string, unknown> {
   let pairs = Object.entries(given ?? {}) as unknown[][];
   if (Array.isArray(given)) pairs = Array.isArray(given[0]) ? (given as unknown[][]) : given.flatMap((name: unknown, i) => (i % 2 === 0 ? [[name, given[i + 1]]] : []));

@@ -1,5 +1,6 @@
-// A CORS preflight is free unless it reaches a handler. Often only its response tells, so it passes unchecked and is
-// charged afterwards. Its address is then marked, and has its preflights checked first and refunded if they were free.
+// A CORS preflight is charged only if it reaches a handler. Often only the response reveals that, so a preflight runs unchecked
+// and is charged afterwards if needed. Its address is then marked: later preflights from that address are checked first, and
+// refunded if no handler runs.
 import type { IncomingMessage } from "node:http";
 import { clock } from "../clock.js";
 import { makeWeakField } from "../weakfield.js";
@@ -7,11 +8,14 @@ import { sleep } from "../timers.js";
 import { type CorsFault, type HandlerEvidence, type Outcome, watchPreflightOutcome } from "./outcome.js";
 import { isClosed, type Target } from "./response.js";
 
-/** Bounds marks and unchecked preflights together, and so the handlers that a caller with many addresses can run unchecked. */
+/**
+ * The max number of marked addresses plus unchecked preflights in flight. It bounds how many handlers a caller can run unchecked
+ * by rotating addresses.
+ */
 const MAX_MARKS = 16;
-/** For how long every address counts as marked after the last mark. */
+/** How long every address counts as marked once MAX_MARKS is reached. */
 const ALL_MARKED_MS = 3_600_000;
-/** The longest wait for a turn to pass unchecked. */
+/** How long a preflight waits for its turn to run unchecked. */
 const MAX_WAIT_MS = 1000;
 
 /** Reports whether a request is one that a browser sends as a preflight, which has no body and no credentials. */
@@ -27,7 +31,7 @@ export function isPreflight(incoming: IncomingMessage & { stream?: { endAfterHea
 export class Preflights {
   /** The keys of the addresses whose preflights have reached a handler. */
   readonly #marks = new Set<string>();
-  /** By the monotonic clock. */
+  /** The monotonic time until which every address counts as marked. */
   #allMarkedUntil: number | undefined;
   /** The addresses that have an unchecked preflight in flight. */
   readonly #turns = new Set<string>();
@@ -58,7 +62,10 @@ export class Preflights {
     return preflight;
   }
 
-  /** Reports whether the preflight may pass unchecked. One at a time does, so a flood runs one handler beyond its limit at most. */
+  /**
+   * Reports whether the preflight may run unchecked. Each address runs one at a time, so a flood runs at most one handler beyond
+   * its limit.
+   */
   async #takeTurn(address: string): Promise<boolean> {
     if (this.#isMarked(address)) return false;
     if (this.#hasCapacity() && !this.#turns.has(address)) {
@@ -79,7 +86,7 @@ export class Preflights {
       if (this.#turns.has(address)) continue;
       const [waiter] = queue;
       this.#turns.add(address);
-      // The address goes to the back, so that its flood does not starve the others.
+      // Move the address to the back, so that a flood from one address does not starve the others.
       this.#queues.delete(address);
       this.#queues.set(address, queue);
       this.#dequeue(address, waiter!);
@@ -120,9 +127,9 @@ export class Preflights {
   }
 }
 
-/** One preflight, in all layers of a limiter. */
+/** The state of one preflight, shared by all middleware layers of a limiter. */
 export class Preflight {
-  /** Layers can be of different frameworks, each of which knows only its own routes. */
+  /** Evidence from each layer. Layers can belong to different frameworks, each of which knows only its own routes. */
   readonly evidence: HandlerEvidence[] = [];
   readonly #endTurn: () => void;
   readonly #markAddress: () => void;
@@ -147,18 +154,18 @@ export class Preflight {
     this.#chargeOrRefund();
   }
 
-  /** Takes a layer out, because it knows that a handler is next. Reports whether it still has to check the preflight. */
+  /** Removes a layer that knows that a handler is about to run. Reports whether the layer has yet to check the preflight. */
   removeLayer(layer: object): boolean {
     const unchecked = this.#entries.some((entry) => entry.layer === layer && entry.charge);
     this.#entries = this.#entries.filter((entry) => entry.layer !== layer);
     if (this.#entries.length === 0) {
-      this.isCheckedFirst = true; // by any later layer, which has no turn
+      this.isCheckedFirst = true; // the turn ends here, so any later layer must check first
       this.#endTurn();
     }
     return unchecked;
   }
 
-  /** A denial by a layer is no handler's response, and marks nobody. */
+  /** Records that a layer denied the preflight. No handler wrote that response, so the address is not marked. */
   noteDenial(): void {
     this.#denied = true;
   }
@@ -177,7 +184,7 @@ export class Preflight {
     void this.#chargeInOrder(entries);
   }
 
-  /** A layer must see what the earlier ones have charged. */
+  /** Runs the charges sequentially, because each layer must see the earlier layers' charges. */
   async #chargeInOrder(entries: { charge?: () => Promise<void> }[]): Promise<void> {
     for (const { charge } of entries) await charge?.();
   }

@@ -18,7 +18,10 @@ export function isClosed({ socket }: IncomingMessage, response: ServerResponse):
   return response.writableEnded || response.destroyed || socket.destroyed;
 }
 
-/** Reports whether a socket has lost its peer's address to a hang-up. After a reset it still has its own, which a Unix socket never has. */
+/**
+ * Reports whether a disconnect has cleared the socket's remote address. A reset TCP socket still has a local address, unlike a
+ * Unix socket.
+ */
 export function hasLostPeer({ socket }: IncomingMessage): boolean {
   return socket.remoteAddress === undefined && (socket.destroyed || socket.localAddress !== undefined);
 }
@@ -37,8 +40,8 @@ export function onClosed(incoming: IncomingMessage, response: ServerResponse, ca
 }
 
 /**
- * Resolves to true when the response has closed and the handler, which is about to run, is done with it. A handler
- * goes on after its caller has hung up. Resolves to false if it is still not done `holdMs` after that.
+ * Resolves to true once the response has closed and the handler, which is about to run, has finished with it. A handler keeps
+ * running after its caller disconnects. Resolves to false if the handler has not finished `holdMs` after the disconnect.
  */
 export function waitForHandler(incoming: IncomingMessage & { upgrade?: boolean }, response: ServerResponse, holdMs: number): Promise<boolean> {
   return new Promise((resolve) => {
@@ -50,15 +53,15 @@ export function waitForHandler(incoming: IncomingMessage & { upgrade?: boolean }
       clock.clearTimer(timer);
       resolve(true);
     };
-    // Once the caller has gone, no event tells of these calls.
+    // Wrap `end` and `destroy`, because no event reports these calls after the caller has disconnected.
     for (const method of ["end", "destroy"] as const) {
       const original = response[method].bind(response) as (...args: unknown[]) => ServerResponse;
       response[method] = (...args: unknown[]) => (end(), original(...args));
     }
-    // A stream that is piped to a closed response stalls, and never ends it.
+    // A stream that is piped to a closed response stalls and never calls `end`.
     let pipes = 0;
     response.on("pipe", () => (closed ? end() : pipes++)).on("unpipe", () => (closed ? end() : pipes--));
-    // Nor does `pipeline` with a generator or a web stream, which only stops listening.
+    // `pipeline` with a generator or a web stream does not call `end` either. It only removes its "drain" listener.
     response.on("removeListener", (event) => closed && event === "drain" && end());
 
     const { socket, upgrade } = incoming;

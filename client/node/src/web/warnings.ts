@@ -3,15 +3,15 @@ import { Log } from "../log.js";
 import { isInternal, parseAddress } from "./address.js";
 import type { CorsFault } from "./outcome.js";
 
-/** What to do in one framework. Each is a sentence without its full stop. */
+/** Framework-specific advice for the setup warnings. The texts have no final period. */
 export interface SetupHints {
-  /** For a proxy at a Unix socket. */
+  /** How to trust a proxy that connects over a Unix socket. */
   socket: string;
-  /** For a proxy with an address. */
+  /** How to trust a proxy that has an IP address. */
   proxy: string;
-  /** Puts a CORS layer before the limiter. */
+  /** How to put a CORS layer before the limiter. */
   cors: string;
-  /** What is taken for a CORS layer that has passed a preflight on to it. */
+  /** The kind of handler that is mistaken for the CORS layer when that layer passes a preflight on. */
   hiddenHandler: string;
 }
 
@@ -19,7 +19,7 @@ type AddressFault = "no address" | "proxy's address" | "chosen address";
 type PreflightFault = CorsFault | "all marked";
 type Kind = AddressFault | PreflightFault | "address key" | "old server";
 
-/** Logs each sign of a wrong setup once. No line has a key or other text of the caller. */
+/** Logs each kind of misconfiguration once, without quoting keys or other text from the caller. */
 export class Warnings {
   readonly #log = new Log();
   readonly #logged = new Set<Kind>();
@@ -28,7 +28,7 @@ export class Warnings {
     return this.#logged.has(kind);
   }
 
-  /** Returns a sign that the client's address is wrong, unless it has been logged. */
+  /** Returns a suspected problem with the client's address, unless that problem has already been logged. */
   findAddressFault(incoming: IncomingMessage, address: string | undefined, trustsEveryProxy: boolean): AddressFault | undefined {
     if (trustsEveryProxy && !this.hasLogged("chosen address")) return "chosen address";
     if (address === undefined) return this.hasLogged("no address") ? undefined : "no address";

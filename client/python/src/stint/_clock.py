@@ -1,10 +1,10 @@
-"""The clock, and durations as the server takes them."""
+"""The clock, and the formatting of durations for the server."""
 
 import functools
 import math
 import time
 
-# Receipts and leases also expire while this machine is suspended.
+# Prefer a clock that runs while the machine is suspended, because receipts and leases keep expiring on the server.
 clock = time.monotonic
 if hasattr(time, "CLOCK_BOOTTIME"):
     clock = functools.partial(time.clock_gettime, time.CLOCK_BOOTTIME)

@@ -18,7 +18,7 @@ class OutOfMemory(Unavailable):
 
 
 class Overloaded(Unavailable):
-    """The server is deciding other calls, but too slowly for this one. It is no outage."""
+    """The server is deciding other calls, but too slowly to reach this call in time. This is not an outage."""
 
 
 class AuthError(StintError):
@@ -30,19 +30,19 @@ class UnknownPolicy(StintError):
 
 
 class InvalidRequest(StintError):
-    """The call is wrong, and had no effect."""
+    """The call is invalid, and had no effect."""
 
 
 class LeaseLost(StintError):
-    """A lease ended before its block did, so others may have taken its place."""
+    """A lease ended before its `with` block did, so another caller may have taken its concurrency slot."""
 
 
 class InternalError(StintError):
-    """An unexpected exception in this package or in redis-py. It is no outage, so middleware does not fail open."""
+    """An unexpected exception in this package or in redis-py. Middleware does not fail open on this error."""
 
 
 class Denied(StintError):
-    """A limit denied open, reserve, lease or wait. `result` has the response to send."""
+    """A limit denied a call of `open`, `reserve`, `lease` or `wait`. `result` has the HTTP response to send."""
 
     def __init__(self, result: Result) -> None:
         super().__init__(result)

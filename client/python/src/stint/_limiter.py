@@ -26,7 +26,7 @@ from ._unsettled import Unsettled
 
 
 class _LimiterBase:
-    """The backlog and the keeper of each process. What a parent has queued or opened stays the parent's."""
+    """Holds a backlog and a scheduler per process, so that a forked child leaves its parent's settlements alone."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -34,7 +34,9 @@ class _LimiterBase:
         self._keepers: dict[int, AccountScheduler] = {}
 
     def __getstate__(self) -> dict[str, object]:
-        return {**vars(self), "_drivers": {}, "_backlogs": {}, "_keepers": {}}  # a copy makes its own
+        # A copy creates its own drivers, backlogs and schedulers. The attribute names are part of existing
+        # pickles.
+        return {**vars(self), "_drivers": {}, "_backlogs": {}, "_keepers": {}}
 
     def _get_scheduler(self) -> AccountScheduler:
         pid = os.getpid()
@@ -50,15 +52,16 @@ class _LimiterBase:
 
 
 class Limiter(_LimiterBase):
-    """A client for threads and greenlets, which share one pipelined connection in each process, and one for grants.
+    """A client for threads and greenlets, which share one pipelined connection in each process, plus one for grants.
 
     `urls` names one node or several. A call that is not decided within `timeout` seconds, in an outage or an overload,
-    raises Unavailable. If no `timeout` is given, a direct call waits its turn for as long as the server is deciding, so
-    give one if request handlers call the limiter. Without `request_ids`, a call that may have been applied is not
-    sent again.
+    raises Unavailable. If no `timeout` is given, a direct call stays queued for as long as the server makes progress,
+    so set a timeout if request handlers call the limiter. Without `request_ids`, a call that may have been applied is
+    not sent again.
 
     Up to `max_unsettled` settlements and cancellations wait in the background for the end of an outage. Closing and
-    exiting wait `flush_timeout` seconds for them. `on_unsettled` gets those that are given up, in a thread of its own.
+    exiting wait `flush_timeout` seconds for them. `on_unsettled` runs in a background thread, and gets each settlement
+    that is given up.
     """
 
     def __init__(
@@ -72,7 +75,7 @@ class Limiter(_LimiterBase):
         flush_timeout: float = 10.0,
     ) -> None:
         super().__init__(Settings(urls, timeout, request_ids, on_unsettled, max_unsettled, flush_timeout))
-        # By process ID, because not every server runs Python's hooks after a fork.
+        # Keyed by process ID, because not every application server runs Python's fork hooks.
         self._drivers: dict[int, ThreadDriver] = {}
 
     def __repr__(self) -> str:
@@ -93,9 +96,11 @@ class Limiter(_LimiterBase):
     def require(self, *policies: str) -> None:
         """Verifies policies at the application's start, and learns their failure modes for the middleware.
 
-        It charges nothing. It raises UnknownPolicy or AuthError for a mistake, and otherwise Unavailable in an outage.
+        It charges nothing. It raises UnknownPolicy or AuthError for a configuration error, and otherwise Unavailable in
+        an outage.
         """
-        with copy.copy(self) as temporary:  # leaves no thread or connection in a process that is about to fork
+        # Use a copy, to leave no thread or connection in a process that is about to fork.
+        with copy.copy(self) as temporary:
             run_sync(require_policies(temporary._driver(), mode_cache_for(self), policies))
 
     def limit(self, policy: str | Limits, key: Key | None = None, cost: int = 1) -> Result:
@@ -115,7 +120,7 @@ class Limiter(_LimiterBase):
         return run_sync(checks.usage(self._driver(), policy, key))
 
     def wait(self, policy: str, key: Key, cost: int = 1, timeout: float | None = None) -> Result:
-        """Returns when the caller may go, in the order of arrival. Raises Denied if that takes over `timeout`."""
+        """Waits until the request is allowed, in order of arrival. Raises Denied if that would exceed `timeout`."""
         return run_sync(checks.wait(self._driver(), parse_limits(policy, key, cost)[0], timeout))
 
     @contextmanager
@@ -128,7 +133,10 @@ class Limiter(_LimiterBase):
         *,
         id: str | None = None,
     ) -> Iterator[Reservation]:
-        """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
+        """Charges an estimate or raises Denied.
+
+        Settles when the `with` block ends, which must be within `ttl` seconds.
+        """
         entries = parse_limits(policy, key, cost)
         reservation = run_sync(reserve(self._driver(), entries, costs_on_failure(policy), ttl, id))
         try:
@@ -149,7 +157,7 @@ class Limiter(_LimiterBase):
     ) -> OpenReservation:
         """Charges an estimate or raises Denied. The reservation ends with its `meter`, `settle` or `cancel`.
 
-        An `id` names one attempt: if the server has seen it, this raises InvalidRequest.
+        `id` must be unique for each attempt: if the server has seen the ID, this raises InvalidRequest.
         """
         entries = parse_limits(policy, key, cost)
         return run_sync(
@@ -162,7 +170,7 @@ class Limiter(_LimiterBase):
 
     @contextmanager
     def lease(self, policy: str, key: Key) -> Iterator[Lease]:
-        """Holds a place under a concurrency policy during the block, or raises Denied."""
+        """Holds a slot of a concurrency policy during the `with` block, or raises Denied."""
         lease = run_sync(take_lease(self._driver(), parse_limits(policy, key, 1)))
         try:
             yield lease
@@ -174,17 +182,17 @@ class Limiter(_LimiterBase):
     def grant(self, policy: str, key: Key, units: int, *, id: str | bytes, keep: bool = False) -> bool:
         """Adds units to a calendar quota for the current period, or with `keep` until they are spent.
 
-        Negative units take grants back. An `id` counts once within 32 days. Returns False if it has been counted
-        before, which may have been by an attempt whose reply was lost.
+        Negative units take grants back. Grants are deduplicated by `id` for 32 days. Returns False if the ID was
+        already applied, possibly by an attempt whose reply was lost.
         """
         return run_sync(plans.grant(self._driver(), policy, key, units, id, keep))
 
     def override(
         self, policy: str, key: Key, limit: str, duration: float | None = None, note: str | None = None
     ) -> None:
-        """Gives a key a limit like "100000 month", a raise like "x10" or "+500", or "open". A block stays.
+        """Gives a key a limit like "100000 month", a raise like "x10" or "+500", or "open". Blocks are kept.
 
-        "day 15" or "day 15 tz Europe/Berlin", alone or after a monthly limit, sets its billing day.
+        "day 15" or "day 15 tz Europe/Berlin", alone or after a monthly limit, sets the key's billing day.
         """
         run_sync(plans.override(self._driver(), policy, key, limit, duration, note))
 
@@ -193,7 +201,7 @@ class Limiter(_LimiterBase):
         run_sync(plans.end_override(self._driver(), policy, key))
 
     def block(self, policy: str, key: Key, duration: float | None = None, note: str | None = None) -> None:
-        """Denies all requests of a key, for `duration` seconds or until `unblock`. A longer block stays."""
+        """Denies all requests of a key, for `duration` seconds or until `unblock`. An existing longer block is kept."""
         run_sync(plans.block(self._driver(), policy, key, duration, note))
 
     def unblock(self, policy: str, key: Key) -> None:
@@ -205,7 +213,7 @@ class Limiter(_LimiterBase):
         return run_sync(plans.overrides(self._driver(), policy, key))
 
     def close(self) -> None:
-        """Settles open streams, flushes what waits, and ends the connections. A later call connects again."""
+        """Settles open streams, flushes queued settlements, and closes the connections. A later call reconnects."""
         began = clock()
         if driver := self._drivers.pop(os.getpid(), None):
             driver.close()
@@ -228,7 +236,8 @@ class AsyncLimiter(_LimiterBase):
         flush_timeout: float = 10.0,
     ) -> None:
         super().__init__(Settings(urls, timeout, request_ids, on_unsettled, max_unsettled, flush_timeout))
-        # A child keeps its parent's drivers. Collecting one would remove its socket from the selector that they share.
+        # A forked child keeps references to its parent's drivers. Garbage-collecting such a driver would remove its
+        # socket from the selector that both processes share.
         self._drivers: dict[tuple[int, asyncio.AbstractEventLoop], LoopDriver] = {}
 
     def __repr__(self) -> str:
@@ -253,9 +262,11 @@ class AsyncLimiter(_LimiterBase):
     async def require(self, *policies: str) -> None:
         """Verifies policies at the application's start, and learns their failure modes for the middleware.
 
-        It charges nothing. It raises UnknownPolicy or AuthError for a mistake, and otherwise Unavailable in an outage.
+        It charges nothing. It raises UnknownPolicy or AuthError for a configuration error, and otherwise Unavailable in
+        an outage.
         """
-        async with copy.copy(self) as temporary:  # leaves nothing in this event loop, which may never run again
+        # Use a copy, to leave no task or connection on this event loop, which may never run again.
+        async with copy.copy(self) as temporary:
             await require_policies(temporary._driver(), mode_cache_for(self), policies)
 
     async def limit(self, policy: str | Limits, key: Key | None = None, cost: int = 1) -> Result:
@@ -275,7 +286,7 @@ class AsyncLimiter(_LimiterBase):
         return await checks.usage(self._driver(), policy, key)
 
     async def wait(self, policy: str, key: Key, cost: int = 1, timeout: float | None = None) -> Result:
-        """Returns when the caller may go, in the order of arrival. Raises Denied if that takes over `timeout`."""
+        """Waits until the request is allowed, in order of arrival. Raises Denied if that would exceed `timeout`."""
         return await checks.wait(self._driver(), parse_limits(policy, key, cost)[0], timeout)
 
     @asynccontextmanager
@@ -288,7 +299,10 @@ class AsyncLimiter(_LimiterBase):
         *,
         id: str | None = None,
     ) -> AsyncIterator[Reservation]:
-        """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
+        """Charges an estimate or raises Denied.
+
+        Settles when the `with` block ends, which must be within `ttl` seconds.
+        """
         entries = parse_limits(policy, key, cost)
         reservation = await reserve(self._driver(), entries, costs_on_failure(policy), ttl, id)
         try:
@@ -309,7 +323,7 @@ class AsyncLimiter(_LimiterBase):
     ) -> OpenReservation:
         """Charges an estimate or raises Denied. The reservation ends with its `meter`, `settle` or `cancel`.
 
-        An `id` names one attempt: if the server has seen it, this raises InvalidRequest.
+        `id` must be unique for each attempt: if the server has seen the ID, this raises InvalidRequest.
         """
         entries = parse_limits(policy, key, cost)
         return await open_reservation(self._driver(), self._get_scheduler(), entries, costs_on_failure(policy), ttl, id)
@@ -320,7 +334,7 @@ class AsyncLimiter(_LimiterBase):
 
     @asynccontextmanager
     async def lease(self, policy: str, key: Key) -> AsyncIterator[Lease]:
-        """Holds a place under a concurrency policy during the block, or raises Denied."""
+        """Holds a slot of a concurrency policy during the `with` block, or raises Denied."""
         lease = await take_lease(self._driver(), parse_limits(policy, key, 1))
         try:
             yield lease
@@ -332,17 +346,17 @@ class AsyncLimiter(_LimiterBase):
     async def grant(self, policy: str, key: Key, units: int, *, id: str | bytes, keep: bool = False) -> bool:
         """Adds units to a calendar quota for the current period, or with `keep` until they are spent.
 
-        Negative units take grants back. An `id` counts once within 32 days. Returns False if it has been counted
-        before, which may have been by an attempt whose reply was lost.
+        Negative units take grants back. Grants are deduplicated by `id` for 32 days. Returns False if the ID was
+        already applied, possibly by an attempt whose reply was lost.
         """
         return await plans.grant(self._driver(), policy, key, units, id, keep)
 
     async def override(
         self, policy: str, key: Key, limit: str, duration: float | None = None, note: str | None = None
     ) -> None:
-        """Gives a key a limit like "100000 month", a raise like "x10" or "+500", or "open". A block stays.
+        """Gives a key a limit like "100000 month", a raise like "x10" or "+500", or "open". Blocks are kept.
 
-        "day 15" or "day 15 tz Europe/Berlin", alone or after a monthly limit, sets its billing day.
+        "day 15" or "day 15 tz Europe/Berlin", alone or after a monthly limit, sets the key's billing day.
         """
         await plans.override(self._driver(), policy, key, limit, duration, note)
 
@@ -351,7 +365,7 @@ class AsyncLimiter(_LimiterBase):
         await plans.end_override(self._driver(), policy, key)
 
     async def block(self, policy: str, key: Key, duration: float | None = None, note: str | None = None) -> None:
-        """Denies all requests of a key, for `duration` seconds or until `unblock`. A longer block stays."""
+        """Denies all requests of a key, for `duration` seconds or until `unblock`. An existing longer block is kept."""
         await plans.block(self._driver(), policy, key, duration, note)
 
     async def unblock(self, policy: str, key: Key) -> None:
@@ -363,7 +377,7 @@ class AsyncLimiter(_LimiterBase):
         return await plans.overrides(self._driver(), policy, key)
 
     async def aclose(self) -> None:
-        """Settles this loop's open streams, flushes what waits, and ends its connection. A later call reconnects."""
+        """Settles this loop's open streams, flushes queued settlements, and disconnects. A later call reconnects."""
         began = clock()
         if driver := self._drivers.pop((os.getpid(), asyncio.get_running_loop()), None):
             await driver.close()

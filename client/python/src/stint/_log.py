@@ -7,22 +7,24 @@ LOG_INTERVAL = 10.0  # seconds between lines about one kind of error
 
 
 def log(message: object, level: int = logging.ERROR) -> None:
-    # Not looked up on import: dictConfig and fileConfig disable the loggers that exist, and Django runs them later.
+    # The logger is not created at import time, because dictConfig and fileConfig disable existing loggers, and Django
+    # runs them after the import.
     logging.getLogger("stint").log(level, "stint: %s", message)
 
 
 class ErrorLog:
-    """Logs each kind of error once in a while, because an outage fails every request and would bury its own cause."""
+    """Logs each kind of error at most once per LOG_INTERVAL, so that an outage does not flood the log."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
-        self._kinds: dict[object, tuple[float, int]] = {}  # the time of the next line, and errors left out
+        # By kind: when the next line is allowed, and how many errors were suppressed.
+        self._kinds: dict[object, tuple[float, int]] = {}
 
     def write(self, error: Exception, effect: str) -> None:
         self.write_line((type(error), effect), f"{effect}: {type(error).__name__}: {error}", logging.ERROR)
 
     def write_line(self, kind: object, line: str, level: int) -> None:
-        # Without a lock, which a fork could copy while it is held. A race costs a line or a count.
+        # There is no lock, because a fork could copy it while it is held. A race only affects a log line or a count.
         now = self._now()
         due, left_out = self._kinds.get(kind, (now, 0))
         if now < due:

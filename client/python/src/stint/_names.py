@@ -2,7 +2,7 @@
 
 
 def strip_tier(policy: bytes) -> bytes:
-    """Follows the server's rule: a leading @ begins the name of a rule, and an inline limit has no tier."""
+    """Removes the @tier suffix as the server does: a leading @ starts a rule name, and an inline limit has no tier."""
     name = policy.partition(b"@")[0]
     return name if name and b":" not in name else policy
 

@@ -1,4 +1,4 @@
-"""A pickled Unsettled can name this module for its error, so the class stays here."""
+"""Defines Refused, which must stay in this module because pickled Unsettled records refer to it by module name."""
 
 from ._errors import Unavailable
 

@@ -1,4 +1,4 @@
-"""Replies as values. Durations are in seconds."""
+"""The types that replies are decoded into. Durations are in seconds."""
 
 import math
 from dataclasses import dataclass, field
@@ -10,7 +10,8 @@ from ._names import strip_tier
 # The columns of a row of CHECK. Only a concurrency policy has LEASE.
 POLICY, ALLOWED, LIMIT, REMAINING, WAIT_MS, RESET_MS, REASON, LEASE = range(8)
 
-# The reasons of a limit that was not decided. One in mode error has a row only if another limit denies the request.
+# The REASON values of a limit that was not decided normally. A limit with the failure mode `error` has a row only if
+# another limit denies the request.
 FAILURE_MODES = (b"open", b"closed", b"local", b"error")
 
 
@@ -29,7 +30,7 @@ class Headers(dict[str, str]):
 
 @dataclass(frozen=True, slots=True)
 class LimitResult:
-    """What one limit of a check says. `policy` has no tier, and the other fields are those of Result."""
+    """The result of one limit in a check. `policy` excludes the tier; the other fields are as in Result."""
 
     policy: str
     allowed: bool
@@ -44,8 +45,8 @@ class LimitResult:
 class Result:
     """A decision, which is true if the request is allowed.
 
-    `limit`, `remaining`, `reset` and `reason` are those of the limit that denied, or else of the one with the least
-    remaining.
+    `limit`, `remaining`, `reset` and `reason` describe the limit that denied the request or, if it is allowed, the
+    limit with the fewest units remaining.
     """
 
     # Fields are decoded on use, because most callers read only `allowed`.
@@ -58,7 +59,8 @@ class Result:
         self._body: bytes = reply[2]
         self._wait_ms: int = reply[3]
         self._rows: list[list[Any]] = reply[4]
-        self._modes: list[bytes | None] | None = reply[5] if len(reply) > 5 else None  # after WITH MODES
+        # Sent only for CHECK ... WITH MODES.
+        self._modes: list[bytes | None] | None = reply[5] if len(reply) > 5 else None
 
     def __bool__(self) -> bool:
         return self.allowed
@@ -75,12 +77,12 @@ class Result:
 
     @property
     def body(self) -> str:
-        """The problem document of a denial, or else ""."""
+        """The HTTP response body for a denial (JSON problem details), or else ""."""
         return self._body.decode()
 
     @property
     def retry_after(self) -> float | None:
-        """When the request can pass: 0 if it is allowed, and None if waiting does not help."""
+        """Seconds until the request can pass: 0 if it is allowed, and None if waiting does not help."""
         return _retry_after(self.allowed, self._wait_ms)
 
     @property
@@ -103,7 +105,7 @@ class Result:
 
     @property
     def reset(self) -> float:
-        """When the limit has fully refilled, or math.inf if it never does."""
+        """Seconds until the limit has fully refilled, or math.inf if it never does."""
         return self._tightest_limit().reset
 
     @property
@@ -114,7 +116,7 @@ class Result:
         def rank(row: list[Any]) -> tuple[int, int]:
             if row[ALLOWED]:
                 return 2, row[REMAINING]
-            return row[WAIT_MS] >= 0, -row[WAIT_MS]  # of several denials, the one that lasts longest
+            return row[WAIT_MS] >= 0, -row[WAIT_MS]  # among denials, the longest wait ranks first
 
         return _decode_row(min(self._rows, key=rank))
 
@@ -135,20 +137,20 @@ def _decode_row(row: list[Any]) -> LimitResult:
         retry_after=_retry_after(allowed, row[WAIT_MS]),
         delay=row[WAIT_MS] / 1000 if allowed else 0.0,
         reset=math.inf if row[RESET_MS] < 0 else row[RESET_MS] / 1000,
-        reason="ok" if reason == "repeat" else reason,  # the caller made one request, however often it was sent
+        reason="ok" if reason == "repeat" else reason,  # hide the client's own retries from the caller
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """What a key has used of a calendar quota, from `start` until just before `end`.
+    """A key's usage of a calendar quota, from `start` (inclusive) to `end` (exclusive).
 
-    `period` is the local date on which it began. For a lifetime quota it is "lifetime", and there is no end.
+    `period` is the local date on which the period began. For a lifetime quota it is "lifetime", and `end` is None.
 
     `granted` is the part of `limit` that comes from grants. `overage` is the part of `used` that the allowance did not
-    cover, and `settled` the part whose final cost came by a settlement. `kept` is what is left now of kept grants, and
-    0 in past periods. These four are None until every node runs stint 0.6, and == ignores them. `settled` is also None
-    without a history, and for a period that began before that upgrade.
+    cover, and `settled` is the part whose final cost was set by a settlement. `kept` is the current balance of grants
+    made with `keep`, and 0 in past periods. These four are None until every node runs stint 0.6, and == ignores them.
+    `settled` is also None without a usage history, and for a period that began before that upgrade.
     """
 
     period: str
@@ -158,7 +160,7 @@ class Period:
     limit: int
     remaining: int
     exempt: int
-    # Programs of 0.4 and 0.5 compare a reply with a Period of the seven fields above.
+    # Excluded from ==, because programs written for 0.4 and 0.5 compare against a Period with only the fields above.
     granted: int | None = field(default=None, compare=False)
     overage: int | None = field(default=None, compare=False)
     settled: int | None = field(default=None, compare=False)
@@ -166,7 +168,7 @@ class Period:
 
 
 def _restore_period(period: Period, state: list[Any]) -> None:
-    """A pickle of 0.4 or 0.5 has only seven fields."""
+    """Unpickles a Period, with defaults for the fields that pickles from releases 0.4 and 0.5 lack."""
     Period.__init__(period, *state)
 
 
@@ -181,10 +183,10 @@ def decode_period(row: list[Any]) -> Period:
 
 @dataclass(frozen=True, slots=True)
 class Override:
-    """One layer of a key's overrides. `limit` is in the server's words, like "100000 month", "x10" or "BLOCK"."""
+    """One layer of a key's overrides. `limit` is in the server's syntax, like "100000 month", "x10" or "BLOCK"."""
 
     limit: str
-    ends_in: float | None  # None if it has no end
+    ends_in: float | None  # None if the override never expires
     note: str
 
 

@@ -17,7 +17,7 @@ class Unsettled:
     id: str
     cost: int  # 0 for a cancellation
     reason: Reason
-    error: StintError | None  # of the last attempt that failed
-    maybe_applied: bool  # a reply was lost, so the server may have this cost after all
-    charged: int | None  # what the bill has without the settlement; None if that is not known
-    reserved_at: datetime  # in UTC; it tells in which period the request counts
+    error: StintError | None  # the error of the last failed attempt
+    maybe_applied: bool  # a reply was lost, so the server may have applied this cost after all
+    charged: int | None  # units that stay charged without the settlement; None if unknown
+    reserved_at: datetime  # in UTC; identifies the quota period in which the request counts

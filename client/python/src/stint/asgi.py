@@ -25,11 +25,12 @@ _Receive = Callable[[], Awaitable[_Message]]
 _Send = Callable[[_Message], Awaitable[None]]
 _Fields = list[tuple[bytes, bytes]]
 
-_FORWARDING = {b"x-forwarded-for": 0, b"forwarded": 1, b"x-real-ip": 2}  # with their places in Forwarding
+_FORWARDING = {b"x-forwarded-for": 0, b"forwarded": 1, b"x-real-ip": 2}  # values are indexes in Forwarding
 _STARTS = ("http.response.start", "websocket.accept", "websocket.http.response.start")
 _LIFESPAN_ENDS = ("lifespan.shutdown.complete", "lifespan.shutdown.failed")
 
-# By status, Starlette's and FastAPI's bodies if no route matches (307 adds or removes a slash), and their CORS layer's.
+# Response bodies by status: first those that Starlette and FastAPI send if no route matches (307 adds or removes a
+# trailing slash), then those that their CORS middleware sends.
 _NO_MATCH_BODIES = {307: [b""], 404: [b"Not Found", b'{"detail":"Not Found"}']}
 _CORS_BODIES = {
     200: [b"OK"],
@@ -63,7 +64,8 @@ class Request(_Request):
     @property
     def headers(self) -> Mapping[str, str]:
         if self._headers is None:
-            # The first of several counts, as in Starlette. Otherwise a caller could add one to get a new key.
+            # For a repeated header the first value wins, as in Starlette. Otherwise a caller could repeat the header to
+            # get a new key.
             fields = reversed(list(self.scope["headers"]))
             self._headers = Headers((name.decode("latin-1").lower(), value.decode("latin-1")) for name, value in fields)
         return self._headers
@@ -84,21 +86,21 @@ class Request(_Request):
         return Forwarding(*fields) if fields else None
 
     def _is_from_test_client(self) -> bool:
-        return (self.scope.get("client") or ("",))[0] == "testclient"  # Starlette's
+        return (self.scope.get("client") or ("",))[0] == "testclient"  # Starlette's TestClient
 
 
 _Function = Callable[[Request], _T | Awaitable[_T]]
 
 
 class RateLimitMiddleware:
-    """Checks each request, and responds to a denied one in place of the application.
+    """Checks each request, and responds to a denied request without calling the application.
 
     `policy` and `cost` are values or functions of the request. `key` is a function; without it, or if it returns
     nothing, the client's address is the key. `limits` replaces those three with a function that returns a list of
-    (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; without it, their policies do.
-    Functions may be async.
+    (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; by default, the policies'
+    failure modes decide. Functions may be async.
 
-    At the server's shutdown it flushes the settlements that wait in the limiter.
+    At the server's shutdown the middleware flushes the limiter's queued settlements.
     """
 
     def __init__(
@@ -144,7 +146,7 @@ class RateLimitMiddleware:
                 headers = list(message.get("headers", ()))
                 message = {**message, "headers": headers + _response_headers(check, headers)}
             await send(message)
-            # The application may go on with background tasks, which hold no lease.
+            # Release the leases when the response ends, because the application may go on to run background tasks.
             if check.hold and message["type"] == "http.response.body" and not message.get("more_body"):
                 await check.end()
 
@@ -170,7 +172,7 @@ class RateLimitMiddleware:
                 await check.end()
 
     async def _run_lifespan(self, scope: _Message, receive: _Receive, send: _Send) -> None:
-        """Flushes after the application's own shutdown. uvicorn then ends by SIGTERM, so atexit does not run."""
+        """Flushes settlements after the application's shutdown. uvicorn then exits by SIGTERM, which skips atexit."""
         supported = False
 
         async def receive_event() -> _Message:
@@ -187,7 +189,7 @@ class RateLimitMiddleware:
 
         try:
             await self.app(scope, receive_event, send_after_flush)
-        except Exception:  # which is how an application such as Django says that it has no lifespan
+        except Exception:  # an application without lifespan support, such as Django, raises at once
             if supported:
                 raise
         if not supported:
@@ -203,8 +205,9 @@ def _encode_headers(fields: list[Field], keeps_case: str = "") -> _Fields:
 
 
 def _denial_headers(check: _middleware.RequestCheck, scope: _Message) -> _Fields:
-    # Starlette's CORS layer replaces an EXPOSE whose name is in lowercase with its own list. uvicorn, hypercorn, daphne
-    # and granian take any case, but hypercorn passes it on to HTTP/3, which forbids capitals.
+    # Keep the capitals in Access-Control-Expose-Headers, because Starlette's CORS middleware overwrites the lowercase
+    # header. uvicorn, hypercorn, daphne and granian accept any case. HTTP/3 is the exception: it forbids capitals, and
+    # hypercorn does not convert them.
     return _encode_headers(check.denial_headers(), "" if scope.get("http_version") == "3" else _middleware.EXPOSE)
 
 
@@ -220,7 +223,7 @@ def _response_headers(check: _middleware.RequestCheck, present: _Fields) -> _Fie
 
 
 async def _run_shielded(check: _middleware.RequestCheck, job: Awaitable[None]) -> None:
-    """Lets the charge of a preflight go on after a hang-up, and ends a lease that it then takes."""
+    """Finishes charging a preflight even if the caller disconnects, and in that case releases any lease taken."""
     task = asyncio.ensure_future(job)
     try:
         await asyncio.shield(task)
@@ -230,7 +233,7 @@ async def _run_shielded(check: _middleware.RequestCheck, job: Awaitable[None]) -
 
 
 def _buffer_preflight_response(check: _middleware.RequestCheck, scope: _Message, send: _Send) -> _Send:
-    """Returns a send that holds the response back until it has told whether a handler has run."""
+    """Returns a `send` that buffers the response until it is clear whether a handler has run."""
     held: list[_Message] = []
 
     async def hold_message(message: _Message) -> None:
@@ -254,7 +257,8 @@ def _buffer_preflight_response(check: _middleware.RequestCheck, scope: _Message,
 def _read_routing(scope: _Message, status: int) -> Routing:
     """Reads what Starlette's router has left in the scope."""
     route, endpoint = scope.get("route"), scope.get("endpoint")
-    has_no_match = "router" in scope and (endpoint is None or hasattr(endpoint, "routes"))  # or a mounted application
+    # An endpoint with `routes` is a mounted application.
+    has_no_match = "router" in scope and (endpoint is None or hasattr(endpoint, "routes"))
     return Routing(
         has_handler=scope["method"] != "OPTIONS" or "OPTIONS" in (getattr(route, "methods", None) or ()),
         has_view=inspect.isfunction(endpoint) or inspect.isclass(endpoint),
@@ -271,7 +275,8 @@ async def _send_denial(
         response = "websocket.http.response"
         if (await receive())["type"] != "websocket.connect":
             return
-        if response not in (scope.get("extensions") or ()):  # the server can only respond with 403
+        # Without this extension, the server can only respond with 403.
+        if response not in (scope.get("extensions") or ()):
             await send({"type": "websocket.close", "code": 1013})
             return
     await send({"type": response + ".start", "status": status, "headers": fields})

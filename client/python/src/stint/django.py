@@ -35,7 +35,7 @@ _PROXY_FIX = (
     "under uvicorn, name the proxy in --forwarded-allow-ips"
 )
 _CORS_FIRST = "Put corsheaders.middleware.CorsMiddleware before stint.django.RateLimitMiddleware in MIDDLEWARE"
-_NOT_FOUND = b"The requested resource was not found on this server."  # in Django's own page
+_NOT_FOUND = b"The requested resource was not found on this server."  # text of Django's default 404 page
 
 
 class Request(EnvironRequest):
@@ -57,9 +57,9 @@ class Request(EnvironRequest):
 
 
 class RateLimitMiddleware:
-    """Checks each request, and responds to a denied one in place of the later middleware and the view.
+    """Checks each request, and responds to a denied request without calling later middleware or the view.
 
-    STINT has the arguments of stint.wsgi.RateLimitMiddleware. Either kind of limiter and of function works under both
+    STINT has the arguments of stint.wsgi.RateLimitMiddleware. Limiters and callbacks may be sync or async, under both
     WSGI and ASGI.
     """
 
@@ -88,7 +88,7 @@ class RateLimitMiddleware:
             raise
 
     async def _call_async(self, request: Any) -> Any:
-        checks: list[RequestCheck] = []  # not a result, which a cancelled task would not get
+        checks: list[RequestCheck] = []  # an output parameter, because a cancelled task would not get a return value
         try:
             await sync_to_async(self._begin_check)(request, checks)
             if not checks:
@@ -100,7 +100,8 @@ class RateLimitMiddleware:
             if check.preflight_pending or check.hold is not None:
                 return await sync_to_async(_finish_response)(check, request, response)
             return _finish_response(check, request, response)
-        except BaseException:  # a hang-up cancels the task; the request's thread ends the visit after its other work
+        except BaseException:
+            # A disconnect cancels this task. The request's thread ends the check after finishing its current work.
             await sync_to_async(_end_checks)(checks)
             raise
 
@@ -121,7 +122,8 @@ def _read_setting() -> tuple[Limiter, MiddlewareLayer]:
     if unknown := [name for name in options if name not in _DEFAULTS]:
         raise ImproperlyConfigured(f"the setting STINT has {unknown[0]!r}: want limiter, {', '.join(_DEFAULTS)}")
     if not isinstance(limiter, Limiter | AsyncLimiter):
-        found = "missing" if limiter is None else f"of type {type(limiter).__name__}"  # a URL may have a password
+        # Do not print the value, which may be a URL with a password.
+        found = "missing" if limiter is None else f"of type {type(limiter).__name__}"
         raise ImproperlyConfigured(f"the limiter in the setting STINT is {found}: want {_EXAMPLE}")
     for name, option in options.items():
         if inspect.iscoroutinefunction(option):
@@ -134,14 +136,14 @@ def _read_setting() -> tuple[Limiter, MiddlewareLayer]:
 
 
 def _make_blocking(limiter: AsyncLimiter) -> Limiter:
-    """Returns a Limiter with the same settings and the same queue of settlements, which either of them flushes."""
+    """Returns a Limiter that shares the settings and settlement queue of `limiter`. Either can flush the queue."""
     blocking = Limiter.__new__(Limiter)
     vars(blocking).update(vars(limiter), _drivers={})
     return blocking
 
 
 class _Denial(HttpResponse):  # type: ignore[misc, unused-ignore]
-    """Keeps its exposed fields when django-cors-headers sets those of CORS_EXPOSE_HEADERS."""
+    """A denial that merges its Access-Control-Expose-Headers with the value that django-cors-headers sets."""
 
     def __setitem__(self, name: str, value: Any) -> None:
         if name.lower() == EXPOSE.lower() and name in self:
@@ -154,7 +156,7 @@ def _make_denial(check: RequestCheck) -> Any:
     if result.allowed:
         return None
     response = _Denial(result._body, status=result.status, headers=check.denial_headers())
-    # Django logs each 503 as an error, which by default mails the admins. An outage is in the package's log.
+    # Suppress Django's error log for a 503, which by default emails the admins. This package already logs the outage.
     response._has_been_logged = result.status == 503
     return response
 
@@ -165,13 +167,13 @@ def _read_routing(request: Any, response: Any) -> Routing:
     if status == 404 or status == 301:  # 301 appends a slash
         is_plain = _NOT_FOUND in body if status == 404 else not body
         is_own = is_plain and not is_valid_path(request.path_info, getattr(request, "urlconf", None))
-    else:  # django-cors-headers answers an origin that it does not allow without any CORS field
+    else:  # django-cors-headers responds to a disallowed origin without any CORS header
         is_own = status == 200 and not body and not has_view and getattr(request, "_cors_enabled", False)
     return Routing(has_handler=request.method != "OPTIONS", has_view=has_view, own_bodies=[body] if is_own else ())
 
 
 def _finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
-    """Blocks only if the visit is pending or has a hold."""
+    """Adds the headers and arranges for the leases to end. Blocks only for a pending preflight or a `hold`."""
     if check.preflight_pending:
         preflight = PreflightResponse(response.status_code, response.items(), _read_routing(request, response))
         if not response.streaming:
@@ -195,7 +197,7 @@ def _end_checks(checks: list[RequestCheck]) -> None:
 
 
 class _LeaseHoldingAsyncBody:
-    """HeldBody for an async stream. Django calls `close` in the request's thread, but not after an exception."""
+    """An async LeaseHoldingBody. Django calls `close` in the request's thread, but not after an exception."""
 
     def __init__(self, body: AsyncIterator[bytes], check: RequestCheck) -> None:
         self._body, self._check = body, check
@@ -207,7 +209,7 @@ class _LeaseHoldingAsyncBody:
     async def __anext__(self) -> bytes:
         try:
             return await anext(self._body)
-        except Exception:  # also the end of the stream
+        except Exception:  # includes StopAsyncIteration
             await sync_to_async(self.close)()
             raise
 

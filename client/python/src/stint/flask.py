@@ -1,4 +1,4 @@
-"""Rate limiting for Flask. It denies inside the application, so flask-cors and other extensions add to a denial."""
+"""Rate limiting for Flask. It runs inside the application, so extensions such as flask-cors also process denials."""
 
 # mypy: disable-error-code="import-not-found"
 
@@ -21,7 +21,7 @@ __all__ = ["RateLimit", "Request"]
 
 _PROXY_FIX = "Add app.wsgi_app = ProxyFix(app.wsgi_app, x_for=1), and have your proxy set X-Forwarded-For"
 
-# An attribute of Flask's request, because a subrequest may get a copy of the environ, and share `g`.
+# The checks are stored on Flask's request object, because a subrequest may copy the environ and share `g`.
 _CHECKS_ATTRIBUTE = "_stint_visits"
 
 
@@ -38,7 +38,7 @@ class Request(EnvironRequest):
 
 
 class _RequestChecks(list[_middleware.RequestCheck]):
-    """Those of one request, in the order of their checks."""
+    """The checks of one request, in the order in which they began."""
 
     def __init__(self) -> None:
         self.thread = threading.get_ident()
@@ -81,7 +81,8 @@ class RateLimit:
     def _check_request(self) -> Any:
         request = _get_request()
         checks = vars(request).setdefault(_CHECKS_ATTRIBUTE, _RequestChecks())
-        if checks and any(check.layer is self._layer for check in checks):  # on an application and on its blueprint
+        # This extension is registered on both the application and a blueprint.
+        if checks and any(check.layer is self._layer for check in checks):
             return None
         check = run_sync(self._layer.new_check(self._limiter._driver(), Request(request.environ)))
         if check is None:
@@ -90,14 +91,16 @@ class RateLimit:
         is_automatic = is_preflight(check.request) and _has_automatic_options(request)
         try:
             run_sync(check.begin())
-        except Exception:  # of the application's function, which may expect what no preflight has
+        except Exception:  # an application callback may raise because it expects data that preflights lack
             if not is_automatic:
                 raise
         else:
             if check.result.allowed:
                 wait_for_delay(check)
                 return None
-        if is_automatic:  # of a marked address. Flask's answer is safe without the hooks that would have followed.
+        # The preflight was checked first, because its address is marked (see PreflightTurns). Flask's default
+        # response is safe to send although the remaining hooks are skipped.
+        if is_automatic:
             return flask.current_app.make_default_options_response()
         status = format_status(check.result.status)
         return flask.current_app.response_class(check.result._body, status, check.denial_headers())
@@ -109,7 +112,7 @@ def _get_request() -> Any:
 
 
 def _has_automatic_options(request: Any) -> bool:
-    """Whether Flask answers OPTIONS in place of the view, or the decorator of flask-cors does."""
+    """Whether OPTIONS is handled by Flask itself or by flask-cors's decorator, instead of by the view."""
     view = flask.current_app.view_functions.get(request.endpoint)
     has_decorator = "OPTIONS" in getattr(view, "required_methods", ())
     return has_decorator or getattr(request.url_rule, "provide_automatic_options", False)
@@ -147,8 +150,8 @@ def _finish_response(app: object, response: Any, **_: object) -> None:
 
 
 def _end_checks(app: object, **_: object) -> None:
-    """Ends those that got no response, because an exception propagates."""
+    """Ends the checks of a request that got no response because an exception is propagating."""
     checks = vars(_get_request()).get(_CHECKS_ATTRIBUTE)
-    # A copy of the context in another thread is torn down too, while the view still runs.
+    # Ignore the teardown of a context copied to another thread, which can happen while the view still runs.
     while checks and checks.thread == threading.get_ident():
         run_sync(checks.pop().end())

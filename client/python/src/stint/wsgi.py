@@ -1,4 +1,4 @@
-"""Rate limiting for any WSGI application. Flask and Django have their own in stint.flask and stint.django."""
+"""Rate limiting for any WSGI application. For Flask and Django, use stint.flask and stint.django."""
 
 from collections.abc import Callable, Iterable
 from typing import Any, Literal
@@ -19,7 +19,7 @@ _PROXY_FIX = "Wrap the middleware in Werkzeug's ProxyFix, and have your proxy se
 
 
 class Request(EnvironRequest):
-    """An HTTP request. `environ` has the rest, and a framework can make its own request of it."""
+    """An HTTP request. `environ` is the WSGI environ, from which a framework can build its own request object."""
 
     _hints = SetupHints(
         no_address=_PROXY_FIX,
@@ -32,11 +32,12 @@ class Request(EnvironRequest):
 
 
 class RateLimitMiddleware:
-    """Checks each request, and responds to a denied one in place of the application.
+    """Checks each request, and responds to a denied request without calling the application.
 
     `policy` and `cost` are values or functions of the request. `key` is a function; without it, or if it returns
     nothing, the client's address is the key. `limits` replaces those three with a function that returns a list of
-    (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; without it, their policies do.
+    (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; by default, the policies'
+    failure modes decide.
     """
 
     def __init__(
@@ -85,7 +86,7 @@ class RateLimitMiddleware:
     def _serve_preflight(
         self, check: _middleware.RequestCheck, environ: dict[str, Any], start_response: Callable[..., Any]
     ) -> Iterable[bytes]:
-        """Holds the response back until it has told whether a handler has run."""
+        """Runs the application, and buffers the response until it is clear whether a handler has run."""
         head: tuple[str, list[Field]] = "", []
         preflight: PreflightResponse | None = None
         chunks: list[bytes] = []

@@ -1,1 +1,1 @@
-"""Checks and changes of plans, and the settlements that any check may need."""
+"""Checks, changes to a key's plan (grants, overrides and blocks), and settlements."""

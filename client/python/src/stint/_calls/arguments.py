@@ -1,6 +1,7 @@
 """Validates arguments before they join a batch.
 
-One that cannot be packed, or is so long that the server closes the connection, would fail the calls of others.
+An argument that cannot be encoded, or is so long that the server closes the connection, would fail the other calls in
+the batch.
 """
 
 import operator
@@ -12,7 +13,7 @@ from .._errors import InvalidRequest
 Key = str | bytes
 Limit = tuple[str, Key] | tuple[str, Key, int]
 Limits = Sequence[tuple[Key | int, ...]]  # what mypy infers for a list that has both forms of Limit
-Entry = tuple[bytes, bytes, int]  # a limit as it is sent
+Entry = tuple[bytes, bytes, int]  # (policy, key, cost), encoded for sending
 
 MAX_COST = 2**53 - 1
 MAX_TEXT = 4096  # bytes
@@ -42,7 +43,7 @@ def validate_units(label: str, value: Any) -> int:
 
 
 def parse_limits(policy: str | Limits, key: Key | None, cost: int) -> list[Entry]:
-    """Takes the arguments of limit and reserve in either form."""
+    """Validates and encodes the arguments of `limit` and `reserve`: either one limit or a list of limits."""
     if not isinstance(policy, list | tuple):
         return [(encode_text("policy", policy), encode_text("key", key), validate_units("cost", cost))]
     if key is not None or cost != 1:
@@ -58,5 +59,5 @@ def parse_limits(policy: str | Limits, key: Key | None, cost: int) -> list[Entry
 
 
 def costs_on_failure(policy: str | Limits) -> list[int]:
-    """Returns what a reservation costs if its work fails. In a list, a limit without a cost counts the attempt."""
+    """Returns each limit's cost if the reserved work fails: 1 for a list item without an explicit cost, else 0."""
     return [int(len(limit) == 2) for limit in policy] if isinstance(policy, list | tuple) else [0]

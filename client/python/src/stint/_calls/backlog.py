@@ -1,7 +1,7 @@
 """The queue of settlements and cancellations that no caller waits for.
 
-A limiter has one in each process. It has a thread and a connection of its own, also under asyncio, because it must
-outlive the event loop that has filled it.
+A limiter has one backlog per process. The backlog has its own thread and connection, even under asyncio, because it
+must outlive the event loop that has filled it.
 """
 
 import bisect
@@ -30,20 +30,20 @@ from .settlement import Settlement
 from .unsettled import Reporter
 from .worker import Worker
 
-BATCH = 128  # retries between two pauses
+BATCH = 128  # max settlements per round of retries
 
-# Commands in one write. If a sidecar before 0.6 can decide nothing of what it reads first, it does not run the rest
-# of the pipeline, so the keys of a lost shard must not always lead a long one.
+# Max commands per write. A sidecar older than 0.6 skips the rest of a pipeline if it can decide none of the commands
+# that it reads first. Short, shuffled pipelines keep the keys of a lost shard from always blocking the others.
 PIPELINE_SIZE = 32
 
 # In seconds:
-MIN_PAUSE, MAX_PAUSE = 0.05, 1.0  # after a batch of retries in which none has ended
-FLUSH_PAUSE = 0.2  # the longest during a flush
-IDLE_TIMEOUT = 10.0  # without work, after which the thread and the connection end
-POLL_INTERVAL = 0.005  # of a flush
-MAX_CLOSE_WAIT = 1.0  # for which a flush waits for sources that are being closed, and may still tell their cost
+MIN_PAUSE, MAX_PAUSE = 0.05, 1.0  # backoff after a round of retries that finished no settlement
+FLUSH_PAUSE = 0.2  # max backoff during a flush
+IDLE_TIMEOUT = 10.0  # time without work after which the thread exits and the connection is closed
+POLL_INTERVAL = 0.005  # how often a flush checks whether it is done
+MAX_CLOSE_WAIT = 1.0  # how long a flush waits for closing stream sources, which may still report their cost
 
-CALLBACK_SHARE = 0.1  # the end of a flush that is kept for on_unsettled
+CALLBACK_SHARE = 0.1  # fraction of flush_timeout that is reserved for on_unsettled
 
 QUEUED_WARNING = "settlements wait in memory, and are lost if the process is killed before the server takes them"
 
@@ -51,7 +51,7 @@ _rank = attrgetter("rank")
 
 
 class OpenAccounts(Protocol):
-    """The reservations that have yet to hand over their settlements."""
+    """The open reservations, whose settlements have not been submitted to the backlog yet."""
 
     def has_closing_streams(self) -> bool: ...
     def flush(self, skip_drivers: Container[object]) -> None: ...
@@ -68,26 +68,29 @@ class Backlog:
         self.scheduler = scheduler
         self._log = ErrorLog(clock)
 
-        self._lock = threading.RLock()  # the garbage collector can end a reservation in a thread that holds it
-        self._in_flight: set[Settlement] = set()  # their callers are making the first attempt
-        self._queue: list[Settlement] = []  # by rank: the least at stake first, and of those the oldest
-        self._untried: deque[Settlement] = deque(maxlen=settings.max_unsettled)  # they wait for no pause
-        self._submitted: deque[tuple[list[Settlement], Future[None]]] = deque()  # see hand_over
+        # Reentrant, because the garbage collector can end a reservation in a thread that holds the lock.
+        self._lock = threading.RLock()
+        self._in_flight: set[Settlement] = set()  # settlements whose callers are making the first attempt
+        self._queue: list[Settlement] = []  # sorted by rank: smallest stake first, then oldest first
+        # Queued settlements that have not failed yet, and so are sent without a backoff.
+        self._untried: deque[Settlement] = deque(maxlen=settings.max_unsettled)
+        self._submitted: deque[tuple[list[Settlement], Future[None]]] = deque()  # see settle_in_background
         self._order = itertools.count()
 
-        self._cursor = (0, 0)  # the next retries are those below this rank, so that failing ones starve no others
+        # The next round retries settlements below this rank, so that failing settlements do not starve the rest.
+        self._cursor = (0, 0)
         self._pause = MIN_PAUSE
         self._retry_at = self._linger_until = self._flush_until = -math.inf
-        self._warned = False  # since the queue was last empty
+        self._warned = False  # QUEUED_WARNING was logged since the queue was last empty
         self._warn_at = -math.inf
-        self.exited = False  # the last flush is over
+        self.exited = False  # the flush at process exit has finished
 
     def track_in_flight(self, settlements: list[Settlement]) -> None:
-        """Notes first attempts, so that a flush finds them even if their thread or event loop never goes on."""
+        """Registers settlements that a caller is sending, so that a flush finds them if the caller never resumes."""
         self._in_flight.update(settlements)
 
     def add(self, settlements: Iterable[Settlement]) -> None:
-        """Takes over those that have not ended."""
+        """Queues the unfinished settlements. If the process is exiting, reports them as unsettled instead."""
         for settlement in settlements:
             if settlement.outcome is None and self._is_exiting():
                 self._finish(settlement, "closed")
@@ -95,9 +98,10 @@ class Backlog:
                 self._enqueue(settlement)
 
     def settle_in_background(self, settlements: list[Settlement]) -> Future[None]:
-        """Makes the first attempt in a caller's place, and completes the future after it.
+        """Has the worker thread make the first attempt, and returns a future that completes after that attempt.
 
-        Only what fails joins the queue, because any number of streams can end at once without an outage.
+        Only failed settlements enter the bounded queue, because any number of streams can end at once without an
+        outage.
         """
         attempted: Future[None] = Future()
         if self._is_exiting():
@@ -119,9 +123,9 @@ class Backlog:
         return step == "next" and settlement.outcome is None
 
     def flush(self, began: float, skip_drivers: Container[object] = ()) -> Iterator[None]:
-        """Empties the queue within flush_timeout. Whenever it yields, its caller sleeps for POLL.
+        """Empties the queue within flush_timeout. The caller sleeps for POLL_INTERVAL at each yield.
 
-        It first settles the open reservations, except those of the drivers in `spared`.
+        It first settles the open reservations, except those of the drivers in `skip_drivers`.
         """
         if self._is_exiting():
             return
@@ -151,7 +155,7 @@ class Backlog:
             yield
 
     def run_step(self) -> float | None:
-        """Is one step of the worker: it sends what is new, and one batch of retries if they are due."""
+        """Runs one step of the worker: sends new settlements, and one batch of retries if they are due."""
         self._send_submitted()
         if not self._has_work():
             self._untried.clear()
@@ -167,10 +171,11 @@ class Backlog:
         return max(self._retry_at - self.clock(), 0.0) if only_retries else 0.0
 
     def _has_work(self) -> bool:
-        return bool(self._submitted or self._queue)  # in the order in which a settlement passes them
+        # Read in this order, because settlements move from `_submitted` to `_queue`.
+        return bool(self._submitted or self._queue)
 
     def _send_submitted(self) -> None:
-        """They stay listed until they have ended or are queued, so that a flush waits for them."""
+        """Makes first attempts. A settlement stays in `_submitted` until finished or queued, so flushes wait for it."""
         batch = [self._submitted[i] for i in range(min(len(self._submitted), PIPELINE_SIZE))]
         if not batch:
             return
@@ -203,7 +208,7 @@ class Backlog:
         self._worker.wake()
 
     def _warn_if_delayed(self, settlement: Settlement) -> None:
-        """Leaves a trace, because a signal can end the process without a flush or a report."""
+        """Warns that settlements are queued, because a signal can kill the process without a flush or a report."""
         held_up = settlement.outcome is None and settlement.error is not None
         if self._warned or not held_up or not settlement.stake or self.clock() < self._warn_at:
             return
@@ -215,13 +220,13 @@ class Backlog:
             end = bisect.bisect_left(self._queue, self._cursor, key=_rank) or len(self._queue)
             batch = self._queue[max(end - BATCH, 0) : end]
             self._cursor = _rank(batch[0]) if batch else (0, 0)
-        random.shuffle(batch)  # see PIPELINE
+        random.shuffle(batch)  # see PIPELINE_SIZE
         self._send_batch(batch)
         now = self.clock()
         if any(settlement.outcome is not None for settlement in batch):
             self._pause = MIN_PAUSE
         else:
-            # With jitter, so that the processes of an application do not all return at once.
+            # Add jitter, so that an application's processes do not all retry at once.
             self._retry_at = now + self._pause * random.uniform(0.5, 1.0)
             self._pause = min(self._pause * 2, MAX_PAUSE)
             if now < self._flush_until:
@@ -241,7 +246,7 @@ class Backlog:
         while batch and os.getpid() == self.pid:
             try:
                 self._pipeline.connect()
-            except StintError as error:  # even a wrong password may be one node's only
+            except StintError as error:  # retry after any error: even a wrong password may affect only one node
                 for settlement in batch:
                     settlement.error = error
                 return

@@ -1,4 +1,4 @@
-"""Cancellation, by its ID, of what a request that does not run may have been charged."""
+"""Refunds, by request ID, any charges left by a check whose request does not run."""
 
 import json
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ from .settlement import ReceiptLifetime, Settlement, State
 
 
 def may_be_applied(call: Call, outcome: Result | BaseException) -> bool:
-    """Whether an attempt may have been applied, or may still arrive, that the outcome does not tell of."""
+    """Whether the server may have applied, or may yet apply, an attempt that `outcome` does not reflect."""
     if call.uncertain:
         return True
     if isinstance(outcome, Result):  # the node may have lost its leader's reply
@@ -23,20 +23,23 @@ def may_be_applied(call: Call, outcome: Result | BaseException) -> bool:
 
 
 def may_be_charged(call: Call, entries: Sequence[Entry], error: BaseException) -> bool:
-    """Whether a check may have charged a limit in spite of its error. With full memory, it charges those it can."""
+    """Whether a check may have charged a limit despite its error.
+
+    A server that is out of memory still charges the limits that it can.
+    """
     return may_be_applied(call, error) or (isinstance(error, OutOfMemory) and len(entries) > 1)
 
 
 def cancel_check(driver: Driver, call: Call, entries: Sequence[Entry], outcome: Result | BaseException) -> None:
-    """Cancels a check that was denied or has failed. It sends nothing unless that may have charged something.
+    """Cancels a denied or failed check. Sends nothing unless the check may have charged a limit.
 
-    Each key has its own commands, so a lost shard stops no other.
+    Each key is cancelled with separate commands, so that a lost shard does not block the keys of other shards.
     """
     if call.id is None or driver.is_forked_copy():
         return
     uncertain = may_be_applied(call, outcome)
     states: list[State | None]
-    if uncertain:  # a claim needs a policy
+    if uncertain:  # UNCERTAIN is resolved with a LIMIT command, which needs a policy; a throttle has none
         states = [State.UNCERTAIN if policy else State.MAYBE_CHARGED for policy, _, _ in entries]
     elif isinstance(outcome, Result):
         states = [_state_after_denial(row) for row in outcome._rows]
@@ -60,10 +63,10 @@ def cancel_check(driver: Driver, call: Call, entries: Sequence[Entry], outcome: 
 
 
 def _state_after_denial(row: list[Any]) -> State | None:
-    if row[REASON] == b"repeat":  # it was charged before another limit denied
+    if row[REASON] == b"repeat":  # this limit was charged before another limit denied the request
         return State.CHARGED
-    # Its shard may have granted a lease before another denied. Nearly always there is none, which SETTLE would count as
-    # a lost receipt.
+    # This limit's shard may have granted a lease before another shard denied the request. Use RELEASE, because there is
+    # nearly always no lease, and SETTLE would count that as a lost receipt.
     if len(row) > LEASE and row[ALLOWED] and row[REASON] not in FAILURE_MODES:
         return State.MAYBE_LEASED
     return None

@@ -1,4 +1,4 @@
-"""The calls that hold nothing afterwards: limit, peek, throttle, usage and wait."""
+"""The calls that leave no lease or reservation open: limit, peek, throttle, usage and wait."""
 
 import math
 from typing import Any
@@ -16,7 +16,7 @@ from .cancel import cancel_check
 from .driver import Driver
 from .waiters import WaitQueue
 
-MAX_PERIOD = 365 * 86400.0  # a longer timeout is sent as none
+MAX_PERIOD = 365 * 86400.0  # a longer timeout is treated as no timeout
 
 
 def make_check_call(entries: list[Entry], options: Command, window: float, ttl: float, id: bytes | None) -> Call:
@@ -31,7 +31,7 @@ def make_check_call(entries: list[Entry], options: Command, window: float, ttl: 
 
 
 def new_request_id_options(driver: Driver) -> tuple[Command, float, float, bytes | None]:
-    """Returns the options that make a request count once, for how long it can be resent, its TTL and its ID."""
+    """Returns (options, resend window, receipt TTL, ID), where the options make a request idempotent."""
     settings = driver.settings
     if not settings.request_ids:
         return (), 0.0, 0.0, None
@@ -49,7 +49,7 @@ async def send_and_wait(runtime: Runtime, call: Call) -> Any:
 
 
 async def await_decision(driver: Driver, call: Call, entries: list[Entry]) -> Result:
-    """Waits for a CHECK. Unless it is allowed, what it may have been charged is cancelled in the background."""
+    """Waits for the reply to a CHECK. After a denial or an error, cancels any charges in the background."""
     try:
         result = Result(await driver.await_reply(call))
     except BaseException as error:
@@ -133,13 +133,13 @@ async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
                 elif first:
                     queue.until = -math.inf
                     queue.first().set()
-    if result.delay:  # the server keeps this caller's place, so the next one need not wait for it
+    if result.delay:  # the server has reserved this caller's slot, so the next waiter can go ahead during the delay
         await driver.sleep(result.delay)
     return result
 
 
 def _raise_if_stalled(driver: Driver, call: Call | None) -> None:
-    """Ends the wait of a caller whose time is up, given the check of the first caller in its line."""
+    """Raises if `call`, the check at the head of the queue, is stalled or overdue. For waiters past their deadline."""
     if call is None or call.waiter.done():
         return
     if driver.session.is_stalled(call):
@@ -162,7 +162,8 @@ async def _check_until_allowed(driver: Driver, entry: Entry, queue: WaitQueue, d
         result = await await_decision(driver, call, [entry])
         if result.allowed:
             return result
-        # A denial in spite of room is one by MAXWAIT. Waiting shortens the queue and the time that is left alike.
+        # A denial despite remaining capacity is caused by MAXWAIT. A retry cannot help, because the bucket's delay and
+        # the remaining timeout shrink at the same rate.
         too_long = left != math.inf and result.reason == "quota" and result.remaining >= max(entry[2], 1)
         if result.retry_after is None or too_long:
             raise Denied(result)

@@ -1,4 +1,4 @@
-"""A runtime with the state that the calls on it share."""
+"""A driver is a runtime plus the state shared by the calls that run on it."""
 
 import itertools
 import secrets
@@ -14,7 +14,8 @@ from .waiters import WaitQueue
 
 
 class Driver(Runtime):
-    # The reply to a grant waits for the server's disk, and so does every later command on its connection.
+    # Grants use a separate connection, because the reply to a grant waits for the server's disk, which would delay
+    # every later command on the same connection.
     grants: Runtime
 
     def __init__(self, settings: Settings, backlog: Backlog) -> None:
@@ -22,10 +23,10 @@ class Driver(Runtime):
         self.backlog = backlog
         self.log = ErrorLog(clock)
         self.wait_queues: dict[tuple[bytes, bytes], WaitQueue] = {}
-        self.lease_policies: set[bytes] = (
-            set()
-        )  # the policies, without tiers, that the middleware has found to take leases
-        self.seen_policies: set[bytes] = set()  # those of which it has seen a row, and so knows whether they are
+        # Names, without tiers, of the concurrency policies that the middleware has seen.
+        self.lease_policies: set[bytes] = set()
+        # All policies for which the middleware has seen a result, and so knows whether they take leases.
+        self.seen_policies: set[bytes] = set()
         self._prefix = secrets.token_urlsafe(12).encode()
         self._counter = itertools.count()
 
@@ -34,7 +35,7 @@ class Driver(Runtime):
 
 
 class ThreadDriver(Driver, ThreadRuntime):
-    """That of a Limiter in one process."""
+    """The driver of a Limiter in one process."""
 
     grants: ThreadRuntime
 
@@ -50,7 +51,7 @@ class ThreadDriver(Driver, ThreadRuntime):
 
 
 class LoopDriver(Driver, LoopRuntime):
-    """That of an AsyncLimiter in the running event loop."""
+    """The driver of an AsyncLimiter on the running event loop."""
 
     grants: LoopRuntime
 

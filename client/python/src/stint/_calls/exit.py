@@ -20,13 +20,13 @@ def register_backlog(backlog: Backlog) -> None:
     multiprocessing = sys.modules.get("multiprocessing")
     if multiprocessing is not None and multiprocessing.parent_process() is not None:
         importlib.import_module("multiprocessing.util").Finalize(None, _flush_all, exitpriority=0)
-    # Those of Celery's prefork pool skip these finalizers too. Connecting the same function again has no effect.
+    # Children of Celery's prefork pool also skip multiprocessing's finalizers. connect() is idempotent.
     if "celery.concurrency.prefork" in sys.modules:
         importlib.import_module("celery.signals").worker_process_shutdown.connect(_flush_at_exit)
 
 
 def _flush_all() -> None:
-    """All backlogs work side by side, so their timeouts do not add up."""
+    """Flushes all backlogs concurrently, so that their timeouts do not add up."""
     began = clock()
     flushes = [backlog.flush(began) for backlog in list(_backlogs) if backlog.pid == os.getpid()]
     for _ in itertools.zip_longest(*flushes):

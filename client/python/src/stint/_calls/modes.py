@@ -6,16 +6,16 @@ from .._names import strip_tier
 from .._result import FAILURE_MODES, REASON, Result
 from .arguments import Entry
 
-# A node that cannot decide may give a mode to a name that is no policy. One that it has decided exists, so the server
-# bounds those.
+# Once the cache has this many entries, it accepts only policies that the server has decided normally. Those policies
+# exist, so their number is bounded, whereas a node that cannot decide may report a mode for any name.
 MAX_UNDECIDED = 4096
 
-INLINE = b":"  # stands for all inline limits, which have the server's default mode
+INLINE = b":"  # the cache key of all inline limits, which share the server's default failure mode
 
 
 class FailureModeCache:
     def __init__(self) -> None:
-        self._closed: set[bytes] = set()  # the policies, without tiers, that were last seen as closed or local
+        self._closed: set[bytes] = set()  # policies, without tiers, whose last known failure mode is closed or local
 
     def learn_modes(self, entries: list[Entry], result: Result) -> None:
         for i, mode in enumerate(result._modes or ()):

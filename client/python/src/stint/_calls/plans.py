@@ -1,4 +1,4 @@
-"""The calls of billing code: grants, overrides and blocks. A key has the same ones under all tiers."""
+"""The calls for billing code: grants, overrides and blocks, all of which apply to a key under every tier."""
 
 import math
 import operator
@@ -21,7 +21,7 @@ RAISE = re.compile(rb"[x+]\d+", re.IGNORECASE)
 LIMIT = re.compile(rb"open|[x+]\d+|\d+\D.*", re.IGNORECASE)
 BILLING_DAY = re.compile(rb"(^| )day \d+( tz \S+)?$", re.IGNORECASE)
 
-# The options of OVERRIDE SET. As the last word, "day" is a period.
+# Matches the options of OVERRIDE SET. A trailing "day" is a quota period, not the DAY option.
 OPTION = re.compile(rb" (for|note|tz|if|keepblock)( |$)| day ", re.IGNORECASE)
 
 
@@ -84,9 +84,13 @@ async def _set_override(
         if not isinstance(duration, int | float) or not 0 < duration < math.inf:
             raise InvalidRequest(f"the duration is {duration!r}: want seconds above 0, or None for no end")
         command += (b"FOR", format_duration(duration))
-    if note is not None and note != "":  # last, because the server takes IF as the last word but one for an option
+    # NOTE goes last, because the server would parse a note "IF" as an option if it were the second to last
+    # argument.
+    if note is not None and note != "":
         command += (b"NOTE", encode_text("note", note))
-    if RAISE.match(rule):  # additions add up, and without tiers a standing factor compounds
+    # A raise is not resent after a lost reply: additions accumulate, and without tiers a permanent factor
+    # compounds.
+    if RAISE.match(rule):
         await _send_change(driver, command, "the raise may have been applied: see overrides() before a retry", 0.0)
     else:
         await _send_change(driver, command)

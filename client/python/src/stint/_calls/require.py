@@ -1,4 +1,4 @@
-"""The check of an application's policies at its start."""
+"""Verifies an application's policies at startup."""
 
 from collections.abc import Sequence
 
@@ -14,7 +14,7 @@ KEY = b"stint-require"
 
 
 async def require_policies(driver: Driver, modes: FailureModeCache, policies: Sequence[str]) -> None:
-    """Each policy has its own check, so that the error of one does not hide the failure mode of another."""
+    """Checks each policy separately, so that an error for one policy does not hide another's failure mode."""
     if not policies:
         raise InvalidRequest('require needs at least one policy, as in require("api")')
     entries = [(encode_text("policy", policy), KEY, 0) for policy in policies]
@@ -25,14 +25,14 @@ async def require_policies(driver: Driver, modes: FailureModeCache, policies: Se
             _learn_mode(modes, entry, Result(await driver.await_reply(call)))
         except StintError as error:
             errors.append(type(error)(f"policy {policy!r} is required: {error}"))
-    # An application may catch Unavailable and start all the same, which must not hide a mistake.
+    # Raise configuration errors first, because an application may catch Unavailable and start anyway.
     mistakes = [error for error in errors if not isinstance(error, Unavailable)]
     if errors:
         raise (mistakes or errors)[0]
 
 
 def _send_check(driver: Driver, entry: Entry) -> Call:
-    """The check has an ID because a concurrency policy needs one. At cost 0, it leaves nothing to cancel."""
+    """Sends a check of cost 0, which never needs cancelling. It has an ID because concurrency policies require one."""
     options = b"ID", driver.new_id(), b"TTL", driver.settings.receipt_ttl
     call = make_check_call([entry], options, window=driver.settings.timeout, ttl=0.0, id=None)
     call.options = b"WITH", b"MODES"

@@ -1,6 +1,6 @@
-"""The commands that give one counter the final cost of one request, as a state machine without I/O.
+"""A state machine, without I/O, that settles one request on one counter at its final cost.
 
-Its rules are those of client/testdata/settlement.json, which the Go and Node clients run too.
+It follows the rules in client/testdata/settlement.json, which the Go and Node clients are also tested against.
 """
 
 import enum
@@ -17,36 +17,39 @@ from .._names import counter_name
 from .._result import ALLOWED, FAILURE_MODES, LEASE, REASON
 from .._unsettled import Reason
 
-SETTLED_TTL = 30.0  # for how many seconds the server remembers a SETTLE at least
+SETTLED_TTL = 30.0  # minimum seconds for which the server remembers a SETTLE
 
-# What follows a reply: the next command at once, the same one after a pause, nothing, or a report.
+# The action after a reply: send the next command now, retry after a backoff, stop, or report the cost as unsettled.
 Step = Literal["next", "retry", "done"] | Reason
 
 
 class State(enum.Enum):
-    """What the server has of a request under one limit."""
+    """The server-side state of a request under one limit, as far as the client knows."""
 
-    CHARGED = enum.auto()  # a receipt or a lease, unless that has expired
+    CHARGED = enum.auto()  # the server has a receipt or a lease, unless it has expired
     UNCERTAIN = enum.auto()  # an attempt may have been applied, or may still arrive
-    MAYBE_CHARGED = enum.auto()  # perhaps a receipt or a lease; nothing is lost if it has none
-    MAYBE_LEASED = enum.auto()  # perhaps a lease, which is to end; any other charge stays
-    UNKNOWN_ALGORITHM = enum.auto()  # the same, if the policy limits concurrency
-    ABSENT = enum.auto()  # nothing, and it needs nothing
-    FINAL = enum.auto()  # its final cost
+    MAYBE_CHARGED = enum.auto()  # there may be a receipt or a lease, but its absence is not an error
+    MAYBE_LEASED = enum.auto()  # there may be a lease to release; any other charge is kept
+    UNKNOWN_ALGORITHM = enum.auto()  # like MAYBE_LEASED, if the policy turns out to limit concurrency
+    ABSENT = enum.auto()  # the server has no charge, and nothing needs to be sent
+    FINAL = enum.auto()  # the server has the final cost
 
 
 @dataclass(frozen=True)
 class ReceiptLifetime:
-    """The life of a request's receipts, by the clock."""
+    """Bounds on when a request's receipts expire, in clock time."""
 
-    resend_until: float  # a request with the same ID that is sent until then finds a receipt, if there ever was one
+    resend_until: float  # until this time, a resend with the same ID finds the receipt, if one was ever created
     earliest_end: float
     latest_end: float
-    reserved_at: float  # by the wall clock, in Unix seconds
+    reserved_at: float  # wall clock time in Unix seconds
 
     @classmethod
     def from_call(cls, call: Call, now: float, uncertain: bool) -> "ReceiptLifetime":
-        """A repeat does not renew a receipt, so the first attempt that may have been applied counts as well."""
+        """Computes the bounds from the last attempt and from the first attempt that may have been applied.
+
+        The first attempt matters because a retry does not extend an existing receipt.
+        """
         last = now if call.sent_at is None else call.sent_at
         first = call.resend_until - call.window if call.uncertain else last
         # A resend has a longer TTL, and a frozen node applies an attempt whenever it wakes.
@@ -57,25 +60,26 @@ class ReceiptLifetime:
 @dataclass(eq=False)
 class Settlement:
     state: State
-    policy: bytes  # with its tier; empty for a throttle
+    policy: bytes  # includes the tier; empty for a throttle
     key: bytes
     id: bytes
     lifetime: ReceiptLifetime
     cost: int = 0
     estimate: int = 0
-    charged: int | None = None  # what the bill has without this settlement, if that is known
-    lease: bool = False  # it is known to be a lease or a place in a leaky bucket, which are not billed
+    charged: int | None = None  # units that stay charged without this settlement; None if unknown
+    lease: bool = False  # the request is known to hold a lease or a leaky bucket slot, neither of which is billed
 
-    error: StintError | None = None  # the last
+    error: StintError | None = None  # the most recent error
     id_unknown: bool = False  # the server has replied that it does not know the ID
 
-    # These belong to Backlog.
-    outcome: Step | None = None  # set once, when it ends
-    rank: tuple[int, int] | None = None  # while it is queued
+    # Backlog manages `outcome` and `rank`.
+    outcome: Step | None = None  # set once, when the settlement finishes
+    rank: tuple[int, int] | None = None  # sort key (stake, sequence number), set when queued
 
-    _lost_reply: bool = False  # of a SETTLE, which may have been applied
-    _lost_reply_before: bool = False  # the same without the attempt that is under way
-    _claim_error: StintError | None = None  # such as a deleted policy, which matters only if there is no receipt
+    _lost_reply: bool = False  # a SETTLE got no reply, and so may have been applied
+    _lost_reply_before: bool = False  # the value of `_lost_reply` before the current attempt
+    # Why the claim (see next_command) failed, such as a deleted policy. Reported only if there is no receipt.
+    _claim_error: StintError | None = None
 
     @property
     def name(self) -> bytes:
@@ -94,17 +98,19 @@ class Settlement:
 
     @property
     def maybe_applied(self) -> bool:
-        """Whether the bill may be right already. A request that is cancelled may never have been charged."""
+        """Whether the server may already have the right cost. A cancelled request may never have been charged."""
         return self._lost_reply or (self.cost == 0 and self.charged is None)
 
     def next_command(self, now: float) -> Command:
-        # Under another algorithm, RELEASE would drop the receipt, and a delayed attempt would be charged again.
+        # Look up the algorithm first. Unless the policy limits concurrency, RELEASE would drop the receipt, and a
+        # delayed attempt would be charged again.
         if self.state is State.UNKNOWN_ALGORITHM:
             return b"LIMIT", self.policy, self.key, 0, b"PEEK"
         if self.state is State.MAYBE_LEASED:
             return b"RELEASE", self.name, self.id
-        # A claim is a request of cost 0 that makes sure of a receipt. SETTLE can then charge the whole cost, and an
-        # attempt that arrives late conflicts with it. Once a receipt may have come and gone, that could charge twice.
+        # Send a claim: a request of cost 0 that ensures that a receipt exists. SETTLE can then charge the whole cost,
+        # and a delayed attempt is rejected as an ID conflict. After `resend_until`, an earlier receipt may have
+        # expired, so claiming and settling could charge the request twice.
         if self.state is State.UNCERTAIN and (self.cost == 0 or now < self.lifetime.resend_until):
             ttl = b"%ds" % math.ceil(max(self.lifetime.latest_end - now, SETTLED_TTL))
             return b"LIMIT", self.policy, self.key, 0, b"FORCE", b"ID", self.id, b"TTL", ttl
@@ -113,7 +119,10 @@ class Settlement:
         return b"SETTLE", self.name, self.id, self.cost
 
     def apply_reply(self, command: Command, reply: Any, uncertain: bool, now: float) -> Step:
-        """Takes a reply or a StintError. `uncertain` says that an attempt may have been applied without a reply."""
+        """Advances the state with a reply or a StintError.
+
+        `uncertain` means that an attempt may have been applied without a reply.
+        """
         is_settle = command[0] == b"SETTLE"
         if is_settle and not uncertain:
             self._lost_reply = self._lost_reply_before
@@ -122,7 +131,9 @@ class Settlement:
         if isinstance(reply, Unavailable | InternalError):
             self.error = reply
             return "retry"
-        if command[0] == b"RELEASE":  # after an error too: the key is of another algorithm, or the user takes no leases
+        # An error also means that there is no lease: the key has another algorithm, or this user does not take
+        # leases.
+        if command[0] == b"RELEASE":
             return self._move_to(State.ABSENT)
         if command[-1] == b"PEEK":
             has_no_leases = isinstance(reply, list) and len(reply) < LEASE
@@ -138,7 +149,8 @@ class Settlement:
         if self.charged is None and may_have_expired:  # SETTLE could charge the request a second time
             return "expired"
         self.charged = 0
-        # A cancellation leaves the receipt open, to stop a delayed attempt for the whole TTL. A settled one lasts 30 s.
+        # A cancellation skips SETTLE, so that the open receipt blocks a delayed attempt for its whole TTL. A settled
+        # receipt lasts only 30 s.
         return self._move_to(State.CHARGED if self.cost > 0 else State.ABSENT)
 
     def _apply_failed_claim(self, reply: Any) -> Step:
@@ -146,7 +158,8 @@ class Settlement:
         if kind in ("id_used", "id_settled"):
             self.charged = self.estimate if kind == "id_used" else None
             return self._move_to(State.CHARGED)
-        if kind == "cannot_force":  # a lease or a place in a queue is of no use afterwards
+        # The limit is a concurrency limit or a leaky bucket, where charging after the work is pointless.
+        if kind == "cannot_force":
             self.lease = True
         if self.lease or self.cost == 0:
             return self._move_to(State.MAYBE_CHARGED)
@@ -157,7 +170,8 @@ class Settlement:
     def _apply_settle_reply(self, reply: Any, may_have_expired: bool) -> Step:
         if reply == 1:
             return self._move_to(State.FINAL)
-        if self.state is State.MAYBE_CHARGED and error_kind(reply) == "invalid":  # such a key cannot have been charged
+        # A key that SETTLE rejects as invalid cannot have been charged.
+        if self.state is State.MAYBE_CHARGED and error_kind(reply) == "invalid":
             return self._move_to(State.ABSENT)
         if error_kind(reply) == "cost_final":
             self.charged = None

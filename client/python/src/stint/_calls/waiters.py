@@ -1,4 +1,4 @@
-"""The order in which the callers of `wait` take their turns."""
+"""The FIFO queue for callers of `wait`."""
 
 import math
 
@@ -10,21 +10,21 @@ from .._result import Result
 class WaitQueue:
     """The callers that wait for one policy and key. Only the first sends checks.
 
-    Each tier has a line of its own, because a denial under one says nothing about another.
+    Each tier has its own queue, because a denial under one tier says nothing about another.
     """
 
     def __init__(self) -> None:
-        self.deadlines: dict[Event, float] = {}  # in the order of arrival
-        self.earliest = math.inf  # no deadline is earlier
-        self.call: Call | None = None  # the first caller's latest
-        self.denial: Result | None = None  # the latest
+        self.deadlines: dict[Event, float] = {}  # each waiter's deadline, in order of arrival
+        self.earliest = math.inf  # lower bound on all deadlines
+        self.call: Call | None = None  # the first waiter's latest check
+        self.denial: Result | None = None  # the latest denial
         self.until = -math.inf  # when the first caller checks again
 
     def first(self) -> Event:
         return next(iter(self.deadlines))
 
     def record_denial(self, denial: Result, until: float) -> None:
-        """Wakes the callers whose turn cannot come in time, and takes them out of the line."""
+        """Records a denial that lasts until `until`, and wakes and removes the waiters with an earlier deadline."""
         self.denial, self.until = denial, until
         if self.earliest < until:
             for turn in [turn for turn, deadline in self.deadlines.items() if deadline < until]:

@@ -42,7 +42,7 @@ class Worker:
         while os.getpid() == self._pid:  # greenlets survive a fork
             try:
                 pause = self._step()
-            except Exception as error:  # no other thread would take over
+            except Exception as error:  # keep running, because no other thread would take over the work
                 log(f"the background thread goes on after {error!r}")
                 pause = 1.0
             if pause is not None:

@@ -1,1 +1,1 @@
-"""Gets a command to a node and its reply back, through failovers and overloads."""
+"""Sends commands to a node and returns their replies, handling failovers and overload."""

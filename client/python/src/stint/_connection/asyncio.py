@@ -1,4 +1,4 @@
-"""The runtime of AsyncLimiter on one event loop: a task for each connection, and a timer that ticks."""
+"""The runtime of AsyncLimiter on one event loop: a task for each connection, and a timer for Session.tick."""
 
 import asyncio
 import contextlib
@@ -105,16 +105,16 @@ class LoopRuntime(Runtime):
             self.start_ticks()
 
     def _create_task(self, job: Job[None]) -> asyncio.Task[None]:
-        # The task outlives the request that starts it, so it gets none of its context. It bypasses the loop's task
-        # factory, because an eager one would enter the session from within.
+        # The task outlives the request that starts it, so it gets an empty context. The loop's task factory is
+        # bypassed, because an eager factory would run the task at once and re-enter the session.
         return contextvars.Context().run(lambda: asyncio.Task(job, loop=self._loop, name="stint"))
 
     def _on_link_task_done(self, link: Link) -> None:
         del self._links[link]
         self._idle.pop(link, None)
         if not link.closed and not self.is_forked_copy():
-            # All tasks were cancelled, as at the end of asyncio.run. Those that unwind may still settle, but a
-            # connection that stayed open afterwards would outlive the loop.
+            # All tasks were cancelled, as at the end of asyncio.run. Tasks may still send settlements while they
+            # unwind. Close idle connections at once for the next second, so that none outlives the loop.
             self.session.linger = False
             self._loop.call_later(1.0, setattr, self.session, "linger", True)
             self.session.on_link_failed(link, Unavailable(f"{link.node.name}: the connection's task was cancelled"))
@@ -145,15 +145,16 @@ class LoopRuntime(Runtime):
             if connection and transport and not self.is_forked_copy() and self._loop.is_running():
                 if not link.batch and not transport.is_closing():
                     set_reset_on_close(transport.get_extra_info("socket"), False)
-                transport.abort()  # closing would first flush writes and end TLS, which a frozen node never lets finish
+                # close() would first flush writes and shut TLS down, which never finishes if the node is frozen.
+                transport.abort()
                 await connection.disconnect(nowait=True)
 
     async def _wait_for_calls(self, link: Link, connection: Any) -> None:
         idle = self._idle[link] = self._loop.create_future()
         await idle
-        # A request without an ID cannot be sent again, so it must not go into a connection that was closed while idle.
+        # A request without an ID cannot be retried, so check that the connection was not closed while it was idle.
         if not self.settings.request_ids:
-            await asyncio.sleep(0)  # a loop that was blocked has yet to read the socket
+            await asyncio.sleep(0)  # if the event loop was blocked, let it read the socket first
             if connection._reader.at_eof() or connection._writer.is_closing():
                 raise Unavailable("the connection was closed")
 
@@ -161,7 +162,7 @@ class LoopRuntime(Runtime):
 async def _connect(connection: Any) -> None:
     """Replaces redis-py's connect(), which reports any exception as a ConnectionError.
 
-    That also calls asyncio.iscoroutinefunction, which warns from Python 3.14 on and is gone in 3.16.
+    connect() also calls asyncio.iscoroutinefunction, which warns from Python 3.14 on and is gone in 3.16.
     """
     if isinstance(connection, redis.asyncio.connection.UnixDomainSocketConnection):
         await connection._connect()  # type: ignore[no-untyped-call]
@@ -181,7 +182,7 @@ async def _connect(connection: Any) -> None:
 
 
 async def _open_socket(host: str, port: int) -> socket.socket:
-    """Dials in a thread of its own. asyncio resolves names in the default executor, which handlers can keep full."""
+    """Dials in a new thread, because asyncio resolves names in the default executor, which handlers can saturate."""
     opened: Future[socket.socket] = Future()
     opened.set_running_or_notify_cancel()
 
@@ -212,6 +213,7 @@ async def _write_commands(connection: Any, commands: list[Command]) -> None:
 
 async def _read_reply(connection: Any) -> Any:
     try:
-        return await connection.read_response(disconnect_on_error=False)  # that would end TLS in order
+        # redis-py's disconnect would shut TLS down gracefully.
+        return await connection.read_response(disconnect_on_error=False)
     except ResponseError as error:
         return error

@@ -1,4 +1,4 @@
-"""One command, and what is known of its attempts."""
+"""A command and the state of its attempts."""
 
 import math
 from typing import Any, Protocol
@@ -6,42 +6,44 @@ from typing import Any, Protocol
 from .._result import FAILURE_MODES, REASON
 from .endpoint import Command
 
-RESENT_TTL = 600  # seconds, of the receipt of a check that is sent again
+RESENT_TTL = 600  # receipt TTL in seconds for a check that is resent
 
 
 class Waiter(Protocol):
-    """The part of a future that the session needs. One that is done early was cancelled."""
+    """The subset of Future that the session uses. A waiter that is done before its reply has been cancelled."""
 
     def done(self) -> bool: ...
     def set_result(self, result: Any, /) -> None: ...
 
 
 class Call:
-    """A command on its way. Its waiter gets the reply or a StintError."""
+    """A queued or in-flight command. `waiter` receives the reply or a StintError."""
 
     waiter: Waiter
-    start_tick = 0  # the tick at which it was submitted
-    has_timeout = False  # its time counts from `began`; otherwise it waits for as long as the server is deciding
-    urgent = False  # it settles, renews or changes a limit, so it goes ahead of the queue and is never shed
-    id: bytes | None = None  # of a check that has one
-    ttl = 0.0  # of its receipts, in seconds
-    sent_at: float | None = None  # the last attempt, by the clock
+    start_tick = 0  # the session's tick at submission
+    # If true, the timeout counts from `start_tick`. Otherwise the call waits as long as the server makes progress.
+    has_timeout = False
+    # True for settlements, renewals and limit changes, which go to the front of the queue and are never shed.
+    urgent = False
+    id: bytes | None = None  # the check's request ID, if any
+    ttl = 0.0  # receipt TTL in seconds
+    sent_at: float | None = None  # clock time of the last attempt
     uncertain = False  # an attempt without a reply may have been applied
-    resend_until = math.inf  # by the clock
+    resend_until = math.inf  # clock time from which the call must not be resent
     failed_at: int | None = None  # the tick of the first failure
     undecided = False  # a node has replied that it cannot decide this call
     missed_shard = False
     failure_reason = "no node has replied"
-    uncertain_hint = "the request may have been charged"  # what its error says if it is unknown
-    deadline = math.inf  # by the clock; it counts only while the call is stalled
-    fallback: Any = None  # the answer of a server's failure mode
-    options: Command = ()  # they end a check, and are left out for a node of 0.4
-    options_left_out = False  # in the last attempt
+    uncertain_hint = "the request may have been charged"  # added to the error message if `uncertain` is set
+    deadline = math.inf  # the caller's deadline in clock time, enforced only while the call is stalled
+    fallback: Any = None  # the reply from a server's failure mode, used if the retries fail
+    options: Command = ()  # trailing CHECK options, omitted for a node that runs stint 0.4
+    options_left_out = False  # the last attempt was sent without `options`
 
     def __init__(self, command: Command, size: int, window: float) -> None:
         self.command = command
-        self.size = size  # of its arguments that have no fixed length, in bytes
-        self.window = window  # seconds after an attempt in which a second has no further effect
+        self.size = size  # bytes in the variable-length arguments
+        self.window = window  # seconds after an attempt during which a resend is idempotent
 
 
 def may_shed(call: Call) -> bool:
@@ -59,6 +61,7 @@ def is_failure_mode_reply(call: Call, reply: Any) -> bool:
 def mark_uncertain(call: Call) -> None:
     if not call.uncertain and call.sent_at is not None:
         call.uncertain, call.resend_until = True, call.sent_at + call.window
-        # The attempt may still arrive, from a network that heals. The receipt of the next one must be there by then.
+        # The lost attempt may still arrive when a partition heals. Extend the retry's TTL, so that its receipt still
+        # exists then and deduplicates that attempt.
         if call.command[-4:-1:2] == (b"ID", b"TTL") and 0 < call.window < RESENT_TTL / 2:
             call.command = (*call.command[:-1], b"%ds" % RESENT_TTL)

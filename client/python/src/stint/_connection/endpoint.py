@@ -25,10 +25,10 @@ from .replies import decode_error
 DEFAULT_PORT = 6390
 TLS_FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 
-# Nothing listens on a port, at a path, or at ::1 on a host without IPv6.
+# These errors mean that nothing listens on the port, at the socket path, or at ::1 on a host without IPv6.
 REFUSALS = (errno.ECONNREFUSED, errno.ENOENT, errno.EADDRNOTAVAIL)
 
-# What a network or a peer can cause.
+# Exceptions caused by the network or the peer, as opposed to a bug in the client.
 NETWORK_ERRORS = (OSError, asyncio.TimeoutError, redis.ConnectionError, redis.TimeoutError, redis.InvalidResponse)
 
 Command = tuple[bytes | int, ...]
@@ -36,7 +36,7 @@ Command = tuple[bytes | int, ...]
 
 @dataclass(frozen=True)
 class Node:
-    name: str  # for messages, so without credentials
+    name: str  # the address without credentials, for messages
     kind: str  # the name of the connection class, in redis and in redis.asyncio
     options: dict[str, Any]
     handshake: list[Command] = field(repr=False)
@@ -63,46 +63,48 @@ class Node:
 
 
 def _describe_exception(error: BaseException) -> str:
-    """Names an exception and where it was raised, because callers get a copy without its traceback."""
+    """Formats an exception with its file and line, because callers get a copy without the traceback."""
     places = [f" ({frame.f_code.co_filename}:{line})" for frame, line in traceback.walk_tb(error.__traceback__)]
     return f"{type(error).__name__}: {error}{''.join(places[-1:])}"
 
 
 @cache
 def _connection_classes(module: Any, kind: str, ssl_context: type) -> tuple[type, type]:
-    """Returns the classes of a connection and of its parser.
+    """Returns the connection class and the parser class.
 
-    redis-py shares TLS contexts by connection class, and one from before gevent has replaced SSLContext fails
-    afterwards. So each `ssl_context` gets a class of its own.
+    redis-py caches TLS contexts by connection class, and a context created before gevent patches SSLContext fails
+    afterwards. So each `ssl_context` type gets its own connection class.
     """
-    # If hiredis is missing, the default may be a parser of RESP3, which hangs on the null of RESP2.
+    # Without hiredis, the default may be a RESP3 parser, which hangs on a RESP2 null.
     parser = getattr(module, module.DefaultParser.__name__.replace("RESP3", "RESP2"))
-    # Without its table, the parser keeps an error's code and does not take LOADING for a broken connection.
+    # With EXCEPTION_CLASSES empty, the parser keeps error codes and does not treat LOADING as a broken connection.
     return type(kind, (getattr(module, kind),), {}), type("Parser", (parser,), {"EXCEPTION_CLASSES": {}})
 
 
 def start_parser(connection: Any) -> None:
-    """Replaces redis-py's handshake, which takes several round trips and discards the refusal of protected mode."""
+    """Replaces redis-py's handshake, which takes several round trips and discards the protected mode error."""
     connection._parser.on_connect(connection)
 
 
 def set_reset_on_close(sock: Any, reset: bool) -> None:
-    """After an orderly close, the kernel still delivers unsent requests when a partition heals, and they count again.
+    """Sets whether closing the socket sends a TCP reset (SO_LINGER with a zero timeout).
 
-    The option is set from the dial on, because redis-py and asyncio close a socket by themselves after an error.
+    After a graceful close, the kernel would still deliver buffered requests when a partition heals, and they would be
+    charged again. Callers set the option right after dialling, because redis-py and asyncio close a socket by
+    themselves after an error.
     """
     linger = struct.pack("HH" if os.name == "nt" else "ii", reset, 0)
     if sock is not None and sock.fileno() >= 0:
-        with contextlib.suppress(OSError):  # on macOS, after a reset by the peer
+        with contextlib.suppress(OSError):  # fails on macOS after a reset by the peer
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
 
 
 def close_connection(connection: Any, reset: bool) -> None:
-    """Closes a blocking connection. In a child, it closes only the descriptor."""
+    """Closes a blocking connection. In a forked child, only the file descriptor is closed."""
     sock = connection._sock
     if sock is not None and connection.pid == os.getpid():
         set_reset_on_close(sock, reset)
-        if reset:  # before redis-py's shutdown(), which would send a FIN first
+        if reset:  # close before redis-py calls shutdown(), which would send a FIN first
             with contextlib.suppress(OSError):
                 sock.close()
     connection.disconnect()
@@ -111,20 +113,22 @@ def close_connection(connection: Any, reset: bool) -> None:
 def check_handshake(command: Command, reply: object) -> None:
     if isinstance(reply, ResponseError):
         error = decode_error(str(reply))
-        # A server without HELLO FALLBACK is too old, which the first call reports better.
+        # Ignore a server's rejection of HELLO FALLBACK. Such a server is too old, and the first call reports that more
+        # clearly.
         if command[0] != b"HELLO" or isinstance(error, AuthError | Unavailable):
             raise error
 
 
 def parse_urls(urls: str | Iterable[str]) -> list[Node]:
     if isinstance(urls, str):
-        # A password may have commas, so those before the last @ of a URL separate nothing.
+        # A password may contain commas, so commas before the last @ of a URL are not separators.
         urls = re.findall(r"\s*(\w+://(?:(?!,\s*\w+://).)*@[^,]*|[^,]+)", urls)
     texts = [url.strip() for url in urls if url.strip()]
     if not texts:
         raise ValueError("a limiter needs a URL, like redis://localhost:6390")
     nodes = [_parse_url(text, fallback=len(texts) > 1) for text in texts]
-    # Both mistakes would show only after a failover, and the first as a fresh quota for everybody.
+    # Reject mismatched databases and missing credentials or TLS now, because they would only show after a failover.
+    # Another database would give every caller a fresh quota.
     if len({tuple(command for command in node.handshake if command[0] == b"SELECT") for node in nodes}) > 1:
         raise ValueError("the URLs name different databases: give each the same one")
     bare = any("/" not in text and "@" not in text for text in texts)
@@ -154,7 +158,7 @@ def _parse_url(text: str, fallback: bool) -> Node:
     if url.scheme == "rediss":
         files = {option: query.pop(option) for option in TLS_FILES if option in query}
         for option, path in files.items():
-            if not os.access(path, os.R_OK):  # later it would look like an outage
+            if not os.access(path, os.R_OK):  # at connect time, an unreadable file would look like an outage
                 raise ValueError(f"{option}: cannot read {path}")
         kind, options = "SSLConnection", {**options, **files, "ssl_cert_reqs": "required", "ssl_check_hostname": True}
     if query:
@@ -166,7 +170,8 @@ def _parse_url(text: str, fallback: bool) -> Node:
     if url.username or url.password:
         user = [unquote_to_bytes(url.username)] if url.username else []
         handshake.append((b"AUTH", *user, unquote_to_bytes(url.password or "")))
-    # HELLO needs no permission. Its reply shows that the node runs: the kernel accepts connections for a frozen one.
+    # HELLO needs no permission, and its reply proves that the node is running. A successful connect does not, because
+    # the kernel accepts connections for a frozen process.
     handshake.append((b"HELLO", 2, b"FALLBACK") if fallback else (b"HELLO", 2))
     if int(db):
         handshake.append((b"SELECT", int(db)))

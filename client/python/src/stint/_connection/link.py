@@ -1,4 +1,4 @@
-"""A connection as the session sees it, and the I/O that the session asks for."""
+"""The session's state for a connection, and the interface through which the session does I/O."""
 
 import math
 from collections import deque
@@ -10,29 +10,29 @@ from .endpoint import Node
 
 
 class Link:
-    """A connection, from its dial on."""
+    """The state of one connection, from the start of the dial until it is closed."""
 
     def __init__(self, index: int, node: Node) -> None:
         self.index, self.node = index, node
         self.connected = False
         self.closed = False
-        self.error: StintError | None = None  # why its dial could not begin; the next tick reports it
-        self.has_decided = False  # it has carried a decision
-        self.failing = False  # its last reply says that the node cannot decide
-        self.silent_ticks = 0  # ticks for which it has owed a reply
-        self.omit_options_until = -math.inf  # by the clock
-        self.batch: deque[Call] = deque()  # the calls that it owes a reply
-        self.to_retry: list[Call] = []  # those of the batch that the node could not decide
+        self.error: StintError | None = None  # why the dial could not start; reported at the next tick
+        self.has_decided = False  # the node has decided a call on this connection
+        self.failing = False  # the last reply said that the node cannot decide
+        self.silent_ticks = 0  # ticks spent waiting for the next reply
+        self.omit_options_until = -math.inf  # clock time until which checks are sent without Call.options
+        self.batch: deque[Call] = deque()  # calls in flight, in the order of their replies
+        self.to_retry: list[Call] = []  # undecided calls, requeued when the batch is complete
 
 
 class Transport(Protocol):
-    """What a session needs done. No method blocks or calls the session back before it returns."""
+    """The I/O and timers that a session needs. No method blocks or calls back into the session before returning."""
 
     def dial(self, link: Link) -> None:
-        """Connects, and then serves the link through connected, take, replied and failed."""
+        """Connects, and then calls the session's on_connected, take_batch, on_reply and on_link_failed."""
 
     def wake_link(self, link: Link) -> None:
-        """Has the link call take."""
+        """Wakes the link's thread or task, so that it calls Session.take_batch."""
 
     def close_link(self, link: Link) -> None: ...
 

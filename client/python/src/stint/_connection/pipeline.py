@@ -1,4 +1,4 @@
-"""The blocking connection of a backlog. It needs no event loop and no further thread, so it works during the exit."""
+"""A blocking connection for background work. It needs no event loop or extra thread, so it works during exit."""
 
 import math
 from collections.abc import Callable
@@ -14,7 +14,7 @@ from .session import BACKOFF, DIAL_TIMEOUT
 
 
 class Pipeline:
-    """Stays with one node until that fails or cannot decide, and then moves to the next."""
+    """Sends commands to one node until the node fails or cannot decide, and then fails over to the next."""
 
     def __init__(self, nodes: list[Node], clock: Callable[[], float]) -> None:
         self._nodes, self._clock = nodes, clock
@@ -24,10 +24,10 @@ class Pipeline:
         self._backoff_until = -math.inf
 
     def connect(self) -> None:
-        """Raises the error of the last node if none can be used."""
+        """Connects to the first node that works, or raises the last node's error."""
         if self._connection is not None:
             return
-        if self._clock() < self._backoff_until:  # so that a flood of cancellations is no flood of dials
+        if self._clock() < self._backoff_until:  # so that a burst of cancellations does not cause a burst of dials
             raise type(self._failure)(*self._failure.args)
         for _ in self._nodes:
             node = self._nodes[self._index]
@@ -55,7 +55,8 @@ class Pipeline:
                 replies.append(_decode_reply(self._read()))
         except Exception as error:
             self._fail_over(node.classify_error(error, connected=True))
-            if isinstance(error, redis.TimeoutError):  # the copy of a greenlet in a child may have read some
+            # After a fork, the child's copy of this greenlet may have consumed some of the replies.
+            if isinstance(error, redis.TimeoutError):
                 replies.clear()
         else:
             undecided = [reply for reply in replies if type(reply) is Unavailable and not affects_some_keys(reply)]
@@ -85,6 +86,7 @@ class Pipeline:
 
 
 def _decode_reply(reply: Any) -> Any:
-    if type(reply) is list and len(reply) == 2 and type(reply[0]) is bytes:  # see HELLO FALLBACK
+    # A failure mode's reply, marked as requested by HELLO FALLBACK.
+    if type(reply) is list and len(reply) == 2 and type(reply[0]) is bytes:
         return decode_fallback(reply[0])
     return decode_error(str(reply)) if isinstance(reply, ResponseError) else reply

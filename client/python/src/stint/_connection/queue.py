@@ -6,22 +6,25 @@ from itertools import chain
 
 from .call import Call
 
-# Checks with a timeout that are sent for each call without one, while both kinds wait. Neither starves the other.
+# While calls with and without a timeout are both queued, this many checks with a timeout are sent for each call without
+# one, so that neither kind starves.
 TIMED_WEIGHT = 3
 
 
 class CallQueue:
-    """Calls without a timeout wait apart for their first attempt, so that a batch job does not delay the middleware.
+    """The calls that wait to be sent.
 
-    Among the calls of each kind, the urgent ones go first.
+    Calls without a timeout have separate queues for their first attempt, so that a batch job does not delay the
+    middleware. Within each kind, urgent calls go first.
     """
 
     def __init__(self) -> None:
-        self.timed: deque[Call] = deque()  # also all retries, which must arrive while their receipts live
-        self._urgent = 0  # the place in `timed` for the next urgent call
+        # Calls with a timeout, and all retries, which must arrive before their receipts expire.
+        self.timed: deque[Call] = deque()
+        self._urgent = 0  # index in `timed` for the next urgent call
         self._untimed_urgent: deque[Call] = deque()
         self._untimed: deque[Call] = deque()
-        self._overtakes = 0  # by checks with a timeout, since a call without one was last taken
+        self._overtakes = 0  # checks with a timeout taken since the last call without a timeout
 
     def __len__(self) -> int:
         return len(self.timed) + len(self._untimed_urgent) + len(self._untimed)

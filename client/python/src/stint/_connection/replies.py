@@ -14,12 +14,12 @@ ErrorKind = Literal[
     "needs_tls",
     "no_permission",
     "unknown_policy",
-    "id_used",  # it has a receipt of another cost
-    "cost_final",  # it is settled at another cost
+    "id_used",  # the ID already has a receipt with a different cost
+    "cost_final",  # the ID is already settled at a different cost
     "id_settled",
     "cannot_force",
-    "old_check",  # a node of 0.4 has failed to parse the options of a CHECK
-    "old_raise",  # likewise a raise, if the command was OVERRIDE SET
+    "old_check",  # a stint 0.4 node cannot parse the options of a CHECK
+    "old_raise",  # in reply to OVERRIDE SET: a stint 0.4 node cannot parse a raise such as x10
     "too_old",
     "invalid",
 ]
@@ -47,18 +47,18 @@ _KINDS: list[tuple[str, ErrorKind, type[StintError]]] = [
     (f"ERR unknown command|ERR GRANT must end with ID|{_OLD_OVERRIDE}", "too_old", InvalidRequest),
 ]
 _MESSAGES = {
-    # A server that has tiers names the policy alone.
+    # A server that supports tiers omits the tier from this error, so "policy@tier" suggests an old server.
     "ERR unknown policy '[^':@]+@": "{reply}. If the policy exists without the tier, " + TOO_OLD,
     "ERR unknown command 'GRANT'": f"nothing was granted, because {TOO_OLD}",
     "ERR GRANT must end with ID": "nothing was granted: for keep, upgrade every node and sidecar to stint 0.6 or later",
-    # The rest of this reply can quote keys.
+    # The reply is not passed on, because it can quote keys.
     "ERR unknown command": "the server does not know the command: this package needs stint 0.4.0 or later",
     _OLD_OVERRIDE: NOT_CHANGED,
 }
 
 
 def decode_error(text: str) -> StintError:
-    """Returns the exception for an error reply. Exactly Unavailable means that a retry may succeed."""
+    """Returns the exception for an error reply. Unavailable is retryable, but its subclasses are not."""
     kind, error_class = _classify_reply(text)
     error = error_class(_choose_message(text) if kind in ("too_old", "unknown_policy") else text)
     vars(error)["_kind"] = kind
@@ -66,19 +66,19 @@ def decode_error(text: str) -> StintError:
 
 
 def decode_fallback(reason: bytes) -> Unavailable:
-    """Returns the reason that comes with a failure mode's answer after HELLO FALLBACK."""
+    """Returns the error for the reason that accompanies a failure mode's reply after HELLO FALLBACK."""
     error = Unavailable(reason.decode(errors="replace"))
     vars(error)["_kind"] = _classify_reply(str(error))[0]
     return error
 
 
 def error_kind(reply: object) -> ErrorKind | None:
-    """Returns None for anything but an error reply."""
+    """Returns the kind of a decoded error reply, or None for any other value."""
     return getattr(reply, "_kind", None)
 
 
 def affects_some_keys(error: StintError) -> bool:
-    """Whether only a shard is lost, so that the node is fine."""
+    """Whether the error means that a shard is down while the node itself works."""
     return "only some keys are affected" in str(error)
 
 

@@ -1,7 +1,7 @@
-"""What the calls need of threads or of an event loop.
+"""The interface that lets calls run on either threads or an event loop.
 
-The calls are written once, as coroutines on a Runtime. Under threads they block instead of suspending, so
-`run` completes them without an event loop.
+The calls are written once, as coroutines on a Runtime. With threads they block instead of suspending, so `run_sync`
+completes them without an event loop.
 """
 
 import os
@@ -19,7 +19,7 @@ from .settings import Settings
 T = TypeVar("T")
 Job = Coroutine[Any, Any, T]
 
-SOCKET_TIMEOUT = 10.0  # seconds; the session decides when to give up, and this only lets an abandoned thread end
+SOCKET_TIMEOUT = 10.0  # in seconds. The session enforces the real timeouts; this only lets an abandoned thread exit
 
 
 class Event(Protocol):
@@ -32,17 +32,17 @@ class Event(Protocol):
 class Runtime(ABC):
     """Runs the session of one process, or of one event loop."""
 
-    lock: AbstractContextManager[Any]  # guards the session and a driver's `lines`
+    lock: AbstractContextManager[Any]  # guards the session and Driver.wait_queues
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.clock = clock
         self.session = Session(settings.nodes, settings.timeout, self, lambda: self.clock(), settings.has_timeout)
         self.pid = os.getpid()
-        self.renewals: set[Event] = set()  # setting one stops the renewal of a lease
+        self.renewals: set[Event] = set()  # stop events of the running lease renewals
 
     def is_forked_copy(self) -> bool:
-        """Whether this is a child's copy of the driver, which must leave the parent's sockets and leases alone."""
+        """Whether this runtime was inherited through a fork, and so must not touch the parent's sockets and leases."""
         return os.getpid() != self.pid
 
     def may_wait(self) -> bool:

@@ -3,8 +3,8 @@
 A session has one active connection. It carries one batch at a time, and calls that arrive meanwhile form the next. The
 server reads a connection in the same way.
 
-Patience is counted in ticks of the driver's timer. A process that does not run does not tick, so a blocked event loop
-is no outage. Only the life of receipts is measured by the clock, because it passes on the server.
+Timeouts are counted in ticks of the driver's timer. A paused process does not tick, so a blocked event loop is not
+mistaken for an outage. Receipt lifetimes are measured by the clock, because receipts expire on the server regardless.
 """
 
 import math
@@ -24,28 +24,29 @@ from .overload import LoadControl
 from .queue import CallQueue
 from .replies import affects_some_keys, decode_error, decode_fallback, error_kind
 
-FRAMING_BYTES = 128  # bytes that a command may have beyond its call's size
+FRAMING_BYTES = 128  # allowance for a command's bytes beyond Call.size
 
 # In seconds:
-BACKOFF = 0.1  # between attempts on a node, or on a lost shard
+BACKOFF = 0.1  # delay before retrying a node or a lost shard
 OUTAGE_BACKOFF = 0.25
-DIAL_TIMEOUT = 2.0  # for a connection and its handshake
+DIAL_TIMEOUT = 2.0  # includes the handshake
 REFUSED_TIMEOUT = 1.0  # the timeout if nothing listens at any address
-STALL_TIMEOUT = 0.3  # without a decision, after which a caller whose own time is up stops waiting
-IDLE_TIMEOUT = 60.0  # without calls, after which the session lets go of its connection and its timer
-OMIT_OPTIONS_FOR = (
-    60.0  # after a node has rejected a check's options; what is behind a sidecar or proxy can be upgraded
-)
+STALL_TIMEOUT = 0.3  # time without a decision after which a call is stalled, and its caller's deadline is enforced
+IDLE_TIMEOUT = 60.0  # time without calls after which the session closes its connection and stops its timer
+# How long checks omit their options after a node rejects them. The options are then tried again, because the
+# server behind a sidecar or proxy may have been upgraded.
+OMIT_OPTIONS_FOR = 60.0
 
 
 class Session:
     def __init__(
         self, nodes: list[Node], timeout: float, transport: Transport, clock: Callable[[], float], has_timeout: bool
     ) -> None:
-        self._has_timeout = has_timeout  # the program has set the timeout, so every call has it
+        self._has_timeout = has_timeout  # the application set the timeout, so it applies to every call
         self._nodes, self._timeout, self._transport, self._clock = nodes, timeout, transport, clock
         silence = min(1.0, timeout / 2)
-        # Enough ticks for the turns of a busy event loop that a dial takes.
+        # The interval is short because a dial takes several event loop iterations, each of which can cost a tick if the
+        # loop is busy.
         self.interval = max(silence / 20, 0.005)
         self._max_silence, self._timeout_ticks = self._to_ticks(silence), self._to_ticks(timeout)
         self.linger = True
@@ -53,24 +54,24 @@ class Session:
 
         self._load = LoadControl(self._timeout_ticks, self._max_silence)
         self._queue = CallQueue()
-        self._parked: list[Call] = []  # to be retried after a rest
-        self._with_deadline: deque[Call] = deque()  # wherever they are
+        self._parked: list[Call] = []  # calls to retry after a backoff
+        self._with_deadline: deque[Call] = deque()  # calls with a deadline, whether queued, parked or in flight
         self._links: list[Link] = []
         self._active: Link | None = None
-        self._errors: dict[int, StintError] = {}  # of each node since the last decision
+        self._errors: dict[int, StintError] = {}  # by node index, the error since the last decision
         self._tried = [0] * len(nodes)  # when each node was last dialled or failed, as a sequence number
-        self._backoff_until = [0] * len(nodes)  # the tick before which each is not dialled
+        self._backoff_until = [0] * len(nodes)  # for each node, the first tick at which it may be dialled
 
         self._ticking = False
-        self._ticked = 0.0  # by the clock
+        self._ticked = 0.0  # clock time of the last tick
         self._now = 0
-        self._oldest = 0  # no outstanding call's time counts from before this tick
+        self._oldest = 0  # lower bound on the timeout_start of all outstanding calls
         self._failed_at = -math.inf  # the tick at which an attempt last failed
         self._used = 0  # the tick of the last call
         self._stalled_ticks = 0  # ticks for which calls have waited since the last decision
         self._down = False  # the outage has outlasted the timeout
         self._lacks_quorum = False  # a node has said that it cannot decide, and no connection has broken since
-        self._shard_lost: tuple[int, int] | None = None  # the first and the last tick at which a call missed a shard
+        self._shard_lost: tuple[int, int] | None = None  # first and last tick at which a call found its shard down
 
     def submit(self, call: Call) -> None:
         self._used = self._now
@@ -78,7 +79,7 @@ class Session:
             self._transport.start_ticks()
             self._ticking, self._ticked = True, self._clock()
         if self._down and self._clock() - self._ticked > max(self._timeout, REFUSED_TIMEOUT):
-            self._end_outage()  # the process was suspended, so what it knows of the outage is stale
+            self._end_outage()  # the process was suspended, so the outage state is stale
         if self._down and self._active is None:
             self._fail_or_fall_back(call)
             return
@@ -92,7 +93,7 @@ class Session:
             self._send_or_dial()
 
     def on_connected(self, link: Link) -> None:
-        """The handshake is complete. The first link to get here becomes the active one."""
+        """Handles a completed handshake. The first link to connect becomes the active link."""
         if link.closed:
             return
         link.connected, self._active = True, link
@@ -104,7 +105,7 @@ class Session:
                 self._close_link(other)
 
     def take_batch(self, link: Link) -> list[Command]:
-        """Returns the next batch to write, which may be empty. The last one must have all its replies."""
+        """Returns the next batch to write, which may be empty. All replies to the previous batch must have arrived."""
         if link is not self._active:
             self._close_link(link)
             return []
@@ -143,7 +144,8 @@ class Session:
         link.silent_ticks = 0
         call = link.batch.popleft()
         undecided = None
-        if type(reply) is list and len(reply) == 2 and type(reply[0]) is bytes:  # see HELLO FALLBACK
+        # A failure mode's reply, marked as requested by HELLO FALLBACK.
+        if type(reply) is list and len(reply) == 2 and type(reply[0]) is bytes:
             reason, reply = reply
             if not isinstance(reply, ResponseError):
                 undecided = decode_fallback(reason)
@@ -160,7 +162,8 @@ class Session:
             link.to_retry.append(call)
         else:
             link.has_decided, link.failing = True, False
-            # A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
+            # A failure mode's reply does not end an outage. Otherwise the next undecided calls would wait for a full
+            # timeout again.
             if (self._stalled_ticks or self._errors) and not (
                 self._lacks_quorum and is_failure_mode_reply(call, reply)
             ):
@@ -181,7 +184,7 @@ class Session:
             self._send_or_dial()
 
     def on_link_failed(self, link: Link, error: StintError) -> None:
-        """The link is broken, or its handshake has failed."""
+        """Handles a broken link or a failed handshake."""
         if link.closed:
             return
         self._record_node_failure(link, error)
@@ -190,9 +193,10 @@ class Session:
             self._load.note_lost_connection()
         if link.batch and link.silent_ticks > self._max_silence:
             self._load.resize_batch(self._now)
-        if _is_fatal(error) and len(self._nodes) > 1:  # no call fails while another node works
+        # Log the error, because no call reports it while another node works.
+        if _is_fatal(error) and len(self._nodes) > 1:
             self._log.write(error, "a node cannot be used")
-        if link.has_decided and not link.failing:  # perhaps it was only closed for being idle
+        if link.has_decided and not link.failing:  # no backoff: the connection may only have been closed for being idle
             self._backoff_until[link.index] = 0
         self._queue.timed.extendleft(reversed(self._keep_retryable(self._close_link(link))))
         fatal = sum(map(_is_fatal, self._errors.values()))
@@ -254,7 +258,7 @@ class Session:
         self._fail_waiting(Unavailable("the limiter was closed"))
 
     def _send_or_dial(self, stagger: bool = False) -> None:
-        """Gets the queue sent, and looks for a better node if need be."""
+        """Wakes the active link to send the queue, and dials a node if that link is missing or failing."""
         active = self._active
         if active is not None:
             if not active.batch and self._queue:
@@ -263,7 +267,7 @@ class Session:
                 return
         if not self._queue and not (self._down and self.linger):
             return
-        # Each tick adds a dial to those that are under way, so a node that hangs does not hide the others.
+        # Each tick starts one more concurrent dial, so that a hanging node does not keep the others from being tried.
         dialling = {link.index for link in self._links if not link.connected}
         if dialling and not stagger:
             return
@@ -275,7 +279,7 @@ class Session:
             self._transport.dial(self._links[-1])
 
     def _enforce_deadlines(self) -> None:
-        """Ends the stalled calls whose callers' own time is up. A long queue is searched only if one can be stalled."""
+        """Ends stalled calls whose deadlines have passed. The scan is skipped if no call can be stalled."""
         calls = self._with_deadline
         while calls and calls[0].waiter.done():
             calls.popleft()
@@ -290,9 +294,9 @@ class Session:
                 self._fail_or_fall_back(call)
 
     def _expire_calls(self) -> None:
-        """Ends the calls whose timeout is over. One that is in flight stays in its batch, which is owed a reply."""
+        """Ends the calls that have timed out. A call in flight stays in its batch, because a reply is still due."""
         cutoff = self._now - self._timeout_ticks
-        if self._down and self._lacks_quorum:  # the last attempts are under way; see _begin_outage
+        if self._down and self._lacks_quorum:  # allow time for the final attempts; see _begin_outage
             cutoff -= min(self._to_ticks(STALL_TIMEOUT), self._max_silence)
         if self._oldest >= cutoff:
             return
@@ -303,7 +307,7 @@ class Session:
             if load.timeout_start(call) < cutoff:
                 mark_uncertain(call)
         overloaded = load.is_overloaded(self._now)
-        progressing = load.progress_at >= cutoff  # so no call without a timeout is due
+        progressing = load.progress_at >= cutoff  # if so, no call without a timeout can have expired
         queued = self._queue.timed if progressing else self._queue
         self._oldest = load.progress_at if progressing else self._now
         for call in (*in_flight, *returned, *queued, *self._parked):
@@ -312,7 +316,9 @@ class Session:
                 self._time_out_call(call, overloaded)
             elif start < self._oldest:
                 self._oldest = start
-        if overloaded:  # otherwise they keep the session counting towards an outage, which removes them
+        # Unless the server is overloaded, expired calls stay queued so that `_stalled_ticks` keeps growing. The
+        # resulting outage removes them.
+        if overloaded:
             self._queue.timed = deque(call for call in self._queue.timed if not call.waiter.done())
 
     def _time_out_call(self, call: Call, overloaded: bool) -> None:
@@ -334,7 +340,7 @@ class Session:
             self._note_lost_shard(call)
             self._parked += self._keep_retryable([call])
             return
-        # The link stays until another is connected. In a long outage it brings the answers of failure modes.
+        # Keep this link until another connects. During a long outage it delivers the failure modes' replies.
         link.failing = self._lacks_quorum = True
         self._load.note_no_quorum()
         self._record_node_failure(link, Unavailable(call.failure_reason))
@@ -344,7 +350,10 @@ class Session:
             link.to_retry += self._keep_retryable([call])
 
     def _note_lost_shard(self, call: Call) -> None:
-        """Counts the call's patience from the loss of the shard. Otherwise such calls would hold all workers."""
+        """Backdates the call's first failure to when the shard was lost.
+
+        Otherwise each call to that shard would wait for a full timeout, tying up all of the application's workers.
+        """
         first, last = self._shard_lost or (self._now, self._now)
         if self._now - last > self._timeout_ticks:
             first = self._now
@@ -352,8 +361,8 @@ class Session:
         call.failed_at = first if call.failed_at is None else min(call.failed_at, first)
 
     def _record_node_failure(self, link: Link, error: StintError) -> None:
-        # A rejection holds until a handshake succeeds: a reset can overtake the reason for the next one.
-        # An internal error does not, or a single one would turn the outage that follows it into errors.
+        # Keep a handshake rejection until a handshake succeeds, because the next rejection may show up only as a TCP
+        # reset. Do not keep an InternalError, or calls would report it throughout the outage that follows.
         last = self._errors.get(link.index)
         if _is_fatal(error) or not _is_fatal(last) or isinstance(last, InternalError):
             self._errors[link.index] = error
@@ -367,7 +376,7 @@ class Session:
         self._down = True
         self._load.note_outage()
         if self._lacks_quorum and self._active is not None:
-            return  # a failure mode may deny any call, so each gets its attempt
+            return  # a failure mode may deny any call, so each call is still sent once
         for link in self._links:
             for call in link.batch:
                 mark_uncertain(call)
@@ -379,7 +388,7 @@ class Session:
         self._errors.clear()
 
     def _keep_retryable(self, calls: list[Call]) -> list[Call]:
-        """Returns the calls that get another attempt, and gives the others up."""
+        """Returns the calls that can be retried, and ends the others with an error or their fallback reply."""
         again = []
         for call in calls:
             if self._may_retry(call):
@@ -410,7 +419,7 @@ class Session:
             return
         errors = list(self._errors.values())
         error = error or next(filter(_is_fatal, errors), None)
-        # Each call gets an exception of its own, because raising one changes it.
+        # Each call gets its own copy of the exception, because raising an exception mutates it.
         if error is not None:
             call.waiter.set_result(type(error)(*error.args))
         elif call.fallback is not None:
@@ -421,7 +430,7 @@ class Session:
             call.waiter.set_result(Unavailable(f"stint is unavailable: {reason}{hint}"))
 
     def _close_link(self, link: Link) -> list[Call]:
-        """Returns the calls of the link that are not decided, in their order."""
+        """Closes a link and returns its undecided calls in order."""
         if link.closed:
             return []
         link.closed = True
@@ -438,10 +447,10 @@ class Session:
 
 
 def _is_fatal(error: StintError | None) -> bool:
-    """Whether a node has rejected the handshake, or the client itself has failed. Neither may pass for an outage."""
+    """Whether the error is a rejected handshake or an internal error. These must not count as an outage."""
     return error is not None and not isinstance(error, Unavailable)
 
 
 def _rejects_options(call: Call, error: InvalidRequest) -> bool:
-    """Whether a node of 0.4 has failed to parse a check, and so has applied nothing."""
+    """Whether a stint 0.4 node could not parse the check's options, and so applied nothing."""
     return bool(call.options) and not call.options_left_out and error_kind(error) == "old_check"

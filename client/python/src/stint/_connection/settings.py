@@ -7,19 +7,19 @@ from .._clock import format_duration
 from .._unsettled import Unsettled
 from .endpoint import parse_urls
 
-# How much longer a receipt lives than its request is sent again, in seconds. The last attempt has that long to arrive.
+# Seconds by which a receipt outlives its request's retry window. The last attempt has this long to reach the server.
 RECEIPT_MARGIN = 2.0
 
 
 class _Default(float):
-    """Tells a default from the same number as an argument."""
+    """Distinguishes the default value from the same number passed explicitly."""
 
 
 DEFAULT_TIMEOUT: float = _Default(5.0)
 
 
 class Settings:
-    has_timeout = True  # for a limiter that an earlier release has pickled
+    has_timeout = True  # the default for a limiter pickled by an earlier release
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""The runtime of Limiter: a daemon thread for each connection, and one that ticks.
+"""The runtime of Limiter: a daemon thread for each connection, and a thread that calls Session.tick.
 
 It looks up everything in threading and time on use, so that gevent can patch them after this module is imported.
 """
@@ -19,7 +19,7 @@ from .link import Link
 from .runtime import SOCKET_TIMEOUT, Job, Runtime, run_sync
 from .settings import Settings
 
-POLL_INTERVAL = 0.05  # seconds after which a thread that reads notices that its link was given up
+POLL_INTERVAL = 0.05  # seconds between a reading thread's checks of whether its link was closed
 
 
 class _Waiter:
@@ -50,7 +50,7 @@ class _Event:
 class ThreadRuntime(Runtime):
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
-        self.lock = lock = threading.RLock()  # never entered twice, but it knows its owner
+        self.lock = lock = threading.RLock()  # never acquired recursively; an RLock because it tracks its owner
         self._holds_lock: Callable[[], bool] = lock._is_owned  # type: ignore[attr-defined]
         self._work = threading.Condition(lock)
         self._closed = threading.Event()
@@ -59,7 +59,7 @@ class ThreadRuntime(Runtime):
 
     def send(self, call: Call) -> None:
         call.waiter = _Waiter()
-        if sys.is_finalizing():  # the other threads have stopped, perhaps with the lock
+        if sys.is_finalizing():  # the other threads have stopped, possibly while holding the lock
             return call.waiter.set_result(Unavailable("the interpreter is exiting"))
         with self.lock:
             if self._closed.is_set():
@@ -80,7 +80,10 @@ class ThreadRuntime(Runtime):
         return waiter.result
 
     def _withdraw_check(self, call: Call) -> None:
-        """Without a timeout, an interrupted check could leave the queue after its cancellation's receipt expired."""
+        """Drops an interrupted check that has not been sent yet.
+
+        A check without a timeout could otherwise stay queued until the receipt that cancels it has expired.
+        """
         if call.has_timeout or call.urgent or self.is_forked_copy():
             return
         with self.lock:
@@ -97,8 +100,8 @@ class ThreadRuntime(Runtime):
         self._start_thread(self._jobs, lambda: run_sync(job))
 
     def may_wait(self) -> bool:
-        # The garbage collector ends the block of an abandoned generator in any thread, at any point. Waiting for a
-        # reply here would then keep it from being read.
+        # The garbage collector can finalize an abandoned generator, and so exit its `with` block, in any thread at any
+        # point. Waiting for a reply under the lock or in one of the runtime's own threads would deadlock.
         return not self._holds_lock() and threading.current_thread() not in self._threads
 
     def close(self) -> None:
@@ -168,8 +171,8 @@ class ThreadRuntime(Runtime):
         with self.lock:
             if link.closed or self.is_forked_copy():
                 return False
-            # A request without an ID cannot be sent again, so it must not go into a connection that was closed while
-            # idle. Under the lock, the look at the socket comes after every call that is taken.
+            # A request without an ID cannot be retried, so check that the connection was not closed while it was idle.
+            # The lock ensures that every call in the batch was submitted before this check.
             if not self.settings.request_ids and connection.can_read(0):
                 raise Unavailable("the connection was closed")
             commands = self.session.take_batch(link)
@@ -192,7 +195,7 @@ class ThreadRuntime(Runtime):
                 if link.closed or self.is_forked_copy():
                     raise Unavailable("the connection was given up")
         except redis.ConnectionError:
-            return _read_reply(connection)  # what a server sends before it closes the connection says why
+            return _read_reply(connection)  # the server may have sent an error before closing the connection
         return _read_reply(connection)
 
 

@@ -1,7 +1,7 @@
-"""What an open reservation has cost so far, and which of that the backlog has been given.
+"""Tracks the running cost of an open reservation, and the costs already submitted to the backlog.
 
-The keeper holds an account until it ends. So it refers neither to the reservation nor to its stream, whose finalizers
-tell that they were dropped.
+The scheduler holds an account until the account ends. An account must therefore not refer to the reservation or its
+stream, or their finalizers could not report that the application has dropped them.
 """
 
 import asyncio
@@ -22,8 +22,8 @@ from .reservation import FIRST_ATTEMPT_TIMEOUT, CounterState, TrackedCheck, repl
 from .scheduler import AccountScheduler
 
 # In seconds:
-TTL_MARGIN = 5.0  # before its receipts expire, a stream is settled; that leaves time for a failover
-POLL_INTERVAL = 0.25  # between two calls of the function of start_polling
+TTL_MARGIN = 5.0  # a stream is settled this long before its receipts expire, to leave time for a failover
+POLL_INTERVAL = 0.25  # how often the callback of start_polling runs
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
@@ -34,7 +34,10 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
 
 
 def _settle_deadline(tracked: TrackedCheck) -> float:
-    """Returns when to settle at the latest. A limit without a receipt needs a claim, which cannot be sent as late."""
+    """Returns the latest time at which to settle.
+
+    It is earlier if a limit may have no receipt, because the claim that creates one must be sent by `resend_until`.
+    """
     lifetime = tracked.lifetime()
     if any(item.state is State.UNCERTAIN for item in tracked.items.values()):
         return lifetime.resend_until - min(TTL_MARGIN, tracked.call.window / 5)
@@ -72,31 +75,31 @@ class ReservationAccount:
         self, scheduler: AccountScheduler, tracked: TrackedCheck, on_failure: list[int], id_known: bool
     ) -> None:
         self.tracked = tracked
-        self.id_known = id_known  # to the application, so another process may settle it
+        self.id_known = id_known  # the application has the ID, so another process may settle the request
         self.metered = False
-        self.count = 0  # the base and the chunks so far; only the stream writes it
+        self.count = 0  # the base cost plus the cost of the chunks so far; written only by the stream
         self.attempt = SettleAttempt()
         self._scheduler = scheduler
-        self._on_failure = on_failure  # 1 for a limit without a cost
-        self._explicit_costs: list[int | None] = [None] * len(tracked.entries)  # from settle
-        self._final: list[int] | None = None  # the costs, once it has ended
+        self._on_failure = on_failure  # each limit's cost if the work fails; see costs_on_failure
+        self._explicit_costs: list[int | None] = [None] * len(tracked.entries)  # the costs passed to settle
+        self._final: list[int] | None = None  # the final costs, set when the account ends
         self._sent: dict[bytes, int] = {}  # the cost that each counter was settled at
         self._warned = False
         self._leases = tracked.leases
         self._poll: Callable[[float], None] | None = None
 
-        # Timers, by the clock:
+        # Timer deadlines, in clock time:
         self._end_at = self._poll_at = self._renew_at = math.inf
         self._flush_at = _settle_deadline(tracked)
         if self._leases:
             self._renew_every = min(lease.ttl for lease in self._leases) / 3
             self._renew_at = min(lease.expires - lease.ttl for lease in self._leases) + self._renew_every
-        self.next_timer = math.inf  # the earliest of them; it belongs to the keeper's thread
+        self.next_timer = math.inf  # the earliest timer deadline; owned by the scheduler's thread
         self._scheduler.add(self)
 
     @property
     def is_forked_or_exiting(self) -> bool:
-        """Whether this is a child's copy, or the interpreter has stopped the threads that may hold our locks."""
+        """Whether this is a forked child, or the exiting interpreter has stopped threads that may hold our locks."""
         return self.tracked.driver.is_forked_copy() or sys.is_finalizing()
 
     @property
@@ -114,7 +117,7 @@ class ReservationAccount:
         self._raise_if_forked("settle")
         if self.is_forked_or_exiting:
             return SettleAttempt()
-        if self._scheduler.clock() >= self._end_at:  # whether or not the keeper has come to it
+        if self._scheduler.clock() >= self._end_at:  # the scheduled end is due, even if the scheduler has not run yet
             self.end()
         is_late = False
         with self._scheduler.lock:
@@ -127,7 +130,7 @@ class ReservationAccount:
                 if final != ended_at and not self.metered:
                     raise InvalidRequest(f"the reservation has ended at the costs {ended_at}, which are final")
                 self._final, is_late = final, final != ended_at
-        if is_late:  # an error would break a response that is complete
+        if is_late:  # only warn, because raising would break a completed response
             hint = "call settle inside the source, before it ends"
             self._warn("late", f"got the costs {final} after its stream had ended at {ended_at}: {hint}")
             self._send_costs()
@@ -153,7 +156,10 @@ class ReservationAccount:
         return self.attempt
 
     def schedule_end(self, seconds: float) -> None:
-        """Leaves the end to the keeper. It is safe in a finalizer, which may run in any thread and under any lock."""
+        """Has the scheduler end the account within `seconds`.
+
+        This is safe in a finalizer, which may run in any thread and under any lock.
+        """
         if self._final is None and not self.is_forked_or_exiting:
             self._end_at = min(self._end_at, self._scheduler.clock() + seconds)
             self._scheduler.reschedule(self)
@@ -165,13 +171,16 @@ class ReservationAccount:
         return attempt
 
     def start_polling(self, poll: Callable[[float], None]) -> None:
-        """Has the keeper call a function with the time until the end. It must not block, nor keep the stream alive."""
+        """Has the scheduler call `poll(now)` periodically until the account ends.
+
+        `poll` must not block or keep the stream alive.
+        """
         if self._poll is None and not self.is_forked_or_exiting:
             self._poll, self._poll_at = poll, self._scheduler.clock() + POLL_INTERVAL
             self._scheduler.reschedule(self)
 
     def flush(self) -> None:
-        """Settles what is known and ends the leases, at the ttl, the limiter's close or the exit."""
+        """Settles the costs so far and ends the leases. Runs near the TTL, when the limiter closes, and at exit."""
         if self._scheduler.clock() >= self._end_at:
             self.end()
         if self._final is None:
@@ -179,7 +188,7 @@ class ReservationAccount:
         self._send_costs()
 
     def run_timers(self, now: float) -> list[CounterState]:
-        """Does what is due, and returns the leases to renew."""
+        """Runs the timers that are due, and returns the leases to renew."""
         if now >= self._end_at:
             self.end()
         if self._final is not None:
@@ -221,7 +230,8 @@ class ReservationAccount:
         with self._scheduler.lock:
             unused = not self.metered and all(explicit is None for explicit in self._explicit_costs)
             for settlement in self.tracked.end(self._final or self._current_costs()):
-                # An unused receipt stays open, but what a failure mode has allowed is yet to be charged.
+                # Without a stream or an explicit cost, the receipt stays open. However, a request that a failure mode
+                # allowed still has to be charged.
                 uncharged = settlement.state is State.UNCERTAIN and not self.id_known
                 if unused and not uncharged and not settlement.lease:
                     continue

@@ -1,7 +1,8 @@
 """The iterators of OpenReservation.meter.
 
 They are classes, because a generator that is closed or dropped before its first chunk runs none of its code. Each
-closes its source before it settles, so that the source's own cleanup can still give the provider's figure.
+closes its source before it settles, so that the source's own cleanup can still report the cost that the provider has
+counted.
 """
 
 import asyncio
@@ -22,7 +23,7 @@ T = TypeVar("T")
 
 CLOSE_TIMEOUT = 2.0  # seconds for which the settlement waits for a source that is being closed
 
-_closing: set[asyncio.Task[None]] = set()  # the event loop refers to its tasks weakly
+_closing: set[asyncio.Task[None]] = set()  # keeps the tasks alive, because the event loop holds only weak references
 
 
 class _Stream(Generic[T]):
@@ -43,7 +44,10 @@ class _Stream(Generic[T]):
         self._account.count += validate_units("cost of a chunk", self._cost(chunk))
 
     def _try_begin_close(self) -> bool:
-        """Returns whether the caller is to close the source and settle. A forked child leaves both to its parent."""
+        """Marks the stream as ended, and returns whether the caller must close the source and settle.
+
+        A forked child leaves both to its parent.
+        """
         ended, self._ended = self._ended, True
         if ended or self._account.is_forked_or_exiting:
             return False
@@ -58,7 +62,7 @@ class _Stream(Generic[T]):
             self._close_nowait()
 
     def _raise_if_abandoned(self) -> None:
-        """A reader that comes after all must not take a part of the stream for the whole."""
+        """Raises if the stream was abandoned, so that a late reader does not mistake it for a complete stream."""
         if self._abandoned:
             raise StintError("the stream was closed, because the task that read it last was cancelled or has failed")
 
@@ -104,15 +108,14 @@ class Meter(_Stream[T], Iterator[T]):
                 raise
             finally:
                 self._reader.end_read()
-                if (
-                    self._ended and not self._account.is_forked_or_exiting
-                ):  # perhaps by another thread, while the source ran
+                # Another thread may have ended the stream during the read.
+                if self._ended and not self._account.is_forked_or_exiting:
                     close_sources(self._sources)
         self._raise_if_abandoned()
         raise StopIteration
 
     def close(self) -> None:
-        """Closes the source, and settles what has come from it."""
+        """Closes the source, and settles the cost of the chunks read so far."""
         if self._try_begin_close():
             try:
                 close_sources(self._sources)
@@ -121,7 +124,7 @@ class Meter(_Stream[T], Iterator[T]):
             self._account.wait_if_sync(attempt)
 
     async def aclose(self) -> None:
-        """Is `close` for async code."""
+        """The async version of `close`."""
         self._stop()
         await self._account.end()
 
@@ -149,7 +152,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is None or issubclass(kind, Exception):
             await self.aclose()
-        else:  # as in __anext__
+        else:  # do not await, because AnyIO cancels every further await of a cancelled task
             self.close()
 
     def __aiter__(self) -> "AsyncMeter[T]":
@@ -169,7 +172,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
             except Exception:
                 await self.aclose()
                 raise
-            except BaseException:  # AnyIO would cancel each further await of this task
+            except BaseException:  # do not await, because AnyIO cancels every further await of a cancelled task
                 self.close()
                 raise
             if not self._account.is_forked_or_exiting:  # another task has closed the stream while the source ran
@@ -178,7 +181,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
         raise StopAsyncIteration
 
     async def aclose(self) -> None:
-        """Closes the source, and settles what has come from it."""
+        """Closes the source, and settles the cost of the chunks read so far."""
         if self._try_begin_close():
             try:
                 await aclose_sources(self._sources)
@@ -189,12 +192,12 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
         await self._account.attempt
 
     def close(self) -> None:
-        """Is `aclose` in the background. Django calls it from a thread when a response has ended."""
+        """Like `aclose`, but runs in the background. Django calls it from a thread when a response has ended."""
         self._stop()
 
     def _open_source(self, source: object) -> AsyncIterator[T]:
         self._sources[:] = [source]
-        if not isinstance(source, AsyncIterable):  # a sync one would block the event loop
+        if not isinstance(source, AsyncIterable):  # a sync iterable would block the event loop
             raise InvalidRequest(f"the awaited stream is of type {type(source).__name__}: want an async iterable")
         iterator: AsyncIterator[T] = aiter(source)
         self._sources[:] = list_sources(source, iterator)
@@ -206,7 +209,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(_start_closing, self._sources, self._account)
                 return
-        # Without a loop, the cleanup runs as far as it needs none.
+        # Without an event loop, run the cleanup until it first suspends.
         with contextlib.closing(aclose_sources(self._sources)) as job, contextlib.suppress(StopIteration):
             job.send(None)
         self._account.schedule_end(0.0)
@@ -215,7 +218,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
 def _poll_reader(stream: "weakref.ref[Meter[Any]]", now: float) -> None:
     meter = stream()
     if meter is not None and not meter._ended and meter._reader.poll_abandoned(now):
-        # The source's cleanup may block, and the keeper's thread serves all streams.
+        # Use a new thread, because the source's cleanup may block and the scheduler's thread serves all streams.
         with contextlib.suppress(RuntimeError):  # out of threads: the next poll tries again
             threading.Thread(target=meter._abandon, name="stint", daemon=True).start()
 

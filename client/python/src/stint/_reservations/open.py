@@ -1,4 +1,4 @@
-"""Reservations that outlive their handler, as that of a streamed response must."""
+"""Reservations that outlive their request handler, as needed for streamed responses."""
 
 import inspect
 import weakref
@@ -33,13 +33,13 @@ class OpenReservation:
 
     @property
     def id(self) -> str:
-        """The request ID. Store it with the job, and limiter.settle can set the cost after this process was killed."""
+        """The request ID. Store it with the job, so that limiter.settle can set the cost if this process is killed."""
         self._account.id_known = True
         return self._account.tracked.id.decode()
 
     @property
     def lost(self) -> bool:
-        """Whether a lease has ended early. Others may then take its place, so the work should stop."""
+        """Whether a lease has ended early. Another caller may then take its slot, so the work should stop."""
         return self._account.tracked.lost
 
     @overload
@@ -51,11 +51,13 @@ class OpenReservation:
     def meter(
         self, iterable: AsyncSource[T] | Iterable[T], cost: Callable[[T], int], base: int = 0
     ) -> AsyncMeter[T] | Meter[T]:
-        """Returns an iterator that passes the chunks on. A source that is both sync and async is async in a loop.
+        """Returns an iterator that yields the source's chunks and sums their costs.
 
-        When it ends for any reason, the source is closed and the reservation is settled at `base` plus the `cost` of
-        each chunk that has come from the source. An awaitable of an async source is awaited by the first read.
-        If an argument is rejected, the reservation is cancelled, unless it has a stream already.
+        When iteration ends for any reason, the source is closed and the reservation is settled at `base` plus the
+        `cost` of each chunk read. A source that is both sync and async is treated as async inside an event loop. An
+        awaitable of an async source is awaited by the first read.
+
+        If an argument is rejected, the reservation is cancelled, unless it already has a stream.
         """
         try:
             return self._begin_stream(iterable, cost, base)
@@ -75,7 +77,7 @@ class OpenReservation:
             chunks = aiter(iterable)
             self._account.begin_stream(base)
             stream = AsyncMeter(self._account, iterable, chunks, cost)
-        elif inspect.isawaitable(iterable):  # a Future is iterable too
+        elif inspect.isawaitable(iterable):  # test this first, because a Future is also iterable
             self._account.begin_stream(base)
             pending = PendingSource(iterable)
             stream = AsyncMeter(self._account, pending, pending, cost)
@@ -90,15 +92,19 @@ class OpenReservation:
         return stream
 
     def settle(self, /, *costs: int, **by_policy: int) -> Awaitable[None]:
-        """Ends the reservation at these costs: one for each limit, or some by the name of their policy.
+        """Ends the reservation at these costs: one positional cost per limit, or keyword costs by policy name.
 
-        While a stream is under way, it only records them, and they replace its count when it ends. After that they
-        go to on_unsettled. It need not be awaited; that only waits for the first attempt to settle.
+        During a stream, the costs are only recorded, and replace the metered cost when the stream ends. After the
+        stream has ended, they are reported to on_unsettled. Awaiting the result is optional, and only waits for the
+        first attempt to settle.
         """
         return self._account.wait_if_sync(self._account.settle(costs, by_policy))
 
     def cancel(self) -> Awaitable[None]:
-        """Ends the reservation and its stream at 0, but a limit without a cost counts 1. It need not be awaited."""
+        """Ends the reservation and its stream at cost 0.
+
+        A limit that was listed without a cost is still charged 1. Awaiting the result is optional.
+        """
         attempt = self._account.cancel()
         stream = None if self._stream is None else self._stream()
         if stream is not None:
@@ -110,7 +116,7 @@ async def open_reservation(
     driver: Driver, scheduler: AccountScheduler, entries: list[Entry], on_failure: list[int], ttl: float, id: str | None
 ) -> OpenReservation:
     tracked = TrackedCheck.for_reservation(driver, entries, ttl, id)
-    tracked.renews = False  # the keeper does
+    tracked.renews = False  # the scheduler renews the leases instead
     result = await check_or_raise(tracked)
     account = ReservationAccount(scheduler, tracked, on_failure, id_known=id is not None)
     if result.delay:

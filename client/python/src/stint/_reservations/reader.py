@@ -1,4 +1,4 @@
-"""Tells when the reader of a stream has gone without closing it.
+"""Detects when the reader of a stream has gone without closing it.
 
 When a caller hangs up, Starlette cancels the task that reads the response's iterator, and leaves the iterator in a
 reference cycle. Only the cyclic garbage collector would find it there, perhaps much later.
@@ -14,23 +14,24 @@ from typing import Any
 
 from .account import running_loop
 
-ABANDON_AFTER = 1.0  # seconds without a read, after which a cancelled scope has abandoned the stream
+ABANDON_AFTER = 1.0  # seconds without a read after which a stream in a cancelled scope counts as abandoned
 
 
 class ReaderWatcher:
-    """The task that has read a stream last, or the one for which a worker thread of AnyIO has.
+    """Watches the task that last read a stream, directly or through an AnyIO worker thread.
 
-    A task that is cancelled or raises has abandoned the stream. One that returns proves nothing, because it may have
-    been started for a single chunk. Nor does one that has only made the stream, and may have handed it on.
+    If that task is cancelled or raises, the stream is abandoned. A normal return proves nothing, because the task may
+    have been started to read a single chunk. The task that only created the stream is not watched, because it may have
+    passed the stream on.
     """
 
     def __init__(self, on_abandoned: Callable[[], None]) -> None:
-        self.loop = running_loop()  # on which to close the source
-        self._on_abandoned = weakref.WeakMethod(on_abandoned)  # a stream that is dropped must still be finalized
+        self.loop = running_loop()  # the event loop on which to close the source
+        self._on_abandoned = weakref.WeakMethod(on_abandoned)  # weak, so that a dropped stream is still finalized
         self._task: weakref.ref[asyncio.Task[Any]] | None = None
         self._scope: Any = None
         self._reading = False
-        self._idle_since = math.inf  # the first poll since the last read that has found the scope cancelled
+        self._idle_since = math.inf  # when a poll first found the scope cancelled since the last read
 
     def begin_read(self) -> None:
         self._reading = True
@@ -40,7 +41,7 @@ class ReaderWatcher:
         self._reading = False
 
     def watch_current_task(self) -> bool:
-        """Takes the current task for the reader, and returns whether there is one."""
+        """Watches the current task as the stream's reader. Returns False if there is no current task."""
         loop = running_loop()
         task = None if loop is None else asyncio.current_task(loop)
         if task is None:
@@ -52,7 +53,7 @@ class ReaderWatcher:
         return True
 
     def watch_cancel_scope(self) -> bool:
-        """Notes for which cancel scope this thread works, and returns whether there is one, which needs `poll`.
+        """Records this thread's AnyIO cancel scope. Returns True if there is one to check with `poll_abandoned`.
 
         AnyIO shields a task that waits for a thread, and has no public way to watch the scope from outside the thread.
         """
@@ -62,7 +63,7 @@ class ReaderWatcher:
         return self._scope is not None
 
     def stop_watching(self) -> None:
-        """Takes the callback back, because one task may read any number of streams."""
+        """Removes the task's done callback. Callbacks would otherwise pile up on a task that reads many streams."""
         task = self._watched_task()
         self._task = self._scope = None
         if task is not None and not task.done():
@@ -70,7 +71,10 @@ class ReaderWatcher:
                 task.get_loop().call_soon_threadsafe(self._remove_callback, task)
 
     def poll_abandoned(self, now: float) -> bool:
-        """Returns whether the stream is abandoned. A cancelled scope alone may be a timeout around a single read."""
+        """Returns whether the stream is abandoned: its scope is cancelled, and it has been idle for ABANDON_AFTER.
+
+        Cancellation alone may only be a timeout around a single read.
+        """
         is_idle = not self._reading and _is_cancelled(self._scope)
         self._idle_since = min(self._idle_since, now) if is_idle else math.inf
         return now - self._idle_since >= ABANDON_AFTER

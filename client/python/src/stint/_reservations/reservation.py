@@ -21,7 +21,7 @@ from .reuse import check_with_given_id, encode_id
 
 C = TypeVar("C", bound=int | None)
 
-FIRST_ATTEMPT_TIMEOUT = 1.0  # seconds for which a caller waits for a settlement that an outage holds up
+FIRST_ATTEMPT_TIMEOUT = 1.0  # seconds for which a caller waits for a settlement during an outage
 
 ADVICE = {"expired": "raise the ttl", "unknown": "it was evicted or lost, so check the server's memory"}
 
@@ -30,12 +30,12 @@ ADVICE = {"expired": "raise the ttl", "unknown": "it was evicted or lost, so che
 class CounterState:
     """The limits of a check that share a counter. The server sums their costs, and uses the tier of the first."""
 
-    policy: bytes  # with its tier
+    policy: bytes  # includes the tier
     key: bytes
     state: State
     concurrency: bool
-    ttl: float = 0.0  # of a lease
-    expires: float = math.inf  # of a lease, at the earliest
+    ttl: float = 0.0  # lease TTL in seconds
+    expires: float = math.inf  # earliest time at which the lease can expire
 
     @property
     def name(self) -> bytes:
@@ -47,7 +47,7 @@ class CounterState:
 
 
 class TrackedCheck:
-    """One check with an ID, and what it has left on the server."""
+    """A check with a request ID, and the receipts and leases that it holds on the server."""
 
     def __init__(self, driver: Driver, entries: list[Entry], ttl: float, id: bytes | None = None) -> None:
         self.driver, self.entries, self.id = driver, entries, id or driver.new_id()
@@ -55,10 +55,10 @@ class TrackedCheck:
         self.call = make_check_call(
             entries, (b"ID", self.id, b"TTL", format_duration(ttl)), resend_window(ttl), ttl, self.id
         )
-        self.items: dict[bytes, CounterState] = {}  # by the name of their counter
-        self.renews = True  # its leases, on the driver
+        self.items: dict[bytes, CounterState] = {}  # by counter name
+        self.renews = True  # whether record_result starts renewing the leases on the driver
         self._lost = False
-        self._stop: Event | None = None  # of the renewals
+        self._stop: Event | None = None  # stops the lease renewals when set
         self._ended = False
 
     @classmethod
@@ -68,7 +68,7 @@ class TrackedCheck:
         return cls(driver, entries, ttl, None if id is None else encode_id(id))
 
     async def send(self) -> Result:
-        """Sends the check. If it is not allowed, what it may have been charged is cancelled in the background."""
+        """Sends the check. After a denial or an error, cancels any charges in the background."""
         if self._id_given:
             result = await check_with_given_id(self.driver, self.call, self.entries, self.id)
         else:
@@ -79,7 +79,7 @@ class TrackedCheck:
         return result
 
     def record_result(self, result: Result) -> None:
-        """Notes what an allowed check has left of each limit, and starts to renew its leases."""
+        """Records the receipts and leases of an allowed check, and starts renewing the leases."""
         for (policy, key, _), row in zip(self.entries, result._rows, strict=True):
             first = CounterState(policy, key, self._state_from_row(row), len(row) > LEASE)
             item = self.items.setdefault(first.name, first)
@@ -95,11 +95,12 @@ class TrackedCheck:
     def _state_from_row(self, row: list[Any]) -> State:
         by_failure_mode = row[REASON] in FAILURE_MODES
         if len(row) <= LEASE:
-            # The server may have lost an attempt of its own.
+            # A failure mode's reply is uncertain, because the server may have lost the outcome of its own attempt.
             return State.UNCERTAIN if by_failure_mode else State.CHARGED
-        if by_failure_mode:  # without a lost attempt of ours, there is no lease to end
+        if by_failure_mode:  # a lease can exist only if one of the client's attempts got no reply
             return State.MAYBE_CHARGED if self.call.uncertain else State.ABSENT
-        return State.CHARGED if row[LEASE] else State.ABSENT  # without a lease it is exempt, in shadow, or of cost 0
+        # No lease is taken for an exempt key, in shadow mode, or at cost 0.
+        return State.CHARGED if row[LEASE] else State.ABSENT
 
     @property
     def leases(self) -> list[CounterState]:
@@ -136,7 +137,7 @@ class TrackedCheck:
         return b"RENEW", item.name, self.id, format_duration(item.ttl)
 
     def apply_renewal(self, item: CounterState, reply: Any, sent: float | None) -> bool:
-        """Takes a reply or a StintError, and returns whether to try again soon."""
+        """Applies the reply or StintError of a RENEW, and returns whether to retry soon."""
         if reply == 1 and sent is not None:
             item.expires = sent + item.ttl
         elif isinstance(reply, Unavailable | InternalError):
@@ -155,13 +156,13 @@ class TrackedCheck:
         return call
 
     def cancel_in_background(self) -> None:
-        """Cancels an allowed request in the background, because the caller's time may be used up."""
+        """Cancels an allowed request in the background, because the caller's deadline may have passed."""
         self.driver.backlog.add(self.end([0] * len(self.entries)))
 
     async def settle(self, costs: list[int]) -> list[StintError]:
-        """Sets the final costs and ends the leases. What an outage holds up is left to the backlog.
+        """Sets the final costs and ends the leases. Settlements delayed by an outage are left to the backlog.
 
-        Returns the errors that no retry cures. The backlog has reported those that leave a bill wrong.
+        Returns the permanent errors. The backlog has already reported any that leave the charged amount wrong.
         """
         lost, backlog = self.lost, self.driver.backlog
         settlements = self.end(costs)
@@ -186,7 +187,7 @@ class TrackedCheck:
         return errors
 
     def end(self, costs: list[int]) -> list[Settlement]:
-        """Stops the renewals. Each key gets its own settlement, so a lost shard stops no other."""
+        """Stops the renewals and returns one settlement per counter, so that a lost shard does not block the others."""
         self._ended = True
         if self._stop is not None:
             self._stop.set()
@@ -206,7 +207,8 @@ class TrackedCheck:
         settlement = Settlement(item.state, item.policy, item.key, self.id, lifetime, cost, estimate)
         settlement.lease = item.concurrency
         if item.holds_lease:
-            # If the policy has got another algorithm meanwhile, a lease is a receipt, which 0 would cancel.
+            # Settle a lease at its original cost. If the policy's algorithm has changed meanwhile, the server treats
+            # the lease as a receipt, which a cost of 0 would cancel.
             settlement.cost = estimate
             settlement.lifetime = replace(lifetime, latest_end=item.expires)
         if item.state is State.CHARGED:
@@ -243,7 +245,7 @@ class TrackedCheck:
 
 
 class Lease:
-    """A place under a concurrency policy, which is renewed until its block ends."""
+    """A slot of a concurrency policy, which is renewed until the `with` block ends."""
 
     def __init__(self, tracked: TrackedCheck, result: Result, on_failure: list[int] | None = None) -> None:
         self.result = result
@@ -254,16 +256,16 @@ class Lease:
 
     @property
     def lost(self) -> bool:
-        """Whether a lease has ended early. Others may then take its place, so the work should stop."""
+        """Whether a lease has ended early. Another caller may then take its slot, so the work should stop."""
         return self._tracked.lost
 
     async def _end(self, error: BaseException | None) -> None:
-        """Settles after the block, which has raised `error`."""
+        """Settles after the `with` block. `error` is the exception that the block raised, if any."""
         tracked = self._tracked
         if self._ended or tracked.driver.is_forked_copy():
             return
         self._ended = True
-        # Work that fails gets its estimates back, but work that is cancelled or interrupted keeps them.
+        # Failed work is refunded, but cancelled or interrupted work is charged its estimates.
         estimates = [cost for _, _, cost in tracked.entries]
         costs = self._costs or (self._on_failure if isinstance(error, Exception) else estimates)
         failures = await tracked.settle(costs)
@@ -278,18 +280,18 @@ class Reservation(Lease):
 
     @property
     def id(self) -> str:
-        """The request ID. Store it with the job, and limiter.settle can set the cost after this process was killed."""
+        """The request ID. Store it with the job, so that limiter.settle can set the cost if this process is killed."""
         return self._tracked.id.decode()
 
     def settle(self, /, *costs: int, **by_policy: int) -> None:
-        """Records the final costs: one for each limit, or some by the name of their policy, which needs no tier.
+        """Records the final costs: one positional cost per limit, or keyword costs by policy name (tier optional).
 
         They are sent when the block ends, so a later call replaces an earlier one.
         """
         entries = self._tracked.entries
         if self._ended:
             raise InvalidRequest("the reservation has ended: call settle inside its block, or use limiter.open")
-        # The work is done, so the exception for an invalid cost must not cancel the reservation.
+        # Default to the estimates first: the work is done, so raising for an invalid cost must not cause a refund.
         self._costs = self._costs or [cost for _, _, cost in entries]
         self._costs = replace_costs(entries, self._costs, costs, by_policy)
 
@@ -297,7 +299,7 @@ class Reservation(Lease):
 def replace_costs(
     entries: list[Entry], before: Sequence[C], costs: tuple[int, ...], by_policy: dict[str, int]
 ) -> list[C | int]:
-    """Applies the arguments of a reservation's settle. A limit that they leave out keeps its value of `before`."""
+    """Returns each limit's cost from the arguments of `settle`. An omitted limit keeps its cost from `before`."""
     if len(costs) != (0 if by_policy else len(entries)):
         raise InvalidRequest(f"settle needs a cost for each of the {len(entries)} limits, or costs by policy")
     if costs:

@@ -1,4 +1,4 @@
-"""Request IDs that the application gives. One names a single attempt, so a second use is an error."""
+"""Request IDs chosen by the application. An ID identifies a single attempt, so reusing it is an error."""
 
 import logging
 import math
@@ -27,7 +27,10 @@ def encode_id(id: str) -> bytes:
 
 
 async def check_with_given_id(driver: Driver, call: Call, entries: list[Entry], id: bytes) -> Result:
-    """Sends a CHECK with a given ID, and raises if that was used before. It cancels like await_decision."""
+    """Sends a CHECK with the application's ID, and raises if the ID was used before.
+
+    Like await_decision, it cancels any charges after a denial or an error.
+    """
     await _raise_if_id_used(driver, entries, id)
     driver.send(call)
     try:
@@ -40,16 +43,17 @@ async def check_with_given_id(driver: Driver, call: Call, entries: list[Entry], 
     if not result.allowed:
         cancel_check(driver, call, entries, result)
     elif not call.uncertain and any(row[REASON] == b"repeat" for row in result._rows):
-        # Another attempt with this ID has come between the two requests.
+        # Another attempt used this ID between the lookup and the check.
         driver.backlog.add(_cancel_new_charges(driver, call, entries, id, result))
         raise _make_reuse_error(id)
     return result
 
 
 async def _raise_if_id_used(driver: Driver, entries: Sequence[Entry], id: bytes) -> None:
-    """Looks for receipts without charging, because the reply to the check cannot always tell whose they are.
+    """Raises if the server already has a receipt for the ID. Charges nothing.
 
-    After a resend, or a denial by another shard, the check's own charges are `repeat` too.
+    The check's own reply cannot always show reuse: after a resend, or a denial by another shard, the check's own
+    charges also have the reason `repeat`.
     """
     calls = [
         Call((b"LIMIT", policy, key, 0, b"ID", id, b"PEEK"), len(policy + key + id), math.inf)
@@ -60,7 +64,7 @@ async def _raise_if_id_used(driver: Driver, entries: Sequence[Entry], id: bytes)
     for call in calls:
         try:
             used = (await driver.await_reply(call))[REASON - 1] == b"repeat"
-        except InvalidRequest as error:  # any other comes again with the check
+        except InvalidRequest as error:  # ignore errors other than an ID conflict, because the check reports them again
             used = _is_id_conflict(error)
         if used:
             raise _make_reuse_error(id)
@@ -69,7 +73,10 @@ async def _raise_if_id_used(driver: Driver, entries: Sequence[Entry], id: bytes)
 def _cancel_new_charges(
     driver: Driver, call: Call, entries: Sequence[Entry], id: bytes, result: Result
 ) -> list[Settlement]:
-    """Leases stay, because the other attempt may hold the same ones. Those that it does not hold expire."""
+    """Returns the cancellations for the charges that this check made under a reused ID.
+
+    Leases are not released, because the other attempt may hold the same leases. Any others are left to expire.
+    """
     lifetime = ReceiptLifetime.from_call(call, driver.clock(), uncertain=False)
     by_counter: dict[bytes, Settlement] = {}
     for (policy, key, cost), row in zip(entries, result._rows, strict=True):
@@ -82,7 +89,7 @@ def _cancel_new_charges(
 
 
 def _is_id_conflict(error: BaseException) -> bool:
-    """Whether the server has a receipt of the ID that is settled, or of another cost."""
+    """Whether the error says that the ID is already settled, or has a receipt with a different cost."""
     return error_kind(error) in ("id_used", "id_settled")
 
 

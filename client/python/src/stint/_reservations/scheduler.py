@@ -1,7 +1,7 @@
 """The timers of all open reservations of a limiter in one process.
 
 An open reservation outlives its handler, and perhaps its thread or event loop. So one thread renews their leases over a
-connection of its own, settles streams before their receipts expire, and finishes what a finalizer must not do itself.
+connection of its own, settles streams before their receipts expire, and does the work that is unsafe in a finalizer.
 """
 
 import math
@@ -18,17 +18,17 @@ from .._errors import StintError, Unavailable
 from .._log import ErrorLog
 from .reservation import CounterState, TrackedCheck
 
-PIPELINE_SIZE = 128  # renewals in one write
+PIPELINE_SIZE = 128  # max renewals per write
 
 # In seconds:
-MIN_SCAN = 0.05  # between two passes over all accounts
-IDLE_TIMEOUT = (
-    10.0  # without accounts, after which the thread ends; also its longest sleep, which a suspend would prolong
-)
+MIN_SCAN = 0.05  # minimum interval between scans of all accounts
+# Time without accounts after which the thread exits. Also caps each sleep, because a system suspend prolongs a
+# sleep.
+IDLE_TIMEOUT = 10.0
 
 
 class ScheduledAccount(Protocol):
-    """An account, as far as it has timers."""
+    """The part of ReservationAccount that the scheduler uses."""
 
     tracked: TrackedCheck
     next_timer: float
@@ -45,7 +45,8 @@ class AccountScheduler:
     def __init__(self, nodes: list[Node], clock: Callable[[], float]) -> None:
         self.clock = clock
         self.log = ErrorLog(clock)
-        # For all accounts, so that there is no order of locks to break. The garbage collector may enter it again.
+        # One lock for all accounts avoids lock ordering problems. It is reentrant because the garbage collector may run
+        # code that acquires it again.
         self.lock = threading.RLock()
         self._pid = os.getpid()
         self._pipeline = Pipeline(nodes, clock)
@@ -64,7 +65,10 @@ class AccountScheduler:
         self._accounts.discard(account)
 
     def reschedule(self, account: ScheduledAccount) -> None:
-        """Is safe in a finalizer: it waits for nothing, and the thread is running as long as there is an account."""
+        """Has the worker recompute the account's next timer.
+
+        This is safe in a finalizer: it does not wait, and the thread is already running while any account exists.
+        """
         self._changed.append(account)
         self._worker.wake()
 
@@ -73,7 +77,7 @@ class AccountScheduler:
         return self._worker.running and any(account.is_ending for account in self._accounts.copy())
 
     def flush(self, skip_drivers: Container[object]) -> None:
-        """Hands the backlog what the accounts have so far, except those that were opened on a driver in `spared`."""
+        """Submits the accounts' current costs to the backlog, except for accounts opened on `skip_drivers`."""
         for account in self._accounts.copy():
             if account.tracked.driver not in skip_drivers:
                 account.flush()
@@ -82,7 +86,7 @@ class AccountScheduler:
             self._worker.wake()
 
     def run_step(self) -> float | None:
-        """Is one step of the worker."""
+        """Runs the timers that are due. Returns the seconds until the next step, or None to end the thread."""
         now = self.clock()
         accounts = {self._changed.popleft() for _ in range(len(self._changed))}
         for account in accounts:
@@ -112,6 +116,6 @@ class AccountScheduler:
     def _round_trip(self, commands: list[Command]) -> list[Any]:
         try:
             self._pipeline.connect()
-        except StintError as error:  # even a wrong password may be one node's only
+        except StintError as error:  # retry after any error: even a wrong password may affect only one node
             return [Unavailable(*error.args)] * len(commands)
         return [reply for reply, _ in self._pipeline.round_trip(commands)]

@@ -1,4 +1,4 @@
-"""Opens and closes what OpenReservation.meter is given."""
+"""Opens and closes the sources passed to OpenReservation.meter."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ from .._log import log
 
 
 class PendingSource:
-    """An awaitable of a source. The first read awaits it, and it stands in for the source until that has arrived."""
+    """A placeholder for a source that was passed as an awaitable. The first read awaits it."""
 
     def __init__(self, awaitable: Awaitable[object]) -> None:
         self._awaitable = awaitable
@@ -29,7 +29,10 @@ class PendingSource:
             self._waiting = False
 
     async def aclose(self) -> None:
-        """Leaves a source that a reader waits for to that reader. A task is running already, and may deliver one."""
+        """Discards the awaitable, unless a reader is awaiting it, in which case that reader closes the source.
+
+        A task is already running and may return a source despite being cancelled. That source is closed too.
+        """
         if self._discard is not None:
             self._discard()
         elif asyncio.isfuture(self._awaitable) and not self._waiting:
@@ -41,12 +44,15 @@ class PendingSource:
 
 
 def list_sources(source: object, iterator: object) -> list[object]:
-    """The stream of a provider's library often holds the connection, and its iterator is a generator."""
+    """Returns the objects to close.
+
+    In a provider's SDK, the stream often owns the connection, while its iterator is a separate generator.
+    """
     return [iterator] if source is iterator else [iterator, source]
 
 
 def find_closable(sources: list[Any]) -> list[Any]:
-    """Leaves out generators that have finished, and those that are running, which cannot be closed."""
+    """Returns the sources that can be closed, which excludes finished and currently running generators."""
 
     def is_closable(source: Any) -> bool:
         if inspect.isgenerator(source):
@@ -75,7 +81,10 @@ async def aclose_sources(sources: list[Any]) -> None:
 
 @contextlib.contextmanager
 def _guard_close(source: object, sources: list[Any]) -> Iterator[None]:
-    """Logs an error, which must not hide why the stream has ended. A source stays listed if it is interrupted."""
+    """Wraps the closing of `source`, and removes it from `sources` unless the close is interrupted.
+
+    Errors are only logged, so that they do not hide why the stream ended.
+    """
     try:
         yield
     except Exception as error:

@@ -1,1 +1,1 @@
-"""What the middleware of all frameworks shares."""
+"""Code shared by the middleware of all frameworks."""

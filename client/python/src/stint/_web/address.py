@@ -1,4 +1,4 @@
-"""One key for each caller, however its address is spelled. The server and the Go middleware use the same keys."""
+"""Canonicalizes client addresses into keys. The server and the Go middleware use the same keys."""
 
 import re
 from functools import lru_cache
@@ -7,7 +7,8 @@ from typing import NamedTuple
 
 NAT64 = IPv6Network("64:ff9b::/32")
 TEREDO = IPv6Network("2001::/32")
-# An embedded address from these is not the host of that address here, whose exemptions it would get.
+# An IPv4 address in these ranges is not extracted from an IPv6 address that embeds it. The caller would otherwise get
+# the exemptions of the local host with that IPv4 address.
 NOT_PUBLIC = [
     IPv4Network(network)
     for network in (
@@ -21,21 +22,21 @@ NOT_PUBLIC = [
         "255.255.255.255/32",
     )
 ]
-# Those of a proxy, a load balancer or a container, as opposed to a caller's on the internet.
+# Address ranges typical of a proxy, a load balancer or a container, as opposed to a caller on the internet.
 INTERNAL = [*NOT_PUBLIC, *map(ip_network, ("100.64.0.0/10", "::/127", "fc00::/7", "fe80::/10"))]
 
-MAX_ADDRESS_LENGTH = 128  # characters of an address with its zone and port; it bounds the cache, which callers can fill
+MAX_ADDRESS_LENGTH = 128  # characters, including zone and port; bounds the cache, which callers can fill
 
 _NETWORK = re.compile(rb"(?:ip=)?(\[)?([0-9a-fA-F]*[:.][0-9a-fA-F:.]+)(%[^/]*)?(?(1)\])(?:/([0-9]{1,3}))?")
 
 
 class Address(NamedTuple):
-    text: bytes  # in full, without a port or zone
-    key: str  # an IPv4 address, or the /64 of an IPv6 address, because a subscriber has all of that
+    text: bytes  # the full address, without port or zone
+    key: str  # an IPv4 address, or the /64 of an IPv6 address, because a subscriber owns the whole /64
     is_public: bool
 
 
-# On a Unix socket, or for text that is no address.
+# Used for a Unix socket, and for text that is not an address.
 NO_ADDRESS = Address(b"", "0.0.0.0", False)
 
 
@@ -44,7 +45,7 @@ def parse_address(text: str) -> Address:
 
 
 def is_network(key: bytes) -> bool:
-    """Whether the server takes a key for an address or a network, whose blocks and exemptions then apply to it."""
+    """Whether the server parses a key as an address or a network, and so applies network blocks and exemptions."""
     match = _NETWORK.fullmatch(key)
     if match is None:
         return False
@@ -78,7 +79,7 @@ def _make_key(address: IPv4Address | IPv6Address) -> str:
         return str(address)
     if (host := _embedded_ipv4(address)) is not None:
         return str(host)
-    if address in NAT64 or address in TEREDO:  # the /64 is the translator's
+    if address in NAT64 or address in TEREDO:  # the /64 would identify the translator, not the caller
         return str(address)
     return str(IPv6Network((address, 64), strict=False))
 

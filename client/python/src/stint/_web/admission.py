@@ -15,12 +15,12 @@ from .._names import strip_tier
 from .._reservations.reservation import TrackedCheck
 from .._result import LEASE, Result
 
-MAX_SEEN = 4096  # bounds Driver.seen, because a function of the request can write out any number of policies
-REFUNDABLE_TTL = 60.0  # seconds for which a charge can be given back
+MAX_SEEN = 4096  # bounds Driver.seen_policies, because a policy callback can return any number of distinct names
+REFUNDABLE_TTL = 60.0  # seconds for which a charge can be refunded
 
 
 class Charge:
-    """An allowed check that has taken leases, which are renewed, or that may be given back."""
+    """An allowed check that holds leases or may be refunded. The leases are renewed until they are released."""
 
     def __init__(self, tracked: TrackedCheck, result: Result, leasing: set[bytes]) -> None:
         tracked.record_result(result)
@@ -74,13 +74,13 @@ class PossibleLeases:
             self._driver.backlog.add(self.releases)
 
     def release_after_check(self, check: Call) -> None:
-        """Releases behind a check that is still on its way, because the backlog's connection could overtake it."""
+        """Also sends RELEASE on the check's own connection, because the backlog could overtake a pending check."""
         driver = self._driver
         if not driver.is_forked_copy():
             self.release_in_background()
             for release in self.releases:
                 call = Call((b"RELEASE", release.name, release.id), len(release.name), SETTLED_TTL)
-                call.urgent = check.waiter.done()  # otherwise the check may still be in the queue
+                call.urgent = check.waiter.done()  # do not overtake a check that may still be queued
                 call.has_timeout = True
                 driver.send(call)
 
@@ -91,9 +91,10 @@ Hold = Charge | PossibleLeases
 async def admit(
     driver: Driver, entries: list[Entry], options: Command, fails_open: Callable[[StintError], bool], refundable: bool
 ) -> tuple[Call, Result | StintError, Hold | None]:
-    """The check of the middleware, which cannot know beforehand whether a policy takes a lease.
+    """Sends the middleware's check, without knowing in advance whether a policy takes a lease.
 
-    A request that `passes` after an error keeps its charges, or the limits that can be decided would stop counting.
+    A request that fails open after an error is not refunded. Otherwise the limits that can still be decided would stop
+    counting.
     """
     policies = [strip_tier(entry[0]) for entry in entries]
     if not driver.settings.request_ids and not refundable and driver.lease_policies.isdisjoint(policies):
@@ -103,7 +104,7 @@ async def admit(
         driver.send(call)
         try:
             return call, await await_decision(driver, call, entries), None
-        except InvalidRequest:  # a concurrency policy needs an ID; any other such error comes again
+        except InvalidRequest:  # retry with an ID, which a concurrency policy needs. Any other error will recur
             pass
         except StintError as error:
             return call, error, None
@@ -123,7 +124,7 @@ async def admit(
             leases = PossibleLeases(tracked)
             return call, error, leases if leases.releases else None
         return call, error, None
-    except BaseException as error:  # a caller who hangs up still pays
+    except BaseException as error:  # a caller who disconnects is still charged
         if may_be_charged(call, entries, error):
             PossibleLeases(tracked).release_after_check(call)
         raise

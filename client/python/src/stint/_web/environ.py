@@ -1,4 +1,4 @@
-"""What the adapters that block share: what an environ shows, the wait for a turn, and a body that holds a lease."""
+"""Helpers for the blocking adapters: WSGI environ access, leaky bucket delays, and a body that holds leases."""
 
 import time
 import weakref
@@ -54,23 +54,24 @@ def wait_for_delay(check: RequestCheck) -> None:
 
 
 class LeaseHoldingBody:
-    """A response body that ends a visit. The server closes it when the response has ended or the caller has gone.
+    """A response body that ends its RequestCheck, and so releases the leases, when it is exhausted or closed.
 
-    `head` has the chunks that were read before, from the iterator `rest`.
+    The server closes the body when the response has ended or the caller has disconnected. `head` has the chunks that
+    were already read from the iterator `rest`.
     """
 
     def __init__(
         self, body: Iterable[Any], check: RequestCheck, head: Iterable[bytes] = (), rest: Iterator[bytes] | None = None
     ) -> None:
         self._body, self._check, self._parts = body, check, (head, body if rest is None else rest)
-        weakref.finalize(self, check.release_in_background)  # a layer that drops a response need not close it
+        weakref.finalize(self, check.release_in_background)  # other middleware may drop a response without closing it
 
     def __iter__(self) -> Iterator[Any]:
         try:
             for part in self._parts:
                 for chunk in part:  # noqa: UP028 (yield from would close the body a second time)
                     yield chunk
-        except Exception:  # after which Django under ASGI closes nothing
+        except Exception:  # Django under ASGI does not close the body after an exception
             run_sync(self._check.end())
             raise
         run_sync(self._check.end())  # test clients do not always close a body that they have read
@@ -84,7 +85,7 @@ class LeaseHoldingBody:
 
 
 def read_routing(environ: dict[str, Any], status: int) -> Routing:
-    """Flask's request is in the environ until the application returns."""
+    """Reads Flask's routing result. Flask's request stays in the environ only until the application returns."""
     request = environ.get("werkzeug.request")
     rule, error = getattr(request, "url_rule", None), getattr(request, "routing_exception", None)
     return Routing(

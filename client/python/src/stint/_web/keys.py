@@ -1,4 +1,4 @@
-"""The keys of requests. Those of `header` are the ones that the Go middleware and the server's rules make."""
+"""Derives keys from requests. `header` produces the same keys as the Go middleware and the server's rules."""
 
 import hashlib
 import re
@@ -19,8 +19,8 @@ SPACES = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map
 # These spellings are part of stored keys, so the list must not change.
 SCHEMES = ("Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth")
 
-# The fields that `header` takes keys from, and that no preflight has. They are kept for the whole process, because
-# middleware cannot see which of them an application's function calls.
+# The headers that `header` reads keys from, except those that a real preflight also has. The set is process-wide,
+# because middleware cannot see which `header` functions an application's callback uses.
 KEY_HEADERS: set[str] = set()
 
 _IN_PREFLIGHTS = re.compile(r"host|origin|referer|user-agent|accept(-.*)?|sec-.*")
@@ -35,17 +35,17 @@ _WITH_PORT = re.compile(r"(?:([^:\[\]]*)|\[(.*:.*)\]):0*([0-9]{1,5})", re.DOTALL
 
 
 class HeaderKey(str):
-    """A key of `header`. Bytes that are not UTF-8 are surrogates in it."""
+    """A key produced by `header`. Bytes that are not UTF-8 are stored as surrogate escapes."""
 
     __slots__ = ()
 
 
 def header(name: str) -> Callable[[Request], str | None]:
-    """Returns a key function that takes the value of a header field, such as X-Api-Key.
+    """Returns a key function that reads a header, such as X-Api-Key.
 
-    A request without the field counts for the client's address. So does one whose value looks like an address, because
-    nobody may use up the limit of another's. The scheme of credentials ignores case. In a field with a name like
-    X-Real-Ip, which your proxy must set, an address counts as that address.
+    A request is keyed by the client's address if the header is missing. The same applies if the value looks like an
+    address, so that a caller cannot use up another address's limit. The authentication scheme, such as Bearer, is
+    case-insensitive. In a header with a name like X-Real-Ip, which your proxy must set, an address is used as the key.
     """
     if not isinstance(name, str) or not _FIELD_NAME.fullmatch(name):
         raise ValueError(f'the name of the header is {name!r}: want one like "X-Api-Key"')
@@ -73,7 +73,7 @@ def header(name: str) -> Callable[[Request], str | None]:
 
 
 def _canonicalize_address(value: str) -> str | None:
-    """Is stricter than parse_address, which reads what a server has written."""
+    """Returns the key for an address in a header, or None. Stricter than parse_address, which reads server output."""
     host = value.strip("[]")
     if with_port := _WITH_PORT.fullmatch(value):
         host = (with_port[1] or with_port[2] or "") if int(with_port[3]) <= 65535 else ""
@@ -92,7 +92,7 @@ def _canonicalize_scheme(scheme: str) -> str:
 
 
 def make_key(policy: object, key: object, request: Request, warnings: Warnings) -> bytes:
-    """Makes a key of whatever a caller has sent, because an error must not be theirs to cause."""
+    """Converts a key function's result to a valid key. A value sent by a caller must never cause an error."""
     if key is None:
         return request.address.encode()
     if isinstance(key, str):
@@ -101,9 +101,10 @@ def make_key(policy: object, key: object, request: Request, warnings: Warnings) 
         data = str(key).encode()
     elif isinstance(key, bytes):
         data = key
-    else:  # its text may have its address in memory, and so differ for each request
+    else:  # str(key) may contain a memory address, and so differ for each request
         raise TypeError(f"a key is of type {type(key).__name__}: want str, bytes, int, UUID or None")
-    if len(counter_name(str(policy).encode(errors="replace"), data)) > MAX_TEXT:  # the same under every tier
+    # The tier is excluded from the length, so that a key is the same under every tier.
+    if len(counter_name(str(policy).encode(errors="replace"), data)) > MAX_TEXT:
         return b"sha256:" + hashlib.sha256(data).hexdigest().encode()
     if not isinstance(key, HeaderKey):
         warnings.inspect_key(data)

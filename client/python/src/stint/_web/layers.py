@@ -1,4 +1,4 @@
-"""One request that meets a counter in several layers of middleware is charged once, at the highest cost."""
+"""Charges a request once, at the highest cost, when several middleware layers check the same counter."""
 
 import re
 from collections.abc import Iterable, MutableMapping, Sequence
@@ -10,26 +10,30 @@ from .._result import REASON, Result
 
 Field = tuple[str, str]
 
-STORE_KEY = "stint.layers"  # in the scope or the environ
-LISTS = ("ratelimit", "ratelimit-policy")  # the fields that have an item for each policy
-NOT_CHARGED = (b"open", b"error")  # the reasons of limits that pass without a decision
+STORE_KEY = "stint.layers"  # key in the ASGI scope or the WSGI environ
+LISTS = ("ratelimit", "ratelimit-policy")  # headers that list one item per policy
+NOT_CHARGED = (b"open", b"error")  # REASON values of limits that pass without being charged
 
 _ITEM = re.compile(r'("(?:[^"\\]|\\.)*")(?:[^,"]|"[^"]*")*')
 
 
 class RequestCharges:
-    """What the layers have done with one request."""
+    """The middleware layers that have seen one request, and their charges."""
 
-    free: bool | None = None  # of a preflight, once a layer knows
+    free: bool | None = None  # whether the preflight is free of charge; None until a layer knows
 
     def __init__(self, layer: object) -> None:
         self.layers = [layer]
-        self.unchecked: dict[object, bool] = {}  # by limiter: whether a preflight has gone first
-        self._charges: list[tuple[object, Sequence[Entry]]] = []  # each with its limiter
+        self.unchecked: dict[object, bool] = {}  # by limiter: whether the preflight was let through unchecked
+        self._charges: list[tuple[object, Sequence[Entry]]] = []  # (limiter, charged limits)
 
     @classmethod
     def register_layer(cls, store: MutableMapping[str, Any], layer: object) -> "RequestCharges":
-        """A layer that has taken part before meets a subrequest with a copy of the store, which pays for itself."""
+        """Adds a layer to the request's record, which is created if needed.
+
+        If the layer is already registered, this is a subrequest with a copy of the store. It gets a new record, and so
+        is charged separately.
+        """
         record: RequestCharges | None = store.get(STORE_KEY)
         if record is None or layer in record.layers:
             record = store[STORE_KEY] = cls(layer)
@@ -39,7 +43,7 @@ class RequestCharges:
 
     @classmethod
     def note_skipped_layer(cls, store: MutableMapping[str, Any], layer: object) -> None:
-        """For a layer that skips. It starts no record, which the subrequests of a batch would share."""
+        """Registers a layer that skips the request. Creates no record, since a batch's subrequests would share it."""
         record: RequestCharges | None = store.get(STORE_KEY)
         if record is not None and layer in record.layers:
             del store[STORE_KEY]
@@ -47,7 +51,10 @@ class RequestCharges:
             record.layers.append(layer)
 
     def subtract_charges(self, limiter: object, entries: list[Entry]) -> list[Entry]:
-        """Returns what is still due. Another tier has another limit, so it is checked even if nothing is."""
+        """Returns the limits still to check, minus the costs that earlier layers have charged.
+
+        A different tier has a different limit, so it is checked even if no cost remains.
+        """
         if not self._charges:
             return entries
         charged = [entry for owner, earlier in self._charges if owner is limiter for entry in earlier]
@@ -60,7 +67,7 @@ class RequestCharges:
         return due
 
     def record_charges(self, limiter: object, entries: list[Entry], result: Result) -> Sequence[Entry]:
-        """Returns what a check has charged."""
+        """Records and returns the limits that a check has charged."""
         if not result.allowed:
             return ()
         charged = [entries[i] for i, row in enumerate(result._rows) if row[REASON] not in NOT_CHARGED]
@@ -68,13 +75,13 @@ class RequestCharges:
         return charged
 
     def forget_leases(self, limiter: object, charged: Sequence[Entry], leasing: set[bytes]) -> None:
-        """A layer that comes after the end of a lease, as in a fallback to another application, takes its own."""
+        """Forgets released leases, so that a later layer, such as a fallback application's, takes a new lease."""
         kept = [entry for entry in charged if strip_tier(entry[0]) not in leasing]
         self._charges = [(limiter, kept) if charge[1] is charged else charge for charge in self._charges]
 
 
 def drop_superseded_fields(fields: list[Field], present: Iterable[Field]) -> list[Field]:
-    """Returns a layer's fields without what the response has from an inner layer, whose check is the later one."""
+    """Returns `fields` without the headers and list items that an inner layer's more recent check has already set."""
     later: dict[str, str] = {}
     for name, value in present:
         later[name.lower()] = f"{later.get(name.lower(), '')},{value}"

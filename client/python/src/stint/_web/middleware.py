@@ -1,6 +1,7 @@
-"""What all middleware shares: the options, the decision, and what an error does.
+"""The framework-independent part of the middleware: options, the decision, and error handling.
 
-An adapter gets a Visit from Gate.enter, begins it, adds its fields to the response, and ends it.
+An adapter gets a RequestCheck from MiddlewareLayer.new_check, calls `begin`, adds the headers to the response, and
+calls `end`.
 """
 
 import inspect
@@ -46,7 +47,7 @@ UNAVAILABLE = Result(
 UNLIMITED = Result([200, [], b"", 0, []])
 
 EXPOSE = "Access-Control-Expose-Headers"
-NOT_EXPOSED = ("cache-control", "content-type")  # a page may read these anyway
+NOT_EXPOSED = ("cache-control", "content-type")  # CORS-safelisted, so browsers expose these headers anyway
 
 
 class MiddlewareLayer:
@@ -83,7 +84,7 @@ class MiddlewareLayer:
         self.log = ErrorLog(clock)
 
     async def new_check(self, driver: Driver, request: Request) -> "RequestCheck | None":
-        """Returns None if the request is skipped. A visit that has begun must be ended."""
+        """Returns the request's check, or None if the request is skipped. After `begin`, `end` must be called."""
         if self._skip is not None and await _call_option(self._skip, request):
             RequestCharges.note_skipped_layer(request._store, self)
             return None
@@ -107,7 +108,7 @@ class MiddlewareLayer:
         return self._modes_option
 
     def fails_open(self, error: StintError, entries: list[Entry]) -> bool:
-        """Neither a caller nor a wrong password may turn the limit off."""
+        """Whether a request is allowed despite `error`. Bad input or a wrong password must never disable the limit."""
         if not isinstance(error, Unavailable | UnknownPolicy):
             return False
         if self._fail is not None:
@@ -125,25 +126,27 @@ class MiddlewareLayer:
 
 
 class RequestCheck:
-    """One request in one layer."""
+    """The rate limit check of one request in one middleware layer."""
 
     result = UNLIMITED
     hold: Hold | None = None
-    preflight_pending = False  # it is a preflight, and its response must tell whether it is free
+    preflight_pending = False  # the request is a preflight whose response will show whether to charge it
     _checked = False
-    _turns: PreflightTurns | None = None  # while it has its address's turn
+    _turns: PreflightTurns | None = None  # set if this preflight has taken its address's turn to run unchecked
     _charged: Sequence[Entry] = ()
 
     def __init__(self, layer: MiddlewareLayer, driver: Driver, request: Request, record: RequestCharges) -> None:
         self.layer, self.request, self._driver, self._record = layer, request, driver, record
 
     async def begin(self) -> None:
-        """Checks the request, unless it is a preflight that may go first."""
+        """Checks the request, unless it is a preflight that may run unchecked."""
         if not is_preflight(self.request):
             self.result = await self._check_limits(refundable=False)
             return
         shared, unchecked = self.layer.shared, self._record.unchecked
-        if shared not in unchecked:  # an inner layer follows the outer one, and so does not wait for it
+        # An inner layer reuses the outer layer's choice, instead of waiting for the turn that the outer layer
+        # holds.
+        if shared not in unchecked:
             turns = shared.preflight_turns()
             unchecked[shared] = await turns.take(self.request.address, self._driver)
             self._turns = turns if unchecked[shared] else None
@@ -152,9 +155,10 @@ class RequestCheck:
         self.preflight_pending = self.result.allowed
 
     async def finish_preflight(self, preflight: PreflightResponse | None, adds_to_denials: bool = False) -> None:
-        """Takes the response to a pending preflight, if it has one. An inner layer has seen more, so its word counts.
+        """Charges or refunds a pending preflight according to its response, which is None if there was none.
 
-        `adds_to_denials` says that the source of its CORS fields adds them to a denial too.
+        An inner layer's verdict takes precedence, because that layer has seen more. `adds_to_denials` means that the
+        code that set the response's CORS headers would also add them to a denial.
         """
         self.preflight_pending = False
         if self._record.free is None:
@@ -174,7 +178,7 @@ class RequestCheck:
                 self._turns.release(self.request.address)
 
     def response_headers(self, present: Iterable[Field] = ()) -> list[Field]:
-        """Returns the fields to add to the application's response, which has those that are `present`."""
+        """Returns the headers to add to the application's response, which already has the headers in `present`."""
         raw = self.result._fields
         fields = [(raw[i].decode("latin-1"), raw[i + 1].decode("latin-1")) for i in range(0, len(raw), 2)]
         return drop_superseded_fields(fields, present) if self.has_other_layers else fields
@@ -191,7 +195,7 @@ class RequestCheck:
         return [*fields, ("Content-Length", str(len(self.result._body)))]
 
     async def end(self) -> None:
-        """May be called again. A preflight that has not shown to be free by now has reached a handler."""
+        """Releases the leases. Idempotent. A preflight that is still pending is assumed to have reached a handler."""
         if self.preflight_pending:
             await self.finish_preflight(None)
         hold = self._take_hold()
@@ -202,7 +206,7 @@ class RequestCheck:
                 await self.layer.report_error(error, self.request, "a concurrency limit may be inexact")
 
     def release_in_background(self) -> None:
-        """Ends the leases without waiting, as the garbage collector must."""
+        """Releases the leases without waiting, so it is safe in a finalizer."""
         hold = self._take_hold()
         if hold is not None:
             hold.release_in_background()
@@ -256,7 +260,7 @@ class RequestCheck:
         if not self._checked:
             try:
                 await self._check_limits(refundable=False)
-            except Exception as error:  # of the application's function; the response is made, and must go out
+            except Exception as error:  # an application callback raised, but the finished response must still be sent
                 self.layer.log.write(error, "a preflight that has reached a handler is not charged")
 
 
@@ -266,9 +270,9 @@ async def _call_option(option: Any, request: Request) -> Any:
 
 
 def _merge_duplicates(entries: list[Entry]) -> list[Entry]:
-    """Two keys can be equal, as when both fall back to the address. Their counter is charged once.
+    """Merges limits that share a counter, as when two keys both fall back to the address.
 
-    As on the server, it is checked under the tier of the first.
+    The counter is charged once, at the highest cost. As on the server, the first limit's tier applies.
     """
     if len(entries) == 1:
         return entries

@@ -1,4 +1,7 @@
-"""CORS preflights. A browser sends them by itself and without credentials, so they are free unless a handler runs."""
+"""CORS preflights.
+
+Browsers send them automatically, without credentials, so they are charged only if a handler runs.
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -19,22 +22,22 @@ def is_preflight(request: Request) -> bool:
 
 
 class Routing(NamedTuple):
-    """What a framework shows of the way that a preflight has taken."""
+    """How the framework routed a preflight, as far as that can be observed."""
 
-    has_handler: bool = False  # its method was overridden, or its route is no CORS layer
+    has_handler: bool = False  # the method was overridden, or the matched route is not a CORS layer
     has_view: bool = False  # a view may have run, and a hook may have added the CORS fields afterwards
-    own_bodies: Sequence[bytes] = ()  # those of the framework's own response with this status, such as its 404
-    cors_bodies: Sequence[bytes] = ()  # those of its CORS layer's response with this status, if they are not empty
+    own_bodies: Sequence[bytes] = ()  # bodies that the framework itself sends with this status, such as its 404 page
+    cors_bodies: Sequence[bytes] = ()  # non-empty bodies that the framework's CORS layer sends with this status
 
 
 class PreflightResponse:
-    """The response to a preflight. It is free only if it is the framework's own or a CORS layer's."""
+    """The response to a preflight. The preflight is free only if the framework itself or a CORS layer responded."""
 
     def __init__(self, status: int, fields: Iterable[Field], routing: Routing) -> None:
         self.has_cors = False
         self._is_ok = 200 <= status < 300
         self._is_empty = status == 204
-        self._bodies = list(routing.own_bodies)  # those with which it is free
+        self._bodies = list(routing.own_bodies)  # response bodies that make the preflight free
         for name, value in fields:
             name = name.lower()
             varies = name == "vary" and "access-control-request-method" in value.lower()
@@ -44,12 +47,12 @@ class PreflightResponse:
                 self._bodies += [b"", value.encode("latin-1", "replace")]
             self.has_cors = self.has_cors or varies or name.startswith("access-control-allow-")
             self._is_empty = self._is_empty or (name, value) == ("content-length", "0")
-        self.is_free: bool | None = None  # until the body tells
+        self.is_free: bool | None = None  # None until enough of the body has been seen
         if routing.has_handler or status == 405:
             self.is_free = not routing.has_handler
 
     def inspect_body(self, body: bytes, complete: bool) -> None:
-        """Takes all of the body that has come so far."""
+        """Updates `is_free` from `body`, which is the entire body received so far."""
         self._is_empty = self._is_empty or (complete and not body)
         if self.is_free is None and complete:
             self.is_free = body in self._bodies

@@ -1,4 +1,4 @@
-"""What the middleware knows of a request, under any framework."""
+"""The middleware's framework-independent view of a request."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, MutableMapping
@@ -8,7 +8,7 @@ from .address import Address
 
 
 class SetupHints(NamedTuple):
-    """What the warnings advise under a framework."""
+    """Framework-specific advice that is appended to the setup warnings."""
 
     no_address: str
     proxy: str
@@ -18,7 +18,7 @@ class SetupHints(NamedTuple):
 
 
 class Forwarding(NamedTuple):
-    """The fields in which proxies name the client, each with all its lines."""
+    """The headers in which proxies pass the client's address. Repeated headers are joined with commas."""
 
     x_forwarded_for: str
     forwarded: str
@@ -26,12 +26,12 @@ class Forwarding(NamedTuple):
 
 
 class Request(ABC):
-    """What the middleware's functions get to see of a request."""
+    """The request that is passed to the middleware's callbacks."""
 
     method: str
     path: str
     _client: Address
-    _store: MutableMapping[str, Any]  # the scope or the environ, which all layers see
+    _store: MutableMapping[str, Any]  # the ASGI scope or the WSGI environ, shared by all layers
     _hints: ClassVar[SetupHints]
 
     @property
@@ -45,12 +45,12 @@ class Request(ABC):
         return self._client.key
 
     def _get_header(self, name: str) -> str | None:
-        """Takes a lowercase name. Adapters spare it the decoding of all fields."""
+        """Returns a header by its lowercase name. Adapters override this to avoid decoding all headers."""
         return self.headers.get(name)
 
     def _find_forwarding(self) -> Forwarding | None:
         return None
 
     def _is_from_test_client(self) -> bool:
-        """Whether it has no address only because a test has made it."""
+        """Whether the request lacks an address only because it comes from a test client."""
         return False

@@ -1,4 +1,4 @@
-"""What all layers of middleware with one limiter know, in all threads and event loops."""
+"""State shared by all middleware layers that use the same limiter, across threads and event loops."""
 
 import os
 from weakref import WeakKeyDictionary
@@ -10,9 +10,8 @@ from .warnings import Warnings
 class SharedState:
     def __init__(self) -> None:
         self.warnings = Warnings()
-        self._turns: dict[
-            int, PreflightTurns
-        ] = {}  # by process ID, because a child does not end its parent's preflights
+        # Keyed by process ID, because a forked child would never finish its parent's preflights.
+        self._turns: dict[int, PreflightTurns] = {}
 
     def preflight_turns(self) -> PreflightTurns:
         pid = os.getpid()

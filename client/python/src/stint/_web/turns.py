@@ -1,4 +1,4 @@
-"""Which preflights may go unchecked. Only the response tells whether one is free, so each may run a handler."""
+"""Limits how many preflights run unchecked. Any of them may run a handler, which only its response reveals."""
 
 import asyncio
 import contextlib
@@ -10,8 +10,10 @@ from collections.abc import Callable
 from .._calls.driver import Driver, LoopDriver
 from .._clock import clock
 
-MAX_MARKS = 16  # with the turns that are taken; it bounds what a caller gains by rotating addresses
-ALL_MARKED_FOR = 3600.0  # seconds
+# Max addresses that are marked or hold a turn. It bounds how many handlers a caller can run unchecked by rotating
+# addresses.
+MAX_MARKS = 16
+ALL_MARKED_FOR = 3600.0  # seconds for which every address counts as marked once MAX_MARKS is reached
 MAX_WAIT = 1.0  # seconds for which a preflight waits for its turn
 
 
@@ -20,7 +22,7 @@ class _Waiter:
         self.has_turn = False
         self.event = driver.new_event()
         self._set: Callable[[], object] = self.event.set
-        if isinstance(driver, LoopDriver):  # the turn may come from another thread
+        if isinstance(driver, LoopDriver):  # another thread may wake this waiter
             self._set = functools.partial(asyncio.get_running_loop().call_soon_threadsafe, self.event.set)
 
     def wake(self) -> None:
@@ -29,20 +31,22 @@ class _Waiter:
 
 
 class PreflightTurns:
-    """Lets an address have one unchecked preflight at a time, until one has reached a handler and marks it.
+    """Lets each address run one unchecked preflight at a time, which is called its turn.
 
-    So a flood runs the handler at most once beyond the limit, and the parallel preflights of a browser stay free.
+    Once a preflight reaches a handler, the address is marked, and its later preflights are checked first. So a flood
+    runs the handler at most once beyond the limit, while a browser's parallel preflights stay free.
     """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._marks: set[str] = set()
-        self._marks_expire = 0.0  # once there are MAX_MARKS
+        self._marks_expire = 0.0  # when the marks are cleared, if there are MAX_MARKS of them
         self._taken: set[str] = set()
-        self._queues: OrderedDict[str, OrderedDict[_Waiter, None]] = OrderedDict()  # by address; none is empty
+        # Waiters by address; no queue is empty.
+        self._queues: OrderedDict[str, OrderedDict[_Waiter, None]] = OrderedDict()
 
     async def take(self, address: str, driver: Driver) -> bool:
-        """Returns whether the preflight may go unchecked. Then `release` must follow."""
+        """Waits for the address's turn. If this returns True, the preflight runs unchecked and must call `release`."""
         with self._lock:
             if self._is_marked(address):
                 return False
@@ -67,14 +71,14 @@ class PreflightTurns:
                 return
             queue = self._queues.pop(following)
             waiter = queue.popitem(last=False)[0]
-            if queue:  # at the end, so that a flood from one address does not keep the others waiting
+            if queue:  # move the address to the back, so that a flood from one address does not starve the others
                 self._queues[following] = queue
             self._taken.add(following)
             waiter.has_turn = True
         waiter.wake()
 
     def mark_address(self, address: str) -> bool:
-        """Returns whether this mark makes every address count as marked."""
+        """Has the address's future preflights checked first. Returns True if that now applies to all addresses."""
         with self._lock:
             if self._is_marked(address):
                 return False

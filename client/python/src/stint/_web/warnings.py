@@ -1,4 +1,4 @@
-"""Signs that the middleware is set up wrongly. Each gets one warning, which quotes no key or header."""
+"""Detects misconfigured middleware. Each problem is logged once, without quoting a key or a header."""
 
 import logging
 import re
@@ -8,7 +8,7 @@ from .address import Address, is_network, parse_address
 from .request import Forwarding, Request
 from .turns import MAX_MARKS
 
-MAX_HOPS = 16  # of each field, from its end; a caller can send thousands
+MAX_HOPS = 16  # only the last hops of each header are parsed, because a caller can send thousands
 
 _FORWARDED_FOR = re.compile(r'(?:^|[,; \t])for="?([^,;" \t]*)', re.IGNORECASE)
 
@@ -77,7 +77,7 @@ def _parse_hops(field: str) -> list[Address]:
 
 
 def _split_hops(client: Address, forwarding: Forwarding) -> tuple[list[Address], list[Address]]:
-    """Returns the hops of X-Forwarded-For before and after the client's last, or none if it is not among them."""
+    """Splits X-Forwarded-For around the last occurrence of `client`. Both lists are empty if it does not occur."""
     hops = _parse_hops(forwarding.x_forwarded_for)
     for i in reversed(range(len(hops))):
         if hops[i] == client:
@@ -86,7 +86,7 @@ def _split_hops(client: Address, forwarding: Forwarding) -> tuple[list[Address],
 
 
 def _looks_like_proxy(client: Address, forwarding: Forwarding) -> bool:
-    """Whether no proxy is trusted, or too few are."""
+    """Whether `client` seems to be a proxy's address, because the application trusts no proxies or too few."""
     fields = forwarding.x_forwarded_for, forwarding.x_real_ip, ",".join(_FORWARDED_FOR.findall(forwarding.forwarded))
     is_listed = any(client in _parse_hops(field) for field in fields)
     return not is_listed or any(hop.is_public for hop in _split_hops(client, forwarding)[0])
