@@ -91,8 +91,8 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
  * close the shared connection.
  */
 export function checkName(label: string, name: unknown): string {
-  if (typeof name !== "string") throw new InvalidRequest(`a ${label} is a string, not of type ${typeof name}`);
-  if (name === "" || name.length > MAX_KEY) throw new InvalidRequest(`a ${label} has 1 to ${MAX_KEY} bytes, not ${Buffer.byteLength(name)}`);
+  if (typeof name !== "string") throw new InvalidRequest(`a ${label} must be a string, not of type ${typeof name}`);
+  if (name === "" || name.length > MAX_KEY) throw new InvalidRequest(`a ${label} must have 1 to ${MAX_KEY} bytes, not ${Buffer.byteLength(name)}`);
   return name;
 }
 

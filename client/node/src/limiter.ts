@@ -111,7 +111,7 @@ export class Limiter {
     checkMs("timeoutMs", timeoutMs, 1, MAX_TIMEOUT_MS);
     if (typeof requestIds !== "boolean") throw new TypeError("requestIds must be true or false");
     checkMs("flushTimeoutMs", flushTimeoutMs, 1, MAX_TIMEOUT_MS);
-    if (!Number.isSafeInteger(maxUnsettled) || maxUnsettled < 1) throw new TypeError(`maxUnsettled must be an integer from 1 on, not ${String(maxUnsettled)}`);
+    if (!Number.isSafeInteger(maxUnsettled) || maxUnsettled < 1) throw new TypeError(`maxUnsettled must be a positive integer, not ${String(maxUnsettled)}`);
     if (onUnsettled !== undefined && typeof onUnsettled !== "function") throw new TypeError("onUnsettled must be a function");
     const endpoints = parseEndpoints(urls, tls);
     this.#transport = new Transport(endpoints, options.timeoutMs, this.#log);
@@ -213,7 +213,7 @@ export class Limiter {
   open(policy: string, key: string, cost: number, options?: OpenOptions): Promise<OpenReservation>;
   open(limits: readonly Limit[], options?: OpenOptions): Promise<OpenReservation>;
   async open(first: string | readonly Limit[], ...rest: unknown[]): Promise<OpenReservation> {
-    if (typeof rest.at(-1) === "function") throw new TypeError("open runs no function: use reserve for a block");
+    if (typeof rest.at(-1) === "function") throw new TypeError("open does not take a callback: use reserve instead");
     const { limits, onFailure, ttlMs, signal, id } = parseReservation(first, rest);
     const { result, tracked } = await this.#sendTrackedCheck(limits, ttlMs, id, signal, false);
     if (!result.allowed) throw new Denied(result);
@@ -408,7 +408,7 @@ export class Limiter {
 
 function parseLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
   if (!Array.isArray(policy)) return [checkLimit({ policy, key, cost })];
-  if (key !== undefined || cost !== undefined) throw new InvalidRequest("with an array of limits, each has its own key and cost");
+  if (key !== undefined || cost !== undefined) throw new InvalidRequest("key and cost cannot be passed with an array of limits: set them in each limit");
   for (const limit of policy) checkOptions(limit, ["policy", "key", "cost"]);
   return checkLimits(policy as Limit[]);
 }

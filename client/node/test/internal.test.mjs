@@ -19,7 +19,7 @@ test("a call rejects with what has happened", async (t) => {
     return sendCommand.call(this, command, stream);
   });
   await assert.rejects(limiter.limit("api", "a"), (error) => {
-    assert.match(error.message, /not stint: TypeError: stream.write is not a function/);
+    assert.match(error.message, /internal error in the client library: TypeError: stream.write is not a function/);
     return error instanceof StintError && !(error instanceof Unavailable);
   });
 });

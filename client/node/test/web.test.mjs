@@ -179,7 +179,7 @@ test("a check that is resent to a 0.4 node loses its options, for a minute or un
   await pass(0);
   assert.deepEqual(await send(), [`7000ms ${options}`]);
   assert.equal(log.length, 1);
-  assert.match(log[0], /blocks of addresses need 0\.5/);
+  assert.match(log[0], /too old to apply address blocks.*stint 0\.5/);
 });
 
 test("a closed policy is remembered through replies that do not tell its mode, by all layers", async (t) => {
@@ -321,7 +321,7 @@ test("a preflight is charged while its handler still streams, and a key function
   assert.equal(await server.used("api:192.0.2.1"), 1);
   (await callPreflight(rateLimit({ limiter, policy: "api", key: () => assert.fail("oops") }), "192.0.2.2")).end("data");
   await until(() => log.length > 0);
-  assert.match(log[0], /is not charged.*oops/);
+  assert.match(log[0], /cannot charge a preflight.*oops/);
 });
 
 test("a key that browsers send leaves preflights free", async (t) => {

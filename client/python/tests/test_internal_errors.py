@@ -39,7 +39,7 @@ def break_redis(patch: pytest.MonkeyPatch, method: str, once_for: bytes | None =
 @pytest.mark.parametrize("method", ["_connect", "pack_commands", "read_response"])
 async def test_a_call_raises_what_has_happened(method: str, server: Server, limiter_class: Any) -> None:
     async with limiter_class(server.url) as limiter:
-        why = r"not stint: DeprecationWarning: this is going away \(.*test_internal_errors.py:\d+\)"
+        why = r"in the client library: DeprecationWarning: this is going away \(.*test_internal_errors.py:\d+\)"
         with pytest.MonkeyPatch.context() as patch, pytest.raises(stint.StintError, match=why) as caught:
             break_redis(patch, method)
             await limiter.limit("api", "a")
@@ -90,7 +90,7 @@ def test_a_lack_of_threads_is_no_outage(server: Server, monkeypatch: pytest.Monk
 
 async def test_a_later_outage_is_one(refusing: str, limiter_class: Any) -> None:
     async with limiter_class(refusing, timeout=0.2) as limiter:
-        with pytest.MonkeyPatch.context() as patch, pytest.raises(stint.StintError, match="not stint"):
+        with pytest.MonkeyPatch.context() as patch, pytest.raises(stint.StintError, match="in the client library"):
             break_redis(patch, "__init__")
             await limiter.limit("api", "a")
         with pytest.raises(stint.Unavailable, match="refused"):

@@ -223,7 +223,7 @@ export class Backlog {
   }
 
   #reportUnsettled({ name: key, id, cost, charged, lifetime, error, lease, idUnknown, changesBill, maybeApplied }: Settlement, reason: UnsettledReason): void {
-    if (lease && !idUnknown) this.#log.error("release", `a lease is left to expire: ${error?.message ?? reason}`);
+    if (lease && !idUnknown) this.#log.error("release", `cannot release a lease, so it is left to expire: ${error?.message ?? reason}`);
     if (!changesBill) return;
     const reservedAt = new Date(lifetime.reservedAt);
     const what = `key ${JSON.stringify(key)}, ID ${id}, cost ${cost}, charged ${charged ?? "unknown"}, reserved at ${reservedAt.toISOString()}`;

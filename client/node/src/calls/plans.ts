@@ -29,7 +29,7 @@ export function makeGrant(policy: string, key: string, units: number, options: G
   const { id, keep = false } = options;
   if (typeof keep !== "boolean") throw new TypeError(`keep must be true or false, not of type ${typeof keep}`);
   if (!Number.isSafeInteger(units) || units === 0) {
-    throw new InvalidRequest(`the units are an integer from 1 to 2^53 - 1 or its negative, not ${typeof units === "number" ? units : `of type ${typeof units}`}`);
+    throw new InvalidRequest(`the units must be an integer from 1 to 2^53 - 1 or its negative, not ${typeof units === "number" ? units : `of type ${typeof units}`}`);
   }
   const args = [...checkTarget(policy, key), String(units), "ID", checkName("grant's id", id)];
   if (keep) args.push("KEEP");

@@ -164,7 +164,7 @@ export class Connection {
     const message = `${this.#endpoint.name}: ${reply ?? (error.message.trim() || error.code)}`;
     if (reply !== undefined) return makeError(decodeErrorReply(reply), message);
     const unexpected = error instanceof TypeError || error instanceof RangeError || error instanceof ReferenceError;
-    if (unexpected) return new InternalError(`${this.#endpoint.name}: the client has failed, not stint: ${String(error)}`, { cause: error });
+    if (unexpected) return new InternalError(`${this.#endpoint.name}: internal error in the client library: ${String(error)}`, { cause: error });
     const untrusted = (this.#socket as TLSSocket | undefined)?.authorizationError || /^ERR_(OSSL|SSL_.*(CERTIFICATE|UNKNOWN_CA|WRONG_VERSION|HANDSHAKE_FAILURE|PROTOCOL_VERSION))/.test(error.code ?? "");
     return new (untrusted ? AuthError : Unavailable)(message, { cause: error });
   }

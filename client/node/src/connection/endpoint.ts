@@ -30,9 +30,9 @@ export function parseEndpoints(urls: string | readonly string[], tls?: Connectio
   });
   // Reject mismatched databases and missing credentials or TLS now, because they would only show after a failover. Another
   // database would give every caller a fresh quota.
-  if (new Set(endpoints.map(({ db }) => Number(db))).size > 1) throw new TypeError("the URLs name different databases: give each the same one");
+  if (new Set(endpoints.map(({ db }) => Number(db))).size > 1) throw new TypeError("the URLs name different databases: use the same database in all of them");
   if (list.some((url) => !/[/@]/.test(url)) && list.some((url) => url.includes("@") || (!tls && url.includes("rediss:")))) {
-    throw new TypeError("a host without a scheme gets no password or TLS from another URL: give each node a whole URL");
+    throw new TypeError("a bare host does not inherit another URL's password or TLS: give each node a whole URL");
   }
   return endpoints;
 }
@@ -56,14 +56,14 @@ function parseEndpoint(text: string, tls?: ConnectionOptions): Endpoint {
   const url = new URL(full);
   const secure = url.protocol === "rediss:";
   if (!unix && !secure && url.protocol !== "redis:") throw new Error("want the scheme redis://, rediss:// or unix:///");
-  if (url.hostname === "" || url.hash !== "") throw new Error("want a host, and a # written as %23");
+  if (url.hostname === "" || url.hash !== "") throw new Error("the host is missing, or a # is not encoded as %23");
   if (tls && !secure && !unix) throw new Error("the option tls needs rediss://");
 
   const files: ConnectionOptions = {};
   for (const [name, value] of url.searchParams) {
     const option = TLS_FILES.get(name);
     if (option && secure) files[option] = readFileSync(value);
-    else if (name !== "db") throw new Error(`the parameters are db, and with rediss:// ${[...TLS_FILES.keys()].join(", ")}`);
+    else if (name !== "db") throw new Error(`unknown query parameter: want db or, with rediss://, ${[...TLS_FILES.keys()].join(", ")}`);
   }
   if (files.cert) files.key ??= tls?.key ?? files.cert;
 

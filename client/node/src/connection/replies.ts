@@ -45,7 +45,7 @@ const RULES: [kind: ErrorKind, pattern: RegExp, explain?: (text: string) => stri
   // The next two replies are not passed on, because they quote the arguments, and a key may be a secret.
   ["too_old", /^ERR unknown command .check/i, () => "the server has no CHECK command: it is not stint, or is too old and needs an upgrade"],
   ["too_old", /^ERR unknown command .grant/i, () => `nothing was granted, because ${TOO_OLD}`],
-  ["too_old", /^ERR GRANT must end with ID/, () => "nothing was granted: for keep, upgrade every node and sidecar to stint 0.6 or later"],
+  ["too_old", /^ERR GRANT must end with ID/, () => "nothing was granted: to use keep, upgrade every node and sidecar to stint 0.6 or later"],
   ["too_old", /^ERR (invalid option 'KEEPBLOCK'|wrong number of arguments for 'override\|del')/, () => NOTHING_CHANGED],
   ["old_check", /^ERR syntax error: want CHECK(?!.*UNLESSBLOCKED)/],
   // This indicates an old server only in reply to OVERRIDE SET. A malformed inline limit gets the same text.

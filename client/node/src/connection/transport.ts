@@ -186,7 +186,7 @@ export class Transport {
   }
 
   #makeOverloadError(): Overloaded {
-    return new Overloaded(`stint is overloaded: it decides other calls, but too few to decide this one within ${this.#timeoutMs} ms`);
+    return new Overloaded(`stint is overloaded: calls arrive faster than they are decided, so this call cannot finish within ${this.#timeoutMs} ms`);
   }
 
   #flushSoon(): void {

@@ -192,7 +192,7 @@ export class ReservationAccount {
 
   logSourceError(error: unknown): void {
     if (isAbort(error)) return;
-    this.#accounts.log.error("source", `the source of a stream has failed after its end: ${error instanceof Error ? error.stack : typeof error}`);
+    this.#accounts.log.error("source", `a stream's source failed after the stream had ended: ${error instanceof Error ? error.stack : typeof error}`);
   }
 
   /** Handles the TTL. Leases end here too, because a dropped reservation may never be garbage-collected. */
@@ -207,8 +207,8 @@ export class ReservationAccount {
   #warnDropped(): void {
     if (this.#warnedOfDrop) return;
     this.#warnedOfDrop = true;
-    const hint = "call the model inside the source of meter, or settle or cancel, also after an error or a hang-up";
-    this.#warn("dropped", `was dropped or left open, so unless its ID is settled, its estimate stays charged: ${hint}`);
+    const hint = "do the work inside the source passed to meter(), or call settle() or cancel() on every path";
+    this.#warn("dropped", `was dropped or left open, so its estimate stays charged unless its ID is settled: ${hint}`);
   }
 
   #warn(kind: string, problem: string): void {

@@ -101,7 +101,7 @@ export class TrackedCheck {
 
   /** Records final costs. */
   recordCosts(costs: Costs): void {
-    if (this.#ended) throw new InvalidRequest("the block of the reservation has ended: settle before it returns, or use open for a stream");
+    if (this.#ended) throw new InvalidRequest("the reservation has ended: call settle before the callback returns, or use open for a stream");
     this.defaultToEstimates(); // the work is done, so throwing for an invalid cost must not cause a refund
     this.#final = this.parseCosts(costs).map((cost, i) => cost ?? this.#final![i]!);
   }
@@ -232,7 +232,7 @@ export class TrackedCheck {
       if (outcome === "expired") return new StintError(`${failure}: its receipt has expired, so the estimate stays charged: raise ttlMs`);
       if (outcome === "unknown") return new StintError(`${failure}: its receipt was evicted or lost, so the estimate stays charged: check the server's memory`);
     }
-    if (idUnknown && holdsLease(entry)) this.#markLeaseLost(entry, "it was over before its block ended");
+    if (idUnknown && holdsLease(entry)) this.#markLeaseLost(entry, "it ended before its work finished");
     return undefined;
   }
 
@@ -267,7 +267,7 @@ function stopTimers(entry: CounterState): void {
 
 export function checkCost(cost: unknown): number {
   if (!Number.isSafeInteger(cost) || (cost as number) < 0) {
-    throw new InvalidRequest(`a cost is an integer from 0 to 2^53 - 1, not ${typeof cost === "number" ? cost : `of type ${typeof cost}`}`);
+    throw new InvalidRequest(`a cost must be an integer from 0 to 2^53 - 1, not ${typeof cost === "number" ? cost : `of type ${typeof cost}`}`);
   }
   return cost as number;
 }

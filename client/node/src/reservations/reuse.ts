@@ -11,9 +11,9 @@ import { isFailureModeReason, type Limit, type Limits, parseCheck, parsePeek, ty
 const MAX_ID = 128;
 
 export function checkId(id: unknown): string {
-  if (typeof id !== "string") throw new InvalidRequest(`an id is a string, not of type ${typeof id}`);
+  if (typeof id !== "string") throw new InvalidRequest(`an id must be a string, not of type ${typeof id}`);
   const bytes = Buffer.byteLength(id);
-  if (bytes < 1 || bytes > MAX_ID) throw new InvalidRequest(`an id has 1 to ${MAX_ID} bytes, not ${bytes}`);
+  if (bytes < 1 || bytes > MAX_ID) throw new InvalidRequest(`an id must have 1 to ${MAX_ID} bytes, not ${bytes}`);
   return id;
 }
 

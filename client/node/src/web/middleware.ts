@@ -200,10 +200,10 @@ export class MiddlewareLayer<Request extends object> {
     const { request, incoming, response } = exchange;
     try {
       const { outcome, release } = await this.#checkLimits(exchange, false);
-      if (outcome instanceof StintError) this.#reportError(outcome, request, "a preflight that has reached a handler may not be charged");
+      if (outcome instanceof StintError) this.#reportError(outcome, request, "a preflight that reached a handler may not have been charged");
       if (release) onClosed(incoming, response, () => void this.#releaseWhenDone(request, true, release));
     } catch (thrown) {
-      this.#log.error("preflight", `a preflight that has reached a handler is not charged: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
+      this.#log.error("preflight", `cannot charge a preflight that reached a handler: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
     }
   }
 

@@ -50,27 +50,27 @@ export class Warnings {
     const messages = {
       "no address": `a request has no client address, so all such callers share the key 0.0.0.0, and no block of an address applies. For a proxy at a Unix socket, ${hints.socket}. Otherwise check what your proxy puts in X-Forwarded-For`,
       "proxy's address": `the client address ${address} looks like a proxy's, so all callers behind it share its limits and blocks. To count each of them, ${hints.proxy}`,
-      "chosen address": `the client address may be chosen by the caller, if a hop of X-Forwarded-For is trusted that is no proxy of yours. The caller could then escape a limit or use up another's. Ignore this if the addresses after the client's are those of your own proxies or CDN. Otherwise ${hints.proxy}`,
+      "chosen address": `the client address may be chosen by the caller, if the app trusts a hop in X-Forwarded-For that is not your proxy. The caller could then escape a limit or use up another's. Ignore this if the addresses after the client's are those of your own proxies or CDN. Otherwise ${hints.proxy}`,
     };
     this.#warnOnce(fault, messages[fault]);
   }
 
   warnOfAddressKey(): void {
-    this.#warnOnce("address key", `a key is an address, and shares the limit of the client that has it. To count the client's address, return nothing from the key function. To count by a header, use header("X-Api-Key") of this package`);
+    this.#warnOnce("address key", `a request's key is an address, so it shares that address's limit. To count the client's address, return nothing from the key function. To count by a header, use header("X-Api-Key") of this package`);
   }
 
   warnOfPreflights(fault: PreflightFault, { cors, hiddenHandler }: SetupHints): void {
     const hint = `Answer preflights in a CORS layer before the limiter: ${cors}`;
     const messages = {
       "late CORS": `a CORS layer runs after the limiter, so a browser cannot read a 429. If that layer passes preflights on, ${hiddenHandler} is not charged when it replies without a body. To fix the order, ${cors}`,
-      "charged CORS": `preflights are charged, because what responds to them cannot be told from a handler. ${hint}`,
+      "charged CORS": `preflights are charged, because their responses seem to come from a handler instead of a CORS layer. ${hint}`,
       "all marked": `the preflights of many addresses have reached a handler, so for an hour all preflights are checked first, and a caller whose limit is spent gets 429 for them. ${hint}`,
     };
     this.#warnOnce(fault, messages[fault]);
   }
 
   warnOfOldServer(): void {
-    this.#warnOnce("old server", "blocks of addresses need 0.5 on every node and sidecar. Until you upgrade stint, a blocked address passes with another key");
+    this.#warnOnce("old server", "the server is too old to apply address blocks to requests with other keys: upgrade every node and sidecar to stint 0.5 or later");
   }
 
   #warnOnce(kind: Kind, message: string): void {

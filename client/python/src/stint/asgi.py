@@ -50,7 +50,7 @@ class Request(_Request):
         proxy="Have your proxy set X-Forwarded-For, and name all your proxies in uvicorn's --forwarded-allow-ips",
         spoofable="Name only your own proxies in uvicorn's --forwarded-allow-ips, or have them replace X-Forwarded-For",
         cors="Add CORSMiddleware after RateLimitMiddleware, so that it runs first, or use stint.django. Until then, "
-        "frameworks other than Starlette and FastAPI charge no preflight that a handler answers without a body",
+        "a preflight that a handler answers without a body is not charged, except in Starlette and FastAPI",
         preflights="Answer preflights before the limiter: add CORSMiddleware after RateLimitMiddleware",
     )
 

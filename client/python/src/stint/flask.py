@@ -32,7 +32,7 @@ class Request(EnvironRequest):
         no_address=_PROXY_FIX,
         proxy=f"{_PROXY_FIX}. x_for is the number of your proxies",
         spoofable="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
-        cors="Use CORS(app) of flask-cors, which adds to the denials of stint.flask, in place of a view's decorator",
+        cors="Use flask-cors's CORS(app) instead of a view decorator, so that denials also get CORS headers",
         preflights="Let CORS(app) of flask-cors answer preflights: take OPTIONS out of the methods of your routes",
     )
 

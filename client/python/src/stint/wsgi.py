@@ -25,8 +25,8 @@ class Request(EnvironRequest):
         no_address=_PROXY_FIX,
         proxy=f"{_PROXY_FIX}. x_for is the number of your proxies",
         spoofable="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
-        cors="Use stint.flask or stint.django, or put the CORS layer around the middleware. In other frameworks than "
-        "Flask, a preflight that the layer passes on is also not charged if its handler replies without a body",
+        cors="Use stint.flask or stint.django, or put the CORS layer around the middleware. Until then, "
+        "a preflight that a handler answers without a body is not charged, except in Flask",
         preflights="Answer preflights in a CORS layer around the middleware, or in Flask take OPTIONS out of the route",
     )
 

@@ -47,7 +47,7 @@ def parse_limits(policy: str | Limits, key: Key | None, cost: int) -> list[Entry
     if not isinstance(policy, list | tuple):
         return [(encode_text("policy", policy), encode_text("key", key), validate_units("cost", cost))]
     if key is not None or cost != 1:
-        raise InvalidRequest("with a list of limits, each has its own key and cost")
+        raise InvalidRequest("key and cost cannot be passed with a list of limits: set them in each limit")
     if not 0 < len(policy) <= MAX_LIMITS:
         raise InvalidRequest(f"there are {len(policy)} limits: want 1 to {MAX_LIMITS}")
     if not all(isinstance(limit, list | tuple) and len(limit) in (2, 3) for limit in policy):

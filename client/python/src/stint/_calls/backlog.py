@@ -273,7 +273,7 @@ class Backlog:
         if outcome == "done":
             return
         if settlement.lease and not settlement.id_unknown:
-            self._log.write(settlement.error or Unavailable(outcome), "a lease is left to expire")
+            self._log.write(settlement.error or Unavailable(outcome), "cannot release a lease, so it is left to expire")
         elif settlement.changes_bill:
             key, id = (text.decode(errors="surrogateescape") for text in (settlement.name, settlement.id))
             cost, charged, error = settlement.cost, settlement.charged, settlement.error

@@ -46,4 +46,4 @@ def _learn_mode(modes: FailureModeCache, entry: Entry, result: Result) -> None:
         raise InvalidRequest(TOO_OLD)
     modes.learn_modes([entry], result)
     if result._rows[0][REASON] in FAILURE_MODES:
-        raise Unavailable("stint is unavailable: a failure mode of the server has answered")
+        raise Unavailable("stint is unavailable: the server could not decide, and replied with its failure mode")

@@ -127,7 +127,7 @@ class Settlement:
         if is_settle and not uncertain:
             self._lost_reply = self._lost_reply_before
         if isinstance(reply, list) and reply[REASON - 1] in FAILURE_MODES:
-            reply = Unavailable("a failure mode of the server has answered")
+            reply = Unavailable("the server could not decide, and replied with its failure mode")
         if isinstance(reply, Unavailable | InternalError):
             self.error = reply
             return "retry"

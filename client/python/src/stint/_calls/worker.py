@@ -43,7 +43,7 @@ class Worker:
             try:
                 pause = self._step()
             except Exception as error:  # keep running, because no other thread would take over the work
-                log(f"the background thread goes on after {error!r}")
+                log(f"unexpected error in the background thread, which keeps running: {error!r}")
                 pause = 1.0
             if pause is not None:
                 self._asleep.acquire(timeout=pause)

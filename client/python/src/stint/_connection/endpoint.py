@@ -51,7 +51,7 @@ class Node:
         if isinstance(error, StintError):
             return type(error)(f"{self.name}: {error}")
         if not isinstance(error, NETWORK_ERRORS):
-            return InternalError(f"{self.name}: the client has failed, not stint: {_describe_exception(error)}")
+            return InternalError(f"{self.name}: internal error in the client library: {_describe_exception(error)}")
         cause: BaseException | None = error
         while cause is not None and not connected:  # redis-py wraps the socket's errors
             if isinstance(cause, OSError) and cause.errno in REFUSALS:
@@ -130,10 +130,10 @@ def parse_urls(urls: str | Iterable[str]) -> list[Node]:
     # Reject mismatched databases and missing credentials or TLS now, because they would only show after a failover.
     # Another database would give every caller a fresh quota.
     if len({tuple(command for command in node.handshake if command[0] == b"SELECT") for node in nodes}) > 1:
-        raise ValueError("the URLs name different databases: give each the same one")
+        raise ValueError("the URLs name different databases: use the same database in all of them")
     bare = any("/" not in text and "@" not in text for text in texts)
     if bare and any("@" in text or "rediss:" in text for text in texts):
-        raise ValueError("a host without a scheme gets no password or TLS from another URL: give each node a whole URL")
+        raise ValueError("a bare host does not inherit another URL's password or TLS: give each node a whole URL")
     return nodes
 
 
@@ -162,7 +162,7 @@ def _parse_url(text: str, fallback: bool) -> Node:
                 raise ValueError(f"{option}: cannot read {path}")
         kind, options = "SSLConnection", {**options, **files, "ssl_cert_reqs": "required", "ssl_check_hostname": True}
     if query:
-        raise ValueError(f"a URL has an unknown option: there are db and, with rediss://, {', '.join(TLS_FILES)}")
+        raise ValueError(f"a URL has an unknown option: want db or, with rediss://, {', '.join(TLS_FILES)}")
     if not db.isdecimal():
         raise ValueError("a URL has a database that is not a number")
 

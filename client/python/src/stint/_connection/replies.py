@@ -50,7 +50,9 @@ _MESSAGES = {
     # A server that supports tiers omits the tier from this error, so "policy@tier" suggests an old server.
     "ERR unknown policy '[^':@]+@": "{reply}. If the policy exists without the tier, " + TOO_OLD,
     "ERR unknown command 'GRANT'": f"nothing was granted, because {TOO_OLD}",
-    "ERR GRANT must end with ID": "nothing was granted: for keep, upgrade every node and sidecar to stint 0.6 or later",
+    "ERR GRANT must end with ID": (
+        "nothing was granted: to use keep, upgrade every node and sidecar to stint 0.6 or later"
+    ),
     # The reply is not passed on, because it can quote keys.
     "ERR unknown command": "the server does not know the command: this package needs stint 0.4.0 or later",
     _OLD_OVERRIDE: NOT_CHANGED,

@@ -35,9 +35,9 @@ class Settings:
         if not 0 < flush_timeout <= 3600:
             raise ValueError(f"flush_timeout is {flush_timeout!r}: want seconds, above 0 and up to 3600")
         if not isinstance(max_unsettled, int) or max_unsettled < 1:
-            raise ValueError(f"max_unsettled is {max_unsettled!r}: want an integer from 1 on")
+            raise ValueError(f"max_unsettled is {max_unsettled!r}: want a positive integer")
         if on_unsettled is not None and (not callable(on_unsettled) or inspect.iscoroutinefunction(on_unsettled)):
-            raise TypeError("on_unsettled must be a plain function: it runs in a thread, perhaps after the event loop")
+            raise TypeError("on_unsettled must be a non-async function: it runs in a thread, outside the event loop")
         self.on_unsettled, self.max_unsettled, self.flush_timeout = on_unsettled, max_unsettled, flush_timeout
         self.nodes = parse_urls(urls)
         self.timeout = float(timeout)

@@ -110,7 +110,7 @@ class ReservationAccount:
         self._raise_if_forked("meter")
         with self._scheduler.lock:
             if self.metered or self._final is not None:
-                raise InvalidRequest("the reservation has a stream or has ended: open one for each stream")
+                raise InvalidRequest("the reservation already has a stream or has ended: open one for each stream")
             self.metered, self.count = True, base
 
     def settle(self, costs: tuple[int, ...], by_policy: dict[str, int]) -> SettleAttempt:
@@ -152,7 +152,9 @@ class ReservationAccount:
         self._send_costs()
         self._scheduler.remove(self)
         if lost:
-            self.tracked.driver.log.write(LeaseLost("others may have taken its place"), "a lease ended before its work")
+            self.tracked.driver.log.write(
+                LeaseLost("another caller may have taken its slot"), "a lease ended before its work finished"
+            )
         return self.attempt
 
     def schedule_end(self, seconds: float) -> None:
@@ -252,8 +254,8 @@ class ReservationAccount:
     def _warn_dropped(self) -> None:
         if not self._warned:
             self._warned = True
-            hint = "call the model inside the source of meter, or settle or cancel, also after an error or a hang-up"
-            effect = "unless its ID is settled, its estimate stays charged"
+            hint = "do the work inside the source passed to meter(), or call settle() or cancel() on every path"
+            effect = "its estimate stays charged unless its ID is settled"
             self._warn("dropped", f"was dropped or left open, so {effect}: {hint}")
 
     def _warn(self, kind: str, problem: str) -> None:

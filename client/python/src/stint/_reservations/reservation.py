@@ -179,7 +179,9 @@ class TrackedCheck:
                 errors.append(type(error)(f"the cost under {under!r} is not settled: {error}"))
             elif settlement.id_unknown and settlement.outcome in ADVICE and settlement.changes_bill:
                 advice = ADVICE[settlement.outcome]
-                errors.append(StintError(f"the receipt under {under!r} is gone, so the estimate stays: {advice}"))
+                errors.append(
+                    StintError(f"the receipt under {under!r} is gone, so the estimate stays charged: {advice}")
+                )
             elif settlement.id_unknown and self.items[settlement.name].holds_lease:
                 lost = self._lost = True
         if lost:
@@ -290,7 +292,7 @@ class Reservation(Lease):
         """
         entries = self._tracked.entries
         if self._ended:
-            raise InvalidRequest("the reservation has ended: call settle inside its block, or use limiter.open")
+            raise InvalidRequest("the reservation has ended: call settle inside its with block, or use limiter.open")
         # Default to the estimates first: the work is done, so raising for an invalid cost must not cause a refund.
         self._costs = self._costs or [cost for _, _, cost in entries]
         self._costs = replace_costs(entries, self._costs, costs, by_policy)
@@ -339,7 +341,7 @@ async def take_lease(driver: Driver, entries: list[Entry]) -> Lease:
     if len(row) <= LEASE and row[REASON] not in FAILURE_MODES:
         if result.allowed:
             await tracked.settle([0])
-        raise InvalidRequest(f"policy {entries[0][0].decode()!r} is no concurrency policy: use limit or reserve")
+        raise InvalidRequest(f"policy {entries[0][0].decode()!r} is not a concurrency policy: use limit or reserve")
     if not result.allowed:
         raise Denied(result)
     return Lease(tracked, result)

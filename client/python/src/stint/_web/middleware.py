@@ -75,7 +75,7 @@ class MiddlewareLayer:
             if function is not None and not callable(function):
                 raise TypeError(f"{name} must be a function of the request")
         if not awaits and any(map(inspect.iscoroutinefunction, (policy, cost, *functions.values()))):
-            raise TypeError("the functions of WSGI middleware cannot be async")
+            raise TypeError("the callbacks of WSGI middleware cannot be async")
         self._policy, self._key, self._cost, self._limits, self._skip = policy, key, cost, limits, skip
         self._fail, self._on_error = fail, on_error
         self._modes_option: Command = (b"WITH", b"MODES") if fail is None else ()
@@ -261,7 +261,7 @@ class RequestCheck:
             try:
                 await self._check_limits(refundable=False)
             except Exception as error:  # an application callback raised, but the finished response must still be sent
-                self.layer.log.write(error, "a preflight that has reached a handler is not charged")
+                self.layer.log.write(error, "cannot charge a preflight that reached a handler")
 
 
 async def _call_option(option: Any, request: Request) -> Any:

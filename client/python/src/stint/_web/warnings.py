@@ -28,7 +28,7 @@ class Warnings:
         if forwarding is None:
             return
         if not client.is_public and "proxy" not in self._logged and _looks_like_proxy(client, forwarding):
-            text = f"the client address {client.text.decode()} looks like a proxy's, so its callers count as one"
+            text = f"the client address {client.text.decode()} looks like a proxy's, so its callers share one limit"
             self._warn_once("proxy", f"{text}. {request._hints.proxy}")
         if "chosen" not in self._logged and "," in forwarding.x_forwarded_for:
             after = [hop for hop in _split_hops(client, forwarding)[1] if hop.is_public]
@@ -44,26 +44,30 @@ class Warnings:
         if "key" not in self._logged and is_network(key):
             self._warn_once(
                 "key",
-                "a function's key is an address, so it shares that address's limit, blocks and exemptions. "
+                "a request's key is an address, so it shares that address's limit, blocks and exemptions. "
                 "Return None for the client's address, and use stint.header(name) for a key that the caller sends",
             )
 
     def warn_of_inner_cors(self, request: Request) -> None:
-        text = "a CORS layer runs after the rate limiter, so a page gets a network error in place of a 429"
+        text = "a CORS layer runs after the rate limiter, so browsers report a network error instead of a 429"
         self._warn_once("cors", f"{text}. {request._hints.cors}")
 
     def warn_of_charged_preflight(self, request: Request) -> None:
-        text = "preflights are charged, because a handler answers them and not a CORS layer"
+        text = "preflights are charged, because a handler answers them instead of a CORS layer"
         self._warn_once("charged preflight", f"{text}. {request._hints.preflights}")
 
     def warn_of_all_marked(self, request: Request) -> None:
-        text = f"preflights are checked first for an hour, because those of {MAX_MARKS} addresses have reached handlers"
+        text = (
+            f"CORS preflights from {MAX_MARKS} addresses have reached handlers, "
+            "so for the next hour all preflights are checked first and can be denied"
+        )
         self._warn_once("all marked", f"{text}. {request._hints.preflights}")
 
     def warn_of_old_server(self) -> None:
         self._warn_once(
             "old server",
-            "blocks of addresses need 0.5 to apply to requests with another key: upgrade every node and sidecar",
+            "the server is too old to apply address blocks to requests with other keys: "
+            "upgrade every node and sidecar to stint 0.5 or later",
         )
 
     def _warn_once(self, kind: str, text: str) -> None:
