@@ -159,16 +159,16 @@ func (s *Server) formatClientLine(c *Client, me *command.Conn) string {
 		last = s.Commands.All[n&(1<<commandIndexBits-1)-1].FullName()
 		idle = time.Duration(max(0, Ticks()-int64(n)>>commandIndexBits*1e6))
 	}
-	held, moved := "", ""
+	outputMemory, totals := "", ""
 	if s.ConnTraffic != nil {
-		t, there := s.ConnTraffic(c.id)
-		if !there {
+		t, exists := s.ConnTraffic(c.id)
+		if !exists {
 			return ""
 		}
-		held = fmt.Sprintf(" omem=%d", t.Held)
-		moved = fmt.Sprintf(" tot-net-in=%d tot-net-out=%d tot-cmds=%d", t.BytesIn, t.BytesOut, t.Commands)
+		outputMemory = fmt.Sprintf(" omem=%d", t.Held)
+		totals = fmt.Sprintf(" tot-net-in=%d tot-net-out=%d tot-cmds=%d", t.BytesIn, t.BytesOut, t.Commands)
 	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=0 multi=-1%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s%s\n",
 		c.id, conn.Addr, conn.LocalAddr, conn.Name, int64(age.Seconds()), int64(idle.Seconds()), conn.flags(), conn.DB,
-		conn.channels, conn.patterns, held, last, acl.ClientOf(&conn.Conn).User, trackingRedirectID(conn.Tracking), conn.Proto, conn.LibName, conn.LibVer, moved)
+		conn.channels, conn.patterns, outputMemory, last, acl.ClientOf(&conn.Conn).User, trackingRedirectID(conn.Tracking), conn.Proto, conn.LibName, conn.LibVer, totals)
 }

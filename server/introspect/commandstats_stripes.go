@@ -14,8 +14,8 @@ import (
 const stripeBits = 5
 
 type statsStripes struct {
-	gathering sync.Mutex // serializes merges, so that a reader cannot miss counts that another reader is moving
-	all       [1 << stripeBits]statsStripe
+	mergeMu sync.Mutex // serializes merges, so that a reader cannot miss counts that another reader is moving
+	all     [1 << stripeBits]statsStripe
 }
 
 // statsStripe holds counts that have not been merged into the totals yet.
@@ -46,8 +46,8 @@ func (s *Server) AddCommands(n int) { s.stripes.stripeForGoroutine().commands.Ad
 
 // TotalCommands brings Counters.Commands up to date, and returns it.
 func (s *Server) TotalCommands() int64 {
-	s.stripes.gathering.Lock()
-	defer s.stripes.gathering.Unlock()
+	s.stripes.mergeMu.Lock()
+	defer s.stripes.mergeMu.Unlock()
 	for i := range s.stripes.all {
 		moveCount(&s.Counters.Commands, &s.stripes.all[i].commands)
 	}
@@ -56,8 +56,8 @@ func (s *Server) TotalCommands() int64 {
 
 // mergeUsageStripes brings the Usage of each command up to date.
 func (s *Server) mergeUsageStripes() {
-	s.stripes.gathering.Lock()
-	defer s.stripes.gathering.Unlock()
+	s.stripes.mergeMu.Lock()
+	defer s.stripes.mergeMu.Unlock()
 	for i := range s.stripes.all {
 		for cmd := range s.usage {
 			if part := s.stripes.all[i].usage[cmd].Load(); part != nil {

@@ -95,14 +95,14 @@ func (w *infoWriter) writeField(name string, value any) {
 func (s *Server) Info(sections [][]byte) string { return s.formatInfo(sections, false) }
 
 func (s *Server) formatInfo(sections [][]byte, clusterPort bool) string {
-	usual, all := len(sections) == 0, false
+	defaults, all := len(sections) == 0, false
 	for _, name := range sections {
-		usual = usual || command.EqualFold(name, "default")
+		defaults = defaults || command.EqualFold(name, "default")
 		all = all || command.EqualFold(name, "all") || command.EqualFold(name, "everything")
 	}
 	w := infoWriter{clusterPort: clusterPort}
 	for _, section := range infoSections {
-		wanted := all || (usual && !section.optIn)
+		wanted := all || (defaults && !section.optIn)
 		for i := 0; !wanted && i < len(sections); i++ {
 			wanted = command.EqualFold(sections[i], section.title)
 		}

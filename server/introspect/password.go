@@ -26,6 +26,6 @@ func (p *Password) Check(plain []byte) bool {
 	if p.secrets().Accepts(plain) {
 		return true
 	}
-	errLine, ok := input.UTF16Line(plain)
-	return ok && p.secrets().Accepts(errLine)
+	decoded, ok := input.UTF16Line(plain)
+	return ok && p.secrets().Accepts(decoded)
 }

@@ -351,7 +351,7 @@ func (s *Server) runRaftBackup(c *command.ConnCtx) {
 
 // endBackup ends the backup that a connection reads.
 func (s *Server) endBackup(id uint64) {
-	if r, there := s.backups.LoadAndDelete(id); there {
+	if r, found := s.backups.LoadAndDelete(id); found {
 		_ = r.(io.Closer).Close()
 	}
 }

@@ -69,7 +69,7 @@ func (s *Server) beginRestoreUpload(id uint64) error {
 
 // endRestoreUpload discards the backup that a connection is sending.
 func (s *Server) endRestoreUpload(id uint64) {
-	if u, there := s.uploads.LoadAndDelete(id); there {
+	if u, found := s.uploads.LoadAndDelete(id); found {
 		_ = u.(upload).Close()
 	}
 }

@@ -155,8 +155,8 @@ func (s *Server) runStats(c *command.ConnCtx) {
 		c.W.Value(all)
 		return
 	}
-	sum, there := sums[string(c.Args[1])]
-	if !there {
+	sum, found := sums[string(c.Args[1])]
+	if !found {
 		c.W.Null()
 		return
 	}

@@ -73,8 +73,8 @@ func (k *keyInspector) newOverrideAction(word, length string) actionFunc {
 // block.
 func (k *keyInspector) hasOwnBlock() bool { return hasBlock(k.override) && !k.isOverrideInherited() }
 
-// blockStaysNote returns the sentence to append to Action.Effect if the key has its own block, or "".
-func (k *keyInspector) blockStaysNote() string {
+// blockRemainsNote returns the sentence to append to Action.Effect if the key has its own block, or "".
+func (k *keyInspector) blockRemainsNote() string {
 	if k.hasOwnBlock() {
 		return " The block stays."
 	}
@@ -130,14 +130,14 @@ func (k *keyInspector) offerReset() {
 		reset.Effect += " That also resets the calendar quota that it had before, of which it has used " + formatNumber(saved) + "."
 	}
 	k.Actions = append(k.Actions, k.markIfRemedy(reset, after))
-	if k.isDeniedBeneathBlock() && !k.isResetIneffective() {
+	if k.mayStayDeniedAfterUnblock() && !k.isResetIneffective() {
 		k.offerUnblockWithReset()
 	}
 }
 
-// isDeniedBeneathBlock reports whether the key has its own block, and might still be denied once that block is
+// mayStayDeniedAfterUnblock reports whether the key has its own block, and might still be denied once that block is
 // removed.
-func (k *keyInspector) isDeniedBeneathBlock() bool {
+func (k *keyInspector) mayStayDeniedAfterUnblock() bool {
 	p := k.stateAfterUnblock(false)
 	return !k.Allowed && k.hasOwnBlock() && len(k.findPassingTiers(p)) < len(p.tiers)
 }
@@ -157,7 +157,7 @@ func (k *keyInspector) offerUnblockWithReset() {
 // offerTemporaryUnblock offers a one-hour exemption on top of the key's own block, if removing the block might
 // leave the key denied.
 func (k *keyInspector) offerTemporaryUnblock(who string) {
-	if !k.isDeniedBeneathBlock() {
+	if !k.mayStayDeniedAfterUnblock() {
 		return
 	}
 	k.Actions = append(k.Actions, Action{
@@ -180,7 +180,7 @@ func (k *keyInspector) offerEndOverride() {
 	after.layers = slices.Delete(after.layers, i, i+1)
 	k.Actions = append(k.Actions, k.markIfRemedy(Action{
 		ID: "end", Label: "End the override", Command: "stint override " + shellQuoteKey(k.id) + " --end" + k.keepBlockFlag(),
-		Effect: "Ends the override (" + describeOverride(k.policyLimit, layers[i]) + "). Then " + k.describeRemainingLayers(layers[i+1:]) + "." + k.blockStaysNote(),
+		Effect: "Ends the override (" + describeOverride(k.policyLimit, layers[i]) + "). Then " + k.describeRemainingLayers(layers[i+1:]) + "." + k.blockRemainsNote(),
 		do:     func(ctx context.Context, s Server) error { return k.endOverride(ctx, s, true) },
 	}, after))
 }
@@ -191,7 +191,7 @@ func (k *keyInspector) offerRaise() {
 	}
 	factor, suffices := k.chooseRaiseFactor()
 	word := fmt.Sprint("x", factor)
-	each, more, also := "this key alone", k.spec.loweredBy(k.Granted).multipliedBy(factor).describe(), k.blockStaysNote()
+	each, more, also := "this key alone", k.spec.loweredBy(k.Granted).multipliedBy(factor).describe(), k.blockRemainsNote()
 	if k.isMultiCallerNetwork() {
 		each = "each caller in this network"
 	}

@@ -49,8 +49,8 @@ func (t *target) counterKeySubstring() string {
 	return t.name + ":"
 }
 
-// isCountedAt reports whether a stored key counts the target's requests.
-func (t *target) isCountedAt(key string) bool {
+// isCounterKey reports whether a stored key counts the target's requests.
+func (t *target) isCounterKey(key string) bool {
 	rest, ok := strings.CutPrefix(key, t.name+":")
 	if !ok {
 		return false
@@ -94,17 +94,17 @@ func (t *target) scanCounters(ctx context.Context, s Server, maxSteps int) (keys
 }
 
 func (t *target) filterCounterKeys(keys []string) []string {
-	return slices.DeleteFunc(keys, func(key string) bool { return !t.isCountedAt(key) })
+	return slices.DeleteFunc(keys, func(key string) bool { return !t.isCounterKey(key) })
 }
 
 // forEachStoredCounter calls f for each of the target's counters, including the key described, but skips keys
 // without stored state.
-func (t *target) forEachStoredCounter(ctx context.Context, s Server, described string, f func(key string, inspected fields)) error {
+func (t *target) forEachStoredCounter(ctx context.Context, s Server, extraKey string, f func(key string, inspected fields)) error {
 	keys, _, err := t.scanCounters(ctx, s, math.MaxInt)
 	if err != nil {
 		return err
 	}
-	for keys := range slices.Chunk(distinct(append(append(keys, t.knownCounterKeys()...), described)), scanCount) {
+	for keys := range slices.Chunk(distinct(append(append(keys, t.knownCounterKeys()...), extraKey)), scanCount) {
 		states, err := inspectKeys(ctx, s, keys)
 		if err != nil {
 			return err
@@ -135,9 +135,9 @@ func (k *keyInspector) findCandidateCounters(ctx context.Context, s Server, with
 	return distinct(append(found, k.knownCounterKeys()...)), err
 }
 
-// chooseCounter finds the target's counters, and sets k.key to the counter that is closest to denying requests. The
+// selectMostRestrictiveCounter finds the target's counters, and sets k.key to the counter that is closest to denying requests. The
 // report describes that counter.
-func (k *keyInspector) chooseCounter(ctx context.Context, s Server, withEvents bool) error {
+func (k *keyInspector) selectMostRestrictiveCounter(ctx context.Context, s Server, withEvents bool) error {
 	keys, err := k.findCandidateCounters(ctx, s, withEvents)
 	k.key, k.counters = k.id, []string{k.id}
 	if err != nil || slices.Equal(keys, k.counters) {

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// findEndOfDenial corrects UntilMs for a denied key whose limit will change when an override expires. points is the
+// refineDenialEndTime corrects UntilMs for a denied key whose limit will change when an override expires. points is the
 // forecast under the current limit.
-func (k *keyInspector) findEndOfDenial(ctx context.Context, s Server, points []Point) error {
+func (k *keyInspector) refineDenialEndTime(ctx context.Context, s Server, points []Point) error {
 	layers := overrideLayers(k.override)
 	changesLimit := func(layer fields) bool { return isTemporary(layer) && !isBlock(layer) }
 	if k.Allowed || !slices.ContainsFunc(layers, changesLimit) {
@@ -26,7 +26,7 @@ func (k *keyInspector) findEndOfDenial(ctx context.Context, s Server, points []P
 	if err != nil || !hidden || k.typedTier != "" || atLeast {
 		return err
 	}
-	for _, t := range k.sortTiers()[1:] {
+	for _, t := range k.tiersSortedByLimit()[1:] {
 		sooner, _, err := k.predictDenialEnd(ctx, s, t, points)
 		if err != nil {
 			return err
@@ -74,7 +74,7 @@ func (k *keyInspector) predictDenialEnd(ctx context.Context, s Server, in tier, 
 		}
 		i := slices.IndexFunc(forecast, func(p Point) bool { return p.Left > 0 })
 		if i >= 0 && forecast[i].InMs < to {
-			return q.askedMs + max(start, forecast[i].InMs), false, nil
+			return q.queriedAtMs + max(start, forecast[i].InMs), false, nil
 		}
 	}
 	return 0, false, nil

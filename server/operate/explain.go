@@ -223,9 +223,9 @@ func (k *keyInspector) explainQuota(say func(string, ...any)) {
 		say("It has used %s more than its limit of %s.", formatNumber(k.debt), n)
 		return
 	}
-	all, are, places := "All "+n, "are", "All "+n+" places are"
+	all, are, leases := "All "+n, "are", "All "+n+" places are"
 	if k.Limit == 1 {
-		all, are, places = "The only one", "is", "The only place is"
+		all, are, leases = "The only one", "is", "The only place is"
 	}
 	count, ms := k.Rate, k.PeriodMs
 	switch k.Algorithm {
@@ -253,6 +253,6 @@ func (k *keyInspector) explainQuota(say func(string, ...any)) {
 	case "sliding-log":
 		say("%s %s used. Each comes back %s after it was taken.", all, are, formatPeriod(ms))
 	case "concurrency":
-		say("%s taken. One becomes free when a job ends or its lease expires.", places)
+		say("%s taken. One becomes free when a job ends or its lease expires.", leases)
 	}
 }

@@ -21,7 +21,7 @@ type forecaster struct {
 	state       fields    // the INSPECT reply; empty if the key has no counter
 
 	nextPeriodLimit int64 // scaledLimit in the next period, in which only kept grants remain
-	askedMs         int64 // the server's time after the last reply that the forecast has used
+	queriedAtMs     int64 // the server's time after the last reply that the forecast has used
 
 	recounted bool // the usage in state was derived from a LIMIT reply
 }
@@ -61,7 +61,7 @@ func (q *forecaster) forecastRefill(ctx context.Context, s Server) ([]Point, err
 	if len(amounts) == 0 {
 		return points, nil
 	}
-	amounts = append(amounts, q.findLoanPlateaus(left)...)
+	amounts = append(amounts, q.loanStallLevels(left)...)
 	slices.Sort(amounts)
 	amounts = slices.Compact(amounts)
 	commands := make([][]string, len(amounts))
@@ -72,7 +72,7 @@ func (q *forecaster) forecastRefill(ctx context.Context, s Server) ([]Point, err
 	if err != nil {
 		return nil, err
 	}
-	q.askedMs = parseTimeMs(waits[len(amounts)])
+	q.queriedAtMs = parseTimeMs(waits[len(amounts)])
 	for i, n := range amounts {
 		points = q.appendPoint(points, retryAfterMs(waits[i]), n)
 	}
@@ -102,9 +102,9 @@ func (q *forecaster) forecastAfterConversion(stored string, decision resp.Reply,
 	return points
 }
 
-// findLoanPlateaus returns extra amounts to sample: each level above left at which the refill can stall until a
+// loanStallLevels returns extra amounts to sample: each level above left at which the refill can stall until a
 // loan expires, and that level plus one. Without these samples, the forecast would show lent tokens as available.
-func (q *forecaster) findLoanPlateaus(left int64) (amounts []int64) {
+func (q *forecaster) loanStallLevels(left int64) (amounts []int64) {
 	ceiling, holders := q.scaledLimit-q.state.number("lent"), q.state["holders"].Items
 	for _, h := range holders[:min(len(holders), forecastSamples)] {
 		if ceiling > left && ceiling < q.scaledLimit {

@@ -27,7 +27,7 @@ func (k *Key) GrantKept(ctx context.Context, s Server, units int64, id string) (
 	return k.sendGrant(ctx, s, units, id, true)
 }
 
-func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, keep bool) (said string, repeat bool, err error) {
+func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, keep bool) (message string, repeat bool, err error) {
 	if err := k.inspector.checkGrantable(); err != nil {
 		return "", false, err
 	}
@@ -57,19 +57,19 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 	case replyInt(replies[0]) == 0:
 		return fmt.Sprintf("This is a repeat: %s has had grant %s before, so nothing was changed.", Escape(key), Escape(id)), true, nil
 	case keep && units > 0:
-		said = fmt.Sprintf("Granted %s to %s, kept until spent.", formatNumber(units), Escape(key))
+		message = fmt.Sprintf("Granted %s to %s, kept until spent.", formatNumber(units), Escape(key))
 	case keep:
-		said = fmt.Sprintf("Took %s off the kept units of %s.", formatNumber(-units), Escape(key))
+		message = fmt.Sprintf("Took %s off the kept units of %s.", formatNumber(-units), Escape(key))
 	case units > 0:
-		said = fmt.Sprintf("Granted %s to %s%s.", formatNumber(units), Escape(key), k.inspector.spec.describeGrantPeriod())
+		message = fmt.Sprintf("Granted %s to %s%s.", formatNumber(units), Escape(key), k.inspector.spec.describeGrantPeriod())
 	case hasKept: // granted includes the kept units, so the revoked amount is unknown
-		said = fmt.Sprintf("Took back up to %s of what %s was granted%s only. Kept units are taken back with --keep and a new ID.", formatNumber(-units), Escape(key), k.inspector.spec.describeGrantPeriod())
+		message = fmt.Sprintf("Took back up to %s of what %s was granted%s only. Kept units are taken back with --keep and a new ID.", formatNumber(-units), Escape(key), k.inspector.spec.describeGrantPeriod())
 	case granted == 0:
-		said = fmt.Sprintf("Took nothing back: %s has no grants%s.", Escape(key), k.inspector.spec.describeGrantPeriod())
+		message = fmt.Sprintf("Took nothing back: %s has no grants%s.", Escape(key), k.inspector.spec.describeGrantPeriod())
 	default:
-		said = fmt.Sprintf("Took back %s of the grants of %s.", formatNumber(min(-units, granted)), Escape(key))
+		message = fmt.Sprintf("Took back %s of the grants of %s.", formatNumber(min(-units, granted)), Escape(key))
 	}
-	return said + k.inspector.describeOtherCounters(key, units), false, nil
+	return message + k.inspector.describeOtherCounters(key, units), false, nil
 }
 
 // describeOtherCounters returns a note, with a leading space, that lists the caller's counters which a grant to key
@@ -143,7 +143,7 @@ func (k *keyInspector) newGrantAction(key string) Action {
 	// period, even if the override is permanent.
 	mayPause := k.grantsPaused || (k.from.IsValid() && k.spec.windowNs() < k.policyLimit.windowNs())
 	return Action{
-		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockStaysNote(),
+		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockRemainsNote(),
 		Command: command + k.keepGrantFlag(), Keep: k.keepGrantFlag() != "", Remedy: key == k.key && k.verdict.isOverLimit() && !mayPause,
 	}
 }

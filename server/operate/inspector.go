@@ -74,7 +74,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	}
 	k := &keyInspector{Key: &Key{Key: Escape(t.id), Events: []Event{}, Actions: []Action{}}, target: t, typed: Unescape(key)}
 	k.inspector = k
-	if err := k.chooseCounter(ctx, s, withEvents); err != nil {
+	if err := k.selectMostRestrictiveCounter(ctx, s, withEvents); err != nil {
 		return nil, err
 	}
 	if name, rest, _ := strings.Cut(t.id, ":"); t.sameNameRule != "" {
@@ -110,7 +110,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	if withEvents {
 		k.parseDenialHistory(first[described:], lookMinutes) // error replies are ignored, because the rest of the report is still useful
 		if k.Type == "" && len(k.Events) == 0 {
-			k.recentlyChecked, err = isAnyKeyBusy(ctx, s, k.counters...)
+			k.recentlyChecked, err = isAnyKeyInTopBusy(ctx, s, k.counters...)
 			if err != nil {
 				return nil, err
 			}
@@ -264,7 +264,7 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 		}
 		k.state["reset_ms"] = itemAt(decision, 4)
 	}
-	k.askedMs = k.TimeMs
+	k.queriedAtMs = k.TimeMs
 	points := k.forecastAfterConversion(algorithmByType[k.Type], decision, k.tiers != nil)
 	if points == nil {
 		if points, err = k.forecastRefill(ctx, s); err != nil {
@@ -273,7 +273,7 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 	}
 	// Waits are relative to when the server ran the query. Adding them to a later timestamp errs on the late side,
 	// so a request at the reported time is allowed.
-	k.TimeMs = k.askedMs
+	k.TimeMs = k.queriedAtMs
 	maxUnits := k.state.number("limit")
 	if k.Policy != "" && (k.spec.windowNs() > 0 || k.spec.isLifetime()) { // a window keeps its count when its limit changes, and the stored limit may be stale
 		maxUnits = k.scaledLimit
@@ -290,9 +290,9 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 	if k.Policy != "" {
 		free = replyInt(itemAt(decision, 2)) // LIMIT uses the current limit, whereas the stored limit may be stale
 	}
-	k.readLoans(free)
-	k.applyBanAndOverrides(slices.Clone(points), inspected)
-	if err := k.findEndOfDenial(ctx, s, points); err != nil {
+	k.setLoanFields(free)
+	k.addBanAndOverridesToReport(slices.Clone(points), inspected)
+	if err := k.refineDenialEndTime(ctx, s, points); err != nil {
 		return err
 	}
 	for _, h := range k.state["holders"].Items {
@@ -326,9 +326,9 @@ func (k *keyInspector) resolveInheritedOverride(ctx context.Context, s Server, r
 	return nil
 }
 
-// applyBanAndOverrides adds the key's overrides to the report, and sets k.Forecast. points is the forecast for the
+// addBanAndOverridesToReport adds the key's overrides to the report, and sets k.Forecast. points is the forecast for the
 // limit alone, over which bans and overrides take precedence.
-func (k *keyInspector) applyBanAndOverrides(points []Point, inspected fields) {
+func (k *keyInspector) addBanAndOverridesToReport(points []Point, inspected fields) {
 	ends, banned := inspected.number("override_ms"), k.remainingBanMs(inspected)
 	if inspected.text("override") != "" {
 		k.Layers = describeLayers(k.policyLimit, inspected, k.TimeMs)
@@ -376,7 +376,7 @@ func (k *keyInspector) applyBanAndOverrides(points []Point, inspected fields) {
 		}
 	}
 	if last := points[len(points)-1]; !k.Allowed && !passes && last.InMs > 0 && !k.isPrepaid() {
-		k.UntilMs = k.TimeMs + last.InMs // the limit changes at that time; findEndOfDenial refines this estimate
+		k.UntilMs = k.TimeMs + last.InMs // the limit changes at that time; refineDenialEndTime refines this estimate
 	}
 	k.Forecast = points
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// readLoans sets the loan fields from the INSPECT reply. free is the number of tokens that are neither used nor
+// setLoanFields sets the loan fields from the INSPECT reply. free is the number of tokens that are neither used nor
 // lent, and is negative if the key is in debt.
-func (k *keyInspector) readLoans(free int64) {
+func (k *keyInspector) setLoanFields(free int64) {
 	if k.Algorithm != "token-bucket" { // any loans date from before a change of algorithm, and the next request converts the key
 		if k.state.number("loans") > 0 {
 			delete(k.state, "holders")

@@ -77,7 +77,7 @@ func (k *keyInspector) warn(format string, args ...any) {
 func (k *keyInspector) warnOfOverrideScope() {
 	isAddress, caller := k.network.IsValid(), Escape(k.caller)
 	composite := slices.DeleteFunc(slices.Clone(k.forms), func(f keyForm) bool { return !f.hasMultipleWildcards() })
-	blind := slices.DeleteFunc(slices.Clone(k.forms), keyForm.hasClientAddress)
+	withoutAddress := slices.DeleteFunc(slices.Clone(k.forms), keyForm.hasClientAddress)
 	switch err := k.checkOverrideHasEffect(); {
 	case err != nil:
 		k.warn("An override has no effect here: %v.", err)
@@ -90,8 +90,8 @@ func (k *keyInspector) warnOfOverrideScope() {
 		k.warn("The rules have no inline limit under %s, so an override applies only to limits that Envoy sends with a request. For a descriptor with a policy, give the policy's name.", k.Policy)
 	case isAddress && len(k.forms) == 0 && !k.hasActivity() && k.Exception != nil && !k.blocked: // blocks need no warning, because middleware sends the address for them
 		k.warn("No rule uses policy %s, so an override applies only where callers send the address as the key or with FROM.", k.Policy)
-	case isAddress && len(blind) > 0:
-		k.warn("The descriptors %s carry no address. An override applies to them only if Envoy sends remote_address in the same request.", blind)
+	case isAddress && len(withoutAddress) > 0:
+		k.warn("The descriptors %s carry no address. An override applies to them only if Envoy sends remote_address in the same request.", withoutAddress)
 	case !isAddress && len(composite) > 0:
 		k.warn("An override of %s does not apply to keys of several values (%s): give the whole key for those.", caller, composite)
 	}

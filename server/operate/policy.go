@@ -51,15 +51,15 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 		warnings = append(warnings, fmt.Sprintf("policy %s no longer has %s, because POLICY SET drops the options that it leaves out. It was: %s", name, dropped, was))
 	}
 	if effect := policylint.EffectOnGrants(&old, &next); effect != "" {
-		if which := describeGrants(ctx, s, name); which != "" {
+		if which := formatGrantCount(ctx, s, name); which != "" {
 			warnings = append(warnings, fmt.Sprintf("the grants of policy %s (%s) %s. It was: %s", name, which, effect, was))
 		}
 	}
 	return reply, warnings, nil
 }
 
-// describeGrants returns the number of a policy's grants as a text, or "" if it has none.
-func describeGrants(ctx context.Context, s Server, name string) string {
+// formatGrantCount returns the number of a policy's grants as a text, or "" if it has none.
+func formatGrantCount(ctx context.Context, s Server, name string) string {
 	replies, err := s.Do(ctx, []string{"POLICY", "GRANTS", name})
 	switch {
 	case err == nil && strings.HasPrefix(replies[0].Text, "ERR unknown"): // a release without grants

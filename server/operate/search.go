@@ -71,7 +71,7 @@ func readTopKeys(ctx context.Context, s Server) (*TopKeys, error) {
 		return nil, err
 	}
 	top.Busy, top.Missing = parseTopRates(replies[2])
-	if err := restoreKeysAndMarkShadow(ctx, s, top.Busy); err != nil {
+	if err := untruncateKeysAndMarkShadow(ctx, s, top.Busy); err != nil {
 		return nil, err
 	}
 	for _, rates := range [][]Rate{top.Denied, top.Busy} {
@@ -97,9 +97,9 @@ func parseTopRates(r resp.Reply) (rates []Rate, missing []string) {
 	return rates, missing
 }
 
-// restoreKeysAndMarkShadow restores the full names of keys that TOP has truncated, and marks the keys whose policy
+// untruncateKeysAndMarkShadow restores the full names of keys that TOP has truncated, and marks the keys whose policy
 // or rule is in shadow mode.
-func restoreKeysAndMarkShadow(ctx context.Context, s Server, rates []Rate) error {
+func untruncateKeysAndMarkShadow(ctx context.Context, s Server, rates []Rate) error {
 	keys := make([]string, len(rates))
 	for i := range rates {
 		keys[i] = Unescape(rates[i].Key)
@@ -424,8 +424,8 @@ func findKeysWithoutScan(ctx context.Context, s Server, part string) (names []st
 	return names, nil
 }
 
-// isAnyKeyBusy reports whether TOP BUSY lists any of the keys.
-func isAnyKeyBusy(ctx context.Context, s Server, keys ...string) (bool, error) {
+// isAnyKeyInTopBusy reports whether TOP BUSY lists any of the keys.
+func isAnyKeyInTopBusy(ctx context.Context, s Server, keys ...string) (bool, error) {
 	replies, err := runCommands(ctx, s, []string{"TOP", "BUSY", "1000"})
 	if err != nil {
 		return false, err

@@ -24,20 +24,20 @@ const recentMinutes = 10
 // user who may not read policies, counts as false.
 func findShadowModeKeys(ctx context.Context, s Server, keys []string) (map[string]bool, error) {
 	var commands [][]string
-	commandOf := map[string]int{} // index into commands, by key
-	askedFor := map[string]int{}  // index into commands, by policy name
+	commandOf := map[string]int{}       // index into commands, by key
+	commandByPolicy := map[string]int{} // index into commands, by policy name
 	for _, key := range keys {
 		name, rest, named := strings.Cut(key, ":")
-		i, asked := askedFor[name]
+		i, queued := commandByPolicy[name]
 		switch {
 		case !named:
 		case policy.IsRule(name): // query each key, because shadow mode can differ between an Envoy domain's descriptors
 			commandOf[key] = len(commands)
 			commands = append(commands, []string{"RULES", "GET", name, rest})
-		case asked:
+		case queued:
 			commandOf[key] = i
 		case policy.CheckName([]byte(name)) == nil:
-			commandOf[key], askedFor[name] = len(commands), len(commands)
+			commandOf[key], commandByPolicy[name] = len(commands), len(commands)
 			commands = append(commands, []string{"POLICY", "GET", name})
 		}
 	}
@@ -79,7 +79,7 @@ func selectTopDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, d
 	}
 	kept, count := []Rate{}, map[bool]int{}
 	for chunk := range slices.Chunk(rates, topCount) {
-		if err := restoreKeysAndMarkShadow(ctx, s, chunk); err != nil {
+		if err := untruncateKeysAndMarkShadow(ctx, s, chunk); err != nil {
 			return nil, err
 		}
 		var unclear []string

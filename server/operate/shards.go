@@ -68,11 +68,11 @@ func (s *partialServer) isShardDown(key string) bool {
 func (s *partialServer) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
 	replies := make([]resp.Reply, len(commands))
 	var sent [][]string
-	var places []int
+	var indexes []int
 	for i, c := range commands {
 		replies[i] = s.placeholderReply(c)
 		if replies[i].Kind == 0 {
-			sent, places = append(sent, c), append(places, i)
+			sent, indexes = append(sent, c), append(indexes, i)
 		}
 	}
 	if len(sent) == 0 {
@@ -82,7 +82,7 @@ func (s *partialServer) Do(ctx context.Context, commands ...[]string) ([]resp.Re
 	if err != nil || len(got) != len(sent) {
 		return nil, err
 	}
-	for k, i := range places {
+	for k, i := range indexes {
 		replies[i] = got[k]
 	}
 	return replies, nil

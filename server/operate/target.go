@@ -130,7 +130,7 @@ func isKeyInUse(ctx context.Context, s Server, key string) (bool, error) {
 	if replyInt(r[0]) > 0 || hasOwnOverride(inspected) || inspected.number("granted") > 0 || len(itemAt(r[2], 1).Items) > 0 {
 		return true, nil
 	}
-	return isAnyKeyBusy(ctx, s, key)
+	return isAnyKeyInTopBusy(ctx, s, key)
 }
 
 func hasOwnOverride(inspected fields) bool {

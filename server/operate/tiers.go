@@ -83,8 +83,8 @@ func (t *target) possibleTiers(inspected fields) (possible []tier, assumed bool)
 	if slices.ContainsFunc(overrideLayers(inspected), isAbsoluteLimit) {
 		return t.tiers[:1], false // the tier does not matter
 	}
-	last, told := inspected["tier"]
-	known := told && (last.Text != "" || inspected.text("limit") != "") // the server also reports an empty tier for a key without a counter
+	last, reported := inspected["tier"]
+	known := reported && (last.Text != "" || inspected.text("limit") != "") // the server also reports an empty tier for a key without a counter
 	name := t.typedTier
 	if known {
 		name = last.Text
@@ -148,7 +148,7 @@ func (k *keyInspector) computeEffectiveLimit() {
 	inspected, v := k.override, &k.verdict
 	k.Tier, k.TierUnknown, k.Granted = v.tier.name, v.assumed, inspected.number("granted")
 	k.spec = k.limitForTier(v.tier, overrideLayers(inspected))
-	if equal := k.findEqualTiers(); k.Tier != "" && !v.assumed && len(equal) > 1 {
+	if equal := k.findTiersWithSameLimit(); k.Tier != "" && !v.assumed && len(equal) > 1 {
 		k.EqualTiers = tierNames(equal)
 	}
 	if kept, has := inspected["kept"]; has {
@@ -179,15 +179,15 @@ func (k *keyInspector) limitForTier(t tier, layers []fields) limitSpec {
 	return s.withLayers(layers)
 }
 
-// sortTiers returns the tiers in ascending order of limit, which puts the policy's own limit first.
-func (t *target) sortTiers() []tier {
+// tiersSortedByLimit returns the tiers in ascending order of limit, which puts the policy's own limit first.
+func (t *target) tiersSortedByLimit() []tier {
 	return slices.SortedStableFunc(slices.Values(t.tiers), func(a, b tier) int {
 		return cmp.Compare(limitSpec{first: a.first}.limit(), limitSpec{first: b.first}.limit())
 	})
 }
 
-// findEqualTiers returns all tiers that have the same limit as the reported tier.
-func (k *keyInspector) findEqualTiers() []tier {
+// findTiersWithSameLimit returns all tiers that have the same limit as the reported tier.
+func (k *keyInspector) findTiersWithSameLimit() []tier {
 	last := k.verdict.tier
 	return slices.DeleteFunc(slices.Clone(k.tiers), func(t tier) bool { return t.first != last.first || t.second != last.second })
 }
@@ -197,7 +197,7 @@ func (k *keyInspector) findCandidateTiers() []tier {
 	if k.tiers == nil {
 		return []tier{{}}
 	}
-	candidates := k.findEqualTiers()
+	candidates := k.findTiersWithSameLimit()
 	hidden := slices.ContainsFunc(slices.Concat(overrideLayers(k.override), k.outerLayers), isAbsoluteLimit)
 	if k.TierUnknown || hidden {
 		candidates = slices.Clone(k.tiers)
@@ -214,7 +214,7 @@ func (k *keyInspector) findTiersCoveringUsage() []tier {
 		return nil
 	}
 	p := k.currentState()
-	p.tiers = k.sortTiers()
+	p.tiers = k.tiersSortedByLimit()
 	return k.findPassingTiers(p)
 }
 

@@ -149,11 +149,11 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 	}
 	ctx := context.WithoutCancel(r.Context()) // a change has several steps, and must finish even if the client disconnects
 	k, err := operate.Look(ctx, server, change.Key)
-	said := ""
+	message := ""
 	switch {
 	case err != nil:
 	case change.Action == "grant": // no staleness check: a grant changes no override, and a retry must not be rejected
-		said, err = applyGrant(ctx, server, k, change.Units, change.ID, change.Keep)
+		message, err = applyGrant(ctx, server, k, change.Units, change.ID, change.Keep)
 	case change.Exception != nil && *change.Exception != joinOverrideTexts(k):
 		err = errChanged
 	case change.Action == "raise" && change.Limit+change.For != "":
@@ -176,7 +176,7 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 	p.setKeyShard(k)
 	addDBFlagToActions(k, server.DB)
 	shown := p.newKeyView(k, who)
-	shown.Said = said
+	shown.Said = message
 	return shown, nil
 }
 
@@ -190,7 +190,7 @@ func joinOverrideTexts(k *operate.Key) string {
 }
 
 // applyGrant runs the grant that the UI's form has submitted, and returns the result message.
-func applyGrant(ctx context.Context, server operate.Node, k *operate.Key, amount, id string, keep bool) (said string, err error) {
+func applyGrant(ctx context.Context, server operate.Node, k *operate.Key, amount, id string, keep bool) (message string, err error) {
 	units, err := strconv.ParseInt(amount, 10, 64)
 	if err != nil {
 		return "", fmt.Errorf("invalid amount %.40q: want a whole number like 5000, or -5000 to take grants back", amount)
@@ -199,8 +199,8 @@ func applyGrant(ctx context.Context, server operate.Node, k *operate.Key, amount
 	if keep {
 		send = k.GrantKept
 	}
-	said, _, err = send(ctx, server, units, id)
-	return said, err
+	message, _, err = send(ctx, server, units, id)
+	return message, err
 }
 
 // addDBFlagToActions makes the shell commands of a key's actions act on the database in which it was found.

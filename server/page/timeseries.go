@@ -53,7 +53,7 @@ type nodeSample struct {
 
 // point holds the stats of one step.
 type point struct {
-	took                       time.Duration // the time that the samples cover; 0 if there is no data
+	duration                   time.Duration // the time that the samples cover; 0 if there is no data
 	allowed, denied, undecided int64
 	p50, p99                   int64 // latency in ns; 0 if there were no decisions
 	memory                     int64 // bytes
@@ -79,7 +79,7 @@ func (h *history) add(now time.Time, r *statsSample) {
 			h.addNodeCounts(p, now, &r.nodes[i])
 		}
 	}
-	p.took += max(0, now.Sub(h.last)) // the wall clock may be set back
+	p.duration += max(0, now.Sub(h.last)) // the wall clock may be set back
 	p.undecided += max(0, r.undecided-h.undecided)
 	p.memory = r.memory
 	p.p50, p.p99 = latencyQuantiles(&r.times, &h.before[0])
@@ -173,17 +173,17 @@ func (h *history) toView() (s historyView) {
 	for i := h.step - steps + 1; i <= h.step; i++ {
 		p := *h.pointAt(i)
 		s.Allowed, s.Refused = s.Allowed+p.allowed, s.Refused+p.denied
-		if i == h.step && p.took < minPointDuration && i > 0 { // too short for a meaningful rate, so merge it with the previous point
+		if i == h.step && p.duration < minPointDuration && i > 0 { // too short for a meaningful rate, so merge it with the previous point
 			before := h.pointAt(i - 1)
-			p.took += before.took
+			p.duration += before.duration
 			p.allowed, p.denied, p.undecided = p.allowed+before.allowed, p.denied+before.denied, p.undecided+before.undecided
 			p.p50, p.p99 = latencyQuantiles(&h.times, &h.before[1])
 		}
 		rate := func(n int64) chartValue {
-			if p.took == 0 {
+			if p.duration == 0 {
 				return unknown
 			}
-			return chartValue(float64(n) / max(p.took, time.Second).Seconds())
+			return chartValue(float64(n) / max(p.duration, time.Second).Seconds())
 		}
 		micros := func(ns int64) chartValue {
 			if ns == 0 || p.allowed+p.denied+p.undecided == 0 { // operators' lookups record latency, but are not decisions
@@ -197,7 +197,7 @@ func (h *history) toView() (s historyView) {
 		s.P50Us = append(s.P50Us, micros(p.p50))
 		s.P99Us = append(s.P99Us, micros(p.p99))
 		memory := unknown
-		if p.took > 0 {
+		if p.duration > 0 {
 			memory = mebibytes(p.memory)
 		}
 		s.MemoryMiB = append(s.MemoryMiB, memory)
