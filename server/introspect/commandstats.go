@@ -95,7 +95,8 @@ func (u *Usage) latencyQuantile(q float64) int64 {
 // Times is a latency histogram.
 type Times [timeBuckets]int64
 
-// DecisionTimes returns the latency histogram of all checks since startup, from both commands and HTTP.
+// DecisionTimes returns the cumulative latency histogram of all checks, from both commands and HTTP. CONFIG
+// RESETSTAT clears the commands' part.
 func (s *Server) DecisionTimes() (t Times) {
 	s.mergeUsageStripes()
 	for i := range s.usage {

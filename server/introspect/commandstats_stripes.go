@@ -67,7 +67,7 @@ func (s *Server) mergeUsageStripes() {
 	}
 }
 
-// moveCallsFrom moves the calls of part, and their time, to u.
+// moveCallsFrom adds part's latency histogram and total time to u, and zeroes them in part.
 func (u *Usage) moveCallsFrom(part *Usage) {
 	for b := range part.times {
 		moveCount(&u.times[b], &part.times[b])

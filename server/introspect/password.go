@@ -14,7 +14,8 @@ type Password credential.Set
 
 func (p *Password) secrets() *credential.Set { return (*credential.Set)(p) }
 
-// Set makes plain the password; empty means none. Authenticated connections stay authenticated.
+// Set replaces the password with plain, or removes it if plain is empty. Authenticated connections stay
+// authenticated.
 func (p *Password) Set(plain []byte) { p.secrets().Replace(plain) }
 
 // Required reports whether there is a password.

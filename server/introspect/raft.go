@@ -15,8 +15,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Cluster is the interface that the RAFT commands use. Its methods block, and are safe for concurrent use. An error
-// whose NotLeader method returns true means that nothing was done, because there is no leader. An error whose
+// Cluster is the interface that the RAFT commands use. Its methods may block, and are safe for concurrent use. An
+// error whose NotLeader method returns true means that nothing was done, because there is no leader. An error whose
 // Unknown method returns true means that the operation may have taken effect, or may still do so.
 type Cluster interface {
 	Status() store.ClusterStatus
@@ -193,7 +193,7 @@ func (w *infoWriter) writeNodes(prefix string, nodes []store.ClusterNode) {
 	}
 }
 
-// formatNodeAlive returns 1 or 0, or "unknown" if this node cannot know.
+// formatNodeAlive returns "1" if n is alive, "0" if not, or "unknown" if the local node does not know.
 func formatNodeAlive(n store.ClusterNode) string {
 	if n.Contact < 0 {
 		return "unknown"
@@ -349,7 +349,7 @@ func (s *Server) runRaftBackup(c *command.ConnCtx) {
 	}
 }
 
-// endBackup ends the backup that a connection reads.
+// endBackup closes the backup, if any, that the connection with this ID is reading.
 func (s *Server) endBackup(id uint64) {
 	if r, found := s.backups.LoadAndDelete(id); found {
 		_ = r.(io.Closer).Close()

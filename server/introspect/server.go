@@ -1,6 +1,7 @@
 // Package introspect has the commands about the server and its connections: INFO, CLIENT, CONFIG, COMMAND, SLOWLOG,
 // LATENCY, RAFT, SAVE, HELLO and AUTH. It also keeps the command statistics, and builds the table of all commands.
-// It makes no rate limit decisions, does I/O only through injected functions, and starts no goroutine.
+// It makes no rate limit decisions, does network and disk I/O only through injected functions, and starts no
+// goroutine.
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 package introspect
@@ -69,14 +70,14 @@ type Server struct {
 	// If these are nil, Init uses the wall clock and empty counts.
 	Now      func() time.Time
 	Clock    func() int64                // the clock used for decisions, in Unix ns
-	Keyspace func() engine.Stats         // the keyspace's stats as of Clock
+	Keyspace func() engine.Stats         // the keyspace's current stats, including key counts
 	Counts   func() engine.Stats         // like Keyspace, but cheaper because it does not count keys
 	Policies func() []engine.PolicyStats // per-policy stats of this process only
 	// AskNodes queries every cluster node for its stats. Without a cluster, it returns one result.
 	AskNodes func(context.Context, store.Query) []store.NodeCounts
 	Traffic  func() transport.Stats // network stats since startup or the last CONFIG RESETSTAT
 
-	ClockAhead func() time.Duration // the offset of Clock from Now; nil means no offset
+	ClockAhead func() time.Duration // how far Clock is ahead of Wall; nil means no offset
 	// PolicyFile returns when the policies file was last loaded successfully, and whether the latest attempt
 	// failed. It is nil if there is no policies file.
 	PolicyFile func() (read time.Time, failing bool)
@@ -112,7 +113,7 @@ type Server struct {
 	// RuleMatches lists how often each rule has matched. Like RuleFiles, it is keyed by option name.
 	RuleMatches map[string]func(each func(name, match string, n int64))
 
-	// DescribeRules lists the active rules with their counters. It is nil if there are no rules.
+	// DescribeRules, if not nil, lists the active rules with their counters.
 	DescribeRules func() []rulestats.Rule
 
 	// Backup returns a point-in-time copy of the whole state. It is nil if backups are unavailable.

@@ -37,7 +37,7 @@ func (s *SlowEvents) meetsThreshold(ns int64) bool {
 	return from > 0 && ns/1e6 >= from
 }
 
-// add records that the event took ms at that unix time.
+// add records a sample of the named event: a duration of ms milliseconds, at the given Unix time in seconds.
 func (s *SlowEvents) add(name string, unix, ms int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -216,8 +216,8 @@ func (k *keyInspector) offerRaise() {
 // chooseRaiseFactor returns the lowest of the factors 10, 100 and 1000 that lets a denied key pass. If it finds
 // none, it returns 10 and false.
 func (k *keyInspector) chooseRaiseFactor() (factor int64, suffices bool) {
-	// A limit override can hide an exemption or a network's block. The server rejects a raise that would outlast
-	// such a limit.
+	// A raise is not counted as a remedy if an exemption or a network's block lies beneath the key's limit
+	// override. The server rejects a raise that would outlast such an override.
 	mayBeRejected := isBlock(findDecidingLayer(k.outerLayers)) || slices.ContainsFunc(slices.Concat(overrideLayers(k.override), k.outerLayers), isExemption)
 	if k.Allowed || mayBeRejected {
 		return 10, false

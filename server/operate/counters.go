@@ -97,8 +97,8 @@ func (t *target) filterCounterKeys(keys []string) []string {
 	return slices.DeleteFunc(keys, func(key string) bool { return !t.isCounterKey(key) })
 }
 
-// forEachStoredCounter calls f for each of the target's counters, including the key described, but skips keys
-// without stored state.
+// forEachStoredCounter calls f for extraKey and for each of the target's counters. It skips keys without stored
+// state.
 func (t *target) forEachStoredCounter(ctx context.Context, s Server, extraKey string, f func(key string, inspected fields)) error {
 	keys, _, err := t.scanCounters(ctx, s, math.MaxInt)
 	if err != nil {

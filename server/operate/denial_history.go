@@ -32,7 +32,7 @@ func (k *Key) Refusals() []Period {
 	return all
 }
 
-// The number of per-minute denial records that Look and Recall request. Recall covers a week.
+// lookMinutes and recallMinutes are the numbers of per-minute denial records that Look and Recall request.
 const (
 	lookMinutes   = 100
 	recallMinutes = 7 * 24 * 60

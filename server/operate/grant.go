@@ -22,7 +22,7 @@ func (k *Key) Grant(ctx context.Context, s Server, units int64, id string) (said
 	return k.sendGrant(ctx, s, units, id, false)
 }
 
-// GrantKept is Grant for units that last until they are spent.
+// GrantKept is like Grant, but the units last until they are spent instead of expiring with the period.
 func (k *Key) GrantKept(ctx context.Context, s Server, units int64, id string) (said string, repeat bool, err error) {
 	return k.sendGrant(ctx, s, units, id, true)
 }
@@ -139,8 +139,8 @@ func (k *keyInspector) newGrantAction(key string) Action {
 	if k.isPrepaid() {
 		effect = "Adds " + formatNumber(units) + " to its balance."
 	}
-	// A network's override with a shorter period may pause the grant. Grants do not adopt such an override's
-	// period, even if the override is permanent.
+	// A grant may be paused while the key's network has an override with a shorter period. Unlike with the key's
+	// own overrides, this holds even if the override is permanent.
 	mayPause := k.grantsPaused || (k.from.IsValid() && k.spec.windowNs() < k.policyLimit.windowNs())
 	return Action{
 		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockRemainsNote(),

@@ -47,17 +47,17 @@ type keyInspector struct {
 	deniedByLoans bool // the limit denies requests, but would allow them if all loans were returned
 }
 
-// denialMinute counts a key's denials within one minute that had the same reason.
+// denialMinute counts a key's denials within one minute. reason is the reason for the last denial.
 type denialMinute struct {
 	minute, count int64 // start of the minute in Unix seconds; number of denials
 	reason        string
 	wait          int64 // the last denial's retry-after in ms; negative if waiting cannot help
-	balance       bool  // see hasBalance
+	balance       bool  // the key is prepaid or has kept grants; see hasBalance
 }
 
 // Look returns the full report on a key, which is given in escaped form (see Escape). If the key has no state, no
-// policy and no recent checks, only Key.Key is set. After a policy or rule prefix, key may also have an address, a
-// network, or a value that rules count by; see Key.Counters.
+// policy and no recent checks, the report has no limit, explanation or actions. In NAME:CALLER, where NAME is a
+// policy or rule, the caller may also be an address, a network, or a value that rules count by; see Key.Counters.
 func Look(ctx context.Context, s Server, key string) (*Key, error) {
 	return describeKey(ctx, s, key, true)
 }
@@ -97,7 +97,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	}
 	k.TimeMs = parseTimeMs(first[0])
 	k.Type = first[1].Text
-	if parseFields(first[3]).text("kind") == "calendar" { // TYPE misses a saved calendar count that applies again, but INSPECT shows it
+	if parseFields(first[3]).text("kind") == "calendar" { // if the key has returned to a calendar quota, only INSPECT shows its saved count
 		k.Type = "calendar"
 	}
 	if k.Type == "none" {

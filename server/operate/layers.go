@@ -41,7 +41,7 @@ func describeLayers(s limitSpec, f fields, nowMs int64) (all []Layer) {
 	return all
 }
 
-// parseRaise reads x10 or +500. sign is 'x' or '+', and 0 for any other word.
+// parseRaise parses a raise such as x10 or +500. sign is 'x' or '+', or 0 if word is not a raise.
 func parseRaise(word string) (sign byte, n int64) {
 	word = lowerASCII(word)
 	if !strings.HasPrefix(word, "x") && !strings.HasPrefix(word, "+") {

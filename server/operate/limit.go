@@ -87,7 +87,7 @@ func parseLimitSpec(algorithm string, f fields) limitSpec {
 
 func (s limitSpec) isBucket() bool { return strings.HasSuffix(s.algorithm, "bucket") }
 
-// isLifetime reports whether the limit is a balance, which never renews.
+// isLifetime reports whether the limit is a lifetime quota, which never renews.
 func (s limitSpec) isLifetime() bool { return s.second == "lifetime" }
 
 // withParams returns s with the two parameters in INSPECT's "applies" field. If the field is empty, s is unchanged.

@@ -65,7 +65,8 @@ func (k *keyInspector) describeBorrowHorizon() string {
 	return "one horizon (at most 1 s)"
 }
 
-// LoansWarning says that a change of the key does not reach its borrowers at once. It is empty without loans.
+// LoansWarning returns a warning that clients with loans learn of a change to the key only after a delay. It
+// returns "" if the key has no loans.
 func (k *Key) LoansWarning() string {
 	if !k.inspector.borrowed {
 		return ""

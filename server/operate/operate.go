@@ -24,7 +24,7 @@ type Server interface {
 // server's clock. Keys are in escaped form (see Escape).
 type Key struct {
 	Key    string `json:"key"`
-	Policy string `json:"policy,omitempty"` // empty for an inline limit or a Redis value
+	Policy string `json:"policy,omitempty"` // the policy or rule that the key belongs to; empty if there is none, as when callers send the limit inline
 	Type   string `json:"type,omitempty"`   // the TYPE reply; empty if the key does not exist
 	TimeMs int64  `json:"time_ms,omitempty"`
 
@@ -50,7 +50,7 @@ type Key struct {
 	Allowed bool   `json:"allowed"`                  // a request of one unit would pass now
 	Shadow  bool   `json:"shadow,omitempty"`         // the key would be denied, but its policy or rule is in shadow mode
 	Reason  string `json:"reason,omitempty"`         // the reason in the LIMIT reply
-	UntilMs int64  `json:"until_ms,omitempty"`       // when a request of one unit is allowed again; 0 if it is allowed now, or if waiting cannot help
+	UntilMs int64  `json:"until_ms,omitempty"`       // when a denied key is allowed again, or 0 if waiting cannot help; for a Redis value, its expiry; otherwise 0
 	AtLeast bool   `json:"until_at_least,omitempty"` // UntilMs is a lower bound: an override ends then, and the next limit may deny too
 	Why     string `json:"why,omitempty"`
 
@@ -90,7 +90,7 @@ type Point struct {
 	Label string `json:"label,omitempty"`
 }
 
-// Holder has a lease of a concurrency limit, or a loan of a token bucket.
+// Holder is a client that holds a lease of a concurrency limit, or a loan from a token bucket.
 type Holder struct {
 	ID      string `json:"id"`
 	Units   int64  `json:"units"`

@@ -41,7 +41,8 @@ func (k *keyInspector) carriedOverUnits() int64 {
 	return min(max(0, *k.Kept), k.Granted)
 }
 
-// isPrepaid reports whether only a grant gives the key more units.
+// isPrepaid reports whether the key gets new units only from grants: it has a lifetime quota, or a calendar quota
+// with an allowance of 0.
 func (k *keyInspector) isPrepaid() bool {
 	return k.spec.isLifetime() || (k.spec.algorithm == "calendar-window" && k.allowance() == 0)
 }

@@ -58,7 +58,8 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 	return reply, warnings, nil
 }
 
-// formatGrantCount returns the number of a policy's grants as a text, or "" if it has none.
+// formatGrantCount describes how many grants a policy has, as in "3 in all". It returns "" if there are none, and
+// "if it has any" if the count cannot be read.
 func formatGrantCount(ctx context.Context, s Server, name string) string {
 	replies, err := s.Do(ctx, []string{"POLICY", "GRANTS", name})
 	switch {

@@ -23,12 +23,13 @@ type predictedState struct {
 	refundsCapacity bool // an empty bucket gets the added capacity; see refundAddedCapacity
 }
 
-// currentState is the state of the key if nothing is done.
+// currentState returns the key's state before any action.
 func (k *keyInspector) currentState() predictedState {
 	return predictedState{policyLimit: k.policyLimit, tiers: k.findCandidateTiers(), scale: k.scale, layers: overrideLayers(k.override), banned: k.remainingBanMs(k.override) > 0}
 }
 
-// stateAfterUnblock is the state without the blocks and the ban.
+// stateAfterUnblock predicts the key's state once its blocks and ban are removed and, if reset is true, its usage
+// is reset.
 func (k *keyInspector) stateAfterUnblock(reset bool) predictedState {
 	p := k.currentState()
 	if k.blocked || k.hasOwnBlock() {
@@ -83,12 +84,12 @@ func (k *keyInspector) markIfRemedy(a Action, p predictedState) Action {
 	return a
 }
 
-// findPassingTiers returns those of p's tiers under which a request of one unit passes.
+// findPassingTiers returns the tiers in p.tiers that would allow a request of one unit.
 func (k *keyInspector) findPassingTiers(p predictedState) []tier {
 	return slices.DeleteFunc(slices.Clone(p.tiers), func(t tier) bool { return !k.wouldAllow(p, t) })
 }
 
-// predictLimit returns the limit in p under a tier, without grants.
+// predictLimit returns the key's limit in state p under tier t, excluding grants.
 func (k *keyInspector) predictLimit(p predictedState, t tier) limitSpec {
 	s := p.policyLimit.withBillingDay(k.override)
 	s.first = cmp.Or(t.first, s.first)

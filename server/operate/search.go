@@ -304,7 +304,7 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 	found.Searched, _ = strconv.ParseInt(searched, 10, 64)
 	var names []string
 	deniedMs := map[string]int64{}
-	shadowRank := map[string]int{} // above 0, and highest for the first key of REFUSALS FIND
+	shadowRank := map[string]int{} // sort rank of the keys last denied in shadow mode; at least 1, and highest for the first key of REFUSALS FIND
 	if from == "" {
 		if names, err = findKeysWithoutScan(ctx, s, part); err != nil {
 			return nil, err
@@ -443,7 +443,7 @@ func prefixWithEachPolicy(policies resp.Reply, rest string) (names []string) {
 	return names
 }
 
-// filterExistingKeys returns the keys that have limiter state or an override.
+// filterExistingKeys returns the keys that have limiter state, an override or grants.
 func filterExistingKeys(ctx context.Context, s Server, keys []string) (existing []string, err error) {
 	states, err := inspectKeys(ctx, s, keys)
 	for i, f := range states {

@@ -131,7 +131,7 @@ func readLastDenials(ctx context.Context, s Server, keys []string, count int) (m
 	return deniedMs, err
 }
 
-// markShadow corrects the found keys that look denied, but whose policy or rule is in shadow mode.
+// markShadow sets Shadow instead of Refused on the found keys whose policy or rule is in shadow mode.
 func (f *Found) markShadow(ctx context.Context, s Server) error {
 	var keys []string
 	for _, k := range f.Keys {

@@ -22,7 +22,7 @@ type target struct {
 	isFullKey    bool         // caller is a rule's complete key, so it is not expanded to other keys
 	forms        keyForms
 	ruleKeys     []string // the keys at which rules count this caller alone
-	legacy       bool     // the server has no RULES, FROM or networks
+	legacy       bool     // the server is too old to support RULES, the FROM option and network overrides
 	sameNameRule string   // a rule that has the same name, but was not chosen
 
 	tiers       []tier // the policy's tiers; nil if it has none
@@ -98,7 +98,7 @@ func (t *target) canonicalizeAddress() error {
 	return err
 }
 
-// ipRuleKey is the key of an address under a rule that counts by ip.
+// ipRuleKey returns the key, such as "ip=203.0.113.9", at which a rule that counts by IP address counts n.
 func ipRuleKey(n netip.Prefix) string { return "ip=" + rulekey.Address(n.Addr()) }
 
 // resolveRuleKeys finds the caller's address and the keys that rules have for it.
@@ -189,7 +189,7 @@ func (t *target) peekCommand(key, tier string) []string {
 	return c
 }
 
-// getLimitCommand is the command that shows the limit of a key before any override.
+// getLimitCommand returns the POLICY GET or RULES GET command that reads a key's limit without overrides.
 func (t *target) getLimitCommand(key string) []string {
 	if policy.IsRule(t.name) {
 		return []string{"RULES", "GET", t.name, t.trimPolicy(key)}

@@ -170,7 +170,7 @@ func (k *keyInspector) computeEffectiveLimit() {
 	}
 }
 
-// limitForTier returns the limit of the key under a tier and layers, without grants.
+// limitForTier returns the key's limit under tier t with the given override layers applied, excluding grants.
 func (k *keyInspector) limitForTier(t tier, layers []fields) limitSpec {
 	s := k.policyLimit.withBillingDay(k.override)
 	if k.tiers != nil {
@@ -232,7 +232,7 @@ func tierNames(all []tier) (names []string) {
 // describeTiers returns a phrase such as "tier pro or team".
 func describeTiers(all []tier) string { return "tier " + strings.Join(tierNames(all), " or ") }
 
-// String names the tier within a sentence.
+// String returns a phrase such as "tier pro", for use in a sentence.
 func (t tier) String() string {
 	if t.name == "" {
 		return "the policy's own limit"

@@ -6,9 +6,11 @@ import (
 	"github.com/stint-dev/stint/server/health"
 )
 
-// /api/status needs no password, so it omits two details that could leak secrets: errors, which can quote any part
-// of a file, and the author of a revision made by a command, which includes a user name. Users who may see keys and
-// run INFO get both from /api/revision.
+// revisionView is the current revision as /api/status reports it.
+//
+// /api/status needs no password, so it omits two details that could leak secrets. Errors can quote any part of a
+// file, and the author of a revision made by a command includes a user name. Users who may see keys and run INFO
+// get both from /api/revision.
 
 type revisionView struct {
 	Number int64  `json:"number"`

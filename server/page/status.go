@@ -99,8 +99,9 @@ func (p *Page) sampleStats() {
 	p.history.add(now, &r)
 }
 
-// detectProblems finds the same problems as `stint status`, and tracks when each first appeared. It also returns
-// the INFO fields that it examined.
+// detectProblems runs the health checks of `stint status`, and tracks when each problem first appeared. It also
+// returns the INFO fields that it examined. It does not read the Stats section, so it misses problems such as usage
+// gaps and unknown policies.
 func (p *Page) detectProblems() ([]problem, health.Info) {
 	now := p.now()
 	info := health.Parse(p.node.Info([][]byte{[]byte("server"), []byte("clients"), []byte("persistence"), []byte("tls"), []byte("cluster"), []byte("revision")}))
