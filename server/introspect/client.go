@@ -206,7 +206,7 @@ func setOnOffFlag(c *command.ConnCtx, field *bool) bool {
 // rejected, so the server never has to send an invalidation.
 const (
 	errTracking = "ERR CLIENT TRACKING ON needs OPTIN: this server does not send invalidation messages"
-	errCaching  = "ERR CLIENT CACHING YES is refused: the replies of a limiter must not be cached"
+	errCaching  = "ERR CLIENT CACHING YES is not supported: rate limit replies must not be cached"
 )
 
 func runClientTracking(c *command.ConnCtx) {

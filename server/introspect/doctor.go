@@ -9,8 +9,8 @@ import (
 // latencyAdvice is what LATENCY DOCTOR says about each event.
 var latencyAdvice = map[string]string{
 	"command": "A command or pipeline was slow: SLOWLOG GET shows which. Send shorter pipelines. If pause is listed too, the machine is the cause.",
-	"flush":   "Writing the state file was slow. Decisions do not wait for it, but a crash loses more. A small flush_last_bytes in INFO points to a slow or shared disk.",
-	"sweep":   "Removing expired keys is bounded work, so the process was short of CPU time or its memory was swapped. Check both.",
+	"flush":   "Writing the state file was slow. Decisions do not wait for it, but a crash can lose more data. A small flush_last_bytes in INFO points to a slow or shared disk.",
+	"sweep":   "An expiry sweep was slow although its work is bounded, so the process was short of CPU time or its memory was swapped. Check both.",
 	"pause":   "The process did not run. Look for CPU throttling (nr_throttled in cpu.stat), steal time, swapping or a suspended machine.",
 }
 
@@ -20,7 +20,7 @@ func (s *Server) latencyDoctorReport() string {
 	threshold, events := s.Latency.From.Load(), s.Latency.list()
 	switch {
 	case threshold == 0:
-		b.WriteString("Latency monitoring is off. CONFIG SET latency-monitor-threshold 100 records what takes 100 ms or longer.\n")
+		b.WriteString("Latency monitoring is off. CONFIG SET latency-monitor-threshold 100 records events that take 100 ms or longer.\n")
 	case len(events) == 0:
 		fmt.Fprintf(&b, "All is well: nothing took %d ms or longer since the start or the last LATENCY RESET.\n", threshold)
 	}

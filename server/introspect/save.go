@@ -58,7 +58,7 @@ func (s *Server) saveOrReplyError(c *command.ConnCtx, f func(Persister) error) b
 	case s.Cluster != nil:
 		c.W.Error("ERR there is nothing to save: every acknowledged write is already in the Raft log on disk. Use RAFT SNAPSHOT to compact the log")
 	default:
-		c.W.Error("ERR nothing is saved: the server runs with --durability none")
+		c.W.Error("ERR persistence is disabled: the server runs with --durability none")
 	}
 	return false
 }

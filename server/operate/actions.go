@@ -90,7 +90,7 @@ func (k *keyInspector) keepBlockFlag() string {
 }
 
 func (k *keyInspector) offerReset() {
-	reset := Action{ID: "reset", Label: "Reset", Effect: "Forgets what this key has used.", Command: "stint unblock " + shellQuoteKey(k.id), do: k.runReset}
+	reset := Action{ID: "reset", Label: "Reset", Effect: "Resets this key's usage.", Command: "stint unblock " + shellQuoteKey(k.id), do: k.runReset}
 	after := k.stateAfterUnblock(false)
 	switch {
 	case k.blocked && k.isOverrideInherited():
@@ -101,16 +101,16 @@ func (k *keyInspector) offerReset() {
 			do:     func(ctx context.Context, s Server) error { return Unblock(ctx, s, under) },
 		}
 	case k.hasOwnBlock():
-		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. Its usage and its other overrides stay.", k.runUnblock
+		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. The key keeps its usage and its other overrides.", k.runUnblock
 	case k.Reason == "banned":
 		usage := "If the limit is used up, the usage is reset too."
 		if k.isResetIneffective() {
-			usage = "Its balance stays."
+			usage = "The key's balance is unchanged."
 		}
 		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usage+" If the caller goes on like this, it is banned again.", k.runUnblock
 		after.reset = !k.isResetIneffective() && !k.wouldAllow(after, k.verdict.tier)
 		if after.reset && k.hasCalendarQuota() {
-			reset.Effect = "Ends the ban, and forgets what this key has used."
+			reset.Effect = "Ends the ban, and resets this key's usage."
 			reset.Command += " --reset"
 			reset.do = k.runReset
 		}
@@ -121,13 +121,13 @@ func (k *keyInspector) offerReset() {
 			reset.Effect = "Releases all leases, including those of jobs that are still running."
 		}
 		if k.state.number("overage") > 0 {
-			reset.Effect = "Gives this key its allowance back. The granted units that it has spent stay spent."
+			reset.Effect = "Restores this key's allowance for the period. Spent grants stay spent."
 		}
 		reset.Command += " --reset"
 		after.reset = true
 	}
 	if saved := k.stored.number("saved"); after.reset && saved > 0 {
-		reset.Effect += " That also resets the calendar quota that it had before, of which it has used " + formatNumber(saved) + "."
+		reset.Effect += " This also resets the saved usage of the key's previous calendar quota, which is " + formatNumber(saved) + "."
 	}
 	k.Actions = append(k.Actions, k.markIfRemedy(reset, after))
 	if k.mayStayDeniedAfterUnblock() && !k.isResetIneffective() {
@@ -147,7 +147,7 @@ func (k *keyInspector) mayStayDeniedAfterUnblock() bool {
 func (k *keyInspector) offerUnblockWithReset() {
 	both := k.markIfRemedy(Action{
 		ID: "unblock-reset", Label: "Unblock and reset", Command: "stint unblock " + shellQuoteKey(k.id) + " --reset", do: k.runReset,
-		Effect: "Ends the block, and forgets what this key has used. Without --reset, only the block ends, and its usage still counts against its limit.",
+		Effect: "Ends the block, and resets this key's usage. Without --reset, only the block ends, and its usage still counts against its limit.",
 	}, k.stateAfterUnblock(true))
 	if both.Remedy {
 		k.Actions = append(k.Actions, both)
@@ -162,7 +162,7 @@ func (k *keyInspector) offerTemporaryUnblock(who string) {
 	}
 	k.Actions = append(k.Actions, Action{
 		ID: "suspend", Label: "Unblock for 1 h", Command: "stint override " + shellQuoteKey(k.id) + " open --for 1h", Remedy: true,
-		Effect: "Lets every request of " + who + " pass for an hour, in spite of its block and its limit. stint unblock would end only its own block.",
+		Effect: "Lets every request of " + who + " pass for an hour, despite its block and its limit. stint unblock would end only its own block, which may not be enough.",
 		do: func(ctx context.Context, s Server) error {
 			return k.applyOverride(ctx, s, Rule{Words: []string{"OPEN"}, For: "1h"})
 		},

@@ -78,7 +78,7 @@ func suggestAddressFix(text string) string {
 				return formatAddressHint(fmt.Sprintf("%s/%d", host, bits))
 			}
 		}
-		return fmt.Sprintf("the prefix length is 0 to %d, as in %s", a.Bits(), netip.PrefixFrom(a.Addr(), usual).Masked())
+		return fmt.Sprintf("the prefix length must be 0 to %d, as in %s", a.Bits(), netip.PrefixFrom(a.Addr(), usual).Masked())
 	case strings.Contains(host, ":"):
 		return formatAddressHint(host + "::/" + length)
 	case isNetwork:

@@ -35,7 +35,7 @@ func (k *Key) LookInOtherDatabases(ctx context.Context, s Server, db int) {
 			continue
 		}
 		k.OtherDatabases = append(k.OtherDatabases, other)
-		k.inspector.warn("Database %d counts this key separately, and has usage of it: %s To see it, use --db %[1]d.", other, there.Why)
+		k.inspector.warn("Database %d counts this key separately, and has usage for it: %s For details, use --db %[1]d.", other, there.Why)
 	}
 	if k.OtherDatabases != nil {
 		k.Why = strings.Replace(k.Why, nothingUsed, fmt.Sprintf("It has no usage in database %d", db), 1)

@@ -32,7 +32,7 @@ func (k *keyInspector) refineDenialEndTime(ctx context.Context, s Server, points
 			return err
 		}
 		if sooner > 0 && (until == 0 || sooner < until-slackMs) {
-			k.warn("Its override hides its tier, so that time assumes the policy's own limit. Under tier %s it passes in %s.", t.name, Span(sooner-k.TimeMs))
+			k.warn("The key's override hides its tier, so the end of the denial is estimated from the policy's own limit. Under tier %s it passes in %s.", t.name, Span(sooner-k.TimeMs))
 			break
 		}
 	}

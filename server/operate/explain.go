@@ -136,14 +136,14 @@ func (k *keyInspector) explainOverride(say func(string, ...any), whom string) {
 			left, _ := layersRemainingAfter(k.override, k.override.number("override_ms"))
 			say("That override ends before its limit refills. Then %s.", k.describeRemainingLayers(left))
 		} else if !k.Allowed && x.UntilMs > 0 && (k.UntilMs == 0 || k.UntilMs > x.UntilMs) {
-			say("That ends in %s, but the key is denied beyond that.", Span(x.UntilMs-k.TimeMs))
+			say("That override ends in %s, but the key will still be denied afterwards.", Span(x.UntilMs-k.TimeMs))
 		}
 	}
 	if x.Note != "" {
 		say("Note: %s.", strings.TrimSuffix(x.Note, "."))
 	}
 	if !k.blocked && hasBlock(k.override) {
-		say("That covers a block, which applies again afterwards if it has not ended.")
+		say("This override suspends a block, which applies again when the override ends unless the block has ended by then.")
 	}
 }
 
@@ -154,11 +154,11 @@ func (k *keyInspector) describeRemainingLayers(left []fields) string {
 	case len(left) > 0:
 		return "the override beneath applies: " + describeOverride(k.policyLimit, left[0])
 	case k.tiers != nil:
-		return "the limit of its tier holds again"
+		return "the limit of its tier applies again"
 	case isBillingDayOnly(k.override):
-		return "the policy's limit holds again: " + k.policyLimit.describe()
+		return "the policy's limit applies again: " + k.policyLimit.describe()
 	}
-	return "the policy's limit holds again: " + k.policyLimit.withBillingDay(k.override).describe()
+	return "the policy's limit applies again: " + k.policyLimit.withBillingDay(k.override).describe()
 }
 
 const (
@@ -197,7 +197,7 @@ func (k *keyInspector) explainBan(say func(string, ...any)) {
 
 func (k *keyInspector) explainQuota(say func(string, ...any)) {
 	if k.Reason == "reduced" {
-		defer say("Policy %s admits %s %% of its limit now.", k.Policy, k.policy.text("scale"))
+		defer say("Policy %s is currently scaled down to %s %% of its limit.", k.Policy, k.policy.text("scale"))
 	}
 	if k.deniedByLoans {
 		k.explainLoans(say)
@@ -223,9 +223,9 @@ func (k *keyInspector) explainQuota(say func(string, ...any)) {
 		say("It has used %s more than its limit of %s.", formatNumber(k.debt), n)
 		return
 	}
-	all, are, leases := "All "+n, "are", "All "+n+" places are"
+	all, are, leases := "All "+n, "are", "All "+n+" leases are"
 	if k.Limit == 1 {
-		all, are, leases = "The only one", "is", "The only place is"
+		all, are, leases = "The only unit", "is", "The only lease is"
 	}
 	count, ms := k.Rate, k.PeriodMs
 	switch k.Algorithm {

@@ -55,7 +55,7 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 	_, hasKept := states[0]["kept"]
 	switch granted := states[0].number("granted"); {
 	case replyInt(replies[0]) == 0:
-		return fmt.Sprintf("This is a repeat: %s has had grant %s before, so nothing was changed.", Escape(key), Escape(id)), true, nil
+		return fmt.Sprintf("This is a repeat: %s has already received grant %s, so nothing was changed.", Escape(key), Escape(id)), true, nil
 	case keep && units > 0:
 		message = fmt.Sprintf("Granted %s to %s, kept until spent.", formatNumber(units), Escape(key))
 	case keep:
@@ -63,7 +63,7 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 	case units > 0:
 		message = fmt.Sprintf("Granted %s to %s%s.", formatNumber(units), Escape(key), k.inspector.spec.describeGrantPeriod())
 	case hasKept: // granted includes the kept units, so the revoked amount is unknown
-		message = fmt.Sprintf("Took back up to %s of what %s was granted%s only. Kept units are taken back with --keep and a new ID.", formatNumber(-units), Escape(key), k.inspector.spec.describeGrantPeriod())
+		message = fmt.Sprintf("Took back up to %s of the units granted to %s%s. Kept units are unchanged: take them back with --keep and a new ID.", formatNumber(-units), Escape(key), k.inspector.spec.describeGrantPeriod())
 	case granted == 0:
 		message = fmt.Sprintf("Took nothing back: %s has no grants%s.", Escape(key), k.inspector.spec.describeGrantPeriod())
 	default:
@@ -78,13 +78,13 @@ func (k *keyInspector) describeOtherCounters(key string, units int64) string {
 	others := slices.DeleteFunc(distinct(append(k.knownCounterKeys(), k.counters...)), func(other string) bool { return other == key })
 	switch {
 	case len(others) == 0 && !k.Known():
-		return " Nothing was stored under it: is it the right key?"
+		return " Nothing was stored under this key before: is it the right key?"
 	case len(others) == 0:
 		return ""
 	}
-	text := " That holds only for callers that send this key to LIMIT or /limit. The caller is also counted at " + formatShortList(others) + ", where nothing was changed."
+	text := " This change applies only to callers that send this key to LIMIT or /limit. The caller is also counted at " + formatShortList(others) + ", where nothing was changed."
 	if units > 0 {
-		text += fmt.Sprintf(" If you meant that, take this grant back with the amount %d and a new ID, and grant to that whole key.", -units)
+		text += fmt.Sprintf(" If you meant such a counter, take this grant back with the amount %d and a new ID, and grant to that counter's full key.", -units)
 	}
 	return text
 }
@@ -120,8 +120,8 @@ func (k *keyInspector) newGrantActions() []Action {
 	}
 	counted, own := k.newGrantAction(k.key), k.newGrantAction(k.id)
 	counted.ID, counted.Label = "grant:"+counted.Key, "Grant to "+Escape(k.trimPolicy(k.key))+" …"
-	counted.Effect += " It holds for the requests that rules count there."
-	own.Effect += " It holds only for callers that send this key to LIMIT or /limit."
+	counted.Effect += " The grant applies to the requests that rules count under this key."
+	own.Effect += " The grant applies only to callers that send this key to LIMIT or /limit."
 	return []Action{counted, own}
 }
 

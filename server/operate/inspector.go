@@ -78,7 +78,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 		return nil, err
 	}
 	if name, rest, _ := strings.Cut(t.id, ":"); t.sameNameRule != "" {
-		k.warn("A rule or Envoy domain is named %s too, and has its own counters and overrides: for that one, write %s", Escape(name), shellQuoteKey(t.sameNameRule+":"+rest))
+		k.warn("A rule or Envoy domain is named %s too, and has its own counters and overrides: to select it, write %s", Escape(name), shellQuoteKey(t.sameNameRule+":"+rest))
 	}
 	commands := [][]string{{"TIME"}, {"TYPE", k.key}, {"PTTL", k.key}, {"INSPECT", k.key}}
 	if t.name != "" {
@@ -121,7 +121,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	}
 	if k.Policy == "" && k.Type == "" {
 		if k.Known() {
-			k.Allowed, k.Reason, k.Why = true, "ok", "It has used nothing of its limit, which is in the callers' requests."
+			k.Allowed, k.Reason, k.Why = true, "ok", "It has no usage, and callers send its limit inline with each request."
 		}
 		return k.Key, nil
 	}
@@ -193,17 +193,17 @@ func (k *keyInspector) describeRedisValue(ctx context.Context, s Server, ttl int
 		return err
 	}
 	n, err := strconv.ParseInt(replies[0].Text, 10, 64)
-	what := "a value that a program keeps here as in Redis"
+	what := "a plain Redis value"
 	switch {
 	case err != nil:
 	case k.Type == "string":
-		what = "a counter that a program keeps here as in Redis. It is at " + formatNumber(n)
+		what = "a plain Redis counter with the value " + formatNumber(n)
 	case k.Type == "zset":
-		what = "a sorted set that a program keeps here as in Redis, often one entry for each request. It has " + formatNumber(n)
+		what = "a plain Redis sorted set of size " + formatNumber(n) + ", often with one entry per request"
 	default:
-		what = "a " + k.Type + " that a program keeps here as in Redis. It has " + formatNumber(n) + " elements"
+		what = "a plain Redis " + k.Type + " with " + formatNumber(n) + " elements"
 	}
-	k.Allowed, k.Why = true, "This is "+what+". stint does not know which limit it belongs to."
+	k.Allowed, k.Why = true, "This is "+what+". stint does not know which limit the application applies to it."
 	if ttl >= 0 {
 		k.UntilMs = k.TimeMs + ttl
 		k.Why += " It expires in " + Span(ttl) + "."

@@ -46,7 +46,7 @@ func (k *keyInspector) explainLoans(say func(string, ...any)) {
 	default:
 		say("%s, more than its limit of %s.", k.describeLoans(""), formatNumber(k.Limit))
 	}
-	say("Borrowers still allow requests from their loans, and return what they do not need. A loan that expires counts as used, and the wait assumes that all expire.")
+	say("Borrowers still allow requests from their loans, and return what they do not need. A loan that expires counts as used, and the estimated wait assumes that all loans expire.")
 	switch {
 	case k.Policy == "" || policy.IsRule(k.Policy):
 		say("To leave more for other callers, raise the limit, or use a policy with BORROW no.")
@@ -71,8 +71,8 @@ func (k *Key) LoansWarning() string {
 	if !k.inspector.borrowed {
 		return ""
 	}
-	return "Borrowers learn of a change within " + k.inspector.describeBorrowHorizon() + ", and can spend their loans until then; " +
-		"one that cannot reach the server, until its loan expires."
+	return "Borrowers learn of a change within " + k.inspector.describeBorrowHorizon() + ", and can spend their loans until then. " +
+		"A borrower that cannot reach the server can spend its loan until the loan expires."
 }
 
 // addLoanNotes notes in each action that borrowers learn of changes late. For a blocked or banned key, it also adds
@@ -83,7 +83,7 @@ func (k *keyInspector) addLoanNotes() {
 	}
 	for i := range k.Actions {
 		a := &k.Actions[i]
-		a.Effect += " Borrowers learn of it within " + k.describeBorrowHorizon() + "."
+		a.Effect += " Borrowers learn of the change within " + k.describeBorrowHorizon() + "."
 		if a.ID == "reset" || strings.HasPrefix(a.ID, "unblock:") {
 			a.Effect += " Until then they can spend their loans on top of the limit."
 		}

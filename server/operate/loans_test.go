@@ -18,7 +18,7 @@ func TestWhyWithLoans(t *testing.T) {
 	const (
 		set   = "POLICY SET p 1000 100/s; "
 		lend  = "BORROW p k a 600 TTL 1m; "
-		how   = " Borrowers still allow requests from their loans, and return what they do not need. A loan that expires counts as used, and the wait assumes that all expire. "
+		how   = " Borrowers still allow requests from their loans, and return what they do not need. A loan that expires counts as used, and the estimated wait assumes that all loans expire. "
 		fewer = how + "To leave more for other callers, raise the limit, or give policy p a shorter horizon or BORROW no."
 	)
 	for _, x := range []struct {
@@ -32,7 +32,7 @@ func TestWhyWithLoans(t *testing.T) {
 		{set + lend + "POLICY SET p 500 100/s", "p:k", 600, 0, "200 of 500 are left. 600 tokens are on loan to one borrower."},
 		{set + lend + "POLICY SET p 500 100/s; " + lend[:len(lend)-2], "p:k", 600, 61_010, "600 tokens are on loan to one borrower, more than its limit of 500." + fewer},
 		{set + lend + "POLICY SET p 1000 100/s SCALE 60 BORROW no", "p:k", 600, 60_010,
-			"600 of its 600 tokens are on loan to one borrower." + how + "Policy p makes no new loans. Policy p admits 60 % of its limit now."},
+			"600 of its 600 tokens are on loan to one borrower." + how + "Policy p makes no new loans. Policy p is currently scaled down to 60 % of its limit."},
 		{set + lend + "LIMIT p k 1000 FORCE; LIMIT p k 50 FORCE", "p:k", 600, 6510,
 			"It has used 50 more than its limit of 1,000. 600 tokens are on loan to one borrower."},
 		{set + lend + "BORROW p k a 0 BACK 600", "p:k", 0, 0, "Nothing is used: all 1,000 are left."},

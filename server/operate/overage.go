@@ -70,6 +70,6 @@ func (k *keyInspector) explainGrants(say func(string, ...any)) {
 	case *k.Kept == 0:
 		say("It has no kept units left.")
 	default:
-		say("Its kept units are at %s, because more were taken back than it had. The next kept grant pays for that first.", formatNumber(*k.Kept))
+		say("Its balance of kept units is %s, because more were taken back than it had left. The next kept grant pays off this debt first.", formatNumber(*k.Kept))
 	}
 }

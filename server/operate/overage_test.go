@@ -16,7 +16,7 @@ func TestForecastsFollowOverageAndKeptUnits(t *testing.T) {
 	for _, c := range []struct{ commands, forecast, why string }{
 		{dailyQuota + "GRANT p k 50 ID a KEEP; LIMIT p k 120", "0 [{0 30 now} {41400000 30 } {41400000 130 full again}]", "50 granted. It has 30 left of its kept units"},
 		{dailyQuota + "GRANT p k 50 ID a KEEP; LIMIT p k 150", "41400000 [{0 0 now} {41400000 0 } {41400000 100 full again}]", "no kept units left"},
-		{dailyQuota + "GRANT p k -5 ID a KEEP", "0 [{0 100 now}]", "kept units are at -5"},
+		{dailyQuota + "GRANT p k -5 ID a KEEP", "0 [{0 100 now}]", "balance of kept units is -5"},
 		{downgraded + "GRANT p k 50 ID a; LIMIT p k 20", "0 [{0 30 now} {41400000 30 } {41400000 100 full again}]", "30 of 150 are left"},
 		{downgraded + "GRANT p k 50 ID a; OVERRIDE SET p k BLOCK FOR 1h", "3600000 [{0 0 now} {3600000 0 } {3600000 50 override ends} {41400000 50 } {41400000 100 full again}]", "blocked"},
 		{prepaid + "LIMIT p k", "0 [{0 0 now}]", "Its balance is 0. Its allowance is 0"},

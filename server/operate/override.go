@@ -303,6 +303,6 @@ func (k *keyInspector) addLimitLintWarning() {
 		return
 	}
 	if text := policylint.Warning(&p, k.TimeMs*1_000_000); text != "" {
-		k.warn("Its limit may not do what was meant: %s.", text)
+		k.warn("The key's limit may not work as intended: %s.", text)
 	}
 }

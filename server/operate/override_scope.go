@@ -84,7 +84,7 @@ func (k *keyInspector) warnOfOverrideScope() {
 	case k.matchesNoRule():
 		k.warn("An override of this key applies only to callers that send it to LIMIT or /limit. The rules count by %s.", k.forms)
 	case k.legacy && k.Exception != nil && !k.hasActivity():
-		k.warn("This server is too old to tell which keys its rules count. The override applies only to %s.", formatShortList(k.keysToOverride()))
+		k.warn("This server is too old to list the keys that its rules use. The override applies only to %s.", formatShortList(k.keysToOverride()))
 	case k.legacy, k.isFullKey:
 	case len(k.forms) == 0 && policy.IsRule(k.name):
 		k.warn("The rules have no inline limit under %s, so an override applies only to limits that Envoy sends with a request. For a descriptor with a policy, give the policy's name.", k.Policy)
@@ -93,7 +93,7 @@ func (k *keyInspector) warnOfOverrideScope() {
 	case isAddress && len(withoutAddress) > 0:
 		k.warn("The descriptors %s carry no address. An override applies to them only if Envoy sends remote_address in the same request.", withoutAddress)
 	case !isAddress && len(composite) > 0:
-		k.warn("An override of %s does not apply to keys of several values (%s): give the whole key for those.", caller, composite)
+		k.warn("An override of %s does not apply to composite keys (%s): to override such a key, give the whole key.", caller, composite)
 	}
 	if k.blocked && k.Reason == "shadow" {
 		k.warn("%s is in shadow mode, so the block denies nobody.", k.Policy)
@@ -101,7 +101,7 @@ func (k *keyInspector) warnOfOverrideScope() {
 	if k.blocked && !k.isOverrideInherited() && k.network.Bits() == 128 {
 		switch counted := parseNetwork(rulekey.Address(k.network.Addr())); {
 		case counted.Addr().Is4():
-			k.warn("This address stands for an IPv4 host. To block all its addresses: stint block %s", shellQuoteKey(k.name+":"+formatNetwork(counted)))
+			k.warn("This IPv6 address embeds an IPv4 address. To block the host under all its addresses: stint block %s", shellQuoteKey(k.name+":"+formatNetwork(counted)))
 		case counted != k.network:
 			k.warn("An IPv6 caller can use any address of its /64. To block them all: stint block %s", shellQuoteKey(k.name+":"+formatNetwork(counted)))
 		}

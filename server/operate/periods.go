@@ -30,7 +30,7 @@ func (k *keyInspector) readBillingPeriods(ctx context.Context, s Server) error {
 			break
 		}
 		if reply.Kind == '-' {
-			k.warn("Its usage history cannot be shown: %s", Escape(reply.Text))
+			k.warn("The key's usage history cannot be shown: %s", Escape(reply.Text))
 		}
 		for _, row := range reply.Items {
 			k.Periods = append(k.Periods, BillingPeriod{

@@ -45,14 +45,14 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 		return reply, warnings, nil
 	}
 	if dropped := policylint.DroppedTiers(&old, &next); dropped != "" {
-		warnings = append(warnings, fmt.Sprintf("policy %s no longer has these tiers, whose callers get its own limit: %s. It was: %s", name, dropped, was))
+		warnings = append(warnings, fmt.Sprintf("policy %s no longer has these tiers, whose callers now get the policy's own limit: %s. Previous definition: %s", name, dropped, was))
 	}
 	if dropped := policylint.DroppedOptions(&old, &next, args); dropped != "" {
-		warnings = append(warnings, fmt.Sprintf("policy %s no longer has %s, because POLICY SET drops the options that it leaves out. It was: %s", name, dropped, was))
+		warnings = append(warnings, fmt.Sprintf("policy %s no longer has %s, because POLICY SET removes any option that is not repeated. Previous definition: %s", name, dropped, was))
 	}
 	if effect := policylint.EffectOnGrants(&old, &next); effect != "" {
 		if which := formatGrantCount(ctx, s, name); which != "" {
-			warnings = append(warnings, fmt.Sprintf("the grants of policy %s (%s) %s. It was: %s", name, which, effect, was))
+			warnings = append(warnings, fmt.Sprintf("the grants of policy %s (%s) %s. Previous definition: %s", name, which, effect, was))
 		}
 	}
 	return reply, warnings, nil

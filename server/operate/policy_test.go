@@ -9,12 +9,12 @@ func TestSetPolicyWarns(t *testing.T) {
 	n := newNode(t)
 	for _, step := range [][2]string{
 		{"calendar-window 5 month FAIL closed HISTORY 3", ""},
-		{"calendar-window 6 month", "no longer has FAIL closed, because POLICY SET drops the options that it leaves out. It was: calendar-window 5 month FAIL closed HISTORY 3"},
+		{"calendar-window 6 month", "no longer has FAIL closed, because POLICY SET removes any option that is not repeated. Previous definition: calendar-window 5 month FAIL closed HISTORY 3"},
 		{"calendar-window 7 month", ""},
 		{"calendar-window 7 month TIER fail 8 TIER pro 70", ""},
 		{"calendar-window 8 month", ""},
-		{"calendar-window 7 month TIER pro 80", "no longer has these tiers, whose callers get its own limit: fail. It was: calendar-window 8 month HISTORY 3 TIER fail 8 TIER pro 70"},
-		{"calendar-window 7 month TIERS none", "whose callers get its own limit: pro."},
+		{"calendar-window 7 month TIER pro 80", "no longer has these tiers, whose callers now get the policy's own limit: fail. Previous definition: calendar-window 8 month HISTORY 3 TIER fail 8 TIER pro 70"},
+		{"calendar-window 7 month TIERS none", "whose callers now get the policy's own limit: pro."},
 		{"fixed-window 7 soon", ""},
 		{"fixed-window 7 1d", "no longer has HISTORY 3,"},
 		{"fixed-window 7 3650d", "on 2039-12-15 at 00:00 UTC"}, // by the server's clock

@@ -252,8 +252,8 @@ func (k *Key) LookForUnknownTiers(ctx context.Context, s Server) {
 	}
 	sample := health.Parse(replies[0].Text)["unknown_tier_recent"]
 	if name, found := strings.CutPrefix(sample, "policy "+policy.Quote([]byte(k.Policy))+" has no tier "); found {
-		k.inspector.warn("Recent checks name the tier %s, which policy %s does not have, so they get its own limit. "+
-			"If they are this key's, correct the caller or the rule, or add the tier.", Escape(name), k.Policy)
+		k.inspector.warn("Recent checks name the tier %s, which policy %s does not have, so they get the policy's own limit. "+
+			"If those checks are for this key, correct the caller or the rule, or add the tier.", Escape(name), k.Policy)
 	}
 }
 
@@ -267,7 +267,7 @@ func (k *keyInspector) warnOfUnknownTier() {
 	if k.Type != "" {
 		reason = "no tier has the limit of its last check, " + k.policyLimit.withParams(k.override.text("applies")).describe()
 	}
-	text := "Its tier is unknown, because " + reason + ". These figures assume " + k.verdict.tier.String() + "."
+	text := "The key's tier is unknown, because " + reason + ". This report assumes " + k.verdict.tier.String() + "."
 	if denying := k.verdict.deniedBy; len(denying) > 0 && len(denying) < len(k.tiers) && k.typedTier == "" {
 		var names []string
 		for _, t := range denying {
