@@ -25,23 +25,23 @@ type options struct {
 	rounds                    int      // 0 uses each table's default
 	duration                  time.Duration
 	settleTime                time.Duration // time to wait before reading memory use
-	fills                     []int64       // key counts at which memory use is read
+	keyCounts                 []int64       // key counts at which memory use is read
 	out                       string        // directory for the page and its charts; if empty, results are only printed
 }
 
 // benchRun is a comparison in progress.
 type benchRun struct {
 	options
-	dir        string             // parent of the servers' data directories
-	cloudDir   string             // like dir, for servers in the cloud profile
-	kept       map[string]*server // servers reused until the current table is done, by subject name
-	peer       peer
-	ratioLabel string // heading for ratio columns, such as "stint ÷ Redis"
-	report     report
+	dir           string             // parent of the servers' data directories
+	cloudDir      string             // like dir, for servers in the cloud profile
+	reusedServers map[string]*server // servers reused until the current table is done, by subject name
+	peer          peer
+	ratioLabel    string // heading for ratio columns, such as "stint ÷ Redis"
+	report        report
 }
 
 func parseOptions(args []string) (options, error) {
-	o := options{settleTime: 3 * time.Second, fills: []int64{1_000_000, 10_000_000}}
+	o := options{settleTime: 3 * time.Second, keyCounts: []int64{1_000_000, 10_000_000}}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&o.server, "peer", "redis-server", "the redis-server or valkey-server `program` to compare with")
 	f.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of a peer")
@@ -77,7 +77,7 @@ func parseOptions(args []string) (options, error) {
 	}
 	const shortest = 100 * time.Millisecond
 	if *short {
-		o.rounds, o.duration, o.settleTime, o.fills = cmp.Or(o.rounds, 1), shortest, shortest, []int64{20_000, 100_000}
+		o.rounds, o.duration, o.settleTime, o.keyCounts = cmp.Or(o.rounds, 1), shortest, shortest, []int64{20_000, 100_000}
 	}
 	standard := whole
 	f.Visit(func(f *flag.Flag) { standard = standard && (f.Name == "peer" || f.Name == "out" || f.Name == "only") })
@@ -198,10 +198,10 @@ func (r *benchRun) measureAndPublish(ctx context.Context, parts []tablePlan) err
 	var failed, errPublish error
 	for _, p := range parts {
 		err := p.runRounds(ctx, cmp.Or(r.rounds, p.rounds))
-		for _, s := range r.kept {
+		for _, s := range r.reusedServers {
 			s.kill()
 		}
-		clear(r.kept)
+		clear(r.reusedServers)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -258,16 +258,16 @@ func (r *benchRun) withServers(ctx context.Context, s deployment, f func(*server
 // reuseOrStartServers returns servers that stay up for all rounds of a table, and starts them on first use. It is
 // for subjects whose warm-up is too slow to repeat.
 func (r *benchRun) reuseOrStartServers(ctx context.Context, s subject, warmUp func(*server) error) (*server, error) {
-	if on := r.kept[s.name]; on != nil {
+	if on := r.reusedServers[s.name]; on != nil {
 		return on, nil
 	}
 	on, err := startServers(ctx, r.dataDir(s.deployment), s.deployment)
 	if err != nil {
 		return nil, err
 	}
-	if r.kept == nil {
-		r.kept = map[string]*server{}
+	if r.reusedServers == nil {
+		r.reusedServers = map[string]*server{}
 	}
-	r.kept[s.name] = on
+	r.reusedServers[s.name] = on
 	return on, warmUp(on)
 }

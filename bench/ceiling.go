@@ -36,7 +36,7 @@ func (r *benchRun) planCeiling(p program) tablePlan {
 	part := tablePlan{table: r.report.getOrAddTable(ceilingTable), rounds: 3}
 	// Both shapes have the same number of requests in flight, so their log entries can be equally large.
 	for _, shape := range []loadShape{{conns: 16 * conns, depth: 1}, {conns: conns, depth: 16}} {
-		for _, q := range []requestPair{throttleCheck, packagesCheck} {
+		for _, q := range []requestPair{throttleCheck, clientLibraryCheck} {
 			// Go samples 100 times a second. With less than 3 seconds, the shortest stage could get no sample.
 			j := job{request: q.stint, loadShape: shape, keys: manyKeys, duration: max(3*time.Second, 15*r.duration)}
 			row := shape.rowName(q.name)
@@ -52,7 +52,7 @@ func (r *benchRun) planCeiling(p program) tablePlan {
 }
 
 func (r *benchRun) measureCeiling(ctx context.Context, t *table, row string, on *server, j job) error {
-	if _, err := load.Run(ctx, load.Config{Addr: on.addr(), Command: j.command, Conns: 8, Pipeline: 256, Keys: j.keys}); err != nil {
+	if _, err := load.Run(ctx, load.Config{Addr: on.leaderAddr(), Command: j.command, Conns: 8, Pipeline: 256, Keys: j.keys}); err != nil {
 		return fmt.Errorf("create the keys: %w", err)
 	}
 	var samples *profile.Profile

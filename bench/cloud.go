@@ -30,10 +30,10 @@ var slowSyncs = []string{"strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", os.
 // listens on the otherwise unused second half of the addresses, and forwards each to the matching address in the
 // first half.
 func (s deployment) withCloudLatency() deployment {
-	near, n := s.args, s.nodes
+	baseArgs, n := s.args, s.nodes
 	s.cloud = true
 	s.args = func(i int, addrs []string) []string {
-		args, proxied := near(i, addrs), addrs[2*n:4*n]
+		args, proxied := baseArgs(i, addrs), addrs[2*n:4*n]
 		if at := slices.Index(args, "--join"); at >= 0 {
 			args[at+1] = strings.Join(proxied[n:], ",")
 			args = append(args, "--raft-advertise", proxied[n+i])
@@ -99,9 +99,9 @@ func (r *benchRun) verifySlowSyncs(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = r.cloudDir
 	text, err := cmd.CombinedOutput() // includes stderr, to catch strace's warning that it cannot use seccomp and would stop at every call
-	took, unread := time.ParseDuration(string(text))
+	took, parseErr := time.ParseDuration(string(text))
 	switch {
-	case err != nil || unread != nil:
+	case err != nil || parseErr != nil:
 		return fmt.Errorf("cannot delay fsync (requires strace 5.3 or later, ptrace and seccomp): %s: %v, output: %s", commandLine(args), cmd.ProcessState, text)
 	case took < cloudSync:
 		return fmt.Errorf("fsync under strace took %v, less than the injected delay of %v", took, cloudSync)
@@ -118,6 +118,6 @@ func (r *benchRun) planCloud(p program) tablePlan {
 	return r.planRequestTable("cloud", 5, fewKeys, 3*r.duration, []loadShape{openLoopShape(3000), pipelinedShapes(1)[0]}, []subject{
 		{name: stintThrottle, deployment: p.newDeployment("strict", 3).withCloudLatency(), request: allowed},
 		limiter,
-		{name: floorName, deployment: floor.withCloudLatency(), request: allowed},
+		{name: floorName, deployment: noOpBaseline.withCloudLatency(), request: allowed},
 	})
 }

@@ -13,7 +13,7 @@ func TestEveryHopInTheCloudPassesTheProxy(t *testing.T) {
 		commandLine(nodes.proxyCommand(shownAddrs)): {"proxy :7007 :7001 :7008 :7002 :7009 :7003 :7010 :7004 :7011 :7005 :7012 :7006"},
 		commandLine(nodes.args(1, shownAddrs)):      {"delay_enter=2000 stint ", "--raft-addr :7005", "--raft-advertise :7011", "--join :7010,:7011,:7012"},
 		commandLine(replicated.args(1, shownAddrs)): {"delay_enter=2000 redis-server ", "--replicaof 127.0.0.1 7007"},
-		on.addr(): {":7009"},
+		on.leaderAddr(): {":7009"},
 	} {
 		for _, part := range want {
 			if !strings.Contains(strings.ReplaceAll(got, "127.0.0.1:", ":"), part) {

@@ -28,14 +28,14 @@ func (s deployment) withPprof() deployment {
 // profileCPU records a CPU profile for d, rounded down to whole seconds (at least one). The node must serve pprof;
 // see withPprof.
 func (p *process) profileCPU(ctx context.Context, d time.Duration) (*profile.Profile, error) {
-	data, err := fetch(ctx, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", p.flagValue("--pprof-addr"), max(1, d/time.Second)))
+	data, err := httpGet(ctx, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", p.flagValue("--pprof-addr"), max(1, d/time.Second)))
 	if err != nil {
 		return nil, err
 	}
 	return profile.ParseData(data)
 }
 
-func fetch(ctx context.Context, url string) ([]byte, error) {
+func httpGet(ctx context.Context, url string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err

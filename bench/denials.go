@@ -46,12 +46,12 @@ func measureDenials(ctx context.Context, r *benchRun, t *table, s subject) error
 				return fmt.Errorf("create the keys: %w", err)
 			}
 		}
-		for _, way := range []struct{ row, addr string }{{s.name, on.addr()}, {s.name + noProxySuffix, on.nodes[0].addr}} {
+		for _, way := range []struct{ row, addr string }{{s.name, on.leaderAddr()}, {s.name + noProxySuffix, on.nodes[0].addr}} {
 			beside := func(j job) (denials, allowed jobResult, err error) {
 				var both sync.WaitGroup
 				var other error
 				both.Go(func() {
-					allowed, other = job{request: throttle, loadShape: openLoopShape(1000), keys: keys, round: t.round, duration: j.duration}.runBuiltInGenerator(ctx, on.addr())
+					allowed, other = job{request: throttle, loadShape: openLoopShape(1000), keys: keys, round: t.round, duration: j.duration}.runBuiltInGenerator(ctx, on.leaderAddr())
 				})
 				denials, err = j.runBuiltInGenerator(ctx, way.addr)
 				both.Wait()

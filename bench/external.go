@@ -64,17 +64,17 @@ func (t *table) addGoBenchmarkOutput(text, benchmark string, columns map[string]
 // Markdown table and an optional "Versions:" line.
 func (r *benchRun) planExternalTable(name string, command ...string) tablePlan {
 	return r.planStepPerSubject(name, 1, func(ctx context.Context, r *benchRun, t *table, _ subject) error {
-		if t.printed != "" { // run only once, even if -rounds is higher
+		if t.externalMarkdown != "" { // run only once, even if -rounds is higher
 			return nil
 		}
 		t.commands = []string{strings.ReplaceAll(strings.Join(command, " "), r.peer.server, filepath.Base(r.peer.server))}
 		text, err := r.runCommand(ctx, ".", command)
 		for line := range strings.Lines(text) {
 			if strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "Versions: ") {
-				t.printed += strings.Replace(line, "Versions: ", "\nVersions: ", 1)
+				t.externalMarkdown += strings.Replace(line, "Versions: ", "\nVersions: ", 1)
 			}
 		}
-		if err == nil && t.printed == "" {
+		if err == nil && t.externalMarkdown == "" {
 			err = errors.New("the command's output contains no Markdown table:\n" + text)
 		}
 		return err

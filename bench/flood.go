@@ -85,10 +85,10 @@ func (r floodRun) measure(ctx context.Context, t *table, row string, on *server,
 		}
 		undecided += numericField(info, "failed_decisions_open")
 	}
-	slices.Sort(seen.trips)
+	slices.Sort(seen.latencies)
 	t.add(row, "flood, 1,000 requests/s", m.Rate()/1000)
-	t.add(row, "quiet p99, ms", 1000*seen.trips[len(seen.trips)*99/100].Seconds())
-	t.add(row, "quiet, longest, ms", 1000*seen.trips[len(seen.trips)-1].Seconds())
+	t.add(row, "quiet p99, ms", 1000*seen.latencies[len(seen.latencies)*99/100].Seconds())
+	t.add(row, "quiet, longest, ms", 1000*seen.latencies[len(seen.latencies)-1].Seconds())
 	t.add(row, "quiet, not denied", float64(seen.notDenied))
 	t.add(row, "decided by the failure mode", undecided)
 	return nil
@@ -106,7 +106,7 @@ func throttleExhaustedKey(do func(string, ...any) (any, error)) (denied bool, er
 }
 
 type quietResult struct {
-	trips     []time.Duration
+	latencies []time.Duration
 	notDenied int // requests that were allowed or failed
 	err       error
 }
@@ -129,7 +129,7 @@ func runQuietClient(ctx context.Context, p *process) (r quietResult) {
 			took := time.Since(begun)
 			mu.Lock()
 			defer mu.Unlock()
-			r.trips = append(r.trips, took)
+			r.latencies = append(r.latencies, took)
 			if !denied {
 				r.notDenied++
 			}

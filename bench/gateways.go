@@ -163,14 +163,14 @@ func (r *gatewayRun) startGatewayStack(ctx context.Context, stint program, gatew
 		p.stint.kill()
 		return p, err
 	}
-	if err = warmUp(ctx, p.gateway.addr, true); err != nil {
+	if err = warmUpHTTP(ctx, p.gateway.addr, true); err != nil {
 		p.kill()
 	}
 	return p, err
 }
 
-// warmUp calls sendHTTPLoad until at least warmUpRequests have been sent.
-func warmUp(ctx context.Context, addr string, limited bool) (err error) {
+// warmUpHTTP calls sendHTTPLoad until at least warmUpRequests have been sent.
+func warmUpHTTP(ctx context.Context, addr string, limited bool) (err error) {
 	for sent, n := 0, 0; sent < warmUpRequests && err == nil; sent += n {
 		n, err = sendHTTPLoad(ctx, addr, time.Second, limited)
 	}

@@ -22,8 +22,8 @@ func helperCommand(args ...string) []string {
 	return append([]string{self, "helper"}, args...)
 }
 
-// floor is the baseline: a server that replies without doing any work.
-var floor = deployment{nodes: 1, args: func(i int, addrs []string) []string { return helperCommand("floor", addrs[i]) }}
+// noOpBaseline is the baseline: a server that replies without doing any work.
+var noOpBaseline = deployment{nodes: 1, args: func(i int, addrs []string) []string { return helperCommand("floor", addrs[i]) }}
 
 // runHelper is the entry point of a process started with helperCommand.
 func runHelper(ctx context.Context, args []string) error {

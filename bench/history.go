@@ -47,7 +47,7 @@ func (r *benchRun) planHistory(p program) tablePlan {
 		subject{name: "three nodes", deployment: p.newDeployment("strict", 3)})
 }
 
-func (h historyRun) customerCount() int64 { return h.fills[0] / 200 } // 5,000 in a standard run
+func (h historyRun) customerCount() int64 { return h.keyCounts[0] / 200 } // 5,000 in a standard run
 
 // diskUse holds the disk statistics of one load.
 type diskUse struct {
@@ -124,7 +124,7 @@ func (h historyRun) measureSteadyLoad(ctx context.Context, on *server, maxDurati
 	if err != nil {
 		return use, err
 	}
-	c := load.Config{Addr: on.addr(), Command: "LIMIT daily u:# 1", Conns: conns, Pipeline: 1, Keys: h.customerCount(), Rate: historyRate, Duration: 5 * h.flushCycle()}
+	c := load.Config{Addr: on.leaderAddr(), Command: "LIMIT daily u:# 1", Conns: conns, Pipeline: 1, Keys: h.customerCount(), Rate: historyRate, Duration: 5 * h.flushCycle()}
 	var requests int64
 	var elapsed time.Duration
 	for ; elapsed < 6*c.Duration || (use.rewrites == 0 && elapsed < maxDuration); c.Seed++ {

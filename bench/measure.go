@@ -116,9 +116,9 @@ func (r *benchRun) runJob(ctx context.Context, on *server, j job) (o jobResult, 
 		return o, 0, err
 	}
 	if j.counter == "" {
-		o, err = j.runBuiltInGenerator(ctx, on.addr())
+		o, err = j.runBuiltInGenerator(ctx, on.leaderAddr())
 	} else {
-		o, err = j.runRedisBenchmark(ctx, r.peer.benchmark, on.addr())
+		o, err = j.runRedisBenchmark(ctx, r.peer.benchmark, on.leaderAddr())
 	}
 	if err != nil {
 		return o, 0, err

@@ -22,7 +22,7 @@ func (r *benchRun) planMemory(p program) tablePlan {
 }
 
 func (o options) startupRowName() string {
-	return "seconds to start, " + formatNumber(float64(o.fills[len(o.fills)-1])) + " keys"
+	return "seconds to start, " + formatNumber(float64(o.keyCounts[len(o.keyCounts)-1])) + " keys"
 }
 
 // measureMemory measures the memory per connection and per key, each on a fresh server.
@@ -70,7 +70,7 @@ func measureKeyMemory(ctx context.Context, r *benchRun, t *table, s subject, on 
 	if err != nil {
 		return err
 	}
-	for _, n := range r.fills {
+	for _, n := range r.keyCounts {
 		// Deep pipelines leave the most garbage behind.
 		if _, err := load.Run(ctx, load.Config{Addr: p.addr, Command: s.command, Conns: 4, Pipeline: 2000, Keys: n}); err != nil {
 			return err
@@ -91,7 +91,7 @@ func measureKeyMemory(ctx context.Context, r *benchRun, t *table, s subject, on 
 			return nil // skip the larger fill, which is slow and only needed for the restart
 		}
 	}
-	n := r.fills[len(r.fills)-1]
+	n := r.keyCounts[len(r.keyCounts)-1]
 	p.signalAndWait(syscall.SIGTERM)
 	begin := time.Now()
 	if p, err = startProcess(ctx, p.dir, p.addr, p.args); err != nil {

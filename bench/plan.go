@@ -67,7 +67,7 @@ func (r *benchRun) planPublished(p program) []tablePlan {
 func (r *benchRun) planExtras(p program) []tablePlan {
 	stint := p.newDeployment("none", 1)
 	redis := r.peer.newDeployment("", 1)
-	shards := shardRun{r, p, max(r.fills[0], 200_000)} // with fewer keys, a rebalance ends too quickly to measure
+	shards := shardRun{r, p, max(r.keyCounts[0], 200_000)} // with fewer keys, a rebalance ends too quickly to measure
 	pairs := func(list []requestPair) (subjects []subject) {
 		for _, q := range list {
 			subjects = append(subjects, subject{name: q.name + ", stint", deployment: stint, request: q.stint})
@@ -107,7 +107,7 @@ func (r *benchRun) planResults(p program) tablePlan {
 		{name: r.peer.name + " INCR", deployment: redis, request: incr, versus: stintThrottle},
 	}
 	subjects = append(subjects, r.peerLimiterSubjects("", redis, stintThrottle)...)
-	subjects = append(subjects, subject{name: floorName, deployment: floor, request: throttle})
+	subjects = append(subjects, subject{name: floorName, deployment: noOpBaseline, request: throttle})
 	return r.planRequestTable("results", 15, manyKeys, r.duration, pipelinedShapes(1, 16), subjects)
 }
 
@@ -145,7 +145,7 @@ func (r *benchRun) planDurability(p program) tablePlan {
 func (r *benchRun) planCluster(p program) tablePlan {
 	nodes := p.newDeployment("strict", 3)
 	subjects := []subject{
-		{name: "stint CHECK", deployment: nodes, request: packagesCheck.stint},
+		{name: "stint CHECK", deployment: nodes, request: clientLibraryCheck.stint},
 		{name: stintThrottle, deployment: nodes, request: throttleCheck.stint},
 	}
 	shapes := append([]loadShape{{conns: 1, depth: 1}}, pipelinedShapes(1, 16)...)
@@ -204,7 +204,7 @@ func (r *benchRun) planCommitComparison(old, p program) []tablePlan {
 		r.planRequestTable("durability", 5, manyKeys, 3*r.duration, pipelinedShapes(1, 16), both("strict", 3,
 			requestPair{name: "three nodes", stint: allowed},
 			requestPair{name: "three nodes denied", stint: deniedThrottle},
-			requestPair{name: "three nodes CHECK", stint: packagesCheck.stint})),
+			requestPair{name: "three nodes CHECK", stint: clientLibraryCheck.stint})),
 		r.planWorstCaseTable("failover", 7, measureFailover, both("strict", 3, requestPair{name: "three nodes"})...),
 		r.planRequestTable("commands", 10, fewKeys, r.duration, pipelinedShapes(16), both("none", 1, commands...)),
 		r.planRequestTable("limiters", 5, fewKeys, r.duration, pipelinedShapes(16), both("none", 1, libraries...)),

@@ -157,7 +157,7 @@ func TestSlidingLogsKeepTheirSize(t *testing.T) {
 			t.Errorf("%s: %v", way.name, err)
 		}
 	}
-	for i, wrong := range []string{"ZCARD sliding:#", "ZADD sliding:# NOW NOW", slide + " ; GET sliding:#"} {
+	for i, wrong := range []string{"ZCARD sliding:#", "ZADD sliding:# NOW NOW", slideWindowCommands + " ; GET sliding:#"} {
 		if _, err := measureSortedSetCPU(on, wrong, 20+i, 0); err == nil {
 			t.Errorf("%s passes as a sliding log", wrong)
 		}

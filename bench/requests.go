@@ -107,14 +107,14 @@ const requestID = " ID request-id%" + receiptTTL
 const receiptTTL = " TTL 3000ms"
 
 var (
-	packagesCheck = requestPair{name: "CHECK", stint: request{command: "CHECK p1 u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1}}
-	throttleCheck = requestPair{name: "THROTTLE", stint: request{command: throttle.command, decisions: 1}}
+	clientLibraryCheck = requestPair{name: "CHECK", stint: request{command: "CHECK p1 u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1}}
+	throttleCheck      = requestPair{name: "THROTTLE", stint: request{command: throttle.command, decisions: 1}}
 )
 
 // checks lists the requests that the client packages send, and THROTTLE as the cheapest baseline. The policy
 // "single" denies, because the warm-up empties its buckets.
 var checks = []requestPair{
-	packagesCheck,
+	clientLibraryCheck,
 	{name: "CHECK denied", stint: request{command: "CHECK single u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1, wantDenied: true}},
 	{name: "CHECK of 2", stint: request{command: "CHECK p1 u:# 1 monthly u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 2}},
 	throttleCheck,

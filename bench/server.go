@@ -57,9 +57,9 @@ func (p program) newDeployment(durability string, nodes int, flags ...string) de
 // withDefaultDecisionTimeout returns a copy of s that uses stint's default --decision-timeout, which bounds a
 // client's wait during a failover.
 func (s deployment) withDefaultDecisionTimeout() deployment {
-	patient := s.args
+	baseArgs := s.args
 	s.args = func(i int, addrs []string) []string {
-		args := patient(i, addrs)
+		args := baseArgs(i, addrs)
 		at := slices.Index(args, "--decision-timeout")
 		return slices.Delete(args, at, at+2)
 	}
@@ -111,8 +111,8 @@ type server struct {
 	proxy *process   // the delaying proxy; nil outside the cloud profile
 }
 
-// addr is where clients reach the leader.
-func (s *server) addr() string {
+// leaderAddr is where clients reach the leader.
+func (s *server) leaderAddr() string {
 	if s.cloud {
 		return s.addrs[2*len(s.nodes)+slices.Index(s.addrs, s.nodes[0].addr)]
 	}

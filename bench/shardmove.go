@@ -73,10 +73,10 @@ func (r *shardRun) planRebalance() tablePlan {
 }
 
 const (
-	// One in every watchEvery moving slots gets a keyProbe. Only watchAhead probes run at a time, because all of
+	// One in every probeSlotInterval moving slots gets a keyProbe. Only probeLookahead probes run at a time, because all of
 	// them together would exceed the main load.
-	watchEvery = 64
-	watchAhead = 8
+	probeSlotInterval = 64
+	probeLookahead    = 8
 )
 
 // measureMovePauses returns how long each probed key was unavailable during a rebalance, in ms. A probe requests
@@ -90,52 +90,52 @@ func measureMovePauses(ctx context.Context, set shardSet) (pauses series, err er
 		return nil, err
 	}
 	defer c.Close()
-	var watches []*keyProbe
-	for n := slotCount/2 + watchEvery/2; n < slotCount; n += watchEvery {
+	var probes []*keyProbe
+	for n := slotCount/2 + probeSlotInterval/2; n < slotCount; n += probeSlotInterval {
 		w := &keyProbe{slot: uint16(n)}
 		for slotOf("k:#", w.key) != w.slot {
 			w.key++
 		}
-		watches = append(watches, w)
+		probes = append(probes, w)
 	}
 	var all sync.WaitGroup
 	var owners slotMap
-	for started, sealed := 0, 0; sealed < len(watches) && err == nil; {
+	for started, sealed := 0, 0; sealed < len(probes) && err == nil; {
 		last := ctx.Err() != nil
-		for ; started < min(sealed+watchAhead, len(watches)); started++ {
-			w := watches[started]
+		for ; started < min(sealed+probeLookahead, len(probes)); started++ {
+			w := probes[started]
 			all.Go(func() { w.err = w.run(source) })
 		}
 		var answered []*keyProbe // probes that got a reply before the slot map is read below
-		for _, w := range watches[sealed:started] {
-			if w.answered.Load() {
+		for _, w := range probes[sealed:started] {
+			if w.gotReply.Load() {
 				answered = append(answered, w)
 			}
 		}
 		err = owners.readClusterSlots(c, set.nodes())
 		for _, w := range answered {
-			w.inTime = w.inTime || owners[w.slot] == source
+			w.repliedBeforeSeal = w.repliedBeforeSeal || owners[w.slot] == source
 		}
-		for ; sealed < started && owners[watches[sealed].slot] != source; sealed++ {
-			watches[sealed].sealed.Store(true)
+		for ; sealed < started && owners[probes[sealed].slot] != source; sealed++ {
+			probes[sealed].sealed.Store(true)
 		}
 		_ = sleep(ctx, 50*time.Millisecond)
 		if last {
 			break
 		}
 	}
-	for _, w := range watches {
+	for _, w := range probes {
 		w.sealed.Store(true)
 	}
 	all.Wait()
-	for _, w := range watches {
+	for _, w := range probes {
 		err = cmp.Or(err, w.err)
-		if w.inTime && owners[w.slot] != source {
+		if w.repliedBeforeSeal && owners[w.slot] != source {
 			pauses = append(pauses, 1000*w.longest.Seconds())
 		}
 	}
-	if err == nil && len(pauses) < len(watches)/2 {
-		err = fmt.Errorf("the pause during the slot move was measured for only %d of %d probe keys", len(pauses), len(watches))
+	if err == nil && len(pauses) < len(probes)/2 {
+		err = fmt.Errorf("the pause during the slot move was measured for only %d of %d probe keys", len(pauses), len(probes))
 	}
 	slices.Sort(pauses)
 	return pauses, err
@@ -143,12 +143,12 @@ func measureMovePauses(ctx context.Context, set shardSet) (pauses series, err er
 
 // keyProbe is a client that repeatedly requests one key, and records the highest latency.
 type keyProbe struct {
-	slot             uint16
-	key              int64
-	answered, sealed atomic.Bool
-	inTime           bool // whether the probe got a reply before its slot was sealed
-	longest          time.Duration
-	err              error
+	slot              uint16
+	key               int64
+	gotReply, sealed  atomic.Bool
+	repliedBeforeSeal bool // whether the probe got a reply before its slot was sealed
+	longest           time.Duration
+	err               error
 }
 
 func (w *keyProbe) run(on *process) error {
@@ -167,7 +167,7 @@ func (w *keyProbe) run(on *process) error {
 			return err
 		}
 		w.longest = max(w.longest, time.Since(begun))
-		w.answered.Store(true)
+		w.gotReply.Store(true)
 	}
 	return nil
 }

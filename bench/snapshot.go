@@ -23,12 +23,12 @@ func (r *benchRun) planSnapshot(p program) tablePlan {
 }
 
 func measureSnapshot(ctx context.Context, r *benchRun, t *table, s subject) error {
-	keys := 2 * r.fills[0] // 2 million in a standard run
+	keys := 2 * r.keyCounts[0] // 2 million in a standard run
 	on, err := r.reuseOrStartServers(ctx, s, func(on *server) error { return on.fillForSnapshots(ctx, s.command, keys) })
 	if err != nil {
 		return err
 	}
-	c := load.Config{Addr: on.addr(), Command: s.command, Conns: conns, Pipeline: 1, Keys: keys, Rate: snapshotRate, Seed: uint64(t.round), Duration: 2 * r.flushCycle()}
+	c := load.Config{Addr: on.leaderAddr(), Command: s.command, Conns: conns, Pipeline: 1, Keys: keys, Rate: snapshotRate, Seed: uint64(t.round), Duration: 2 * r.flushCycle()}
 	want, err := on.countSnapshots()
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func measureSnapshot(ctx context.Context, r *benchRun, t *table, s subject) erro
 	case !slices.Equal(got, want):
 		return fmt.Errorf("the nodes have taken %v snapshots instead of %v", got, want)
 	case !on.isLeader(on.nodes[0]):
-		return fmt.Errorf("the node at %s is no longer the leader", on.addr())
+		return fmt.Errorf("the node at %s is no longer the leader", on.leaderAddr())
 	case during.Requests == 0 || during.Refused+without.Refused > 0:
 		return fmt.Errorf("expected at least one request during the snapshot and no denials, got %d requests and %d denials", during.Requests, during.Refused+without.Refused)
 	}
@@ -72,7 +72,7 @@ func measureSnapshot(ctx context.Context, r *benchRun, t *table, s subject) erro
 // fillForSnapshots creates the keys, and then has each node take two snapshots. Afterwards the log is too short to
 // trigger an automatic snapshot, and every measured snapshot has a full-size predecessor to delete.
 func (s *server) fillForSnapshots(ctx context.Context, command string, keys int64) error {
-	if _, err := load.Run(ctx, load.Config{Addr: s.addr(), Command: command, Conns: 4, Pipeline: 2000, Keys: keys}); err != nil {
+	if _, err := load.Run(ctx, load.Config{Addr: s.leaderAddr(), Command: command, Conns: 4, Pipeline: 2000, Keys: keys}); err != nil {
 		return fmt.Errorf("create the keys: %w", err)
 	}
 	for _, p := range slices.Repeat(s.nodes, 2) {

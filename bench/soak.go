@@ -37,14 +37,14 @@ var soakMix = []mixEntry{
 	{1, 1, 1, "PING"},
 }
 
-// sample holds a server's resource use at one point in time.
-type sample struct {
+// resourceSample holds a server's resource use at one point in time.
+type resourceSample struct {
 	resident, used, heap        float64 // bytes of the resident set, the key tables and the Go heap
 	goroutines, files, commands float64
 	faults                      float64 // sum of the server's failure counters in INFO
 }
 
-func (p *process) sampleResources() (s sample, err error) {
+func (p *process) sampleResources() (s resourceSample, err error) {
 	s.resident, _, err = p.residentBytes()
 	if err != nil {
 		return s, err
@@ -118,9 +118,9 @@ func runSoakTest(ctx context.Context, args []string) error {
 }
 
 // collectSamples takes and prints a sample at the given interval until ctx ends.
-func collectSamples(ctx context.Context, p *process, every time.Duration) ([]sample, error) {
+func collectSamples(ctx context.Context, p *process, every time.Duration) ([]resourceSample, error) {
 	fmt.Println("    time    RSS MB   used MB   heap MB  goroutines  files  commands")
-	var samples []sample
+	var samples []resourceSample
 	for begin := time.Now(); sleep(ctx, every) == nil; {
 		s, err := p.sampleResources()
 		if err != nil {
@@ -167,34 +167,34 @@ func churnConnections(ctx context.Context, addr string) (failed int64) {
 }
 
 // checkSoakResults prints the checks that passed, and returns the failed checks as an error.
-func checkSoakResults(before, after sample, samples []sample, failures int64) error {
-	var wrong []error
-	say := func(good bool, format string, args ...any) {
+func checkSoakResults(before, after resourceSample, samples []resourceSample, failures int64) error {
+	var failed []error
+	check := func(good bool, format string, args ...any) {
 		text := fmt.Sprintf(format, args...)
 		if good {
 			fmt.Println("good:", text)
 		} else {
-			wrong = append(wrong, errors.New(text))
+			failed = append(failed, errors.New(text))
 		}
 	}
 	// Memory grows until all keys exist, which takes at most half of the run. Compare the minimums of the last two
 	// quarters, because memory use fluctuates between garbage collections.
-	for name, of := range map[string]func(sample) float64{
-		"the resident set": func(s sample) float64 { return s.resident },
-		"memory of keys":   func(s sample) float64 { return s.used },
+	for name, of := range map[string]func(resourceSample) float64{
+		"the resident set": func(s resourceSample) float64 { return s.resident },
+		"memory of keys":   func(s resourceSample) float64 { return s.used },
 	} {
 		half, last := minOverSamples(samples[len(samples)/2:len(samples)*3/4], of), minOverSamples(samples[len(samples)*3/4:], of)
-		say(last-half <= max(0.015*half, 2<<20), "%s went from %.1f to %.1f MB in the second half", name, half/1e6, last/1e6)
+		check(last-half <= max(0.015*half, 2<<20), "%s went from %.1f to %.1f MB in the second half", name, half/1e6, last/1e6)
 	}
-	say(failures == 0, "%d client errors", failures)
-	say(after.faults == 0, "%.0f panics, failed flushes, and connections refused or cut off by the server", after.faults)
+	check(failures == 0, "%d client errors", failures)
+	check(after.faults == 0, "%.0f panics, failed flushes, and connections refused or cut off by the server", after.faults)
 	// Allow some slack: a flush may be running, or a connection closing, during either sample.
-	say(after.goroutines <= before.goroutines+2, "%.0f goroutines before the load, %.0f after it", before.goroutines, after.goroutines)
-	say(after.files <= before.files+4, "%.0f files before the load, %.0f after it", before.files, after.files)
-	return errors.Join(wrong...)
+	check(after.goroutines <= before.goroutines+2, "%.0f goroutines before the load, %.0f after it", before.goroutines, after.goroutines)
+	check(after.files <= before.files+4, "%.0f files before the load, %.0f after it", before.files, after.files)
+	return errors.Join(failed...)
 }
 
-func minOverSamples(samples []sample, of func(sample) float64) float64 {
+func minOverSamples(samples []resourceSample, of func(resourceSample) float64) float64 {
 	found := math.Inf(1)
 	for _, s := range samples {
 		found = min(found, of(s))

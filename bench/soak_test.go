@@ -6,31 +6,31 @@ import (
 )
 
 func TestVerdictsOfASoak(t *testing.T) {
-	for want, spoil := range map[string]func(samples []sample, after *sample) (failures int64){
-		"": func([]sample, *sample) int64 { return 0 },
-		"the resident set went from": func(samples []sample, _ *sample) int64 {
+	for want, spoil := range map[string]func(samples []resourceSample, after *resourceSample) (failures int64){
+		"": func([]resourceSample, *resourceSample) int64 { return 0 },
+		"the resident set went from": func(samples []resourceSample, _ *resourceSample) int64 {
 			for i := range samples {
 				samples[i].resident += 4e6 * float64(i)
 			}
 			return 0
 		},
-		"memory of keys went from": func(samples []sample, _ *sample) int64 {
+		"memory of keys went from": func(samples []resourceSample, _ *resourceSample) int64 {
 			for i := range samples {
 				samples[i].used += 2e6 * float64(i)
 			}
 			return 0
 		},
-		"1 client errors":           func([]sample, *sample) int64 { return 1 },
-		"1 panics":                  func(_ []sample, after *sample) int64 { after.faults++; return 0 },
-		"9 goroutines before":       func(_ []sample, after *sample) int64 { after.goroutines += 3; return 0 },
-		"12 files before the load,": func(_ []sample, after *sample) int64 { after.files += 5; return 0 },
+		"1 client errors":           func([]resourceSample, *resourceSample) int64 { return 1 },
+		"1 panics":                  func(_ []resourceSample, after *resourceSample) int64 { after.faults++; return 0 },
+		"9 goroutines before":       func(_ []resourceSample, after *resourceSample) int64 { after.goroutines += 3; return 0 },
+		"12 files before the load,": func(_ []resourceSample, after *resourceSample) int64 { after.files += 5; return 0 },
 	} {
 		// A server that warms up in the first half, to 500 MB.
-		var samples []sample
+		var samples []resourceSample
 		for i := range 20 {
-			samples = append(samples, sample{resident: min(250e6+25e6*float64(i), 500e6) + 1e6*float64(i%3), used: 300e6})
+			samples = append(samples, resourceSample{resident: min(250e6+25e6*float64(i), 500e6) + 1e6*float64(i%3), used: 300e6})
 		}
-		before := sample{goroutines: 9, files: 12}
+		before := resourceSample{goroutines: 9, files: 12}
 		after := before
 		err := checkSoakResults(before, after, samples, spoil(samples, &after))
 		if want == "" && err != nil {

@@ -10,15 +10,15 @@ import (
 
 // table holds the value of each cell in each round.
 type table struct {
-	name          string
-	rows, columns []string
-	values        map[cell]map[int]float64 // by round
-	ratios        []ratio
-	printed       string   // Markdown from an external command, used instead of values
-	notes         []string // why a row is missing
-	commands      []string // command lines that produced the table
-	finished      bool     // whether all rounds succeeded
-	round         int      // index of the current round
+	name             string
+	rows, columns    []string
+	values           map[cell]map[int]float64 // by round
+	ratios           []ratio
+	externalMarkdown string   // Markdown from an external command, used instead of values
+	notes            []string // why a row is missing
+	commands         []string // command lines that produced the table
+	finished         bool     // whether all rounds succeeded
+	round            int      // index of the current round
 
 	format    func(series) string // formats a cell; nil shows the median and quartiles
 	hiddenRow string              // row used for ratios but not shown, because another table has its results
@@ -146,7 +146,7 @@ func (t *table) renderMarkdown() string {
 			lines, rounds = append(lines, line), max(rounds, measured)
 		}
 	}
-	text := t.printed
+	text := t.externalMarkdown
 	if rounds > 0 {
 		text = formatMarkdownTable(append([]string{fmt.Sprintf("rounds: %d", rounds)}, columns...), lines)
 	}

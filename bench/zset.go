@@ -15,14 +15,14 @@ import (
 const (
 	smallSet, largeSet = 100, 100_000 // members
 
-	slide = "MULTI ; ZREMRANGEBYSCORE sliding:# -inf OLD ; ZADD sliding:# NOW NOW ; ZCARD sliding:# ; PEXPIRE sliding:# 3600000 ; EXEC"
+	slideWindowCommands = "MULTI ; ZREMRANGEBYSCORE sliding:# -inf OLD ; ZADD sliding:# NOW NOW ; ZCARD sliding:# ; PEXPIRE sliding:# 3600000 ; EXEC"
 )
 
 // slidingLogs lists the ways in which libraries keep a sliding log in a sorted set. The placeholders NOW and OLD
 // both advance by one per decision, so each decision removes one member and adds one.
 var slidingLogs = []struct{ name, commands string }{
-	{"WATCH", "WATCH sliding:# ; ZCARD sliding:# ; " + slide},
-	{"MULTI", slide},
+	{"WATCH", "WATCH sliding:# ; ZCARD sliding:# ; " + slideWindowCommands},
+	{"MULTI", slideWindowCommands},
 	{"Lua", evalSHAPrefix("sliding") + "OLD NOW"},
 }
 

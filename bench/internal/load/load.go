@@ -76,11 +76,11 @@ type ServerError struct{ Text string }
 func (e *ServerError) Error() string { return "the server replied with an error: " + e.Text }
 
 var (
-	errInvalidReply = errors.New("the server sent a malformed or unexpected RESP reply")
-	errTooLong      = errors.New("the server sent a reply longer than 64 KiB")
-	errClosed       = errors.New("the server closed the connection")
-	errTimeout      = errors.New("the server has not answered for 10 seconds")
-	errOutlast      = errors.New("the Config.During callback ran longer than Config.Duration")
+	errInvalidReply  = errors.New("the server sent a malformed or unexpected RESP reply")
+	errTooLong       = errors.New("the server sent a reply longer than 64 KiB")
+	errClosed        = errors.New("the server closed the connection")
+	errTimeout       = errors.New("the server has not answered for 10 seconds")
+	errDuringTooLong = errors.New("the Config.During callback ran longer than Config.Duration")
 )
 
 // Run generates the load that c describes. If ctx ends early, Run returns the partial result and ctx's error.

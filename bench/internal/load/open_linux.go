@@ -86,7 +86,7 @@ func (g *generator) runOpenLoopDuringEvent(ctx context.Context, start time.Time)
 		err := g.During()
 		end := time.Now()
 		if end.After(latest) {
-			end, err = latest, errors.Join(err, errOutlast)
+			end, err = latest, errors.Join(err, errDuringTooLong)
 		}
 		g.eventEnd <- end
 		result <- err

@@ -119,7 +119,7 @@ func TestLoadEndsWithItsEvent(t *testing.T) {
 	}
 	c.Duration = 1
 	c.During = func() error { return nil }
-	if _, err := Run(t.Context(), c); !errors.Is(err, errOutlast) {
+	if _, err := Run(t.Context(), c); !errors.Is(err, errDuringTooLong) {
 		t.Errorf("an event that is longer than the load: %v", err)
 	}
 }

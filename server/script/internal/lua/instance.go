@@ -12,15 +12,15 @@ func Settings(m *Machine) *any {
 	return s
 }
 
-// boundBytes is the memory charged for each function that NewInstance copies.
-const boundBytes = 256
+// instanceFunctionBytes is the memory charged for each function that NewInstance copies.
+const instanceFunctionBytes = 256
 
 // NewInstance returns a copy of a library with its own Settings.
 func NewInstance(m *Machine, library string) Value {
 	settings, t := new(any), m.NewTable(0, 0)
 	m.forEachPair(Libraries.globals[library], func(name, member Value) {
 		if f := member; f.Kind == KindFunction {
-			m.Take(boundBytes)
+			m.Take(instanceFunctionBytes)
 			m.Closures = append(m.Closures, Closure{Function: &Function{isVararg: true, Body: []Statement{func(m *Machine) Signal {
 				from := len(m.Stack)
 				m.Stack, m.instance = append(m.Stack, m.varargs...), settings

@@ -98,13 +98,13 @@ func SetUp(more ...Library) {
 	set(protection, "__index", function(Builtin{"__index", failUndefinedGlobal}))
 	m.Tables[all.Bits].meta = protection
 
-	l.keys, l.args = Value{KindTable, uint64(m.used)}, Value{KindTable, uint64(m.used + 1)}
+	l.keys, l.args = Value{KindTable, uint64(m.usedTables)}, Value{KindTable, uint64(m.usedTables + 1)}
 	global("KEYS", l.keys)
 	global("ARGV", l.args)
 	for i := range m.Tables {
 		m.Tables[i].readOnly = true
 	}
-	l.text, l.tables = m.Text, m.Tables[:m.used]
+	l.text, l.tables = m.Text, m.Tables[:m.usedTables]
 }
 
 // failUndefinedGlobal is the __index of _G: it throws the error for a global that does not exist.

@@ -15,17 +15,17 @@ const DefaultMemory = 64 << 20
 type Machine struct {
 	MaxMemory int // limit in bytes for strings, tables and functions; 0 means DefaultMemory
 
-	host  Host
-	steps int // steps left before the next call of Host.Continue
-	calls int // number of commands executed in this run
-	timed time.Time
-	Room  int // remaining memory budget, in bytes
+	host           Host
+	steps          int // steps left before the next call of Host.Continue
+	calls          int // number of commands executed in this run
+	lastTimeCharge time.Time
+	Room           int // remaining memory budget, in bytes
 
-	Text     []byte  // the bytes of all strings
-	Tables   []Table // only Tables[:used] are in use
-	used     int
-	Closures []Closure // functions that the script has made
-	Cells    []Value   // local variables that closures capture
+	Text       []byte  // the bytes of all strings
+	Tables     []Table // only Tables[:used] are in use
+	usedTables int
+	Closures   []Closure // functions that the script has made
+	Cells      []Value   // local variables that closures capture
 
 	// The running function's locals, upvalues and variable arguments.
 	frame   []Value
@@ -42,20 +42,20 @@ type Machine struct {
 
 	running uint64 // index in Libraries.Functions of the builtin called last
 
-	moving []node // scratch space for resizeTable
-	buffer []byte // see Borrow
-	args   [][]byte
-	digits []byte     // backing buffer for the formatted numbers in args
-	output []byte     // reply buffer for redis.call
-	proto  uint8      // version of RESP that redis.call reads
-	random *rand.Rand // set by math.randomseed; nil until then
+	rehashBuf []node // scratch space for resizeTable
+	buffer    []byte // see Borrow
+	args      [][]byte
+	digits    []byte     // backing buffer for the formatted numbers in args
+	output    []byte     // reply buffer for redis.call
+	proto     uint8      // version of RESP that redis.call reads
+	random    *rand.Rand // set by math.randomseed; nil until then
 
 	addressBase uint64 // see addressOf; 0 until first used in a run
 
 	settings any  // see Settings
 	instance *any // settings for the next library call; nil selects the settings field
 
-	grown int // bytes allocated for tables in all runs: the next run reuses them
+	tableCapacityBytes int // bytes allocated for tables in all runs: the next run reuses them
 }
 
 type Closure struct {
@@ -125,9 +125,9 @@ func (m *Machine) chargeCommandTime() {
 	}
 	now := time.Now()
 	if m.calls > timedCalls {
-		m.Work(int(now.Sub(m.timed) / stepTime))
+		m.Work(int(now.Sub(m.lastTimeCharge) / stepTime))
 	}
-	m.timed = now
+	m.lastTimeCharge = now
 }
 
 // Take charges bytes to the run's memory budget, and aborts the run with ErrMemory if the budget is exceeded.

@@ -21,14 +21,14 @@ func fixNaNSign(f, x, y float64) float64 {
 }
 
 func MathLibrary() Library {
-	one := func(name string, f func(float64) float64) Builtin {
+	unary := func(name string, f func(float64) float64) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)
 			m.Give(from, Number(fixNaNSign(f(x), x, 0)))
 		}}
 	}
 	// plus wraps a function whose domain error must be a positive NaN.
-	plus := func(name string, f func(float64) float64) Builtin {
+	positiveNaN := func(name string, f func(float64) float64) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)
 			if x == x {
@@ -40,14 +40,14 @@ func MathLibrary() Library {
 			m.Give(from, Number(x))
 		}}
 	}
-	two := func(name string, f func(x, y float64) float64) Builtin {
+	binary := func(name string, f func(x, y float64) float64) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x, y := m.FloatArgument(from, 0), m.FloatArgument(from, 1)
 			m.Give(from, Number(fixNaNSign(f(x, y), x, y)))
 		}}
 	}
 	// best builds math.max or math.min.
-	best := func(name string, better func(x, y float64) bool) Builtin {
+	extremum := func(name string, better func(x, y float64) bool) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)
 			for i := 1; i < len(m.Stack)-from; i++ {
@@ -62,10 +62,10 @@ func MathLibrary() Library {
 		Name: "math",
 		Functions: []Builtin{
 			{"abs", func(m *Machine, from int) { m.Give(from, Number(math.Abs(m.FloatArgument(from, 0)))) }},
-			plus("acos", math.Acos), plus("asin", math.Asin), one("atan", math.Atan), two("atan2", math.Atan2),
-			one("ceil", math.Ceil), one("cos", math.Cos), one("cosh", math.Cosh),
-			one("deg", func(x float64) float64 { return x / (math.Pi / 180) }),
-			one("exp", math.Exp), one("floor", math.Floor), two("fmod", math.Mod), two("mod", math.Mod),
+			positiveNaN("acos", math.Acos), positiveNaN("asin", math.Asin), unary("atan", math.Atan), binary("atan2", math.Atan2),
+			unary("ceil", math.Ceil), unary("cos", math.Cos), unary("cosh", math.Cosh),
+			unary("deg", func(x float64) float64 { return x / (math.Pi / 180) }),
+			unary("exp", math.Exp), unary("floor", math.Floor), binary("fmod", math.Mod), binary("mod", math.Mod),
 			{"frexp", func(m *Machine, from int) {
 				f, e := math.Frexp(m.FloatArgument(from, 0))
 				m.Give(from, Number(f), Number(float64(e)))
@@ -73,8 +73,8 @@ func MathLibrary() Library {
 			{"ldexp", func(m *Machine, from int) {
 				m.Give(from, Number(math.Ldexp(m.FloatArgument(from, 0), m.IntArgument(from, 1))))
 			}},
-			one("log", math.Log), plus("log10", math.Log10),
-			best("max", func(x, y float64) bool { return x > y }), best("min", func(x, y float64) bool { return x < y }),
+			unary("log", math.Log), positiveNaN("log10", math.Log10),
+			extremum("max", func(x, y float64) bool { return x > y }), extremum("min", func(x, y float64) bool { return x < y }),
 			{"modf", func(m *Machine, from int) {
 				whole, part := math.Modf(m.FloatArgument(from, 0))
 				if math.IsInf(whole, 0) {
@@ -82,13 +82,13 @@ func MathLibrary() Library {
 				}
 				m.Give(from, Number(whole), Number(part))
 			}},
-			two("pow", power), one("rad", func(x float64) float64 { return x * (math.Pi / 180) }),
+			binary("pow", power), unary("rad", func(x float64) float64 { return x * (math.Pi / 180) }),
 			{"random", mathRandom},
 			{"randomseed", func(m *Machine, from int) {
 				m.random = rand.New(rand.NewPCG(uint64(m.IntArgument(from, 0)), 0))
 				m.Give(from)
 			}},
-			one("sin", math.Sin), one("sinh", math.Sinh), one("sqrt", math.Sqrt), one("tan", math.Tan), one("tanh", math.Tanh),
+			unary("sin", math.Sin), unary("sinh", math.Sinh), unary("sqrt", math.Sqrt), unary("tan", math.Tan), unary("tanh", math.Tanh),
 		},
 		Constants: []Constant{{"pi", math.Pi}, {"huge", math.Inf(1)}},
 	}

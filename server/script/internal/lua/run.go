@@ -24,7 +24,7 @@ func (m *Machine) Run(s *Script, keys, args [][]byte, host Host, w *resp.Writer)
 		default:
 			panic(r)
 		}
-		if max(m.usedMemory(), m.grown, cap(m.Stack)*valueBytes, cap(m.buffer), cap(m.output)) > maxRetainedBytes {
+		if max(m.usedMemory(), m.tableCapacityBytes, cap(m.Stack)*valueBytes, cap(m.buffer), cap(m.output)) > maxRetainedBytes {
 			*m = Machine{MaxMemory: m.MaxMemory}
 		}
 		m.host = nil
@@ -48,7 +48,7 @@ func (m *Machine) reset(s *Script, host Host) {
 		m.chunks = [][]Value{make([]Value, 256)}
 	}
 	m.host, m.steps, m.calls, m.Room = host, 0, 0, m.MaxMemory
-	m.Text, m.used = append(m.Text[:len(Libraries.text)], s.consts...), len(Libraries.tables)
+	m.Text, m.usedTables = append(m.Text[:len(Libraries.text)], s.consts...), len(Libraries.tables)
 	clear(m.Closures) // stale closures would keep the code of earlier scripts alive
 	m.Closures, m.Cells, m.Stack = m.Closures[:0], m.Cells[:0], m.Stack[:0]
 	m.frame, m.Up, m.varargs, m.locals, m.chunk = nil, nil, nil, m.chunks[0], 0

@@ -32,27 +32,27 @@ const maxListBits = 26
 // NewTable creates a table with capacity for listSize array elements and hashSize other keys.
 func (m *Machine) NewTable(listSize, hashSize int) Value {
 	m.Take(tableBytes)
-	if m.used == len(m.Tables) {
+	if m.usedTables == len(m.Tables) {
 		m.Tables = append(m.Tables, Table{})
 	}
-	t := &m.Tables[m.used]
+	t := &m.Tables[m.usedTables]
 	t.meta, t.readOnly = Value{}, false
 	t.list, t.nodes = t.list[:0], t.nodes[:0]
-	m.used++
+	m.usedTables++
 	if listSize > 0 {
 		m.resizeList(t, listSize)
 	}
 	if hashSize > 0 {
 		m.resizeNodes(t, hashSize)
 	}
-	return Value{KindTable, uint64(m.used - 1)}
+	return Value{KindTable, uint64(m.usedTables - 1)}
 }
 
 // resizeList sets the length of the array part to n. New elements are nil.
 func (m *Machine) resizeList(t *Table, n int) {
 	m.Take((n - len(t.list)) * valueBytes)
 	if n > cap(t.list) {
-		m.grown += (n - cap(t.list)) * valueBytes
+		m.tableCapacityBytes += (n - cap(t.list)) * valueBytes
 		grown := make([]Value, n)
 		copy(grown, t.list)
 		t.list = grown
@@ -72,7 +72,7 @@ func (m *Machine) resizeNodes(t *Table, n int) {
 	}
 	m.Take((n - len(t.nodes)) * nodeBytes)
 	if n > cap(t.nodes) {
-		m.grown += (n - cap(t.nodes)) * nodeBytes
+		m.tableCapacityBytes += (n - cap(t.nodes)) * nodeBytes
 		t.nodes = make([]node, n)
 	} else {
 		t.nodes = t.nodes[:n]
@@ -301,8 +301,8 @@ func (m *Machine) rehash(t *Table, newKey Value) {
 
 // resizeTable resizes the array part and the hash part of t, and reinserts the displaced keys.
 func (m *Machine) resizeTable(t *Table, listSize, hashSize int) {
-	m.moving = append(m.moving[:0], t.nodes...)
-	moving := m.moving
+	m.rehashBuf = append(m.rehashBuf[:0], t.nodes...)
+	moving := m.rehashBuf
 	oldList := len(t.list)
 	if listSize > oldList {
 		m.resizeList(t, listSize)
