@@ -33,7 +33,7 @@ type options struct {
 type benchRun struct {
 	options
 	dir           string             // parent of the servers' data directories
-	cloudDir      string             // like dir, for servers in the cloud profile
+	cloudDir      string             // like dir, for servers with simulated cloud latency
 	reusedServers map[string]*server // servers reused until the current table is done, by subject name
 	peer          peer
 	ratioLabel    string // heading for ratio columns, such as "stint ÷ Redis"
@@ -118,7 +118,7 @@ func runComparison(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	// Not /tmp, which is often in memory, where fsync costs nothing.
+	// Avoid /tmp, which is often a tmpfs where fsync costs nothing.
 	r.dir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-")
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ func (r *benchRun) needsInstructionCounts() bool {
 	return len(trial.planCheckComparison(p, old).steps)+len(trial.planInstructionCounts(p, old).steps) > 0
 }
 
-// needsCloudProfile reports whether any selected row uses the cloud profile, which requires strace.
+// needsCloudProfile reports whether any selected row uses simulated cloud latency, which requires strace.
 func (r *benchRun) needsCloudProfile() bool {
 	trial := benchRun{options: r.options, peer: r.peer}
 	return len(trial.planCloud(program{}).steps)+len(trial.planDenials(program{}).steps) > 0

@@ -24,7 +24,7 @@ text{font:13px system-ui,-apple-system,"Segoe UI",sans-serif;fill:#1f2328}.head{
 %[5]s</svg>
 `
 
-// In pixels.
+// The vertical distance between bars and the length of an axis, in pixels.
 const barPitch, axisWidth = 22, 216
 
 // renderResultsChart draws throughput and CPU time without and with pipelining.

@@ -26,9 +26,9 @@ const (
 var slowSyncs = []string{"strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", os.DevNull, "-e", "trace=fsync,fdatasync,sigaltstack,set_robust_list",
 	"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_enter=%d", cloudSync.Microseconds())}
 
-// withCloudLatency returns a copy of s with delayed fsyncs and a delaying proxy in front of each port. The proxy
-// listens on the otherwise unused second half of the addresses, and forwards each to the matching address in the
-// first half.
+// withCloudLatency returns a copy of s with delayed fsyncs and a delaying proxy in front of each client and Raft
+// port. The proxy listens on the Redis Cluster and metrics addresses (see deployment.args), which such a deployment
+// does not otherwise use.
 func (s deployment) withCloudLatency() deployment {
 	baseArgs, n := s.args, s.nodes
 	s.cloud = true
@@ -46,7 +46,7 @@ func (s deployment) withCloudLatency() deployment {
 	return s
 }
 
-// proxyCommand returns the command line of the delaying proxy for the cloud profile.
+// proxyCommand returns the command line of the proxy that simulates cloud network latency.
 func (s deployment) proxyCommand(addrs []string) []string {
 	args := helperCommand("proxy")
 	for i, to := range addrs[:2*s.nodes] {
@@ -55,7 +55,7 @@ func (s deployment) proxyCommand(addrs []string) []string {
 	return args
 }
 
-// startProxy starts the delaying proxy for the cloud profile, in a new subdirectory of dir.
+// startProxy starts the proxy that simulates cloud network latency, in a new subdirectory of dir.
 func (s deployment) startProxy(ctx context.Context, dir string, addrs []string) (*process, error) {
 	own, err := os.MkdirTemp(dir, "proxy-")
 	if err != nil {

@@ -60,7 +60,7 @@ func countSamples(p *profile.Profile, functions ...string) (n int64) {
 			return l.Function.Name == name || (strings.HasSuffix(name, ".") && strings.HasPrefix(l.Function.Name, name))
 		})
 	}
-	matchesLocation := func(l *profile.Location) bool { return slices.ContainsFunc(l.Line, matchesLine) } // a line for each inlined call
+	matchesLocation := func(l *profile.Location) bool { return slices.ContainsFunc(l.Line, matchesLine) } // a location has one Line per inlined call
 	for _, s := range p.Sample {
 		if slices.ContainsFunc(s.Location, matchesLocation) {
 			n += s.Value[0]

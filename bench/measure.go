@@ -14,7 +14,7 @@ import (
 	"github.com/stint-dev/stint/bench/internal/load"
 )
 
-// The columns of a table of requests.
+// The columns of the tables that planRequestTable plans.
 const (
 	rateColumn = "requests/s"
 	p50Column  = "p50, ms"
@@ -60,7 +60,8 @@ func (r *benchRun) planRequestTable(name string, rounds int, keys int64, duratio
 	return p
 }
 
-// measureSubject runs one round of a subject's jobs. The first round calibrates them.
+// measureSubject runs one round of a subject's jobs. The first round also calibrates the request count of each
+// redis-benchmark job.
 func (r *benchRun) measureSubject(ctx context.Context, t *table, s subject, on *server, jobs []job) error {
 	addr := on.nodes[0].addr
 	if _, err := load.Run(ctx, load.Config{Addr: addr, Command: s.command, Trailer: s.trailer, Conns: 8, Pipeline: 256, Keys: jobs[0].keys}); err != nil {
@@ -158,7 +159,7 @@ func measureEngine(ctx context.Context, r *benchRun, t *table, p program) error 
 		return fmt.Errorf("%w\n%s", err, text)
 	}
 	for line := range strings.Lines(string(text)) {
-		// BenchmarkLimit/allowed  1000000  91.5 ns/op …
+		// A result line looks like "BenchmarkLimit/allowed 1000000 91.5 ns/op …".
 		fields := strings.Fields(line)
 		if len(fields) > 3 && fields[3] == "ns/op" {
 			ns, _ := strconv.ParseFloat(fields[2], 64)

@@ -62,8 +62,8 @@ func measureConnectionMemory(ctx context.Context, r *benchRun, t *table, name st
 	return err
 }
 
-// measureKeyMemory measures the memory per key at each size in r.fills. If the server is persistent, it also times
-// a restart with all keys.
+// measureKeyMemory measures the memory per key at each size in r.keyCounts. It then times a restart with all keys.
+// A server without persistence is measured only at the first size, and is not restarted.
 func measureKeyMemory(ctx context.Context, r *benchRun, t *table, s subject, on *server) error {
 	p := on.nodes[0]
 	before, _, err := p.residentBytes()
@@ -71,7 +71,7 @@ func measureKeyMemory(ctx context.Context, r *benchRun, t *table, s subject, on 
 		return err
 	}
 	for _, n := range r.keyCounts {
-		// Deep pipelines leave the most garbage behind.
+		// Use deep pipelines, the worst case for garbage left on the server's heap.
 		if _, err := load.Run(ctx, load.Config{Addr: p.addr, Command: s.command, Conns: 4, Pipeline: 2000, Keys: n}); err != nil {
 			return err
 		}

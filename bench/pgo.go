@@ -65,7 +65,7 @@ var (
 	}
 )
 
-// pgoRun records the parts of the profile, one after another.
+// pgoRun records the CPU profiles that writePGO merges.
 type pgoRun struct {
 	program
 	dir string

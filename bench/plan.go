@@ -137,7 +137,7 @@ func (r *benchRun) planDurability(p program) tablePlan {
 		r.peerLimiterSubjects(" everysec,", r.peer.newDeployment("everysec", 1), stintDefault),
 		[]subject{{name: stintStrict, deployment: p.newDeployment("strict", 1), request: throttle}},
 		r.peerLimiterSubjects(" always,", r.peer.newDeployment("always", 1), stintStrict))
-	// Longer runs, so that each includes the work that is done once a second.
+	// Triple the duration, so that each measurement includes the once-a-second flush to disk.
 	return r.planRequestTable("durability", 5, manyKeys, 3*r.duration, pipelinedShapes(1, 16), subjects)
 }
 

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The publishedDir page, relative to the repository's root.
+// The directory and file name of the published page, relative to the repository's root.
 const publishedDir, pageName = "docs", "benchmarks.md"
 
 var (

@@ -129,7 +129,8 @@ func quotaChecks(label, policy, prepare string) []requestPair {
 	}
 }
 
-// The warm-up uses the allowance of "prepaid", so that each counted request spends a unit of this grant.
+// topUp adds a grant to a key of the "prepaid" policy. The warm-up uses up the policy's own allowance, so each
+// measured request is charged to the grant.
 const topUp = "GRANT prepaid u:# 1000000 ID order"
 
 var (

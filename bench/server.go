@@ -108,10 +108,10 @@ type server struct {
 	deployment
 	nodes []*process // the leader first
 	addrs []string   // see deployment.args
-	proxy *process   // the delaying proxy; nil outside the cloud profile
+	proxy *process   // the delaying proxy; nil without simulated cloud latency
 }
 
-// leaderAddr is where clients reach the leader.
+// leaderAddr returns the address at which clients reach the leader, through the proxy if there is one.
 func (s *server) leaderAddr() string {
 	if s.cloud {
 		return s.addrs[2*len(s.nodes)+slices.Index(s.addrs, s.nodes[0].addr)]

@@ -73,8 +73,8 @@ func (r *shardRun) planRebalance() tablePlan {
 }
 
 const (
-	// One in every probeSlotInterval moving slots gets a keyProbe. Only probeLookahead probes run at a time, because all of
-	// them together would exceed the main load.
+	// One in every probeSlotInterval moving slots gets a keyProbe. Probes are started only for the next
+	// probeLookahead of those slots, because all probes together would exceed the main load.
 	probeSlotInterval = 64
 	probeLookahead    = 8
 )

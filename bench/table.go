@@ -12,7 +12,7 @@ import (
 type table struct {
 	name             string
 	rows, columns    []string
-	values           map[cell]map[int]float64 // by round
+	values           map[cell]map[int]float64 // each cell's values, keyed by round
 	ratios           []ratio
 	externalMarkdown string   // Markdown from an external command, used instead of values
 	notes            []string // why a row is missing

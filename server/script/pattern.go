@@ -278,7 +278,7 @@ func (p *matcher) inSet(c byte, at, end int) bool {
 	return !in
 }
 
-// inClass reports whether c is in a class such as %a. An upper case class means all other bytes.
+// inClass reports whether c is in a character class such as %a. An upper-case class, such as %A, is the complement.
 func inClass(c, class byte) bool {
 	letter := (c|0x20)-'a' < 26
 	in := false

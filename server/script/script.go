@@ -25,7 +25,7 @@ type (
 	Script  = lua.Script
 )
 
-// DefaultMemory is how much memory a run may use, in bytes, and how long a reply of Host.Call may be.
+// DefaultMemory is the default limit in bytes on the memory of a run, and on the size of a reply from Host.Call.
 const DefaultMemory = lua.DefaultMemory
 
 // Errors of Machine.Run.
@@ -40,7 +40,7 @@ func Compile(source []byte, resolve func(name []byte) int32) (*Script, error) {
 	return lua.Compile(source, resolve)
 }
 
-// Stop ends the run with ErrStopped. Host.Call may call it.
+// Stop aborts the running script, so that Machine.Run returns ErrStopped. It may be called from Host.Call.
 func Stop() { lua.Stop() }
 
 // SHA returns the hexadecimal SHA-1 digest of source, which identifies the script in EVALSHA.

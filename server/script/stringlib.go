@@ -179,7 +179,7 @@ var gmatchIterator = &lua.Function{Body: []lua.Statement{func(m *lua.Machine) lu
 	return lua.GoOn
 }}}
 
-// stringGsub is string.gsub.
+// stringGsub implements string.gsub.
 func stringGsub(m *lua.Machine, from int) {
 	s, pattern := m.StringArgument(from, 0), m.StringArgument(from, 1)
 	by := m.Result(from, 2)

@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-// structLibrary packs values as the fields of a C struct.
+// structLibrary returns the struct library, which packs and unpacks values in the layout of a C struct.
 func structLibrary() lua.Library {
 	return lua.Library{Name: "struct", Functions: []lua.Builtin{
 		{Name: "pack", Run: packStruct}, {Name: "unpack", Run: unpackStruct},
@@ -117,7 +117,7 @@ func (f *structFormat) reverseIfBigEndian(b []byte) {
 	}
 }
 
-// appendUint appends the bytes of an integer.
+// appendUint appends n in the current field's size and byte order.
 func (f *structFormat) appendUint(out []byte, n uint64) []byte {
 	begin := len(out)
 	for i := range f.size {

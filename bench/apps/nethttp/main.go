@@ -16,7 +16,7 @@ func main() {
 	body := map[string]int{"pid": os.Getpid()}
 	index := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(body) // wrk hangs up at the end of a load
+		_ = json.NewEncoder(w).Encode(body) // writes fail when wrk disconnects at the end of a run
 	})
 	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Args[1], limitRequests(index, os.Args[2])))
 }

@@ -1,6 +1,6 @@
 //go:build ignore
 
-// With any other build tag, go mod tidy would add redis_rate to go.mod.
+// The build tag must be "ignore". With any other tag, go mod tidy would add redis_rate to go.mod.
 
 package main
 

@@ -190,7 +190,8 @@ func (g *generator) sendNextPipeline(c *conn, due time.Time) (bool, error) {
 	if c.waiting == 0 {
 		return false, nil
 	}
-	// Only a connection's last pipeline can be short, so the trailer overwrites no request that is still needed.
+	// If the pipeline is partial, the trailer overwrites the unused encoded requests. That is safe, because only a
+	// connection's last pipeline can be partial.
 	c.out.bytes = append(c.out.bytes[:c.waiting*c.out.size], g.trailer.bytes...)
 	c.unsent, c.due = c.out.bytes, due
 	return true, c.flush()

@@ -68,7 +68,7 @@ func (p *poller) listen(l *net.TCPListener, accepted func(fd int) error) error {
 	})
 }
 
-// run handles events until ctx ends. The callback after runs at the end of each batch of events.
+// run handles events until ctx ends. It calls after() at the end of each batch of events.
 func (p *poller) run(ctx context.Context, after func() error) error {
 	var events [128]unix.EpollEvent
 	for ctx.Err() == nil {
@@ -90,7 +90,7 @@ func (p *poller) run(ctx context.Context, after func() error) error {
 	return nil
 }
 
-// socket is a connection of a poller.
+// socket is a non-blocking connection that a poller serves.
 type socket struct {
 	fd     int // -1 once it is closed
 	unsent []byte

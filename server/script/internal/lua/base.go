@@ -16,7 +16,7 @@ func baseFunctions() []Builtin {
 				m.Give(from, Number(float64(m.usedMemory())/1024))
 				return
 			}
-			m.Give(from, Number(0)) // there is nothing to collect
+			m.Give(from, Number(0)) // a no-op: the interpreter has no garbage collector
 		}},
 		{"error", builtinError},
 		{"gcinfo", func(m *Machine, from int) { m.Give(from, Number(float64(m.usedMemory()/1024))) }},

@@ -122,7 +122,7 @@ func failUndefinedGlobal(m *Machine, from int) {
 func (m *Machine) FailArg(i int, reason string) {
 	name := Libraries.Functions[m.running].Name
 	if m.At == nil {
-		name = "?" // not called by the script itself
+		name = "?" // the builtin was called from Go code, not directly by the script
 	}
 	i++
 	if m.At != nil && m.At.nameKind == "method" {

@@ -22,7 +22,7 @@ type Machine struct {
 	Room           int // remaining memory budget, in bytes
 
 	Text       []byte  // the bytes of all strings
-	Tables     []Table // only Tables[:used] are in use
+	Tables     []Table // only Tables[:usedTables] are in use
 	usedTables int
 	Closures   []Closure // functions that the script has made
 	Cells      []Value   // local variables that closures capture
@@ -55,7 +55,7 @@ type Machine struct {
 	settings any  // see Settings
 	instance *any // settings for the next library call; nil selects the settings field
 
-	tableCapacityBytes int // bytes allocated for tables in all runs: the next run reuses them
+	tableCapacityBytes int // bytes allocated for array and hash parts, summed over all runs; later runs reuse this capacity
 }
 
 type Closure struct {
@@ -76,7 +76,7 @@ const (
 	MaxNested = 200
 )
 
-// MaxStack is how many values a library function can receive or return.
+// MaxStack limits the number of values that library functions such as unpack and string.byte can return.
 const MaxStack = 8000
 
 // maxRetainedBytes is how much memory a machine keeps for the next run.
@@ -144,7 +144,7 @@ func (m *Machine) Bytes(s Value) []byte {
 	return m.Text[from : from+s.Bits&math.MaxUint32]
 }
 
-// NewString makes a string.
+// NewString copies s into a new Lua string.
 func (m *Machine) NewString(s []byte) Value {
 	begin := len(m.Text)
 	m.Write(s)

@@ -27,7 +27,7 @@ func MathLibrary() Library {
 			m.Give(from, Number(fixNaNSign(f(x), x, 0)))
 		}}
 	}
-	// plus wraps a function whose domain error must be a positive NaN.
+	// positiveNaN wraps a function that must return a positive NaN for an argument outside its domain.
 	positiveNaN := func(name string, f func(float64) float64) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)
@@ -46,7 +46,7 @@ func MathLibrary() Library {
 			m.Give(from, Number(fixNaNSign(f(x, y), x, y)))
 		}}
 	}
-	// best builds math.max or math.min.
+	// extremum builds math.max or math.min.
 	extremum := func(name string, better func(x, y float64) bool) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)

@@ -26,7 +26,7 @@ func (m *Machine) rawField(t *Table, name string) Value {
 	}
 }
 
-// metamethod is a field of a value's metatable, nil if there is none.
+// metamethod returns the field named event from v's metatable, or Lua's nil if there is none.
 func (m *Machine) metamethod(v Value, event string) Value {
 	switch v.Kind {
 	case KindTable:
@@ -210,7 +210,7 @@ func (m *Machine) equalWithMetamethod(a, b Value) bool {
 	return f.Kind != KindNil && m.Equal(f, m.metamethod(b, "__eq")) && m.CallBack(f, a, b).Truth()
 }
 
-// less is a < b.
+// less evaluates a < b, honouring __lt.
 func (m *Machine) less(a, b Value, at *errorSite) bool {
 	if a.Kind == b.Kind {
 		switch a.Kind {
@@ -228,7 +228,7 @@ func (m *Machine) less(a, b Value, at *errorSite) bool {
 	return false
 }
 
-// lessEqual is a <= b.
+// lessEqual evaluates a <= b, honouring __le and falling back to __lt.
 func (m *Machine) lessEqual(a, b Value, at *errorSite) bool {
 	if a.Kind == b.Kind {
 		switch a.Kind {

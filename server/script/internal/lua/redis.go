@@ -161,7 +161,7 @@ func (m *Machine) newErrorTable(line string) Value {
 	return m.newSingleFieldTable("err", m.NewString([]byte(line)))
 }
 
-// raiseRedisError throws an error as redis.call does: as a table.
+// raiseRedisError raises the table {err = line} as a Lua error, as redis.call does.
 func (m *Machine) raiseRedisError(line string) { panic(scriptError{m.newErrorTable(line)}) }
 
 // resolveAndRunCommand implements redis.call and redis.pcall when the command was not resolved at compile time.
@@ -285,7 +285,8 @@ func (r *replyReader) readValue() Value {
 	case '+':
 		return m.newSingleFieldTable("ok", m.NewString(r.readLine()))
 	case '-':
-		// ignore_error_stats_update marks the error as already counted in the error stats.
+		// Redis sets ignore_error_stats_update to mark an error as already counted in its stats. stint never reads
+		// the field, but scripts can see it.
 		t := m.NewTable(0, 2)
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("err")), m.NewString(r.readLine()))
 		m.Set(&m.Tables[t.Bits], m.NewString([]byte("ignore_error_stats_update")), Value{Kind: KindTrue})

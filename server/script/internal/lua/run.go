@@ -91,7 +91,7 @@ func (m *Machine) formatUncaughtError(s *Script, err Value) string {
 	return line
 }
 
-// maxReplyDepth is how deep the arrays of a reply may be nested: a table may contain itself.
+// maxReplyDepth limits the nesting of a reply, because a table may contain itself.
 const maxReplyDepth = 1000
 
 // writeReply writes a value as a reply.

@@ -1,5 +1,5 @@
-// Package lua compiles and runs scripts: the language itself, its tables and functions, and the library
-// redis. Package script explains how it works, and adds the other libraries.
+// Package lua compiles and runs Lua scripts. It implements the language and the base, table, math and redis
+// libraries. Package script describes the design, and adds the other libraries.
 package lua
 
 import (
@@ -28,9 +28,9 @@ type Host interface {
 
 // Errors returned by Run. A script cannot catch them, and the caller should roll back the script's writes.
 var (
-	// ErrStopped: the host did not let the script go on.
+	// ErrStopped means that the host stopped the script.
 	ErrStopped = errors.New("the script was stopped")
-	// ErrMemory: the script needed more than Machine.MaxMemory.
+	// ErrMemory means that the script exceeded Machine.MaxMemory.
 	ErrMemory = errors.New("the script needs too much memory")
 )
 
@@ -47,7 +47,7 @@ type Script struct {
 	Bytes int
 }
 
-// SHA is the script's name for EVALSHA: 40 hexadecimal digits.
+// SHA returns the script's SHA-1 digest for EVALSHA, as 40 hexadecimal digits.
 func (s *Script) SHA() string { return s.sha }
 
 // SHA returns the hexadecimal SHA-1 digest of source, which identifies the script in EVALSHA.
@@ -97,7 +97,7 @@ func (s *Script) parseShebang(text string) (rest string, err error) {
 	}
 	for _, word := range fields[1:] {
 		if strings.HasPrefix(word, "script_name=") {
-			continue // Upstash's label for its metrics
+			continue // ignore this option, with which Upstash labels its metrics
 		}
 		flags, ok := strings.CutPrefix(word, "flags=")
 		if !ok {

@@ -10,7 +10,7 @@ func (c *compiler) compileBlock(body []any) []Statement {
 	return out
 }
 
-// runBlock runs statements until one of them leaves the block.
+// runBlock runs statements in order, and stops early at a break or return.
 func (m *Machine) runBlock(body []Statement) Signal {
 	for _, s := range body {
 		if x := s(m); x != GoOn {

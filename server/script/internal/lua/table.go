@@ -15,7 +15,7 @@ type Table struct {
 }
 
 type node struct {
-	key, val Value // a key whose value is nil counts as missing, but keeps its place
+	key, val Value // a key whose value is nil counts as absent, but stays in its node
 	next     int32 // relative index of the next node in the collision chain; 0 ends the chain
 }
 

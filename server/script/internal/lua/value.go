@@ -12,7 +12,7 @@ const (
 	KindNumber   // Bits holds a float64
 	KindString   // Bits holds an offset into Machine.Text and a length, 32 bits each
 	KindTable    // Bits is an index into Machine.Tables
-	KindFunction // Bits is an index into Libraries.Functions followed by Machine.Closures
+	KindFunction // Bits indexes Libraries.Functions or, past its end, Machine.Closures
 	KindPointer  // userdata, used only for cjson.null
 
 	// kindCell marks the frame slot of a captured variable, and is never visible to scripts. Bits is the variable's

@@ -121,7 +121,7 @@ func NumberLength(s string) int {
 	return i
 }
 
-// parseHex is the value of hexadecimal digits, which may have a point and a binary exponent.
+// parseHex parses hexadecimal digits, with an optional fraction and binary exponent.
 func parseHex(sign, digits string) float64 {
 	if !strings.ContainsAny(digits, "pP") {
 		digits += "p0"
@@ -155,8 +155,8 @@ func AppendFloat(dst []byte, f float64, form byte, digits int) []byte {
 	return strconv.AppendFloat(dst, f, form, digits, 64)
 }
 
-// AppendArgument appends a number as an argument of redis.call: whole numbers up to ±2⁶² in
-// full, others with the fewest digits that read back as the same number.
+// AppendArgument formats f as an argument of redis.call. Integers up to ±2⁶² are written in full. Other numbers
+// use the shortest representation that round-trips.
 func AppendArgument(dst []byte, f float64) []byte {
 	if i := int64(f); float64(i) == f && math.Abs(f) <= 1<<62 {
 		return strconv.AppendInt(dst, i, 10)

@@ -2,7 +2,7 @@ package syntax
 
 import "fmt"
 
-// These limits match Lua's. They also bound the recursion of the parser and the compiler.
+// These limits match Lua's. maxNesting also bounds the parser's recursion.
 const (
 	maxNesting  = 200
 	maxLocals   = 200
@@ -131,7 +131,7 @@ type (
 	BreakStat struct{}
 )
 
-// parser reads statements and resolves names. Errors are panics of syntaxError.
+// parser builds the syntax tree and resolves names. It reports an error by panicking with a syntaxError.
 type parser struct {
 	lexer
 	scope *scope
@@ -163,7 +163,7 @@ func Parse(text, chunk string) (main *FunctionExpr, err error) {
 
 func (p *parser) failExpected(t Token) { p.fail("'"+t.String()+"' expected", p.tokenText()) }
 
-// accept skips a token if it is next.
+// accept consumes the current token if it is t, and reports whether it did.
 func (p *parser) accept(t Token) bool {
 	if p.token != t {
 		return false
