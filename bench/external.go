@@ -55,7 +55,7 @@ func (t *table) addGoBenchmarkOutput(text, benchmark string, columns map[string]
 		}
 	}
 	if !found {
-		return fmt.Errorf("the benchmark %s has printed no result:\n%s", benchmark, text)
+		return fmt.Errorf("found no results in the output of Go benchmark %s:\n%s", benchmark, text)
 	}
 	return nil
 }

@@ -148,7 +148,7 @@ func (h historyRun) measureSteadyLoad(ctx context.Context, on *server, maxDurati
 	}
 	switch {
 	case use.perRequest <= 0:
-		return use, errors.New("the kernel has counted no writes in /proc/PID/io")
+		return use, errors.New("cannot measure disk writes: wchar in /proc/PID/io grew no more than the servers' client output")
 	case use.rewrites == 0 && maxDuration > 0:
 		return use, fmt.Errorf("a node did not compact or snapshot its state within %v", maxDuration)
 	}

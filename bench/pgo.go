@@ -172,7 +172,7 @@ func (r pgoRun) profileCluster(ctx context.Context, d time.Duration) ([]*profile
 func newMixedLoad(to *process, mix []mixEntry) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if n := runMixedLoad(ctx, to.addr, mix); n > 0 {
-			return fmt.Errorf("%d errors under load: no profile is stored", n)
+			return fmt.Errorf("the load had %d errors, so the profile was not written", n)
 		}
 		return nil
 	}

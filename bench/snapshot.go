@@ -55,7 +55,7 @@ func measureSnapshot(ctx context.Context, r *benchRun, t *table, s subject) erro
 	case err != nil:
 		return err
 	case !slices.Equal(got, want):
-		return fmt.Errorf("the nodes have taken %v snapshots instead of %v", got, want)
+		return fmt.Errorf("the nodes' snapshot counts are %v, expected %v", got, want)
 	case !on.isLeader(on.nodes[0]):
 		return fmt.Errorf("the node at %s is no longer the leader", on.leaderAddr())
 	case during.Requests == 0 || during.Refused+without.Refused > 0:

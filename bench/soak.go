@@ -181,7 +181,7 @@ func checkSoakResults(before, after resourceSample, samples []resourceSample, fa
 	// quarters, because memory use fluctuates between garbage collections.
 	for name, of := range map[string]func(resourceSample) float64{
 		"the resident set": func(s resourceSample) float64 { return s.resident },
-		"memory of keys":   func(s resourceSample) float64 { return s.used },
+		"used_memory":      func(s resourceSample) float64 { return s.used },
 	} {
 		half, last := minOverSamples(samples[len(samples)/2:len(samples)*3/4], of), minOverSamples(samples[len(samples)*3/4:], of)
 		check(last-half <= max(0.015*half, 2<<20), "%s went from %.1f to %.1f MB in the second half", name, half/1e6, last/1e6)
@@ -190,7 +190,7 @@ func checkSoakResults(before, after resourceSample, samples []resourceSample, fa
 	check(after.faults == 0, "%.0f panics, failed flushes, and connections refused or cut off by the server", after.faults)
 	// Allow some slack: a flush may be running, or a connection closing, during either sample.
 	check(after.goroutines <= before.goroutines+2, "%.0f goroutines before the load, %.0f after it", before.goroutines, after.goroutines)
-	check(after.files <= before.files+4, "%.0f files before the load, %.0f after it", before.files, after.files)
+	check(after.files <= before.files+4, "%.0f open files before the load, %.0f after it", before.files, after.files)
 	return errors.Join(failed...)
 }
 

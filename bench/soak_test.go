@@ -14,16 +14,16 @@ func TestVerdictsOfASoak(t *testing.T) {
 			}
 			return 0
 		},
-		"memory of keys went from": func(samples []resourceSample, _ *resourceSample) int64 {
+		"used_memory went from": func(samples []resourceSample, _ *resourceSample) int64 {
 			for i := range samples {
 				samples[i].used += 2e6 * float64(i)
 			}
 			return 0
 		},
-		"1 client errors":           func([]resourceSample, *resourceSample) int64 { return 1 },
-		"1 panics":                  func(_ []resourceSample, after *resourceSample) int64 { after.faults++; return 0 },
-		"9 goroutines before":       func(_ []resourceSample, after *resourceSample) int64 { after.goroutines += 3; return 0 },
-		"12 files before the load,": func(_ []resourceSample, after *resourceSample) int64 { after.files += 5; return 0 },
+		"1 client errors":                func([]resourceSample, *resourceSample) int64 { return 1 },
+		"1 panics":                       func(_ []resourceSample, after *resourceSample) int64 { after.faults++; return 0 },
+		"9 goroutines before":            func(_ []resourceSample, after *resourceSample) int64 { after.goroutines += 3; return 0 },
+		"12 open files before the load,": func(_ []resourceSample, after *resourceSample) int64 { after.files += 5; return 0 },
 	} {
 		// A server that warms up in the first half, to 500 MB.
 		var samples []resourceSample

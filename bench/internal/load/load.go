@@ -79,7 +79,7 @@ var (
 	errInvalidReply  = errors.New("the server sent a malformed or unexpected RESP reply")
 	errTooLong       = errors.New("the server sent a reply longer than 64 KiB")
 	errClosed        = errors.New("the server closed the connection")
-	errTimeout       = errors.New("the server has not answered for 10 seconds")
+	errTimeout       = errors.New("timed out after 10 seconds without a reply from the server")
 	errDuringTooLong = errors.New("the Config.During callback ran longer than Config.Duration")
 )
 

@@ -31,7 +31,7 @@ var (
 	// ErrStopped means that the host stopped the script.
 	ErrStopped = errors.New("the script was stopped")
 	// ErrMemory means that the script exceeded Machine.MaxMemory.
-	ErrMemory = errors.New("the script needs too much memory")
+	ErrMemory = errors.New("the script exceeded its memory limit")
 )
 
 // Script is a compiled script. Any number of machines may run it at once.
@@ -71,7 +71,7 @@ func Compile(source []byte, resolve func(name []byte) int32) (*Script, error) {
 	}
 	s.Bytes = loadBytes + len(source) - len(text) + syntax.CompiledSize(text)
 	if s.Bytes > DefaultMemory {
-		return nil, compileError("Error compiling script (new function): it would take more than 64 MiB of memory")
+		return nil, compileError("Error compiling script (new function): the estimated size of the compiled script exceeds the memory limit of 64 MiB")
 	}
 	c := compiler{resolve: resolve, strings: map[string]Value{}, base: len(Libraries.text)}
 	s.main, err = c.compileChunk(text, "user_script")
