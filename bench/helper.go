@@ -22,7 +22,7 @@ func helperCommand(args ...string) []string {
 	return append([]string{self, "helper"}, args...)
 }
 
-// noOpBaseline is the baseline: a server that replies without doing any work.
+// noOpBaseline is a server that replies without doing any work.
 var noOpBaseline = deployment{nodes: 1, args: func(i int, addrs []string) []string { return helperCommand("floor", addrs[i]) }}
 
 // runHelper is the entry point of a process started with helperCommand.

@@ -43,7 +43,8 @@ func (p *parser) parseSuffixedExpr() any {
 			p.nextToken()
 			name := p.expectName()
 			nameLine, line := p.lastLine, p.line
-			if p.token == '(' && line != nameLine { // Lua rejects this line break in plain calls too, but stint allows it there, because stored scripts may rely on it
+			// Lua rejects this line break in plain calls too. stint allows it there, because stored scripts may have one.
+			if p.token == '(' && line != nameLine {
 				p.fail("ambiguous syntax (function call x new statement)", p.tokenText())
 			}
 			e = CallExpr{e, name, nameLine, p.parseCallArgs(line), line}
