@@ -31,9 +31,9 @@ func (o *Origin) CountDecision(result rulestats.Result) {
 	}
 }
 
-// carryOverTo assigns stats counters to each rule after a reload, reusing the old counters that have the same
+// reassignAfterReload assigns stats counters to each rule after a reload, reusing the old counters that have the same
 // labels. It returns the new map.
-func (old countersByLabels) carryOverTo(all []*Origin) countersByLabels {
+func (old countersByLabels) reassignAfterReload(all []*Origin) countersByLabels {
 	now := countersByLabels{}
 	seen := map[rulestats.Labels]int{}
 	for i, o := range all {

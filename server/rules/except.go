@@ -29,8 +29,8 @@ func (f *requestsParser) parseExclusions(r *Request, p pair) []*yaml.Node {
 	return nodes
 }
 
-// checkExclusions warns about exclusions that disable the rule entirely, or that any caller can use to bypass it.
-func (f *requestsParser) checkExclusions(r *Request, nodes []*yaml.Node) {
+// warnUnsafeExclusions warns about exclusions that disable the rule entirely, or that any caller can use to bypass it.
+func (f *requestsParser) warnUnsafeExclusions(r *Request, nodes []*yaml.Node) {
 	var byPath httpmatch.Condition // the union of the path-only exclusions
 	var last *yaml.Node
 	for i, n := range nodes {

@@ -115,7 +115,7 @@ func (l *Live[T]) rulesInUse() *activeRules[T] {
 	if next.parsed == nil {
 		next.counters = nil
 	} else if next.parsed != old.parsed {
-		next.counters = old.counters.carryOverTo(next.parsed.file.origins)
+		next.counters = old.counters.reassignAfterReload(next.parsed.file.origins)
 	}
 	l.used.Store(&next)
 	return &next

@@ -31,7 +31,7 @@ func (e *Envoy) Samples(next *Envoy, visit func(class, domain string, entries []
 				return
 			}
 			a, b = cmp.Or(a, new(descriptorList)), cmp.Or(b, new(descriptorList))
-			for _, c := range requestClasses(a, b) {
+			for _, c := range distinctEntriesToCompare(a, b) {
 				sample := c.sampleRequestEntry()
 				walk(c.matchLabel(class), append(entries, sample), a.find(&sample).children(), b.find(&sample).children())
 			}
@@ -47,9 +47,9 @@ func (d *descriptor) children() *descriptorList {
 	return d.below
 }
 
-// requestClasses returns the entries of both lists. It adds entries that neither list names, but that match
+// distinctEntriesToCompare returns the entries of both lists. It adds entries that neither list names, but that match
 // different descriptors in a and b.
-func requestClasses(a, b *descriptorList) (all []entry) {
+func distinctEntriesToCompare(a, b *descriptorList) (all []entry) {
 	capacity := max(len(a.all), len(b.all))
 	seen, all := make(map[entry]bool, capacity), make([]entry, 0, capacity)
 	add := func(e entry) {

@@ -39,8 +39,8 @@ func (f *fileParser) parseInlineLimit(n *yaml.Node) string {
 		f.errorAt(n, "a rule's limit takes no option such as %s: use the rule's own keys, or a policy", canonical[3])
 		return ""
 	}
-	for _, word := range args {
-		f.warnAmbiguousRate(n, string(word))
+	for _, arg := range args {
+		f.warnAmbiguousRate(n, string(arg))
 	}
 	f.warnSurprisingLimit(n, &p)
 	if rateNeedsNewSyntax(&p, args) {
@@ -86,8 +86,8 @@ func (f *fileParser) warnSurprisingLimit(n *yaml.Node, p *policy.Policy) {
 }
 
 // warnAmbiguousRate warns if word is a valid but easily misread rate, such as 1.000/h.
-func (f *fileParser) warnAmbiguousRate(n *yaml.Node, word string) {
-	if text := input.RateWarning(word); text != "" {
+func (f *fileParser) warnAmbiguousRate(n *yaml.Node, arg string) {
+	if text := input.RateWarning(arg); text != "" {
 		f.warnAt(n, "%s", text)
 	}
 }

@@ -41,11 +41,11 @@ func (f *requestsParser) parseMatch(r *Request, n *yaml.Node) matchText {
 	for _, network := range c.Networks {
 		rest = append(rest, string(policy.AppendNetwork(nil, network)))
 	}
-	spell := func(words ...string) string {
-		return strings.Join(strings.Fields(strings.Join(slices.Concat(text.methods, words), " ")), " ")
+	joinWithMethods := func(parts ...string) string {
+		return strings.Join(strings.Fields(strings.Join(slices.Concat(text.methods, parts), " ")), " ")
 	}
-	text.scope = spell(r.Host+r.Path, r.Header)
-	text.label = spell(strings.Join(hosts, ",")+strings.Join(paths, ","), strings.Join(rest, " "))
+	text.scope = joinWithMethods(r.Host+r.Path, r.Header)
+	text.label = joinWithMethods(strings.Join(hosts, ",")+strings.Join(paths, ","), strings.Join(rest, " "))
 	return text
 }
 
@@ -140,7 +140,7 @@ func (f *requestsParser) parseHeaderValue(n *yaml.Node, caseSensitive bool) http
 	p := httpmatch.Pattern{Glob: n.Value}
 	expr, marked := cutRegexpMarker(n.Value)
 	if !marked {
-		f.checkHeaderValue(n)
+		f.warnUnmatchableHeaderValue(n)
 		if strings.Contains(n.Value, "|") || (strings.Contains(n.Value, ".*") && !strings.Contains(n.Value, "/")) || strings.HasPrefix(n.Value, "!") {
 			f.warnAt(n, "%s is not read as a regular expression: write a list like [a, b], * for any text, or an expression that begins with ^", quote(n.Value))
 		}
@@ -157,8 +157,8 @@ func (f *requestsParser) parseHeaderValue(n *yaml.Node, caseSensitive bool) http
 	return p
 }
 
-// checkHeaderValue warns about a literal value that no request will have.
-func (f *requestsParser) checkHeaderValue(n *yaml.Node) {
+// warnUnmatchableHeaderValue warns about a literal value that no request will have.
+func (f *requestsParser) warnUnmatchableHeaderValue(n *yaml.Node) {
 	switch {
 	case strings.Trim(n.Value, " \t\r\n") != n.Value:
 		f.warnAt(n, "no header has a value like %s: remove the white space around it", quote(n.Value))

@@ -109,8 +109,8 @@ func (m *migration) moveCounters(moves [][][]byte) (n int, err error) {
 
 // targetKeys returns the new keys to which oldKey moves, or nil if oldKey is not to be migrated.
 func (m *migration) targetKeys(oldKey []byte, exact bool) (to [][]byte) {
-	word, _, _ := bytes.Cut(oldKey, []byte(":"))
-	if bytes.IndexByte(word, '-') < 0 || policy.IsRule(word) { // the key does not begin with an algorithm that rules can use
+	algorithm, _, _ := bytes.Cut(oldKey, []byte(":"))
+	if bytes.IndexByte(algorithm, '-') < 0 || policy.IsRule(algorithm) { // the key does not begin with an algorithm that rules can use
 		return nil
 	}
 	parts := bytes.SplitN(oldKey, []byte(":"), 4)

@@ -31,11 +31,11 @@ func (o *Origin) Policies() []string { return slices.Clone(o.policies) }
 // setPolicyRefs records the policies and tiers that the rule refers to. Each ref is like "quota" or "quota@pro".
 func (o *Origin) setPolicyRefs(refs ...string) {
 	o.policies, o.tiers = nil, nil
-	for _, word := range refs {
-		name := withoutTier(word)
+	for _, ref := range refs {
+		name := withoutTier(ref)
 		o.policies = append(o.policies, name)
-		if name != word {
-			o.tiers = append(o.tiers, word)
+		if name != ref {
+			o.tiers = append(o.tiers, ref)
 		}
 	}
 	slices.Sort(o.policies)

@@ -55,7 +55,7 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 			report(n, "no path is like %s: want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*", quote(text))
 			return p
 		}
-		f.checkPath(n, sample)
+		f.warnMisleadingPath(n, sample)
 		f.warnLookalikeChars(n)
 		if sample == text {
 			return p // the path has no parameters, so the glob is enough
@@ -71,9 +71,9 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 	return p
 }
 
-// checkPath warns about path syntax that stint interprets differently from common routers. sample is the path with
+// warnMisleadingPath warns about path syntax that stint interprets differently from common routers. sample is the path with
 // an x in place of each parameter.
-func (f *requestsParser) checkPath(n *yaml.Node, sample string) {
+func (f *requestsParser) warnMisleadingPath(n *yaml.Node, sample string) {
 	switch text := n.Value; {
 	case strings.Contains(text, "${"):
 		f.warnAt(n, "variables in %s are not expanded: write the value, or {name} for any segment", quote(text))

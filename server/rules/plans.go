@@ -61,7 +61,7 @@ func (f *requestsParser) parsePolicySelector(r *Request, n *yaml.Node) {
 			f.warnUnmatchableName(p.value, Part{"header", p.value.Value})
 		case "map":
 			for _, plan := range f.mappingPairs(p.value, `the header's values with their policies, like "{pro: api@pro}"`) {
-				f.checkHeaderValue(plan.key)
+				f.warnUnmatchableHeaderValue(plan.key)
 				if strings.ContainsAny(plan.key.Value, "*|") || strings.HasPrefix(plan.key.Value, "^") {
 					f.warnAt(plan.key, "%s is compared literally: write each value, and default for all others", quote(plan.key.Value))
 				}

@@ -64,8 +64,8 @@ func (f *fileParser) referenceWarnings(find func(name string) *policy.Policy, ex
 
 func (f *fileParser) tierWarnings(find func(name string) *policy.Policy) (all []Warning) {
 	for _, o := range f.origins {
-		for _, word := range o.tiers {
-			name, tier, _ := strings.Cut(word, "@")
+		for _, ref := range o.tiers {
+			name, tier, _ := strings.Cut(ref, "@")
 			p := find(name)
 			if p == nil || p.Name == "" {
 				continue

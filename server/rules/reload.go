@@ -84,7 +84,7 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 		return changed
 	}
 	if last := l.Loaded(); err == nil && a.Trigger == watch.Change && last != nil {
-		err = checkNotEmptied(last, p)
+		err = rejectDomainOnlyFile(last, p)
 	}
 	l.failing.Store(err != nil)
 	if err != nil {
@@ -95,9 +95,9 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	return nil
 }
 
-// checkNotEmptied rejects an Envoy file that newly contains only its domain. Such a file is valid, as in
+// rejectDomainOnlyFile rejects an Envoy file that newly contains only its domain. Such a file is valid, as in
 // envoyproxy/ratelimit, but a half-written file looks the same.
-func checkNotEmptied(before, now *Parsed) error {
+func rejectDomainOnlyFile(before, now *Parsed) error {
 	bare := func(w Warning) bool { return strings.HasPrefix(w.Text, "the file has no descriptors") }
 	for _, w := range now.Warnings() {
 		if bare(w) && !slices.ContainsFunc(before.Warnings(), func(old Warning) bool { return bare(old) && old.File == w.File }) {

@@ -247,7 +247,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 	}
 	if len(f.errs) == before {
 		f.resolvePathParams(&r, key, match.paths)
-		f.checkExclusions(&r, except)
+		f.warnUnsafeExclusions(&r, except)
 		f.warnUnusedIPPrefix(&r, prefix)
 	}
 	kind, _, written := strings.Cut(r.Policy, ":")

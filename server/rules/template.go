@@ -122,13 +122,13 @@ func templateParamName(parameter string) string {
 
 // parseTemplateParam returns the regular expression and the length of the parameter at the start of text. size is 0
 // if there is no parameter.
-func parseTemplateParam(text string, atSegmentStart bool) (expr string, size int) {
+func parseTemplateParam(text string, allowLeadingForms bool) (expr string, size int) {
 	if !strings.Contains("{<:[*", text[:1]) {
 		return "", 0
 	}
 	for _, p := range parameterForms {
 		found := p.form.FindStringSubmatch(text)
-		if found == nil || (p.begins && !atSegmentStart) || strings.HasPrefix(text[len(found[0]):], "+") { // [abc]+ is regexp syntax, not a parameter
+		if found == nil || (p.begins && !allowLeadingForms) || strings.HasPrefix(text[len(found[0]):], "+") { // [abc]+ is regexp syntax, not a parameter
 			continue
 		}
 		return p.expr(found[len(found)-1]), len(found[0])

@@ -34,7 +34,7 @@ func (l *changeList) compareRequests(before, after []rules.Request) {
 			c.Action = changed
 			c.Before, c.After = r.partner.differingParts(r)
 			e.addCounterChanges(r.partner, r, had, has)
-			e.addScopeChanges(r.partner, r)
+			e.addEnforcementChanges(r.partner, r)
 		}
 		l.add(e.attachTo(c))
 	}
@@ -173,9 +173,9 @@ func (e *consequenceList) addCounterChanges(old, r *rule, had, has map[string]bo
 	if differs(partMatch) && !maps.Equal(old.paramPositions(), r.paramPositions()) {
 		e.requireConfirmation("counters start from zero where a path now gives the key's parameter another value")
 	}
-	if old.countsKeyless() && r.countsKeyless() && differs(partNoKey) {
+	if old.usesFallbackKey() && r.usesFallbackKey() && differs(partNoKey) {
 		e.requireConfirmation("the counters of requests without the key start from zero")
-	} else if differs(partPrefix) && (hasAddress(r.Key) || (old.countsKeyless() && r.countsKeyless())) {
+	} else if differs(partPrefix) && (hasAddress(r.Key) || (old.usesFallbackKey() && r.usesFallbackKey())) {
 		family := ""
 		if old.Prefix.IPv4 == r.Prefix.IPv4 {
 			family = "IPv6 "
@@ -213,9 +213,9 @@ func (r *rule) paramPositions() map[string]bool {
 
 func (r *rule) usesSinglePolicy() bool { return r.policyChoiceText() == withoutTier(r.Policy) }
 
-// addScopeChanges adds the consequences of changing which requests a rule limits, or its cost, shadow mode or
+// addEnforcementChanges adds the consequences of changing which requests a rule limits, or its cost, shadow mode or
 // failure mode.
-func (e *consequenceList) addScopeChanges(old, r *rule) {
+func (e *consequenceList) addEnforcementChanges(old, r *rule) {
 	differs := func(part int) bool { return old.canonical[part] != r.canonical[part] }
 	switch {
 	case !differs(partMatch) && !differs(partExcept):
@@ -230,7 +230,7 @@ func (e *consequenceList) addScopeChanges(old, r *rule) {
 		e.addNote("requests without the key are not limited")
 	case r.Refuse:
 		e.addNote("requests without the key are denied")
-	case !old.countsKeyless():
+	case !old.usesFallbackKey():
 		e.addNote("requests without the key are counted by " + r.noKeyText())
 	}
 	if differs(partCost) {

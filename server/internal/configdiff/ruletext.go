@@ -118,8 +118,8 @@ func (r *rule) mayLackKey() bool {
 	return slices.ContainsFunc(r.Key, func(p rules.Part) bool { return p.Name != "" })
 }
 
-// countsKeyless reports whether some requests are counted by NoKey.
-func (r *rule) countsKeyless() bool { return r.mayLackKey() && !r.Pass && !r.Refuse }
+// usesFallbackKey reports whether some requests are counted by NoKey.
+func (r *rule) usesFallbackKey() bool { return r.mayLackKey() && !r.Pass && !r.Refuse }
 
 func (r *rule) noKeyText() string {
 	switch {
@@ -135,7 +135,7 @@ func (r *rule) noKeyText() string {
 
 // effectiveIPPrefix returns the rule's Prefix, if it counts by an address.
 func (r *rule) effectiveIPPrefix() caller.Prefix {
-	if hasAddress(r.Key) || (r.countsKeyless() && hasAddress(r.NoKey)) {
+	if hasAddress(r.Key) || (r.usesFallbackKey() && hasAddress(r.NoKey)) {
 		return r.Prefix
 	}
 	return caller.Prefix{}
@@ -171,7 +171,7 @@ func formatExclusions(q *rules.Request, format func(httpmatch.Pattern) string) s
 
 // formatCondition formats a match or an exclusion. exact is set for an exclusion, whose header values are
 // case-sensitive.
-func formatCondition(c *httpmatch.Condition, exact bool, format func(httpmatch.Pattern) string) string {
+func formatCondition(c *httpmatch.Condition, caseSensitive bool, format func(httpmatch.Pattern) string) string {
 	var all []string
 	add := func(word, list string) {
 		if list != "" {
@@ -195,7 +195,7 @@ func formatCondition(c *httpmatch.Condition, exact bool, format func(httpmatch.P
 	}
 	add("header", formatSet(c.Headers, ";", func(h httpmatch.Header) string {
 		return strings.TrimSuffix(h.Name+":"+formatSet(h.Values, ",", func(p httpmatch.Pattern) string {
-			if !exact {
+			if !caseSensitive {
 				p.Glob = strings.ToLower(p.Glob)
 			}
 			return format(p)

@@ -49,8 +49,8 @@ func (s *State) Replaced(after uint64) map[string]policy.Policy {
 	all := map[string]policy.Policy{}
 	for n := s.Current.Number; n > after; n-- {
 		for line := range bytes.Lines([]byte(s.attachments.Get(replacedAttachmentName(n)))) {
-			words := bytes.Fields(line)
-			if p, err := policy.Parse(words[0], words[1:]); err == nil { // stored as POLICY SET args, whose syntax stays valid
+			args := bytes.Fields(line)
+			if p, err := policy.Parse(args[0], args[1:]); err == nil { // stored as POLICY SET args, whose syntax stays valid
 				all[p.Name] = p
 			}
 		}

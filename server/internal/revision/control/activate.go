@@ -132,7 +132,7 @@ func NodeName(name string, shard int, sharded bool) string {
 	return name
 }
 
-func (c *Controller) serveAwait(ctx context.Context, number uint64) error {
+func (c *Controller) waitForLocalRevision(ctx context.Context, number uint64) error {
 	for {
 		changed := c.o.Keyspace.PoliciesChanged()
 		if c.State().Current.Number >= number {

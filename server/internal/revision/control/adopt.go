@@ -97,7 +97,7 @@ func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (sto
 func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentKey]*rules.Parsed) (missing []documentKey) {
 	maps.DeleteFunc(e.Reports, m.hasLeft)
 	e.Save(e.set)
-	pending := e.Pending(m.voters, e.supportersOfUnfetched(fetched, m)...)
+	pending := e.Pending(m.voters, e.votersWithFailedFetch(fetched, m)...)
 	parsed := map[revision.Kind]*rules.Parsed{}
 	for k, digest := range pending {
 		w := documentKey{k, digest}
@@ -112,7 +112,7 @@ func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentK
 		}
 	}
 	for k, p := range parsed {
-		if _, together := pending[revision.Policies]; !together && e.awaitsPolicies(p, m) {
+		if _, together := pending[revision.Policies]; !together && e.shouldWaitForPoliciesFile(p, m) {
 			delete(pending, k)
 		}
 	}
@@ -145,10 +145,10 @@ func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentK
 	return nil
 }
 
-// supportersOfUnfetched returns the voters that have reported a file and then failed to send it. Until the next try, none
+// votersWithFailedFetch returns the voters that have reported a file and then failed to send it. Until the next try, none
 // of their files count. Otherwise a node that stops between two fetches would get half of its edit adopted, such as
 // policies without the rules that name them.
-func (e *edit) supportersOfUnfetched(fetched map[documentKey]*rules.Parsed, m members) (ids []string) {
+func (e *edit) votersWithFailedFetch(fetched map[documentKey]*rules.Parsed, m members) (ids []string) {
 	for w, document := range fetched {
 		for _, id := range m.voters {
 			if document == nil && e.Reports[id].Files[w.Kind].Supports() == w.Digest {
@@ -170,11 +170,11 @@ func (e *edit) supersedePendingFiles(d *revision.Draft, m members) {
 	}
 }
 
-// awaitsPolicies reports whether the rules in p should wait for a policies file: they refer to a missing policy,
+// shouldWaitForPoliciesFile reports whether the rules in p should wait for a policies file: they refer to a missing policy,
 // and a voter that supports them also has a new policies file. Rules can reach a majority first, for example when
 // their option was just added, and would then fail on every node until the rollout ends. An invalid policies file
 // also counts as new, so that a typo in it cannot cause working rules to be replaced by unenforceable rules.
-func (e *edit) awaitsPolicies(p *rules.Parsed, m members) bool {
+func (e *edit) shouldWaitForPoliciesFile(p *rules.Parsed, m members) bool {
 	hasBoth := func(id string) bool {
 		files := e.Reports[id].Files
 		next := files[revision.Policies].Supports()

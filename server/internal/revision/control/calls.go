@@ -62,7 +62,7 @@ func (c *Controller) serveRequest(ctx context.Context, q *request) (r response, 
 	case q.Fetch != nil:
 		r.Packed = c.serveFetch(*q.Fetch)
 	case q.Await > 0:
-		err = c.serveAwait(ctx, q.Await)
+		err = c.waitForLocalRevision(ctx, q.Await)
 	case q.Room:
 		r.Room = new(max(memlimit.Serving(), memlimit.Small))
 	default:

@@ -139,10 +139,10 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 		if err != nil {
 			return nil, invalidError(err)
 		}
-		if err := checkFormatLevel(level, p.draft.Policies, p.newRules()); err != nil {
+		if err := checkFormatLevel(level, p.draft.Policies, p.changedRules()); err != nil {
 			return nil, &Error{Upgrading, err.Error()}
 		}
-		c.countEndedGrants(ctx, p)
+		c.addEndedGrantCounts(ctx, p)
 		switch {
 		case q.DryRun || len(p.Changed) == 0:
 			return p.result(), nil

@@ -62,8 +62,8 @@ func (c *Controller) describeGrants(ctx context.Context, name string) string {
 	}
 }
 
-// countEndedGrants counts the grants that a plan ends, and adds the counts to the plan's consequences.
-func (c *Controller) countEndedGrants(ctx context.Context, p *plan) {
+// addEndedGrantCounts counts the grants that a plan ends, and adds the counts to the plan's consequences.
+func (c *Controller) addEndedGrantCounts(ctx context.Context, p *plan) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	p.addGrantConsequences(func(name string) string { return c.describeGrants(ctx, name) })

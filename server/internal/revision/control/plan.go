@@ -106,8 +106,8 @@ func (p *plan) reviewResultingPolicies(after *edit) {
 	}
 }
 
-// newRules returns the documents of rules that the plan changes.
-func (p *plan) newRules() []*rules.Parsed {
+// changedRules returns the documents of rules that the plan changes.
+func (p *plan) changedRules() []*rules.Parsed {
 	return slices.DeleteFunc(slices.Clone(p.rules), func(r *rules.Parsed) bool { return p.draft.Documents[r.Kind] == nil })
 }
 
