@@ -29,9 +29,9 @@ const (
 )
 
 // SplitCacheKey splits an envoyproxy/ratelimit cache key, domain_key_value_key_value, back into descriptors.
-// Several splits may be valid, because that service does not escape underscores. It calls visit for each descriptor
-// that has a limit or is a leaf, for which Envoy may send a limit. visit must not retain entries. complete is false
-// if the search was cut short.
+// Several splits may be valid, because that service does not escape underscores. SplitCacheKey calls visit for each
+// split that ends at a descriptor with a limit, or at a leaf descriptor, whose limit Envoy may send in the request.
+// visit must not retain entries. complete is false if the search was cut short.
 func (e *Envoy) SplitCacheKey(joined string, visit func(domain []byte, entries []EnvoyEntry)) (complete bool) {
 	s := cacheKeySplitter{visit: visit}
 	text := []byte(joined)

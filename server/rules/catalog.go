@@ -227,7 +227,7 @@ func (r *Request) formatKeyPart(p Part) string {
 	return p.String() + "=*"
 }
 
-// eachDescriptor calls f with the path to each descriptor that is counted under a name.
+// eachDescriptor calls f with the path to each descriptor that uses the policy or inline limit called name.
 func (s ruleSet) eachDescriptor(name []byte, f func(domain []byte, path []*descriptor)) {
 	for _, l := range s.envoy.pathsByName[string(name)] {
 		f(l.domain, l.path)

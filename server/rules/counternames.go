@@ -25,7 +25,7 @@ import (
 //
 // The names are part of stored keys, so they must not change for any file that an earlier release accepts.
 func (f *requestsParser) assignCounterNames(nodes []*yaml.Node) {
-	first := map[string]string{} // the shape of the first rule with each name
+	first := map[string]string{} // for each name, the first rule's shape: a hash of its algorithm, scope, key, cost header and prefix
 	alike := map[string][]int{}
 	var names []string
 	for i := range f.all {

@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
-// maxSeries is the number of rules that have their own counters. The rest share one set.
+// maxSeries is the number of rules that get their own stats counters. Any further rules share one set.
 const maxSeries = maxRules
 
 type countersByLabels map[rulestats.Labels]*rulestats.Counters

@@ -38,8 +38,8 @@ func (d *nodeDigest) writeNode(n *yaml.Node, isKey bool) {
 	}
 }
 
-// writeNodeHeader hashes a node without its children, which the caller hashes next. It omits everything that the
-// parsers ignore: comments, positions, quotes, the notation of null, and all tags except !!binary and !!merge.
+// writeNodeHeader hashes a node without its children, which the caller hashes next. It omits details of notation:
+// comments, positions, quotes, the notation of null, and all tags except !!binary and !!merge.
 func (d *nodeDigest) writeNodeHeader(n *yaml.Node, isKey bool, children int) {
 	value, shape := n.Value, byte('s')
 	switch {

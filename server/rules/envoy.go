@@ -69,7 +69,7 @@ type descriptor struct {
 	entry
 	origin *Origin
 	parts  []string // value split at each *; nil if there is no wildcard
-	shared bool     // one counter for all matching values or, without a wildcard, all values that select a tier
+	shared bool     // share_threshold: one counter for all wildcard matches, or for all values that select a tier
 	limit  *EnvoyLimit
 	below  *descriptorList
 

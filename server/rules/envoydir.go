@@ -11,7 +11,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// maxWalked is the number of entries that are searched for Envoy files with unusual names.
+// maxWalked is the maximum number of directory entries that listRuleFiles searches for Envoy files in
+// subdirectories or without a YAML extension.
 const maxWalked = 10_000
 
 var domainKey = regexp.MustCompile(`(?m)(^\x{FEFF}? *|[{,]\s*)["']?domain["']? *:`)

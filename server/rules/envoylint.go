@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// maxCompared is the number of patterns in a list that each descriptor is compared with, so that loading takes linear time.
+// maxCompared is the maximum number of sibling patterns that lint compares each descriptor with. The cap keeps
+// loading time linear.
 const maxCompared = 256
 
 // lint warns about descriptors that can never match or limit. It runs when all files are read, because several may

@@ -23,8 +23,8 @@ type activeRules[T any] struct {
 // it before the first use.
 func (c *Catalog) Follow(v *revision.View) { c.Requests.view, c.Envoy.view = v, v }
 
-// FollowUnless registers a callback that returns the reason why this node cannot know whether the revision has
-// rules, or "" if it knows. Call it before the first request.
+// FollowUnless registers a callback that reports whether this node's view of the revision may be incomplete. The
+// callback returns the reason, or "" if the view is complete. Call FollowUnless before the first request.
 func (c *Catalog) FollowUnless(uninformed func() string) {
 	c.Requests.unknownReason, c.Envoy.unknownReason = uninformed, uninformed
 }

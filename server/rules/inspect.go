@@ -47,8 +47,8 @@ func (d *descriptor) children() *descriptorList {
 	return d.below
 }
 
-// distinctEntriesToCompare returns the entries of both lists. It adds entries that neither list names, but that match
-// different descriptors in a and b.
+// distinctEntriesToCompare returns the entries of both lists, without duplicates. It adds entries that neither list
+// names, but that may match different descriptors in a and b.
 func distinctEntriesToCompare(a, b *descriptorList) (all []entry) {
 	capacity := max(len(a.all), len(b.all))
 	seen, all := make(map[entry]bool, capacity), make([]entry, 0, capacity)

@@ -15,8 +15,9 @@ import (
 
 // matchText holds the textual forms of a rule's match.
 type matchText struct {
-	// scope is part of stored keys: it must not change for a file that an earlier release loaded. It has only
-	// the first host, path and header name, so that a rule keeps its counters when its match is refined.
+	// scope is part of stored keys, so it must not change for any file that an earlier release accepts. It contains
+	// only the methods and the first host, path and header name, so that a rule keeps its counters when its match
+	// is refined.
 	scope string
 	label string // for metrics; without the values of headers, which may be secrets
 

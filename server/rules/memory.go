@@ -70,8 +70,9 @@ func countNodes(n *yaml.Node) int64 {
 	return count
 }
 
-// estimateNodes returns about how many nodes a YAML text has, by counting the indicators that begin them. It parses
-// nothing: an indicator in a quoted value counts too, and a bracket there can at worst halve the result.
+// estimateNodes estimates the number of nodes in a YAML text by counting indicator characters such as ":" and "-".
+// It does not parse the text, so indicators inside quoted values count too. A quoted bracket can at worst halve the
+// estimate.
 func estimateNodes(text []byte) int64 {
 	const (
 		maxDepth     = 10_000 // the YAML library rejects deeper nesting

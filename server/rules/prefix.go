@@ -11,7 +11,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// parseIPPrefix reads {ipv4: 24, ipv6: 56}. A default length is left zero, so that writing it out changes no key.
+// parseIPPrefix parses {ipv4: 24, ipv6: 56}. A length equal to the default is stored as zero, so that writing the
+// default explicitly does not change any counter key.
 func (f *requestsParser) parseIPPrefix(n *yaml.Node) (prefix caller.Prefix) {
 	const example = `"{ipv4: 24, ipv6: 56}"`
 	for _, p := range f.mappingPairs(n, "prefix lengths, like "+example) {

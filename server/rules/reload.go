@@ -95,8 +95,8 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	return nil
 }
 
-// rejectDomainOnlyFile rejects an Envoy file that newly contains only its domain. Such a file is valid, as in
-// envoyproxy/ratelimit, but a half-written file looks the same.
+// rejectDomainOnlyFile returns an error if an Envoy file contains only its domain, unless that was already so at
+// the previous load. Such a file is valid, as in envoyproxy/ratelimit, but a half-written file looks the same.
 func rejectDomainOnlyFile(before, now *Parsed) error {
 	bare := func(w Warning) bool { return strings.HasPrefix(w.Text, "the file has no descriptors") }
 	for _, w := range now.Warnings() {
@@ -135,7 +135,8 @@ func (l *Live[T]) Reload() { _ = l.TryReload() }
 // TryReload is like Reload, but also returns the error that it logs.
 func (l *Live[T]) TryReload() error { return l.Load(watch.Attempt{Trigger: watch.Signal}) }
 
-// Load is like TryReload, but takes the trigger from a. Package embedded uses it for triggers other than SIGHUP.
+// Load is like TryReload, but uses the given attempt's trigger. Package embedded uses it for triggers other than
+// SIGHUP.
 func (l *Live[T]) Load(a watch.Attempt) error {
 	l.rulesInUse() // activate the old rules first, so that the log can name the rules that the reload removes
 	if err := l.loadLocalFile(a); err != nil {

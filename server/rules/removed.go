@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// maxNamed is how many removed rules, and how many removed domains, one warning names.
+// maxNamed is the maximum number of removed rules or domains that one warning lists.
 const maxNamed = 20
 
 // logRemovedRules logs the rules and Envoy domains that the old document has and the new document lacks. Either

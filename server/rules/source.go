@@ -37,7 +37,7 @@ type loadedPolicies struct {
 	*Policies
 	parsed *Parsed
 	at     time.Time // the read time; if nodes have different files, the latest read wins
-	loaded time.Time // the last load; later than the field at if the watcher reloaded identical policies
+	loaded time.Time // time of the last load; unlike the read time, it advances when the watcher reloads identical policies
 	byName map[string]*engine.Policy
 }
 
@@ -54,8 +54,8 @@ func (f *loadedPolicies) readTimeOnEngineClock(tx *engine.Tx) int64 {
 	return tx.FromWall(now.UnixNano() - int64(now.Sub(f.at)))
 }
 
-// Open reads the file for the first time. An empty path means no file. alone says that no other node can have
-// read a different file.
+// Open reads the file for the first time. An empty path means no file. Set alone if there is no other node that
+// could have read a different file.
 func Open(path string, alone bool, log *slog.Logger) (*Source, error) {
 	s := &Source{path: path, alone: alone, log: log}
 	if path == "" {
@@ -98,7 +98,8 @@ func (s *Source) loadLocalFile(a watch.Attempt) error {
 	return nil
 }
 
-// State returns the time of the last successful load, and whether the most recent load failed.
+// State returns the time of the last successful load, and whether the most recent attempt to load or apply the file
+// failed.
 func (s *Source) State() (read time.Time, failing bool) {
 	if f := s.file.Load(); f != nil {
 		read = f.loaded
@@ -146,8 +147,8 @@ func (s *Source) Where(name string) string {
 	return s.path
 }
 
-// Begin applies the policies of the file before the first decision. If there is no file, policies from an
-// earlier file become ordinary ones, which POLICY SET can change. It does nothing if a revision has the policies.
+// Begin applies the policies of the file before the first decision. If there is no file, policies from an earlier
+// file become ordinary ones, which POLICY SET can change. It does nothing if a revision manages the policies.
 func (s *Source) Begin(tx *engine.Tx) error {
 	if revisionManagesPolicies(tx) {
 		return nil
@@ -228,8 +229,8 @@ func (u unappliedError) Unwrap() error { return u.error }
 // Applied reports whether the file is in force by now.
 func (u unappliedError) Applied(tx *engine.Tx) bool { return tx.PolicyFile().Hash == u.hash }
 
-// Load is like TryReload, but takes the trigger from a. Package embedded uses it for triggers other than SIGHUP. If
-// the store is nil, Load only reads the file.
+// Load is like TryReload, but uses the given attempt's trigger. Package embedded uses it for triggers other than
+// SIGHUP. If the store is nil, Load only reads the file.
 func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store) error {
 	if err := s.loadLocalFile(a); err != nil {
 		a.Failed("reloading the policies file failed; the previous policies stay in use", s.log, err)

@@ -121,7 +121,8 @@ func templateParamName(parameter string) string {
 }
 
 // parseTemplateParam returns the regular expression and the length of the parameter at the start of text. size is 0
-// if there is no parameter.
+// if there is no parameter. allowLeadingForms enables the forms, such as :id, that are valid only in a segment that
+// begins with a parameter.
 func parseTemplateParam(text string, allowLeadingForms bool) (expr string, size int) {
 	if !strings.Contains("{<:[*", text[:1]) {
 		return "", 0

@@ -59,8 +59,8 @@ func (f *policiesParser) tierLimitArgs(base *policy.Policy, tier pair) []*yaml.N
 	return []*yaml.Node{newScalarAt(args[1], canonical[1]), newScalarAt(second, canonical[2])}
 }
 
-// tierValues returns the values that a tier has for the two parameters of its policy's algorithm, or nil for each that
-// it leaves out.
+// tierValues returns a tier's values for the two parameters of the policy's algorithm. A value is nil if the tier
+// omits it.
 func (f *policiesParser) tierValues(base *policy.Policy, tier pair) (first, second *yaml.Node) {
 	if isNull(tier.value) {
 		f.requireNoAliasOrTag(tier.value)

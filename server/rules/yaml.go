@@ -157,8 +157,8 @@ func (f *fileParser) decodeDocuments(data []byte) (all []*yaml.Node, ok bool) {
 	}
 }
 
-// CheckYAML returns an error if data is not a valid YAML mapping. It explains why the kind of a file cannot be
-// detected.
+// CheckYAML returns an error if data is not a valid YAML mapping. Callers use the error to explain why they could
+// not detect the file's kind.
 func CheckYAML(name string, data []byte) error {
 	f := fileParser{name: name}
 	if root := f.decodeSingleDocument(data); root != nil {

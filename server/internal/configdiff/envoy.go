@@ -59,7 +59,7 @@ type envoyMatch struct {
 
 	exact  bool   // the matched descriptor is specific to this class, not a more general descriptor
 	shared bool   // all values that match a pattern share one counter
-	key    []byte // the counter key of the sample request
+	key    []byte // the sample request's descriptor, encoded as in counter keys
 }
 
 func findEnvoyMatch(all *rules.Envoy, class, domain string, sample []rules.EnvoyEntry) (f envoyMatch) {

@@ -17,7 +17,7 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// The numParts of a rule, in the order in which they are shown.
+// The parts of a rule, in display order.
 const (
 	partName = iota
 	partMatch
@@ -113,7 +113,7 @@ func (r *rule) policyChoiceText() string {
 	return text
 }
 
-// mayLackKey reports whether no-key has any effect.
+// mayLackKey reports whether a request can lack a part of the rule's key. Only then does the no-key setting apply.
 func (r *rule) mayLackKey() bool {
 	return slices.ContainsFunc(r.Key, func(p rules.Part) bool { return p.Name != "" })
 }
@@ -169,8 +169,8 @@ func formatExclusions(q *rules.Request, format func(httpmatch.Pattern) string) s
 	return cmp.Or(formatSet(q.Selector.Except, " or ", func(c httpmatch.Condition) string { return formatCondition(&c, true, format) }), "nothing")
 }
 
-// formatCondition formats a match or an exclusion. exact is set for an exclusion, whose header values are
-// case-sensitive.
+// formatCondition formats a match or an exclusion. caseSensitive applies to header values, and is set for an
+// exclusion.
 func formatCondition(c *httpmatch.Condition, caseSensitive bool, format func(httpmatch.Pattern) string) string {
 	var all []string
 	add := func(word, list string) {

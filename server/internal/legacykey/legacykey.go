@@ -38,9 +38,9 @@ const (
 	blocked
 )
 
-// knownUnused is a negative cache of legacy keys that another node reported as unused. Each entry is a hash of the
-// key, the Asker and the Unix second of the lookup. A hit saves a round trip. Entries are valid only within that
-// second, because an operator or an older node may write the key.
+// knownUnused is a negative cache of legacy keys that another node reported as unused, or as having no override if
+// the key is Shared. Each entry is a hash of the key, the Asker and the Unix second of the lookup. A hit saves a
+// round trip. Entries are valid only within that second, because an operator or an older node may write the key.
 var knownUnused [4096]atomic.Uint64
 
 var seed = maphash.MakeSeed()
@@ -54,6 +54,7 @@ type lookup struct {
 var lookupPool = sync.Pool{New: func() any { return new(lookup) }}
 
 // Choose switches l to the legacy key if that key's status takes precedence over the current key's: see keyStatus.
+// A Shared legacy key is used only if it has an override or a block.
 func Choose(a *ask.Asker, l *ask.Limit, old Key) {
 	if old.Key == nil {
 		return

@@ -43,8 +43,8 @@ func (s *State) Find(number uint64) (Revision, error) {
 	return all[number-first], nil
 }
 
-// Replaced returns the policies created by POLICY SET that were overwritten by revisions numbered above after. Each
-// policy is returned as it was before the earliest such overwrite.
+// Replaced returns the policies that POLICY SET created and that revisions later than the given revision overwrote.
+// Each policy is returned as it was before the earliest such overwrite.
 func (s *State) Replaced(after uint64) map[string]policy.Policy {
 	all := map[string]policy.Policy{}
 	for n := s.Current.Number; n > after; n-- {
@@ -69,7 +69,7 @@ type Draft struct {
 	Documents map[Kind]*Document // the documents that change; a nil value removes the document
 	Policies  []policy.Policy    // the policies in the new policies document
 	Restore   []policy.Policy    // policies to restore as if created by POLICY SET
-	// Release says that the policies of a dropped document stay, as if POLICY SET had made them.
+	// Release keeps the policies of a dropped policies document, as if POLICY SET had created them.
 	Release bool
 }
 

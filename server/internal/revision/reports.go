@@ -70,7 +70,7 @@ func (s *State) Preview(id string, r Report) Report {
 	return r.mergeWithStored(s.Reports[id], time.Time{})
 }
 
-// Has reports whether a node's report is stored.
+// Has reports whether the stored report of node id already has the content of r.
 func (s *State) Has(id string, r Report) bool {
 	old := s.Reports[id]
 	r = s.Preview(id, r)

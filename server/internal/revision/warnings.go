@@ -26,7 +26,8 @@ type Unbilled struct {
 // sidecar poll.
 const maxUnbilled = 100
 
-// Applies reports whether the edit is recent, and the policies in force have not undone it.
+// Applies reports whether the warning is still relevant: it is newer than WarningNotice, and set has not restored
+// the policy's retention.
 func (u Unbilled) Applies(set *policy.Set, now time.Time) bool {
 	p := set.Get([]byte(u.Policy))
 	return now.Sub(u.Time) < WarningNotice && (p == nil || p.Retention() < u.Retention)

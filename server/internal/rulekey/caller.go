@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Address returns the network in which an address is counted by default.
+// Address returns the network under which an IP address is counted with the default prefix lengths.
 func Address(a netip.Addr) string { return string(caller.Prefix{}.Append(nil, a)) }
 
 // NamesAddress reports whether the name of a key part suggests that it holds the client's IP address: see

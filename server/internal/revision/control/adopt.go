@@ -145,9 +145,9 @@ func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentK
 	return nil
 }
 
-// votersWithFailedFetch returns the voters that have reported a file and then failed to send it. Until the next try, none
-// of their files count. Otherwise a node that stops between two fetches would get half of its edit adopted, such as
-// policies without the rules that name them.
+// votersWithFailedFetch returns the voters that support a document that the leader failed to fetch. None of their
+// files count as votes until the next adoption attempt. Otherwise a node that stops between two fetches would get
+// half of its edit adopted, such as policies without the rules that name them.
 func (e *edit) votersWithFailedFetch(fetched map[documentKey]*rules.Parsed, m members) (ids []string) {
 	for w, document := range fetched {
 		for _, id := range m.voters {

@@ -19,8 +19,8 @@ type Change struct {
 	Files  map[revision.Kind][]revision.File `json:"files,omitempty"`
 	Remove []revision.Kind                   `json:"remove,omitempty"`
 
-	// Rollback restores the documents of revision To, or of the previous revision if To is 0. It excludes Files and
-	// Remove.
+	// Rollback restores the documents of revision To, or of the previous revision if To is 0. It cannot be combined
+	// with Files or Remove.
 	Rollback bool   `json:"rollback,omitempty"`
 	To       uint64 `json:"to,omitempty"`
 

@@ -41,7 +41,7 @@ type Options struct {
 	Excluded func() string  // says why this node serves no clients, or ""
 	Volatile bool           // nothing is stored on disk
 	Now      func() time.Time
-	Clock    func() int64 // Unix ns for dating usage histories if Cluster is nil; nil: time of the last decision
+	Clock    func() int64 // used only if Cluster is nil: decision time (Unix ns) for usage histories; nil: the last decision's time
 	Log      *slog.Logger
 
 	// CountGrants returns the number of grants that a policy has across all shards. The policy may be retired.

@@ -9,7 +9,7 @@ const (
 	Invalid     Code = "invalid"     // a file or an argument is wrong
 	Conflict    Code = "conflict"    // the current revision does not match Change.If
 	Unconfirmed Code = "unconfirmed" // the change needs Change.Confirmed
-	Upgrading   Code = "upgrading"   // some node runs a release without revisions
+	Upgrading   Code = "upgrading"   // some node runs a release that is too old for revisions, or for this change
 	Unavailable Code = "unavailable" // there is no leader; a retry may succeed
 	Unclear     Code = "unclear"     // indeterminate: the change may have been committed, or may still be committed
 )

@@ -88,7 +88,8 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 	return p, nil
 }
 
-// addDocumentWarnings adds the warnings of a new document, which is nil if the change drops that kind.
+// addDocumentWarnings adds the warnings for the new document of kind k. next is nil if the change removes the
+// document.
 func (p *plan) addDocumentWarnings(k revision.Kind, next *rules.Parsed) {
 	if next != nil {
 		p.addWarnings(next.Warnings())

@@ -56,7 +56,7 @@ type Finding struct {
 	Cause   Cause
 	Option  string    // the option that names the file, or ""
 	Problem bool      // if false, the finding is informational
-	Since   time.Time // when the difference began (it becomes a problem after Grace); zero for other findings
+	Since   time.Time // when the difference began, if it becomes a problem after Grace; otherwise zero
 
 	Self  bool     // this node is affected
 	Count int      // the number of affected nodes, rules or policies, or of warnings
