@@ -64,7 +64,7 @@ func (f *requestsParser) assignCounterNames(nodes []*yaml.Node) {
 			}
 			f.all[i].Counter, taken[own] = "@"+own, true
 			if rank > 0 {
-				f.warnAt(nodes[i], "this rule has the algorithm, key, methods, and first host, path and header name of the one on line %d, so adding or removing such a rule can reset counters: add \"name: %s\" here and \"name: %s\" there, which keeps them", nodes[alike[name][0]].Line, own, name)
+				f.warnAt(nodes[i], "this rule has the same algorithm, key, methods, and first host, path and header name as the rule on line %d, so adding or removing such a rule can reset counters: add \"name: %s\" here and \"name: %s\" there, which keeps them", nodes[alike[name][0]].Line, own, name)
 			}
 		}
 	}

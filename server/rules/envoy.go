@@ -425,7 +425,7 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 		f.errorAt(n, "share_threshold needs a value with a *, like \"value: /files/*\", or a value whose limits all name a tier")
 	}
 	if slices.Contains(l.Replaces, l.Name) {
-		f.errorAt(n, "the descriptor replaces itself: give its limit another name than %s", quote(l.Name))
+		f.errorAt(n, "the descriptor replaces itself: give its limit a name other than %s", quote(l.Name))
 	}
 	return d
 }
@@ -472,7 +472,7 @@ func (f *envoyParser) parseRateLimit(n *yaml.Node, l *EnvoyLimit) {
 	case period == 0:
 		f.errorAt(n, "rate_limit has no unit: want second, minute, hour, day, week, month or year")
 	case requests < 0:
-		f.warnAt(n, "without requests_per_unit every request is refused: write \"requests_per_unit: 0\" if that is meant")
+		f.warnAt(n, "without requests_per_unit every request is denied: write \"requests_per_unit: 0\" if that is meant")
 		l.FixedWindow(0, period)
 	default:
 		l.FixedWindow(uint32(requests), period)

@@ -42,7 +42,7 @@ func TestEnvoyErrors(t *testing.T) {
 		{shop + "- key: a\n  rate_limit: {per: day}", "f:4:16: unknown key 'per': want unit, requests_per_unit, unlimited, name or replaces"},
 		{shop + "- key: a\n  rate_limit: {unlimited: true, replaces: b}", "f:4:43: want a list of limits, like \"- name: search\""},
 		{shop + "- key: a\n  rate_limit: {unlimited: true, replaces: [{name: ''}]}", "f:4:44: the limit has no name"},
-		{shop + "- key: a\n  rate_limit: {unlimited: true, name: b, replaces: [{name: b}]}", "f:3:3: the descriptor replaces itself: give its limit another name than 'b'"},
+		{shop + "- key: a\n  rate_limit: {unlimited: true, name: b, replaces: [{name: b}]}", "f:3:3: the descriptor replaces itself: give its limit a name other than 'b'"},
 
 		{shop + "- key: a\n  policy: api\n  " + limit, "f:4:3: the descriptor has both policy and rate_limit: remove one of them"},
 		{shop + "- key: a\n  policy: a b", "f:4:11: invalid policy name 'a b': want 1 to 64 characters of A-Z a-z 0-9 _ . -"},

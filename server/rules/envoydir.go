@@ -60,7 +60,7 @@ func (f *envoyParser) listRuleFiles(dir string) ([]string, error) {
 		walked++
 		switch {
 		case walked > maxWalked:
-			return fmt.Errorf("it has more than %d entries", maxWalked)
+			return fmt.Errorf("more than %d entries to search", maxWalked)
 		case err != nil:
 			return err
 		case e.Name()[0] == '.' && e.IsDir():

@@ -31,7 +31,7 @@ func (f *envoyParser) lint() {
 			f.registerOrigin(d.origin, d.limit.Title)
 			for _, name := range d.limit.Replaces {
 				if !names[name] {
-					f.addWarning(d.origin.newWarning("replaces names %s, but no limit of this domain has that name: put the name inside the other rate_limit", quote(name)))
+					f.addWarning(d.origin.newWarning("\"replaces\" refers to %s, but no limit of this domain has that name: put the name inside the other rate_limit", quote(name)))
 				}
 			}
 		})
@@ -92,7 +92,7 @@ func (f *envoyParser) lintValue(d *descriptor) {
 	case d.value == "" || d.value == d.key || d.key == "generic_key" || d.key == "header_match" || d.key == "query_match":
 		// For these descriptors Envoy sends a constant from its own configuration, so any value is plausible.
 	case d.key == "remote_address" && err == nil:
-		f.addWarning(d.origin.newWarning("remote_address is never a network: use the key masked_remote_address, and that action in Envoy"))
+		f.addWarning(d.origin.newWarning("remote_address is never a network: use the key masked_remote_address, and the Envoy action of the same name"))
 	case d.key == "masked_remote_address" && d.parts == nil && !strings.Contains(d.value, "/"):
 		f.addWarning(d.origin.newWarning("masked_remote_address always has a prefix length: write a value like 192.0.2.0/24"))
 	case d.key == "masked_remote_address" && err == nil && network.Masked().String() != d.value:

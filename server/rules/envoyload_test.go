@@ -71,7 +71,7 @@ func TestUpstreamFilesLoad(t *testing.T) {
 		{limitedA + "- {key: a, value: x}", "none", ""},
 		{d + "- {key: generic_key, value: '/u/{id}', " + two + "}\n- {key: a, value: 10.0.*, " + two + "}", "none", ""},
 
-		{d + "- {key: a, value: cafe\u0301, policy: p}", "none", `3: 'cafe\xcc\x81' matches only with its character U+0301`},
+		{d + "- {key: a, value: cafe\u0301, policy: p}", "none", `3: 'cafe\xcc\x81' contains the invisible or lookalike character U+0301`},
 		{"domain: d", "none", "1: the file has no descriptors"},
 		{d + "- {key: a, rate_limit: null}", "none", "3: the descriptor limits nothing"},
 		{d + "- {key: a, rate_limit: {unit: day}}", "blocked", "3: without requests_per_unit"},
@@ -81,7 +81,7 @@ func TestUpstreamFilesLoad(t *testing.T) {
 		{d + "- {key: b, <<: {key: a}, " + two + "}", "2:1d", "3: << overrides 'key'"},
 		{d + "- {key: a, rate_limit: &l {unit: day, requests_per_unit: 2, shadow_mode: true}}\n- {key: b, rate_limit: *l}", "2:1d", "3: shadow_mode is ignored here"},
 		{d + "- {key: a, replaces: [{name: n}], " + two + "}", "2:1d", "3: replaces is ignored here"},
-		{d + "- {key: a, policy: p, replaces: [{name: n}]}", "p", "3: replaces names 'n'"},
+		{d + "- {key: a, policy: p, replaces: [{name: n}]}", "p", "3: \"replaces\" refers to 'n'"},
 		{d + "- {key: a, shadow_mode: true, descriptors: [{key: b, " + two + "}]}", "none", "3: shadow_mode and quota_mode do not apply"},
 		{d + "- {key: a, value: x*, policy: p}\n- {key: a, value: xy*, policy: q}", "p", "4: the descriptor never matches"},
 		{limitedA + "- {key: a, value: '*', policy: p}", "p", "3: the descriptor never matches"},

@@ -22,7 +22,7 @@ func (f *requestsParser) parseExclusions(r *Request, p pair) []*yaml.Node {
 		before := len(f.errs)
 		c, _ := f.parseCondition(n, "except")
 		if len(f.errs) == before && c.Methods == nil && c.Hosts == nil && c.Paths == nil && c.Headers == nil && c.Networks == nil {
-			f.errorAt(n, "this excludes every request: want %s", wantMatch)
+			f.errorAt(n, "the except condition excludes every request: want %s", wantMatch)
 		}
 		r.Selector.Except = append(r.Selector.Except, c)
 	}
@@ -38,7 +38,7 @@ func (f *requestsParser) warnUnsafeExclusions(r *Request, nodes []*yaml.Node) {
 		where := httpmatch.Condition{Paths: c.Paths, Networks: c.Networks}
 		switch {
 		case c.Covers(&r.Selector.Match):
-			f.warnAt(n, "this excludes all that the rule matches, so it limits nothing: narrow the exclusion, or remove the rule")
+			f.warnAt(n, "the except condition excludes all that the rule matches, so the rule limits nothing: narrow the exclusion, or remove the rule")
 		case c.Headers != nil && !slices.ContainsFunc(c.Headers, mayBeTrusted) && where.Covers(&r.Selector.Match):
 			f.warnAt(n, "any caller can send %s and so avoid the limit: narrow this exclusion by ip or path, or use a header that the gateway sets", c.Headers[0].Name)
 		case c.Methods == nil && c.Hosts == nil && c.Headers == nil && c.Networks == nil:
@@ -46,7 +46,7 @@ func (f *requestsParser) warnUnsafeExclusions(r *Request, nodes []*yaml.Node) {
 		}
 	}
 	if last != nil && byPath.Covers(&r.Selector.Match) {
-		f.warnAt(last, "together, the exclusions have every path that the rule matches, so it limits nothing: narrow them, or remove the rule")
+		f.warnAt(last, "together, the exclusions cover every path that the rule matches, so the rule limits nothing: narrow them, or remove the rule")
 	}
 }
 

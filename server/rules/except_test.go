@@ -20,7 +20,7 @@ func TestErrorsOfMatchesKeysAndPlans(t *testing.T) {
 		"key: param:a\n  match: {path: '/{a,b}'}":                 "4:17: '/{a,b}' lacks the parameter",
 		"key: param:id\n  match: {path: '^/(.*)'}":                "4:17: '^/(.*)' lacks the parameter",
 		"match: {path: []}":                                       "3:17: path has no value",
-		"match: {path: [/a, b]}":                                  "3:22: no path is like 'b'",
+		"match: {path: [/a, b]}":                                  "3:22: the path 'b' can never match",
 		"match: {path: [/a, /b/{id}]}":                            "put a value with *, { or [ into quotes",
 		"match: {header: {User-Agent: *bot*}}":                    "put a value with *, { or [ into quotes",
 		"match: {header: {}}":                                     "3:19: header has no value",
@@ -34,8 +34,8 @@ func TestErrorsOfMatchesKeysAndPlans(t *testing.T) {
 		"match: {ip: [" + strings.Repeat("1.1.1.1,", 1001) + "]}": "3:15: ip has 1001 elements: want at most 1000",
 		"except:":                  "want a mapping of conditions",
 		"except: /health":          "3:11: want a mapping of conditions",
-		"except: {}":               "3:11: this excludes every request",
-		"except: [{method: ANY}]":  "3:12: this excludes every request",
+		"except: {}":               "3:11: the except condition excludes every request",
+		"except: [{method: ANY}]":  "3:12: the except condition excludes every request",
 		"except: {paths: /health}": "3:12: unknown key 'paths' in except",
 
 		"policy: {header: A, map: {pro: b}}":                              `2:11: policy has no default: add "default: NAME"`,
@@ -57,7 +57,7 @@ func TestErrorsOfMatchesKeysAndPlans(t *testing.T) {
 }
 
 func TestWarningsOfMatchesAndExclusions(t *testing.T) {
-	const nothing = "so it limits nothing"
+	const nothing = "so the rule limits nothing"
 	for rule, want := range map[string]string{
 		"except: {path: /*}":                                   nothing,
 		"except: {ip: 0.0.0.0/0}":                              nothing,

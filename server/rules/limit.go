@@ -31,7 +31,7 @@ func (f *fileParser) parseInlineLimit(n *yaml.Node) string {
 		return ""
 	}
 	if limitview.Units(p.Limit) == 0 {
-		f.errorAt(n, "a rule's limit cannot be 0, because it has no grants: define a policy, and write \"policy: NAME\"")
+		f.errorAt(n, "a rule's limit cannot be 0, because an inline limit cannot receive grants: define a policy, and write \"policy: NAME\"")
 		return ""
 	}
 	canonical := p.Words()

@@ -162,7 +162,7 @@ func (f *requestsParser) parseHeaderValue(n *yaml.Node, caseSensitive bool) http
 func (f *requestsParser) warnUnmatchableHeaderValue(n *yaml.Node) {
 	switch {
 	case strings.Trim(n.Value, " \t\r\n") != n.Value:
-		f.warnAt(n, "no header has a value like %s: remove the white space around it", quote(n.Value))
+		f.warnAt(n, "the header value %s can never match: remove the white space around it", quote(n.Value))
 	case strings.Contains(n.Value, "${"):
 		f.warnAt(n, "variables in %s are not expanded: write the value", quote(n.Value))
 	default:

@@ -29,7 +29,7 @@ func Parse(kind revision.Kind, files []revision.File) (*Parsed, error) {
 func ParseWithin(budget *memlimit.Budget, kind revision.Kind, files []revision.File) (*Parsed, error) {
 	defer budget.Close()
 	if len(files) == 0 || (len(files) > 1 && kind != revision.EnvoyRules) {
-		return nil, fmt.Errorf("got %d %s files: want exactly one", len(files), kind)
+		return nil, fmt.Errorf("got %d %s files: want one (only envoy-rules can have several)", len(files), kind)
 	}
 	for _, f := range files {
 		if len(f.Text) > maxBytes {

@@ -52,7 +52,7 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 		var sample string
 		expr, sample, _ = templateToRegexp(text, "")
 		if !canMatchCleanPath(sample) {
-			report(n, "no path is like %s: want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*", quote(text))
+			report(n, "the path %s can never match: want a percent-decoded path without . or .. or // or ;, like /v1/users or /v1/*", quote(text))
 			return p
 		}
 		f.warnMisleadingPath(n, sample)

@@ -40,7 +40,7 @@ func (f *requestsParser) parseIPPrefix(n *yaml.Node) (prefix caller.Prefix) {
 // warnUnusedIPPrefix warns about a prefix that applies to nothing.
 func (f *requestsParser) warnUnusedIPPrefix(r *Request, n *yaml.Node) {
 	if n != nil && !slices.ContainsFunc(slices.Concat(r.keyLayouts()...), Part.isAddress) {
-		f.warnAt(n, "prefix has no effect, because the rule counts by no address: add ip to its key, or a header with a name like X-Real-Ip")
+		f.warnAt(n, "prefix has no effect, because the rule's key has no IP address: add ip to its key, or a header with a name like X-Real-Ip")
 	}
 }
 

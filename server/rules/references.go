@@ -71,7 +71,7 @@ func (f *fileParser) tierWarnings(find func(name string) *policy.Policy) (all []
 				continue
 			}
 			if !slices.ContainsFunc(p.Tiers.All(), func(t policy.Tier) bool { return t.Name == tier }) {
-				all = append(all, o.newWarning("the policy %s has no tier %s, so these requests get its own limit: add the tier, or correct the rule", quote(name), quote(tier)))
+				all = append(all, o.newWarning("the policy %s has no tier %s, so these requests get the policy's own limit: add the tier, or correct the rule", quote(name), quote(tier)))
 			}
 		}
 	}
@@ -89,7 +89,7 @@ func (f *fileParser) policyWarnings(find func(name string) *policy.Policy, expla
 			case p == nil:
 				all = append(all, o.newWarning("%s", explain(name)))
 			case p.Kind == limit.KindLeases:
-				all = append(all, o.newWarning("the policy %s limits concurrency, but nothing tells a rule when a request has ended: name a policy with another algorithm", quote(name)))
+				all = append(all, o.newWarning("the policy %s limits concurrency, but gateways do not report when a request ends: name a policy with another algorithm", quote(name)))
 			}
 		}
 	}
@@ -114,7 +114,7 @@ func (l *Live[T]) LogWarningsAgainst(set *policy.Set) {
 		if p := set.Retired([]byte(name)); p == nil || p.Kind == limit.KindLeases {
 			return missingPolicyText(name)
 		}
-		return "a revision has dropped the policy " + quote(name) + ", whose last definition decides only for as long as the history keeps it: put the policy back, or remove the rule"
+		return "a revision has dropped the policy " + quote(name) + ", whose last definition is enforced only while the revision history keeps it: put the policy back, or remove the rule"
 	})
 }
 

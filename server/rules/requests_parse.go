@@ -278,7 +278,7 @@ func (f *requestsParser) checkPolicyOrLimit(r *Request, p pair) {
 	case err != nil:
 		f.errorAt(p.value, "%v", err)
 	case written.Kind == limit.KindLeak:
-		f.warnAt(p.value, "gateways do not wait for the delay of a leaky-bucket, so a burst passes at once: write token-bucket, or name a policy if yours waits for X-RateLimit-Delay-Ms")
+		f.warnAt(p.value, "gateways do not wait for the delay of a leaky-bucket, so a burst passes at once: write token-bucket, or name a policy if your gateway waits for X-RateLimit-Delay-Ms")
 	case written.Kind == limit.KindLeases:
 		f.errorAt(p.value, "a rule cannot limit concurrency, because gateways do not report when a request ends")
 	}

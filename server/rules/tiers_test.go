@@ -114,7 +114,7 @@ func TestRulesCountUnderThePolicyOfATier(t *testing.T) {
 	}
 	find := func(name string) *policy.Policy { return map[string]*policy.Policy{"q": &f.All[0]}[name] }
 	got := fmt.Sprint(c.Requests.PolicyWarnings(find), c.Envoy.PolicyWarnings(find))
-	const advice = ", so these requests get its own limit: add the tier, or correct the rule"
+	const advice = ", so these requests get the policy's own limit: add the tier, or correct the rule"
 	if want := "[f:1:9: the policy 'q' has no tier 'gold'" + advice + "] [f:2:15: the policy 'q' has no tier 'id'" + advice + "]"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

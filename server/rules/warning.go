@@ -54,6 +54,6 @@ var lookalike = regexp.MustCompile(`[\p{Cc}\p{Cf}\x{A0}\x{2000}-\x{200A}\x{202F}
 // warnLookalikeChars warns about invisible or lookalike characters in a value that is compared byte for byte.
 func (f *fileParser) warnLookalikeChars(n *yaml.Node) {
 	if found := lookalike.FindString(n.Value); found != "" && n.Style&yaml.DoubleQuotedStyle == 0 {
-		f.warnAt(n, "%s matches only with its character %U: type it again, or put it into double quotes if that is meant", quote(n.Value), []rune(found)[0])
+		f.warnAt(n, "%s contains the invisible or lookalike character %U, which requests must match: type the value again, or put it into double quotes if that is meant", quote(n.Value), []rune(found)[0])
 	}
 }

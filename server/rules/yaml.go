@@ -60,7 +60,7 @@ func fileTooLargeError(path string) error {
 
 func readRegularFile(path string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, errors.New("it is not a regular file") // opening a pipe would wait for a writer
+		return nil, errors.New("not a regular file") // opening a pipe would wait for a writer
 	}
 	f, err := os.Open(path)
 	if err != nil {

@@ -150,7 +150,7 @@ func (e *consequenceList) addEnvoyChange(old, now *envoyMatch, action string) {
 		e.requireConfirmation("these requests are no longer limited, and overrides and blocks no longer apply to them")
 		return
 	case action == removed:
-		e.requireConfirmation("the limit ends, and that of " + quoteIfUnprintable(now.Origin.Match) + " applies instead")
+		e.requireConfirmation("the limit ends, and the limit of " + quoteIfUnprintable(now.Origin.Match) + " applies instead")
 	}
 	was, wasInline := parseInlineLimit(old.Policy)
 	p, isInline := parseInlineLimit(now.Policy)

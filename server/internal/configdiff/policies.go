@@ -37,7 +37,7 @@ func (l *changeList) comparePolicies(before, after []policy.Policy) {
 		var e consequenceList
 		e.requireConfirmation("it limits nothing any more, but keeps its counters until they expire, and its overrides and blocks for as long as a rollback can restore them")
 		if old.History > 0 {
-			e.addNote("its usage history cannot be read without it, so export that first")
+			e.addNote("its usage history cannot be read without the policy, so export the history first")
 		}
 		l.add(e.attachTo(Change{Kind: "policies", Name: name, Action: removed, Before: policyText(old)}))
 	}
@@ -49,9 +49,9 @@ func (l *changeList) comparePolicies(before, after []policy.Policy) {
 func Forgotten(p *policy.Policy, inUse bool) Change {
 	var e consequenceList
 	if inUse {
-		e.requireConfirmation("it leaves the history, so the rules that still name it limit nothing any more, and its overrides and blocks end")
+		e.requireConfirmation("the dropped policy is purged from the revision history, so the rules that still name it limit nothing any more, and its overrides and blocks end")
 	} else {
-		e.requireConfirmation("an earlier revision has dropped it, and now it leaves the history with its overrides and blocks")
+		e.requireConfirmation("an earlier revision dropped the policy, which is now purged from the revision history with its overrides and blocks")
 	}
 	return e.attachTo(Change{Kind: "policies", Name: p.Name, Action: removed, Before: policyText(p)})
 }

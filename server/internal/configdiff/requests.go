@@ -26,7 +26,7 @@ func (l *changeList) compareRequests(before, after []rules.Request) {
 		case r.partner == nil:
 			c.Action, c.After = added, r.summaryLine()
 			if had[r.Counter] {
-				e.addNote("it takes over the counters, overrides and blocks of " + r.Counter)
+				e.addNote("the rule inherits the counters, overrides and blocks of " + r.Counter)
 			}
 		case r.partner.canonical == r.canonical:
 			continue
@@ -137,7 +137,7 @@ func pairRules(old, now []*rule, identity func(*rule) string) {
 // longer uses. has is the set of counter names in the new configuration.
 func describeAbandonedCounter(counter string, has map[string]bool) string {
 	if has[counter] {
-		return "another rule takes over the overrides and blocks of " + counter
+		return "another rule inherits the overrides and blocks of " + counter
 	}
 	return "the overrides and blocks of " + counter + " stay, but apply to nothing"
 }
@@ -153,7 +153,7 @@ func (e *consequenceList) addCounterChanges(old, r *rule, had, has map[string]bo
 		case r.Counter == "":
 			e.requireConfirmation("counters start from zero, unless the new policy already counts the same keys")
 		case had[r.Counter]:
-			e.requireConfirmation("it loses its counters, and takes over those of " + r.Counter)
+			e.requireConfirmation("the rule loses its counters, and inherits the counters of " + r.Counter)
 		default:
 			e.requireConfirmation("counters start from zero")
 		}
@@ -220,7 +220,7 @@ func (e *consequenceList) addEnforcementChanges(old, r *rule) {
 	switch {
 	case !differs(partMatch) && !differs(partExcept):
 	case r.excludesAll() && !old.excludesAll():
-		e.requireConfirmation("it excludes all that it matches, so it limits nothing any more")
+		e.requireConfirmation("the rule excludes all that it matches, so it limits nothing any more")
 	default:
 		e.addNote("it limits only the requests that it now matches and does not exclude")
 	}

@@ -28,9 +28,9 @@ func CheckEdits(set *policy.Set, all ...policy.Policy) error {
 }
 
 func retiredPolicyError(old *policy.Named) error {
-	reason := "renewed until a revision dropped it, and a lifetime quota cannot take over the grants and overrides that it keeps"
+	reason := "was a renewing limit until a revision dropped it, and a lifetime quota cannot inherit its remaining grants and overrides"
 	if old.IsLifetime() {
-		reason = "was a lifetime quota until a revision dropped it, and another period or algorithm would end the balances that it keeps"
+		reason = "was a lifetime quota until a revision dropped it, and a different period or algorithm would erase its remaining balances"
 	}
 	return fmt.Errorf("policy %s %s: use another name, or delete them with POLICY DEL %s FORCE", policy.Quote([]byte(old.Name)), reason, old.Name)
 }

@@ -95,7 +95,7 @@ func Decode(a *policy.Attachments) *State {
 		}
 	}
 	if err == nil && s.Format != headFormat {
-		err = fmt.Errorf("it has format %d, so a newer version of stint is needed", s.Format)
+		err = fmt.Errorf("unknown format %d: a newer version of stint is needed", s.Format)
 	}
 	if err != nil {
 		return &State{Err: fmt.Errorf("the stored configuration cannot be read: %w", err), attachments: a}

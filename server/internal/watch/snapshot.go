@@ -13,7 +13,7 @@ import (
 // maxBytes is how much of a file is compared. Larger files of policies and rules are rejected anyway.
 const maxBytes = 4 << 20
 
-var errNotRegular = errors.New("it is not a regular file")
+var errNotRegular = errors.New("not a regular file")
 
 // snapshot is the files of a Source at one moment.
 type snapshot []entry

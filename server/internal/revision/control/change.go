@@ -94,14 +94,14 @@ func (q *Change) validate() (err error) {
 	for _, k := range q.Remove {
 		err = errors.Join(err, k.Check())
 		if q.Files[k] != nil {
-			return fmt.Errorf("%s are both given and removed: want one of the two", k)
+			return fmt.Errorf("%s are both given and removed in the same change: either apply or remove them", k)
 		}
 	}
 	switch edits := len(q.Files)+len(q.Remove) > 0; {
 	case err != nil:
 		return err
 	case edits == q.Rollback:
-		return errors.New("a change must either apply or remove files, or be a rollback, but not both")
+		return errors.New("a change must be either a rollback or a list of files to apply or remove")
 	case q.To > 0 && !q.Rollback:
 		return errors.New("a target revision is valid only for a rollback")
 	case size > maxSent:

@@ -164,14 +164,14 @@ func TestBadChangesAreRefused(t *testing.T) {
 		return Change{Files: map[revision.Kind][]revision.File{k: {{Name: "f", Text: []byte(text)}}}}
 	}
 	for text, q := range map[string]Change{
-		"apply or remove files":  {},
-		"unknown kind":           one("users", "x"),
-		"f:1:1: the file is":     one(revision.Policies, ""),
-		"not YAML":               one(revision.Rules, "rules: [{name"),
-		"larger than 4 MiB":      one(revision.EnvoyRules, strings.Repeat("#", 4<<20+1)),
-		"2 policies files":       files(policies("a"), policies("b")),
-		"both given and removed": {Files: files(policies("a")).Files, Remove: []revision.Kind{revision.Policies}},
-		"the author has 201":     {Rollback: true, Author: strings.Repeat("x", 201)},
+		"files to apply or remove": {},
+		"unknown kind":             one("users", "x"),
+		"f:1:1: the file is":       one(revision.Policies, ""),
+		"not YAML":                 one(revision.Rules, "rules: [{name"),
+		"larger than 4 MiB":        one(revision.EnvoyRules, strings.Repeat("#", 4<<20+1)),
+		"2 policies files":         files(policies("a"), policies("b")),
+		"both given and removed":   {Files: files(policies("a")).Files, Remove: []revision.Kind{revision.Policies}},
+		"the author has 201":       {Rollback: true, Author: strings.Repeat("x", 201)},
 	} {
 		s.refuses(q, Invalid, text)
 	}

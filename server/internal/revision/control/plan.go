@@ -126,7 +126,7 @@ var noRulesWarnings = map[revision.Kind]string{
 func (p *plan) addRetiredPolicyChanges(after *policy.Set) {
 	for i := range p.Changes {
 		if c := &p.Changes[i]; c.Kind == string(revision.Policies) && p.before.Retired([]byte(c.Name)) != nil {
-			c.Consequence = "It takes over the counters, overrides and blocks that are left of the dropped policy with this name."
+			c.Consequence = "The policy inherits the remaining counters, overrides and blocks of the dropped policy with this name."
 		}
 	}
 	seen := map[string]bool{}
@@ -252,7 +252,7 @@ func (p *plan) collectAffectedPolicies(s *revision.State, set *policy.Set) (befo
 		if !old.File {
 			taken++
 			if taken <= maxNamed {
-				p.Warnings = append(p.Warnings, fmt.Sprintf("the policy %q of POLICY SET becomes part of the configuration, with its counters and overrides; a rollback gives it back", old.Name))
+				p.Warnings = append(p.Warnings, fmt.Sprintf("the policy %q, created by POLICY SET, becomes part of the configuration, with its counters and overrides; a rollback gives it back", old.Name))
 			}
 		}
 	}

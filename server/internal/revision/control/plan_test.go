@@ -69,7 +69,7 @@ func TestTheEndOfADroppedPolicyThatStillDecidesNeedsAConfirmation(t *testing.T) 
 	last := next(34)
 	s.refuses(last, Unconfirmed, "api")
 	last.Confirmed = true
-	if r := s.makes(last, 34, "web"); len(r.Changes) != 2 || !strings.Contains(r.Changes[1].Consequence, "leaves the history") {
+	if r := s.makes(last, 34, "web"); len(r.Changes) != 2 || !strings.Contains(r.Changes[1].Consequence, "purged from the revision history") {
 		t.Errorf("%+v", r.Changes)
 	}
 	s.makes(next(35), 35, "web")

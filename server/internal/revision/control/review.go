@@ -49,7 +49,7 @@ func (c *Controller) reviewRules(k revision.Kind, next *rules.Parsed) Result {
 		addToConfig(&after, next)
 		changes, err := compareConfigs(before, after)
 		if err != nil {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("the %s were not compared with those before: %v", k, err))
+			p.Warnings = append(p.Warnings, fmt.Sprintf("the %s could not be compared with the previous version: %v", k, err))
 		}
 		p.Changes = slices.Clone(slices.DeleteFunc(changes, func(c configdiff.Change) bool { return !c.Confirm }))
 	}

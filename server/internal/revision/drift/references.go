@@ -46,7 +46,7 @@ type policyProblem struct {
 
 var (
 	missingPolicy     = policyProblem{NoPolicy, "a policy that does not exist", "cannot be enforced. Add the policy to the policies file and reload, use stint apply, or create it with POLICY SET"}
-	concurrencyPolicy = policyProblem{NoPolicy, "a policy that limits concurrency", "cannot be enforced, because nothing tells a rule when a request has ended. Name a policy with another algorithm and reload, or use stint apply"}
+	concurrencyPolicy = policyProblem{NoPolicy, "a policy that limits concurrency", "cannot be enforced, because gateways do not report when a request ends. Name a policy with another algorithm and reload, or use stint apply"}
 	droppedPolicy     = policyProblem{RetiredPolicy, "a policy that a revision has dropped", "still uses the policy's last definition, but only while the revision history keeps that definition. Put the policy back or remove the rule, and then reload the files or run stint apply"}
 )
 

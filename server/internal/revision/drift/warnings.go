@@ -47,7 +47,7 @@ func (c *checker) checkLostUsageHistory(set *policy.Set) {
 	f.Text = "usage of " + formatNameList(names, f.Count) + " can no longer be exported as before. " +
 		"If that is a mistake, correct the files or run stint config rollback now, before usage is lost"
 	if f.Problem {
-		f.Text += ". Otherwise this is no problem any more after 24 hours, or once you confirm the policies file with stint apply"
+		f.Text += ". Otherwise this finding stops counting as a problem after 24 hours, or once you confirm the policies file with stint apply"
 	}
 	c.Findings = append(c.Findings, f)
 }
