@@ -15,9 +15,9 @@ import (
 
 const (
 	mebibyte = 1 << 20
-	// overhead is the memory reserved for everything except keys, in bytes: connections, scripts, the Raft log and
+	// overheadBytes is the memory reserved for everything except keys, in bytes: connections, scripts, the Raft log and
 	// the program. At most half of the memory cap is reserved.
-	overhead = 256 * mebibyte
+	overheadBytes = 256 * mebibyte
 	// memoryCheckInterval is how often the budget checks for a CONFIG SET maxmemory, or for data that outgrows the
 	// cap.
 	memoryCheckInterval = time.Second
@@ -25,15 +25,15 @@ const (
 
 // memoryBudget keeps the process under the system's memory cap, with --max-memory and Go's soft limit.
 type memoryBudget struct {
-	cap           memcap.Cap
-	derive        bool              // --max-memory was not given
-	cgo           bool              // the C library creates the threads
-	setSoft       func(int64) int64 // debug.SetMemoryLimit; nil if GOMEMLIMIT is set
-	log           *slog.Logger
-	keys          *engine.Keyspace
-	derived       int64 // the --max-memory that applyDefaultMaxMemory set last
-	checked       int64 // the --max-memory that updateGoLimitAndWarn saw last, or -1
-	warnedNearCap bool  // the warning that the keys nearly fill the cap has been logged
+	cap              memcap.Cap
+	derive           bool              // --max-memory was not given
+	cgo              bool              // the C library creates the threads
+	setGoLimit       func(int64) int64 // debug.SetMemoryLimit; nil if GOMEMLIMIT is set
+	log              *slog.Logger
+	keys             *engine.Keyspace
+	derivedMaxMemory int64 // the --max-memory that applyDefaultMaxMemory set last
+	checkedMaxMemory int64 // the --max-memory that updateGoLimitAndWarn saw last, or -1
+	warnedNearCap    bool  // the warning that the keys nearly fill the cap has been logged
 }
 
 // newMemoryBudget returns nil if there is no memory cap. It sets Go's soft memory limit immediately, because
@@ -42,16 +42,16 @@ func newMemoryBudget(p *cli.Process, c memcap.Cap, derive bool, log *slog.Logger
 	if c.Bytes == 0 {
 		return nil
 	}
-	b := &memoryBudget{cap: c, derive: derive, cgo: usesCgo(), log: log, checked: -1}
+	b := &memoryBudget{cap: c, derive: derive, cgo: usesCgo(), log: log, checkedMaxMemory: -1}
 	if given, _ := p.Lookup("GOMEMLIMIT"); given == "" {
-		b.setSoft = debug.SetMemoryLimit
-		b.setSoft(b.goMemoryLimit(0))
+		b.setGoLimit = debug.SetMemoryLimit
+		b.setGoLimit(b.goMemoryLimit(0))
 	}
 	return b
 }
 
 // bytesForKeys is the memory for keys and their garbage, in bytes.
-func (b *memoryBudget) bytesForKeys() int64 { return b.cap.Bytes - min(overhead, b.cap.Bytes/2) }
+func (b *memoryBudget) bytesForKeys() int64 { return b.cap.Bytes - min(overheadBytes, b.cap.Bytes/2) }
 
 // maxMemoryCeiling returns the largest --max-memory that fits under the cap, in bytes. Keys may exceed --max-memory
 // by a quarter, receipts may take another eighth, and the garbage collector needs headroom too.
@@ -101,10 +101,10 @@ func usesCgo() bool {
 // applyDefaultMaxMemory sets --max-memory to its derived default, unless an operator has chosen a value.
 func (b *memoryBudget) applyDefaultMaxMemory() {
 	limit := b.defaultMaxMemory(b.keys.UsedMemory())
-	if !b.derive || b.keys.MaxMemory() != b.derived || limit <= b.derived {
+	if !b.derive || b.keys.MaxMemory() != b.derivedMaxMemory || limit <= b.derivedMaxMemory {
 		return
 	}
-	b.derived = limit
+	b.derivedMaxMemory = limit
 	b.keys.SetMaxMemory(limit)
 	b.log.Info("--max-memory is derived from the memory cap", b.logAttrs()...)
 }
@@ -114,15 +114,15 @@ func (b *memoryBudget) applyDefaultMaxMemory() {
 func (b *memoryBudget) updateGoLimitAndWarn() {
 	used, limit := b.keys.UsedMemory(), b.keys.MaxMemory()
 	soft := b.goMemoryLimit(used + b.keys.ReceiptStats().Memory)
-	if b.setSoft != nil && b.setSoft(-1) != soft { // changing the limit stops the world briefly
-		b.setSoft(soft)
+	if b.setGoLimit != nil && b.setGoLimit(-1) != soft { // changing the limit stops the world briefly
+		b.setGoLimit(soft)
 	}
-	chosen := !b.derive || limit != b.derived
-	if limit != b.checked && chosen && (limit == 0 || limit > b.maxMemoryCeiling()) {
+	chosen := !b.derive || limit != b.derivedMaxMemory
+	if limit != b.checkedMaxMemory && chosen && (limit == 0 || limit > b.maxMemoryCeiling()) {
 		b.log.Warn("--max-memory allows more than the memory cap holds, so the system may kill the server: lower it, leave it out, or raise the cap",
 			append(b.logAttrs(), "fits", server.FormatSize(b.maxMemoryCeiling()/mebibyte*mebibyte))...)
 	}
-	b.checked = limit
+	b.checkedMaxMemory = limit
 	switch {
 	case used > b.maxMemoryCeiling() && !b.warnedNearCap:
 		b.warnedNearCap = true

@@ -46,7 +46,7 @@ func TestNoCapAndGOMEMLIMITAreLeftAlone(t *testing.T) {
 	if newMemoryBudget(new(cli.Process), memcap.Cap{}, true, nil) != nil {
 		t.Error("there is a budget without a cap")
 	}
-	if newMemoryBudget(&cli.Process{Environ: []string{"GOMEMLIMIT=off"}}, memcap.Cap{Bytes: 1 << 30}, true, nil).setSoft != nil {
+	if newMemoryBudget(&cli.Process{Environ: []string{"GOMEMLIMIT=off"}}, memcap.Cap{Bytes: 1 << 30}, true, nil).setGoLimit != nil {
 		t.Error("the budget overrides GOMEMLIMIT")
 	}
 }

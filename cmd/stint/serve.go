@@ -44,7 +44,7 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 	node := c.Config
 	node.Standalone = new(embedded.Standalone) // makes validation errors name command-line flags
 	detector := openSplitBrainDetector(node.Raft, log)
-	host.secondLimiter = func() string { return describeSplitBrain(detector) }
+	host.describeSplitBrain = func() string { return describeSplitBrain(detector) }
 	waiting.Go(func() {
 		if waitForOtherMembers(ctx, node, detector, log) {
 			close(grown)
@@ -68,7 +68,7 @@ type serverProcess struct {
 	hup                      <-chan os.Signal
 	stopRequested, skipDelay context.Context // see watchStopSignals
 	gcTuning                 sync.Once
-	secondLimiter            func() string // describes a split brain that the single server has detected
+	describeSplitBrain       func() string // describes a split brain that the single server has detected
 }
 
 // serve runs one server until it is told to stop, fails, or restart is closed.
@@ -79,7 +79,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 		CheckClients: func(n int) error {
 			return checkOpenFileLimit(openFileLimit(), n, nonClientSocketCount(&c.Config)+extraFDsForEventLoops(c.eventLoopCount()))
 		},
-		SecondLimiter: p.secondLimiter,
+		SecondLimiter: p.describeSplitBrain,
 	}
 	loops := c.blockingLoopCount()
 	defer raiseGOMAXPROCS(loops)()

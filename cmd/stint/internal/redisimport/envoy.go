@@ -82,7 +82,7 @@ func (im *importer) convertEnvoyKeys(ctx context.Context) error {
 			return err
 		}
 	}
-	im.tally.addConversions(keys, conversions)
+	im.results.addConversions(keys, conversions)
 	return nil
 }
 

@@ -48,7 +48,7 @@ type envoyKeyID struct {
 	name string
 }
 
-func (keys envoyKeys) collect(b *batch) {
+func (keys envoyKeys) addFromBatch(b *batch) {
 	for _, e := range b.entries {
 		start, isTime := parseWindowStart(e.key)
 		if e.kind != stringKind || !isTime {
@@ -80,7 +80,7 @@ type windowCounter struct {
 
 // candidates holds the stint counters of all descriptors that could have produced one source key.
 type candidates struct {
-	ofRules []windowCounter // counters of the matching rules, with any time unit
+	fromRules []windowCounter // counters of the matching rules, with any time unit
 
 	// Counters for limits that Envoy may have sent in the request, either overriding a rule or without one. There
 	// is a counter for each time unit that fits the key.
@@ -113,7 +113,7 @@ func (r *envoyResolver) hasPlausibleStart(k *envoyKey) bool {
 // in k.outcome.
 func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 	c := r.findCandidates(k)
-	all := c.ofRules
+	all := c.fromRules
 	now := r.clock.ms / 1000
 	aligned, otherUnit := r.selectCounters(k, c)
 	ownWindowEnded := slices.ContainsFunc(aligned, func(w windowCounter) bool { return k.start+w.period <= now && r.ttlFitsPeriod(k, w.period) })
@@ -128,9 +128,9 @@ func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 		k.outcome = envoyCalendarMonth
 	case len(current) > 0 && !hasPolicy && c.complete:
 		if otherUnit {
-			k.outcome, k.detail = envoyOtherUnit, joinKeys(current)
+			k.outcome, k.detail = envoyOtherUnit, formatCounterKeys(current)
 		} else if len(current) > 1 {
-			k.outcome, k.detail = envoyAmbiguous, joinKeys(current)
+			k.outcome, k.detail = envoyAmbiguous, formatCounterKeys(current)
 		}
 		return current
 	case len(current) == 0 && (ownWindowEnded || r.hasWindowEnded(k, len(aligned) > 0)):
@@ -140,7 +140,7 @@ func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 	case !c.complete:
 		k.outcome, k.detail = envoyUndecidable, "it can be split in too many ways"
 	case hasPolicy:
-		k.outcome, k.detail = envoyPolicy, joinKeys(all)
+		k.outcome, k.detail = envoyPolicy, formatCounterKeys(all)
 	case len(all) > 0:
 		k.outcome, k.detail = envoyOtherWindow, "it began at "+time.Unix(k.start, 0).UTC().Format(time.RFC3339)
 	default:
@@ -159,7 +159,7 @@ func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 // The only two units that can both fit are a second and a minute, because the jitter is longer than either. A TTL
 // that fits no unit is ignored, because a longer jitter may be configured.
 func (r *envoyResolver) selectCounters(k *envoyKey, c candidates) (selected []windowCounter, otherUnit bool) {
-	aligned := slices.DeleteFunc(slices.Clone(c.ofRules), func(w windowCounter) bool { return w.period == 0 || k.start%w.period != 0 })
+	aligned := slices.DeleteFunc(slices.Clone(c.fromRules), func(w windowCounter) bool { return w.period == 0 || k.start%w.period != 0 })
 	fitting := slices.DeleteFunc(slices.Clone(aligned), func(w windowCounter) bool { return !r.ttlFitsPeriod(k, w.period) })
 	if len(fitting) > 0 {
 		return append(fitting, c.sentWithoutRule...), false
@@ -179,7 +179,7 @@ func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
 	}
 	addUnlimited := func(domain []byte, entries []rules.EnvoyEntry) {
 		c.found = true
-		c.sentWithoutRule = r.appendSentLimitCounters(c.sentWithoutRule, k, domain, entries)
+		c.sentWithoutRule = r.appendRequestLimitCounters(c.sentWithoutRule, k, domain, entries)
 	}
 	c.complete = r.rules.SplitCacheKey(joined, func(domain []byte, entries []rules.EnvoyEntry) {
 		matches, err := envoy.Matches(r.rules, domain, [][]rules.EnvoyEntry{entries})
@@ -194,10 +194,10 @@ func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
 			parts := bytes.Split(l.Policy, []byte(":"))
 			period, _ := limit.ParsePeriod(parts[2])
 			w = windowCounter{string(l.Counter), parseIntOrZero(string(parts[1])), period / int64(time.Second)}
-			c.sentOverRule = r.appendSentLimitCounters(c.sentOverRule, k, domain, entries)
+			c.sentOverRule = r.appendRequestLimitCounters(c.sentOverRule, k, domain, entries)
 		}
-		if !slices.Contains(c.ofRules, w) {
-			c.ofRules = append(c.ofRules, w)
+		if !slices.Contains(c.fromRules, w) {
+			c.fromRules = append(c.fromRules, w)
 		}
 	})
 	if !c.found {
@@ -206,10 +206,10 @@ func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
 	return c
 }
 
-// appendSentLimitCounters appends the counters that a descriptor has if Envoy sends the limit in the request: one
+// appendRequestLimitCounters appends the counters that a descriptor has if Envoy sends the limit in the request: one
 // for each time unit that fits the key's start and TTL. The sent limit is unknown, so the highest possible value is
 // used. That is harmless, because a counter stores only the usage.
-func (r *envoyResolver) appendSentLimitCounters(all []windowCounter, k *envoyKey, domain []byte, entries []rules.EnvoyEntry) []windowCounter {
+func (r *envoyResolver) appendRequestLimitCounters(all []windowCounter, k *envoyKey, domain []byte, entries []rules.EnvoyEntry) []windowCounter {
 	for _, unit := range rules.EnvoyUnits {
 		period := int64(unit.Length / time.Second)
 		if k.start%period != 0 || !r.ttlFitsPeriod(k, period) {
@@ -299,7 +299,7 @@ func (r *envoyResolver) containsDomain(joined string) bool {
 	return false
 }
 
-func joinKeys(all []windowCounter) string {
+func formatCounterKeys(all []windowCounter) string {
 	keys := make([]string, len(all))
 	for i, w := range all {
 		keys[i] = fmt.Sprintf("%.*q", exampleBytes, w.key)

@@ -22,7 +22,7 @@ const (
 // first: a new value with the old TTL expires at once, while an old count with the new TTL would deny for another
 // window.
 func (r *sourceReader) fetchValuesAndTTLs(entries []*entry, queueRead func(*entry)) (found, rejected []*entry, err error) {
-	replies, now, err := r.runCommandPairs(entries, func(e *entry) {
+	replies, now, err := r.runTwoCommandsPerKey(entries, func(e *entry) {
 		r.c.queue("PTTL", e.key)
 		queueRead(e)
 	})
@@ -43,7 +43,7 @@ func (r *sourceReader) fetchValuesAndTTLs(entries []*entry, queueRead func(*entr
 		case ttl.Kind != ':':
 			e.failure, rejected = ttl.Text, append(rejected, e)
 		case ms == absent || len(e.elements) == 0:
-			r.tally.recordExpired()
+			r.results.recordExpired()
 		case ms == never:
 			lasting = append(lasting, e)
 		default:
@@ -67,11 +67,11 @@ func (r *sourceReader) confirmNoTTL(entries []*entry) ([]*entry, error) {
 	})
 }
 
-// runCommandPairs sends two commands for each key, and returns their replies and when the source ran them.
+// runTwoCommandsPerKey sends two commands for each key, and returns their replies and when the source ran them.
 //
 // It uses transactions until one fails: Redis 7.0 at maxmemory queues no command, shards behind one address reply
 // CROSSSLOT, and a user may lack MULTI or EXEC. A plain pipeline also tells which keys an error is about.
-func (r *sourceReader) runCommandPairs(entries []*entry, queuePair func(*entry)) ([]resp.Reply, time.Time, error) {
+func (r *sourceReader) runTwoCommandsPerKey(entries []*entry, queuePair func(*entry)) ([]resp.Reply, time.Time, error) {
 	if !r.source.noTransactions {
 		begin := time.Now()
 		replies, ok, err := r.readInTransactions(entries, queuePair)

@@ -80,10 +80,10 @@ func retryTransient(ctx context.Context, try func() error) error {
 // importer holds the state of one import.
 type importer struct {
 	Options
-	source *source
-	target *target
-	tally  *reportBuilder
-	envoy  envoyKeys // possible Envoy counters found in the current pass
+	source  *source
+	target  *target
+	results *reportBuilder
+	envoy   envoyKeys // possible Envoy counters found in the current pass
 
 	// inPlace is set if the source and the target are the same stint, which envoyproxy/ratelimit uses as its Redis.
 	// Counters are then converted, and nothing is copied.
@@ -111,7 +111,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 			return nil, err
 		}
 	}
-	im.tally = newTally(o, im.target.policies)
+	im.results = newReportBuilder(o, im.target.policies)
 	said := ""
 	err = retryTransient(ctx, func() error {
 		err := im.runPass(ctx)
@@ -124,10 +124,10 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err == nil {
 		err = im.convertEnvoyKeys(ctx)
 	}
-	if err == nil && im.inPlace && !im.tally.hasRuleCounters() {
+	if err == nil && im.inPlace && !im.results.hasRuleCounters() {
 		return nil, errSameServer
 	}
-	return im.tally.finish(im.target.free, im.source.warnings, err)
+	return im.results.finish(im.target.free, im.source.warnings, err)
 }
 
 // runPass reads the whole source once.
@@ -145,7 +145,7 @@ func (im *importer) runPass(ctx context.Context) error {
 	if err := all[0].withReconnect(ctx, imported.load); err != nil {
 		return err
 	}
-	im.tally.beginPass()
+	im.results.beginPass()
 	im.envoy = envoyKeys{}
 
 	ctx, cancel := context.WithCancelCause(ctx)

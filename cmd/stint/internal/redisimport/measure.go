@@ -44,7 +44,7 @@ func (r *sourceReader) dropOversized(entries []*entry) ([]*entry, error) {
 			maxBytes = min(r.target.maxArgument, maxValueBytes)
 		}
 		if e.bytes > maxBytes {
-			r.tally.recordSkipped(r.db, e.key, tooLarge, "")
+			r.results.recordSkipped(r.db, e.key, tooLarge, "")
 		}
 		return e.bytes > maxBytes
 	}), nil
@@ -68,13 +68,13 @@ func (r *sourceReader) queryIntPerKey(entries []*entry, queue func(*entry)) ([]i
 
 // measureCollections improves the estimates that were made from the number of elements.
 func (r *sourceReader) measureCollections(entries []*entry) error {
-	if !r.source.noMemory {
+	if !r.source.noMemoryUsage {
 		sizes, err := r.queryIntPerKey(entries, func(e *entry) { r.c.queue("MEMORY", "USAGE", e.key, "SAMPLES", "0") })
 		if err != nil {
 			return err
 		}
-		r.source.noMemory = slices.Contains(sizes, -1)
-		if !r.source.noMemory {
+		r.source.noMemoryUsage = slices.Contains(sizes, -1)
+		if !r.source.noMemoryUsage {
 			for i, e := range entries {
 				e.bytes = sizes[i]
 			}

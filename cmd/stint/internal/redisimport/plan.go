@@ -119,12 +119,12 @@ func (w *targetWriter) readCurrentValues(db int, entries []*entry) ([]targetValu
 		}
 		all[i].expiry, all[i].reply = parseIntOrZero(expiry.Text), content
 	}
-	return all, w.readMismatchedTypes(all, keys, others)
+	return all, w.readValuesOfOtherTypes(all, keys, others)
 }
 
-// readMismatchedTypes looks up the types of the keys at the indexes in others, and reads their values into all.
+// readValuesOfOtherTypes looks up the types of the keys at the indexes in others, and reads their values into all.
 // Native limits are not read.
-func (w *targetWriter) readMismatchedTypes(all []targetValue, keys []string, others []int) error {
+func (w *targetWriter) readValuesOfOtherTypes(all []targetValue, keys []string, others []int) error {
 	for _, i := range others {
 		w.c.queue("TYPE", keys[i])
 	}

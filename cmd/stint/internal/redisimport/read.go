@@ -71,7 +71,7 @@ func (r *sourceReader) readKeys(entries []*entry) (err error) {
 		}
 	}
 	for _, e := range entries {
-		r.tally.recordSkipped(r.db, e.key, unreadable, "it keeps changing")
+		r.results.recordSkipped(r.db, e.key, unreadable, "it keeps changing")
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func (r *sourceReader) checkReply(e *entry, reply resp.Reply) bool {
 	if errorCode(reply) == "WRONGTYPE" {
 		r.retry = append(r.retry, e)
 	} else if reply.Kind == '-' {
-		r.tally.recordSkipped(r.db, e.key, unreadable, reply.Text)
+		r.results.recordSkipped(r.db, e.key, unreadable, reply.Text)
 	}
 	return reply.Kind != '-'
 }
@@ -163,9 +163,9 @@ func (r *sourceReader) recordType(e *entry, name resp.Reply) bool {
 	e.kind = kinds[name.Text]
 	switch {
 	case name.Text == "none":
-		r.tally.recordExpired()
+		r.results.recordExpired()
 	case e.kind == nil:
-		r.tally.recordSkipped(r.db, e.key, otherType, name.Text)
+		r.results.recordSkipped(r.db, e.key, otherType, name.Text)
 	}
 	r.onlyStrings = r.onlyStrings && (e.kind == stringKind || name.Text == "none")
 	return e.kind != nil
@@ -178,7 +178,7 @@ func (r *sourceReader) readFullValues(entries []*entry) error {
 		return r.readOneByOne(entries)
 	}
 	for _, e := range rejected {
-		r.tally.recordSkipped(r.db, e.key, unreadable, e.failure)
+		r.results.recordSkipped(r.db, e.key, unreadable, e.failure)
 	}
 	if err == nil && r.source.fieldTTL {
 		found, err = r.dropHashesWithFieldTTLs(found)
@@ -195,7 +195,7 @@ func (r *sourceReader) readOneByOne(entries []*entry) error {
 		return err
 	}
 	if len(entries) == 1 {
-		r.tally.recordSkipped(r.db, entries[0].key, tooLarge, "")
+		r.results.recordSkipped(r.db, entries[0].key, tooLarge, "")
 		return nil
 	}
 	for one := range slices.Chunk(entries, 1) {
@@ -234,7 +234,7 @@ func (r *sourceReader) dropHashesWithFieldTTLs(entries []*entry) (kept []*entry,
 			case !r.checkReply(e, ttls):
 				continue
 			case slices.ContainsFunc(ttls.Items, func(ttl resp.Reply) bool { return parseIntOrZero(ttl.Text) >= 0 }):
-				r.tally.recordSkipped(r.db, e.key, fieldTTLs, "")
+				r.results.recordSkipped(r.db, e.key, fieldTTLs, "")
 				continue
 			}
 		}
@@ -252,7 +252,7 @@ func (r *sourceReader) emitBatch(entries []*entry) error {
 		copies[i], e.elements = *e, nil
 		bytes, longest := copies[i].size()
 		if bytes > maxValueBytes || longest > r.target.maxArgument || len(copies[i].elements) > 2*maxElements {
-			r.tally.recordSkipped(r.db, e.key, tooLarge, "")
+			r.results.recordSkipped(r.db, e.key, tooLarge, "")
 		} else {
 			b.entries = append(b.entries, &copies[i])
 		}

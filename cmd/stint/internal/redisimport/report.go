@@ -158,16 +158,16 @@ type reportBuilder struct {
 	options     Options
 	patternUsed []bool // used only by the scanner's goroutine
 
-	mu       sync.Mutex
-	report   Report
-	reasons  map[outcome]*Reason
-	prefixes map[string]*Prefix
-	filled   map[int]bool    // databases that have imported keys
-	clashes  map[string]bool // by policy name: whether an imported key begins with "name:", as the policy's counters do
+	mu        sync.Mutex
+	report    Report
+	reasons   map[outcome]*Reason
+	prefixes  map[string]*Prefix
+	databases map[int]bool    // databases that have imported keys
+	clashes   map[string]bool // by policy name: whether an imported key begins with "name:", as the policy's counters do
 }
 
-func newTally(o Options, policies []string) *reportBuilder {
-	t := &reportBuilder{options: o, patternUsed: make([]bool, len(o.Match)), filled: map[int]bool{}, clashes: map[string]bool{}}
+func newReportBuilder(o Options, policies []string) *reportBuilder {
+	t := &reportBuilder{options: o, patternUsed: make([]bool, len(o.Match)), databases: map[int]bool{}, clashes: map[string]bool{}}
 	for _, name := range policies {
 		t.clashes[name] = false
 	}
@@ -234,7 +234,7 @@ func (t *reportBuilder) recordBatch(b *batch) {
 // recordDatabaseAndNameClash records the database of an imported key, and whether the key clashes with a policy's
 // counters.
 func (t *reportBuilder) recordDatabaseAndNameClash(db int, key string) {
-	t.filled[db] = true
+	t.databases[db] = true
 	name, _, named := strings.Cut(key, ":")
 	if clashes, exists := t.clashes[name]; named && exists && !clashes {
 		t.clashes[name] = true
@@ -314,7 +314,7 @@ func (t *reportBuilder) finish(free *int64, warnings []string, err error) (*Repo
 	r := &t.report
 	r.FreeBytes, r.Reasons, r.Unmatched = free, []*Reason{}, []string{}
 	r.Warnings = append([]string{}, warnings...)
-	r.Databases = slices.AppendSeq([]int{}, maps.Keys(t.filled))
+	r.Databases = slices.AppendSeq([]int{}, maps.Keys(t.databases))
 	slices.Sort(r.Databases)
 	r.Policies = []string{}
 	for _, name := range slices.Sorted(maps.Keys(t.clashes)) {

@@ -50,7 +50,7 @@ func (s *scanner) scanDatabase(ctx context.Context, n node, db int) error {
 	}
 	defer c.close()
 	r := &sourceReader{importer: s.importer, addr: n.addr, db: db, emit: func(b *batch) error {
-		s.envoy.collect(b)
+		s.envoy.addFromBatch(b)
 		select {
 		case s.batches <- b:
 			return nil
@@ -83,7 +83,7 @@ func (s *scanner) scanDatabase(ctx context.Context, n node, db int) error {
 		s.visited += pageKeys
 		if time.Since(s.shown) >= progressInterval {
 			s.shown = time.Now()
-			s.Progress.Exported(s.tally.matchedCount(), s.estimatePercent())
+			s.Progress.Exported(s.results.matchedCount(), s.estimatePercent())
 		}
 		scan[1] = page.Items[0].Text
 		if scan[1] == "0" {
@@ -113,9 +113,9 @@ func (s *scanner) selectImportableKeys(db int, keys []resp.Reply) []*entry {
 		switch {
 		case s.inPlace && !likeEnvoy, !s.matchesPatterns(e.key), db == 0 && strings.HasPrefix(e.key, importKeyPrefix):
 		case db >= s.target.databases:
-			s.tally.recordSkipped(db, e.key, noDatabase, "")
+			s.results.recordSkipped(db, e.key, noDatabase, "")
 		case e.key == "" || len(e.key) > engine.MaxKey:
-			s.tally.recordSkipped(db, e.key, keyLength, "")
+			s.results.recordSkipped(db, e.key, keyLength, "")
 		default:
 			wanted = append(wanted, e)
 		}
@@ -127,7 +127,7 @@ func (s *scanner) matchesPatterns(key string) bool {
 	found := len(s.Match) == 0
 	for i, pattern := range s.Match {
 		if len(s.Match) == 1 || command.Match([]byte(pattern), []byte(key)) {
-			s.tally.patternUsed[i], found = true, true
+			s.results.patternUsed[i], found = true, true
 		}
 	}
 	return found

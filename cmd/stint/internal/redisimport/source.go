@@ -23,7 +23,7 @@ type source struct {
 	fieldTTL bool     // the source may support HPTTL
 	seeds    []string // addresses at which to ask for the topology
 
-	noInfo, noMemory, noTransactions bool // the source has rejected INFO, MEMORY USAGE, or reads in MULTI
+	noInfo, noMemoryUsage, noTransactions bool // the source has rejected INFO, MEMORY USAGE, or reads in MULTI
 
 	warnings []string // warnings that keys may have been missed because a command is unavailable
 }

@@ -96,14 +96,14 @@ return reply.err:find('^WRONGTYPE') and 0 or reply`
 // supportsRedisCellState reports whether the target's CL.THROTTLE can continue from a string that redis-cell wrote.
 // Older releases reply WRONGTYPE.
 func (w *targetWriter) supportsRedisCellState() (bool, error) {
-	if w.adoptsCell == nil {
+	if w.supportsCell == nil {
 		r, err := w.c.do("EVAL", cellProbe, "1", importKeyPrefix+"probe")
 		if err != nil {
 			return false, err
 		}
-		w.adoptsCell = new(r.Text == "1")
+		w.supportsCell = new(r.Text == "1")
 	}
-	return *w.adoptsCell, nil
+	return *w.supportsCell, nil
 }
 
 // targetClock converts this process's monotonic time to stint's time, so that the wall clocks of this machine and

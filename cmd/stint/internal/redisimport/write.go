@@ -34,8 +34,8 @@ type targetWriter struct {
 	c            *conn
 	scriptLoaded bool // replaceScript has been loaded on this connection
 
-	chunk      fingerprintChunk
-	adoptsCell *bool // cached result of supportsRedisCellState; nil until first needed
+	chunk        fingerprintChunk
+	supportsCell *bool // cached result of supportsRedisCellState; nil until first needed
 }
 
 func (w *targetWriter) disconnect() {
@@ -68,7 +68,7 @@ func (w *targetWriter) withReconnect(ctx context.Context, f func(*conn) error) e
 
 // writeBatch writes a batch to stint, and records the outcome of each key in the report.
 func (w *targetWriter) writeBatch(ctx context.Context, b *batch, imported *fingerprintSet) error {
-	defer w.tally.recordBatch(b)
+	defer w.results.recordBatch(b)
 	if w.inPlace {
 		for _, e := range b.entries {
 			e.outcome = unchanged

@@ -21,7 +21,7 @@ type Drift struct {
 	Text    string   `json:"text"`
 }
 
-func (r *Status) readRevision() {
+func (r *Status) loadRevisionAndDrift() {
 	i := r.Info
 	if n := i.Number("revision"); n > 0 {
 		r.Revision = &Revision{n, i.Number("revision_time"), i["revision_author"], i["revision_source"]}

@@ -86,7 +86,7 @@ func NewStatus(addr string, i health.Info) *Status {
 	if r.LastFlush > 0 {
 		r.LastFlushAge = max(0, i.Now().Sub(time.Unix(r.LastFlush, 0)).Seconds())
 	}
-	r.readRevision()
+	r.loadRevisionAndDrift()
 	for _, p := range health.Judge(i) {
 		r.Problem(p.Name, "%s", p)
 	}

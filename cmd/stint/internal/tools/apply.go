@@ -169,14 +169,14 @@ func (o *operation) callRevision(args ...string) (resp.Reply, error) {
 	case strings.HasPrefix(string(replyErr), "ERR unknown command"):
 		return r, replyError("this server is too old for revisions, or is not stint: upgrade all its nodes first")
 	case slices.Contains([]string{"INVALID", "CONFLICT", "UNCONFIRMED", "UPGRADING"}, code):
-		return r, replyError(writeLeadingErrors(o.stderr, strings.Split(text, "\t")))
+		return r, replyError(printAllButLastError(o.stderr, strings.Split(text, "\t")))
 	}
 	return r, err
 }
 
-// writeLeadingErrors writes all lines but the last to stderr, and returns the last. A command's own error is
+// printAllButLastError writes all lines but the last to stderr, and returns the last. A command's own error is
 // limited to one line.
-func writeLeadingErrors(stderr io.Writer, lines []string) (last string) {
+func printAllButLastError(stderr io.Writer, lines []string) (last string) {
 	for _, line := range lines[:len(lines)-1] {
 		fmt.Fprintln(stderr, "stint:", render.Printable(line))
 	}

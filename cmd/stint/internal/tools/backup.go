@@ -99,12 +99,12 @@ func (c *backupCommand) backUpToDir(p *cli.Process) error {
 
 // backupResult describes a backup that was made.
 type backupResult struct {
-	source, facts string
-	file          persist.BackupInfo // set only for the backup of a stopped server
+	source, details string
+	file            persist.BackupInfo // set only for the backup of a stopped server
 }
 
 func (c backupResult) printSummary(w io.Writer, dest string) error {
-	_, err := fmt.Fprintf(w, "copied %s to %s and verified it: %s\n", c.source, dest, c.facts)
+	_, err := fmt.Fprintf(w, "copied %s to %s and verified it: %s\n", c.source, dest, c.details)
 	return errors.Join(err, printJournalWarning(w, c.file))
 }
 
@@ -197,16 +197,16 @@ func downloadBackup(server *endpoint, dest string) (none backupResult, err error
 		if err != nil {
 			return none, fmt.Errorf("the backup failed verification: %w", err)
 		}
-		return backupResult{source: "the state of the server at " + server.String(), facts: fmt.Sprintf("%d bytes, %d keys, %s", size, info.Changes, formatLatestDecision(info.Latest))}, nil
+		return backupResult{source: "the state of the server at " + server.String(), details: fmt.Sprintf("%d bytes, %d keys, %s", size, info.Changes, formatLatestDecision(info.Latest))}, nil
 	}
 	info, err := finishClusterBackup(out, dest)
 	switch {
 	case err != nil:
 		return none, err
 	case info.Set != nil:
-		return backupResult{source: "the state of " + formatShardCount(&info), facts: fmt.Sprintf("%d bytes, %d keys, %s", size, info.Keys, formatLatestDecision(info.Latest))}, nil
+		return backupResult{source: "the state of " + formatShardCount(&info), details: fmt.Sprintf("%d bytes, %d keys, %s", size, info.Keys, formatLatestDecision(info.Latest))}, nil
 	}
-	return backupResult{source: "the state of cluster " + info.Cluster, facts: fmt.Sprintf("%d bytes, %d keys, up to entry %d, %s", size, info.Keys, info.Index, formatLatestDecision(info.Latest))}, nil
+	return backupResult{source: "the state of cluster " + info.Cluster, details: fmt.Sprintf("%d bytes, %d keys, up to entry %d, %s", size, info.Keys, info.Index, formatLatestDecision(info.Latest))}, nil
 }
 
 func formatLatestDecision(unixNs int64) string {

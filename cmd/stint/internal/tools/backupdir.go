@@ -15,15 +15,15 @@ import (
 // backupDir is the directory of `stint backup --keep`. The names of its backups sort by time.
 type backupDir string
 
-const archiveLayout = "stint-20060102T150405Z.backup"
+const backupNameLayout = "stint-20060102T150405Z.backup"
 
 var (
-	archivedName   = regexp.MustCompile(`^stint-\d{8}T\d{6}Z\.backup$`)
+	backupName     = regexp.MustCompile(`^stint-\d{8}T\d{6}Z\.backup$`)
 	unfinishedName = regexp.MustCompile(`^stint-\d{8}T\d{6}Z\.backup\.\d+\.new$`)
 )
 
 func (a backupDir) pathAt(t time.Time) string {
-	return filepath.Join(string(a), t.UTC().Format(archiveLayout))
+	return filepath.Join(string(a), t.UTC().Format(backupNameLayout))
 }
 
 // list returns the paths of the regular files whose names match the pattern, the oldest first.
@@ -56,7 +56,7 @@ func (a backupDir) createAndRemoveUnfinished() error {
 // prune deletes the oldest backups until keep remain. The backup at path made is always kept, even if a wrong clock
 // gave other backups later names.
 func (a backupDir) prune(w io.Writer, made string, keep int) error {
-	others, err := a.list(archivedName)
+	others, err := a.list(backupName)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (a backupDir) prune(w io.Writer, made string, keep int) error {
 
 // newest returns the path of the newest backup.
 func (a backupDir) newest() (string, error) {
-	all, err := a.list(archivedName)
+	all, err := a.list(backupName)
 	if err != nil {
 		return "", err
 	}

@@ -150,15 +150,15 @@ const (
 	// maxChunkBytes is the size of the chunks in which files are sent. It is the lowest --max-argument that a
 	// server can have.
 	maxChunkBytes = 4096
-	// maxSent limits the total bytes of the files, so that with their framing they fit in a command's 32 MiB.
-	maxSent = 30 << 20
+	// maxTotalBytes limits the total bytes of the files, so that with their framing they fit in a command's 32 MiB.
+	maxTotalBytes = 30 << 20
 )
 
 // buildApplyArgs encodes the files as arguments of REVISION APPLY. If there are several errors, it returns the last
 // and writes the others to stderr.
 func (d *documents) buildApplyArgs(stderr io.Writer) (args []string, err error) {
 	if err := d.joinPolicies(); err != nil {
-		return nil, errors.New(writeLeadingErrors(stderr, strings.Split(err.Error(), "\n")))
+		return nil, errors.New(printAllButLastError(stderr, strings.Split(err.Error(), "\n")))
 	}
 	size := 0
 	for _, f := range d.files {
@@ -170,7 +170,7 @@ func (d *documents) buildApplyArgs(stderr io.Writer) (args []string, err error) 
 		}
 		args = append(args, text)
 	}
-	if size > maxSent {
+	if size > maxTotalBytes {
 		return nil, fmt.Errorf("the files total %d bytes: want at most 30 MiB", size)
 	}
 	return args, nil

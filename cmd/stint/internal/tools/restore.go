@@ -192,7 +192,7 @@ func (c *restoreCommand) describeRestored(restored *cluster.BackupInfo) string {
 	return c.name
 }
 
-const connectShards = "When all shards run, connect each of the others to shard 1 with stint shards add"
+const connectShardsAdvice = "When all shards run, connect each of the others to shard 1 with stint shards add"
 
 // restoreToDir writes the data directory.
 func (c *restoreCommand) restoreToDir(w io.Writer) error {
@@ -241,7 +241,7 @@ func (c *restoreCommand) restoreToDir(w io.Writer) error {
 	}
 	next := "start a server with --durability strict --dir " + c.Dir + ", or bootstrap a new cluster from a node with that directory"
 	if info.Shard != 0 {
-		next = "start one node of a new cluster with --raft-addr and --dir " + c.Dir + ". " + connectShards
+		next = "start one node of a new cluster with --raft-addr and --dir " + c.Dir + ". " + connectShardsAdvice
 	}
 	_, err = fmt.Fprintf(w, "restored %s into %s: %d keys, %s; %s\n", c.describeRestored(&info), c.Dir, info.Keys, formatLatestDecision(info.Latest), next)
 	return errors.Join(err, c.printClockNotice(w, info.Latest, latest))

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	uploadPart    = 4 << 10   // bytes per argument; the lowest --max-argument that a server can have
-	uploadCommand = 256 << 10 // bytes of one RAFT RESTORE WRITE
-	uploadPause   = 500 * time.Millisecond
+	uploadArgBytes     = 4 << 10   // bytes per argument; the lowest --max-argument that a server can have
+	uploadCommandBytes = 256 << 10 // bytes of one RAFT RESTORE WRITE
+	uploadPause        = 500 * time.Millisecond
 	// peersTimeout bounds the wait for a node's peers without --wait. New pods find each other only when DNS caches expire.
 	peersTimeout = time.Minute
 	// servingTimeout is how long to wait for the node to start serving after it has received the backup, unless
@@ -46,7 +46,7 @@ func (c *restoreCommand) restoreToNode(p *cli.Process, node *endpoint) error {
 func (c *restoreCommand) upload(p *cli.Process, node *endpoint) error {
 	waits := &retrier{w: p.Stderr, until: time.Now().Add(c.Wait)}
 	if c.command.Typed("wait") == nil {
-		waits.forPeers = peersTimeout
+		waits.minNotYetWait = peersTimeout
 	}
 	if c.IfAwaited { // probe the node first: if it needs no backup, the file need not exist
 		if err := waits.retry(func() error { return sendBackupFile(node, nil) }); err != nil {
@@ -79,7 +79,7 @@ func (c *restoreCommand) upload(p *cli.Process, node *endpoint) error {
 		facts = fmt.Sprintf("%d keys, %s", info.Keys, facts)
 	}
 	if info.Shard != 0 {
-		facts += ". " + connectShards
+		facts += ". " + connectShardsAdvice
 	}
 	_, err = fmt.Fprintf(p.Stdout, "restored %s into the cluster at %s, where it is in force: %s\n", c.describeRestored(&info), node, facts)
 	return errors.Join(err, c.printClockNotice(p.Stdout, info.Latest, latest))
@@ -120,8 +120,8 @@ func sendBackupFile(node *endpoint, f *os.File) error {
 	if f == nil {
 		return nil
 	}
-	buf := make([]byte, uploadCommand)
-	for offset := int64(0); ; offset += uploadCommand {
+	buf := make([]byte, uploadCommandBytes)
+	for offset := int64(0); ; offset += uploadCommandBytes {
 		n, err := f.ReadAt(buf, offset)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return permanentError{fmt.Errorf("read the backup: %w", err)}
@@ -130,7 +130,7 @@ func sendBackupFile(node *endpoint, f *os.File) error {
 			break
 		}
 		args := []string{"RAFT", "RESTORE", "WRITE"}
-		for part := range slices.Chunk(buf[:n], uploadPart) {
+		for part := range slices.Chunk(buf[:n], uploadArgBytes) {
 			args = append(args, string(part))
 		}
 		if _, err := q.callTransferStep(args...); err != nil {
@@ -162,17 +162,17 @@ type permanentError struct{ error }
 
 // retrier repeats a step until a deadline, and says what it waits for.
 type retrier struct {
-	w          io.Writer
-	until      time.Time
-	forPeers   time.Duration // minimum time to keep retrying after a NOTYET reply
-	lastReason string
+	w             io.Writer
+	until         time.Time
+	minNotYetWait time.Duration // minimum time to keep retrying after a NOTYET reply
+	lastReason    string
 }
 
 func (w *retrier) retry(step func() error) error {
 	for attempt, begun := 0, time.Now(); ; attempt++ {
 		err := step()
 		code, option := errorCode(err), cli.OptionError(nil)
-		late := !time.Now().Before(w.until) && (code != "NOTYET" || time.Since(begun) >= w.forPeers)
+		late := !time.Now().Before(w.until) && (code != "NOTYET" || time.Since(begun) >= w.minNotYetWait)
 		if err == nil || (code != "" && code != "NOTYET") || errors.As(err, &option) || errors.As(err, new(permanentError)) || late {
 			return err
 		}
