@@ -1,6 +1,7 @@
 // Command stint is a rate limit server that speaks the Redis protocol, with the tools to work with it.
 //
-// Package server/embedded is the server. This one adds what belongs to a process: flags, signals and exit codes.
+// Package server/embedded is the server. This package adds what belongs to a process: flags, signals and exit
+// codes.
 package main
 
 import (

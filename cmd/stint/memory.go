@@ -50,7 +50,7 @@ func newMemoryBudget(p *cli.Process, c memcap.Cap, derive bool, log *slog.Logger
 	return b
 }
 
-// bytesForKeys is the memory for keys and their garbage, in bytes.
+// bytesForKeys returns the part of the memory cap that is available for keys and their garbage.
 func (b *memoryBudget) bytesForKeys() int64 { return b.cap.Bytes - min(overheadBytes, b.cap.Bytes/2) }
 
 // maxMemoryCeiling returns the largest --max-memory that fits under the cap, in bytes. Keys may exceed --max-memory
@@ -85,8 +85,8 @@ func (b *memoryBudget) onStateLoaded(keys *engine.Keyspace) {
 	b.applyDefaultMaxMemory()
 	b.updateGoLimitAndWarn()
 	if b.cgo && b.cap.CountsMappings() {
-		// With glibc, each new thread maps a stack of 8 MiB and an arena of 64 MiB. The runtime starts threads as it
-		// needs them, so no budget can allow for that.
+		// With glibc, each new thread maps a stack of 8 MiB and an arena of 64 MiB. The runtime starts threads on
+		// demand, so the budget cannot reserve memory for them.
 		b.log.Warn("this build uses cgo, whose threads can exhaust a ulimit before --max-memory is reached: use a release, build with CGO_ENABLED=0, or cap the cgroup instead",
 			b.logAttrs()...)
 	}

@@ -94,7 +94,8 @@ func (c *serveOptions) eventLoopCount() int {
 	return n
 }
 
-// blockingLoopCount is the number of event loops that wait in the kernel. With Raft, they wait in Go's scheduler.
+// blockingLoopCount returns the number of event loops that block in the kernel. With Raft, which includes strict
+// durability, it returns 0, because the loops then wait in Go's scheduler.
 func (c *serveOptions) blockingLoopCount() int {
 	if c.Raft.Addr != "" || c.hasDurability(embedded.DurabilityStrict) {
 		return 0

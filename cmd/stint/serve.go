@@ -83,7 +83,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	}
 	loops := c.blockingLoopCount()
 	defer raiseGOMAXPROCS(loops)()
-	if loops > 1 && restart == nil { // not before a possible restart: a Raft node needs the raised slack, and threads would keep the lowered value
+	if loops > 1 && restart == nil { // skipped if the server may restart as a Raft node, which needs the raised slack on all threads
 		lowerTimerSlack(loops)
 	}
 	memory := newMemoryBudget(p.Process, memcap.Find(), c.defaultMemory, log)
@@ -123,7 +123,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 		log.Info("the other nodes in the members file are running, so this server restarts as a cluster node and keeps its state")
 		var skip context.CancelFunc
 		skipDelay, skip = context.WithCancel(skipDelay)
-		skip() // no shutdown delay: a load balancer has no other node yet
+		skip() // skip the shutdown delay, because a load balancer has no other node to switch to yet
 		status = []string{"STATUS=restarting as a node of a cluster"}
 	}
 	begun := time.Now()

@@ -16,8 +16,8 @@ import (
 // Timer slack values in nanoseconds. The slack is how late the kernel may wake a sleeping thread.
 const (
 	kernelSlack = 50_000 // the kernel's default; any other value was set by an operator or by setTimerSlack
-	// serverSlack stretches the 20 µs sleeps of Go's sysmon thread, which otherwise take a third of the CPU time of a
-	// lightly loaded cluster, and up to a tenth of a single node's.
+	// serverSlack lengthens the 20 µs sleeps of Go's sysmon thread. Its wakeups otherwise take a third of the CPU
+	// time of a lightly loaded cluster, and up to a tenth on a single node.
 	serverSlack = 1_000_000
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// version is set by the linker (-X main.version=…) to the output of package/version.sh, because releases are built
-// without Go's stamp from git.
+// version is set by the linker (-X main.version=…) to the output of package/version.sh, because releases are
+// built without Go's VCS stamping.
 var version string
 
 // buildVersion returns the version of this binary.

@@ -48,8 +48,8 @@ func (c *Command) Inherit(p *Process, fields any) error {
 // Given reports whether the command line, the environment or the config file has set an option.
 func (c *Command) Given(name string) bool { return c.findOption(name).given }
 
-// Typed returns command-line arguments that reproduce the option's value, or nil if the option was not set on the
-// command line.
+// Typed returns command-line arguments that reproduce the option's value. It returns nil if the option was not set
+// on the command line, or is a switch that was set to false.
 func (c *Command) Typed(name string) []string {
 	switch o := c.findOption(name); {
 	case !o.given || o.from != "", o.IsSwitch() && !o.value.Bool():
@@ -298,7 +298,8 @@ func (c *Command) resolveOptions(p *Process) error {
 }
 
 // applyConfigFile sets the remaining options from the --config file. The file is read only if it could set one of
-// them. Invalid values of options that this command lacks are ignored.
+// them. The syntax and keys of the whole file are checked, but the values of options that this command lacks are
+// not decoded.
 func (c *Command) applyConfigFile() error {
 	config, keys := c.findOption("config"), c.program.ConfigKeys()
 	wanted := func(o *Option) bool { return !o.given && o != config && keys[o.Name] }

@@ -106,8 +106,8 @@ func (o *Option) IsSwitch() bool { return o.value.Kind() == reflect.Bool && !o.h
 
 func (o *Option) isList() bool { return o.value.Kind() == reflect.Slice }
 
-// set sets the option to a text from the command line or the environment. The elements of a list are separated by
-// commas, or given one by one.
+// set records the option's text from the command line or the environment. For a list, text may hold several
+// comma-separated elements, and repeated calls append.
 func (o *Option) set(text, from string) {
 	if !o.given || !o.isList() {
 		o.texts = nil

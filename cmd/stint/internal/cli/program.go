@@ -77,7 +77,7 @@ type Program struct {
 	Version         string // output of --version, including the newline
 
 	Callable func(name string) bool // reports whether name is a server command that stint call can send
-	Ready    func() error           // checks the process before a command with options runs
+	Ready    func() error           // checks the process's resource limits; called before any command that has options
 }
 
 // Add adds commands, and after them version and help.

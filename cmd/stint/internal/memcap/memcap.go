@@ -43,7 +43,8 @@ func Find() Cap {
 // findCap implements Find. rlimitData and rlimitAS are in bytes, or 0 if unlimited.
 func findCap(root fs.FS, rlimitData, rlimitAS int64) (c Cap) {
 	c.applyCgroupLimits(root)
-	// Resource limits count mappings, used or not. The runtime has reserved more than a gigabyte of addresses by now.
+	// Resource limits also count unused mappings, so subtract those. The runtime has already reserved more than a
+	// gigabyte of address space.
 	status := readFileOrEmpty(root, "/proc/self/status")
 	left := func(limit int64, mapped, used string) int64 {
 		return max(1, limit-max(0, parseIntField(status, mapped)-parseIntField(status, used))<<10)
@@ -116,7 +117,7 @@ func hasMemoryController(list string) bool {
 	return slices.Contains(strings.Split(list, ","), "memory")
 }
 
-// parseIntField returns the number after a name that begins a line, or 0.
+// parseIntField finds the line whose first field is name, and returns the number that follows, or 0.
 func parseIntField(text, name string) int64 {
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) > 1 && f[0] == name {

@@ -84,7 +84,8 @@ func parsePart(f render.File) (p part, err error) {
 	return p, nil
 }
 
-// mayBeTruncated reports whether the last line could be the beginning of a longer one, as "limit: 10" is of "limit: 1000".
+// mayBeTruncated reports whether the file may have been cut off in its last line. For example, "limit: 10" without
+// a newline could be the start of "limit: 1000".
 func mayBeTruncated(text []byte, document *yaml.Node) bool {
 	lastLine := text[bytes.LastIndexAny(text, "\r\n")+1:]
 	n := document

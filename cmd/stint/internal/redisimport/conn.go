@@ -158,7 +158,8 @@ func (r Refusal) Error() string { return r.Server + " replies: " + r.Reply }
 
 func (c *conn) replyError(r resp.Reply) error { return Refusal{c.name, r.Text} }
 
-// isErrorReply reports whether an error is a server's reply to one command, after which the connection is still usable.
+// isErrorReply reports whether err is a non-transient error reply from the server. The connection is still usable
+// after such an error.
 func isErrorReply(err error) bool {
 	return errors.As(err, new(Refusal)) && !errors.As(err, new(transientError))
 }

@@ -54,10 +54,11 @@ func listContributions(conversions []*conversion) (all []*contribution) {
 	return all
 }
 
-// convertEnvoyKeys adds the counts of envoyproxy/ratelimit to the counters of stint's Envoy rules. The keys themselves
-// have been copied too, because that service may go on running with stint as its Redis.
+// convertEnvoyKeys adds the counts of envoyproxy/ratelimit to the counters of stint's Envoy rules. The keys
+// themselves have been copied too, because that service may go on running with stint as its Redis.
 //
-// Counts above the limit are kept, since an override or a limit that the request brings may be higher than the file's.
+// Counts above the limit are kept, because an override or a limit sent in the request may be higher than the rule's
+// limit.
 func (im *importer) convertEnvoyKeys(ctx context.Context) error {
 	if len(im.envoy) == 0 {
 		return nil
@@ -86,7 +87,8 @@ func (im *importer) convertEnvoyKeys(ctx context.Context) error {
 	return nil
 }
 
-// checkInPlaceImport allows an import from a server into itself only if there are rules for which to convert counters.
+// checkInPlaceImport rejects an import from a server into itself, unless the server has Envoy rules to convert
+// counters for.
 func (im *importer) checkInPlaceImport(ctx context.Context) error {
 	w := &targetWriter{importer: im}
 	defer w.disconnect()

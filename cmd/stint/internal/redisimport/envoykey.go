@@ -240,7 +240,7 @@ func (r *envoyResolver) secondsFromStartToExpiry(k *envoyKey) int64 {
 	return r.clock.expiryMs(&entry{expires: k.expires})/1000 - k.start
 }
 
-// ttlFitsPeriod reports whether a hit in a window of this period can have set the key's TTL.
+// ttlFitsPeriod reports whether the key's expiry is consistent with a window of period seconds.
 func (r *envoyResolver) ttlFitsPeriod(k *envoyKey, period int64) bool {
 	lifetime := r.secondsFromStartToExpiry(k)
 	return period-maxSkew <= lifetime && lifetime <= 2*period+maxJitter
@@ -279,7 +279,7 @@ func (r *envoyResolver) suggestPrefix(k *envoyKey) string {
 	return ""
 }
 
-// maxDomain bounds the search of containsDomain, in bytes.
+// maxDomain limits the length of the domains that containsDomain tries, in bytes.
 const maxDomain = 256
 
 // containsDomain reports whether a key contains one of the rules' domains as a whole word, followed by a descriptor

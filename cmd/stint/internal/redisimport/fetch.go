@@ -67,10 +67,12 @@ func (r *sourceReader) confirmNoTTL(entries []*entry) ([]*entry, error) {
 	})
 }
 
-// runTwoCommandsPerKey sends two commands for each key, and returns their replies and when the source ran them.
+// runTwoCommandsPerKey sends two commands for each key. It returns the replies, and an estimate of when the source
+// ran the commands.
 //
-// It uses transactions until one fails: Redis 7.0 at maxmemory queues no command, shards behind one address reply
-// CROSSSLOT, and a user may lack MULTI or EXEC. A plain pipeline also tells which keys an error is about.
+// It uses transactions until one fails, and plain pipelines from then on. A transaction can fail because Redis 7.0
+// at maxmemory queues no command, because shards behind one address reply CROSSSLOT, or because the user may not
+// run MULTI or EXEC. A plain pipeline also shows which key caused an error.
 func (r *sourceReader) runTwoCommandsPerKey(entries []*entry, queuePair func(*entry)) ([]resp.Reply, time.Time, error) {
 	if !r.source.noTransactions {
 		begin := time.Now()

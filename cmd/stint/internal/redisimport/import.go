@@ -50,7 +50,7 @@ const (
 	retryInterval = 500 * time.Millisecond
 )
 
-// transientError marks an error that may end by itself, such as that of a failover.
+// transientError marks an error that a retry may resolve, for example during a failover.
 type transientError struct{ error }
 
 func (t transientError) Unwrap() error { return t.error }

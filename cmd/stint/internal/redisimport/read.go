@@ -189,7 +189,8 @@ func (r *sourceReader) readFullValues(entries []*entry) error {
 	return r.emitBatch(found)
 }
 
-// readOneByOne finds the values that have overflowed a pipeline, and reads the others.
+// readOneByOne handles a pipeline whose replies were too large. It reads each entry separately, and skips those
+// that are too large on their own.
 func (r *sourceReader) readOneByOne(entries []*entry) error {
 	if err := r.reconnect(); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 // Report says what happened to the matching keys, or what would happen in a dry run.
 type Report struct {
 	DryRun   bool `json:"dry_run"`
-	Complete bool `json:"complete"` // true if no error can have left a key out
+	Complete bool `json:"complete"` // Run returned no error; also false if no key matched, or all were skipped or expired
 	Passes   int  `json:"passes"`   // scans of the source; with more than one, a key may count both as written and as unchanged
 
 	Copied    int64 `json:"copied"`
@@ -27,7 +27,7 @@ type Report struct {
 	Reasons   []*Reason `json:"reasons"`            // why keys were kept or skipped
 	Unmatched []string  `json:"unmatched_patterns"` // --match patterns that matched no key
 	Databases []int     `json:"databases"`          // databases with copied, refreshed or unchanged keys
-	Policies  []string  `json:"clashing_policies"`  // policies whose counter prefix an imported key has; a check of that key fails
+	Policies  []string  `json:"clashing_policies"`  // policies whose counter prefix, "name:", begins an imported key; checks of such a key fail
 
 	WithoutTTL int64     `json:"without_ttl"` // copied keys that have no TTL
 	Bytes      int64     `json:"bytes"`       // an estimate of the memory that the copied keys take in stint
@@ -38,7 +38,8 @@ type Report struct {
 	Envoy    *EnvoyReport `json:"envoy,omitempty"` // nil: no key looks like a counter of envoyproxy/ratelimit
 }
 
-// EnvoyReport says what became of the keys that look like counters of envoyproxy/ratelimit, besides being copied.
+// EnvoyReport describes the conversion of the keys that look like counters of envoyproxy/ratelimit. Report covers
+// the copying of those keys.
 type EnvoyReport struct {
 	Converted   int64 `json:"converted"` // keys whose counts are included in stint's counters
 	Ended       int64 `json:"ended"`     // keys whose window is over
@@ -48,7 +49,7 @@ type EnvoyReport struct {
 	Reasons []*Reason `json:"reasons"`
 }
 
-// Reason has the keys that were kept or skipped for one reason.
+// Reason counts the keys that were kept, skipped or flagged for one reason, with examples.
 type Reason struct {
 	Code     string    `json:"code"`
 	Kept     bool      `json:"kept"`

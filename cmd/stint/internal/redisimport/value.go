@@ -53,7 +53,7 @@ func decodeValue(k *kind, r resp.Reply) value {
 	return value{k, elements}
 }
 
-// replyStrings returns a string, or the items of an array.
+// replyStrings returns the items of an array reply, or a bulk string as a one-element slice.
 func replyStrings(r resp.Reply) []string {
 	if r.Kind == '$' {
 		return []string{r.Text}

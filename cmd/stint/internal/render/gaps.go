@@ -21,7 +21,7 @@ type Gap struct {
 	Note       string `json:"note"`
 }
 
-// Merge adds the gap that another shard has under the same ID.
+// Merge extends g to cover other, which is another shard's record of the same gap.
 func (g *Gap) Merge(other Gap) {
 	g.FromMs = min(g.FromMs, other.FromMs)
 	g.EarliestMs = min(g.EarliestMs, other.EarliestMs)

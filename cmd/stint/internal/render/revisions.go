@@ -47,7 +47,7 @@ type Difference struct {
 	Confirm     bool   `json:"confirm"`
 }
 
-// Comparison is what changes from one revision to another, or to files.
+// Comparison holds the differences between two revisions, or between a revision and local files.
 type Comparison struct {
 	From     int64        `json:"from"`    // 0: there was no revision
 	To       int64        `json:"to"`      // 0 if the new side is not a stored revision
@@ -56,7 +56,7 @@ type Comparison struct {
 	Warnings []string     `json:"warnings"`
 }
 
-// Outcome is what an apply or a rollback has done, or would do. To is the revision that it has made.
+// Outcome is the result of an apply or a rollback, or of its dry run. To is the number of the new revision.
 type Outcome struct {
 	Comparison
 	Applied           bool     `json:"applied"`
@@ -78,7 +78,7 @@ func (p *Printer) Comparison(c *Comparison) {
 	defer func() { _ = buffer.Flush() }()
 	buffered.W, p = buffer, &buffered
 	kinds := slices.Clone(c.Changed)
-	for _, d := range c.Changes { // c.Changed may lack a kind: a change of the rules can push a dropped policy out of the history
+	for _, d := range c.Changes { // c.Changed may lack a kind: even a rules-only change can evict a dropped policy from the revision history
 		if !slices.Contains(kinds, d.Kind) {
 			kinds = append(kinds, d.Kind)
 		}

@@ -49,7 +49,7 @@ func (all Shards) Moving() bool {
 	return slices.ContainsFunc(all, func(s Shard) bool { return s.Planned != s.Slots || s.Leaving })
 }
 
-// Problems has a sentence for each thing that is wrong.
+// Problems returns one sentence for each problem of the shards.
 func (all Shards) Problems() (problems []string) {
 	if !slices.ContainsFunc(all, func(s Shard) bool { return s.Self }) {
 		problems = append(problems, "The shard of this node has been removed: stop its nodes")

@@ -95,7 +95,8 @@ func (f UsageFormat) WithBOM() UsageFormat {
 	return f
 }
 
-// UsageWriter writes an export page by page. It writes nothing before the first row, or before Close.
+// UsageWriter writes an export page by page. It delays the header until the first row, or until Close if there are
+// no rows.
 type UsageWriter struct {
 	w      io.Writer
 	format UsageFormat
@@ -124,7 +125,7 @@ func (u *UsageWriter) Write(rows []UsageRow) error {
 	return err
 }
 
-// Close ends an export that is complete.
+// Close writes the end of the export. Call it only if the export is complete.
 func (u *UsageWriter) Close() error {
 	rest := u.format.tail
 	if !u.begun {

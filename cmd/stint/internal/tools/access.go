@@ -90,8 +90,9 @@ func (e *endpoint) inheritPassword() error {
 	return err
 }
 
-// connectAndSend connects and sends the first command. Unless a user is given, the inherited password is sent only
-// after the server replies NOAUTH, because that password was not given for this address.
+// connectAndSend connects and sends the first command. If the server's own password is not loaded yet and no user
+// is given, it tries without a password first. That password was not configured for this address, so it is sent
+// only after a NOAUTH reply.
 func (e *endpoint) connectAndSend(first ...string) (*respClient, error) {
 	if e.User != "" {
 		if err := e.inheritPassword(); err != nil {

@@ -27,7 +27,7 @@ type applyCommand struct {
 	documents
 }
 
-// Changing has the options of the commands that make a revision.
+// Changing holds the options shared by the commands that create a revision.
 type Changing struct {
 	DryRun     bool   `help:"Show the difference and its consequences, and change nothing."`
 	Yes        bool   `help:"Skip the confirmation, although the change drops a policy, ends a limit or resets counters."`
@@ -82,9 +82,9 @@ func (c *applyCommand) run(o *operation) (int, error) {
 	return cli.ExitOK, c.previewAndCommit(o, &c.Remote, slices.Concat([]string{"APPLY"}, args), &c.documents)
 }
 
-// previewAndCommit shows a dry run of REVISION APPLY or ROLLBACK, and then commits the change on condition that the
-// current revision is still the same. With --yes there is no dry run: the server compares and commits in one call,
-// and parses the files only once.
+// previewAndCommit shows a dry run of REVISION APPLY or ROLLBACK. Unless --dry-run is given, it then commits the
+// change, provided that the current revision is still the same. --yes without --dry-run skips the preview: the
+// server compares and commits in one call, and parses the files only once.
 func (c *Changing) previewAndCommit(o *operation, remote *Remote, args []string, d *documents) error {
 	if author := c.author(); author != "" {
 		args = append(args, "AUTHOR", author)

@@ -139,7 +139,8 @@ func (c *callCommand) connectAndSend() (r resp.Reply, warnings []string, err err
 	return r, warnings, err
 }
 
-// send sends the command. The reply to POLICY SET is only OK, so its warnings are worked out here.
+// send sends the command. The server replies only OK to POLICY SET, so the warnings for that command are computed
+// on the client.
 func (c *callCommand) send(q *respClient) (r resp.Reply, warnings []string, err error) {
 	setsPolicy := len(c.Command) > 2 && strings.EqualFold(c.Command[0], "POLICY") && strings.EqualFold(c.Command[1], "SET")
 	if !setsPolicy {

@@ -25,7 +25,8 @@ func (o *operation) promptAndReconnect(remote *Remote, question string, declined
 	return err
 }
 
-// confirmReset asks before unblock resets a calendar quota, because a colleague may just have lifted the block.
+// confirmReset asks for confirmation before unblock resets a calendar quota. The operator may have meant only to
+// lift a block, which a colleague has just lifted.
 func (c *unblockCommand) confirmReset(o *operation, k *operate.Key) error {
 	question := k.Key + " is not blocked or banned now, but it has reached the limit of its last check. Reset its calendar quota?"
 	return o.promptAndReconnect(&c.Remote, question, errors.New("any ban is lifted, but the usage stays: to reset it, type yes, or give --reset"))

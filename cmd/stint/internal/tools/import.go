@@ -43,7 +43,7 @@ type importCommand struct {
 	source        *Remote
 	database      int
 	moreHosts     bool
-	sourceReached bool // the source has been connected to; the target is contacted first, so earlier errors concern the target
+	sourceReached bool // set once a source connection succeeds; until then, redisimport.ErrClosed comes from the target
 }
 
 // Help returns the long description for --help.

@@ -36,7 +36,8 @@ func (c *inspectCommand) run(w io.Writer) error {
 	return err
 }
 
-// verifyBackup checks every byte of a backup. For the state file of a single server it returns nil, and describes it to w.
+// verifyBackup checks every byte of a backup. For a cluster backup, it returns the backup's metadata. For a single
+// server's state file, it writes a description to w and returns nil.
 func verifyBackup(path string, w io.Writer, keys bool) (*cluster.BackupInfo, error) {
 	info, err := checkClusterBackup(path)
 	if err == nil && info == nil {

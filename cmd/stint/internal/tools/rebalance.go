@@ -28,7 +28,7 @@ const (
 	unreachableTimeout = time.Minute
 )
 
-// errInterrupted is the error after a signal.
+// errInterrupted is returned when SIGINT or SIGTERM ends the polling.
 var errInterrupted = errors.New("interrupted")
 
 // rebalancePoller repeats a rebalance or removal request until the server reports that it is done. The shards move
@@ -154,7 +154,8 @@ func (m *rebalancePoller) pollUntilDone(ctx context.Context) error {
 	}
 }
 
-// reconnect tries the next node, because this one may be dead or cut off. If that fails, so does the next poll.
+// reconnect connects to the next address, because the current node may be down or partitioned. If the connection
+// fails, the next poll fails too.
 func (m *rebalancePoller) reconnect() {
 	_ = m.nc.Close() // so that a late reply is not mistaken for the reply to the next request
 	addrs := m.reconnectAddrs()

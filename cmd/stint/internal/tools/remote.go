@@ -28,8 +28,8 @@ var (
 	errNoTLS      = errors.New("the server does not speak TLS: leave tls: out of the address")
 )
 
-// Remote has the options for reaching a running server. They have the same names as those of the server, so a command
-// finds the server through the same environment or config file.
+// Remote holds the options for connecting to a running server. They are named like the server's options, so that a
+// command finds the server through the same environment or config file.
 type Remote struct {
 	Addr            []string `help:"Address of the server: host:port, tls:host:port, unix:/path, or a redis:// or rediss:// URL. Only the first is used." default:"127.0.0.1:6390" placeholder:"ADDR" target:""`
 	DB              int      `name:"db" help:"Database of the keys, as in SELECT." default:"0" placeholder:"N" target:""`

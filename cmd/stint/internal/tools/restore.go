@@ -247,8 +247,8 @@ func (c *restoreCommand) restoreToDir(w io.Writer) error {
 	return errors.Join(err, c.printClockNotice(w, info.Latest, latest))
 }
 
-// printClockNotice reports whether --reset-clock changed the backup's clock, or warns if that clock is ahead of
-// this machine's. restored is the restored state's time, and reset is the result of maxRestoredTime, both in unix
+// printClockNotice prints whether --reset-clock changed the backup's clock, or warns if that clock is ahead of this
+// machine's. restored is the restored state's time, and reset is the result of maxRestoredTime, both in unix
 // nanoseconds.
 func (c *restoreCommand) printClockNotice(w io.Writer, restored, reset int64) (err error) {
 	switch ahead := time.Until(time.Unix(0, restored)); {

@@ -34,7 +34,8 @@ var (
 	namedValue = regexp.MustCompile(`^[A-Za-z_]([\w.\[\]-]|%5[BbDd])*=[^=]`)
 )
 
-// parseSourceURL reads a URL. ownPassword says that an option has the password, so that a single word before the @ is a user.
+// parseSourceURL parses the source URL of stint import. If ownPassword is set, an option supplies the password, and
+// a single word before the @ is the user name.
 func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 	if hostAndPort.MatchString(text) {
 		text = "redis://" + text

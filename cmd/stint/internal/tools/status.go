@@ -55,8 +55,8 @@ func (c *statusCommand) Validate() error {
 	return c.Remote.Validate()
 }
 
-// run asks the server, shows what it says and returns the exit code. An error is about
-// the options, not about the server.
+// run fetches and prints the server's status, and returns the exit code. Problems of the server are part of the
+// report, and are not returned as errors.
 func (c *statusCommand) run(p *cli.Process) (code int, err error) {
 	c.dial = p.Dial
 	r, err := c.fetchStatus()

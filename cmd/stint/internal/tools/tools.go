@@ -12,7 +12,7 @@ var commands = introspect.NewTable(nil)
 // Callable reports whether the server has a command of this name.
 func Callable(name string) bool { return commands.Called([][]byte{[]byte(name)}) != nil }
 
-// Commands returns the commands, in the order of the help.
+// Commands returns this package's subcommands, except for Recover.
 func Commands(program *cli.Program) []*cli.Command {
 	var (
 		why      whyCommand

@@ -20,7 +20,8 @@ const (
 	uploadArgBytes     = 4 << 10   // bytes per argument; the lowest --max-argument that a server can have
 	uploadCommandBytes = 256 << 10 // bytes of one RAFT RESTORE WRITE
 	uploadPause        = 500 * time.Millisecond
-	// peersTimeout bounds the wait for a node's peers without --wait. New pods find each other only when DNS caches expire.
+	// peersTimeout is how long to wait for the node to find its peers if --wait is not given. New pods find each
+	// other only after DNS caches expire.
 	peersTimeout = time.Minute
 	// servingTimeout is how long to wait for the node to start serving after it has received the backup, unless
 	// --wait is longer.
@@ -164,7 +165,7 @@ type permanentError struct{ error }
 type retrier struct {
 	w             io.Writer
 	until         time.Time
-	minNotYetWait time.Duration // minimum time to keep retrying after a NOTYET reply
+	minNotYetWait time.Duration // NOTYET replies are retried for at least this long, counted from the first attempt
 	lastReason    string
 }
 

@@ -312,8 +312,8 @@ func (w *whyCommand) searchKeys(o *operation) (matches []operate.FoundKey, found
 	}
 }
 
-// compareDeniedFirst orders the keys that are denied now before the others, and then by their last denial, because only some
-// are shown. A stable sort keeps shadow denials next, where operate.Search has put them.
+// compareDeniedFirst orders currently denied keys first, and then by most recent denial, because only the first few
+// keys are shown. With a stable sort, keys with shadow denials come next, as operate.Search returned them.
 func compareDeniedFirst(a, b operate.FoundKey) int {
 	switch {
 	case a.Refused == b.Refused:

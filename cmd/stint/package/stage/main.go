@@ -87,8 +87,8 @@ func collectArchiveFiles(commit string) (map[string][]byte, error) {
 	return files, nil
 }
 
-// extractReleaseNotes is the first section of the changelog, without its heading. It is shown on a page of its own, so every link
-// leads to the repository.
+// extractReleaseNotes returns the first section of the changelog, without its heading. The notes are shown on a
+// separate page, so links to files are rewritten to point to the repository.
 func extractReleaseNotes(changelog, commit string) []byte {
 	_, section, _ := strings.Cut(changelog, "\n## ")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -96,8 +96,8 @@ func extractReleaseNotes(changelog, commit string) []byte {
 	return rewriteLinks([]byte(section), "CHANGELOG.md", nil, commit)
 }
 
-// buildReleaseContainerfile is the repository's Containerfile with a first stage that copies the released binary instead of
-// compiling one, so that both images have one definition.
+// buildReleaseContainerfile returns the repository's Containerfile with its first stage replaced, to copy the
+// released binary instead of compiling it. Release images and source builds thus share one definition.
 func buildReleaseContainerfile() ([]byte, error) {
 	const last = "\nFROM scratch\n"
 	text, err := os.ReadFile("cmd/stint/package/Containerfile")
