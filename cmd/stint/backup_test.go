@@ -100,7 +100,7 @@ func TestKeepDeletesOnlyOldBackupsAfterANewOne(t *testing.T) {
 		return slices.Collect(maps.Keys(found))
 	}
 	wantTool(t, cli.ExitUsage, []string{"backup", dir, "--keep", "0"}, "want 1 or more")
-	wantTool(t, cli.ExitUsage, []string{"backup", "-", "--keep", "1"}, "needs a directory")
+	wantTool(t, cli.ExitUsage, []string{"backup", "-", "--keep", "1"}, "requires FILE to be a directory")
 	wantTool(t, cli.ExitFailure, []string{"backup", filepath.Join(dir, "notes"), "--keep", "1"}, "must be a directory")
 	wantTool(t, cli.ExitFailure, []string{"backup", dir, "--keep", "1", "--from", testnet.Addr(t)}, "no server listens")
 	if left := others(old, newer, future); left != nil {

@@ -87,7 +87,7 @@ descriptors:
 		{"--json", 2, "wants a FILE"},
 		{"rules|--request|POST", 2, "is not a request"},
 		{"rules|--request|/|--header|a=b", 2, "want a name, a colon"},
-		{"envoy|--request|/", 2, "needs a rules file"},
+		{"envoy|--request|/", 2, "requires a rules file"},
 		{"envoy|--descriptor|a=1", 2, "is not a descriptor"},
 	} {
 		var text, data strings.Builder

@@ -59,7 +59,7 @@ func (c *serveOptions) Validate() error {
 	case c.EventLoops != "auto" && (err != nil || n > maxEventLoops):
 		return cli.Invalid("event-loops", fmt.Sprintf("%q is not auto, or a number from 0 to %d", c.EventLoops, maxEventLoops))
 	case n > 0 && c.isSidecar():
-		return cli.Invalid("event-loops", "a sidecar waits for its upstream, so each connection has its own goroutine: leave the option out")
+		return cli.Invalid("event-loops", "not supported on a sidecar, where each connection has its own goroutine to wait for the upstream: leave the option out")
 	case c.Upstream.Addrs != nil && !c.isSidecar(): // an unset shell variable must not turn a sidecar into an independent server
 		return cli.Invalid("upstream", "at least one address is needed")
 	case len(c.Addrs) == 0:

@@ -92,7 +92,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	}
 
 	if !c.hasDurability(embedded.DurabilityNone) && !c.isSidecar() {
-		manager.Tell("STATUS=loading the state; nobody is served yet")
+		manager.Tell("STATUS=loading the state; not serving clients yet")
 	}
 	// A signal does not cancel the start, so that there is only one shutdown path.
 	srv, err := embedded.Start(context.Background(), c.Config)
@@ -100,7 +100,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 		return exitCodeForStartError(err), err
 	}
 	if c.Standalone.CheckClients(c.MaxClients) != nil {
-		log.Warn("the system lets this process open fewer files than --max-clients needs: raise the limit (ulimit -n)", "limit", openFileLimit(), "max-clients", c.MaxClients)
+		log.Warn("the open file limit is too low for --max-clients: raise the limit (ulimit -n)", "limit", openFileLimit(), "max-clients", c.MaxClients)
 	}
 	if gogc, _ := p.Lookup("GOGC"); gogc == "" && (c.HTTPAddr != "" || c.GRPCAddr != "") {
 		p.gcTuning.Do(func() { maintainHeapHeadroom(100) })
@@ -115,7 +115,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 		manager.Reload(func() { _ = srv.Reload(context.Background()) }) // Reload logs its own errors
 	})
 
-	skipDelay, status := p.skipDelay, []string{"STOPPING=1", "STATUS=stopping: requests that have arrived get their replies, then the last flush is written"}
+	skipDelay, status := p.skipDelay, []string{"STOPPING=1", "STATUS=stopping: sending pending replies, then flushing the state"}
 	select {
 	case <-p.stopRequested.Done():
 	case <-srv.Done():

@@ -14,7 +14,7 @@ func TestASidecarHasNoDirectoryAndNoEventLoops(t *testing.T) {
 		"--upstream a:1,b:1":                        "",
 		"STINT_DIR=/data --upstream a:1 --dir=":     "",
 		"STINT_DIR=/data --upstream a:1":            "empty it with --dir= (from environment variable STINT_DIR)",
-		"--upstream a:1 --event-loops 2":            "--event-loops: a sidecar",
+		"--upstream a:1 --event-loops 2":            "--event-loops: not supported on a sidecar",
 		"--upstream a:1 --policies p.yaml":          "--policies: a sidecar",
 		"--upstream a:1 --raft-addr 127.0.0.1:7390": "--raft-addr: a sidecar",
 		"--upstream=":                               "--upstream: at least one address",

@@ -92,7 +92,7 @@ func (c *checkCommand) buildRequest() (*http.Request, error) {
 
 func (r *checkReport) matchRequest(input string, request *http.Request, h *gateway.Handler) error {
 	if !slices.ContainsFunc(r.Files, func(f *checkedFile) bool { return f.requests != nil }) {
-		return cli.Invalid("request", "it needs a rules file; Envoy files take --descriptor")
+		return cli.Invalid("request", "requires a rules file; for Envoy files, use --descriptor")
 	}
 	if h.Forwarded && request.Header["Forwarded"] == nil {
 		request.Header.Set("Forwarded", fmt.Sprintf("for=%q;host=%q", request.RemoteAddr, request.Host))
@@ -150,7 +150,7 @@ func parseDescriptors(texts []string) (domain string, all [][]rules.EnvoyEntry, 
 
 func (r *checkReport) matchDescriptors(inputs []string, domain string, descriptors [][]rules.EnvoyEntry) error {
 	if !slices.ContainsFunc(r.Files, func(f *checkedFile) bool { return f.envoy != nil }) {
-		return cli.Invalid("descriptor", "it needs an Envoy file; rules files take --request")
+		return cli.Invalid("descriptor", "requires an Envoy file; for rules files, use --request")
 	}
 	for _, f := range r.Files {
 		if f.envoy == nil {

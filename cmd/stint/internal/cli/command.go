@@ -107,7 +107,7 @@ func (c *Command) parseCommandLine(line []string) error {
 		case o.IsSwitch():
 			text = "true"
 		case i+1 == len(line) || looksLikeFlag(line[i+1]):
-			return &optionError{name, "a value is missing after it"}
+			return &optionError{name, "a value is missing"}
 		default:
 			i++
 			text = line[i]
@@ -318,7 +318,7 @@ func (c *Command) applyConfigFile() error {
 		}
 		o.texts, o.given, o.from = v.values, true, fmt.Sprintf("%s, line %d", path, v.line)
 		if v.list && !o.isList() {
-			return &optionError{o.Name, "a single value is wanted, not a list"}
+			return &optionError{o.Name, "want a single value, not a list"}
 		}
 	}
 	return nil

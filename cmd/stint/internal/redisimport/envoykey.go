@@ -138,11 +138,11 @@ func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 	case r.rules == nil:
 		k.outcome, k.detail = r.noRules, r.failure
 	case !c.complete:
-		k.outcome, k.detail = envoyUndecidable, "it can be split in too many ways"
+		k.outcome, k.detail = envoyUndecidable, "the key can be split into descriptor entries in too many ways"
 	case hasPolicy:
 		k.outcome, k.detail = envoyPolicy, formatCounterKeys(all)
 	case len(all) > 0:
-		k.outcome, k.detail = envoyOtherWindow, "it began at "+time.Unix(k.start, 0).UTC().Format(time.RFC3339)
+		k.outcome, k.detail = envoyOtherWindow, "the window began at "+time.Unix(k.start, 0).UTC().Format(time.RFC3339)
 	default:
 		k.outcome, k.detail = envoyNoMatch, r.suggestPrefix(k)
 		if r.prefix == "" && k.detail == "" && !r.containsDomain(k.nameWithoutTimestamp()) { // the key may belong to another limiter with a similar key format

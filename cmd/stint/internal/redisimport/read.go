@@ -71,7 +71,7 @@ func (r *sourceReader) readKeys(entries []*entry) (err error) {
 		}
 	}
 	for _, e := range entries {
-		r.results.recordSkipped(r.db, e.key, unreadable, "it keeps changing")
+		r.results.recordSkipped(r.db, e.key, unreadable, "the key kept changing while it was read")
 	}
 	return nil
 }

@@ -122,12 +122,12 @@ var reasons = map[outcome]Reason{
 	fieldTTLs:            {Code: "field-ttl", Text: "hashes whose fields expire, which stint does not support"},
 	keyLength:            {Code: "key-length", Text: "the key is empty, or longer than 4096 bytes"},
 	tooLarge:             {Code: "size", Text: "the value is too large for stint"},
-	noDatabase:           {Code: "database", Text: "stint lacks their database"},
-	unsupportedRedisCell: {Code: "redis-cell", Text: "state of redis-cell, on which this release of stint would fail CL.THROTTLE: upgrade it"},
+	noDatabase:           {Code: "database", Text: "their database does not exist in stint"},
+	unsupportedRedisCell: {Code: "redis-cell", Text: "state of redis-cell, which CL.THROTTLE cannot read in the target's release: upgrade stint"},
 	unreadable:           {Code: "read-error", Error: true, Text: "the source did not return them"},
 	failed:               {Code: "write-error", Error: true, Text: "stint did not accept them"},
 
-	envoyAmbiguous: {Code: EnvoyAmbiguous, Text: "several descriptors have this key. They shared its count, so each of them continues from it"},
+	envoyAmbiguous: {Code: EnvoyAmbiguous, Text: "several descriptors have this key. They shared its count, so the count was added to each descriptor's counter"},
 	envoyOtherUnit: {Code: EnvoyOtherUnit, Text: "their time unit matches no rule, so they were converted for limits that Envoy sends in the request. " +
 		"If you have left out their rule or edited its unit instead, its quota starts again: load the old service's files and import again"},
 	envoyNoRules: {Code: "envoy-no-rules", Text: "stint has no Envoy rules, or is older than 0.4. If it replaces envoyproxy/ratelimit, and not only its Redis, " +
@@ -142,7 +142,7 @@ var reasons = map[outcome]Reason{
 		"but stint's unit month has 30 days: give their descriptor a calendar-window policy, and switch when a month begins"},
 	envoyOtherWindow: {Code: "envoy-window", Error: true, Text: "their start and TTL fit no current window of any unit: check the clocks of both services"},
 	envoyPolicy:      {Code: "envoy-policy", Error: true, Text: "their descriptor has a policy in place of rate_limit"},
-	envoyUndecidable: {Code: "envoy-undecidable", Error: true, Text: "they are too ambiguous"},
+	envoyUndecidable: {Code: "envoy-undecidable", Error: true, Text: "the stint counter that they belong to cannot be determined"},
 	envoyFailed:      {Code: "envoy-write-error", Error: true, Text: "stint did not accept their counters"},
 }
 

@@ -49,7 +49,7 @@ func (p *Printer) Import(r *redisimport.Report) {
 		p.printLine("\nWarning: %d of the %d new keys have no TTL, and stint never evicts. If they are not a limiter's, narrow --match.", r.WithoutTTL, r.Copied)
 	}
 	if r.Skipped > 0 {
-		p.printLine("\nWarning: %d of %d keys are left out. A limiter that uses one of them starts it afresh.", r.Skipped, r.Matched())
+		p.printLine("\nWarning: %d of %d keys are left out. Limiters that use these keys will count from zero.", r.Skipped, r.Matched())
 	}
 }
 

@@ -152,7 +152,7 @@ func (p *Printer) writeCountersAndWarnings(k *operate.Key) {
 		p.printLine("Counted at:")
 		p.writeColumns(names, texts)
 	} else if k.Shard != 0 {
-		p.printLine("Shard %d has it.", k.Shard)
+		p.printLine("The key is on shard %d.", k.Shard)
 	}
 	for _, warning := range k.Warnings {
 		p.printLine("Warning: %s", warning)
@@ -166,7 +166,7 @@ func (p *Printer) writeHolders(k *operate.Key) {
 	if k.Loans > 0 {
 		p.printLine("\nTokens are on loan to:")
 	} else {
-		p.printLine("\nPlaces are held by:")
+		p.printLine("\nLeases are held by:")
 	}
 	var names, texts []string
 	for _, h := range k.Holders[:min(len(k.Holders), maxListed)] {

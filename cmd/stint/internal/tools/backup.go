@@ -38,7 +38,7 @@ func (c *backupCommand) Validate() error {
 	case c.Keep != nil && *c.Keep == 0:
 		return cli.Invalid("keep", "0 is out of range: want 1 or more")
 	case c.Keep != nil && c.File == standardStream:
-		return cli.Invalid("keep", "it needs a directory in place of -")
+		return cli.Invalid("keep", "requires FILE to be a directory, not - (the standard output)")
 	}
 	return c.Access.validate()
 }

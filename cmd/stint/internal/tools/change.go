@@ -35,7 +35,7 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 	case err != nil:
 		return nil, err
 	case len(keys) == 0:
-		return nil, fmt.Errorf("there is no key %s, and no policy: stint why searches for a part of a key", operate.Escape(operate.Unescape(name)))
+		return nil, fmt.Errorf("there is no key %s, and no policy could count it: use stint why to search for a part of a key", operate.Escape(operate.Unescape(name)))
 	case len(keys) == 1:
 		k, err := operate.Look(ctx, s, keys[0])
 		completed := strings.HasSuffix(operate.Unescape(keys[0]), ":"+operate.Unescape(name)) // false if name was already a full key, or is an address
@@ -44,7 +44,7 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 		}
 		like, err := operate.Search(ctx, s, name, "")
 		if err == nil && like.Missing != nil {
-			return nil, errors.New("give the whole key; nothing was changed " + strings.Join(like.Missing, " "))
+			return nil, errors.New("some shards could not be searched, so give the whole key; nothing was changed " + strings.Join(like.Missing, " "))
 		}
 		itself := func(k operate.FoundKey) bool { return k.Key == keys[0] } // the key gets requests, although it has no usage now
 		if err != nil || len(like.Keys) == 0 || slices.ContainsFunc(like.Keys, itself) {

@@ -93,9 +93,9 @@ func (e overrideEffect) replacedLayerWarnings() (warnings []string) {
 			text += ", for another " + operate.Span(old.UntilMs-e.before.TimeMs)
 		}
 		if isBlock(old) && e.rule.For == "" {
-			warnings = append(warnings, "This has ended the key's block. stint block blocks it again, and --keep-block would have kept it.")
+			warnings = append(warnings, "The new override has ended the key's block, because --keep-block was not given. Use stint block to block the key again.")
 		} else {
-			warnings = append(warnings, "This has replaced an override of the key ("+text+"), which does not come back by itself.")
+			warnings = append(warnings, "The new override has replaced an override of the key ("+text+"), which will not be restored automatically.")
 		}
 	}
 	return warnings
@@ -153,7 +153,7 @@ func (e overrideEffect) warningForRaise() string {
 	switch {
 	case !e.isRaise():
 	case r.For == "" && r.Words[0][0] == '+' && renews:
-		return "The addition has no end, so it holds in every " + after.Period + ". stint grant adds units once."
+		return "The addition has no end time, so it applies again in every " + after.Period + ". stint grant adds units once."
 	case r.Words[0][0] != '+' && after.Period != "" && after.Limit == after.Granted && after.Limit == e.before.Limit:
 		return "The limit has not changed: a factor does not multiply grants, and without them the key's limit is 0."
 	case r.For != "" && after.Limit == e.before.Limit && !e.isRaiseTopLayer() && after.Reason != "exempt":

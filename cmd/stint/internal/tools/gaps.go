@@ -46,7 +46,7 @@ func (c *gapsCommand) Validate() error {
 	case c.Action != "" && c.Action != "list":
 		return fmt.Errorf("gaps has no action %q: want list or accept", c.Action)
 	case c.ID != "":
-		return fmt.Errorf("gaps list takes no argument, but has %q", c.ID)
+		return fmt.Errorf("gaps list takes no argument, but got %q", c.ID)
 	case c.Note != "":
 		return cli.Invalid("note", "only valid with stint gaps accept")
 	}

@@ -45,7 +45,7 @@ func (g *grantCommand) Validate() error {
 		return fmt.Errorf("%.40q is not an amount: want %s; -5000 takes grants back", g.Units, wantAmount)
 	}
 	if g.ID == "" {
-		return cli.Invalid("id", "it is required, so that a retry counts once: give the number of the order, like --id order-7")
+		return cli.Invalid("id", "required, so that a retried grant is applied only once: give an order number, like --id order-7")
 	}
 	return g.Remote.Validate()
 }

@@ -211,9 +211,9 @@ func (c *importCommand) addTLSAdvice(err error) error {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return fmt.Errorf("%w; give its CA with --source-cacert and its name with --source-sni, or skip the check with --source-insecure", err)
 	case alert:
-		return fmt.Errorf("%w; if it wants a client certificate, give one that it trusts with --source-cert and --source-key", err)
+		return fmt.Errorf("%w; if the source requires a client certificate, give one that it trusts with --source-cert and --source-key", err)
 	case !secure && errors.Is(err, redisimport.ErrClosed):
-		return fmt.Errorf("%w; if it speaks TLS, use rediss://", err)
+		return fmt.Errorf("%w; if the source speaks TLS, use rediss://", err)
 	}
 	return errors.New(strings.Replace(err.Error(), "(tls:host:port)", "(rediss://)", 1))
 }

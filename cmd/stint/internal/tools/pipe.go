@@ -28,7 +28,7 @@ func newScratchDir(dataDir string) (scratchDir, error) {
 	if dir, err := os.MkdirTemp(dataDir, pattern); err == nil {
 		return scratchDir(dir), nil
 	}
-	return "", fmt.Errorf("%w: set TMPDIR to a directory with room for the backup", err)
+	return "", fmt.Errorf("%w: set TMPDIR to a directory with enough free space for the backup", err)
 }
 
 func (s scratchDir) path(name string) string { return filepath.Join(string(s), name) }

@@ -115,7 +115,7 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 			d.want("block quota:acme", "exit 0")
 			d.want("override quota:acme 200000 --keep-block", "blocked this key", "200,000 a month", "!ended the key's block")
 			d.want("override quota:acme 300000", "now has an override", "ended the key's block")
-			d.want("override quota:acme +1", "holds in every month")
+			d.want("override quota:acme +1", "applies again in every month")
 		})
 	}
 }

@@ -74,7 +74,7 @@ func (c *shardsCommand) runRebalanceOrRemove(o *operation, shards render.Shards)
 	case err != nil && isDefiniteRejection(err) && !m.accepted, errors.Is(err, errStopped):
 		return err
 	case err != nil:
-		return fmt.Errorf("%s. The slots keep moving in the background: %s shows the progress, and stint shards rebalance --stop stops them",
+		return fmt.Errorf("%s. Any planned slot moves continue in the background: %s shows the progress, and stint shards rebalance --stop stops them",
 			strings.TrimSuffix(errorTextWithAdvice(err), "."), again+o.Reach)
 	}
 	took := time.Since(begun).Round(100 * time.Millisecond)

@@ -65,7 +65,7 @@ func (r *Remote) Validate() error {
 	_, port, _ := net.SplitHostPort(strings.TrimPrefix(r.Addr[0], tlsPrefix))
 	switch {
 	case port == "0":
-		return bad("addr", "%q has port 0, where nobody listens", r.Addr[0])
+		return bad("addr", "%q has port 0: give the port that the server listens on", r.Addr[0])
 	case r.Requirepass != "" && r.RequirepassFile != "":
 		return bad("requirepass-file", "a password is given by --requirepass too: give one of them")
 	case (r.Cert == "") != (r.Key == ""):

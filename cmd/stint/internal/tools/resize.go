@@ -48,7 +48,7 @@ func (c *resizeCommand) Validate() error {
 	case c.Members == "":
 		return cli.Invalid("members", "the new members file is required")
 	case c.Timeout <= 0:
-		return cli.Invalid("timeout", "it must be above 0")
+		return cli.Invalid("timeout", "must be positive")
 	case (c.RaftTLSCert == "") != (c.RaftTLSKey == "") || (c.RaftTLSCert == "") != (c.RaftTLSCA == ""):
 		return cli.Invalid("raft-tls-cert", "--raft-tls-cert, --raft-tls-key and --raft-tls-ca belong together: give all or none")
 	}

@@ -50,7 +50,7 @@ func (*restoreCommand) Help() string {
 // Validate checks the command-line values after parsing.
 func (c *restoreCommand) Validate() error {
 	if c.command.Typed("to") != nil && c.command.Typed("dir") != nil {
-		return cli.Invalid("to", "--dir is given too: give one of them")
+		return cli.Invalid("to", "conflicts with --dir: give one of them")
 	}
 	return c.Access.validate()
 }
@@ -200,7 +200,7 @@ func (c *restoreCommand) restoreToDir(w io.Writer) error {
 	if file := (*fs.PathError)(nil); errors.As(err, &file) {
 		return fmt.Errorf("%w: choose another directory with --dir", err)
 	} else if errors.Is(err, persist.ErrLocked) {
-		return fmt.Errorf("%w; a running node with --await-restore takes a backup with --to ADDR", err)
+		return fmt.Errorf("%w; to send the backup to a running node with --await-restore, use --to ADDR", err)
 	} else if err != nil {
 		return err
 	}
@@ -253,7 +253,7 @@ func (c *restoreCommand) restoreToDir(w io.Writer) error {
 func (c *restoreCommand) printClockNotice(w io.Writer, restored, reset int64) (err error) {
 	switch ahead := time.Until(time.Unix(0, restored)); {
 	case c.ResetClock && restored == reset:
-		_, err = fmt.Fprintln(w, "the clock was set back to that of this machine")
+		_, err = fmt.Fprintln(w, "the clock was set back to this machine's time")
 	case c.ResetClock:
 		_, err = fmt.Fprintln(w, "the clock of the backup is not ahead, so it is unchanged")
 	case ahead > clockWarningThreshold:

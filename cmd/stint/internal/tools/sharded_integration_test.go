@@ -95,7 +95,7 @@ func TestToolsAndAdminUICoverAllShards(t *testing.T) {
 	first.tool("shards rebalance", "spread evenly", "exit 0")
 	for _, n := range []node{first, second} {
 		n.tool("status", "1 in this shard", "up, slots 8192", "exit 0")
-		n.tool("why api:acme1", "is denied", "Shard 2 has it", "exit 1")
+		n.tool("why api:acme1", "is denied", "The key is on shard 2", "exit 1")
 		n.tool("why acme --json", `"shard": 1`, `"shard": 2`)
 		n.tool("top", "api:acme1", "api:acme2")
 		n.page("/api/key?key=api:acme1", `"shard":2`)

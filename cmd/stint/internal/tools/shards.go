@@ -53,7 +53,7 @@ func (c *shardsCommand) Validate() error {
 	switch c.Action {
 	case "list", "rebalance":
 		if c.Target != "" {
-			return fmt.Errorf("shards %s takes no argument, but has %q", c.Action, c.Target)
+			return fmt.Errorf("shards %s takes no argument, but got %q", c.Action, c.Target)
 		}
 	case "add":
 		if c.Target == "" {

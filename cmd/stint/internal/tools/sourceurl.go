@@ -148,7 +148,7 @@ func normalizeParameter(name string) string {
 }
 
 var (
-	errUnknownParameter = errors.New("is unknown: remove it, since it may change which server or keys are meant")
+	errUnknownParameter = errors.New("is unknown: remove it (it is not ignored, because it may select another server or other keys)")
 	errContradiction    = errors.New("contradicts another part of the URL: remove one of them")
 
 	// harmlessParameter matches the normalized names of parameters that only tune a client, and are ignored. That
@@ -205,7 +205,7 @@ func (s *sourceURL) applyParameter(name, value string) error {
 		s.Insecure = !verify
 		return err
 	case "keyprefix", "prefix", "namespace":
-		return errors.New("selects no keys here: remove it, and give the prefix with --match")
+		return errors.New("is not supported for selecting keys: remove it, and give the prefix with --match")
 	default:
 		if !harmlessParameter.MatchString(name) {
 			return errUnknownParameter

@@ -61,13 +61,13 @@ func (u *usageCommand) Validate() error {
 		return cli.Invalid("period", fmt.Sprintf("%q is not a date: want a month like 2026-11, a year or a day", *u.Period))
 	}
 	if u.Ended && u.Period == nil {
-		return cli.Invalid("ended", "it needs --period, like --period 2026-11")
+		return cli.Invalid("ended", "requires --period, like --period 2026-11")
 	}
 	if u.CSV && u.JSON {
-		return cli.Invalid("csv", "--json is given too: give one of them")
+		return cli.Invalid("csv", "conflicts with --json: give one of them")
 	}
 	if u.BOM && !u.CSV {
-		return cli.Invalid("bom", "it needs --csv")
+		return cli.Invalid("bom", "requires --csv")
 	}
 	return u.Remote.Validate()
 }

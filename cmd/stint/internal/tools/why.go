@@ -226,7 +226,7 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	case whole.Policy != "":
 		return []*operate.Key{whole}, true, nil // a valid key of a policy that has had no requests
 	case w.missing != nil:
-		return nil, false, fmt.Errorf("no key with %s was found %s", whole.Key, strings.Join(w.missing, " "))
+		return nil, false, fmt.Errorf("no key containing %s was found %s", whole.Key, strings.Join(w.missing, " "))
 	case !all:
 		return nil, false, fmt.Errorf("no key contains %s among the first %d of %d keys: --timeout 1m searches longer", whole.Key, found.Searched, found.Total)
 	}
