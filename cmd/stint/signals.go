@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 )
 
-// shutdownTimeout is how long a shutdown may take before the process exits anyway. Service managers kill it after
-// 10 s.
+// shutdownTimeout is how long a shutdown may take before the process exits anyway. It is just below a service
+// manager's kill timeout of 10 s.
 const shutdownTimeout = 9500 * time.Millisecond
 
 // reloadWaitTimeout is how long a shutdown waits for a reload in progress.

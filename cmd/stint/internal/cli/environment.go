@@ -14,8 +14,8 @@ func envName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// Misspelled lists the STINT_ variables that match no option of any subcommand. Names that Kubernetes makes for a
-// service called stint are left out.
+// Misspelled lists the STINT_ variables that match no option of any subcommand. It omits the variables that
+// Kubernetes injects for a Service named stint.
 func (g *Program) Misspelled(environ []string) []string {
 	known := map[string]bool{}
 	for _, c := range g.Commands {
