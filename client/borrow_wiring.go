@@ -43,7 +43,7 @@ func (r *Result) fillFromLoan(q *borrow.Request) {
 
 // tryRefundToLoan refunds borrowed tokens whose use has not been reported to the server yet. If it returns false,
 // nothing was refunded.
-func (c *Client) tryRefundToLoan(key string, q *question) (r Result, ok bool) {
+func (c *Client) tryRefundToLoan(key string, q *checkParams) (r Result, ok bool) {
 	key, ok = strings.CutPrefix(key, withoutTier(q.origin.loanPolicy)+":")
 	if !ok {
 		return r, false

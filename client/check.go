@@ -21,7 +21,7 @@ func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate 
 			return r, nil
 		}
 	}
-	q := question{algorithm: "token-bucket", size: capacity, rate: rate, key: key}
+	q := checkParams{algorithm: "token-bucket", size: capacity, rate: rate, key: key}
 	return c.runCheck(ctx, "THROTTLE", &q, options)
 }
 
@@ -29,20 +29,20 @@ func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate 
 // written as for Throttle. If it is allowed, wait for Result.Delay before you go on.
 // Options: Cost, Peek, MaxWait, ID, TTL.
 func (c *Client) Leak(ctx context.Context, key string, capacity int64, rate string, options ...Option) (Result, error) {
-	q := question{algorithm: "leaky-bucket", size: capacity, rate: rate, key: key}
+	q := checkParams{algorithm: "leaky-bucket", size: capacity, rate: rate, key: key}
 	return c.runCheck(ctx, "LEAK", &q, options)
 }
 
 // Window allows up to limit units in each period of whole milliseconds. The window
 // slides, estimated by two counters. Options: Cost, Fixed or Log, Peek or Force, ID, TTL.
 func (c *Client) Window(ctx context.Context, key string, limit int64, per time.Duration, options ...Option) (Result, error) {
-	q := question{algorithm: "sliding-window", size: limit, per: per, timed: true, key: key}
+	q := checkParams{algorithm: "sliding-window", size: limit, per: per, timed: true, key: key}
 	return c.runCheck(ctx, "WINDOW", &q, options)
 }
 
 // runCheck applies the options and sends a check of a single limit. If the server makes no decision, the failure
 // mode applies.
-func (c *Client) runCheck(ctx context.Context, command string, spec *question, options []Option) (Result, error) {
+func (c *Client) runCheck(ctx context.Context, command string, spec *checkParams, options []Option) (Result, error) {
 	if c.direct != nil && c.retry == 0 {
 		return c.runCheckDirect(ctx, command, spec, options)
 	}
@@ -64,7 +64,7 @@ func (c *Client) runCheck(ctx context.Context, command string, spec *question, o
 
 // handleCheckReply converts the reply to a single check into a Result, and updates Stats and the block cache. If
 // err is not nil, it applies the failure mode instead.
-func (c *Client) handleCheckReply(q *question, reply any, err error) (Result, error) {
+func (c *Client) handleCheckReply(q *checkParams, reply any, err error) (Result, error) {
 	if err != nil {
 		return c.applyFailureMode(q, err)
 	}
@@ -80,7 +80,7 @@ func (c *Client) handleCheckReply(q *question, reply any, err error) (Result, er
 // Pass the option Of with the Result of the request that took the units. Without Of, units that have refilled since
 // are given back a second time. To correct an estimate, Reserve is safer.
 func (c *Client) Refund(ctx context.Context, key string, units int64, options ...Option) (Result, error) {
-	q := question{}
+	q := checkParams{}
 	q.applyOptions(options)
 	q.cost = units
 	key = c.tiers.stripKnownTier(key)
@@ -96,7 +96,7 @@ func (c *Client) Refund(ctx context.Context, key string, units int64, options ..
 	if err != nil {
 		return Result{}, err
 	}
-	return (&question{}).parseReply(reply, 0)
+	return (&checkParams{}).parseReply(reply, 0)
 }
 
 // Limit checks a key against a policy, which is either the name of a stored policy or an inline limit such as
@@ -120,7 +120,7 @@ func (c *Client) Limit(ctx context.Context, policy, key string, options ...Optio
 			return r, nil
 		}
 	}
-	q := question{policy: policy, key: key}
+	q := checkParams{policy: policy, key: key}
 	return c.runCheck(ctx, "LIMIT", &q, options)
 }
 
@@ -128,7 +128,7 @@ func (c *Client) Limit(ctx context.Context, policy, key string, options ...Optio
 // Never. NextUnit charges nothing, and does not count as a decision in Stats. If the server is unavailable, it
 // returns an error in every failure mode but Local.
 func (c *Client) NextUnit(ctx context.Context, policy, key string) (time.Duration, error) {
-	q := question{policy: policy, key: key}
+	q := checkParams{policy: policy, key: key}
 	q.applyOptions([]Option{Peek()})
 	var r Result
 	o := c.doIdempotent(ctx, q.commandArgs("LIMIT")...)
@@ -142,12 +142,12 @@ func (c *Client) NextUnit(ctx context.Context, policy, key string) (time.Duratio
 }
 
 // Request is one limit in a call of LimitAll or Reserve. Create a Request with For.
-type Request struct{ q question }
+type Request struct{ q checkParams }
 
 // For returns a Request for a key under a policy. Options: Cost, ID, TTL and MaxWait. In LimitAll, a concurrency
 // policy needs an ID, and the longest TTL and the shortest MaxWait apply to all requests.
 func For(policy, key string, options ...Option) Request {
-	r := Request{question{policy: policy, key: key}}
+	r := Request{checkParams{policy: policy, key: key}}
 	r.q.applyOptions(options)
 	return r
 }

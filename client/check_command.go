@@ -8,9 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// question holds the parameters of one check. It is used both to build the command for the server and to decide the
+// checkParams holds the parameters of one check. It is used both to build the command for the server and to decide the
 // check in this process.
-type question struct {
+type checkParams struct {
 	// The limit, for the commands that take it as arguments (THROTTLE, LEAK, WINDOW and ACQUIRE).
 	algorithm string
 	size      int64
@@ -44,7 +44,7 @@ type sharedOptions struct {
 	maxWait time.Duration // 0 means no bound, and limit.NoWait allows no delay
 }
 
-func (q *question) applyOptions(options []Option) {
+func (q *checkParams) applyOptions(options []Option) {
 	q.cost = 1
 	for _, o := range options {
 		o(q)
@@ -52,7 +52,7 @@ func (q *question) applyOptions(options []Option) {
 }
 
 // hasOnlyCost reports whether no option but Cost has an effect.
-func (q *question) hasOnlyCost() bool {
+func (q *checkParams) hasOnlyCost() bool {
 	return len(q.options) == 0 && q.sharedOptions.withoutUnusedTTL(false) == sharedOptions{}
 }
 
@@ -70,7 +70,7 @@ func validTTL(d time.Duration) bool {
 }
 
 // commandArgs returns the name and arguments of a command that checks one limit.
-func (q *question) commandArgs(name string) []any {
+func (q *checkParams) commandArgs(name string) []any {
 	t := q.sharedOptions.withoutUnusedTTL(q.id != "")
 	if name == "LIMIT" {
 		args := append(make([]any, 0, 6+len(q.options)), name, q.policy, q.key)
@@ -127,16 +127,16 @@ func (t sharedOptions) appendMaxWait(b []byte) []byte {
 }
 
 // appendCostAndOptions appends the cost and the per-limit options to a command's arguments.
-func (q *question) appendCostAndOptions(args ...any) []any {
+func (q *checkParams) appendCostAndOptions(args ...any) []any {
 	args = append(args, q.cost)
-	for _, word := range q.options {
-		args = append(args, word)
+	for _, arg := range q.options {
+		args = append(args, arg)
 	}
 	return args
 }
 
 // appendRateOrPeriod appends the rate, period or time to live.
-func (q *question) appendRateOrPeriod(b []byte) []byte {
+func (q *checkParams) appendRateOrPeriod(b []byte) []byte {
 	if q.timed {
 		return appendDuration(b, q.per)
 	}

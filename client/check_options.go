@@ -9,10 +9,10 @@ import (
 
 // Option changes how a check is made. The server returns an error for an option that
 // the command does not have, and for two that do not go together.
-type Option func(*question)
+type Option func(*checkParams)
 
 // Cost sets how many units to take, from 0 to 2^53−1. The default is 1. A cost of 0 only reads the limit's state.
-func Cost(units int64) Option { return func(q *question) { q.cost = units } }
+func Cost(units int64) Option { return func(q *checkParams) { q.cost = units } }
 
 // Peek returns what the decision would be, and takes nothing.
 func Peek() Option { return newModeOption(limit.Peek, "PEEK") }
@@ -26,7 +26,7 @@ func Force() Option { return newModeOption(limit.Force, "FORCE") }
 func AtMost() Option { return newModeOption(limit.AtMost, "ATMOST") }
 
 func newModeOption(m limit.Mode, keyword string) Option {
-	return func(q *question) { q.mode, q.options = m, append(q.options, keyword) }
+	return func(q *checkParams) { q.mode, q.options = m, append(q.options, keyword) }
 }
 
 // ID sets the request ID, an idempotency key of 1 to 128 bytes. If the request is allowed, the server stores a
@@ -37,7 +37,7 @@ func newModeOption(m limit.Mode, keyword string) Option {
 // For a concurrency limit, the ID names the lease, and a repeated check renews the lease. Without this option, the
 // server generates the lease's ID.
 func ID(id string) Option {
-	return func(q *question) {
+	return func(q *checkParams) {
 		if id != "" {
 			q.id, q.options = id, append(q.options, "ID", id)
 		}
@@ -49,7 +49,7 @@ func ID(id string) Option {
 //
 // Checks that leave no receipt ignore TTL: a Peek, a check that is decided from a loan, and a check that has no ID,
 // either from you or from Options.Retry.
-func TTL(d time.Duration) Option { return func(q *question) { q.ttl = d } }
+func TTL(d time.Duration) Option { return func(q *checkParams) { q.ttl = d } }
 
 // MaxWait makes a leaky bucket deny a request whose Delay would be longer than d, rounded down to milliseconds.
 // With 0 or less, a request is allowed only if it need not wait. Policies of other algorithms delay nothing, and
@@ -59,7 +59,7 @@ func MaxWait(d time.Duration) Option {
 	if d <= 0 {
 		d = limit.NoWait
 	}
-	return func(q *question) { q.maxWait = d }
+	return func(q *checkParams) { q.maxWait = d }
 }
 
 // Fixed makes Window use fixed windows instead of a sliding window.
@@ -70,14 +70,14 @@ func Fixed() Option { return newWindowOption("fixed-window", "FIXED") }
 func Log() Option { return newWindowOption("sliding-log", "LOG") }
 
 func newWindowOption(algorithm, keyword string) Option {
-	return func(q *question) { q.algorithm, q.options = algorithm, append(q.options, keyword) }
+	return func(q *checkParams) { q.algorithm, q.options = algorithm, append(q.options, keyword) }
 }
 
 // Of tells Refund the Result of the request that took the units, so that units which have
 // refilled since are not given back again. Refund gives nothing back if the request took
 // nothing: it was denied, or only a failure mode or a shadow policy let it pass.
 func Of(r Result) Option {
-	return func(q *question) {
+	return func(q *checkParams) {
 		// If the age were underestimated, units that have already refilled would be refunded. So the age is
 		// measured from before the request was sent, and is rounded up. It is still too short if the refund takes
 		// longer to reach the server than the request did.

@@ -87,7 +87,7 @@ func readIntegers(reply any, offset, n int) ([]any, []int64, error) {
 
 // parseReply parses a decision from an array reply. Starting at offset, the reply has five integers, a reason if
 // the check named a policy, and optionally a lease ID.
-func (q *question) parseReply(reply any, offset int) (Result, error) {
+func (q *checkParams) parseReply(reply any, offset int) (Result, error) {
 	rest, n, err := readIntegers(reply, offset, 5)
 	if err != nil {
 		return Result{}, err
@@ -110,7 +110,7 @@ func (q *question) parseReply(reply any, offset int) (Result, error) {
 }
 
 // newServerResult builds a Result from the parsed fields of the server's reply.
-func (q *question) newServerResult(n *[5]int64, reason, lease string) Result {
+func (q *checkParams) newServerResult(n *[5]int64, reason, lease string) Result {
 	if reason == "repeat" && (q.id == "" || q.randomID) { // hide the client's own retries from the caller
 		reason = "ok"
 	}
@@ -150,7 +150,7 @@ func (r *Result) fillServerFields(sentAt time.Time, mode limit.Mode, reason, lea
 }
 
 // newResult builds a Result from the five integers of a decision.
-func (q *question) newResult(allowed, appliedLimit, remaining, waitMs, resetMs int64) (r Result) {
+func (q *checkParams) newResult(allowed, appliedLimit, remaining, waitMs, resetMs int64) (r Result) {
 	r.fillFromDecision(&limit.Result{Allowed: allowed, Limit: appliedLimit, Remaining: remaining, WaitMs: waitMs, ResetMs: resetMs}, q.cost, q.mode)
 	return r
 }

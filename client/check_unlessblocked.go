@@ -24,10 +24,10 @@ const reasonAddress = "address"
 // confused with a key of the same text.
 type unlessBlocked struct{}
 
-var unlessBlockedWord = []byte("UNLESSBLOCKED")
+var unlessBlockedKeyword = []byte("UNLESSBLOCKED")
 
-func (unlessBlocked) MarshalBinary() ([]byte, error) { return unlessBlockedWord, nil }
-func (unlessBlocked) String() string                 { return string(unlessBlockedWord) }
+func (unlessBlocked) MarshalBinary() ([]byte, error) { return unlessBlockedKeyword, nil }
+func (unlessBlocked) String() string                 { return string(unlessBlockedKeyword) }
 
 // appendUnlessBlocked appends UNLESSBLOCKED and the address to a check's arguments, unless the address is empty.
 func appendUnlessBlocked(args []any, address string) []any {
@@ -82,26 +82,26 @@ func (c *Client) nodeLacksUnlessBlocked(node int) bool {
 	return r != nil && r.connections == c.dialer.CountConnections() && time.Now().Before(r.until)
 }
 
-// send sends a command to one node. If the node is too old for UNLESSBLOCKED, send repeats the check without the
+// sendToNode sends a command to one node. If the node is too old for UNLESSBLOCKED, send repeats the check without the
 // option, within the same ctx. So retries, failovers, the breaker and Stats never see the rejection.
-func (c *Client) send(ctx context.Context, node int, args []any) conn.Attempt {
+func (c *Client) sendToNode(ctx context.Context, node int, args []any) conn.Attempt {
 	without, hasAddress := cutUnlessBlocked(args)
 	if !hasAddress {
-		return c.sendAsIs(ctx, node, args)
+		return c.sendToNodeUnmodified(ctx, node, args)
 	}
 	known := &c.oldNodes.rejections[node]
 	if c.nodeLacksUnlessBlocked(node) {
-		a := c.sendAsIs(ctx, node, without)
+		a := c.sendToNodeUnmodified(ctx, node, without)
 		if a.Err != nil && !reply.IsError(a.Err) {
 			known.Store(nil) // with Options.Redis, a connection error is the only sign of a reconnect
 		}
 		return a
 	}
-	a := c.sendAsIs(ctx, node, args)
+	a := c.sendToNodeUnmodified(ctx, node, args)
 	if !reply.MayRejectAddress(a.Err) {
 		return a
 	}
-	a = c.sendAsIs(ctx, node, without)
+	a = c.sendToNodeUnmodified(ctx, node, without)
 	if reply.MayRejectAddress(a.Err) { // the check fails without UNLESSBLOCKED too
 		return a
 	}

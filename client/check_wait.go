@@ -31,19 +31,19 @@ func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) 
 		}
 	}
 	for {
-		answer, err := ask(ctx)
-		if err == nil && answer.isBalanceSpent() {
-			return answer, ErrSpent
+		result, err := ask(ctx)
+		if err == nil && result.isBalanceSpent() {
+			return result, ErrSpent
 		}
-		if err != nil || answer.Allowed || answer.RetryAfter == Never {
-			return answer, err
+		if err != nil || result.Allowed || result.RetryAfter == Never {
+			return result, err
 		}
-		wait := max(answer.RetryAfter, time.Millisecond)
+		wait := max(result.RetryAfter, time.Millisecond)
 		later := wait + rand.N(wait/10+1)
 		if bounded {
 			left := time.Until(end)
 			if wait >= left {
-				return answer, nil
+				return result, nil
 			}
 			later = min(later, left)
 		}
@@ -52,7 +52,7 @@ func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) 
 		case <-timer.C:
 		case <-ctx.Done():
 			timer.Stop()
-			return answer, ctx.Err()
+			return result, ctx.Err()
 		}
 	}
 }

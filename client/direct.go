@@ -41,7 +41,7 @@ func (d *directTransport) now() time.Time { return d.epoch.Add(time.Since(d.epoc
 
 // directCall holds the reusable buffers for one call to an embedded server.
 type directCall struct {
-	q     question
+	q     checkParams
 	args  [][]byte
 	text  []byte // backing buffer for args
 	reply []byte
@@ -77,7 +77,7 @@ func (c *Client) costIfFastPath(ctx context.Context, options []Option) (cost int
 }
 
 // runCheckDirect implements runCheck for an embedded server. It allocates only for errors and leases.
-func (c *Client) runCheckDirect(ctx context.Context, command string, spec *question, options []Option) (Result, error) {
+func (c *Client) runCheckDirect(ctx context.Context, command string, spec *checkParams, options []Option) (Result, error) {
 	x := directCallPool.Get().(*directCall)
 	defer x.returnToPool()
 	q := &x.q
@@ -109,7 +109,7 @@ func (c *Client) runCheckDirect(ctx context.Context, command string, spec *quest
 		x.finishArg(appendDuration(x.text, q.ttl))
 	}
 	if q.address != "" {
-		x.finishArg(append(x.text, unlessBlockedWord...))
+		x.finishArg(append(x.text, unlessBlockedKeyword...))
 		x.addStringArg(q.address)
 	}
 	trial, err := c.enterBreaker(ctx)

@@ -71,7 +71,7 @@ func decodeRESP(reply []byte) any {
 }
 
 // parseRawReply is like parseReply, but reads RESP2 bytes directly, to avoid the allocations of decodeRESP.
-func (q *question) parseRawReply(reply []byte) (Result, error) {
+func (q *checkParams) parseRawReply(reply []byte) (Result, error) {
 	s := respScanner{rest: reply}
 	var n [5]int64
 	left := s.readInt('*') - 5

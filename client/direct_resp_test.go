@@ -15,7 +15,7 @@ func FuzzScanAgreesWithRead(f *testing.F) {
 		f.Add([]byte(reply), "api")
 	}
 	f.Fuzz(func(t *testing.T, reply []byte, policy string) {
-		q := question{policy: policy, cost: 1}
+		q := checkParams{policy: policy, cost: 1}
 		fast, err := q.parseRawReply(reply)
 		if slow, other := q.parseReply(decodeRESP(reply), 0); err == nil && other == nil && fast != slow {
 			t.Errorf("%q: %+v, but %+v", reply, fast, slow)

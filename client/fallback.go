@@ -65,7 +65,7 @@ func (m Mode) failsOpen() bool { return m == Open || m == Local || m == Policy }
 
 // applyFailureMode returns the result of a check that failed with err. Cached blocks and bans take precedence over
 // the failure mode. Errors that do not wrap ErrUnavailable are returned unchanged.
-func (c *Client) applyFailureMode(q *question, err error) (Result, error) {
+func (c *Client) applyFailureMode(q *checkParams, err error) (Result, error) {
 	if !errors.Is(err, ErrUnavailable) {
 		return Result{}, c.counts.countIfInvalid(err)
 	}
@@ -109,7 +109,7 @@ func (c *Client) logFailOpenError(err error) {
 }
 
 // failOpenOrClosed returns the fixed Result of the failure mode Open or Closed.
-func (q *question) failOpenOrClosed(m Mode) Result {
+func (q *checkParams) failOpenOrClosed(m Mode) Result {
 	if m == Closed {
 		return Result{Limit: q.size, RetryAfter: time.Second, Reason: "closed"}
 	}

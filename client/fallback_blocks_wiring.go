@@ -17,7 +17,7 @@ func (c *Client) cacheBlockState(policy, key string, mode limit.Mode, r *Result)
 }
 
 // cacheBlockStateForCheck is like cacheBlockState, but also handles a block of the check's client address.
-func (c *Client) cacheBlockStateForCheck(q *question, r *Result) {
+func (c *Client) cacheBlockStateForCheck(q *checkParams, r *Result) {
 	if q.policy == "" || q.mode == limit.Force || !c.mayChangeBlockCache(r) {
 		return
 	}
@@ -48,14 +48,14 @@ func (c *Client) updateBlockCache(policy, key, address string, r *Result) {
 // dropCachedBlock removes a block that this client has lifted from the cache, so that it is not enforced in a later
 // outage. A cached ban stays.
 func (c *Client) dropCachedBlock(policy, key string) {
-	if r, ok := c.findCachedBlock(&question{policy: policy, key: key}); ok && r.Reason == "blocked" {
+	if r, ok := c.findCachedBlock(&checkParams{policy: policy, key: key}); ok && r.Reason == "blocked" {
 		c.cacheBlockState(policy, key, limit.Consume, &Result{Reason: "ok"})
 	}
 }
 
 // findCachedBlock returns a denial if the cache has an unexpired block or ban of the check's key, or an unexpired
 // block of its address.
-func (c *Client) findCachedBlock(q *question) (Result, bool) {
+func (c *Client) findCachedBlock(q *checkParams) (Result, bool) {
 	if q.policy == "" || q.mode == limit.Force {
 		return Result{}, false
 	}

@@ -96,7 +96,7 @@ func (l *localLimiter) deciderOf(tx *share.Tx) decider {
 
 // resolvePolicy validates a check and returns its policy, or share.Unknown if this process has not learned the
 // policy. An error means that the caller's arguments are invalid.
-func (l *localLimiter) resolvePolicy(q *question) (*engine.Policy, error) {
+func (l *localLimiter) resolvePolicy(q *checkParams) (*engine.Policy, error) {
 	if q.cost < 0 || q.cost > limit.MaxUnits {
 		return nil, errCost
 	}
@@ -134,7 +134,7 @@ func (l *localLimiter) resolvePolicy(q *question) (*engine.Policy, error) {
 }
 
 // decide decides a check of a single limit in this process.
-func (l *localLimiter) decide(q *question) (Result, error) {
+func (l *localLimiter) decide(q *checkParams) (Result, error) {
 	p, err := l.resolvePolicy(q)
 	if err != nil {
 		return Result{}, err
@@ -198,7 +198,7 @@ func (l *localLimiter) decideAll(requests []Request) (Result, []Result, error) {
 }
 
 // receiptTTL returns the value for engine.Request.TTL: 0 if the check has no ID, and otherwise ttl or the default.
-func (q *question) receiptTTL(ttl time.Duration) int64 {
+func (q *checkParams) receiptTTL(ttl time.Duration) int64 {
 	if q.id == "" {
 		return 0
 	}
@@ -206,7 +206,7 @@ func (q *question) receiptTTL(ttl time.Duration) int64 {
 }
 
 // settleLocally settles the receipts and leases that mode Local created in this process.
-func (l *localLimiter) settleLocally(b *bill) (err error) {
+func (l *localLimiter) settleLocally(b *settlementSet) (err error) {
 	costs := make(map[string]int64) // summed per key, because requests with the same key were charged as one
 	for _, s := range b.settlements {
 		costs[s.name] += s.cost
@@ -231,7 +231,7 @@ func (l *localLimiter) settleLocally(b *bill) (err error) {
 }
 
 // limitsConcurrency reports whether a check's policy is known to be a concurrency limit.
-func (l *localLimiter) limitsConcurrency(q *question) bool {
+func (l *localLimiter) limitsConcurrency(q *checkParams) bool {
 	p, err := l.resolvePolicy(q)
 	return err == nil && p.Kind == limit.KindLeases
 }
@@ -254,7 +254,7 @@ func isOutOfMemory(err error) bool {
 
 // newResult builds the Result of a decision made in this process. err is nil, or an out-of-memory error, in which
 // case the check fails open.
-func (l *localLimiter) newResult(q *question, d *engine.Request, err error) Result {
+func (l *localLimiter) newResult(q *checkParams, d *engine.Request, err error) Result {
 	if err != nil || d.Policy == &share.Unknown {
 		return q.failOpenOrClosed(Open)
 	}
@@ -277,7 +277,7 @@ func (l *localLimiter) newResult(q *question, d *engine.Request, err error) Resu
 }
 
 // refund implements Client.Refund for a client without a server.
-func (l *localLimiter) refund(key string, q *question) (Result, error) {
+func (l *localLimiter) refund(key string, q *checkParams) (Result, error) {
 	if q.cost < 0 || q.cost > limit.MaxUnits {
 		return Result{}, errCost
 	}
@@ -291,7 +291,7 @@ func (l *localLimiter) refund(key string, q *question) (Result, error) {
 }
 
 // counterKey returns the key under which the server stores the check's counter.
-func (q *question) counterKey() []byte {
+func (q *checkParams) counterKey() []byte {
 	if q.policy == "" {
 		return []byte(q.key)
 	}
@@ -299,7 +299,7 @@ func (q *question) counterKey() []byte {
 }
 
 // idOrRandom returns the check's ID, or a new random ID if it has none.
-func (q *question) idOrRandom() []byte {
+func (q *checkParams) idOrRandom() []byte {
 	if q.id != "" {
 		return []byte(q.id)
 	}

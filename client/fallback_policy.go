@@ -76,7 +76,7 @@ func decodeFailureModeProbe(policyRef string, value any) (mode, reason string, e
 	if len(rows) != 1 || len(modes) != 1 {
 		return "", "", errUnexpectedReply
 	}
-	q := question{policy: policyRef}
+	q := checkParams{policy: policyRef}
 	result, err := q.parseReply(rows[0], 1)
 	mode, _ = modes[0].(string)
 	return mode, result.Reason, err

@@ -15,7 +15,7 @@ import (
 //
 // If the reply is lost, the units may stay taken until the lease expires.
 func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.Duration, options ...Option) (Result, error) {
-	q := question{algorithm: "concurrency", size: limit, per: ttl, timed: true, key: key}
+	q := checkParams{algorithm: "concurrency", size: limit, per: ttl, timed: true, key: key}
 	return c.runCheck(ctx, "ACQUIRE", &q, options)
 }
 
@@ -79,7 +79,7 @@ type retriedLeases struct {
 }
 
 // addIfRetried adds the lease in r if its ID is client-generated and an earlier attempt had an unknown outcome.
-func (l *retriedLeases) addIfRetried(o *outcome, q *question, r *Result) {
+func (l *retriedLeases) addIfRetried(o *outcome, q *checkParams, r *Result) {
 	if o.unknown && o.err == nil && r.Lease != "" && (q.id == "" || q.randomID) {
 		l.add(leaseName{string(q.counterKey()), r.Lease})
 	}

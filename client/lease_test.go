@@ -32,7 +32,7 @@ func TestARetriedLeaseIsEndedBySettle(t *testing.T) {
 		"Acquire":         {acquire, []any{silence{}, []any{1, 9, 8, 0, 600, "x"}}, "SETTLE p:k x 0"},
 		"Limit":           {limit(), []any{silence{}, leaseGrant}, "SETTLE p:k x 0"},
 		"LimitAll":        {all(), []any{hangUp{}, allGrant}, "SETTLE p:k x 0"},
-		"the middleware":  {all(func(q *question) { q.setRandomID(rand.Text()) }), []any{hangUp{}, allGrant}, "SETTLE p:k x 0"},
+		"the middleware":  {all(func(q *checkParams) { q.setRandomID(rand.Text()) }), []any{hangUp{}, allGrant}, "SETTLE p:k x 0"},
 		"one attempt":     {limit(), []any{leaseGrant}, "RELEASE p:k x"},
 		"the caller's ID": {limit(ID("x")), []any{silence{}, leaseGrant}, "RELEASE p:k x"},
 	} {

@@ -104,7 +104,7 @@ func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all 
 // limitUnlessBlocked is like Limit, but also checks whether the client address is blocked. The fast path of
 // Options.Direct does not support addresses.
 func (c *Client) limitUnlessBlocked(ctx context.Context, l *admit.Limit) (Result, error) {
-	q := question{policy: l.Policy, key: l.Key, address: l.Address, cost: l.Cost}
+	q := checkParams{policy: l.Policy, key: l.Key, address: l.Address, cost: l.Cost}
 	if c.loans != nil {
 		if _, each := c.tryLimitAllFromLoans(ctx, []Request{{q}}); each != nil {
 			return each[0], nil
@@ -300,7 +300,7 @@ func (c *Client) uncertainLeaseReleaser(o *outcome, limits []admit.Limit, each [
 	if !o.unknown && !o.partial {
 		return nil
 	}
-	var b bill
+	var b settlementSet
 	for i, s := range newSettlements(o.sent) {
 		q := &o.sent[i].q
 		mayLease := limits[i].Running || len(limits) == 1 // LIMIT takes a lease under a concurrency policy even if Running is not set

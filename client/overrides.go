@@ -42,8 +42,8 @@ func (c *Client) Override(ctx context.Context, policy, key, limit string, durati
 		return fmt.Errorf(`client: invalid limit %q for Override: want a value such as "100 10/s", "x10", "+500" or "OPEN"`, limit)
 	}
 	args := []any{"OVERRIDE", "SET", withoutTier(policy), key}
-	for _, word := range limitArgs {
-		args = append(args, word)
+	for _, arg := range limitArgs {
+		args = append(args, arg)
 	}
 	args = append(args, "KEEPBLOCK")
 	if duration > 0 {

@@ -35,16 +35,16 @@ func (c *Client) Require(ctx context.Context, policies ...string) error {
 		}
 	})
 	isUnavailable := func(err error) bool { return errors.Is(err, ErrUnavailable) }
-	mistakes := errors.Join(slices.DeleteFunc(slices.Clone(errs), isUnavailable)...)
-	if mistakes != nil {
-		return mistakes
+	configErrs := errors.Join(slices.DeleteFunc(slices.Clone(errs), isUnavailable)...)
+	if configErrs != nil {
+		return configErrs
 	}
 	return errors.Join(errs...)
 }
 
 func (c *Client) requirePolicy(ctx context.Context, policyRef string) error {
 	if c.local != nil && c.local.noServer {
-		_, err := c.local.resolvePolicy(&question{policy: policyRef})
+		_, err := c.local.resolvePolicy(&checkParams{policy: policyRef})
 		return err
 	}
 	if err := c.learnFailureMode(ctx, c.sendForRequire, policyRef); err != nil {

@@ -32,7 +32,7 @@ type Reservation struct {
 	client *Client
 
 	mu      sync.Mutex
-	bill    bill
+	bill    settlementSet
 	settled bool    // Settle was called, so the work was done, even if the server has not heard of it
 	final   []int64 // the costs that the server has confirmed, or that are queued
 }
@@ -62,7 +62,7 @@ type Reservation struct {
 // that repeating the Reserve can complete the request. To give up instead, call Cancel after a denial, or
 // Client.Settle with costs of 0 after an error.
 func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Option) (*Reservation, error) {
-	var given question
+	var given checkParams
 	given.applyOptions(options)
 	if err := validateReserveArgs(requests, &given); err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 		q.maxWait = cmp.Or(q.maxWait, given.maxWait)
 	}
 	o, rows, err := r.runCheck(ctx, requests)
-	r.bill = bill{requestIdentity: requestIdentity{id: r.ID, randomID: given.id == "", expiry: o.expiry, reservedAt: sentAt}, settlements: newSettlements(requests)}
+	r.bill = settlementSet{requestIdentity: requestIdentity{id: r.ID, randomID: given.id == "", expiry: o.expiry, reservedAt: sentAt}, settlements: newSettlements(requests)}
 	r.bill.local = c.local != nil && o.err != nil && r.Allowed
 	for i := range requests {
 		s, q := &r.bill.settlements[i], &requests[i].q
@@ -93,7 +93,7 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 	}
 	if !r.Allowed && given.id == "" {
 		c.cancelInBackground(r.bill)
-		r.bill = bill{}
+		r.bill = settlementSet{}
 	}
 	if err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 	return r, nil
 }
 
-func validateReserveArgs(requests []Request, given *question) error {
+func validateReserveArgs(requests []Request, given *checkParams) error {
 	switch {
 	case len(requests) == 0:
 		return errors.New("client: Reserve needs a request")
@@ -178,7 +178,7 @@ func (r *Reservation) initialSettlementState(i int, o *outcome, rows []any) sett
 }
 
 // spansSlots reports whether the keys can be on different shards.
-func (b *bill) spansSlots() bool {
+func (b *settlementSet) spansSlots() bool {
 	first := slot.Of([]byte(b.settlements[0].name))
 	return slices.ContainsFunc(b.settlements[1:], func(s settlement) bool { return slot.Of([]byte(s.name)) != first })
 }

@@ -62,7 +62,7 @@ func (c *Client) attemptWithTimeout(ctx context.Context, timeout time.Duration, 
 	began, at := time.Now(), c.currentNode.Load()
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	a := c.send(limited, int(at)%len(c.nodes), args)
+	a := c.sendToNode(limited, int(at)%len(c.nodes), args)
 	if len(c.nodes) > 1 && a.Repeatable() {
 		a = c.failover(limited, a, args)
 		if c.currentNode.CompareAndSwap(at, uint32(a.Node)) {
@@ -81,7 +81,7 @@ func (c *Client) attemptWithTimeout(ctx context.Context, timeout time.Duration, 
 	if a.Err == conn.ErrNotSent {
 		v = healthUnknown
 	}
-	stays := isReachable(err) && a.Repeatable()
+	stays := errorShowsNodeIsUp(err) && a.Repeatable()
 	if v == healthFailed && !stays {
 		// Switch to the next node. If several calls fail on this node at once, only the first advances the index.
 		c.currentNode.CompareAndSwap(at, at+1)
@@ -134,7 +134,7 @@ func (c *Client) sendUncounted(ctx context.Context, args ...string) (any, error)
 	if c.direct != nil {
 		return c.direct.execUncounted(ctx, args)
 	}
-	a := c.send(ctx, int(c.currentNode.Load())%len(c.nodes), toAnySlice(args))
+	a := c.sendToNode(ctx, int(c.currentNode.Load())%len(c.nodes), toAnySlice(args))
 	return a.Reply, a.Err
 }
 

@@ -74,7 +74,7 @@ func (b *breaker) recordOutcome(trial bool, v serverHealth, err error) {
 		b.trialRunning = false
 		b.nextTrial = time.Now().Add(b.pause)
 		if v == healthFailed { // the cause can change, for example from an outage to a wrong password
-			b.setCause(err)
+			b.setOpenError(err)
 		}
 		if v == healthOK {
 			b.failures, b.openErr = 0, nil
@@ -86,7 +86,7 @@ func (b *breaker) recordOutcome(trial bool, v serverHealth, err error) {
 	case v == healthFailed:
 		b.failures++
 		if b.failures >= b.maxFailures {
-			b.setCause(err)
+			b.setOpenError(err)
 			b.nextTrial = time.Now().Add(b.pause)
 			b.undecided = 0
 			b.changes = append(b.changes, Change{Active: true, Mode: b.mode, Err: err})
@@ -99,7 +99,7 @@ func (b *breaker) recordOutcome(trial bool, v serverHealth, err error) {
 	b.notifyChanges()
 }
 
-func (b *breaker) setCause(err error) {
+func (b *breaker) setOpenError(err error) {
 	b.openErr = fmt.Errorf("%w (not sent: the circuit breaker is open after %d consecutive failures)", err, b.failures)
 }
 

@@ -12,17 +12,17 @@ import (
 // calls try every node during a total outage, and short enough that a new leader is found quickly.
 const nodeCooldown = 100 * time.Millisecond
 
-// sendAsIs sends a command to one node. Unlike send, it never removes UNLESSBLOCKED for an old node.
-func (c *Client) sendAsIs(ctx context.Context, node int, args []any) conn.Attempt {
+// sendToNodeUnmodified sends a command to one node. Unlike send, it never removes UNLESSBLOCKED for an old node.
+func (c *Client) sendToNodeUnmodified(ctx context.Context, node int, args []any) conn.Attempt {
 	a := c.nodes[node].Send(ctx, args)
 	a.Node = node
 	return a
 }
 
-// isReachable reports whether err shows that the node is up, but has no quorum or has failed authentication. Such a
+// errorShowsNodeIsUp reports whether err shows that the node is up, but has no quorum or has failed authentication. Such a
 // node is preferable to a dead one: without a quorum it still enforces failure modes, and a wrong password must not
 // be mistaken for an outage. So it remains the current node while failover looks for a healthy one.
-func isReachable(err error) bool {
+func errorShowsNodeIsUp(err error) bool {
 	return reply.KindOf(err) == reply.ClusterDown || conn.IsAuthFailure(err)
 }
 
@@ -37,14 +37,14 @@ func (c *Client) failover(ctx context.Context, first conn.Attempt, args []any) c
 		if node < 0 {
 			break
 		}
-		a := c.send(ctx, node, args)
+		a := c.sendToNode(ctx, node, args)
 		if a.Decided() {
 			return a
 		}
 		c.failedAt[node].Store(int64(time.Since(c.epoch)))
 		switch {
 		case a.Repeatable():
-			replied := isReachable(a.Err) && conn.IsUnsent(best.Err)
+			replied := errorShowsNodeIsUp(a.Err) && conn.IsUnsent(best.Err)
 			if replied || (a.Fallback && !best.Fallback) {
 				best = a
 			}

@@ -149,7 +149,7 @@ func (c *Client) sendCheck(ctx context.Context, window time.Duration, command st
 		last := c.attempt(ctx, buildCheckCommand(command, requests))
 		expiry.latest = time.Now().Add(receiptTTL(requests))
 		if last.unknown && window > 0 && command != "ACQUIRE" { // ACQUIRE has no TTL option
-			requests = withResentTTL(requests)
+			requests = extendTTLForResend(requests)
 		}
 		return last
 	})
@@ -168,10 +168,10 @@ func receiptTTL(requests []Request) time.Duration {
 	return cmp.Or(mergeSharedOptions(requests).ttl, time.Duration(engine.DefaultReceiptTTL))
 }
 
-// withResentTTL returns requests with a TTL of at least resentTTL. It changes nothing if the caller supplied an ID,
+// extendTTLForResend returns requests with a TTL of at least resentTTL. It changes nothing if the caller supplied an ID,
 // because the caller may reuse that ID once its TTL has passed. It also keeps an invalid TTL, so that the caller
 // gets the error.
-func withResentTTL(requests []Request) []Request {
+func extendTTLForResend(requests []Request) []Request {
 	keepsTTL := func(r Request) bool { return !r.q.randomID || !validTTL(r.q.ttl) }
 	leavesReceipt := func(r Request) bool { return !r.q.isLease } // leases need no TTL option, and older servers reject it
 	if slices.ContainsFunc(requests, keepsTTL) || !slices.ContainsFunc(requests, leavesReceipt) {
@@ -227,7 +227,7 @@ func withID(requests []Request, id string) []Request {
 	return requests
 }
 
-func (q *question) setRandomID(id string) {
+func (q *checkParams) setRandomID(id string) {
 	ID(id)(q)
 	q.randomID = true
 }

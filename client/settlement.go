@@ -174,7 +174,7 @@ func (s *settlement) nextCommand() []any {
 func (s *settlement) applyOutcome(o outcome) (advanced bool) {
 	var result Result
 	if o.err == nil && s.sent != settleStep && s.sent != releaseStep {
-		result, o.err = (&question{policy: s.policy}).parseReply(o.reply, 0)
+		result, o.err = (&checkParams{policy: s.policy}).parseReply(o.reply, 0)
 		if isFailureModeReason(result.Reason) {
 			o.err = errFailureMode
 		}
@@ -188,9 +188,9 @@ func (s *settlement) applyOutcome(o outcome) (advanced bool) {
 	}
 	switch s.sent {
 	case claimStep:
-		s.applyClaim(&result, o.err)
+		s.applyClaimReply(&result, o.err)
 	case probeStep:
-		s.applyProbe(&result, &o)
+		s.applyProbeReply(&result, &o)
 	case peekStep:
 		s.state = stateMaybeLeased
 		if o.err == nil && !isLeaseReply(o.reply) {
@@ -199,12 +199,12 @@ func (s *settlement) applyOutcome(o outcome) (advanced bool) {
 	case releaseStep:
 		s.state = stateAbsent // also after an error, which means that the key is no concurrency limit or the user may not use leases
 	default:
-		s.applySettle(&o)
+		s.applySettleReply(&o)
 	}
 	return true
 }
 
-func (s *settlement) applyClaim(row *Result, err error) {
+func (s *settlement) applyClaimReply(row *Result, err error) {
 	switch kind := reply.KindOf(err); {
 	case row.Allowed:
 		s.applyAllowedClaim()
@@ -245,7 +245,7 @@ func (s *settlement) applyAllowedClaim() {
 	}
 }
 
-func (s *settlement) applyProbe(row *Result, o *outcome) {
+func (s *settlement) applyProbeReply(row *Result, o *outcome) {
 	switch {
 	case o.err != nil, row.Reason == "repeat": // an existing receipt causes a conflict error, or "repeat" if the estimate was also 0
 		s.state = stateMaybeCharged
@@ -257,7 +257,7 @@ func (s *settlement) applyProbe(row *Result, o *outcome) {
 	}
 }
 
-func (s *settlement) applySettle(o *outcome) {
+func (s *settlement) applySettleReply(o *outcome) {
 	known, ok := o.reply.(int64)
 	switch {
 	case errors.Is(o.err, ErrConflict): // the request is already settled at a different cost

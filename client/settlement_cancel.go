@@ -9,7 +9,7 @@ import (
 // cancelCheck cancels any charges that a denied or failed check may have left under a client-generated ID. It sends
 // nothing after an ordinary denial, or after an error that guarantees that nothing was applied.
 func (c *Client) cancelCheck(o *outcome) {
-	var b bill
+	var b settlementSet
 	for i := range o.sent {
 		q := &o.sent[i].q
 		if !q.randomID || q.mode == limit.Peek || q.mode == limit.Force { // Force charges for work already done, so its charge stays
@@ -49,7 +49,7 @@ func (o *outcome) stateAfterDenial(i int) settlementState {
 
 // cancelInBackground queues the cancellation of any charges of a request that will not run. It does not wait for
 // the server, because the caller's deadline may have passed.
-func (c *Client) cancelInBackground(b bill) {
+func (c *Client) cancelInBackground(b settlementSet) {
 	for i := range b.settlements {
 		b.settlements[i].cost = 0
 	}

@@ -75,7 +75,7 @@ func (q *settlementQueue) isClosed() bool {
 // add queues a copy of s. It reports false after Close.
 func (q *settlementQueue) add(s *settlement) bool {
 	victim, open := q.insert(&queuedSettlement{settlement: *s, stake: s.unitsAtStake()})
-	if open && s.changesBill() && q.tryClaimWarning() {
+	if open && s.changesBill() && q.shouldWarnNow() {
 		slog.Warn("stint: final costs are queued until the server is available, and will be lost if the process exits without Client.Close", "err", s.err)
 	}
 	if victim != nil {
@@ -98,7 +98,7 @@ func (q *settlementQueue) insert(item *queuedSettlement) (victim *queuedSettleme
 	heap.Push(&q.settlements, item)
 	if q.idle == nil {
 		q.idle = make(chan struct{})
-		go q.sendRounds()
+		go q.sendUntilEmpty()
 	}
 	if len(q.settlements) <= q.size {
 		return nil, true
@@ -111,9 +111,9 @@ func (q *settlementQueue) insert(item *queuedSettlement) (victim *queuedSettleme
 	return victim, true
 }
 
-// tryClaimWarning reports whether the caller should now log the rate-limited warning that costs are queued. Go has
+// shouldWarnNow reports whether the caller should now log the rate-limited warning that costs are queued. Go has
 // no exit hook, so if a program exits without Close, that warning is the only trace of the lost costs.
-func (q *settlementQueue) tryClaimWarning() bool {
+func (q *settlementQueue) shouldWarnNow() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.warned || time.Since(q.warnedAt) < warningInterval {
@@ -123,8 +123,8 @@ func (q *settlementQueue) tryClaimWarning() bool {
 	return true
 }
 
-// sendRounds runs until the queue is empty. Once the client has stopped, finishBatch empties it.
-func (q *settlementQueue) sendRounds() {
+// sendUntilEmpty runs until the queue is empty. Once the client has stopped, finishBatch empties it.
+func (q *settlementQueue) sendUntilEmpty() {
 	c := q.client
 	node, backoff := c.currentNode.Load(), minBackoff
 	for round := q.beginRound(); round != nil; round = q.beginRound() {

@@ -11,8 +11,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// bill is the final costs of a request, with a settlement for each of its limits.
-type bill struct {
+// settlementSet is the final costs of a request, with a settlement for each of its limits.
+type settlementSet struct {
 	requestIdentity
 	settlements []settlement
 	local       bool // the localLimiter may also hold receipts for the request
@@ -28,7 +28,7 @@ func newSettlements(requests []Request) []settlement {
 	return settlements
 }
 
-func newSettlement(q *question) settlement {
+func newSettlement(q *checkParams) settlement {
 	return settlement{
 		policy: q.policy, key: q.key, name: string(q.counterKey()),
 		cost: q.cost, estimate: q.cost, charged: unknownCharge, atMost: q.mode == limit.AtMost, lease: q.isLease,
@@ -37,7 +37,7 @@ func newSettlement(q *question) settlement {
 
 // pendingSettlements returns copies of the settlements that must be sent to the server. Settlements with the same
 // key are merged, because they share one receipt on the server.
-func (b *bill) pendingSettlements() (pending []*settlement) {
+func (b *settlementSet) pendingSettlements() (pending []*settlement) {
 	for _, s := range b.settlements {
 		if s.state == stateAbsent || s.state == stateFinal {
 			continue
@@ -64,7 +64,7 @@ func (s *settlement) merge(other *settlement) {
 }
 
 // markFinal notes that the cost under a key cannot change any more.
-func (b *bill) markFinal(name string) {
+func (b *settlementSet) markFinal(name string) {
 	for i := range b.settlements {
 		if b.settlements[i].name == name {
 			b.settlements[i].state = stateFinal
@@ -73,7 +73,7 @@ func (b *bill) markFinal(name string) {
 }
 
 // markReported records that s was given up. It returns false if the same key and cost were already recorded.
-func (b *bill) markReported(s *settlement) bool {
+func (b *settlementSet) markReported(s *settlement) bool {
 	if cost, ok := b.reported[s.name]; ok && cost == s.cost {
 		return false
 	}
@@ -98,7 +98,7 @@ func (c *Client) Settle(ctx context.Context, id string, requests ...Request) err
 	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.hasOnlyCost() || r.q.ttl != 0 }) {
 		return errors.New("client: Settle needs one request or more, with no option but Cost")
 	}
-	pending, err := c.beginSettlement(&bill{requestIdentity: requestIdentity{id: id}, settlements: newSettlements(requests), local: c.local != nil})
+	pending, err := c.beginSettlement(&settlementSet{requestIdentity: requestIdentity{id: id}, settlements: newSettlements(requests), local: c.local != nil})
 	if len(pending) == 0 {
 		return err
 	}
@@ -132,7 +132,7 @@ func joinErrors(settlements []*settlement) error {
 
 // beginSettlement validates the costs, applies them to the counters of mode Local, and returns the settlements to
 // send to the server.
-func (c *Client) beginSettlement(b *bill) ([]*settlement, error) {
+func (c *Client) beginSettlement(b *settlementSet) ([]*settlement, error) {
 	isInvalid := func(s *settlement) bool { return s.cost < 0 || s.cost > limit.MaxUnits }
 	for i := range b.settlements {
 		if isInvalid(&b.settlements[i]) {
@@ -154,7 +154,7 @@ func (c *Client) beginSettlement(b *bill) ([]*settlement, error) {
 
 // settleOrQueue tries once to settle b, and queues the settlements that are still pending because of an outage. It
 // returns only errors that a retry cannot fix.
-func (c *Client) settleOrQueue(ctx context.Context, b *bill) error {
+func (c *Client) settleOrQueue(ctx context.Context, b *settlementSet) error {
 	pending, err := c.beginSettlement(b)
 	if len(pending) == 0 {
 		return err

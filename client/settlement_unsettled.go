@@ -99,14 +99,14 @@ func (r *unsettledReporter) deliverBacklog() {
 	for len(r.backlog) > 0 {
 		u := r.backlog[0]
 		r.backlog = r.backlog[1:]
-		r.deliverUnlocked(u)
+		r.runCallbackUnlocked(u)
 	}
 	close(r.idle)
 	r.backlog, r.idle = nil, nil
 }
 
-// deliverUnlocked runs the callback with mu released, and logs a panic in it. The caller holds mu.
-func (r *unsettledReporter) deliverUnlocked(u Unsettled) {
+// runCallbackUnlocked runs the callback with mu released, and logs a panic in it. The caller holds mu.
+func (r *unsettledReporter) runCallbackUnlocked(u Unsettled) {
 	r.mu.Unlock()
 	defer r.mu.Lock()
 	defer func() {

@@ -62,7 +62,7 @@ type Borrower struct {
 	epoch time.Time
 	table loanTable
 
-	clearances clearances
+	unblocked unblockedAddressCache
 
 	wake     chan struct{}
 	stop     chan struct{}
@@ -159,20 +159,20 @@ func (b *Borrower) TakeAll(all []Request) bool {
 	now := b.now()
 	var few [4]loanRequest
 	var of [maxLimits]*loan
-	shares, hashes, whole := few[:0], uint64(0), true
+	perLoan, hashes, allTracked := few[:0], uint64(0), true
 	for i := range all {
 		l, _, hash := b.table.find(&all[i].Key)
-		of[i], hashes, whole = l, hashes+hash, whole && l != nil
+		of[i], hashes, allTracked = l, hashes+hash, allTracked && l != nil
 		if all[i].Cost < 1 || all[i].Cost > maxTotal || (l != nil && b.needsAddressCheck(l, &all[i].Key, now)) {
 			return false
 		}
-		if j := slices.IndexFunc(shares, func(s loanRequest) bool { return s.loan == l }); j >= 0 {
-			shares[j].Cost += all[i].Cost
+		if j := slices.IndexFunc(perLoan, func(s loanRequest) bool { return s.loan == l }); j >= 0 {
+			perLoan[j].Cost += all[i].Cost
 		} else {
-			shares = append(shares, loanRequest{l, Request{Cost: all[i].Cost}})
+			perLoan = append(perLoan, loanRequest{l, Request{Cost: all[i].Cost}})
 		}
 	}
-	if !whole {
+	if !allTracked {
 		// Track whether the combination of keys is hot. A loan for a hot global limit is useless if a cold key
 		// sends the request to the server anyway.
 		if b.table.countAndCheckHot(hashes, now) {
@@ -184,13 +184,13 @@ func (b *Borrower) TakeAll(all []Request) bool {
 		}
 		return false
 	}
-	decided, urgent := decideAtomically(shares, now)
+	decided, urgent := decideAtomically(perLoan, now)
 	if urgent {
 		b.wakeWorker()
 	}
 	for i := 0; decided && i < len(all); i++ {
 		all[i].At = b.epoch.Add(time.Duration(now))
-		all[i].Decision = shares[slices.IndexFunc(shares, func(s loanRequest) bool { return s.loan == of[i] })].Decision
+		all[i].Decision = perLoan[slices.IndexFunc(perLoan, func(s loanRequest) bool { return s.loan == of[i] })].Decision
 	}
 	return decided
 }
@@ -248,10 +248,10 @@ func (b *Borrower) trackKey(key Key, from string, hash uint64, now int64) {
 	if b.closed || len(b.loans) == maxKeys {
 		return
 	}
-	if place := b.table.findFreeSlot(&key, hash); place != nil {
+	if slot := b.table.findFreeSlot(&key, hash); slot != nil {
 		b.serial++
 		l := newLoan(&key, hash, b.serial, now)
-		place.Store(l)
+		slot.Store(l)
 		b.loans = append(b.loans, l)
 		b.wakeWorker()
 	}

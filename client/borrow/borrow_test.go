@@ -92,7 +92,7 @@ func TestLocalRefusalsLeadToABan(t *testing.T) {
 func TestALoanOutlastsAnOutageByItsTTLAndNoLonger(t *testing.T) {
 	alone(t, func(w *world, b *Borrower) {
 		warm(t, b, hot)
-		w.set(func() { w.down, w.oneWay = true, tripTimeout }) // as if the process were paused
+		w.set(func() { w.down, w.oneWay = true, pipelineTimeout }) // as if the process were paused
 		if _, local := ask(b, hot, trip); !local {
 			t.Error("a valid loan is not used")
 		}
@@ -105,7 +105,7 @@ func TestALoanOutlastsAnOutageByItsTTLAndNoLonger(t *testing.T) {
 		}
 		ask(b, hot, time.Second)
 		w.set(func() { w.down, w.oneWay = false, trip/2 })
-		<-time.After(2 * tripTimeout)
+		<-time.After(2 * pipelineTimeout)
 		warm(t, b, hot)
 	}, api)
 }

@@ -55,11 +55,11 @@ func (u *demandEstimator) updateEstimate(now, horizon, loanSize int64) {
 // isHot reports whether a loan would save commands, given that renewing it costs one command per horizon. The
 // threshold is lower for an open loan, as hysteresis against flapping.
 func (u *demandEstimator) isHot(horizon int64, open bool) bool {
-	least := 3.0
+	minRequests := 3.0
 	if open {
-		least = 1.5
+		minRequests = 1.5
 	}
-	return u.quiet < 2 && u.recentMaxCost > 0 && u.rate*float64(horizon) >= least*u.cost
+	return u.quiet < 2 && u.recentMaxCost > 0 && u.rate*float64(horizon) >= minRequests*u.cost
 }
 
 // targetLoanSize returns how many tokens to hold from a bucket of the given capacity: the demand of 1.5 horizons.

@@ -28,7 +28,7 @@ type loan struct {
 
 	mu sync.Mutex
 	account
-	terms
+	limitState
 	demandEstimator
 	decided [2]int64 // numbers of denied and allowed requests, for Stats
 	armed   bool     // a request may wake the worker before the due time
@@ -53,8 +53,8 @@ type account struct {
 	denyReason policy.Reason
 }
 
-// terms holds the limit's state from the latest reply to BORROW.
-type terms struct {
+// limitState holds the limit's state from the latest reply to BORROW.
+type limitState struct {
 	limit, free int64
 	horizon     int64 // the renewal interval; 0 if unknown, or if the server does not lend
 	retryAt     int64 // when a denied request for one token may pass, or the constant never

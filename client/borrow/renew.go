@@ -67,7 +67,7 @@ func (l *loan) planNextCommand(now, rtt int64, closing bool) (o pendingBorrow, a
 		}
 		o.want, o.closing = l.size, l.size == 0
 		if l.stock > 2*l.size {
-			l.markReturned(l.stock - l.size)
+			l.markTokensReturned(l.stock - l.size)
 		}
 	}
 	switch {
@@ -112,7 +112,7 @@ func (l *loan) borrowArgs(id string, want int64) []string {
 	return args
 }
 
-func (l *loan) markReturned(tokens int64) { l.stock, l.back = l.stock-tokens, l.back+tokens }
+func (l *loan) markTokensReturned(tokens int64) { l.stock, l.back = l.stock-tokens, l.back+tokens }
 
 // becomeIdle resets the key to having no open loan, and schedules the next check of its demand.
 func (l *loan) becomeIdle(now int64) {
@@ -161,7 +161,7 @@ func (o *pendingBorrow) applyReply(reply any, sent instant, now, rtt int64) {
 	g, ok := parseBorrowReply(reply)
 	l.horizon = 0
 	if ok {
-		l.updateTerms(&g, now)
+		l.updateLimitState(&g, now)
 	}
 	l.probeAt = now + probeInterval
 	l.declined.Store(l.horizon == 0)
@@ -200,15 +200,15 @@ func (l *loan) handleMissingReply(closing bool, now int64) {
 	l.due.Store(now + retryAfter)
 }
 
-// updateTerms stores the limit's state from a reply to BORROW.
-func (l *loan) updateTerms(g *borrowReply, now int64) {
+// updateLimitState stores the limit's state from a reply to BORROW.
+func (l *loan) updateLimitState(g *borrowReply, now int64) {
 	at := func(wait int64) int64 {
 		if wait < 0 {
 			return never
 		}
 		return now + min(wait, maxMs)*ms
 	}
-	l.terms = terms{limit: g.limit, free: g.free, horizon: g.horizonMs * ms, retryAt: at(g.waitMs), resetAt: at(g.resetMs)}
+	l.limitState = limitState{limit: g.limit, free: g.free, horizon: g.horizonMs * ms, retryAt: at(g.waitMs), resetAt: at(g.resetMs)}
 	l.hasAddressBlocks.Store(g.addressBlocks && parseDenyReason(g.reason) < policy.ReasonBanned) // a blocked or banned key is denied from any address
 	l.perToken = min(max(g.resetMs, 0), maxMs) * ms / max(g.limit-min(g.free, g.limit), g.limit/10, 1)
 }
@@ -219,7 +219,7 @@ func (l *loan) scheduleNextRenewal(o *pendingBorrow, g *borrowReply, got, sent, 
 	reason, surplus := parseDenyReason(g.reason), int64(0)
 	switch {
 	case l.horizon == 0 || o.closing: // planNextCommand will close the loan
-		l.markReturned(l.stock)
+		l.markTokensReturned(l.stock)
 		l.denyReason, l.returning = policy.ReasonOK, false
 		l.due.Store(0)
 		return
@@ -255,7 +255,7 @@ func (l *loan) scheduleNextRenewal(o *pendingBorrow, g *borrowReply, got, sent, 
 	l.due.Store(l.renewAt)
 	l.returning = surplus > 0
 	if l.returning {
-		l.markReturned(surplus)
+		l.markTokensReturned(surplus)
 		l.due.Store(0)
 	} else if l.stock < l.low {
 		l.expediteRenewal(1, true)
@@ -263,9 +263,9 @@ func (l *loan) scheduleNextRenewal(o *pendingBorrow, g *borrowReply, got, sent, 
 }
 
 // parseDenyReason parses a reason with which a loan can deny requests. It returns ReasonOK for any other text.
-func parseDenyReason(word string) policy.Reason {
+func parseDenyReason(text string) policy.Reason {
 	for r := policy.ReasonQuota; r <= policy.ReasonBlocked; r++ {
-		if r.String() == word {
+		if r.String() == text {
 			return r
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// tripTimeout bounds a pipeline of BORROW commands. No request waits for that pipeline.
-const tripTimeout = time.Second
+// pipelineTimeout bounds a pipeline of BORROW commands. No request waits for that pipeline.
+const pipelineTimeout = time.Second
 
 // runWorker sends the commands that are due, one pipeline at a time, until Close. A loan therefore has at most one
 // command in flight.
@@ -15,10 +15,10 @@ func (b *Borrower) runWorker() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for !b.isStopped() {
-		orders, commands, next := b.collectDueCommands(false)
-		if len(orders) > 0 {
-			ctx, cancel := context.WithTimeout(context.Background(), tripTimeout)
-			b.sendPipeline(ctx, orders, commands)
+		pending, commands, next := b.collectDueCommands(false)
+		if len(pending) > 0 {
+			ctx, cancel := context.WithTimeout(context.Background(), pipelineTimeout)
+			b.sendPipeline(ctx, pending, commands)
 			cancel()
 			next = 0
 		}
@@ -43,7 +43,7 @@ func (b *Borrower) isStopped() bool {
 
 // collectDueCommands returns the commands for the loans that are due, and the time until the next loan is due. It
 // also removes idle keys.
-func (b *Borrower) collectDueCommands(closing bool) (orders []pendingBorrow, commands [][]string, next time.Duration) {
+func (b *Borrower) collectDueCommands(closing bool) (pending []pendingBorrow, commands [][]string, next time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := b.now()
@@ -59,28 +59,28 @@ func (b *Borrower) collectDueCommands(closing bool) (orders []pendingBorrow, com
 				return true
 			}
 			if args != nil {
-				orders, commands = append(orders, o), append(commands, args)
+				pending, commands = append(pending, o), append(commands, args)
 			}
 		}
 		next = min(next, time.Duration(l.due.Load()-now))
 		return false
 	})
-	return orders, commands, next
+	return pending, commands, next
 }
 
-func (b *Borrower) sendPipeline(ctx context.Context, orders []pendingBorrow, commands [][]string) {
+func (b *Borrower) sendPipeline(ctx context.Context, pending []pendingBorrow, commands [][]string) {
 	b.commands.Add(int64(len(commands)))
 	sent := instant{b.now(), time.Now().UnixNano()}
 	replies := b.send(ctx, commands)
 	now := b.now()
-	if len(replies) != len(orders) {
-		replies = make([]any, len(orders))
+	if len(replies) != len(pending) {
+		replies = make([]any, len(pending))
 	}
 	if replies[0] != nil { // the round-trip estimate rises at once, and decays slowly
-		b.rtt = max(min(now-sent.mono, int64(tripTimeout)), b.rtt-b.rtt/8) // a sample above tripTimeout means that the process was paused
+		b.rtt = max(min(now-sent.mono, int64(pipelineTimeout)), b.rtt-b.rtt/8) // a sample above pipelineTimeout means that the process was paused
 	}
-	for i := range orders {
-		o := &orders[i]
+	for i := range pending {
+		o := &pending[i]
 		o.mu.Lock()
 		o.applyReply(replies[i], sent, now, b.rtt)
 		o.mu.Unlock()
@@ -90,11 +90,11 @@ func (b *Borrower) sendPipeline(ctx context.Context, orders []pendingBorrow, com
 // returnAllLoans closes all loans. A second round returns any tokens that the borrower learns of only from the
 // first round's replies.
 func (b *Borrower) returnAllLoans() {
-	ctx, cancel := context.WithTimeout(context.Background(), tripTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), pipelineTimeout)
 	defer cancel()
 	for range 2 {
-		if orders, commands, _ := b.collectDueCommands(true); len(orders) > 0 && ctx.Err() == nil {
-			b.sendPipeline(ctx, orders, commands)
+		if pending, commands, _ := b.collectDueCommands(true); len(pending) > 0 && ctx.Err() == nil {
+			b.sendPipeline(ctx, pending, commands)
 		}
 	}
 	b.mu.Lock()

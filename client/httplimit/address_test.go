@@ -48,7 +48,7 @@ func FuzzForwardedAddresses(f *testing.F) {
 			t.Error("the peer's address is lost")
 		}
 		r.Header.Set("X-Forwarded-For", forged+", 192.168.0.7, 10.0.0.2")
-		if got := addressBehindProxies(r, proxies); got != listed || proxyHeadersOmit(r.Header, listed) {
+		if got := addressBehindProxies(r, proxies); got != listed || proxyHeadersOmitAddress(r.Header, listed) {
 			t.Errorf("the client is %v", got)
 		}
 		r.Header.Set("X-Forwarded-For", forged+", 198.51.100.1, 192.168.0.7")

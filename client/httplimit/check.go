@@ -59,13 +59,13 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		servePreflight(w, p, next)
 		return
 	}
-	p.admit(w, func() { p.runHandler(w, next) })
+	p.checkAndRun(w, func() { p.runHandler(w, next) })
 }
 
-// admit checks the request, and either writes a denial or calls work, after any delay from a leaky bucket.
-func (p *requestCheck) admit(w http.ResponseWriter, work func()) {
+// checkAndRun checks the request, and either writes a denial or calls work, after any delay from a leaky bucket.
+func (p *requestCheck) checkAndRun(w http.ResponseWriter, work func()) {
 	ctx := p.r.Context()
-	defer p.releaseUnknownLeases()
+	defer p.releaseUncertainLeases()
 	d := p.check(ctx)
 	shown := p.layer.withEarlierLimits(*d, p.charges, p.fields)
 	p.fields.Set(w.Header(), &shown, time.Now())
@@ -117,7 +117,7 @@ func (p *requestCheck) buildCharges(ctx context.Context) []limitCharge {
 		if s.custom {
 			p.shared.warnings.warnIfKeyIsAddress(p.r, s.key, l.base)
 		}
-		if s.ofPeer {
+		if s.isPeerAddress {
 			p.shared.warnings.warnIfProxyIsKey(p.r, p.from, l.base)
 		}
 		added := limitCharge{limit: l, layer: p.layer, id: p.legacy.chooseKey(ctx, l.base, s), cost: cost}
@@ -160,7 +160,7 @@ func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, err 
 	return all, err
 }
 
-func (p *requestCheck) releaseUnknownLeases() {
+func (p *requestCheck) releaseUncertainLeases() {
 	if p.release != nil {
 		p.release()
 	}

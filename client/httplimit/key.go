@@ -134,7 +134,7 @@ func Combine(keys ...Key) Key {
 	namesClient := len(in.proxies) > 0 || len(in.addressFields) > 0
 	return keyFormsFunc(func(r *http.Request) keyForms {
 		var key, legacy []byte // legacy stays nil as long as it equals key
-		shared, ofPeer := false, false
+		shared, isPeerAddress := false, false
 		for _, part := range parts {
 			s := part.keysForRequest(r)
 			if legacy != nil {
@@ -143,9 +143,9 @@ func Combine(keys ...Key) Key {
 				legacy = appendKeyPart(slices.Clone(key), s.legacy)
 			}
 			key, shared = appendKeyPart(key, s.key), shared || s.shared
-			ofPeer = ofPeer || (s.ofPeer && !namesClient)
+			isPeerAddress = isPeerAddress || (s.isPeerAddress && !namesClient)
 		}
-		s := keyForms{key: string(key), shared: shared, ofPeer: ofPeer}
+		s := keyForms{key: string(key), shared: shared, isPeerAddress: isPeerAddress}
 		s.legacy = s.key
 		if legacy != nil {
 			s.legacy = string(legacy)

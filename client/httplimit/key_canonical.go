@@ -12,10 +12,10 @@ import (
 
 // keyForms holds a request's canonical key, and the legacy key that earlier releases used for the same request.
 type keyForms struct {
-	key, legacy string
-	shared      bool // other callers had the same legacy key, as behind NAT64, so its usage is not this caller's
-	custom      bool // key is from a function of the application
-	ofPeer      bool // key fell back to the peer's address, because the request has no key
+	key, legacy   string
+	shared        bool // other callers had the same legacy key, as behind NAT64, so its usage is not this caller's
+	custom        bool // key is from a function of the application
+	isPeerAddress bool // key fell back to the peer's address, because the request has no key
 }
 
 func identicalKeyForms(key string) keyForms { return keyForms{key: key, legacy: key} }
@@ -79,7 +79,7 @@ func (s keyFormsFunc) keysForRequest(r *http.Request) keyForms {
 	got := s(r)
 	if got.key == "" || got.legacy == "" {
 		fallback := addressKeyForms(addressBehindProxies(r, nil), r)
-		fallback.ofPeer = true
+		fallback.isPeerAddress = true
 		got = got.fillEmptyFrom(fallback)
 	}
 	if got.key == got.legacy {
@@ -94,7 +94,7 @@ func (s keyFormsFunc) keysForRequest(r *http.Request) keyForms {
 // fillEmptyFrom returns s with its empty keys replaced by the keys of other.
 func (s keyForms) fillEmptyFrom(other keyForms) keyForms {
 	if s.key == "" {
-		s.key, s.shared, s.custom, s.ofPeer = other.key, other.shared, other.custom, other.ofPeer
+		s.key, s.shared, s.custom, s.isPeerAddress = other.key, other.shared, other.custom, other.isPeerAddress
 	}
 	if s.legacy == "" {
 		s.legacy = other.legacy

@@ -35,7 +35,7 @@ type requestState struct {
 
 	mu        sync.Mutex   // a handler may run layers on other goroutines
 	latest    *limitCharge // head of the list of allowed charges, linked by limitCharge.earlier
-	waitUntil time.Time    // for a preflight: the deadline of awaitTurn, shared by all layers
+	waitUntil time.Time    // for a preflight: the deadline of awaitPermitToRunUnchecked, shared by all layers
 }
 
 type layerContextKey struct{}

@@ -51,16 +51,16 @@ func servePreflight(w http.ResponseWriter, p requestCheck, next http.Handler) {
 			p.shared.warnings.warnOnce(p.r, allMarked)
 		}
 	}
-	endTurn, unchecked := p.shared.preflights.awaitTurn(p.r.Context(), address, p.layer)
+	releasePermit, unchecked := p.shared.preflights.awaitPermitToRunUnchecked(p.r.Context(), address, p.layer)
 	if !unchecked {
 		p.checkPreflightFirst(w, next, mark)
 		return
 	}
-	endTurn = sync.OnceFunc(endTurn)
-	defer endTurn()
+	releasePermit = sync.OnceFunc(releasePermit)
+	defer releasePermit()
 	p.chargePreflightAfterwards(w, next, func() {
 		mark()
-		endTurn()
+		releasePermit()
 	})
 }
 
@@ -89,7 +89,7 @@ func isGorillaCORS(next http.Handler) bool {
 // checkPreflightFirst checks a preflight before running it, like any request, and refunds it if it reaches no
 // handler.
 func (p *requestCheck) checkPreflightFirst(w http.ResponseWriter, next http.Handler, onHandler func()) {
-	p.admit(w, func() {
+	p.checkAndRun(w, func() {
 		o := preflightObserver{onHandler: onHandler, hideFields: true}
 		p.runAndObservePreflight(&o, w, next)
 		if o.reachedHandler {
@@ -104,7 +104,7 @@ func (p *requestCheck) checkPreflightFirst(w http.ResponseWriter, next http.Hand
 func (p *requestCheck) chargePreflightAfterwards(w http.ResponseWriter, next http.Handler, onHandler func()) {
 	defer func() {
 		p.holdLeases(p.charges, func() {}) // with no work to do, this just releases the check's leases
-		p.releaseUnknownLeases()
+		p.releaseUncertainLeases()
 	}()
 	o := preflightObserver{onHandler: func() {
 		onHandler()

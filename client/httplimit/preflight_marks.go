@@ -13,9 +13,9 @@ const (
 	maxMarks = 16
 	// allMarkedFor is how long all preflights are checked in advance once maxMarks addresses are marked.
 	allMarkedFor = time.Hour
-	// maxTurnWait is how long a preflight waits for other unchecked preflights, before it is checked in advance
+	// maxPermitWait is how long a preflight waits for other unchecked preflights, before it is checked in advance
 	// instead.
-	maxTurnWait = time.Second
+	maxPermitWait = time.Second
 )
 
 // preflightGate decides which CORS preflights may run without being checked first. Each address may run one such
@@ -26,7 +26,7 @@ type preflightGate struct {
 
 	mu        sync.Mutex
 	marked    map[netip.Prefix]bool
-	turns     map[netip.Prefix]*turn
+	locks     map[netip.Prefix]*addressLock
 	allMarked chan struct{} // closed when maxMarks addresses are marked
 	clearAt   time.Time     // when to unmark all addresses; set when maxMarks is reached
 }
@@ -34,36 +34,36 @@ type preflightGate struct {
 func newPreflightGate() *preflightGate {
 	return &preflightGate{
 		slots: make(chan struct{}, maxMarks), allMarked: make(chan struct{}),
-		marked: make(map[netip.Prefix]bool), turns: make(map[netip.Prefix]*turn),
+		marked: make(map[netip.Prefix]bool), locks: make(map[netip.Prefix]*addressLock),
 	}
 }
 
-// turn is a per-address lock that a request holds while it runs as an unchecked preflight. It exists only while a
+// addressLock is a per-address lock that a request holds while it runs as an unchecked preflight. It exists only while a
 // request holds it or waits for it.
-type turn struct {
+type addressLock struct {
 	taken   chan struct{} // full while a request holds the lock; waiters are served in order
 	holder  *layerContext
 	hasSlot bool // the holder owns a slot in preflightGate.slots that markAddress has not taken over
 	users   int
 }
 
-// awaitTurn waits up to maxTurnWait for permission to run a preflight unchecked. If ok is true, the caller must
+// awaitPermitToRunUnchecked waits up to maxPermitWait for permission to run a preflight unchecked. If ok is true, the caller must
 // call end once it knows whether the preflight reached a handler.
-func (m *preflightGate) awaitTurn(ctx context.Context, address netip.Prefix, v *layerContext) (end func(), ok bool) {
-	t, allMarked, nested := m.joinTurnQueue(address, v)
+func (m *preflightGate) awaitPermitToRunUnchecked(ctx context.Context, address netip.Prefix, v *layerContext) (end func(), ok bool) {
+	t, allMarked, nested := m.refAddressLock(address, v)
 	if t == nil {
 		return func() {}, nested
 	}
 	deadline := v.preflightWaitDeadline()
-	if !acquire(ctx, t.taken, deadline, allMarked) {
-		m.leaveTurnQueue(address, t)
+	if !acquireSemaphore(ctx, t.taken, deadline, allMarked) {
+		m.unrefAddressLock(address, t)
 		return nil, false
 	}
 	end = func() {
-		m.releaseTurn(t)
-		m.leaveTurnQueue(address, t)
+		m.unlockAddress(t)
+		m.unrefAddressLock(address, t)
 	}
-	if !m.isMarked(address) && acquire(ctx, m.slots, deadline, allMarked) && m.takeTurn(address, t, v) {
+	if !m.isMarked(address) && acquireSemaphore(ctx, m.slots, deadline, allMarked) && m.setLockHolder(address, t, v) {
 		v.endPreflightWait()
 		return end, true
 	}
@@ -71,18 +71,18 @@ func (m *preflightGate) awaitTurn(ctx context.Context, address netip.Prefix, v *
 	return nil, false
 }
 
-// joinTurnQueue registers a waiter for the address's lock, and returns the lock. It returns nil if the address is
+// refAddressLock registers a waiter for the address's lock, and returns the lock. It returns nil if the address is
 // marked, or if an enclosing layer already holds the lock (nested).
-func (m *preflightGate) joinTurnQueue(address netip.Prefix, v *layerContext) (t *turn, allMarked <-chan struct{}, nested bool) {
+func (m *preflightGate) refAddressLock(address netip.Prefix, v *layerContext) (t *addressLock, allMarked <-chan struct{}, nested bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.isMarkedLocked(address) {
 		return nil, nil, false
 	}
-	t = m.turns[address]
+	t = m.locks[address]
 	if t == nil {
-		t = &turn{taken: make(chan struct{}, 1)}
-		m.turns[address] = t
+		t = &addressLock{taken: make(chan struct{}, 1)}
+		m.locks[address] = t
 	}
 	if v.isWithin(t.holder) {
 		return nil, nil, true
@@ -91,16 +91,16 @@ func (m *preflightGate) joinTurnQueue(address netip.Prefix, v *layerContext) (t 
 	return t, m.allMarked, false
 }
 
-// takeTurn records that v holds the address's lock and a semaphore slot, and reports whether the address is still
+// setLockHolder records that v holds the address's lock and a semaphore slot, and reports whether the address is still
 // unmarked.
-func (m *preflightGate) takeTurn(address netip.Prefix, t *turn, v *layerContext) bool {
+func (m *preflightGate) setLockHolder(address netip.Prefix, t *addressLock, v *layerContext) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	t.holder, t.hasSlot = v, true
 	return !m.isMarkedLocked(address)
 }
 
-func (m *preflightGate) releaseTurn(t *turn) {
+func (m *preflightGate) unlockAddress(t *addressLock) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if t.hasSlot {
@@ -110,12 +110,12 @@ func (m *preflightGate) releaseTurn(t *turn) {
 	<-t.taken
 }
 
-func (m *preflightGate) leaveTurnQueue(address netip.Prefix, t *turn) {
+func (m *preflightGate) unrefAddressLock(address netip.Prefix, t *addressLock) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	t.users--
 	if t.users == 0 {
-		delete(m.turns, address)
+		delete(m.locks, address)
 	}
 }
 
@@ -128,9 +128,9 @@ func tryAcquire(semaphore chan<- struct{}) bool {
 	}
 }
 
-// acquire waits for a slot in a semaphore, and reports whether it got one. A free slot is taken even after the
+// acquireSemaphore waits for a slot in a semaphore, and reports whether it got one. A free slot is taken even after the
 // deadline.
-func acquire(ctx context.Context, semaphore chan<- struct{}, deadline time.Time, abort <-chan struct{}) bool {
+func acquireSemaphore(ctx context.Context, semaphore chan<- struct{}, deadline time.Time, abort <-chan struct{}) bool {
 	if tryAcquire(semaphore) {
 		return true
 	}
@@ -146,17 +146,17 @@ func acquire(ctx context.Context, semaphore chan<- struct{}, deadline time.Time,
 	return false
 }
 
-// preflightWaitDeadline returns the deadline for awaitTurn, which is the same for all layers of a request.
+// preflightWaitDeadline returns the deadline for awaitPermitToRunUnchecked, which is the same for all layers of a request.
 func (l *requestState) preflightWaitDeadline() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.waitUntil.IsZero() {
-		l.waitUntil = time.Now().Add(maxTurnWait)
+		l.waitUntil = time.Now().Add(maxPermitWait)
 	}
 	return l.waitUntil
 }
 
-// endPreflightWait makes the request's deadline for awaitTurn expire now. Otherwise an inner layer that resolves a
+// endPreflightWait makes the request's deadline for awaitPermitToRunUnchecked expire now. Otherwise an inner layer that resolves a
 // different client address could wait for the slot that its own request holds.
 func (l *requestState) endPreflightWait() {
 	l.mu.Lock()
@@ -193,7 +193,7 @@ func (m *preflightGate) markAddress(address netip.Prefix) (last bool) {
 	if m.isMarkedLocked(address) {
 		return false
 	}
-	if t := m.turns[address]; t != nil && t.hasSlot {
+	if t := m.locks[address]; t != nil && t.hasSlot {
 		t.hasSlot = false
 	} else if !tryAcquire(m.slots) {
 		return false

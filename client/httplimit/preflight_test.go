@@ -202,7 +202,7 @@ func TestAPreflightWaitsForASecondAtMostAndNeverForItself(t *testing.T) {
 			if got := runs.Load(); got != want {
 				t.Errorf("%d run, want %d", got, want)
 			}
-			time.Sleep(maxTurnWait)
+			time.Sleep(maxPermitWait)
 		}
 		wantCharged(t, c, 2)
 		all.Wait()
@@ -210,7 +210,7 @@ func TestAPreflightWaitsForASecondAtMostAndNeverForItself(t *testing.T) {
 
 		began := time.Now()
 		preflight(limited(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { inner.ServeHTTP(w, r.Clone(r.Context())) })), "/")
-		if took, turns := time.Since(began), len(sharedStateFor(c).preflights.turns); took != time.Minute || turns != 0 {
+		if took, turns := time.Since(began), len(sharedStateFor(c).preflights.locks); took != time.Minute || turns != 0 {
 			t.Errorf("a cloned request takes %v, and %d turns are left", took, turns)
 		}
 	})
@@ -231,7 +231,7 @@ func TestManyAddressesGetFewPreflightsPastASpentLimit(t *testing.T) {
 				all.Go(func() { h.ServeHTTP(httptest.NewRecorder(), preflightFrom(i, fields...)) })
 			}
 			all.Wait()
-			if got := runs.Swap(0); got != want || time.Since(began) >= maxTurnWait {
+			if got := runs.Swap(0); got != want || time.Since(began) >= maxPermitWait {
 				t.Errorf("%s: %d have run in %v, want %d", when, got, time.Since(began), want)
 			}
 		}
@@ -261,8 +261,8 @@ func TestFreePreflightsOfManyAddressesWaitForEachOther(t *testing.T) {
 			all.Go(func() { h.ServeHTTP(httptest.NewRecorder(), preflightFrom(i)) })
 		}
 		all.Wait()
-		if m := sharedStateFor(c).preflights; time.Since(began) != 3*time.Millisecond || len(m.slots)+len(m.turns) != 0 {
-			t.Errorf("they take %v, and leave %d slots and %d turns", time.Since(began), len(m.slots), len(m.turns))
+		if m := sharedStateFor(c).preflights; time.Since(began) != 3*time.Millisecond || len(m.slots)+len(m.locks) != 0 {
+			t.Errorf("they take %v, and leave %d slots and %d turns", time.Since(began), len(m.slots), len(m.locks))
 		}
 	})
 }

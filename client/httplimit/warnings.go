@@ -64,7 +64,7 @@ func (w *warnings) warnIfAddressSuspect(r *http.Request, from clientAddress) {
 		w.warnOnce(r, noAddress)
 		return
 	}
-	if !w[proxyAddress].Load() && isInternal(from.addr) && (proxyHeadersOmit(r.Header, from.addr) || followsPublicHop(r.Header, from.addr)) {
+	if !w[proxyAddress].Load() && isInternal(from.addr) && (proxyHeadersOmitAddress(r.Header, from.addr) || followsPublicHop(r.Header, from.addr)) {
 		w.warnOnce(r, proxyAddress, "address", from.addr)
 	}
 	if from.untrusted != "" && !w[chosenAddress].Load() {
@@ -99,15 +99,15 @@ func isInternal(a netip.Addr) bool {
 	return a.IsPrivate() || a.IsLoopback() || a.IsLinkLocalUnicast() || sharedAddressSpace.Contains(a)
 }
 
-// proxyHeadersOmit reports whether a request has proxy headers such as X-Forwarded-For, but none of them lists the
+// proxyHeadersOmitAddress reports whether a request has proxy headers such as X-Forwarded-For, but none of them lists the
 // address a.
-func proxyHeadersOmit(h http.Header, a netip.Addr) bool {
+func proxyHeadersOmitAddress(h http.Header, a netip.Addr) bool {
 	forwarded := false
 	for _, name := range [...]string{"X-Forwarded-For", "Forwarded", "X-Real-Ip"} {
 		for _, line := range h[name] {
 			forwarded = true
-			for word := range strings.FieldsFuncSeq(line, isHopSeparator) {
-				if listed, _ := caller.ParseAddress(word); listed == a {
+			for token := range strings.FieldsFuncSeq(line, isHopSeparator) {
+				if listed, _ := caller.ParseAddress(token); listed == a {
 					return false
 				}
 			}
@@ -120,8 +120,8 @@ func proxyHeadersOmit(h http.Header, a netip.Addr) bool {
 func followsPublicHop(h http.Header, a netip.Addr) bool {
 	public := false
 	for _, line := range h["X-Forwarded-For"] {
-		for word := range strings.FieldsFuncSeq(line, isHopSeparator) {
-			hop, ok := caller.ParseAddress(word)
+		for token := range strings.FieldsFuncSeq(line, isHopSeparator) {
+			hop, ok := caller.ParseAddress(token)
 			if public && hop == a {
 				return true
 			}

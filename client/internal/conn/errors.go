@@ -42,8 +42,8 @@ func IsTimeout(err error) bool {
 func IsAuthFailure(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plain := errors.AsType[tls.RecordHeaderError](err)
-	_, unwelcome := errors.AsType[connRejectedError](err)
-	return untrusted || plain || unwelcome || isTLSAlert(err) || reply.KindOf(err) == reply.Unauthorized
+	_, connRejected := errors.AsType[connRejectedError](err)
+	return untrusted || plain || connRejected || isTLSAlert(err) || reply.KindOf(err) == reply.Unauthorized
 }
 
 // isTLSAlert reports whether the server has ended a handshake, as for a missing client certificate.

@@ -42,7 +42,7 @@ func (helloHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proce
 // older server rejects the request, the connection is used without such marks.
 func enableFallbackMarks(ctx context.Context, conn *redis.Conn) error {
 	err := conn.Process(ctx, redis.NewCmd(ctx, "HELLO", 3, "FALLBACK"))
-	if _, refused := errors.AsType[redis.Error](err); refused {
+	if _, rejected := errors.AsType[redis.Error](err); rejected {
 		return nil
 	}
 	return err

@@ -141,9 +141,9 @@ func IsProtectedMode(err error) bool { return hasAnyPrefix(replyText(err), "DENI
 // NamesTier reports whether the reply for an unknown policy quotes a tier too. Only a server without tiers does that.
 func NamesTier(err error) bool {
 	_, rest, _ := strings.Cut(replyText(err), "'")
-	word, _, _ := strings.Cut(rest, "'")
-	name, _, _ := policy.CutTier([]byte(word))
-	return len(name) != len(word)
+	policyRef, _, _ := strings.Cut(rest, "'")
+	name, _, _ := policy.CutTier([]byte(policyRef))
+	return len(name) != len(policyRef)
 }
 
 // MayRejectAddress reports whether err could be how a server before 0.5 rejects UNLESSBLOCKED. LIMITALL on such a
