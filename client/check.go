@@ -46,7 +46,7 @@ func (c *Client) runCheck(ctx context.Context, command string, spec *checkParams
 	if c.direct != nil && c.retry == 0 {
 		return c.runCheckDirect(ctx, command, spec, options)
 	}
-	q := new(*spec) // a copy: applying options moves q to the heap, and runCheckDirect must not allocate
+	q := new(*spec) // copied, because applyOptions would make spec escape to the heap on the direct path too
 	q.applyOptions(options)
 	q.sentAt = time.Now()
 	if c.retry > 0 {

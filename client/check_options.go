@@ -11,7 +11,8 @@ import (
 // the command does not have, and for two that do not go together.
 type Option func(*checkParams)
 
-// Cost sets how many units to take, from 0 to 2^53−1. The default is 1. A cost of 0 only reads the limit's state.
+// Cost sets how many units to take, from 0 to 2^53−1. The default is 1. A cost of 0 takes nothing, and returns
+// the limit's state.
 func Cost(units int64) Option { return func(q *checkParams) { q.cost = units } }
 
 // Peek returns what the decision would be, and takes nothing.

@@ -44,8 +44,8 @@ type Result struct {
 	Reason string
 	// Lease is the id of the lease that a concurrency limit granted, else empty.
 	Lease string
-	// Local says that this process decided, from a loan: see Options.Borrow. Remaining, RetryAfter and ResetAfter
-	// are estimates then. It is false if a failure mode applied, even the mode Local.
+	// Local reports that this process decided the check from borrowed tokens: see Options.Borrow. Remaining,
+	// RetryAfter and ResetAfter are then estimates. Local is false if a failure mode applied, even the mode Local.
 	Local bool
 
 	onlyBlocks bool // if Local: the borrow.Key.OnlyBlocks of the loan, needed to find the loan again

@@ -18,7 +18,7 @@ const (
 	// maxTieredPolicies bounds the size of a tieredPolicySet, because tier names can be arbitrary. A full set is
 	// cleared.
 	maxTieredPolicies = 1 << 12
-	// maxTieredPolicyLen is the maximum length in bytes of a policy@tier whose tier can exist.
+	// maxTieredPolicyLen is the maximum length in bytes of a valid policy@tier reference.
 	maxTieredPolicyLen = 2*policy.MaxName + 1
 )
 

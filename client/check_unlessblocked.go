@@ -37,7 +37,7 @@ func appendUnlessBlocked(args []any, address string) []any {
 	return append(args, unlessBlocked{}, address)
 }
 
-// parseAddress returns the zero value for "".
+// parseAddress parses an IP address as a single-address prefix. It returns the zero Prefix for "".
 func parseAddress(address string) netip.Prefix {
 	a, _ := callers.ParseAddress(address)
 	return netip.PrefixFrom(a, a.BitLen())
@@ -82,8 +82,8 @@ func (c *Client) nodeLacksUnlessBlocked(node int) bool {
 	return r != nil && r.connections == c.dialer.CountConnections() && time.Now().Before(r.until)
 }
 
-// sendToNode sends a command to one node. If the node is too old for UNLESSBLOCKED, send repeats the check without the
-// option, within the same ctx. So retries, failovers, the breaker and Stats never see the rejection.
+// sendToNode sends a command to one node. If the node is too old for UNLESSBLOCKED, sendToNode repeats the check
+// without the option, within the same ctx. So retries, failovers, the breaker and Stats never see the rejection.
 func (c *Client) sendToNode(ctx context.Context, node int, args []any) conn.Attempt {
 	without, hasAddress := cutUnlessBlocked(args)
 	if !hasAddress {

@@ -47,15 +47,15 @@ var (
 	// ErrNoPermission: the server's ACL file denies the user this command or key. Other calls are not affected.
 	// Require, and checks in mode Policy, also return it for a rejected password or certificate.
 	ErrNoPermission = errors.New("the user has no permission")
-	// ErrConflict means that the ID was already used for a request, lease or grant with a different amount, or is
-	// already settled. Nothing was changed.
+	// ErrConflict means that the ID was already used for a request, lease or grant with a different amount, or for
+	// a request that is already settled. Nothing was changed.
 	ErrConflict = errors.New("the ID is in use")
 	// ErrUnsupported: the server, a sidecar or a node of the cluster is too old for this call, such as one with an ID.
 	ErrUnsupported = errors.New("the server is too old")
 )
 
-// ErrNoReceipt: a cost was not settled, because the ID is unknown, or its receipt or lease has expired. What the request
-// was charged stays charged.
+// ErrNoReceipt means that a cost was not settled, because the ID is unknown, or its receipt or lease has expired.
+// The request's original charge stays.
 var ErrNoReceipt = errors.New("no receipt")
 
 // replyError pairs an error reply from the server with a sentinel error for errors.Is.

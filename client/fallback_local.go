@@ -260,7 +260,7 @@ func (l *localLimiter) newResult(q *checkParams, d *engine.Request, err error) R
 	}
 	r := q.newResult(d.Allowed, d.Limit, d.Remaining, d.WaitMs, d.ResetMs)
 	tooLarge := d.Reason == engine.ReasonQuota && q.mode != limit.AtMost && d.Cost > limit.WindowLimitOf(d.Policy.Limit).Limit
-	if l.noServer && d.Policy.Kind == limit.KindCalendar && tooLarge { // with a server, the wait stays finite, because the server may know of grants
+	if l.noServer && d.Policy.Kind == limit.KindCalendar && tooLarge { // without a server, no grant can raise the limit, so waiting cannot help
 		r.RetryAfter = Never
 	}
 	if d.Policy.Kind == limit.KindLeases && d.Reason == engine.ReasonOK && r.Granted > 0 && q.mode != limit.Peek {

@@ -206,8 +206,8 @@ func (c *Client) shouldResendAsCHECK(o *outcome) bool {
 }
 
 // spansSlots reports whether the requests' keys are in different hash slots, and so possibly on different shards.
-// If they are not, LIMITALL has already applied every limit's failure mode, and a CHECK would charge the failure
-// mode local twice.
+// If they are not, LIMITALL has already applied every limit's failure mode, and a CHECK would charge limits with
+// FAIL local a second time.
 func spansSlots(requests []Request) bool {
 	first := slot.Of(requests[0].q.counterKey())
 	return slices.ContainsFunc(requests[1:], func(r Request) bool { return slot.Of(r.q.counterKey()) != first })
@@ -271,8 +271,8 @@ func rowDenies(row any) bool {
 	return err == nil && allowed[0] == 0
 }
 
-// withTTL returns a copy of requests with ttl set on each request that has no ID yet. That skips leases, which need
-// no TTL option, and older servers reject the option.
+// withTTL returns a copy of requests with ttl set on each request that has no ID yet. Leases already have an ID,
+// and are skipped on purpose: they need no TTL option, and older servers reject it.
 func withTTL(requests []Request, ttl time.Duration) []Request {
 	requests = slices.Clone(requests)
 	for i := range requests {

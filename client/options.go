@@ -67,9 +67,9 @@ type Options struct {
 	Retry time.Duration
 
 	// Borrow lets Limit and LimitAll decide hot keys of token buckets in this process, from tokens that the server
-	// lends, and never above the limit. The price: near the limit, a request can be denied while another process
-	// holds tokens, and overrides and policy changes take up to a second. Call Close, which returns what is left.
-	// With a server that cannot lend, nothing changes.
+	// lends, and never above the limit. The trade-off is that near the limit, a request can be denied while another
+	// process holds tokens, and overrides and policy changes take up to a second. Call Close, which returns the
+	// unused tokens. With a server that cannot lend, nothing changes.
 	Borrow bool
 
 	// Mode is the failure mode, for when the server makes no decision. Policy suits most programs. The zero Mode is Error.
@@ -92,8 +92,9 @@ type Options struct {
 	Failures int
 	Pause    time.Duration
 
-	// OnChange is called when the circuit breaker opens and when it closes, one call at a time
-	// and in order. A caller of the client waits for it, so it should be quick. Without it, mode Policy logs with log/slog.
+	// OnChange is called when the circuit breaker opens and when it closes, one call at a time and in order. It
+	// runs on the goroutine of a call to the client, so it should be quick. If OnChange is nil, mode Policy logs
+	// the changes with log/slog.
 	OnChange func(Change)
 
 	// MaxUnsettled is how many final costs and cancellations can be queued during an outage. A request takes one

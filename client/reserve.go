@@ -33,7 +33,7 @@ type Reservation struct {
 
 	mu      sync.Mutex
 	bill    settlementSet
-	settled bool    // Settle was called, so the work was done, even if the server has not heard of it
+	settled bool    // Settle was called, even if it failed; Cancel then does nothing
 	final   []int64 // the costs that the server has confirmed, or that are queued
 }
 

@@ -141,8 +141,8 @@ func logBreakerChange(change Change) {
 	slog.Info("stint: the circuit breaker has closed, because the server replies again", "undecided", change.Answered)
 }
 
-// Change reports that the circuit breaker has opened (Active is true) or closed. While it is open, the failure mode
-// applies to every call.
+// Change reports that the circuit breaker has opened (Active is true) or closed. While the breaker is open, the
+// failure mode applies without a request to the server: see Options.Failures for the exceptions.
 type Change struct {
 	Active   bool
 	Mode     Mode

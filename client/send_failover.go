@@ -12,7 +12,8 @@ import (
 // calls try every node during a total outage, and short enough that a new leader is found quickly.
 const nodeCooldown = 100 * time.Millisecond
 
-// sendToNodeUnmodified sends a command to one node. Unlike send, it never removes UNLESSBLOCKED for an old node.
+// sendToNodeUnmodified sends a command to one node. Unlike sendToNode, it never removes UNLESSBLOCKED for an old
+// node.
 func (c *Client) sendToNodeUnmodified(ctx context.Context, node int, args []any) conn.Attempt {
 	a := c.nodes[node].Send(ctx, args)
 	a.Node = node
@@ -60,7 +61,7 @@ func (c *Client) failover(ctx context.Context, first conn.Attempt, args []any) c
 }
 
 // pickFailoverNode returns the node that failed least recently, so that a hanging node cannot keep the others from
-// being tried. It returns −1 if all nodes have failed within the last nodeCooldown.
+// being tried. It returns −1 if all nodes have failed since now − nodeCooldown.
 func (c *Client) pickFailoverNode(now time.Duration) int {
 	node, oldest := -1, int64(now-nodeCooldown)
 	for i := range c.failedAt {

@@ -52,8 +52,8 @@ type outcome struct {
 	partial bool // some limits may be charged in spite of the error
 }
 
-// retryUntilDecided calls try until an attempt gets a decision, ctx ends, or window has passed. The first attempt
-// gets the full Options.Timeout, even if window is shorter.
+// retryUntilDecided calls try until an attempt gets a decision or a non-retryable error, ctx ends, the client
+// closes, or window has passed. The first attempt gets the full Options.Timeout, even if window is shorter.
 func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
 	end := time.Now().Add(window)
 	if window > 0 {

@@ -25,7 +25,7 @@ type requestIdentity struct {
 	reservedAt time.Time
 }
 
-// unknownCharge is the charge of a request that may or may not have been applied.
+// unknownCharge is the value of settlement.charged if the client does not know how much the server has charged.
 const unknownCharge = -1
 
 // settlement is the state machine that delivers a request's final cost under one limit to the server. It does no
@@ -110,10 +110,11 @@ func (s *settlement) setState(state settlementState, granted int64) {
 	}
 }
 
-// changesBill reports whether the bill may be wrong without the settlement.
+// changesBill reports whether the billed usage may be wrong if the settlement is dropped.
 func (s *settlement) changesBill() bool { return !s.lease && s.cost != s.charged }
 
-// maybeApplied reports whether the bill may be right already. A request that is cancelled may never have been charged.
+// maybeApplied reports whether the server may already have the final cost: the reply to a SETTLE was lost, or s
+// cancels a request that may never have been charged.
 func (s *settlement) maybeApplied() bool {
 	return s.lostReply || (s.cost == 0 && s.charged == unknownCharge)
 }
@@ -123,7 +124,7 @@ func (s *settlement) unitsAtStake() int64 {
 	switch {
 	case s.lease:
 		return 0
-	case s.charged == unknownCharge: // assume the likely case: uncharged for a final cost, charged the estimate for a cancellation
+	case s.charged == unknownCharge: // assume that a completed request was not charged, and that a cancelled one was charged its estimate
 		return cmp.Or(s.cost, s.estimate)
 	}
 	return max(s.cost-s.charged, s.charged-s.cost)
@@ -197,7 +198,7 @@ func (s *settlement) applyOutcome(o outcome) (advanced bool) {
 			s.state = stateAbsent
 		}
 	case releaseStep:
-		s.state = stateAbsent // also after an error, which means that the key is no concurrency limit or the user may not use leases
+		s.state = stateAbsent // also after an error: the key has another algorithm, or the user may not use leases
 	default:
 		s.applySettleReply(&o)
 	}

@@ -123,7 +123,8 @@ func (q *settlementQueue) shouldWarnNow() bool {
 	return true
 }
 
-// sendUntilEmpty runs until the queue is empty. Once the client has stopped, finishBatch empties it.
+// sendUntilEmpty is the sender goroutine. It tries all queued settlements in rounds until the queue is empty. Once
+// the client has stopped, finishBatch drops the remaining settlements.
 func (q *settlementQueue) sendUntilEmpty() {
 	c := q.client
 	node, backoff := c.currentNode.Load(), minBackoff
@@ -154,7 +155,8 @@ func (q *settlementQueue) sendUntilEmpty() {
 	}
 }
 
-// beginRound returns all settlements. If there are none, the goroutine must end.
+// beginRound returns a snapshot of the queue. If the queue is empty, it returns nil, and the sender goroutine must
+// exit.
 func (q *settlementQueue) beginRound() []*queuedSettlement {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -176,7 +178,7 @@ func (q *settlementQueue) beginBatch(items []*queuedSettlement) []*queuedSettlem
 	return items
 }
 
-// sendBatch sends the next command of each item, and returns how many have advanced.
+// sendBatch sends the next command of each item, and returns how many of those commands need no resend.
 func (q *settlementQueue) sendBatch(node uint32, items []*queuedSettlement) (advanced int) {
 	c := q.client
 	if len(items) == 0 || c.running.Err() != nil {
@@ -221,7 +223,8 @@ func (q *settlementQueue) finishBatch(items []*queuedSettlement) {
 	}
 }
 
-// releaseItems ends the goroutine's ownership of the items, and returns those that are given up.
+// releaseItems ends the sender goroutine's ownership of the items, and removes the finished ones from the queue. It
+// returns the items that the client has given up on.
 func (q *settlementQueue) releaseItems(items []*queuedSettlement) (givenUp []*queuedSettlement) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// settlementSet is the final costs of a request, with a settlement for each of its limits.
+// settlementSet holds the final costs of a request, with one settlement for each of its limits.
 type settlementSet struct {
 	requestIdentity
 	settlements []settlement
@@ -185,7 +185,8 @@ func (c *Client) settleOrQueue(ctx context.Context, b *settlementSet) error {
 	return c.counts.countIfInvalid(errors.Join(errs...))
 }
 
-// trySettle sends the commands of the settlements until each is finished or has met an outage.
+// trySettle sends each settlement's commands until the settlement is finished or gets a recoverable error, such as
+// an outage.
 func (c *Client) trySettle(ctx context.Context, settlements []*settlement, first bool) {
 	if first && c.trySettleTogether(ctx, settlements) {
 		return

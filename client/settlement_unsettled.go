@@ -17,8 +17,9 @@ type Unsettled struct {
 	Reason UnsettledReason
 	Err    error // the error of the last attempt; nil if no attempt was made
 
-	// Charged is what is on the bill in place of Cost: the estimate, or 0 if a failure mode allowed the request and it was
-	// never charged. It is −1 if the client cannot know, as after a lost reply to the request.
+	// Charged is the number of units that the server has billed instead of Cost: the estimate, or 0 if a failure
+	// mode allowed the request and it was never charged. It is −1 if the client cannot know, as after a lost
+	// reply to the request.
 	Charged int64
 	// ReservedAt is when the request was made, on this machine's clock.
 	ReservedAt time.Time

@@ -17,24 +17,25 @@ type Stats struct {
 	Skipped          int64 // not sent, because the circuit breaker was open
 	Canceled         int64 // the caller gave up
 
-	// Unknown counts the Late, Failed and Canceled calls that the server may still have applied. Such calls are
-	// resent only if they have an ID.
+	// Unknown counts the Late, Failed and Canceled calls that the server may still have applied. Such a call is
+	// resent only if it is idempotent, as a check with an ID is.
 	Unknown int64
 
-	// Retried are the attempts after the first: see Options.Retry, Client.Settle and Reservation.Settle.
+	// Retried counts the attempts after the first of each call: see Options.Retry, Client.Settle and
+	// Reservation.Settle.
 	Retried int64
-	// WithoutID are the checks that had no ID and no retries in spite of Options.Retry, because the server or a node of
-	// its cluster is too old. The client tries IDs again every 10 s.
+	// WithoutID counts the checks that had no ID and no retries in spite of Options.Retry, because the server or a
+	// node of its cluster is too old. The client tries IDs again every 10 s.
 	WithoutID int64
-	// Stranded are the final costs and cancellations that the client has given up: see Options.OnUnsettled. Leases that
-	// could not be released count too.
+	// Stranded counts the final costs and cancellations that the client has given up on: see Options.OnUnsettled.
+	// Leases that could not be released count too.
 	Stranded int64
 	// Queued is the number of final costs and cancellations now waiting for the server: see Options.MaxUnsettled.
 	Queued int64
 
-	// Undecided are the checks to which the failure mode applied, including mode Error.
+	// Undecided counts the checks to which the failure mode applied, including mode Error.
 	Undecided int64
-	// Active: the circuit breaker is open, so the failure mode applies to every check.
+	// Active reports whether the circuit breaker is open: see Options.Failures.
 	Active bool
 
 	// Loans holds the statistics of Options.Borrow.

@@ -29,7 +29,8 @@ type Period struct {
 	Overage int64
 	// Settled is the part of Used whose final cost came by a settlement.
 	Settled int64
-	// SettledKnown is false without a history, and for a period that began before every node ran stint 0.6.
+	// SettledKnown reports whether Settled is valid. It is false without a usage history, and for a period that
+	// began before every node ran stint 0.6.
 	SettledKnown bool
 	// Kept is the current balance of units from GrantKept, and may be negative. It is 0 in past periods.
 	Kept int64

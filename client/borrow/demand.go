@@ -40,8 +40,8 @@ func (u *demandEstimator) updateEstimate(now, horizon, loanSize int64) {
 	observed := float64(u.tokens) / elapsed
 	u.rate += (observed - u.rate) * (1 - math.Exp(-elapsed/max(float64(250*time.Millisecond), 4*h)))
 	if u.early && horizon > 0 && (loanSize == 0 || elapsed < h/2) {
-		// This may be a lasting surge or only a burst, so grow in steps: the loan triples with each renewal until
-		// it is large enough.
+		// The higher demand may be a lasting surge or only a burst, so grow in steps: the loan triples with each
+		// renewal until it is large enough.
 		u.rate = max(u.rate, min(observed, 2*float64(max(loanSize, u.tokens))/h))
 	}
 	if u.requests > 0 {

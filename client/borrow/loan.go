@@ -36,9 +36,9 @@ type loan struct {
 	schedule
 }
 
-// account holds the running totals of one loan ID. The server never counts fewer outstanding tokens than stock.
+// account holds the running totals of one loan ID. Invariant: the server counts at least stock tokens as lent.
 type account struct {
-	id              string // empty: there is no loan
+	id              string // the loan ID; empty if no loan is open
 	stock           int64  // tokens available: the total granted, minus used and back
 	used, back      int64
 	allowed, denied int64

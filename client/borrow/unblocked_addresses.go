@@ -13,11 +13,11 @@ import (
 // Each slot holds the sum of a hash and the second. A collision only costs one more request to the server.
 type unblockedAddressCache [1 << 13]atomic.Uint64
 
-// Clear records that the address k.From is not blocked. Requests from it with OnlyBlocks can then use the loans of
-// k.Policy, until at most a second after asked.
+// Clear records that the address k.From is not blocked. Requests from that address with OnlyBlocks can then use the
+// loans of k.Policy. The record expires at most a second after the time asked.
 //
-// asked is when a check with UNLESSBLOCKED was sent, and reason is from the server's reply to that check. Clear
-// does nothing unless the reason proves that the address is not blocked.
+// The argument asked is the time when a check with UNLESSBLOCKED was sent, and reason is from the server's reply to
+// that check. Clear does nothing unless the reason proves that the address is not blocked.
 func (b *Borrower) Clear(k *Key, asked time.Time, reason string) {
 	switch reason {
 	case "ok", "exempt", "quota", "reduced":

@@ -14,7 +14,7 @@ import (
 type keyInputs struct {
 	proxies       []netip.Prefix // trusted proxies, from the first Address or Network that lists any
 	addressFields []string       // names passed to Header that carry a client address, such as X-Real-Ip
-	keyFields     []string       // other names passed to Header, in canonical form
+	keyFields     []string       // other names passed to Header, in canonical form, except those that browsers send in preflights
 }
 
 func (in keyInputs) merge(other keyInputs) keyInputs {
@@ -56,14 +56,15 @@ func (in *keyInputs) resolveClientAddress(r *http.Request) clientAddress {
 	return from
 }
 
-// isProxy reports whether an address is one of the proxies, or stands for a Unix socket.
+// isProxy reports whether a is one of the trusted proxies. An invalid address, which means a Unix socket, counts as
+// a proxy.
 func isProxy(a netip.Addr, proxies []netip.Prefix) bool {
 	return !a.IsValid() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // addressBehindProxies walks back from the peer through X-Forwarded-For, and returns the first address that is not
-// a trusted proxy. If all are proxies, it returns the farthest. The result is invalid if the request has no address
-// at all.
+// a trusted proxy. If it runs out of entries or finds a malformed one first, it returns the last proxy that it
+// reached. The result is invalid if the request has no address at all.
 func addressBehindProxies(r *http.Request, proxies []netip.Prefix) netip.Addr {
 	client, _ := caller.ParseAddress(r.RemoteAddr) // an invalid address means a Unix socket
 	if len(proxies) == 0 {
@@ -89,7 +90,8 @@ func orUnspecified(a netip.Addr) netip.Addr {
 	return a
 }
 
-// formatAddress is a.String, or "" if a is not valid. It does not allocate if the request's RemoteAddr has that text.
+// formatAddress returns a.String(), or "" if a is invalid. To avoid an allocation, it returns a substring of
+// r.RemoteAddr if possible.
 func formatAddress(a netip.Addr, r *http.Request) string {
 	var buf [len("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff")]byte
 	text := a.AppendTo(buf[:0])

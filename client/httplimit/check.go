@@ -127,7 +127,8 @@ func (p *requestCheck) buildCharges(ctx context.Context) []limitCharge {
 		if l.running {
 			added.cost = 1
 		}
-		// Two keys can be equal, as when both fall back to the address. Their counter is charged once.
+		// Two limits can resolve to the same counter, as when both keys fall back to the address. Charge that
+		// counter once.
 		if !slices.ContainsFunc(charges, func(other limitCharge) bool { return other.base == l.base && other.id == added.id }) {
 			charges = append(charges, added)
 		}

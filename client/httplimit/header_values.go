@@ -55,8 +55,8 @@ func (p *limitCharge) toHeaderLimit() answer.Limit {
 		Name: name, Quota: r.Limit, Allowed: r.Allowed, Remaining: r.Remaining,
 		Wait: r.RetryAfter, Reset: r.ResetAfter, Reason: r.Reason, Shadow: r.Reason == "shadow",
 	}
-	// The reply does not say whether the limit is a balance that never renews, so infer it. Only such a balance can
-	// have a limit of 0, never reset, or permanently deny a cost that is within the limit.
+	// The reply does not say whether the limit is a balance that never renews, so infer it. Among decided limits,
+	// only such a balance can have a limit of 0, never reset, or permanently deny a cost that is within the limit.
 	spent := r.Reason == "quota" && r.RetryAfter == client.Never && p.due <= r.Limit
 	l.Lifetime = spent || r.Limit == 0 || (r.ResetAfter == client.Never && r.Reason != "blocked")
 	if p.inline != nil && algorithm.WindowLimitOf(p.inline.Limit).Limit == r.Limit { // a different limit means a local share or an override, whose rate differs too

@@ -31,15 +31,15 @@ func (s keyFormsFunc) asKey(in keyInputs) Key {
 type wrappedKey struct {
 	keyFormsFunc
 	inputs keyInputs
-	warned atomic.Bool // not a sync.Once, behind which all requests would wait for a stalled log
+	warned atomic.Bool // not a sync.Once, which would block other requests if writing the log stalls
 }
 
 // unwrapKey is the context key through which Key.unwrap retrieves the *wrappedKey behind a Key.
 type unwrapKey struct{}
 
-// legacyKey runs when an application calls a Key of this package itself. It returns the legacy form, because the
-// application's result is used without a lookup of legacy keys, so the canonical form would lose existing usage and
-// blocks.
+// legacyKey runs when application code calls one of this package's Keys directly. It returns the legacy form of the
+// key. The middleware does not look up legacy keys for the result of an application's function, so returning the
+// canonical form would lose existing usage and blocks.
 func (w *wrappedKey) legacyKey(r *http.Request) string {
 	if found, ok := r.Context().Value(unwrapKey{}).(**wrappedKey); ok {
 		*found = w

@@ -85,7 +85,7 @@ func (v *layerContext) markFirstEntry(m *middleware) bool {
 	return true
 }
 
-// isWithin reports whether v is outer, or is enclosed by it.
+// isWithin reports whether v is the layer outer or is nested inside it.
 func (v *layerContext) isWithin(outer *layerContext) bool {
 	for ; v != nil; v = v.parent {
 		if v == outer {

@@ -56,9 +56,9 @@ func Refuse(refuse func(w http.ResponseWriter, r *http.Request, d *Decision)) Op
 	return func(m *middleware) { m.deny = refuse }
 }
 
-// Observe calls a function with each decision, for logs and metrics. If there was no decision, err says why; it is
-// context.Canceled if the caller has disconnected. Without this option errors are logged by log/slog, once a second
-// at most.
+// Observe calls a function with each decision, for logs and metrics. err is set if the check failed and no failure
+// mode decided it, and is context.Canceled if the caller has disconnected. Without this option errors are logged by
+// log/slog, once a second at most.
 func Observe(observe func(r *http.Request, d *Decision, err error)) Option {
 	return func(m *middleware) { m.observe = observe }
 }

@@ -25,7 +25,8 @@ func isPreflight(r *http.Request, keyFields []string) bool {
 	return !hasBody && !hasCookie && !hasKey && h["Authorization"] == nil
 }
 
-// isSentInPreflights reports whether a browser adds a header field by itself, and so also to a preflight.
+// isSentInPreflights reports whether browsers add the named header automatically, and therefore also send it in
+// preflights.
 func isSentInPreflights(name string) bool {
 	name = strings.ToLower(name)
 	return slices.Contains([]string{"origin", "referer", "user-agent", "accept"}, name) ||

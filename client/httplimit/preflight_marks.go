@@ -71,8 +71,8 @@ func (m *preflightGate) awaitPermitToRunUnchecked(ctx context.Context, address n
 	return nil, false
 }
 
-// refAddressLock registers a waiter for the address's lock, and returns the lock. It returns nil if the address is
-// marked, or if an enclosing layer already holds the lock (nested).
+// refAddressLock returns the address's lock, without acquiring it, and increments its reference count. It returns
+// nil if the address is marked, or if an enclosing layer already holds the lock (nested).
 func (m *preflightGate) refAddressLock(address netip.Prefix, v *layerContext) (t *addressLock, allMarked <-chan struct{}, nested bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package admit gives package httplimit access to the client's unexported check for middleware, which follows the
-// server's failure rule.
+// Package admit gives package httplimit access to the client's unexported check for middleware. That check handles
+// undecided limits as the server does: see docs/reference/failure-rule.md.
 package admit
 
 import "sync/atomic"

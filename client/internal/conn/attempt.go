@@ -21,7 +21,8 @@ type Attempt struct {
 
 	// Shared says that other calls were in the command's pipeline.
 	Shared bool
-	// skipped says that the node has not looked at the command, because an earlier one of its pipeline got CLUSTERDOWN.
+	// skipped means that the node did not run the command, because an earlier command in the pipeline got
+	// CLUSTERDOWN.
 	skipped bool
 	// SharesFailure means that an earlier call in the pipeline got the same connection error, so the circuit
 	// breaker must not count it again.

@@ -46,7 +46,8 @@ type Config struct {
 	Failover bool
 }
 
-// Dialer connects for go-redis. Unlike go-redis, it can cancel the dials that are under way, and wait for them.
+// Dialer opens the connections for go-redis. Unlike go-redis's own dialer, it can cancel dials in progress and wait
+// for them to end.
 type Dialer struct {
 	config Config
 	ctx    context.Context // cancelled when the client closes

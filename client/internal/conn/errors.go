@@ -12,7 +12,8 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// ErrNotSent means that a call timed out in the batch queue, before it was sent.
+// ErrNotSent means that a call left the batch queue without being sent, because it waited too long or its context
+// ended.
 var ErrNotSent = fmt.Errorf("not sent: %w", context.DeadlineExceeded)
 
 // IsUnsent reports whether err occurred before any part of the command was sent.

@@ -35,7 +35,7 @@ const (
 
 	TooOld   Kind = "too_old"
 	OldCheck Kind = "old_check" // the server runs 0.4, whose CHECK has neither UNLESSBLOCKED nor WITH MODES
-	OldRaise Kind = "old_raise" // a raise such as x10 was rejected as a limit; implies a 0.4 server only after OVERRIDE SET
+	OldRaise Kind = "old_raise" // a raise such as x10 was rejected as an invalid limit; in reply to OVERRIDE SET, this means that the server runs 0.4
 
 	CannotForce   Kind = "cannot_force"
 	NeedsTLS      Kind = "needs_tls"
@@ -138,7 +138,8 @@ func IsOldLeader(err error) bool {
 // IsProtectedMode reports whether an Unauthorized reply is due to protected mode, and not to a rejected password.
 func IsProtectedMode(err error) bool { return hasAnyPrefix(replyText(err), "DENIED") }
 
-// NamesTier reports whether the reply for an unknown policy quotes a tier too. Only a server without tiers does that.
+// NamesTier reports whether an "unknown policy" reply quotes a name of the form policy@tier. Only a server that is
+// too old for tiers does that.
 func NamesTier(err error) bool {
 	_, rest, _ := strings.Cut(replyText(err), "'")
 	policyRef, _, _ := strings.Cut(rest, "'")
