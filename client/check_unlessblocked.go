@@ -108,7 +108,7 @@ func (c *Client) sendToNode(ctx context.Context, node int, args []any) conn.Atte
 	known.Store(&rejection{time.Now().Add(unlessBlockedProbeInterval), c.dialer.CountConnections()})
 	warned := c.oldNodes.warned.Swap(true)
 	if !warned {
-		slog.WarnContext(ctx, "stint: blocks of addresses need 0.5, but a node runs an older version, so a blocked IP address is not denied when it uses another key: upgrade the server and its sidecars")
+		slog.WarnContext(ctx, "stint: IP address blocks need stint 0.5, but a node runs an older version, so requests from a blocked address are not denied if they carry a key, such as an API key: upgrade the server and its sidecars")
 	}
 	return a
 }

@@ -115,7 +115,7 @@ func TestAnOldNodeIsAskedAgainAfterAMinuteOrANewConnection(t *testing.T) {
 		}
 		burst.Wait()
 	})
-	if strings.Count(out.String(), "blocks of addresses need 0.5") != 1 {
+	if strings.Count(out.String(), "IP address blocks need stint 0.5") != 1 {
 		t.Errorf("the log has %s", out.String())
 	}
 }

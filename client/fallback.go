@@ -104,7 +104,7 @@ func (c *Client) logFailOpenError(err error) {
 	now := int64(time.Since(c.epoch))
 	last := c.failOpenLoggedAt.Load()
 	if now-last >= int64(time.Minute) && c.failOpenLoggedAt.CompareAndSwap(last, now) {
-		slog.Error("stint: requests pass without the server's decision", "mode", c.mode.String(), "err", err)
+		slog.Error("stint: the server is overloaded or authentication has failed, so requests may be allowed by the client's failure mode", "mode", c.mode.String(), "err", err)
 	}
 }
 

@@ -16,7 +16,7 @@ const probeKey = "stint-require"
 // --fail.
 const inlineName = ":"
 
-var errUndecidedProbe = fmt.Errorf("%w: the server has applied a failure mode", ErrUnavailable)
+var errUndecidedProbe = fmt.Errorf("%w: the server could not check the policy and applied its failure mode", ErrUnavailable)
 
 // failureModeKey returns the key under which a policy's failure mode is cached.
 func failureModeKey(policyRef string) string {

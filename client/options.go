@@ -133,13 +133,13 @@ func (o *Options) validateAndSetDefaults() error {
 	case o.Redis != nil && (len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
 		return errors.New("client: Options.Redis cannot be combined with Addrs, Password, TLS or Dial")
 	case !honorsDeadlines(o.Redis):
-		return errors.New("client: Redis must be made with ContextTimeoutEnabled, or calls would outlast Timeout")
+		return errors.New("client: Options.Redis must have ContextTimeoutEnabled set, or Options.Timeout cannot be enforced")
 	case o.Timeout < 0 || o.Pause < 0 || o.Failures < 0 || o.Instances < 0:
 		return errors.New("client: Timeout, Failures, Pause and Instances must not be negative")
 	case o.Retry < 0:
 		return errors.New("client: Retry must not be negative")
 	case o.MaxUnsettled < 0 || o.FlushTimeout < 0:
-		return fmt.Errorf("client: MaxUnsettled is %d and FlushTimeout is %v: want 0 for the default, or more", o.MaxUnsettled, o.FlushTimeout)
+		return fmt.Errorf("client: MaxUnsettled is %d and FlushTimeout is %v: neither may be negative (0 selects the default)", o.MaxUnsettled, o.FlushTimeout)
 	case o.Mode > Policy:
 		return fmt.Errorf("client: Mode is %d: want Policy, Error, Open, Closed or Local", o.Mode)
 	}

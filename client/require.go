@@ -26,7 +26,7 @@ import (
 // With a server older than 0.5, the error is ErrUnsupported.
 func (c *Client) Require(ctx context.Context, policies ...string) error {
 	if len(policies) == 0 {
-		return errors.New("client: Require needs a policy")
+		return errors.New("client: Require needs at least one policy")
 	}
 	errs := make([]error, len(policies))
 	runConcurrently(len(policies), func(i int) {

@@ -104,16 +104,16 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 func validateReserveArgs(requests []Request, given *checkParams) error {
 	switch {
 	case len(requests) == 0:
-		return errors.New("client: Reserve needs a request")
+		return errors.New("client: Reserve needs at least one request")
 	case given.cost != 1 || given.mode != limit.Consume || given.algorithm != "" || given.origin != nil:
-		return errors.New("client: the options of Reserve are ID, TTL and MaxWait: give the others to For")
+		return errors.New("client: Reserve accepts only the options ID, TTL and MaxWait: pass other options to client.For")
 	}
 	for i := range requests {
 		switch q := &requests[i].q; {
 		case q.id != "" || q.ttl != 0:
-			return errors.New("client: a reservation has one ID and one TTL: give them to Reserve, not to For")
+			return errors.New("client: a reservation has one ID and one TTL: pass these options to Reserve, not to client.For")
 		case q.mode == limit.Peek:
-			return errors.New("client: Peek reserves nothing: use Limit")
+			return errors.New("client: Reserve does not support the option Peek: use Limit")
 		case len(requests) > 1 && len(q.options) > 0:
 			return fmt.Errorf("client: option %s works only in a reservation of one limit", q.options[0])
 		}
@@ -229,7 +229,7 @@ func (r *Reservation) Cancel() error {
 func (r *Reservation) settleLocked(ctx context.Context, costs []int64) error {
 	if r.final != nil { // compare locally, because the server may forget settled costs after 30 s
 		if !slices.Equal(costs, r.final) {
-			return fmt.Errorf("client: %w: the reservation is settled at %v, which is final", ErrConflict, r.final)
+			return fmt.Errorf("client: %w: the reservation is already settled with the costs %v, which cannot be changed", ErrConflict, r.final)
 		}
 		return nil
 	}
@@ -238,7 +238,7 @@ func (r *Reservation) settleLocked(ctx context.Context, costs []int64) error {
 		if s := &r.bill.settlements[i]; s.state != stateFinal {
 			s.cost = cost
 		} else if cost != s.cost {
-			conflict = fmt.Errorf("client: %w: %q is settled at %d, which is final", ErrConflict, s.name, s.cost)
+			conflict = fmt.Errorf("client: %w: key %q is already settled with a cost of %d, which cannot be changed", ErrConflict, s.name, s.cost)
 		}
 	}
 	err := r.client.settleOrQueue(ctx, &r.bill)

@@ -299,5 +299,5 @@ func (s *settlement) giveUp(reason UnsettledReason, err error) {
 }
 
 func noReceiptError(id string, keys ...string) error {
-	return fmt.Errorf("client: %w: ID %q is unknown or has expired under %q", ErrNoReceipt, id, keys)
+	return fmt.Errorf("client: %w: ID %q is unknown or has expired for the keys %q", ErrNoReceipt, id, keys)
 }

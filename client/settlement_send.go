@@ -96,7 +96,7 @@ func (b *settlementSet) markReported(s *settlement) bool {
 // ErrConflict, after which the other limits are settled; ErrUnsupported.
 func (c *Client) Settle(ctx context.Context, id string, requests ...Request) error {
 	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.hasOnlyCost() || r.q.ttl != 0 }) {
-		return errors.New("client: Settle needs one request or more, with no option but Cost")
+		return errors.New("client: Settle needs at least one request, and accepts only the option Cost")
 	}
 	pending, err := c.beginSettlement(&settlementSet{requestIdentity: requestIdentity{id: id}, settlements: newSettlements(requests), local: c.local != nil})
 	if len(pending) == 0 {

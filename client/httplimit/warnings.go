@@ -35,7 +35,7 @@ var warningTexts = [...]string{
 		`name all your proxies in a key of the middleware, as in httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))`,
 	proxyIsKey: "stint: a request without a key is counted under its peer's address, which looks like a proxy's, so all such callers share one limit: " +
 		`add .Or(httplimit.Address("10.0.0.0/8")) to the key of this policy, with the addresses of your proxies`,
-	chosenAddress: "stint: a public peer has sent the client address in a header, so the address may be chosen by the caller; it is used as a key, but not for address blocks: " +
+	chosenAddress: "stint: a public peer has sent the client address in a header, so the address may be chosen by the caller; a block of that address applies only to limits that use the header as their key: " +
 		"use httplimit.Address with the addresses of your proxies. If this peer is your own proxy and nobody else can connect, you can ignore this",
 	keyIsAddress: "stint: a key is an address, so a caller who chooses the key can use up the limit of someone else's IP address, or get that address's overrides: " +
 		`return "" from your key function for the client's address, or use httplimit.Header or httplimit.Address`,
