@@ -112,7 +112,7 @@ func TestApplySaysWhenGrantsEnd(t *testing.T) {
 			wantIn(t, applyPoliciesText(t, r, policiesWith(i+1)), "api")
 		}
 		wantIn(t, applyPoliciesText(t, r, policiesWith(99)), "error UNCONFIRMED", "credit")
-		wantIn(t, applyPoliciesText(t, r, policiesWith(99), "CONFIRM"), "leaves the history", "This deletes its 1 grant.")
+		wantIn(t, applyPoliciesText(t, r, policiesWith(99), "CONFIRM"), "purged from the revision history", "This deletes its 1 grant.")
 	})
 }
 
@@ -125,8 +125,8 @@ func TestAPolicyBecomesALifetimeQuotaOnlyAsTheErrorSays(t *testing.T) {
 			wantIn(t, applyPoliciesText(t, r, prepaidFile, option), "error INVALID policy 'credit' renews", "drop it in a revision of its own, and then run POLICY DEL credit FORCE")
 		}
 		applyPoliciesText(t, r, "policies: {}", "CONFIRM")
-		wantIn(t, applyPoliciesText(t, r, prepaidFile, "DRYRUN"), "error INVALID policy 'credit' renewed until", "POLICY DEL credit FORCE")
-		wantSaid(t, r, "POLICY SET credit calendar-window 0 lifetime", "error ERR policy 'credit' renewed until", "POLICY DEL credit FORCE", "1")
+		wantIn(t, applyPoliciesText(t, r, prepaidFile, "DRYRUN"), "error INVALID policy 'credit' was a renewing limit until", "POLICY DEL credit FORCE")
+		wantSaid(t, r, "POLICY SET credit calendar-window 0 lifetime", "error ERR policy 'credit' was a renewing limit until", "POLICY DEL credit FORCE", "1")
 		wantIn(t, applyPoliciesText(t, r, prepaidFile), "added")
 		wantSaid(t, r, "GRANT credit ann 20 ID b", "1", "LIMIT credit ann", "[1 20 19",
 			"REVISION ROLLBACK 1 CONFIRM", "error INVALID policy 'credit' is a lifetime quota")
@@ -148,7 +148,7 @@ func TestAFileMakesALifetimeQuotaOnlyAsTheErrorSays(t *testing.T) {
 		wantIn(t, log.String(), "stint config rollback brings them back")
 		runWithFile(t, cfg, "policies: {}", "POLICY GRANTS credit", "1")
 		runWithFile(t, cfg, prepaidFile, "POLICY DEL credit FORCE", "1")
-		wantIn(t, log.String(), "policy 'credit' renewed until")
+		wantIn(t, log.String(), "policy 'credit' was a renewing limit until")
 		runWithFile(t, cfg, prepaidFile, "GRANT credit ann 20 ID b", "1", "LIMIT credit ann", "[1 20 19")
 	})
 }

@@ -127,7 +127,7 @@ func TestAReloadReachesOpenConnections(t *testing.T) {
 	subscriber.expect("SUBSCRIBE api:news", `\[subscribe api:news 1\]`)
 
 	writeUsers(t, path, someUsers+"user typo +gte\n")
-	root.expect("ACL LOAD", `ERR .*users.acl:7: word 3: \+gte: stint has no such command; the users from before stay in use`)
+	root.expect("ACL LOAD", `ERR .*users.acl:7: word 3: \+gte: stint has no such command; the previously loaded users remain in effect`)
 	root.expect("INFO server", `.*reload_failing:aclfile.*`)
 	app.expect("PING", "PONG")
 

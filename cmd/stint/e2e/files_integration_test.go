@@ -58,7 +58,7 @@ func TestTheLeastOfOpenFilesServes(t *testing.T) {
 	dir := t.TempDir()
 	s := launchBy(t, []string{"sh", "-c", noOthers + `ulimit -n 33 && exec "$0" "$@"`}, "--dir", dir)
 	s.awaitListening()
-	s.AwaitLog("fewer files than --max-clients needs")
+	s.AwaitLog("open file limit is too low for --max-clients")
 	var clients []*Conn
 	for range 10 {
 		clients = append(clients, s.Dial())
@@ -78,7 +78,7 @@ func TestTheSoftLimitOnOpenFilesIsRaised(t *testing.T) {
 	t.Parallel()
 	s := launchBy(t, []string{"sh", "-c", noOthers + `ulimit -Sn 20 && exec "$0" "$@"`}, "--max-clients", "100", "--durability", "none")
 	s.awaitListening()
-	if strings.Contains(s.Log(), "fewer files") {
+	if strings.Contains(s.Log(), "open file limit is too low") {
 		t.Errorf("the limit was not raised:\n%s", s.Log())
 	}
 	for range 60 { // each is open until the test ends

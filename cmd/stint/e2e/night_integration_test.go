@@ -138,7 +138,7 @@ func TestErrorsAtNight(t *testing.T) {
 	n.says(2, "stint: the server does not accept the password: WRONGPASS ", "why", "acme", "--requirepass", "wrong")
 	n.says(1, "stint: NOAUTH ", "unblock", "acme")
 	n.says(2, "stint: --password-file: the password cannot be read", "top", "--password-file", "/none")
-	n.says(1, "stint: there is no key acme, and no policy: stint why searches for a part of a key\n", "block", "acme", "--requirepass", "secret")
+	n.says(1, "stint: there is no key acme, and no policy could count it: use stint why to search for a part of a key\n", "block", "acme", "--requirepass", "secret")
 	c := n.Dial()
 	c.Do("AUTH", "secret")
 	c.Do("THROTTLE", "acme", "1", "1/h")
@@ -173,9 +173,9 @@ func TestWasHeRefusedAt(t *testing.T) {
 	n.Do("THROTTLE", "bare", "1", "1/m")
 	n.Do("THROTTLE", "bare", "1", "1/m")
 	n.clock("2030-01-02 01:55:00")
-	n.says(0, "bare passes now. It has used nothing of its limit, which is in the callers' requests.\n\nDenials since Tue 1 Jan 22:00 UTC, the latest first:\n  01:50  Denied once, limit reached, told to wait 1 min\n", "why", "bar")
+	n.says(0, "bare passes now. It has no usage, and callers send its limit inline with each request.\n\nDenials since Tue 1 Jan 22:00 UTC, the latest first:\n  01:50  Denied once, limit reached, told to wait 1 min\n", "why", "bar")
 	n.Do("THROTTLE", "barrel", "5", "1/m")
-	n.says(0, "2 keys contain bar; denied now: 0.\n\n  bare    passes now: it has used nothing of its limit, which is in the callers' requests; last denied 01:50 UTC\n  barrel  passes now: 4 of 5 are left\n", "why", "bar")
+	n.says(0, "2 keys contain bar; denied now: 0.\n\n  bare    passes now: it has no usage, and callers send its limit inline with each request; last denied 01:50 UTC\n  barrel  passes now: 4 of 5 are left\n", "why", "bar")
 	for i := range 200 { // more than REFUSALS usually tells of
 		n.clock(time.Date(2030, 1, 2, 2, 2*i, 0, 0, time.UTC).Format(time.DateTime))
 		n.Do("LIMIT", "api", "acme", "3")
@@ -281,7 +281,7 @@ func TestAnOverrideSaysThatItEndsABlock(t *testing.T) {
 	t.Parallel()
 	n := newNight(t, "2030-01-02 03:00:00")
 	expect(t, n.Do("POLICY", "SET", "api", "20", "100/m"), "OK")
-	const warning = "This has ended the key's block"
+	const warning = "The new override has ended the key's block"
 	for _, c := range []struct {
 		args  []string
 		warns bool

@@ -170,7 +170,7 @@ func TestShardsGrowAndShrink(t *testing.T) {
 	shardsAt(t, second, "remove", "2").ends(1, "a rebalance is running")
 	shardsAt(t, second, "list").ends(1, "STALLED")
 	statusOf(t, 1, "--addr", nodes[2].Addr, "--requirepass", shardPassword).problem(t, "rebalance", stalls)
-	watcher.signal(os.Interrupt).ends(1, "keep moving")
+	watcher.signal(os.Interrupt).ends(1, "slot moves continue")
 	shardsAt(t, nodes[1], "rebalance").says("Resuming").signal(os.Kill).ends(-1, "")
 	watcher = shardsAt(t, nodes[1], "rebalance").says("Resuming")
 	shardsAt(t, second, "rebalance", "--stop").ends(0, "Stopped")

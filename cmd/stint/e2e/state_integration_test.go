@@ -224,7 +224,7 @@ func TestDurabilityNoneKeepsNothing(t *testing.T) {
 	s := start(t, "--dir", dir, "--durability", "none")
 	c := s.Dial()
 	spend(c, "a", 10, 7)
-	expectError(t, c.Do("SAVE"), "ERR nothing is saved")
+	expectError(t, c.Do("SAVE"), "ERR persistence is disabled")
 	s.Stop()
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
 		t.Errorf("the folder was made: %v", err)

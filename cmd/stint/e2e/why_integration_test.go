@@ -57,7 +57,7 @@ func TestWhyKnowsOtherDatabases(t *testing.T) {
 	runToolSteps(t, start(t).Addr, []toolStep{
 		{"call POLICY SET api 5 1/h", 0, "OK", ""},
 		{"call --db 3 LIMIT api acme 5", 0, "ok", ""},
-		{"why api:acme", 0, "Database 3 counts this key separately, and has usage of it: All 5 are used.", "Nothing is used"},
+		{"why api:acme", 0, "Database 3 counts this key separately, and has usage for it: All 5 are used.", "Nothing is used"},
 		{"why api:acme --db 1 --json", 0, `"other_databases": [ 3 ]`, "Nothing is used"},
 		{"unblock api:acme", 1, "use --db 3", "Nothing is used"},
 		{"why api:acme --db 3", 1, "is denied", "Database"},

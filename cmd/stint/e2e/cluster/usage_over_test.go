@@ -57,7 +57,7 @@ func TestAnExportForExcelHasAByteOrderMark(t *testing.T) {
 		if got := s.want(1, "unknown policy", "usage", "nope", "--csv", "--bom"); got != "" {
 			t.Errorf("a failed export has written %q", got)
 		}
-		s.want(2, "needs --csv", "usage", "plan", "--bom")
-		s.want(2, "needs --csv", "usage", "plan", "--bom", "--json")
+		s.want(2, "requires --csv", "usage", "plan", "--bom")
+		s.want(2, "requires --csv", "usage", "plan", "--bom", "--json")
 	})
 }

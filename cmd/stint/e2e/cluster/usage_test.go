@@ -167,7 +167,7 @@ func TestInvoicesOfEndedPeriodsAreFinal(t *testing.T) {
 		const monthly = "POLICY SET plan calendar-window 100 month HISTORY 12"
 		s := calendarShell(b)
 		s.script(monthly, "LIMIT plan a 1")
-		s.want(2, "needs --period", "usage", "plan", "--ended")
+		s.want(2, "requires --period", "usage", "plan", "--ended")
 		s.want(1, "not over yet", "usage", "plan", "--period", "2030-01", "--ended")
 		s.want(1, "not over yet", "usage", "plan", "--period", "2030-01", "--ended", "--partial")
 		s.want(1, "has not kept all", "usage", "plan", "--period", "2029-12", "--ended")

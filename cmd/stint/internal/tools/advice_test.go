@@ -88,7 +88,7 @@ func TestAdviceUnderAWrongLimitKnowsTheSavedCount(t *testing.T) {
 		d.want("call LIMITALL q some 600 q all 1000", "exit 0")
 		apply(wrong)
 		d.want("call LIMITALL q some 1 q all 1", "exit 3")
-		d.want("why q:some", "Revision 3 changed", "What you can do:\n  stint config ", " rollback 2 ", "of which it has used 600")
+		d.want("why q:some", "Revision 3 changed", "What you can do:\n  stint config ", " rollback 2 ", "previous calendar quota, which is 600")
 		d.want("why q:all", "Revision 3 changed", "!rollback")
 		if out := d.runAttended("unblock q:some", "no\n"); !strings.Contains(out, "[y/N]") {
 			t.Errorf("unblock does not ask:\n%s", out)

@@ -190,7 +190,7 @@ func TestKeptUnits(t *testing.T) {
 	d.want("grant credits:acme 5000 --id a", "this ID was used", "exit 1")
 	d.want("call LIMIT credits acme 2000")
 	d.want("why credits:acme --json", `"kept": 3000`)
-	d.want("grant credits:acme -500 --id b", "taken back with --keep", "3,000 left of its kept units")
+	d.want("grant credits:acme -500 --id b", "take them back with --keep", "3,000 left of its kept units")
 	d.want("grant credits:acme -500 --id c --keep", "Took 500 off", "2,500 left of its kept units")
 	d.want("override credits:acme x10", "does not multiply grants", "exit 1")
 	d.want("override plans:acme x10 --for 1h", "does not multiply grants", "exit 0")

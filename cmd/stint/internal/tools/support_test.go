@@ -111,6 +111,6 @@ func TestCallWarnsOfGrantsThatAnEditEnds(t *testing.T) {
 	d.want("call POLICY SET e calendar-window 5 month", "exit 0", "!warning")
 	d.want("call GRANT e k 5000 ID 1", "exit 0")
 	d.want("call POLICY SET e calendar-window 5 day", "warning: the grants of policy e (1 in all) end with the current day")
-	d.want("call POLICY SET e fixed-window 1000 30d", "(1 in all) stop counting", "It was: calendar-window 5 day")
+	d.want("call POLICY SET e fixed-window 1000 30d", "(1 in all) stop counting", "Previous definition: calendar-window 5 day")
 	d.want("call POLICY DEL e", "has 1 grant", "exit 1")
 }
