@@ -80,6 +80,22 @@ func TestTheAlternateFloatFormKeepsTheSign(t *testing.T) {
 	}
 }
 
+// Formatting an uncaught error must not exceed the memory limit, however little memory the script has left.
+func TestAnUncaughtErrorAtTheMemoryLimit(t *testing.T) {
+	replies := 0
+	for limit := 1; limit < 600; limit++ {
+		got, err := run(t, &Machine{MaxMemory: limit}, "error({err=123})")
+		if err == nil && strings.HasPrefix(got, "-123 ") {
+			replies++
+		} else if !errors.Is(err, ErrMemory) {
+			t.Fatalf("with %d bytes: %q, %v", limit, got, err)
+		}
+	}
+	if replies == 0 {
+		t.Error("no limit was high enough for the script")
+	}
+}
+
 // slow is a host whose commands take a second, and that stops scripts after a minute.
 type slow struct {
 	bounded

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/server/resp"
+	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
 // Run runs a script, and writes the script's return value or uncaught Lua error to w as a reply. Run itself fails
@@ -69,14 +70,18 @@ func (m *Machine) addStringTable(list [][]byte) {
 	}
 }
 
-// formatUncaughtError returns the text of the error reply for an error that the script did not catch.
+// formatUncaughtError returns the text of the error reply for an error that the script did not catch. Run has
+// already recovered, so this function must not charge memory or steps: exceeding a limit would panic.
 func (m *Machine) formatUncaughtError(s *Script, err Value) string {
 	line := ""
 	switch err.Kind {
 	case KindTable:
-		if text := m.rawField(&m.Tables[err.Bits], "err"); isStringOrNumber(text) {
-			line = string(m.Bytes(m.ToText(text)))
-		} else {
+		switch text := m.rawField(&m.Tables[err.Bits], "err"); text.Kind {
+		case KindString:
+			line = string(m.Bytes(text))
+		case KindNumber:
+			line = string(syntax.AppendNumber(nil, text.Float()))
+		default:
 			line = "ERR the script raised an error table with no message in its 'err' field"
 		}
 	case KindString:
