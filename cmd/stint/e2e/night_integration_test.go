@@ -121,7 +121,7 @@ func TestAHealthyCustomerIsChanged(t *testing.T) {
 	n.Do("LIMIT", "api", "fred")
 	n.Do("LIMIT", "api", "freddy")
 	n.clock("2030-01-02 03:00:02")
-	if text := n.says(0, "api:freddy passes now. All 20 are left: its earlier requests no longer count.\n", "why", "freddy"); strings.Contains(text, "This key has had no request") {
+	if text := n.says(0, "api:freddy passes now. All 20 are left: its earlier requests no longer count.\n", "why", "freddy"); strings.Contains(text, "Nothing is stored under this key") {
 		t.Error(text)
 	}
 	n.says(0, "api:fred now has an override: a burst of 200, then 1,000 a minute, until 15:00 UTC", "override", "fred", "200", "1000/m", "--for", "12h")

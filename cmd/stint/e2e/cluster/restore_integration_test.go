@@ -230,7 +230,7 @@ func TestAFailedUploadLeavesNothing(t *testing.T) {
 				t.Fatalf("RAFT RESTORE %.20q: %s, want %s", words, got, want)
 			}
 		}
-		step("begin with RAFT RESTORE", "WRITE", "x")
+		step("start one with RAFT RESTORE", "WRITE", "x")
 		step("WRITE, COMMIT or nothing", "READ")
 		step("wrong number", "WRITE")
 		step("wrong number", "COMMIT", "x")
@@ -238,7 +238,7 @@ func TestAFailedUploadLeavesNothing(t *testing.T) {
 			step("OK")
 			step("OK", "WRITE", file)
 			step(want, "COMMIT")
-			step("begin with RAFT RESTORE", "COMMIT")
+			step("start one with RAFT RESTORE", "COMMIT")
 		}
 
 		step("OK")

@@ -103,7 +103,7 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 
 			d.want("block quota:acme --note fraud", "exit 0")
 			d.want("override quota:acme x2 --for 1h --note launch", "blocked this key", "--end --keep-block")
-			d.want("why quota:acme", "  blocked: fraud\n", "(in 1 h): launch\n", "plus 5,000 granted", "!--keep-block", "!come back", "exit 1")
+			d.want("why quota:acme", "  blocked: fraud\n", "(in 1 h): launch\n", "plus 5,000 granted", "!--keep-block", "!come back", "!restored automatically", "exit 1")
 			d.want("why quota:acme --json", `"layers"`, `"granted": 5000`, `"restore"`)
 			d.want("override", "blocked: fraud", "over ")
 			d.want("override quota:acme --end --keep-block", "blocked this key", "!launch")
