@@ -84,7 +84,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			if r := &all[i]; r.Reason.Refuses() && !r.Policy.Shadow {
 				tx.finishDenied(r)
 			} else {
-				r.finishPeek()
+				r.applyOptionsToPeek()
 			}
 		}
 		return first, nil
@@ -107,7 +107,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	}
 	if tx.preparing {
 		for i := range all {
-			all[i].finishPeek()
+			all[i].applyOptionsToPeek()
 		}
 		return -1, nil
 	}
@@ -159,9 +159,9 @@ func (tx *Tx) chargeAllowed(r *Request) (overage int64, err error) {
 	return q.overage, err
 }
 
-// finishPeek applies the policy's options to a decision that charged nothing. A reply from a receipt (ReasonRepeat)
+// applyOptionsToPeek applies the policy's options to a decision that charged nothing. A reply from a receipt (ReasonRepeat)
 // is already final.
-func (r *Request) finishPeek() {
+func (r *Request) applyOptionsToPeek() {
 	if r.Reason != ReasonRepeat {
 		r.Policy.Finish(&r.Decision, r.Cost, limit.Peek)
 	}

@@ -5,9 +5,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// checkSyntaxError returns the error for a CHECK command that is too malformed to convert to LIMITALL, or "".
+// malformedCheckError returns the error for a CHECK command that is too malformed to convert to LIMITALL, or "".
 // LIMITALL does the remaining validation.
-func checkSyntaxError(cmd *command.Command, args [][]byte) string {
+func malformedCheckError(cmd *command.Command, args [][]byte) string {
 	if check.HasCheckForm(args) {
 		return ""
 	}

@@ -225,7 +225,7 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	cmd, line := s.finder.Find(args)
 	isCheck := cmd != nil && cmd.Name == "check"
 	if isCheck {
-		line = checkSyntaxError(cmd, args)
+		line = malformedCheckError(cmd, args)
 		if line != "" {
 			cmd = nil
 		}
