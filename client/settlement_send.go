@@ -152,8 +152,8 @@ func (c *Client) beginSettlement(b *settlementSet) ([]*settlement, error) {
 	return pending, nil
 }
 
-// settleOrQueue tries once to settle b, and queues the settlements that are still pending because of an outage. It
-// returns only errors that a retry cannot fix.
+// settleOrQueue makes at most one attempt to settle b, and queues the settlements that are still pending because of an
+// outage. It returns only errors that a retry cannot fix.
 func (c *Client) settleOrQueue(ctx context.Context, b *settlementSet) error {
 	pending, err := c.beginSettlement(b)
 	if len(pending) == 0 {

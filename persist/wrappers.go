@@ -115,7 +115,7 @@ func (l *Log) Close() (err error) { return l.log.Close() }
 // RenameFile is [Rename] for package cluster, which reaches the disk only through its log.
 func (*Log) RenameFile(source, dest string) error { return Rename(source, dest) }
 
-// SnapshotDir, "snapshots", is the directory of snapshots in the directory of a cluster's node.
+// SnapshotDir, "snapshots", is the subdirectory of a node's data directory that holds its Raft snapshots.
 const SnapshotDir = datadir.SnapshotDir
 
 // SnapshotOptions of Snapshots.

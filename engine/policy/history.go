@@ -76,7 +76,8 @@ func (p *Policy) historyGapForAllBillingDays(t int64) historyGap {
 	for by.Day = 1; by.Day <= calendar.MaxDay; by.Day++ {
 		g = g.union(by.historyGapUntil(t))
 	}
-	return g.union(historyGap{ended: p.Zone.Date(t - 1)}) // a key may have its own time zone, so its month can end at any hour
+	// Also cover a month that ended just before t: a key with its own time zone can end its month at any hour.
+	return g.union(historyGap{ended: p.Zone.Date(t - 1)})
 }
 
 // backfillTime is how long the server is given to bring the histories of idle keys up to date after an edit, ns. A period

@@ -27,8 +27,8 @@ func (c *Ctx) withUnlessBlockedAddress(p *engine.Policy, parsed *check.Check) *e
 	return own
 }
 
-// attributeBlockToAddress changes a row's reason from "blocked" to "address" if only the UNLESSBLOCKED address is
-// blocked. This includes a row whose invalid key was replaced by blockedAddressKey.
+// attributeBlockToAddress changes a row's reason from "blocked" to "address" when the UNLESSBLOCKED address is
+// blocked and the key is not. That includes an invalid key that blockedAddressKey has replaced with that address.
 func attributeBlockToAddress(row *check.Row, l *check.Limit, d *engine.Decision) {
 	if row.Reason == check.ReasonBlocked && (d.ByAddress || (len(l.Address) == 0 && !isValidPolicyKey(l.Policy, l.Key))) {
 		row.Reason = check.ReasonAddress

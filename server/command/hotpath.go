@@ -72,8 +72,8 @@ type Executor struct {
 	// ScriptTime is how long a script may run; 0: five seconds.
 	ScriptTime time.Duration
 
-	// MaxOutput is the longest reply that can be sent, in bytes; 0: any length. A longer reply is truncated, so
-	// that MGET of one large string a million times does not use up all memory.
+	// MaxOutput is the longest reply that can be sent, in bytes; 0: any length. A longer reply is abandoned
+	// unfinished, so that MGET of one large string a million times does not use up all memory.
 	MaxOutput int
 
 	// Log, if not nil, receives warnings and the log output of scripts.

@@ -269,7 +269,8 @@ func (r *EffectReader) readWindowStart(period int64) int64 {
 	return n * period
 }
 
-// Next decodes the next effect. ok is false at the end. An error wraps ErrDamaged.
+// Next decodes the next effect. ok is false at the end. An error wraps ErrDamaged, or ErrVersion for an unknown
+// value kind.
 func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	if len(r.B) == 0 {
 		return false, nil
