@@ -31,7 +31,7 @@ type losses struct {
 
 const (
 	queueWarning = "final costs are queued until the server is available"
-	lossMessage  = "gave up settling a request's final cost"
+	lossMessage  = "a cost is not settled"
 )
 
 func (l *losses) Write(line []byte) (int, error) {

@@ -76,7 +76,7 @@ func (r *unsettledReporter) report(s *settlement) {
 	if r.callback != nil && !r.enqueueCallback(u) {
 		attrs = append(attrs, "callback", "skipped, because OnUnsettled is too slow")
 	}
-	slog.Error("stint: gave up settling a request's final cost, so the recorded usage may be wrong", attrs...)
+	slog.Error("stint: a cost is not settled", attrs...)
 }
 
 // enqueueCallback queues u for the callback. It returns false if the backlog is full.

@@ -13,7 +13,7 @@ import (
 )
 
 // errUndecided is reported when an upstream applied the failure mode "error" to a limit without giving a reason.
-var errUndecided = &Error{Text: "a limit could not be decided, and its failure mode is 'error'", Down: true}
+var errUndecided = &Error{Text: "a limit with fail: error could not be decided", Down: true}
 
 // enforceLimits decides a check with a single ENFORCE command, and applies failure modes if that fails.
 func (q *query) enforceLimits(c *check.Check) result {
