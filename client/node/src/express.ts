@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Request, RequestHandler } from "express";
 import "./index.js"; // first load the code that needs Node's built-in modules; see runtime.ts
 import { makeWeakField } from "./weakfield.js";
-import { addFields } from "./web/fields.js";
+import { addRateLimitHeaders } from "./web/fields.js";
 import { forgetCharges } from "./web/layers.js";
 import { type Exchange, type Framework, MiddlewareLayer, type MiddlewareOptions } from "./web/middleware.js";
 import { ALLOW_METHODS, type HandlerEvidence, hasPreflightFields, intercept } from "./web/outcome.js";
@@ -38,7 +38,7 @@ const PLAIN_HINTS: SetupHints = { socket: SET_IP, proxy: SET_IP, cors: "add the 
 const EXPRESS: Framework<Request> = {
   hints: (req) => ((req as ExpressFields).app ? EXPRESS_HINTS : PLAIN_HINTS),
   trustsEveryProxy: (req) => (req as ExpressFields).app?.settings?.["trust proxy"] === true,
-  observePreflight: observeLayers,
+  observePreflight: observeExpressPreflight,
 };
 
 /**
@@ -56,7 +56,7 @@ export function rateLimit(options: RateLimitOptions): PlainHandler & RequestHand
       .then((verdict) => {
         // Earlier middleware has begun a stream, or has responded after a timeout.
         if (res.headersSent) return verdict.allowed ? next() : void res.end();
-        addFields(exchange, verdict);
+        addRateLimitHeaders(exchange, verdict);
         if (verdict.allowed) return next();
         res.statusCode = verdict.status;
         res.end(verdict.body);
@@ -102,7 +102,7 @@ const observed = makeWeakField<Request, HandlerEvidence>();
  * Tracks which layer sets the CORS headers. A matched route does not prove that a handler ran, because `app.options("/", cors())`
  * is also a route.
  */
-function observeLayers({ request, response }: Exchange<Request>): HandlerEvidence {
+function observeExpressPreflight({ request, response }: Exchange<Request>): HandlerEvidence {
   const known = observed.get(request);
   if (known) return known;
   const req = request as ExpressFields;

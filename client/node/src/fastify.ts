@@ -1,7 +1,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest, HookHandlerDoneFunction, RouteHandlerMethod } from "fastify";
 import "./index.js"; // first load the code that needs Node's built-in modules; see runtime.ts
 import { makeWeakField } from "./weakfield.js";
-import { addFields } from "./web/fields.js";
+import { addRateLimitHeaders } from "./web/fields.js";
 import { type Exchange, type Framework, MiddlewareLayer, type MiddlewareOptions, type Verdict } from "./web/middleware.js";
 import { type HandlerEvidence, hasPreflightFields, intercept } from "./web/outcome.js";
 import type { SetupHints } from "./web/warnings.js";
@@ -29,7 +29,7 @@ const HINTS: SetupHints = {
 const FASTIFY: Framework<FastifyRequest> = {
   hints: () => HINTS,
   trustsEveryProxy: () => false, // Fastify does not expose its trustProxy option
-  observePreflight: observeHooks,
+  observePreflight: observeFastifyPreflight,
 };
 
 /** The OPTIONS requests that have reached their route's handler. */
@@ -66,7 +66,7 @@ function makeHook(decide: (exchange: Exchange<FastifyRequest>) => Promise<Verdic
     decide(exchange)
       .then((verdict) => {
         if (reply.sent) return;
-        addFields(exchange, verdict);
+        addRateLimitHeaders(exchange, verdict);
         if (verdict.allowed) done();
         else reply.code(verdict.status).send(Buffer.from(verdict.body));
           // A Buffer, because Fastify would add a charset for a string.
@@ -82,7 +82,7 @@ function reachesHandler(request: FastifyRequest & { corsPreflightEnabled?: boole
   return request.corsPreflightEnabled !== false || corsIsOff;
 }
 
-function observeHooks(exchange: Exchange<FastifyRequest & { corsPreflightEnabled?: boolean }>): HandlerEvidence {
+function observeFastifyPreflight(exchange: Exchange<FastifyRequest & { corsPreflightEnabled?: boolean }>): HandlerEvidence {
   const { request } = exchange;
   const reply = exchange.reply as FastifyReply;
   const hasCorsRoute = isCorsRoute(request);

@@ -407,19 +407,19 @@ export class Limiter {
 }
 
 function parseLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
-  if (!Array.isArray(policy)) return [checkLimit({ policy, key, cost })];
+  if (!Array.isArray(policy)) return [validateLimit({ policy, key, cost })];
   if (key !== undefined || cost !== undefined) throw new InvalidRequest("key and cost cannot be passed with an array of limits: set them in each limit");
   for (const limit of policy) checkOptions(limit, ["policy", "key", "cost"]);
-  return checkLimits(policy as Limit[]);
+  return validateLimits(policy as Limit[]);
 }
 
 /** @internal */
-export function checkLimits(limits: readonly Limit[]): Limits {
+export function validateLimits(limits: readonly Limit[]): Limits {
   if (limits.length < 1 || limits.length > MAX_LIMITS) throw new InvalidRequest(`want 1 to ${MAX_LIMITS} limits, got ${limits.length}`);
-  return limits.map(checkLimit);
+  return limits.map(validateLimit);
 }
 
-function checkLimit({ policy, key, cost = 1 }: { policy: unknown; key: unknown; cost?: unknown }): Required<Limit> {
+function validateLimit({ policy, key, cost = 1 }: { policy: unknown; key: unknown; cost?: unknown }): Required<Limit> {
   return { policy: checkName("policy", policy), key: checkName("key", key), cost: checkCost(cost) };
 }
 

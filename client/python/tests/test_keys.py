@@ -102,10 +102,10 @@ def test_a_wrong_header_name_fails_at_the_start() -> None:
 def test_address_warnings(environ: dict[str, Any], warning: str | None, caplog: pytest.LogCaptureFixture) -> None:
     warnings = Warnings()
     for _ in range(2):
-        warnings.inspect_address(wsgi.Request(environ))
+        warnings.warn_if_address_is_suspect(wsgi.Request(environ))
     assert [str(warning) in message for message in caplog.messages] == [True] * (warning is not None)
 
 
 def test_the_test_client_of_starlette_gets_no_warning(caplog: pytest.LogCaptureFixture) -> None:
-    Warnings().inspect_address(asgi.Request({"path": "/", "client": ("testclient", 50000), "headers": []}))
+    Warnings().warn_if_address_is_suspect(asgi.Request({"path": "/", "client": ("testclient", 50000), "headers": []}))
     assert caplog.messages == []

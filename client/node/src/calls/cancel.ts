@@ -26,7 +26,7 @@ export function cancelCheck(backlog: Backlog, call: Call, limits: readonly Requi
   const states = limits.map(({ policy }, i) => {
     // "uncertain" is resolved with a LIMIT command, which needs a policy; a throttle has none.
     if (uncertain && policy !== "") return "uncertain";
-    return uncertain || failed ? "maybe_charged" : chooseState(outcome, outcome.limits[i]!);
+    return uncertain || failed ? "maybe_charged" : stateToCancel(outcome, outcome.limits[i]!);
   });
   if (!states.some(Boolean)) return;
   const lifetime = receiptLifetime(call, uncertain);
@@ -61,7 +61,7 @@ export function withdrawOnAbort(decision: Promise<Result>, call: Call, signal: A
   });
 }
 
-function chooseState(result: Result, row: LimitResult): State | undefined {
+function stateToCancel(result: Result, row: LimitResult): State | undefined {
   if (!row.allowed || isFailureModeReason(row.reason)) return undefined;
   // One shard may have charged its limit before another shard denied the request. A possible lease is ended with RELEASE, because
   // there is nearly always none, and SETTLE would count that as a lost receipt.

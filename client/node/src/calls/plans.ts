@@ -31,7 +31,7 @@ export function makeGrant(policy: string, key: string, units: number, options: G
   if (!Number.isSafeInteger(units) || units === 0) {
     throw new InvalidRequest(`the units must be an integer from 1 to 2^53 - 1 or its negative, not ${typeof units === "number" ? units : `of type ${typeof units}`}`);
   }
-  const args = [...checkTarget(policy, key), String(units), "ID", checkName("grant's id", id)];
+  const args = [...policyAndKeyArgs(policy, key), String(units), "ID", checkName("grant's id", id)];
   if (keep) args.push("KEEP");
   return new Call("grant", args, Infinity);
 }
@@ -51,11 +51,11 @@ export function makeBlock(policy: string, key: string, options: OverrideOptions)
 }
 
 export function makeOverrideDel(policy: string, key: string, ...args: string[]): Call {
-  return new Call("override", ["DEL", ...checkTarget(policy, key), ...args], Infinity);
+  return new Call("override", ["DEL", ...policyAndKeyArgs(policy, key), ...args], Infinity);
 }
 
 export function makeOverrideGet(policy: string, key: string): Call {
-  return new Call("override", ["GET", ...checkTarget(policy, key)], Infinity);
+  return new Call("override", ["GET", ...policyAndKeyArgs(policy, key)], Infinity);
 }
 
 /** Sends a grant or an override. An error says whether the change may have been applied, or needs a newer server. */
@@ -74,7 +74,7 @@ export async function sendChange(transport: Transport, call: Call): Promise<unkn
 function makeOverrideSet(policy: string, key: string, rule: string, options: OverrideOptions): Call {
   checkOptions(options, ["durationMs", "note"]);
   const { durationMs, note = "" } = options;
-  const args = ["SET", ...checkTarget(policy, key), ...rule.split(" "), "KEEPBLOCK"];
+  const args = ["SET", ...policyAndKeyArgs(policy, key), ...rule.split(" "), "KEEPBLOCK"];
   if (durationMs !== undefined) {
     checkMs("durationMs", durationMs, 1, Number.MAX_SAFE_INTEGER);
     args.push("FOR", `${Math.ceil(durationMs)}ms`);
@@ -85,6 +85,6 @@ function makeOverrideSet(policy: string, key: string, rule: string, options: Ove
   return new Call("override", args, RAISE.test(rule) ? 0 : Infinity);
 }
 
-function checkTarget(policy: string, key: string): [string, string] {
+function policyAndKeyArgs(policy: string, key: string): [string, string] {
   return [stripTier(checkName("policy", policy)), checkName("key", key)];
 }

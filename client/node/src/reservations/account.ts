@@ -106,7 +106,7 @@ export class ReservationAccount {
     droppedReservations?.register(reservation, this, this);
   }
 
-  checkUnmetered(): void {
+  throwIfMeteredOrEnded(): void {
     if (this.#source) throw new InvalidRequest("the reservation has a stream already: open one for each stream");
     if (this.#state === "ended") throw new InvalidRequest("the reservation has ended: call meter before settle or cancel");
   }

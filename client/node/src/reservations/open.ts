@@ -59,7 +59,7 @@ export class ReservationHandle implements OpenReservation {
   meter<T>(source: Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): Meter<T>;
   meter<T>(source: ReadableStream<T>, cost: (chunk: T) => number, options?: MeterOptions): BodyMeter<T>;
   meter<T>(iterable: AsyncInput<T> | Iterable<T>, cost: (chunk: T) => number, options: MeterOptions = {}): AsyncMeter<T> | Meter<T> {
-    this.#account.checkUnmetered();
+    this.#account.throwIfMeteredOrEnded();
     try {
       return this.#beginStream(iterable, cost, options);
     } catch (error) {

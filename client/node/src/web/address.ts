@@ -5,7 +5,7 @@ import { isIPv4, isIPv6 } from "node:net";
  * or to the IPv4 host that it embeds. Anything that is not an address maps to 0.0.0.0.
  */
 export function addressKey(address: string | undefined): string {
-  return deriveKey(parseAddress(address));
+  return keyForParsedAddress(parseAddress(address));
 }
 
 /** Returns the canonical form of an address, without port and zone. An IPv4-mapped IPv6 address becomes IPv4. */
@@ -22,7 +22,7 @@ export function parseAddress(text: string | undefined): string | undefined {
 }
 
 /** Like `addressKey`, for an address that `parseAddress` has already canonicalized. */
-export function deriveKey(address: string | undefined): string {
+export function keyForParsedAddress(address: string | undefined): string {
   if (!address?.includes(":")) return address ?? "0.0.0.0";
   const [head = [], tail = []] = address.split("::").map((half) => (half ? half.split(":") : []));
   const groups = [...head, ...Array<string>(8 - head.length - tail.length).fill("0"), ...tail];

@@ -7,7 +7,7 @@ const EXPOSE = "access-control-expose-headers";
 const LISTS = ["ratelimit", "ratelimit-policy"];
 
 /** Adds the headers of a verdict. RateLimit fields are lists, to which each layer adds its policies. */
-export function addFields(target: Target, { allowed, headers, outdated }: Pick<Result, "allowed" | "headers"> & { outdated?: readonly HeaderItem[] }): void {
+export function addRateLimitHeaders(target: Target, { allowed, headers, outdated }: Pick<Result, "allowed" | "headers"> & { outdated?: readonly HeaderItem[] }): void {
   const { incoming, response } = target;
   const reply = target.reply ?? findLatestLayer(target)?.reply;
   const source = reply ?? response;

@@ -1,10 +1,10 @@
 import { checkMs, checkOptions, LeaseLost, StintError } from "../errors.js";
-import { checkLimits, Limiter } from "../limiter.js";
+import { validateLimits, Limiter } from "../limiter.js";
 import { Log } from "../log.js";
 import { stripTier } from "../names.js";
 import type { Limit, Limits, Result } from "../result.js";
 import { MAX_TIMER_MS, sleep } from "../timers.js";
-import { deriveKey, isNetwork, parseAddress } from "./address.js";
+import { keyForParsedAddress, isNetwork, parseAddress } from "./address.js";
 import { type Admission, type Admitter, admitterFor } from "./admission.js";
 import { hasKeyHeader, isHeaderAddress, shortenKey } from "./keys.js";
 import { findLatestLayer, type HeaderItem, recordLayer, subtractCharges } from "./layers.js";
@@ -154,7 +154,7 @@ export class MiddlewareLayer<Request extends object> {
     let preflight = preflights.find(incoming);
     if (!preflight) {
       const hints = this.#framework.hints(request);
-      preflight = await preflights.begin(exchange, deriveKey(parseAddress(exchange.ip)), (fault) => warnings.warnOfPreflights(fault, hints));
+      preflight = await preflights.begin(exchange, keyForParsedAddress(parseAddress(exchange.ip)), (fault) => warnings.warnOfPreflights(fault, hints));
     }
     if (!preflight) return UNAVAILABLE; // the caller has gone
     preflight.evidence.push(this.#framework.observePreflight(exchange));
@@ -223,7 +223,7 @@ export class MiddlewareLayer<Request extends object> {
       // Avoid the cost of an await if the key is already there.
       const own = toValidKey(name, typeof found === "string" || found === undefined ? found : await found);
       if (own && !warnings.hasLogged("address key") && isNetwork(own) && !isHeaderAddress(request, own)) warnings.warnOfAddressKey();
-      const key = own || deriveKey(address);
+      const key = own || keyForParsedAddress(address);
       // A cost function that returns nothing has a bug, so NaN makes the check fail instead of using the default.
       const cost = typeof limit.cost === "function" ? ((await limit.cost(request)) ?? NaN) : limit.cost;
       // Merge limits that share a counter, as when two keys both fall back to the address. The counter is charged once, at the
@@ -234,7 +234,7 @@ export class MiddlewareLayer<Request extends object> {
     }
     let limits: Limits;
     try {
-      limits = checkLimits(given);
+      limits = validateLimits(given);
     } catch (error) {
       if (error instanceof StintError) return { outcome: error };
       throw error;

@@ -34,7 +34,7 @@ async def grant(driver: Driver, policy: str, key: Key, units: int, id: str | byt
         raise InvalidRequest(f"the units are {units!r}: want an integer from 1 to {MAX_COST}, or its negative")
     if not isinstance(keep, bool):
         raise InvalidRequest(f"keep is {keep!r}: want True or False")
-    command: Command = (b"GRANT", *_encode_target(policy, key), number, b"ID", encode_text("id", id))
+    command: Command = (b"GRANT", *_policy_and_key(policy, key), number, b"ID", encode_text("id", id))
     if keep:
         command += (b"KEEP",)
     uncertain_hint = "the grant may have been applied: repeat it with the same id"
@@ -58,28 +58,28 @@ async def block(driver: Driver, policy: str, key: Key, duration: float | None, n
 
 
 async def end_override(driver: Driver, policy: str, key: Key) -> None:
-    await _send_change(driver, (b"OVERRIDE", b"DEL", *_encode_target(policy, key), b"KEEPDAY", b"KEEPBLOCK"))
+    await _send_change(driver, (b"OVERRIDE", b"DEL", *_policy_and_key(policy, key), b"KEEPDAY", b"KEEPBLOCK"))
 
 
 async def unblock(driver: Driver, policy: str, key: Key) -> None:
-    await _send_change(driver, (b"OVERRIDE", b"DEL", *_encode_target(policy, key), b"BLOCK"))
+    await _send_change(driver, (b"OVERRIDE", b"DEL", *_policy_and_key(policy, key), b"BLOCK"))
 
 
 async def overrides(driver: Driver, policy: str, key: Key) -> list[Override]:
-    target = _encode_target(policy, key)
+    target = _policy_and_key(policy, key)
     return decode_overrides(
         await send_and_wait(driver, Call((b"OVERRIDE", b"GET", *target), sum(map(len, target)), math.inf))
     )
 
 
-def _encode_target(policy: str, key: Key) -> tuple[bytes, bytes]:
+def _policy_and_key(policy: str, key: Key) -> tuple[bytes, bytes]:
     return strip_tier(encode_text("policy", policy)), encode_text("key", key)
 
 
 async def _set_override(
     driver: Driver, policy: str, key: Key, rule: bytes, duration: float | None, note: str | None
 ) -> None:
-    command: Command = (b"OVERRIDE", b"SET", *_encode_target(policy, key), *rule.split(), b"KEEPBLOCK")
+    command: Command = (b"OVERRIDE", b"SET", *_policy_and_key(policy, key), *rule.split(), b"KEEPBLOCK")
     if duration is not None:
         if not isinstance(duration, int | float) or not 0 < duration < math.inf:
             raise InvalidRequest(f"the duration is {duration!r}: want seconds above 0, or None for no end")

@@ -17,7 +17,7 @@ from .._calls.arguments import validate_units
 from .._errors import InvalidRequest, StintError
 from .account import ReservationAccount
 from .reader import ReaderWatcher
-from .source import PendingSource, aclose_sources, close_sources, find_closable, list_sources
+from .source import PendingSource, aclose_sources, close_sources, find_closable, sources_to_close
 
 T = TypeVar("T")
 
@@ -76,7 +76,7 @@ class Meter(_Stream[T], Iterator[T]):
         self, account: ReservationAccount, source: object, iterator: Iterator[T], cost: Callable[[T], int]
     ) -> None:
         self._iterator = iterator
-        super().__init__(account, list_sources(source, iterator), cost)
+        super().__init__(account, sources_to_close(source, iterator), cost)
 
     def __enter__(self) -> "Meter[T]":
         return self
@@ -144,7 +144,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
         cost: Callable[[T], int],
     ) -> None:
         self._iterator = iterator
-        super().__init__(account, list_sources(source, iterator), cost)
+        super().__init__(account, sources_to_close(source, iterator), cost)
 
     async def __aenter__(self) -> "AsyncMeter[T]":
         return self
@@ -200,7 +200,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
         if not isinstance(source, AsyncIterable):  # a sync iterable would block the event loop
             raise InvalidRequest(f"the awaited stream is of type {type(source).__name__}: want an async iterable")
         iterator: AsyncIterator[T] = aiter(source)
-        self._sources[:] = list_sources(source, iterator)
+        self._sources[:] = sources_to_close(source, iterator)
         return iterator
 
     def _close_nowait(self) -> None:

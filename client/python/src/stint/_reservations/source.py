@@ -43,7 +43,7 @@ class PendingSource:
                 await aclose_sources([future.result()])
 
 
-def list_sources(source: object, iterator: object) -> list[object]:
+def sources_to_close(source: object, iterator: object) -> list[object]:
     """Returns the objects to close.
 
     In a provider's SDK, the stream often owns the connection, while its iterator is a separate generator.

@@ -107,5 +107,5 @@ def make_key(policy: object, key: object, request: Request, warnings: Warnings) 
     if len(counter_name(str(policy).encode(errors="replace"), data)) > MAX_TEXT:
         return b"sha256:" + hashlib.sha256(data).hexdigest().encode()
     if not isinstance(key, HeaderKey):
-        warnings.inspect_key(data)
+        warnings.warn_if_key_is_address(data)
     return data or request.address.encode()

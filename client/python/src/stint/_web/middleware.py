@@ -101,7 +101,7 @@ class MiddlewareLayer:
         cost = await _call_option(self._cost, request) if callable(self._cost) else self._cost
         return [(encode_text("policy", policy), make_key(policy, key, request, warnings), validate_units("cost", cost))]
 
-    def choose_options(self, entries: list[Entry], address: bytes) -> Command:
+    def check_command_options(self, entries: list[Entry], address: bytes) -> Command:
         for _, key, _ in entries:
             if address and key != address:
                 return b"UNLESSBLOCKED", address, *self._modes_option
@@ -220,7 +220,7 @@ class RequestCheck:
     async def _check_limits(self, refundable: bool) -> Result:
         layer, request, shared = self.layer, self.request, self.layer.shared
         self._checked = True
-        shared.warnings.inspect_address(request)
+        shared.warnings.warn_if_address_is_suspect(request)
         entries: list[Entry] = []
         outcome: Result | StintError
         try:
@@ -231,7 +231,7 @@ class RequestCheck:
             due = self._record.subtract_charges(shared, entries)
             if not due:
                 return UNLIMITED
-            options = layer.choose_options(due, request._client.text)
+            options = layer.check_command_options(due, request._client.text)
             call, outcome, self.hold = await admit(
                 self._driver, due, options, lambda error: layer.fails_open(error, entries), refundable
             )

@@ -17,7 +17,7 @@ class Warnings:
     def __init__(self) -> None:
         self._logged: dict[str, object] = {}
 
-    def inspect_address(self, request: Request) -> None:
+    def warn_if_address_is_suspect(self, request: Request) -> None:
         client = request._client
         if not client.text:
             if not request._is_from_test_client():
@@ -40,7 +40,7 @@ class Warnings:
                     f"blocks. {request._hints.spoofable}",
                 )
 
-    def inspect_key(self, key: bytes) -> None:
+    def warn_if_key_is_address(self, key: bytes) -> None:
         if "key" not in self._logged and is_network(key):
             self._warn_once(
                 "key",
