@@ -19,7 +19,7 @@ export class Unavailable extends StintError {
  */
 export class Overloaded extends Unavailable {}
 
-/** An unexpected exception in this package or in ioredis. Middleware does not fail open on this error. */
+/** An unexpected exception in this package or in ioredis. This is not an outage, so middleware does not fail open. */
 export class InternalError extends StintError {
   override name = "InternalError";
 }

@@ -12,7 +12,7 @@ const HOOKS = ["onRequest", "preValidation", "preHandler"] as const;
 
 export type RateLimitOptions = MiddlewareOptions<FastifyRequest> & {
   /**
-   * When to check. By default `onRequest`, before the body is read. Choose a later hook if the key depends on an earlier hook.
+   * When to check. By default `onRequest`, before the body is read. Choose a later hook if another hook sets the key.
    */
   hook?: (typeof HOOKS)[number];
 };
@@ -68,8 +68,7 @@ function makeHook(decide: (exchange: Exchange<FastifyRequest>) => Promise<Verdic
         if (reply.sent) return;
         addRateLimitHeaders(exchange, verdict);
         if (verdict.allowed) done();
-        else reply.code(verdict.status).send(Buffer.from(verdict.body));
-          // A Buffer, because Fastify would add a charset for a string.
+        else reply.code(verdict.status).send(Buffer.from(verdict.body)); // for a string, Fastify would add a charset
       })
       .catch((error: unknown) => done(error instanceof Error ? error : new Error(String(error))));
   };

@@ -47,7 +47,8 @@ export interface ReceiptLifetime {
  */
 export function receiptLifetime(call: Call, uncertain: boolean): ReceiptLifetime {
   const first = call.firstUncertain ?? call;
-  // A resend has a longer TTL, and a frozen node applies an attempt whenever it wakes.
+  // An uncertain request's receipt can last longer: a resend has a longer TTL, and a frozen node applies an attempt only when it
+  // resumes.
   const longestMs = uncertain ? Math.max(call.repeatMs, RESENT_TTL_MS) : call.repeatMs;
   return {
     earliestEnd: first.sentMonotonic + call.repeatMs,
@@ -167,7 +168,8 @@ export class Settlement {
       return "retry";
     }
     if (isSettle) return this.#applySettleReply(reply);
-    // An error also means that there is no lease: the key has another algorithm, or this user does not take leases.
+    // An error from RELEASE is also taken to mean that there is no lease: the key has another algorithm, or the ACL user is not
+    // set up for leases.
     if (call.name === "release") return this.#moveTo("absent");
     if (this.state === "unknown_algorithm") {
       const hasNoLeases = Array.isArray(reply) && reply[6] === undefined;

@@ -117,7 +117,8 @@ export class LoadControl {
     if (call.lane !== "request" || call.sentAt !== 0) return false;
     const ageMs = now - call.startedAt;
     if (ageMs < this.#timeoutMs / 2) return false;
-    // A failover may have used up the call's time. The margin allows for round trips that still grow.
+    // Also shed a call with too little of its timeout left for a reply, as after a failover. The factor of 4 allows for round
+    // trips that are still growing.
     const tooLate = this.#timeoutMs - ageMs < 4 * this.#roundTripMs;
     return tooLate || this.#decidingMs - call.decidingMsAtStart >= this.#timeoutMs / 2;
   }

@@ -97,7 +97,7 @@ export class Transport {
   #lacksQuorum = false;
   /** The last failure. The next decision clears it. */
   #outage?: StintError;
-  /** When a shard was first found to be down (watchdog's clock), and when it last was (wall clock). */
+  /** When calls first found a shard down (`since`, watchdog's clock), and most recently (`seenAt`, wall clock). */
   #lostShard?: { since: number; seenAt: number };
   #closing?: (() => void)[];
 

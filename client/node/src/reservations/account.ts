@@ -47,7 +47,10 @@ export class OpenAccounts {
     for (const account of this.#open) account.settleEarly(reason);
   }
 
-  /** Settles the open accounts. Called when the event loop is empty, so that no application code is left to end them. */
+  /**
+   * Settles streams at their cost so far, and ends the other accounts without settling. Called as the process exits, when no
+   * application code is left to end them.
+   */
   flush(): void {
     this.settleStreams("the process is ending");
     for (const account of this.#open) account.endWithoutSettling();
@@ -157,7 +160,7 @@ export class ReservationAccount {
     } else if (explicitCosts.some((explicit, i) => explicit !== undefined && explicit !== this.#billed![i])) {
       const billed = this.#billed!;
       if (!this.#source) throw new InvalidRequest(`the reservation has ended at a cost of ${billed.join(", ")}, not ${JSON.stringify(costs)}: settle once`);
-      // Only warn, because raising would break a completed response.
+      // Only warn, because throwing would break a completed response.
       const late = billed.map((cost, i) => explicitCosts[i] ?? cost);
       this.#warn("late", `got a cost of ${late.join(", ")} after its stream had ended at ${billed.join(", ")}: call settle inside the source, before it ends`);
       void this.#sendCosts(late);

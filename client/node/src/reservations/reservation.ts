@@ -176,7 +176,7 @@ export class TrackedCheck {
 
   #stateFromRow(row: LimitResult): State {
     // A failure mode's reply is uncertain, because the server may have lost the outcome of its own attempt. A lease, however,
-    // needs ending only if one of the client's attempts got no reply.
+    // needs ending only if one of the client's own attempts may have been applied.
     if (isFailureModeReason(row.reason) && row.lease === undefined) return "uncertain";
     if (isFailureModeReason(row.reason)) return this.#call.uncertain ? "maybe_charged" : "absent";
     return row.lease === null ? "absent" : "charged"; // no lease is taken for an exempt key, in shadow mode, or at cost 0

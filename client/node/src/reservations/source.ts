@@ -121,7 +121,10 @@ function openPromise<T>(promise: PromiseLike<AsyncIterable<T> | Iterable<T>>, on
   };
 }
 
-/** Returns an iterator whose `return` closes the stream even before or during a read, which a stream's own iterator does not. */
+/**
+ * Returns an iterator for a source. Web, Node and SDK streams are wrapped, because their own iterators would not close them
+ * before the first read or during a read.
+ */
 function openIterator<T>(iterable: AsyncIterable<T>): AsyncIterator<T> {
   const { getReader, pipe, destroy } = iterable as Partial<Record<"getReader" | "pipe" | "destroy", unknown>>;
   if (typeof getReader === "function") return openWebStream(iterable as ReadableStream<T>);

@@ -2,7 +2,8 @@ import { isIPv4, isIPv6 } from "node:net";
 
 /**
  * Returns the key for a client's address, in the same form as the server and the Go middleware. An IPv6 address maps to its /64,
- * or to the IPv4 host that it embeds. Anything that is not an address maps to 0.0.0.0.
+ * except that an IPv4-mapped address, or one that embeds a public IPv4 host, maps to the IPv4 address. Other NAT64 and Teredo
+ * addresses are kept whole. Anything that is not an address maps to 0.0.0.0.
  */
 export function addressKey(address: string | undefined): string {
   return keyForParsedAddress(parseAddress(address));

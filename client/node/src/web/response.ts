@@ -19,8 +19,8 @@ export function isClosed({ socket }: IncomingMessage, response: ServerResponse):
 }
 
 /**
- * Reports whether a disconnect has cleared the socket's remote address. A reset TCP socket still has a local address, unlike a
- * Unix socket.
+ * Reports whether a disconnect has cleared the socket's remote address. A Unix socket has no remote address either, but unlike a
+ * reset TCP socket, it also has no local address.
  */
 export function hasLostPeer({ socket }: IncomingMessage): boolean {
   return socket.remoteAddress === undefined && (socket.destroyed || socket.localAddress !== undefined);

@@ -11,7 +11,7 @@ export interface SetupHints {
   proxy: string;
   /** How to put a CORS layer before the limiter. */
   cors: string;
-  /** The kind of handler that is mistaken for the CORS layer when that layer passes a preflight on. */
+  /** Names, for a warning, the handlers whose responses the limiter cannot distinguish from the CORS layer's. */
   hiddenHandler: string;
 }
 

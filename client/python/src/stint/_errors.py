@@ -38,7 +38,7 @@ class LeaseLost(StintError):
 
 
 class InternalError(StintError):
-    """An unexpected exception in this package or in redis-py. Middleware does not fail open on this error."""
+    """An unexpected exception in this package or in redis-py. This is not an outage, so middleware fails closed."""
 
 
 class Denied(StintError):

@@ -173,7 +173,10 @@ def _read_routing(request: Any, response: Any) -> Routing:
 
 
 def _finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
-    """Adds the headers and arranges for the leases to end. Blocks only for a pending preflight or a `hold`."""
+    """Adds the headers and arranges for the leases to end.
+
+    Blocks only if `check.preflight_pending` or `check.hold` is set.
+    """
     if check.preflight_pending:
         preflight = PreflightResponse(response.status_code, response.items(), _read_routing(request, response))
         if not response.streaming:

@@ -81,7 +81,7 @@ class RateLimit:
     def _check_request(self) -> Any:
         request = _get_request()
         checks = vars(request).setdefault(_CHECKS_ATTRIBUTE, _RequestChecks())
-        # This extension is registered on both the application and a blueprint.
+        # Check only once if this extension is registered on both the application and a blueprint.
         if checks and any(check.layer is self._layer for check in checks):
             return None
         check = run_sync(self._layer.new_check(self._limiter._driver(), Request(request.environ)))
@@ -98,8 +98,8 @@ class RateLimit:
             if check.result.allowed:
                 wait_for_delay(check)
                 return None
-        # The preflight was checked first, because its address is marked (see PreflightTurns). Flask's default
-        # response is safe to send although the remaining hooks are skipped.
+        # This preflight got no turn to run unchecked (see PreflightTurns), and its check denied it or raised. It would
+        # not reach a view, so Flask's default response is safe to send although the remaining hooks are skipped.
         if is_automatic:
             return flask.current_app.make_default_options_response()
         status = format_status(check.result.status)

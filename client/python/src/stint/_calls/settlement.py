@@ -52,7 +52,8 @@ class ReceiptLifetime:
         """
         last = now if call.sent_at is None else call.sent_at
         first = call.resend_until - call.window if call.uncertain else last
-        # A resend has a longer TTL, and a frozen node applies an attempt whenever it wakes.
+        # An uncertain request's receipt can last longer: a resend has a longer TTL, and a frozen node applies an
+        # attempt only when it resumes.
         longest = max(call.ttl, RESENT_TTL) if uncertain else call.ttl
         return cls(first + call.window, first + call.ttl, last + longest, time.time() - (now - first))
 
@@ -131,8 +132,8 @@ class Settlement:
         if isinstance(reply, Unavailable | InternalError):
             self.error = reply
             return "retry"
-        # An error also means that there is no lease: the key has another algorithm, or this user does not take
-        # leases.
+        # An error from RELEASE is also taken to mean that there is no lease: the key has another algorithm, or the
+        # ACL user is not set up for leases.
         if command[0] == b"RELEASE":
             return self._move_to(State.ABSENT)
         if command[-1] == b"PEEK":

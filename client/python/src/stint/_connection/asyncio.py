@@ -213,7 +213,7 @@ async def _write_commands(connection: Any, commands: list[Command]) -> None:
 
 async def _read_reply(connection: Any) -> Any:
     try:
-        # redis-py's disconnect would shut TLS down gracefully.
+        # On an error, _serve_link aborts the transport. redis-py's disconnect would shut TLS down gracefully instead.
         return await connection.read_response(disconnect_on_error=False)
     except ResponseError as error:
         return error

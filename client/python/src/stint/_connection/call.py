@@ -10,7 +10,7 @@ RESENT_TTL = 600  # receipt TTL in seconds for a check that is resent
 
 
 class Waiter(Protocol):
-    """The subset of Future that the session uses. A waiter that is done before its reply has been cancelled."""
+    """The subset of Future that the session uses. If it is already done, as after a cancel, it gets no reply."""
 
     def done(self) -> bool: ...
     def set_result(self, result: Any, /) -> None: ...

@@ -88,7 +88,8 @@ class LoadControl:
         then cancelled.
         """
         waited = now - max(began, self._deciding_since)
-        # A failover may have used up the call's time. The margin allows for a larger batch, and for cancellations.
+        # Also shed a call with too little of its timeout left for a reply, as after a failover. Four round trips allow
+        # for a larger batch, and for cancellations.
         too_late = began + self._timeout - now < min(4 * self._round_trip, self._timeout / 2)
         return self.is_deciding() and (waited >= self._timeout / 2 or too_late)
 

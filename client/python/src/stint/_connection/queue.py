@@ -33,7 +33,7 @@ class CallQueue:
         return chain(self.timed, self._untimed_urgent, self._untimed)
 
     def add_call(self, call: Call) -> bool:
-        """Returns whether the queue was empty."""
+        """Queues a call, and returns whether the queue was empty before."""
         was_empty = not (self._untimed or self.timed or self._untimed_urgent)
         if not call.has_timeout:
             (self._untimed_urgent if call.urgent else self._untimed).append(call)

@@ -60,7 +60,7 @@ _MESSAGES = {
 
 
 def decode_error(text: str) -> StintError:
-    """Returns the exception for an error reply. Unavailable is retryable, but its subclasses are not."""
+    """Returns the exception for an error reply. A session retries after Unavailable, but not after a subclass."""
     kind, error_class = _classify_reply(text)
     error = error_class(_choose_message(text) if kind in ("too_old", "unknown_policy") else text)
     vars(error)["_kind"] = kind

@@ -1,7 +1,7 @@
 """The rules for retries, failovers and outages, as a state machine without I/O, threads or timers.
 
-A session has one active connection. It carries one batch at a time, and calls that arrive meanwhile form the next. The
-server reads a connection in the same way.
+A session has one active connection, with one batch in flight. Calls that arrive meanwhile form the next batch. The
+server batches its reads from a connection in the same way.
 
 Timeouts are counted in ticks of the driver's timer. A paused process does not tick, so a blocked event loop is not
 mistaken for an outage. Receipt lifetimes are measured by the clock, because receipts expire on the server regardless.

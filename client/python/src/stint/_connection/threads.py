@@ -80,9 +80,9 @@ class ThreadRuntime(Runtime):
         return waiter.result
 
     def _withdraw_check(self, call: Call) -> None:
-        """Drops an interrupted check that has not been sent yet.
+        """Drops an interrupted check that has no timeout and has not been sent yet.
 
-        A check without a timeout could otherwise stay queued until the receipt that cancels it has expired.
+        The check could otherwise stay queued until the receipt that cancels it has expired.
         """
         if call.has_timeout or call.urgent or self.is_forked_copy():
             return

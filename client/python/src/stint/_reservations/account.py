@@ -233,7 +233,7 @@ class ReservationAccount:
             unused = not self.metered and all(explicit is None for explicit in self._explicit_costs)
             for settlement in self.tracked.end(self._final or self._current_costs()):
                 # Without a stream or an explicit cost, the receipt stays open. However, a request that a failure mode
-                # allowed still has to be charged.
+                # allowed is charged now, unless the application has its ID and so may settle it elsewhere.
                 uncharged = settlement.state is State.UNCERTAIN and not self.id_known
                 if unused and not uncharged and not settlement.lease:
                     continue

@@ -95,8 +95,8 @@ class OpenReservation:
         """Ends the reservation at these costs: one positional cost per limit, or keyword costs by policy name.
 
         During a stream, the costs are only recorded, and replace the metered cost when the stream ends. After the
-        stream has ended, they are reported to on_unsettled. Awaiting the result is optional, and only waits for the
-        first attempt to settle.
+        stream has ended, costs that differ are reported to on_unsettled. Awaiting the result is optional, and only
+        waits for the first attempt to settle.
         """
         return self._account.wait_if_sync(self._account.settle(costs, by_policy))
 

@@ -97,7 +97,7 @@ class TrackedCheck:
         if len(row) <= LEASE:
             # A failure mode's reply is uncertain, because the server may have lost the outcome of its own attempt.
             return State.UNCERTAIN if by_failure_mode else State.CHARGED
-        if by_failure_mode:  # a lease can exist only if one of the client's attempts got no reply
+        if by_failure_mode:  # a lease needs ending only if one of the client's own attempts may have been applied
             return State.MAYBE_CHARGED if self.call.uncertain else State.ABSENT
         # No lease is taken for an exempt key, in shadow mode, or at cost 0.
         return State.CHARGED if row[LEASE] else State.ABSENT
@@ -267,7 +267,8 @@ class Lease:
         if self._ended or tracked.driver.is_forked_copy():
             return
         self._ended = True
-        # Failed work is refunded, but cancelled or interrupted work is charged its estimates.
+        # Unless costs were recorded, failed work is refunded (see costs_on_failure), while cancelled or interrupted
+        # work is charged its estimates.
         estimates = [cost for _, _, cost in tracked.entries]
         costs = self._costs or (self._on_failure if isinstance(error, Exception) else estimates)
         failures = await tracked.settle(costs)

@@ -73,7 +73,7 @@ def header(name: str) -> Callable[[Request], str | None]:
 
 
 def _canonicalize_address(value: str) -> str | None:
-    """Returns the key for an address in a header, or None. Stricter than parse_address, which reads server output."""
+    """Returns the key for an address in a header, or None. Stricter than parse_address, which reads peer addresses."""
     host = value.strip("[]")
     if with_port := _WITH_PORT.fullmatch(value):
         host = (with_port[1] or with_port[2] or "") if int(with_port[3]) <= 65535 else ""

@@ -157,7 +157,7 @@ class RequestCheck:
     async def finish_preflight(self, preflight: PreflightResponse | None, adds_to_denials: bool = False) -> None:
         """Charges or refunds a pending preflight according to its response, which is None if there was none.
 
-        An inner layer's verdict takes precedence, because that layer has seen more. `adds_to_denials` means that the
+        An inner layer's verdict takes precedence, as it is closer to the handler. `adds_to_denials` means that the
         code that set the response's CORS headers would also add them to a denial.
         """
         self.preflight_pending = False

@@ -78,7 +78,10 @@ class PreflightTurns:
         waiter.wake()
 
     def mark_address(self, address: str) -> bool:
-        """Has the address's future preflights checked first. Returns True if that now applies to all addresses."""
+        """Marks an address, so that its later preflights are checked before they run.
+
+        Returns True if this call reaches MAX_MARKS, which makes every address count as marked.
+        """
         with self._lock:
             if self._is_marked(address):
                 return False
