@@ -128,7 +128,7 @@ export class Limiter {
    * charges nothing. Throws UnknownPolicy or AuthError for a wrong setup, and otherwise Unavailable in an outage.
    */
   async require(...policies: string[]): Promise<void> {
-    if (policies.length === 0) throw new InvalidRequest("require wants the name of at least one policy");
+    if (policies.length === 0) throw new InvalidRequest("require needs at least one policy");
     for (const policy of policies) checkName("policy", policy);
     const outcomes = await Promise.allSettled(policies.map((policy) => this.#policies.requirePolicy(this.#transport, this.#makeCheck, policy)));
     const errors = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as Error] : []));
@@ -238,8 +238,8 @@ export class Limiter {
     call.lane = "urgent";
     const reply = await this.#transport.send(call).catch((error: unknown) => {
       if (errorKind(error) !== "cost_final") throw error;
-      const what = `the ID ${JSON.stringify(id)} under ${JSON.stringify(policy)} is already settled at another cost than ${cost}`;
-      throw new InvalidRequest(`${what}, and that is final: correct the invoice if it is wrong`);
+      const what = `the ID ${JSON.stringify(id)} under ${JSON.stringify(policy)} is already settled at another cost`;
+      throw new InvalidRequest(`${what}, which cannot be changed to ${cost}: correct the invoice if it is wrong`);
     });
     if (Number(reply) === 1) return true;
     const what = `key ${JSON.stringify(name)}, ID ${JSON.stringify(id)}, cost ${cost}`;

@@ -60,10 +60,10 @@ export function newLimiter(t, urls, options) {
   return limiter;
 }
 
-/** Collects what is logged. The lines which say that settlements wait go to `warnings`. */
+/** Collects what is logged. The lines which say that final costs are queued go to `warnings`. */
 export function captureLog(t, warnings = []) {
   const lines = [];
-  t.mock.method(console, "error", (line) => String(line).startsWith("stint:") && (line.startsWith("stint: settlements wait") ? warnings : lines).push(line));
+  t.mock.method(console, "error", (line) => String(line).startsWith("stint:") && (line.startsWith("stint: final costs are queued") ? warnings : lines).push(line));
   return lines;
 }
 

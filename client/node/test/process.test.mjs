@@ -29,7 +29,7 @@ test("a script ends without close, but only after its calls", async (t) => {
 test("a script whose event loop runs dry flushes its settlements", async (t) => {
   const replies = [decision(), new Error("OOM full"), new Error("OOM full"), 1];
   const node = await startNode(t, () => replies.shift());
-  assert.match((await execute("dry", node.url, "60000")).stderr, /^stint: settlements wait in memory.*"OOM full"\n$/);
+  assert.match((await execute("dry", node.url, "60000")).stderr, /^stint: final costs are queued.*"OOM full"\n$/);
   assert.deepEqual(node.commands.map((command) => `${command[0]} ${command[3]}`), ["check 10", "settle 3", "settle 3", "settle 3"]);
 });
 
@@ -38,7 +38,7 @@ for (const [name, mode, flushTimeoutMs] of [["a flush that is out of time", "dry
     const node = await startNode(t, ([command]) => (command === "check" ? decision() : undefined));
     const { stdout, stderr } = await execute(mode, node.url, flushTimeoutMs);
     assert.equal(stdout, "closed 3\n");
-    assert.match(stderr, /^stint: settlements wait.*\nstint: perhaps not settled \(closed\): key "api:bill", ID \S+, cost 3.*\n$/);
+    assert.match(stderr, /^stint: final costs are queued.*\nstint: perhaps not settled \(closed\): key "api:bill", ID \S+, cost 3.*\n$/);
   });
 }
 

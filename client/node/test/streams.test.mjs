@@ -100,7 +100,7 @@ test("the provider's figure replaces the sum of its limit, also from the source'
   assert.deepEqual(log, []);
   await Promise.all([r.settle({ tokens: 71 }), r.settle({ tokens: 71 })]);
   assert.deepEqual([await usedOfAll(), records], [[3, 0, 70], ["tokens:acme 71 70 expired"]]);
-  assert.match(log[0], /a cost of 3, 71 after its stream had ended at 3, 70: call settle inside the source/);
+  assert.match(log[0], /a cost of 3, 71 after its stream had been settled at 3, 70: call settle inside the source/);
 });
 
 test("a figure that comes after a hang-up was billed is reported", async (t) => {
@@ -158,7 +158,7 @@ test("settle and cancel take effect without being awaited", async (t) => {
   r.cancel();
   await until(async () => String(await usedOfAll()) === "2,0,70");
   assert.throws(() => r.meter([], length), /has ended/);
-  assert.throws(() => r.settle({ tokens: 71 }), /has ended at a cost of 1, 1, 0/);
+  assert.throws(() => r.settle({ tokens: 71 }), /has ended with the costs 1, 1, 0/);
   assert.deepEqual(log, []);
 });
 
@@ -451,7 +451,7 @@ test("settle by ID is safe to repeat, and tells of an unknown ID and of an outag
   const { limiter, log } = start(t);
   await server.send("LIMIT tokens acme 500 ID a TTL 1m");
   assert.deepEqual([await limiter.settle("tokens", "acme", "a", 70), await limiter.settle("tokens", "acme", "a", 70), await used()], [true, true, 70]);
-  await assert.rejects(limiter.settle("tokens", "acme", "a", 71), { name: "InvalidRequest", message: /^the ID "a" under "tokens" is already settled at another cost than 71/ });
+  await assert.rejects(limiter.settle("tokens", "acme", "a", 71), { name: "InvalidRequest", message: /^the ID "a" under "tokens" is already settled at another cost, which cannot be changed to 71/ });
   assert.equal(await limiter.settle("tokens", "acme", "b", 70), false);
   assert.match(log.join("\n"), /^stint: not settled.*key "tokens:acme", ID "b", cost 70.*$/);
   const node = await startNode(t, () => DOWN);

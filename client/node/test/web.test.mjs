@@ -179,7 +179,7 @@ test("a check that is resent to a 0.4 node loses its options, for a minute or un
   await pass(0);
   assert.deepEqual(await send(), [`7000ms ${options}`]);
   assert.equal(log.length, 1);
-  assert.match(log[0], /too old to apply address blocks.*stint 0\.5/);
+  assert.match(log[0], /IP address blocks need stint 0\.5.*upgrade/);
 });
 
 test("a closed policy is remembered through replies that do not tell its mode, by all layers", async (t) => {

@@ -125,7 +125,7 @@ async def get(handler: Any, path: str, on_chunk: Any = lambda hang_up: None) -> 
         ("api", "STINT is of type str"),
         ({"policy": "api"}, "limiter in the setting STINT is missing"),
         ({"limiter": "redis://:secret@host", "policy": "api"}, "is of type str"),
-        ({"limiter": stint.Limiter("unused"), "POLICY": "api"}, "STINT has 'POLICY'"),
+        ({"limiter": stint.Limiter("unused"), "POLICY": "api"}, "STINT has the unknown key 'POLICY'"),
         ({"limiter": stint.Limiter("unused")}, "needs either policy"),
         ({"limiter": stint.Limiter("unused"), "policy": "api", "fail": "close"}, "fail is 'close'"),
     ],

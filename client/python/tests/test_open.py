@@ -411,7 +411,7 @@ def test_settle_by_id_at_another_cost_says_so(server: Server) -> None:
     server.send("LIMIT", "tokens", "a", 500, "ID", "x")
     with stint.Limiter(server.url) as limiter:
         assert limiter.settle("tokens", "a", "x", 70)
-        with pytest.raises(stint.InvalidRequest, match=r"^the ID 'x' under 'tokens' is already settled .* than 71"):
+        with pytest.raises(stint.InvalidRequest, match=r"^the ID 'x' under 'tokens' is already settled .* to 71"):
             limiter.settle("tokens", "a", "x", 71)
 
 

@@ -46,7 +46,7 @@ async def test_a_raise_whose_reply_is_lost_is_not_resent(
     server.send("POLICY", "SET", "plain", "calendar-window", 1000, "month")
     proxy.word, proxy.faults = b"OVERRIDE", ["close"]
     async with limiter_class(proxy.url) as limiter:
-        with pytest.raises(stint.Unavailable, match="the raise may have been applied"):
+        with pytest.raises(stint.Unavailable, match="the increase may have been applied"):
             await limiter.override("plain", "acme", limit)
         assert (await limiter.peek("plain", "acme")).limit == want
 

@@ -152,7 +152,7 @@ export class Backlog {
     this.#warned = true;
     this.#warnAt = now + LOG_INTERVAL_MS;
     const cause = JSON.stringify(settlement.error?.message ?? "no node has decided");
-    this.#log.write(`settlements wait in memory, and are lost if the process is killed before the server takes them: ${cause}`);
+    this.#log.write(`final costs are queued until the server is available, and will be lost if the process is killed: ${cause}`);
   }
 
   #enqueue(settlement: Settlement): void {
@@ -223,7 +223,7 @@ export class Backlog {
   }
 
   #reportUnsettled({ name: key, id, cost, charged, lifetime, error, lease, idUnknown, changesBill, maybeApplied }: Settlement, reason: UnsettledReason): void {
-    if (lease && !idUnknown) this.#log.error("release", `cannot release a lease, so it is left to expire: ${error?.message ?? reason}`);
+    if (lease && !idUnknown) this.#log.error("release", `a lease could not be released, and is left to expire: ${error?.message ?? reason}`);
     if (!changesBill) return;
     const reservedAt = new Date(lifetime.reservedAt);
     const what = `key ${JSON.stringify(key)}, ID ${id}, cost ${cost}, charged ${charged ?? "unknown"}, reserved at ${reservedAt.toISOString()}`;

@@ -31,7 +31,7 @@ export class PolicyCache {
     if (call.optionsLeftOut) throw new InvalidRequest(`require cannot learn failure modes, because ${TOO_OLD}`);
     const result = parseCheck(reply);
     this.learnFromReply(limits, result, reply);
-    if (isFailureModeReason(result.reason)) throw new Unavailable(`stint is unavailable: the server could not decide policy "${policy}", and replied with its failure mode`);
+    if (isFailureModeReason(result.reason)) throw new Unavailable(`stint is unavailable: the server could not check policy "${policy}" and applied its failure mode`);
   }
 
   learnFromReply(limits: Limits, result: Result, reply: unknown): void {

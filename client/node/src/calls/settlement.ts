@@ -162,7 +162,7 @@ export class Settlement {
   applyReply(call: Call, reply: unknown): Step {
     const isSettle = call.name === "settle";
     this.#lostReply ||= isSettle && call.uncertain;
-    if (Array.isArray(reply) && isFailureModeReason(reply[5] as string)) reply = new Unavailable("the server could not decide, and replied with its failure mode");
+    if (Array.isArray(reply) && isFailureModeReason(reply[5] as string)) reply = new Unavailable("the server could not decide and applied its failure mode");
     if (isTransient(reply)) {
       this.error = reply;
       return "retry";

@@ -159,10 +159,10 @@ export class ReservationAccount {
       return Promise.resolve();
     } else if (explicitCosts.some((explicit, i) => explicit !== undefined && explicit !== this.#billed![i])) {
       const billed = this.#billed!;
-      if (!this.#source) throw new InvalidRequest(`the reservation has ended at a cost of ${billed.join(", ")}, not ${JSON.stringify(costs)}: settle once`);
+      if (!this.#source) throw new InvalidRequest(`the reservation has ended with the costs ${billed.join(", ")}, which cannot be changed to ${JSON.stringify(costs)}: call settle only once`);
       // Only warn, because throwing would break a completed response.
       const late = billed.map((cost, i) => explicitCosts[i] ?? cost);
-      this.#warn("late", `got a cost of ${late.join(", ")} after its stream had ended at ${billed.join(", ")}: call settle inside the source, before it ends`);
+      this.#warn("late", `got a cost of ${late.join(", ")} after its stream had been settled at ${billed.join(", ")}: call settle inside the source, before it ends`);
       void this.#sendCosts(late);
     }
     return this.#ending;

@@ -62,15 +62,15 @@ export class Warnings {
   warnOfPreflights(fault: PreflightFault, { cors, hiddenHandler }: SetupHints): void {
     const hint = `Answer preflights in a CORS layer before the limiter: ${cors}`;
     const messages = {
-      "late CORS": `a CORS layer runs after the limiter, so a browser cannot read a 429. If that layer passes preflights on, ${hiddenHandler} is not charged when it replies without a body. To fix the order, ${cors}`,
+      "late CORS": `a CORS layer runs after the limiter, so 429 responses lack CORS headers and browsers hide them from the page. If the layer passes a preflight on, the preflight is not charged when ${hiddenHandler} replies without a body. To fix the order, ${cors}`,
       "charged CORS": `preflights are charged, because their responses seem to come from a handler instead of a CORS layer. ${hint}`,
-      "all marked": `the preflights of many addresses have reached a handler, so for an hour all preflights are checked first, and a caller whose limit is spent gets 429 for them. ${hint}`,
+      "all marked": `preflights from many addresses have reached a handler, so for an hour all preflights are checked first, and are denied if the caller has used up its limit. ${hint}`,
     };
     this.#warnOnce(fault, messages[fault]);
   }
 
   warnOfOldServer(): void {
-    this.#warnOnce("old server", "the server is too old to apply address blocks to requests with other keys: upgrade every node and sidecar to stint 0.5 or later");
+    this.#warnOnce("old server", "IP address blocks need stint 0.5, but a node runs an older version, so requests from a blocked address are not denied if they carry a key, such as an API key: upgrade the server and its sidecars");
   }
 
   #warnOnce(kind: Kind, message: string): void {

@@ -120,7 +120,9 @@ def _read_setting() -> tuple[Limiter, MiddlewareLayer]:
     options: dict[str, Any] = {**_DEFAULTS, **setting}
     limiter = options.pop("limiter", None)
     if unknown := [name for name in options if name not in _DEFAULTS]:
-        raise ImproperlyConfigured(f"the setting STINT has {unknown[0]!r}: want limiter, {', '.join(_DEFAULTS)}")
+        raise ImproperlyConfigured(
+            f"the setting STINT has the unknown key {unknown[0]!r}: want limiter, {', '.join(_DEFAULTS)}"
+        )
     if not isinstance(limiter, Limiter | AsyncLimiter):
         # Do not print the value, which may be a URL with a password.
         found = "missing" if limiter is None else f"of type {type(limiter).__name__}"

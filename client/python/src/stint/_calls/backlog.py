@@ -45,7 +45,7 @@ MAX_CLOSE_WAIT = 1.0  # how long a flush waits for closing stream sources, which
 
 CALLBACK_SHARE = 0.1  # fraction of flush_timeout that is reserved for on_unsettled
 
-QUEUED_WARNING = "settlements wait in memory, and are lost if the process is killed before the server takes them"
+QUEUED_WARNING = "final costs are queued until the server is available, and will be lost if the process is killed"
 
 _rank = attrgetter("rank")
 
@@ -273,7 +273,9 @@ class Backlog:
         if outcome == "done":
             return
         if settlement.lease and not settlement.id_unknown:
-            self._log.write(settlement.error or Unavailable(outcome), "cannot release a lease, so it is left to expire")
+            self._log.write(
+                settlement.error or Unavailable(outcome), "a lease could not be released, and is left to expire"
+            )
         elif settlement.changes_bill:
             key, id = (text.decode(errors="surrogateescape") for text in (settlement.name, settlement.id))
             cost, charged, error = settlement.cost, settlement.charged, settlement.error

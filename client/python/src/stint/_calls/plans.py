@@ -91,7 +91,7 @@ async def _set_override(
     # A raise is not resent after a lost reply: additions accumulate, and without tiers a permanent factor
     # compounds.
     if RAISE.match(rule):
-        await _send_change(driver, command, "the raise may have been applied: see overrides() before a retry", 0.0)
+        await _send_change(driver, command, "the increase may have been applied: see overrides() before a retry", 0.0)
     else:
         await _send_change(driver, command)
 

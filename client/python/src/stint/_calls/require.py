@@ -46,4 +46,4 @@ def _learn_mode(modes: FailureModeCache, entry: Entry, result: Result) -> None:
         raise InvalidRequest(TOO_OLD)
     modes.learn_modes([entry], result)
     if result._rows[0][REASON] in FAILURE_MODES:
-        raise Unavailable("stint is unavailable: the server could not decide, and replied with its failure mode")
+        raise Unavailable("stint is unavailable: the server could not check the policy and applied its failure mode")

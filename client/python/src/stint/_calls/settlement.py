@@ -128,7 +128,7 @@ class Settlement:
         if is_settle and not uncertain:
             self._lost_reply = self._lost_reply_before
         if isinstance(reply, list) and reply[REASON - 1] in FAILURE_MODES:
-            reply = Unavailable("the server could not decide, and replied with its failure mode")
+            reply = Unavailable("the server could not decide and applied its failure mode")
         if isinstance(reply, Unavailable | InternalError):
             self.error = reply
             return "retry"

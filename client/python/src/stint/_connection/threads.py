@@ -193,7 +193,7 @@ class ThreadRuntime(Runtime):
             while not ready:
                 ready = connection.can_read(POLL_INTERVAL)
                 if link.closed or self.is_forked_copy():
-                    raise Unavailable("the connection was given up")
+                    raise Unavailable("the client closed the connection")
         except redis.ConnectionError:
             return _read_reply(connection)  # the server may have sent an error before closing the connection
         return _read_reply(connection)

@@ -128,11 +128,13 @@ class ReservationAccount:
             else:
                 ended_at, final = self._final, replace_costs(self.tracked.entries, self._final, costs, by_policy)
                 if final != ended_at and not self.metered:
-                    raise InvalidRequest(f"the reservation has ended at the costs {ended_at}, which are final")
+                    raise InvalidRequest(
+                        f"the reservation has ended with the costs {ended_at}, which cannot be changed"
+                    )
                 self._final, is_late = final, final != ended_at
         if is_late:  # only warn, because raising would break a completed response
             hint = "call settle inside the source, before it ends"
-            self._warn("late", f"got the costs {final} after its stream had ended at {ended_at}: {hint}")
+            self._warn("late", f"got the costs {final} after its stream had been settled at {ended_at}: {hint}")
             self._send_costs()
         return self.end()
 

@@ -112,8 +112,8 @@ async def settle(driver: Driver, policy: str, key: Key, id: str, cost: int) -> b
     except InvalidRequest as error:
         if error_kind(error) != "cost_final":
             raise
-        what = f"the ID {id!r} under {under!r} is already settled at another cost than {cost}"
-        raise InvalidRequest(f"{what}, and that is final: correct the invoice if it is wrong") from None
+        what = f"the ID {id!r} under {under!r} is already settled at another cost"
+        raise InvalidRequest(f"{what}, which cannot be changed to {cost}: correct the invoice if it is wrong") from None
     causes = "its ttl has expired, it was settled over 30 s ago, or the policy, key or id is wrong"
     log(f"the cost {cost} is not settled, because the ID {id!r} is unknown under {under!r}: {causes}", logging.WARNING)
     return False

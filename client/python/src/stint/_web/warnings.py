@@ -49,7 +49,7 @@ class Warnings:
             )
 
     def warn_of_inner_cors(self, request: Request) -> None:
-        text = "a CORS layer runs after the rate limiter, so browsers report a network error instead of a 429"
+        text = "a CORS layer runs after the limiter, so 429 responses lack CORS headers and browsers hide them"
         self._warn_once("cors", f"{text}. {request._hints.cors}")
 
     def warn_of_charged_preflight(self, request: Request) -> None:
@@ -66,8 +66,8 @@ class Warnings:
     def warn_of_old_server(self) -> None:
         self._warn_once(
             "old server",
-            "the server is too old to apply address blocks to requests with other keys: "
-            "upgrade every node and sidecar to stint 0.5 or later",
+            "IP address blocks need stint 0.5, but a node runs an older version, so requests from a blocked address "
+            "are not denied if they carry a key, such as an API key: upgrade the server and its sidecars",
         )
 
     def _warn_once(self, kind: str, text: str) -> None:
