@@ -30,7 +30,7 @@ CELERY = "celery==5.7.0", "packaging==26.4"  # kombu's Redis transport imports t
 PROMPT = "hi"
 ESTIMATE = 5000
 COST = 100  # the prompt, and what stop_model sends
-QUEUED = "settlements wait in memory"  # both clients log this
+QUEUED = "final costs are queued"  # both clients log this
 RECOVERY = 0.5  # seconds from the signal to the end of an outage: after an exit without a flush, but early in a flush
 
 PYTHON_IMPORTS = "import signal, sys, stint\nfrom stop_model import *\n"
