@@ -34,8 +34,12 @@ func (b *build) accepts(t *testing.T, subcommand string, flags ...string) bool {
 	if strings.Contains(log, "--last-flag") {
 		return true
 	}
-	// An error about a value shows that its flag is known, but says nothing of other flags.
-	return len(flags) == 1 && !strings.Contains(log, "unknown ")
+	if len(flags) > 1 {
+		return false
+	}
+	// The error may be about the flag's value, or may hide --last-flag because it follows a password.
+	_, _, log = harness.Run(t, b.command(append(args, "--help")...))
+	return !strings.Contains(log, "unknown")
 }
 
 // acceptsAll reports whether a build accepts all of some names.
@@ -83,6 +87,9 @@ func TestCLI(t *testing.T) {
 	t.Parallel()
 	if current.accepts(t, "serve", "--no-such-flag") || current.accepts(t, "serve", "--addr", "--no-such-flag", "--dir") {
 		t.Fatal("an unknown flag is not detected")
+	}
+	if current.accepts(t, "version", "--requirepass") {
+		t.Fatal("an unknown password flag is not detected")
 	}
 	subcommands, all := map[*build][]string{}, []string(nil)
 	for _, old := range releases {
