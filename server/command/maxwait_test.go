@@ -15,7 +15,7 @@ func TestTheTailOfLimitAll(t *testing.T) {
 		{"q k 1 MAXWAIT TTL 1", "k TTL", "[:1 :-1 :1000 "},
 		{"q k 1 MAXWAIT 0 1 TTL MAXWAIT 1", "k 0 MAXWAIT", "[:1 :-1 :1000 "},
 		{"q k 1 MAXWAIT 0 1 ID TTL", "k 0", "[:1 :-1 :1000 "},
-		{"q k 1 TTL 1m", "k", "-" + "ERR TTL needs an ID, because it sets how long the request ID is remembered: add ID and the request's id before TTL"},
+		{"q k 1 TTL 1m", "k", "-" + "ERR TTL says how long the receipt of a request lives, which needs an ID: write ID and the request's id before it"},
 		{"q k 1 MAXWAIT 1s MAXWAIT 2s", "k", "-ERR option MAXWAIT is given twice"},
 		{"q k 1 MAXWAIT soon", "k", "-ERR invalid maximum wait 'soon'"},
 		{"q k 1 MAXWAIT", "k", "-ERR wrong number"},

@@ -118,5 +118,5 @@ func (c *Ctx) policyOfKey(stored []byte) *engine.Policy {
 
 // errNoRule is the error for the name of a rule that this node does not have.
 func errNoRule(name []byte) string {
-	return "ERR unknown rule " + policy.Quote(name) + ": RULES LIST shows the rules that have an inline limit; stint status names the nodes whose rules file is not in force"
+	return "ERR unknown rule " + policy.Quote(name) + ": RULES LIST shows those with an inline limit; stint status names the nodes whose rules file is not in force"
 }

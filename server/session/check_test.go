@@ -67,7 +67,7 @@ func TestMalformedChecksChargeNothing(t *testing.T) {
 		"CHECK ID x TTL 1s":                      "-ERR syntax error",
 		"CHECK api a ID x 1":                     "-ERR syntax error",
 		"CHECK api a one":                        "-ERR invalid cost",
-		"CHECK api a 1 TTL 1s":                   "-ERR TTL needs an ID",
+		"CHECK api a 1 TTL 1s":                   "-ERR TTL says how long",
 		"CHECK api a 1 ID x TTL soon":            "-ERR invalid",
 		"CHECK api a 1 jobs a 1":                 "-ERR policy 'jobs' limits concurrency",
 		"CHECK" + strings.Repeat(" api a 0", 65): "-ERR too many limits: CHECK",

@@ -64,7 +64,7 @@ func TestAnInvalidCheckKeepsItsKeysAndNamesItsFirstMistake(t *testing.T) {
 		malformed  bool
 	}{
 		{"LIMITALL a k x b k y", "ERR invalid cost 'x'", 0, 2, false},
-		{"LIMITALL a k x b k 1 TTL 1s", "ERR TTL needs an ID", wholeCheck, 2, false},
+		{"LIMITALL a k x b k 1 TTL 1s", "ERR TTL says how long", wholeCheck, 2, false},
 		{"LIMITALL a k 1 b k 1 ID", "ERR ID must be followed", 1, 2, false},
 		{"LIMITALL a k 1 b", "", 1, 1, true},
 		{"LIMITALL" + strings.Repeat(" a k 1", 10*MaxLimits), "ERR too many limits: LIMITALL takes at most 64", MaxLimits, MaxLimits, true},

@@ -35,7 +35,7 @@ const (
 	ErrLeaseIDMissing = "ERR ID must be followed by the id of a lease"
 )
 
-const errTTLWithoutID = "ERR TTL needs an ID, because it sets how long the request ID is remembered: add ID and the request's id before TTL"
+const errTTLWithoutID = "ERR TTL says how long the receipt of a request lives, which needs an ID: write ID and the request's id before it"
 
 var wantCost = "a whole number from 0 to " + strconv.FormatInt(limit.MaxUnits, 10)
 
