@@ -1,7 +1,7 @@
 // Package script is the Lua 5.1 interpreter behind EVAL. It behaves like Redis's interpreter, but has no
 // coroutines. A script is compiled once and can run many times.
 //
-// Applications should not import this package. It is part of the server, which package embedded runs.
+// Applications should not import it. It is part of the server, which package embedded runs.
 //
 // The interpreter knows nothing about keys or connections: redis.call invokes a Host, and a script's result is a
 // RESP reply. Each run has exact budgets for steps and memory, and the host decides whether a long script may
