@@ -49,6 +49,7 @@ func TestDocumentedDebugReset(t *testing.T) {
 	c := start(t, "--durability", "none", "--enable-debug-command", "--debug-clock", "2000",
 		"--http-addr", "127.0.0.1:0", "--policies", policies, "--rules", rules).Dial()
 	expect(t, c.Do("POLICY", "SET", "extra", "1", "1/h"), "OK")
+	spend(c, "key", 1, 1)
 	expect(t, c.Do("DEBUG", "CLOCK", "1000"), "OK")
 	expect(t, c.Do("DEBUG", "STAMP"), int64(2000))
 
