@@ -112,6 +112,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.publishFileStatus() // before any port opens: requests read s.info without a lock
 	s.publishPolicyFileStatus()
 	s.publishRevisionStatus()
+	if s.info.Debug != nil { // never in a sidecar, which has no revision controller
+		s.info.Debug = readoptingDebugger{s.info.Debug, s.revisions}
+	}
 	s.info.AwaitShard = s.cfg.Raft.AwaitShard
 	s.info.SecondLimiter = s.process.SecondLimiter
 	if s.upstream != nil {

@@ -56,10 +56,15 @@ func TestDocumentedDebugReset(t *testing.T) {
 	expect(t, c.Do("DEBUG", "RESET"), "OK")
 	expect(t, c.Do("DEBUG", "STAMP"), int64(1000))
 	expect(t, c.Do("POLICY", "GET", "extra"), nil)
-	for _, policy := range []string{"api", "@login"} {
-		reply := c.Do("LIMIT", policy, "alice")
-		if _, decided := reply.([]any); !decided {
-			t.Errorf("after the reset, a check under %s replies %v", policy, reply)
+
+	// The limits of the files must be back before the reply, or a user's next check would race with their return.
+	for range 200 {
+		expect(t, c.Do("DEBUG", "RESET"), "OK")
+		for _, policy := range []string{"api", "@login"} {
+			reply := c.Do("LIMIT", policy, "alice")
+			if _, decided := reply.([]any); !decided {
+				t.Fatalf("after the reset, a check under %s replies %v", policy, reply)
+			}
 		}
 	}
 }

@@ -1,0 +1,23 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/stint-dev/stint/server/internal/revision/control"
+	"github.com/stint-dev/stint/server/introspect"
+)
+
+// readoptingDebugger makes DEBUG RESET report the node's configuration files before it replies. A reset deletes the
+// revisions, so the next check would otherwise race with the background adoption, and could find no policy.
+type readoptingDebugger struct {
+	introspect.Debugger
+	revisions *control.Controller
+}
+
+// Reset clears the state. On a single server, the files' limits are in force again when Reset returns.
+func (d readoptingDebugger) Reset() error {
+	var resetErr error
+	adoptErr := d.revisions.Reload(context.Background(), func() { resetErr = d.Debugger.Reset() })
+	return cmp.Or(resetErr, adoptErr)
+}
