@@ -24,7 +24,7 @@ type orphanReaper struct {
 	cursor  uint64
 }
 
-// Each reaper step reads reapSlots table slots under one lock. Deleting a policy runs reapAtOnce steps
+// Each reaper step reads reapSlots table slots under one lock. Deleting a policy runs up to reapAtOnce steps
 // synchronously, which takes a few milliseconds, and leaves the rest to Sweep.
 const (
 	reapSlots  = 64
@@ -45,7 +45,8 @@ func (ks *Keyspace) startReapingOrphans(old, next *policy.Set) {
 	}
 }
 
-// reapOrphans runs up to steps steps of the scan for orphans, and reports whether the scan is unfinished.
+// reapOrphans advances the scan for orphans by at most the given number of steps. It reports whether the scan is
+// unfinished.
 func (ks *Keyspace) reapOrphans(steps int) (more bool) {
 	r := &ks.reaper
 	r.mu.Lock()

@@ -11,7 +11,7 @@ import (
 // MaxPolicies is the largest number of policies in a keyspace.
 const MaxPolicies = policy.MaxPolicies
 
-// ErrPolicies: there are MaxPolicies policies already. Nothing was changed.
+// ErrPolicies is returned when an edit would exceed MaxPolicies. Nothing was changed.
 var ErrPolicies = policy.ErrPolicies
 
 // Policy is an immutable limit definition: either a named policy stored in a keyspace, or an inline policy from
@@ -25,7 +25,7 @@ type PolicyFile = policy.File
 // Statistics group unnamed policies under the name of their algorithm.
 func NewPolicy(p policy.Policy) Policy { return policy.Inline(p) }
 
-// editPolicies replaces the policies with a copy that change has edited.
+// editPolicies calls change on a copy of the policies, and installs the copy if change returns true.
 func (ks *Keyspace) editPolicies(change func(c *policy.Set) bool) {
 	ks.editing.Lock()
 	defer ks.editing.Unlock()
@@ -47,14 +47,16 @@ func (ks *Keyspace) setPolicies(next *policy.Set) {
 	ks.startReapingOrphans(old, next)
 }
 
-// setPoliciesLocked is setPolicies for a caller that has locked all stripes.
+// setPoliciesLocked publishes next. Unlike setPolicies, it neither journals the change nor frees orphaned records.
+// The caller has locked all stripes.
 func (ks *Keyspace) setPoliciesLocked(next *policy.Set) {
 	fresh := next.Finish()
 	for i := range ks.stripes {
 		st := &ks.stripes[i]
 		for _, slot := range fresh {
 			if int(slot) < len(st.counts) {
-				// The slot is being reused. Move its counts aside, so that the overall total is preserved.
+				// A new policy is reusing this statistics slot. Move the old counts to st.deletedCounts to preserve
+				// the overall total.
 				st.deletedCounts.Add(&st.counts[slot])
 				st.counts[slot] = PolicyCounts{}
 			}
@@ -67,7 +69,7 @@ func (ks *Keyspace) setPoliciesLocked(next *policy.Set) {
 // Policy returns the policy with that name, or nil.
 func (tx *Tx) Policy(name []byte) *Policy { return tx.b.policies().Get(name) }
 
-// Policies returns all policies, sorted by name.
+// Policies returns the policies, sorted by name. It omits the records that represent rules: see Rules.
 func (tx *Tx) Policies() []*Policy {
 	return slices.DeleteFunc(tx.b.policies().List(), func(p *Policy) bool { return policy.IsRule(p.Name) })
 }
@@ -75,7 +77,7 @@ func (tx *Tx) Policies() []*Policy {
 // PolicyFile returns the file that was applied last.
 func (tx *Tx) PolicyFile() PolicyFile { return tx.b.policies().File() }
 
-// SetPolicy stores a policy, which must have a name and have passed Check, and replaces the one with that name. It
+// SetPolicy stores p, replacing any policy of the same name. p must have a name and have passed Check. The policy
 // takes effect at once. Keys are converted at their next decision. Errors: ErrPolicies, ErrLevel, ErrCatalog, and
 // any error from policy.CheckEdit.
 func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
@@ -115,7 +117,7 @@ func (tx *Tx) DeletePolicy(name []byte) (found bool) {
 	return found
 }
 
-// ApplyPolicies replaces all policies that come from a file, at once: see policy.Set.Apply.
+// ApplyPolicies atomically replaces all file-managed policies: see policy.Set.Apply.
 func (tx *Tx) ApplyPolicies(all []policy.Policy, from PolicyFile) (applied bool, err error) {
 	for i := range all {
 		if all[i].Level() > tx.Level() {
@@ -138,9 +140,9 @@ func (tx *Tx) ReleasePolicies() (released bool) {
 	return released
 }
 
-// editPolicies lets change edit a copy of the policies, and replaces them with it if change returns true.
+// editPolicies calls change on a copy of the policies, and installs the copy if change returns true.
 func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
-	tx.End() // replacing the policies locks all stripes, to update the per-policy counts
+	tx.End() // release our locks first: replacing the policies locks all stripes, to update the per-policy counts
 	tx.b.editPolicies(func(s *policy.Set) bool {
 		s.SetNow(tx.CalendarNow())
 		s.SetLevel(tx.Level())
@@ -152,7 +154,7 @@ func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
 	})
 }
 
-// policyOfCounter returns the policy that a stored key is named after, or nil.
+// policyOfCounter returns the policy named by the part of key before the first colon, or nil.
 func (tx *Tx) policyOfCounter(key []byte) *Policy {
 	name, _, named := bytes.Cut(key, []byte(":"))
 	if !named {

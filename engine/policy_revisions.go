@@ -26,7 +26,7 @@ func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {
 	tx.editPolicies(func(s *policy.Set) bool {
 		c := s.Edit() // copy, so that an error leaves the overlay's earlier edits in s intact
 		if tx.isLevelUnconfirmed(policy.InvoiceLevel) {
-			c.SetLevel(policy.InvoiceLevel) // makes an edit that needs this level fail below: see checkGracePeriodLevel
+			c.SetLevel(policy.InvoiceLevel) // so that an edit that needs this level fails with ErrLevel below: see checkGracePeriodLevel
 		}
 		if err = change(c); err != nil || !c.Edited() {
 			return false

@@ -62,8 +62,8 @@ func (k *quota) load(tx *Tx, p *Policy, key []byte) {
 }
 
 // loadByKey is like load, but finds the policy, even a retired one, from the key's prefix. If the account's period
-// has ended, it moves the account to the current period. Otherwise, overage stored in the account would never
-// expire.
+// has ended, it moves the account to the current period. Without that move, overage stored in the account would
+// never expire.
 func (k *quota) loadByKey(tx *Tx, key []byte) {
 	var p *Policy
 	if tx.ks.usesGrants.Load() && tx.db < Databases {
@@ -77,7 +77,7 @@ func (k *quota) loadByKey(tx *Tx, key []byte) {
 	}
 }
 
-// findGrantAccount returns the account of a key of p, or nil. It is valid until the next write.
+// findGrantAccount returns the key's grant account under p, or nil. The result is valid until the next write.
 func findGrantAccount(tx *Tx, p *Policy, key []byte) *grants.Account {
 	if !tx.ks.usesGrants.Load() {
 		return nil
@@ -196,9 +196,9 @@ func (k *quota) minReceiptStamp() int64 {
 	return max(k.head.Start, k.head.Last.End, afterReset)
 }
 
-// excessAfterDowngrade returns the units that an earlier, higher allowance covered beyond the current allowance.
-// Checks do not count them against grants. For a key without grants it returns 0, so that a downgrade shows how far
-// the key is over its limit.
+// excessAfterDowngrade returns the usage that exceeds the current allowance but was covered by an earlier, higher
+// allowance. Checks do not charge this usage to grants. The result is 0 for a key without grants, so that such a
+// key is reported as over its limit after a downgrade.
 func (k *quota) excessAfterDowngrade(u grants.Usage, window *limit.Params) int64 {
 	supply := k.head.Supply()
 	if supply.In(window) == 0 {

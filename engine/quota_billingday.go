@@ -20,8 +20,8 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 	if by.BillingDay() == 0 {
 		return
 	}
-	// Detect a changed day here. Convert sees only the windows, and can mistake a different day in a different time
-	// zone for the next month.
+	// Compare the billing days directly. CalendarLimit.Convert sees only the windows, so if both the day and the
+	// time zone change, it can mistake the new window for the next month.
 	newDay := int(cmp.Or(oldDay, p.Day, 1)) != by.BillingDay()
 	var k quota
 	k.load(tx, p, key)

@@ -45,10 +45,11 @@ func (tx *Tx) shiftedCalendarWindow(p *policy.Policy) (l limit.CalendarLimit, sa
 		old.Limit = l.Limit
 		return old, true
 	case old.End-limit.CalendarLimitOf(p.At(old.End)).Start > tx.calendarShift():
-		return l, false // not caused by a growing offset: the zone or the billing day was edited, or the offset shrank
+		return l, false // the window moved because the zone or billing day was edited, or the clock offset shrank
 	}
-	// If the offset exceeds one period, any stored end passes the test above. The margin of length/16 keeps a
-	// slightly smaller offset, as after each restart, from extending the count by a whole window.
+	// If the clock offset exceeds one period, the last case above never matches. The offset also shrinks slightly
+	// at times, as after each restart. The margin of length/16 keeps that from extending the count by a whole
+	// window.
 	if own := tx.calendarWindowAt(p, old.End-length/16); own.End >= l.End && own.Start <= limit.MaxTime {
 		return own, true
 	}

@@ -87,7 +87,7 @@ func (k *quota) convertAndDecide(q *request, u grants.Usage, allowance int64) (l
 	}
 	var converted limit.Value
 	if u.Used > 0 {
-		converted.Kind = limit.KindCalendar // Limit stays zero and so differs from q's, which makes even a denial store the counter
+		converted.Kind = limit.KindCalendar // converted.Limit stays zero: as it differs from q.Limit, the counter is stored even on a denial
 	}
 	if q.Mode == limit.Force {
 		converted.Ban = v.Ban // a forced charge bypasses the ban but does not lift it

@@ -242,8 +242,8 @@ func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
 }
 
 // reserveMemory claims the memory for a grant, or returns an error if the grant cannot be stored. A customer has
-// paid for the grant, so it may use the headroom above the memory limit, except for the last step, which is
-// reserved for blocks.
+// paid for the grant, so it may use the headroom above the memory limit, up to stepsOfReserve. The remaining
+// headroom is reserved for overrides, such as blocks.
 func (g Grants) reserveMemory(key []byte, e *grants.Entry) error {
 	const accountBytes = 334 // size of a grant account with one entry
 	tx := g.tx
@@ -287,8 +287,9 @@ func addGrants(l *limit.Params, granted int64) {
 	view.SetUnits(l, unitsWithGrants(view.Units(*l), granted))
 }
 
-// loadGrantedUnits calls loadCurrentPeriod, and returns the granted units to add to the effective policy by, which
-// is p with the key's overrides. It returns 0 under an override with a shorter period: see grants.Supply.PausesIn.
+// loadGrantedUnits calls loadCurrentPeriod, and returns the granted units to add to by.Limit. The argument by is p
+// with the key's overrides applied. The result is 0 under an override with a shorter period: see
+// grants.Supply.PausesIn.
 func (k *quota) loadGrantedUnits(tx *Tx, by, p *Policy, key []byte, m limit.Mode) int64 {
 	if view.Period(by.Limit) < k.loadCurrentPeriod(tx, p, key, m) {
 		return 0

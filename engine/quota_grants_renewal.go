@@ -33,7 +33,7 @@ func (k *quota) hasActiveGrants() bool {
 	return k.head.Total() > 0 || k.head.Last.Spent > 0 || k.head.Saved.HasEnded(k.tx.now)
 }
 
-// withPermanentOverrides returns p with the overrides of a key that do not expire.
+// withPermanentOverrides returns a copy of p with the key's non-expiring overrides applied.
 func withPermanentOverrides(tx *Tx, p *Policy, key []byte) Policy {
 	s, _ := tx.findOverrides(p, key, false)
 	s.Prune(&p.Policy, Forever-1)
@@ -109,7 +109,7 @@ func (k *quota) moveCounterToCurrentPeriod(p *Policy) {
 		return
 	}
 	q.CostFollows = true
-	movesHistory := tx.recordsHistory(&by) && k.pendingUndoTime(&q.Limit) == 0 // see applyUndoToHistory
+	movesHistory := tx.recordsHistory(&by) && k.pendingUndoTime(&q.Limit) == 0 // after a calendar rollback, applyUndoToHistory moves the history instead
 	if tx.chargeCounter(k.key, &q) == nil && movesHistory {
 		tx.addUsage(&by, k.key, usageDelta{})
 	}

@@ -34,7 +34,7 @@ func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *counterConversion 
 	if !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || view.Quota(v).Used() == 0 || !supportsSavedCounts(tx) {
 		return nil
 	}
-	tx.endPrefetch() // or a later lookup would end the prefetch, and journal the conversion and the saved count separately
+	tx.endPrefetch() // if a later lookup ended the prefetch, the conversion and the saved count would be journaled separately
 	c := &tx.scratch().conversion
 	*c = counterConversion{counter: *v, next: next}
 	return c
@@ -118,8 +118,8 @@ func (k *quota) findSavedBytes() []byte {
 	return text.Text()
 }
 
-// storeSavedCounts replaces the key's saved counts. The memory limit does not apply, for the reason given at
-// historyBytesNeeded.
+// storeSavedCounts replaces the key's saved counts. It ignores the memory limit, because ErrOOM would send a
+// working limit into its failure mode.
 func (k *quota) storeSavedCounts(all savedcount.Counts) {
 	end, _ := savedcount.CutOverrideEnd(k.findSavedBytes(), k.tx.now)
 	k.storeSavedRecord(all, end)
@@ -137,8 +137,8 @@ func (k *quota) storeSavedRecord(all savedcount.Counts, end savedcount.OverrideE
 }
 
 // trackSavedOverage is called when a key receives a grant. It makes the grant account track the overage of the
-// key's saved counts, including a count that has yet to be saved. It returns r raised to the saved overage of the
-// account's period, which the new grant pays for.
+// key's saved counts, including a count that has yet to be saved. It returns r, with r.Overage raised to at least
+// the overage saved for the account's period. The new grant pays for that overage.
 func (k *quota) trackSavedOverage(r grants.Running) grants.Running {
 	tx := k.tx
 	k.findCounter(false)

@@ -27,12 +27,14 @@ func (k *quota) savedCountFor(window *limit.Params) (u savedcount.Usage, found b
 	return k.savedCountsAfterUndo(w).Find(w, k.tx.now)
 }
 
-// shouldRestoreGrants reports whether grants that a calendar change ended early are restored when the account moves
-// to the period next.
+// shouldRestoreGrants is called when the account moves to the period next. It reports whether to restore the grants
+// that an earlier calendar change cut short.
 //
-// Grants that lasted to the end of a month are restored only in a period that the key previously left, not for any
-// new billing day. If the period that the key left can only be a year, a further change of the month discards the
-// grants. Otherwise, undoing that change would restore them as well.
+// Grants that lasted to the end of a month are restored only if the key returns to a period that it left. A new
+// billing day alone does not restore them.
+//
+// It may also discard those grants from k.head. This happens when the key must have left a yearly period, and its
+// month now changes again. If the grants were retained, undoing only the second change would restore them.
 func (k *quota) shouldRestoreGrants(p *Policy, next grants.Window) bool {
 	tx, saved := k.tx, &k.head.Saved
 	earlier := slices.DeleteFunc(k.savedCountsAfterUndo(next), func(c savedcount.Count) bool { return !saved.Ended.IsDuring(c.In) })

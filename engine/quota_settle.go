@@ -91,9 +91,9 @@ func (s settlement) unitsCoveredByAllowance(units int64, inCounter bool) int64 {
 	return grants.Usage{Used: usageWithinAllowance(&row)}.CoveredPart(units, allowance, allowance)
 }
 
-// chargePausedGrants charges extra units directly to the grant account if grants have been suspended since the
-// request (see grants.Supply.PausesIn), so that charging the counter did not spend them. On entry c holds the
-// charge to the counter, and it is replaced by the charge to the account.
+// chargePausedGrants charges extra units directly to the grant account if grants were suspended after the request
+// (see grants.Supply.PausesIn). In that case, charging the counter has spent no grants. On entry c.counted is the
+// charge to the counter. It is replaced by the charge to the account.
 func (s settlement) chargePausedGrants(units int64, c *usageDelta) {
 	if !s.isTrackedByAccount() || s.findCounterUsingGrants() {
 		return

@@ -46,7 +46,8 @@ func (k *quota) pendingUndoTime(window *limit.Params) int64 {
 		return 0
 	}
 	at, isUndo := p.LastCalendarEdit()
-	// Ignore the rollback if either window may come from an override. The end of a network override is not stored.
+	// Ignore the rollback if either window may come from an override. For a network override this must be assumed,
+	// because its end time is not stored.
 	isUndo = isUndo && current.HasPeriodOf(grants.Window{End: view.Period(p.Limit)}) && !mayHaveNetworkLimit(p, k.key)
 	if ended := k.findOverrideEnd().At - tx.calendarShift(); ended > 0 && ended >= at {
 		at = ended
@@ -66,7 +67,7 @@ func (k *quota) hasMissedRenewal(window *limit.Params) bool {
 }
 
 // savedCountsAfterUndo returns the saved counts. If w began after a calendar rollback, it omits the counts from
-// before the rollback. Otherwise the count under a mistaken billing day would carry over into the next month.
+// before the rollback. This prevents the count under a mistaken billing day from carrying over into the next month.
 func (k *quota) savedCountsAfterUndo(w grants.Window) savedcount.Counts {
 	all := k.findSavedCounts()
 	if len(all) == 0 {
@@ -112,8 +113,8 @@ func (k *quota) replayUndo(at int64, period grants.Window) {
 	k.stored = period
 }
 
-// historyEpoch returns the Epoch to store in a usage history written under p. It shows later whether a calendar
-// rollback has been applied to the history.
+// historyEpoch returns the Epoch to store in a usage history written under p. Readers use the Epoch to tell whether
+// a calendar rollback has been applied to the history.
 func historyEpoch(p *Policy) int64 {
 	edited, _ := p.LastCalendarEdit()
 	return max(p.HistoryEpoch(), edited)

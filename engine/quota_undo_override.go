@@ -31,7 +31,8 @@ func endCalendarOverrides(tx *Tx, p *Policy, key []byte, old, next *layers.Stack
 	}
 }
 
-// changesCalendar reports whether a change of the overrides gives the counter or the grants of a key another window.
+// changesCalendar reports whether replacing a key's overrides changes the calendar window of its counter or its
+// grants.
 func changesCalendar(tx *Tx, p *Policy, old, next *layers.Stack) bool {
 	differs := func(beyond int64) bool {
 		return windowWithOverrides(tx, p, old, beyond, tx.now) != windowWithOverrides(tx, p, next, beyond, tx.now)
@@ -55,8 +56,8 @@ func lastOverrideEnd(tx *Tx, p *Policy, s *layers.Stack) (end savedcount.Overrid
 	return end
 }
 
-// windowWithOverrides returns the key's calendar window that contains the time at, using only the overrides that
-// expire after the time beyond. Both times are in unix ns.
+// windowWithOverrides returns the key's calendar window at the given time. It applies only the overrides with Until
+// > beyond. Both times are in unix ns.
 func windowWithOverrides(tx *Tx, p *Policy, s *layers.Stack, beyond, at int64) grants.Window {
 	lasting := s.Clone()
 	lasting.Prune(&p.Policy, beyond)

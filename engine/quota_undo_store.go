@@ -76,5 +76,5 @@ func moveQuotaToCurrentPeriod(tx *Tx, p *Policy, key []byte) {
 	}
 	tx.initRequest(&q, by, 0, limit.Force, nil)
 	q.CostFollows = true
-	_ = tx.chargeCounter(key, &q) // without memory, the next check converts the counter
+	_ = tx.chargeCounter(key, &q) // if this fails for lack of memory, the next check converts the counter
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// How long receipts live, ns.
+// Receipt lifetimes, in ns.
 const (
 	DefaultReceiptTTL = 30 * secondNs // used by the server's commands when no TTL is given
 	MaxReceiptTTL     = 24 * 60 * minuteNs
@@ -74,7 +74,7 @@ func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
 }
 
 // replyFromReceipt replies to a retried request from its stored receipt, and reports whether it did. For a blocked
-// or banned key it returns false, so that the normal decision denies the request.
+// or banned key it returns false, except in shadow mode, so that the normal decision denies the request.
 func (tx *Tx) replyFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	p := r.Policy
 	if !r.mayHaveReceipt() || (p.Usual != nil && (r.Reason == ReasonBlocked || r.Reason == ReasonBanned) && !p.Shadow) {
@@ -180,8 +180,8 @@ func (tx *Tx) dropReceipt(key, id []byte) bool {
 	return true
 }
 
-// dropReceiptNetwork removes the record that names the network counter of a receipt with the Elsewhere flag. It
-// returns the bytes freed.
+// dropReceiptNetwork removes the extra record of a receipt with the Elsewhere flag, and returns the bytes freed.
+// That record names the network counter that was charged.
 func (tx *Tx) dropReceiptNetwork(name *receipt.Name) int64 {
 	tx.findHidden(codec.Receipts, name.Network())
 	return tx.removeReceiptRecord(codec.Receipts, name.Network())

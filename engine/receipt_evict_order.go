@@ -93,11 +93,11 @@ func newVictim(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
 }
 
 // isCurrentMarker reports whether v is a reset marker written at the current timestamp. Such a marker cannot be
-// evicted, because later requests with the same timestamp need it to be ordered after the reset.
+// evicted, because later requests with the same timestamp rely on it to sort after the reset.
 func (v *victim) isCurrentMarker(now int64) bool { return v.class == classResetMarker && v.at >= now }
 
-// A search for victims reads whole stripes until it has seen victimSample records, and keeps the first sixteenth in
-// the order of eviction. Keys are assigned to stripes by hash, so the sample is unbiased.
+// A search for victims reads whole stripes until it has seen victimSample records, and keeps the lowest-ranked
+// sixteenth of them. Keys are assigned to stripes by hash, so the sample is unbiased.
 const (
 	victimSample  = 1 << 15
 	victimShare   = 16
@@ -111,13 +111,13 @@ type evictionQueue struct {
 	found  int64      // time of the last search, unix ns
 	stripe int        // where the next search begins
 
-	// unscannedClass estimates the lowest class in the stripes that the last search skipped, as the lowest class
-	// that the search saw. If no stripe was skipped, it is the highest class.
+	// unscannedClass estimates the lowest class in the stripes that the last search skipped. The estimate is the
+	// lowest class that the search found, or classBilled if it skipped no stripe.
 	unscannedClass victimClass
 
 	recent recentVictims
 
-	lastOpen atomic.Int64 // when an open receipt was last evicted, unix ns of the wall clock
+	lastOpen atomic.Int64 // when an unsettled receipt was last evicted, in wall-clock unix ns
 }
 
 // next returns the next victim. It may refill the queue only if *search is true, and then sets *search to false.
@@ -138,7 +138,7 @@ func (s *evictionQueue) next(tx *Tx, search *bool) (v victim, ok bool) {
 		if !v.isCurrentMarker(tx.now) {
 			return v, true
 		}
-		if !tx.receiptsFarOverLimit() { // a later request evicts it
+		if !tx.receiptsFarOverLimit() { // leave this marker for a later request to evict
 			s.recent.add(v)
 			return victim{}, false
 		}
@@ -214,9 +214,9 @@ func (s *evictionQueue) refill(tx *Tx) {
 // maxRecentVictims bounds recentVictims. At that size, the half that would be evicted last is forgotten.
 const maxRecentVictims = 2 * victimSample / victimShare
 
-// recentVictims holds the records written while receipts were near their memory limit. A search misses uncommitted
-// and later records, so without this heap a flood would exhaust the search's list, including its billed receipts.
-// With the heap, a new record never displaces a record of higher rank.
+// recentVictims holds the records written while receipts were near their memory limit. evictionQueue.refill sees
+// neither uncommitted records nor those written after it ran. Without this heap, a flood of new records would evict
+// everything in evictionQueue.list, even billed receipts. With it, new records of lower rank are evicted first.
 type recentVictims struct {
 	mu   sync.Mutex // leaf lock: no other lock is taken while it is held
 	heap []victim   // a binary min-heap; container/heap would allocate each element

@@ -166,8 +166,8 @@ func (tx *Tx) markSettled(r *Request, is *receipt.Receipt) {
 }
 
 // counterWindowCovers reports whether the counter's current window covers a request whose original window has
-// ended, which can happen after a policy edit. It does not justify a refund, because the counter may have been
-// created after the original window ended.
+// ended, which can happen after a policy edit. A true result does not justify a refund, because the counter may
+// have been created after the original window ended.
 func (tx *Tx) counterWindowCovers(key []byte, r receipt.Receipt) bool {
 	tx.b.find(tx, key, true)
 	old, oldKind := r.Limit, r.Kind
@@ -186,9 +186,9 @@ func (tx *Tx) counterWindowCovers(key []byte, r receipt.Receipt) bool {
 	return false
 }
 
-// chargeExtraCost charges additional units for a request whose window has not ended. An existing counter keeps its
-// current limit, and an expired counter is recreated with the receipt's limit. *counted is set only for a calendar
-// window.
+// chargeExtraCost charges additional units for a request. Either the request's window has not ended, or
+// counterWindowCovers is true. An existing counter keeps its current limit, and an expired counter is recreated
+// with the receipt's limit. *counted is set only for a calendar window.
 func (tx *Tx) chargeExtraCost(key []byte, r *receipt.Receipt, units int64, counted *grants.Usage) error {
 	tx.b.find(tx, key, true)
 	v := &tx.v

@@ -11,7 +11,7 @@ import (
 
 // receiptTracker holds the memory accounting, statistics and eviction queue for a keyspace's receipts.
 type receiptTracker struct {
-	budget *table.Budget // measures table memory but sets no limit; the limit applies to weight
+	budget *table.Budget // measures table memory but sets no limit; the receipt memory limit applies to the weight field
 	weight atomic.Int64  // bytes: see recordWeight
 	byDB   [codec.Ledgers - codec.Receipts]struct{ weight, records atomic.Int64 }
 
@@ -61,7 +61,7 @@ func (r *receiptTracker) resetDB(db int) {
 
 // receiptTally holds one transaction's changes to the receipt statistics.
 type receiptTally struct {
-	added int64 // bytes; negative after evictions
+	added int64 // net bytes added; negative if more were removed
 
 	repeats, settled, unknown, evictedOpen, evictedSettled int64
 }
@@ -71,7 +71,7 @@ type receiptTally struct {
 type ReceiptStats struct {
 	Stored  int64 // number of receipts, including expired ones not yet swept
 	Size    int64 // bytes that count against MaxSize: 80 per receipt, plus auxiliary records
-	MaxSize int64 // an eighth of Options.MaxMemory; 0: no bound
+	MaxSize int64 // an eighth of Options.MaxMemory, but at least 80 KiB; 0 means no limit
 	Memory  int64 // bytes used by the receipt tables; not included in Stats.Memory
 
 	Repeats int64 // requests that were answered from their receipt
@@ -125,9 +125,9 @@ func (r *receiptTracker) trackExpiry(v *limit.Value) {
 const settledSample = 2048
 
 // ReceiptPressure helps to tell whether the receipt memory limit is too low, or is merely filled by settled
-// receipts, which is normal under a billed policy. settled estimates the bytes of ReceiptStats.Size that would be
-// evicted before any unsettled receipt. lastOpenEviction is when an unsettled receipt was last evicted, in
-// wall-clock unix ns, or 0.
+// receipts, which is normal under a billed policy. The result settled estimates how many bytes of ReceiptStats.Size
+// are settled receipts that would be evicted before any unsettled one. lastOpenEviction is when an unsettled
+// receipt was last evicted, in wall-clock unix ns, or 0.
 func (ks *Keyspace) ReceiptPressure() (settled, lastOpenEviction int64) {
 	tx := ks.Begin(0)
 	defer tx.End()

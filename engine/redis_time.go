@@ -5,9 +5,9 @@ import "sync/atomic"
 const (
 	microsecondNs = 1000
 
-	// maxUniqueLead is the maximum that UniqueNow may run ahead of the clock, in ns. Above a million calls per
-	// second, unique microseconds would drift ahead without bound, and token buckets implemented in scripts would
-	// refill too fast.
+	// maxUniqueLead is how far UniqueNow may run ahead of the clock, in ns. Above a million calls per second,
+	// unique microseconds would drift ahead without bound, and token buckets implemented in scripts would refill
+	// too fast.
 	maxUniqueLead = secondNs
 )
 
@@ -30,15 +30,15 @@ func (tx *Tx) UniqueNow() int64 {
 	return tx.Wall(s.lastUnique)
 }
 
-// SetDebugClock says whether a test has stopped the clock. While the clock is stopped, UniqueNow starts at Now in each
-// transaction of an Overlay, so that the test reads the time that it has set.
+// SetDebugClock tells the keyspace whether a test has stopped the clock. While the clock is stopped, UniqueNow
+// starts at Now in each transaction of an Overlay, so that the test reads the time that it has set.
 func (ks *Keyspace) SetDebugClock(stopped bool) { ks.unique.debugClock.Store(stopped) }
 
 // uniqueTimes generates the timestamps for UniqueNow. It works in monotonic decision time (unix ns), so setting the
 // wall clock back does not stall it. It is neither persisted nor replicated.
 type uniqueTimes struct {
 	debugClock atomic.Bool
-	issued     atomic.Int64 // the latest result
+	issued     atomic.Int64 // the latest timestamp returned by nextTime
 	clock      atomic.Int64 // latest time of any caller; maxUniqueLead is measured from here, since a caller's own time may be stale
 }
 

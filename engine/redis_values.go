@@ -10,8 +10,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A key may also hold one of Redis's own values: see package data. Integers, and so counters, have KindNumber
-// and are changed in place, like buckets. All others are Objects of KindData.
+// A key may also hold a Redis data type: see package data. Integer strings, such as INCR counters, have KindNumber
+// and are updated in place, like buckets. All other Redis values are Objects of KindData.
 
 // Forever is the Expiry of a key without a time to live.
 const Forever = math.MaxInt64
@@ -22,9 +22,8 @@ var (
 	ErrOverflow   = errors.New("the increment would overflow a 64-bit integer")
 )
 
-// Open returns the value of type t under key. If there is none, the value is empty and found is false. It
-// belongs to the transaction and is valid until its next call. Change it, then call Save. Errors:
-// ErrWrongType.
+// Open returns the value of type t under key. If there is none, the value is empty and found is false. The value is
+// valid until the next call on tx. To update the key, modify the value and call Save. Errors: ErrWrongType.
 func (tx *Tx) Open(key []byte, t data.Type) (v *data.Value, found bool, err error) {
 	s := tx.scratch()
 	v = &s.value

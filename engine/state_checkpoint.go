@@ -45,8 +45,8 @@ type Cut struct {
 func (ks *Keyspace) Tracks() bool { return ks.track }
 
 // TrackPatches lets later checkpoints store only the changes (OpPatch) to a large value or a usage history, instead
-// of the whole value. Only Load can apply patches. It must get every checkpoint in order, and no decision or Sweep
-// may run before the last one is loaded.
+// of the whole value. Only Load and LoadAll can apply patches. They must get every checkpoint in order, and no
+// decision or Sweep may run before the last one is loaded.
 func (ks *Keyspace) TrackPatches() {
 	ks.lockAll()
 	defer ks.unlockAll()

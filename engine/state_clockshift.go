@@ -25,11 +25,12 @@ import (
 //
 // Each key keeps its usage and its remaining TTL, and expired keys are deleted. Fixed and sliding windows are
 // aligned to the clock, so their usage moves into the new clock's current window. Usage that a fast clock recorded
-// in future periods moves back to the current period. Where that is impossible, a gap is added to the chunk. Either
-// outcome replaces the gaps that the server stored for this usage.
+// in future periods moves back to the current period. Where that is impossible, a gap record, which marks the
+// history as unreliable, is added to the chunk. Either outcome replaces the gaps that the server stored for this
+// usage.
 //
-// The chunk must contain whole values and no patches, like the chunks of Dump and Frozen. Other errors come from
-// VisitChunk.
+// ShiftChunk fails if the chunk contains a patch (OpPatch). Chunks from Dump and Frozen contain none. Other errors
+// come from VisitChunk.
 func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 	s, misdated, inSlot := clockShift{from, to}, int64(Forever), uint16(0)
 	err := VisitChunk(chunk, func(c *Change) error {
@@ -169,8 +170,8 @@ func (s clockShift) shiftRecord(db uint8, text []byte) []byte {
 	return counts.Append(end.Append(nil))
 }
 
-// shiftHistory shifts a usage history. It returns the time from which usage remains in the wrong period, in unix
-// ns, or Forever if none does.
+// shiftHistory shifts a usage history. If some usage is left in the wrong period, it returns the time at which that
+// usage begins, in unix ns. Otherwise it returns Forever.
 func (s clockShift) shiftHistory(stored *usagehistory.Stored) int64 {
 	var l usagehistory.Ledger
 	stored.Unpack(&l)
@@ -186,8 +187,9 @@ func (s clockShift) shiftHistory(stored *usagehistory.Stored) int64 {
 	return m.Since
 }
 
-// appendGap appends a gap for usage recorded in the wrong period from the time since (unix ns) onwards. Other
-// chunks may add the same gap with a different start, so the start is part of the gap's key.
+// appendGap appends a gap record for usage that was recorded in the wrong period. The argument since is when that
+// usage begins, in unix ns. Other chunks may add the same gap with a different start, so the start is part of the
+// gap's key.
 func (s clockShift) appendGap(dst []byte, since int64, inSlot uint16) []byte {
 	const hour = 60 * minuteNs
 	g := gap.Gap{Cause: gap.Clock, From: since / hour * hour, To: s.to, DB: gap.AllDatabases}
@@ -195,9 +197,9 @@ func (s clockShift) appendGap(dst []byte, since int64, inSlot uint16) []byte {
 	return appendPutGap(dst, key, g)
 }
 
-// appendStoredGap copies a stored gap, and adjusts a clock gap that extends into the future. An unaccepted clock
-// gap is deleted if the shift rewinds all its periods, because each history then moves its usage back or adds its
-// own gap. Otherwise the gap is truncated to the new current time.
+// appendStoredGap copies a stored gap record to dst. A clock gap that extends into the future is truncated to the
+// new current time. It is deleted instead if it has not been accepted and the shift rewinds all its periods. In
+// that case, each history moves its usage back or adds its own gap.
 func (s clockShift) appendStoredGap(dst []byte, c *Change) []byte {
 	var record data.Value
 	c.Value.Object.(*data.Object).Open(&record)

@@ -10,8 +10,9 @@ import (
 const dumpStep = 4
 
 // Dump reads all keys, to write a new state file. It is a fuzzy snapshot: each key is read at a different instant.
-// For a consistent state, apply all checkpoints (see Cut) on top, from one that began after Dump was called to one
-// that began after the dump ended. The result is the state at the last checkpoint.
+// For a consistent state, apply consecutive checkpoints (see Cut) on top. Start with the first checkpoint that
+// began after Dump was called, and end with one that began after the dump ended. The result is the state at the
+// last checkpoint.
 type Dump struct {
 	ks     *Keyspace
 	begun  bool

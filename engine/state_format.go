@@ -6,7 +6,8 @@ import (
 
 // This file exposes the encoding that Cut, Dump and Overlay write, and that Load and Apply read: see package codec.
 
-// FormatLevel is the newest version of the encoding of changes and write sets that this program writes and reads.
+// FormatLevel is the newest encoding version that this program can read and write. It covers both changes and write
+// sets.
 const FormatLevel = codec.FormatLevel
 
 // Databases is the number of databases: 0 to Databases-1.
@@ -30,7 +31,7 @@ type (
 	Effect = codec.Effect
 )
 
-// What a Change does.
+// Values of Op.
 const (
 	OpPut           = codec.OpPut
 	OpDelete        = codec.OpDelete

@@ -14,7 +14,8 @@ type Journal interface {
 	// Append receives a transaction's changes before any other transaction can see them. It is called concurrently,
 	// and must not retain record. Records are encoded at FormatLevel.
 	Append(record []byte)
-	// Checkpoint is called at the instant of a Cut, which contains all records so far and no later one.
+	// Checkpoint is called when Keyspace.Cut takes a checkpoint. That checkpoint covers exactly the records
+	// appended before this call.
 	Checkpoint()
 }
 
@@ -44,7 +45,7 @@ func (ks *Keyspace) appendToJournal(entries []byte) []byte {
 type unjournaled struct {
 	entries []byte
 	decided int64 // time of the last decision; journaled even for a denial, so that time cannot go back after a restart
-	emitted int64 // value of decided when the last record was written
+	emitted int64 // the value of the decided field when the last record was written
 }
 
 // flushJournal appends the buffered changes to the journal. It must be called before the stripe locks are released.

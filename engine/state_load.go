@@ -7,9 +7,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Load applies a chunk of changes, to restore a keyspace before it serves decisions. It skips values that have
-// expired by Latest, so call Advance first. Loaded keys are not marked as changed, so the next checkpoint does not
-// contain them. Load may exceed Options.MaxMemory.
+// Load applies a chunk of changes, to restore a keyspace before it serves decisions. Call Advance first: Load skips
+// values that have expired by Latest, unless a later patch could extend them. Loaded keys are not marked as
+// changed, so the next checkpoint does not contain them. Load may exceed Options.MaxMemory.
 //
 // Errors wrap ErrDamaged or ErrVersion. The changes before the error remain applied.
 func (ks *Keyspace) Load(chunk []byte) error {
@@ -17,9 +17,9 @@ func (ks *Keyspace) Load(chunk []byte) error {
 	return ks.loadChunk(chunk, func(c *Change) error { return ks.loadChange(c, latest) })
 }
 
-// loadChunk applies a chunk's changes of policies, and passes all others to load.
+// loadChunk applies a chunk's policy changes, and passes all other changes to load.
 func (ks *Keyspace) loadChunk(chunk []byte, load func(*Change) error) error {
-	ks.reaper.mu.Lock() // until the chunk's policies are in place, their overrides look like orphans
+	ks.reaper.mu.Lock() // pause the reaper: until the chunk's policies are installed, their overrides look like orphans
 	defer ks.reaper.mu.Unlock()
 	ks.reaper.restart() // the previous process may have stopped before freeing all orphans
 	defer ks.budget.Rebase()
@@ -95,8 +95,8 @@ func mayBePatched(v *limit.Value) bool {
 	return large || codec.IsSeries(v.Kind)
 }
 
-// loadValue applies a put, a delete, or a tail patch (the newest entries of a series), for which oldest is
-// Change.Oldest. The caller must hold the stripe's lock.
+// loadValue applies a put, a delete or a tail patch. A tail patch holds the newest entries of a series, and oldest
+// is its Change.Oldest. The caller must hold the stripe's lock.
 func (st *stripe) loadValue(ks *Keyspace, hash uint64, op Op, db uint8, key []byte, v *limit.Value, oldest, latest int64) error {
 	t := st.tables[db]
 	if op == OpPut && (v.Expiry() > latest || mayBePatched(v)) {

@@ -24,9 +24,9 @@ const (
 	loadPrefetch = 32
 )
 
-// LoadAll is equivalent to calling Load for each chunk, but faster for a large state. If load fails, chunks must
-// stop and return an error. A chunk need only be valid during its call of load, and is applied by the time that
-// LoadAll returns.
+// LoadAll is equivalent to calling Load for each chunk, but faster for a large state. The function chunks must pass
+// each chunk to load. If load fails, it must stop and return an error. A chunk need only be valid during its call
+// of load, and is applied by the time that LoadAll returns.
 //
 // spawn runs a function on another goroutine, as sync.WaitGroup.Go does. LoadAll uses it if there are several
 // processors, and waits for all such functions.
@@ -51,7 +51,7 @@ type loader struct {
 	claimed  atomic.Int32 // number of stripes that goroutines have claimed in the round being applied
 	helping  sync.WaitGroup
 	errs     []error       // first error per stripe; occurs only if a table runs out of page numbers
-	sink     atomic.Uint64 // see table.Prefetch
+	sink     atomic.Uint64 // keeps the compiler from removing the prefetch reads: see table.Prefetch
 }
 
 // round is a batch of decoded puts, tail patches and deletes. They are stored in one slice in chunk order, because

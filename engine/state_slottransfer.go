@@ -26,14 +26,15 @@ func (ks *Keyspace) LevelOf(db uint8, key []byte) int {
 }
 
 // Walk calls f for the keys of all databases, including the hidden databases of overrides, receipts and histories.
-// It visits every key that is not written during the walk. f runs under a stripe lock, and must not retain key.
+// It visits every unexpired key that is not written during the walk. f runs under a stripe lock, and must not
+// retain key.
 func (ks *Keyspace) Walk(f func(db uint8, key []byte)) {
 	for db := range uint8(codec.Spaces) {
 		ks.walk(db, f)
 	}
 }
 
-// WalkCatalog is Walk for the keys that are InCatalog.
+// WalkCatalog is like Walk, but visits only the keys for which InCatalog is true.
 func (ks *Keyspace) WalkCatalog(f func(db uint8, key []byte)) {
 	ks.walk(codec.Overrides, func(db uint8, key []byte) {
 		if InCatalog(db, key) {

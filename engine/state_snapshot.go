@@ -79,7 +79,7 @@ func (f *Frozen) Append(dst []byte, max int) (out []byte, more bool) {
 
 // walk passes keys to put or saved until size() reaches max bytes, and reports whether keys remain.
 func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v *limit.Value), saved func(db uint8, key, value []byte)) (more bool) {
-	scratch := new(data.Value) // orphans are left out, because nodes free them at different times
+	scratch := new(data.Value) // for isOrphan: the snapshot omits orphaned records, because nodes free them at different times
 	for f.at < len(f.tables) {
 		if size() >= max {
 			return true

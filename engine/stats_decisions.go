@@ -77,8 +77,8 @@ func (o *Overlay) AddCounts() {
 	o.receipts = receiptTally{}
 }
 
-// countDecision counts a decision in the stripe's totals and top keys. With countedElsewhere, as for a decision
-// that its policy counts, it updates only the top keys. The caller must hold the stripe's lock.
+// countDecision counts a decision in the stripe's totals and top keys. If countedElsewhere is set, it updates only
+// the top keys. Decisions that are counted per policy use this. The caller must hold the stripe's lock.
 func (st *stripe) countDecision(now int64, db uint8, hash uint64, key []byte, allowed, countedElsewhere bool) {
 	switch {
 	case countedElsewhere:
@@ -92,7 +92,8 @@ func (st *stripe) countDecision(now int64, db uint8, hash uint64, key []byte, al
 	}
 }
 
-// countBorrowerReport counts the decisions of a borrower. The caller has locked the stripe.
+// countBorrowerReport adds the decisions that a client made locally from a loan to the top keys and the denial log.
+// The caller must hold the stripe's lock.
 func (st *stripe) countBorrowerReport(now int64, key []byte, r *txstats.Report) {
 	st.topKeys.Add(now, r.DB, r.Hash, key, r.Allowed+r.Refused, r.Refused)
 	st.denials.AddMany(txstats.ID(r.Hash, r.DB), r.DB, key, now, r.Why, r.WaitMs, r.Refused)
@@ -115,5 +116,5 @@ func (tx *Tx) CountUndecided(key []byte, mode policy.FailMode, waitMs int64) {
 	}
 }
 
-// Undecided returns how often CountUndecided has counted a mode.
+// Undecided returns the number of checks answered by the given failure mode: see Tx.CountUndecided.
 func (ks *Keyspace) Undecided(mode policy.FailMode) int64 { return ks.undecided[mode].Load() }

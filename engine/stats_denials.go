@@ -14,8 +14,9 @@ type Refusals = deniallog.Run
 // Refusals returns a key's recent denials grouped by minute, newest first, up to count entries. They include
 // would-be denials in shadow mode. For a key under a policy, see NamedKey.
 //
-// The log is complete from since onwards, in unix ns. This is the time of BeginRefusals, or later if older denials
-// were evicted. The log is local to this process and is not persisted. All times are wall-clock times.
+// The result since is the time from which the log is complete, in unix ns. It is the time of BeginRefusals, or
+// later if older denials were evicted. The log is local to this process and is not persisted. All times are
+// wall-clock times.
 func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 	hash := tx.ks.hash(key)
 	tx.End()
@@ -47,8 +48,9 @@ type Refused struct {
 	Refusals
 }
 
-// FindRefused returns up to count recently denied keys of the selected database that contain part, most recent
-// first. Matching ignores ASCII case. The denial log is complete from since onwards, in unix ns.
+// FindRefused searches the selected database for recently denied keys that contain the substring part, ignoring
+// ASCII case. It returns up to count keys, most recent first. The result since is the time from which the denial
+// log is complete, in unix ns.
 func (tx *Tx) FindRefused(part []byte, count int) (all []Refused, since int64) {
 	since = tx.ks.denialLogStart.Load()
 	tx.End()
@@ -80,7 +82,7 @@ func SortRefused(all []Refused) {
 	})
 }
 
-// BeginRefusals clears the denial log, and records now, in unix ns, as the time from which the log is complete.
+// BeginRefusals clears the denial log, and marks it as complete from the given time on. The time is in unix ns.
 func (ks *Keyspace) BeginRefusals(now int64) {
 	ks.denialLogStart.Store(now)
 	for i := range ks.stripes {

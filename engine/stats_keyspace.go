@@ -7,10 +7,10 @@ import (
 // Stats holds the statistics of a keyspace.
 type Stats struct {
 	Keys      [Databases]int64 // unexpired keys per database
-	Memory    int64            // bytes of all tables
+	Memory    int64            // bytes used by the tables, excluding Receipts.Memory
 	MaxMemory int64            // Options.MaxMemory
 	Forgotten int64            // units of FORCE charges that were dropped because they exceeded a counter's maximum debt
-	Disputed  int64            // limit conflicts: requests with a shorter window than other callers keep using for the key
+	Disputed  int64            // requests in a limit conflict, where callers keep sending different windows for one key
 	Changed   int64            // as Keyspace.Changed
 	Allowed   int64            // allowed decisions: see limit.Counts
 	Refused   int64            // denied decisions: see limit.Counts
@@ -23,7 +23,7 @@ type Stats struct {
 	Persistent [Databases]int64 // keys without a TTL, per database
 
 	Histories int64 // keys with a usage history, even if their counter has expired
-	Granted   int64 // keys with grants, or with the IDs of past ones
+	Granted   int64 // keys that have grants, or still remember the IDs of past grants
 	OpenGaps  int64 // unaccepted usage gaps that affect a billed policy
 	Receipts  ReceiptStats
 
@@ -32,9 +32,9 @@ type Stats struct {
 	HistoryGrowth int64
 }
 
-// Stats returns the statistics at time now, in unix ns, without advancing Latest. A negative now omits the
-// statistics about keys, which require reading every key. Stats locks one stripe at a time, so the totals are
-// approximate under concurrent decisions.
+// Stats returns the statistics at time now, in unix ns, without advancing Latest. If now is negative, it omits the
+// statistics that require reading every key, and Changed, Expired and Ended are incomplete. Stats locks one stripe
+// at a time, so the totals are approximate under concurrent decisions.
 func (ks *Keyspace) Stats(now int64) Stats {
 	s := Stats{
 		Memory:    ks.budget.Used(),

@@ -16,7 +16,7 @@ type Notes struct {
 type Note struct {
 	DB     uint8
 	Key    string // as stored: policy:key for a key under a policy
-	Policy string // for a ban: the name of the policy, or its algorithm if it has none
+	Policy string // for a ban: the policy's name, or the algorithm of an unnamed policy
 
 	Cost, Capacity int64 // for a request that costs too much
 }
@@ -24,7 +24,7 @@ type Note struct {
 // newNotes returns a queue that holds up to capacity events.
 func newNotes(capacity int) *Notes { return &Notes{waiting: make(chan Note, capacity)} }
 
-// Take returns the notes since the last Take, and how many more did not fit.
+// Take removes and returns the queued events. It also returns the number of events dropped since the last call.
 func (n *Notes) Take() (notes []Note, more int64) {
 	for range len(n.waiting) { // do not drain until empty, which might never happen under a flood
 		select {
@@ -64,8 +64,8 @@ func (ks *Keyspace) Disputed() *Notes { return ks.conflictNotes }
 // TooCostly returns the queue of events recorded by Tx.TooCostly.
 func (ks *Keyspace) TooCostly() *Notes { return ks.tooCostly }
 
-// TooCostly queues a log event for a request whose cost exceeds the capacity, so that it can never be allowed.
-// Commands call it where such a cost is probably a mistake.
+// TooCostly queues a log event for a request whose cost exceeds the capacity. Such a request can never be allowed.
+// Commands call TooCostly where the cost is probably a mistake.
 func (tx *Tx) TooCostly(key []byte, cost, capacity int64) {
 	if tx.probe == noProbe {
 		tx.ks.tooCostly.Add(tx.db, key, "", cost, capacity)

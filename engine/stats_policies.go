@@ -22,12 +22,12 @@ func (st *stripe) policyCounts(slot uint32) *PolicyCounts {
 
 // PolicyStats are the counts of one policy.
 type PolicyStats struct {
-	Name string // for policies without a name: their algorithm
+	Name string // the policy's name, or the algorithm for inline limits
 	PolicyCounts
 }
 
 // PolicyStats returns the counts of all policies, and of inline limits by algorithm, sorted by name. The counts
-// cover this process since it started. It locks one stripe at a time.
+// cover this process since it started, or since the last Reset or Replace. PolicyStats locks one stripe at a time.
 func (ks *Keyspace) PolicyStats() []PolicyStats { return ks.Begin(0).PolicyStats() }
 
 // PolicyStats is like Keyspace.PolicyStats, for the policies that the transaction sees.

@@ -5,8 +5,8 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Tx is a transaction: reads, writes and decisions at one time, on keys of the selected database. Begin makes one,
-// and BeginInto reuses one without allocating. One goroutine uses it, and End releases its locks.
+// Tx is a transaction: a sequence of reads, writes and decisions on keys of the selected database. Begin makes one,
+// and BeginInto reuses one without allocating. A Tx is not safe for concurrent use. End releases its locks.
 //
 // A Tx reads and writes through a backing. The direct backing locks the stripe of the current key and writes at
 // once, which is enough for commands on single keys. For several keys it locks all their stripes. The other backing
@@ -42,8 +42,8 @@ type Tx struct {
 	unevicted int64 // bytes added since receipt eviction was deferred: see deferEviction
 }
 
-// Begin starts a transaction on database 0 at time now, unix ns within 0 … limit.MaxTime, or at the latest
-// time if that is later.
+// Begin starts a transaction on database 0. Its time is the later of now and ks.Latest(). The argument now is in
+// unix ns, within 0 … limit.MaxTime.
 func (ks *Keyspace) Begin(now int64) *Tx {
 	tx := new(Tx)
 	ks.BeginInto(tx, now)
@@ -69,8 +69,8 @@ func (ks *Keyspace) BeginInto(tx *Tx, now int64) {
 	tx.now, tx.clockOffset = min(max(now, ks.latest.Load()), limit.MaxTime), ks.clockOffset.Load()
 }
 
-// Now is the time of the transaction. Reading or deciding on a key advances it if another transaction has
-// decided at a later time, except between consecutive calls on one Redis value.
+// Now returns the time of the transaction. A key lookup advances it if another transaction has decided at a later
+// time. It stays fixed on an Overlay, under a multi-key lock, and between consecutive calls on one Redis value.
 func (tx *Tx) Now() int64 { return tx.now }
 
 // CatchUp advances Now to the latest decision time, as the next key lookup would, so that a TTL counts from its
@@ -84,7 +84,7 @@ func (tx *Tx) CatchUp() {
 // Select changes the database: 0 to Databases-1.
 func (tx *Tx) Select(db uint8) { tx.db = db }
 
-// End releases the locks. The Tx can still be used, and then locks again.
+// End releases the locks of a direct transaction. The Tx remains usable, and takes locks again as needed.
 func (tx *Tx) End() {
 	tx.b.releaseLocks()
 	if tx.unevicted > 0 && tx.locksKeyByKey() {
@@ -92,7 +92,7 @@ func (tx *Tx) End() {
 	}
 }
 
-// eachStripe calls f with all stripes, one after the other.
+// eachStripe calls f for each stripe in turn, with that stripe locked.
 func (tx *Tx) eachStripe(f func(*stripe)) {
 	tx.shared.walks++
 	tx.End()
@@ -114,8 +114,8 @@ func (tx *Tx) dropExpired() {
 	}
 }
 
-// storeCounter writes the result of a decision: tx.v, or for an object the change in tx.change. If nothing is left,
-// it removes the key.
+// storeCounter writes the result of a decision. For a kind with an object it applies tx.change, and otherwise it
+// stores tx.v. It removes the key if the result is expired or is an empty sliding log.
 func (tx *Tx) storeCounter(key []byte, k limit.Kind, p limit.Params) error {
 	v, c := &tx.v, &tx.change
 	switch {

@@ -9,19 +9,20 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Atomic runs f as an isolated transaction on any number of keys: it uses one timestamp, no other decision runs in
-// between, and other transactions see all of its changes or none. If f returns false, nothing changes. Atomic
-// returns the result of f.
+// Atomic runs f as an isolated transaction on any number of keys: it uses one timestamp, its result is as if no
+// other decision ran in between, and other transactions see all of its changes or none. If f returns false, nothing
+// changes. Atomic returns the result of f.
 //
 // Atomic uses optimistic concurrency control. It runs f without locks, validates the values that f read, and runs f
 // again on a conflict. After a few conflicts it locks the keys first, so that hot keys cannot starve it. It also
-// locks if f has read a limit.Object or counted a denial towards a ban. f must therefore have no side effects
-// outside the transaction: only its last run counts, and earlier runs may see inconsistent data.
+// locks if f has read a limit.Object or counted a denial towards a ban. Because it may run more than once, f must
+// have no side effects outside the transaction: only its last run counts, and earlier runs may see inconsistent
+// data.
 //
 // Scan, Count, Top and PolicyStats do not see f's writes, and take all locks. o is only reusable working memory. It
 // must not be in use, and the caller must not have another open transaction.
 func (ks *Keyspace) Atomic(o *Overlay, now int64, f func(*Tx) bool) (kept bool) {
-	defer o.unlockStripes() // also if f panics
+	defer o.unlockStripes() // release the locks even if f panics
 	o.wanted, o.mustRetry = o.wanted[:0], false
 	for try := 1; ; try++ {
 		o.access = accessOptimistic
@@ -68,10 +69,10 @@ const (
 // isolation is the part of an overlay that Atomic uses.
 type isolation struct {
 	access        access
-	wanted        stripeSet // stripes that any run has used
+	wanted        stripeSet // stripes used by any attempt so far
 	lockedStripes stripeSet // the stripes held in mode accessLocked
 	readSet       []readEntry
-	mustRetry     bool        // this run lacked a lock, so f must run again
+	mustRetry     bool        // this attempt lacked a lock that it needed, so Atomic must retry
 	base          *policy.Set // the committed policy set that the overlay's edits are based on
 
 	effect codec.RawEffect // reused memory
@@ -234,7 +235,7 @@ func (o *Overlay) validateReadSet() bool {
 
 // applyWrites writes the changes. All their stripes are locked.
 func (o *Overlay) applyWrites() {
-	if o.flushed != ([codec.Spaces]bool{}) { // far cheaper than the loop
+	if o.flushed != ([codec.Spaces]bool{}) { // checking for any flush first is far cheaper than the loop
 		for db, f := range o.flushed {
 			if f {
 				o.ks.flushDBRange(db, db)
@@ -277,8 +278,8 @@ func (o *Overlay) applyWrites() {
 	}
 }
 
-// isFlushIncomplete reports whether a database was flushed without its hidden database in the range that begins at
-// baseDB.
+// isFlushIncomplete reports whether a database was flushed but its hidden counterpart was not. baseDB selects the
+// kind of hidden database, such as codec.Grants.
 func (o *Overlay) isFlushIncomplete(baseDB int) bool {
 	return !slices.Equal(o.flushed[:Databases], o.flushed[baseDB:baseDB+Databases])
 }

@@ -35,19 +35,20 @@ type valueStore interface {
 
 // keyLocker locks keys and reserves memory for operations on several keys.
 type keyLocker interface {
-	// releaseLocks releases all locks.
+	// releaseLocks releases the locks of a direct transaction. On an Overlay it does nothing.
 	releaseLocks()
-	// lockStripe locks stripe n for reading its contents, until unlockStripe. The caller must not hold another
-	// stripe's lock. It returns nil if Atomic has to retry the transaction.
+	// lockStripe locks stripe n until unlockStripe. The caller must not hold another stripe's lock. It returns nil
+	// if Atomic has to retry the transaction.
 	lockStripe(n int) *stripe
 	unlockStripe(st *stripe)
 	// lockKeys locks the keys of all requests and freezes the transaction's time, until unlockKeys.
 	lockKeys(tx *Tx, all []Request)
 	unlockKeys(tx *Tx)
 	// memoryNeededFor returns the bytes needed to charge r, an allowed request whose key was just looked up. Its
-	// last parameter is the total number of requests. reserveMemory then reserves the sum, so that no charge fails
-	// halfway; on ErrOOM it reserves nothing. The bytes for new keys since the previous reserveMemory must fit
-	// within the memory limit, whereas existing keys may exceed it: see stepsToGrow.
+	// last parameter is the total number of requests.
+	//
+	// reserveMemory then reserves the sum for all requests, so that no charge fails halfway. On ErrOOM it reserves
+	// nothing. New keys must fit within the memory limit, whereas existing keys may exceed it: see stepsToGrow.
 	memoryNeededFor(tx *Tx, r *Request, of int) int64
 	reserveMemory(need int64) error
 	// isKnownKey reports whether the last key looked up has a history, an override, a grant or a saved count: see
@@ -55,12 +56,12 @@ type keyLocker interface {
 	isKnownKey(tx *Tx, key []byte) bool
 }
 
-// decisionCounters records statistics and strikes for the last key looked up.
+// decisionCounters records statistics and strikes (denials that count towards a ban) for the last key looked up.
 type decisionCounters interface {
 	countDecision(tx *Tx, key []byte, allowed bool)
 	// recordDenial adds the last decision to the denial log, with its reason and the wait in the reply.
 	recordDenial(tx *Tx, key []byte, why Reason, waitMs int64)
-	// countBorrowerReport counts the decisions of a borrower, for Top and Refusals.
+	// countBorrowerReport counts the decisions that a client made locally from a loan, for Top and Refusals.
 	countBorrowerReport(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64)
 	// policyCounts returns a policy's counts for updating. The pointer is valid until the next call.
 	policyCounts(p *Policy) *PolicyCounts
@@ -75,6 +76,6 @@ type decisionCounters interface {
 // policyTable reads and edits the policy set.
 type policyTable interface {
 	policies() *policy.Set
-	// editPolicies lets change edit a copy of the policies, and replaces them with it if change returns true.
+	// editPolicies calls change on a copy of the policies, and installs the copy if change returns true.
 	editPolicies(change func(s *policy.Set) bool)
 }

@@ -11,8 +11,8 @@ import "fmt"
 // for other packages, including the simulation.
 var checkCursor string
 
-// assertCursorAt is called before each write, and checks that key is the last key looked up, whose hash is
-// foundHash.
+// assertCursorAt panics if checkCursor is set and key is not the last key looked up. foundHash is the hash of that
+// last key.
 func (tx *Tx) assertCursorAt(key []byte, foundHash uint64) {
 	if checkCursor != "" { // split from compareCursor so that this check is inlined
 		tx.compareCursor(key, foundHash)

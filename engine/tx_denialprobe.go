@@ -36,8 +36,8 @@ func (p *Probe) Begin(now int64, level, keyLevel int) *Tx {
 	return tx
 }
 
-// Denied reports whether the request run since the previous call was denied without changing state. If not, the
-// caller must discard its result and run it again in a normal transaction.
+// Denied reports whether the latest request was denied without changing state. If not, the caller must discard its
+// result and run it again in a normal transaction. Call Denied once after each request.
 func (p *Probe) Denied() bool {
 	decisions := p.o.counted.Decisions[p.judged:]
 	p.judged += len(decisions)

@@ -19,7 +19,7 @@ type directBacking struct {
 
 	pending unjournaled
 
-	reserved bool  // memory was reserved, so the limit does not apply: see reserveMemory
+	reserved bool  // memory was reserved, so the memory limit does not apply: see reserveMemory
 	exists   bool  // the last key that was read has a value
 	forNew   int64 // bytes for new keys: see reserveMemory
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// During a rolling upgrade, a transaction may write only what the oldest node can read. A single node has FormatLevel.
+// During a rolling upgrade, a transaction may write only what the oldest node can read. A standalone server writes
+// at FormatLevel.
 
 // Level is the highest FormatLevel that the transaction may write: see Overlay.Level.
 func (tx *Tx) Level() int {
@@ -17,7 +18,7 @@ func (tx *Tx) Level() int {
 	return FormatLevel
 }
 
-// checkKindSupported returns ErrLevel if some nodes of the cluster cannot read values of this kind.
+// checkKindSupported returns ErrLevel if some nodes of this shard cannot read values of this kind.
 func (tx *Tx) checkKindSupported(k limit.Kind) error {
 	if !tx.shardSupportsLevel(k.Level()) {
 		return ErrLevel

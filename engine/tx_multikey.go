@@ -111,7 +111,7 @@ func (l *lockedKeys) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	d.hash = d.ks.hash(key)
 	d.st = d.ks.stripeOf(d.hash)
 	if decide {
-		d.st.latest = tx.now // otherwise an Atomic with an earlier timestamp could date a later reset before this decision
+		d.st.latest = tx.now // or an Atomic that began earlier could reset the key afterwards, with a timestamp before this decision
 	}
 	tx.foundDB = tx.db
 	t := d.st.tables[tx.db]

@@ -33,7 +33,7 @@ func (d *directBacking) reclaimKeepingLocks(now int64) (more bool) {
 	return more
 }
 
-// reclaimExpired frees the expired keys in a page or a few of each table, and reports whether it found any. The
+// reclaimExpired frees the expired keys in one or a few pages of each table, and reports whether it found any. The
 // caller must hold the stripe's lock.
 func (st *stripe) reclaimExpired(now int64) (more bool) {
 	for _, t := range &st.tables {

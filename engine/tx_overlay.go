@@ -12,16 +12,16 @@ import (
 // state. Append encodes them as a write set (called effects in this API), which Apply applies to this keyspace and
 // to its replicas.
 //
-// An Overlay belongs to one goroutine. From Begin until its writes are applied or discarded, nothing but Sweep may
-// change the keyspace. Snapshots and reads of the committed state may run concurrently.
+// An Overlay belongs to one goroutine. Unless Atomic runs it, only Sweep may change the keyspace from Begin until
+// the writes are applied or discarded. Snapshots and reads of the committed state may run concurrently.
 type Overlay struct {
 	// Level is the highest format level that all replicas can read. Writes that need a higher level fail with
 	// ErrLevel.
 	Level int
 
-	// KeyLevel, if higher than Level, is used instead for records that stay on this shard, such as receipts and the
-	// override stacks of keys. The two can differ on a cluster's first shard, because the other shards must be able
-	// to read its policies but never read its keys.
+	// KeyLevel is the format level for records that stay on this shard, such as receipts and the override stacks of
+	// keys. It is ignored unless it is higher than Level. The two can differ on a cluster's first shard, because
+	// the other shards must be able to read its policies but never read its keys.
 	KeyLevel int
 
 	// LevelUnsure means that Level is low only because some shards have not reported their format level yet.
@@ -66,12 +66,12 @@ type overlayState struct {
 	written  int   // number of keys written
 	size     int   // upper bound on the bytes that Append writes
 	grow     int64 // bytes that Apply will need, roughly
-	headroom int64 // bytes by which grow may exceed the memory limit
+	headroom int64 // bytes by which the pending writes may exceed the memory limit
 
 	changesGrants bool // grants were changed other than by being spent
 
 	receipts  receiptTally
-	noVictims bool // see evictReceipts
+	noVictims bool // no receipt can be evicted until the commit: see markEvictionExhausted
 
 	after    []func() // see Tx.After
 	retained int      // see Tx.Retain
@@ -89,10 +89,13 @@ type overlayEntry struct {
 	changes int    // number of changes in delta
 }
 
-// Upper bounds on sizes, excluding the key itself. recordBytes is the memory of a record and its index entry.
-// writeBytes is the size of one encoded write. It also covers a sliding log: an overlay has a single timestamp, so
-// a log gets one new entry and at most one reduced entry. Only a refund to an older entry writes more, because it
-// rewrites all later entries, at up to entryBytes each.
+// Upper bounds on sizes, excluding the key itself:
+//   - recordBytes is the memory of a record and its index entry.
+//   - writeBytes is the size of one encoded write.
+//   - entryBytes is the size of one encoded entry of a sliding log.
+//
+// writeBytes is normally enough for a sliding log too. An overlay has a single timestamp, so it adds one entry and
+// reduces at most one. The exception is a refund to an older entry, which rewrites all later entries.
 const (
 	recordBytes = 64
 	writeBytes  = 64
@@ -109,9 +112,9 @@ func (ks *Keyspace) NewOverlay() *Overlay {
 	return &Overlay{Level: FormatLevel, ks: ks, keys: newKeySet(), limits: make(map[limit.Params]uint64)}
 }
 
-// Begin empties the overlay and starts its transaction at time now, unix ns, or at the latest time if that is
-// later. Everything in it happens at this time, however long it takes. Begin does not change the latest time;
-// Apply does. Scan and Count of the transaction show only the committed state.
+// Begin empties the overlay and starts its transaction. The transaction's time is the later of now and
+// Keyspace.Latest, in unix ns, and stays fixed however long the transaction takes. Begin does not advance
+// Keyspace.Latest; Apply does. Tx.Scan and Tx.Count see only the committed state.
 func (o *Overlay) Begin(now int64) *Tx {
 	o.reset()
 	o.tx = Tx{b: o, overlay: o, ks: o.ks, now: min(max(now, o.ks.Latest(), 0), limit.MaxTime), clockOffset: o.ks.clockOffset.Load(), scratchMem: o.tx.scratchMem.resetForReuse()}
@@ -170,8 +173,8 @@ func (o *Overlay) reset() {
 	o.at, o.reserved = -1, false
 }
 
-// Append appends the encoded write set to dst, in the order in which the keys were first written. Without changes,
-// it appends nothing.
+// Append appends the encoded write set to dst. Policy changes and flushes come first, then the keys in the order in
+// which they entered the overlay. Without changes, it appends nothing.
 func (o *Overlay) Append(dst []byte) []byte {
 	clear(o.limits)
 	w := codec.EffectWriter{Dst: dst, Now: o.tx.now, Limits: o.limits}
@@ -402,6 +405,6 @@ type sharedCounters struct {
 	firstUnique, lastUnique int64 // first and last result of UniqueNow under the real clock, in decision time, or 0
 }
 
-// Walks returns the number of steps of Scan, Count and similar calls since Begin. These calls do not see the
-// overlay's pending writes.
+// Walks counts the steps taken since Begin by Scan, Count and similar calls. These calls do not see the overlay's
+// pending writes.
 func (o *Overlay) Walks() int { return o.tx.shared.walks }

@@ -134,7 +134,8 @@ func (tx *Tx) addPendingReceiptBytes(bytes int64) {
 	}
 }
 
-// markEvictionExhausted stops receipt eviction until the commit, because only uncommitted receipts are left.
+// markEvictionExhausted stops receipt eviction until the overlay commits. It is called when no record can be
+// evicted, as when only uncommitted receipts are left.
 func (tx *Tx) markEvictionExhausted() {
 	if o := tx.overlay; o != nil {
 		o.noVictims = true

@@ -19,7 +19,7 @@ type prefetchGroup struct {
 	next    int               // index of the first unused key
 
 	locked    [MaxAhead]*stripe
-	lockCount int // number of stripes in locked; positive whenever n is
+	lockCount int // number of stripes in the locked array; positive if n > 0
 
 	sink uint64 // sum of the prefetched words, so that the compiler does not eliminate the loads
 }
@@ -31,8 +31,8 @@ type prefetchGroup struct {
 // A decision on a cold key spends most of its time on three consecutive cache misses. Ahead overlaps the misses of
 // several keys: it locks their stripes, and fetches the first cache line for every key and then the second.
 //
-// The locks are held until all the keys have been used, or until End. They are taken in any order, so to avoid
-// deadlock Ahead waits only for the first lock, and stops at a later key whose lock is busy.
+// The locks are held until End, or until a lookup matches none of the remaining keys. They are taken in any order,
+// so to avoid deadlock Ahead waits only for the first lock, and stops at a later key whose lock is busy.
 func (tx *Tx) Ahead(keys [][]byte) int {
 	if !tx.locksKeyByKey() {
 		return len(keys) // prefetching does not help other backings

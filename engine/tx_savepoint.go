@@ -55,7 +55,7 @@ type savepoint struct {
 	old        []savedEntry // previous values of the entries changed since the savepoint began
 	edited     *policy.Set  // the edited policies when the savepoint began
 
-	forget    bool // see ForgetReads: restore the fields below
+	forget    bool // a rollback also restores readCount and mustRetry: see ForgetReads
 	readCount int
 	mustRetry bool
 }

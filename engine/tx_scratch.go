@@ -9,7 +9,7 @@ import (
 // scratch holds a transaction's reusable buffers, which avoid allocations.
 type scratch struct {
 	value  data.Value // the last result of Open
-	text   data.Value // a string to store
+	text   data.Value // a string being stored, or an internal string record being read
 	digits []byte
 	change []byte
 
@@ -18,7 +18,7 @@ type scratch struct {
 	network  []byte   // key of the network override in effect
 	lookup   []byte   // key of the network override being looked up
 
-	quota  quota   // for reads, Settle and Owe
+	quota  quota   // for single-key operations such as reads, Settle and Owe
 	quotas []quota // indexed by request
 
 	conversion counterConversion
@@ -68,7 +68,8 @@ const maxReusedScratch = 64 << 10
 // maxReusedPolicies is the maximum number of scratch policies to reuse. They take about maxReusedScratch bytes.
 const maxReusedPolicies = 256
 
-// resetForReuse returns the scratch for the next transaction.
+// resetForReuse prepares s for the next transaction and returns it. It returns nil if s is nil or too large to
+// keep.
 func (s *scratch) resetForReuse() *scratch {
 	if s == nil || cap(s.value.Changes) > maxReusedScratch || cap(s.change) > maxReusedScratch || max(len(s.policies), len(s.quotas)) > maxReusedPolicies {
 		return nil

@@ -185,13 +185,13 @@ func (z *Zone) computeMonthSpan(day int, now int64) Span {
 	}
 }
 
-// Date is a day without a time zone, as the number 20261101.
+// Date is a day without a time zone, as a decimal number of the form YYYYMMDD.
 type Date int32
 
 // MaxDate is the largest Date.
 const MaxDate Date = 9999_12_31
 
-// String returns the date as 2026-11-01.
+// String formats the date as YYYY-MM-DD.
 func (d Date) String() string {
 	text := []byte("0000-00-00")
 	for _, i := range [...]int{9, 8, 6, 5, 3, 2, 1, 0} {
@@ -206,7 +206,7 @@ func (d Date) Next() Date {
 	return Date(year*10000 + int(month)*100 + day)
 }
 
-// Date returns the local date at an instant, unix ns.
+// Date returns the local date at the given time, which is in unix ns.
 func (z *Zone) Date(at int64) Date {
 	if z == nil {
 		z = &utc
@@ -259,8 +259,8 @@ func (z *Zone) startOfDay(date time.Time) int64 {
 		case !first.After(t): // a zone transition at t moved the clocks to or past midnight
 			return t.UnixNano()
 		case !change.After(t) || first.Before(change):
-			// change is not after t if the zone has no further transition. Also, on 31 December of leap years from
-			// 2038 on, ZoneBounds returns t itself.
+			// !change.After(t) covers two cases. Either the zone has no further transition, or ZoneBounds has
+			// returned t itself, as it does on 31 December of leap years from 2038 on.
 			return first.UnixNano()
 		}
 		t = change

@@ -50,7 +50,7 @@ func IPv4(a netip.Addr) (host netip.Addr, shared int) {
 	return host, shared
 }
 
-// In reports whether network contains a, or the IPv4 address embedded in a.
+// In reports whether network contains a, or the public IPv4 address embedded in a.
 func In(network netip.Prefix, a netip.Addr) bool {
 	if network.Addr().Is4() && a.Is6() {
 		a, _ = IPv4(a)

@@ -6,7 +6,7 @@ import "strings"
 // becomes its network, credentials get a canonical authentication scheme, and other values are unchanged.
 func (p Prefix) AppendValue(dst []byte, name, value string) []byte {
 	if space := strings.IndexAny(value, " \t"); space > 0 {
-		// The scheme ignores case, and any number of spaces may follow it (RFC 9110, section 11).
+		// The scheme is case-insensitive, and any number of spaces may follow it (RFC 9110, section 11).
 		if scheme := value[:space]; hasSuffixFold(name, "authorization") || strings.EqualFold(scheme, "Bearer") {
 			return append(append(appendAuthScheme(dst, scheme), ' '), strings.TrimLeft(value[space:], " \t")...)
 		}

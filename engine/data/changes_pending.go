@@ -125,7 +125,8 @@ func (v *Value) locateRow(rank int) (s rowRange, at int) {
 	return rowRange{page.b, page.n, at - min(before, at), at + min(from, page.n-at)}, at
 }
 
-// readRows returns the bytes of n rows starting at rank, where 1 <= n <= count.
+// readRows returns the encoded rows starting at rank, and their number. It reads one contiguous range, so it may
+// return fewer than count rows, but at least one.
 func (v *Value) readRows(rank, count int) (b []byte, n int) {
 	s, at := v.locateRow(rank)
 	b = s.b[v.rows.layout.skipRows(s.b, at):]

@@ -52,9 +52,11 @@ func (s rowLayout) extendDigest(sum uint64, b []byte) uint64 {
 }
 
 // digestAfter incrementally computes the root's cached digest after change c, or returns 0 if it cannot. It handles
-// the changes typical of a log, removing the first rows and appending new ones, without rehashing the first and
-// last pages. It gives up when an append needs a new page: only the root's digest is updated here, so unhashed
-// nodes would pile up and stall the change that finally needs their digests.
+// the two changes typical of a log: removing the first rows and appending new ones. This avoids rehashing the first
+// and last pages.
+//
+// It returns 0 when an append needs a new page. Only the root's digest is updated here, so unhashed nodes would
+// otherwise pile up, and stall the change that finally needs their digests.
 func (r *rowTree) digestAfter(c *change) (cached uint64) {
 	if r.node == nil || r.digest.Load() == 0 {
 		return 0
