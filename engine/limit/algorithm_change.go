@@ -1,9 +1,10 @@
 package limit
 
-// As converts v to a counter of algorithm k with the limit p. The units that v has used at now carry over, capped
-// at the limit, and count as if they were consumed at now. Nothing carries over from or to leases, whose units are
-// held rather than consumed, nor from or to a lifetime quota. If nothing carries over, As returns the zero Value. A
-// ban is not copied.
+// As converts v to a counter of algorithm k with the limit p. The current usage of v carries over, capped at the
+// new limit, and counts as if it had just been consumed. A ban is not copied.
+//
+// Nothing carries over if either counter is a lifetime quota or a concurrency limit (leases hold units rather than
+// consume them). If nothing carries over, As returns the zero Value.
 func (v *Value) As(k Kind, p Params, now int64) Value {
 	r := v.Look(now)
 	used := min(r.Limit-r.Remaining, p.A)

@@ -89,7 +89,7 @@ func nsUntilFull(b Bucket, now int64) int64 {
 }
 
 // maxUsage returns the upper bound of used·Period. A bucket may use at most Capacity + MaxUnits units, and must
-// refill within MaxFill. These bounds keep every product in this file within 118 bits, and FullAt within an int64.
+// refill within MaxFill. These bounds keep the usage within 118 bits, and FullAt within an int64.
 func (l BucketLimit) maxUsage() uint128 {
 	units := mul(l.Capacity+MaxUnits, l.Rate.Period)
 	fill := mul(MaxFill, l.Rate.Count)
@@ -232,8 +232,8 @@ func (l BucketLimit) Convert(b Bucket, old BucketLimit, now int64) (_ Bucket, fo
 // refill the other limits too. With a ceiling of 0, Carry is the same as Convert.
 //
 // ceiling is the highest capacity among the alternating limits. An old capacity above ceiling belongs to a limit
-// that no longer applies, so the usage between ceiling and that capacity is dropped. This keeps an expired raise
-// from leaving days of debt.
+// that no longer applies, so the usage between ceiling and that capacity is dropped. Otherwise a temporarily raised
+// limit could leave days of debt when it expires.
 func (l BucketLimit) Carry(b Bucket, old BucketLimit, ceiling, now int64) (_ Bucket, forgotten int64) {
 	if ceiling == 0 || l == old {
 		return l.Convert(b, old, now)
@@ -275,7 +275,7 @@ func mulDivCeil(x uint128, m, d int64, maxResult uint128) uint128 {
 		return maxResult
 	}
 	hi, lo := bits.Mul64(q.lo, uint64(m)) // hi is below 2^63
-	// No carry is lost below: top.lo and hi are both below 2^63, because maxResult.hi is below 2^53.
+	// top.lo + hi cannot overflow: hi is below 2^63, and top.lo ≤ maxResult.hi < 2^53.
 	rest, r := mul(r, m).div(d)
 	if r > 0 {
 		rest.lo++
@@ -287,8 +287,7 @@ func mulDivCeil(x uint128, m, d int64, maxResult uint128) uint128 {
 	return y
 }
 
-// Refund returns units to the bucket, at most until it is full. The Result is the same as from Look after the
-// refund.
+// Refund gives units back to the bucket, up to its capacity. The Result is what Look would return after the refund.
 //
 // If the original request is known (of.Age > 0), units that may have refilled since that request are not refunded.
 // Up to Count·Age/Period units refill in of.Age, so the refund is:
@@ -329,7 +328,8 @@ func (l BucketLimit) FillNs() int64 { return mul(l.Capacity, l.Rate.Period).divC
 
 // Share returns the limit that each of n nodes enforces locally while the nodes cannot coordinate: 1/n of the
 // capacity (rounded down, at least 1) at 1/n of the rate. Together the nodes allow a burst of at most max(Capacity,
-// n), at the rate of l. l must pass Check, and then the result does too.
+// n), at the rate of l. The exception is a rate too slow to be divided, for which each node gets more than its
+// share. If l passes Check, as it must, so does the result.
 func (l BucketLimit) Share(n int64) BucketLimit {
 	if n <= 1 {
 		return l
@@ -403,7 +403,7 @@ func (q *Request) decideBucket(v *Value, now int64) (Result, bool) {
 			r = q.withScaledLimit(r)
 		} else if r.Refused() && excessDelay <= 0 {
 			_, full := l.Decide(before, q.Cost, q.Mode, now)
-			q.Reduced = !full.Refused() // not Allowed > 0: AtMost allows a request of cost 0 with Allowed == 0
+			q.Reduced = !full.Refused() // testing Allowed > 0 would miss an allowed AtMost request of cost 0
 		}
 	}
 	if q.isReadOnly(&r) {

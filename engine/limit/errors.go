@@ -13,9 +13,9 @@ var (
 	ErrPeriod   = errors.New("period must be 1 ms to 2^61 ns (about 73 years)")
 )
 
-// ErrLogFull said that a sliding log already holds MaxLogEntries entries.
+// ErrLogFull is the error for a sliding log that already holds MaxLogEntries entries.
 //
-// Deprecated: nothing returns it, because a full log adds to its newest entry.
+// Deprecated: nothing returns it, because a full log adds further costs to its newest entry.
 var ErrLogFull = errors.New("the sliding log is full: it holds at most 2000000 entries")
 
 // Errors for stored state that cannot be read. ErrDamaged means that the state is corrupt.

@@ -11,8 +11,7 @@ var periodUnits = [...]struct {
 }
 
 // PeriodString formats ns nanoseconds in the longest unit that divides it evenly: 90s, 1h, 250ms. ParsePeriod
-// accepts the result if the period is a whole number of milliseconds. Other periods, which Go callers can use but
-// commands cannot, are formatted in ns.
+// accepts the result if the period is a whole number of milliseconds. Other periods are formatted in ns.
 func PeriodString(ns int64) string {
 	for _, u := range periodUnits {
 		if ns%u.ns == 0 {

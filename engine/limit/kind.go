@@ -19,7 +19,7 @@ const (
 	KindLoans    Kind = 10 // token bucket that has lent tokens (BORROW)
 	KindReceipt  Kind = 11 // units charged to a request with an ID; only in the engine's hidden databases
 	KindLedger   Kind = 12 // usage history of past periods; only in hidden databases
-	KindLayers   Kind = 13 // a key's overrides, if it has several or a raise; only in hidden databases
+	KindLayers   Kind = 13 // a key's overrides, if there are several or one is a relative raise; only in hidden databases
 	KindGrants   Kind = 14 // units added to a calendar quota; only in hidden databases
 
 	// kindOverage replaces KindCalendar in the encoding of a value that stores its overage explicitly. A decoded
@@ -53,7 +53,8 @@ const (
 	overageLevel = 13
 )
 
-// allowsZeroLimit reports whether values of the kind can hold the limit of a calendar quota, which may be 0.
+// allowsZeroLimit reports whether a value of kind k may have a limit of 0. This applies to the kinds that can hold
+// a calendar quota's limit.
 func (k Kind) allowsZeroLimit() bool { return k == KindCalendar || k == KindReceipt }
 
 // Algorithm returns the Kind of the policies that use values of kind k: KindBucket for KindLoans, and otherwise k.
@@ -69,7 +70,7 @@ func (k Kind) isKnown() bool {
 	return k > None && (k <= KindSliding || k == KindNumber || k == KindCalendar || k == KindReceipt || (k <= MaxKind && k.HasObject()))
 }
 
-// String returns the kind's name as reported by the TYPE command.
+// String returns the name of the kind. The TYPE command reports this name, except for KindData.
 func (k Kind) String() string {
 	switch k {
 	case None:

@@ -41,7 +41,7 @@ type Leases struct {
 	total    int64 // sum of all costs, including expired leases; at most MaxUnits (see validate)
 
 	digest uint64      // sum of the cells' digests
-	view   *leasesView // non-nil if mem is shared with another Leases; see View
+	view   *leasesView // non-nil if this is a copy-on-write view of another Leases; see View
 }
 
 // Sizes in memory, bytes.

@@ -16,8 +16,9 @@ type LeaseChange struct {
 	Expiry int64  // when the lease expires, unix ns
 }
 
-// Apply applies c and returns the number of expired leases that it dropped. It allocates only to grow the block, or
-// to shrink a mostly empty block. c must come from a decision on equal Leases, or pass Check.
+// Apply applies c and returns the number of expired leases that it dropped. Unless g is a view, it allocates only
+// to grow g's memory block, or to shrink a mostly empty one. c must come from a decision on equal Leases, or pass
+// Check.
 func (g *Leases) Apply(c LeaseChange) (expired int) {
 	if g.view != nil {
 		return g.applyToView(c)

@@ -44,7 +44,7 @@ func LeaseLimitOf(p Params) LeaseLimit { return LeaseLimit{Limit: p.A, TTL: p.C}
 // if the limit was lowered. If cost differs from that lease's cost, Acquire returns ErrLeaseCost.
 //
 // g is not modified and may be nil. Pass the returned change, which aliases id, to Apply. The supported modes are
-// Peek and Consume, which requires an id of 1 to MaxLeaseID bytes. Peek and cost 0 change nothing, and cost 0
+// Peek and Consume. Consume requires an id of 1 to MaxLeaseID bytes. Peek and cost 0 change nothing, and cost 0
 // ignores id. A key with MaxLeases leases is denied another, whatever the limit.
 //
 // Acquire scans the leases that have expired but are not yet dropped. A denial also scans either the leases that
@@ -79,7 +79,7 @@ func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64)
 		res.Remaining -= cost
 	}
 	c := LeaseChange{Now: now, ID: id, Cost: cost, Expiry: now + l.TTL}
-	// The limit resets when both this lease and the latest other lease have expired.
+	// ResetMs runs until the last lease expires. Ignore the old expiry of the lease that is being renewed.
 	end, last := c.Expiry, g.Len()-1
 	if last >= 0 && g.slotAt(last) == held {
 		last--
@@ -91,11 +91,11 @@ func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64)
 	return c, res, nil
 }
 
-// timeWhenUnitsFallTo returns the time at which enough leases have expired that the rest hold at most target units.
-// first and units are the results of findUnexpired, and units must exceed target.
+// timeWhenUnitsFallTo returns the time at which expiring leases bring the held units down to target or below. The
+// arguments first and units are the results of findUnexpired, and units must exceed target.
 func (g *Leases) timeWhenUnitsFallTo(first int, units, target int64) int64 {
-	// Scan from the nearer end. Usually only a few leases must expire, but after the limit was lowered only a few
-	// may stay.
+	// Scan from the nearer end. Usually only a few leases must expire, but after the limit was lowered it can be
+	// nearly all of them.
 	if units-target <= target {
 		for i := first; ; i++ {
 			c := g.cellAt(i)

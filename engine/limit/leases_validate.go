@@ -17,9 +17,10 @@ func (g *Leases) Valid(p Params) error {
 	return g.validate()
 }
 
-// validate returns an error wrapping ErrDamaged unless decisions could have produced the leases. The total cost,
-// including expired leases, must be at most MaxUnits, because each lease was allowed under a limit after the
-// expired ones were dropped. This bound keeps sums and differences from overflowing an int64.
+// validate checks the invariants of the leases, and returns an error wrapping ErrDamaged if one is violated.
+//
+// The total cost, including expired leases, must be at most MaxUnits, which keeps the arithmetic within an int64.
+// Decisions maintain this bound, because expired leases are dropped before a new lease is added within the limit.
 func (g *Leases) validate() error {
 	n := g.Len()
 	if n > MaxLeases {
@@ -47,8 +48,8 @@ func (g *Leases) validate() error {
 // CanChange implements Object.
 func (g *Leases) CanChange(c *Change) error { return g.Check(c.Lease) }
 
-// Check validates a decoded change before it is passed to Apply. It returns an error wrapping ErrDamaged unless a
-// decision on g could have produced c.
+// Check validates a decoded change before it is passed to Apply. It returns an error wrapping ErrDamaged if a field
+// of c is out of range, or if g would exceed MaxLeases or MaxUnits.
 func (g *Leases) Check(c LeaseChange) error {
 	first, units := g.findUnexpired(c.Now)
 	n := g.Len() - first

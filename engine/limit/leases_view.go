@@ -13,8 +13,8 @@ type leasesView struct {
 	changes []LeaseChange // changes applied to the view so far
 }
 
-// leaseRun is n consecutive leases of the parent, starting at position from. If from ≥ MaxLeases, from is instead
-// the slot of a single lease that was added to the view.
+// leaseRun is a range of n consecutive leases in the parent. The field from is the position of the first. As a
+// special case, from ≥ MaxLeases is the slot of a single lease that was added to the view.
 type leaseRun struct{ from, n int }
 
 // A view searches its runs linearly, so it is turned into a full copy once it has more than one change per
@@ -22,7 +22,7 @@ type leaseRun struct{ from, n int }
 const leasesPerChange = 256
 
 // View makes v a copy-on-write view of g. Unlike with CopyTo, the cost depends on the changes made to v, not on the
-// number of leases. g must not change while v is in use.
+// number of leases. A small set of leases is simply copied. g must not change while v is in use.
 func (g *Leases) View(v *Leases) {
 	if g.Len() < leasesPerChange || g.view != nil {
 		g.CopyTo(v)

@@ -3,9 +3,10 @@
 //
 // Applications may import it, either together with package engine or to store the state themselves.
 //
-// Every function is pure: it takes a state, a limit, a cost and a time, and returns a state and a result. Nothing
-// here reads a clock, takes a lock, logs, or uses a float, so any goroutine may call anything, and the same inputs
-// give the same outputs on every machine. Package engine stores the state and chooses the time.
+// The algorithms are pure functions: each takes a state, a limit, a cost and a time, and returns a state and a
+// result. Nothing here reads a clock, takes a lock, logs, or uses a float, so the same inputs give the same outputs
+// on every machine. Callers must synchronize changes to shared state. Package engine stores the state and chooses
+// the time.
 //
 // Units: times and periods are nanoseconds (unix time for instants). Costs and capacities are whole units of the
 // limited resource.
@@ -14,8 +15,8 @@
 // and request.go hold the code that all algorithms share. parse* and format.go read and write rates and periods.
 package limit
 
-// Bounds of the parameters. The algorithms are exact within these bounds but do not check them. ParseRate,
-// ParsePeriod and the Check methods do.
+// Bounds of the parameters. The algorithms are exact within these bounds but do not check them. Validate a limit
+// with ParseRate, ParsePeriod or its Check method.
 const (
 	MaxUnits      = 1<<53 - 1 // largest capacity, limit, cost and rate count
 	MaxTime       = 1<<62 - 1 // latest instant a decision can be made at, unix ns
@@ -46,6 +47,6 @@ type Result struct {
 	// allows the request, WaitMs is how long the caller should delay it.
 	WaitMs int64
 
-	ResetMs   int64 // ms until the full limit is available again, rounded up; 0 if it already is
-	Forgotten int64 // units that were not recorded because they exceed the maximum that Force can reach
+	ResetMs   int64 // ms until the full limit is available again, rounded up; 0 if it already is, -1 for never
+	Forgotten int64 // units dropped because the counter was saturated, for example by Force
 }

@@ -21,13 +21,13 @@ const (
 // Count is 1 to MaxUnits, Period 1 to 2^63−1.
 type Rate struct{ Count, Period int64 }
 
-// ParseRate reads a rate: `N`, units per second, or `N/P`, units per period, like 100/m or 7/250ms. Input that
-// ParseExactRate accepts gives the same result here.
+// ParseRate parses a rate of the form `N` (units per second) or `N/P` (units per period), like 100/m or 7/250ms.
+// Input that ParseExactRate accepts gives the same result here.
 //
-// N may also be any other positive decimal number, as programs print one: 1.6666666666666667 or 1.5e-05. Its first
-// 18 significant digits are read as the simplest fraction within one part in 10^12, so the first example is 5 per 3
-// s. If that pair is out of bounds, the result is the nearest one that fits, unless that is off by more than a
-// thousandth.
+// N may also be any positive floating-point number, such as 1.6666666666666667 or 1.5e-05. ParseRate reads 18
+// significant digits and picks the simplest fraction within one part in 10^12, so the first example is 5 per 3 s.
+// If that fraction does not fit in a Rate, the nearest one that fits is used. Parsing fails if the error would
+// exceed 0.1%.
 //
 // It does not allocate.
 func ParseRate(b []byte) (Rate, bool) {
@@ -206,7 +206,7 @@ func ParseDuration(b []byte) (int64, bool) {
 // PeriodString can format the result in canonical form.
 func parseLenientPeriod(b []byte) (uint64, bool) {
 	ns, plural := parseTimeUnit(b)
-	if plural { // a bare plural means that the number went to the previous argument, as in BAN 5 10 minutes
+	if plural { // reject a plural unit without a number: the duration was probably split, as in BAN 5 10 minutes
 		return 0, false
 	}
 	if d, ok := ParseDuration(b); ok {
@@ -328,7 +328,8 @@ func cutDecimal(b []byte) (n, scale uint64, rest []byte, ok bool) {
 	return n, scale, rest, scale > 1 && !mayHaveThousandsSeparator(b[:len(b)-len(rest)])
 }
 
-// mayHaveThousandsSeparator reports whether a valid number is like 1.000, whose point separates thousands in many countries.
+// mayHaveThousandsSeparator reports whether the point in a valid number could be a thousands separator, as in
+// 1.000.
 func mayHaveThousandsSeparator(number []byte) bool {
 	point := len(number) - len(".000")
 	return point >= 1 && point <= 3 && number[point] == '.' && number[0] != '0' && !bytes.ContainsAny(number, "eE")
@@ -345,7 +346,7 @@ func cutWord(b []byte) (word, rest []byte) {
 
 func skipSpaces(b []byte) []byte { return bytes.TrimLeft(b, " ") }
 
-// isOneOf reports whether b is one of the ASCII words, in any case.
+// isOneOf reports whether b equals one of the ASCII words, ignoring case.
 func isOneOf(b []byte, words ...string) bool {
 	for _, w := range words {
 		if len(b) == len(w) && bytes.EqualFold(b, []byte(w)) {

@@ -10,9 +10,9 @@ import (
 // 1.6666666666666667 is 5/3. Nothing here allocates.
 
 const (
-	// tolerance is the relative error that is attributed to rounding: one part in 10^12. Lua prints 14 digits, so
-	// its rounding error is smaller. Distinct rates of up to 100,000 units per period of up to 30 days (in whole
-	// seconds) differ by more.
+	// tolerance is the relative error that is attributed to rounding: one part in 10^12. It is large enough for
+	// Lua, which prints 14 digits. It is small enough to tell apart all rates of up to 100,000 units per period,
+	// for whole-second periods of up to 30 days.
 	tolerance = 1e12
 	// boundedTolerance is the relative error, one part in 1000, that is accepted if no fraction within tolerance
 	// fits in a Rate.
@@ -79,8 +79,8 @@ func cutScientific(b []byte) (d decimal, rest []byte, ok bool) {
 	return d, rest[n:], d.mantissa > 0 && n > 0
 }
 
-// accumulateDigits appends the n leading digits of b to the decimal number v. Digits beyond maxDigits are dropped,
-// and kept is the number that were used.
+// accumulateDigits appends the leading digits of b to the decimal number v, and drops the rest once v has maxDigits
+// digits. It returns the new number, the count of digits appended, and the count of digits read.
 func accumulateDigits(v int64, b []byte) (result int64, kept, n int) {
 	for kept < len(b) && isDigit(b[kept]) && v < 1e17 {
 		v = v*10 + int64(b[kept]-'0')
@@ -101,17 +101,17 @@ func (d decimal) toFraction(maxDen int64) (num, den int64, ok bool) {
 		d.exponent--
 	}
 	decimals := -d.exponent
-	if decimals < 0 || decimals > 2*maxDigits { // at least 10^18, or below 10^−18
+	if decimals < 0 || decimals > 2*maxDigits { // out of range: d is at least 10^18, or below 10^−18
 		return 0, 0, false
 	}
 	p := d.mantissa
 	q := powersOfTen[min(decimals, maxDigits)]
-	if p/q >= tolerance/2 { // several whole numbers may be within tolerance, and the nearest always is
+	if p/q >= tolerance/2 { // d is so large that rounding it to the nearest integer stays within tolerance
 		num = min((p+q/2)/q, MaxUnits)
 		return num, 1, p-num*q <= p/boundedTolerance
 	}
 	infinity := fraction{num: 1, den: 0, residual: mul(q, powersOfTen[max(decimals-maxDigits, 0)])}
-	if infinity.residual.greaterThan(mul(p, 1e18)) { // below 10^−18, where a term would overflow
+	if infinity.residual.greaterThan(mul(p, 1e18)) { // d is below 10^−18, so a continued fraction term could overflow
 		return 0, 0, false
 	}
 	floor := fraction{num: p / q, den: 1, residual: uint128{lo: uint64(p % q)}}
@@ -136,9 +136,12 @@ func (f fraction) semiconvergent(next fraction, n int64) fraction {
 	return fraction{f.num + n*next.num, f.den + n*next.den, f.residual.minus(mul(n, int64(next.residual.lo)))}
 }
 
-// simplestFraction expands p/q as a continued fraction from two successive convergents. The simplest fraction of any
-// interval around a number is a convergent or a semiconvergent, and these come in the order of their denominators. The
-// residuals are the remainders of Euclid's algorithm, so only the first can exceed p.
+// simplestFraction returns the fraction with the smallest denominator that is within tolerance of p/q; see
+// toFraction. It continues the continued fraction expansion from two successive convergents.
+//
+// The simplest fraction in any interval around a number is a convergent or a semiconvergent, and the expansion
+// yields these by increasing denominator. The residuals are the remainders of Euclid's algorithm, so only the first
+// can exceed p.
 func simplestFraction(p int64, previous, current fraction, maxDen int64) (fraction, bool) {
 	if current.isWithinTolerance(p, tolerance) {
 		return current, true
@@ -157,9 +160,9 @@ func simplestFraction(p int64, previous, current fraction, maxDen int64) (fracti
 	}
 }
 
-// chooseSemiconvergent returns the first semiconvergent that is within tolerance, trying up to steps of them. If
-// there is none, the last one has the largest denominator that fits, and nearerFraction chooses between it and
-// current.
+// chooseSemiconvergent tries the semiconvergents numbered up to steps, and returns the first that is within
+// tolerance. If none is, the denominator has reached its bound, and nearerFraction chooses between the last
+// semiconvergent and the current convergent.
 func chooseSemiconvergent(p int64, previous, current fraction, steps int64) (fraction, bool) {
 	last := previous.semiconvergent(current, steps)
 	if !last.isWithinTolerance(p, tolerance) {

@@ -16,16 +16,17 @@ type Request struct {
 	// Ceiling is passed to BucketLimit.Carry if the bucket was stored under a different limit.
 	Ceiling int64
 
-	// ByPolicy makes a denied request of cost 0 store a changed limit, as denials with a cost do. Otherwise the key
-	// would keep refilling under the old limit, and the wait in the reply would be wrong.
+	// ByPolicy makes a denied request store its Limit with the key even if Cost is 0, as other denials do.
+	// Otherwise, after a change of the limit, the key would keep refilling under the old one, and the reported wait
+	// would be wrong.
 	ByPolicy bool
 
-	// CostFollows makes a request of cost 0 store a changed limit even if it is allowed, because the real cost will
-	// later be charged under the stored limit.
+	// CostFollows makes a request of cost 0 update the key's stored limit even if it is allowed. The real cost is
+	// charged later, under the stored limit.
 	CostFollows bool
 
-	// SameWindow means that Limit describes the stored calendar window with new bounds, so the count is kept. The
-	// new start may be later than now.
+	// SameWindow means that Limit only moves the bounds of the stored calendar window, so the window's count is
+	// kept. The new start may be in the future.
 	SameWindow bool
 
 	// Reduced is set by Decide if the request was denied under Admit, but the full Limit.A would have allowed it.
@@ -80,9 +81,8 @@ func (q *Request) isReadOnly(r *Result) bool {
 // changesLimit reports whether v is stored under a different limit than q.Limit.
 func (q *Request) changesLimit(v *Value) bool { return v.Kind != None && v.Limit != q.Limit }
 
-// withScaledLimit rewrites Limit and Remaining in r, a result under the full limit, to be relative to q.Admit.
-// Requests in mode Force are decided under the full limit, because the state they leave must not depend on the
-// scale.
+// withScaledLimit converts r from a result under the full limit to one under the scaled limit, q.Admit. This is
+// needed in mode Force, which decides under the full limit so that the stored state does not depend on the scale.
 func (q *Request) withScaledLimit(r Result) Result {
 	r.Remaining -= r.Limit - q.Admit
 	r.Limit = q.Admit

@@ -96,10 +96,11 @@ type LogChange struct {
 	Pop  int   // number of entries to remove just before the Keep newest ones
 	Trim int64 // units to subtract from the entry before the popped ones; less than that entry's cost
 	At   int64 // when Cost was admitted, unix ns
-	Cost int64 // units to append as a new entry, or to add to the newest entry if it has the same time; 0 for none
+	Cost int64 // units to append as a new entry, or to add to the newest entry if At is not later; 0 for none
 }
 
-// Apply applies c to the log. It allocates only to grow the ring, or to shrink a mostly empty ring.
+// Apply applies c to the log. Unless g is a view, it allocates only to grow the ring, or to shrink a mostly empty
+// ring.
 func (g *Log) Apply(c LogChange) {
 	if g.parent != nil {
 		g.applyToView(c)

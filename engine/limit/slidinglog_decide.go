@@ -14,9 +14,9 @@ func (l WindowLimit) DecideLog(g *Log, cost int64, m Mode, now int64) (LogChange
 	return l.DecideLogFrom(g, 0, cost, m, now)
 }
 
-// DecideLogFrom is like DecideLog but ignores the oldest skip entries. skip is the Drop of a ConvertLog change that
-// has not been applied, since the request may turn out to change nothing. A returned change is relative to the
-// unmodified log, so it also drops the skipped entries.
+// DecideLogFrom is like DecideLog but ignores the entries before index skip. Pass the Drop count from ConvertLog as
+// skip to decide without first applying the conversion, since the request may turn out to change nothing. A nonzero
+// returned change also drops the skipped entries.
 func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int64) (LogChange, Result, error) {
 	var c LogChange
 	first, sum := l.findUnexpiredEntries(g, skip, now)
@@ -79,15 +79,15 @@ func (l WindowLimit) ConvertLog(g *Log, old WindowLimit, now int64) LogChange {
 }
 
 // RefundLog subtracts units from the newest entries, down to an empty log. g is not modified and may be nil; pass
-// the returned change to Apply. The Result is the same as from LookLog after the change.
+// the returned change to Apply. The Result is what LookLog would return after the change.
 //
 // If the original request is known (of.Age > 0), the units are subtracted from that request's entry and then from
-// older entries. The request's entry is taken to be the first one recorded within maxDelay after the request
-// was sent. Refunding a newer entry, which expires later, would free the units for too long. Nothing is refunded if
-// the entry may already have expired, or if more than maxLogMoved entries follow it.
+// older entries. The request's entry is taken to be the first one recorded within maxDelay after the request was
+// sent. Refunding a newer entry, which expires later, would free the units for too long. Nothing is refunded if the
+// entry may already have expired, or if more than maxLogMoved entries follow it.
 func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogChange, Result) {
 	first, sum := l.findUnexpiredEntries(g, 0, now)
-	end, refundable := g.Len(), sum // the refund comes from the entries before end, whose costs add up to refundable
+	end, refundable := g.Len(), sum // only the entries before index end can be refunded; refundable is their total cost
 	if of.Age > 0 && sum > 0 {
 		sent := now - of.Age
 		end = g.search(first, func(e *LogEntry) bool { return e.At >= sent })
@@ -180,8 +180,7 @@ func (q *Request) decideLog(v *Value, c *Change, now int64) (Result, bool, error
 
 // Bounds for refunding a specific request (see Taken) to a sliding log.
 const (
-	// maxDelay is the longest assumed time, in ns, from sending a request to its decision, whose time the log
-	// records.
+	// maxDelay is the longest assumed delay, in ns, between sending a request and the timestamp of its log entry.
 	maxDelay = 1_000_000_000
 	// maxLogMoved is the maximum number of entries after the refunded one, because a refund rewrites them all.
 	maxLogMoved = 10_000

@@ -31,7 +31,7 @@ func (g *Log) Valid(p Params) error {
 	return nil
 }
 
-// CanChange implements Object. It only validates changes that remove entries and append one.
+// CanChange implements Object. It validates Drop, Pop and the appended entry, and ignores Keep and Trim.
 func (g *Log) CanChange(c *Change) error {
 	l := &c.Log
 	n := g.n - l.Drop - l.Pop

@@ -22,7 +22,8 @@ func (g *Log) View(v *Log) {
 // CopyTo makes dst, which must be a *Log, a copy-on-write view of g.
 func (g *Log) CopyTo(dst Object) { g.View(dst.(*Log)) }
 
-// maxReusedTail is the largest tail buffer, in entries, that View reuses. Only refunds write many entries.
+// maxReusedTail is the largest Log.tail buffer, in entries, that View reuses. Tails are usually short, but a refund
+// can copy many entries.
 const maxReusedTail = 16
 
 // emptyLog is the parent of every view of a nil *Log. It is never modified.
@@ -38,8 +39,8 @@ func (g *Log) applyToView(c LogChange) {
 			g.tail = g.tail[c.Drop-shared:]
 		}
 		g.n -= c.Drop
-		// Do not wrap head around, because Changed derives the number of dropped entries from it. The single wrap
-		// in entry still suffices, since no shared entry is more than one lap away.
+		// Do not wrap g.head around, because Changed derives the number of dropped entries from it. Log.entry wraps
+		// an index once, which suffices because the index of a shared entry stays below 2·len(g.ring).
 		g.head += c.Drop
 	}
 	g.popAndTrim(c)
@@ -76,7 +77,8 @@ func (g *Log) makeTailWritable(k int) {
 }
 
 // Changed returns how the view g differs from its parent log. drop and pop are the numbers of entries removed from
-// the parent's oldest and newest end. The view's entries from index kept on are new.
+// the parent's oldest and newest end. kept is the number of entries still shared with the parent; the view's later
+// entries are new or rewritten.
 func (g *Log) Changed() (drop, pop, kept int) {
 	kept = g.n - len(g.tail)
 	if kept == 0 {

@@ -12,7 +12,7 @@ func mul(a, b int64) uint128 {
 	return uint128{hi, lo}
 }
 
-// plus returns w + v. The largest sums in this package have 118 bits, so it does not overflow.
+// plus returns w + v. It does not check for overflow, because all sums in this package fit in 128 bits.
 func (w uint128) plus(v uint128) uint128 {
 	lo, carry := bits.Add64(w.lo, v.lo, 0)
 	hi, _ := bits.Add64(w.hi, v.hi, carry)

@@ -44,13 +44,14 @@ func (v *Value) storedKind() Kind {
 //	calendar:             A limit,    B start,      C end of the window (unix ns)
 type Params struct{ A, B, C int64 }
 
-// Value is the state of one key, together with the limit used in its last decision. The meaning of W depends on
+// Value is the state of one key, together with the limit under which it was stored. The meaning of W depends on
 // Kind:
 //
 //	bucket, leak:  FullAt, Rem, 0
 //	fixed:         Start, Count, 0
 //	sliding:       Start, Prev, Cur
 //	calendar:      Count, overage + 1 (0 if the overage follows from the limit), 0
+//	number:        expiry (unix ns), the integer, 0
 //	receipt:       see engine/internal/receipt; Ban holds the receipt's expiry
 //	any other:     unused; the state is in Object
 //
@@ -88,7 +89,7 @@ func (v *Value) Sliding() Sliding { return Sliding{Start: v.W[0], Prev: v.W[1], 
 // SetSliding stores the state of a sliding window.
 func (v *Value) SetSliding(s Sliding) { v.W = [3]int64{s.Start, s.Prev, s.Cur} }
 
-// Expiry returns the time (unix ns) from which the value is equivalent to a missing key, or 0 if it always was. A
+// Expiry returns the time (unix ns) from which the value is equivalent to a missing key, or 0 for an empty value. A
 // value does not expire before its ban ends.
 func (v *Value) Expiry() int64 { return max(v.stateExpiry(), v.Ban) }
 
@@ -172,11 +173,11 @@ func (v *Value) Valid() error {
 	return v.validateWindow()
 }
 
-// Taken describes the original request of a refund. Used units become available again over time, so a late refund
-// with the zero Taken can return the same units a second time. With Taken set, a refund never lets a limiter allow
-// more than if the request had cost less in the first place.
+// Taken describes the request that is being refunded. With it, a refund never lets a limiter allow more than if the
+// request had cost less in the first place. The zero Taken means that the request is unknown. A late refund can
+// then give back units that the limiter has already regained over time.
 type Taken struct {
-	Age   int64 // how long ago the request was sent, ns: 1 … MaxPeriod; 0: the request is not known
+	Age   int64 // ns since the request was sent, at most MaxPeriod; 0 if the request is unknown
 	Units int64 // units charged to the request
 }
 

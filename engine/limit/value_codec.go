@@ -154,8 +154,8 @@ func appendUvarint(dst []byte, x int64) []byte {
 }
 
 // DecodeValue decodes a value written by AppendValue and returns the remaining bytes. It rejects a value that fails
-// Valid, so that later decisions on it cannot fail. Errors wrap ErrDamaged or ErrVersion. Only decoding an Object
-// allocates; a sliding log allocates at most about eight bytes per encoded byte.
+// Valid, so that decisions can trust the state. Errors wrap ErrDamaged or ErrVersion. On success, only decoding an
+// Object allocates; a sliding log allocates at most about eight bytes per encoded byte.
 func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 	d := decoder{b: b}
 	kind, flags, err := d.readKind()

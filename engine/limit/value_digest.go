@@ -12,10 +12,10 @@ const (
 	largeLeases = 64
 )
 
-// Digest hashes a value whose Object is large. The hash is maintained incrementally, so its cost depends on the
-// changes to the Object, not on its size. Both results depend only on the content, so they are the same on every
-// node and after a restart. Digests are stored in files: never change how they are computed, or which values are
-// large.
+// Digest hashes a value whose Object is large, and returns 0, false for any other value. The hash is maintained
+// incrementally, so its cost depends on the changes to the Object, not on its size. Both results depend only on the
+// content, so they are the same on every node and after a restart. Digests are stored in files: never change how
+// they are computed, or which values are large.
 func (v *Value) Digest() (digest uint64, large bool) {
 	switch o := v.Object.(type) {
 	case *Log:

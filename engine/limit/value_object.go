@@ -6,19 +6,19 @@ import (
 )
 
 // Object is variable-size state under a key, such as a sliding log, leases or a string. Package table stores it
-// separately from the fixed-size records. Code that stores, copies or replicates values uses only these methods,
-// and need not know the kind.
+// separately from the fixed-size records. These methods let code store, copy and replicate a value without knowing
+// its kind.
 type Object interface {
 	// Append appends the Object's encoding. Decode reads that encoding into a new Object, and returns the remaining
 	// bytes.
 	Append(dst []byte) []byte
 	Decode(b []byte) (rest []byte, err error)
-	// Valid returns an error unless a series of changes could have produced the Object under the limit p. Errors
-	// from Valid, Decode and CanChange wrap ErrDamaged.
+	// Valid returns an error if the Object or its limit p is corrupt. Errors from Valid, Decode and CanChange wrap
+	// ErrDamaged.
 	Valid(p Params) error
 
 	// Until returns the expiry: the time (unix ns) from which the Object is equivalent to a missing key. It returns
-	// 0 if the Object always was, and math.MaxInt64 if it never expires.
+	// 0 for an empty Object, and a time after MaxTime if the Object does not expire.
 	Until(p Params) int64
 
 	// Bytes returns the memory used by the Object. GrowBy returns an upper bound on the memory that c would add.
@@ -61,8 +61,8 @@ var objectKinds = [MaxKind + 1]objectKind{
 	KindLeases: {"leases", func() Object { return new(Leases) }, new(Leases)},
 }
 
-// Register registers a kind whose values have an Object. make returns an empty Object, and name is reported by the
-// TYPE command. Call Register from an init function.
+// Register registers a kind whose values have an Object. The function make returns an empty Object, and name is the
+// result of Kind.String. Call Register from an init function.
 func Register(k Kind, name string, make func() Object) {
 	if k <= lastNarrowKind || k > MaxKind || k.HasObject() {
 		panic(fmt.Sprintf("limit: kind %d is already registered or out of range", k))

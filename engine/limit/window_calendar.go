@@ -46,16 +46,18 @@ func (l CalendarLimit) Decide(count, cost int64, m Mode, now int64) (next int64,
 	return count, res
 }
 
-// Convert converts a count from the window old to the window l, which contains now.
+// Convert returns the count that carries over from the window old to the current window l.
 //
-// If old has ended, the result is 0. Otherwise the policy's time zone, period or billing day has changed, and the
-// count is kept so that nobody gets a second quota. There is one exception: in the new time zone the next period
-// may already have begun, and it must start at 0. l counts as the next period if it begins in the second half of
-// old and ends after old. For months and years, l must also begin less than a day before old ends, since a larger
-// shift means a different billing day. A window with a different period never counts as the next period.
+// If the old window has ended, the result is 0. Otherwise the count is kept, so that an edit of the limit, time
+// zone, period or billing day does not give anyone a second quota.
 //
-// A policy cannot be edited to or from a lifetime quota. So if the windows differ and either is a lifetime window,
-// old belongs to an earlier policy with the same name, and nothing carries over.
+// The exception is a new time zone in which the next period has already begun; that period starts at 0. Convert
+// assumes this case if both windows have the same period, and l begins in the second half of the old window and
+// ends after it. For months and years, the windows must also overlap by less than a day, since a larger overlap
+// means a different billing day.
+//
+// Nothing carries over if the bounds differ and either window is a lifetime window. A policy cannot be edited to or
+// from a lifetime quota, so the old window belongs to an earlier policy with the same name.
 func (l CalendarLimit) Convert(count int64, old CalendarLimit, now int64) int64 {
 	if (old.End == LifetimeEnd || l.End == LifetimeEnd) && (l.End != old.End || l.Start != old.Start) {
 		return 0
@@ -111,7 +113,7 @@ func (v *Value) refundCalendar(units int64, of Taken, now int64) Result {
 			units = 0
 		}
 	}
-	if now >= l.End { // the window has ended, and the value only still exists because of a ban
+	if now >= l.End { // clear the count of an ended window, whose value a ban has kept alive
 		units = v.W[0]
 	}
 	v.W[0] = max(0, v.W[0]-units)

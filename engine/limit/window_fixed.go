@@ -60,7 +60,7 @@ func (l WindowLimit) ConvertFixed(w Fixed, old WindowLimit, now int64) Fixed {
 }
 
 // RefundFixed subtracts units from the count, down to 0. Nothing is refunded if the original request is known
-// (of.Age > 0) and was sent in an earlier window. The Result is the same as from LookFixed after the refund.
+// (of.Age > 0) and was sent in an earlier window. The Result is what LookFixed would return after the refund.
 func (l WindowLimit) RefundFixed(w Fixed, units int64, of Taken, now int64) (Fixed, Result) {
 	w = l.advanceFixed(w, now)
 	if of.Age > 0 {

@@ -107,8 +107,8 @@ func (l WindowLimit) ConvertSliding(s Sliding, old WindowLimit, now int64) (_ Sl
 }
 
 // RefundSliding subtracts units from the current count and then from the previous count, down to 0. If the original
-// request is known (of.Age > 0), only the window in which that request was sent is refunded. The Result is the same
-// as from LookSliding after the refund.
+// request is known (of.Age > 0), only the window in which that request was sent is refunded. The Result is what
+// LookSliding would return after the refund.
 func (l WindowLimit) RefundSliding(s Sliding, units int64, of Taken, now int64) (Sliding, Result) {
 	s = l.advanceSliding(s, now)
 	cur, prev := units, max(units-s.Cur, 0)

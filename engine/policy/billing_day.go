@@ -74,14 +74,14 @@ func (s *Set) MarkDays(name string) bool {
 // HasDays reports whether the policy may have overrides with a billing day. See Set.MarkDays.
 func (p *Policy) HasDays() bool { return p.days }
 
-// OnlyDay returns the override that remains when the rule of o expires: its billing day and time zone.
+// OnlyDay returns an override with only the billing day and time zone of o. These remain after o.Rule expires.
 func (o *Override) OnlyDay() Override {
 	return Override{Rule: SameLimit, Day: o.Day, Zone: o.Zone, Until: math.MaxInt64}
 }
 
-// After returns the override that results from setting o on a key whose current override is old (the zero Override
-// if it has none). The billing day and the rule are set independently. Setting only a day keeps the old rule and
-// its expiry, and the old note unless o has one. Setting only a rule keeps the old day and its time zone.
+// After merges the new override o with the key's current override old, which is zero if the key has none. The
+// billing day and the Rule are set independently. If o sets only a day, the old Rule and its expiry are kept, as is
+// the old note unless o has one. If o sets only a Rule, the old day and its time zone are kept.
 func (o *Override) After(old Override) Override {
 	next := *o
 	switch {
@@ -93,8 +93,8 @@ func (o *Override) After(old Override) Override {
 	return next
 }
 
-// CheckZone returns an error if merging o and old with After would discard the time zone of the key's own limit. A
-// key has only one time zone, and the billing day's zone takes precedence.
+// CheckZone returns an error if o.After(old) would discard the time zone of the key's own limit. A key has only one
+// time zone, and the billing day's zone takes precedence.
 func (o *Override) CheckZone(old Override, p *Policy) *Error {
 	zone := cmp.Or(o.After(old).Zone, p.Zone).String()
 	switch {

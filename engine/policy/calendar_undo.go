@@ -19,8 +19,8 @@ const undoWindow = 32 * dayNs
 type calendarEdit struct {
 	at int64 // wall-clock time of the edit, unix ns
 
-	// flags is a bit set. It holds flagUndo, and the calendarBit of each recently replaced calendar whose return
-	// would count as an undo.
+	// flags is a bit set of flagUndo and of calendarBit values for recently replaced calendars. An edit back to one
+	// of those calendars counts as an undo.
 	flags int64
 }
 
@@ -58,9 +58,9 @@ func (s *Set) nextCalendarEdit(p *Policy, old *Named) calendarEdit {
 	if isUndo {
 		flags |= flagUndo
 	}
-	// Remember the old calendar as a target for undo, unless this edit is itself an undo: repeating the mistake
-	// must not count as one. The exception is an undo that moves idle keys to a later invoice, which must be
-	// reversible.
+	// Remember the old calendar, so that going back to it counts as an undo. Skip this if the current edit is
+	// itself an undo, because going back would then repeat the mistake. However, an undo that moves idle keys to a
+	// later invoice must be reversible too.
 	if !isUndo || (old.hasCalendarPeriods() && old.invoiceMonth(s.now) < p.invoiceMonth(s.now)) {
 		flags |= old.calendarBit()
 	}

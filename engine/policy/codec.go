@@ -34,9 +34,9 @@ const format4 = 4
 // then the epoch and the three dates of historyCoverage as unsigned varints.
 const format5 = 5
 
-// format6 is the encoding of policies at PlansLevel. It adds flag 64 (keys may have grants), and three fields after
-// the history coverage: the start of a lifetime quota in seconds and the byte length of the tiers, both as unsigned
-// varints, and the tiers.
+// format6 is the encoding of policies at PlansLevel. It adds flag 64 (keys may have grants). After the history
+// coverage it adds two unsigned varints: the start of a lifetime quota in seconds, and the byte length of the
+// tiers. The tiers follow.
 const format6 = 6
 
 // format7 is the encoding of policies at InvoiceLevel. After the tiers it adds the two fields of formerHistory, as
@@ -63,8 +63,8 @@ const (
 	flagZeros    = 128
 )
 
-// Append appends the policy, which must pass Check, in a form that Decode
-// reads: about 20 bytes, the tiers and the name. Equal policies have equal bytes.
+// Append appends the encoding of p for Decode to read. p must pass Check. The encoding takes about 20 bytes plus
+// the tiers and the name, and is the same for equal policies.
 func (p *Policy) Append(dst []byte) []byte {
 	flags := byte(0)
 	if p.Shadow {

@@ -36,7 +36,7 @@ func (r Reason) String() string {
 	return "other"
 }
 
-// Refuses reports whether r is a denial. That includes ReasonShadow, a denial that was not enforced.
+// Refuses reports whether r is a denial. It is also true for ReasonShadow, a denial that was not enforced.
 func (r Reason) Refuses() bool { return r > ReasonExempt && r != ReasonRepeat }
 
 // Decision is the result of checking a request against a policy. WaitMs and ResetMs already include the policy's
@@ -45,7 +45,8 @@ type Decision struct {
 	limit.Result
 	Reason Reason
 
-	// ByAddress qualifies ReasonBlocked: the block is on the address in Named.UnlessBlocked, not on the key.
+	// ByAddress is set with ReasonBlocked if the caller's IP address is blocked, rather than the key. See
+	// Named.UnlessBlocked.
 	ByAddress bool
 }
 

@@ -2,8 +2,8 @@ package policy
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// Counts holds a policy's decision statistics. limit.Counts says which decisions are included. Each of them adds to
-// exactly one of Allowed, Refused, Reduced, Banned and Shadowed.
+// Counts holds a policy's decision statistics. Each counted decision adds to exactly one of Allowed, Refused,
+// Reduced, Banned and Shadowed. The function limit.Counts defines which decisions are counted.
 type Counts struct {
 	Allowed  int64 // allowed requests
 	Refused  int64 // requests denied for exceeding the limit
@@ -12,7 +12,7 @@ type Counts struct {
 	Shadowed int64 // requests that would have been denied, but were allowed in shadow mode
 	Units    int64 // total cost of the allowed requests
 	Near     int64 // allowed requests that left less than a fifth of the limit
-	Bans     int64 // keys that were banned
+	Bans     int64 // bans imposed
 
 	// Loan statistics. Lent − Spent − Returned is the number of tokens in outstanding or expired loans.
 	Borrows  int64 `json:",omitempty"` // reports received from borrowers

@@ -14,11 +14,11 @@ var ErrDamaged = errors.New("corrupt policy")
 const maxShown = 64
 
 // Error describes invalid arguments in a policy definition. If Text is set, it is the whole message. Otherwise What
-// names the argument, Arg holds the first 65 bytes of its value (more than is shown), and Want describes the valid
-// values.
+// names the argument, Arg holds its value, and Want describes the valid values. Arg is cut to 65 bytes, one more
+// than the message shows.
 //
-// Functions return *Error rather than error. Do not assign a nil *Error to an error variable, which would then be
-// non-nil.
+// The parsing functions return *Error rather than error. Do not assign a nil *Error to an error variable, which
+// would then be non-nil.
 type Error struct {
 	What string
 	Arg  []byte

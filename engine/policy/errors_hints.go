@@ -24,8 +24,8 @@ const (
 	endlessTime     = "; the duration must be finite: use a long one, like 3650d"
 )
 
-// WantRate describes valid rates, with a hint for arg, which limit.ParseRate has rejected. The text follows "want"
-// in an error.
+// WantRate returns the text that follows "want" in the error for a rate that limit.ParseRate has rejected. The text
+// describes valid rates, and adds a hint if arg shows a common mistake.
 func WantRate(arg []byte) string {
 	return wantRate + notationHint(arg) + infinitePeriodHint(arg, endlessQuota)
 }
@@ -60,7 +60,7 @@ func notationHint(arg []byte) string {
 	return ""
 }
 
-// infinitePeriodHint returns the advice if arg is a period that never ends.
+// infinitePeriodHint returns advice if arg names an endless period, such as "forever", and otherwise "".
 func infinitePeriodHint(arg []byte, advice string) string {
 	if len(arg) > maxShown {
 		return ""

@@ -21,8 +21,8 @@ var FailModes = [...]FailMode{FailError, FailOpen, FailClosed, FailLocal}
 
 var failModeNames = [...]string{"default", "error", "open", "closed", "local"}
 
-// String returns the mode's name in POLICY SET. FailDefault, which is selected by omitting the option, returns
-// "default".
+// String returns the mode's name, as written in POLICY SET. It returns "default" for FailDefault, which is selected
+// by omitting the FAIL option.
 func (m FailMode) String() string { return enumName(failModeNames[:], int(m)) }
 
 // Result returns the fallback result of FailOpen or FailClosed. The parameter most is the policy's limit, or 0 if

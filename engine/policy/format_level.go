@@ -4,16 +4,21 @@ package policy
 // Policy.History.
 const ReceiptsLevel = 10
 
-// InvoiceLevel is the format level that introduced stored gaps and unrecorded usage, the grace period for a dropped
-// history, and saving only the tail of a key's usage history and grants.
+// InvoiceLevel is the format level that introduced:
+//   - records of the gaps in a usage history, and of usage that is missing from it
+//   - the grace period after a policy's History is dropped
+//   - partial writes of a key's usage history and grants
 const InvoiceLevel = 12
 
-// OverageLevel is the format level that introduced four features: grants that pay for overage, grants that are
-// kept, the recording of overage and settled usage in usage histories, and a limit of 0 for any calendar quota.
+// OverageLevel is the format level that introduced:
+//   - grants that pay for overage
+//   - grants that outlast their period (GRANT KEEP)
+//   - overage and settled usage in usage histories
+//   - a limit of 0 for any calendar quota
 const OverageLevel = 13
 
-// SavedCountLevel is the format level that introduced saving a calendar quota's count when its counter is
-// converted.
+// SavedCountLevel is the format level that introduced saved counts. A key's count under a calendar quota is saved
+// when its counter is converted to a shorter period or another algorithm.
 const SavedCountLevel = 14
 
 // Level returns the format level required to read the policy.

@@ -10,7 +10,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// IsBilled reports whether money may depend on the policy's usage: it has a history or grants, or is a lifetime quota.
+// IsBilled reports whether the policy's usage may be used for billing: it is a calendar quota with a history or
+// grants, or a lifetime quota.
 func (p *Policy) IsBilled() bool {
 	return p.Kind == limit.KindCalendar && (p.History > 0 || p.grants || p.IsLifetime())
 }
@@ -48,8 +49,8 @@ func (r *historyCoverage) dateFields() [3]*calendar.Date {
 	return [...]*calendar.Date{&r.gap.began, &r.gap.ended, &r.edited}
 }
 
-// historyGap identifies the periods whose usage is missing or incomplete. A period is in the gap if its start date
-// ≤ began, or its end date ≤ ended.
+// historyGap identifies the periods whose usage is missing or incomplete. Its fields are cutoff dates: a period is
+// in the gap g if it starts on or before g.began, or ends on or before g.ended.
 type historyGap struct{ began, ended calendar.Date }
 
 func (g historyGap) union(h historyGap) historyGap {
@@ -80,8 +81,8 @@ func (p *Policy) historyGapForAllBillingDays(t int64) historyGap {
 	return g.union(historyGap{ended: p.Zone.Date(t - 1)})
 }
 
-// backfillTime is how long the server is given to bring the histories of idle keys up to date after an edit, ns. A period
-// that ends sooner after HISTORY was set does not count as recorded.
+// backfillTime is how long the server is given to bring the histories of idle keys up to date after an edit, ns. If
+// a period ends within this time after HISTORY was set, it does not count as recorded.
 const backfillTime = 60e9
 
 // SetNow sets the wall-clock time (unix ns) for subsequent edits.
@@ -121,13 +122,13 @@ func (p *Policy) coverageAfterCalendarEdit(next *Policy, now int64) historyCover
 	return r
 }
 
-// HistoryEpoch returns a number that changes whenever the policy starts recording usage. A key's usage history with
-// a different epoch has missed requests.
+// HistoryEpoch returns a number that increases whenever the policy starts recording usage. A key's usage history
+// with a lower epoch may have missed requests.
 func (p *Policy) HistoryEpoch() int64 { return p.coverage.epoch }
 
-// HistoryGap returns which periods may be missing or incomplete at now (wall clock, unix ns). A period is affected
-// if its start date ≤ began, or its end date ≤ ended. aged reports that the newest of these periods were
-// recorded, but have since aged out of History.
+// HistoryGap returns two cutoff dates for the periods that may be missing or incomplete at now (wall clock, unix
+// ns). A period is affected if it starts on or before the first date, or ends on or before the second. The result
+// aged is true if the newest affected periods were recorded, but are now older than History retains.
 func (p *Policy) HistoryGap(now int64) (began, ended calendar.Date, aged bool) {
 	unrecorded, dropped := p.coverage.gap, p.historyGapUntil(p.HistoryStart(now))
 	if p.History == 0 {
@@ -137,8 +138,8 @@ func (p *Policy) HistoryGap(now int64) (began, ended calendar.Date, aged bool) {
 	return all.began, all.ended, dropped.began > unrecorded.began
 }
 
-// CalendarEdited returns the date on which the period, billing day or time zone of a policy with a History last
-// changed, or 0.
+// CalendarEdited returns the date of the last edit of the period, billing day or time zone, or 0. The date is
+// tracked for policies with a History.
 func (p *Policy) CalendarEdited() calendar.Date { return p.coverage.edited }
 
 // Today returns the date at now (wall clock, unix ns) in the policy's time zone, but no earlier than

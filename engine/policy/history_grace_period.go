@@ -51,7 +51,7 @@ func (l formerHistory) agedOutPeriods(now int64) historyGap {
 func (p *Policy) hasCalendarPeriods() bool { return p.Kind == limit.KindCalendar && !p.IsLifetime() }
 
 // HasLapsed reports whether an edit has dropped or shortened the policy's History, and no later edit has restored
-// it.
+// it or discarded it as obsolete.
 func (p *Policy) HasLapsed() bool { return p.coverage.former.retention > 0 }
 
 // Records reports whether usage is recorded at now, unix ns of the wall clock. Recording continues for a grace
@@ -113,8 +113,8 @@ type lostInterval struct {
 	from, to int64
 }
 
-// TakeGaps calls f for each pending gap and then clears them. A gap arises when a History is restored after its
-// grace period: usage may be missing between from and to (wall clock, unix ns).
+// TakeGaps calls f with the time range (wall clock, unix ns) of each pending gap, and then clears the gaps. A gap
+// is a range in which usage may be missing, because a History was restored after its grace period.
 func (s *Set) TakeGaps(f func(policy string, from, to int64)) {
 	for _, lost := range s.lost {
 		f(lost.policy, lost.from, lost.to)

@@ -5,8 +5,8 @@ import (
 )
 
 // Usage histories outlive their policy, so a deleted or retired policy leaves a tombstone for the next policy with
-// the same name. The tombstone is an attachment that holds the encoded policy, as if an edit had set its History to
-// 0.
+// the same name. The tombstone is an attachment (see Set.Attach) that holds the encoded policy, as if an edit had
+// set its History to 0.
 const (
 	tombstonePrefix = "tombstone/"
 	maxTombstones   = 1000 // bounded because every edit of the attachments copies their map
@@ -44,8 +44,8 @@ func (s *Set) takeTombstone(name string) *Named {
 	return &Named{Policy: last}
 }
 
-// dropObsoleteTombstones deletes obsolete and corrupt tombstones, at most once per Edit. A retired policy keeps an
-// obsolete tombstone, because its history would otherwise appear to have no gap.
+// dropObsoleteTombstones deletes obsolete and corrupt tombstones, at most once per Edit. It keeps the obsolete
+// tombstone of a retired policy, whose history would otherwise appear to have no gap.
 func (s *Set) dropObsoleteTombstones() {
 	if s.pruned || s.attachments == nil {
 		return
@@ -62,8 +62,8 @@ func (s *Set) dropObsoleteTombstones() {
 	}
 }
 
-// HasTombstones reports whether any deleted or retired policy has a usage history that a new policy of the same
-// name would continue.
+// HasTombstones reports whether the set holds any tombstone. A tombstone lets a new policy continue the usage
+// history of a deleted or retired policy with the same name.
 func (s *Set) HasTombstones() bool { return s.attachments.countTombstones() > 0 }
 
 // tombstoneFormatLevel returns the format level required to read all tombstones, or 0 if there are none.

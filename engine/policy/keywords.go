@@ -15,7 +15,7 @@ type algorithm struct {
 }
 
 // algorithms is the single list of algorithms, from which the parsers, errors, help and the policies file's syntax
-// are derived. Tests point out the other places that a new entry needs, such as a description for operators. The
+// are derived. If you add an entry, failing tests show what else to add, such as a description for operators. The
 // first entry is the default of POLICY SET.
 var algorithms = [...]algorithm{
 	{"token-bucket", limit.KindBucket, [2]string{"capacity", "rate"}},
@@ -34,8 +34,8 @@ var noAlgorithm = algorithm{"unknown", limit.None, [2]string{"limit", "period"}}
 type option struct {
 	word   string   // keyword, in lower case
 	params []string // names of the option's arguments
-	keys   []string // argument names in a policies file; nil means params
-	syntax string   // argument syntax in help; empty means params
+	keys   []string // argument names in a policies file; if nil, option.params is used
+	syntax string   // argument syntax in help; if empty, option.params is used
 	// parse parses the option's arguments into p. An error's Index is relative to args.
 	parse func(p *Policy, args [][]byte) *Error
 	// format is the inverse of parse. It returns nil if p has the option's default value.

@@ -37,9 +37,9 @@ func CheckEdit(old, next *Policy) *Error {
 	return &Error{Text: name + " renews over time and cannot be changed to a lifetime quota, because its existing usage and grants would still expire" + advice, Index: -1}
 }
 
-// lifetimeQuotaStart returns p.lifetimeStart for when p replaces old, which may be nil. Deleting a policy removes
-// its grants but not its counters, so a new policy with the same name needs a different window start. Otherwise old
-// usage would consume new grants.
+// lifetimeQuotaStart returns the lifetimeStart to store when p replaces old, which may be nil. Deleting a policy
+// removes its grants but not its counters, so a new policy with the same name needs a different window start.
+// Otherwise old usage would consume new grants.
 func (s *Set) lifetimeQuotaStart(p *Policy, old *Named) int64 {
 	switch {
 	case !p.IsLifetime():

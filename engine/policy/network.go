@@ -43,8 +43,9 @@ func ParseNetwork(text []byte) (n netip.Prefix, ok bool) {
 	return n, n.IsValid()
 }
 
-// beginsLikeAddress reports whether text has only the characters of an address before its zone or prefix length. Each key of
-// a policy with overrides is parsed, and most fail here within a few bytes.
+// beginsLikeAddress reports whether text, up to the first '/' or '%', has only characters that can occur in an IP
+// address. This is a fast filter: a policy with overrides tries to parse its keys as addresses, and most keys fail
+// here within a few bytes.
 func beginsLikeAddress(text []byte) bool {
 	for _, c := range text {
 		switch {
@@ -175,9 +176,9 @@ func (p *Policy) HasNetworks(n netip.Prefix) bool {
 	return with == p.lengths
 }
 
-// SharedNetwork returns the address or network whose callers are all covered by an override on key. It returns an
-// invalid Prefix if the override applies to that key only. That is also the case for a rule's per-address key,
-// which is "ip=" followed by an IPv4 address or an IPv6 /64.
+// SharedNetwork returns the address or network that an override on key covers. It returns an invalid Prefix if the
+// override covers only that one key. This is the case if key is not an address or network, or if it is a rule's
+// per-address key: "ip=" followed by an IPv4 address or an IPv6 /64.
 func SharedNetwork(key []byte) netip.Prefix {
 	n, _ := ParseNetwork(key)
 	if counted := (n.Addr().Is4() && n.IsSingleIP()) || n.Bits() == 64; counted && string(key) == "ip="+string(AppendNetwork(nil, n)) {

@@ -15,7 +15,7 @@ type Override struct {
 	Zone  *calendar.Zone // time zone for Limit or Day; nil means the policy's zone
 	Note  string         // free-form comment, up to MaxNote bytes
 	Until int64          // expiry in unix ns, or math.MaxInt64 for never; Day and its Zone do not expire
-	Day   uint8          // billing day under a monthly calendar window, 1 to 31; 0: the policy's
+	Day   uint8          // billing day under a monthly calendar window, 1 to 31; 0 means the policy's day
 }
 
 // Rule is the type of an override.
@@ -25,7 +25,7 @@ type Rule uint8
 const (
 	OtherLimit Rule = 1 // the key has its own limit
 	Open       Rule = 2 // the key is exempt: always allowed, and nothing is consumed
-	Block      Rule = 3 // the key is always denied
+	Block      Rule = 3 // the key is blocked: denied regardless of its usage
 	SameLimit  Rule = 5 // the key has the policy's limit, but its own billing day
 	Times      Rule = 6 // the key's limit is multiplied by a factor
 	Plus       Rule = 7 // the key's limit is raised by a number of units
@@ -36,7 +36,7 @@ const (
 // Decides reports whether the rule allows or denies requests outright, without checking a limit.
 func (r Rule) Decides() bool { return r == Open || r == Block }
 
-// Raises reports whether the rule depends on the limit that the key would otherwise have.
+// Raises reports whether r is Times or Plus, which raise the key's limit instead of replacing it.
 func (r Rule) Raises() bool { return r == Times || r == Plus }
 
 // Suits reports whether the override is valid under p. A key's own limit may become invalid when p's algorithm
@@ -68,7 +68,7 @@ func (o *Override) Apply(p *Policy) {
 }
 
 // Words formats the override as arguments of OVERRIDE SET for a key of p, without FOR and NOTE. For OPEN, BLOCK and
-// raises, it omits the key's billing day.
+// relative raises (Times and Plus), it omits the key's billing day.
 func (o *Override) Words(p *Policy) []string {
 	switch o.Rule {
 	case Open:

@@ -7,7 +7,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// overrideFormat is the first byte of an encoded override. No decimal number starts with this byte.
+// overrideFormat is the first byte of an encoded override without a billing day. No decimal number starts with this
+// byte, so the record cannot be mistaken for an integer.
 const overrideFormat = 1
 
 // Append appends the encoding of the override, without its expiry, for Decode to read:
@@ -39,8 +40,8 @@ func (o *Override) Append(dst []byte, mark int64) []byte {
 }
 
 // Decode decodes the output of Append for a key of p. It returns the note instead of setting o.Note. ok is false if
-// the record is corrupt or no longer applies, because it belongs to a deleted policy or its limit is invalid for
-// p's algorithm.
+// the record is corrupt, belongs to a deleted policy, or has a limit that is invalid for p's algorithm. In the last
+// case, a record with a billing day is instead decoded without its limit.
 func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 	if len(b) < 2 || (b[0] != overrideFormat && b[0] != overrideFormat2) {
 		return nil, false
@@ -68,7 +69,8 @@ func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 	return nil, false
 }
 
-// Owns reports whether the encoded override b belongs to p's generation (Policy.Overrides).
+// Owns reports whether the encoded override b belongs to p, rather than to a deleted policy with the same name. It
+// compares the generation in b with p.Overrides.
 func (p *Policy) Owns(b []byte) bool {
 	if len(b) < 2 {
 		return false

@@ -5,7 +5,7 @@
 // minute. Top reports an estimate of the count and an error bound:
 //
 //   - While a stripe is quiet, every decision is counted, and estimate − bound ≤ count ≤ estimate always
-//     holds. The bound is 0 for a key that others have never displaced.
+//     holds. The bound is 0 unless the key took the place of another key.
 //   - After 32 decisions in 100 ms, a random 1 in 32 is sampled, with weight 32. Then |estimate − count| ≤ bound,
 //     where the bound includes a sampling error of four standard deviations, which about one key in
 //     10,000 exceeds. The sampling error decays with the counts when the stripe is quiet again.
@@ -45,8 +45,8 @@ const (
 	fixedOne     = int64(1) << fractionBits
 )
 
-// Stored counts are halved only at each full minute. Within a minute, new decisions weigh more every second
-// instead (forward decay), and Top divides by the current weight. So a decision updates only its own key.
+// Counts use forward decay, so that a decision updates only its own key. Stored counts are halved at each full
+// minute. Within a minute, the weight of new decisions rises every second, and Top divides by the current weight.
 const secondsPerHalfLife = HalfLife / int64(time.Second)
 
 // decayWeights holds the fixed-point weight of a decision in each second of a minute, rising from 1 to almost 2.
@@ -61,7 +61,7 @@ var decayWeights = func() (units [secondsPerHalfLife]int64) {
 // more stripes.
 type Watch struct {
 	left    int32 // decisions to skip before the next sample
-	keys    int32 // keys per sketch; 0 means minKeys, and disabled turns the Watch off
+	keys    int32 // keys per sketch, or the constant disabled; 0 means minKeys
 	sampler *sampler
 }
 
@@ -86,10 +86,10 @@ const (
 	maxKeys   = 64
 )
 
-// New returns the Watch for one stripe. stripes is the number of stripes, at least 1.
+// New returns the Watch for one stripe. The argument is the total number of stripes, at least 1.
 //
-// It takes 16 bytes until it is used. With 64 stripes, all of them together take 190 KB for keys of up to 32 bytes,
-// and at most 650 KB.
+// An unused Watch takes 16 bytes. The Watches of 64 stripes together take 190 KB for keys of up to 32 bytes, and at
+// most 650 KB for longer keys.
 func New(stripes int) Watch {
 	return Watch{keys: int32(min(max(totalKeys/stripes, minKeys), maxKeys))}
 }
@@ -131,7 +131,7 @@ func (w *Watch) Observe(now int64, db uint8, hash uint64, key []byte, denied boo
 		t.denied.add(keys, db, hash, key, t.weight*t.unit)
 	}
 
-	if uint64(now-t.since) >= samplingWindow { // also if time has run backwards
+	if uint64(now-t.since) >= samplingWindow { // unsigned, so that a backward clock step also starts a new window
 		t.since, t.seen = now, 0
 	}
 	t.seen++
@@ -204,7 +204,7 @@ func (t *sampler) divideByDecayWeight(n int64) int64 {
 	return n/t.unit*fixedOne + n%t.unit*fixedOne/t.unit
 }
 
-// decay ages all counts to the second of now. It is small enough to be inlined.
+// decay ages all counts up to now, in whole seconds. It is small enough to be inlined.
 func (t *sampler) decay(now int64) {
 	if second := now / int64(time.Second); second > t.second {
 		t.decayToSecond(second)

@@ -11,7 +11,7 @@ import (
 //
 // Halving keeps this true, because it rounds all counts in the same way.
 type sketch struct {
-	counts  []count // separate from the entries, because each decision reads all of them
+	counts  []count // kept apart from entries, because add scans the counts linearly
 	entries []entry // parallel to counts
 }
 

@@ -18,7 +18,7 @@ type Tally struct {
 
 	keys []byte // the concatenated keys of the decisions, reports and bans
 
-	// Copy-on-write state during a savepoint: Policies[:first] must not be modified, and if shared is set, Strikes
+	// Copy-on-write state during a savepoint. Policies[:first] must not be modified. If t.shared is true, Strikes
 	// must be cloned before a write.
 	first  int
 	shared bool
@@ -92,7 +92,7 @@ func (t *Tally) Decide(d Decision, key []byte) {
 	t.Decisions = append(t.Decisions, d)
 }
 
-// Refuse marks the last decision as a denial, with its reason and retry delay.
+// Refuse records the reason and the retry delay of the last decision, which was a denial.
 func (t *Tally) Refuse(reason policy.Reason, waitMs int64) {
 	d := &t.Decisions[len(t.Decisions)-1]
 	d.Refused, d.WaitMs = reason, waitMs
@@ -125,8 +125,8 @@ func (t *Tally) KeyOf(d *Decision) []byte { return t.keys[d.key:d.end] }
 // KeyOfBan returns the key of a ban.
 func (t *Tally) KeyOfBan(b *Ban) []byte { return t.keys[b.key:b.end] }
 
-// maxPoliciesSearched is how many of the latest Policies entries Of searches before it appends a new one. A batch
-// usually uses only a few policies.
+// maxPoliciesSearched limits the search in Tally.Of to the newest entries of Tally.Policies. If none of them
+// matches, Of appends an entry. A batch usually uses only a few policies.
 const maxPoliciesSearched = 8
 
 // Of returns the counts for policy p. The pointer is valid until the next call.

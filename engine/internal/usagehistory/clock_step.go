@@ -10,8 +10,8 @@ import (
 // An explicit write must first release the history, which expires some time later. Older versions of stint ignore
 // this, and free a history at Expires whether or not it was released.
 
-// releasedEpoch is the Epoch of a history that is allowed to expire. No policy has this epoch, so the next request
-// cancels the release.
+// releasedEpoch is the Head.Epoch that marks a history as released, that is, allowed to expire. Recording a request
+// overwrites Epoch with the policy's epoch, which never has this value, and so cancels the release.
 const releasedEpoch = limit.MaxBan
 
 // Margin is the tolerance for misdated usage, in ns: a period's first request may precede the period's start by
@@ -24,7 +24,7 @@ func (h *Head) Released() bool { return h.Epoch == releasedEpoch }
 // Release lets the history expire at the given time, in unix ns.
 func (h *Head) Release(at int64) { h.Epoch, h.Expires = releasedEpoch, at }
 
-// Retain cancels any release, and prevents a new one before until (unix ns).
+// Retain keeps the history at least until the given time, in unix ns. It undoes an earlier Release.
 func (h *Head) Retain(until int64) {
 	if h.Released() {
 		h.Epoch = 0
@@ -32,8 +32,8 @@ func (h *Head) Retain(until int64) {
 	h.Expires = until
 }
 
-// SkipsBefore reports whether the periods leave any time uncovered between the first period and next (wall-clock
-// unix ns). Such a hole means that the key was idle or the clock jumped.
+// SkipsBefore reports whether the history has a gap, either between two periods or between the latest period and
+// the time next (wall-clock unix ns). A gap means that the key was idle or the clock jumped.
 func (l *Ledger) SkipsBefore(next int64) bool {
 	if l.Period.End < next {
 		return l.Period.End != 0
@@ -55,9 +55,9 @@ type Misdating struct {
 	First, Last int64 // starts of the earliest and the latest period with misdated usage
 }
 
-// Misdated finds usage that was recorded in a future period. It can do so only until the correct time, now, catches
-// up with the time at which the period was opened. correct converts a time on the engine's clock to the correct
-// clock. All times are unix ns.
+// Misdated finds usage that was recorded in a future period because the clock was ahead. It examines only the
+// periods whose opening time is still later than now, the correct time. The function correct converts a time from
+// the engine's clock to the correct clock. All times are unix ns.
 func (l *Ledger) Misdated(now int64, correct func(int64) int64) (m Misdating, found bool) {
 	p, opened := l.Period, l.Opened
 	for i := l.past.len(); opened > now; p, opened = l.past.periodAt(i), l.past.entryAt(i).opened {
@@ -72,9 +72,9 @@ func (l *Ledger) Misdated(now int64, correct func(int64) int64) (m Misdating, fo
 	return m, found
 }
 
-// ResetClock applies Rewind and Shift after the clock is set back to now. If the last remaining period contains
-// now, the usage of the dropped future periods belongs there and is merged into it. The results describe any usage
-// that is still misdated, as in Misdated.
+// ResetClock adjusts the history after the clock was set back to the time now. It drops the future periods (see
+// Rewind) and converts the timestamps (see Shift). If the last remaining period is the current one, the dropped
+// usage is merged into it. The results describe any misdated usage that this did not repair; see Misdated.
 func (l *Ledger) ResetClock(now int64, move func(int64) int64) (m Misdating, misdated bool) {
 	m, misdated = l.Misdated(now, move)
 	all := append(l.AppendPast(nil), l.Period)

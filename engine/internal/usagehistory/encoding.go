@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// itemizedPrefix begins an encoded history or change that contains an itemized period. It is an overlong varint,
-// which no release writes for a number. In this format, each period's Exempt is followed by the flags below and the
-// fields that they announce.
+// itemizedPrefix begins an encoded history or change in which some period has Itemized set. The prefix is an
+// overlong varint, so it cannot be mistaken for a number written by any release. In this format, each period's
+// Exempt field is followed by the flags below, and then by the optional fields that the flags select.
 const itemizedPrefix = "\x80\x00"
 
 const (

@@ -7,7 +7,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// periodRecord is a Period in memory, without its grantSums. Histories can be most of a server's memory, so it is packed.
+// periodRecord is the in-memory form of a Period, except for the fields in grantSums. It is bit-packed because
+// histories can take most of a server's memory.
 type periodRecord struct {
 	start, end            int64  // unix seconds << dateBits, with Date (start) or LastDay (end) in the low bits
 	limit                 uint64 // Limit in the low limitBits, and a tag in the high bits
@@ -123,7 +124,7 @@ func (l *pastPeriods) records() []periodRecord {
 
 func (l *pastPeriods) grantSums() []grantSums {
 	if l.numSums == 0 {
-		return nil // a pointer must not pass the end of its allocation
+		return nil // unsafe.Add below would point past the end of the allocation
 	}
 	return unsafe.Slice((*grantSums)(unsafe.Add(l.memory, l.len()*periodBytes)), l.numSums)
 }
@@ -142,8 +143,8 @@ func (l *pastPeriods) periodAt(i int) (p Period) {
 	return p
 }
 
-// withEntry returns a copy of the list with e at index at, which may be l.len() to append. Only the last keep
-// periods are retained.
+// withEntry returns a copy of the list in which e replaces the entry at the given index. If at == l.len(), e is
+// appended. The oldest periods are dropped so that the length does not exceed keep.
 func (l *pastPeriods) withEntry(at int, e packedPeriod, keep int) pastPeriods {
 	n := max(l.len(), at+1)
 	dropped := max(n-keep, 0)

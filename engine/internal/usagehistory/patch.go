@@ -10,12 +10,12 @@ import (
 // Stored implements codec.Series. The list is its past periods, and the sort key is Start in seconds.
 
 const (
-	// minOmittedPeriods is how many periods a tail patch must omit to be worthwhile. With fewer, the whole history
-	// and its counter take less than twice the bytes of new ones, and writing them in full keeps the file readable
-	// by releases without tail patches.
+	// minOmittedPeriods is how many periods a tail patch (see codec.Series) must omit to be worthwhile. Below that,
+	// the history is written in full, which keeps the file readable by releases without tail patches. This costs
+	// little: such a history and its counter take less than twice the bytes of a new history and counter.
 	minOmittedPeriods = 3
-	// minPeriodsToShare is the size from which Share treats a history as large. That many past periods encode to
-	// about 1 KiB.
+	// minPeriodsToShare is the minimum number of past periods for which Share returns a shared copy. That many
+	// periods encode to about 1 KiB.
 	minPeriodsToShare = 32
 )
 
@@ -53,8 +53,9 @@ func (s *Stored) Splice(from limit.Object, oldest int64) {
 	s.past = past
 }
 
-// Share implements limit.Value.Share. Without it, a snapshot or backup would keep an encoded copy of every history
-// that is written before the snapshot reaches it, which can exhaust memory.
+// Share implements limit.Value.Share: it returns a copy of a large history that shares the past periods with s.
+// Without it, a running snapshot or backup would hold an encoded copy of each history that changes before it is
+// saved, which can exhaust memory.
 func (s *Stored) Share() (limit.Object, bool) {
 	if s.past.len() < minPeriodsToShare {
 		return nil, false

@@ -20,16 +20,16 @@ const second = 1_000_000_000
 // Period is the usage of a key in one calendar window.
 type Period struct {
 	Start, End int64         // unix ns of the wall clock, whole seconds; the periods of a key never overlap
-	Date       calendar.Date // date of Start in the key's zone at the time; stored so that no edit moves the period to another invoice
-	LastDay    calendar.Date // the day by which the period is invoiced, in the policy's zone at the time; final once that day is over
+	Date       calendar.Date // date of Start in the key's time zone; stored so that a later edit cannot move the period to another invoice
+	LastDay    calendar.Date // the period's last day in the policy's time zone, used for invoicing; final once that day is over
 	Limit      int64         // the limit at the last request
 	Used       int64         // units of all allowed requests, corrected by settlements
 	Exempt     int64         // part of Used that was exempt, and so not charged to the counter
 
-	Granted int64 // the period's grants and kept units, including those spent before a reset
+	Granted int64 // units granted for this period or with GRANT KEEP, including those spent before a reset
 	Overage int64 // part of Used that was neither exempt nor within the allowance
 	Settled int64 // part of Used whose final cost came from a settlement; −1 if unknown
-	Carried int64 // the key's kept grant units at Start, and thus also in any idle periods just before
+	Carried int64 // balance of GRANT KEEP units at Start; also valid for any idle periods just before
 
 	// Itemized is true if Granted, Overage, Settled and Carried were recorded, as they are from format level 13 on.
 	// Otherwise these fields are 0.
@@ -38,8 +38,8 @@ type Period struct {
 	Forgiven bool
 }
 
-// Add adds units, which may be negative, to p's exempt or non-exempt usage. Neither falls below 0. Overage and
-// Settled are only clamped, so that they do not exceed the usage that they are part of.
+// Add adds units, which may be negative, to p's exempt or non-exempt usage. Neither falls below 0. Add also caps
+// p.Overage at the non-exempt usage, and p.Settled at p.Used.
 func Add(p *Period, units int64, exempt bool) {
 	units = min(units, MaxUsed-p.Used)
 	if exempt {
@@ -98,9 +98,9 @@ func (l *Ledger) First() Period {
 	return l.past.periodAt(0)
 }
 
-// At returns the period in which a request was counted. decided is the request's time on the engine's clock, and
-// wall its wall-clock time, both in unix ns. wall alone would be ambiguous after the clock was set back or the zone
-// changed.
+// At returns the period in which a request was counted. It takes the request's time on both the engine's clock
+// (decided) and the wall clock (wall), in unix ns. The wall-clock time alone would be ambiguous after the clock was
+// set back or the time zone changed.
 func (l *Ledger) At(decided, wall int64) (p Period, ok bool) {
 	if decided >= l.Opened {
 		return l.Period, wall < l.Period.End
@@ -129,9 +129,9 @@ func (l *Ledger) After(t int64) (periods, units int64) {
 }
 
 // Current returns the period for a request at t (wall-clock unix ns) in calendar window w, and whether that period
-// is new. The latest period is reused while it is running. After an edit of the zone, period or billing day, it is
-// adjusted to end with w if the counter would keep its count. A period whose LastDay is before today may have been
-// invoiced, so it takes no more requests.
+// is new. The latest period is reused while it is running. After an edit of the zone, period or billing day, its
+// end moves to w.End, provided that the quota's counter keeps its count across the edit. A period whose LastDay is
+// before today may have been invoiced, so it takes no more requests.
 func (l *Ledger) Current(w limit.CalendarLimit, t int64, today calendar.Date) (p Period, fresh bool) {
 	p = l.Period
 	p.Limit = w.Limit

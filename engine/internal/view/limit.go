@@ -1,8 +1,8 @@
 // Package view provides named accessors for the integer fields of the engine's records.
 //
 // Every kind of limit is stored as the three integers of a limit.Params, and every small state as the three words
-// of a limit.Value. Only this package, package limit, the hash table and the codecs know which number means what.
-// All functions are inlined.
+// of a limit.Value. Code that does not define or store these records uses the accessors below. All functions are
+// inlined.
 //
 //	record                       view
 //	a limit of any kind          Units
@@ -28,8 +28,8 @@ func Units(l limit.Params) int64 { return l.A }
 // SetUnits sets the capacity of a bucket, or the limit of any other algorithm.
 func SetUnits(l *limit.Params, units int64) { l.A = units }
 
-// Period returns the period of a window or of a bucket's rate, the TTL of a lease, or the usual length of a calendar policy's
-// windows, ns.
+// Period returns the duration in a limit, in ns. Depending on the algorithm, this is the length of a window, the
+// period of a bucket's rate, the TTL of a lease, or the usual length of a calendar window.
 func Period(l limit.Params) int64 { return l.C }
 
 // SetPeriod sets the period in ns; see Period.

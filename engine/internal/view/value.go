@@ -31,7 +31,8 @@ func (c QuotaCounter) SetOverage(overage int64) { c.v.W[1] = overage + 1 }
 // DropOverage removes the explicit overage.
 func (c QuotaCounter) DropOverage() { c.v.W[1] = 0 }
 
-// ClearUsage empties a bucket or a window that has no object. The limit and the ban stay.
+// ClearUsage resets the usage of a bucket or window to zero, and keeps its limit and ban. It does not clear state
+// in v.Object.
 func ClearUsage(v *limit.Value) { v.W = [3]int64{} }
 
 // NewBucket returns the value of a token bucket or a leaky bucket.
