@@ -13,9 +13,9 @@ import (
 	"github.com/stint-dev/stint/engine/gap"
 )
 
-// Backup takes a snapshot and returns it as a stream, which CheckBackup can verify and a new cluster can be
-// restored from. The backup contains every write that any node acknowledged before the call. The caller must close
-// the reader.
+// Backup takes a snapshot and returns it as a stream. CheckBackup can verify the stream, and a new cluster can be
+// restored from it. The backup contains every write that any node acknowledged before the call. The caller must
+// close the reader.
 //
 // In a sharded cluster, the backup holds one snapshot per shard, taken at different times, and must be converted
 // with WriteRestored. If a shard fails during the stream, the reader returns an error.
@@ -26,7 +26,8 @@ func (g *Group) Backup() (io.ReadCloser, error) {
 	if !g.isReady() {
 		return nil, errNotReady
 	}
-	// If the dropped nodes still have a leader, prefer a normal snapshot: it includes the entries of all dropped
+	// A node that a quorum recovery dropped backs up its local log. The exception is an unsharded cluster whose
+	// dropped nodes still have a leader. There a normal snapshot is better: it includes the entries of all dropped
 	// nodes, and needs no second copy of the state in memory.
 	if g.dropped.reason.Load() != nil && (g.leader() == leaderRoute{} || g.state.Shard() != nil) {
 		return backUpDroppedNode(g)
@@ -71,8 +72,8 @@ func (g *Group) appliedIndexAfterBarrier() (uint64, error) {
 	if g.term.Load() == 0 {
 		return 0, errNoLeader
 	}
-	// After a restore, usage from the backup's latest timestamp onward is reported as missing. In an idle cluster
-	// that timestamp may be days old, so commit an empty entry to advance it.
+	// Commit an empty entry to advance the state's latest timestamp, which may be days old in an idle cluster.
+	// After a restore, all usage from that timestamp onward is reported as missing.
 	if (shardHost{g}).LeaderNow() > g.cfg.Keyspace.Latest()+maxLogTimeLag {
 		ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
 		defer cancel()
@@ -135,8 +136,8 @@ func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) erro
 	return state.WriteImport(w, latest, changes)
 }
 
-// WriteConverted is like WriteImport, but loss states exactly which usage is missing from the state. Without that
-// information, a cluster treats an imported state as a backup that was taken at the time latest.
+// WriteConverted is like WriteImport, but also records loss, which says exactly which usage history is missing.
+// Without that record, a cluster treats the import as a backup, with latest as the time of the backup.
 func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
 	return state.WriteConverted(w, latest, loss, changes)
 }

@@ -30,8 +30,8 @@ type restoreWait struct {
 	claimed atomic.Bool // this node is about to install a backup, or has done so
 }
 
-// startIfConfigured starts waiting if AwaitRestore is set, unless the node is already a member and has no import pending. It
-// also deletes leftover uploads.
+// startIfConfigured starts waiting for a backup if AwaitRestore is set. An existing member waits only if its import
+// is unfinished. startIfConfigured also deletes leftover uploads.
 func (w *restoreWait) startIfConfigured(g *Group, isMember bool) {
 	w.g = g
 	imports := g.hasImport()
@@ -85,9 +85,10 @@ func anyAwaitsRestore(nodes []peer.Info) bool {
 	return slices.ContainsFunc(nodes, func(n peer.Info) bool { return n.AwaitsRestore })
 }
 
-// BeginRestore receives a backup for a node with PortConfig.AwaitRestore. The caller writes an ImportFile to upload,
-// and commit verifies and installs it. upload must be closed, which discards it unless commit has succeeded. The errors
-// of BeginRestore and commit may wrap store.ErrNotAwaited or store.ErrRestoreLater.
+// BeginRestore receives a backup for a node with PortConfig.AwaitRestore. The caller writes the contents of an
+// ImportFile into upload, and then calls commit to verify and install them. upload must be closed, which discards
+// it unless commit has succeeded. The errors of BeginRestore and commit may wrap store.ErrNotAwaited or
+// store.ErrRestoreLater.
 func (g *Group) BeginRestore() (upload io.WriteCloser, commit func() error, err error) {
 	if err := g.restoreWait.checkRestoreAllowed(); err != nil {
 		return nil, nil, err
@@ -110,7 +111,7 @@ func (f uploadFile) Close() error {
 
 // checkRestoreAllowed returns an error unless a backup installed on this node would become the cluster's state.
 // Every node must reply, because an unreachable node may belong to an existing cluster or hold another backup.
-// installBackup sets claimed before this check, so at most one of two concurrent restores succeeds.
+// installBackup sets w.claimed before this check, so at most one of two concurrent restores succeeds.
 func (w *restoreWait) checkRestoreAllowed() error {
 	own := w.g.localPeerInfo()
 	found, missing := []peer.Info{own}, map[string]error(nil)
@@ -154,7 +155,7 @@ func (w *restoreWait) installBackup(f *os.File) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return fmt.Errorf("store the backup: %w", err)
 	}
-	// claimed is visible to peers before this node probes them, and stays set after a successful install. So if two
+	// Set w.claimed, which peers can see, before probing them. It stays set after a successful install. So if two
 	// nodes install concurrently, at least one sees the other's flag and backs off.
 	if !w.claimed.CompareAndSwap(false, true) {
 		return fmt.Errorf("%w: this node has received another backup; run one stint restore at a time", store.ErrRestoreLater)

@@ -34,7 +34,7 @@ func backUpDroppedNode(g *Group) (io.ReadCloser, error) {
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
-		_ = w.CloseWithError(s.WriteBackup(w)) // always nil
+		_ = w.CloseWithError(s.WriteBackup(w)) // CloseWithError always returns nil
 	}()
 	return pipedBackup{r, written}, nil
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// bugSwitch lets this package's tests turn on seeded bugs without the tag stintbugs: bugs_test.go overrides Has.
-// The override does not reach packages state and shard, so their bugs need the tag here.
+// bugSwitch wraps seeded.Switch so that bugs_test.go can override Has. This package's tests can then enable seeded
+// bugs without the build tag stintbugs. Bugs in packages state and shard still need the tag.
 type bugSwitch struct{ seeded.Switch }
 
 // newBugSwitch enables bug, which a test sets in Config. If bug is seeded.None, the environment selects the bug.
@@ -20,7 +20,7 @@ func newBugSwitch(bug seeded.Bug) bugSwitch {
 	return bugSwitch{seeded.Switch{Selected: bug}}
 }
 
-// SeededNoSync reports whether the log is deliberately not synced.
+// SeededNoSync reports whether the seeded bug NoSync is enabled, which deliberately skips syncing the log.
 func SeededNoSync() bool { return seeded.FromEnv().Has(seeded.NoSync) }
 
 // dropReceipts implements the seeded bug NoReceipts by deleting the receipts of database 0.

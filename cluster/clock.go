@@ -19,7 +19,7 @@ import (
 // is later.
 func (g *Group) FreezeClock(ns int64) { g.clock.freezeAt(ns) }
 
-// RunClock starts the clock again.
+// RunClock undoes FreezeClock.
 func (g *Group) RunClock() { g.clock.unfreeze() }
 
 // Now estimates the cluster's decision clock in Unix nanoseconds, without contacting other nodes. The result is
@@ -85,7 +85,7 @@ func (c *clusterClock) wallNow() int64 { return c.local().UnixNano() - c.wallOff
 // clockReading is a node's report of its clocks, the reply to rpc.KindClock.
 type clockReading struct {
 	Expected int64 `json:"expected"` // time of the latest applied entry, plus the monotonic time since then; unix ns
-	Agreed   bool  `json:"agreed"`   // the node's wall clock matched the latest entry's timestamp when applying it, so Expected is reliable
+	Agreed   bool  `json:"agreed"`   // Expected is reliable: the node's wall clock matched the last applied entry's timestamp
 	Wall     int64 `json:"wall"`     // the node's wall clock, Unix ns
 }
 
@@ -103,8 +103,8 @@ func (c *clusterClock) readLocal() clockReading {
 	return clockReading{Expected: applied.Expected(now), Agreed: applied.Agreed, Wall: now.UnixNano()}
 }
 
-// sampleVoters requests clock readings from the other voters. It returns once it has enough samples, all calls have
-// finished, or c.timeout has passed.
+// sampleVoters requests clock readings from the other voters. It returns once the number of samples reaches enough,
+// all calls have finished, or c.timeout has passed.
 func (c *clusterClock) sampleVoters(ctx context.Context, config raft.Configuration, enough int) (got []clockSample) {
 	calls := c.host.peerCalls()
 	if enough == 0 || calls == nil {

@@ -50,10 +50,10 @@ const skewTolerance = 5 * time.Second
 // chooseStartTime returns the initial value of a new leader's decision clock. own and others together are the
 // readings of a majority.
 //
-// The highest Expected reading is a lower bound on the current time. If some node applied its last entry live
-// (Agreed), that bound is also the estimate of the current time. Otherwise, as after a restart of all nodes, the
-// estimate is the median of the wall clocks. For an even count it is the lower median, because a fast clock would
-// refill limits early and a slow clock would not.
+// The highest Expected reading is a lower bound on the current time. If any reading has Agreed set, that bound is
+// also the estimate of the current time. Otherwise, as after a restart of all nodes, the estimate is the median of
+// the wall clocks. For an even count it is the lower median, because a fast clock would refill limits early and a
+// slow clock would not.
 //
 // The leader's own wall clock is used unless it is more than skewTolerance ahead of the estimate. In that case the
 // estimate is used, and ahead is the difference. The result is never below the lower bound.

@@ -21,8 +21,9 @@ const (
 	wallTolerance = 100 * time.Millisecond
 )
 
-// wallRange bounds the wall time at one instant, in Unix nanoseconds: a majority of the clocks read at least from,
-// and a majority read at most to. The range is wide if too few voters replied to outvote a wrong clock.
+// wallRange is an interval [from, to] that contains the majority's wall time at one instant, in Unix nanoseconds. A
+// majority of the clocks are at or above the lower bound, and a majority are at or below the upper bound. The range
+// is wide if too few voters replied to outvote a wrong clock.
 type wallRange struct{ from, to int64 }
 
 // majorityWallRange computes the wallRange at the local time now. It requires at least quorum samples.
@@ -93,7 +94,7 @@ func (c *clusterClock) updateWallOffsets(config raft.Configuration, samples []cl
 	}
 }
 
-// watchWallClocks is the goroutine that compares the clocks, until ctx ends.
+// watchWallClocks compares the voters' wall clocks every wallCheckInterval, until ctx ends.
 func (c *clusterClock) watchWallClocks(ctx context.Context) {
 	ticker := time.NewTicker(wallCheckInterval)
 	defer ticker.Stop()

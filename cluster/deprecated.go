@@ -40,7 +40,7 @@ var ErrNotLeader = store.ErrNotLeader
 
 // RecoverFile is the name of the peers file for recovery from quorum loss.
 //
-// Deprecated: Operators write this file: see docs/operate/clusters.md.
+// Deprecated: Operators write this file: see docs/reference/clustering.md.
 const RecoverFile = recoverFile
 
 // ErrStream is wrapped by the errors for a corrupt snapshot or backup.
@@ -86,7 +86,8 @@ func (g *Group) Moved(why string) bool {
 	return r.Cause == store.CauseMoved
 }
 
-// The status types of 0.1 are aliases of those in package store, with other fields. A program must change these:
+// Status and Server are aliases of types in package store, whose fields differ from release 0.1. A program written
+// for 0.1 needs these changes:
 //
 //   - Node, ID, Level of a cluster's status or node → NodeID, ServerID, FormatLevel
 //   - Cluster, Servers, Latest → ClusterID, Nodes, LatestTime

@@ -57,7 +57,7 @@
 //     (log_deferredsync.go). Changes of the members, barriers and all entries of a bbolt log are synced before they are
 //     sent.
 //   - For denials the leader only confirms its leadership, and appends at most one entry a second to advance the time.
-//     It does not use Raft's VerifyLeader, which also counts responses to requests from before the batch arrived.
+//     It does not rely on Raft's VerifyLeader, which also counts responses to requests from before the batch arrived.
 //   - A round ends after 10 ms, and the rest goes into the next entry in a fair order (write_fairness.go), so that one client
 //     cannot starve the others. Entries grow only while their commits are quick. Slow reads such as SCAN run
 //     concurrently.
@@ -74,17 +74,17 @@
 // server ID has a random part that is created with the data directory, and the handshake names the cluster, the
 // sender and the receiver. Each node reports to the leader four times a second (member_healthreport.go).
 //
-// A follower has caught up if it had every committed entry within the last two election timeouts, and since it was
-// last unreachable. It gets up to 256 entries or 4 MiB for each round trip. A node so distant that the quorum
-// commits more in that time stays behind and is never ready; at 80 ms, that is 3,200 entries a second.
+// A follower has caught up if it had every committed entry within the last two election timeouts, and has been
+// reachable since. It gets up to 256 entries or 4 MiB per round trip, which is 3,200 entries a second at 80 ms. If
+// the quorum commits faster than that, a distant follower stays behind and is never ready.
 //
 // At a restart, the node applies its log up to the second-to-last proposal (log_replay.go). A leader has one entry
 // in flight, so each proposal proves that its predecessor is committed. An empty entry follows each election and
 // each change of a policy or an override, so that the replay includes that change.
 //
-// A leader that stops pauses its proposer between two entries, and transfers the leadership to a voter that has
-// them all (leader_transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have all
-// their replies. They send the batches that it did not accept to the new leader.
+// At shutdown, a leader pauses its proposer between two entries, and transfers the leadership to a voter that has
+// the whole log (leader_transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have
+// all their replies. The peers resend any rejected batches to the new leader.
 //
 // A snapshot starts between two entries, when the log has grown by half the size of the last snapshot and by at
 // least Config.SnapshotBytes.
@@ -92,8 +92,8 @@
 // # Time
 //
 // A new leader starts from its wall clock, unless that is more than 5 s ahead of what the log and its peers' clocks
-// suggest. From then on it uses only its monotonic clock. A reply that is more than a second past the log's latest
-// time waits until that time is committed.
+// suggest. From then on it uses only its monotonic clock. If a decision's time is more than a second past the log's
+// latest timestamp, the leader commits the new time before it replies.
 //
 // Each node reads the voters' wall clocks every second, and a new leader does so before it decides. A node's offset
 // between the wall clock and the decision clock changes only if a majority contradicts it. The offset converts unix

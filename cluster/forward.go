@@ -35,7 +35,7 @@ func (g *Group) sendBatch(pb *pendingBatch, to remoteNode, leader leaderRoute) {
 	}
 	payload = appendBatch(payload, batch, g.FormatLevel())
 	pb.setMonitor(d)
-	pb.mayHaveWritten = true // assume so until the leader replies
+	pb.mayHaveWritten = true // assume that the batch writes, until the leader replies
 	pb.state.Store(stateInFlight)
 	to.calls.Go(to.addr, to.id, rpc.KindForward, payload, func(reply []byte, err error) {
 		if err != nil && shard != 0 {
@@ -100,8 +100,8 @@ func (g *Group) handleRejectedBatch(pb *pendingBatch, leader leaderRoute, reason
 	case pb.firstOnly, pb.atomic, c != store.CauseUnknownCommand:
 		g.completeBatch(pb, stateInFlight, store.NotApplied, reason)
 	case pb.resetToQueued():
-		// An older leader rejects a whole batch if it contains one unknown command. Send the requests one at a
-		// time, so that the checks before that command are decided and do not fall back to their failure mode.
+		// An older leader rejects a whole batch if it contains one unknown command. Resend only the first request,
+		// so that the checks before that command are decided and do not fall back to their failure mode.
 		pb.firstOnly = true
 		resendBatch(g, pb)
 	}

@@ -40,9 +40,10 @@ func appendBatch(dst []byte, b *store.Batch, level int) []byte {
 	return dst
 }
 
-// appendRevision prefixes a batch for another shard with the sender's configuration revision, unless that is 0. The
-// prefix is a zero byte, which cannot be a request count, and the revision number. Older nodes never see it,
-// because revisions exist only once all nodes support policy.RevisionsLevel.
+// appendRevision appends the sender's configuration revision, as the prefix of a batch for another shard. It
+// appends nothing if revision is 0. The prefix starts with a zero byte, which distinguishes it from a request
+// count. Older nodes never see the prefix, because revisions exist only once all nodes support
+// policy.RevisionsLevel.
 func appendRevision(dst []byte, revision uint64) []byte {
 	if revision == 0 {
 		return dst

@@ -7,10 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Version 9 of the node protocol allows new arguments in forwarded requests, to which an older leader would reply
-// with an error. A batch that uses them is prefixed with newArgsMarker, which an older leader parses as an unknown
-// command. That leader rejects the whole batch, and the sender resends it without the new arguments. The format
-// level cannot be used to detect an older leader: it is unknown after a restart, and differs between shards.
+// Version 9 of the node protocol allows new arguments in forwarded requests, such as UNLESSBLOCKED. An older leader
+// would reply to them with an error. A batch that uses them is prefixed with newArgsMarker, which an older leader
+// parses as an unknown command. That leader rejects the whole batch, and the sender resends it without the new
+// arguments. The format level cannot be used to detect an older leader: it is unknown after a restart, and differs
+// between shards.
 
 // newArgsMarker is the encoding of a batch whose only command is "V9".
 const newArgsMarker = "\x01\x00\x00\x01\x02V9"

@@ -18,8 +18,8 @@ const (
 	joinLogInterval = 10 * time.Second       // how often a new node logs why it has not joined
 )
 
-// runJoinLoop runs on a node with an empty data directory. It retries until the node has bootstrapped a cluster or
-// been added to one, and then starts Raft.
+// runJoinLoop runs on a node that is not yet a member of a cluster. It retries until the node has bootstrapped a
+// cluster or been added to one, and then starts Raft.
 func (g *Group) runJoinLoop() {
 	begun, logged := time.Now(), time.Time{}
 	for g.ctx.Err() == nil {
@@ -56,7 +56,7 @@ func (g *Group) tryToJoin() (joined bool, reason string, err error) {
 	g.restoreWait.updateFromProbes(found)
 	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	for _, n := range members {
-		if n.HasMember(string(g.id)) && !g.hasImport() { // a node with an ImportFile would overwrite the cluster's state on becoming leader
+		if n.HasMember(string(g.id)) && !g.hasImport() { // never join with an ImportFile: as the leader, this node would overwrite the cluster's state
 			return true, "", g.setClusterID(n.Cluster)
 		}
 	}

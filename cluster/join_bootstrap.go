@@ -25,8 +25,8 @@ func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason str
 		if n.Cluster != "" {
 			return false, fmt.Sprintf("node %s at %s already belongs to a cluster and is waiting to rejoin it", n.Node, n.Addr), nil
 		}
-		// A node with an ImportFile and a members file tolerates differing lists: members files are updated one
-		// node at a time, and this node bootstraps alone anyway.
+		// All nodes must have the same bootstrap settings, unless this node has both an ImportFile and a members
+		// file. Members files are updated one node at a time, and an importing node bootstraps alone anyway.
 		if (!slices.Equal(n.Join, own.Join) || n.Expect != own.Expect) && !(own.Import && own.Declared != nil) {
 			return false, fmt.Sprintf("node %s at %s has different bootstrap settings: --join %s --bootstrap-expect %d there, --join %s --bootstrap-expect %d here",
 				n.Node, n.Addr, strings.Join(n.Join, ","), n.Expect, strings.Join(own.Join, ","), own.Expect), nil

@@ -27,7 +27,7 @@ type ack struct {
 	failed      time.Time // when a request last failed
 	unreachable bool      // no request sent after the last failure has had a response
 
-	caughtUp time.Time // send time of the last request after which the follower had all committed entries; zero after a failure
+	caughtUp time.Time // send time of the last request that brought the follower up to the commit index; zero after a failure
 }
 
 func newAckTracker() *ackTracker {
@@ -96,8 +96,8 @@ func (a *ackTracker) recordLeadershipStart() {
 }
 
 // timeSinceResponse returns how long ago a node last responded to this leader. If the node has not responded since
-// the election, the result is negative (unknown) during the grace period. After that it is the time since the
-// election, a lower bound, because the node may have responded to the previous leader until then.
+// the election, the time is counted from the election, because the node may have responded to the previous leader
+// until then. While that time is below grace, the result is -1, which means unknown.
 func (a *ackTracker) timeSinceResponse(id raft.ServerID, grace time.Duration) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -22,9 +22,9 @@ func (g *Group) isElected() bool { return g.raft.State() == raft.Leader }
 
 func (g *Group) isElectedIn(term uint64) bool { return g.raft.CurrentTerm() == term && g.isElected() }
 
-// watchLeader is the goroutine that follows Raft's leadership changes, and starts and cancels runLeaderLoop. Raft
-// blocks until notify is read, so each runLeaderLoop gets its own goroutine, which first waits for the previous
-// loop to exit.
+// watchLeader is the goroutine that follows Raft's leadership changes, and starts and cancels runLeaderLoop. It
+// must not block, because Raft waits until notify is read. So each runLeaderLoop gets its own goroutine, which
+// first waits for the previous loop to exit.
 func (g *Group) watchLeader(observations <-chan raft.Observation, notify <-chan bool) {
 	stop, turn := func() {}, make(chan struct{}, 1)
 	for {
@@ -110,8 +110,8 @@ func (g *Group) serveAsLeader(ctx context.Context) error {
 	if err := p.recordUsageGap(ctx); err != nil {
 		return err
 	}
-	// A policy change must be followed by another entry (see provenCommitIndex). The previous leader may have
-	// failed before appending that entry, so append an empty one.
+	// Append an empty entry, in case the previous leader failed right after a policy change. At a restart,
+	// replayLog applies a change only if another proposal follows it (see provenCommitIndex).
 	if g.calls != nil {
 		if err := p.propose(state.Effects, nil); err != nil {
 			return err
@@ -132,7 +132,8 @@ func (g *Group) serveAsLeader(ctx context.Context) error {
 	return err
 }
 
-// onStateChanged is called when a snapshot was restored, or the members have changed.
+// onStateChanged is called after a snapshot is restored, and after a change to cluster metadata such as the members
+// or settings.
 func (g *Group) onStateChanged() {
 	g.cacheNewestSnapshotMeta()
 	if g.isReady() {
@@ -140,8 +141,8 @@ func (g *Group) onStateChanged() {
 	}
 }
 
-// proposeInitialEntries commits whichever of these a new leader finds missing: the cluster's settings, the imported
-// state, and this node's member record.
+// proposeInitialEntries runs on a new leader. It commits the cluster's settings if they are missing, any pending
+// import, and this node's member record if it has changed.
 func (p *proposer) proposeInitialEntries() error {
 	g := p.g
 	v := g.state.View()

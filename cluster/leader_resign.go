@@ -9,9 +9,9 @@ import (
 )
 
 // Raft keeps a leader as long as its heartbeats succeed, even if it cannot commit. That happens if a leadership
-// transfer never finishes and blocks the barrier, if the network drops large packets, or if Raft's main loop, which
-// heartbeats bypass, is blocked. hashicorp/raft has no API to step down, so a stuck leader resigns by muting its
-// transport while the other nodes elect a new leader.
+// transfer never finishes and blocks the barrier, if the network drops large packets, or if Raft's main loop is
+// blocked (outgoing heartbeats bypass that loop). hashicorp/raft has no API to step down, so a stuck leader resigns
+// by muting its transport while the other nodes elect a new leader.
 
 // resignTimeouts is how long a resigning leader stays muted, in election timeouts. An election takes up to three.
 const resignTimeouts = 3
@@ -27,16 +27,16 @@ type leaderProgress struct {
 	rounds     atomic.Uint64 // incremented at the start and end of each proposer round, so odd during a round
 }
 
-// beginRound and endRound bracket one round of the proposer. A fully committed log shows that the leader is idle
-// only between rounds. During a round, the leader may be blocked on appending or applying.
+// beginRound and endRound bracket one round of the proposer, so that watchForStall can tell an idle leader from a
+// blocked one. A leader that is blocked on appending or applying may also have a fully committed log.
 func (p *leaderProgress) beginRound() { p.rounds.Add(1) }
 func (p *leaderProgress) endRound()   { p.rounds.Add(1) }
 
 func (p *leaderProgress) inRound() bool { return p.rounds.Load()%2 == 1 }
 
-// isProposerBlocked reports whether the proposer is still in the same round as at the previous check. Executing
-// commands does not count, because commands have their own time limits. Neither does an import, which legitimately
-// occupies Raft's main loop.
+// isProposerBlocked reports whether the proposer is still in the same round as at the previous check. It returns
+// false while commands execute, because they have their own time limits. It also returns false during an import,
+// which legitimately occupies Raft's main loop.
 func isProposerBlocked(g *Group, round, earlier uint64) bool {
 	return round%2 == 1 && round == earlier && !g.deadlines.self.executing.Load() && !g.importing.Load()
 }

@@ -16,8 +16,8 @@ import (
 // stopping, so that a cluster with a members file will not promote it to voter.
 func (g *Group) HandOver(ctx context.Context) {
 	g.stopping.Store(true)
-	// A node that wins an election during Raft's shutdown stays in state Leader, but a transfer request to it would
-	// hang.
+	// Checking Raft's state is not enough. A node that wins an election during Raft's shutdown stays in state
+	// Leader, and a transfer would then hang.
 	if ctx.Err() != nil || g.ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(peer.Voters(g.latestConfiguration())) < 2 {
 		return
 	}
@@ -51,8 +51,8 @@ func (g *Group) transferLeadership(ctx context.Context, node string) error {
 	go func() {
 		err := g.raft.LeadershipTransferToServer(to.ID, to.Address).Error()
 		if err != nil && !isNotApplied(err) {
-			// Each failed attempt blocks requests for an election timeout, so rule this node out until it responds
-			// again.
+			// Mark the successor as unreachable until it responds again, because each failed transfer blocks
+			// requests for an election timeout.
 			g.acks.recordFailure(to.ID)
 		}
 		done <- err

@@ -54,7 +54,7 @@ func (g *Group) logStoreName() string {
 }
 
 type deferredWrite struct {
-	entries []*raft.Log   // have consecutive indexes
+	entries []*raft.Log   // the entries to write, with consecutive indexes
 	done    chan struct{} // closed when the entries are durable, or the node has failed
 }
 

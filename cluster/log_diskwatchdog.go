@@ -34,7 +34,7 @@ type watchedLog struct {
 
 	hungWrites atomic.Int32             // writes in progress that have taken longer than hangAfter
 	slowest    atomic.Int64             // duration of the slowest write, in ns
-	idle       atomic.Pointer[watchdog] // reused, so that an append allocates no timers
+	idle       atomic.Pointer[watchdog] // a spare watchdog, reused so that an append allocates no timers
 	term       atomic.Uint64            // the newest term, set before it is written to disk; Raft reports a term only after the write
 
 	voteTerm uint64 // term of the vote that Raft's main loop is storing; see Set
@@ -108,9 +108,12 @@ func (w *watchedLog) StoreLogs(ls []*raft.Log) error {
 	return w.writeWithWatchdog("write the log", func() error { return w.LogStore.StoreLogs(ls) })
 }
 
-// Set stores a key, and reorders the two writes of a vote: first the candidate, then the term. In Raft's order,
-// term first, a crash in between would leave a vote in the new term for the previous candidate, which Raft would
-// grant again without comparing logs. In this order, a crash leaves only a harmless vote in a past term.
+// Set stores a key. If the key is a vote's candidate, Set then stores the vote's term, which SetUint64 has held
+// back.
+//
+// This reverses Raft's order, so that a crash between the two writes leaves only a harmless vote in a past term.
+// With the term first, a crash would leave a vote for the previous candidate in the new term. Raft would grant that
+// vote again without comparing logs.
 func (w *watchedLog) Set(key, val []byte) error {
 	err := w.writeWithWatchdog("write a vote", func() error { return w.LogStore.Set(key, val) })
 	if err != nil || string(key) != keyVoteCandidate {

@@ -36,8 +36,8 @@ type divergenceGuard struct {
 }
 
 // detectConflicts compares an incoming request with the committed part of the local log, before Raft sees the
-// request. The caller must read committed before term, so that every leader of that term or later is guaranteed to
-// have the committed entries.
+// request. committed is this node's commit index, and term is its current term. The caller must read them in that
+// order, which guarantees that every leader of that term or later has the committed entries.
 func (f *divergenceGuard) detectConflicts(req *raft.AppendEntriesRequest, committed, term uint64) {
 	if len(req.Entries) == 0 || req.Entries[0].Index > committed || req.Term < term || f.disk.failure() != nil {
 		return
@@ -63,9 +63,9 @@ func (f *divergenceGuard) detectConflicts(req *raft.AppendEntriesRequest, commit
 			return
 		}
 	}
-	// A leader that finds no common entry normally sends its snapshot, which either repairs this node or proves
-	// that it has diverged. A leader that has backed up to the first entry has no snapshot, and would retry
-	// forever.
+	// Fail-stop if the leader's entries contradict the local snapshot, and the leader has backtracked to its first
+	// entry. Normally a leader that finds no common entry sends its snapshot, which either repairs this node or
+	// proves that it has diverged. This leader has no snapshot, and would retry forever.
 	if f.suspectTerm == req.Term && req.PrevLogEntry == 0 {
 		f.failAsDiverged(snapshot.Index)
 	}
@@ -79,7 +79,8 @@ func (f *divergenceGuard) newestSnapshot() raft.SnapshotMeta {
 	return raft.SnapshotMeta{}
 }
 
-// deleteRange deletes entries from the log, and fails the node if those entries were committed.
+// deleteRange deletes entries from the log. It fail-stops the node if the range starts at a committed entry that
+// detectConflicts has found to conflict with the leader's log.
 func (f *divergenceGuard) deleteRange(from, to uint64) error {
 	if from == 0 || from != f.conflict.Load() {
 		return f.disk.DeleteRange(from, to)

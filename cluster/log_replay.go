@@ -17,7 +17,8 @@ func (g *Group) replayLog() error {
 	if err != nil {
 		return err
 	}
-	// The node may have crashed while it installed the snapshot.
+	// Discard any entries that the snapshot has replaced. A crash while installing the snapshot can leave them
+	// behind.
 	if err := discardReplacedEntries(g.cfg.Log, g.snapshot.newestMeta()); err != nil {
 		return err
 	}
@@ -51,9 +52,9 @@ func loadSnapshot(s *state.State, snapshots raft.SnapshotStore) (uint64, error) 
 	return list[0].Index, s.Restore(r)
 }
 
-// provenCommitIndex returns the index of the second-to-last proposal in the log, or 0 if that index is not greater
-// than after. A leader has only one proposal in flight, so the last proposal proves that the previous one was
-// committed.
+// provenCommitIndex returns the index of the second-to-last proposal in the log. A leader has only one proposal in
+// flight, so the last proposal proves that the previous one was committed. Only entries with index > after are
+// searched. The result is 0 if they hold fewer than two proposals.
 func (g *Group) provenCommitIndex(after uint64) (uint64, error) {
 	index, err := g.cfg.Log.LastIndex()
 	for proposals := 0; index > after && err == nil; index-- {

@@ -13,7 +13,8 @@ import (
 )
 
 // A new node joins as a non-voter and replicates the state. The leader promotes it once it has stayed within
-// promoteWithin entries for promoteAfter, because a voter that lags far behind would only delay commits.
+// promoteWithin entries of the leader's log for the duration promoteAfter. A voter that lags far behind would only
+// delay commits.
 const (
 	promoteWithin    = 1000
 	promoteAfter     = 5 * time.Second
@@ -131,8 +132,8 @@ func (g *Group) promoteCaughtUpNode(config raft.Configuration, v state.View, kep
 	return true
 }
 
-// isLeaving reports whether a node may be about to shut down permanently. It is always false without a members
-// file. Promoting two such nodes just before they stop could cost the cluster its quorum.
+// isLeaving reports whether a node is stopping or unreachable, and so may be leaving the cluster. Promoting two
+// such nodes could cost the cluster its quorum. Without a members file, isLeaving returns false.
 func (g *Group) isLeaving(s raft.Server) bool {
 	if g.cfg.Port.declaredMembers() == nil {
 		return false

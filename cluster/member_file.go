@@ -15,8 +15,8 @@ import (
 // becomes slow well below this size.
 const maxDeclared = 64
 
-// ParseMembers reads a members file in UTF-8: addresses of Raft ports, separated by lines, blanks or commas, and
-// comments after #. It returns them sorted.
+// ParseMembers parses a members file and returns its Raft addresses, sorted. The file is UTF-8 text, with addresses
+// separated by white space or commas. A # starts a comment.
 func ParseMembers(text []byte) (addrs []string, err error) {
 	separates := func(c rune) bool { return c == ',' || unicode.IsSpace(c) }
 	number := 0

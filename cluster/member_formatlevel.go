@@ -34,9 +34,10 @@ func (g *Group) raiseFormatLevel(ctx context.Context, config raft.Configuration,
 }
 
 // policyFormatLevel returns the highest format level at which policies may be written. The first shard copies its
-// catalog to all other shards, so it is limited to their lowest level. The level of the existing policies is safe
-// even without contact, because all shards can already read them. unsure is true if the other shards' levels are
-// unknown, so the true limit may be higher.
+// policies to all other shards, so it must not exceed the lowest level among them.
+//
+// If the other shards' levels are unknown, unsure is true and the result may be too low. The level of the existing
+// policies is still allowed, because all shards can already read those policies.
 func (g *Group) policyFormatLevel(s *state.Shard) (level int, unsure bool) {
 	level = g.state.Level()
 	if s == nil || !s.First() {

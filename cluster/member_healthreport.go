@@ -28,14 +28,14 @@ type memberHealth struct {
 	Alive   bool          `json:"alive"`
 	Behind  uint64        `json:"behind"` // replication lag, in entries
 
-	CatchingUp *bool `json:"catching_up,omitempty"` // since version 3 of the protocol
+	CatchingUp *bool `json:"catching_up,omitempty"` // nil from a leader before version 3 of the node protocol
 }
 
 // reportReply is the leader's reply to a follower's periodic report.
 type reportReply struct {
 	Refused *adminError             `json:"refused,omitempty"`
 	Members map[string]memberHealth `json:"members,omitempty"` // keyed by Raft ID
-	Hints   []port.Hint             `json:"hints,omitempty"`   // since version 7 of the protocol
+	Hints   []port.Hint             `json:"hints,omitempty"`   // the peers' recent IP addresses; sent since version 7 of the node protocol
 }
 
 // permanentProblem returns the leader's reason for rejecting the report, or "" if the report was accepted or the
@@ -182,9 +182,9 @@ func (c memberHealth) isCatchingUp() bool {
 	return c.Behind > farBehind
 }
 
-// updateCaughtUp sets g.caughtUp from the leader's view of this node. The value is kept during an election, because
-// otherwise all followers would drop out of the load balancer at once. A commit index of 0 means that this node has
-// so far received only heartbeats, not replication.
+// updateCaughtUp sets g.caughtUp from the leader's view of this node. If a new leader has no view of this node yet,
+// the value is kept. Otherwise an election would drop all followers from the load balancer at once. A commit index
+// of 0 means that this node has so far received only heartbeats, not replication.
 func (g *Group) updateCaughtUp(members map[string]memberHealth) {
 	if own, ok := members[string(g.id)]; ok && own.Silence >= 0 {
 		g.caughtUp.Store(!own.isCatchingUp() && g.raft.CommitIndex() > 0)

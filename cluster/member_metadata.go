@@ -32,8 +32,8 @@ func (g *Group) ownClusterAddr() string {
 	return ""
 }
 
-// clusterAddrToPublish returns this node's Redis Cluster address, or "" below clusterAddrLevel. Older nodes would
-// drop the field, and their state would diverge.
+// clusterAddrToPublish returns this node's Redis Cluster address, or "" while the cluster's format level is below
+// clusterAddrLevel. Older nodes would drop the field, and their state would diverge.
 func (g *Group) clusterAddrToPublish() string {
 	if g.state.View().Settings.Level < clusterAddrLevel {
 		return ""
@@ -63,8 +63,8 @@ func (g *Group) certificateExpiry() int64 {
 	return 0
 }
 
-// certExpiryToPublish returns this node's certificate expiry, or 0 below expiryLevel. Older nodes would drop the
-// field, and their state would diverge.
+// certExpiryToPublish returns this node's certificate expiry, or 0 while the cluster's format level is below
+// expiryLevel. Older nodes would drop the field, and their state would diverge.
 func (g *Group) certExpiryToPublish() int64 {
 	if g.state.View().Settings.Level < expiryLevel {
 		return 0

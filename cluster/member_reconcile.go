@@ -30,7 +30,7 @@ type reconciler struct {
 	drift atomic.Pointer[string] // describes a mismatch that has lasted for driftAfter; nil if none
 
 	// The following fields are used only by the run goroutine.
-	reclaimingSince time.Time // when this node started or reappeared in the members file; zeroed once it is known not to be demoted
+	reclaimingSince time.Time // start of the reclaimVoteAfter wait; zero once this node is known not to be demoted
 	lastMatched     time.Time // when the membership last matched the members file
 	waitReason      string    // the last logged reason for postponing a removal
 }
@@ -88,9 +88,11 @@ func diffMembers(list []string, config raft.Configuration) (absent []string, sur
 	return absent, surplus
 }
 
-// reclaimMembership rejoins or re-promotes this node, which is listed in its members file. A demotion is undone
-// only once after a start or after the node is listed again, because Resize demotes nodes while their files still
-// list them.
+// reclaimMembership asks to rejoin if this node was removed, or to be promoted if it was demoted. The node must be
+// listed in its members file.
+//
+// It undoes only a demotion that it finds after startup, or after the node reappears in the file. Later demotions
+// stand, because Resize demotes nodes while their files still list them.
 func (r *reconciler) reclaimMembership(ctx context.Context) {
 	g := r.g
 	switch {
@@ -114,8 +116,8 @@ func (r *reconciler) reclaimMembership(ctx context.Context) {
 // isDemoted reports whether this node is demoted.
 func (g *Group) isDemoted() bool { return g.state.View().Members[string(g.id)].Hold }
 
-// removeSurplusMember runs on the leader, and removes one member that the members file omits, or returns the reason
-// to wait. A majority of the voters must have the same file, and so must the member itself unless it is down. Being
+// removeSurplusMember removes one member that the members file omits, or returns the reason to wait. It runs on the
+// leader. A majority of the voters must have the same file, and so must the member itself unless it is down. Being
 // down is never by itself a reason for removal.
 func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, config raft.Configuration, absent []string, surplus []raft.Server) (reason string) {
 	g := r.g
@@ -154,7 +156,7 @@ func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, con
 	return reason
 }
 
-// membersWithSameList probes the members and reports which of them have list as their members file. This keeps a
+// membersWithSameList probes the members and reports which of them have a members file equal to list. This keeps a
 // single outdated file from shrinking the cluster.
 func (r *reconciler) membersWithSameList(list []string, config raft.Configuration) map[raft.ServerID]bool {
 	var addrs []string
@@ -205,8 +207,8 @@ func (r *reconciler) recordDrift(config raft.Configuration, absent []string, sur
 	}
 }
 
-// driftDescription describes how the membership differs from the members file, or returns "" unless it has differed
-// for driftAfter.
+// driftDescription describes how the membership differs from the members file. It returns "" until a difference has
+// lasted for driftAfter.
 func (r *reconciler) driftDescription() string {
 	if text := r.drift.Load(); text != nil {
 		return *text

@@ -22,11 +22,12 @@ import (
 // ResizeConfig holds the parameters of Resize.
 type ResizeConfig struct {
 	Members []string // Raft addresses of the desired voters
-	// Join lists the addresses of nodes that may be about to leave. If no cluster member responds, Resize fails
-	// while an unreachable node in Join, but not in Members, may be a voter. A node whose hostname does not resolve
-	// counts as gone.
+	// Join lists the addresses of nodes that may be about to leave. If no cluster member responds, an unreachable
+	// node that is only in Join makes Resize fail, because it may be a voter. A node whose hostname does not
+	// resolve counts as gone.
 	Join []string
-	// MustRespond makes Resize fail if no listed node responds, because all addresses may be misspelled.
+	// MustRespond makes Resize fail if no node in Members or Join responds, because all addresses may be
+	// misspelled.
 	MustRespond bool
 
 	TLS    *tls.Config                                                       // see PortConfig.ClientTLS
@@ -82,8 +83,8 @@ func (r resizer) tryResize(ctx context.Context) error {
 	found, failed := r.probeAll(ctx, slices.Concat(r.Members, r.Join))
 	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	if len(members) == 0 {
-		// A single server is recognized by its Raft port accepting and then closing connections. If the only listed
-		// node is a single server, a node that refuses connections is not treated as a possible voter.
+		// A standalone server's Raft port accepts connections and then closes them. If Members lists only such a
+		// server, assume that nodes in Join that refuse connections are not voters.
 		first := failed[r.Members[0]]
 		single := len(r.Members) == 1 && (errors.Is(first, io.EOF) || errors.Is(first, syscall.ECONNRESET))
 		for _, addr := range r.Join {

@@ -20,7 +20,7 @@ func removedNodeReason(node, addr string) string {
 // removed node may never receive the entry that removes it, and a new node replays configurations from before it
 // was added.
 type removalWatch struct {
-	removed atomic.Bool // mirrors a marker on disk, which survives a restart without contact to peers
+	removed atomic.Bool // also stored on disk, so that a restarted node knows it without asking its peers
 }
 
 func (m *removalWatch) load(log raft.StableStore) error {
@@ -57,9 +57,9 @@ func (m *removalWatch) watch(g *Group) {
 	}
 }
 
-// checkRemoved reports whether this node was removed, according to the leader's configuration or, without a leader,
-// the local log. Followers are used only to locate the leader, because they may not yet have the entry that added
-// this node.
+// checkRemoved reports whether this node was removed. It consults the leader's configuration, or the local log if
+// there is no leader. If known is false, removed is meaningless. Followers are used only to locate the leader,
+// because they may not yet have the entry that added this node.
 func (m *removalWatch) checkRemoved(g *Group, r leaderRoute) (removed, known bool) {
 	if r.self {
 		return false, true
@@ -71,7 +71,7 @@ func (m *removalWatch) checkRemoved(g *Group, r leaderRoute) (removed, known boo
 	foreign := func(n peer.Info) bool { return n.Cluster != g.currentClusterID() || n.ID == string(g.id) }
 	found, failed := g.probeAll(addrs)
 	found = slices.DeleteFunc(found, foreign)
-	var expected []string // omits voters that the members file excludes, because a rollout will not restart them
+	var expected []string // voters that a rolling update would restart, so not those that the members file omits
 	config := g.latestConfiguration()
 	for _, s := range config.Servers {
 		if s.Suffrage == raft.Voter && !g.cfg.Port.membersFileOmits(string(s.Address)) {

@@ -17,19 +17,19 @@ const (
 	refusedFor    = 10 * time.Second
 	unresolvedFor = 35 * time.Second
 
-	quorumStoppedTTL = 2 * peer.ProbeTimeout // how long a detection stays valid; a leaderless node probes more often than this
+	quorumStoppedTTL = 2 * peer.ProbeTimeout // how long isQuorumStopped stays true after a round of probes; a leaderless node probes more often
 )
 
 // stoppedPeerTracker detects that the quorum is lost because peers are not running, rather than through a fault of
-// this node. A rolling update must then proceed to those peers. Timeouts and failed handshakes do not count: they
-// may be caused by this node's new release, which would break the peers too.
+// this node. A rolling update should then move on and restart those peers. Timeouts and failed handshakes do not
+// count: they may be caused by this node's new release, which would break the peers too.
 type stoppedPeerTracker struct {
 	since      map[string]time.Time      // by address, when the consecutive failures began; not safe for concurrent use
 	detectedAt atomic.Pointer[time.Time] // when too many peers were last found stopped; nil if the last round found otherwise
 }
 
-// recordProbes records one round of probes by a leaderless node. The quorum counts as stopped if at least threshold
-// of the nodes in addrs are stopped, and no responding node knows a leader.
+// recordProbes records the results of one round of probes. The quorum counts as stopped if at least threshold of
+// the nodes in addrs are stopped, and no responding node knows a leader.
 func (a *stoppedPeerTracker) recordProbes(found []peer.Info, failed map[string]error, addrs []string, threshold int) {
 	now, since, stopped := time.Now(), map[string]time.Time{}, 0
 	for _, addr := range addrs {

@@ -49,7 +49,7 @@ func (g *Group) beginShutdown(ctx context.Context) {
 }
 
 func (g *Group) shutDown(ctx context.Context) error {
-	// A hung disk can block any step below, and must not keep the port open.
+	// Close the Raft port when ctx ends, even if a hung disk blocks one of the steps below.
 	defer context.AfterFunc(ctx, func() { _ = g.cfg.transport.Close() })()
 	g.HandOver(ctx)
 	if g.drainCalls != nil {
@@ -61,8 +61,8 @@ func (g *Group) shutDown(ctx context.Context) error {
 	g.joining.Wait()
 	var err error
 	if g.isReady() {
-		// Wait for a running import first, because it is followed by a log entry. No new import starts after
-		// g.cancel.
+		// Wait for a running import before draining, because an import ends by appending a log entry. No new import
+		// starts after g.cancel.
 		g.restoring <- struct{}{}
 		<-g.restoring
 		g.drainInFlightEntries(ctx)
@@ -82,8 +82,8 @@ func (g *Group) shutDown(ctx context.Context) error {
 }
 
 // drainInFlightEntries waits for in-flight entries before Raft is shut down. A shutdown drops their futures, which
-// would leak the goroutines started by awaitRaftCall. After ctx is done it still waits briefly, and for as long as a
-// log write is hung.
+// would leak the goroutines started by awaitRaftCall. Once ctx is done, it waits for another quarter of closeGrace,
+// or longer if a log write is hung.
 func (g *Group) drainInFlightEntries(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {

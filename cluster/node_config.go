@@ -17,7 +17,7 @@ import (
 
 // Config is everything that a Group needs.
 type Config struct {
-	NodeID string // [A-Za-z0-9_-]{1,64}
+	NodeID string // the node's name, matching [A-Za-z0-9_-]{1,64}
 	Dir    string // the data directory, which the caller must have locked
 
 	// Port configures the Raft port. It is nil for a single node without peers.
@@ -48,9 +48,10 @@ type Config struct {
 	// a deposed leader may keep denying for a quarter of ElectionTimeout.
 	StaleDenials func(cmd int32) bool
 
-	// Slots appends the hash slots of a request's keys to dst, and reports whether the request changes the catalog.
-	// prepare is the batch's Prepare flag. CrossSlot describes a recent script or transaction that used several
-	// slots, or returns "". Both functions are required for sharding.
+	// Slots appends the hash slots of a request's keys to dst, and reports whether the request changes the catalog
+	// (the policies and other data that all shards share). prepare is the batch's Prepare flag. CrossSlot describes
+	// a recent script or transaction that used several slots, or returns "". Both functions are required for
+	// sharding.
 	Slots     func(r *store.Request, prepare bool, dst []uint16) (slots []uint16, catalog bool)
 	CrossSlot func() string
 
@@ -85,7 +86,7 @@ type Config struct {
 	bug       seeded.Bug
 }
 
-// ErrConfig is wrapped by the error that Open returns if a required Config field is missing.
+// ErrConfig is wrapped by the error that Open or Resize returns if a required configuration field is missing.
 var ErrConfig = errors.New("cluster: invalid configuration")
 
 // PortConfig configures a node's Raft port and how the node finds its peers.
@@ -131,8 +132,8 @@ type LogStore interface {
 
 // Calls sends RPCs to other nodes. *port.Port implements it.
 type Calls interface {
-	// Go sends an RPC to addr without blocking, and calls done exactly once. to is the expected Raft ID of the
-	// receiver, or empty to accept any node. payload is copied.
+	// Go sends an RPC to addr without blocking, and calls done exactly once. The argument "to" is the expected Raft
+	// ID of the receiver, or empty to accept any node. payload is copied.
 	Go(addr, to string, kind uint8, payload []byte, done func(reply []byte, err error))
 	// Call is like Go, but waits for the reply.
 	Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error)

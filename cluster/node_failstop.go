@@ -24,7 +24,7 @@ type failStop struct {
 
 // failure returns the error that fail-stopped the node, or nil.
 func (f *failStop) failure() error {
-	if f.healthy.Err() == nil { // takes no lock
+	if f.healthy.Err() == nil { // fast path: Err takes no lock
 		return nil
 	}
 	return context.Cause(f.healthy)

@@ -15,7 +15,7 @@ import (
 )
 
 // statsTimeout bounds a stats request to one node, because an operator is waiting. A node that times out is skipped
-// for statsBackoff. Otherwise a hundred consecutive queries would take about a minute.
+// for statsBackoff, so that consecutive queries do not each wait for the timeout.
 const (
 	statsTimeout = 500 * time.Millisecond
 	statsBackoff = 5 * time.Second

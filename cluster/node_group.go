@@ -39,7 +39,7 @@ type Group struct {
 	clusterID      atomic.Pointer[string] // empty until the node has joined a cluster
 	bootstrapLevel int                    // highest format level that all initial members support; 0 unless this node bootstrapped the cluster
 
-	// Goroutines, in the order in which Close waits for them.
+	// Lifecycle of the node's goroutines, which Close stops and waits for.
 	ctx     context.Context // canceled by Close or a fail-stop
 	cancel  context.CancelFunc
 	joining sync.WaitGroup // the goroutine that looks for a cluster
@@ -64,7 +64,7 @@ type Group struct {
 	waiting         []*pendingBatch
 	retrying        bool                   // a timer will call dispatchWaiting
 	work            chan struct{}          // wakes the proposer when batches are waiting
-	proposals       chan proposal          // passes the proposer entries that do not come from a batch
+	proposals       chan proposal          // carries entries that do not come from a batch to the proposer
 	pauses          chan (<-chan struct{}) // see pauseProposer
 	changes         chan struct{}          // see Changes
 	deadlines       deadlines

@@ -28,7 +28,8 @@ func (c *counts) add(counter *uint64, n int) {
 	c.mu.Unlock()
 }
 
-// addStaleDenials counts a batch of n stale denials.
+// addStaleDenials counts a batch of n requests that were denied without a quorum round trip; see
+// Config.StaleDenials.
 func (c *counts) addStaleDenials(n int) {
 	c.mu.Lock()
 	c.Batches++

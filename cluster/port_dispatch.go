@@ -16,7 +16,7 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 		b, _ := json.Marshal(v)
 		reply(b)
 	}
-	// serveAsync runs a handler that may block on its own goroutine.
+	// serveAsync starts a goroutine for a handler that may block.
 	serveAsync := func(f func(context.Context)) {
 		g.readers.Go(func() {
 			ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)

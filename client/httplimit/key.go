@@ -22,12 +22,12 @@ import (
 // from Header or Address, the result is not canonicalized, so one caller can have several keys.
 type Key func(*http.Request) string
 
-// Header returns a Key that uses the value of a header field, such as X-Api-Key. The scheme of credentials ignores
-// case, so "bearer t" counts as "Bearer t". In a field with a name like X-Real-Ip or CF-Connecting-IP, which your
-// proxy must set, an address counts as with Address.
+// Header returns a Key that uses the value of a header field, such as X-Api-Key. An authentication scheme is
+// case-insensitive, so "bearer t" counts as "Bearer t". If the field has a name like X-Real-Ip or CF-Connecting-IP,
+// its value is treated as an IP address, as in Address. Your proxy must set such a field.
 //
 // A caller who makes up a new value for each request is never denied. So authenticate the value before this
-// middleware runs, or limit addresses too, with And.
+// middleware runs, or use And to add a limit per address.
 func Header(name string) Key {
 	namesAddress := caller.NamesAddress(name)
 	in := keyInputs{keyFields: []string{http.CanonicalHeaderKey(name)}}

@@ -13,8 +13,8 @@ import (
 // keyForms holds a request's canonical key, and the legacy key that earlier releases used for the same request.
 type keyForms struct {
 	key, legacy   string
-	shared        bool // other callers had the same legacy key, as behind NAT64, so its usage is not this caller's
-	custom        bool // key is from a function of the application
+	shared        bool // the legacy key was shared with other callers, as behind NAT64
+	custom        bool // key came from a plain Key function, such as the application's own
 	isPeerAddress bool // key fell back to the peer's address, because the request has no key
 }
 
@@ -37,9 +37,9 @@ type wrappedKey struct {
 // unwrapKey is the context key through which Key.unwrap retrieves the *wrappedKey behind a Key.
 type unwrapKey struct{}
 
-// legacyKey runs when application code calls one of this package's Keys directly. It returns the legacy form of the
-// key. The middleware does not look up legacy keys for the result of an application's function, so returning the
-// canonical form would lose existing usage and blocks.
+// legacyKey returns the legacy form of r's key. It runs when an application's own key function calls a Key made by
+// asKey. The middleware uses that function's result without looking for a legacy key, so returning the canonical
+// form here would lose existing usage and blocks.
 func (w *wrappedKey) legacyKey(r *http.Request) string {
 	if found, ok := r.Context().Value(unwrapKey{}).(**wrappedKey); ok {
 		*found = w
@@ -56,9 +56,9 @@ func (w *wrappedKey) legacyKey(r *http.Request) string {
 	return s.legacy
 }
 
-// unwrap returns the wrappedKey behind a Key of this package, or a new wrappedKey around an application's function.
-// This package's Keys are all method values of legacyKey, and are recognized by their code pointer. So an
-// application's function is never called with the dummy request.
+// unwrap returns the wrappedKey behind a Key made by asKey, which it retrieves by calling k with a dummy request.
+// It recognizes such a Key by the code pointer of legacyKey. Any other function gets a new wrappedKey, and is never
+// called with the dummy request.
 func (k Key) unwrap() (w *wrappedKey) {
 	if reflect.ValueOf(k).Pointer() != reflect.ValueOf(new(wrappedKey).legacyKey).Pointer() {
 		return &wrappedKey{keyFormsFunc: func(r *http.Request) keyForms {

@@ -13,7 +13,8 @@ import (
 )
 
 // keyStatus says what the server stores for a key. Between a request's legacy and canonical keys, the higher status
-// wins. The order matches server/internal/legacykey, so that rules and the middleware choose the same key.
+// wins. Apart from networkOverridden and unknown, the order matches server/internal/legacykey, so that rules and
+// the middleware choose the same key.
 type keyStatus uint8
 
 const (
@@ -27,8 +28,8 @@ const (
 )
 
 const (
-	// statusTTL is how long a key's status is cached. An operator or a process of an earlier release may change the
-	// key at any time.
+	// statusTTL is how long a key's status is cached. It is short, because an operator or a process of an earlier
+	// release may change the key at any time.
 	statusTTL = time.Second
 	// warnEvery is the minimum time between two warnings.
 	warnEvery = time.Minute
@@ -41,7 +42,7 @@ type cachedStatus struct {
 }
 
 // legacyKeys preserves the usage and overrides that earlier releases stored under a non-canonical key. A caller
-// keeps being counted under the legacy key for as long as it has a higher keyStatus than the canonical key.
+// normally stays on the legacy key while that key has a higher keyStatus than the canonical key. See chooseKey.
 type legacyKeys struct {
 	client *client.Client
 	known  [1024]atomic.Pointer[cachedStatus]
@@ -57,8 +58,8 @@ func (f *legacyKeys) chooseKey(ctx context.Context, policy string, s keyForms) s
 		return s.key
 	}
 	legacyStatus := f.lookUpStatus(ctx, policy+":"+s.legacy)
-	// A shared legacy key is often a proxy's address, and an exemption of the proxy's network is not meant for the
-	// callers behind it.
+	// Keep a shared legacy key for its own override or block, but not for its network's override. Such a key is
+	// often a proxy's address, and an exemption for the proxy's network is not meant for the callers behind it.
 	if legacyStatus == unused || (s.shared && legacyStatus < overridden) {
 		return s.key
 	}

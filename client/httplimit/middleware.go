@@ -77,5 +77,5 @@ func New(limits *client.Client, policy string, key Key, options ...Option) func(
 func writeDenial(w http.ResponseWriter, _ *http.Request, d *Decision) {
 	status := d.Status()
 	w.WriteHeader(status)
-	_, _ = w.Write(d.Problem(status)) // the caller may have disconnected
+	_, _ = w.Write(d.Problem(status)) // ignore the error: the caller may have disconnected
 }

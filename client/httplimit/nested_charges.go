@@ -41,7 +41,7 @@ func (v *layerContext) deductEarlierCharges(charges []limitCharge) {
 }
 
 // recordCharges records the charges of a layer that has allowed the request, for later layers to deduct. It skips
-// undecided charges.
+// charges that failed open or ended in an error.
 func (v *layerContext) recordCharges(charges []limitCharge) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -59,9 +59,9 @@ type refund struct {
 	units int64
 }
 
-// withdrawCharge marks p as withdrawn, and returns the refunds that are now due: the units paid for withdrawn
-// charges beyond the highest cost that other layers still charge. Leases are skipped, because they are released
-// instead.
+// withdrawCharge marks p as withdrawn, and returns the refunds that are now due. If nested layers share a counter,
+// the highest cost that is not withdrawn stays charged, and only the excess is refunded. Leases are skipped,
+// because they are released instead.
 func (v *layerContext) withdrawCharge(p *limitCharge) (refunds []refund) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -18,9 +18,9 @@ type layerContext struct {
 	context.Context
 	*requestState
 	parent *layerContext // the enclosing layer, which may belong to another request; or nil
-	ended  atomic.Bool   // the handler has returned; the context can live on in a request that is served again
+	ended  atomic.Bool   // the handler has returned, so ignore this layer if its context is reused
 
-	admitted []*middleware // directly nested layers that have shared this layer's requestState; guarded by mu
+	admitted []*middleware // middleware entered directly from this layer (see markFirstEntry); guarded by mu
 
 	passed    http.Request
 	chargeBuf [1]limitCharge
@@ -33,7 +33,7 @@ type requestState struct {
 	header http.Header
 	uri    string
 
-	mu        sync.Mutex   // a handler may run layers on other goroutines
+	mu        sync.Mutex   // needed because a handler may run inner layers on other goroutines
 	latest    *limitCharge // head of the list of allowed charges, linked by limitCharge.earlier
 	waitUntil time.Time    // for a preflight: the deadline of awaitPermitToRunUnchecked, shared by all layers
 }
@@ -85,7 +85,7 @@ func (v *layerContext) markFirstEntry(m *middleware) bool {
 	return true
 }
 
-// isWithin reports whether v is the layer outer or is nested inside it.
+// isWithin reports whether v equals outer or is nested inside outer.
 func (v *layerContext) isWithin(outer *layerContext) bool {
 	for ; v != nil; v = v.parent {
 		if v == outer {

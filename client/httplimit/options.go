@@ -7,14 +7,14 @@ import (
 )
 
 // Decision is the result of checking a request. It has the fields Allowed, Wait (the time until a denied request
-// can pass) and Limits (the Name, Remaining and Reason of each policy). Its method Mode returns open, closed or
-// local if the server did not decide.
+// can pass) and Limits (the Name, Remaining and Reason of each policy). Its method Mode returns the failure mode
+// ("open", "closed" or "local") if the server did not decide.
 type Decision = answer.Decision
 
 // Option changes what New does by default.
 type Option func(*middleware)
 
-// And adds a policy. A request passes if all policies allow it. If one denies, nothing is taken from any.
+// And adds a policy. A request passes if all policies allow it. If one policy denies it, no policy is charged.
 func And(policy string, key Key) Option {
 	return func(m *middleware) { m.addLimit(policy, key, false) }
 }

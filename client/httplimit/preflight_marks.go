@@ -43,7 +43,7 @@ func newPreflightGate() *preflightGate {
 type addressLock struct {
 	taken   chan struct{} // full while a request holds the lock; waiters are served in order
 	holder  *layerContext
-	hasSlot bool // the holder owns a slot in preflightGate.slots that markAddress has not taken over
+	hasSlot bool // the holder has a slot in preflightGate.slots to release on unlock
 	users   int
 }
 
@@ -72,7 +72,8 @@ func (m *preflightGate) awaitPermitToRunUnchecked(ctx context.Context, address n
 }
 
 // refAddressLock returns the address's lock, without acquiring it, and increments its reference count. It returns
-// nil if the address is marked, or if an enclosing layer already holds the lock (nested).
+// nil if the address is marked, or if an enclosing layer already holds the lock. In the second case, nested is
+// true.
 func (m *preflightGate) refAddressLock(address netip.Prefix, v *layerContext) (t *addressLock, allMarked <-chan struct{}, nested bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -183,10 +184,12 @@ func (m *preflightGate) isMarkedLocked(address netip.Prefix) bool {
 	return len(m.marked) == maxMarks || m.marked[address]
 }
 
-// markAddress records that a preflight from the address has reached a handler, and reports whether this call
-// reached maxMarks. The mark takes over the semaphore slot of the address's unchecked preflight, or takes a free
-// slot. If there is neither, the preflight was checked in advance, and the address stays unmarked until a later
-// preflight.
+// markAddress records that a preflight from the address has reached a handler. It reports whether this call brought
+// the number of marks to maxMarks.
+//
+// Each mark occupies a slot in m.slots. It takes over the slot of the address's unchecked preflight, or else a free
+// slot. If neither exists, the address stays unmarked for now. That is safe, because a preflight without a slot was
+// checked in advance.
 func (m *preflightGate) markAddress(address netip.Prefix) (last bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 // with "", which distinguishes the mux's own 404 from a handler's 404.
 const unrouted = "preflight"
 
-// preflightHeaders records whether a response has the headers with which a CORS layer (cors) or a router (allow)
-// answers a preflight.
+// preflightHeaders records which typical headers of a preflight response are present: CORS headers, or a router's
+// Allow header.
 type preflightHeaders struct{ cors, allow bool }
 
 func findPreflightHeaders(h http.Header) preflightHeaders {
@@ -27,7 +27,7 @@ func findPreflightHeaders(h http.Header) preflightHeaders {
 // preflightObserver watches the response to a preflight, to infer whether the preflight reached an application
 // handler.
 type preflightObserver struct {
-	onHandler  func() // called once when a handler is detected, before that part of the response is sent
+	onHandler  func() // called once, as soon as the preflight is found to have reached a handler
 	hideFields bool   // remove the rate limit headers if the preflight reaches no handler
 
 	reachedHandler bool
@@ -129,7 +129,7 @@ func (o *preflightObserver) trackRouting() {
 	o.at = at
 	if routed {
 		o.pattern, o.noRoute = o.r.Pattern, o.r.Pattern == ""
-		if o.original.Pattern != o.pattern { // update it now: an outer layer observes the same response before the request is copied back
+		if o.original.Pattern != o.pattern { // copy Pattern back early, because an outer layer may be observing this response too
 			o.original.Pattern = o.pattern
 		}
 	}
@@ -144,7 +144,7 @@ func (o *preflightObserver) observeStatus(status int) {
 	o.status, o.own = status, findPreflightHeaders(o.header)
 	o.looksLikeCORS = status/100 == 2 && (o.own.cors || o.header["Access-Control-Allow-Origin"] != nil)
 	others := o.passed
-	if strings.HasPrefix(o.pattern, "OPTIONS ") { // an OPTIONS route responds on behalf of the inner layers, so their headers count as its own
+	if strings.HasPrefix(o.pattern, "OPTIONS ") { // on an explicit OPTIONS route, headers from inner layers count as the route's own
 		others = o.outer
 	}
 	o.own.cors = o.own.cors && !others.cors

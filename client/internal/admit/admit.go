@@ -1,5 +1,5 @@
-// Package admit gives package httplimit access to the client's unexported check for middleware. That check handles
-// undecided limits as the server does: see docs/reference/failure-rule.md.
+// Package admit gives package httplimit access to the unexported method Client.admit, which checks a request's
+// limits. That method handles undecided limits as the server does: see docs/reference/failure-rule.md.
 package admit
 
 import "sync/atomic"

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// PipelineSize is the maximum number of commands in one pipeline. It fits in a sidecar's first socket read of
-	// about 40 commands, because a sidecar before 0.6 skips the rest of a pipeline if it can decide no command in
-	// that read.
+	// PipelineSize is the maximum number of commands in one pipeline. A pipeline must fit in a sidecar's first
+	// socket read, which holds about 40 commands. If a sidecar before 0.6 can decide no command in that read, it
+	// skips the rest of the pipeline.
 	PipelineSize = 32
 
 	// EagerTrips is how many concurrent calls are sent individually before batching starts.
@@ -71,8 +71,8 @@ func (b *batcher) send(ctx context.Context, cmd *redis.Cmd) Attempt {
 	if b.trips == 0 { // nothing is in flight, so any overload is over
 		b.window = maxWindow
 	}
-	// An overloaded server serves all connections equally. So while many batches are in flight, send one call at a
-	// time individually, as a probe: its quick reply distinguishes overload from an outage.
+	// While many batches are in flight, send one call at a time individually, as a probe. An overloaded server
+	// serves all connections equally, so the probe gets a quick reply. That distinguishes overload from an outage.
 	probes := b.soloTrips == 0 && b.inFlight >= minWindow
 	if b.closed || b.canSendImmediately() || probes {
 		b.soloTrips++
@@ -142,9 +142,9 @@ func (b *batcher) runBatch(calls []*batchedCall, load int) {
 	b.endRoundTrip()
 }
 
-// adjustWindow applies backpressure: it limits the commands in flight to as many as the server decides for this
-// process in a third of the timeout. Otherwise, on an overloaded server, every batch could be charged and then time
-// out. The window shrinks only if calls are queuing up, so a server that is merely slow does not reduce it.
+// adjustWindow applies backpressure: it sizes b.window so that a batch takes about a third of the timeout at most.
+// Otherwise, on an overloaded server, every batch could be charged and then time out. The window shrinks only if
+// calls are queuing up, so a server that is merely slow does not reduce it.
 func (b *batcher) adjustWindow(load int, took time.Duration) {
 	target := b.link.timeout / 3
 	fits := int(min(maxWindow, float64(load)*float64(target)/float64(max(took, 1))))
@@ -191,9 +191,11 @@ func (b *batcher) startDueBatches(now time.Time) {
 // full one.
 func (b *batcher) canSendImmediately() bool { return b.trips < EagerTrips && b.inFlight == 0 }
 
-// batchDelay returns how long a partial batch waits while other round trips are in flight. If the batch waited for
-// them to finish, a call to a distant server would take two round trips, and two dead connections would stall all
-// calls. The delay grows with the number of round trips, so that small batches do not use up maxTrips.
+// batchDelay returns how long a partial batch waits for more calls. The delay grows with the number of round trips
+// in flight, so that small batches do not use up maxTrips.
+//
+// A batch does not simply wait for those round trips to finish. That would double the latency to a distant server,
+// and two dead connections would stall all calls.
 func (b *batcher) batchDelay() time.Duration {
 	step := min(MaxDelayStep, b.link.timeout/100)
 	return step * time.Duration(max(1, b.trips-1))
@@ -267,8 +269,8 @@ func (l *Link) sendBatch(calls []*batchedCall) {
 	var down, broken bool
 	for _, call := range calls {
 		value, err := call.cmd.Result()
-		// After a connection error, go-redis also sets the error on commands whose replies have arrived, so clear
-		// it for those. A truncated reply is a nil slice.
+		// Clear the error if the whole reply has arrived. After a connection error, go-redis sets the error even on
+		// such commands. A truncated reply is a nil slice, and keeps its error.
 		if fields, _ := value.([]any); fields != nil {
 			err = nil
 		}

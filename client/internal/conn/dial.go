@@ -41,8 +41,8 @@ type Config struct {
 	Password string
 	Timeout  time.Duration // timeout of one call
 
-	// Failover is set if there are several nodes. Dials then time out sooner, and nodes are asked to mark replies
-	// that come from a failure mode (see Attempt.Fallback).
+	// Failover is set if there are several nodes. Dials then time out after minDialTimeout, and nodes are asked to
+	// mark replies that come from a failure mode (see Attempt.Fallback).
 	Failover bool
 }
 
@@ -102,9 +102,11 @@ func (d *Dialer) NewLink(addr string) *Link {
 	return newLink(r, d, d.config.Timeout)
 }
 
-// connect dials for go-redis, but hides dial errors from it. After several such errors, go-redis would stop
-// dialling for calls, and retry once a second on a goroutine that Close does not stop. So connect returns a
-// failedConn instead, whose reads and writes fail, and which go-redis discards when it checks idle connections.
+// connect is the dial function for go-redis. If the dial fails, it returns a failedConn instead of an error. Reads
+// and writes on a failedConn fail, and go-redis discards it when it checks idle connections.
+//
+// If go-redis saw several dial errors, it would stop dialling for calls. It would instead retry once a second, on a
+// goroutine that Close does not stop.
 func (d *Dialer) connect(ctx context.Context, network, addr string) (net.Conn, error) {
 	d.mu.Lock()
 	if d.closed {

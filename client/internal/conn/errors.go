@@ -47,7 +47,7 @@ func IsAuthFailure(err error) bool {
 	return untrusted || plain || connRejected || isTLSAlert(err) || reply.KindOf(err) == reply.Unauthorized
 }
 
-// isTLSAlert reports whether the server has ended a handshake, as for a missing client certificate.
+// isTLSAlert reports whether err is a TLS alert from the server, for example about a missing client certificate.
 func isTLSAlert(err error) bool {
 	network, ok := errors.AsType[*net.OpError](err)
 	return ok && (network.Op == "remote error" || isTLSAlert(network.Err))

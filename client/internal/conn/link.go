@@ -18,29 +18,30 @@ const (
 	// batchingPause is how long batching is disabled after an error that can affect other commands in a pipeline.
 	batchingPause = 2 * time.Second
 
-	// shortDeadline equals the server's default --decision-timeout, which is how long a key on an unresponsive
-	// shard can stall a pipeline. A call with no more time left than this is batched only if no spare connection is
-	// free.
+	// shortDeadline is the remaining time at or below which a call avoids batching, if a spare connection is free.
+	// It equals the server's default --decision-timeout, which is how long a key on an unresponsive shard can stall
+	// a pipeline.
 	shortDeadline = 500 * time.Millisecond
 )
 
 // Link sends commands to one node, alone or in shared pipelines.
 type Link struct {
 	redis   redis.UniversalClient
-	dialer  *Dialer       // nil after WrapRedis, which disables batching: the application's hooks expect each command's own context
+	dialer  *Dialer       // nil after WrapRedis; nil disables batching
 	timeout time.Duration // Config.Timeout, for the batchers
 	epoch   time.Time
 
 	checks    batcher
 	followUps batcher // for SETTLE, RENEW, RELEASE and REFUND, which a flood of checks must not starve
 
-	spareConns chan struct{} // a semaphore for the calls with a shortDeadline
+	spareConns chan struct{} // semaphore for calls that skip batching because of shortDeadline
 
-	decidedAt   atomic.Int64 // when the node last decided a call, ns since epoch
-	pausedUntil atomic.Int64 // when batching resumes after a batchingPause, in ns since epoch
+	decidedAt   atomic.Int64 // when the node last decided a call, in ns since Link.epoch
+	pausedUntil atomic.Int64 // when batching resumes after a batchingPause, in ns since Link.epoch
 }
 
-// WrapRedis returns a Link over the application's own go-redis client. Calls share no pipelines on such a Link.
+// WrapRedis returns a Link over the application's own go-redis client. Such a Link does not batch calls, because
+// the application's hooks expect each command's own context.
 func WrapRedis(r redis.UniversalClient) *Link { return newLink(r, nil, 0) }
 
 func newLink(r redis.UniversalClient, dialer *Dialer, timeout time.Duration) *Link {
@@ -64,7 +65,7 @@ type noRetryCmd struct{ redis.Cmder }
 
 func (noRetryCmd) NoRetry() bool { return true }
 
-// Send makes one attempt. ctx must have a deadline.
+// Send makes one attempt to run a command on the node. ctx must have a deadline.
 func (l *Link) Send(ctx context.Context, args []any) Attempt {
 	cmd := redis.NewCmd(ctx, args...)
 	b := l.chooseBatcher(args)
@@ -86,8 +87,8 @@ func (l *Link) Send(ctx context.Context, args []any) Attempt {
 	return a
 }
 
-// chooseBatcher returns the batcher for a command, or nil if the command must be sent individually. An example is
-// GRANT, whose wait for the disk would delay the rest of a batch.
+// chooseBatcher returns the batcher for a command, or nil if the command must be sent individually. For example,
+// GRANT is not batched, because its wait for the disk would delay the rest of a batch.
 func (l *Link) chooseBatcher(args []any) *batcher {
 	if l.dialer == nil || int64(time.Since(l.epoch)) < l.pausedUntil.Load() {
 		return nil
@@ -142,9 +143,8 @@ func (l *Link) reconnectAfterTimeout(err error) {
 	}
 }
 
-// DecidedDuring reports whether the node has decided any call during a wait of the given length that ends now. It
-// ignores the first tenth of the wait, because a node's last replies before a freeze can arrive just after the wait
-// began.
+// DecidedDuring reports whether the node has decided any call in the period from now-wait to now. It ignores the
+// first tenth of that period, because replies sent just before the node froze may still arrive then.
 func (l *Link) DecidedDuring(wait time.Duration) bool {
 	silence := time.Since(l.epoch) - time.Duration(l.decidedAt.Load())
 	return silence < wait-wait/10

@@ -1,4 +1,5 @@
-// Package inspect lets the middleware send INSPECT through a client, for which the client's API has no method.
+// Package inspect lets the middleware send INSPECT through a client. The client's public API has no method for that
+// command.
 package inspect
 
 import "context"

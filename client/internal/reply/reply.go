@@ -1,7 +1,8 @@
 // Package reply classifies the server's error replies, so that the client branches on a Kind and never on text.
 //
-// No other code of the client matches the text of an error reply. Each sentence that this package matches belongs in
-// client/testdata/errors.json, which the Python and Node packages share and a test of the server pins.
+// No other code of the client matches the text of an error reply. Each sentence that this package matches belongs
+// in client/testdata/errors.json. The Python and Node clients share that file, and a test checks the server against
+// it.
 package reply
 
 import (
@@ -35,7 +36,7 @@ const (
 
 	TooOld   Kind = "too_old"
 	OldCheck Kind = "old_check" // the server runs 0.4, whose CHECK has neither UNLESSBLOCKED nor WITH MODES
-	OldRaise Kind = "old_raise" // a raise such as x10 was rejected as an invalid limit; in reply to OVERRIDE SET, this means that the server runs 0.4
+	OldRaise Kind = "old_raise" // a relative override such as x10 was rejected; for OVERRIDE SET, this means that the server runs 0.4
 
 	CannotForce   Kind = "cannot_force"
 	NeedsTLS      Kind = "needs_tls"
