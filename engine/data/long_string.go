@@ -6,9 +6,10 @@ import (
 	"github.com/stint-dev/stint/engine/internal/statehash"
 )
 
-// A string longer than pageBytes is stored in a single slice, which copies of the value share copy-on-write.
+// A long string is a string of more than pageBytes. It is stored in a single slice, not in pages. Copies of the
+// value share that slice until they write to it.
 
-// maxText is the longest string that a write can make, as in Redis.
+// maxText is the maximum length in bytes of a string after a write, as in Redis.
 const maxText = 512 << 20
 
 // AppendWrite appends an encoded change that writes part at offset in a long string, zero-padding the string if it

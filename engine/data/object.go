@@ -17,7 +17,7 @@ type Object struct {
 	typ   Type  // 0 until a value is set
 
 	isCopy   bool // the Object was filled by CopyTo
-	diverged bool // this copy has pages or a string that it no longer shares with the committed Object
+	diverged bool // for a copy: its large value is no longer shared with the original Object
 
 	small []byte
 	large *Value // nil if the value is stored in small
@@ -216,12 +216,12 @@ func (o *Object) Change(c *limit.Change) (ended int) {
 	return 0
 }
 
-// applyRowChanges calls Apply on an Object's value. If the value still borrows its pages, small changes are
-// recorded and left pending, which avoids copying pages.
+// applyRowChanges applies encoded row changes to an Object's value. If v still shares its pages with another Value,
+// small changes are only queued in v.pending, which avoids copying the pages.
 func (v *Value) applyRowChanges(changes []byte) {
 	v.Record = v.borrowed && len(changes) <= maxPendingBytes
 	v.Apply(changes)
-	v.applyPendingIfNeeded() // otherwise every command that opens the value would apply them again
+	v.applyPendingIfNeeded() // do this once here, or every command that opens the value would repeat it
 }
 
 func (o *Object) set(until int64, typ Type, b []byte) {
@@ -297,7 +297,7 @@ func (o *Object) CopyTo(dst limit.Object) {
 	}
 }
 
-// CopyBytes estimates the memory that a copy uses in addition to the committed Object.
+// CopyBytes estimates the memory of a copy made by CopyTo, excluding the data that it shares with the original.
 func (o *Object) CopyBytes() int {
 	if o.large == nil || o.diverged {
 		return o.Bytes()

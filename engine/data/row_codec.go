@@ -11,7 +11,7 @@ import (
 // rowLayout describes the fields of a row and the sort order of rows.
 //
 //	type        fields                     order
-//	list        text                       order of insertion
+//	list        text                       position in the list
 //	set         text                       text
 //	hash        text, value                text
 //	sorted set  score of 8 bytes, text     score, then text; in the index: text
@@ -90,7 +90,8 @@ func (s rowLayout) compareAt(b []byte, at int, want *Row) int {
 	return bytes.Compare(b[from:to], want.Text)
 }
 
-// searchStride is how many rows search skips between comparisons, which cost several times as much as skipping.
+// searchStride is how many rows rowLayout.search skips between comparisons. Comparing a row costs several times as
+// much as skipping it.
 const searchStride = 8
 
 // search returns the offset in b of the first row >= want, the number of rows before that row, and whether the row
@@ -197,7 +198,7 @@ func (s rowLayout) validateRows(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// Check reports whether b is a valid value of type t. Errors wrap ErrDamaged.
+// Check validates b as an encoded value of type t. Errors wrap ErrDamaged.
 func Check(t Type, b []byte) error {
 	if t == String {
 		return nil

@@ -4,7 +4,7 @@ package data
 // a small set, scanning for a member costs less than maintaining the index. The two thresholds differ (hysteresis),
 // so that a set whose size hovers around a threshold does not keep rebuilding its index.
 const (
-	indexAbove    = 128 // number of members
+	indexAbove    = 128 // a set with more members than this gets an index
 	keepIndexFrom = 96
 )
 

@@ -1,11 +1,11 @@
 // Package data implements the Redis data types: strings, lists, sets, hashes and sorted sets. It knows nothing of
-// keys, time or the protocol.
+// keys or the protocol, and reads no clock.
 //
 // Applications should not import it: use package engine.
 //
-// A small value is one slice of bytes, which a table stores in its record. A large one is stored in pages: see
-// btree.go. A Value can record its changes. Replicas apply these changes to their own copy, so they need not run
-// the command.
+// A table stores each value as an Object. A small value is one slice of bytes, and a large collection is a tree of
+// pages: see btree.go. A Value can record its changes. Replicas apply these changes to their own copy, so they need
+// not run the command.
 package data
 
 import (
@@ -27,7 +27,7 @@ const (
 	Hash      Type = 5
 )
 
-// String returns the reply of the command TYPE.
+// String returns the type's name, as the TYPE command reports it.
 func (t Type) String() string {
 	return [...]string{"none", "string", "list", "set", "zset", "hash"}[t]
 }
@@ -109,7 +109,7 @@ func (v *Value) Len() int {
 // Text returns the contents of a string value. The slice is valid until v changes.
 func (v *Value) Text() []byte { return v.text }
 
-// SetText changes a string.
+// SetText replaces the contents of a string value with s, without copying s.
 func (v *Value) SetText(s []byte) { v.text = s }
 
 // Each calls f for up to count rows, starting at rank. If back is set, it iterates in descending order.
@@ -132,7 +132,7 @@ func (v *Value) At(rank int) (row Row) {
 	return row
 }
 
-// Pick calls f with the rows at some ranks, which must ascend.
+// Pick calls f with the row at each of the given ranks, which must be ascending.
 func (v *Value) Pick(ranks []int, f func(*Row)) {
 	v.applyPendingIfNeeded()
 	for _, rank := range ranks {
@@ -140,7 +140,7 @@ func (v *Value) Pick(ranks []int, f func(*Row)) {
 	}
 }
 
-// Get returns the row of the member or field text. It must not be called on a list.
+// Get looks up the row whose member or field name equals text. It must not be called on a list.
 func (v *Value) Get(text []byte) (row Row, ok bool) {
 	v.applyPendingIfNeeded()
 	if v.Type == SortedSet {
@@ -153,7 +153,8 @@ func (v *Value) Get(text []byte) (row Row, ok bool) {
 	return row, found
 }
 
-// Rank returns the zero-based position of the member or field text. It must not be called on a list.
+// Rank returns the zero-based position of the row whose member or field name equals text. It must not be called on
+// a list.
 func (v *Value) Rank(text []byte) (rank int, ok bool) {
 	row, ok := v.Get(text)
 	if !ok {
@@ -163,8 +164,8 @@ func (v *Value) Rank(text []byte) (rank int, ok bool) {
 	return s.rank, true
 }
 
-// Below returns the number of rows in a sorted set whose score is less than score, or less than or equal if equal
-// is set.
+// Below counts the rows of a sorted set with a score less than the given one. If equal is true, rows with exactly
+// that score count too.
 func (v *Value) Below(score float64, equal bool) int {
 	v.applyPendingIfNeeded()
 	if !equal && math.IsInf(score, -1) {
@@ -234,7 +235,7 @@ func (v *Value) Insert(rank int, text []byte) {
 // Push adds elements one by one to the front or the end of a list.
 func (v *Value) Push(left bool, texts ...[]byte) {
 	if len(texts) == 0 {
-		return // decodeChange would read an empty change as a run
+		return // record no empty change: decodeChange would mistake it for a run-length encoded one
 	}
 	v.applyPendingIfNeeded()
 	var s position

@@ -62,12 +62,13 @@ type Gap struct {
 	Cause    Cause
 	From, To int64 // From is 0 if all usage before To is affected
 
-	// Unsettled is the time of the oldest request that could still be settled at From, or 0. The final cost of such
-	// a request may be missing from the period in which the request was made.
+	// Unsettled is the time of the oldest request that was still awaiting settlement when the gap began, or 0. The
+	// final cost of such a request may be missing from the period in which the request was made.
 	Unsettled int64
 
 	// Curable is the deadline for repairing a Clock gap: until then, resetting the clock recovers all the misplaced
-	// usage. It is the start of the earliest period that was charged too much. It is 0 for other causes.
+	// usage. It is the start of the earliest period that was charged too much. It is 0 for other causes, and for a
+	// gap that remains after the clock was reset.
 	Curable int64
 
 	DB     int
@@ -77,8 +78,8 @@ type Gap struct {
 	Note     string
 }
 
-// ID returns the identifier by which operators refer to the gap. Shards that lose usage in the same second produce
-// the same ID.
+// ID returns the identifier by which operators refer to the gap. Gaps on different shards share an ID if they have
+// the same cause and scope, and end in the same second.
 func (g Gap) ID() string {
 	id := string(g.Cause) + "-" + time.Unix(0, g.To).UTC().Format("20060102T150405Z")
 	if g.DB > 0 {

@@ -24,7 +24,7 @@ const (
 	Grants    = Ledgers + Databases  // Grants+db holds the quota grants of database db
 
 	Gaps       = Grants + Databases // time ranges for which usage is known to be missing
-	Unrecorded = Gaps + 1           // counts of usage that is in no usage history
+	Unrecorded = Gaps + 1           // totals of the usage that was not recorded in any usage history
 
 	Saved  = Unrecorded + 1 // Saved+db holds the saved counts of the calendar quotas in database db
 	Spaces = Saved + Databases
@@ -71,15 +71,15 @@ const (
 	OpDelete  Op = 2 // deletes the key
 	OpFlushDB Op = 3 // deletes all keys of the database
 
-	OpClearPolicies Op = policy.Clear      // deletes all policies and the record of the policies file
+	OpClearPolicies Op = policy.Clear      // deletes all policies and attachments, and the record of the policies file
 	OpPolicy        Op = policy.PutPolicy  // Key holds an encoded policy.Policy
 	OpDeletePolicy  Op = policy.DropPolicy // deletes the policy named Key
-	OpPolicyFile    Op = policy.SetFile    // Key identifies the policies file
+	OpPolicyFile    Op = policy.SetFile    // Key holds the hash of the policies file and the time when it was read
 
-	OpPatch Op = 8 // updates the key's object incrementally; only in checkpoints of a keyspace that tracks patches
+	OpPatch Op = 8 // updates the key's object incrementally; used in checkpoints if patches are enabled
 
-	OpRetirePolicy Op = policy.RetirePolicy  // Key holds a retired policy
-	OpAttachment   Op = policy.SetAttachment // Key holds an attachment, and may be longer than MaxKey
+	OpRetirePolicy Op = policy.RetirePolicy  // Key holds a policy that a configuration revision has dropped
+	OpAttachment   Op = policy.SetAttachment // Key holds a named blob (see policy.Attachments), and may be longer than MaxKey
 )
 
 // OfPolicies reports whether an operation is about policies, which belong to no database.
@@ -98,9 +98,9 @@ func (op Op) maxKeyLen() int {
 type Change struct {
 	Op    Op
 	DB    uint8
-	Key   []byte // shares the chunk's memory
+	Key   []byte // aliases the decoded input
 	Value limit.Value
-	Steps []byte // for OpPatch; aliases the chunk. If nil, Value holds the tail of a Series
+	Steps []byte // the steps of an OpPatch, aliasing the decoded input; nil if the patch is a Series tail, held in Value
 
 	Oldest int64 // for the tail of a Series: the sort key of the oldest entry to keep
 }
@@ -143,7 +143,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return nil, fmt.Errorf("%w: invalid key length %d", ErrDamaged, n)
 	}
 	c.Key, b = b[w:w+int(n)], b[w+int(n):]
-	if c.Op == OpPolicy { // decode directly: with 10,000 policies, the temporary Set used below would cost more than applying them
+	if c.Op == OpPolicy { // fast path: a temporary Set for each of 10,000 policies would cost more than applying them
 		if p, err := policy.Decode(c.Key); err == nil && p.Name != "" {
 			return b, nil
 		}

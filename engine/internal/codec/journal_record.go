@@ -7,9 +7,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A journal record holds the changes of one transaction: a list of entries, then the latest time (8 bytes, little
-// endian). Unlike a checkpoint, a record is not idempotent: it must be applied once, to the state left by the
-// previous record.
+// A journal record holds the changes of one transaction: a list of entries, then the time of the latest decision (8
+// bytes, little endian). Unlike a checkpoint, a record is not idempotent: it must be applied once, to the state
+// left by the previous record.
 //
 // An entry is a Change (OpPut or OpDelete), or begins with one of the operations below. Numbers are unsigned
 // varints, and byte strings are length-prefixed.
@@ -25,7 +25,7 @@ const (
 	EntryCreate  Op = 0x41 // like EntryPatch, but starts from an empty object
 	EntryBan     Op = 0x42 // changes only the ban of a key with an object
 	EntryEffects Op = 0x43 // a write set
-	EntryReset   Op = 0x44 // deletes all keys and clears the latest time
+	EntryReset   Op = 0x44 // deletes all keys and clears the time of the latest decision
 )
 
 // Entry is a decoded entry. It shares the record's memory.
@@ -72,7 +72,7 @@ func BeginEffectsEntry(dst []byte, now int64) []byte {
 	return appendNumbers(append(dst, byte(EntryEffects)), now)
 }
 
-// EndRecord completes a record by appending the latest time to its entries.
+// EndRecord completes a journal record by appending latest, the time of the keyspace's latest decision in unix ns.
 func EndRecord(entries []byte, latest int64) []byte {
 	return binary.LittleEndian.AppendUint64(entries, uint64(latest))
 }

@@ -28,8 +28,8 @@ func AppendGuard(dst []byte, digest uint64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, 0), digest)
 }
 
-// startsWithDigestGuard reports whether b begins with a guard. This also distinguishes a patch from an encoded
-// value, which never begins with 0.
+// startsWithDigestGuard reports whether b begins with a guard step. An encoded value cannot be mistaken for a
+// guard, because its first byte is never 0.
 func startsWithDigestGuard(b []byte) bool { return len(b) >= guardBytes && b[0] == 0 }
 
 // decodePatch decodes a length-prefixed patch into c, and validates it as far as is possible without the target
@@ -82,8 +82,8 @@ func ApplyPatch(patch []byte, v *limit.Value, change func(limit.Params, *limit.C
 //
 //	tailMark, the kind, the sort key of the oldest entry, and an encoded object with only the last entries
 //
-// Unlike a patch of steps, a tail is idempotent. It needs no guard and no buffer between checkpoints, and its size
-// does not depend on the number of changes.
+// Unlike a patch of steps, a tail is idempotent. It needs no guard and no buffer between checkpoints, and repeated
+// changes to one entry do not make it larger.
 //
 // Replay may start from a dump that is newer than some tails. The first such tail removes the newer entries, and
 // later tails restore them. If the key was recreated before the dump, old tails are applied to the wrong object,
@@ -91,8 +91,8 @@ func ApplyPatch(patch []byte, v *limit.Value, change func(limit.Params, *limit.C
 type Series interface {
 	limit.Object
 
-	// ChangeTail applies c like Change, and tracks the dirty tail. If at most the last n entries were dirty before
-	// the call, it returns how many are dirty after it.
+	// ChangeTail applies c like Change. n is an upper bound on the number of modified entries at the end of the
+	// list, and the result is that bound after the change.
 	ChangeTail(c *limit.Change, n int) int
 	// AppendTail appends the sort key of the oldest entry, then the object's encoding with at least the last n
 	// entries. It returns false if this would save too little over the full encoding.
@@ -107,8 +107,8 @@ type Series interface {
 // IsSeries reports whether the objects of a kind are a Series.
 func IsSeries(k limit.Kind) bool { return k == limit.KindLedger || k == limit.KindGrants }
 
-// tailMark is the first byte of a tail patch. It is unambiguous: a guard begins with 0, and in an encoded value
-// this byte would mean a ban without a kind.
+// tailMark is the first byte of a tail patch. Other patches begin with 0. No encoded value begins with this byte,
+// because it would have the ban flag but no kind.
 const tailMark = 0x08
 
 var errTail = fmt.Errorf("%w: a patch to a usage history or grants record is truncated, or has a number out of range", ErrDamaged)

@@ -84,8 +84,9 @@ func (w *EffectWriter) internLimit(p limit.Params) (uint64, bool) {
 	return i, ok
 }
 
-// Value writes an effect with a key's new value. An object other than a log is written as the numChanges changes in
-// encodedChanges. If replace is set, the stored object is discarded before the changes are applied.
+// Value writes an effect with a key's new value. For objects other than sliding logs, it writes encodedChanges,
+// which must hold numChanges changes. If replace is set, the stored object is discarded before the changes are
+// applied.
 func (w *EffectWriter) Value(db uint8, key []byte, v *limit.Value, replace bool, numChanges int, encodedChanges []byte) {
 	if v.Kind > limit.KindLeases && !v.Kind.HasObject() {
 		w.Head(EffectValue, 0, db, key)

@@ -16,8 +16,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// totalRuns is the capacity of all stripes together. That many runs take 17 MiB with their index, plus 16 MiB for
-// keys. One stripe keeps at most maxRuns, so that a position fits into 16 bits.
+// totalRuns is the maximum number of log entries (runs) in all stripes together. They take 17 MiB with their index,
+// plus 16 MiB for keys. One stripe keeps at most maxRuns, so that a position fits into 16 bits.
 const (
 	totalRuns = 1 << 19
 	maxRuns   = 1 << 16
@@ -102,7 +102,7 @@ func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, reason poli
 	r.reason, r.waitMs = reason, waitMs
 }
 
-// Of returns up to maxCount runs for id, newest first.
+// Of returns up to maxCount per-minute denial counts for the key whose hash is id, newest first.
 func (m *Memory) Of(id uint64, maxCount int) (all []Run) {
 	for p := m.chainHead(id); p >= 0 && len(all) < maxCount; p = m.olderInChain(p) {
 		if r := &m.runs[p]; r.id == id {
@@ -116,8 +116,8 @@ func (r *run) toRun() Run {
 	return Run{int64(r.minute) * minute, int64(r.denied), r.reason, r.waitMs}
 }
 
-// Copy copies from into m, reusing m's buffers, so that Find can run without the stripe's lock. Searching a full
-// log takes about a millisecond, too long to block decisions, while copying it takes 40 µs.
+// Copy makes m a copy of another log, reusing m's buffers. Find can then search the copy without the stripe's lock.
+// Searching a full log takes about a millisecond, too long to block decisions, while copying it takes 40 µs.
 func (m *Memory) Copy(from *Memory) {
 	runs, index, ring := append(m.runs[:0], from.runs...), append(m.index[:0], from.index...), append(m.keys.ring[:0], from.keys.ring...)
 	*m = *from
@@ -127,8 +127,8 @@ func (m *Memory) Copy(from *Memory) {
 // Find searches database db for keys that contain substr, ignoring ASCII case. It calls f with the latest run of
 // each key, newest first, until f returns false. The key is valid only during the call.
 //
-// The result is complete for denials after since. With long keys, since can be later than Since, because the keys
-// are overwritten before their runs.
+// Find returns the time after which all denials are searchable. That time can be later than m.Since(), because long
+// keys are overwritten before their runs are evicted.
 func (m *Memory) Find(db uint8, substr []byte, f func(key []byte, r Run) bool) (since int64) {
 	substr = appendLower(nil, substr)
 	var lower []byte

@@ -6,7 +6,7 @@ import "encoding/binary"
 type keyRing struct {
 	capacity int // maximum size of ring in bytes, a power of two
 	ring     []byte
-	end      uint32 // number of bytes ever written; it may overflow
+	end      uint32 // total bytes written or skipped, modulo 2^32
 }
 
 const (

@@ -16,8 +16,8 @@ const (
 	MaxID  = 128  // maximum ID length in bytes; the minimum is 1
 	MaxIDs = 1000 // maximum number of IDs remembered at a time
 
-	// Memory is how long a grant ID is remembered, in ns. It is longer than any month, so it covers a payment
-	// provider's 30 days.
+	// Memory is how long a grant ID is remembered, in ns. It is longer than any month, so a grant counts once even
+	// if a payment provider retries it for 30 days.
 	Memory = 32 * 24 * 3600 * 1_000_000_000
 )
 
@@ -131,8 +131,8 @@ func (a *Account) GrowBy(c *limit.Change) int { return entryBytes + len(c.Data) 
 // CopyTo implements limit.Object.
 func (a *Account) CopyTo(dst limit.Object) { *dst.(*Account) = *a }
 
-// Shift converts all times in the account to another clock. window converts a calendar window, and at converts an
-// instant.
+// Shift converts all times in the account to another clock. It calls window() to convert a calendar window, and
+// at() to convert a timestamp.
 func (a *Account) Shift(window func(*limit.Params), at func(int64) int64) {
 	move := func(t int64) int64 { return min(at(t), limit.MaxBan) }
 	a.Window.Shift(window)

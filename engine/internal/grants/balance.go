@@ -23,20 +23,20 @@ type Head struct {
 // Spending tracks the kept units, which roll over between periods, and the overage charged against grants. A
 // nonzero Spending needs format level 13.
 type Spending struct {
-	Kept      int64 // units that roll over, before this period's overage is deducted; negative if more were revoked than were left
+	Kept      int64 // rollover units, before this period's overage is deducted; negative if revocations exceeded the balance
 	KeptCount int64 // number of grants that added to Kept since Kept was last used up
 
-	// Running is zero unless Head.TracksOverage is true. It duplicates the counter's overage, because the counter
-	// may have expired or been converted by the time the overage is deducted from the grants.
+	// Running is a copy of the counter's overage, or zero if Head.TracksOverage is false. The copy is needed
+	// because the counter may have expired or been converted by the time the overage is deducted from the grants.
 	Running
 
-	Last EndedPeriod // the previous period if it spent kept units, otherwise zero
+	Last EndedPeriod // the previous period if it spent rollover units (Kept), otherwise zero
 }
 
 // EndedPeriod holds the data needed to settle a request after its period has ended.
 type EndedPeriod struct {
 	Since, End int64 // unix ns
-	Spent      int64 // kept units spent in the period
+	Spent      int64 // rollover units (Spending.Kept) spent in the period
 	Debt       int64 // overage that no grant covered
 }
 
@@ -51,10 +51,11 @@ func (h *Head) Total() int64 { return h.Units + max(h.Kept, 0) }
 // the counter.
 func (h *Head) TracksOverage() bool { return h.Kept > 0 || (h.Saved.Until != 0 && h.Units > 0) }
 
-// KeptLeft returns the kept units that would remain if the period ended now.
+// KeptLeft returns the rollover units that would remain if the period ended now.
 func (h *Head) KeptLeft() int64 { return h.Kept - h.keptUnitsSpentOn(h.Overage) }
 
-// keptUnitsSpentOn returns how many kept units an overage consumes. The period's own grants are spent first.
+// keptUnitsSpentOn returns how much of h.Kept an overage consumes. The period's own grants (h.Units) are spent
+// first.
 func (h *Head) keptUnitsSpentOn(overage int64) int64 { return max(min(overage-h.Units, h.Kept), 0) }
 
 // Add adds a grant.
@@ -64,7 +65,7 @@ func (h *Head) Add(e *Entry, r Running) {
 		h.Kept += e.Units
 		h.KeptCount += counts
 	} else {
-		missing := max(-e.Units-h.Units, 0) // units revoked in excess of h.Units are deducted from the grants that ended early
+		missing := max(-e.Units-h.Units, 0) // the part of a revocation that h.Units cannot cover
 		h.Saved.Ended.Units = max(h.Saved.Ended.Units-missing, 0)
 		h.Units = max(h.Units+e.Units, 0)
 		h.Count += counts
@@ -92,8 +93,8 @@ func (h *Head) EndPeriod(at int64) {
 	h.setRunningAndNormalize(Running{Since: at})
 }
 
-// RefundLast refunds units of the previous period's overage. The refund first reduces that period's debt, and then
-// credits the spent kept units back to Kept.
+// RefundLast refunds units of the previous period's overage. The refund first reduces h.Last.Debt. The remainder is
+// credited to h.Kept, up to the amount that the period spent from it.
 func (h *Head) RefundLast(units int64, r Running) {
 	forgiven := min(units, h.Last.Debt)
 	returned := min(units-forgiven, h.Last.Spent)
@@ -104,8 +105,8 @@ func (h *Head) RefundLast(units int64, r Running) {
 	h.setRunningAndNormalize(r)
 }
 
-// setRunningAndNormalize is the last step of every change to h. It stores r, and zeroes the fields that no longer
-// matter, so that the account needs the lowest possible format level.
+// setRunningAndNormalize sets h.Running to r, and zeroes the fields that no longer matter. Zeroing them keeps the
+// account at the lowest possible format level.
 func (h *Head) setRunningAndNormalize(r Running) {
 	if h.Units == 0 {
 		h.Count = 0
@@ -144,9 +145,12 @@ type Supply struct{ Units, Length int64 }
 // Supply returns the total granted units and the length of the current period.
 func (h *Head) Supply() Supply { return Supply{Units: h.Total(), Length: h.End - h.Start} }
 
-// PausesIn reports whether the grants are suspended in window because its period is shorter than theirs, as under a
-// temporary override. Otherwise every short window would get the grants again. Comparing with half the length works
-// because each of day, week, month and year is more than twice as long as the one before.
+// PausesIn reports whether the grants are suspended in the given window. They are suspended if the window is
+// shorter than the period they were granted for, as under a temporary override. Otherwise every short window would
+// get the grants again.
+//
+// Comparing with half the length works because each of day, week, month and year is more than twice as long as the
+// one before.
 func (s Supply) PausesIn(window *limit.Params) bool { return view.Length(*window) < s.Length/2 }
 
 // In returns the granted units that apply in a calendar window: all of them, or 0 if they are suspended.

@@ -29,8 +29,8 @@ const (
 	flagKeep     = 2
 )
 
-// AppendChange encodes, for limit.Change.Data, a change at time now that replaces the head with h. It also adds the
-// entry added, unless that is nil.
+// AppendChange appends an encoded change, for use as limit.Change.Data. The change replaces the account's head with
+// h at time now, and adds the given entry if it is not nil.
 func (h *Head) AppendChange(dst []byte, now int64, added *Entry) []byte {
 	dst = fields.Append(h.appendEncoded(dst, added != nil && added.Keep), now)
 	if added != nil {
@@ -39,8 +39,8 @@ func (h *Head) AppendChange(dst []byte, now int64, added *Entry) []byte {
 	return dst
 }
 
-// AppendOverage encodes, for limit.Change.Data, a change that sets only Overage. Every check that spends kept units
-// writes such a change.
+// AppendOverage appends an encoded change that sets only Overage, for use as limit.Change.Data. It is the usual
+// change for a check that spends rollover units.
 func AppendOverage(dst []byte, overage int64) []byte {
 	return fields.Append(append(dst, 0, tagOverage), overage)
 }

@@ -23,8 +23,8 @@ func (a *Account) ChangeTail(c *limit.Change, n int) int {
 	return min(n+1, len(a.entries)) // a change adds at most one entry
 }
 
-// AppendTail implements codec.Series. Splice positions a tail by the Until of its first entry, so the tail must not
-// be empty, and must include every entry with that same Until.
+// AppendTail implements codec.Series. Splice uses the expiry time of the tail's first entry to find where the tail
+// belongs. The tail therefore must not be empty, and must include every entry with that expiry time.
 func (a *Account) AppendTail(dst []byte, n int) ([]byte, bool) {
 	omitted := len(a.entries) - max(n, 1)
 	for omitted > 0 && a.entries[omitted-1].Until == a.entries[omitted].Until {

@@ -9,8 +9,9 @@ import "github.com/stint-dev/stint/engine/limit"
 // Saved holds the data needed to restore grants after a period edit is undone. A nonzero Saved needs format level
 // 14.
 type Saved struct {
-	// Until is the latest end of any period that an edit moved the key out of, in unix ns. While Until is set, the
-	// account tracks the overage even if it has no kept units.
+	// Until is when the period that an edit interrupted would have ended, in unix ns. After several edits it is the
+	// latest such time. While Until is set, an account with granted units tracks the overage even if none of them
+	// roll over.
 	Until int64
 
 	Ended Ended
@@ -23,7 +24,7 @@ type Saved struct {
 // Ended holds the grant totals of the key's periods that ended before Saved.Until.
 type Ended struct {
 	At           int64 // when the latest period ended, unix ns
-	Units, Count int64 // units and number of the periods' grants, spent or not
+	Units, Count int64 // total units granted in those periods, spent or not, and the number of grants
 	KeptSpent    int64
 	Overage      int64 // overage that was covered by Units or by kept units
 }
@@ -37,8 +38,8 @@ func (s *Saved) EndsWith(w Window) bool { return w.Matches(Window{Start: w.Start
 // OutlastsAnyMonth reports whether the saved period ends at least 31 days after the grants ended.
 func (s *Saved) OutlastsAnyMonth() bool { return s.Until-s.Ended.At >= longestMonth }
 
-// Save records that an edit moves the key out of a period that would have lasted until end. If the account has
-// grants, it tracks the overage from now on, starting from r.
+// Save records that an edit interrupts the key's period. end is when that period would have ended. If the account
+// has grants, it tracks the overage from now on, starting from r.
 func (h *Head) Save(end int64, r Running, now int64) {
 	if now >= h.Saved.Until {
 		h.Saved.Ended = Ended{}
@@ -82,7 +83,8 @@ func (h *Head) Restore(r Running) {
 	h.setRunningAndNormalize(r)
 }
 
-// SpentEarlier returns how many units of Total were spent in earlier periods of the usage history.
+// SpentEarlier returns how many of the granted units were already spent when Restore reinstated them. The usage
+// history records these units in earlier periods.
 func (h *Head) SpentEarlier() int64 { return min(h.Saved.Restored, h.Overage, h.Total()) }
 
 // dropSpentGrants keeps only the unspent part of the ended grants. It is called when the counter is reset.

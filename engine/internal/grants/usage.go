@@ -41,8 +41,8 @@ func (u Usage) Covering(covered int64) Usage {
 	return Usage{Used: min(max(u.Used, covered+u.Overage), maxUsed), Overage: u.Overage}
 }
 
-// Excess returns the usage above allowance that was covered by an earlier, higher allowance. It is not charged to
-// grants.
+// Excess returns by how much u.Covered() exceeds allowance, which happens after the allowance is lowered. The
+// excess is not charged to grants.
 func (u Usage) Excess(allowance int64) int64 { return max(u.Covered()-allowance, 0) }
 
 // Add returns the usage after charging units, which consume the remaining allowance before they become overage.
@@ -56,13 +56,13 @@ func (u Usage) Add(units, allowance int64) Usage {
 	return Usage{Used: u.Used + units, Overage: u.Overage + max(units-left, 0)}
 }
 
-// CoveredPart splits the refund of a request that is settled at a lower cost. It returns how many of the units
-// reduce the covered usage before any overage is reduced. currentAllowance is the allowance at the key's last
-// check.
+// CoveredPart returns how many units of a refund are deducted from u.Covered() before the overage is reduced. The
+// refund is for a request that is settled at a lower cost. requestAllowance is the allowance when that request was
+// made, and currentAllowance is the allowance at the key's last check.
 //
-// If requestAllowance is not used up, this request caused no overage, so any overage belongs to other requests.
-// After a downgrade, units that would free some of the current allowance reduce the overage instead, as with a
-// plain charge.
+// If requestAllowance is not used up, the request caused no overage, so the refund goes to the covered usage first.
+// After a downgrade, the covered usage falls only as far as currentAllowance. The remaining units reduce the
+// overage, as in Add.
 func (u Usage) CoveredPart(units, requestAllowance, currentAllowance int64) int64 {
 	switch covered := u.Covered(); {
 	case covered >= requestAllowance:

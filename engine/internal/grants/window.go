@@ -5,12 +5,11 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// clockSlack is how much two windows' bounds may differ, in ns, for them to count as the same window. Bounds shift
-// with the leader's clock offset, whereas time zones differ by at least 15 minutes.
+// clockSlack is the tolerance for comparing the bounds of two windows, in ns. It is needed because bounds shift
+// with the leader's clock offset. It is below 15 minutes, the smallest difference between time zones.
 const clockSlack = 10 * 60 * 1_000_000_000
 
-// Window holds the bounds of a calendar window in unix ns. The zero value means that the limit is not a calendar
-// quota.
+// Window holds the bounds of a calendar window in unix ns. The zero value means no window.
 type Window struct{ Start, End int64 }
 
 // WindowOf returns the window of a calendar limit, or the zero Window for other kinds.
@@ -42,16 +41,17 @@ func (w Window) Matches(other Window) bool {
 	return max(w.Start-other.Start, other.Start-w.Start, w.End-other.End, other.End-w.End) <= clockSlack
 }
 
-// CarriesInto reports whether next has the same period as w, and a counter converted from w to next at now would
-// keep its count.
+// CarriesInto reports whether a counter keeps its count when it is converted from w to the window next at time now.
+// It is false if the two windows have different periods.
 func (w Window) CarriesInto(next Window, now int64) bool {
 	from := limit.CalendarLimit{Start: w.Start, End: w.End}
 	to := limit.CalendarLimit{Start: next.Start, End: next.End}
 	return w.HasPeriodOf(next) && to.Convert(1, from, now) > 0
 }
 
-// IsLeftFor reports whether converting a counter to window next at now abandons w before w ends. This is true even
-// if next ends later than w, because a second conversion would have no record of w.
+// IsLeftFor reports whether converting a counter from w to the window next interrupts w before its end. It is false
+// for a lifetime quota. A conversion to a window that ends later counts too, because a second conversion would have
+// no record of w.
 func (w Window) IsLeftFor(next Window, now int64) bool {
 	return now < w.End && w.End != limit.LifetimeEnd && !w.Matches(next)
 }

@@ -19,7 +19,8 @@ type Effect struct {
 	Clipped  bool // a raise was clamped to the algorithm's maximum limit
 }
 
-// Effect applies the layers to the limit of a tier, from the lowest up.
+// Effect computes the key's effective limit. It starts from the tier's limit, and applies the layers from bottom to
+// top.
 func (s *Stack) Effect(kind limit.Kind, tier limit.Params) Effect {
 	e := Effect{Limit: tier}
 	for i := range s.Layers {

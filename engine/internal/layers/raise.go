@@ -76,8 +76,8 @@ func (s *Stack) pushFactor(o policy.Override) {
 	}
 }
 
-// topLimitIncludesFactor reports whether the temporary factor o has already been applied: whether the topmost limit
-// is temporary and equals o times the limit beneath it.
+// topLimitIncludesFactor reports whether o is a temporary xN raise that has already been applied. That is assumed
+// if the topmost limit is temporary and equals N times the limit beneath it.
 func (s *Stack) topLimitIncludesFactor(p *policy.Policy, o policy.Override) bool {
 	limits := s.Clone()
 	limits.EndBlocks()
@@ -144,7 +144,7 @@ func (s *Stack) pushRaiseAsFixedLimits(p *policy.Policy, raise policy.Override) 
 		}
 	}
 	e := raisedAt(raise.Until)
-	endsAtZero := view.Units(e.Limit) == 0 && !p.IsLifetime() // lifetime quotas are excluded, because earlier releases accept a factor on their limit of 0
+	endsAtZero := view.Units(e.Limit) == 0 && !p.IsLifetime() // lifetime quotas are excluded, because earlier releases allow xN on a lifetime limit of 0
 	layer := policy.Override{Rule: policy.OtherLimit, Limit: e.Limit, Zone: e.Zone, Note: raise.Note, Until: raise.Until}
 	switch {
 	case endsAtZero && view.Units(raisedAt(0).Limit) == 0:
@@ -165,8 +165,8 @@ func (s *Stack) pushRaiseAsFixedLimits(p *policy.Policy, raise policy.Override) 
 	return nil
 }
 
-// dropRepeatedLimits removes each redundant temporary limit: one that lies directly above an equal temporary limit
-// that lasts at least as long.
+// dropRepeatedLimits removes redundant temporary limits. A layer is redundant if the layer directly beneath it is
+// temporary, has the same limit, and lasts at least as long.
 func (s *Stack) dropRepeatedLimits() {
 	for i := len(s.Layers) - 1; i > 0; i-- {
 		o, beneath := s.Layers[i], s.Layers[i-1]

@@ -20,12 +20,12 @@ import (
 // MaxRaises is the maximum number of raises (xN or +N) that a key can have at once.
 const MaxRaises = 12
 
-// maxTemporary is the maximum number of temporary limits and exemptions in a stack, and separately of temporary
-// blocks. At the maximum, a new layer replaces the newest instead of being rejected, because earlier releases
-// accept such a command.
+// maxTemporary is the number of temporary layers at which a new one replaces the newest. Blocks are counted
+// separately from limits and exemptions. The new layer is not rejected, because earlier releases accept such a
+// command. Raises are bounded by MaxRaises instead.
 const maxTemporary = 8
 
-// maxLayers bounds a decoded stack. It exceeds the sum of the maximums for all kinds of layer.
+// maxLayers is the maximum number of layers that Record.Decode accepts. It is more than Push can create.
 const maxLayers = 32
 
 // forever is the Until of a permanent layer.
@@ -36,8 +36,8 @@ var ErrRaises = fmt.Errorf("the key has %d raises, which is the maximum: remove 
 
 // Stack holds the overrides of one key.
 type Stack struct {
-	// Layers is ordered from bottom to top. Their Day fields are 0. A policy.SameLimit layer exists only to hold
-	// the note for a billing day, and is then the only layer.
+	// Layers holds the overrides from bottom to top, with their Day fields set to 0. If the key has nothing but a
+	// billing day, a single policy.SameLimit layer may hold the note for it.
 	Layers []policy.Override
 
 	// Day and Zone give the key's billing day. It is a property of the customer, so it is not a layer. If Day is
@@ -89,7 +89,7 @@ func (s *Stack) HasZero() bool {
 // format that predates policy.PlansLevel.
 func (s *Stack) Single() bool { return len(s.Layers) <= 1 && !s.HasRaise() }
 
-// Top returns the layer that applies, with the billing day. The stack must not be Empty.
+// Top returns the override that is in force, with the key's billing day filled in. The stack must not be Empty.
 func (s *Stack) Top() policy.Override {
 	if len(s.Layers) == 0 {
 		return s.withBillingDay(policy.Override{Rule: policy.SameLimit, Until: forever})
@@ -138,7 +138,7 @@ func (s *Stack) topNonRaiseIndex(t int64) int {
 	return -1
 }
 
-// BlockedUntil returns when the key stops being blocked, unix ns, or 0 if it is not.
+// BlockedUntil returns when the key stops being blocked, in unix ns, or 0 if the key is not blocked.
 func (s *Stack) BlockedUntil() (until int64) {
 	for i := s.topNonRaiseIndex(0); i >= 0 && s.Layers[i].Rule == policy.Block; i = s.topNonRaiseIndex(until) {
 		until = s.Layers[i].Until
@@ -255,7 +255,8 @@ func (s *Stack) moveBlocksToTop() {
 // EndBlocks removes all blocks, and reports whether there were any.
 func (s *Stack) EndBlocks() bool { return s.removeIf(isBlock) }
 
-// EndAll removes all layers, or all but the blocks, and reports whether there were any.
+// EndAll removes all layers, except for blocks if keepBlock is set. It reports whether it removed any. A stack with
+// only a billing day is left unchanged.
 func (s *Stack) EndAll(keepBlock bool) bool {
 	return s.HasRule() && s.removeIf(func(o policy.Override) bool { return !keepBlock || !isBlock(o) })
 }

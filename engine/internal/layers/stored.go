@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Record stores a stack for which Single is false. It is the limit.Object for limit.KindLayers. A change replaces
-// the whole record. In the encoding, numbers are unsigned varints and strings are length-prefixed:
+// Record stores a stack that has several layers or a raise. It is the limit.Object for limit.KindLayers. A change
+// replaces the whole record. In the encoding, numbers are unsigned varints and strings are length-prefixed:
 //
 //	record  Mark, Day, Zone, number of layers, layers
 //	layer   Rule, Until, A, B, C, Zone, Note

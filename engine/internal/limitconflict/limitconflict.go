@@ -1,10 +1,10 @@
 // Package limitconflict detects counters whose callers keep sending different inline limits.
 //
 // A counter is converted to the limit of each request, so that an edit applies at once. If two limits alternate,
-// the counter refills at the pace of the shorter window but admits up to the larger limit. To prevent this, a limit
-// with a longer window that has been replaced several times is held: it stays on the counter for as long as callers
-// keep sending it. Requests with a shorter window must then pass both that counter and a second counter, which this
-// package keeps.
+// the counter refills at the pace of the shorter window but admits up to the larger limit. To prevent this, the
+// limit with the longer window is held (pinned) once it has been replaced several times. It then stays on the
+// counter for as long as callers keep sending it. Requests with a shorter window must then pass both that counter
+// and a second counter, which this package keeps.
 //
 // Nothing here is stored or replicated, so a conflict must be detected again after a restart or failover.
 package limitconflict
@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// replacementsBeforeHold is how many times a limit must be replaced before it is held. Each replacement must
-	// follow the previous one within two of the limit's windows. A few changes are legitimate: the test vectors
-	// replace one key's limit up to three times.
+	// replacementsBeforeHold is how many times a limit must be replaced before it is pinned to its counter. Each
+	// replacement must follow the previous one within two of the limit's windows. A few changes are legitimate: the
+	// test vectors replace one key's limit up to three times.
 	replacementsBeforeHold = 8
 
-	initialHold  = 60_000_000_000 // how long a limit is held after it was last sent, in ns; capped at its window
+	initialHold  = 60_000_000_000 // how long a limit stays pinned after its last request, in ns; capped at the limit's window
 	stripes      = 64
 	maxPerStripe = 256 // conflicts per stripe, about 200 bytes each
 )
@@ -49,7 +49,7 @@ type conflictKey struct {
 
 type conflict struct {
 	replaced int         // how often the longer limit was replaced, up to replacementsBeforeHold
-	hold     int64       // hold duration in ns; doubles whenever it proves too short for an infrequent caller
+	hold     int64       // how long the limit stays pinned, in ns; doubles, up to its window, if it is replaced again
 	seen     int64       // when the longer limit was last sent or replaced
 	shorter  limit.Value // second counter, for the requests with a shorter window
 }
@@ -62,10 +62,10 @@ func Window(k limit.Kind, p limit.Params) int64 {
 	return view.Period(p)
 }
 
-// Holding reports whether any limit may be held at now.
+// Holding reports whether any counter may have a pinned limit at time now.
 func (t *Table) Holding(now int64) bool { return t.until.Load() > now }
 
-// Sent records a request with limit p. If p is held for the key, the hold is extended.
+// Sent records a request with limit p. If p is pinned to the key's counter, it stays pinned for longer.
 func (t *Table) Sent(key uint64, p limit.Params, now int64) {
 	s := &t.stripes[key%stripes]
 	if s.until.Load() <= now {
@@ -78,9 +78,13 @@ func (t *Table) Sent(key uint64, p limit.Params, now int64) {
 	}
 }
 
-// Shorten is called before a request with a shorter window replaces a counter's current limit, which is passed as
-// longer. The result holds is true if the current limit is held and must stay, and again is true if it was replaced
-// recently. If peek is set, nothing is recorded, and again equals holds.
+// Shorten is called before a request with a shorter window replaces a counter's limit. The parameter longer is the
+// counter's current limit. The results are:
+//
+//	holds  the current limit is pinned, and must not be replaced
+//	again  the current limit is pinned, or was also replaced recently
+//
+// If peek is set, nothing is recorded, and both results only report whether the limit is pinned.
 func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, peek bool, now int64) (holds, again bool) {
 	s, id, window := &t.stripes[key%stripes], conflictKey{key, longer}, Window(k, longer)
 	s.mu.Lock()
@@ -107,8 +111,9 @@ func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, peek bool
 	return false, again
 }
 
-// Decide decides a request with a shorter window on the conflict's second counter, while the limit passed as longer
-// is held. A sliding log is approximated by a sliding window, which needs no memory per request.
+// Decide checks q against the conflict's second counter, which counts the requests with a shorter window. The
+// parameter longer is the pinned limit. A sliding log is approximated by a sliding window, which needs no memory
+// per request.
 func (t *Table) Decide(key uint64, longer limit.Params, q limit.Request, now int64) limit.Result {
 	s, id := &t.stripes[key%stripes], conflictKey{key, longer}
 	if q.Kind == limit.KindLog {

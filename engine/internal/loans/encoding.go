@@ -14,12 +14,12 @@ import (
 //	change  time, FullAt, Rem, optional loan
 //	loan    ID length, ID, Granted, Used, Back, Allowed, Refused, Banned, Expiry, Capacity
 
-// change is an update to a Bucket. Applying it removes the loans that have expired at now, and then stores used and
-// loan. It holds final values, so replicas do no arithmetic.
+// change is an update to a Bucket. Applying it removes the expired loans, and then stores the new bucket state and
+// at most one loan. It holds final values, so replicas need not recompute them.
 type change struct {
 	now  int64
 	used limit.Bucket // new bucket state, already charged for the expired loans
-	id   []byte       // ID of loan; empty if the change has no loan
+	id   []byte       // the loan's ID; empty if the change has no loan
 	loan Loan         // the loan to store; its ID is in id
 }
 

@@ -10,8 +10,8 @@ const (
 	// would tie up most of the burst.
 	minCapacity = 100
 
-	// tokensPerRenewal is how many tokens should refill per loan renewal, which keeps renewals under 4% of the
-	// limit's rate.
+	// tokensPerRenewal is how many tokens should refill per loan renewal. The aim is to keep renewals under 4% of
+	// the limit's rate.
 	tokensPerRenewal = 25
 )
 
@@ -20,7 +20,7 @@ const (
 // commands. configured is the policy's horizon in ns, or 0 for automatic.
 func (w *View) HorizonMs(admit, configured int64) int64 {
 	fill := limit.BucketLimit{Capacity: admit, Rate: w.limit.Rate}.FillNs() / 1_000_000
-	if configured > 0 { // cap it: a bucket that fills up between two reports wastes refill
+	if configured > 0 { // cap the horizon, because a bucket that fills up between two reports wastes refill
 		return min(configured/1_000_000, max(fill/2, 1))
 	}
 	if admit < minCapacity || fill < 4*minHorizonMs { // lent tokens do not refill, so loans would reduce the effective rate

@@ -17,17 +17,18 @@ type View struct {
 	limit limit.BucketLimit
 	live  []Loan // the unexpired stored loans, without the pending change
 	lent  int64  // capacity taken up by loans, including the pending change
-	fresh bool   // the loan being changed is new, and so not in live
+	fresh bool   // the loan being changed is new, so View.live does not contain it
 	dirty bool
 
-	tiered bool // the policy has tiers, so loans are not scaled; see unscaled
+	tiered bool // the policy has tiers, so loans are not rescaled when the limit changes
 }
 
 // Open returns a View of v at now under limit p. v must be a token bucket or empty. An expired loan's tokens are
 // charged at its expiry time, the latest moment at which the borrower could have used them.
 func Open(v *limit.Value, p limit.Params, now int64) View { return OpenUnder(v, p, 0, now) }
 
-// OpenUnder is like Open for a policy that may have tiers. For ceiling, see limit.BucketLimit.Carry.
+// OpenUnder is like Open for a policy that may have tiers. ceiling is the highest capacity that the key can have,
+// or 0 without tiers; see limit.BucketLimit.Carry.
 func OpenUnder(v *limit.Value, p limit.Params, ceiling, now int64) View {
 	w := View{change: change{now: now, used: v.Bucket()}, limit: limit.BucketLimitOf(p), tiered: ceiling > 0}
 	old := limit.BucketLimitOf(v.Limit)
@@ -57,7 +58,7 @@ func (w *View) Lent() int64 { return w.lent }
 // Loans returns the unexpired stored loans in order of expiry. They do not reflect changes made through w.
 func (w *View) Loans() []Loan { return w.live }
 
-// availableTokens returns the tokens that are neither used nor lent, for an effective capacity of admit.
+// availableTokens returns the number of tokens that are neither used nor lent. admit is the capacity to enforce.
 func (w *View) availableTokens(admit int64) int64 {
 	return w.limit.Look(w.used, w.now).Remaining - (w.limit.Capacity - admit) - w.lent
 }
@@ -84,8 +85,8 @@ func (w *View) consumeTokens(tokens int64) (forgotten int64) {
 	return r.Forgotten
 }
 
-// waitMs returns the time until cost tokens are available, or -1 for never. It assumes that no borrower reports, so
-// it is an upper bound.
+// waitMs returns the time until the bucket can cover cost, or -1 for never. The result is an upper bound, because
+// it assumes that every loan runs until it expires.
 func (w *View) waitMs(admit, cost int64) int64 {
 	if cost > admit {
 		return -1
@@ -165,7 +166,8 @@ func (w *View) Report(id []byte, t Totals) (more Totals, ok bool) {
 	} else {
 		w.lent -= l.Tokens()
 	}
-	// The reply tells the borrower the current limit, so its remaining tokens are no longer scaled.
+	// Record the current capacity, so that the loan's remaining tokens are no longer scaled. The borrower learns
+	// the current limit from the reply.
 	l.Totals, l.Capacity = all, capacity
 	if w.tiered {
 		l.Capacity = unscaled
@@ -186,14 +188,14 @@ func (w *View) WriteOff() limit.Bucket {
 	return b
 }
 
-// Exhausted reports whether topping up the loan to want tokens would push its cumulative total above
-// limit.MaxUnits.
+// Exhausted reports whether a top-up would push the total lent under the loan's ID above limit.MaxUnits. The
+// arguments are as for Lend.
 func (w *View) Exhausted(want, admit int64) bool {
 	return w.loan.Used+w.loan.Back+min(want, admit) > limit.MaxUnits
 }
 
-// Lend tops up the loan selected by Report to want tokens, as far as tokens are available. It returns the number
-// added.
+// Lend tops up the loan selected by Report, and returns the number of tokens added. want is the target balance, and
+// admit is the capacity to enforce. It lends no more tokens than are available.
 func (w *View) Lend(want, admit int64) (granted int64) {
 	granted = max(min(want-w.loan.Tokens(), w.availableTokens(admit)), 0)
 	w.loan.Granted += granted

@@ -37,7 +37,7 @@ type Loan struct {
 	Granted int64 // total tokens lent under this ID
 	Totals
 	Expiry   int64 // unix ns
-	Capacity int64 // the bucket's capacity at the last report, or unscaled
+	Capacity int64 // the bucket's capacity at the last report; 0 (unscaled) if the policy has tiers
 }
 
 // unscaled is the Loan.Capacity under a policy with tiers. The tokens of such a loan are not rescaled when the
@@ -47,9 +47,11 @@ const unscaled = 0
 // Tokens is how many tokens the borrower may still have.
 func (l *Loan) Tokens() int64 { return l.Granted - l.Used - l.Back }
 
-// scaleToCapacity converts tokens lent at l.Capacity to the same fraction of capacity, rounding up. A key keeps its
-// used fraction when its limit changes, and a loan must too: otherwise a moment at a high limit could become hours
-// of debt at a low one. Callers with different limits may share a key.
+// scaleToCapacity returns tokens*capacity/l.Capacity, rounded up and capped at capacity. It returns tokens
+// unchanged if the capacity is the same, or the loan is unscaled.
+//
+// A key keeps its used fraction when its limit changes, as it does if callers with different limits share the key.
+// A loan must be scaled likewise, or a moment at a high limit could become hours of debt at a low one.
 func (l *Loan) scaleToCapacity(tokens, capacity int64) int64 {
 	switch {
 	case capacity == l.Capacity || l.Capacity == unscaled || tokens == 0:
@@ -226,5 +228,5 @@ func (b *Bucket) Shift(bucket func(limit.Bucket) limit.Bucket, at func(int64) in
 	for i := range b.loans {
 		b.loans[i].Expiry = at(b.loans[i].Expiry)
 	}
-	slices.SortFunc(b.loans, compareByExpiry) // expiry times before 1970 are now equal, which can change the order
+	slices.SortFunc(b.loans, compareByExpiry) // sort again: expiry times shifted to before 1970 have become equal
 }

@@ -43,8 +43,8 @@ func MemoOf(key, id []byte) Name {
 // Key returns the key under which the receipt is stored.
 func (n *Name) Key() []byte { return n[:KeyBytes] }
 
-// Network returns the key of the companion record of a receipt with the Elsewhere flag. That record holds the
-// network part of the counter's key, which the caller's key lacks.
+// Network returns the key of a second record, which accompanies a receipt with the Elsewhere flag. Such a request
+// was charged to the counter of an IP network, and the second record names that network.
 func (n *Name) Network() []byte { return n[:] }
 
 // Floor returns the key of the reset marker that applies to all counters in the receipt's hash slot.
@@ -61,18 +61,20 @@ func Slot(key []byte) uint16 {
 // Flags is the set of a receipt's flags. The values are persisted.
 type Flags uint8
 
-// Receipt flags. Releases at format level 10 ignore Cancelled and Unbilled, and treat a cancellation as a request
-// settled at cost 0, so neither flag needs a higher level. The encoding has no bits left for more flags.
+// Receipt flags. The encoding has no bits left for more.
+//
+// Cancelled and Unbilled need no format level above 10. Releases at that level ignore both flags, and treat a
+// cancellation as a request settled at cost 0.
 const (
 	Settled   Flags = 1 << iota // Cost is the final cost
 	Waived                      // the full Cost was allowed although less was charged, as in shadow mode
 	Exempt                      // an override exempted the request; implies Waived
-	Elsewhere                   // the request was charged to a counter other than the caller's key
+	Elsewhere                   // the request was charged to an IP network's counter instead of the caller's own
 	Cancelled                   // the ID was cancelled before its request arrived; implies Settled
 	Unbilled                    // the policy is not billed; only for calendar quotas and cancellations
 )
 
-// Receipt is the record of an allowed request.
+// Receipt is the record of an allowed request, or of a cancelled request ID.
 type Receipt struct {
 	At    int64 // when the request was allowed or, if Settled, when it was settled; unix ns
 	Until int64 // when the receipt expires, unix ns
@@ -104,8 +106,8 @@ func Cancel(at, until int64, billed bool) Receipt {
 	return r
 }
 
-// IsBilled reports whether an invoice may depend on the receipt. This is true of all calendar quota receipts stored
-// by version 0.4.
+// IsBilled reports whether an invoice may depend on the receipt. All calendar quota receipts stored by version 0.4
+// count as billed.
 func (r *Receipt) IsBilled() bool {
 	return r.Flags&Unbilled == 0 && (r.Kind == limit.KindCalendar || r.Flags&Cancelled != 0)
 }
@@ -113,8 +115,8 @@ func (r *Receipt) IsBilled() bool {
 // MaxSeq is the highest Seq.
 const MaxSeq = 1<<10 - 1
 
-// Stamp orders the request relative to resets of its counter. It is greater than the marker of every earlier reset,
-// and at most the marker of any later reset.
+// Stamp returns a timestamp that orders the request relative to resets of its counter. A reset counts as later than
+// the request if the time in its reset marker is at least Stamp.
 func (r *Receipt) Stamp() int64 { return r.At + r.Seq }
 
 // Granted is how many units the caller was allowed to use.
@@ -142,7 +144,8 @@ func (r *Receipt) WindowEnded(now int64) bool {
 	return false
 }
 
-// unitBits is the width of a unit count. The remaining bits of the 64-bit word hold other fields.
+// unitBits is the number of low bits that hold a unit count in a packed 64-bit word. The high bits hold other
+// fields; see Store.
 const unitBits = 53
 
 // Store packs the receipt into v:

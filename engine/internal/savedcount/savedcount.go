@@ -1,5 +1,5 @@
-// Package savedcount stores a key's usage in calendar windows that an edit moved the key out of before they ended,
-// so that the usage can be restored if the key returns.
+// Package savedcount preserves a key's usage when an edit interrupts its calendar window, for example by changing a
+// monthly quota to a daily one. The usage is restored if the key returns to that window before the window ends.
 package savedcount
 
 import (
@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	version  = 1 // the first byte; not an ASCII digit, so a record is never stored as an integer
+	version  = 1 // first byte of encoded Counts; not an ASCII digit, so that they are never stored as an integer
 	secondNs = 1_000_000_000
 
 	// maxCounts allows one count each for day, week, month and year, and four more for other billing days or zones.
@@ -35,14 +35,14 @@ type Count struct {
 }
 
 // appliesToWindow reports whether the saved count c applies to a key that is now in window w. It does if w is c.In.
-// It also does if only the billing day or zone differs and the count would carry over into w, unless c was already
-// converted to another day or zone and would count twice.
+// It also does if w differs only in billing day or time zone, and the count would carry over into w. The second
+// case excludes counts that were already converted to another day or zone, because they would count twice.
 func (c *Count) appliesToWindow(w grants.Window, now int64) bool {
 	return c.In.Matches(w) || (!c.In.HasPeriodOf(c.Next) && c.In.CarriesInto(w, now))
 }
 
-// Counts holds the saved counts of one key. It is encoded as the version, then for each count the bounds of In and
-// Next in seconds, and the Usage.
+// Counts holds the saved counts of one key. The encoding is a version byte followed by each Count: the bounds of
+// Count.In and Count.Next in unix seconds, then Count.Usage.
 type Counts []Count
 
 // Decode appends to dst the counts in record whose windows have not ended at now. It stops at the first corrupt
@@ -119,7 +119,8 @@ func (all Counts) Find(w grants.Window, now int64) (u Usage, found bool) {
 	return u, found
 }
 
-// ContinueIn reports whether every saved count that applies to w was carried over into the counter for window from.
+// ContinueIn reports whether every saved count that applies to w was carried over into the key's current counter.
+// The parameter from is that counter's window.
 func (all Counts) ContinueIn(from, w grants.Window, now int64) bool {
 	return !slices.ContainsFunc(all, func(c Count) bool { return c.appliesToWindow(w, now) && !c.Next.Matches(from) })
 }

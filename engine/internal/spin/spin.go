@@ -19,7 +19,7 @@ import (
 // time.
 type Mutex struct {
 	queue sync.Mutex // held by the first sleeper; the others wait for it
-	gate  sync.Mutex // a semaphore: the first sleeper blocks by locking it twice, until Unlock releases it
+	gate  sync.Mutex // used as a semaphore: the first sleeper locks it twice, and blocks until Mutex.Unlock releases it
 	state atomic.Uint32
 }
 
@@ -36,7 +36,8 @@ const (
 const (
 	// maxPolls polls take about 100 µs at 2 GHz. A holder that needs longer has probably been descheduled.
 	maxPolls = 2000
-	// pollsBeforeProcsCheck delays the call to runtime.GOMAXPROCS, which takes the scheduler's lock.
+	// pollsBeforeProcsCheck is the number of polls before a waiter checks runtime.GOMAXPROCS. The check is delayed
+	// because it takes the scheduler's lock.
 	pollsBeforeProcsCheck = 64
 )
 
@@ -85,7 +86,7 @@ func (m *Mutex) spinForLock() (locked bool) {
 				return true
 			}
 		case heldWake, heldHandOff:
-			return false // another waiter has already given up spinning for this holder
+			return false // stop spinning, because another waiter has already given up and gone to sleep
 		}
 		if poll == pollsBeforeProcsCheck && runtime.GOMAXPROCS(0) == 1 {
 			return false

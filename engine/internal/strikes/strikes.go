@@ -1,24 +1,26 @@
 // Package strikes counts each key's denials in a fixed window, for policies that ban a key after a number of
 // denials. Windows begin at multiples of their period since the unix epoch.
 //
-// Each stripe of a keyspace has one Counts. It is not safe for concurrent use: the caller holds the stripe's lock.
-// Nothing here reads a clock. Times range from 0 to 2^62−1 ns, and periods from 1 to 2^61 ns. Time must not run
-// backwards, because a finished window may be forgotten.
+// Each stripe of a keyspace has one Counts per database. A Counts is not safe for concurrent use: the caller holds
+// the stripe's lock. Nothing here reads a clock. Times range from 0 to 2^62−1 ns, and periods from 1 to 2^61 ns.
+// Time must not run backwards, because a finished window may be forgotten.
 //
 // All calls take amortized constant time. A resize moves at most 5,120 entries.
 package strikes
 
 import "unsafe"
 
-// MaxKeys is the number of keys with an open window that a stripe counts exactly. Beyond it, new keys evict keys
-// with few denials, so a key that is denied often still gets banned.
+// MaxKeys is how many keys with an unexpired window a Counts is guaranteed to count exactly. With more keys, a new
+// key may evict another. Keys with few denials are evicted first, so a key that is denied often still gets banned.
 //
-// The counts take at most 216 KiB per stripe, or 13.5 MiB for 64 stripes.
+// A Counts takes at most 216 KiB, which makes 13.5 MiB per database with 64 stripes.
 const MaxKeys = 4096
 
-// Each Add checks sweepSteps entries and removes the expired ones, so a full pass takes maxEntries/sweepSteps
-// calls. Every entry was either added during the last pass, or unexpired when that pass checked it. The table can
-// therefore reach maxEntries only if more than MaxKeys keys had open windows.
+// Each Add checks sweepSteps entries and removes the expired ones. maxEntries is the table's capacity, which leaves
+// space for expired entries that have not been swept yet.
+//
+// The table fills up only if more than MaxKeys keys had unexpired windows. This holds because a full sweep takes
+// maxEntries/sweepSteps calls, and each entry was either added during the last sweep or found unexpired by it.
 const (
 	sweepSteps = 8
 	maxEntries = MaxKeys + MaxKeys/4

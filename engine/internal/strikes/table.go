@@ -5,7 +5,7 @@ package strikes
 // chainHead returns the start of the chain for an id.
 func (c *Counts) chainHead(id uint64) *uint16 { return &c.buckets[id&uint64(len(c.buckets)-1)] }
 
-// find returns the entry of an id, or −1.
+// find returns the index of the entry for id, or −1.
 func (c *Counts) find(id uint64) int {
 	if len(c.buckets) == 0 {
 		return -1

@@ -6,7 +6,7 @@ import "sync/atomic"
 type Budget struct {
 	used atomic.Int64
 	max  atomic.Int64
-	base atomic.Int64 // lowest usage since Rebase, adjusted by shiftHeadroomBase; if above max, headroom is measured from here
+	base atomic.Int64 // the usage from which headroom is measured, if it exceeds max; see Rebase
 }
 
 // NewBudget makes a budget of max bytes; 0 means no limit.
@@ -23,12 +23,12 @@ func (b *Budget) SetMax(max int64) {
 	}
 }
 
-// Rebase makes Above measure headroom from the current usage, if the usage exceeds the limit. Otherwise, lowering
-// the limit could leave no headroom at all.
+// Rebase records the current usage as the baseline for headroom. If the baseline exceeds the limit, Budget.Above
+// adds headroom on top of the baseline. Without this, lowering the limit could leave no headroom at all.
 func (b *Budget) Rebase() { b.base.Store(b.used.Load()) }
 
-// shiftHeadroomBase moves the level from which Above measures headroom by n bytes. It does nothing unless usage
-// exceeds the limit.
+// shiftHeadroomBase adds n bytes to the baseline for headroom (see Rebase). It does nothing unless usage exceeds
+// the limit.
 func (b *Budget) shiftHeadroomBase(n int64) {
 	for maxBytes := b.max.Load(); maxBytes > 0 && b.used.Load() > maxBytes; {
 		if base := b.base.Load(); b.base.CompareAndSwap(base, max(base, maxBytes)+n) {
@@ -37,7 +37,7 @@ func (b *Budget) shiftHeadroomBase(n int64) {
 	}
 }
 
-// Settle lowers the level set by Rebase to the current usage, if memory has been freed since.
+// Settle lowers the baseline for headroom (see Rebase) to the current usage, if the usage has fallen below it.
 func (b *Budget) Settle() {
 	if base, used := b.base.Load(), b.used.Load(); used < base {
 		b.base.CompareAndSwap(base, used)
@@ -48,14 +48,15 @@ func (b *Budget) Settle() {
 // in each of 64 stripes.
 const minHeadroomStep = 512 << 10
 
-// Above converts a number of headroom steps to bytes above the limit. A step is 1/16 of the limit, but at least
-// minHeadroomStep.
+// Above returns by how many bytes usage may exceed the limit, given a number of headroom steps. A step is 1/16 of
+// the limit, but at least minHeadroomStep. Steps are counted from the limit or from the baseline set by Rebase,
+// whichever is higher.
 func (b *Budget) Above(steps int64) int64 {
 	maxBytes := b.max.Load()
 	return max(0, b.base.Load()-maxBytes) + steps*max(maxBytes/16, minHeadroomStep)
 }
 
-// Fits reports whether n more bytes would exceed the limit by at most headroom. 0 bytes always fit.
+// Fits reports whether n more bytes fit within the limit plus headroom. 0 bytes always fit.
 func (b *Budget) Fits(n, headroom int64) bool {
 	maxBytes := b.max.Load()
 	return n == 0 || maxBytes == 0 || n-headroom <= maxBytes-b.used.Load()
@@ -87,7 +88,7 @@ func (b *Budget) reserve(n, headroom int64) bool {
 	}
 }
 
-// Force takes n bytes even above the limit, for bookkeeping about existing records.
+// Force reserves n bytes, even if that exceeds the limit.
 func (b *Budget) Force(n int64) { b.used.Add(n) }
 
 // Release returns n bytes to the budget.
@@ -112,7 +113,7 @@ func (a *memAccount) tryReserve(n int) bool {
 		return true
 	}
 	if !a.budget.reserve(int64(n), a.headroom) {
-		// At least 1, because other tables may have released memory in the meantime.
+		// The shortfall is clamped to at least 1, because other tables may have released memory in the meantime.
 		a.shortfall = max(1, int64(n)-a.headroom-(a.budget.Max()-a.budget.Used()))
 		return false
 	}

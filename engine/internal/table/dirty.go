@@ -18,15 +18,17 @@ import (
 // flagPersisted says that the record was drained, dumped or loaded, so a copy exists outside the table. Only then
 // does a deletion need a tombstone.
 const (
-	flagListed    = 1 << 0 // this bit and the next alternate as the current and the pending flag
+	flagListed    = 1 << 0 // bits 0 and 1 mark slots in the current and the pending dirty list; Cut swaps their roles
 	flagPersisted = 1 << 2
 	flagRound     = 1 << 3 // parity of the pruning pass; see pruneDirtyList
 	flagFrozen    = 1 << 4 // see snapshot.go
 )
 
-// The dirty list is pruned when it is longer than twice the number of records plus pruneSlack. Each freed slot then
-// triggers a check of pruneSteps refs. Freeing a slot makes at most one ref stale, and at least half of such a long
-// list is stale. The list therefore shrinks faster than it can grow, and no call takes long.
+// Pruning starts when the dirty list has more than 2*Table.n + pruneSlack refs. From then on, pruneSteps refs are
+// checked whenever a slot is freed, so no call takes long.
+//
+// Stale refs are removed faster than they appear: at least half of such a long list is stale, and freeing a slot
+// makes at most one more ref stale.
 const (
 	pruneSlack = 64
 	pruneSteps = 4
@@ -39,13 +41,13 @@ type dirtyTracker struct {
 	cur     uint8 // flag bit of the slots in the current list
 	old     uint8 // flag bit of the slots in the pending list
 	refs    refList
-	round   uint8       // the flagRound value of listed slots that the current pruning pass need not check; flips when a pass starts
+	round   uint8       // flagRound value of the slots whose ref was pushed during this pruning pass; flips with each pass
 	prune   int         // number of refs at the front of the list that this pruning pass has yet to check
-	dead    recordQueue // tombstones: keys
+	dead    recordQueue // deleted keys (tombstones)
 	pending struct {
 		refs  refList
 		dead  recordQueue
-		saved recordQueue // pre-images: keys and values
+		saved recordQueue // pre-images: the values at the last Cut of records that have changed since
 		page  uint32      // page that the drain scans before it takes the next ref; 0 if none
 		slot  int         // byte offset in page at which the scan resumes
 
@@ -183,8 +185,8 @@ func (d *dirtyTracker) pendingLen() int {
 //	saved  a patch (see TrackPatches), or a pre-image encoded by limit.AppendValue
 //	put    any other record, including a pre-image taken with limit.Value.Share
 //
-// A pre-image is the old value of a record that was written after the Cut. It is passed on encoded, because
-// decoding a 30 MB sliding log only to encode it again would hold the caller's lock too long.
+// A pre-image is the old value of a record that was written after the Cut. The callback receives it in encoded
+// form, because decoding a 30 MB sliding log only to encode it again would hold the caller's lock too long.
 //
 // A key that was deleted and recreated may go to del and then to put or saved. put and saved get each key at most
 // once. Keys and values are valid only during the call, and the callbacks must not use the table.
@@ -230,15 +232,16 @@ func (t *Table) DrainSome(n int, put func(key []byte, v *limit.Value), saved fun
 // from the list.
 const drainGap = 8
 
-// nextPendingSlot returns the next pending slot, or nil if the next ref is stale. After each hit it scans the
-// following slots of the same page. If many records have changed, this reads memory sequentially, whereas following
-// the list would miss the cache on every ref. The refs of the scanned slots stay in the list and are skipped later,
-// so an empty list still means that nothing is pending.
+// nextPendingSlot returns the next slot that the checkpoint must drain, or nil if the next ref is stale.
+//
+// Before taking a ref from the pending list, it scans the slots that follow the previous result in its page. If
+// many records have changed, this reads memory sequentially and avoids a cache miss per ref. The refs of slots
+// found by scanning stay in the list and are skipped later, so an empty list still means that nothing is pending.
 func (t *Table) nextPendingSlot() []byte {
 	d := &t.dirty
 	p := &d.pending
 	if p.page != 0 {
-		// The page may have been freed and reused for another size.
+		// Round the offset up to a slot boundary, because the page may have been reused for another slot size.
 		page := &t.slab.pages[p.page]
 		size := page.slotSize()
 		at := (p.slot + size - 1) / size * size

@@ -32,7 +32,8 @@ const (
 	// split threshold.
 	mergeBelow = 300
 
-	// maxDepth leaves enough of the 32 bits to find the line in a segment.
+	// maxDepth is the maximum number of hash bits that select a segment. It leaves enough of the 32 bits to select
+	// a line within the segment.
 	maxDepth = 24
 )
 
@@ -48,8 +49,8 @@ const (
 	pointerBytes = int(unsafe.Sizeof(uintptr(0)))
 )
 
-// segment is the part of the index for all hashes with the same top depth bits. It always has a line that is not
-// full, so every probe terminates.
+// segment is the part of the index for all hashes with a common prefix, which is segment.depth bits long. It always
+// has a line that is not full, so every probe terminates.
 type segment struct {
 	lines  uint32 // number of lines in all blocks
 	count  uint32 // number of entries
@@ -69,8 +70,8 @@ type index struct {
 	moved int
 }
 
-// scratch holds a segment's entries during a rehash. It is pooled, because it would enlarge the stack of every
-// connection's goroutine.
+// scratch holds a segment's entries during a rehash. It is pooled, because as a local variable it would enlarge the
+// stack of every connection's goroutine.
 type scratch [maxBlocks * blockWords]uint64
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
@@ -108,7 +109,8 @@ func (s *segment) homeLine(hash uint32) uint32 {
 func (s *segment) lineAt(l uint32) *indexLine {
 	b := s.blocks[l/blockLines%maxBlocks]
 	if b == nil {
-		// Never true. The compiler's own nil check would read the start of the block: one more cache miss.
+		// b is never nil. This explicit check replaces the compiler's nil check, which would read the start of the
+		// block and cost a cache miss.
 		return nil
 	}
 	return &b[l%blockLines]
@@ -123,7 +125,7 @@ func (s *segment) nextLine(l uint32) uint32 {
 	return l
 }
 
-// probeDistance returns how many steps forward lead from line a to b.
+// probeDistance returns the number of probe steps from line a to line b, wrapping around at the end.
 func (s *segment) probeDistance(a, b uint32) uint32 {
 	if b < a {
 		b += s.lines
@@ -148,7 +150,7 @@ func shiftInMatchBit(m, x uint64) uint64 {
 
 // matchHash returns a bitmask of the entries with the given hash. If hash is 0, empty entries match too.
 func (l *indexLine) matchHash(hash uint32) uint32 {
-	inverse := uint64(^hash) << 32 // turns an equal hash into all ones
+	inverse := uint64(^hash) << 32 // XOR with this turns a matching hash into all ones
 	m := shiftInMatchBit(0, l[7]^inverse)
 	m = shiftInMatchBit(m, l[6]^inverse)
 	m = shiftInMatchBit(m, l[5]^inverse)
@@ -205,9 +207,9 @@ func (s *segment) find(e uint64) (l uint32, i int, ok bool) {
 	}
 }
 
-// removeAt removes entry i of line gap, using backward-shift deletion. If the line was full, entries may have
-// overflowed into later lines. One of them is moved back into the hole, and the process repeats for its line, so
-// that no probe ends too early.
+// removeAt removes entry i from s.lineAt(gap), using backward-shift deletion. If the line was full, entries may
+// have overflowed into later lines. One of them is moved back into the hole, and the process repeats for its line,
+// so that no probe ends too early.
 func (s *segment) removeAt(gap uint32, i int) {
 	s.count--
 	wasFull := s.lineAt(gap).isFull()
@@ -440,7 +442,8 @@ func (x *index) splitSegment(hash uint32) bool {
 	return true
 }
 
-// directoryRange returns the range of directory entries for all hashes that share their top depth bits with hash.
+// directoryRange returns the range of directory entries that share a prefix with hash. depth is the prefix length
+// in bits.
 func (x *index) directoryRange(hash uint32, depth uint8) (lo, width int) {
 	width = len(x.dir) >> depth
 	return int(hash>>x.shift) &^ (width - 1), width
@@ -520,7 +523,7 @@ func (x *index) halveDirectory() {
 	x.acct.release(n * pointerBytes)
 }
 
-// lookup returns the ref of the entry with this hash that match accepts, or NoRef.
+// lookup returns the first ref with this hash for which match(ref) is true, or NoRef.
 func (x *index) lookup(hash uint32, match func(Ref) bool) Ref {
 	for s := x.segmentFor(hash); s != nil; s = s.next {
 		for l := s.homeLine(hash); ; l = s.nextLine(l) {

@@ -34,11 +34,11 @@ type limitInterner struct {
 	acct        *memAccount
 	hash        func([]byte) uint64
 	freedChunks []uint32 // numbers of freed chunks
-	index       *index   // maps a limit's hash to its ID + 1; nil while one chunk is enough
+	index       *index   // maps a limit's hash to its ID + 1; nil until a second chunk is added
 	partial     uint32   // head of the list of partly used chunks: chunk number + 1, or 0
 	empty       uint32   // number + 1 of a spare empty chunk, or 0; avoids garbage when a limit is repeatedly added and removed
 	used        int      // number of limits in use
-	last        uint32   // most recently interned ID, which find tries first; its chunk exists while used > 0
+	last        uint32   // the ID that find tries first, usually the last one interned; its chunk exists while any limit is in use
 	buf         [24]byte
 	count       func(n int32) // see Options.CountLimits
 }

@@ -39,7 +39,7 @@ func (t *Table) addObject(v *limit.Value, c *limit.Change) uint32 {
 		taken := objectBytesNeeded(v, c)
 		v.Object = v.Kind.NewObject()
 		v.Object.Change(c)
-		t.acct.release(taken - v.Object.Bytes()) // the reservation was an upper bound
+		t.acct.release(taken - v.Object.Bytes()) // release the excess, because the reservation was an upper bound
 	}
 	if k := len(t.freeObjects); k > 0 {
 		i := t.freeObjects[k-1]
@@ -68,7 +68,8 @@ func (t *Table) dropObject(rec []byte) {
 }
 
 // ChangeObject applies c to the object stored under key, creating the object if necessary, and sets the key's limit
-// to p. kind must be a kind with an object. The key's ban is preserved. For ref and the errors, see Put.
+// to p. kind must be a kind with an object. The key's ban is preserved unless the record changes its kind. For ref
+// and the errors, see Put.
 func (t *Table) ChangeObject(hash uint64, key []byte, ref Ref, kind limit.Kind, p limit.Params, c *limit.Change) error {
 	v := limit.Value{Kind: kind, Limit: p}
 	if ref == NoRef {

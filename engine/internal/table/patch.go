@@ -98,7 +98,7 @@ func (t *Table) addChangeToPatch(rec []byte, p limit.Params, c *limit.Change) {
 // start at this point from the dumped value.
 func (t *Table) markDumpInPatch(rec []byte) {
 	if codec.IsSeries(kindOf(rec)) && t.objectOf(rec).Until(limit.Params{}) <= t.now {
-		markSeriesFullyDirty(rec) // the dump omits an expired series, but a transaction that is already running may still extend its TTL
+		markSeriesFullyDirty(rec) // the dump omits this expired series, so write it in full if a running transaction still extends its TTL
 	}
 	if patch := t.dirty.patches.take(&t.acct, rec); patch != nil {
 		t.storePatch(rec, t.appendDigestGuard(patch, rec))
@@ -117,10 +117,10 @@ func (t *Table) LoadPatch(hash uint64, key, patch []byte) error {
 	return err
 }
 
-// offTail is the offset, in the record of a codec.Series, of a uint32 that says how much the next drain must emit.
-// It is the unused half of the word that holds the object's index, so it costs no memory:
+// offTail is the record offset of a uint32 that says how much of a codec.Series the next drain must emit. It is the
+// unused half of the word that holds the object's index, so it costs no memory:
 //
-//	0      the whole object; set whenever an object is stored
+//	0      the whole object; set when an object is stored, except by Load
 //	1 + n  the header and the last n entries; the others were already drained or loaded
 const offTail = headerBytes + 4
 

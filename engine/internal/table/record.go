@@ -23,9 +23,9 @@ const (
 	headerBytes = 8
 )
 
-// recordLayout is the byte at offKind: the kind plus the layoutBanned bit. Only banned keys have the extra word for
-// the ban. The in-place fast paths need no separate ban check, because a banned record's byte does not equal the
-// kind that they expect.
+// recordLayout is the byte at offKind: the kind plus the layoutBanned bit. Only records with that bit have the
+// extra word for limit.Value.Ban. The in-place fast paths need no separate ban check, because a banned record's
+// byte does not equal the kind that they expect.
 type recordLayout uint8
 
 const layoutBanned recordLayout = limit.MaxKind + 1

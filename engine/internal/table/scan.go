@@ -34,7 +34,7 @@ func (t *Table) scanAndSetFlags(cursor uint64, slots int, flags uint8, f func(ke
 			continue
 		}
 		size := p.slotSize()
-		// The page may have been freed and reused for another size.
+		// Round the offset up to a slot boundary, because the page may have been reused for another slot size.
 		for at := (offset + size - 1) / size * size; at < int(p.carved)*size; at += size {
 			if slots < 0 {
 				t.value = limit.Value{}
@@ -58,8 +58,8 @@ func (t *Table) scanAndSetFlags(cursor uint64, slots int, flags uint8, f func(ke
 // RangeEnd and KeysIn iterate over keys by the low 32 bits of their hashes. Unlike memory order, hash order never
 // changes, and is the same in all tables that use the same hash function.
 
-// RangeEnd returns the highest hash in the same index segment as first. The range up to it holds at most about 800
-// keys, and can be read by one call to KeysIn.
+// RangeEnd returns the last hash of the index segment that contains the given hash. A segment holds at most about
+// 800 keys, and can be read by one call to KeysIn.
 func (t *Table) RangeEnd(first uint32) uint32 {
 	return first | ^uint32(0)>>t.index.segmentFor(first).depth
 }

@@ -31,8 +31,8 @@ const (
 	largestSlot = headerBytes + 4*8 + MaxKey // a banned sliding window with the longest key
 )
 
-// slotSizes are the sizes of slots, bytes, ascending: steps of 8 up to 128, then steps of about an eighth,
-// chosen so that slots fill a page.
+// slotSizes holds the slot size in bytes of each size class, in ascending order. Sizes grow by 8 up to 128, and
+// then by about an eighth. The larger sizes are rounded up so that the slots fill a page.
 var slotSizes = func() (sizes []int) {
 	for n := 32; n <= 128; n += slotUnit {
 		sizes = append(sizes, n)
@@ -81,14 +81,14 @@ type page struct {
 
 func (p *page) slotSize() int { return slotSizes[p.class] }
 
-// hasFreeSlot reports whether a slot is free.
+// hasFreeSlot reports whether the page has space for another record.
 func (p *page) hasFreeSlot() bool {
 	return p.free != 0 || (int(p.carved)+1)*p.slotSize() <= len(p.data)
 }
 
 // slab is the slab allocator for a table's records.
 type slab struct {
-	pages       []page // number 0 is not used
+	pages       []page // indexed by page number; page 0 is a dummy
 	minExpiry   int64  // lower bound on the minExpiry of all pages
 	acct        *memAccount
 	unused      []uint32
@@ -226,8 +226,8 @@ func (s *slab) releasePage(n uint32) {
 	s.acct.forceReserve((cap(s.unused) - was) * 4)
 }
 
-// freeSparePages frees spare pages, smallest first, until need bytes are released. If all spare pages together are
-// not enough, it frees none and returns false. A need of 0 frees them all.
+// freeSparePages frees spare pages, smallest first, until the given number of bytes is released. If all spare pages
+// together are not enough, it frees none and returns false. If need is 0, it frees them all.
 func (s *slab) freeSparePages(need int64) bool {
 	have := int64(0)
 	for _, d := range s.spare {

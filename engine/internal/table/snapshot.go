@@ -22,8 +22,8 @@ type snapshotState struct {
 	buf    []byte
 }
 
-// Freeze opens a snapshot of the table in constant time. The snapshot omits records that have expired at latest
-// (unix ns). It must be read to the end with FrozenSome before the next Freeze.
+// Freeze opens a snapshot of the table in constant time. The snapshot omits records that have expired by the given
+// time (unix ns). It must be read to the end with FrozenSome before the next Freeze.
 func (t *Table) Freeze(latest int64) {
 	f := &t.frozen
 	if f.on {

@@ -7,7 +7,7 @@ import (
 )
 
 // staleChecks is the maximum number of pages that one SweepPage call reads. A page may turn out to have no expired
-// records, because its minExpiry goes stale when writes extend their expiry.
+// records, because its minExpiry goes stale when writes extend the expiry of its records.
 const staleChecks = 4
 
 // SweepPage frees the records of one page that have expired at now (unix ns), and returns their number. It tries up
@@ -45,15 +45,16 @@ func (t *Table) sweepOverduePage() {
 // DropSpares frees the empty pages that are kept for new records.
 func (t *Table) DropSpares() { t.slab.freeSparePages(0) }
 
-// reclaimMemory frees expired records, except keep, or spare pages after a reservation has failed. It reports
-// whether a retry is worthwhile.
+// reclaimMemory frees expired records or spare pages after a reservation has failed, and reports whether a retry is
+// worthwhile. It never frees the record that keep refers to.
 //
 // Spare pages are freed only if they cover the shortfall. Otherwise the write would fail anyway, and later writes
 // would have to allocate the pages again.
 func (t *Table) reclaimMemory(keep Ref) bool {
 	short := t.acct.shortfall
 	t.acct.shortfall = 0
-	// Bound the loop by the number of pages: if keep has expired, its page remains a candidate forever.
+	// Bound the loop by the number of pages. If the record to keep has expired, nextPageToSweep would return its
+	// page forever.
 	for range t.slab.pages {
 		n := t.nextPageToSweep(t.now)
 		if n == 0 {
@@ -92,7 +93,7 @@ func (t *Table) nextPageToSweep(now int64) uint32 {
 // sweepBatch is how many records are removed together, so that the cache misses of their index lines overlap.
 const sweepBatch = 16
 
-// freeExpiredInPage frees the expired records of a page, except keep.
+// freeExpiredInPage frees the expired records of page n, except the record that keep refers to.
 func (t *Table) freeExpiredInPage(n uint32, now int64, keep Ref) (freed int) {
 	p := &t.slab.pages[n]
 	size, end := p.slotSize(), int(p.carved)*p.slotSize()
@@ -126,8 +127,8 @@ func (t *Table) freeExpiredInPage(n uint32, now int64, keep Ref) (freed int) {
 func (t *Table) Swept() int64 { return t.swept }
 
 // deleteExpired deletes up to sweepBatch expired records. They normally need no tombstones, because the consumer of
-// checkpoints drops expired records too. There are two exceptions. A dirty record's persisted value may expire
-// later than its current value. And replay keeps an expired large value in memory, in case a patch follows.
+// checkpoints drops expired records too. A dirty record does need one, because its persisted value may expire later
+// than its current value. So does a large value, because replay keeps it in memory in case a patch follows.
 func (t *Table) deleteExpired(expired []Ref) {
 	var probes [sweepBatch]Probe
 	for i, ref := range expired {

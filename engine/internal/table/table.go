@@ -4,7 +4,7 @@
 //   - Records live in slabs: pointer-free pages of up to 16 KiB with slots of one size. The garbage collector
 //     sees only the pages, 25,000 for ten million records. A record moves only if it outgrows its slot.
 //   - The index uses extendible hashing in blocks of 1 KiB. It is never rehashed as a whole: the largest growth
-//     step moves about 800 words, and the load factor stays between 65 and 81%.
+//     step moves about 800 words, and a large, growing index has a load factor between 65 and 81%.
 //   - Limits are interned, so a record holds only a 4-byte ID for its limit.
 //   - A table can track changes, for incremental point-in-time checkpoints.
 //
@@ -44,8 +44,8 @@ type Options struct {
 	Budget *Budget
 	// Track records changes, for Cut and DrainSome.
 	Track bool
-	// Hash is the function with which callers compute the hash arguments. The table uses the low 32 bits, so use
-	// the top bits to distribute keys over several tables.
+	// Hash must be the function that callers use to hash the keys they pass to the table. The table uses the low 32
+	// bits, so use the top bits to distribute keys over several tables.
 	Hash func([]byte) uint64
 	// Count, if not nil, is called with +1 when a key is added, and with −1 when it is removed.
 	Count func(key []byte, n int32)
@@ -57,8 +57,8 @@ type Options struct {
 	// Recycle makes inserts sweep expired records before allocating a page. It is for records that are created
 	// faster than the caller can sweep them.
 	Recycle bool
-	// SparesReserve prevents this table's forced allocations above the memory limit from consuming the headroom
-	// given by Budget.Above.
+	// SparesReserve keeps this table from using up the headroom above the memory limit (see Budget.Above). When the
+	// table is forced to allocate above the limit, the headroom moves up by the same amount.
 	SparesReserve bool
 }
 
@@ -88,7 +88,7 @@ type Table struct {
 	freeObjects []uint32
 	ended       int64 // expired leases that were removed
 
-	persistent int // records without a TTL
+	persistent int // number of Redis values without a TTL
 
 	value limit.Value // passed to callbacks; a local variable would escape to the heap
 	sink  uint64      // receives prefetched values, so that the compiler keeps the loads
@@ -190,8 +190,8 @@ func (t *Table) Bucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, 
 	return limit.Bucket{FullAt: stateWord(rec, 0), Rem: stateWord(rec, 1)}, true
 }
 
-// BannedBucket is like Bucket for a banned key, and also returns the end of the ban. until is 0 if the key is not
-// banned, or its kind or limit differs.
+// BannedBucket is like Bucket for a record with a ban. It also returns the end of the ban, which may have passed.
+// That time is 0 if the record has no ban, or its kind or limit differs.
 func (t *Table) BannedBucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, until int64) {
 	rec := t.slab.slot(ref)
 	if layoutOfRecord(rec) != recordLayout(k)|layoutBanned || *t.limits.limitAt(limitIDOf(rec)) != *p {
@@ -266,7 +266,7 @@ func (t *Table) setRecordLimit(rec []byte, p limit.Params) {
 }
 
 // insert stores v under a new key. If v's kind needs an object and v.Object is nil, a new object is created and c
-// is applied to it. The same holds for the functions below that take c.
+// is applied to it. replaceValue, moveToLargerSlot and allocRecord use c in the same way.
 func (t *Table) insert(hash uint64, key []byte, v *limit.Value, c *limit.Change) error {
 	if len(key) < 1 || len(key) > MaxKey {
 		return ErrKey
@@ -295,9 +295,8 @@ func (t *Table) insert(hash uint64, key []byte, v *limit.Value, c *limit.Change)
 	}
 }
 
-// replaceValue replaces a record's value with one that has a different layout or object. Decisions reject a key of
-// another kind, so they change the kind only of records that have expired but are not swept yet. Load uses
-// replaceValue for objects.
+// replaceValue replaces a record's value with one that has a different layout or object. The record stays in its
+// slot if the new value fits.
 func (t *Table) replaceValue(hash uint64, key []byte, ref Ref, v *limit.Value, c *limit.Change) error {
 	if t.slab.pages[ref>>refBits].class < sizeClassFor(recordSize(layoutForValue(v), len(key))) {
 		return t.moveToLargerSlot(hash, key, ref, v, c)
