@@ -43,8 +43,8 @@ func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision, n int64) {
 }
 
 // Ban denies all requests for a key under p for the next length ns, which must be within limit.MinPeriod …
-// limit.MaxPeriod. It has an effect only if p has bans enabled. The ban is stored with the key, so deleting the key
-// ends the ban. The error is ErrOOM or ErrKey.
+// limit.MaxPeriod. The ban is enforced only if p has bans enabled. The ban is stored with the key, so deleting the
+// key ends the ban. Errors: ErrOOM, ErrKey, ErrLevel, ErrTooLarge.
 func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	tx.b.find(tx, key, false)
 	v := &tx.v
@@ -65,8 +65,8 @@ func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	return err
 }
 
-// Unban lifts a key's ban without changing its usage, and reports whether the key was banned. The only error is
-// ErrOOM.
+// Unban lifts a key's ban without changing its usage, and reports whether the key was banned. Errors: ErrOOM,
+// ErrTooLarge.
 func (tx *Tx) Unban(key []byte) (bool, error) {
 	tx.b.find(tx, key, true)
 	tx.clearStrikes()

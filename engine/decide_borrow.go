@@ -42,9 +42,9 @@ type Borrowing struct {
 	AnyUnblocked bool
 }
 
-// Grant is the result of Borrow, and is unrelated to the quota top-ups of Grants. Allowed is the number of tokens
-// just lent. If the borrower wanted more tokens and got none, the rest of the Decision is what a request for one
-// token would get.
+// Grant is the result of Borrow. Allowed is the number of tokens just lent. If the borrower wanted more tokens and
+// got none, the Decision describes the denial of a request for one token. Grant is unrelated to Grants, which tops
+// up quotas.
 type Grant struct {
 	Decision
 	Total     int64 // total tokens lent under this loan ID
@@ -149,11 +149,11 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 		}
 	}
 	if !w.Remembers() {
-		more = LoanTotals{} // the totals are not stored, so a resent report would be counted twice
+		more = LoanTotals{} // skip the statistics: without stored totals, a resent report would be counted twice
 	}
 	tx.countLoanReport(p, key, &g, more)
-	// Add no strikes for a loan ID that looks new: it may be an old ID, lost to DEL or expiry, whose denials were
-	// already counted.
+	// Do not count denials towards a ban if the loan ID looks new. The loan may have been deleted or have expired
+	// after its denials were counted.
 	if denied := min(more.Refused, maxReported); denied > 0 && p.Ban.After > 0 && !overruled && !w.Fresh() {
 		tx.countTowardsBan(p, key, &g.Decision, denied)
 	}

@@ -4,26 +4,26 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Acquire decides on a concurrency limit: cost units of l.Limit, held by the lease with that id until it is
-// released or l.TTL has passed. If the lease already exists, Acquire renews it, even if the limit is lower by
-// now. The limit must have passed Check, cost must be within 0 … limit.MaxUnits, and id must have 1 to
-// limit.MaxLeaseID bytes, which are copied. Modes: Consume and Peek.
+// Acquire requests a lease of cost units under the concurrency limit l. The lease is identified by id, and holds
+// the units until it is released or l.TTL has passed. If the lease already exists, Acquire renews it, even if the
+// limit is lower by now. The limit must have passed Check, cost must be within 0 … limit.MaxUnits, and id must
+// have 1 to limit.MaxLeaseID bytes, which are copied. Modes: Consume and Peek.
 //
-// Errors: ErrWrongType, ErrOOM, ErrKey, limit.ErrLeaseCost. After an error nothing has
-// changed.
+// Errors: ErrWrongType, ErrOOM, ErrKey, limit.ErrLeaseCost. After an error nothing has changed.
 func (tx *Tx) Acquire(key []byte, l limit.LeaseLimit, cost int64, m limit.Mode, id []byte) (limit.Result, error) {
 	return tx.decide(key, &request{Request: limit.Request{Kind: limit.KindLeases, Limit: l.Params(), Admit: l.Limit, Cost: cost, Mode: m, ID: id}})
 }
 
-// Renew makes the lease with that id expire ttl ns from now, within limit.MinPeriod … limit.MaxPeriod. It
-// returns false if there is no such lease. The only error is ErrWrongType.
+// Renew makes the lease with that id expire ttl ns from now. ttl must be within limit.MinPeriod …
+// limit.MaxPeriod. Renew returns false if there is no such lease. Errors: ErrWrongType, ErrTooLarge.
 func (tx *Tx) Renew(key, id []byte, ttl int64) (bool, error) {
 	return tx.updateLease(key, func(g *limit.Leases) (limit.LeaseChange, bool) {
 		return limit.Renew(g, id, ttl, tx.now)
 	})
 }
 
-// Release ends the lease with that id. It returns false if there is no such lease. The only error is ErrWrongType.
+// Release ends the lease with that id. It returns false if there is no such lease. Errors: ErrWrongType,
+// ErrTooLarge.
 //
 // If there is no such lease but an unsettled receipt has that id, Release deletes the receipt without a refund, and
 // returns true. This matters after a concurrency policy is changed to another algorithm: callers' lease IDs then
@@ -42,7 +42,8 @@ func (tx *Tx) releaseLease(key, id []byte) (bool, error) {
 	})
 }
 
-// updateLease applies the change that decide returns to one unexpired lease. It needs no additional memory.
+// updateLease calls decide with the key's leases, and stores the renewal or release that it returns. This needs no
+// additional memory.
 func (tx *Tx) updateLease(key []byte, decide func(*limit.Leases) (limit.LeaseChange, bool)) (bool, error) {
 	tx.b.find(tx, key, true)
 	v := &tx.v

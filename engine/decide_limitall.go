@@ -7,7 +7,8 @@ import (
 
 // LimitAll checks several limits at once, and charges them only if all of them allow the request. Policies in
 // shadow mode never deny. It returns the index of the first denied request, or −1. Each request gets its own
-// Decision. If any is denied, the decisions are the same as from Limit with limit.Peek.
+// Decision. If any is denied, the decisions are as from Limit with limit.Peek, except that a denial can trigger a
+// ban.
 //
 // The call is atomic and uses a single timestamp: no other decision on these keys runs in between, and no
 // checkpoint (Cut) or snapshot (Frozen) contains only some of the charges.
@@ -125,7 +126,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		case r.Cost > 0:
 			taken.Overage, err = tx.chargeAllowed(r)
 			if err != nil {
-				// Unreachable: peekRequest allowed the request at the same timestamp, and the memory is reserved.
+				// Not expected: peekRequest allowed the request at the same timestamp, and the memory is reserved.
 				return i, err
 			}
 			taken.Used = r.Cost
@@ -167,7 +168,8 @@ func (r *Request) applyOptionsToPeek() {
 	}
 }
 
-// peekRequest decides a request without charging it. It returns the same errors as a real charge, except ErrOOM.
+// peekRequest decides a request without charging it. It writes nothing, so it cannot detect write errors such as
+// ErrOOM.
 func (tx *Tx) peekRequest(r *Request) (err error) {
 	if len(r.Key) < 1 || len(r.Key) > MaxKey {
 		return ErrKey

@@ -8,13 +8,13 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// limitConflictKey returns the ID in Keyspace.limitConflicts of a key in the selected database.
+// limitConflictKey returns the hash that identifies key and the selected database in Keyspace.limitConflicts.
 func (tx *Tx) limitConflictKey(key []byte) uint64 {
 	return maphash.Bytes(tx.ks.seed, key) + uint64(tx.db)
 }
 
-// refreshPinnedLimit records that a caller still sends the inline limit p, so that p stays pinned if a limit
-// conflict has pinned it. Call it only if limitConflicts.Holding is true.
+// refreshPinnedLimit records that a caller still sends the inline limit p. If p is pinned for the key, this extends
+// the pin: see isStoredLimitPinned. Call it only if limitConflicts.Holding is true.
 func (tx *Tx) refreshPinnedLimit(key []byte, p limit.Params, m limit.Mode) {
 	if !tx.byPolicy && m != limit.Peek {
 		tx.ks.limitConflicts.Sent(tx.limitConflictKey(key), p, tx.now)

@@ -33,7 +33,8 @@ const (
 //
 // An override for the key takes precedence: see SetOverride.
 //
-// Errors: ErrOOM, ErrKey, limit.ErrLeaseCost. After an error nothing has changed.
+// Errors: ErrOOM, ErrKey, limit.ErrLeaseCost, and ErrWrongType if the key holds a Redis value. After an error
+// nothing has changed.
 func (tx *Tx) Limit(p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (d Decision, err error) {
 	tx.byPolicy = !tx.ks.statsOff
 	err = tx.limitInto(&d, p, key, cost, m, id)

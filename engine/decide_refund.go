@@ -4,12 +4,13 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Refund returns units, 0 … limit.MaxUnits, to a limiter under its stored limit, but never more than were used.
-// The parameter of describes the request that was charged. If it is zero, units that have refilled since the charge
-// are credited a second time. For a key without a limiter, the result has Allowed 1 and is otherwise zero.
+// Refund gives units back to a limiter under its stored limit, but never more than were used. units must be within
+// 0 … limit.MaxUnits. The limit.Taken argument describes the request that was charged. If it is zero, units that
+// have refilled since the charge are credited a second time. For a missing key, the result has Allowed 1 and is
+// otherwise zero.
 //
-// Leases cannot be refunded, only released, so they return ErrWrongType. There is no other error, because a refund
-// needs no memory.
+// Refund returns ErrWrongType for a Redis value, and for leases, which must be released instead. On an Overlay it
+// can also return ErrTooLarge. A refund needs no memory.
 func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, error) {
 	var r limit.Result
 	var err error

@@ -14,8 +14,9 @@ type Request struct {
 	ID     []byte  // the lease ID under a concurrency policy; otherwise the request ID, used only if TTL is set
 
 	// TTL is how long the receipt of an allowed request with an ID is kept, in ns, up to MaxReceiptTTL. While the
-	// receipt exists, Settle can correct the cost, and a retry gets ReasonRepeat and is not charged again. A lease
-	// request with a TTL fails with ErrSettled while the receipt that Settle stored for its ID exists.
+	// receipt exists, Settle can correct the cost, and a retry gets ReasonRepeat and is not charged again. Settling
+	// a lease also stores a receipt. Until that receipt expires, a lease request with the same ID and a TTL fails
+	// with ErrSettled.
 	TTL int64
 
 	// Caller is the original key if CounterFor mapped it to a different Key, and otherwise nil. The receipt is
@@ -211,7 +212,7 @@ func (tx *Tx) recordReceiptAndUsage(r *Request, m limit.Mode, taken grants.Usage
 	if m == limit.Peek {
 		return
 	}
-	granted := min(r.Cost, limit.MaxUnits) // in shadow mode, even a higher cost passes
+	granted := min(r.Cost, limit.MaxUnits) // cap the cost, because shadow mode also allows one above limit.MaxUnits
 	if m == limit.AtMost {
 		granted = r.Allowed
 	}

@@ -29,8 +29,9 @@ func (tx *Tx) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r
 }
 
 // decideBucket decides a request on a token or leaky bucket. On the fast path, the bucket already exists with the
-// same limit, and its two words are updated in place without decoding a Value. All other cases go through
-// decideSlowPath. The parameter under is the policy whose bans and tiers apply, or nil.
+// same limit, and its two words are updated in place without decoding a Value. Banned buckets have a fast path too,
+// and other cases go through decideSlowPath. The policy argument supplies the ban and tier settings, and may be
+// nil.
 func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit.BucketLimit, cost int64, m limit.Mode, under *Policy) (err error) {
 	var t *table.Table
 	d, ok := tx.b.(*directBacking)

@@ -90,8 +90,8 @@ func (tx *Tx) lastCheckedTier(p *Policy, key []byte) (in *Policy, replaced bool)
 	return in, false
 }
 
-// tierBeforeOverrideEdit returns the tier to pass to reapplyTierLimit once the key's overrides have changed, or nil
-// if that call is not needed.
+// tierBeforeOverrideEdit returns the key's tier, and must be called before its overrides are edited. Pass the tier
+// to reapplyTierLimit after the edit. A nil result means that this is not needed.
 func (tx *Tx) tierBeforeOverrideEdit(p *Policy, key []byte) *Policy {
 	if !p.HasTiers() || tx.preparing {
 		return nil
@@ -136,9 +136,9 @@ func (tx *Tx) setCounterLimit(p *Policy, key []byte) {
 	}
 }
 
-// keepRateForLongDebt makes q use the stored rate of the bucket in tx.v, if the rate of the request's tier is too
-// slow to refill the used tokens within limit.MaxFill. A bucket cannot represent such a long debt, so the key would
-// regain the excess tokens on returning to the faster tier. The request is denied under either rate.
+// keepRateForLongDebt stops a key from gaining tokens by switching to a slower tier and back. A bucket cannot
+// represent a debt that takes longer than limit.MaxFill to refill. If the used tokens would take that long at q's
+// rate, q gets the rate stored in tx.v instead. The request is denied under either rate.
 func (tx *Tx) keepRateForLongDebt(q *request) {
 	v := &tx.v
 	if q.Ceiling == 0 || v.Kind.Algorithm() != q.Kind {

@@ -4,8 +4,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Window decides on a window of the given kind (KindFixed, KindSliding or KindLog): cost units of l.Limit in
-// each l.Period. The limit must have passed Check, and cost must be within 0 … limit.MaxUnits.
+// Window decides a request for cost units from a window that allows l.Limit units per l.Period. kind must be
+// KindFixed, KindSliding or KindLog. The limit must have passed Check, and cost must be within 0 …
+// limit.MaxUnits.
 //
 // Errors: ErrWrongType, ErrOOM, ErrKey, ErrKind. After an error nothing has changed.
 func (tx *Tx) Window(kind limit.Kind, key []byte, l limit.WindowLimit, cost int64, m limit.Mode) (limit.Result, error) {

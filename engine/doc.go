@@ -52,9 +52,9 @@
 //
 //  1. A transaction on single keys holds one lock, until its next key or End.
 //  2. Several locks are taken in ascending order. Ahead takes up to eight in any order, but waits only for the first.
-//  3. Nothing else blocks under a lock: no I/O, no channel and no other lock. Journal.Append is the one exception. It
-//     runs under the locks so that no reader sees a change that is not recorded, and code that writes to a table
-//     directly must add its own entry to the record.
+//  3. Code under a stripe lock may briefly take a leaf mutex, but must not block on I/O or a channel. Journal.Append is
+//     the exception. It runs under the locks so that no reader sees a change that is not recorded. Code that writes to
+//     a table directly must add its own entry to the journal record.
 //  4. Long work is split into steps that unlock in between, as in Scan, Sweep, checkpoints and snapshots. A sliding log
 //     is one step, however large it is.
 //
@@ -109,8 +109,8 @@
 //
 // # Large values
 //
-// The cost of a write follows the change, not the size of the value. A value is large above 1 KiB, 256 log entries or
-// 64 leases.
+// The cost of most writes depends on the size of the change, not of the value. A value is large above 1 KiB, 256 log
+// entries or 64 leases.
 //
 //   - A list, set, hash or sorted set is a copy-on-write B+ tree of 1 KiB pages. A transaction keeps up to 16 small
 //     changes beside the tree and reads through them; only a longer one copies the paths that it changes. A sorted set
@@ -118,7 +118,7 @@
 //   - A sliding log is a ring. A refund moves all newer entries.
 //   - Leases are one block. A decision scans 1 byte and moves up to 2 bytes for each lease.
 //   - Loans are one sorted slice of up to 4,096 entries of 80 bytes, which a transaction copies and a checkpoint writes
-//     whole. A bucket has it only from its first loan until a write after its last; other buckets stay two words.
+//     whole. A bucket without loans takes two words. The slice is dropped by the first write after the last loan ends.
 //   - A string is one slice, which APPEND and SETRANGE copy in a transaction and on a Raft leader.
 //
 // WATCH compares a 64-bit digest of the content, which is updated incrementally. Unlike a version number, it is the

@@ -14,7 +14,7 @@ var (
 	ErrLevel = errors.New("some nodes of the cluster cannot read this kind of value: upgrade them first")
 	// ErrTooLarge: the write set would exceed Overlay.MaxSize.
 	ErrTooLarge = errors.New("this would change more at a time than a cluster can agree on: want at most 4 MiB")
-	// ErrWrongType: the key holds state of another algorithm.
+	// ErrWrongType: the key holds a counter of another algorithm, or a value of another type.
 	ErrWrongType = errors.New("the key holds a limiter of another kind")
 	// ErrOOM: the decision needs more memory than Options.MaxMemory leaves. Nothing was changed.
 	ErrOOM = errors.New("the memory limit is reached")

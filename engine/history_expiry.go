@@ -16,8 +16,9 @@ import (
 // replicated write. The history then expires after a grace period, unless the clock is corrected or the key is used
 // again.
 
-// Bounds of the grace period before a released history expires, in ns. Within them, the grace period equals the
-// time by which the release was overdue, which is long only after a clock jump or a long downtime.
+// minGrace and maxGrace bound how long a history is kept once it is marked for deletion (released), in ns. Within
+// these bounds, the grace period is the time between the end of retention and the release. That time is long after
+// a clock jump or a long downtime.
 const (
 	minGrace = 24 * 60 * minuteNs
 	maxGrace = 32 * minGrace
@@ -147,9 +148,9 @@ func (h Histories) isPastRetention(key []byte, head usagehistory.Head) bool {
 	return head.Released()
 }
 
-// isExpiredOnOlderNodes reports whether the shard has older nodes, which free a history at Expires without a grace
-// period, and that time has passed. All nodes must then treat the history as missing, or a change to it would make
-// replicas diverge.
+// isExpiredOnOlderNodes reports whether nodes of an older release in this shard may have freed the history. They
+// free it at l.Expires, without a grace period. All nodes must then treat the history as missing, or a change to it
+// would make replicas diverge.
 func (tx *Tx) isExpiredOnOlderNodes(l *usagehistory.Stored) bool {
 	return l.Expires() <= tx.now && !tx.shardSupportsLevel(policy.InvoiceLevel)
 }

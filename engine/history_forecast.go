@@ -14,7 +14,7 @@ import (
 // growthForecast is a cached estimate of Stats.HistoryGrowth, with the inputs used to compute it.
 type growthForecast struct {
 	growth   int64 // bytes
-	at, used int64 // the time on the wall clock, unix ns, and the memory in use
+	at, used int64 // when the forecast was made (wall-clock unix ns), and the bytes in use then
 	policies *policy.Set
 }
 
@@ -25,9 +25,9 @@ const (
 	forecastDrift = 32
 )
 
-// unprovenPeriods is the number of periods for which a new key is assumed to stay active, until there is data on
-// how often new keys return. With daily periods this gives a month's warning, although real data arrives within
-// days. With monthly periods it gives a warning in the first month.
+// unprovenPeriods is how many periods the forecast assumes a new key stays active, until it has data on how often
+// new keys return. With daily periods, the forecast thus looks a month ahead, and has real data within days. With
+// monthly periods, it can warn of a memory shortage in the first month.
 const unprovenPeriods = 31
 
 // historyGrowth computes Stats.HistoryGrowth. The caller must not hold a stripe lock.
@@ -87,7 +87,7 @@ func (f *growthForecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 // growthSample aggregates the sampled keys of one policy. A newcomer is a key with only one recorded period, which
 // may be a regular customer or a one-time key.
 type growthSample struct {
-	older, returned int64 // keys that have had a whole period in which to be used again, and how many were
+	older, returned int64 // number of keys whose first period ended over a period ago, and how many of them were used again
 	newcomers       int64
 
 	// Expected growth in bytes. regular is for keys with several periods. lasting is for the newcomers if they stay
@@ -104,8 +104,8 @@ func (t *growthSample) expectedGrowth() int64 {
 	return t.regular + int64(proven*share*float64(t.lasting)+(1-proven)*float64(t.unproven))
 }
 
-// addKey adds a key's future growth to its policy's sample, assuming that the key stays active in the same fraction
-// of periods.
+// addKey adds a key's future growth to its policy's sample, assuming that the key will be active in the same
+// fraction of periods as it has been so far.
 func (f *growthForecast) addKey(tallies map[*Policy]*growthSample, key []byte, packed *usagehistory.Stored, hasCounter bool) {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	p := f.policies.Get(name)

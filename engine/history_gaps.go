@@ -15,8 +15,8 @@ import (
 // not clear. The shard that lost the usage stores the gap under one of its own hash slots, so the gap is
 // replicated, backed up, moved and merged like any key. An export reads all shards, and so sees all gaps.
 
-// maxGaps is the maximum number of gaps per shard. Because their number is bounded, gaps are exempt from the memory
-// limit.
+// maxGaps is the number of gaps in a shard at which Add starts to drop or merge old ones. Because their number is
+// bounded, gaps are exempt from the memory limit.
 const maxGaps = 100
 
 // Gaps gives access to the time ranges for which the recorded usage is known to be incomplete.

@@ -33,7 +33,8 @@ func (h Histories) misdatedUsageGap(db uint8, key []byte, l *usagehistory.Ledger
 	return gap.Gap{Cause: gap.Clock, From: m.Since, To: m.Last, Curable: m.First, DB: int(db), Policy: string(name)}, true
 }
 
-// gapsIfClockShifted returns all stored gaps, or nil if calendarShift is 0, in which case Misdated detects nothing.
+// gapsIfClockShifted returns all stored gaps. It returns nil if tx.calendarShift is 0, because Misdated then finds
+// no gaps to compare them with.
 func (h Histories) gapsIfClockShifted() []gap.Gap {
 	if h.tx.calendarShift() == 0 {
 		return nil

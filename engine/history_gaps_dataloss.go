@@ -83,7 +83,8 @@ func (g Gaps) mayHoldBillingRecords(db uint8) bool {
 	return g.mayHoldUsage(codec.Ledgers+db) || g.mayHoldUsage(codec.Grants+db) || g.mayHoldUsage(codec.Saved+db)
 }
 
-// mayHoldUsage reports whether a database, hidden or not, may have a history, grants or the counter of a calendar quota.
+// mayHoldUsage reports whether db may hold a history, grants, a saved count or the counter of a calendar quota. db
+// may be a hidden database.
 func (g Gaps) mayHoldUsage(db uint8) (found bool) {
 	seen := 0
 	search := func(v *limit.Value) bool {

@@ -43,7 +43,7 @@ func (tx *Tx) storePolicyEditGaps(s *policy.Set) {
 		all = []gap.Gap{shared}
 	}
 	for _, g := range all {
-		_ = GapsOf(tx).Add(g) // no ErrLevel: edits report no gaps below the format level that stores them
+		_ = GapsOf(tx).Add(g) // cannot fail, because edits report gaps only at a format level that can store them
 		tx.End()
 	}
 }

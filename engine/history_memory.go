@@ -14,9 +14,9 @@ import (
 // selected by hash, so the sample is unbiased.
 const historySample = 8192
 
-// HistoriesFit returns an error if storing these policies would create usage histories for existing keys that
-// exceed the memory limit. A history takes several times the memory of its counter, and cannot be rejected later:
-// see historyBytesNeeded.
+// HistoriesFit checks the policies that newly enable HISTORY. It returns an error if the histories of their
+// existing keys would not fit within the memory limit. A history takes several times the memory of its counter, and
+// cannot be rejected later: see historyBytesNeeded.
 //
 // The estimate uses only this keyspace, and assumes that other shards are similar. The error message omits the
 // estimate, because the message may be stored and must not change with each attempt.

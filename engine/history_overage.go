@@ -17,7 +17,7 @@ const unknownSettled = -1
 // negative.
 type usageDelta struct {
 	units   int64
-	counted grants.Usage // the part of units that was applied to the counter
+	counted grants.Usage // the part of the units field that was applied to the counter
 	settled int64        // the final cost of a settlement
 	exempt  bool
 
@@ -62,10 +62,11 @@ func (k *quota) periodLimitOffset(p *Period) int64 {
 	return k.grantsRemovedDuring(p) - k.head.SpentEarlier()
 }
 
-// setPeriodGrants records the key's grants in the current period p, and adjusts p.Limit, which on entry is the
-// limit used by a check. Grants that were spent before a reset, or in an earlier period of the key's override, stay
-// in p along with the overage that they paid for. Otherwise the invoice would show that overage as unpaid.
-// wholeCount means that p receives all of the counter's usage.
+// setPeriodGrants records the key's grants in the current period p, and adjusts p.Limit to match. On entry, p.Limit
+// is the limit that a check uses. wholeCount means that p receives all of the counter's usage.
+//
+// p keeps grants that were spent before a reset, or in an earlier period of the key's override. Otherwise the
+// invoice would show the overage that they paid for as unpaid.
 func (k *quota) setPeriodGrants(p *Period, fresh, wholeCount bool) {
 	spentAndGone := min(k.grantsRemovedDuring(p), p.Overage)
 	if wholeCount {
@@ -100,8 +101,8 @@ func addMissedUsage(p *Period, missed grants.Usage) {
 	}
 }
 
-// addGrantsToHistory adds granted units to the current period of the key's history, if that period exists and is
-// itemized.
+// addGrantsToHistory adds granted units to the current period of the key's history. It does nothing if that period
+// is missing or does not record grants (see Period.Itemized).
 func (k *quota) addGrantsToHistory(units int64) {
 	tx := k.tx
 	h := tx.readHistory(k.key).Head

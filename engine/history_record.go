@@ -52,9 +52,11 @@ func (tx *Tx) putHistory(key []byte, h *usagehistory.Head) {
 	tx.changeHidden(codec.Ledgers, key, limit.KindLedger, s.change)
 }
 
-// billingPolicy returns p with the calendar in which its usage is recorded, and as own the stored policy without
-// overrides. An override's billing day and time zone apply, but its period does not: a one-hour override of "10 a
-// day" must not split a customer's monthly record or shorten their retention to days.
+// billingPolicy returns a copy of p with the calendar in which its usage is recorded. The second result is the
+// stored policy without overrides, or p if no history is recorded.
+//
+// An override's billing day and time zone apply, but its period does not. A one-hour override of "10 a day" must
+// not split a customer's monthly record or shorten their retention to days.
 func (tx *Tx) billingPolicy(p *Policy) (by policy.Policy, own *Policy) {
 	by, set := p.Policy, tx.b.policies()
 	if !tx.recordsHistory(p) {
@@ -68,9 +70,9 @@ func (tx *Tx) billingPolicy(p *Policy) (by policy.Policy, own *Policy) {
 	return by, own
 }
 
-// spareHistory is the number of periods beyond Policy.History that a history may hold, as it does for a key used in
-// every period. The spare slots absorb periods added while the clock is wrongly ahead, so that these do not evict
-// periods that can still be exported once the clock is corrected.
+// spareHistory is the number of periods that a history may hold beyond Policy.History. A clock that is wrongly
+// ahead adds future periods. The spare capacity keeps these from evicting real periods that can still be exported.
+// A key that is used in every period fills the spare capacity too.
 const spareHistory = 2
 
 // historyExpiry returns when a history's retention ends, in unix ns. end is the wall-clock end of its last period.
@@ -106,7 +108,7 @@ func (tx *Tx) advanceHistory(p *Policy, key []byte, l *usagehistory.Ledger, take
 	}
 	if fresh {
 		kept, _ := l.After(wall - by.RetentionAt(wall))
-		kept = max(kept, int64(by.History)) // otherwise changing the period from months to days would drop all months at once
+		kept = max(kept, int64(by.History)) // keep at least by.History periods, or a change from months to days would drop all months at once
 		if l.SkipsBefore(h.Period.Start) {
 			kept = max(kept, int64(by.History)+spareHistory)
 		}
@@ -157,7 +159,7 @@ func (tx *Tx) currentCounterUsage(p *Policy, key []byte) grants.Usage {
 	return u
 }
 
-// addUsage records a request that was allowed under p.
+// addUsage adds c to the current period of the key's usage history, creating the period if needed.
 func (tx *Tx) addUsage(p *Policy, key []byte, c usageDelta) {
 	l := tx.readHistory(key)
 	if applyUndoToHistory(tx, p, &l) {
@@ -192,8 +194,8 @@ func (tx *Tx) recordsHistory(p *Policy) bool {
 	return p.History > 0 || (p.HasLapsed() && p.Records(tx.CalendarNow()))
 }
 
-// isBilled is like p.IsBilled, but also covers a removed History in its grace period. It consults the stored policy
-// as well, because a request's copy of the policy may lack the flag for grants.
+// isBilled is like p.IsBilled, but is also true during the grace period after HISTORY was removed. It consults the
+// stored policy as well, because a request's copy of the policy may lack the flag for grants.
 func (tx *Tx) isBilled(p *Policy) bool {
 	if p.Kind != limit.KindCalendar {
 		return false

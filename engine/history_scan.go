@@ -8,22 +8,23 @@ import (
 	"github.com/stint-dev/stint/engine/internal/table"
 )
 
-// UsageOrder identifies the order of ScanUsage, which differs between keyspaces and so between processes.
+// UsageOrder returns a fingerprint of the order in which ScanUsage visits keys. The order differs between
+// keyspaces, and so between processes.
 func (tx *Tx) UsageOrder() uint64 { return tx.ks.hash(nil) }
 
 // ScanUsage calls f with the keys of the selected database that begin with prefix and may have a value, a history,
 // grants, a saved count or an override. A step reads about count records.
 //
-// Begin with cursor 0, and continue with the result until that is 0; in between it grows evenly towards 2^64. f may
-// use tx, and must not keep key.
+// Start with cursor 0, and pass the returned cursor until it is 0 again. The cursor grows evenly towards 2^64, so
+// it also measures progress. f may use tx, and must not keep key.
 //
 // Unlike Scan, it never visits a key twice, even with concurrent writes, because it iterates in hash order.
 func (tx *Tx) ScanUsage(prefix []byte, cursor uint64, count int, f func(key []byte)) (next uint64) {
 	return tx.scanUsage([]uint8{tx.db}, prefix, cursor, count, func(_ uint8, key []byte) { f(key) })
 }
 
-// ScanAllUsage is like ScanUsage, but also visits keys in other databases that have a value, a history or grants.
-// It calls f with the key's database selected.
+// ScanAllUsage is like ScanUsage, but also visits keys in other databases that have a value, a history, grants or a
+// saved count. It calls f with the key's database selected.
 func ScanAllUsage(tx *Tx, prefix []byte, cursor uint64, count int, f func(db uint8, key []byte)) (next uint64) {
 	dbs := []uint8{tx.db}
 	for db := range uint8(Databases) {
@@ -47,7 +48,7 @@ func (tx *Tx) scanUsage(dbs []uint8, prefix []byte, cursor uint64, count int, f 
 	for {
 		keys, all = keys[:0], all[:0]
 		cursor = tx.scanRange(dbs, cursor, func(key []byte) bool {
-			count -= 1 + len(key)/64 // long keys make large replies
+			count -= 1 + len(key)/64 // a long key counts as several, to bound the size of the reply
 			return bytes.HasPrefix(key, prefix) && tx.ownsKey(key)
 		}, func(db uint8, key []byte) {
 			keys = append(keys, key...)

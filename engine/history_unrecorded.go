@@ -22,7 +22,7 @@ import (
 // raised later.
 const minUnrecordedLife = 400 * 24 * 60 * minuteNs
 
-// Unrecorded returns the counts that this process has yet to deliver.
+// Unrecorded returns the counts of unrecorded usage that this process has not yet delivered for storage.
 func (ks *Keyspace) Unrecorded() *unrecorded.Tally { return &ks.unrecorded }
 
 // Unrecorded gives access to the counts of usage that is missing from the selected database's histories and
@@ -61,9 +61,9 @@ func (u Unrecorded) TallyLate(key, id []byte, cost int64) {
 	}
 }
 
-// advanceDedupSeq reports whether seq is higher than in earlier calls with this key and ID, and stores the highest
-// value in memo. The memo is stored as a receipt under a name that no request can use, so it is replicated, bounded
-// and evicted like other receipts.
+// advanceDedupSeq detects duplicates: it reports whether seq is higher than in earlier calls with this key and ID.
+// It stores the highest seq in a copy of the receipt memo, under a name that no request can use. That record is
+// replicated, bounded and evicted like other receipts.
 func (u Unrecorded) advanceDedupSeq(key, id []byte, seq int64, memo receipt.Receipt) bool {
 	tx := u.tx
 	name := &tx.scratch().name
@@ -114,7 +114,7 @@ func (u Unrecorded) Sum(p *Policy, first, last calendar.Date) (sum, after unreco
 		sum.Add(u.read(unrecordedKey(db, p, day)))
 	}
 	after = u.read(unrecordedKey(db, p, next))
-	for at, unsent := range tx.ks.unrecorded.Unsent(db, p.Name) { // read these last, or a concurrent delivery would count twice
+	for at, unsent := range tx.ks.unrecorded.Unsent(db, p.Name) { // read the unsent counts last, or a concurrent delivery would be counted twice
 		if day := p.Zone.Date(at); day == next {
 			after.Add(unsent)
 		} else if first <= day && day <= last {

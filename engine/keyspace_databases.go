@@ -39,8 +39,8 @@ func isGrantDB(db int) bool { return db >= codec.Grants && db < codec.Gaps }
 func isSavedCountDB(db int) bool { return db >= codec.Saved }
 
 // databaseRanges returns the first database number of each range that may be in use: the client-visible range and
-// its hidden ranges. Unused ranges must not even be flushed, because older releases cannot read a record with their
-// database numbers.
+// its hidden ranges. Unused ranges must not be flushed, because a flush is recorded with database numbers that
+// older releases cannot read.
 func (ks *Keyspace) databaseRanges() []int {
 	all := []int{0, codec.Receipts, codec.Resets, codec.Ledgers, codec.Grants, codec.Saved}
 	switch {

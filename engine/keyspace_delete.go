@@ -113,7 +113,7 @@ func (ks *Keyspace) resetKeys() {
 		ks.flushDBRange(codec.Saved, codec.Spaces-1)
 	}
 	for db := codec.Gaps; db < codec.Saved; db++ {
-		if ks.hasTable(db) { // skip unused databases, whose flush older releases could not read
+		if ks.hasTable(db) { // skip unused databases, because older releases cannot read the record of their flush
 			ks.flushDBRange(db, db)
 		}
 	}

@@ -37,7 +37,7 @@ func (tx *Tx) Expiry(key []byte) (at int64, ok bool) {
 // Info describes a key, for Inspect.
 type Info struct {
 	Kind      limit.Kind
-	Limit     limit.Params // the limit stored by the last decision that consumed units
+	Limit     limit.Params // the limit stored with the counter
 	Used      int64        // units, rounded up
 	Remaining int64        // units, rounded down; Used + Remaining is the limit, except with grants after a downgrade
 	ResetMs   int64        // time until the key is fully reset, rounded up; −1 means never
@@ -46,7 +46,7 @@ type Info struct {
 	BanMs     int64        // time until the ban ends, rounded up; 0 if not banned
 	Loans     int          // number of a bucket's unexpired loans that hold tokens
 	Lent      int64        // tokens held by loans; included in Used
-	Saved     int64        // highest count saved when the key's calendar quota changed to a shorter period or another algorithm
+	Saved     int64        // highest usage that was saved when the key's calendar quota changed to a shorter period or another algorithm
 }
 
 // Inspect describes the limiter under key, using its stored limit. It returns false if the key holds no limiter.

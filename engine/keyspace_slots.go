@@ -71,8 +71,8 @@ func (tx *Tx) ownedSlotPrefix() (prefix []byte, ok bool) {
 // their records as keys.
 func IsAccount(db uint8) bool { return db > codec.Overrides }
 
-// scanIfSlotsMoving reports whether hash slots are migrating, so that the tables may hold other shards' keys. If
-// so, it also calls f for each key of the selected database that this shard owns.
+// scanIfSlotsMoving reports whether hash slots are migrating. If they are, the tables may hold other shards' keys,
+// and it calls f for each key of the selected database that this shard owns.
 func (tx *Tx) scanIfSlotsMoving(f func(key []byte, typeName string)) bool {
 	moving := tx.owns != nil && tx.owns.Moving
 	for cursor, more := uint64(0), moving; more; more = cursor != 0 {

@@ -20,7 +20,8 @@ const DefaultShards = 64
 // use different bits of a hash.
 const maxStripes = 1024
 
-// stripe is a partition of the keyspace with its own lock. Multiple stripes are locked in index order.
+// stripe is a partition of the keyspace with its own lock. Code that waits for several stripe locks takes them in
+// index order.
 type stripe struct {
 	mu spin.Mutex
 

@@ -21,7 +21,7 @@ const unlimitedHeadroom = 1 << 60
 // extraHeadroom lets writes exceed the memory limit even for a new key.
 type extraHeadroom struct {
 	steps int64
-	moved int64 // size of an object being copied, in bytes, which counts twice until the original is freed
+	moved int64 // additional bytes, usually for an object that counts twice while it is being copied
 }
 
 // withMemoryReserve runs write with access to a bounded reserve above the memory limit, which bans and grants
@@ -64,8 +64,8 @@ func (tx *Tx) AllowOOM(f func()) {
 	f()
 }
 
-// headroomBytes converts steps of headroom to bytes. It adds the overdraft, so that known keys stored above the
-// memory limit do not use up the headroom of other writes.
+// headroomBytes converts steps of headroom to bytes. It adds ks.overdraft, so that keys exempt from the memory
+// limit do not use up the headroom of other writes.
 func (ks *Keyspace) headroomBytes(steps int64) int64 {
 	return ks.budget.Above(steps) + ks.overdraft.bytes.Load()
 }

@@ -100,7 +100,7 @@ func (st *stripe) trackOverdraft(ks *Keyspace, db uint8, hash uint64, key []byte
 	}
 }
 
-// clearOverdraft forgets the stripe's overdraft once the keys are within the limit again.
+// clearOverdraft resets st.overdraft if memory use is below the limit again.
 func (st *stripe) clearOverdraft(ks *Keyspace) {
 	if st.overdraft.bytes > 0 && ks.budget.Fits(1, 0) {
 		ks.overdraft.bytes.Add(-st.overdraft.bytes)
@@ -108,9 +108,9 @@ func (st *stripe) clearOverdraft(ks *Keyspace) {
 	}
 }
 
-// mayUseFreeSlot reports whether an ordinary new key may take a free slot in an allocated page. It may not while
-// known keys have overdrawn the memory limit: a flood of new keys would fill each page allocated for a known key,
-// so that every known key would cost a whole page.
+// mayUseFreeSlot reports whether an ordinary new key may take a free slot in an allocated page. This is forbidden
+// while known keys (see isKnownKey) hold memory above the limit. Otherwise a flood of new keys would fill each page
+// allocated for a known key, and every known key would cost a whole page.
 func (tx *Tx) mayUseFreeSlot() bool {
 	return tx.db >= Databases || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.memoryHeadroom(false))
 }

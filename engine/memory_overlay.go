@@ -33,7 +33,8 @@ func (o *Overlay) admitWrite(tx *Tx, key []byte, k limit.Kind, objectBytes, enco
 	return err
 }
 
-// claimMemory counts memory that Apply will need, up to headroom bytes beyond the limit.
+// claimMemory reserves bytes that Apply will allocate. It returns ErrOOM if they would exceed the memory limit by
+// more than headroom.
 func (o *Overlay) claimMemory(need, headroom int64) error {
 	if need == 0 {
 		return nil

@@ -13,8 +13,8 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Layers is the stack of overrides for one key, address or network. A higher override hides the ones below, which
-// apply again when it ends. Changing overrides never changes the key's usage.
+// Layers is the stack of overrides for one key, address or network. A raise builds on the overrides below it. Any
+// other override hides them until it ends. Changing overrides never changes the key's usage.
 type Layers struct {
 	tx      *Tx
 	p       *Policy
@@ -66,7 +66,7 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 	}
 	marked, edited, err := l.preparePolicy(&next)
 	switch {
-	case err != nil, marked == nil, tx.preparing: // a nil policy was deleted concurrently, which also ends its overrides
+	case err != nil, marked == nil, tx.preparing: // marked is nil if the policy was deleted concurrently, which also ends its overrides
 		return err
 	case tx.owns != nil && !InCatalog(codec.Overrides, l.key) && !tx.owns.Slots.Has(slot.Of(l.key)):
 		return ErrCatalog // the request was routed here before a new policy took this name
@@ -83,8 +83,8 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 
 var errInheritedBlock = errors.New("the address is in a blocked network, so it has no limit to raise: unblock the network, or set an absolute limit for the address")
 
-// basePolicyForRaise returns the policy whose limit a raise is added to if the key has no limit override. An
-// address may inherit this limit from an enclosing network.
+// basePolicyForRaise returns a policy with the base limit for the raise o. That limit is used if the key has no
+// limit override. An address may inherit it from an enclosing network.
 func (l Layers) basePolicyForRaise(o Override) (*policy.Policy, error) {
 	name := l.key[:bytes.IndexByte(l.key, ':')+1]
 	address, isAddress := policy.ParseNetwork(l.key[len(name):])

@@ -40,7 +40,7 @@ func (tx *Tx) Overrides(prefix []byte) (keys [][]byte) {
 }
 
 // OverridesFunc is like Overrides, but selects keys with match, which must not retain its argument or use tx. Only
-// matching keys are allocated and sorted. Outside a transaction, no stripe is locked while match runs.
+// matching keys are allocated and sorted. Outside Atomic, no stripe is locked while match runs.
 func (tx *Tx) OverridesFunc(match func(key []byte) bool) (keys [][]byte) {
 	return tx.matchingKeys(codec.Overrides, match)
 }
@@ -52,7 +52,8 @@ func (tx *Tx) ScanOverrides(cursor uint64, count int, f func(key []byte)) (next 
 	return tx.Scan(cursor, count, func(key []byte, _ string) { f(key) })
 }
 
-// copyOverrides returns a copy of a key's overrides, including their notes. decide is passed to valueStore.find.
+// copyOverrides returns a copy of a key's overrides, including their notes. Set decide if the lookup is part of a
+// decision: see valueStore.find.
 func (tx *Tx) copyOverrides(p *Policy, key []byte, decide bool) layers.Stack {
 	s, note := tx.findOverrides(p, key, decide)
 	s.Layers = slices.Clone(s.Layers)
@@ -152,7 +153,7 @@ func (tx *Tx) resolveOverride(d *Decision, p *Policy, key []byte, cost int64, m 
 		return p.Usual, false
 	}
 	until := s.BlockedUntil()
-	if until > 0 && m != limit.Force { // a forced cost has already occurred
+	if until > 0 && m != limit.Force { // limit.Force bypasses a block, because its cost was already incurred
 		*d = blockDecision(until, p.Admits(), tx.now)
 		return p, true
 	}

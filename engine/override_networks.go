@@ -43,9 +43,9 @@ func (ks *Keyspace) addressOverrideCounts(key []byte) (_ *addressCounts, rest []
 	return &ks.addressOverrides[statehash.Bytes(name)%uint64(len(ks.addressOverrides))], rest
 }
 
-// Applying returns the override in effect for a key of p. under is the key that stores the override: the key
-// itself, an address or a network. It is nil if no override applies. For a block, Until also includes any blocks
-// directly beneath it in the stack.
+// Applying returns the override in effect for a key of p. The second result is the key that stores the override:
+// the key itself, an address or a network. It is nil if no override applies. For a block, Until also includes any
+// blocks directly beneath it in the stack.
 func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
 	s, under := tx.effectiveOverrides(p, key, false)
 	if under == nil {
@@ -62,11 +62,14 @@ func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
 	return o, bytes.Clone(under)
 }
 
-// CounterFor returns the counter key for a request from the address p.From. Usually this is key itself. If a
-// network override with a different period applies, and key is not specific to the address, the network gets a
-// separate counter, such as api:(10.0.0.0/8)alice. Otherwise the faster limit would refill the counter for callers
-// outside the network who share the key. A bucket with tiers gets a separate counter for any network limit, because
-// it preserves its token count rather than its used fraction when the limit changes.
+// CounterFor returns the counter key for a request from the address p.From. Usually this is key itself.
+//
+// If a network override has a different period or time zone, the network gets a separate counter, such as
+// api:(10.0.0.0/8)alice. Otherwise the faster limit would refill the counter for callers outside the network who
+// share the key. A key that contains the caller's address needs no separate counter.
+//
+// A bucket with tiers gets a separate counter for any network limit, because it preserves its token count rather
+// than its used fraction when the limit changes.
 func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 	if !p.From.IsValid() {
 		return key
@@ -122,8 +125,8 @@ func networkCounterKey(key, network []byte) []byte {
 	return slices.Concat(key[:name], network, key[name:])
 }
 
-// effectiveOverrides returns the overrides that apply to a key, without their notes, and the key that stores the
-// deciding override. Both are valid until the next call. It looks up key last, but may lock other stripes first.
+// effectiveOverrides returns the overrides that apply to a key, and the key that stores the deciding override. Both are
+// valid until the next call, and notes may be missing. It looks up key last, but may lock other stripes first.
 //
 // The caller's address is p.From, or else the key itself if it is an address. The rules of precedence are:
 //
@@ -172,10 +175,10 @@ func (tx *Tx) effectiveOverrides(p *Policy, key []byte, decide bool) (s layers.S
 	return s, sourceKey
 }
 
-// networkOverrides collects the overrides of the networks that contain from, narrowest first. It stops at the first
-// network that has an override other than a raise, and returns that network as decidedBy. The raises of narrower
-// networks are stacked on top. sourceKey is the key of the override in effect. The record under the key except is
-// skipped.
+// networkOverrides collects the overrides of the networks that contain the given address, narrowest first. It stops
+// at the first network that has an override other than a raise, and returns that network as decidedBy. The raises
+// of narrower networks are stacked on top. sourceKey is the key of the override in effect. A network whose key
+// equals the except argument is skipped.
 func (tx *Tx) networkOverrides(p *Policy, name []byte, from netip.Prefix, except []byte, decide bool) (s layers.Stack, sourceKey []byte, decidedBy netip.Prefix) {
 	buf := tx.scratch()
 	s.Layers = buf.applied[:0]

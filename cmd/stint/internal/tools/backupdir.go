@@ -41,7 +41,7 @@ func (a backupDir) list(name *regexp.Regexp) (paths []string, err error) {
 }
 
 // createAndRemoveUnfinished creates the directory, and deletes the temporary files of killed runs, which could fill
-// the disk. A concurrent run that loses its file this way fails, without deleting any backup.
+// the disk. This can also delete the file of a concurrent run. That run then fails without pruning any backup.
 func (a backupDir) createAndRemoveUnfinished() error {
 	if err := persist.MakeDir(string(a)); err != nil {
 		return fmt.Errorf("with --keep, %s must be a directory: %w", a, err)
@@ -53,8 +53,8 @@ func (a backupDir) createAndRemoveUnfinished() error {
 	return err
 }
 
-// prune deletes the oldest backups until keep remain. The backup at path made is always kept, even if a wrong clock
-// gave other backups later names.
+// prune deletes the oldest backups, leaving at most keep of them. made is the path of the new backup. It is never
+// deleted, even if a wrong clock gave other backups later names.
 func (a backupDir) prune(w io.Writer, made string, keep int) error {
 	others, err := a.list(backupName)
 	if err != nil {

@@ -84,7 +84,8 @@ func (c *callCommand) run(p *cli.Process) (code int, err error) {
 	return cli.ExitOK, nil
 }
 
-// multilineCommands are the commands whose reply is a text of several lines. In any other reply a line break is data.
+// multilineCommands are the commands whose reply is printed as multi-line text. In other replies, each value is
+// kept on one line.
 var multilineCommands = []string{"info", "raft|info", "client|info", "client|list", "latency|doctor", "latency|graph"}
 
 // formatReplyLines renders the reply to a command.

@@ -17,7 +17,7 @@ type keyChange struct {
 	server operate.Server
 	before *operate.Key
 
-	literal string // if set, the key to change exactly as typed, instead of the key that the name resolves to
+	literal string // if set, inspectAfterChange looks up this name instead of before.Key
 }
 
 // beginKeyChange finds the key that is to be changed.
@@ -38,7 +38,7 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 		return nil, fmt.Errorf("there is no key %s, and no policy could count it: use stint why to search for a part of a key", operate.Escape(operate.Unescape(name)))
 	case len(keys) == 1:
 		k, err := operate.Look(ctx, s, keys[0])
-		completed := strings.HasSuffix(operate.Unescape(keys[0]), ":"+operate.Unescape(name)) // false if name was already a full key, or is an address
+		completed := strings.HasSuffix(operate.Unescape(keys[0]), ":"+operate.Unescape(name)) // whether operate.Named added a policy or rule prefix to name
 		if err != nil || !completed || k.Known() {
 			return k, err
 		}
@@ -46,7 +46,7 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 		if err == nil && like.Missing != nil {
 			return nil, errors.New("some shards could not be searched, so give the whole key; nothing was changed " + strings.Join(like.Missing, " "))
 		}
-		itself := func(k operate.FoundKey) bool { return k.Key == keys[0] } // the key gets requests, although it has no usage now
+		itself := func(k operate.FoundKey) bool { return k.Key == keys[0] } // if the search finds keys[0] itself, that key is in use and is unambiguous
 		if err != nil || len(like.Keys) == 0 || slices.ContainsFunc(like.Keys, itself) {
 			return k, err
 		}

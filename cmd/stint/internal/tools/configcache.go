@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// configCachingServer wraps a Server and caches the replies to POLICY and RULES, for a command that changes
-// neither. Finding, changing and printing a key then share the round trips that resolve its name.
+// configCachingServer wraps a Server and caches its replies to POLICY and RULES. This saves round trips when a
+// key's name is resolved several times. Use it only in commands that do not change policies or rules.
 type configCachingServer struct {
 	operate.Server
 	replies map[string]resp.Reply // keyed by the quoted command

@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// promptAndReconnect asks a question, and returns declined unless the answer is yes. Then it connects again, because the server may
-// have closed the idle connection meanwhile.
+// promptAndReconnect asks a yes-or-no question. After a yes it reconnects, because the server may have closed the
+// idle connection. After any other answer it returns the error given as declined.
 func (o *operation) promptAndReconnect(remote *Remote, question string, declined error) error {
 	fmt.Fprint(o.stderr, question, " [y/N] ")
 	line, _ := bufio.NewReader(o.process.Stdin).ReadString('\n')
@@ -25,8 +25,8 @@ func (o *operation) promptAndReconnect(remote *Remote, question string, declined
 	return err
 }
 
-// confirmReset asks for confirmation before unblock resets a calendar quota. The operator may have meant only to
-// lift a block, which a colleague has just lifted.
+// confirmReset asks for confirmation before unblock resets a calendar quota. The reset may be unintended: the
+// operator may not know that someone else has already lifted the key's block.
 func (c *unblockCommand) confirmReset(o *operation, k *operate.Key) error {
 	question := k.Key + " is not blocked or banned now, but it has reached the limit of its last check. Reset its calendar quota?"
 	return o.promptAndReconnect(&c.Remote, question, errors.New("any ban is lifted, but the usage stays: to reset it, type yes, or give --reset"))

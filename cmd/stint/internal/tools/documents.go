@@ -99,7 +99,7 @@ func (d *documents) allWarnings(serverWarnings []string) []string {
 	return append(serverWarnings, d.warnings...)
 }
 
-// wrongFileKindError returns the error for a file that cannot be part of a revision. check.KindOf classifies
+// wrongFileKindError returns the error for a file that cannot be part of a revision. check.KindOf may classify
 // invalid YAML as a config file, so in that case the syntax error is returned.
 func wrongFileKindError(name string, data []byte, kind string) error {
 	if err := rules.CheckYAML(name, data); kind == "config" && err != nil {

@@ -16,8 +16,8 @@ type overrideEffect struct {
 	rule          operate.Rule
 }
 
-// expiryToleranceMs is how far two readings of an override's expiry can differ, because each is computed relative
-// to its own reply.
+// expiryToleranceMs is the tolerance for comparing override expiry times. Each time is computed from a separate
+// reply, so two readings of the same expiry can differ.
 const expiryToleranceMs = 1000
 
 // neverMs is the expiry of a permanent layer. Adding expiryToleranceMs to it does not overflow.
@@ -72,8 +72,8 @@ func (e overrideEffect) findReplacedLayers() []operate.Layer {
 	if e.rule.OnlyDay() || e.before.Exception == nil || e.after.Exception == nil {
 		return nil
 	}
-	// If the layers before and after belong to different keys, such as another counter or the address, they cannot
-	// be compared. That does not matter if the new override replaces all layers.
+	// The overrides before and after may be stored under different keys, such as a counter's key and its address.
+	// Their layers are then not comparable, so report none unless the new override replaces all layers.
 	replacesAll := e.rule.For == "" && !e.rule.KeepBlock && !e.isBlock() && !e.isRaise()
 	if e.before.Exception.Key != e.after.Exception.Key && !replacesAll {
 		return nil
@@ -101,8 +101,8 @@ func (e overrideEffect) replacedLayerWarnings() (warnings []string) {
 	return warnings
 }
 
-// restoreCommand returns the command that restores the replaced override, if a server that supports layers would
-// have kept that override. Otherwise it returns "".
+// restoreCommand returns a command that restores an override that was lost because the server does not support
+// layers. It returns "" if no override was lost in that way.
 func (e overrideEffect) restoreCommand() string {
 	replaced := e.findReplacedLayers()
 	if len(replaced) != 1 || len(e.before.Layers) != 1 || len(e.after.Layers) != 1 {
@@ -123,7 +123,7 @@ func (e overrideEffect) endCommand() string {
 	switch {
 	case e.rule.OnlyDay(), e.isRaise() && !e.isRaiseTopLayer():
 		return ""
-	case e.isBlock() && blocks <= 1: // unblock ends all blocks
+	case e.isBlock() && blocks <= 1: // unblock ends all blocks, so suggest it only if there is no other block
 		return "stint unblock " + key
 	case !e.isBlock() && len(layers) > 0 && isBlock(layers[0]):
 		return "stint override " + key + " --end --keep-block"
@@ -131,9 +131,9 @@ func (e overrideEffect) endCommand() string {
 	return "stint override " + key + " --end"
 }
 
-// isRaiseTopLayer reports whether the new raise (xN or +N) is a separate layer, above all others except blocks. It
-// may not be: the server merges a raise into a permanent addition, and, without tiers, into the key's existing
-// limits.
+// isRaiseTopLayer reports whether the new raise (xN or +N) became the top layer, ignoring blocks. The server may
+// instead merge the raise into a permanent addition. Without tiers, it may also merge the raise into the key's
+// existing limits.
 func (e overrideEffect) isRaiseTopLayer() bool {
 	was, is := slices.DeleteFunc(ownLayers(e.before), isBlock), slices.DeleteFunc(ownLayers(e.after), isBlock)
 	if len(is) == 0 || e.endsBefore(is[0]) {

@@ -63,7 +63,7 @@ Examples:
 
 // Validate checks the command-line values after parsing.
 func (c *importCommand) Validate() error {
-	if c.Match != nil && len(c.Match) == 0 { // a script's unset variable must not import a whole cache
+	if c.Match != nil && len(c.Match) == 0 { // reject an empty pattern, so that an unset shell variable does not import all keys
 		return cli.Invalid("match", "the pattern is empty")
 	}
 	for _, pattern := range c.Match {
@@ -130,7 +130,7 @@ func (c *importCommand) run(o *operation) (int, error) {
 	}
 	closeList := func() error { return nil }
 	if c.List != "" {
-		file, err := os.OpenFile(c.List, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) // keys can be credentials
+		file, err := os.OpenFile(c.List, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) // owner-only, because the listed keys may be credentials
 		if err != nil {
 			return cli.ExitUsage, cli.Invalid("list", err.Error())
 		}

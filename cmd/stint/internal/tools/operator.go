@@ -57,7 +57,8 @@ func (o *operation) printJSONOrText(v any, text func()) error {
 }
 
 // newOperatorCommand creates a subcommand that connects to the server and calls run. It exits with failureCode on
-// any error other than an invalid option. o must point into fields.
+// any error other than an invalid option. fields is the command's options struct, and o must point to the Operator
+// inside it.
 func newOperatorCommand(name, help string, fields any, o *Operator, failureCode int, run func(*operation) (int, error)) (c *cli.Command) {
 	c = cli.New(name, help, fields, func(p *cli.Process) (int, error) {
 		// Read the files before connecting, because reading a pipe may outlast the server's idle timeout.
@@ -122,8 +123,8 @@ func hasPasswordOnCommandLine(c *cli.Command) bool {
 	return had || c.Typed("requirepass") != nil
 }
 
-// rewordSidecarError replaces a sidecar's rejection, which names a server command that the operator never typed,
-// with advice to use the upstream.
+// rewordSidecarError replaces a sidecar's rejection with advice to connect to its upstream. The original error is
+// confusing, because it names a server command that the operator never typed.
 func rewordSidecarError(err error) error {
 	reply, _ := errors.AsType[replyError](err)
 	if operateErr, ok := errors.AsType[operate.Error](err); ok {

@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// exitCodesHelp ends the help of commands that change something.
+// exitCodesHelp is the description of the exit codes that several commands share in their help.
 const exitCodesHelp = "\nExit code 0: done. 1: not done, and the error says why. 2: the options are wrong.\n"
 
 // keyHelp is part of the help of commands that take a KEY.

@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/cluster"
 )
 
-// standardStream in place of a file means the standard input or output.
+// standardStream is the file name that stands for stdin or stdout.
 const standardStream = "-"
 
 // scratchDir is a private directory for temporary copies of a backup that is piped or converted.
@@ -64,7 +64,7 @@ func diagnoseMangledBackup(path string) string {
 		return "is compressed: unpack it with gunzip"
 	case bytes.HasPrefix(head, []byte("\xff\xfe")):
 		return "is UTF-16 text, as written by > in Windows PowerShell: take the backup again from cmd or PowerShell 7.4"
-	case start > 0 && bytes.IndexByte(head[:start], 0) < 0: // after binary data, the magic may instead begin a later shard of a corrupt file
+	case start > 0 && bytes.IndexByte(head[:start], 0) < 0: // only if the prefix is text: in a corrupt file, the magic could be the start of a later shard
 		line, _, _ := bytes.Cut(head[:start], []byte("\n"))
 		return fmt.Sprintf("has %d bytes before the backup, beginning with %.80q: take it again without 2>&1 and -t, or cut them off with tail -c +%d", start, line, start+1)
 	case start == 0 && hasOnlyCRLFLineEndings(r):

@@ -20,8 +20,8 @@ import (
 
 const (
 	pollEvery = 250 * time.Millisecond
-	// busyRetryTimeout is how long a rejected request is retried if another command may be running. After a command
-	// is killed, the server rejects other commands for 3 s from its last poll.
+	// busyRetryTimeout is how long to retry a request that may have been rejected because another command is
+	// running. If that command was killed, the server still treats it as running until 3 s after its last poll.
 	busyRetryTimeout = 4 * time.Second
 	// unreachableTimeout is how long polling continues while no node reports progress. It allows for many leader
 	// elections.
@@ -69,7 +69,7 @@ func (c *shardsCommand) runRebalanceOrRemove(o *operation, shards render.Shards)
 	begun := time.Now()
 	err := m.pollUntilDone(ctx)
 	m.progress.End()
-	_ = m.nc.Close() // reconnect may have replaced the connection that the caller closes
+	_ = m.nc.Close() // the caller closes only the original connection, which m.reconnect may have replaced
 	switch {
 	case err != nil && isDefiniteRejection(err) && !m.accepted, errors.Is(err, errStopped):
 		return err

@@ -132,7 +132,7 @@ func (c *recoverCommand) lockStoppedNodeDir() (*persist.DirLock, error) {
 	}
 	lock, err := persist.LockDir(c.Dir)
 	switch inUse := errors.Is(err, persist.ErrLocked); {
-	case inUse && typed && !c.command.Given("addr"): // the default address may be another node's
+	case inUse && typed && !c.command.Given("addr"): // require --addr, because the default address may belong to another node
 		return nil, fmt.Errorf("a server is using %s: give its --addr or its --config, or stop it", c.Dir)
 	case inUse, err != nil && !typed:
 		return nil, nil

@@ -20,7 +20,7 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// tlsPrefix begins an address with TLS.
+// tlsPrefix is the prefix of an address that uses TLS.
 const tlsPrefix = "tls:"
 
 var (
@@ -47,7 +47,7 @@ type Remote struct {
 	Config  string        `help:"YAML file of the server, to read --addr and the password from." placeholder:"FILE" target:""`
 
 	dial func(ctx context.Context, network, addr string) (net.Conn, error) // see cli.Process.Dial
-	hint string                                                            // advice for the "no server listens" error, if the command has no --addr option
+	hint string                                                            // if set, replaces the default advice in the "no server listens" error
 }
 
 // Validate checks the command-line values after parsing.
@@ -123,7 +123,8 @@ func (r *Remote) connect() (*respClient, error) {
 	return q, nil
 }
 
-// password returns the password, and the undecoded form that server.ReadSecret describes.
+// password returns the password from --requirepass or --requirepass-file. raw is the password before text decoding:
+// see server.ReadSecret.
 func (r *Remote) password() (password, raw string, err error) {
 	if r.RequirepassFile == "" {
 		return r.Requirepass, r.Requirepass, nil
@@ -134,8 +135,8 @@ func (r *Remote) password() (password, raw string, err error) {
 	return password, raw, err
 }
 
-// authenticate sends AUTH. If the password is rejected, it retries with the undecoded form raw, which an older
-// server expects if it read the same UTF-16 password file.
+// authenticate sends AUTH. If the password is rejected, it retries with raw, the password before text decoding. An
+// older server expects that form if its password file is UTF-16.
 func authenticate(q *respClient, user, password, raw string) error {
 	auth := []string{"AUTH"}
 	if user != "" {

@@ -18,7 +18,8 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// restoreCommand is `stint restore FILE`. It writes a data directory; upload.go sends the backup to a node instead.
+// restoreCommand is `stint restore FILE`. It either writes a data directory or sends the backup to a running node
+// (see upload.go).
 type restoreCommand struct {
 	File string  `arg:"" stdin:"" help:"Backup made by stint backup; - for the standard input; or a directory of stint backup --keep, for its newest." example:"./backup.stint"`
 	Dir  string  `help:"Directory to create for the server. It must hold no state." default:"./stint-data" placeholder:"DIR"`
@@ -76,8 +77,9 @@ func (c *restoreCommand) run(p *cli.Process) error {
 	return c.restoreToDir(p.Stdout)
 }
 
-// targetNode returns the node to send the backup to, or nil to restore into the directory. The container image sets
-// both an address and a directory. For compatibility, a FILE without --to selects the directory there too.
+// targetNode returns the node to send the backup to, or nil to restore into the directory. For compatibility, a
+// FILE without --to is restored into the directory even if an address is configured, as it is in the container
+// image.
 func (c *restoreCommand) targetNode(p *cli.Process) (*endpoint, error) {
 	switch {
 	case c.command.Typed("dir") != nil:
@@ -161,7 +163,7 @@ func (c *restoreCommand) maxRestoredTime() int64 {
 	return limit.MaxTime
 }
 
-// hasShards reports whether the backup is a container of shards.
+// hasShards reports whether the backup is of a sharded cluster.
 func (c *restoreCommand) hasShards() bool { return c.backup != nil && c.backup.Set != nil }
 
 // writeImportFile turns the backup of a cluster into a cluster.ImportFile.

@@ -140,8 +140,8 @@ func (c *shardsCommand) addShard(o *operation, before render.Shards) error {
 	return o.printJSONOrText(map[string]any{"id": id, "raft_addr": raftAddr}, func() { o.Added(c.Target, id, before.Has(int(id))) })
 }
 
-// fetchNewShardRaftAddr asks the new cluster for its leader's Raft address. It rejects only a server that the
-// existing shards could not communicate with. The shards make all other checks.
+// fetchNewShardRaftAddr asks the new cluster for its leader's Raft address. It fails if it cannot log in, or if the
+// existing shards could not communicate with that server. SHARDS ADD makes the remaining checks.
 func (c *shardsCommand) fetchNewShardRaftAddr() (string, error) {
 	target := c.Remote
 	target.Addr = []string{c.Target}

@@ -73,7 +73,7 @@ func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 	if err := s.applyQuery(u.RawQuery); err != nil {
 		return nil, err
 	}
-	if !both && !ownPassword && s.Requirepass == "" && s.User == u.User.Username() { // as in redis-cli, a single word is the password
+	if !both && !ownPassword && s.Requirepass == "" && s.User == u.User.Username() { // as in redis-cli, a single word before the @ is the password
 		s.User, s.Requirepass = "", s.User
 	}
 	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379"))
@@ -89,8 +89,8 @@ func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 	return s, nil
 }
 
-// parseAfterScheme parses the part of a URL after "://". ok is true if the text has a host and an optional database
-// number or, if socket is set, a socket path.
+// parseAfterScheme parses the part of a URL after "://". If socket is set, the text must have a socket path.
+// Otherwise it must have a host, and may have a database number.
 func parseAfterScheme(text string, socket bool) (u *url.URL, ok bool) {
 	u, err := url.Parse("redis://" + moreHosts.ReplaceAllString(text, "$1$2"))
 	if err != nil || (u.Fragment != "" && u.Fragment != "insecure") {
@@ -151,9 +151,9 @@ var (
 	errUnknownParameter = errors.New("is unknown: remove it (it is not ignored, because it may select another server or other keys)")
 	errContradiction    = errors.New("contradicts another part of the URL: remove one of them")
 
-	// harmlessParameter matches the normalized names of parameters that only tune a client, and are ignored. That
-	// includes ssl_check_hostname: host name verification stays on, and if it fails, the error names the options to
-	// use.
+	// harmlessParameter matches the normalized names of parameters that are ignored because they only tune a
+	// client. ssl_check_hostname is ignored too, so it cannot turn off host name verification. A failed
+	// verification reports which options to use instead.
 	harmlessParameter = regexp.MustCompile(`timeout|pool|retr(y|ies)|idle|conn|keepalive|buffer|healthcheck|redirect|identity|^route|^enable|^auto|^lib|` +
 		`^(protocol|unstableresp3|clientname|name|id|family|readonly|decoderesponses|encoding(errors)?|charset|nodelay|driver|persistent|` +
 		`maxconcurrentdials|dropbuffersupport|stringnumbers|showfriendlyerrorstack|sslcheckhostname|sslminversion|sslciphers)$`)

@@ -78,7 +78,7 @@ func (c *statusCommand) run(p *cli.Process) (code int, err error) {
 	return code, err
 }
 
-// fetchStatus builds the report from one INFO, or with --for from two INFO samples that far apart. It returns an
+// fetchStatus builds the report from INFO. With --for, it waits that long and takes a second sample. It returns an
 // error only for an invalid option.
 func (c *statusCommand) fetchStatus() (*render.Status, error) {
 	begun := time.Now()

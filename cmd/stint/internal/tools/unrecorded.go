@@ -10,8 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// reportUnrecorded prints how much usage in the exported period is missing from the usage histories. It never fails
-// the export.
+// reportUnrecorded prints how much usage in the exported period may be missing from the usage histories. It never
+// fails the export.
 func (u *usageCommand) reportUnrecorded(o *operation, progress *render.Progress) {
 	args := []string{"UNRECORDED", "GET", u.Policy}
 	if u.Period != nil {

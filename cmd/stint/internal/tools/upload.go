@@ -23,12 +23,12 @@ const (
 	// peersTimeout is how long to wait for the node to find its peers if --wait is not given. New pods find each
 	// other only after DNS caches expire.
 	peersTimeout = time.Minute
-	// servingTimeout is how long to wait for the node to start serving after it has received the backup, unless
-	// --wait is longer.
+	// servingTimeout is how long to wait for the node to start serving after it has received the backup. A longer
+	// --wait takes precedence.
 	servingTimeout = 5 * time.Minute
 )
 
-// restoreToNode restores the backup into a node that waits for one.
+// restoreToNode sends the backup to a node that runs with --await-restore.
 func (c *restoreCommand) restoreToNode(p *cli.Process, node *endpoint) error {
 	err := c.upload(p, node)
 	replyErr := replyError("")
@@ -161,7 +161,7 @@ func checkServing(node *endpoint) error {
 // permanentError marks an error that must not be retried.
 type permanentError struct{ error }
 
-// retrier repeats a step until a deadline, and says what it waits for.
+// retrier retries a step until a deadline, and prints the reason for the wait.
 type retrier struct {
 	w             io.Writer
 	until         time.Time

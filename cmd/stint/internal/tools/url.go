@@ -14,7 +14,7 @@ var errURL = errors.New("the URL is not redis://[[user]:password@]host[:port][/d
 	"percent-encode special characters of the password, such as , / ? # and %")
 
 // expandURLIntoOptions splits a URL in the first address into the address, user, password and database options.
-// Explicit options take precedence over the URL.
+// Explicit options take precedence over the URL, except that --db 0 counts as unset.
 func (r *Remote) expandURLIntoOptions() error {
 	if !strings.Contains(r.Addr[0], "://") {
 		return nil
@@ -24,7 +24,7 @@ func (r *Remote) expandURLIntoOptions() error {
 	}
 	u, err := url.Parse(r.Addr[0])
 	if err != nil || (u.Scheme != "redis" && u.Scheme != "rediss") || u.Hostname() == "" || strings.ContainsAny(r.Addr[0], "?#") ||
-		strings.Contains(strings.Join(r.Addr[1:], ""), "@") { // a comma in the password has split the list
+		strings.Contains(strings.Join(r.Addr[1:], ""), "@") { // the flag parser split the URL at a comma in the password
 		return errURL
 	}
 	db, err := strconv.ParseUint(cmp.Or(strings.TrimPrefix(u.Path, "/"), "0"), 10, 31)
@@ -37,7 +37,7 @@ func (r *Remote) expandURLIntoOptions() error {
 	}
 	password, both := u.User.Password()
 	user := u.User.Username()
-	if !both { // as in redis-cli, a single word is the password
+	if !both { // as in redis-cli, a single word before the @ is the password
 		user, password = "", user
 	}
 	r.Addr, r.User, r.DB = []string{addr}, cmp.Or(r.User, user), cmp.Or(r.DB, int(db))

@@ -48,7 +48,8 @@ Examples:
 
 // Validate checks the command-line values after parsing.
 func (u *usageCommand) Validate() error {
-	// An empty value is wrong too: a script's unset variable must not bill the current period, or warn every customer.
+	// Reject an empty --over or --period, which may come from an unset shell variable. Ignoring it would make a
+	// script warn every customer, or bill the current period.
 	if u.Over != nil {
 		if _, err := strconv.ParseUint(strings.TrimSuffix(*u.Over, "%"), 10, 31); err != nil {
 			return cli.Invalid("over", fmt.Sprintf("%q is not a percentage: want a whole number, like 80%%", *u.Over))

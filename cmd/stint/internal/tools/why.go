@@ -210,7 +210,7 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 		if err != nil {
 			return nil, false, err
 		}
-		if mayBeShadowed { // also stop if a node is missing, because each full lookup would wait for it
+		if mayBeShadowed { // stop looking for shadow denials if this key has none, or if an unresponsive node would delay each lookup
 			shadowLeft = len(k.Events) > 0 && len(k.Missing) == 0
 		}
 		if k.Known() || k.Policy != "" { // otherwise the key was deleted after the search
@@ -224,7 +224,7 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	case malformed != nil:
 		return nil, false, malformed
 	case whole.Policy != "":
-		return []*operate.Key{whole}, true, nil // a valid key of a policy that has had no requests
+		return []*operate.Key{whole}, true, nil // the key belongs to a policy, but has had no requests
 	case w.missing != nil:
 		return nil, false, fmt.Errorf("no key containing %s was found %s", whole.Key, strings.Join(w.missing, " "))
 	case !all:
@@ -244,9 +244,9 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	return nil, false, errors.New(text)
 }
 
-// findKeysWithSameName returns plain, a key without a policy such as dave, and the other keys with that name, such
-// as day:dave. One page of the search is enough, because the search starts with each policy's key and with the
-// denied keys.
+// findKeysWithSameName returns the key plain, which has no policy, followed by other keys of the same caller. For
+// example, for "dave" it also finds "day:dave". One page of the search is enough, because the search starts with
+// the caller's key under each policy and with the denied keys.
 func (w *whyCommand) findKeysWithSameName(o *operation, plain *operate.Key) (keys []*operate.Key, all bool, err error) {
 	keys = []*operate.Key{plain}
 	found, err := operate.Search(context.Background(), o, w.Name, "")
