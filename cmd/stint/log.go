@@ -35,7 +35,8 @@ func openLog(p *cli.Process, cfg *serveOptions) (log *slog.Logger, level *slog.L
 // exitWriteTimeout is how long the process waits to write its final error to stderr.
 const exitWriteTimeout = 500 * time.Millisecond
 
-// timeoutWriter abandons a write that hangs. The process is about to exit, which ends the goroutine.
+// timeoutWriter abandons a write after exitWriteTimeout. The blocked goroutine is leaked, which is harmless because
+// the process is about to exit.
 type timeoutWriter struct{ to io.Writer }
 
 func (w timeoutWriter) Write(b []byte) (int, error) {

@@ -27,7 +27,7 @@ const (
 type memoryBudget struct {
 	cap              memcap.Cap
 	derive           bool              // --max-memory was not given
-	cgo              bool              // the C library creates the threads
+	cgo              bool              // built with cgo, so the C library creates the threads
 	setGoLimit       func(int64) int64 // debug.SetMemoryLimit; nil if GOMEMLIMIT is set
 	log              *slog.Logger
 	keys             *engine.Keyspace
@@ -57,21 +57,22 @@ func (b *memoryBudget) bytesForKeys() int64 { return b.cap.Bytes - min(overheadB
 // by a quarter, receipts may take another eighth, and the garbage collector needs headroom too.
 func (b *memoryBudget) maxMemoryCeiling() int64 { return b.bytesForKeys() / 3 * 2 }
 
-// defaultMaxMemory returns the default for --max-memory when the loaded keys take used bytes. The headroom above
-// used shrinks as used nears maxMemoryCeiling. Otherwise each restart during a flood of keys would raise the limit,
-// until the process is killed.
+// defaultMaxMemory returns the default for --max-memory, given the bytes used by the loaded keys. The default
+// leaves less headroom as usage nears maxMemoryCeiling. Otherwise each restart during a flood of keys would raise
+// the limit, until the process is killed.
 func (b *memoryBudget) defaultMaxMemory(used int64) int64 {
 	headroom := max(min(used, b.maxMemoryCeiling()-used)/4, mebibyte)
 	return max(b.bytesForKeys()/2, used+headroom+mebibyte-1) / mebibyte * mebibyte
 }
 
 // goMemoryLimit returns Go's soft memory limit in bytes. The limit leaves a margin below the cap for memory that
-// the runtime does not count. It always exceeds used, or the garbage collector would run continuously.
+// the runtime does not count. However, the limit is always above the bytes in use, so that the garbage collector
+// does not run continuously.
 func (b *memoryBudget) goMemoryLimit(used int64) int64 {
 	margin := b.cap.Bytes / 8
 	if b.cap.CountsMappings() {
-		// The runtime never unmaps heap memory, so released pages still count against this cap. A large object that
-		// fits into no gap extends the mapping further.
+		// Use a wider margin. The runtime never unmaps heap memory, so released pages still count against this cap.
+		// A large object that fits into no gap extends the mapping further.
 		margin = b.cap.Bytes / 4
 	}
 	return max(b.cap.Bytes-margin, used+used/16+8*mebibyte)
@@ -109,12 +110,12 @@ func (b *memoryBudget) applyDefaultMaxMemory() {
 	b.log.Info("--max-memory is derived from the memory cap", b.logAttrs()...)
 }
 
-// updateGoLimitAndWarn adjusts Go's soft memory limit to the current usage. It also warns, once, if --max-memory or
-// the data is too large for the memory cap.
+// updateGoLimitAndWarn adjusts Go's soft memory limit to the current usage. It also logs a warning when
+// --max-memory or the data becomes too large for the memory cap.
 func (b *memoryBudget) updateGoLimitAndWarn() {
 	used, limit := b.keys.UsedMemory(), b.keys.MaxMemory()
 	soft := b.goMemoryLimit(used + b.keys.ReceiptStats().Memory)
-	if b.setGoLimit != nil && b.setGoLimit(-1) != soft { // changing the limit stops the world briefly
+	if b.setGoLimit != nil && b.setGoLimit(-1) != soft { // skip an unchanged limit, because setting it stops the world briefly
 		b.setGoLimit(soft)
 	}
 	chosen := !b.derive || limit != b.derivedMaxMemory

@@ -26,7 +26,7 @@ type serveOptions struct {
 	defaultMemory bool // --max-memory was not given; under a memory cap, that differs from an explicit 0
 }
 
-const maxEventLoops = 256 // each loop has its own thread and buffers
+const maxEventLoops = 256 // bounded because each loop has its own thread and buffers
 
 // defaultDir is the default of --dir, which does not apply to a sidecar.
 var defaultDir = func() string {
@@ -94,8 +94,8 @@ func (c *serveOptions) eventLoopCount() int {
 	return n
 }
 
-// blockingLoopCount returns the number of event loops that block in the kernel. With Raft, which includes strict
-// durability, it returns 0, because the loops then wait in Go's scheduler.
+// blockingLoopCount returns the number of event loops that block in the kernel. It returns 0 with Raft, because the
+// loops then wait in Go's scheduler. Strict durability also uses Raft.
 func (c *serveOptions) blockingLoopCount() int {
 	if c.Raft.Addr != "" || c.hasDurability(embedded.DurabilityStrict) {
 		return 0

@@ -83,7 +83,7 @@ func (p *serverProcess) serve(c *serveOptions, restart <-chan struct{}) (code in
 	}
 	loops := c.blockingLoopCount()
 	defer raiseGOMAXPROCS(loops)()
-	if loops > 1 && restart == nil { // skipped if the server may restart as a Raft node, which needs the raised slack on all threads
+	if loops > 1 && restart == nil { // a server that may restart as a Raft node must keep the raised timer slack on all threads
 		lowerTimerSlack(loops)
 	}
 	memory := newMemoryBudget(p.Process, memcap.Find(), c.defaultMemory, log)
@@ -159,8 +159,7 @@ func exitCodeForStartError(err error) int {
 
 // raiseGOMAXPROCS adds one to GOMAXPROCS for each event loop, unless the GOMAXPROCS variable is set. A loop mostly
 // blocks in the kernel, and gives up its scheduler slot (P) meanwhile. When input arrives, the loop must not wait
-// for a slot that a flush or the garbage collector holds. The kernel is better at deciding which of them gets a
-// CPU.
+// for a slot that a flush or the garbage collector holds. The kernel is better at deciding which thread gets a CPU.
 func raiseGOMAXPROCS(loops int) (undo func()) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return func() {}

@@ -60,8 +60,8 @@ func notifySIGHUP() <-chan os.Signal {
 }
 
 // reloadOnSignal starts a goroutine that calls reload for each signal until done is closed. The returned function
-// waits for the goroutine for at most reloadWaitTimeout, because a read from a hung mount, or from a pipe without a
-// writer, cannot be interrupted.
+// waits up to reloadWaitTimeout for the goroutine to end. The timeout is needed because a reload cannot be
+// interrupted while it reads from a hung mount, or from a pipe without a writer.
 func reloadOnSignal(hup <-chan os.Signal, done <-chan struct{}, reload func()) (wait func() (ended bool)) {
 	ended := make(chan struct{})
 	go func() {

@@ -18,7 +18,7 @@ import (
 
 const (
 	membersPollInterval = time.Second      // how often a single server rereads its members file
-	waitLogInterval     = 10 * time.Second // how often it logs why it cannot become a Raft node yet
+	waitLogInterval     = 10 * time.Second // how often a single server logs why it cannot become a Raft node yet
 )
 
 // runsAsSingleServer reports whether the node starts without Raft: its members file lists no other node, and
@@ -29,7 +29,7 @@ func (c *serveOptions) runsAsSingleServer() bool {
 	if r.MembersFile == "" || r.Addr == "" || len(r.Join) > 0 || c.Durability != "" || r.Log != "" || r.StaleDenials || r.AwaitShard {
 		return false
 	}
-	// On an error, start as a Raft node. That start reports the error.
+	// If the scan fails, start as a Raft node, whose startup reports the error.
 	holds, err := persist.ScanDir(c.Dir)
 	if err != nil || holds.RaftLog || holds.Import || (r.AwaitRestore && !holds.State) {
 		return false
@@ -52,8 +52,8 @@ func advertisedAddr(r embedded.Raft) string {
 	return r.Addr
 }
 
-// openSplitBrainDetector opens the Raft port of a single server, so that the other nodes can see that the server is
-// up.
+// openSplitBrainDetector starts split-brain detection for a single server. It opens the Raft port, so that other
+// nodes can detect this server too.
 func openSplitBrainDetector(r embedded.Raft, log *slog.Logger) *cluster.Lookout {
 	var members []string // the last valid list; only the detector's goroutine uses it
 	port := cluster.PortConfig{Advertise: advertisedAddr(r), Members: func() []string {
@@ -135,7 +135,7 @@ func shouldRestartAsRaftNode(ctx context.Context, node embedded.Config, outvoted
 	case len(members) == 1:
 		return false, nil
 	}
-	if err := node.Validate(); err != nil { // the Raft certificates were not required when the single server started
+	if err := node.Validate(); err != nil { // validate now: the single server started without checking the Raft certificates
 		return false, err
 	}
 	config, err := tools.RaftTLS(node.Raft)

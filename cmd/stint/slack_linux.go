@@ -16,16 +16,16 @@ import (
 // Timer slack values in nanoseconds. The slack is how late the kernel may wake a sleeping thread.
 const (
 	kernelSlack = 50_000 // the kernel's default; any other value was set by an operator or by setTimerSlack
-	// serverSlack lengthens the 20 µs sleeps of Go's sysmon thread. Its wakeups otherwise take a third of the CPU
-	// time of a lightly loaded cluster, and up to a tenth on a single node.
+	// serverSlack makes Go's sysmon thread wake less often than every 20 µs. With the default slack, sysmon takes
+	// a third of the CPU time of a lightly loaded cluster, and up to a tenth on a single node.
 	serverSlack = 1_000_000
 )
 
 // maxComm is the length in bytes to which the kernel truncates a process name.
 const maxComm = 15
 
-// init pins main to the initial thread. Only that thread has the parent-death signal set, and exec keeps only the
-// thread that calls it.
+// init pins main to the initial thread, so that the exec in setTimerSlack preserves the parent-death signal. Only
+// the initial thread has that signal set, and exec keeps only the calling thread.
 func init() { runtime.LockOSThread() }
 
 // setTimerSlack re-executes the program with a timer slack of serverSlack, if wanted returns true. If setTimerSlack
@@ -54,12 +54,13 @@ func setTimerSlack(wanted func() bool) {
 	}
 	_ = syscall.Exec(path, os.Args, os.Environ())
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, kernelSlack, 0, 0, 0)
-	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // Exec reset the open file limit that the runtime had raised
+	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // raise the open file limit again, because the failed Exec has reset it
 }
 
-// lowerTimerSlack restores kernelSlack on the threads that run goroutines, while sysmon keeps serverSlack. Go's
-// scheduler sleeps for 3 µs before it steals a goroutine that was just woken. With serverSlack, an event loop that
-// has slept on a lock therefore stays idle for up to 1 ms longer, which costs two busy loops 5% of their
+// lowerTimerSlack restores kernelSlack on the threads that run goroutines, while sysmon keeps serverSlack.
+//
+// Go's scheduler sleeps for 3 µs before it steals a goroutine that was just woken. With serverSlack, that sleep
+// lasts up to 1 ms, and delays an event loop that was waiting for a lock. With two busy loops, this costs 5% of the
 // throughput.
 //
 // A thread may change only its own slack, so this function occupies as many threads at once as the server will use:
@@ -83,8 +84,8 @@ func lowerTimerSlack(loops int) {
 		})
 	}
 	parked.Wait()
-	// A parked goroutine would hand its processor to yet another thread. The goroutines below keep their processors
-	// by sleeping in a raw system call.
+	// These goroutines sleep in a raw system call, so that each keeps its processor (P). Parking them like the ones
+	// above would hand each processor to yet another thread.
 	for range runtime.GOMAXPROCS(0) {
 		sleeping.Go(func() {
 			lower()

@@ -11,9 +11,10 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Map returns the routing map, or nil if no shard was ever added. It takes a lock only just after this shard's
-// state has changed. The map is never older than the committed state. Otherwise a target that did not yet know its
-// new slots would redirect clients to the source, which redirects them back until they give up.
+// Map returns the routing map, or nil if no shard was ever added.
+//
+// If this shard's state has changed, Map takes a lock and rebuilds the map first. With a stale map, the target of a
+// slot move would redirect clients to the source, which would redirect them back until they give up.
 func (co *Coordinator) Map() *store.ShardMap {
 	p := &co.peers
 	if basis := p.basis.Load(); basis != nil && basis != co.state.Shard() {
@@ -34,7 +35,7 @@ func isNewerRecord(a, b state.Slot) bool {
 	return a.Epoch > b.Epoch || (a.Epoch == b.Epoch && moveStage[a.Hold] > moveStage[b.Hold])
 }
 
-// mergeNewerRecords keeps the later record of each slot in t.
+// mergeNewerRecords overwrites each record in t for which runs has a newer one.
 func mergeNewerRecords(t *state.Table, runs state.Runs) {
 	for n, s := range runs.All {
 		if isNewerRecord(s, t[n]) {
@@ -43,7 +44,8 @@ func mergeNewerRecords(t *state.Table, runs state.Runs) {
 	}
 }
 
-// Hint merges the slot record from a rejected batch into the routing map. The zero record changes nothing.
+// Hint merges a slot record into the routing map. The record comes from the reply to a rejected batch. The zero
+// record changes nothing.
 func (co *Coordinator) Hint(told store.SlotRecord) {
 	p := &co.peers
 	r := state.Run{First: told.First, Last: told.Last, Slot: state.Slot{Epoch: told.Epoch, Owner: told.Shard, Hold: state.Hold(told.State)}}
@@ -154,7 +156,7 @@ func (co *Coordinator) List(ctx context.Context) *store.ShardMap {
 	if s == nil || !co.host.Ready() {
 		return co.Map()
 	}
-	reports, _ := co.peers.pollAll(ctx, s.Catalog.Members, true) // the routing map reports unreachable shards
+	reports, _ := co.peers.pollAll(ctx, s.Catalog.Members, true) // the error is ignored, because the map already shows unreachable shards
 	if co.Map() == nil {
 		return nil
 	}

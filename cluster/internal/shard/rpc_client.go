@@ -57,7 +57,7 @@ func (co *Coordinator) callLeader(ctx context.Context, id int, op string, req, r
 		to := co.leaderOf(id)
 		var err error = &rpc.Error{Text: to.Why, NoLead: true}
 		if to.Why == "" {
-			// Only NoLead proves that the call has not run, so nothing else is retried.
+			// Retry only errors with NoLead set. After any other error the call may have run.
 			if err = co.callNode(ctx, to.Node, c, req, resp); err == nil || !rpc.ErrorOf(err).NoLead {
 				return err
 			}
@@ -94,7 +94,7 @@ func (co *Coordinator) callFirstShard(op string, req, resp any) error {
 	return co.callLeader(ctx, store.FirstShard, op, req, resp)
 }
 
-// downError is the error for another shard without a known leader. Its text names the shard already.
+// downError reports that another shard has no known leader. Its text already includes the shard ID.
 type downError struct {
 	error
 	shard int

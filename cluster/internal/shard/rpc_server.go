@@ -10,7 +10,7 @@ import (
 // request is the envelope of a call between shards.
 type request struct {
 	Op   string          `json:"op"`
-	Set  string          `json:"set,omitempty"` // Set and To identify the intended shard; empty accepts any cluster
+	Set  string          `json:"set,omitempty"` // deployment ID of the intended recipient, shard To; if empty, any cluster may serve the call
 	To   int             `json:"to,omitempty"`
 	Body json.RawMessage `json:"body,omitempty"`
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// If all nodes of a shard restart with empty directories, they bootstrap a new cluster. That cluster would look
-// healthy and give every client a fresh limit. It detects the wipe when the other shards poll it as a shard.
+// wipedAdvice tells the operator what to do about a wiped shard, whose nodes all restarted with empty directories.
+// Such nodes bootstrap a new cluster, which would look healthy and give every client a fresh limit. The new cluster
+// detects the wipe when the other shards poll it.
 
 const wipedAdvice = "if its data is lost, remove the shard with stint shards remove --lost, or for shard 1 restore a backup"
 
@@ -28,11 +29,12 @@ func (co *Coordinator) markWiped(shard int) {
 // Wiped returns an explanation if other shards expect a shard at this node's address but the node has no shard
 // state. Otherwise it returns "". It takes no lock.
 //
-// The condition lasts until the cluster becomes a shard or the node restarts. It outlasts the polls, because the
-// wiped cluster is still a second, independent limiter (split brain) after the others have removed the lost shard.
+// The condition lasts until the cluster becomes a shard or the node restarts. It does not end when the other shards
+// remove the lost shard and stop polling, because the wiped cluster is still an independent limiter (split brain).
 func (co *Coordinator) Wiped() string {
 	e := co.wiped.Load()
-	// A follower of a newly added shard may be polled before it has applied the entry that makes it a shard.
+	// Followers get a grace period. In a newly added shard, a follower may be polled before it has applied the
+	// entry that creates the shard state.
 	if e == nil || co.state.Shard() != nil || (co.host.Term() == 0 && time.Since(e.since) < co.cfg.ElectionTimeout) {
 		return ""
 	}

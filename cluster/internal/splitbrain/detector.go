@@ -1,6 +1,6 @@
-// Package splitbrain detects a split brain, which messages call a second limiter: another cluster or a single
-// server that shares addresses with this node's cluster. Behind one load balancer, each side would allow the full
-// limit.
+// Package splitbrain detects a split brain: another cluster or a single server that shares addresses with this
+// node's cluster. Behind one load balancer, each side would allow the full limit. Messages to operators call the
+// other side a "second limiter".
 //
 // A conflicting node has independent data, and either runs at an address where this node expects a member, or
 // expects this node as a member of its own cluster. The Detector probes for conflicting nodes (detector.go), and
@@ -26,7 +26,7 @@ import (
 // SingleServerCluster is the placeholder cluster ID of a single server. Real cluster IDs are hexadecimal.
 const SingleServerCluster = "single"
 
-// maxCallers bounds the rejected callers that are probed in one round.
+// maxCallers is the maximum number of addresses that NoteCaller queues for one round of probes.
 const maxCallers = 16
 
 // Host is the node or single server that a Detector runs on.
@@ -35,13 +35,13 @@ type Host interface {
 	Side() Side
 }
 
-// Detector probes for a split brain. It sends no probes while all listed nodes are live members. The zero value is
-// ready to use.
+// Detector probes other nodes to detect a split brain. It does not probe the live members of its own cluster. The
+// zero value is ready to use.
 type Detector struct {
 	verdict atomic.Pointer[Verdict] // nil until the first round has finished
 
 	mu      sync.Mutex
-	callers []string // addresses of the callers rejected since the last round
+	callers []string // addresses passed to NoteCaller since the last round
 
 	conflicts []peer.Info // conflicting nodes found in the last round; used only by Run
 }

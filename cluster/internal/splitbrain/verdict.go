@@ -18,7 +18,7 @@ type Side struct {
 	Alive   []string       // the addresses of the members that respond
 	Waiting bool           // the node has an import file, and is waiting to bootstrap a cluster
 
-	ByJoin    bool // Listed includes --join, which may still name former members
+	ByJoin    bool // Listed includes the --join addresses, some of which may belong to former members
 	HasLeader bool // the cluster has a leader; always true for a single server
 	outvoted  bool // the previous verdict was Outvoted; set by the Detector
 }
@@ -83,10 +83,12 @@ func (s Side) isOutvotedBy(n peer.Info) bool {
 	return works && s.isMajority(others) && !s.sharesHistory(n)
 }
 
-// verdictForConflicts decides whether this side keeps serving. It stops only if it lacks a majority of the listed
-// addresses, and a conflicting node at a listed address belongs to a cluster that has the majority. If no side has
-// a majority, as when a single server grows and one new node has a stale directory, stopping would leave nobody
-// serving. The text advises wiping only the minority side.
+// verdictForConflicts decides whether this side keeps serving. This side stops only if it lacks a majority of the
+// listed addresses, and a conflicting node at a listed address belongs to a cluster that has the majority. The
+// verdict advises wiping only the minority side.
+//
+// If no side has a majority, all sides keep serving, because otherwise none would. This can happen when a single
+// server grows into a cluster and one new node has a stale directory.
 func (s Side) verdictForConflicts(conflicts []peer.Info) Verdict {
 	if len(conflicts) == 0 {
 		return Verdict{}
@@ -96,7 +98,7 @@ func (s Side) verdictForConflicts(conflicts []peer.Info) Verdict {
 	})
 	hasMajority := s.isMajority(held)
 	listed := slices.DeleteFunc(slices.Clone(conflicts), func(n peer.Info) bool { return !slices.Contains(s.Listed, n.ProbedAddr) })
-	if !slices.Contains(s.Listed, s.Addr) { // a list that omits this node may belong to another cluster, and be deployed here by mistake
+	if !slices.Contains(s.Listed, s.Addr) { // distrust a list that omits this node: it may have been meant for another cluster
 		listed = nil
 	}
 

@@ -119,9 +119,9 @@ func (s *State) StoreConfiguration(index uint64, c raft.Configuration) {
 	s.o.Changed()
 }
 
-// IsProposal reports whether log is a command that was proposed and appended in the same term. A leader proposes
-// only after applying a barrier or its previous proposal, so such an entry proves that the previous proposal in the
-// log is committed.
+// IsProposal reports whether log is a command that was proposed and appended in the same term. Such an entry proves
+// that the previous proposal in the log is committed, because a leader proposes only after it has applied a barrier
+// or its previous proposal.
 func IsProposal(log *raft.Log) bool {
 	if log.Type != raft.LogCommand {
 		return false

@@ -36,7 +36,7 @@ type BackupInfo struct {
 
 	Shard, Slots int // shard ID and number of owned slots, for a shard in a Set or restored from a Set; otherwise 0
 
-	loss gap.Loss // usage that a cluster restored from this backup would lack
+	loss gap.Loss // the counted usage that restoring this backup would lose
 }
 
 // backupInfo returns the BackupInfo fields that the header alone determines.
@@ -102,10 +102,10 @@ func CheckBackup(r io.Reader) (BackupInfo, error) {
 	return info, err
 }
 
-// collectAttachments applies a change to a set if it affects attachments.
+// collectAttachments applies c to the policy set if c affects attachments.
 func collectAttachments(to *policy.Set, c *engine.Change) {
 	if c.Op == policy.SetAttachment || c.Op == engine.OpClearPolicies {
-		_ = to.Change(uint8(c.Op), c.Key) // for display only; a restore reports corrupt attachments
+		_ = to.Change(uint8(c.Op), c.Key) // the set is only displayed, so errors are ignored; a restore reports corrupt attachments
 	}
 }
 
@@ -114,8 +114,8 @@ func collectAttachments(to *policy.Set, c *engine.Change) {
 var ErrUnrestored = errors.New("a cluster cannot start from this file")
 
 // openBackup is like openStream, but accepts only a state from which a new cluster can start. It rejects the
-// snapshot of a running shard, which has only some of the keys and holds the addresses of the other shards. The
-// output of WriteRestored is recognized by its empty cluster ID.
+// snapshot of a running shard, which has only some of the keys and holds the addresses of the other shards. It
+// accepts a shard extracted by WriteRestored, which has an empty cluster ID.
 func openBackup(r *bufio.Reader) (*streamReader, error) {
 	if isShardedBackup(r) {
 		return nil, fmt.Errorf("%w: it is the backup of all shards: merge them with stint restore, or extract one with stint restore --shard", ErrUnrestored)
@@ -144,8 +144,8 @@ func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) erro
 	return writeChanges(w, streamHeader{Latest: latest}, changes)
 }
 
-// WriteConverted is like WriteImport, but for a converted state rather than a backup. The import does not count as
-// a restore, so the only usage reported as lost is the loss argument.
+// WriteConverted is like WriteImport, but the import does not count as a restore from a backup. The new cluster
+// reports only the lost usage that the loss argument describes.
 func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
 	return writeChanges(w, streamHeader{Latest: latest, Meta: meta{Settings: Settings{Loss: loss}}, Converted: true}, changes)
 }

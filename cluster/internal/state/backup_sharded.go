@@ -47,11 +47,11 @@ var ErrOwners = errors.New("the shards' snapshots are inconsistent")
 type shardSetChecker struct {
 	first   *streamHeader // the first shard's header
 	ids     []int
-	slots   Table  // the Owner of each slot, and the highest Epoch
+	slots   Table  // for each slot, its Owner and the highest Epoch in any snapshot
 	version uint64 // highest catalog version
 	latest  int64
 	level   int
-	loss    gap.Loss // usage lost by a restore, joined over all snapshots because their times differ
+	loss    gap.Loss // usage that a restore would lose; combines all snapshots, which were taken at different times
 }
 
 // add checks and records the snapshot header of shard id. Shards must be added in manifest order.
@@ -273,7 +273,7 @@ func writeRestored(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	r.Reset(backup)
 	return writeStream(w, h, func(write func([]byte) error) (keys int, err error) {
 		var kept []byte
-		var failed error // error from w; forEachChunk would report it as corruption
+		var failed error // error from w or engine.ShiftChunk; forEachChunk would report it as corruption
 		_, _, err = readShardedBackup(r, func(s *streamReader) error {
 			from := s.header.Shard
 			keep := func(c *engine.Change) bool {

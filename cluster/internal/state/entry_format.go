@@ -6,15 +6,16 @@ import (
 	"fmt"
 )
 
-// An entry of the log, in Raft's Data:
+// entryFormat is the version of this encoding of a log entry, which is stored in raft.Log.Data:
 //
 //	format (1 byte), kind (1 byte), term, n, time (unsigned varints), payload
 //
-// term and n fence entries of former leaders: the term in which the entry was decided, and its number within
-// that term. time is the unix ns of its decisions.
+// The term field is the Raft term in which the entry was proposed, and n is its sequence number in that term. They
+// are used to reject entries from former leaders; see Fence. The time field is the time of the entry's decisions,
+// unix ns.
 const entryFormat = 1
 
-// Kind says what the payload of an entry is. The numbers are stored.
+// Kind identifies the type of an entry's payload. The numeric values are persisted.
 type Kind uint8
 
 const (

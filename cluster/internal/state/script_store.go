@@ -57,7 +57,7 @@ type ScriptEdit struct {
 	s       *State
 	flushed bool
 	added   scriptSet // scripts added by this edit since its last Flush
-	Writes  int       // counts the changes
+	Writes  int       // number of scripts added plus number of flushes
 }
 
 // EditScripts begins an empty edit.

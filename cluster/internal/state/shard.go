@@ -22,10 +22,11 @@ type Shard struct {
 	// Unverified is set by a quorum recovery, which may have lost slot moves. The shard serves no requests until it
 	// has compared its slots with all other shards.
 	Unverified bool `json:"unverified,omitempty"`
-	// Recoveries counts the quorum recoveries. Lost nodes that come back are recognized by their lower count.
+	// Recoveries counts this shard's quorum recoveries. If a node that a recovery dropped comes back, its lower
+	// count identifies it as stale.
 	Recoveries int `json:"recoveries,omitempty"`
 
-	// Derived from Slots, which is too large to scan at each poll.
+	// These fields cache data derived from Slots, which is too large to scan at each poll.
 	owns slot.Ownership
 	runs Runs
 }
@@ -82,8 +83,8 @@ type ShardEdit struct {
 	Catalog  *Catalog `json:"catalog,omitempty"`
 	Slots    Runs     `json:"slots,omitempty"`
 	Verified bool     `json:"verified,omitempty"`
-	// Change, if set, increments the catalog version on the first shard. It only describes the change, which the
-	// rest of the entry applies.
+	// Change, if set, increments the catalog version on the first shard. It only lists what has changed. The new
+	// data is in the rest of the log entry.
 	Change *CatalogChange `json:"change,omitempty"`
 	Values []byte         `json:"-"` // encoded changes for engine.Keyspace.Install
 }

@@ -12,7 +12,7 @@ type Hold uint8
 
 // During a move, the source goes from Owned to Sealed to Absent, and the target from Absent to Incoming to Owned.
 const (
-	Absent   Hold = 0 // no keys; Owner had the slot at Epoch
+	Absent   Hold = 0 // this shard does not have the slot; Owner is the last known owner, as of Epoch
 	Owned    Hold = 1 // this shard serves the slot
 	Sealed   Hold = 2 // the keys are frozen and are being copied to Owner
 	Incoming Hold = 3 // this shard has received some of the slot's keys
@@ -25,8 +25,8 @@ type Slot struct {
 	Hold  Hold
 }
 
-// Settled reports whether the record shows no move in progress, meaning that Owner took ownership at Epoch. The
-// slot may have moved again since an Absent record was written.
+// Settled reports whether the record shows no move in progress. If so, s.Owner acquired the slot at s.Epoch. An
+// Absent record may be stale, because the slot may have moved again.
 func (s Slot) Settled() bool { return s.Hold == Absent || s.Hold == Owned }
 
 // Run is a range of consecutive slots with the same record.
@@ -35,7 +35,7 @@ type Run struct {
 	Slot
 }
 
-// Runs are sorted and do not overlap.
+// Runs is a sorted list of slot ranges that do not overlap.
 type Runs []Run
 
 // Add appends slot n, which must be higher than all slots in r.

@@ -55,10 +55,10 @@ type streamHeader struct {
 
 	Shard *Shard `json:"shard,omitempty"` // requires store.ShardsLevel
 
-	Converted bool `json:"converted,omitempty"` // a converted state, not a backup: the only lost usage is Settings.Loss
+	Converted bool `json:"converted,omitempty"` // set by WriteConverted: importing the state loses no usage beyond Settings.Loss
 }
 
-// importLoss returns the usage that a cluster would lack if it started from this state.
+// importLoss describes the usage that is lost if a new cluster starts from this state.
 func (h *streamHeader) importLoss() gap.Loss {
 	if h.Converted {
 		return h.Meta.Settings.Loss
@@ -87,7 +87,8 @@ type streamTrailer struct {
 	Keys  int   `json:"keys"`
 }
 
-// writeStream writes a stream. chunks writes the changes, and returns how many keys there are.
+// writeStream writes the header h, the chunks and a trailer to w. The chunks callback must write the changes and
+// return the number of keys.
 func writeStream(w io.Writer, h streamHeader, chunks func(write func(changes []byte) error) (keys int, err error)) error {
 	if err := writeHeader(w, h); err != nil {
 		return err

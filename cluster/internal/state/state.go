@@ -2,7 +2,7 @@
 // applies log entries in order, and takes and restores snapshots. An entry that was computed from a stale state is
 // ignored; see Fence.
 //
-// Only package cluster uses it.
+// Only package cluster and its subpackages use it.
 package state
 
 import (
@@ -18,7 +18,8 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Options of a State. All but Diverged, Scripts, Rename, Survivors and Bugs are required.
+// Options configures a State. Diverged, Scripts, Rename, Survivors and Bugs are optional, and the other fields are
+// required.
 type Options struct {
 	Keyspace *engine.Keyspace // must be empty
 	Level    int              // newest format level that can be read
@@ -41,9 +42,9 @@ type Options struct {
 type State struct {
 	sync.Mutex
 
-	// Applied is write-locked, inside the apply lock, while an entry or a snapshot changes the state. A read lock
-	// gives a consistent view of the keyspace and the shard, without waiting for the commands that the proposer
-	// runs.
+	// Applied is write-locked while an entry or a snapshot changes the state. The writer takes the apply lock
+	// first. A read lock on Applied gives a consistent view of the keyspace and the shard, without waiting for the
+	// commands that the proposer runs.
 	Applied sync.RWMutex
 
 	o      Options
@@ -72,7 +73,7 @@ var (
 // New returns the state of a node that has applied nothing yet.
 func New(o Options) *State { return &State{o: o, meta: meta{Members: map[string]Member{}}} }
 
-// View is a copy of everything except the keyspace.
+// View is a copy of the cluster metadata in a State. It omits the keyspace, the scripts and the sharding state.
 type View struct {
 	Settings Settings
 	Members  map[string]Member // by ID
@@ -81,14 +82,14 @@ type View struct {
 	Clock    Clock
 }
 
-// View returns everything except the keyspace.
+// View returns a copy of the cluster metadata.
 func (s *State) View() View {
 	s.Lock()
 	defer s.Unlock()
 	return View{s.meta.Settings, maps.Clone(s.meta.Members), s.config.Clone(), s.fence, s.clock}
 }
 
-// Index is the index of the last entry that was applied or restored.
+// Index returns the Raft index of the last entry that was applied, ignored as stale, or restored from a snapshot.
 func (s *State) Index() uint64 { return s.index.Load() }
 
 // Level is the format level at which the cluster writes.
@@ -108,8 +109,8 @@ func (s *State) Clock() Clock {
 	return s.clock
 }
 
-// clockTolerance is the largest difference between the wall clock and the time of an entry at which we assume
-// that the entry was only just decided.
+// clockTolerance is how close an entry's timestamp must be to the wall clock for the entry to count as just
+// decided.
 const clockTolerance = 5 * time.Second
 
 // recordApplyTime records that the latest entry has just been applied.
@@ -118,8 +119,9 @@ func (s *State) recordApplyTime() {
 	s.clock = Clock{latest, time.Duration(now.UnixNano()-latest).Abs() < clockTolerance, now}
 }
 
-// Expected estimates the current time, unix ns, as Latest plus the monotonic time elapsed since the last entry was
-// applied. The estimate is not later than the real time, and is close to it if Agreed is set.
+// Expected estimates the cluster's current time, unix ns, as Latest plus the monotonic time elapsed since the last
+// entry was applied. The estimate lags by the age that the entry had when it was applied. The lag is small if
+// Agreed is set.
 func (c Clock) Expected(now time.Time) int64 {
 	if c.at.IsZero() {
 		return c.Latest

@@ -1,4 +1,5 @@
-// Package check implements the subcommands that validate policies and rules files without a server.
+// Package check implements the subcommands that validate config, policies, rules, ACL and Envoy files without a
+// server.
 package check
 
 import (
@@ -16,8 +17,8 @@ import (
 	"github.com/stint-dev/stint/server/gateway"
 )
 
-// Loader reads and validates a config file as the server would, and logs its warnings. If missing is not nil, it is
-// called for each secret file that does not exist, and such a file is not an error.
+// Loader reads and validates a config file as the server would, and logs its warnings. If the missing callback is
+// set, a secret file that does not exist is passed to the callback instead of causing an error.
 type Loader func(p *cli.Process, path string, log *slog.Logger, missing func(path string)) (embedded.Config, error)
 
 // Commands returns `stint check` and `stint policies`.

@@ -23,7 +23,7 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// The kinds of file are named after their options.
+// File kinds. Each known kind is named after the server option that takes such a file.
 const (
 	kindConfig   = "config"
 	kindPolicies = "policies"
@@ -151,8 +151,8 @@ func (f *checkedFile) loadConfig(p *cli.Process, load Loader, allowMissing bool)
 	return c
 }
 
-// checkPolicyReferences checks the policies that rules refer to. If no policies file is given, they are only listed
-// as unverified, because they may be created with POLICY SET.
+// checkPolicyReferences checks the policies that rules refer to. Without a policies file, it only lists the names
+// as unverified, because the policies may be created with POLICY SET.
 func (r *checkReport) checkPolicyReferences() {
 	r.policies = map[string]*policy.Policy{}
 	given := false
@@ -209,8 +209,8 @@ func detectFileKind(path string, configKeys map[string]bool) (string, error) {
 // would take as long as applying it.
 const headSize = 16 << 10
 
-// flowStart matches the first key of a file that is a single YAML flow mapping, such as JSON. A prefix of such a
-// file cannot be parsed.
+// flowStart matches the first key of a file that is a single YAML flow mapping, such as JSON. KindOf needs it
+// because the YAML parser rejects a truncated flow mapping.
 var flowStart = regexp.MustCompile(`^\s*\{\s*["']?(?:(rules|policies)["']?\s*:\s*[\[{]|(?:domain|descriptors)["']?\s*:)`)
 
 // KindOf detects the kind of a file from its top-level keys, and returns the name of the option that takes such a
@@ -233,7 +233,7 @@ func KindOf(path string, data []byte, configKeys map[string]bool) (kind string, 
 		return kindUsers, nil
 	}
 	var top map[string]yaml.Node
-	if err = yaml.Unmarshal(data, &top); err != nil || len(top) == 0 { // guess the kind, so that its own parser reports a better error
+	if err = yaml.Unmarshal(data, &top); err != nil || len(top) == 0 { // guess the kind, so that the parser for that kind can report a better error
 		top = map[string]yaml.Node{}
 		for _, m := range regexp.MustCompile(`(?m)^(?:(domain):|(rules|policies): *[#\[{\r\n])`).FindAllStringSubmatch(string(data), 1) {
 			top[m[1]+m[2]] = yaml.Node{Kind: yaml.MappingNode}

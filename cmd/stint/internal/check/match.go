@@ -48,7 +48,8 @@ func (r *checkReport) addMatch(input string, o *rules.Origin, l *ask.Limit) *che
 	return &r.Matches[len(r.Matches)-1]
 }
 
-// buildRequest returns what a gateway would send to /check for --request, or nil if there is none.
+// buildRequest converts --request into the HTTP request that a gateway would send to /check. It returns nil if
+// --request is not set.
 func (c *checkCommand) buildRequest() (*http.Request, error) {
 	if c.Request == "" {
 		if c.Header != nil {
@@ -80,7 +81,7 @@ func (c *checkCommand) buildRequest() (*http.Request, error) {
 		r.Header.Add(name, strings.Trim(value, " \t"))
 	}
 	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
-	r.Header.Del("Host") // as net/http does
+	r.Header.Del("Host") // net/http also moves this header into r.Host
 	r.Header.Set("X-Forwarded-Uri", target)
 	for name, value := range map[string]string{"X-Forwarded-For": client.String(), "X-Forwarded-Host": r.Host, "X-Forwarded-Method": r.Method} {
 		if r.Header[name] == nil {

@@ -120,10 +120,12 @@ func (c *Command) parseCommandLine(line []string) error {
 
 // setVerbatimArgs assigns the rest of the line to a list argument, including values like -1 and --x.
 //
-// It rejects any of the command's own options in that list, unless -- precedes the option, because both
-// interpretations are unsafe. If a misplaced --addr were an argument, a DEL would go to the wrong server. If it
-// were an option, an untrusted key passed by a script could select the server, or use --help to turn a denial into
-// exit code 0. A -- with no option after it is an ordinary argument.
+// If a value looks like one of the command's own options, it is rejected unless -- precedes it. A -- with no option
+// after it is an ordinary argument.
+//
+// Guessing would be unsafe either way. Treating a misplaced --addr as an argument would send a DEL to the wrong
+// server. Treating such values as options would let an untrusted key in a script select the server, or use --help
+// to turn a denial into exit code 0.
 func (c *Command) setVerbatimArgs(args, line []string) error {
 	escape := -1
 	for i, word := range args {
@@ -144,7 +146,7 @@ func (c *Command) setVerbatimArgs(args, line []string) error {
 // describeMisplacedOption says which option a positional argument equals or resembles. It returns "" for an
 // ordinary argument.
 func (c *Command) describeMisplacedOption(word string) string {
-	flag, _, _ := strings.Cut(word, "=") // the value may be a password
+	flag, _, _ := strings.Cut(word, "=") // keep the value out of the message, because it may be a password
 	if !looksLikeFlag(flag) {
 		return ""
 	}
@@ -166,8 +168,8 @@ func (c *Command) describeMisplacedOption(word string) string {
 	return ""
 }
 
-// looksLikeFlag reports whether word begins with a dash and is not a negative number. -5 can be a value, which
-// decodeIntoField validates later.
+// looksLikeFlag reports whether word begins with a dash that is followed by a non-digit. A negative number such as
+// -5 counts as a value, which decodeIntoField validates later.
 func looksLikeFlag(word string) bool {
 	return len(word) > 1 && word[0] == '-' && (word[1] < '0' || word[1] > '9')
 }
@@ -274,11 +276,12 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// resolveOptions takes the options that the command line has not set from the environment, or else from the
-// --config file. Then it decodes all values into the fields and validates them.
+// resolveOptions fills in the options that are missing from the command line. It tries the environment first, then
+// the --config file. Finally it decodes all values into the fields and validates them.
 func (c *Command) resolveOptions(p *Process) error {
 	for _, o := range c.Options {
-		// An empty variable counts as unset, because container tools can often only empty a variable.
+		// An empty variable counts as unset, because container tools can often set a variable to "" but not remove
+		// it.
 		if text, _ := p.Lookup(envName(o.Name)); !o.given && text != "" {
 			o.set(text, "environment variable "+envName(o.Name))
 		}

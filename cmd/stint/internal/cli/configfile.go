@@ -91,7 +91,8 @@ func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, erro
 	return values, nil
 }
 
-// suggestConfigKey suggests the known key that is closest to an unknown one, or else says what the keys are.
+// suggestConfigKey returns a "did you mean" hint for an unknown key. If no known key is similar, the hint refers to
+// the help instead.
 func suggestConfigKey(key string, known map[string]bool) string {
 	advice, least := "; the keys are the options without the dashes, see stint help serve", 3
 	for _, name := range slices.Sorted(maps.Keys(known)) {
@@ -102,8 +103,8 @@ func suggestConfigKey(key string, known map[string]bool) string {
 	return advice
 }
 
-// yamlSyntaxError rewords an error of the YAML parser. The "unknown anchor" error is replaced, because it is the
-// only one that quotes a value, and that value could be a password that begins with *.
+// yamlSyntaxError rewords an error of the YAML parser. It replaces the "unknown anchor" message, which quotes the
+// value and could reveal a password that begins with *.
 func yamlSyntaxError(err error, data []byte) error {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	if strings.HasPrefix(text, "unknown anchor ") {
@@ -144,7 +145,7 @@ func parseScalarOrList(n *yaml.Node) (v fileValue, err error) {
 	return v, nil
 }
 
-// ConfigKeys returns the keys that the --config file may have.
+// ConfigKeys returns the names of the server's options. All except "config" are valid keys in the --config file.
 func (g *Program) ConfigKeys() map[string]bool {
 	names := map[string]bool{}
 	for _, o := range g.Commands[0].Options {

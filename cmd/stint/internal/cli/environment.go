@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// envPrefix begins the name of every environment variable that is read.
+// envPrefix is the prefix of the environment variables that set options.
 const envPrefix = "STINT_"
 
 // envName is the environment variable of an option: STINT_MAX_CLIENTS for

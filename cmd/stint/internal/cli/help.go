@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// helpWidth is the longest line of the help, in columns.
+// helpWidth is the column at which help text is wrapped.
 const helpWidth = 96
 
 // helpCommand is `stint help [COMMAND]`.
@@ -28,7 +28,7 @@ func (h *helpCommand) run(p *Process) (code int, err error) {
 	return ExitOK, err
 }
 
-// Group names the commands for one task.
+// Group is a titled list of related commands in the help.
 type Group struct {
 	Title    string
 	Commands []string
@@ -96,7 +96,8 @@ func writeSubcommandHelp(b *strings.Builder, c *Command) {
 	}
 }
 
-// usage returns the name and arguments of a subcommand, such as "backup FILE". Optional arguments are in brackets.
+// usage returns the name and arguments of a subcommand, such as "backup FILE". An optional argument is in brackets,
+// unless it is a list.
 func (c *Command) usage() string {
 	args := []string{c.Name}
 	for _, arg := range c.args {

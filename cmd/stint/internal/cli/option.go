@@ -16,7 +16,8 @@ import (
 // config file. A field needs a help tag to be an option, and nested structs are searched for options too. The tags
 // are:
 //
-//	help, default, placeholder, group   text for --help
+//	help, placeholder, group            text for --help
+//	default                             the default value
 //	name                                the option's name, if it differs from the field's
 //	cmd                                 a default that applies only to the command-line program
 //	negated                             the field is true for "no"
@@ -27,7 +28,7 @@ import (
 //	mixed                               options may follow this list of arguments
 //	signed                              this argument may be a negative number
 //	stdin                               this argument may be -, for the standard input or output
-//	target                              selects the server, database or user, so a misspelling is rejected as an argument
+//	target                              selects the server, database or user; an argument that resembles it is rejected
 //	whole                               commas do not separate the elements of this list
 //	unread                              this --config does not set the command's other options
 type Option struct {

@@ -67,8 +67,8 @@ func (p *Process) Fail(code int, err error) int {
 
 // Program is a set of commands. It can parse only one command line.
 type Program struct {
-	// Commands lists the subcommands. The first is serve, which runs if the command line names none, and whose
-	// options are the keys of the config file.
+	// Commands lists the subcommands. The first must be serve, the default command. Its options are the keys of the
+	// config file.
 	Commands []*Command
 	Groups   []Group // the list in stint --help, which must name each command once
 
@@ -80,7 +80,7 @@ type Program struct {
 	Ready    func() error           // checks the process's resource limits; called before any command that has options
 }
 
-// Add adds commands, and after them version and help.
+// Add sets g.Commands to the given commands, followed by the built-in "version" and "help".
 func (g *Program) Add(commands ...*Command) {
 	help := &helpCommand{program: g}
 	g.Commands = append(commands,

@@ -23,11 +23,11 @@ const dataLimit, spaceLimit = "RLIMIT_DATA", "RLIMIT_AS"
 // CountsMappings reports whether mappings count against the cap even if they are not used.
 func (c Cap) CountsMappings() bool { return c.Source == dataLimit || c.Source == spaceLimit }
 
-// A limit of unlimited bytes or more means no limit. cgroup v1 reports "no limit" as the largest multiple of the
-// page size.
+// unlimited is the size, in bytes, from which a limit counts as no limit. cgroup v1 reports "no limit" as the
+// largest multiple of the page size.
 const unlimited = 1 << 60
 
-// lowerTo lowers the cap to bytes, if that is a real limit and the lowest so far.
+// lowerTo sets the cap to the given size if that is lower. It ignores sizes that mean "no limit".
 func (c *Cap) lowerTo(bytes int64, source string) {
 	if bytes > 0 && bytes < unlimited && (c.Bytes == 0 || bytes < c.Bytes) {
 		*c = Cap{bytes, source}

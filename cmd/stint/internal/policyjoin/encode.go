@@ -10,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// encodeParts writes the policies of each part below a comment with its name.
+// encodeParts returns the joined YAML file. The policies of each input file follow a comment that names the file.
 func encodeParts(parts []part) ([]byte, error) {
 	hasPolicies := func(p part) bool { return len(p.policies.All) > 0 }
 	text := []byte("policies: {}\n")
@@ -18,7 +18,8 @@ func encodeParts(parts []part) ([]byte, error) {
 		text = []byte("policies:\n")
 	}
 	for _, p := range parts {
-		// A valid file has only the key "policies". Its value is written on its own, without the comments around it.
+		// A valid file has only the key "policies". Only its value is encoded; the surrounding comments are copied
+		// separately.
 		root := p.document.Content[0]
 		key := root.Content[0]
 		value := root.Content[1]
@@ -67,8 +68,8 @@ func dropComments(n *yaml.Node) {
 	n.FootComment = ""
 }
 
-// makeNullExplicit sets an omitted value, such as the value of free in {free, pro: …}, to "null". The YAML
-// library would otherwise write an empty string.
+// makeNullExplicit replaces an omitted value with "null", because the YAML library would write an empty string. For
+// example, {free, pro: …} omits the value of "free".
 func makeNullExplicit(n *yaml.Node) {
 	if n.Kind == yaml.ScalarNode && n.Tag == "!!null" && n.Value == "" {
 		n.Value = "null"

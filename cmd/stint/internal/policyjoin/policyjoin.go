@@ -76,7 +76,7 @@ func parsePart(f render.File) (p part, err error) {
 	if err := yaml.Unmarshal(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), p.document); err != nil {
 		return p, fmt.Errorf("%s: %w", f.Name, err)
 	}
-	// The server checks a single file for truncation, but cannot see where each part of a joined file ended.
+	// Check for truncation here, because the server cannot see where each part of a joined file ended.
 	if mayBeTruncated(text, p.document) {
 		return p, fmt.Errorf("%s looks half-written: it does not end with a newline. If it is complete, add one", f.Name)
 	}

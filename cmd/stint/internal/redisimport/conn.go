@@ -57,7 +57,7 @@ func (c *conn) close() { _ = c.nc.Close() }
 // queue adds a command to the pipeline.
 func (c *conn) queue(args ...string) { c.queueWithTail(nil, args...) }
 
-// queueWithTail adds a command to the pipeline that consists of args followed by tail.
+// queueWithTail adds a command to the pipeline. The command consists of args followed by tail.
 func (c *conn) queueWithTail(tail []string, args ...string) {
 	c.out.Array(len(args) + len(tail))
 	for _, word := range args {
@@ -69,9 +69,9 @@ func (c *conn) queueWithTail(tail []string, args ...string) {
 	c.queued++
 }
 
-// flush sends the pipeline and returns the replies, which are valid until the next call. They may include error
-// replies to single commands. A reply that says that the server is temporarily unavailable is returned as a
-// transientError instead.
+// flush sends the pipeline and returns the replies, which are valid until the next call. Error replies are returned
+// like other replies, unless they call for a retry (such as LOADING or MOVED). In that case flush closes the
+// connection and returns a transientError.
 func (c *conn) flush() ([]resp.Reply, error) {
 	out, n := c.out.B, c.queued
 	c.out.B, c.queued, c.received = out[:0], 0, 0
@@ -130,7 +130,7 @@ func (c *conn) flushAndCheck() ([]resp.Reply, error) {
 	return replies, nil
 }
 
-// do runs one command, which must succeed.
+// do runs one command. An error reply is returned as an error.
 func (c *conn) do(args ...string) (resp.Reply, error) {
 	c.queue(args...)
 	replies, err := c.flushAndCheck()

@@ -26,8 +26,8 @@ const (
 	receiptBytes = 110
 )
 
-// conversion is a stint counter together with the source keys whose counts are added to it. There are several keys
-// if stint canonicalizes their callers to one, such as the addresses of an IPv6 /64.
+// conversion is a stint counter together with the source keys whose counts are added to it. Several keys share a
+// counter if stint treats their callers as one, such as the addresses in an IPv6 /64.
 type conversion struct {
 	windowCounter
 	keys []*envoyKey
@@ -207,7 +207,8 @@ func (w *targetWriter) raiseCounters(page []*contribution) error {
 	return err
 }
 
-// hasRuleCounters reports whether any key is, or may have been, a counter of stint's Envoy rules.
+// hasRuleCounters reports whether the import found Envoy counters: converted ones, expired ones, or possible ones
+// that failed with an error.
 func (t *reportBuilder) hasRuleCounters() bool {
 	r := t.report.Envoy
 	return r != nil && (r.Converted+r.Ended > 0 || slices.ContainsFunc(slices.Collect(maps.Values(t.reasons)), func(r *Reason) bool { return r.Error }))

@@ -16,9 +16,9 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// envoyKey is a key that looks like a counter of envoyproxy/ratelimit. That service joins CACHE_KEY_PREFIX and the
-// domain, each entry's key and value, and the start of the window with underscores. The unit is not in the key, but each
-// hit sets the TTL to the unit plus a random jitter.
+// envoyKey is a key that looks like a counter of envoyproxy/ratelimit. Such a key is CACHE_KEY_PREFIX followed by
+// domain_key_value_…_windowStart, with one key and value for each descriptor entry. The name does not include the
+// time unit, but each hit sets the TTL to one unit plus a random jitter.
 type envoyKey struct {
 	name    string
 	db      int
@@ -26,7 +26,7 @@ type envoyKey struct {
 	count   int64
 	expires time.Time // zero if the key has no TTL
 
-	outcome outcome // stays pending if the key was converted without a remark
+	outcome outcome // remains "pending" after a normal conversion, with nothing to report
 	detail  string
 }
 
@@ -82,8 +82,8 @@ type windowCounter struct {
 type candidates struct {
 	fromRules []windowCounter // counters of the matching rules, with any time unit
 
-	// Counters for limits that Envoy may have sent in the request, either overriding a rule or without one. There
-	// is a counter for each time unit that fits the key.
+	// Counters for limits that Envoy may have sent in the request. In sentOverRule the sent limit overrides a rule;
+	// in sentWithoutRule no rule sets a limit. There is a counter for each time unit that fits the key.
 	sentOverRule    []windowCounter
 	sentWithoutRule []windowCounter
 
@@ -93,7 +93,7 @@ type candidates struct {
 
 // envoyResolver maps source keys to stint counters, using one reading of stint's clock.
 type envoyResolver struct {
-	rules  *rules.Envoy // if nil, every key that is still in use gets the outcome in noRules
+	rules  *rules.Envoy // if nil, keys whose window has not ended get the outcome r.noRules
 	prefix string
 	clock  targetClock
 
@@ -152,11 +152,11 @@ func (r *envoyResolver) resolveCounters(k *envoyKey) []windowCounter {
 	return nil
 }
 
-// selectCounters returns the candidates whose window fits the key's start and TTL. If the TTL fits none of the
-// rules' time units but does fit another unit, it returns the counters for limits that Envoy sends with that unit,
-// and sets otherUnit.
+// selectCounters returns the candidates whose window fits the key's start and TTL. If the TTL fits only a time unit
+// that the matching rules do not use, Envoy probably sent the limit in the request. The result is then the counters
+// for that unit, and otherUnit is true.
 //
-// The only two units that can both fit are a second and a minute, because the jitter is longer than either. A TTL
+// A TTL can fit both a second and a minute, because the jitter is longer than either. No other units overlap. A TTL
 // that fits no unit is ignored, because a longer jitter may be configured.
 func (r *envoyResolver) selectCounters(k *envoyKey, c candidates) (selected []windowCounter, otherUnit bool) {
 	aligned := slices.DeleteFunc(slices.Clone(c.fromRules), func(w windowCounter) bool { return w.period == 0 || k.start%w.period != 0 })
@@ -225,8 +225,8 @@ func (r *envoyResolver) appendRequestLimitCounters(all []windowCounter, k *envoy
 }
 
 // findMonthEnd recognizes a counter written with USE_CALENDAR_MONTH_RATE_LIMIT, and returns the end of its month.
-// Such a counter starts with a UTC month, and expires at the month's end plus a jitter. If a 30-day window starts
-// at the same instant, the key is treated as a 30-day counter instead.
+// Such a counter starts at the beginning of a UTC month, and expires at the month's end plus a jitter. If a 30-day
+// window starts at the same instant, the key is treated as a 30-day counter instead.
 func (r *envoyResolver) findMonthEnd(k *envoyKey) (end int64, ok bool) {
 	const day = 24 * 60 * 60
 	start := time.Unix(k.start, 0).UTC()
@@ -247,7 +247,7 @@ func (r *envoyResolver) ttlFitsPeriod(k *envoyKey, period int64) bool {
 }
 
 // hasWindowEnded reports whether the key's window is over, whichever time unit it has. A key outlives its window by
-// up to a whole unit. fitsRule says that the key's start is aligned with the windows of its rule.
+// up to one unit plus the jitter. fitsRule says that the key's start is aligned with the windows of its rule.
 func (r *envoyResolver) hasWindowEnded(k *envoyKey, fitsRule bool) bool {
 	explained := fitsRule || k.expires.IsZero()
 	for _, unit := range rules.EnvoyUnits {

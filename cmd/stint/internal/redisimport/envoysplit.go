@@ -26,8 +26,8 @@ func splitUnlistedDescriptors(all *rules.Envoy, joined string, visit func(domain
 	}
 }
 
-// forEachEntrySplit calls visit for each way to split text as key_value_key_value. visit receives before, followed
-// by the entries of the split.
+// forEachEntrySplit calls visit for each way to split text as key_value_key_value. The entries of each split are
+// appended to the slice "before", and the result is passed to visit.
 func forEachEntrySplit(text []byte, before []rules.EnvoyEntry, visit func([]rules.EnvoyEntry)) {
 	for keyEnd := 1; keyEnd < len(text); keyEnd++ {
 		if text[keyEnd] != '_' {

@@ -18,7 +18,7 @@ const (
 // fetchValuesAndTTLs reads each value with its TTL. It returns the keys that still exist, and those for which the
 // source replied with an error.
 //
-// Outside a transaction, a key may expire and start again between the two commands. The TTL is therefore read
+// Outside a transaction, a key may expire and be recreated between the two commands. The TTL is therefore read
 // first: a new value with the old TTL expires at once, while an old count with the new TTL would deny for another
 // window.
 func (r *sourceReader) fetchValuesAndTTLs(entries []*entry, queueRead func(*entry)) (found, rejected []*entry, err error) {

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// fingerprintSet holds a fingerprint of every key as an import wrote it. If a key still matches its fingerprint,
-// stint has not changed the key. Fingerprints are stored before their keys. Losing a fingerprint only prevents the
-// key from being refreshed.
+// fingerprintSet holds fingerprints of the values that imports have written to stint. If a key still matches its
+// fingerprint, stint has not changed the key. Fingerprints are stored before their keys. Losing a fingerprint only
+// prevents the key from being refreshed.
 //
 // The fingerprints are packed into lists in stint's database 0. List N has the key importKeyPrefix+N, and
 // lastChunkKey holds the highest N.

@@ -34,7 +34,7 @@ type Options struct {
 
 	EnvoyKeyPrefix string // CACHE_KEY_PREFIX of envoyproxy/ratelimit
 
-	List     io.Writer // gets a line for each key that is kept, skipped, ambiguous or not converted
+	List     io.Writer // if set, receives a line for each key that is counted in a Reason
 	Progress Progress
 }
 
@@ -46,7 +46,7 @@ type Progress interface {
 
 const (
 	writers       = 4                // enough concurrent writers to hide a cluster's commit latency
-	retryTimeout  = 30 * time.Second // twice the time in which Redis Cluster notices a dead master by default
+	retryTimeout  = 30 * time.Second // twice Redis Cluster's default timeout for detecting a dead master
 	retryInterval = 500 * time.Millisecond
 )
 
@@ -85,15 +85,15 @@ type importer struct {
 	results *reportBuilder
 	envoy   envoyKeys // possible Envoy counters found in the current pass
 
-	// inPlace is set if the source and the target are the same stint, which envoyproxy/ratelimit uses as its Redis.
-	// Counters are then converted, and nothing is copied.
+	// inPlace is set if the source and the target are the same stint server. This is useful when
+	// envoyproxy/ratelimit stores its counters in stint. The import then converts the counters and copies nothing.
 	inPlace bool
 }
 
 var errSameServer = errors.New("the source and the target are the same server: give stint's address with --addr")
 
-// Run performs an import. The report is nil if the import did not start. After an error, keys may be missing from
-// the target.
+// Run performs an import. The report is nil if the import did not start, or if an import of a server into itself
+// found no Envoy counters. After an error, keys may be missing from the target.
 func Run(ctx context.Context, o Options) (*Report, error) {
 	im := &importer{Options: o}
 	var err error

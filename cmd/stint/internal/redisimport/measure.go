@@ -9,12 +9,12 @@ import (
 
 const (
 	pageElements = 256 // elements per page when a collection is measured
-	elementBytes = 64  // assumed size of an element in a collection that is too short to be measured
+	elementBytes = 64  // assumed size of an element, for collections that have not been measured
 )
 
-// dropOversized estimates the size of each value, and removes the entries that are known to be too large, which
-// spares the source huge replies. Sizes are only hints: a key that cannot be measured is still read, subject to
-// conn.maxReceived.
+// dropOversized estimates the size of each value, and removes the entries that are known to be too large, so that
+// the source need not send huge replies. Sizes are only hints: a key that cannot be measured is still read, subject
+// to conn.maxReceived.
 func (r *sourceReader) dropOversized(entries []*entry) ([]*entry, error) {
 	// Elements are counted first, because MEMORY USAGE visits each of them.
 	lengths, err := r.queryIntPerKey(entries, func(e *entry) { r.c.queue(e.kind.length, e.key) })
@@ -66,7 +66,8 @@ func (r *sourceReader) queryIntPerKey(entries []*entry, queue func(*entry)) ([]i
 	return numbers, err
 }
 
-// measureCollections improves the estimates that were made from the number of elements.
+// measureCollections refines each entry's size estimate with MEMORY USAGE. If that command is unavailable, it
+// measures long collections page by page.
 func (r *sourceReader) measureCollections(entries []*entry) error {
 	if !r.source.noMemoryUsage {
 		sizes, err := r.queryIntPerKey(entries, func(e *entry) { r.c.queue("MEMORY", "USAGE", e.key, "SAMPLES", "0") })

@@ -7,12 +7,13 @@ const expiryToleranceMs = 250
 
 // targetValue is the value that stint currently has under a key.
 type targetValue struct {
-	expiry int64      // unix ms, or one of the constants never and absent
+	expiry int64      // unix ms, or the constant "never" (no TTL) or "absent" (no key)
 	kind   *kind      // nil if the key holds one of stint's native limits
 	reply  resp.Reply // the reply to the kind.read command
 }
 
-// change is a planned compare-and-set: the key is written only if stint has not changed it since current was read.
+// change is a planned compare-and-set. The write is skipped if stint has stored a different value under the key
+// since change.current was read.
 type change struct {
 	*entry
 	current *targetValue
@@ -76,7 +77,7 @@ func (c *change) classifyExistingKey(db int, fingerprints *fingerprintSet) outco
 	imported := fingerprints.has(v.digest(db, c.key), c.current.expiry)
 	same := v.equal(c.value) && max(c.expiry-c.current.expiry, c.current.expiry-c.expiry) <= expiryToleranceMs
 	switch {
-	case same && (imported || c.sent != pending): // an equal value that no import wrote means that both servers counted separately
+	case same && (imported || c.sent != pending): // equality is not enough: both servers may have counted separately to the same value
 		return unchanged
 	case imported:
 		return refreshed
@@ -122,8 +123,8 @@ func (w *targetWriter) readCurrentValues(db int, entries []*entry) ([]targetValu
 	return all, w.readValuesOfOtherTypes(all, keys, others)
 }
 
-// readValuesOfOtherTypes looks up the types of the keys at the indexes in others, and reads their values into all.
-// Native limits are not read.
+// readValuesOfOtherTypes fills in all[i] for each index i in others. These keys have a different type in stint than
+// in the source, so it asks for the type first. Native limits are not read.
 func (w *targetWriter) readValuesOfOtherTypes(all []targetValue, keys []string, others []int) error {
 	for _, i := range others {
 		w.c.queue("TYPE", keys[i])

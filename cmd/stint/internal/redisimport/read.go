@@ -12,15 +12,15 @@ const (
 	// counter.
 	shortString = 256
 
-	// A value beyond maxElements or maxSourceBytes is not read. In Redis, a value takes up to four times the size
-	// of its elements.
+	// Values with more than maxElements elements, or that take more than maxSourceBytes in the source, are skipped.
+	// In Redis, a value takes up to four times the size of its elements.
 	maxElements    = 100_000
 	maxSourceBytes = 16 << 20
 	// maxValueBytes leaves a margin below the 4 MiB that a cluster commits at once.
 	maxValueBytes = 3 << 20
 
 	batchBytes   = 1 << 20 // a batch is closed once its values reach this size
-	readAttempts = 3       // for a key that changes its type or gains a TTL between two commands
+	readAttempts = 3       // max reads of a key that keeps changing its type or TTL between two commands
 )
 
 // sourceReader fetches the values of one database of one node. It sends no command that writes.
@@ -77,8 +77,8 @@ func (r *sourceReader) readKeys(entries []*entry) (err error) {
 }
 
 // readAsStrings reads the entries as strings without sending TYPE, and returns the entries that must be read again.
-// If all keys are counters, that saves the source a third of the commands. Doing this for every page would fill the
-// source's error statistics with WRONGTYPE.
+// If all keys are counters, that saves the source a third of the commands. It is used only after a SCAN page that
+// held nothing but strings, to avoid filling the source's error statistics with WRONGTYPE.
 func (r *sourceReader) readAsStrings(entries []*entry) ([]*entry, error) {
 	for _, e := range entries {
 		e.kind = stringKind
@@ -102,7 +102,7 @@ func (r *sourceReader) readByType(entries []*entry) (again []*entry, err error) 
 	if err != nil {
 		return nil, err
 	}
-	others = append(others, rejected...) // the source may lack GETRANGE
+	others = append(others, rejected...) // retry these with GET, because the source may lack GETRANGE
 	short = slices.DeleteFunc(short, func(e *entry) bool {
 		needsGet := len(e.elements[0]) >= shortString || e.elements[0] == "" // GETRANGE also returns "" for a key that is gone
 		if needsGet {
@@ -228,8 +228,8 @@ func (r *sourceReader) dropHashesWithFieldTTLs(entries []*entry) (kept []*entry,
 			ttls := replies[0]
 			replies = replies[1:]
 			switch {
-			// Any ERR counts as an unknown command, because proxies word that error differently. NOPERM does not
-			// count, because the fields may still have TTLs.
+			// Treat any ERR as "HPTTL is unsupported", because proxies word that error in many ways. After NOPERM
+			// the key is skipped instead, because its fields may have TTLs.
 			case errorCode(ttls) == "ERR":
 				r.source.fieldTTL = false
 			case !r.checkReply(e, ttls):

@@ -17,8 +17,8 @@ func receiptKey(counter, sourceKey string) string {
 	return fmt.Sprintf("%s{%d}%016x", importKeyPrefix, slotTags()[slot.Of([]byte(counter))], digest)
 }
 
-// slotTags has, for each slot, the lowest positive number that hashes to it. A counter cannot be its own hash tag,
-// because it may contain braces.
+// slotTags returns a hash tag for each slot: the lowest positive number that hashes to the slot. receiptKey cannot
+// use the counter's key as the tag, because that key may contain braces.
 var slotTags = sync.OnceValue(func() []int {
 	tags := make([]int, slot.Count)
 	for tag, found := 1, 0; found < slot.Count; tag++ {

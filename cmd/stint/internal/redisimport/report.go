@@ -14,7 +14,7 @@ import (
 // Report says what happened to the matching keys, or what would happen in a dry run.
 type Report struct {
 	DryRun   bool `json:"dry_run"`
-	Complete bool `json:"complete"` // Run returned no error; also false if no key matched, or all were skipped or expired
+	Complete bool `json:"complete"` // true if Run returned no error; finding no key to import is an error too
 	Passes   int  `json:"passes"`   // scans of the source; with more than one, a key may count both as written and as unchanged
 
 	Copied    int64 `json:"copied"`
@@ -27,10 +27,10 @@ type Report struct {
 	Reasons   []*Reason `json:"reasons"`            // why keys were kept or skipped
 	Unmatched []string  `json:"unmatched_patterns"` // --match patterns that matched no key
 	Databases []int     `json:"databases"`          // databases with copied, refreshed or unchanged keys
-	Policies  []string  `json:"clashing_policies"`  // policies whose counter prefix, "name:", begins an imported key; checks of such a key fail
+	Policies  []string  `json:"clashing_policies"`  // policies whose "name:" prefix matches an imported key; checks of such a key fail
 
 	WithoutTTL int64     `json:"without_ttl"` // copied keys that have no TTL
-	Bytes      int64     `json:"bytes"`       // an estimate of the memory that the copied keys take in stint
+	Bytes      int64     `json:"bytes"`       // estimated memory that the copied keys and the converted Envoy counters take in stint
 	FreeBytes  *int64    `json:"free_bytes"`  // memory that was available when the import began; nil if unlimited
 	Prefixes   []*Prefix `json:"prefixes"`    // the prefixes of copied keys that take the most memory
 
@@ -38,8 +38,8 @@ type Report struct {
 	Envoy    *EnvoyReport `json:"envoy,omitempty"` // nil: no key looks like a counter of envoyproxy/ratelimit
 }
 
-// EnvoyReport describes the conversion of the keys that look like counters of envoyproxy/ratelimit. Report covers
-// the copying of those keys.
+// EnvoyReport describes the conversion of the keys that look like counters of envoyproxy/ratelimit. The same keys
+// are also counted in the enclosing Report, like any other key.
 type EnvoyReport struct {
 	Converted   int64 `json:"converted"` // keys whose counts are included in stint's counters
 	Ended       int64 `json:"ended"`     // keys whose window is over
@@ -279,7 +279,7 @@ func (t *reportBuilder) recordReason(db int, key string, cause outcome, detail s
 	if r == nil {
 		r = new(reasons[cause])
 		t.reasons[cause] = r
-		if cause == envoyNoRules || cause == envoyUnreadableRules { // without rules, only --envoy-key-prefix shows that the keys are Envoy's
+		if cause == envoyNoRules || cause == envoyUnreadableRules { // without rules, this is an error only if --envoy-key-prefix confirms that the keys are Envoy's
 			r.Error = t.options.EnvoyKeyPrefix != ""
 		}
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	pageKeys         = 1000                   // the COUNT of SCAN, for which Redis blocks about a millisecond
+	pageKeys         = 1000                   // SCAN's COUNT argument; one such page blocks Redis for about a millisecond
 	progressInterval = 500 * time.Millisecond // delay before the first progress report, and between reports
 )
 
@@ -93,7 +93,7 @@ func (s *scanner) scanDatabase(ctx context.Context, n node, db int) error {
 	return ctx.Err()
 }
 
-// estimatePercent returns 0 if the source does not say how many keys it has.
+// estimatePercent returns the scan's estimated progress, or 0 if the source does not report its number of keys.
 func (s *scanner) estimatePercent() int64 {
 	if s.total == 0 {
 		return 0

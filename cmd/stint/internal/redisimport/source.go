@@ -13,8 +13,9 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// source is a Redis or Valkey, standalone or Cluster. Managed services lack, rename or deny many commands, so the
-// import depends only on SCAN, TYPE, PTTL and those that read a value.
+// source is the Redis or Valkey to import from, standalone or Cluster. Managed services lack, rename or deny many
+// commands, so the import requires few: SCAN, TYPE, PTTL and the commands that read a value. A cluster also needs
+// CLUSTER SLOTS, and databases other than 0 need SELECT.
 type source struct {
 	*Options
 	runID    string
@@ -80,9 +81,9 @@ func probeSource(o *Options) (*source, error) {
 // slots passes with a probability of 2^-64.
 const slotProbes = 64
 
-// detectCluster reports whether the keys must be read from the masters in CLUSTER SLOTS. enabled is the field
-// cluster_enabled of INFO, or "". Missing a cluster would lose keys silently, because a scan of one node looks
-// complete.
+// detectCluster reports whether the source is a Redis Cluster whose masters must each be scanned. The enabled
+// argument is INFO's cluster_enabled field, or "" if unknown. An undetected cluster would lose keys silently,
+// because a scan of one node looks complete.
 func (s *source) detectCluster(c *conn, enabled string) (bool, error) {
 	if enabled == "0" {
 		return false, nil
@@ -201,7 +202,8 @@ func (s *source) fetchMasterSlots() (spans map[string][]string, err error) {
 	return nil, err
 }
 
-// probeNode asks a node about itself, and adds its slots to covered. spans are its slots according to CLUSTER SLOTS.
+// probeNode reads a node's databases and state, and adds the node's slots to the covered set. The spans argument
+// holds the node's slot ranges from CLUSTER SLOTS, which are used if CLUSTER NODES is unavailable.
 func (s *source) probeNode(addr string, spans []string, covered *slot.Set) (node, error) {
 	n := node{addr: addr}
 	c, err := s.connect(addr)

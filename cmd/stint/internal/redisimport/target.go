@@ -110,7 +110,7 @@ func (w *targetWriter) supportsRedisCellState() (bool, error) {
 // of the source do not matter.
 type targetClock struct {
 	at time.Time
-	ms int64 // stint's time at that instant, in unix ms
+	ms int64 // stint's time at the instant targetClock.at, in unix ms
 }
 
 // readClock reads stint's clock. It calls TIME from a script, because scripts run on the leader.

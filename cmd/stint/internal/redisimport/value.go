@@ -18,7 +18,7 @@ type kind struct {
 	read   string   // command that returns the whole value
 	args   []string // arguments of the read command, after the key
 	write  string
-	scan   string // command that returns one page; empty if the read command takes a range instead
+	scan   string // command that returns one page of a collection; empty for strings, and for lists, which are read by range
 }
 
 var (
@@ -119,7 +119,7 @@ type entry struct {
 func (e *entry) estimateMemory() int64 {
 	const perKey, perObject, perWord = 64, 96, 4
 	bytes := perKey + len(e.key)
-	if e.kind != stringKind || formatInt(parseIntOrZero(e.elements[0])) != e.elements[0] { // an integer needs no object
+	if e.kind != stringKind || formatInt(parseIntOrZero(e.elements[0])) != e.elements[0] { // stint stores an integer inline, without a separate object
 		size, _ := e.size()
 		bytes += perObject + size + perWord*len(e.elements)
 	}

@@ -24,7 +24,7 @@ func sha1Hex(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// maxScriptElements is the most elements that a value written by replace.lua may have, which keeps the script well
+// maxScriptElements limits the number of elements in a value that replace.lua writes, to keep the script well
 // within its time limit. Larger values are written with WATCH, which costs round trips and a commit for each key.
 const maxScriptElements = 2000
 

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/gap"
 )
 
-// Gap is a row of GAP LIST.
+// Gap is a row of GAP LIST: a period for which usage may be missing from the usage history.
 type Gap struct {
 	ID         string `json:"id"`
 	Cause      string `json:"cause"`

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// describeLimit describes the key's limit, ignoring any block, and where the limit comes from.
+// describeLimit says what the key's limit is and where it comes from. A block on the key is ignored.
 func (p *Printer) describeLimit(k *operate.Key) string {
 	limit, from := k.LimitText(), "that the callers send"
 	if strings.HasPrefix(k.Policy, "@") {

@@ -19,10 +19,10 @@ import (
 type Printer struct {
 	W    io.Writer
 	Zone *time.Location // time zone for printed times
-	// Reach holds the connection flags of this invocation, each preceded by a space. They are inserted into every
-	// suggested command, so that it goes to the same server.
+	// Reach holds the connection flags of this invocation, each preceded by a space. They are inserted into
+	// suggested commands, so that those commands go to the same server.
 	Reach    string
-	Password bool // --requirepass was given too, but is left out of Reach
+	Password bool // the command line included a password, which is left out of Reach
 }
 
 func (p *Printer) printLine(format string, args ...any) { fmt.Fprintf(p.W, format+"\n", args...) }
@@ -95,7 +95,7 @@ func (p *Printer) writeKeySummary(k *operate.Key) {
 	}
 }
 
-// maxListed is the maximum number of denial periods or holders in a list.
+// maxListed is the maximum number of rows in a list of denial periods, lease holders or loan holders.
 const maxListed = 8
 
 // Key writes the full report on one key.
@@ -115,7 +115,7 @@ func (p *Printer) Key(k *operate.Key) {
 	p.writeHolders(k)
 	p.writeDenials(k)
 	_, caller, _ := strings.Cut(k.Key, ":")
-	_, isAddress := policy.ParseNetwork([]byte(caller)) // an address's requests may be counted under other keys
+	_, isAddress := policy.ParseNetwork([]byte(caller)) // no "wrong key?" hint for an IP address, whose requests may be counted under other keys
 	if !k.Known() && k.OtherDatabases == nil && !isAddress {
 		p.printLine("\nNothing is stored under this key: is it the right one?")
 	}
@@ -185,7 +185,7 @@ func (p *Printer) writeHolders(k *operate.Key) {
 // writeDenials lists when the key was denied.
 func (p *Printer) writeDenials(k *operate.Key) {
 	if k.Since == 0 || k.Reason == "" {
-		return // the server keeps no denial log, or the key is a plain Redis value on which the application decides
+		return // the server keeps no denial log, or the key is a plain Redis value, whose denials stint cannot see
 	}
 	defer p.writeMissingNodes(k.Missing)
 	since := p.Moment(k.RememberedMs(), k.TimeMs)
@@ -213,7 +213,7 @@ func (p *Printer) writeDenials(k *operate.Key) {
 	}
 }
 
-// writeMissingNodes lists the cluster nodes that did not reply.
+// writeMissingNodes lists the nodes that did not reply, and any shards that are down.
 func (p *Printer) writeMissingNodes(nodes []string) {
 	for _, node := range nodes {
 		p.printLine("  %s", node)
@@ -261,7 +261,7 @@ func (p *Printer) writeColumns(names, texts []string) {
 	}
 }
 
-// Keys writes one line for each key, denied keys first. part is the substring that was searched for, and all says
+// Keys writes one line for each key, denied keys first. The argument "part" is the search string, and "all" says
 // whether the list is complete.
 func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	slices.SortStableFunc(keys, func(a, b *operate.Key) int {
@@ -325,7 +325,7 @@ func (p *Printer) Top(t *operate.TopKeys) {
 	nobody := "Nobody is denied."
 	if t.Cut {
 		nobody = "No key is denied as often as those in shadow mode would be."
-	} else if len(shadowed) > 0 { // the next check of a key in shadow mode may be enforced
+	} else if len(shadowed) > 0 { // use the past tense, because the next check of a key in shadow mode may be enforced
 		nobody = "Nobody was denied in the last minutes."
 	}
 	example := ""
@@ -394,8 +394,9 @@ func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 	p.writeColumns(names, texts)
 }
 
-// Changed writes a key's state after an override was set. end is the command that ends only the new override, and
-// restore is the command that restores the replaced override. Either may be empty.
+// Changed writes a key's state after an override was set, and suggests a command to undo the change. The "restore"
+// command puts the replaced override back. If it is empty, the "end" command is suggested, which removes only the
+// new override. Both may be empty.
 func (p *Printer) Changed(k *operate.Key, end, restore string) {
 	if x := k.Exception; x != nil && !k.Inherited && k.Allowed && end != "" {
 		until, note := "", ""
@@ -431,7 +432,8 @@ func (p *Printer) writeOverrides(k *operate.Key) {
 
 // Unblocked writes a key's state after stint unblock, and which overrides it has kept.
 func (p *Printer) Unblocked(before, k *operate.Key) {
-	// Without this line the command would seem to have failed, and running it again would reset the usage.
+	// Confirm that the block is gone. Otherwise the operator might think that the command failed and run it again,
+	// which would reset the key's usage.
 	if before.Reason == "blocked" && !k.Allowed {
 		p.printLine("The block is lifted, but the key is still over its limit.")
 	}
@@ -459,7 +461,7 @@ func (p *Printer) Ended(k *operate.Key) {
 	p.writeCountersAndWarnings(k)
 }
 
-// Granted writes the result of a grant, given in said, followed by the key's new state.
+// Granted writes the given message about a grant, followed by the key's new state.
 func (p *Printer) Granted(k *operate.Key, said string) {
 	p.printLine("%s", said)
 	p.writeKeySummary(k)

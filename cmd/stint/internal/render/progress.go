@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Progress shows the progress of a rebalance or an export. On a terminal it redraws one line. Otherwise it writes a
-// line for every 10%, or when logInterval has passed since the last line.
+// Progress shows the progress of a rebalance, an import or an export. On a terminal it redraws one line. Otherwise
+// it writes a line for every 10%, or when logInterval has passed since the last line.
 type Progress struct {
 	W        io.Writer
 	Terminal bool

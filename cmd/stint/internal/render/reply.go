@@ -10,8 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Reply formats a reply as lines of text. fields labels the elements of an array reply, and rows labels the columns
-// of its nested arrays. Both may be empty.
+// Reply formats a reply as lines of text. The fields argument names the elements of an array reply, and the rows
+// argument names the columns of its nested arrays. Both may be empty.
 func Reply(r resp.Reply, fields, rows []string) []string {
 	noRow := func(item resp.Reply) bool { return item.Kind != '*' }
 	switch {

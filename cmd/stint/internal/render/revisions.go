@@ -56,7 +56,8 @@ type Comparison struct {
 	Warnings []string     `json:"warnings"`
 }
 
-// Outcome is the result of an apply or a rollback, or of its dry run. To is the number of the new revision.
+// Outcome is the result of an apply or a rollback, or of its dry run. Outcome.To is the number of the new revision,
+// or 0 if none was created.
 type Outcome struct {
 	Comparison
 	Applied           bool     `json:"applied"`
@@ -78,7 +79,9 @@ func (p *Printer) Comparison(c *Comparison) {
 	defer func() { _ = buffer.Flush() }()
 	buffered.W, p = buffer, &buffered
 	kinds := slices.Clone(c.Changed)
-	for _, d := range c.Changes { // c.Changed may lack a kind: even a rules-only change can evict a dropped policy from the revision history
+	// Add the kinds that c.Changed lacks. Even a change to rules alone can affect policies, by pushing a removed
+	// policy out of the revision history.
+	for _, d := range c.Changes {
 		if !slices.Contains(kinds, d.Kind) {
 			kinds = append(kinds, d.Kind)
 		}

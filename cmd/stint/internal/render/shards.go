@@ -44,7 +44,7 @@ func (all Shards) Has(id int) bool {
 	return slices.ContainsFunc(all, func(s Shard) bool { return s.ID == int64(id) })
 }
 
-// Moving reports whether a rebalance or a removal runs.
+// Moving reports whether a rebalance or a shard removal is in progress.
 func (all Shards) Moving() bool {
 	return slices.ContainsFunc(all, func(s Shard) bool { return s.Planned != s.Slots || s.Leaving })
 }

@@ -89,7 +89,7 @@ var (
 	}
 )
 
-// WithBOM returns f with the byte order mark of UTF-8 before it.
+// WithBOM returns a copy of f whose output starts with the UTF-8 byte order mark.
 func (f UsageFormat) WithBOM() UsageFormat {
 	f.head = "\ufeff" + f.head
 	return f
@@ -135,8 +135,9 @@ func (u *UsageWriter) Close() error {
 	return err
 }
 
-// escapeCSVText returns a CSV field that spreadsheets read as text, which quoting alone does not ensure. Unlike
-// encoding/csv, it also quotes semicolons and spaces, which some locales and importers treat as separators.
+// escapeCSVText returns a CSV field that spreadsheets read as text. Quoting is not enough for that, so it prepends
+// an apostrophe where needed. Unlike encoding/csv, it also quotes fields with semicolons or spaces, which some
+// locales and importers treat as separators.
 func escapeCSVText(s string) string {
 	if !isTextInSpreadsheets(s) {
 		s = "'" + s

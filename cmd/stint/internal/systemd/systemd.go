@@ -32,7 +32,7 @@ type Manager struct {
 // New makes a Manager for the socket of NOTIFY_SOCKET, which may be empty.
 func New(socket string, log *slog.Logger) *Manager { return &Manager{socket: socket, log: log} }
 
-// Reload sends RELOADING=1, calls do, and then sends READY=1.
+// Reload sends RELOADING=1, runs the callback, and then sends READY=1.
 func (m *Manager) Reload(do func()) {
 	state := []string{"RELOADING=1"}
 	// With Type=notify-reload, systemd compares this timestamp with the time at which it requested the reload.

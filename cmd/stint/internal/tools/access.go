@@ -10,8 +10,9 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// Access has the options with which backup and restore reach a running server. Unlike Remote, it reads the server's own
-// options only when they are needed, because both commands also work on files alone.
+// Access holds the options that `stint backup` and `stint restore` use to connect to a running server. Unlike
+// Remote, it reads the server's configured address and password only on demand, because both commands also work
+// without a server.
 type Access struct {
 	User         string `help:"User of the running server's --aclfile." placeholder:"NAME"`
 	PasswordFile string `help:"File whose first line is the password. Default: the server's own, from STINT_REQUIREPASS_FILE, STINT_REQUIREPASS or --config." placeholder:"FILE"`
@@ -90,9 +91,10 @@ func (e *endpoint) inheritPassword() error {
 	return err
 }
 
-// connectAndSend connects and sends the first command. If the server's own password is not loaded yet and no user
-// is given, it tries without a password first. That password was not configured for this address, so it is sent
-// only after a NOAUTH reply.
+// connectAndSend connects and sends the first command.
+//
+// The password from the environment or the config file may not be meant for an address given on the command line.
+// For such an address, the password is sent only if a user is given or the server replies NOAUTH.
 func (e *endpoint) connectAndSend(first ...string) (*respClient, error) {
 	if e.User != "" {
 		if err := e.inheritPassword(); err != nil {
@@ -116,8 +118,8 @@ func (e *endpoint) connectAndSend(first ...string) (*respClient, error) {
 	return e.connectAndSend(first...)
 }
 
-// partTimeout limits the wait for one part of a backup transfer. The server takes a snapshot before it sends the
-// first part, and verifies the whole backup before it acknowledges the last.
+// partTimeout limits the wait for one step of a backup or restore transfer. It is long because the server takes a
+// snapshot at the start of a backup, and verifies the whole upload at the end of a restore.
 const partTimeout = 5 * time.Minute
 
 // callTransferStep is like callString, with a deadline of partTimeout.

@@ -47,7 +47,7 @@ func parseSignedAmount(text string) (int64, bool) {
 func normalizeAmounts(given []string) ([]string, error) {
 	args := strings.Fields(strings.Join(given, " "))
 	if len(args) == 0 {
-		return given, nil // keep a blank limit, so that it fails instead of listing the overrides
+		return given, nil // keep a blank argument, so that the command fails instead of listing the overrides
 	}
 	for i, word := range args[:min(2, len(args))] {
 		m := amountInWord.FindStringSubmatch(word)

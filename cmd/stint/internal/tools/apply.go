@@ -174,8 +174,8 @@ func (o *operation) callRevision(args ...string) (resp.Reply, error) {
 	return r, err
 }
 
-// printAllButLastError writes all lines but the last to stderr, and returns the last. A command's own error is
-// limited to one line.
+// printAllButLastError writes all lines but the last to stderr. It returns the last line for use as the command's
+// error, which is limited to one line.
 func printAllButLastError(stderr io.Writer, lines []string) (last string) {
 	for _, line := range lines[:len(lines)-1] {
 		fmt.Fprintln(stderr, "stint:", render.Printable(line))

@@ -14,8 +14,8 @@ import (
 	"github.com/stint-dev/stint/persist"
 )
 
-// backupCommand is `stint backup FILE`. A single server's backup is a state file. A cluster's backup is a stream in
-// the snapshot format, or with shards a container of one such stream per shard.
+// backupCommand is `stint backup FILE`. The backup of a server without Raft is a state file. With Raft it is a
+// stream in the snapshot format. With shards it is a container with one such stream per shard.
 type backupCommand struct {
 	File string  `arg:"" stdin:"" help:"File to write, which must not exist yet; - for the standard output; or with --keep a directory." example:"./backup.db"`
 	Dir  string  `help:"Directory of the stopped server." default:"./stint-data" placeholder:"DIR"`
@@ -76,7 +76,7 @@ func (c *backupCommand) backUpToStdout(p *cli.Process) error {
 		return err
 	}
 	defer f.Close()
-	tmp.remove() // remove it now, because SIGPIPE kills this process if the reader closes the pipe
+	tmp.remove() // do not rely on the defer: SIGPIPE kills this process if the reader closes the pipe
 	if _, err := io.Copy(p.Stdout, f); err != nil {
 		return fmt.Errorf("write the backup: %w", err)
 	}
@@ -118,9 +118,9 @@ func printJournalWarning(w io.Writer, info persist.BackupInfo) (err error) {
 
 // backUpToFile writes a verified backup to dest.
 //
-// The container image and config files set both a directory and an address. If the state file in that directory is
-// not locked, its server is stopped, and the file is copied. Any server listening at the address is then a
-// different one, and is not contacted.
+// Without --from or --dir, the environment or the config file may set both a directory and an address, as in the
+// container image. The directory is preferred if it holds an unlocked state file. Its server is then stopped, so
+// any server at the address must be a different one.
 func (c *backupCommand) backUpToFile(p *cli.Process, dest string) (backupResult, error) {
 	if c.From != nil {
 		server, err := c.endpointAt(p, "from", *c.From)
