@@ -23,7 +23,7 @@ func (g *Group) localPeerInfo() peer.Info {
 	}
 	n.AwaitsRestore = g.cfg.Port != nil && g.cfg.Port.AwaitRestore && n.Cluster == ""
 	if g.isReady() {
-		n.Hints = g.recentIPHints() // safe only once ready, because the port serves probes before g.calls is set
+		n.Hints = g.recentIPHints() // reads g.calls, which may be unset until the node is ready
 		addr, id := g.raft.LeaderWithID()
 		n.Member, n.Servers, n.Leader, n.LeaderAddr = true, state.Servers(g.latestConfiguration()), string(id), peer.TrimID(string(addr))
 		n.Demoted = g.caughtUp.Load() && g.isDemoted() && !n.Stopping

@@ -15,8 +15,8 @@ import (
 )
 
 // Peers lets the server exchange messages about configuration revisions with the nodes of all shards. The messages
-// are opaque to this package. Set all fields and pass the value in Config. The methods may be used once Open has
-// been called.
+// are opaque to this package. All fields except Users are required. Pass the value as Config.Peers. The methods may
+// be used once Open has been called.
 type Peers struct {
 	// Serve handles a request that another node sent with Call. The reply must not be empty.
 	Serve func(ctx context.Context, request []byte) []byte
@@ -26,12 +26,12 @@ type Peers struct {
 	// LacksPolicy reports whether a request names a policy that this node does not have. Such a request has to wait
 	// if this shard's revision is older than the sender's.
 	LacksPolicy func(*store.Request) bool
-	// MatchedUnder returns the revision that a sidecar has specified in a request, or 0. It is treated like the
-	// sending node's revision.
+	// MatchedUnder returns the configuration revision that a sidecar has attached to a request, or 0. If that
+	// revision is newer than this node's, a request for a missing policy has to wait; see LacksPolicy.
 	MatchedUnder func(*store.Request) uint64
-	// Users, which may be nil, returns the distinct digests of the ACL users on this cluster's nodes. The digest
-	// shared by the most voters comes first. AddShard rejects a new shard that reports any digest other than that
-	// first one.
+	// Users returns the distinct digests of the ACL users on this cluster's nodes. If a majority of the voters
+	// shares a digest, it comes first. Unless forced, AddShard rejects a new shard that reports a digest other than
+	// the first. Users may be nil.
 	Users func() []string
 
 	g *Group
@@ -68,8 +68,9 @@ func (p *Peers) requestRevision(r *store.Request) uint64 {
 }
 
 // Shards lists the members of all shards, and returns this node's Raft ID. Each member has at least NodeID,
-// ServerID, Addr, Voter and Leader filled in. An unsharded cluster is listed as the first shard. Shards does not
-// take the apply lock, so it may be called from Config.Begin and from a function passed to Update.
+// ServerID, Addr, Voter and Leader filled in. An unsharded cluster is listed as the first shard. The list is nil
+// until Raft has started. Shards does not take the apply lock, so it may be called from Config.Begin and from a
+// function passed to Update.
 func (p *Peers) Shards() (all []store.Shard, self string) {
 	g := p.g
 	if !g.isReady() {

@@ -86,7 +86,8 @@ func (a addressProvider) ServerAddr(id raft.ServerID) (raft.ServerAddress, error
 	return "", fmt.Errorf("the cluster has no node %s", id)
 }
 
-// openOutboundPort opens a port without a listener, for tools that send RPCs but are not nodes.
+// openOutboundPort opens a port that sends RPCs but accepts no connections. It is for callers without a running
+// node.
 func openOutboundPort(config *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) *port.Port {
 	return port.Open(port.Options{
 		Listener: make(noListener), ClientTLS: config, Dial: dial, MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),

@@ -11,9 +11,9 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// checkVersion1 checks from a probe reply whether a peer that speaks protocol version 1 is compatible. A compatible
-// release includes a request count in replies to rpc.KindForward. That count was added shortly before format level
-// 2, so the level distinguishes the releases.
+// checkVersion1 returns an error if a peer that speaks protocol version 1 is incompatible, judging by its reply to
+// a probe. Compatible releases include a request count in their replies to rpc.KindForward. They are recognized by
+// format level 2, which was introduced shortly after that count.
 func checkVersion1(reply []byte) error {
 	var n peer.Info
 	if err := json.Unmarshal(reply, &n); err != nil {
@@ -34,7 +34,7 @@ func (g *Group) lookupMemberAddr(id string) (string, error) {
 		if s, err := g.findMember(id); err == nil {
 			return g.addressOf(s), nil
 		}
-	case g.currentClusterID() != "": // the members are known once Raft has loaded its state
+	case g.currentClusterID() != "": // this node has a cluster, but cannot look up members until Raft has started
 		return "", &port.RefusedError{Code: port.NotServing, Text: g.cfg.NodeID + " is starting"}
 	}
 	return "", nil

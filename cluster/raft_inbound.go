@@ -64,7 +64,8 @@ func (in *inbox) fixAppendRequest(req *raft.AppendEntriesRequest) *raft.AppendEn
 		corrected.LeaderCommitIndex = min(req.LeaderCommitIndex, verified)
 	}
 	if followsSnapshot {
-		// Raft would look for the previous entry in the log, and reject the request forever. Index 0 skips that check.
+		// Set the previous index to 0, which skips Raft's check of the previous entry. That entry is in the
+		// snapshot, but Raft would look for it in the log and reject the request forever.
 		corrected.PrevLogEntry = 0
 		corrected.PrevLogTerm = 0
 	}

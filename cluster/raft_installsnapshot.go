@@ -43,8 +43,9 @@ func (in *inbox) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest)
 	responses <- in.installSnapshot(req, timedPipe{reader, writer})
 }
 
-// installSnapshot has Raft install a leader's snapshot, unless this node already has the snapshot's last entry. Raft
-// would install even a late or repeated snapshot, and so roll back the state and the members, but not the log.
+// installSnapshot passes a leader's snapshot to Raft, unless this node already has the snapshot's last entry or a
+// newer snapshot. Raft itself would install a late or repeated snapshot, which would roll back the state and the
+// membership but not the log.
 func (in *inbox) installSnapshot(req *raft.InstallSnapshotRequest, data io.Reader) raft.RPCResponse {
 	g := in.g
 	select {
@@ -83,9 +84,10 @@ func (in *inbox) installSnapshot(req *raft.InstallSnapshotRequest, data io.Reade
 }
 
 // discardReplacedEntries deletes the log entries up to the snapshot's index, unless the log contains the snapshot's
-// last entry. Raft would keep those entries although some may never have been committed, and could later replicate
-// them as committed. Entries after the snapshot stay until the leader overwrites them, because Raft caches the last
-// index.
+// last entry. Some of these entries may never have been committed. Raft would keep them, and could later replicate
+// them as committed.
+//
+// Entries after the snapshot are not deleted, because Raft caches the last index. The leader will overwrite them.
 func discardReplacedEntries(log raft.LogStore, snapshot raft.SnapshotMeta) error {
 	first, err := log.FirstIndex()
 	if err != nil || first == 0 || first > snapshot.Index {

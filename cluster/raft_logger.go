@@ -53,8 +53,8 @@ func (l raftLogger) log(level slog.Level, message string, args []any) {
 	l.to.Log(context.Background(), level, "raft: "+message, args...)
 }
 
-// repeatAfter is how long repeats of a message about one peer are demoted to debug level. Raft reports a dead peer
-// several times a second.
+// repeatAfter is the length of the window in which repeats of a message about one peer are demoted to debug level.
+// Without this, Raft would report a dead peer several times a second.
 const repeatAfter = 30 * time.Second
 
 // recentLines remembers recently logged messages about peers, in order to suppress repeats.

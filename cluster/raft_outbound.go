@@ -39,10 +39,12 @@ func (t *transport) isMuted() bool {
 
 func (t *transport) Consumer() <-chan raft.RPC { return t.g.inbox.requests }
 
-// checkMayReplicate returns an error if the transport is muted or term is outdated. Raft's replication goroutines
-// outlive a leadership, and may read the log while the next leader overwrites it, so a request could mix entries of
-// two logs. The new term is stored before the log changes, so a request that passes this check after being built is
-// consistent.
+// checkMayReplicate returns an error if the transport is muted or the given term is outdated. Call it after the
+// request has been built.
+//
+// Raft's replication goroutines may keep reading the log after this node is deposed, while the new leader
+// overwrites it. A request could then mix entries of both leaders. The term check catches this, because the new
+// term is stored before the log changes.
 func (t *transport) checkMayReplicate(term uint64) error {
 	if t.isMuted() {
 		return errMuted
@@ -69,7 +71,7 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if t.g.failure() != nil {
-		return errMuted // the term may not be on disk
+		return errMuted // a failed node must not campaign, because its term may not be on disk
 	}
 	return retryOnStaleConn(func() error { return t.baseTransport.RequestVote(id, target, args, resp) })
 }
@@ -133,7 +135,8 @@ const (
 	maxAppendEntries = 256
 	maxAppendBytes   = 4 << 20
 
-	// farBehind is the replication lag, in entries, that exceeds normal jitter under load.
+	// farBehind is the replication lag, in entries, above which a follower catches up without a pipeline. A smaller
+	// lag is normal under load.
 	farBehind = maxAppendEntries
 )
 
@@ -168,10 +171,11 @@ func (t *transport) appendInParts(id raft.ServerID, target raft.ServerAddress, a
 	}
 }
 
-// awaitPeer polls an unreachable follower with heartbeats until it responds or is removed, or this node stops
-// leading. Callers use it to delay returning a replication error: Raft backs off exponentially after each error, up
-// to 10 s, and cannot be woken, so it should see only one error per outage. heartbeat carries the header and term
-// of the failed request.
+// awaitPeer sends heartbeats to an unreachable follower until it responds or is removed, or this node stops
+// leading. The heartbeat argument carries the header and term of the failed request.
+//
+// Callers wait here before returning a replication error, so that Raft sees only one error per outage. Otherwise
+// Raft would back off exponentially, up to 10 s, and that backoff cannot be interrupted.
 func (t *transport) awaitPeer(id raft.ServerID, heartbeat *raft.AppendEntriesRequest) {
 	g := t.g
 	for g.ctx.Err() == nil && g.isReady() && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == heartbeat.Term {
@@ -215,8 +219,8 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	return p, nil
 }
 
-// pipeline wraps a raft.AppendPipeline to record its responses. Disabling pipelining instead would slow commits by
-// a few percent, because one slow response would also delay the follower's next entry.
+// pipeline wraps a raft.AppendPipeline to record its responses. Pipelining is worth the wrapper: without it, a slow
+// response delays the follower's next entry, and commits are a few percent slower.
 type pipeline struct {
 	raft.AppendPipeline
 	t    *transport
@@ -234,7 +238,8 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		return nil, errFarBehind
 	}
 	p.t.g.deferred.capCommitIndex(args)
-	// The future's Start time is taken before the request is sent, so it is a safe send time for ackTracker.
+	// The send time need not be recorded here. relayResponses uses the future's Start time, which Raft takes before
+	// sending the request.
 	return p.AppendPipeline.AppendEntries(args, resp)
 }
 

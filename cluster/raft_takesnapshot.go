@@ -9,9 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Bounds on the log tail that is kept after a snapshot, from which returning followers catch up.
+// After a snapshot, a tail of the log is kept so that returning followers can catch up. minTrailingLogs and
+// trailingBytes determine its length.
 const (
-	minTrailingLogs       = maxAppendEntries + 1 // resending a partly failed request needs all its entries and the preceding entry
+	minTrailingLogs       = maxAppendEntries + 1 // enough to resend a partly failed AppendEntries: all its entries and the preceding one
 	trailingBytes         = 16 << 20
 	snapshotCheckInterval = 200 * time.Millisecond // how often the length of the log is checked
 )
@@ -22,7 +23,7 @@ type snapshotState struct {
 	// as the newest.
 	writing chan struct{}
 
-	newest  atomic.Pointer[raft.SnapshotMeta] // nil: there is none
+	newest  atomic.Pointer[raft.SnapshotMeta] // metadata of the newest snapshot; nil if there is none
 	wanted  atomic.Bool                       // a follower needs a newer snapshot, however short the log is
 	kept    atomic.Int64                      // size of the log right after this node's last snapshot, in bytes
 	at      atomic.Int64                      // when the newest snapshot was taken or loaded, Unix ns
@@ -62,8 +63,9 @@ func (g *Group) takeSnapshots() {
 	}
 }
 
-// snapshotThreshold returns the log size, in bytes, that triggers the next snapshot. It adds the tail kept by the
-// last snapshot, because with large entries that tail alone could trigger another.
+// snapshotThreshold returns the log size, in bytes, that triggers the next snapshot. The threshold is raised by the
+// size of the log tail that the last snapshot kept. Otherwise a tail of large entries could trigger another
+// snapshot by itself.
 func (g *Group) snapshotThreshold() int64 {
 	return max(g.cfg.SnapshotBytes, g.snapshot.newestMeta().Size/2) + max(min(trailingBytes, g.cfg.SnapshotBytes/4), g.snapshot.kept.Load())
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
-// confirmLeadership is the quorum check of Raft's read index protocol. It waits until a quorum has acknowledged a
-// request that was sent in term, no earlier than since. That proves that this node was still the leader at since,
-// and so held all entries that were committed by then. It returns false if leadership may have been lost, or if ctx
-// is done first.
+// confirmLeadership reports whether this node was still the leader of the given term at the time since, and so had
+// all entries committed by then. This is the quorum check of Raft's read index protocol: it waits until a quorum
+// has acknowledged a request sent at or after that time. It returns false if leadership may have been lost, or if
+// ctx is done first.
 func (g *Group) confirmLeadership(ctx context.Context, term uint64, since time.Time) bool {
 	asked := false
 	for {

@@ -31,8 +31,8 @@ type staleDenials struct {
 	hints  denialHints
 }
 
-// leaderLease records that, at the time since, no newer leader had been elected. Followers may elect a new leader
-// at any moment afterwards, so the lease bounds staleness but does not prevent it.
+// leaderLease records a time at which this node was known to be the leader. The lease only bounds how stale a
+// denial can be: it does not stop the followers from electing a new leader.
 type leaderLease struct {
 	term  uint64
 	since time.Time
@@ -45,9 +45,9 @@ type denialProbe struct {
 	owned []uint16 // scratch buffer for ownsAllSlots
 }
 
-// maxDenialArgs limits the total arguments of a fast path batch, to about 0.1 ms of work. That work delays applying
-// the next entry, and other RPCs from the same follower. Larger batches go through the scheduler, which keeps them
-// from starving single checks.
+// maxDenialArgs limits the total number of arguments in a fast path batch, which bounds its work to about 0.1 ms.
+// While such a batch runs, the next log entry and other RPCs from the same follower must wait. Larger batches go
+// through the scheduler, which keeps them from starving single checks.
 const maxDenialArgs = 1024
 
 // newStaleDenials returns nil unless Config.StaleDenials is set.
@@ -90,8 +90,8 @@ func (d *staleDenials) tryDeny(b *store.Batch, revision uint64) bool {
 	return true
 }
 
-// recordDenialHint enables the fast path for a batch's hash slots, after the proposer has decided the batch without
-// writing. slots is a scratch buffer.
+// recordDenialHint enables the fast path for the hash slots of a batch's first request. The proposer calls it when
+// it has decided the batch without writing. slots is a scratch buffer.
 func (d *staleDenials) recordDenialHint(b *store.Batch, slots *[]uint16) {
 	if d != nil && d.isEligible(b) {
 		d.hints.record(d.firstRequestSlots(b, slots), time.Now())
@@ -123,8 +123,9 @@ func (d *staleDenials) isEligible(b *store.Batch) bool {
 	return true
 }
 
-// isHealthyLeader reports whether this node, as far as it knows, could also commit allowed requests in term. An
-// unhealthy leader must not deny, because the front ends would take its replies as a sign that an outage is over.
+// isHealthyLeader reports whether this node leads the given term and appears able to commit writes. An unhealthy
+// leader must not use the fast path, because the front ends would take its denials as a sign that an outage is
+// over.
 func (d *staleDenials) isHealthyLeader(term uint64) bool {
 	g := d.g
 	if g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term || g.trans.isMuted() || g.deadlines.self.stalled.Load() || g.importing.Load() {
@@ -134,9 +135,9 @@ func (d *staleDenials) isHealthyLeader(term uint64) bool {
 	return excluded == ""
 }
 
-// hasLeaderLease reports whether a quorum has acknowledged a request that was sent in term within the last quarter
-// of an election timeout. Raft sends heartbeats more often than that. The lease starts at the send time, so a
-// response that sat in a socket buffer during a process pause cannot extend it.
+// hasLeaderLease reports whether a quorum has acknowledged a request of the given term that was sent within the
+// last quarter of an election timeout. Raft sends heartbeats more often than that. The lease starts at the send
+// time, so a response that sat in a socket buffer during a process pause cannot extend it.
 func (d *staleDenials) hasLeaderLease(term uint64, now time.Time) bool {
 	g, length := d.g, d.g.cfg.ElectionTimeout/4
 	if l := d.lease.Load(); l != nil && l.term == term && (l.isValid(now, length) || g.bugs.Has(seeded.NoLease)) {

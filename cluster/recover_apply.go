@@ -83,8 +83,8 @@ func (g *Group) runRequestedRecovery() error {
 	return recovery.DeleteRequest(g.cfg.Log)
 }
 
-// shrinkToSurvivors forces the Raft configuration to peers. It changes the cluster ID to id, so that dropped nodes
-// are rejected if they return.
+// shrinkToSurvivors replaces the Raft configuration with the given peers. It also changes the cluster ID to id, so
+// that dropped nodes are rejected if they return.
 func (g *Group) shrinkToSurvivors(peers []recovery.Survivor, id string) error {
 	var config raft.Configuration
 	for _, p := range peers {
@@ -99,7 +99,7 @@ func (g *Group) shrinkToSurvivors(peers []recovery.Survivor, id string) error {
 	o := g.stateOptions()
 	o.Keyspace, o.Rename, o.Survivors, o.Changed = scratch, id, state.Servers(config), func() {}
 	o.Fatal = func(err error) { failed = errors.Join(failed, err) }
-	o.Diverged = nil // the operator has declared this node's state authoritative
+	o.Diverged = nil // skip the divergence check: the operator has declared this node's state authoritative
 	if err := raft.RecoverCluster(g.raftConfig(nil), state.New(o), g.cfg.Log, g.cfg.Log, g.cfg.Snapshots, g.cfg.transport, config); err != nil {
 		return err
 	}

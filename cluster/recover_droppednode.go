@@ -18,9 +18,10 @@ type recoveryWatch struct {
 	reason atomic.Pointer[string] // why this node must not serve; nil unless it was dropped
 }
 
-// watch is the goroutine that probes the voters not known to be alive, until it finds one that has recovered
-// without this node. The first round runs before any election. A known Raft ID with a different cluster ID proves a
-// recovery, because nothing else changes a data directory's cluster ID.
+// watch periodically probes the voters that are not known to be alive. It ends when it finds a voter that has run a
+// quorum recovery without this node. The first round of probes runs before any election.
+//
+// A recovered voter has its old Raft ID but a new cluster ID. Nothing else changes a data directory's cluster ID.
 func (s *recoveryWatch) watch(g *Group, calls port.Foreign) {
 	select {
 	case <-g.ctx.Done():

@@ -11,12 +11,13 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// A restore or a quorum recovery may lose usage data. Both happen before there is a leader, so they only record the
-// loss in the replicated settings. The next leader turns that record into a usage gap, so a crash or failover in
-// between cannot lose it.
+// A restore or a quorum recovery may lose usage data. At that point there is no leader to commit a usage gap, so
+// the loss is saved in the replicated settings, where it survives a crash or failover. The next leader then turns
+// it into a usage gap.
 
-// recordUsageGap converts the data loss recorded in the settings, if any, into a usage gap. It does nothing until
-// all nodes support policy.InvoiceLevel, or while a recovered shard is unverified. An error stops the proposer.
+// recordUsageGap converts any data loss recorded in the settings into a usage gap. The conversion is postponed
+// until all nodes support policy.InvoiceLevel. On a recovered shard, it is also postponed until the shard has
+// verified its slots. An error stops the proposer.
 func (p *proposer) recordUsageGap(ctx context.Context) error {
 	g := p.g
 	settings, shard := g.state.View().Settings, g.state.Shard()

@@ -18,8 +18,8 @@ func (g *Group) ListShards(ctx context.Context) *store.ShardMap { return g.shard
 
 // AddShard adds an empty cluster as a shard with no slots, and returns the shard's ID. raftAddr is the Raft address
 // of any node in that cluster. If the cluster is already a shard but is unreachable, as after a restore, it is
-// reconnected. force skips the checks for fewer voters than this cluster has, for different ACL users, and for
-// scripts that sharding would reject.
+// reconnected. With force, the shard is added even if it has too few voters or different ACL users, or if recent
+// scripts or transactions have spanned several slots.
 func (g *Group) AddShard(raftAddr string, force bool) (id int, err error) {
 	if _, _, err := net.SplitHostPort(raftAddr); err != nil {
 		return 0, adminErrorf("%q is not an address: want the host:port of a Raft port", raftAddr)
@@ -33,7 +33,7 @@ func (g *Group) Rebalance(r store.Rebalance) (p store.Progress, err error) {
 	return g.shards.Rebalance(r)
 }
 
-// StopRebalance cancels the rest of a rebalance. Slots that are already sealed for a move still finish moving.
+// StopRebalance cancels the rest of a rebalance. Slots whose move has already begun still finish moving.
 func (g *Group) StopRebalance() error { return g.shards.StopRebalance() }
 
 // MoveCounts returns stats on the moves to other shards that this node has made as leader.

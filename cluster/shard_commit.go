@@ -10,8 +10,8 @@ import (
 
 // This file commits changes to slot ownership and to the catalog, on the proposer's goroutine.
 
-// shardStep is a task of the shard coordinator that the proposer runs between two rounds. edit returns the change
-// to commit, or nil. Its argument now is the timestamp that the log entry will have.
+// shardStep is a task of the shard coordinator that the proposer runs between two group commits. The edit function
+// receives the timestamp of the next log entry, and returns the change to commit, or nil.
 type shardStep struct {
 	ctx  context.Context
 	edit func(p *proposer, now int64) (*state.ShardEdit, error)
@@ -37,8 +37,8 @@ func (h shardHost) runOnProposer(ctx context.Context, edit func(p *proposer, now
 	}
 }
 
-// handleShardStep commits a step of the shard coordinator. The step may have verified a recovered shard, so any
-// postponed usage gap is recorded afterwards.
+// handleShardStep commits a step of the shard coordinator, and then records any postponed usage gap. A recovered
+// shard postpones its gap until its slots are verified, which this step may have done.
 func (p *proposer) handleShardStep(ctx context.Context, step shardStep) error {
 	if err := p.commitShardStep(step); err != nil {
 		return err

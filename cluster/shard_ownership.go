@@ -54,8 +54,8 @@ func (g *Group) cutAtForeignSlot(s *state.Shard, pb *pendingBatch, slots *[]uint
 	return reason
 }
 
-// checkReadOwnership returns a reason to reject a slow read unless this shard owned the read's slots throughout.
-// before and after are the shard's state at the start and at the end of the read.
+// checkReadOwnership checks that this shard owned a slow read's slots for the whole read, and otherwise returns the
+// reason to reject the read. The arguments before and after are the shard's state at the read's start and end.
 func (g *Group) checkReadOwnership(before, after *state.Shard, pb *pendingBatch) (reason store.Reason) {
 	var slots []uint16
 	if reason := g.cutAtForeignSlot(after, pb, &slots); reason != noReason || before == nil {

@@ -44,7 +44,7 @@ func OpenLookout(node string, p PortConfig, log *slog.Logger) *Lookout {
 }
 
 // SecondLimiter describes a detected split brain, like ClusterStatus.SecondLimiter. outvoted is true if another
-// cluster holds a majority of the addresses in the members file. The server must then stop serving.
+// working cluster holds a majority of the addresses in the members file. The server must then stop serving.
 func (l *Lookout) SecondLimiter() (text string, outvoted bool) {
 	v := l.splitBrain.Verdict()
 	return v.Text, v.Outvoted

@@ -9,28 +9,28 @@ import (
 
 // Limits of one group commit.
 const (
-	entryBytes     = 1 << 20 // approximate maximum of an entry's target size; see adjustEntrySize
+	entryBytes     = 1 << 20 // upper bound for growing an entry's target size; see adjustEntrySize
 	minTargetBytes = 128 << 10
 	// maxEntryBytes is the hard limit of an entry. Nodes must be able to write an entry within the decision
 	// timeout, or they would retry it forever.
 	maxEntryBytes = 4 << 20
 	maxLogTimeLag = int64(time.Second) // how far the log's latest timestamp may lag behind the time of a reply
 
-	// No replies are sent until a round ends, so after maxRoundTime the remaining requests wait for the next round.
-	// The clock is checked once every requestsPerStep requests.
+	// maxRoundTime limits how long one round runs requests, because no replies are sent until the round ends. The
+	// remaining requests wait for the next round. The clock is checked at least every requestsPerStep requests.
 	maxRoundTime    = 10 * time.Millisecond
 	requestsPerStep = 16
 )
 
-// isEntryFull reports whether this round has reached the target entry size. Buffered pub/sub messages count too,
-// because their size limit also applies to the whole overlay.
+// isEntryFull reports whether this round has reached the target entry size. Buffered pub/sub messages count towards
+// the size, because all requests of a round share one limit for such messages.
 func (p *proposer) isEntryFull(tx *engine.Tx) bool {
 	return p.overlay.Size()+p.scripts.Size()+tx.Retain(0) >= max(p.targetBytes, minTargetBytes)
 }
 
-// adjustEntrySize sets the next entry's target size. Like TCP slow start, the target is twice the last entry's size
-// after a fast commit, up to entryBytes, and half that entry's size after a slow commit. On a slow link or disk,
-// large entries under heavy load would otherwise exceed the decision timeout.
+// adjustEntrySize sets the next entry's target size, much like TCP slow start. After a fast commit, the target is
+// twice the committed size, up to entryBytes. After a slow commit, it is half the committed size. This keeps large
+// entries from exceeding the decision timeout on a slow link or disk under heavy load.
 func (p *proposer) adjustEntrySize(committedBytes int, took time.Duration) {
 	p.targetBytes = committedBytes / 2
 	if took < p.g.cfg.DecisionTimeout/4 {

@@ -32,7 +32,7 @@ type leaderMonitor struct {
 
 // remoteNode identifies another node and the RPC client that reaches it.
 type remoteNode struct {
-	calls    Calls // nil: this node
+	calls    Calls // nil if the node is the local one
 	addr, id string
 }
 
@@ -57,8 +57,8 @@ func (d *leaderMonitor) probe() {
 	})
 }
 
-// setMonitor ties the batch's timeout to the progress of leader d. The batch keeps credit for the previous leader's
-// progress.
+// setMonitor ties the batch's timeout to the progress of leader d. It saves the time of the previous leader's last
+// progress, so that a change of leader never shortens the timeout.
 func (pb *pendingBatch) setMonitor(d *leaderMonitor) {
 	if old := pb.monitor.Load(); old != d {
 		if at := pb.lastProgress(); at.After(pb.arrived) {
@@ -91,7 +91,7 @@ type deadlines struct {
 	expire  func(*pendingBatch) // times a batch out; called again on the next scan if the batch was busy
 
 	self  leaderMonitor
-	peers sync.Map // remoteNode to *leaderMonitor
+	peers sync.Map // maps a remoteNode to its *leaderMonitor
 
 	mu       sync.Mutex
 	batches  []*pendingBatch

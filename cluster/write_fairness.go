@@ -46,8 +46,8 @@ func (s *scheduler) planRound(batches []*pendingBatch) (first, later []*pendingB
 		return batches, nil
 	}
 	slices.SortFunc(batches, func(a, b *pendingBatch) int { return cmp.Compare(a.arrival, b.arrival) })
-	// After a slow script, defer all scripts for one round: the next script may also be slow, but not yet known to
-	// be.
+	// After a slow script, postpone all scripts for one round if other batches are waiting. The next script may
+	// turn out to be slow too.
 	if s.sawSlowScript && slices.ContainsFunc(batches, func(pb *pendingBatch) bool { return !pb.scripted }) {
 		batches = slices.DeleteFunc(batches, func(pb *pendingBatch) bool {
 			if pb.scripted {
@@ -99,8 +99,8 @@ func (s *scheduler) interleaveLanes(byAge []*pendingBatch) []*pendingBatch {
 	return all
 }
 
-// creditAfter returns the scheduler's credit after running work units in lane l. The smallest lane spends credit,
-// and the oldest lane earns it.
+// creditAfter returns the scheduler's credit after the given amount of work has run in lane l. The smallest-first
+// lane spends credit, and the oldest-first lane earns it.
 func (l lane) creditAfter(credit, work int64) int64 {
 	switch l {
 	case smallest:

@@ -25,7 +25,7 @@ type proposer struct {
 	clock   *leaderClock
 	overlay *engine.Overlay
 
-	scripts     state.ScriptEdit // committed together with the overlay
+	scripts     state.ScriptEdit // this round's changes to the loaded scripts, committed together with the overlay
 	scriptsFull bool             // the warning about a full script store has been logged
 
 	loggedTime  int64           // latest timestamp in the log (Unix ns), a lower bound for the next leader's clock
@@ -35,7 +35,7 @@ type proposer struct {
 	targetBytes int // target size of the next entry; see adjustEntrySize
 
 	slots []uint16                   // scratch buffer for hash slots
-	track func(db uint8, key []byte) // called for each written key while slots are about to move; otherwise nil
+	track func(db uint8, key []byte) // called for each written key before and during a slot move; otherwise nil
 }
 
 // errDeposed reports a loss of leadership that was detected before Raft's notification.
@@ -94,10 +94,11 @@ func (p *proposer) serve(ctx context.Context) error {
 	}
 }
 
-// runRound performs one group commit: it runs batches in order, commits their write set, and replies. A round
-// without writes only confirms leadership, as in a read index, unless the log's timestamp lags by more than
-// maxLogTimeLag. Then it commits an empty entry. runRound returns the batches to retry, which either did not run or
-// definitely were not applied.
+// runRound performs one group commit: it runs batches in order, commits their write set, and replies. It returns
+// the batches to retry, which either did not run or definitely were not applied.
+//
+// A round without writes normally just confirms leadership, as in Raft's read index protocol. It commits an empty
+// entry instead if the log's latest timestamp is more than maxLogTimeLag old.
 func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest []*pendingBatch, err error) {
 	g := p.g
 	g.progress.beginRound()
@@ -247,8 +248,9 @@ func (p *proposer) appendEntryHeader(kind state.Kind, now int64, dst []byte) []b
 	return state.AppendEntry(dst, kind, p.term, p.n+1, now)
 }
 
-// executeBatch runs a batch's requests until the deadline end passes, or the reply buffer or the entry is full. An
-// Atomic batch always runs completely. p is nil for a slow read. executeBatch returns false if a command panicked.
+// executeBatch runs a batch's requests until the deadline (end) passes, the reply buffer is full, or the log entry
+// is full. An Atomic batch always runs completely. p is nil for a slow read. executeBatch returns false if a
+// command panicked.
 func (g *Group) executeBatch(tx *engine.Tx, pb *pendingBatch, end time.Time, p *proposer) (ok bool) {
 	b := pb.batch
 	b.Out, pb.ran = b.Out[:pb.outStart], 0
@@ -303,7 +305,7 @@ func (p *proposer) runWithSavepoint(tx *engine.Tx, request []store.Request, out 
 // errNotApplied means that an entry was certainly not applied and never will be.
 var errNotApplied = errors.New("the entry was not applied")
 
-// isNotApplied reports whether an error, perhaps from Raft, means the same as errNotApplied.
+// isNotApplied reports whether err guarantees that the entry was not applied and never will be.
 func isNotApplied(err error) bool {
 	return errors.Is(err, errNotApplied) || errors.Is(err, raft.ErrNotLeader) ||
 		errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout)
@@ -352,7 +354,7 @@ func (g *Group) awaitRaftCall(wait func() error) error {
 // enqueueTimeout limits the wait for Raft to accept an entry.
 const enqueueTimeout = 5 * time.Second
 
-// proposal is an entry that does not come from a batch.
+// proposal is a request to commit a log entry that does not come from a batch, such as a change of the settings.
 type proposal struct {
 	kind  state.Kind
 	value any // the payload: a string, a value to encode as JSON, or nil for none

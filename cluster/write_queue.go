@@ -20,12 +20,12 @@ type pendingBatch struct {
 	outStart       int  // length of batch.Out before the batch's own replies
 	ran            int  // how many requests were run
 	slow           bool // a slow read, which runs concurrently with the proposer
-	atomic         bool // a script or transaction, which runs to its end however long it takes
+	atomic         bool // copy of batch.Atomic: the whole batch is one script or transaction, and always runs to its end
 	relayed        bool // forwarded by another node, so it must not be forwarded again
 	firstOnly      bool // forward only the first request
 	mayHaveWritten bool // the batch may have changed the state; set before entering stateInFlight
 
-	onAnyShard bool // the run function changes no policy, so it is not restricted to the first shard
+	onAnyShard bool // pb.run changes no policy, so it may run on any shard instead of only the first
 
 	scripted bool // the batch is or contains a script or transaction
 	shard    int  // ID of the destination shard; 0 for the local shard
@@ -59,8 +59,8 @@ const (
 	stateDone
 )
 
-// tryClaim moves a queued batch to stateRunning, giving the caller exclusive access. It returns false if the batch has
-// timed out.
+// tryClaim moves a queued batch to stateRunning, giving the caller exclusive access. It returns false if the batch
+// is no longer queued, as after a timeout.
 func (pb *pendingBatch) tryClaim() bool { return pb.state.CompareAndSwap(stateQueued, stateRunning) }
 
 // resetToQueued discards the replies of a batch that definitely was not applied, and moves it back to stateQueued.
@@ -92,8 +92,8 @@ var (
 	noReason store.Reason
 )
 
-// completeBatch moves a batch to stateDone and delivers its outcome. It does nothing and returns false if the
-// batch's state is not from.
+// completeBatch moves a batch to stateDone and delivers its outcome. The argument from is the expected current
+// state. In any other state, completeBatch does nothing and returns false.
 func (g *Group) completeBatch(pb *pendingBatch, from int32, o store.Outcome, reason store.Reason) bool {
 	if !pb.state.CompareAndSwap(from, stateDone) {
 		return false
@@ -114,7 +114,7 @@ func (g *Group) deliverOutcome(pb *pendingBatch, o store.Outcome, reason store.R
 		if reason.Cause != store.CauseMoved {
 			g.count.add(&g.count.NotApplied, 1)
 		} else if !pb.relayed {
-			g.shards.Hint(reason.Slots) // update the shard map before Done, which makes the router retry
+			g.shards.Hint(reason.Slots) // update the shard map first, because the router retries once Done is called
 		}
 	case store.Unknown:
 		g.count.add(&g.count.Indeterminate, 1)
@@ -261,8 +261,8 @@ func (g *Group) dispatchWaiting() {
 	}
 }
 
-// retryBatch requeues a batch that definitely was not applied. The batch is dispatched again as soon as the route
-// differs from tried, or after retryPause. Its timeout keeps running.
+// retryBatch requeues a batch that definitely was not applied. The batch is dispatched again after retryPause, or
+// sooner if the leader's route has changed from the one tried. Its timeout keeps running.
 func (g *Group) retryBatch(pb *pendingBatch, tried leaderRoute) {
 	if pb.shard != 0 {
 		g.retryShardBatch(pb)
@@ -286,7 +286,7 @@ func (g *Group) retryBatch(pb *pendingBatch, tried leaderRoute) {
 	}
 }
 
-// takeWaiting empties the queue and returns its batches, appended to into.
+// takeWaiting empties the queue. It appends the queued batches to the given slice and returns the result.
 func (g *Group) takeWaiting(into []*pendingBatch) []*pendingBatch {
 	g.mu.Lock()
 	defer g.mu.Unlock()

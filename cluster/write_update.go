@@ -10,9 +10,11 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Update runs f as a transaction, and returns once its writes are committed. It returns store.ErrNotLeader unless
-// this node is the leader or, in a sharded cluster, the first shard's leader. f must not touch keys of other
-// shards; see engine.Tx.Confine. f never runs after Update has returned, so it may write to the caller's variables.
+// Update runs f as a transaction, and returns once its writes are committed. It must be called on the leader, and
+// in a sharded cluster on the first shard's leader. Elsewhere it returns store.ErrNotLeader.
+//
+// f must not touch keys of other shards; see engine.Tx.Confine. f never runs after Update has returned, so it may
+// write to the caller's variables.
 func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 	if g.term.Load() == 0 || !g.state.Shard().First() {
 		return store.ErrNotLeader
@@ -40,8 +42,8 @@ func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 	}
 }
 
-// revocableFunc wraps the function passed to Update so that it can be disabled. The batch stays queued even if
-// Update returns early.
+// revocableFunc wraps the function passed to Update so that it can be disabled. If Update returns early, its batch
+// stays queued and would otherwise still call the function.
 type revocableFunc struct {
 	mu sync.Mutex
 	f  func(*engine.Tx) // nil once revoked

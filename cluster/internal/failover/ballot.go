@@ -35,8 +35,8 @@ func (b Ballot) wouldVoteFor(candidate Ballot) bool { return b.Misses && b.compa
 
 // winsPoll reports whether b's node should start an election, given the ballots of the other voters.
 func (b Ballot) winsPoll(others []Ballot, quorum int) bool {
-	// Do not disturb a running election, unless its candidate's log is behind this node's log. That happens if the
-	// old leader's last entry arrives here after the poll.
+	// Do not disturb a running election, unless the candidate's log is behind this node's log. The candidate can be
+	// behind if the old leader's last entry reached this node after the candidate's poll.
 	votes := 1
 	open := !b.electionRunning
 	for _, o := range others {

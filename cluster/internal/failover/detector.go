@@ -19,7 +19,7 @@ type Detector struct {
 
 	suspected chan struct{} // signaled when the leader should be probed
 	changed   chan struct{} // signaled when Raft's state changes, or another voter has lost the leader
-	stalled   atomic.Uint64 // the term whose leader has stopped responding
+	stalled   atomic.Uint64 // the term whose leader has stopped responding, or 0
 
 	mu             sync.Mutex
 	lastLeaderTerm uint64    // the last term with a known leader

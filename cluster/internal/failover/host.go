@@ -12,7 +12,8 @@ import (
 
 // Host is the node that a Detector runs on. Its methods are safe for concurrent use.
 type Host interface {
-	// CanVote reports whether Raft has started, and the node is not stopping, muted or failed.
+	// CanVote reports whether Raft has started and the node is working: it is not stopping, resigning or failed,
+	// and its disk is not hung.
 	CanVote() bool
 	// Raft returns the node's Raft instance. It is called only after CanVote has returned true, or Run has begun.
 	Raft() Raft
@@ -32,7 +33,8 @@ type Host interface {
 	AddressOf(raft.Server) string
 	// Calls returns the pooled connections to other nodes.
 	Calls() rpc.Caller
-	// Probe sends rpc.KindProbe on a new connection. The error wraps port.ErrDown if the node is not running.
+	// Probe sends rpc.KindProbe on a new connection. The error wraps port.ErrDown if the failure shows that the
+	// node is down, which a timeout does not.
 	Probe(ctx context.Context, addr, id string) ([]byte, error)
 }
 

@@ -18,10 +18,11 @@ import (
 // pre-vote, so the poll serves as the pre-vote: a minority can never depose a leader. A node campaigns this way at
 // most once per lost leader.
 
-// leaderSilenceTimeout returns how long the leader may be silent before it counts as lost. The value exceeds the
-// leader lease (half an election timeout), after which an isolated leader steps down anyway, so it causes no extra
-// elections. It is below Raft's own timeout, because the detector cannot speed up a node that is already a
-// candidate.
+// leaderSilenceTimeout returns how long the leader may be silent before it counts as lost.
+//
+// An isolated leader steps down after half an election timeout anyway, so this longer value causes no extra
+// elections. The value must also be below Raft's own timeout, because the detector cannot speed up a node that is
+// already a candidate.
 func (d *Detector) leaderSilenceTimeout() time.Duration { return d.cfg.ElectionTimeout * 3 / 4 }
 
 // ownBallot returns this node's ballot, without the position of its log. d.mu must be held.

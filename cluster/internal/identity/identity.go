@@ -62,7 +62,7 @@ func LoadOrCreate(s raft.StableStore, dir, name string) (Node, error) {
 		if err := s.Set(keyNode, []byte(name)); err != nil {
 			return Node{}, fmt.Errorf("write the identity of the node: %w", err)
 		}
-		// Write the incarnation last, so that after a crash in between, the next start rewrites both keys.
+		// Write keyIncarnation last. After a crash between the two writes, the next start then rewrites both keys.
 		if err := s.Set(keyIncarnation, []byte(incarnation)); err != nil {
 			return Node{}, fmt.Errorf("write the identity of the node: %w", err)
 		}
@@ -100,11 +100,11 @@ func StoreCluster(s raft.StableStore, id string) error {
 // RandomID returns 16 random hexadecimal digits.
 func RandomID() string {
 	b := make([]byte, 8)
-	_, _ = rand.Read(b) // it does not fail: see crypto/rand
+	_, _ = rand.Read(b) // crypto/rand.Read never returns an error
 	return hex.EncodeToString(b)
 }
 
-// ReadString reads a key of the stable store; "" if it is not there.
+// ReadString returns the value of a key in the stable store, or "" if the key is missing.
 func ReadString(s raft.StableStore, key []byte) (string, error) {
 	b, err := s.Get(key)
 	if err != nil && err.Error() != "not found" { // Raft itself detects a missing key by this text

@@ -12,9 +12,9 @@ var (
 	KeyDiverged = []byte("stint/diverged") // says why the node's state must not be used
 )
 
-// markVersion is the first byte of a mark, and is followed by text. A mark is a marker that a node persists about
-// itself in the stable store, such as "removed". An empty value means that the mark is not set. Older releases
-// ignore unknown keys, so a new mark does not prevent a rollback.
+// markVersion is the first byte of an encoded marker; the rest is text. A node stores markers about itself, such as
+// "removed", in the stable store. An empty value means that the marker is not set. Older releases ignore unknown
+// keys, so adding a marker does not prevent a rollback.
 const markVersion = 1
 
 // EncodeMark encodes text as a versioned marker value for the stable store.

@@ -23,7 +23,7 @@ type Info struct {
 	LeaderAddr     string
 	Import         bool // the node has an import file to bootstrap a cluster from
 
-	// Since version 7 of the protocol.
+	// The following fields were added in protocol version 7.
 	Declared []string    `json:",omitempty"` // the sorted addresses in the node's members file
 	Demoted  bool        `json:",omitempty"` // the node has caught up, but stays a non-voter until it is explicitly promoted
 	Stopping bool        `json:",omitempty"` // the node is shutting down, so it must not be promoted
@@ -32,7 +32,7 @@ type Info struct {
 	AwaitsRestore bool `json:",omitempty"` // the node waits for a backup, and will not bootstrap an empty cluster
 	Restoring     bool `json:",omitempty"` // the node is about to install a backup, or has done so
 
-	ProbedAddr string `json:"-"` // the address at which the node replied; the caller sets it
+	ProbedAddr string `json:"-"` // the address at which the node replied; set locally by Probe and ProbeAll
 }
 
 // HasMember reports whether the node's newest configuration has the member with this ID.

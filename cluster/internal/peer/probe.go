@@ -12,8 +12,8 @@ import (
 // ProbeTimeout bounds one probe.
 const ProbeTimeout = 2 * time.Second
 
-// Probe requests the Info of the node at addr. Only the node with this ID replies, or any node if id is empty.
-// An empty addr, as from FindLeader without a leader, gives rpc.ErrNoLeader.
+// Probe requests the Info of the node at addr. If id is not empty, the probe fails unless the node has that ID. If
+// addr is empty, as when FindLeader found no leader, Probe returns rpc.ErrNoLeader.
 func Probe(ctx context.Context, calls rpc.Caller, addr, id string) (n Info, err error) {
 	if addr == "" {
 		return n, rpc.ErrNoLeader

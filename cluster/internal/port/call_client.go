@@ -14,7 +14,7 @@ import (
 const (
 	maxQueuedBytes = 64 << 20        // backpressure limit per connection, on outstanding calls or on unsent replies
 	idleTimeout    = 3 * time.Second // an outgoing RPC connection that receives nothing for this long is considered dead
-	writeTimeout   = 5 * time.Second // how long a write may make no progress
+	writeTimeout   = 5 * time.Second // time limit for writing one chunk; see writeChunkSize
 	redialAfter    = 50 * time.Millisecond
 )
 
@@ -36,7 +36,8 @@ var errQueueFull = errors.New("the send queue for the peer is full")
 // 239. Go copies payload and does not block: it connects in the background.
 //
 // done is called exactly once, possibly before Go returns, and must not block. reply is valid only until done
-// returns. Calls to one node arrive in order. There is no timeout for the reply.
+// returns. Calls with the same address and ID share a connection, on which they arrive in order. There is no
+// timeout for the reply.
 func (p *Port) Go(addr, to string, kind uint8, payload []byte, done func(reply []byte, err error)) {
 	p.sendCall(target{addr: addr, to: to}, kind, payload, done)
 }

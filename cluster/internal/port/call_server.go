@@ -47,7 +47,7 @@ func (p *Port) serveCalls(h hello, c *conn) {
 				kind, reply = kindTooLarge, nil
 			}
 			if out.add(f.id, kind, reply) > maxQueuedBytes+p.o.MaxFrame {
-				_ = c.Close() // the caller does not read its replies
+				_ = c.Close() // too many replies are queued: the peer is not reading them
 			}
 		})
 	}
@@ -55,7 +55,7 @@ func (p *Port) serveCalls(h hello, c *conn) {
 
 var errDraining = errors.New("the node is stopping")
 
-// Drain lets in-flight calls finish before Close, which would leave their outcome unknown. It asks the peers to
+// Drain lets incoming calls finish, so that Close does not leave their outcome unknown. Drain asks the peers to
 // stop sending calls and to disconnect once they have all replies, and waits for them until ctx is done. New
 // connections are dropped.
 //

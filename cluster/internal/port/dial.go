@@ -83,9 +83,9 @@ const (
 	headStart   = 50 * time.Millisecond  // how long a hostname is dialed alone before the hinted IP is dialed too
 	hintTimeout = 500 * time.Millisecond // bounds connecting, TLS and the handshake at a hinted IP
 
-	// staleFor is how long a hostname gets no head start after its hinted IP has won the race. It matches the
-	// lifetime of DNS caches. Skipping the delay matters to a new leader, which opens several connections in a row
-	// while requests wait.
+	// staleFor is how long a node's DNS record is presumed stale after its hinted IP has connected first. It
+	// matches the lifetime of DNS caches. During this time the hinted IP is dialed without the headStart delay.
+	// That helps a new leader, which opens several connections in a row while requests wait.
 	staleFor = 30 * time.Second
 )
 
@@ -140,12 +140,15 @@ func (p *Port) dialHostname(ctx context.Context, addr string, h hello) dialResul
 	return byName
 }
 
-// dialHintedIPs dials the hinted IP of addr while the hostname is being dialed, and returns the last attempt, if
-// any. It returns when an attempt is conclusive, or when the hostname dial has finished and no hint is left to try.
-// Until then it waits for new hints, because the node may connect from a new IP while the dial to its old IP hangs.
-// byName may be read only after nameEnded is closed.
+// dialHintedIPs dials the hinted IP of addr in parallel with the caller's dial of the hostname. It returns the
+// result of its last attempt, if any.
+//
+// It stops when an attempt is conclusive, or when the hostname dial has finished and no hint is left to try. Until
+// then it waits for new hints, because the node may connect from a new IP while the dial to its old IP hangs.
+//
+// byName is the result of the hostname dial, and may be read only after nameEnded is closed.
 func (p *Port) dialHintedIPs(ctx context.Context, addr string, h hello, nameEnded <-chan struct{}, byName *dialResult) (last dialResult) {
-	var tried time.Time // when the hint of the last attempt was verified
+	var tried time.Time // verification time of the last hint tried; only newer hints are tried next
 	for ctx.Err() == nil {
 		k, changed := p.hints.lookup(addr)
 		// A probe also tries a failing hint, because the failure may show that the node is down.
@@ -165,7 +168,7 @@ func (p *Port) dialHintedIPs(ctx context.Context, addr string, h hello, nameEnde
 			continue
 		}
 		pinned := h
-		pinned.To = k.ID // the IP may have been reassigned to another node
+		pinned.To = k.ID // require the hint's node ID, because the IP may have been reassigned to another node
 		attempt, cancel := context.WithTimeout(ctx, hintTimeout)
 		last = p.dial(attempt, k.endpoint(), addr, pinned)
 		cancel()

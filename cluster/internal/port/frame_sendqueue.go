@@ -32,7 +32,7 @@ func (o *sendQueue) add(id uint64, kind uint8, payload []byte) (waiting int) {
 	return waiting
 }
 
-// close stops writeLoop and discards the queue. Calls with an ID above sent have not left this node.
+// close stops writeLoop and discards the queue. It returns the highest call ID that may have been sent.
 func (o *sendQueue) close() (sent uint64) {
 	o.mu.Lock()
 	o.closed, o.buf = true, nil
@@ -50,7 +50,7 @@ func (o *sendQueue) wakeWriter() {
 }
 
 // writeLoop writes the queued frames in batches, until the queue is closed or a write fails. While idle it sends
-// heartbeats, so that a peer waiting for a slow reply, as to a large frame, does not consider this node dead.
+// heartbeats. Otherwise the peer would consider this node dead when a reply is slow, as after a large request.
 func (o *sendQueue) writeLoop(c net.Conn) error {
 	beat := time.NewTicker(heartbeatInterval)
 	defer beat.Stop()

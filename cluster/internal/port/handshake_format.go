@@ -21,18 +21,19 @@ import (
 //	"stint", code (1 byte, 0: accepted), version chosen (1 byte), length (1 byte)
 //	and text of the reason for a rejection
 //
-// Later versions may add fields at the end, which are skipped.
+// Later versions may append fields to the dialing node's message. Older nodes skip them.
 //
 // The version covers the frames and the payloads of all calls. Any change that an older node would misread needs
-// a new version, and a line in docs/reference/compatibility.md. Version1 works around a change that lacked one.
+// a new version, and a line in docs/reference/compatibility.md. The type Version1 works around a change that was
+// made without a new version. The versions added:
 //
 //	2  the encoding of forwarded replies used by release 0.2
 //	3  polls, draining, and the status of a catch-up
 //	4  calls between shards, and rejections for moved slots
 //	5  a call that sets maxmemory
 //	6  calls about revisions, the revision in batches for other shards, digests of users, counts of used policies
-//	7  the caller's address in the hello, the peers' IPs in replies to reports and probes, and in replies to probes
-//	   the members file, a demotion, a stop and the wait for a backup
+//	7  the caller's address in the hello; the peers' IPs in replies to reports and probes; in replies to probes,
+//	   the members file and whether the node is demoted, stopping or waiting for a backup
 //	8  rejection by a single server, and asking whether a node has the memory to parse a revision
 //	9  the option UNLESSBLOCKED in forwarded batches, after a marker that makes older nodes reject them
 const (
@@ -58,13 +59,13 @@ type Identity struct{ Cluster, ID string }
 type hello struct {
 	Raft    bool   // true for a Raft stream, false for an RPC connection
 	Version uint8  // the negotiated protocol version
-	Cluster string // the sender's cluster ID; empty if it has none yet
+	Cluster string // the sender's cluster ID; empty if it has none yet, or if foreign is set
 	From    string // the sender's Raft ID
 	To      string // the expected receiver's Raft ID; empty to accept any node
 	Addr    string // the sender's advertised address; empty before version 7
 
-	foreign bool // the dial is for a Foreign call; not sent on the wire
-	probe   bool // the dial is for Port.Probe; not sent on the wire
+	foreign bool // omit the cluster ID, because the receiver may be in another cluster; not sent on the wire
+	probe   bool // the dial is for a probe; not sent on the wire
 }
 
 // Code says why a connection was refused. It is part of the protocol.
@@ -74,7 +75,7 @@ const (
 	WrongCluster  Code = 1 // the nodes belong to different clusters
 	WrongReceiver Code = 2 // the receiver's ID is not the one that the caller expected
 	NotServing    Code = 3 // the node does not accept such connections (yet)
-	WrongVersion  Code = 4 // the nodes have no version of the protocol in common
+	WrongVersion  Code = 4 // the nodes have no protocol version in common, or run incompatible releases
 	SingleServer  Code = 5 // the receiver is a single server; nodes before version 8 treat this as a generic rejection
 )
 

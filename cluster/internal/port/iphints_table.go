@@ -42,7 +42,7 @@ func (h Hint) valid() bool {
 		h.IP.IsValid() && !h.IP.IsUnspecified() && !h.IP.IsMulticast()
 }
 
-// endpoint is the IP with the advertised port.
+// endpoint returns the address to dial: the hinted IP and the advertised port.
 func (h Hint) endpoint() string {
 	_, port, _ := net.SplitHostPort(h.Addr)
 	return net.JoinHostPort(h.IP.String(), port)
@@ -67,7 +67,7 @@ func ipOf(addr net.Addr) netip.Addr {
 type knownHint struct {
 	Hint
 	verified time.Time
-	won      time.Time // when the hinted IP last won the dial race despite the hostname's head start
+	won      time.Time // when the hinted IP last connected first, although the hostname was dialed earlier
 	failing  bool      // a dial has failed, and the hint is being verified again
 }
 
@@ -86,7 +86,8 @@ func (t *hintTable) lookup(addr string) (knownHint, <-chan struct{}) {
 	return t.known[addr], t.changed
 }
 
-// markDNSStale records that the node was reached at its hinted IP, but not through its hostname.
+// markDNSStale records that the node was reached at its hinted IP while the dial to its hostname failed or was
+// slower.
 func (t *hintTable) markDNSStale(addr string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -140,7 +141,8 @@ func (p *Port) learnCallerIP(h Hint) {
 	p.verifyHintIfNew(h)
 }
 
-// markHintFailing keeps a hint that has failed from being dialed until it has been verified again.
+// markHintFailing marks a hint as failing and starts verifying it again. Until the hint passes, only probes use it.
+// If the verification cannot start, the hint is deleted.
 func (p *Port) markHintFailing(h Hint) {
 	t := &p.hints
 	t.mu.Lock()

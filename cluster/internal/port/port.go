@@ -1,6 +1,6 @@
 // Package port multiplexes the traffic between nodes over one TCP port: streams for Raft's transport, and
-// request/reply RPCs, called calls. Every connection begins with a handshake that names the cluster, the caller and
-// the intended receiver, so a replaced node or a node of another cluster is rejected before it can do harm. TLS is
+// request/reply RPCs ("calls"). Every connection begins with a handshake that names the cluster, the caller and the
+// intended receiver, so a replaced node or a node of another cluster is rejected before it can do harm. TLS is
 // mutual. Without TLS, the port has no authentication.
 //
 // Only package cluster and its internal packages use this package. Payloads are opaque, and each call is sent at
@@ -27,18 +27,19 @@ const (
 	logInterval     = 10 * time.Second // minimum time between log lines with the same key
 )
 
-// Options configures a Port. All fields are required except the TLS settings, Lost, Misdirected, Single and Dial.
+// Options configures a Port. A cluster node must set all fields except the TLS settings, Lost, Misdirected, Single
+// and Dial.
 type Options struct {
 	Listener  net.Listener // the Port closes it
 	Advertise string       // host:port at which other nodes reach this one
 
-	// ServerTLS and ClientTLS must both be set or both be nil. If ClientTLS has no ServerName, the peer's
-	// certificate is verified against the dialed host.
+	// ServerTLS and ClientTLS secure incoming and outgoing connections. A cluster node must set both or neither. If
+	// ClientTLS has no ServerName, the peer's certificate is verified against the dialed host.
 	ServerTLS, ClientTLS *tls.Config
 	GetClientTLS         func() *tls.Config // if set, replaces ClientTLS at each dial
 
 	// Self returns this node's identity. It is called for each handshake and must return quickly. The cluster ID
-	// may change once, from empty, before AcceptRaft is called.
+	// may change only before AcceptRaft is called, as when the node joins or recovers a cluster.
 	Self func() Identity
 
 	// Serve handles incoming calls. Calls on one connection are delivered sequentially and in order, so Serve must

@@ -27,9 +27,9 @@ func (p *Port) Probe(ctx context.Context, addr, id string) ([]byte, error) {
 	return reply, err
 }
 
-// isPeerDownError reports whether err shows that the peer is not running: the connection was refused, reset, closed
-// by a proxy without a backend, or reached a different node. Timeouts, DNS and TLS errors and a lack of local
-// sockets say nothing about the peer's process.
+// isPeerDownError reports whether err shows that the peer is down. Examples are a refused or reset connection, an
+// unreachable host, an EOF from a proxy without a backend, and a different node at the address. Timeouts, DNS and
+// TLS errors and a lack of local sockets say nothing about the peer's process.
 func isPeerDownError(err error) bool {
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		return refused.Code == WrongReceiver

@@ -41,7 +41,7 @@ func (p *Port) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn
 	}
 	c, err := p.connect(ctx, addr, hello{Raft: true, To: id})
 	if err != nil {
-		return nil, dialError{err} // returning the nil *conn would make a non-nil net.Conn
+		return nil, dialError{err} // do not return c: a nil *conn would become a non-nil net.Conn
 	}
 	return c, nil
 }

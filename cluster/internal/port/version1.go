@@ -10,19 +10,20 @@ import (
 // version 2 does, and is compatible. Release 2191c07 encodes some calls differently, and is rejected. So a peer
 // that negotiates version 1 is probed on a second connection before the first connection is used.
 type Version1 struct {
-	// Probe is the kind of a call without payload that both releases handle identically.
+	// Probe is the RPC kind used to probe a peer. The call has no payload, and both releases handle it identically.
 	Probe uint8
 	// Check inspects the reply to Probe. It returns a *RefusedError for an incompatible peer.
 	Check func(reply []byte) error
 	// Locate returns the address of a peer that has dialed this node, or "" if it is unknown. Returning a
 	// *RefusedError rejects the peer.
 	Locate func(id string) (addr string, err error)
-	// Ambiguous is the kind of call whose reply an incompatible peer would misread. A peer that cannot be probed,
-	// because it is joining or has moved, may make calls of all other kinds.
+	// Ambiguous is the RPC kind whose reply an incompatible peer would misread, so it is served only to verified
+	// peers. Other kinds need no verification, because a peer that is joining or has moved cannot be probed.
 	Ambiguous uint8
 }
 
-// probeTimeout leaves time to answer a handshake within the peer's dialTimeout.
+// probeTimeout limits the probe of a version 1 peer during its handshake. It leaves time to reply before the peer's
+// dialTimeout expires.
 const probeTimeout = dialTimeout / 2
 
 // verifyPeerVersion returns nil if the node at addr is compatible. Only a node that negotiated version 1 needs to
@@ -33,8 +34,8 @@ func (p *Port) verifyPeerVersion(ctx context.Context, version uint8, addr, id st
 	}
 	reply, err := p.probeOnNewConn(ctx, addr, id)
 	if err != nil {
-		// Do not wrap err: a *RefusedError here, as from another node at a stale address, does not mean that the
-		// peer is incompatible.
+		// Do not wrap err, because callers take a *RefusedError to mean that the peer is incompatible. Here it may
+		// just come from another node at a stale address.
 		return fmt.Errorf("probe the release at %s: %v", addr, err)
 	}
 	return p.o.Version1.Check(reply)

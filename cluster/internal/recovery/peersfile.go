@@ -21,7 +21,8 @@ func ParsePeersFile(path string, data []byte, self, cluster string) (*Request, e
 		if p.ID == "" || p.Address == "" {
 			return nil, fmt.Errorf("%w: %s: entry %d lacks id or address", ErrPeersFile, path, i+1)
 		}
-		// Raft also rejects duplicates, but only after the recovery has begun and can no longer be canceled.
+		// Reject duplicates now. Raft would reject them only after the recovery has begun and can no longer be
+		// canceled.
 		if slices.ContainsFunc(peers[:i], func(earlier Survivor) bool { return earlier.ID == p.ID || earlier.Address == p.Address }) {
 			return nil, fmt.Errorf("%w: %s: entry %d repeats an id or address", ErrPeersFile, path, i+1)
 		}

@@ -41,7 +41,7 @@ type Planner struct {
 	Cluster   string             // the cluster's current ID
 	Members   raft.Configuration // the node's latest Raft configuration; empty if it has no data
 	Addrs     []string           // addresses to probe in addition to those in Members
-	Calls     rpc.Caller         // must also reach other clusters; nil: the node has no Raft port
+	Calls     rpc.Caller         // RPC client, which must be able to reach other clusters; nil if the node has no Raft port
 	Log       Log
 	Snapshots raft.SnapshotStore
 	Now       func() time.Time

@@ -21,7 +21,7 @@ type Request struct {
 	Cluster string      `json:"cluster"` // the cluster's ID after the recovery
 	Log     logPosition `json:"log"`
 	At      time.Time   `json:"at"`
-	Begun   bool        `json:"begun"` // the log may already be rewritten, so the recovery must be completed
+	Begun   bool        `json:"begun"` // the recovery must run without a recheck: it may have rewritten the log, or a peers file forces it
 }
 
 // Survivor is a node that a recovery keeps.

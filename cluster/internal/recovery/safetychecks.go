@@ -11,8 +11,8 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// checkSelfIsMember returns an error if this node has no data or was removed. The error suggests the member with
-// the most up-to-date log instead.
+// checkSelfIsMember returns an error if this node has no data or was removed. If members respond but have no
+// leader, the error advises recovering on the member with the most up-to-date log.
 func (p *Planner) checkSelfIsMember(others []responder) error {
 	removed, err := identity.ReadMark(p.Log, identity.KeyRemoved)
 	if member, _ := p.membership(p.ID); err != nil || (member && removed == "") {

@@ -23,11 +23,11 @@ const (
 // responder is a node that replied to a probe.
 type responder struct {
 	peer.Info
-	log logPosition // zero while the node is starting
+	log logPosition // end of the node's log; zero if the node cannot vote, as while it is starting
 }
 
-// surveyNodes probes all known addresses and returns the nodes that reply. unclear is set if a running node fails
-// the handshake, because that node might be part of a quorum.
+// surveyNodes probes all known addresses and returns the nodes that reply. It also returns an error if a running
+// node fails the handshake, because that node might be part of a quorum.
 func (p *Planner) surveyNodes(ctx context.Context) (others []responder, unclear error) {
 	if p.Calls == nil {
 		return nil, ErrNoCluster

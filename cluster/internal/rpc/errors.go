@@ -23,7 +23,7 @@ func (e *Error) NotLeader() bool { return e.NoLead }
 // Unknown reports that the change may have happened, or may still happen.
 func (e *Error) Unknown() bool { return e.Unclear }
 
-// These errors guarantee that nothing was changed.
+// These errors have NoLead set, so the call is safe to retry.
 var (
 	ErrNotReady error = &Error{Text: "this node has not joined a cluster yet", NoLead: true}
 	ErrNoLeader error = &Error{Text: "no leader is known: a quorum is unreachable, or an election is in progress", NoLead: true}

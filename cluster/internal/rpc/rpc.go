@@ -14,19 +14,20 @@ const (
 	KindForward   = uint8(1)  // a batch for the leader
 	KindProbe     = uint8(2)  // requests a node's peer.Info
 	KindJoin      = uint8(3)  // a new node asks the leader to add it
-	KindReport    = uint8(4)  // a member sends its record, and the leader replies with the health of all members
+	KindReport    = uint8(4)  // a member reports its status, and the leader replies with the health of all members
 	KindClock     = uint8(5)  // requests a reading of a node's clocks
 	KindAdmin     = uint8(6)  // an operator's command, for the leader
 	KindIndex     = uint8(7)  // requests a read index from the leader, which covers all acknowledged writes
-	KindMessage   = uint8(8)  // a message for the clients of every node
+	KindMessage   = uint8(8)  // a pub/sub message, broadcast to every node
 	KindCounts    = uint8(9)  // requests a node's statistics
 	KindPoll      = uint8(10) // exchanges a failover.Ballot; since version 3
 	KindShard     = uint8(11) // a request to the shard coordinator; since version 4
 	KindMaxMemory = uint8(12) // sets a node's memory limit; since version 5
-	KindPeer      = uint8(13) // for cluster.Peers.Serve; since version 6
+	KindPeer      = uint8(13) // a message about configuration revisions, for cluster.Peers.Serve; since version 6
 )
 
-// Timeout bounds a call, on the caller and on the node that serves it.
+// Timeout is the time limit of a control-plane call. The caller and the serving node each apply it to their
+// context.
 const Timeout = 10 * time.Second
 
 // Caller sends calls to other nodes. In both methods, to is the Raft ID of the node, or empty for any node at addr.

@@ -1,9 +1,9 @@
-// Package seeded lists the cluster's seeded bugs: deliberate faults, which the tests must find. Only a server built
-// with the tag stintbugs can have one, which STINT_TEST_BUG selects (bugs_on.go). Without the tag, Switch.Has is constantly
-// false, and the compiler drops the faulty branches (bugs_off.go).
+// Package seeded lists the cluster's seeded bugs: deliberate faults that the tests must find. In a server built
+// with the tag stintbugs, STINT_TEST_BUG selects the bug to turn on (bugs_on.go). Without the tag, Switch.Has
+// always returns false, and the compiler drops the faulty branches (bugs_off.go).
 //
-// A package whose untagged tests need bugs embeds Switch in a type of its own, and overrides Has in a test file. The
-// override exists only in that package's test binary.
+// To use bugs in tests without the tag, a package embeds Switch in its own type and overrides Has in a test file.
+// The override exists only in that package's test binary.
 package seeded
 
 // Switch turns on at most one bug. The zero value turns on none.
@@ -25,8 +25,8 @@ const (
 	NoRevisionWait Bug = "norevisionwait" // a shard with an older revision than the sender does not wait for a missing policy
 	NoReceipts     Bug = "noreceipts"     // receipts are not replicated: a new leader has none
 	NoGrantMove    Bug = "nograntmove"    // grants do not move with their slot
-	NoLease        Bug = "nolease"        // the lease for stale denials never ends
-	NoCommitBound  Bug = "nocommitbound"  // a follower commits entries that the request has not verified
+	NoLease        Bug = "nolease"        // the leader lease never expires, so a deposed leader keeps denying from stale state
+	NoCommitBound  Bug = "nocommitbound"  // a follower commits entries that AppendEntries has not matched against the leader's log
 
 	// Each of these bugs disables one of the four safeguards of package cluster's deferredLog.
 	NoApplyWait  Bug = "noapplywait"  // a leader applies an entry that is not on its disk yet

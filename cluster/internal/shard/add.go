@@ -51,7 +51,7 @@ func (co *Coordinator) serveAddShard(ctx context.Context, q addRequest) (id int,
 	_, _ = co.peers.pollAll(ctx, c.Members, false)
 	deliverCtx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
 	defer cancel()
-	_ = co.deliverCatalogVersion(deliverCtx, c.Members, c.Version) // on failure, delivery continues in the background; no slot moves before it completes
+	_ = co.deliverCatalogVersion(deliverCtx, c.Members, c.Version) // on failure, delivery continues in the background; a shard receives no slots until it has the catalog
 	return id, nil
 }
 
@@ -142,7 +142,7 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 		if c.LastID != member.ID {
 			return false, rpc.Errorf("another shard was added at the same moment: try again")
 		}
-		if err := co.checkFormatLevel(target); err != nil { // the first revision may have raised the required level meanwhile
+		if err := co.checkFormatLevel(target); err != nil { // check again, because the first configuration revision may have raised the required level meanwhile
 			return false, err
 		}
 		c.Members = append(c.Members, member)
@@ -172,9 +172,9 @@ func (co *Coordinator) checkFormatLevel(target *report) error {
 	return nil
 }
 
-// checkNewShard returns an error if the target cluster is too old or too small, has different ACL users or a skewed
-// clock, or if this deployment cannot take another shard right now. force skips the checks of voters, ACL users and
-// cross-slot commands.
+// checkNewShard returns an error if the target cluster cannot be added. The target may be too old or too small, or
+// have different ACL users or a skewed clock. This deployment may also be unable to take another shard right now.
+// force skips the checks of voters, ACL users and cross-slot commands.
 func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, leader state.Server, c *state.Catalog, force bool) error {
 	voters := func(r *report) int {
 		return len(slices.DeleteFunc(r.servers(), func(s state.Server) bool { return !s.Voter }))
@@ -218,7 +218,8 @@ func (co *Coordinator) serveBecomeShard(ctx context.Context, q adoptRequest) (no
 	})
 }
 
-// checkEmpty returns an error if becoming a shard of set would lose slots, keys or policies.
+// checkEmpty returns an error if this cluster would lose slots, keys or policies by becoming a shard. set is the ID
+// of the deployment that it would join.
 func (co *Coordinator) checkEmpty(s *state.Shard, set string) error {
 	if s != nil && (s.Set != set || slices.ContainsFunc(s.Slots[:], func(rec state.Slot) bool { return rec.Hold != state.Absent })) {
 		return rpc.Errorf("it is not empty: it has slots as shard %d. Check the address: a new shard needs empty directories", s.ID)

@@ -120,12 +120,13 @@ func (s *backupSource) takeSnapshot() error {
 	}
 }
 
-// keepAlive is the goroutine that renews the lease that pauses slot moves, and keeps the shard's snapshot open. It
-// releases the snapshot when the backup is closed.
+// keepAlive periodically renews the shard's pause of slot moves until all snapshots are taken. It also keeps the
+// shard's snapshot open, and releases it when the backup is closed.
 func (s *backupSource) keepAlive() {
 	b, co := s.b, s.b.co
 	for sleep(b.ctx, co.cfg.ElectionTimeout/2) {
-		// Errors are ignored here: the slot ownership check or Read detects their consequences.
+		// Ignore errors. The slot ownership check detects slots that moved after a lapsed pause, and Read detects a
+		// lost snapshot.
 		if !b.taken.Load() {
 			_ = b.callLeader(s.shard, opHold, none{}, nil)
 		}

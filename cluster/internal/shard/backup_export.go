@@ -44,13 +44,13 @@ type snapshotExport struct {
 	end  context.CancelFunc
 
 	mu     sync.Mutex
-	stream io.ReadCloser // nil: not open
+	stream io.ReadCloser // the snapshot's data; nil unless it is open
 	offset int64
 }
 
 type exportStatus struct {
 	Node  state.Server `json:"node"`
-	Bytes int64        `json:"bytes"` // 0: the snapshot is still being taken
+	Bytes int64        `json:"bytes"` // size of the snapshot; 0 while it is still being taken
 }
 
 // serveExportSnapshot starts the export identified by token, unless it is already running, and waits up to a

@@ -113,7 +113,7 @@ func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 	}
 	for _, edit := range co.catalogEdits(&had, &c) {
 		err := co.host.EditShard(ctx, func(s *state.Shard, next Entry) (*state.ShardEdit, error) {
-			if next.Term != term || s.Catalog.Version != had.Version { // another leader may have copied something newer
+			if next.Term != term || s.Catalog.Version != had.Version { // another leader may have pulled a newer catalog meanwhile
 				return nil, rpc.ErrDeposed
 			}
 			return edit(s, next)
@@ -189,8 +189,8 @@ func (co *Coordinator) catalogEdits(had *state.Catalog, c *state.CatalogCopy) (e
 	return edits
 }
 
-// staleOverrideDeletes returns encoded deletes for this shard's network overrides that are missing from all, the
-// first shard's complete list.
+// staleOverrideDeletes returns encoded deletes for the network overrides that this shard has but the first shard
+// does not. The argument is the first shard's complete list of network overrides.
 func (co *Coordinator) staleOverrideDeletes(all [][]byte) [][]byte {
 	wanted := map[string]bool{}
 	for _, part := range all {

@@ -24,10 +24,11 @@ type Host interface {
 	// TrackWrites makes the proposer call f with each written key, until this node loses the leadership or f is
 	// replaced. A nil f stops the tracking.
 	TrackWrites(ctx context.Context, f func(db uint8, key []byte)) error
-	// NoteLoss records lost usage as a gap in the usage history. It returns when the leader has stored the gap, or
-	// has saved the loss to be stored after an upgrade.
+	// NoteLoss records lost usage as a gap in the usage history. It returns once the gap is committed. If the shard
+	// must first be upgraded or verify its slots, the loss is saved and becomes a gap later.
 	NoteLoss(ctx context.Context, loss gap.Loss) error
-	// ConfirmLead returns nil if this node was the leader at some time during the call.
+	// ConfirmLead confirms this node's leadership with a quorum. A nil result means that the node was the leader at
+	// some time during the call.
 	ConfirmLead(ctx context.Context) error
 	// OpenSnapshot takes a snapshot with everything that the group has acknowledged, and returns it with its size in bytes.
 	OpenSnapshot() (io.ReadCloser, int64, error)
@@ -43,7 +44,7 @@ type Host interface {
 
 	// Peers returns the transport to other shards, or nil if this group cannot become a shard.
 	Peers() Transport
-	// Reach marks a step of a slot move, at which fault tests can stop the caller.
+	// Reach is a test hook that is called at each step of a slot move. Fault tests use it to pause the move there.
 	Reach(step string)
 }
 
@@ -60,7 +61,7 @@ type Editor func(s *state.Shard, next Entry) (*state.ShardEdit, error)
 type Entry struct {
 	Term    uint64
 	Time    int64             // unix ns
-	Scripts *state.ScriptEdit // committed with the edit
+	Scripts *state.ScriptEdit // changes to the loaded scripts, committed in the same entry
 }
 
 // Config holds a Coordinator's dependencies and settings. It is immutable.
@@ -106,7 +107,7 @@ type Coordinator struct {
 	adminLock chan struct{} // held while an operator changes the shards; guards watcher
 	watcher   rebalanceWatcher
 
-	wiped atomic.Pointer[wipeEvidence] // non-nil once this node was called as a shard while it had no shard state
+	wiped atomic.Pointer[wipeEvidence] // set once an RPC has addressed this node as a shard although it has no shard state
 }
 
 // New returns a coordinator that works until ctx ends. It calls no method of host and starts no goroutine.
@@ -143,7 +144,7 @@ func (co *Coordinator) Wait() {
 	co.wg.Wait()
 }
 
-// spawn runs f on a goroutine that Wait waits for, unless Wait was called.
+// spawn runs f on a goroutine tracked by co.wg. Once Wait has been called, spawn does nothing and returns false.
 func (co *Coordinator) spawn(f func()) (started bool) {
 	co.spawnMu.Lock()
 	defer co.spawnMu.Unlock()
@@ -154,7 +155,8 @@ func (co *Coordinator) spawn(f func()) (started bool) {
 	return started
 }
 
-// lockAdmin serializes changes of the list of shards and of the plan. It succeeds only on the first shard's leader.
+// lockAdmin serializes operators' changes to the shard list and the rebalance plan. It succeeds only on the first
+// shard's leader.
 func (co *Coordinator) lockAdmin(ctx context.Context) (release func(), err error) {
 	select {
 	case co.adminLock <- struct{}{}:

@@ -2,8 +2,8 @@
 // the other shards for the routing map, plans and runs slot moves, repairs ownership after a quorum loss, and takes
 // backups.
 //
-// Each node has one Coordinator. It changes replicated state only through [Host.EditShard], and is on the path of a
-// request only to look up a route. The ownership fence is not here: the proposer of package cluster checks each
+// Each node has one Coordinator. It changes replicated state through [Host.EditShard] and [Host.NoteLoss], and
+// provides the routes for requests. It does not enforce slot ownership: the proposer of package cluster checks each
 // request against the committed slots, so a stale routing map delays a request but never misplaces it.
 //
 // # Where state is kept
@@ -24,12 +24,13 @@
 //  1. Seal: the source checks the target's health, memory, clock and catalog. Then it raises the epoch and records the
 //     target.
 //  2. Copy: the target stores whole values, unless it has reached that epoch already. Its memory limit does not apply.
-//  3. Own: the target takes the slots with the last part, but not before the source's time of sending. A clock that is
-//     behind would grant a window twice. A clock that is ahead refills the moved keys early by the difference.
+//  3. Own: the target takes ownership when it stores the last part. It first waits until its clock reaches the
+//     source's send time, so that no key can use a window twice. If its clock is ahead, the moved keys refill early
+//     by the difference.
 //  4. Drop: the source deletes the keys, and then gives the slots up.
 //
-// Each step is a Raft entry, and a new leader repeats from Copy. The slow tests stop a move at each step, and there
-// kill or partition either leader.
+// Each step is committed through Raft, and a new leader resumes at Copy. The slow tests pause a move at each step,
+// and then kill or partition either leader.
 //
 // # Backups
 //

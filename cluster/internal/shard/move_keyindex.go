@@ -24,11 +24,12 @@ func (co *Coordinator) withKeyIndex(ctx context.Context, slots []uint16, f func(
 	for _, n := range slots {
 		keys.slots.Add(n)
 	}
-	// Tracking begins before the walk, so a key is either committed when the walk begins or reported by the proposer.
+	// Start tracking writes before the walk, so that no key is missed. The walk finds the keys committed earlier,
+	// and the proposer reports the rest.
 	if err := co.host.TrackWrites(ctx, keys.add); err != nil {
 		return err
 	}
-	defer func() { _ = co.host.TrackWrites(ctx, nil) }() // fails only if the proposer has stopped
+	defer func() { _ = co.host.TrackWrites(ctx, nil) }() // fails only if this node's leadership is ending, which also ends the tracking
 	co.cfg.Keyspace.Walk(keys.add)
 	return f(keys)
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// maxSkew is the maximum clock skew between two shards. If the target's clock is behind, moved keys are paused for
-// the skew. If it is ahead, they refill early by the skew.
+// maxSkew is the maximum clock skew between the source and the target of a slot move. If the target's clock is
+// behind, requests for the moved keys wait until it catches up. If it is ahead, their limits refill that much too
+// early.
 const maxSkew = 100 * time.Millisecond
 
 // preflight holds the clock and memory usage that a shard's leader reports before it receives slots.
@@ -35,8 +36,8 @@ func (co *Coordinator) servePreflight(ctx context.Context, version uint64) (pref
 	return preflight{co.host.LeaderNow(), co.cfg.Keyspace.UsedMemory(), co.cfg.Keyspace.MaxMemory()}, err
 }
 
-// checkPreflight calls fetch, and returns an error unless the target has need bytes of free memory and a clock
-// within maxSkew of this shard's clock.
+// checkPreflight calls fetch to get the target shard's clock and memory usage. It returns an error if the clocks
+// differ by more than maxSkew, or if the target lacks the needed free memory, given in bytes.
 func (co *Coordinator) checkPreflight(need int64, fetch func(*preflight) error) error {
 	var f preflight
 	before := co.host.LeaderNow()

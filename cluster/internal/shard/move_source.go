@@ -33,7 +33,7 @@ const (
 type mover struct {
 	moveLock    chan struct{}          // semaphore, held while a group of slots is moving
 	pausedUntil atomic.Int64           // no move begins before this time, unix ns
-	stalled     atomic.Pointer[string] // the last error, until slots move again
+	stalled     atomic.Pointer[string] // why the last move failed; cleared when slots move again or none are left to move
 
 	mu     sync.Mutex
 	counts store.MoveCounts
@@ -163,7 +163,7 @@ next:
 }
 
 // requiredFormatLevel returns the format level needed to store keys, or 0 if store.ShardsLevel is enough. It also
-// returns 0, without reading the keys, if targetLevel is at least this program's level.
+// returns 0, without reading the keys, if targetLevel is at least engine.FormatLevel.
 func (co *Coordinator) requiredFormatLevel(keys [][]byte, targetLevel int) (need int) {
 	for i := 0; i < len(keys) && targetLevel < engine.FormatLevel; i++ {
 		if level := co.cfg.Keyspace.LevelOf(keys[i][0], keys[i][1:]); level > store.ShardsLevel {
@@ -193,8 +193,8 @@ func (co *Coordinator) moveSlots(ctx context.Context, to int, slots []uint16, ke
 		// The plan is read again, because it may have been dropped since the slots were chosen.
 		for n, want := range s.Catalog.Plan.All {
 			if _, ok := slices.BinarySearch(slots, n); ok && int(want.Owner) == to && s.Slots[n].Hold == state.Owned {
-				// The level must be checked while sealing: until then, a request can still store the slot's first
-				// receipt, which needs a higher level.
+				// Check the target's format level in the same step as the seal. Until a slot is sealed, a request
+				// can still store a value that needs a higher level, such as the slot's first receipt.
 				if need := co.requiredFormatLevel(keys.keysInSlot(n), level); need > level {
 					what := "tiers, grants or layers of overrides"
 					switch need {
@@ -223,8 +223,8 @@ func (co *Coordinator) moveSlots(ctx context.Context, to int, slots []uint16, ke
 	return err == nil, err
 }
 
-// transferSealedSlots copies the sealed slots among slots to the target, makes the target their owner, and drops
-// them locally. begun is the time when requests for these slots were paused.
+// transferSealedSlots copies slots to the target shard, makes the target their owner, and drops them locally. It
+// skips slots that are not sealed for that target. begun is the time when requests for these slots were paused.
 func (co *Coordinator) transferSealedSlots(ctx context.Context, to int, slots []uint16, keys *keyIndex, begun time.Time) error {
 	s := co.state.Shard()
 	var sealed state.Runs
@@ -246,7 +246,7 @@ func (co *Coordinator) transferSealedSlots(ctx context.Context, to int, slots []
 	}
 	var reached state.Runs
 	for i := 0; reached == nil && sealed != nil; i++ {
-		// Sending Own with the last part shortens the pause by one commit.
+		// Hand over ownership (q.Own) together with the last part. This shortens the slots' pause by one commit.
 		q := copyRequest{Slots: sealed, Catalog: s.Catalog.Version, Own: i >= len(values)-1}
 		if i < len(values) {
 			q.Values = values[i]

@@ -20,9 +20,9 @@ type copyRequest struct {
 	Time    int64      `json:"time,omitempty"` // the source's clock, unix ns; set only with Own
 }
 
-// serveCopySlots stores one part of a slot move, and returns the slots whose ownership has passed to this shard. If
-// any had passed before the call, it stores nothing, which makes the call idempotent. The memory limit does not
-// apply, because a seal cannot be undone.
+// serveCopySlots stores one part of a slot move, and returns the slots whose ownership has passed to this shard. It
+// is idempotent: if any of the slots was already handed over, it stores nothing. It ignores the memory limit,
+// because the source cannot cancel a move once the slots are sealed.
 func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reached state.Runs, err error) {
 	if err := co.pullCatalog(ctx, q.Catalog); err != nil {
 		return nil, err

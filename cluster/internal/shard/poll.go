@@ -20,7 +20,7 @@ import (
 // Leader identifies the node that receives a shard's RPCs and batches.
 type Leader struct {
 	Node     state.Server // an empty address means this node
-	Why      string       // why no leader is known; empty: Node is valid
+	Why      string       // why no leader is known; empty if Node is valid
 	Down     bool         // no leader has been known for longer than an election takes
 	Unlisted bool         // the shard was removed, or this node has not yet heard that it was added
 
@@ -33,7 +33,7 @@ type peer struct {
 	leader         state.Server // zero if no leader is known
 	polled         time.Time    // start of the last poll that reached a leader; initially, when polling began
 	noLeaderReason string
-	caller         state.Server // the node of this shard that most recently polled us
+	caller         state.Server // the node of the peer shard that most recently polled this node
 	pollNow        chan struct{}
 	stop           context.CancelFunc
 }
@@ -43,7 +43,7 @@ type peers struct {
 	co      *Coordinator
 	changed chan struct{} // signalled when this node's committed state or leader may have changed
 	current atomic.Pointer[store.ShardMap]
-	basis   atomic.Pointer[state.Shard] // the committed state from which current was built
+	basis   atomic.Pointer[state.Shard] // the committed state from which p.current was built
 
 	mu         sync.RWMutex
 	set        string
@@ -51,10 +51,10 @@ type peers struct {
 	byID       map[int]*peer
 	hints      state.Runs   // slot records from rejected batches, unsorted; cleared when a shard reports new slots
 	merged     *state.Table // the newest record of each slot
-	own        *state.Shard // the local state from which merged was built
-	slotCounts map[int]int  // how many slots each shard has in merged
+	own        *state.Shard // the local state from which p.merged was built; nil forces a rebuild
+	slotCounts map[int]int  // how many slots each shard has in p.merged
 
-	highestCaller atomic.Int64 // highest ID of a shard that has polled this node but is not in the catalog
+	highestCaller atomic.Int64 // highest ID of a shard that polled this node while missing from the catalog
 }
 
 // PeerLeader returns the leader of another shard, as of the last poll.
@@ -124,9 +124,9 @@ func (p *peers) pollLoop(ctx context.Context, id int, pr *peer) {
 	}
 }
 
-// slowLeaderGrace is how long, in election timeouts, a leader that is slow to report keeps receiving requests,
-// provided that its followers still name it as leader. Otherwise a busy shard would count as down, and failure
-// modes would apply.
+// slowLeaderGrace is how long a leader keeps receiving requests while its polls time out, in election timeouts. It
+// applies only while a follower still names that node as leader. Without it, a busy shard would count as down, and
+// failure modes would apply.
 const slowLeaderGrace = 3
 
 // poll requests a report from a shard's leader, falling back to all the shard's nodes, and records the result. For
@@ -179,8 +179,8 @@ func (p *peers) poll(ctx context.Context, id int, countKeys bool) (r report, err
 }
 
 // findLeader polls nodes concurrently, and returns the report of the first node that replies as leader. Without a
-// leader, it returns an error and any report that it got. A node that reports fewer quorum recoveries than
-// recoveries is stale, and is ignored.
+// leader, it returns an error and any report that it got. The recoveries argument is the shard's known number of
+// quorum recoveries. A node that reports fewer is stale, and is ignored.
 func (co *Coordinator) findLeader(ctx context.Context, timeout time.Duration, nodes []state.Server, c request, q reportRequest, recoveries int) (r report, leader state.Server, err error) {
 	type result struct {
 		report
@@ -193,8 +193,8 @@ func (co *Coordinator) findLeader(ctx context.Context, timeout time.Duration, no
 	defer cancel()
 	results, polled := make(chan result, len(nodes)), map[state.Server]bool{{}: true}
 	for _, n := range nodes {
-		// Call by address only. The request names the intended shard, and a wiped node should receive it so that it
-		// detects the wipe.
+		// Omit the Raft ID, so that the request also reaches a node whose data directory was wiped. That node
+		// detects the wipe because the request names the intended shard.
 		n = (state.Server{Addr: n.Addr})
 		if !polled[n] {
 			polled[n] = true
@@ -222,11 +222,11 @@ func (co *Coordinator) findLeader(ctx context.Context, timeout time.Duration, no
 	return r, leader, err
 }
 
-// recordPollResult stores the result of a poll that began at polled.
+// recordPollResult stores the result of a poll. polled is the poll's start time.
 func (p *peers) recordPollResult(id int, pr *peer, r report, leader state.Server, polled time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// Polls overlap, and the shard may have been removed during this one.
+	// Ignore the result if the shard was removed during the poll, or if a later poll has already succeeded.
 	if p.byID[id] != pr || polled.Before(pr.polled) {
 		return
 	}
@@ -293,8 +293,8 @@ func (p *peers) lastReport(id int) report {
 	return report{}
 }
 
-// pollAll polls members immediately. It returns their reports in the same order, and an error for the first shard
-// that has no leader.
+// pollAll polls the given shards immediately, and returns their reports in the same order. If any polls fail, it
+// also returns the first error in that order.
 func (p *peers) pollAll(ctx context.Context, members []state.ShardMember, countKeys bool) ([]report, error) {
 	p.syncWithCatalog()
 	reports := make([]report, len(members))

@@ -12,7 +12,7 @@ const WhyUnverified = "the shard was recovered from a quorum loss, and serves no
 
 // report is a node's reply to a poll: the status of its shard.
 type report struct {
-	Set     string              `json:"set"` // empty if the cluster is not a shard
+	Set     string              `json:"set"` // ID of the sharded deployment; empty if the cluster is not a shard
 	ID      int                 `json:"id"`
 	Cluster string              `json:"cluster"`
 	Level   int                 `json:"level"`
@@ -28,7 +28,7 @@ type report struct {
 
 	Memory    int64 `json:"memory"`
 	MaxMemory int64 `json:"max_memory"`
-	Keys      int64 `json:"keys"` // -1: not counted
+	Keys      int64 `json:"keys"` // number of keys, or -1 if they were not counted
 
 	HistoryGrowth int64 `json:"history_growth,omitempty"` // see engine.Stats; older versions leave it out
 

@@ -24,7 +24,7 @@ const tokenLease = 3 * time.Second
 type rebalanceWatcher struct {
 	store.Rebalance
 	seen    time.Time
-	planned uint64 // Catalog.Planned of the watched plan, or 0
+	planned uint64 // catalog version that introduced the watched plan (Catalog.Planned), or 0
 }
 
 // Rebalance starts the rebalance r, or reports its progress if it is already running. It does not wait for the
@@ -88,7 +88,7 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 	}
 	watched := time.Since(o.seen) < tokenLease
 	switch again := watched && o.Rebalance == r && o.planned == c.Planned && o.planned != 0; {
-	case c.Stopped && c.Watcher == r.Token && !r.Lost: // report the stop, or the operator's poll would start a new rebalance
+	case c.Stopped && c.Watcher == r.Token && !r.Lost: // tell the operator that the rebalance was stopped; otherwise this poll would start a new one
 		*o = rebalanceWatcher{}
 		err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { c.Stopped = false; return true, nil })
 		return p, cmp.Or(err, rpc.Errorf("%s", store.CauseRebalanceStopped.Reason("")))
@@ -185,8 +185,8 @@ func (co *Coordinator) startRebalance(ctx context.Context, remove int, token str
 	return err == nil, err
 }
 
-// planBalancedSlots distributes the slots evenly over shards, with as few moves as possible. gains is the number of
-// slots that each shard receives.
+// planBalancedSlots distributes the slots evenly over the shards. To minimize moves, each shard keeps its current
+// slots up to its share. gains is the number of slots that each shard receives.
 func planBalancedSlots(current *state.Table, shards []uint16) (plan state.Runs, gains map[uint16]int) {
 	capacity := map[uint16]int{}
 	for i, id := range shards {

@@ -10,9 +10,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// reconcile is the leader's control loop. On the first shard it updates the list of shards and ends the plan; on
-// the others it pulls the catalog. Each round starts from the committed state, so a failed step is retried in the
-// next round.
+// reconcile is the leader's control loop. On the first shard it updates the shard list and ends a completed
+// rebalance. On the other shards it pulls the catalog. On every shard it repairs stale slot ownership. Each round
+// starts from the committed state, so a failed step is retried in the next round.
 func (co *Coordinator) reconcile(ctx context.Context) {
 	begun := time.Now()
 	var failing error

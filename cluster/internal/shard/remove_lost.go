@@ -53,8 +53,8 @@ func (co *Coordinator) removeLostShard(ctx context.Context, lost int) error {
 	return err
 }
 
-// assignOrphanedSlots finds the slots that no live shard owns or is receiving from another live shard, and returns
-// them keyed by their new owner. A slot goes to the shard that has its keys, if any, and otherwise to the first
+// assignOrphanedSlots returns the orphaned slots, keyed by their new owner. A slot is orphaned if no live shard
+// owns it and it is not moving between live shards. It goes to the shard that has its keys, or else to the first
 // shard. known holds the newest record of each slot.
 func assignOrphanedSlots(live []report, known *state.Table) map[int]state.Runs {
 	alive := func(id uint16) bool {
@@ -92,8 +92,9 @@ func (co *Coordinator) serveClaimSlots(ctx context.Context, slots state.Runs) (n
 	if len(newerClaims(co.state.Shard(), slots)) == 0 {
 		return none{}, nil
 	}
-	// Record the usage gap before claiming, because a retry after the claim returns early. Record it again
-	// afterwards, because a shard without slots cannot store a gap.
+	// Record the usage gap both before and after the claim. The first call covers a failure right after the claim,
+	// because a retry would return early. The second covers a shard that had no slots, and so could not store a
+	// gap.
 	loss := gap.Loss{Cause: gap.LostShard}
 	if err := co.host.NoteLoss(ctx, loss); err != nil {
 		return none{}, err

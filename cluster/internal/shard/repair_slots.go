@@ -13,7 +13,8 @@ import (
 func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
 	s := co.state.Shard()
 	if s.Unverified {
-		// With an old catalog, the list of shards may be incomplete.
+		// Verification needs a report from every shard. It also needs the latest catalog, because an old catalog
+		// may not list all shards.
 		if _, err := co.peers.pollAll(ctx, s.Catalog.Members, false); err != nil || co.peers.lastReport(store.FirstShard).Version > s.Catalog.Version {
 			return false
 		}
@@ -25,7 +26,8 @@ func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
 	}
 	var e state.ShardEdit
 	err := co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
-		// A newer catalog may list shards that were not polled, so it voids the verification.
+		// Plan again from the committed state. Abandon a verification if the catalog has changed, because it may
+		// now list shards that were not polled.
 		e = planSlotRepairs(s, all)
 		if (e.Slots == nil && !e.Verified) || (s.Unverified && s.Catalog.Version != polled) {
 			e = state.ShardEdit{}
@@ -40,11 +42,12 @@ func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
 	return false
 }
 
-// planSlotRepairs compares the slots of s with all, the newest records from all shards, and returns the edit that
-// repairs s. The table must have been read before s.
+// planSlotRepairs returns the edit that repairs the slots of s. The table all holds the newest record of each slot
+// across all shards. The edit is safe to commit only if that table was read before s.
 func planSlotRepairs(s *state.Shard, all *state.Table) (e state.ShardEdit) {
 	e.Verified = s.Unverified
-	// Only during verification is this shard known to have a report from every other shard.
+	// Claim unowned slots only during the verification after a quorum recovery. At other times, reports from some
+	// shards may be missing.
 	verifying := s.Unverified && s.Catalog.Member(s.ID) != nil
 	removed := func(id uint16) bool {
 		return verifying && int(id) <= s.Catalog.LastID && s.Catalog.Member(int(id)) == nil
@@ -54,10 +57,11 @@ func planSlotRepairs(s *state.Shard, all *state.Table) (e state.ShardEdit) {
 		mine := int(best.Owner) == s.ID
 		switch {
 		case removed(best.Owner) && (best.Settled() || best == rec), verifying && best == rec && rec.Hold == state.Incoming:
-			// The only other shard that knew of the last move has been removed. All live shards have reported, and
-			// none has a newer record, so nobody serves the slot and this shard can claim it. Adding 2 skips an
-			// epoch that the removed shard may have sealed, and adding the shard ID breaks a tie between two
-			// recovered shards.
+			// Claim the slot, because no shard serves it. The other shard in its last move has been removed, and no
+			// live shard has reported a newer record.
+			//
+			// Adding 2 skips an epoch that the removed shard may have sealed. Adding the shard ID breaks a tie
+			// between two recovered shards.
 			e.Slots.Add(uint16(n), state.Slot{Epoch: best.Epoch + 2 + uint32(s.ID), Owner: uint16(s.ID), Hold: state.Owned})
 		case rec.Hold == state.Sealed && !removed(rec.Owner):
 			// A sealed slot serves no requests, and moveLoop will finish moving it.
