@@ -109,7 +109,7 @@ func (c *Client) sendBorrowCommands(ctx context.Context, commands [][]string) []
 	for i, args := range commands {
 		sent[i] = pipe.Do(ctx, toAnySlice(args)...)
 	}
-	_, _ = pipe.Exec(ctx) // each command has its own error
+	_, _ = pipe.Exec(ctx) // errors are read from each command below
 	for i, cmd := range sent {
 		replies[i] = cmd.Val()
 		if reply.IsError(cmd.Err()) {

@@ -8,9 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Throttle takes from a token bucket that holds capacity units and refills at rate:
-// N for units per second, or N/P as in 100/m or 7/250ms. Options: Cost, ID, TTL, and one of
-// Peek, Force and AtMost.
+// Throttle charges a request to a token bucket with the given capacity and refill rate. The rate is a number of
+// units per second, such as 10, or per period, such as 100/m or 7/250ms. Options: Cost, ID, TTL, and one of Peek,
+// Force and AtMost.
 func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate string, options ...Option) (r Result, err error) {
 	if cost, ok := c.costIfFastPath(ctx, options); ok {
 		now := c.direct.now()
@@ -25,16 +25,17 @@ func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate 
 	return c.runCheck(ctx, "THROTTLE", &q, options)
 }
 
-// Leak queues in a leaky bucket, which holds up to capacity units and drains at rate,
-// written as for Throttle. If it is allowed, wait for Result.Delay before you go on.
-// Options: Cost, Peek, MaxWait, ID, TTL.
+// Leak queues a request in a leaky bucket with the given capacity and drain rate. The rate has the same syntax as
+// in Throttle. If the request is allowed, wait for Result.Delay before running it. Options: Cost, Peek, MaxWait,
+// ID, TTL.
 func (c *Client) Leak(ctx context.Context, key string, capacity int64, rate string, options ...Option) (Result, error) {
 	q := checkParams{algorithm: "leaky-bucket", size: capacity, rate: rate, key: key}
 	return c.runCheck(ctx, "LEAK", &q, options)
 }
 
-// Window allows up to limit units in each period of whole milliseconds. The window
-// slides, estimated by two counters. Options: Cost, Fixed or Log, Peek or Force, ID, TTL.
+// Window charges a request to a window that allows the given limit of units per period. The period must be whole
+// milliseconds. The default is a sliding window, approximated with two counters. Options: Cost, ID, TTL, either
+// Fixed or Log, and one of Peek, Force and AtMost.
 func (c *Client) Window(ctx context.Context, key string, limit int64, per time.Duration, options ...Option) (Result, error) {
 	q := checkParams{algorithm: "sliding-window", size: limit, per: per, timed: true, key: key}
 	return c.runCheck(ctx, "WINDOW", &q, options)
@@ -74,8 +75,8 @@ func (c *Client) handleCheckReply(q *checkParams, reply any, err error) (Result,
 	return c.counts.countResult(r, err)
 }
 
-// Refund gives units back to a limiter of any kind but leases, at most until the limiter is full, and returns its
-// state. The key has the same form as in Renew.
+// Refund gives units back to a limit, up to its capacity, and returns the limit's state. It does not work on
+// concurrency limits. The key has the same form as in Renew.
 //
 // Pass the option Of with the Result of the request that took the units. Without Of, units that have refilled since
 // are given back a second time. To correct an estimate, Reserve is safer.
@@ -104,7 +105,7 @@ func (c *Client) Refund(ctx context.Context, key string, units int64, options ..
 // has them. With Options.Borrow, a hot key with no option but Cost and TTL is decided in this process.
 //
 // Wherever a check names a policy, policy@tier chooses one of its tiers, as in quota@pro. All tiers share the key's
-// counter, and an unknown tier gets the policy's own limit. Never take a tier from the caller that you limit.
+// counter, and an unknown tier gets the policy's own limit. Never let the rate-limited caller choose the tier.
 func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (r Result, err error) {
 	if c.loans != nil && c.tryLimitFromLoan(ctx, &r, policy, key, options) {
 		return r, nil
@@ -153,7 +154,7 @@ func For(policy, key string, options ...Option) Request {
 }
 
 // LimitAll checks up to 64 requests together: it charges all limits or, if one denies, none. With Options.Borrow,
-// the call is decided in this process if all its limits have loans.
+// the call can be decided in this process if all its limits have loans.
 //
 // The single Result is the combined decision. If the call is allowed, Delay is the longest delay of any request. If
 // it is denied, this is the Result of the first denied request, with the RetryAfter after which all requests would
@@ -236,7 +237,7 @@ func combineResults(each []Result, allowed bool, firstDenied int, wait time.Dura
 		all.RetryAfter = wait
 		for i := range each {
 			mayShareCounter := i != firstDenied && each[i].RetryAfter == Never && each[i].Limit == all.Limit
-			if mayShareCounter { // the denial may be for the sum of both requests' costs
+			if mayShareCounter { // the two costs together may exceed the limit, even if each fits alone
 				all.costFits = false
 			}
 		}

@@ -11,12 +11,12 @@ import (
 // checkParams holds the parameters of one check. It is used both to build the command for the server and to decide the
 // check in this process.
 type checkParams struct {
-	// The limit, for the commands that take it as arguments (THROTTLE, LEAK, WINDOW and ACQUIRE).
+	// These fields define the limit for THROTTLE, LEAK, WINDOW and ACQUIRE, which take no policy.
 	algorithm string
 	size      int64
 	rate      string
 	per       time.Duration // a window's period, or a lease's TTL
-	timed     bool          // the limit uses per instead of rate
+	timed     bool          // the limit is defined by the per field, not the rate field
 	// policy is a policy's name or an inline limit such as token-bucket:20:100/m. It is an alternative to the
 	// fields above.
 	policy string
@@ -34,7 +34,7 @@ type checkParams struct {
 	origin   *Result  // the Result passed to the option Of
 	options  []string // command arguments that follow the cost
 
-	sentAt time.Time // read just before the check is sent
+	sentAt time.Time // the time just before the check was sent
 }
 
 // sharedOptions are the options that LIMITALL takes once for all its limits. They are sent after the per-limit
@@ -135,7 +135,7 @@ func (q *checkParams) appendCostAndOptions(args ...any) []any {
 	return args
 }
 
-// appendRateOrPeriod appends the rate, period or time to live.
+// appendRateOrPeriod appends a bucket's rate, a window's period or a lease's TTL to b.
 func (q *checkParams) appendRateOrPeriod(b []byte) []byte {
 	if q.timed {
 		return appendDuration(b, q.per)

@@ -7,15 +7,15 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Option changes how a check is made. The server returns an error for an option that
-// the command does not have, and for two that do not go together.
+// Option changes how a check is made. The server returns an error if the command does not support an option, or if
+// two options conflict.
 type Option func(*checkParams)
 
 // Cost sets how many units to take, from 0 to 2^53−1. The default is 1. A cost of 0 takes nothing, and returns
 // the limit's state.
 func Cost(units int64) Option { return func(q *checkParams) { q.cost = units } }
 
-// Peek returns what the decision would be, and takes nothing.
+// Peek makes a check a dry run, which reports the decision but charges nothing.
 func Peek() Option { return newModeOption(limit.Peek, "PEEK") }
 
 // Force takes the cost even beyond the limit, for a cost that is known only afterwards. Token buckets and windows
@@ -31,12 +31,12 @@ func newModeOption(m limit.Mode, keyword string) Option {
 }
 
 // ID sets the request ID, an idempotency key of 1 to 128 bytes. If the request is allowed, the server stores a
-// receipt. A repeat of the request is then allowed without a charge, with the reason "repeat" under a policy, and
-// Client.Settle can correct its cost. Because repeats are free, never take an ID from the caller that you limit. A
-// request with an ID is not decided from a loan.
+// receipt, which lets Client.Settle correct the cost. A repeat of the request is then allowed without a charge.
+// Under a policy, its reason is "repeat". Because repeats are free, never let the rate-limited caller choose the
+// ID. A request with an ID is not decided from a loan.
 //
 // For a concurrency limit, the ID names the lease, and a repeated check renews the lease. Without this option, the
-// server generates the lease's ID.
+// lease gets a generated ID.
 func ID(id string) Option {
 	return func(q *checkParams) {
 		if id != "" {
@@ -74,14 +74,14 @@ func newWindowOption(algorithm, keyword string) Option {
 	return func(q *checkParams) { q.algorithm, q.options = algorithm, append(q.options, keyword) }
 }
 
-// Of tells Refund the Result of the request that took the units, so that units which have
-// refilled since are not given back again. Refund gives nothing back if the request took
-// nothing: it was denied, or only a failure mode or a shadow policy let it pass.
+// Of is an option for Refund that identifies the original request by its Result. It prevents refunding units that
+// have already refilled. Nothing is refunded if the request was denied, or was allowed only by a failure mode or a
+// shadow policy.
 func Of(r Result) Option {
 	return func(q *checkParams) {
-		// If the age were underestimated, units that have already refilled would be refunded. So the age is
-		// measured from before the request was sent, and is rounded up. It is still too short if the refund takes
-		// longer to reach the server than the request did.
+		// Measure the request's age from before it was sent, and round up. Too low an age would refund units that
+		// have already refilled. That can still happen if the refund takes longer to reach the server than the
+		// request did.
 		age := time.Millisecond
 		if r.taken > 0 {
 			age += time.Since(r.sentAt).Truncate(time.Millisecond)

@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Never is the RetryAfter of a request for which waiting does not help: its cost exceeds the limit or the rest of a
-// balance that does not renew, or its key is blocked indefinitely.
+// Never is the RetryAfter of a request for which waiting does not help. Either the cost exceeds the limit, a
+// non-renewing balance is too low, or the key is blocked indefinitely.
 const Never time.Duration = -1
 
 // Result is the decision on a check. Its times are whole milliseconds, rounded up, so
@@ -23,16 +23,16 @@ type Result struct {
 	// Limit is the limit that was applied, in units, including raises and grants. It is 0 if it is not known, and
 	// for a calendar quota without any units.
 	Limit int64
-	// Remaining is how many whole units are left; below 0 after Force.
+	// Remaining is the number of whole units left. It can be negative, for example after Force.
 	Remaining int64
-	// RetryAfter is how long to wait before trying again, or Never; 0 if allowed. The same
-	// request passes then unless another one got there first.
+	// RetryAfter is how long to wait before retrying a denied request, or Never. It assumes that no other request
+	// takes the units first. It is 0 if the request is allowed.
 	RetryAfter time.Duration
 	// Delay is how long to hold an allowed request back, so that requests go out at a
 	// constant rate. Only leaky buckets have it.
 	Delay time.Duration
 	// ResetAfter is how long until the limit is fully replenished, if no other request comes. It is Never for a
-	// lifetime quota in use.
+	// lifetime quota that has been used, and for a key that is blocked indefinitely.
 	ResetAfter time.Duration
 	// Reason explains the decision:
 	//
@@ -50,16 +50,18 @@ type Result struct {
 
 	onlyBlocks bool // if Local: the borrow.Key.OnlyBlocks of the loan, needed to find the loan again
 	byAddress  bool // if blocked: the block is on the client address, not on the key
-	costFits   bool // RetryAfter is Never, although the cost is within Limit and the limit resets
+	costFits   bool // the cost is within Limit and the limit resets, yet RetryAfter is Never; see isBalanceSpent
 
-	// The option Of needs to know how many units the server charged, and the time just before the request was sent.
+	// taken is the number of units charged, and sentAt is the time just before the request was sent. Refunds with
+	// the option Of need both.
 	taken      int64
 	sentAt     time.Time
 	loanPolicy string // if Local: the loan's policy, including the tier
 }
 
 // isBalanceSpent reports whether the request was denied by a balance that does not renew: a lifetime quota, or the
-// prepaid units of GrantKept. All other limits have at least one unit, and renew in full.
+// prepaid units of GrantKept. The reply does not say so directly. It can be inferred, because every other limit is
+// at least 1 and renews in full.
 func (r *Result) isBalanceSpent() bool {
 	byQuota := r.Reason == "quota" || r.Reason == "local"
 	return byQuota && r.RetryAfter == Never && (r.Limit == 0 || r.ResetAfter == Never || r.costFits)

@@ -22,9 +22,9 @@ const (
 	maxTieredPolicyLen = 2*policy.MaxName + 1
 )
 
-// tieredPolicySet holds the policy@tier references, such as jobs@pro, that this client has used in checks. It
-// distinguishes the key jobs@pro:acme, whose tier must be stripped, from a key such as q@example.com:login, which
-// must stay unchanged.
+// tieredPolicySet holds the policy@tier references, such as jobs@pro, that this client has used in checks. It tells
+// whether an @ in a key starts a tier. The tier must be stripped from jobs@pro:acme, but q@example.com:login must
+// stay unchanged.
 type tieredPolicySet struct {
 	set   sync.Map // the keys are policy@tier strings
 	count atomic.Int32

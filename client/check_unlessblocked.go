@@ -16,7 +16,7 @@ import (
 // unlessBlockedProbeInterval is how long the client omits UNLESSBLOCKED for a node that has rejected the option.
 const unlessBlockedProbeInterval = time.Minute
 
-// reasonAddress is the reason that LIMIT and LIMITALL reply if the address is blocked but the key is not.
+// reasonAddress is the reason in a reply to LIMIT or LIMITALL if the address is blocked but the key is not.
 // Result.Reason reports it as "blocked".
 const reasonAddress = "address"
 
@@ -68,8 +68,8 @@ type oldNodes struct {
 	warned     atomic.Bool
 }
 
-// rejection records that a node has rejected UNLESSBLOCKED. The record expires at until, or when the client opens a
-// new connection, as happens after the node is upgraded.
+// rejection records that a node has rejected UNLESSBLOCKED. The record expires after unlessBlockedProbeInterval. It
+// also expires when the client opens a new connection, because the node may have been upgraded.
 type rejection struct {
 	until       time.Time
 	connections uint64
@@ -93,7 +93,7 @@ func (c *Client) sendToNode(ctx context.Context, node int, args []any) conn.Atte
 	if c.nodeLacksUnlessBlocked(node) {
 		a := c.sendToNodeUnmodified(ctx, node, without)
 		if a.Err != nil && !reply.IsError(a.Err) {
-			known.Store(nil) // with Options.Redis, a connection error is the only sign of a reconnect
+			known.Store(nil) // probe again after a reconnect; with Options.Redis, this error is the only sign of one
 		}
 		return a
 	}
@@ -102,7 +102,7 @@ func (c *Client) sendToNode(ctx context.Context, node int, args []any) conn.Atte
 		return a
 	}
 	a = c.sendToNodeUnmodified(ctx, node, without)
-	if reply.MayRejectAddress(a.Err) { // the check fails without UNLESSBLOCKED too
+	if reply.MayRejectAddress(a.Err) { // UNLESSBLOCKED was not the cause, since the check also fails without it
 		return a
 	}
 	known.Store(&rejection{time.Now().Add(unlessBlockedProbeInterval), c.dialer.CountConnections()})

@@ -7,22 +7,24 @@ import (
 	"time"
 )
 
-// ErrSpent is the error of Wait for a request that a lifetime quota or a spent prepaid balance denies.
+// ErrSpent is returned by Wait when a lifetime quota or a prepaid balance has too few units left for the request.
 var ErrSpent = errors.New("client: the balance is spent and does not refill; add units with a grant")
 
-// Wait repeats a check until it is allowed. In between it waits for Result.RetryAfter, and up to a tenth longer, so
-// that callers do not all come back at once.
+// Wait repeats a check until it is allowed. Between attempts it sleeps for Result.RetryAfter plus up to 10% of
+// jitter, so that callers do not all retry at once.
 //
 //	result, err := client.Wait(ctx, time.Minute, func(ctx context.Context) (client.Result, error) {
 //		return limits.Throttle(ctx, "imports", 10, "100/m")
 //	})
 //
-// It returns the denial at once if RetryAfter is Never, or if the next try would come after longest (0: no bound)
-// or after the context's deadline. It returns an error if ask does, or if the context is cancelled. A denial by a
-// lifetime quota is returned with ErrSpent. So is a denial for lack of GrantKept units, unless the cost exceeds a
-// positive Limit, because that reply cannot be distinguished from the reply to any other oversized request.
+// The argument longest bounds the total wait, and 0 means no bound. Wait returns a denial at once if RetryAfter is
+// Never, or if waiting would exceed that bound or the context's deadline. It returns an error if the check fails,
+// or if the context ends during a sleep.
 //
-// A denied request takes nothing, so checking again does no harm.
+// A denial by a lifetime quota, or for lack of GrantKept units, is returned with ErrSpent. Wait cannot detect the
+// second case if the cost exceeds a positive Result.Limit, because any oversized request gets the same reply.
+//
+// A denied request is not charged, so the retries use up no units.
 func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) (Result, error)) (Result, error) {
 	end, bounded := ctx.Deadline()
 	if longest > 0 {

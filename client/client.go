@@ -33,14 +33,14 @@ type Client struct {
 	minFailureWait   time.Duration  // timeouts shorter than this do not count as server failures
 	learner          *policyLearner // nil unless the mode is Local or Policy
 	closedPolicies   sync.Map       // set of policies that fail closed in mode Policy, keyed by failureModeKey
-	failOpenLoggedAt atomic.Int64   // when logFailOpenError last logged, in ns since epoch
+	failOpenLoggedAt atomic.Int64   // when logFailOpenError last logged, in ns since Client.epoch
 
 	retry         time.Duration
-	noIDsUntil    atomic.Int64 // when to try request IDs again after an old server rejected them, in ns since epoch
-	noCheckUntil  atomic.Int64 // when to try CHECK again after it was unsupported or not permitted, in ns since epoch
+	noIDsUntil    atomic.Int64 // when to try request IDs again after an old server rejected them, in ns since Client.epoch
+	noCheckUntil  atomic.Int64 // when to try CHECK again after it was unsupported or not permitted, in ns since Client.epoch
 	oldNodes      oldNodes
 	retriedLeases retriedLeases
-	closing       chan struct{} // closed by Close, before the connections
+	closing       chan struct{} // closed when Close begins
 
 	queue        settlementQueue
 	reporter     unsettledReporter
@@ -51,7 +51,7 @@ type Client struct {
 
 	middleware atomic.Value // state shared by all middleware of this client; see admit.Shared
 
-	failedAt []atomic.Int64 // when each node last left a call undecided, ns since epoch
+	failedAt []atomic.Int64 // when failover last saw each node fail, in ns since Client.epoch
 	epoch    time.Time
 
 	running   context.Context // cancelled by Close, after the settlement queue is flushed

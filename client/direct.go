@@ -49,7 +49,7 @@ type directCall struct {
 
 var directCallPool = sync.Pool{New: func() any { return new(directCall) }}
 
-// maxPooledBytes is the largest argument buffer with which a directCall is returned to the pool.
+// maxPooledBytes bounds the argument buffer of a pooled directCall. A directCall with a larger buffer is discarded.
 const maxPooledBytes = 16 << 10
 
 func (x *directCall) returnToPool() {
@@ -76,7 +76,7 @@ func (c *Client) costIfFastPath(ctx context.Context, options []Option) (cost int
 	return costIfOnlyOption(options)
 }
 
-// runCheckDirect implements runCheck for an embedded server. It allocates only for errors and leases.
+// runCheckDirect implements runCheck for an embedded server. It uses pooled buffers to avoid allocations.
 func (c *Client) runCheckDirect(ctx context.Context, command string, spec *checkParams, options []Option) (Result, error) {
 	x := directCallPool.Get().(*directCall)
 	defer x.returnToPool()

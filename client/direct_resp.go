@@ -10,7 +10,7 @@ type respScanner struct {
 	bad  bool
 }
 
-// readInt reads a line that consists of the RESP type byte kind and an integer.
+// readInt reads a line such as ":42" or "*3", and returns its integer. kind is the expected RESP type byte.
 func (s *respScanner) readInt(kind byte) (n int64) {
 	b, i, sign := s.rest, 1, int64(1)
 	if len(b) > 1 && b[1] == '-' {

@@ -27,8 +27,8 @@
 // The client is a thin layer over go-redis that adds the handling of failures:
 //
 //   - Each check ends within Options.Timeout, or Options.Retry. Concurrent checks share round trips.
-//   - No command that may have been applied is sent again, because it would be counted twice. With Options.Retry,
-//     each check has an ID by which the server counts it once, and is sent again until it is decided.
+//   - A command that may have been applied is resent only if it is idempotent, so that it is not counted twice.
+//     Options.Retry makes checks idempotent by giving each an ID, and retries them.
 //   - Without a decision, the failure mode in Options.Mode applies.
 //   - After some failures in a row a circuit breaker opens, and the failure mode
 //     applies without a request to the server.

@@ -10,8 +10,11 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// ErrUnavailable means that the server made no decision. The error that wraps it gives the cause. Checks return it
-// only in mode Error, and in mode Policy for an overload. All other calls return it in every mode.
+// ErrUnavailable means that the server made no decision. The error that wraps it gives the cause.
+//
+// Checks return it in mode Error, and in mode Policy if the server is overloaded. Calls without a failure mode,
+// such as Grant and Usage, return it in every mode. Reservation.Settle and Reservation.Cancel instead queue their
+// costs during an outage, and return nil.
 var ErrUnavailable = errors.New("rate limiter unavailable")
 
 // errOverloaded means that a call timed out while the server was still deciding other calls.
@@ -30,19 +33,21 @@ func (e timeoutError) Error() string {
 
 func (timeoutError) Unwrap() error { return ErrUnavailable }
 
-// isTimeoutError does not unwrap err, because an open breaker wraps the timeout of an earlier call.
+// isTimeoutError reports whether err itself is a timeoutError. It does not unwrap err, because the error of an open
+// circuit breaker can wrap an earlier call's timeout.
 func isTimeoutError(err error) bool {
 	_, ok := err.(timeoutError)
 	return ok
 }
 
-// These errors are returned in every failure mode. Test for them with errors.Is: the returned error has the
-// server's message.
+// The client's failure mode does not hide these errors. Test for them with errors.Is, because they are wrapped with
+// the server's message.
 var (
-	// ErrUnknownPolicy: the server has no policy of that name. It may be misspelled or
-	// deleted: decide in your program whether the request passes then.
+	// ErrUnknownPolicy means that the server has no policy of that name, perhaps because it is misspelled or was
+	// deleted. Your program must decide whether to allow the request.
 	ErrUnknownPolicy = errors.New("the policy is unknown")
-	// ErrOOM means that the server has no memory for this key. The server still decides checks of existing keys.
+	// ErrOOM means that the server has reached its memory limit. This mainly affects new keys, because existing
+	// keys may exceed that limit.
 	ErrOOM = errors.New("the server's memory limit is reached")
 	// ErrNoPermission: the server's ACL file denies the user this command or key. Other calls are not affected.
 	// Require, and checks in mode Policy, also return it for a rejected password or certificate.
@@ -126,7 +131,7 @@ func (c *Client) classifyErrorReply(err error) (serverHealth, error) {
 	case reply.NoPermission:
 		err = &replyError{ErrNoPermission, err}
 	case reply.UnknownPolicy:
-		if reply.NamesTier(err) { // not ErrUnsupported, which would make the client stop sending request IDs
+		if reply.NamesTier(err) { // do not return ErrUnsupported, which would make the client stop sending request IDs
 			err = fmt.Errorf("client: tiers need stint 0.5 on every node, so upgrade the server: %w", err)
 		}
 		err = &replyError{ErrUnknownPolicy, err}

@@ -36,12 +36,13 @@ const (
 	// SHADOW, JITTER, BAN and SCALE apply, but overrides do not.
 	//
 	// Local acts as Open for a policy that is not known yet, and when its 64 MiB of memory are used up. It denies
-	// requests under a lifetime quota, with a wait of 1 s, because only the server knows the balance.
+	// requests under a lifetime quota, with a wait of 1 s, because only the server knows the balance. The exception
+	// is a single instance without a server, which tracks the balance itself.
 	Local
-	// Policy makes each limit follow its policy's failure mode (FAIL), or else the server's --fail. If that failure
-	// mode is closed or local, Policy acts as Closed. It acts as Open for other failure modes, for a policy that
-	// this client has not learned, and for calls without a policy, such as Throttle. A rejected password and an
-	// overloaded server are errors.
+	// Policy makes each limit follow the FAIL option of its policy, which defaults to the server's --fail. If that
+	// setting is closed or local, the request is denied as in mode Closed. Otherwise it is allowed as in mode Open.
+	// It is also allowed if the client has not learned the setting yet, or if the call has no policy, as with
+	// Throttle. A rejected password and an overloaded server are returned as errors.
 	//
 	// The client learns a policy's failure mode in Require, after the policy's first check, and every 10 s while
 	// the policy is in use. It uses CHECK for that. If the user lacks permission for that CHECK, the policy fails
@@ -83,8 +84,8 @@ func (c *Client) applyFailureMode(q *checkParams, err error) (Result, error) {
 	return q.failOpenOrClosed(c.failureModeFor(q.policy)), nil
 }
 
-// errorDespiteFailureMode returns the error that the caller of an undecided check must get, or nil if the failure
-// mode is to decide the check.
+// errorDespiteFailureMode returns nil if the failure mode should decide a check that failed with err. Otherwise it
+// returns the error for the caller.
 func (c *Client) errorDespiteFailureMode(err error) error {
 	rejected := conn.IsAuthFailure(err)
 	overloaded := err == errOverloaded

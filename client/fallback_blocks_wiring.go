@@ -22,7 +22,8 @@ func (c *Client) cacheBlockStateForCheck(q *checkParams, r *Result) {
 		return
 	}
 	if q.byCHECK && q.address != "" && r.Reason == "blocked" {
-		// The block may be on the address. Caching it for the key would let that address lock out any key during an outage.
+		// Do not cache this block, because CHECK does not say whether it is on the key or the address. Otherwise a
+		// blocked address could lock out any key during an outage.
 		return
 	}
 	c.updateBlockCache(q.policy, q.key, q.address, r)
@@ -45,8 +46,8 @@ func (c *Client) updateBlockCache(policy, key, address string, r *Result) {
 	c.denials.Note(time.Now().UnixNano(), share.Caller{Key: stored, UnlessBlocked: parseAddress(address)}, reason, r.Limit, waitMs)
 }
 
-// dropCachedBlock removes a block that this client has lifted from the cache, so that it is not enforced in a later
-// outage. A cached ban stays.
+// dropCachedBlock deletes a key's cached block after Unblock, so that the block is not enforced in a later outage.
+// A cached ban stays.
 func (c *Client) dropCachedBlock(policy, key string) {
 	if r, ok := c.findCachedBlock(&checkParams{policy: policy, key: key}); ok && r.Reason == "blocked" {
 		c.cacheBlockState(policy, key, limit.Consume, &Result{Reason: "ok"})

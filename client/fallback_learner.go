@@ -11,11 +11,13 @@ import (
 )
 
 const (
-	// How often a policy in use is read again: its limits in mode Local, and its failure mode in mode Policy.
+	// specRefresh is how often mode Local fetches the limits of a policy in use. modeRefresh is how often mode
+	// Policy fetches its failure mode.
 	specRefresh = time.Minute
 	modeRefresh = 10 * time.Second
 
-	// learnTimeout bounds a background read of a policy. No caller waits for that read.
+	// learnTimeout is the minimum timeout for fetching a policy, in the background or in Require. No check waits
+	// for that fetch.
 	learnTimeout = time.Second
 )
 
@@ -71,7 +73,7 @@ func (c *Client) startPolicyLearner(refresh time.Duration, learn func(ctx contex
 	})
 }
 
-// sendFunc sends a command that may be repeated.
+// sendFunc sends an idempotent command and returns its reply.
 type sendFunc func(ctx context.Context, args ...string) (reply any, err error)
 
 // learnPolicySpec fetches a policy and its tiers for mode Local. It skips inline limits and the policies of

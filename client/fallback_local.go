@@ -31,7 +31,7 @@ var (
 // limit. Commands without a policy, such as THROTTLE, are converted to the equivalent inline policy.
 type localLimiter struct {
 	share        *share.Share    // holds the counters and the policies
-	configured   map[string]bool // the names of Options.Policies
+	configured   map[string]bool // the policy names in Options.Policies
 	noServer     bool            // the client was configured without a server
 	soleInstance bool            // noServer is set, and no other process shares the limits
 }
@@ -69,7 +69,7 @@ func (l *localLimiter) setPolicy(name, spec string) error {
 	if err != nil {
 		return err
 	}
-	p.History = 0 // the client never reads the usage history, which would fill localMemory
+	p.History = 0 // keep no usage history: the client never reads it, and it would use up localMemory
 	tx := l.beginTx()
 	if old := tx.Policy([]byte(name)); old != nil && policy.CheckEdit(&old.Policy, &p) != nil {
 		tx.DeletePolicy([]byte(name)) // not a legal edit, so the policy must have been deleted and recreated on the server
@@ -266,7 +266,7 @@ func (l *localLimiter) newResult(q *checkParams, d *engine.Request, err error) R
 	if d.Policy.Kind == limit.KindLeases && d.Reason == engine.ReasonOK && r.Granted > 0 && q.mode != limit.Peek {
 		r.Lease = string(d.ID)
 	}
-	if l.noServer && d.Reason == engine.ReasonOK && q.mode != limit.Peek { // a server could not refund units that were charged locally
+	if l.noServer && d.Reason == engine.ReasonOK && q.mode != limit.Peek { // refundable only without a server, because Refund otherwise goes to a server that never saw this charge
 		r.taken, r.sentAt = r.Granted, q.sentAt
 	}
 	r.Reason = "local"

@@ -41,7 +41,7 @@ func (c *Client) failureModeFor(policyRef string) Mode {
 // learnFailureMode fetches and caches a policy's failure mode. It uses CHECK, because POLICY GET shows neither the
 // server's --fail nor whether the user may check the policy.
 func (c *Client) learnFailureMode(ctx context.Context, send sendFunc, policyRef string) error {
-	// A concurrency policy needs the ID.
+	// Send an ID, because CHECK requires one for a concurrency policy.
 	value, err := send(ctx, "CHECK", policyRef, probeKey, "0", "ID", rand.Text(), "TTL", "1s", "WITH", "MODES")
 	if reply.KindOf(err) == reply.NoPermission { // assume closed, so that a missing permission cannot silently disable FAIL closed
 		c.closedPolicies.Store(failureModeKey(policyRef), nil)

@@ -8,22 +8,24 @@ import (
 // grantTimeout is the minimum timeout for one attempt of GRANT, whose reply may wait for the server's disk.
 const grantTimeout = time.Second
 
-// Grant adds units to the calendar quota of a key for its current period, on top of any tier or override. Under a
-// lifetime quota they never expire. Units below 0 take back at most the grants of that period. A tier in policy is ignored.
+// Grant adds units to a key's calendar quota for the current period, on top of any tier or override. Under a
+// lifetime quota, the units never expire. A negative amount takes back units, but no more than were granted in that
+// period. A tier in the policy name is ignored.
 //
-// id names the purchase, in 1 to 128 bytes. The server counts it once within 32 days, so Grant may be called again after
-// any error. added is false for a repeat, which includes Grant's own retry after a lost reply: without an error, the key
-// has the units either way.
+// id is the purchase's idempotency key, of 1 to 128 bytes. The server remembers it for 32 days, so Grant may be
+// called again after any error. added is false if the ID was already counted, possibly by an earlier attempt of the
+// same call. If err is nil, the key has the units either way.
 //
-// Grant retries for 10 s, or for Options.Retry if that is longer, or until ctx ends. No failure mode applies. Errors
-// include ErrUnavailable, ErrUnsupported, and ErrConflict if the ID was used for another amount or by GrantKept.
+// Grant retries for 10 s, or for Options.Retry if that is longer, or until ctx ends. No failure mode applies.
+// Errors include ErrUnavailable, ErrUnsupported, and ErrConflict if the ID was used for another amount or by
+// GrantKept.
 func (c *Client) Grant(ctx context.Context, policy, key string, units int64, id string) (added bool, err error) {
 	return c.sendGrant(ctx, "GRANT", withoutTier(policy), key, units, "ID", id)
 }
 
-// GrantKept is Grant for units that last until they are spent. A key spends them after its allowance and the
-// period's own grants. Negative units can make this balance negative, so a refund that arrives before its payment
-// still cancels the payment.
+// GrantKept is like Grant, but its units are a prepaid balance that carries over to later periods. A key spends
+// them after its allowance and the period's own grants. Negative units can make this balance negative, so a refund
+// that arrives before its payment still cancels the payment.
 //
 // Until every node and sidecar runs stint 0.6, the error is ErrUnsupported, and nothing is granted.
 func (c *Client) GrantKept(ctx context.Context, policy, key string, units int64, id string) (added bool, err error) {
@@ -38,7 +40,7 @@ func (c *Client) sendGrant(ctx context.Context, args ...any) (added bool, err er
 	if timeout > 0 {
 		timeout = max(timeout, grantTimeout)
 	}
-	// Like Settle, Grant bypasses the circuit breaker: for a payment, waiting is better than failing fast.
+	// Like Client.Settle, Grant bypasses the circuit breaker: for a payment, waiting is better than failing fast.
 	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome { return c.attemptWithTimeout(ctx, timeout, args) })
 	return c.parseBoolReply(&o)
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Acquire requests a lease under a concurrency limit, which allows up to limit units to be held at a time. The
-// lease expires after ttl, in whole milliseconds, unless Renew or Hold renews it, so a crashed program does not
-// keep its units. Options: Cost, ID.
+// Acquire requests a lease under a concurrency limit, which bounds the units held at one time. Unless Renew or Hold
+// extends the lease, it expires after ttl, so a crashed program does not keep its units. ttl must be whole
+// milliseconds. Options: Cost, ID.
 //
 // If the reply is lost, the units may stay taken until the lease expires.
 func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.Duration, options ...Option) (Result, error) {
@@ -19,8 +19,8 @@ func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.
 	return c.runCheck(ctx, "ACQUIRE", &q, options)
 }
 
-// Renew sets a lease to expire ttl from now. It returns false if the lease has already expired. An empty lease,
-// which a failure mode grants, never expires.
+// Renew sets a lease to expire ttl from now. It returns false if the lease has already expired. It returns true for
+// an empty lease ID, as from a check that failed open.
 //
 // Under a policy, the key is policy:key, without a tier. A key such as jobs@pro:acme also works if this client has
 // made a check under jobs@pro. Other keys with an @ are left unchanged, because q@example.com:login is a legal key
@@ -33,11 +33,12 @@ func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration
 	return c.sendLeaseCommand(ctx, "RENEW", key, lease, formatDuration(ttl))
 }
 
-// Release ends a lease. It returns false if the lease has already expired. The key has the same form as in Renew.
-// For an empty lease it returns true.
+// Release ends a lease. It returns false if the lease has already expired, and true for an empty lease ID. The key
+// has the same form as in Renew.
 //
-// If Options.Retry got the lease after a lost attempt, Release ends it with SETTLE, so that the lost attempt cannot
-// arrive late and take it again. It falls back to RELEASE if the server is too old or the user lacks +settle.
+// If the lease was acquired by a retry (Options.Retry), an earlier attempt may still be in flight. Release then
+// sends SETTLE, which keeps that attempt from acquiring the lease again. It falls back to RELEASE if the server is
+// too old or the user lacks the +settle permission.
 func (c *Client) Release(ctx context.Context, key, lease string) (bool, error) {
 	key = c.tiers.stripKnownTier(key)
 	if lease == "" || c.local.release(key, lease) {
@@ -100,8 +101,8 @@ func (l *retriedLeases) add(name leaseName) {
 	l.set[name] = struct{}{}
 }
 
-// remove deletes a lease from the set, and reports whether it was present. A second Release of the lease therefore
-// sends RELEASE and returns false, whereas SETTLE would reply 1 again.
+// remove deletes a lease from the set, and reports whether it was present. The deletion makes a second
+// Client.Release send RELEASE, and so return false. A second SETTLE would report success again.
 func (l *retriedLeases) remove(name leaseName) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,11 +119,11 @@ func (c *Client) releaseOnServer(ctx context.Context, key, lease string) (bool, 
 			return ok, nil
 		}
 		if _, replied := errors.AsType[redis.Error](err); !replied || errors.Is(err, ErrUnavailable) {
-			c.retriedLeases.add(name) // the caller may try again
+			c.retriedLeases.add(name) // restore the entry, in case the caller retries Release
 			return false, err
 		}
-		// SETTLE failed because the server is too old or out of memory, or the user lacks the permission. RELEASE
-		// may still work.
+		// The server rejected SETTLE, for example because it is too old or out of memory, or the user lacks the
+		// permission. RELEASE may still work.
 	}
 	return c.sendLeaseCommand(ctx, "RELEASE", key, lease)
 }

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// ErrLeaseLost means that a lease expired or was released during Hold. The context of Hold's work function is
-// cancelled with this cause.
+// ErrLeaseLost means that Hold could not renew its lease, for example because the lease expired or was released.
+// The context of Hold's work function is cancelled with this cause.
 var ErrLeaseLost = errors.New("client: the lease is lost")
 
-// Hold keeps the lease Result.Lease while work runs: it renews the lease every third of ttl, and releases it when
-// work returns or panics. The key has the same form as in Renew, and ttl is at least 3 ms.
+// Hold keeps a lease alive while the work function runs. It renews the lease every third of ttl, and releases it
+// when work returns or panics. The key has the same form as in Renew, and ttl is at least 3 ms.
 //
 //	result, err := limits.Acquire(ctx, "reports", 3, 30*time.Second)
 //	if err != nil || !result.Allowed {
@@ -23,8 +23,8 @@ var ErrLeaseLost = errors.New("client: the lease is lost")
 // If the server cannot be reached, Hold keeps trying, and the lease is lost when ttl has passed since the last
 // renewal.
 //
-// Hold returns the error of work, joined with ErrLeaseLost if the lease was lost. An empty lease, which a failure
-// mode grants, is never lost.
+// Hold returns the error of work, joined with ErrLeaseLost if the lease was lost. If the lease ID is empty, as from
+// a check that failed open, Hold just calls work.
 func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration, work func(context.Context) error) (err error) {
 	if ttl < 3*time.Millisecond {
 		return errors.New("client: the ttl of Hold must be at least 3 ms")
@@ -71,7 +71,7 @@ func (c *Client) renewLeaseLoop(ctx context.Context, key, lease string, ttl time
 			return
 		case ok:
 			over.Reset(ttl - time.Since(began))
-		case !errors.Is(err, ErrUnavailable): // includes a nil error, which means that the lease does not exist
+		case !errors.Is(err, ErrUnavailable): // the lease no longer exists (err is nil), or the renewal was rejected
 			lose(ErrLeaseLost)
 			return
 		}

@@ -16,8 +16,9 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// admitMargin is added to the timeouts of two attempts to get the receipt TTL of a middleware check. It leaves time
-// for the server's own resending, and for a cancellation.
+// admitMargin is the safety margin in the receipt TTL of the middleware's CHECK. Without Options.Retry, that TTL is
+// twice Options.Timeout plus admitMargin. The margin leaves time for the server's own resends, and for a
+// cancellation.
 const admitMargin = 5 * time.Second
 
 // leaseWindow is how long the middleware keeps trying to release a lease whose TTL it does not know.
@@ -31,8 +32,9 @@ func init() {
 // admit checks the limits of an HTTP request for package httplimit. all.Allowed says whether the request may run,
 // even if err is not nil.
 //
-// If the request may not run, its charges are cancelled. If it may run, the charges stay, so that the limits that
-// could be decided keep counting. The caller must then call release, unless it is nil, when the handler ends.
+// If the request may not run, admit cancels any charges made under a request ID. If it may run, the charges stay,
+// so that the limits that could be decided keep counting. If release is not nil, the caller must call it when the
+// handler ends.
 func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
 	var sentAt time.Time
 	if c.loans != nil {
@@ -63,7 +65,7 @@ func (c *Client) failsOpenOnError(err error, limits []admit.Limit) bool {
 }
 
 // buildAdmissionRequests converts the middleware's limits to requests, and chooses between LIMIT and LIMITALL. id
-// is the ID generated for their leases, or "" if no limit is marked Running.
+// is the ID generated for their leases, or "" if no limit is marked as a concurrency limit (Running).
 func buildAdmissionRequests(limits []admit.Limit) (command string, requests []Request, id string) {
 	command, requests = "LIMIT", make([]Request, len(limits))
 	for i, l := range limits {
@@ -93,7 +95,7 @@ func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all 
 		return c.LimitAll(ctx, requests...)
 	case l.Address != "" && c.direct != nil:
 		all, err = c.limitUnlessBlocked(ctx, l)
-	case l.Cost == 1: // a direct call is faster without options
+	case l.Cost == 1: // omit the default cost, because Options.Direct is faster without options
 		all, err = c.Limit(ctx, l.Policy, l.Key)
 	default:
 		all, err = c.Limit(ctx, l.Policy, l.Key, Cost(l.Cost))
@@ -101,8 +103,8 @@ func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all 
 	return all, []Result{all}, err
 }
 
-// limitUnlessBlocked is like Limit, but also checks whether the client address is blocked. The fast path of
-// Options.Direct does not support addresses.
+// limitUnlessBlocked is like Limit, but also checks whether the client address is blocked. It skips the fast path
+// of Options.Direct, which does not support addresses.
 func (c *Client) limitUnlessBlocked(ctx context.Context, l *admit.Limit) (Result, error) {
 	q := checkParams{policy: l.Policy, key: l.Key, address: l.Address, cost: l.Cost}
 	if c.loans != nil {
@@ -172,9 +174,9 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 		if probe.err == nil && probe.hasDeniedRow() {
 			o.reply, o.rows, o.byCHECK, o.err = probe.reply, probe.rows, true, nil
 		}
-		// In a shared pipeline, INDETERMINATE can mean either a failover or a shard that is down, and the probe
-		// distinguishes the two. If a shard is down, the request's other limits must still be charged, or every
-		// burst would bypass them.
+		// Use the probe to tell a failover from a shard that is down. In a pipeline shared with other calls,
+		// INDETERMINATE can mean either. If a shard is down, go on to charge the request's other limits, or bursts
+		// of requests would bypass them.
 		shardIsDown := o.shared && reply.IsLostShard(o.err) && reply.IsLostShard(probe.err)
 		if !shardIsDown || !spansSlots(o.sent) {
 			return o
@@ -196,7 +198,7 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 // shouldResendAsCHECK reports whether CHECK could still deny or charge a request after LIMIT or LIMITALL got an
 // error reply.
 func (c *Client) shouldResendAsCHECK(o *outcome) bool {
-	if !reply.IsError(o.err) || o.health == healthUnknown { // the error may be an earlier call's, repeated by the open breaker
+	if !reply.IsError(o.err) || o.health == healthUnknown { // with healthUnknown, the open breaker may just be repeating an earlier call's error reply
 		return false
 	}
 	if reply.KindOf(o.err) == reply.Indeterminate {

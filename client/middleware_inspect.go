@@ -15,7 +15,7 @@ func init() {
 
 func (c *Client) inspect(ctx context.Context, key string) (map[any]any, error) {
 	reply, err := c.do(ctx, "INSPECT", key)
-	if errors.Is(err, errNoServer) { // without a server, no keys survive from earlier processes
+	if errors.Is(err, errNoServer) { // report the key as missing: without a server, no earlier process can have stored it
 		return nil, nil
 	}
 	return replyAsMap(reply), err

@@ -19,8 +19,8 @@ type Options struct {
 	// node cannot decide goes to the next, and a node's failure mode applies only if no node decides within
 	// Timeout. With several addresses, each node gets 1 s to connect, however long Timeout is.
 	//
-	// Without an address, in mode Local, there is no server: this process decides everything by Policies. It
-	// forgets all counts when it ends.
+	// Mode Local also works without a server. This process then decides every check itself, using Options.Policies,
+	// and loses its counters when it exits.
 	Addrs    []string
 	Username string // a user in the server's ACL file; "" is the default user
 	Password string
@@ -43,33 +43,38 @@ type Options struct {
 	// for a Timeout above their default of 5 s.
 	Redis redis.UniversalClient
 
-	// Timeout bounds each call, including the time to connect and to queue inside the client. The default is 1 s.
-	// An earlier deadline of the context also applies.
+	// Timeout bounds each attempt of a call, including the time to connect and to queue inside the client. The
+	// default is 1 s. An earlier deadline of the context also applies. Grant, GrantKept and Require raise a shorter
+	// Timeout to 1 s.
 	Timeout time.Duration
 
-	// Retry, if not 0, gives each check a random ID, and sends it again after a lost connection, a timeout or an
-	// outage for up to this long after the call began. 5 s is enough for a failover. The server charges the check
-	// only once. Timeout then bounds each attempt, and Mode applies after the last. Retries also end at the
-	// deadline of the context, and after half of the receipt's TTL, so by default after 15 s. Refund and a raise by
-	// Override are never sent again. Without Retry, Mode applies to checks during a failover, so a key that is over
-	// its limit can pass.
+	// Retry is how long a check is retried after a lost connection, a timeout or an outage, counted from the start
+	// of the call. 5 s is enough for a failover. With 0, checks are not retried. Mode then applies during a
+	// failover, so a key that is over its limit can pass.
 	//
-	// If a check that may have been applied ends in an error or a denial, the client cancels it in the background.
-	// After an attempt whose reply is lost, later attempts ask for a TTL of at least 10 minutes, because a frozen
-	// node applies the lost attempt whenever it wakes. The TTL of your own ID stays as it is.
+	// With Retry, each check without an ID gets a random one, so that the server charges it only once. The ID also
+	// names any lease, so a retry does not acquire a second lease. The server keeps a receipt for each such check
+	// that it allows. Checks that are decided from loans need no receipt. If the server is too old for IDs, checks
+	// are sent once, without an ID: see Stats.WithoutID.
 	//
-	// The server keeps a receipt for each such check that it allows. Checks that are decided from loans need none.
-	// With a server that is too old for IDs, checks are sent once, without an ID: see Stats.WithoutID.
+	// Timeout bounds each attempt, and Mode applies after the last. Retries also end at the context's deadline, and
+	// after half of the receipt's TTL (15 s by default). A decision by the server's own failure mode is not
+	// retried. The circuit breaker counts calls, not attempts, so checks wait at the start of a long outage and
+	// fail fast after that.
 	//
-	// The ID also names a lease, so a retry does not acquire a second lease. Renew, Release, Usage, Peek and the
-	// calls for overrides are retried too. The circuit breaker counts calls, not attempts, so checks wait at the
-	// start of a long outage and fail fast after that. A decision by the server's own failure mode is not retried.
+	// A check can be charged although it ends in an error or a denial. The client cancels such a charge in the
+	// background, unless the check used Force or your own ID. After a lost reply, later attempts ask for a TTL of
+	// at least 10 minutes, because a frozen node applies the lost attempt whenever it resumes. A check with your
+	// own ID keeps its TTL.
+	//
+	// Renew, Release, Usage, Peek and the calls for overrides are retried too. Refund is never retried, nor is an
+	// Override with a raise such as x10.
 	Retry time.Duration
 
 	// Borrow lets Limit and LimitAll decide hot keys of token buckets in this process, from tokens that the server
-	// lends, and never above the limit. The trade-off is that near the limit, a request can be denied while another
-	// process holds tokens, and overrides and policy changes take up to a second. Call Close, which returns the
-	// unused tokens. With a server that cannot lend, nothing changes.
+	// lends. Borrowing never exceeds the limit, but has two costs. Near the limit, a request can be denied while
+	// another process holds tokens. Also, overrides and policy changes take up to a second to apply. Call Close to
+	// return the unused tokens. Borrow has no effect if the server cannot lend.
 	Borrow bool
 
 	// Mode is the failure mode, for when the server makes no decision. Policy suits most programs. The zero Mode is Error.
@@ -77,18 +82,19 @@ type Options struct {
 	// Instances is how many processes share the limits. In mode Local, each process allows an equal share of each
 	// limit. The default is 1.
 	Instances int64
-	// Policies are limits by name for mode Local, as in POLICY SET:
-	// {"api": "20 100/m TIER pro 200 1000/m"}. Others are learned from the server
-	// when they are first used. For the option TZ on a machine without time zones, import
-	// time/tzdata.
+	// Policies maps policy names to their definitions for mode Local, in the syntax of POLICY SET: {"api": "20
+	// 100/m TIER pro 200 1000/m"}. Other policies are fetched from the server on first use. To use the TZ option on
+	// a machine without a time zone database, import time/tzdata.
 	Policies map[string]string
 
-	// After this many consecutive Failures, the circuit breaker opens for a Pause. Then one call tries the server
-	// again. The defaults are 5 failures and 1 s. In the modes Policy, Open and Local, all calls still go to a
-	// server that replies that it has no quorum, because a policy's FAIL may deny them.
+	// Failures is the number of consecutive failures that opens the circuit breaker, 5 by default. Pause is how
+	// long the open breaker waits before it lets one trial call through, 1 s by default.
 	//
-	// A timeout does not count as a failure while the server decides other calls. Nor does a deadline of the
-	// context below half of Timeout, or below 25 ms if Timeout is not set.
+	// In the modes Policy, Open and Local, an open breaker still sends all calls while the server replies that it
+	// has no quorum. Such a server can still deny requests by a policy's FAIL option.
+	//
+	// A timeout does not count as a failure while the server decides other calls. Nor does a context deadline
+	// shorter than half of Timeout, or shorter than 25 ms if Timeout is not set.
 	Failures int
 	Pause    time.Duration
 
@@ -102,7 +108,7 @@ type Options struct {
 	// the fewest units.
 	MaxUnsettled int
 	// FlushTimeout bounds how long Close keeps sending queued final costs and cancellations. The default is 10 s.
-	// The last tenth is reserved for calls of OnUnsettled.
+	// If OnUnsettled is set, the last tenth is reserved for calling it.
 	FlushTimeout time.Duration
 	// OnUnsettled is called for each final cost or cancellation that the client gives up on, even if a caller also
 	// gets the error. It runs on a separate goroutine, one call at a time.
@@ -124,7 +130,7 @@ const (
 
 func (o *Options) validateAndSetDefaults() error {
 	switch {
-	case o.Username != "" && o.Password == "": // go-redis would skip authentication and act as the default user
+	case o.Username != "" && o.Password == "": // without a password, go-redis would skip authentication and act as the default user
 		return errors.New("client: Username needs a Password; for a user with nopass, any password works")
 	case o.Direct != nil && (o.Redis != nil || len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
 		return errors.New("client: Options.Direct cannot be combined with Addrs, Password, TLS, Dial or Redis")

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// Override is one of the overrides of a key.
+// Override describes one override or block of a key, as returned by Client.Overrides.
 type Override struct {
 	// Limit has the same syntax as in Client.Override, or is "BLOCK".
 	Limit string
@@ -20,8 +20,8 @@ type Override struct {
 }
 
 // Override gives a key another limit under all tiers of a policy, for the given duration. With a duration of 0, the
-// limit lasts until EndOverride and replaces all of the key's other limits. A temporary limit replaces only those
-// temporary limits that expire no later or differ only in their expiry. The key's other limits apply again when it
+// limit lasts until EndOverride and replaces all of the key's other limits. A temporary limit replaces the older
+// temporary limits that do not outlast it, or that have the same value. The key's other limits apply again when it
 // expires. The note is for operators, and may be empty.
 //
 // limit is written as in OVERRIDE SET: a whole limit such as "100 10/s" or "5000 month", a raise such as "x10" or
@@ -31,8 +31,8 @@ type Override struct {
 // "day 15" sets the billing day of a monthly quota, alone or after a whole limit, as in "5000 month day 15 tz
 // Europe/Berlin". Alone, it takes no duration and keeps the key's other overrides.
 //
-// A raise is never sent again, even with Options.Retry, because it could apply twice. After ErrUnavailable,
-// Overrides shows whether it has applied. For units that a customer has bought, use Grant.
+// A raise is never sent again, even with Options.Retry, because it could apply twice. After ErrUnavailable, call
+// Client.Overrides to see whether it was applied. For units that a customer has bought, use Grant.
 //
 // Here and in the other calls for overrides and blocks, a tier in policy is ignored and no failure mode applies.
 // With a server older than 0.5, the error is ErrUnsupported, except in Overrides.
@@ -47,7 +47,7 @@ func (c *Client) Override(ctx context.Context, policy, key, limit string, durati
 	}
 	args = append(args, "KEEPBLOCK")
 	if duration > 0 {
-		duration = max(truncateToMs(duration), time.Millisecond) // a duration from time.Until has fractions of a millisecond
+		duration = max(truncateToMs(duration), time.Millisecond) // the server needs whole milliseconds, which time.Until does not return
 	}
 	if duration != 0 {
 		args = append(args, "FOR", formatDuration(duration))
@@ -61,8 +61,8 @@ func (c *Client) Override(ctx context.Context, policy, key, limit string, durati
 	return c.addUpgradeHint(c.doIdempotent(ctx, args...).err)
 }
 
-// sendRaiseOverride sends a raise without retries, because raises are not idempotent. That includes factors such as
-// x10: permanent factors compound under a policy without tiers.
+// sendRaiseOverride sends a raise, such as +500 or x10, without retries. Raises are not idempotent: even a factor
+// compounds if it is permanent and the policy has no tiers.
 func (c *Client) sendRaiseOverride(ctx context.Context, raise string, args []any) error {
 	o := c.doWithRetries(ctx, 0, args...)
 	if o.unknown {

@@ -10,13 +10,13 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// Require should be called when an application starts. It verifies that the policies exist and that this client may
-// check them, and learns what the modes Policy and Local need for an outage. It charges nothing: it checks the key
-// stint-require at a cost of 0, for which the user needs +check and +limit.
+// Require verifies that the policies exist and that this client may check them. Call it when the application
+// starts. It also fetches the settings that the modes Policy and Local need in an outage. It charges nothing: it
+// checks the key stint-require at a cost of 0. The user needs the ACL permissions +check and +limit.
 //
-// The error is ErrUnknownPolicy, or ErrNoPermission for a rejected password or certificate and for a missing
-// permission. It is ErrUnavailable only if an outage is the sole problem. So the following code starts during an
-// outage, but exits on a misconfiguration:
+// A missing policy gives ErrUnknownPolicy. A missing permission, or a rejected password or certificate, gives
+// ErrNoPermission. An outage or a server out of memory gives ErrUnavailable, unless another error was found too. So
+// the following code starts during an outage, but exits on a misconfiguration:
 //
 //	err := limits.Require(ctx, "api", "login")
 //	if err != nil && !errors.Is(err, client.ErrUnavailable) {
@@ -50,7 +50,7 @@ func (c *Client) requirePolicy(ctx context.Context, policyRef string) error {
 	if err := c.learnFailureMode(ctx, c.sendForRequire, policyRef); err != nil {
 		return err
 	}
-	// Ordinary checks use LIMIT, which needs a separate ACL permission from CHECK.
+	// Try LIMIT too. Ordinary checks use it, and its ACL permission is separate from CHECK's.
 	if _, err := c.sendForRequire(ctx, "LIMIT", policyRef, probeKey, "0"); err != nil {
 		return err
 	}

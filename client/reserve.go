@@ -37,8 +37,8 @@ type Reservation struct {
 	final   []int64 // the costs that the server has confirmed, or that are queued
 }
 
-// Reserve is LimitAll for costs that are estimates: Settle corrects them when the work is done, and releases the
-// leases of concurrency policies. An estimate that is neither settled nor cancelled stays charged.
+// Reserve is like LimitAll, but its costs are estimates. Settle corrects them when the work is done, and releases
+// the leases of concurrency policies. An estimate that is neither settled nor cancelled stays charged.
 //
 //	r, err := limits.Reserve(ctx, []client.Request{
 //		client.For("requests", "acme"),
@@ -50,8 +50,8 @@ type Reservation struct {
 //	tokens, err := generate(ctx, prompt) // 0 if it fails
 //	return errors.Join(err, r.Settle(context.WithoutCancel(ctx), 1, tokens))
 //
-// Settle after failed work too, as here. Cancel would give the request back as well, and retries would have no
-// limit.
+// Call Settle even if the work fails, as the example does. Cancel would also refund the "requests" limit, so a
+// caller could retry failing work without limit.
 //
 // Options: ID, which is random by default; TTL, within which to settle, by default 10 minutes; and MaxWait. A
 // single request may have Force or AtMost. Reserve never uses loans, and is retried under Options.Retry. If the
@@ -159,7 +159,7 @@ func (r *Reservation) initialSettlementState(i int, o *outcome, rows []any) sett
 		return stateAbsent
 	}
 	switch own := &r.Each[i]; {
-	case isFailureModeReason(own.Reason) && (r.Allowed || o.unknown): // an attempt that the server itself forwarded may have been applied
+	case isFailureModeReason(own.Reason) && (r.Allowed || o.unknown): // the node may have forwarded an attempt that was applied
 		return stateUncertain
 	case isFailureModeReason(own.Reason):
 		return stateAbsent
@@ -169,7 +169,8 @@ func (r *Reservation) initialSettlementState(i int, o *outcome, rows []any) sett
 		return stateCharged
 	case o.unknown:
 		return stateUncertain
-	case slices.Contains(rows[i].([]any), "repeat"): // charged before another shard denied; own.Reason hides "repeat" for a random ID
+	case slices.Contains(rows[i].([]any), "repeat"): // Result.Reason would hide "repeat" for a random ID
+		// This limit was charged before another shard denied the request.
 		return stateMaybeCharged
 	case own.Allowed && isLeaseReply(rows[i]) && r.bill.spansSlots():
 		return stateRaced
@@ -183,22 +184,23 @@ func (b *settlementSet) spansSlots() bool {
 	return slices.ContainsFunc(b.settlements[1:], func(s settlement) bool { return slot.Of([]byte(s.name)) != first })
 }
 
-// Settle sets the final costs, one for each request in their order. A lower cost gives back what has not refilled
-// already, and a higher one is charged even beyond the limit. A lease is released, whatever its cost. Until then
-// the lease keeps the TTL of its policy, so for longer work call Client.Renew with the reservation's ID.
+// Settle sets the final costs, one for each request, in order. A cost below the estimate refunds the difference,
+// except for units that have already refilled. A higher cost is charged even beyond the limit. A lease is released,
+// whatever its cost. Leases still expire after their policy's TTL, so for longer work call Client.Renew with the
+// reservation's ID.
 //
 // Settle makes one attempt within Options.Timeout, even if ctx has ended. If the server is unavailable or out of
-// memory, or the circuit breaker is open, Settle queues the costs and returns nil. The client then sends them until
-// the TTL has passed, and tells Options.OnUnsettled if it gives up. Queued costs are final: another cost is
-// ErrConflict.
+// memory, or the circuit breaker is open, Settle queues the costs and returns nil. The client then resends them
+// until the TTL has passed, and calls Options.OnUnsettled if it gives up. Queued costs are final, so settling again
+// with different costs returns ErrConflict.
 //
-// Settle returns only errors that a retry cannot fix, such as ErrNoReceipt, ErrConflict and ErrNoPermission. The
-// other limits are still settled. ErrUnavailable says that the client is closed, or that its embedded server has
-// stopped.
+// Settle returns only errors that a retry cannot fix, such as ErrNoReceipt, ErrConflict and ErrNoPermission. If one
+// limit fails, the others are still settled. ErrUnavailable means that the client is closed, or that its embedded
+// server has stopped.
 //
-// If a failure mode allowed the request, Settle charges the final cost now, provided that the server is back within
-// the TTL. It leaves out leaky buckets and leases, because the work is over. Mode Local also corrects its own
-// share.
+// If a failure mode allowed the request, Settle charges the whole final cost, provided that the server is back
+// within the TTL. It skips leaky buckets and leases, because the work is over. In mode Local, Settle also corrects
+// this process's own counters.
 func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	if r == nil || !r.Allowed {
 		return fmt.Errorf("client: %w: the reservation was not allowed", ErrNoReceipt)
@@ -227,7 +229,7 @@ func (r *Reservation) Cancel() error {
 }
 
 func (r *Reservation) settleLocked(ctx context.Context, costs []int64) error {
-	if r.final != nil { // compare locally, because the server may forget settled costs after 30 s
+	if r.final != nil { // already settled: compare the costs here, because the server may forget them after 30 s
 		if !slices.Equal(costs, r.final) {
 			return fmt.Errorf("client: %w: the reservation is already settled with the costs %v, which cannot be changed", ErrConflict, r.final)
 		}

@@ -15,8 +15,8 @@ import (
 // maxFailures consecutive failures, and calls then fail without being sent. After each pause, it lets one trial
 // call through (the half-open state). It closes when the server decides a trial call.
 //
-// A server that replies that it cannot decide one request may still deny the next, by a policy's failure mode. So
-// if the client's mode fails open, an open breaker lets all calls through for as long as the server keeps replying.
+// If the client's mode fails open, an open breaker still lets all calls through while the server replies
+// CLUSTERDOWN or INDETERMINATE. Such a server can still deny requests by a policy's failure mode.
 type breaker struct {
 	maxFailures int
 	pause       time.Duration
@@ -28,7 +28,7 @@ type breaker struct {
 	mu            sync.Mutex
 	failures      int       // consecutive failures
 	openErr       error     // returned to callers while the breaker is open; nil while it is closed
-	serverReplies bool      // the last failure was a reply of a node without a quorum
+	serverReplies bool      // the last failure was a CLUSTERDOWN or INDETERMINATE reply
 	trialRunning  bool      // a trial call is in flight
 	nextTrial     time.Time // while open: the earliest time for the next trial call
 	undecided     int64     // while open: calls without a decision, including the call that opened the breaker
@@ -73,7 +73,7 @@ func (b *breaker) recordOutcome(trial bool, v serverHealth, err error) {
 	case trial:
 		b.trialRunning = false
 		b.nextTrial = time.Now().Add(b.pause)
-		if v == healthFailed { // the cause can change, for example from an outage to a wrong password
+		if v == healthFailed { // update the error, because its cause can change, as from an outage to a wrong password
 			b.setOpenError(err)
 		}
 		if v == healthOK {
@@ -131,8 +131,8 @@ func (b *breaker) isOpen() bool {
 	return b.openErr != nil
 }
 
-// logBreakerChange is the default Options.OnChange in mode Policy. Its message says that the server replies again,
-// not that it decides again, because the reply may come from the server's failure mode.
+// logBreakerChange is the default Options.OnChange in mode Policy. When the breaker closes, the message claims only
+// that the server replies. The server may still be applying its own failure mode.
 func logBreakerChange(change Change) {
 	if change.Active {
 		slog.Warn("stint: the circuit breaker has opened, so each limit follows its policy's failure mode", "err", change.Err)

@@ -20,16 +20,16 @@ func (c *Client) sendToNodeUnmodified(ctx context.Context, node int, args []any)
 	return a
 }
 
-// errorShowsNodeIsUp reports whether err shows that the node is up, but has no quorum or has failed authentication. Such a
-// node is preferable to a dead one: without a quorum it still enforces failure modes, and a wrong password must not
-// be mistaken for an outage. So it remains the current node while failover looks for a healthy one.
+// errorShowsNodeIsUp reports whether err is CLUSTERDOWN or an authentication failure, both of which show that the
+// node is reachable. The client prefers such a node to a dead one until failover finds a healthy node. A node
+// without a quorum still enforces failure modes, and a wrong password must not be mistaken for an outage.
 func errorShowsNodeIsUp(err error) bool {
 	return reply.KindOf(err) == reply.ClusterDown || conn.IsAuthFailure(err)
 }
 
-// failover resends a command to the other nodes until one decides it or may have applied it. If no node decides, it
-// prefers the first reply from a node's failure mode, which is better informed than the client's failure mode, and
-// next the error of a reachable node.
+// failover resends a command to the other nodes until one decides it or may have applied it. If no node decides,
+// failover returns the first reply from a node's failure mode, which is better informed than the client's. Without
+// such a reply, it prefers the error of a reachable node.
 func (c *Client) failover(ctx context.Context, first conn.Attempt, args []any) conn.Attempt {
 	began, best := time.Since(c.epoch), first
 	c.failedAt[first.Node].Store(int64(began))

@@ -29,8 +29,8 @@ const (
 	// which the server remembers a SETTLE.
 	paymentWindow = 10 * time.Second
 
-	// resentTTL is the minimum receipt TTL when a check with a random ID is resent. A frozen node applies the
-	// abandoned attempt whenever it resumes, and the retry's receipt must still exist then to prevent a double
+	// resentTTL is the minimum receipt TTL when a check with a random ID is resent. A frozen node may apply the
+	// first attempt much later, when it resumes. The retry's receipt must still exist then, to prevent a double
 	// charge.
 	resentTTL = 10 * time.Minute
 )
@@ -45,15 +45,16 @@ type outcome struct {
 
 	// The remaining fields are set only for checks.
 	sent    []Request    // the requests as sent, including client-generated IDs
-	sentAt  time.Time    // read just before the first attempt
+	sentAt  time.Time    // the time just before the first attempt
 	expiry  expiryBounds // when the requests' receipts expire
 	rows    []any        // the per-limit rows of a reply to LIMITALL or CHECK
 	byCHECK bool
 	partial bool // some limits may be charged in spite of the error
 }
 
-// retryUntilDecided calls try until an attempt gets a decision or a non-retryable error, ctx ends, the client
-// closes, or window has passed. The first attempt gets the full Options.Timeout, even if window is shorter.
+// retryUntilDecided calls the try function until it gets a decision or a non-retryable error. It also stops when
+// ctx ends, the client closes, or the retry window has passed. The first attempt gets the full Options.Timeout,
+// even if the window is shorter.
 func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
 	end := time.Now().Add(window)
 	if window > 0 {
@@ -184,8 +185,8 @@ func extendTTLForResend(requests []Request) []Request {
 	return requests
 }
 
-// checkWithIDs sends a check, and retries it under Options.Retry. If the server supports request IDs, each request
-// without an ID is given id, or a random ID if id is empty.
+// checkWithIDs sends a check, and retries it under Options.Retry. If the server supports request IDs, requests that
+// lack one get the id argument. If that argument is empty, they get a random ID.
 func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Request, id string) outcome {
 	window := c.retryWindow(mergeSharedOptions(requests).ttl)
 	if !slices.ContainsFunc(requests, func(r Request) bool { return r.q.id == "" && r.q.mode != limit.Peek }) {

@@ -13,7 +13,7 @@ import (
 var errFailureMode = fmt.Errorf("%w: the server could not decide and applied its failure mode", ErrUnavailable)
 
 // expiryBounds are the earliest and latest times at which a request's receipts can expire, on the monotonic clock.
-// The bounds differ after a resend, because the client cannot tell which attempt created the receipt.
+// The client knows only that a receipt was created between the start of the first attempt and the end of the last.
 type expiryBounds struct{ earliest, latest time.Time }
 
 // requestIdentity holds the fields that all settlements of one request share.
@@ -39,8 +39,8 @@ type settlement struct {
 	cost        int64
 	estimate    int64
 	charged     int64 // the units billed until a SETTLE is applied, or unknownCharge
-	atMost      bool  // the server may have charged less than the estimate
-	lease       bool  // the request is known to hold a lease or a place in a leaky bucket, neither of which is billed
+	atMost      bool  // the request used AtMost, so the server may have charged less than the estimate
+	lease       bool  // the limit is known to be a concurrency limit or a leaky bucket, neither of which is billed
 	state       settlementState
 
 	sent      settlementStep
@@ -61,8 +61,8 @@ const (
 	stateRaced                                   // this limit may have been charged before another limit denied or failed
 	stateMaybeCharged                            // the server may have a receipt or a lease; it is no error if it has none
 	stateMaybeLeased                             // the server may have a lease, which must be released; any other charge stays
-	stateUnknownAlgorithm                        // becomes stateMaybeLeased if the policy turns out to limit concurrency
-	stateFinal                                   // the final cost is confirmed or queued; never resent, as the server may forget it after 30 s
+	stateUnknownAlgorithm                        // the algorithm must be looked up; a concurrency limit leads to stateMaybeLeased
+	stateFinal                                   // the final cost is confirmed or queued; do not settle again, as the server may forget the ID after 30 s
 )
 
 // settlementStep is the kind of command that a settlement sends.
@@ -75,12 +75,12 @@ const (
 	// and a delayed original attempt fails with an ID conflict and charges nothing.
 	claimStep
 
-	// probeStep finds out whether a denied request was charged. That is rare, so sending SETTLE right away would
-	// inflate the server's metric of lost receipts.
+	// probeStep sends a PEEK with the request's ID, to find out whether a denied request was charged. Usually it
+	// was not, so sending SETTLE right away would inflate the server's metric of lost receipts.
 	probeStep
 
-	// peekStep finds out whether the policy limits concurrency. Under any other algorithm, RELEASE would drop the
-	// receipt, and a delayed attempt would be charged again.
+	// peekStep finds out whether the policy is a concurrency limit, before RELEASE is sent. Under any other
+	// algorithm, RELEASE would drop the receipt, and a delayed attempt would be charged again.
 	peekStep
 
 	releaseStep
@@ -96,8 +96,7 @@ func (s *settlement) needsServer() bool {
 // isPending reports whether the settlement has another command to send.
 func (s *settlement) isPending() bool { return s.reason == "" && s.needsServer() }
 
-// setState sets the state, and the charge that follows from it. granted is the number of units that the server
-// allowed.
+// setState sets s.state, and updates s.charged to match. granted is the number of units that the server allowed.
 func (s *settlement) setState(state settlementState, granted int64) {
 	s.state = state
 	switch state {
@@ -144,7 +143,7 @@ func (s *settlement) nextStep() settlementStep {
 	case stateMaybeLeased:
 		return releaseStep
 	case stateUncertain, stateUncharged:
-		if s.cost == 0 || !s.mayHaveExpired() { // a new receipt after the first has expired could charge the request twice
+		if s.cost == 0 || !s.mayHaveExpired() { // once the original receipt may have expired, creating a new one could charge the request twice
 			return claimStep
 		}
 	}
@@ -161,8 +160,8 @@ func (s *settlement) nextCommand() []any {
 	case releaseStep:
 		return []any{"RELEASE", s.name, s.id}
 	case claimStep:
-		// The claim is made only once, so its receipt must last as long as the reservation. The minimum TTL leaves
-		// time to settle a reservation that is about to expire.
+		// Make the new receipt last as long as the reservation, because this step is not repeated. The minimum TTL
+		// leaves time to settle a reservation that is about to expire.
 		left := truncateToMs(time.Until(s.expiry.latest)) + time.Millisecond
 		ttl := min(max(left, time.Duration(engine.DefaultReceiptTTL)), time.Duration(engine.MaxReceiptTTL))
 		return []any{"LIMIT", s.policy, s.key, 0, "FORCE", "ID", s.id, "TTL", formatDuration(ttl)}
@@ -198,7 +197,7 @@ func (s *settlement) applyOutcome(o outcome) (advanced bool) {
 			s.state = stateAbsent
 		}
 	case releaseStep:
-		s.state = stateAbsent // also after an error: the key has another algorithm, or the user may not use leases
+		s.state = stateAbsent // finished even if RELEASE was rejected, as for another algorithm or a missing permission
 	default:
 		s.applySettleReply(&o)
 	}
@@ -226,10 +225,10 @@ func (s *settlement) applyClaimReply(row *Result, err error) {
 	}
 }
 
-// applyAllowedClaim handles an allowed claimStep, which means that the server had no receipt from an earlier
-// attempt.
+// applyAllowedClaim handles a claimStep that the server has allowed. That reply means that the server has no
+// receipt for an earlier charge.
 func (s *settlement) applyAllowedClaim() {
-	if s.charged == unknownCharge && s.mayHaveExpired() { // SETTLE could charge the request a second time
+	if s.charged == unknownCharge && s.mayHaveExpired() { // give up: the original receipt may have expired, so SETTLE could charge twice
 		s.giveUp(UnsettledExpired, noReceiptError(s.id, s.name))
 		return
 	}
@@ -238,8 +237,8 @@ func (s *settlement) applyAllowedClaim() {
 	case s.cost > 0:
 		s.state = stateCharged
 	case s.randomID:
-		// Leave the claim's receipt unsettled, so that it stops a delayed attempt for the whole TTL. SETTLE could
-		// shorten the TTL to 30 s.
+		// Do not settle the receipt that claimStep created, so that it blocks a delayed attempt for its whole TTL.
+		// SETTLE could shorten the TTL to 30 s.
 		s.state = stateAbsent
 	default:
 		s.state = stateMaybeCharged

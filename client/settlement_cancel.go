@@ -32,7 +32,7 @@ func (c *Client) cancelCheck(o *outcome) {
 // stateAfterDenial infers whether the server may have charged request i of a denied or failed check.
 func (o *outcome) stateAfterDenial(i int) settlementState {
 	switch {
-	case o.unknown && o.sent[i].q.policy == "": // stateUncertain would lead to claimStep, which needs a policy
+	case o.unknown && o.sent[i].q.policy == "": // avoid stateUncertain, because its next command (LIMIT) needs a policy
 		return stateMaybeCharged
 	case o.unknown:
 		return stateUncertain
@@ -40,15 +40,15 @@ func (o *outcome) stateAfterDenial(i int) settlementState {
 		return stateRaced
 	case i < len(o.rows):
 		row, _ := o.rows[i].([]any)
-		if len(row) > 0 && slices.Contains(row[1:], "repeat") { // charged before another shard denied
+		if len(row) > 0 && slices.Contains(row[1:], "repeat") { // this limit was charged before another shard denied the request
 			return stateMaybeCharged
 		}
 	}
 	return stateAbsent
 }
 
-// cancelInBackground queues the cancellation of any charges of a request that will not run. It does not wait for
-// the server, because the caller's deadline may have passed.
+// cancelInBackground queues the settlements in b at a cost of 0, which cancels their charges or releases their
+// leases. It does not wait for the server, because the caller's deadline may have passed.
 func (c *Client) cancelInBackground(b settlementSet) {
 	for i := range b.settlements {
 		b.settlements[i].cost = 0

@@ -21,9 +21,9 @@ const (
 	// maxBatchSize is the maximum number of commands that the settlement queue has in flight.
 	maxBatchSize = 128
 
-	// batchTimeout bounds a pipeline of settlements. No caller waits for it, so it can exceed the 3.5 s for which a
-	// node with default settings keeps resending to an unresponsive shard. The node holds back the replies for
-	// other shards' keys until then.
+	// batchTimeout is the minimum timeout for a pipeline of queued settlements. It can be long, because no caller
+	// waits for the pipeline. By default, a node retries an unresponsive shard for 3.5 s, and holds back the
+	// pipeline's other replies meanwhile. The timeout must outlast that.
 	batchTimeout = 4 * time.Second
 
 	// maxBatchBackoff bounds the backoff between batches that make no progress.
@@ -45,7 +45,7 @@ type settlementQueue struct {
 	mu          sync.Mutex
 	settlements settlementHeap
 	added       uint64
-	idle        chan struct{} // closed when the goroutine ends; nil if there is none
+	idle        chan struct{} // closed when the sender goroutine exits; nil if none is running
 	closed      bool
 	warned      bool // a warning was logged since the queue was last empty
 	warnedAt    time.Time
@@ -133,8 +133,8 @@ func (q *settlementQueue) sendUntilEmpty() {
 		slices.SortFunc(round, func(a, b *queuedSettlement) int { return comparePriority(b, a) })
 		for items := range slices.Chunk(round, maxBatchSize) {
 			// Shuffle, so that settlements for an unavailable shard are not always first. An older sidecar skips
-			// the rest of a pipeline if it can decide nothing in its first read, and with long keys that read holds
-			// fewer than conn.PipelineSize commands.
+			// the rest of a pipeline if it can decide none of the commands in its first network read. With long
+			// keys, that read holds only part of the pipeline.
 			rand.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
 			items = q.beginBatch(items)
 			advanced := q.sendBatch(node, items)
@@ -243,8 +243,8 @@ func (q *settlementQueue) releaseItems(items []*queuedSettlement) (givenUp []*qu
 	return givenUp
 }
 
-// isRecoverable reports whether an error may go away by itself or be fixed by an operator. That includes a rejected
-// password.
+// isRecoverable reports whether err is an outage, a rejected password or a server out of memory. Such errors may go
+// away by themselves, or be fixed by an operator.
 func isRecoverable(err error) bool { return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOOM) }
 
 // failedByShutdown reports whether the last attempt of s failed because the client is closed or its embedded server
@@ -255,8 +255,8 @@ func (c *Client) failedByShutdown(s *settlement) bool {
 }
 
 // flush waits until the queue is empty or the deadline has passed, and then closes the queue to new settlements.
-// When the client stops, the sender goroutine drops the remaining settlements and closes stopped. stopped is nil if
-// no sender is running.
+// When the client stops, the sender goroutine drops the remaining settlements and closes the returned channel. The
+// channel is nil if no sender is running.
 func (q *settlementQueue) flush(deadline time.Time) (stopped <-chan struct{}) {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()

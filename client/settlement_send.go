@@ -84,16 +84,18 @@ func (b *settlementSet) markReported(s *settlement) bool {
 	return true
 }
 
-// Settle sets the final costs of the request with that ID, which any process may have made with Reserve or the
-// option ID. Each request has the policy, the key, and the final Cost; 0 cancels. For Throttle, Window and Leak the
-// policy is "". The policy's tier is ignored, so "tokens" settles a reservation made under "tokens@pro".
+// Settle sets the final costs of the request with the given ID. Any process may have made that request, with
+// Reserve or the option ID. Each Request gives a policy, a key and the final Cost. A cost of 0 cancels the charge.
+// For Throttle, Window and Leak the policy is "". The policy's tier is ignored, so "tokens" settles a reservation
+// made under "tokens@pro".
 //
-// Unlike Reservation.Settle it queues nothing, so nil means that the server has the costs, and a job that stores
-// its ID may then forget it. It retries for 10 s or until the deadline of ctx, also without Options.Retry. It
-// ignores the cancellation of ctx and always makes one attempt, so that a caller who disconnects is still charged.
+// Unlike Reservation.Settle, this method queues nothing. A nil error means that the server has the costs, so the ID
+// need not be kept any longer. Settle retries for 10 s or until the deadline of ctx, even without Options.Retry. It
+// ignores the cancellation of ctx and makes at least one attempt, so that a caller who disconnects is still
+// charged.
 //
-// No failure mode applies. Errors: ErrUnavailable, after which it may be called again; ErrNoReceipt and
-// ErrConflict, after which the other limits are settled; ErrUnsupported.
+// No failure mode applies. After ErrUnavailable, Settle may be called again. If one limit fails with ErrNoReceipt
+// or ErrConflict, the others are still settled. A server that is too old gives ErrUnsupported.
 func (c *Client) Settle(ctx context.Context, id string, requests ...Request) error {
 	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.hasOnlyCost() || r.q.ttl != 0 }) {
 		return errors.New("client: Settle needs at least one request, and accepts only the option Cost")
@@ -200,8 +202,9 @@ func (c *Client) trySettle(ctx context.Context, settlements []*settlement, first
 	})
 }
 
-// trySettleTogether settles several limits with one SETTLE, which is the usual case. It returns false if each limit
-// needs its own command, for example after an error reply, which does not say which limits were settled.
+// trySettleTogether tries to settle several limits with a single SETTLE, which is usually possible. It returns
+// false if each limit needs its own command. That happens, for example, if the server rejects the SETTLE, because
+// the error does not say which limits were settled.
 func (c *Client) trySettleTogether(ctx context.Context, settlements []*settlement) bool {
 	if len(settlements) == 1 || slices.ContainsFunc(settlements, func(s *settlement) bool { return s.nextStep() != settleStep }) {
 		return false

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Unsettled is a final cost that the client has given up on. To correct the bill, add Cost − Charged to the period of
-// ReservedAt, unless Charged is −1 or MaybeApplied is set. See Options.OnUnsettled.
+// Unsettled is a final cost that the client has given up on. To correct the bill, add Cost − Charged to the
+// billing period that contains ReservedAt, unless Charged is −1 or MaybeApplied is set. See Options.OnUnsettled.
 type Unsettled struct {
 	Key    string // the counter's key, as in SETTLE: policy:key, without a tier
 	ID     string
@@ -24,9 +24,11 @@ type Unsettled struct {
 	// ReservedAt is when the request was made, on this machine's clock.
 	ReservedAt time.Time
 
-	// MaybeApplied reports that the bill may already be correct, for one of two reasons. The reply to an attempt
-	// was lost, and the server could not confirm the cost later, since it may forget a settled ID after 30 s. Or
-	// this is the cancellation of a request that may never have been charged.
+	// MaybeApplied reports that the bill may already be correct. It is set in two cases:
+	//
+	//   - The reply to a SETTLE was lost, and no retry confirmed the cost. The server may forget a settled ID
+	//     after 30 s.
+	//   - The client was cancelling a request that may never have been charged.
 	MaybeApplied bool
 }
 
@@ -52,7 +54,7 @@ type unsettledReporter struct {
 
 	mu      sync.Mutex
 	backlog []Unsettled
-	idle    chan struct{} // closed when the goroutine ends; nil if there is none
+	idle    chan struct{} // closed when the callback goroutine exits; nil if none is running
 }
 
 func (r *unsettledReporter) report(s *settlement) {
@@ -106,7 +108,7 @@ func (r *unsettledReporter) deliverBacklog() {
 	r.backlog, r.idle = nil, nil
 }
 
-// runCallbackUnlocked runs the callback with mu released, and logs a panic in it. The caller holds mu.
+// runCallbackUnlocked runs the callback with mu released, and recovers and logs any panic. The caller holds mu.
 func (r *unsettledReporter) runCallbackUnlocked(u Unsettled) {
 	r.mu.Unlock()
 	defer r.mu.Lock()

@@ -11,14 +11,14 @@ import (
 // that is retried.
 type Stats struct {
 	Allowed, Refused int64 // checks allowed and denied, by the server or from loans
-	Invalid          int64 // the server's errors that are the caller's fault
-	Late             int64 // no reply in time
-	Failed           int64 // connection failures, and replies that the server cannot decide
+	Invalid          int64 // error replies other than outages, as for invalid arguments, a missing permission or full memory
+	Late             int64 // attempts that timed out
+	Failed           int64 // connection failures, and error replies that report an outage or a rejected password
 	Skipped          int64 // not sent, because the circuit breaker was open
 	Canceled         int64 // the caller gave up
 
-	// Unknown counts the Late, Failed and Canceled calls that the server may still have applied. Such a call is
-	// resent only if it is idempotent, as a check with an ID is.
+	// Unknown counts the attempts that got no decision, but that the server may still have applied. Such a command
+	// is resent only if it is idempotent, like a check with an ID.
 	Unknown int64
 
 	// Retried counts the attempts after the first of each call: see Options.Retry, Client.Settle and
@@ -33,7 +33,8 @@ type Stats struct {
 	// Queued is the number of final costs and cancellations now waiting for the server: see Options.MaxUnsettled.
 	Queued int64
 
-	// Undecided counts the checks to which the failure mode applied, including mode Error.
+	// Undecided counts the checks for which the server was unavailable, in any Mode. Decisions by the server's own
+	// failure mode are not counted.
 	Undecided int64
 	// Active reports whether the circuit breaker is open: see Options.Failures.
 	Active bool

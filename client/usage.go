@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Period is what a key has used of a calendar quota in one period.
+// Period is a key's usage of a calendar quota in one period.
 type Period struct {
-	// Date is the day on which the period begins in the policy's time zone, like 2026-11-01. For a lifetime quota
-	// it is "lifetime".
+	// Date is the period's first day, such as 2026-11-01. It is in the policy's time zone, unless an override gives
+	// the key another. For a lifetime quota it is "lifetime".
 	Date string
 	// The period lasts from Start until just before End. Both are in UTC. A lifetime quota has no end, so its End
 	// is the zero Time.
@@ -23,11 +23,12 @@ type Period struct {
 
 	// The following fields are zero until every node runs stint 0.6.
 
-	// Granted is the part of Limit that comes from grants, including kept ones.
+	// Granted is the part of Limit that comes from Grant and GrantKept.
 	Granted int64
-	// Overage is the part of Used that the allowance did not cover. Grants pay for it.
+	// Overage is the part of Used that exceeded the period's allowance, which is the quota without grants. Overage
+	// spends granted units, except in shadow mode.
 	Overage int64
-	// Settled is the part of Used whose final cost came by a settlement.
+	// Settled is the part of Used that was reported as a final cost with Settle.
 	Settled int64
 	// SettledKnown reports whether Settled is valid. It is false without a usage history, and for a period that
 	// began before every node ran stint 0.6.
@@ -36,11 +37,11 @@ type Period struct {
 	Kept int64
 }
 
-// Usage returns what a key has used of a calendar-window policy: the current period, and then the past ones that
-// the policy's HISTORY keeps, newest first. It needs a server, and no failure mode applies.
+// Usage returns a key's usage under a calendar-window policy. The current period comes first, followed by the past
+// periods that the policy's HISTORY keeps, newest first. Usage needs a server, and no failure mode applies.
 //
-// If policy names a tier, that tier determines the current period's Limit. Otherwise the key's last check in this
-// period does.
+// The current period's Limit depends on the tier. Name one as in quota@pro. The default is the tier of the key's
+// last check in this period.
 func (c *Client) Usage(ctx context.Context, policy, key string) ([]Period, error) {
 	o := c.doIdempotent(ctx, "USAGE", policy, key)
 	if o.err != nil {

@@ -17,11 +17,12 @@ import (
 )
 
 // Send runs commands as one pipeline in database 0, within the deadline of ctx. Each reply is a []any of int64 and
-// string, a Refusal, or nil if the server made no decision. The commands may be sent twice.
+// string, a Refusal, or nil if the server made no decision. The commands are idempotent, so an implementation may
+// resend them.
 type Send func(ctx context.Context, commands [][]string) (replies []any)
 
-// Refusal is an error reply that rejects the command and does not indicate an outage, as from a server that lacks
-// BORROW.
+// Refusal is an error reply that does not indicate an outage. For example, an old server rejects BORROW as an
+// unknown command.
 type Refusal string
 
 // Key identifies a limit by the arguments of BORROW.
@@ -33,14 +34,14 @@ type Key struct {
 	// addresses or networks.
 	From string
 
-	// OnlyBlocks means that From is checked only for blocks (UNLESSBLOCKED), so all addresses always share one
-	// loan. While the policy has any blocked address, an address can use the loan only after the server has
-	// confirmed that it is not blocked: see Borrower.Clear.
+	// OnlyBlocks means that the From address is checked only for blocks (UNLESSBLOCKED), so all addresses always
+	// share one loan. While the policy has any blocked address, an address can use the loan only after the server
+	// has confirmed that it is not blocked: see Borrower.Clear.
 	OnlyBlocks bool
 }
 
-// Request is a request for tokens, and receives the decision. Remaining and ResetMs are estimates, because they
-// omit what other borrowers have used since the last report.
+// Request holds a request for tokens, and the decision that the Borrower fills in. Remaining and ResetMs are
+// estimates, because they omit the tokens that other borrowers have used since the last BORROW.
 type Request struct {
 	Key
 	Cost int64
@@ -71,7 +72,7 @@ type Borrower struct {
 	rtt      int64 // recent round-trip time in ns; used only by the worker goroutine
 	commands atomic.Int64
 
-	mu      sync.Mutex // lock order: before any loan.mu
+	mu      sync.Mutex // must be locked before any loan.mu
 	loans   []*loan    // every loan in table
 	serial  uint64     // serial number of the newest loan
 	retired Stats      // decision counts of removed loans
@@ -199,7 +200,9 @@ func (b *Borrower) TakeAll(all []Request) bool {
 // the caller must wake the worker.
 func decideAtomically(requests []loanRequest, now int64) (decided, urgent bool) {
 	slices.SortFunc(requests, func(a, b loanRequest) int { return cmp.Compare(a.serial, b.serial) })
-	var coldest *loanRequest // among keys without an open loan: one that the server declined, or else the least requested
+	// coldest is the key that is furthest from getting a loan, or nil if all keys have loans. It is a key that the
+	// server has declined, or else the least requested key without a loan.
+	var coldest *loanRequest
 	for i := range requests {
 		s := &requests[i]
 		s.mu.Lock()
@@ -218,8 +221,8 @@ func decideAtomically(requests []loanRequest, now int64) (decided, urgent bool) 
 	}
 	for i := range requests {
 		s := &requests[i]
-		// While a key lacks a loan, record demand only for the coldest key. The other loans could not use more
-		// tokens until then.
+		// If any key lacks a loan, record demand only for the coldest key. The call goes to the server until that
+		// key has a loan, so more tokens in the other loans would go unused.
 		if coldest == nil || coldest == s {
 			switch {
 			case !decided:

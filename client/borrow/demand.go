@@ -26,15 +26,16 @@ func (u *demandEstimator) recordRequest(cost int64) {
 	u.largest = max(u.largest, cost)
 }
 
-// recordDeniedByOtherLimit counts a request, but not its tokens. That keeps the loan open without enlarging it.
-// Otherwise one tenant above its own limit would tie up the tokens of a limit that all tenants share.
+// recordDeniedByOtherLimit records a request that another limit has denied. It counts the request but not its
+// tokens, which keeps the loan open without enlarging it. Otherwise one tenant above its own limit would tie up the
+// tokens of a limit that all tenants share.
 func (u *demandEstimator) recordDeniedByOtherLimit(cost int64) {
 	u.requests++
 	u.largest = max(u.largest, cost)
 }
 
 // updateEstimate folds the current interval into the smoothed rate, and starts a new interval. loanSize is the
-// loan's target size during the interval that ends.
+// loan's target size so far.
 func (u *demandEstimator) updateEstimate(now, horizon, loanSize int64) {
 	elapsed, h := float64(max(now-u.since, 1)), float64(horizon)
 	observed := float64(u.tokens) / elapsed
@@ -52,8 +53,8 @@ func (u *demandEstimator) updateEstimate(now, horizon, loanSize int64) {
 	u.since, u.requests, u.tokens, u.largest, u.early = now, 0, 0, 0, false
 }
 
-// isHot reports whether a loan would save commands, given that renewing it costs one command per horizon. The
-// threshold is lower for an open loan, as hysteresis against flapping.
+// isHot reports whether the key gets enough requests for a loan to save commands. A loan costs one command per
+// horizon (the renewal interval). The threshold is lower for an open loan, to prevent flapping.
 func (u *demandEstimator) isHot(horizon int64, open bool) bool {
 	minRequests := 3.0
 	if open {
@@ -62,10 +63,12 @@ func (u *demandEstimator) isHot(horizon int64, open bool) bool {
 	return u.quiet < 2 && u.recentMaxCost > 0 && u.rate*float64(horizon) >= minRequests*u.cost
 }
 
-// targetLoanSize returns how many tokens to hold from a bucket of the given capacity: the demand of 1.5 horizons.
-// Low demand varies more, so it gets a whole second's worth, up to a thousandth of the capacity. The size is capped
-// at a quarter of the capacity, because other processes are denied while a borrower holds tokens that it no longer
-// needs.
+// targetLoanSize returns how many tokens to borrow from a bucket of the given capacity. The base size is the demand
+// of 1.5 horizons (renewal intervals), plus twice the largest recent cost.
+//
+// Low demand varies more, so a small loan is raised to one second of demand, up to 0.1% of the capacity. The size
+// is capped at a quarter of the capacity, because tokens that sit unused in a loan cause denials in other
+// processes.
 func (u *demandEstimator) targetLoanSize(horizon, capacity int64) int64 {
 	n := 1.5*u.rate*float64(horizon) + 2*float64(u.recentMaxCost)
 	n = max(n, min(u.rate*float64(time.Second), float64(capacity/1000)))

@@ -21,10 +21,10 @@ type loan struct {
 	serial uint64 // loans are locked in increasing order of serial
 
 	due              atomic.Int64 // when the worker must next process the loan
-	lending          atomic.Bool  // a loan is open or being opened, so requests do not increment seen
-	seen             atomic.Int64 // number of requests while lending was false
+	lending          atomic.Bool  // a loan is open or being opened
+	seen             atomic.Int64 // number of lookups of this key while l.lending was false
 	declined         atomic.Bool  // the server does not lend tokens for this key
-	hasAddressBlocks atomic.Bool  // the policy blocks some addresses, so each address needs Borrower.Clear first
+	hasAddressBlocks atomic.Bool  // the policy blocks some addresses, so only those passed to Borrower.Clear may use the loan
 
 	mu sync.Mutex
 	account
@@ -32,24 +32,25 @@ type loan struct {
 	demandEstimator
 	decided [2]int64 // numbers of denied and allowed requests, for Stats
 	armed   bool     // a request may wake the worker before the due time
-	low     int64    // low-water mark: a request wakes the worker if stock falls below it
+	low     int64    // low-water mark: a request wakes the worker if fewer tokens are left
 	schedule
 }
 
-// account holds the running totals of one loan ID. Invariant: the server counts at least stock tokens as lent.
+// account holds the running totals of one loan ID. Invariant: while the loan is valid, the server counts every
+// token in account.stock as lent.
 type account struct {
 	id              string // the loan ID; empty if no loan is open
-	stock           int64  // tokens available: the total granted, minus used and back
+	stock           int64  // tokens available: those granted, minus those spent (l.used) and returned (l.back)
 	used, back      int64
 	allowed, denied int64
 	banned          int64
-	reported        int64 // the value of used that was last sent to the server
+	reported        int64 // the value of l.used that was last sent to the server
 	reportedAt      int64
-	until           instant // when stock and denyReason expire
+	until           instant // when the borrowed tokens and denyReason expire
 	checkWall       int64   // when to read the wall clock again
 
-	// denyReason is the reason with which requests are denied if they cost more than stock, until the next reply.
-	// If it is ReasonOK, such requests go to the server instead.
+	// denyReason is the reason for denying requests that cost more than the tokens left. If it is ReasonOK, such
+	// requests go to the server instead. Each reply to BORROW can change it.
 	denyReason policy.Reason
 }
 
@@ -57,8 +58,8 @@ type account struct {
 type limitState struct {
 	limit, free int64
 	horizon     int64 // the renewal interval; 0 if unknown, or if the server does not lend
-	retryAt     int64 // when a denied request for one token may pass, or the constant never
-	resetAt     int64 // when the bucket is full again, or the constant never
+	retryAt     int64 // when a denied request for one token may pass; −1 for never
+	resetAt     int64 // when the bucket is full again; −1 for never
 	perToken    int64 // approximate time to refill one token
 }
 
@@ -82,8 +83,8 @@ func (l *loan) recordDemand(cost int64) {
 	}
 }
 
-// wallCheckInterval is how long, on the monotonic clock, isValid may skip reading the wall clock. No machine can
-// suspend and resume within it: just stopping and restarting tasks and devices takes milliseconds.
+// wallCheckInterval is how often isValid reads the wall clock, in ns on the monotonic clock. It is too short to
+// hide a system suspend, because just stopping and restarting tasks and devices takes milliseconds.
 const wallCheckInterval = int64(50 * time.Microsecond)
 
 // isValid reports whether the loan is unexpired. It is checked at each use, because a process that was paused must
@@ -119,7 +120,8 @@ func (l *loan) decideWithoutCharging(r *Request, now int64) bool {
 	return l.denyReason != policy.ReasonOK
 }
 
-// msUntil returns the milliseconds from now until at, rounded up and at least 1, or −1 if at is never.
+// msUntil returns the milliseconds until the given time, rounded up and at least 1. It returns −1 if the time is
+// −1 (never).
 func msUntil(at, now int64) int64 {
 	if at == never {
 		return -1

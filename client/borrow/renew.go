@@ -19,13 +19,13 @@ const (
 	maxPause          = int64(time.Second)      // longest pause before borrowing from an empty bucket again, unless the server names a longer wait
 	retryAfter        = 100 * ms                // pause before retrying a command that got no reply
 
-	// A key without a loan stays in the table while it gets keepRequests requests per forgetIdle. That is the
-	// lowest rate that can qualify for a loan.
+	// A key without a loan is removed from the table if it gets fewer than keepRequests requests within forgetIdle.
+	// A lower request rate could not qualify for a loan.
 	forgetIdle   = 3 * int64(time.Second)
 	keepRequests = 9
 
-	// probeID is the loan ID of a BORROW that only asks for the horizon. The server stores nothing for such a
-	// command.
+	// probeID is the loan ID of a BORROW that asks for no tokens. Such a probe finds out whether the server lends
+	// for the key, and whether the policy blocks any addresses. The server stores nothing for it.
 	probeID = "-"
 )
 
@@ -36,14 +36,14 @@ type schedule struct {
 	probeAt   int64
 	size      int64 // the loan's latest target size
 	renewAt   int64
-	returning bool // the next command only returns tokens, ahead of renewAt
+	returning bool // the next command is an early one that only returns tokens
 }
 
 // pendingBorrow is a BORROW command in flight.
 type pendingBorrow struct {
 	*loan
 	want    int64
-	spent   int64 // the sum of the command's USED and BACK
+	spent   int64 // tokens that the command reports as spent (USED) or returned (BACK)
 	ttl     int64
 	closing bool
 }
@@ -75,7 +75,7 @@ func (l *loan) planNextCommand(now, rtt int64, closing bool) (o pendingBorrow, a
 		l.denyReason = policy.ReasonOK
 	case l.isOpen():
 	case o.want > 0:
-		l.id = rand.Text()[:16] // 80 bits
+		l.id = rand.Text()[:16] // 80 random bits
 		l.lending.Store(true)
 	case closing || now-l.warmAt >= forgetIdle:
 		return o, nil, true
@@ -166,7 +166,7 @@ func (o *pendingBorrow) applyReply(reply any, sent instant, now, rtt int64) {
 	l.probeAt = now + probeInterval
 	l.declined.Store(l.horizon == 0)
 	switch had := l.stock + l.used + l.back; {
-	case !ok || !l.isOpen(): // after an error, a loan is left to expire
+	case !ok || !l.isOpen(): // an error or a probe's reply; any open loan is left to expire on the server
 		l.becomeIdle(now)
 		if l.requests >= enoughToMeasure && l.armed {
 			l.expediteRenewal(1, false)
@@ -178,8 +178,8 @@ func (o *pendingBorrow) applyReply(reply any, sent instant, now, rtt int64) {
 		l.becomeIdle(now)
 	default:
 		l.stock += g.total - had
-		// Count the TTL from the time of sending, which is before the server starts counting. The 1% margin covers
-		// a server clock that runs faster.
+		// Count the TTL from the time of sending, so that the loan expires here before it does on the server. The
+		// 1% margin covers a server clock that runs faster.
 		valid := o.ttl - o.ttl/100
 		l.until, l.checkWall = instant{sent.mono + valid, sent.wall + valid}, 0
 		l.scheduleNextRenewal(o, &g, g.total-had, sent.mono, now, rtt)
@@ -209,7 +209,7 @@ func (l *loan) updateLimitState(g *borrowReply, now int64) {
 		return now + min(wait, maxMs)*ms
 	}
 	l.limitState = limitState{limit: g.limit, free: g.free, horizon: g.horizonMs * ms, retryAt: at(g.waitMs), resetAt: at(g.resetMs)}
-	l.hasAddressBlocks.Store(g.addressBlocks && parseDenyReason(g.reason) < policy.ReasonBanned) // a blocked or banned key is denied from any address
+	l.hasAddressBlocks.Store(g.addressBlocks && parseDenyReason(g.reason) < policy.ReasonBanned) // a blocked or banned key needs no address check, as it is denied anyway
 	l.perToken = min(max(g.resetMs, 0), maxMs) * ms / max(g.limit-min(g.free, g.limit), g.limit/10, 1)
 }
 
@@ -237,9 +237,9 @@ func (l *loan) scheduleNextRenewal(o *pendingBorrow, g *borrowReply, got, sent, 
 		l.denyReason = max(reason, policy.ReasonQuota)
 		pause := min(l.horizon, maxPause)
 		l.renewAt = min(sent+l.horizon, max(l.retryAt, now+pause/4+random.Int64N(pause*3/4)))
-		surplus = min(l.stock, -g.free) // free is negative if the limit was lowered or a cost was forced
+		surplus = min(l.stock, -g.free) // return any deficit: g.free is negative after a lowered limit or a forced cost
 		if l.stock < l.recentMaxCost {
-			surplus = l.stock // if every borrower kept less than one request's cost, no request could pass
+			surplus = l.stock // return the remainder: if every borrower kept less than one request's cost, no request could pass
 		}
 	default:
 		l.denyReason, l.renewAt = policy.ReasonOK, sent+l.horizon

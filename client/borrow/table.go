@@ -20,7 +20,7 @@ const (
 	counters    = 8192
 )
 
-// anyCaller is the From of a loan that all addresses share.
+// anyCaller is the value of Key.From for a loan that all addresses share.
 const anyCaller = "*"
 
 // loanTable is a fixed-size, set-associative table of loans with lock-free lookups. It also counts requests for
@@ -33,8 +33,8 @@ type loanTable struct {
 
 func (t *loanTable) init() { t.seed = maphash.MakeSeed() }
 
-// find returns the loan for a key, or nil. It also returns the From and the hash under which the loan is stored, or
-// would be.
+// find returns the loan for a key, or nil. In either case, it also returns the Key.From value and the hash that
+// identify the loan in the table.
 func (t *loanTable) find(k *Key) (l *loan, from string, hash uint64) {
 	hash = maphash.String(t.seed, k.Key) ^ bits.RotateLeft64(maphash.String(t.seed, k.Policy), 21)
 	if k.From != "" || k.OnlyBlocks {
@@ -90,9 +90,9 @@ func (t *loanTable) remove(l *loan) {
 	}
 }
 
-// countAndCheckHot counts a request for a key without a loan, and reports whether the key is now hot. A colliding
-// key must count the shared counter down before taking it over, so a flood of cold keys does not hide a hot key. A
-// race only loses a count.
+// countAndCheckHot counts a request for a key without a loan, and reports whether the key is now hot. If another
+// key owns the counter, the request decrements it, and takes it over only when it reaches zero. A flood of cold
+// keys therefore does not hide a hot key. Concurrent calls can lose a count, which is harmless.
 func (t *loanTable) countAndCheckHot(hash uint64, now int64) bool {
 	counter := &t.recent[hash%counters]
 	was, window := counter.Load(), uint64(now>>windowBits)&(1<<24-1)

@@ -7,17 +7,18 @@ import (
 	"time"
 )
 
-// unblockedAddressCache caches the addresses that the server has confirmed as not blocked under a policy in the current
-// second. The alternative, a loan for each address, would leave much of a key's burst idle.
+// unblockedAddressCache holds the addresses that the server has confirmed as not blocked under a policy. Entries
+// are valid only for the current second. The cache lets addresses share one loan, whereas a loan per address would
+// leave much of a key's burst idle.
 //
-// Each slot holds the sum of a hash and the second. A collision only costs one more request to the server.
+// Each slot holds a hash plus a timestamp in seconds. A collision only costs one more request to the server.
 type unblockedAddressCache [1 << 13]atomic.Uint64
 
-// Clear records that the address k.From is not blocked. Requests from that address with OnlyBlocks can then use the
-// loans of k.Policy. The record expires at most a second after the time asked.
+// Clear records that a check with UNLESSBLOCKED has found the address k.From not blocked. OnlyBlocks requests from
+// that address can then use the loans of k.Policy, for up to a second after the check was sent.
 //
-// The argument asked is the time when a check with UNLESSBLOCKED was sent, and reason is from the server's reply to
-// that check. Clear does nothing unless the reason proves that the address is not blocked.
+// Pass the time at which the check was sent, and the reason from the server's reply. Clear does nothing unless that
+// reason proves that the address is not blocked.
 func (b *Borrower) Clear(k *Key, asked time.Time, reason string) {
 	switch reason {
 	case "ok", "exempt", "quota", "reduced":

@@ -77,7 +77,7 @@ func (b *Borrower) sendPipeline(ctx context.Context, pending []pendingBorrow, co
 		replies = make([]any, len(pending))
 	}
 	if replies[0] != nil { // the round-trip estimate rises at once, and decays slowly
-		b.rtt = max(min(now-sent.mono, int64(pipelineTimeout)), b.rtt-b.rtt/8) // a sample above pipelineTimeout means that the process was paused
+		b.rtt = max(min(now-sent.mono, int64(pipelineTimeout)), b.rtt-b.rtt/8) // cap the sample, which exceeds pipelineTimeout if the process was paused
 	}
 	for i := range pending {
 		o := &pending[i]
@@ -87,8 +87,8 @@ func (b *Borrower) sendPipeline(ctx context.Context, pending []pendingBorrow, co
 	}
 }
 
-// returnAllLoans closes all loans. A second round returns any tokens that the borrower learns of only from the
-// first round's replies.
+// returnAllLoans closes all loans. It sends up to two rounds of commands, because the first round's replies can
+// reveal more tokens to return.
 func (b *Borrower) returnAllLoans() {
 	ctx, cancel := context.WithTimeout(context.Background(), pipelineTimeout)
 	defer cancel()

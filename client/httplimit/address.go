@@ -13,8 +13,8 @@ import (
 // keyInputs describes the trusted proxies and the request headers that this package's Key functions use.
 type keyInputs struct {
 	proxies       []netip.Prefix // trusted proxies, from the first Address or Network that lists any
-	addressFields []string       // names passed to Header that carry a client address, such as X-Real-Ip
-	keyFields     []string       // other names passed to Header, in canonical form, except those that browsers send in preflights
+	addressFields []string       // headers used as keys that carry a client address, such as X-Real-Ip
+	keyFields     []string       // canonical names of the other headers used as keys, except those that browsers send in preflights
 }
 
 func (in keyInputs) merge(other keyInputs) keyInputs {
@@ -27,9 +27,9 @@ func (in keyInputs) merge(other keyInputs) keyInputs {
 // clientAddress is the origin of a request. It is used for address blocks, preflight tracking and warnings, but
 // never as a rate limit key.
 type clientAddress struct {
-	addr      netip.Addr // not valid for a Unix socket
+	addr      netip.Addr // the zero Addr if unknown, as on a Unix socket
 	peer      netip.Addr
-	untrusted string // name of a header such as X-Real-Ip in which an untrusted public peer sent an address, or ""
+	untrusted string // an address header, such as X-Real-Ip, that was ignored because an untrusted public peer sent it; or ""
 }
 
 // resolveClientAddress returns the client's address. If trusted proxies are configured, it uses X-Forwarded-For.

@@ -21,13 +21,13 @@ type limitCharge struct {
 	id      string // the rate limit key
 	address string // the client address, or "" if there is none or it equals the key
 	cost    int64
-	due     int64         // cost minus the units that earlier layers have charged
+	due     int64         // units to charge: the cost, minus what earlier layers have charged
 	covered *answer.Limit // an earlier layer's decision, reused instead of a new check; or nil
 	result  client.Result
 	shown   *answer.Limit
 
 	// After recordCharges, these fields are guarded by layer.mu.
-	paid      int64 // due minus refunds
+	paid      int64 // units that this layer has charged and not refunded
 	withdrawn bool  // the layer has asked for a refund or released its lease
 	earlier   *limitCharge
 }
@@ -75,7 +75,7 @@ func (p *requestCheck) checkAndRun(w http.ResponseWriter, work func()) {
 		return
 	}
 	p.holdLeases(p.charges, func() {
-		if !sleepContext(ctx, p.delay) { // running the handler now would let callers skip the queue by hanging up
+		if !sleepContext(ctx, p.delay) { // the request was cancelled; running it now would let callers skip the queue by hanging up
 			exposeHeadersToCORS(w.Header(), p.r)
 			http.Error(w, "The request ended while it waited for its turn.", http.StatusServiceUnavailable)
 			return
@@ -176,8 +176,8 @@ func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
 	}
 	t := &charges[first]
 	defer p.layer.endLease(t)
-	// The new lease is the last to expire, so ResetAfter equals its TTL. The handler keeps running if the lease is
-	// lost, because a server outage should not abort long responses.
+	// Use ResetAfter as the lease's TTL. The two are equal, because the newest lease is the last to expire. The
+	// handler keeps running if the lease is lost, because a server outage should not abort long responses.
 	ttl := max(t.result.ResetAfter, 3*time.Millisecond)
 	_ = p.client.Hold(context.WithoutCancel(p.r.Context()), t.counterKey(), t.result.Lease, ttl, func(context.Context) error {
 		p.holdLeases(charges[first+1:], work)
@@ -211,7 +211,7 @@ func (p *requestCheck) runHandler(w http.ResponseWriter, next http.Handler) {
 	})
 }
 
-// refundByStatus applies the option Refund.
+// refundByStatus refunds the request's charges if the Refund option selects this HTTP status.
 func (p *requestCheck) refundByStatus(status int) {
 	if p.refund == nil || !p.refund(status) {
 		return
@@ -225,7 +225,7 @@ func (p *requestCheck) refundByStatus(status int) {
 func (p *requestCheck) refundCharges(failed func(refund, error)) {
 	for i := range p.charges {
 		for _, r := range p.layer.withdrawCharge(&p.charges[i]) {
-			// Refunds are not retried: the request has no ID, so a retry could refund twice.
+			// Refunds are not retried, because REFUND is not idempotent.
 			_, err := p.client.Refund(context.WithoutCancel(p.r.Context()), r.of.counterKey(), r.units, client.Of(r.of.result))
 			if err != nil && r.of.result.Reason == "ok" { // with any other reason, there was nothing to refund
 				failed(r, err)

@@ -19,7 +19,7 @@ func exposeHeadersToCORS(h http.Header, r *http.Request) {
 		return
 	}
 	const expose = "Access-Control-Expose-Headers"
-	names := slices.Clone(h[expose]) // a CORS layer may share one slice among all responses
+	names := slices.Clone(h[expose]) // cloned, because a CORS layer may share one slice among all responses
 	for _, name := range rateLimitHeaders {
 		if h.Get(name) != "" && !headerListContains(names, name) {
 			names = append(names, name)

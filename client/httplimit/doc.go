@@ -45,17 +45,19 @@
 //
 // # The client's address
 //
-// A request without a key is counted under its peer's address. So behind proxies, name them even if you count by
-// something else:
+// A request without a key is counted under its peer's address. So if you run behind proxies, list them even if
+// your key is not an address:
 //
 //	key := httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))
 //
-// If the client's address or its network is blocked under a policy, the request is denied whatever its key. No other
-// override of the address applies to a key. That needs stint 0.5: an older server gets the check without the address.
+// If the client's address or its network is blocked under a policy, the request is denied whatever its key. That needs
+// stint 0.5: an older server gets the check without the address. The address's other overrides do not apply to a key.
 //
-// That address comes from the first [Address] or [Network] with proxies among the keys of a middleware, also within
-// [Key.Or] and [Combine]. Without one it comes from a [Header] with a name like X-Real-Ip, unless the peer has a public
-// address, and otherwise from RemoteAddr.
+// The client's address comes from the first of these sources that applies:
+//
+//   - the middleware's first [Address] or [Network] key that lists proxies, even inside [Key.Or] or [Combine]
+//   - a [Header] key with a name like X-Real-Ip, unless the peer has a public address
+//   - RemoteAddr
 //
 // Each of these signs of a wrong setup is logged by log/slog once per client, with the fix: a request has no
 // address, the address looks like a proxy's, a public peer names the address in a header, a key function of yours
@@ -85,9 +87,10 @@
 //
 // # Keys of earlier releases
 //
-// Earlier releases stored "bearer t" or a NAT64 network as a key of its own. Such a key stays in use while it has a block
-// or another override, or has usage and the canonical key has none. For a request with such a key, the middleware
-// looks both keys up with INSPECT, once a second at most. If it cannot, it uses the earlier key.
+// Earlier releases stored some keys in a non-canonical form, such as "bearer t" for "Bearer t", or a NAT64 network. Such
+// a legacy key stays in use while it outranks the canonical key: a block ranks highest, then another override, a ban, and
+// usage. The middleware looks the keys up with INSPECT, and caches the result for a second. If a lookup fails and
+// nothing is cached, it uses the legacy key.
 //
 // # Without a decision
 //
@@ -102,16 +105,17 @@
 //
 // In every mode, a key or an address that this client has seen blocked stays denied.
 //
-// [client.Options.OnChange] is called when this begins, after a few failures in a row, and when it ends. Use it to log an
-// outage, which callers do not notice in the modes Open and Local.
+// [client.Options.OnChange] is called when a few failures in a row open the circuit breaker, and when it closes. Use it
+// to log an outage, which callers do not notice in the modes Open and Local.
 //
 // If the policy does not exist or the server has no memory left, requests pass if they fail open or local and get
 // status 503 if not, and the log says why. If the user lacks a permission, they get 503 in every mode.
 //
-// While the server replies, its failure modes come first: a limit that can be decided, or whose policy has FAIL closed or
-// FAIL local, still denies. After full memory, a lost shard or a lost reply, the middleware gets that decision with CHECK,
-// in a second round trip with its own Timeout. It applies only the client's mode if the user lacks +check, if the server is
-// older than 0.4, and with [client.Options.Direct]. A request that does not run is cancelled if it has an ID.
+// While the server replies, its failure modes take precedence over the client's. A limit can still deny a request if
+// the server can decide it, or if its policy has FAIL closed or FAIL local. When the server reports full memory, a lost
+// shard or an unknown outcome, the middleware gets that decision with CHECK, in a second round trip with its own Timeout.
+// Only the client's mode applies if the user lacks +check, if the server is older than 0.4, or with
+// [client.Options.Direct]. If a request does not run, any charges made under its request ID are cancelled.
 //
 // # Without a server
 //

@@ -39,7 +39,7 @@ func (m *middleware) buildDecision(ctx context.Context, all *client.Result, char
 		}
 		*l = p.toHeaderLimit()
 		if d.Allowed && m.fields&^RetryAfterMs != 0 && p.needsNextUnitLookup(l) {
-			if next, err := m.client.NextUnit(ctx, p.policy, p.id); err == nil { // on an error, Reset serves as a safe upper bound
+			if next, err := m.client.NextUnit(ctx, p.policy, p.id); err == nil { // an error is ignored, because l.Reset is a safe upper bound
 				l.Next = min(max(next, time.Millisecond), l.Reset)
 				l.Lifetime = next == client.Never // Never means that the prepaid balance (GrantKept) is spent
 			}
@@ -55,11 +55,12 @@ func (p *limitCharge) toHeaderLimit() answer.Limit {
 		Name: name, Quota: r.Limit, Allowed: r.Allowed, Remaining: r.Remaining,
 		Wait: r.RetryAfter, Reset: r.ResetAfter, Reason: r.Reason, Shadow: r.Reason == "shadow",
 	}
-	// The reply does not say whether the limit is a balance that never renews, so infer it. Among decided limits,
-	// only such a balance can have a limit of 0, never reset, or permanently deny a cost that is within the limit.
+	// Infer whether the limit is a non-renewing balance, because the reply does not say. In a real decision, each
+	// of these signs identifies one: the limit is 0, it never resets, or it permanently denies a cost that is
+	// within the limit.
 	spent := r.Reason == "quota" && r.RetryAfter == client.Never && p.due <= r.Limit
 	l.Lifetime = spent || r.Limit == 0 || (r.ResetAfter == client.Never && r.Reason != "blocked")
-	if p.inline != nil && algorithm.WindowLimitOf(p.inline.Limit).Limit == r.Limit { // a different limit means a local share or an override, whose rate differs too
+	if p.inline != nil && algorithm.WindowLimitOf(p.inline.Limit).Limit == r.Limit { // the inline rate does not apply if an override or mode Local has changed the limit
 		l.Describe(p.inline, time.Now().UnixNano())
 		l.Leaky = false // the middleware applies the delay itself
 	}
