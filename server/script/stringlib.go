@@ -243,7 +243,7 @@ func (p *matcher) appendReplacement(out []byte, by lua.Value, s, end int) []byte
 				out = append(out, text[i])
 				continue
 			case i+1 == len(text):
-				out = append(out, 0) // after a trailing %, C reads the terminating NUL byte
+				out = append(out, 0) // as in reference Lua, a trailing % yields a NUL byte
 				continue
 			}
 			i++
@@ -265,7 +265,7 @@ func (p *matcher) appendReplacement(out []byte, by lua.Value, s, end int) []byte
 		}
 		return out
 	case lua.KindTable:
-		m.Take(len(out)) // charge for out during the callback, which may call gsub recursively
+		m.Take(len(out)) // count out against the memory limit, because __index may call gsub recursively
 		v = m.Index(by, p.captureValue(0, s, end), m.At)
 	default:
 		from := len(m.Stack)

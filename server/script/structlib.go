@@ -185,7 +185,7 @@ func unpackStruct(m *lua.Machine, from int) {
 		at += f.padding
 		size := f.size
 		if f.option == 'c' && size == 0 {
-			// For c0, the previously unpacked number is the string's length.
+			// The format option "c0" takes the string's length from the number unpacked just before.
 			if len(m.Stack) == begin || m.Stack[len(m.Stack)-1].Kind != lua.KindNumber {
 				m.Fail(m.At, "format 'c0' needs a previous size")
 			}

@@ -27,8 +27,9 @@ func (r *runner) Permits(args [][]byte) (permitted, valid bool) {
 
 const errAuditStalled = "ERR the server's log is stalled and cannot accept the audit line for this change: check the process that reads the server's standard error"
 
-// isBlockedByAuditLog reports whether a call needs an audit line while the log is stalled and its queue is full. A
-// script cannot wait for the log, because other requests are waiting for the script.
+// isBlockedByAuditLog reports whether a call must be rejected because its audit line cannot be queued. That happens
+// when the log is stalled and its queue is full. A script cannot wait for the log, because other requests are
+// waiting for the script.
 func (r *runner) isBlockedByAuditLog(c *command.Command, args [][]byte) bool {
 	return audit.May(c) && audit.Action(c, args, r.ctx.Tx) != "" && audit.Congested(r.ctx.Log)
 }

@@ -16,7 +16,8 @@ type Cluster interface {
 
 var _ store.ScriptCache = (*Library)(nil)
 
-// Replicated reports whether the library belongs to a cluster that has reached store.ScriptsLevel.
+// Replicated reports whether loaded scripts are replicated. That requires a cluster whose format level is at least
+// store.ScriptsLevel.
 func (l *Library) Replicated() bool {
 	return l.Cluster != nil && l.Cluster.FormatLevel() >= store.ScriptsLevel
 }
@@ -47,7 +48,7 @@ func (l *Library) Has(sha string) bool {
 	return shared || l.bySHA[sha] != nil
 }
 
-// compileReplicated compiles a script that the cluster has pinned, or returns the error.
+// compileReplicated compiles the replicated script with the given digest. On failure, line is the error reply.
 func (l *Library) compileReplicated(sha []byte) (k *cachedScript, line string) {
 	l.mu.RLock()
 	text, ok := l.replicated[string(bytes.ToLower(sha))]
@@ -95,7 +96,7 @@ func (l *Library) replicate(scripts ...*cachedScript) {
 		if len(result) == len(texts) && result[i] == 1 {
 			continue
 		}
-		if k, _ := l.compileAndCache(text, true); k != nil { // the script may have been evicted during replication
+		if k, _ := l.compileAndCache(text, true); k != nil { // cache the script again, in case it was evicted meanwhile
 			k.local.Store(true)
 		}
 	}

@@ -23,7 +23,7 @@ type runner struct {
 	db           uint8
 	readOnly     bool
 	number       uint64
-	now          int64         // the reply of TIME, unix ns; 0: not asked for yet
+	now          int64         // the time that TIME returns, in Unix ns; 0 until the first TIME
 	started      bool          // Continue was called
 	begun        time.Time     // when Continue was first called; not set in non-blocking mode (Ctx.Brief)
 	cpuAtStart   time.Duration // the thread's estimated CPU time when the script began

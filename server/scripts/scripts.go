@@ -1,5 +1,5 @@
-// Package scripts implements the commands EVAL and SCRIPT: the cache of compiled scripts, and redis.call on the
-// enclosing transaction.
+// Package scripts implements the EVAL and SCRIPT commands. It caches compiled scripts, and runs each redis.call in
+// the script's transaction.
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 package scripts
@@ -24,7 +24,7 @@ import (
 
 // Library is a server's cache of compiled scripts, indexed by source text and by SHA-1.
 type Library struct {
-	Table    *command.Table // required before the first script
+	Table    *command.Table // must be set before the first script is compiled
 	Messages *pubsub.Hub    // receives the messages that scripts publish
 	Cluster  Cluster        // nil: SCRIPT acts on this node alone; set before the first connection
 	Sharded  func() bool    // reports whether the Cluster has shards; nil means no shards
@@ -32,7 +32,7 @@ type Library struct {
 	mu             sync.RWMutex
 	bySHA          map[string]*cachedScript
 	byText         map[uint64]*cachedScript // keyed by a fast hash of the text, so that EVAL need not compute a SHA-1
-	replicated     map[string]string        // texts that the cluster has pinned, by SHA-1
+	replicated     map[string]string        // source of each replicated script, by SHA-1
 	seed           maphash.Seed
 	evictableBytes int // total size of the evictable scripts
 	pinnedBytes    int // total size of the pinned scripts, in bytes
@@ -57,10 +57,12 @@ func (k *cachedScript) size() int { return len(k.text) + k.Bytes + entryBytes }
 
 const entryBytes = 256
 
-// Size limits of the cache. Some clients embed values in their scripts, so every call adds a new script. SCRIPT
-// LOAD pins scripts up to a total of maxPinned bytes. Unpinned scripts are all evicted when they exceed maxBytes,
-// and clients reload them after NOSCRIPT. Rejecting new scripts instead would let one client prevent all others
-// from loading their rate limiter scripts.
+// Size limits of the cache, in bytes. They are needed because some clients embed values in their scripts, and so
+// add a new script with every call.
+//
+// SCRIPT LOAD pins scripts up to a total of maxPinned. When the unpinned scripts exceed maxBytes, they are all
+// evicted, and clients reload them after NOSCRIPT. A full cache does not reject new scripts, because one client
+// could then keep all others from loading theirs.
 const (
 	maxPinned = 32 << 20
 	maxBytes  = 16 << 20
@@ -216,7 +218,7 @@ func (l *Library) eval(c *command.Ctx, readOnly bool) {
 	if k == nil {
 		c.GaveUp = c.Brief
 		if c.GaveUp {
-			return // compiling may take long
+			return // compiling may take too long for an event loop
 		}
 		line := ""
 		k, line = l.compileAndCache(c.Args[1], false)
@@ -278,7 +280,7 @@ func (l *Library) run(c *command.Ctx, k *cachedScript, readOnly bool) {
 		}
 		return err == nil
 	})
-	switch { // in all other cases, the reply is already written
+	switch { // if no case matches, machine.Run has written the reply
 	case c.GaveUp:
 	case err == script.ErrStopped:
 		c.W.Error("ERR the script was stopped and has changed nothing: " + r.stopReason)

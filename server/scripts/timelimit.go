@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// nonBlockingSteps is how many interpreter steps a script may run on an event loop before it aborts: about 100 µs.
+// nonBlockingSteps is how many interpreter steps a script may run on an event loop: about 100 µs. A longer script
+// is rolled back and rerun on a goroutine.
 const nonBlockingSteps = 5_000
 
 // stepsPerClockCheck is the number of interpreter steps between checks of the time limits: less than 1 ms.
@@ -17,8 +18,9 @@ const stepsPerClockCheck = 50_000
 // blocks other requests. On a single node, a script does so if it uses hashes, lists, sets, sorted sets or heavily
 // contended keys. Time spent waiting for a CPU does not count, so a busy machine does not stop short scripts.
 //
-// The value is half the default decision timeout. Commands queued behind an endless script are still decided in
-// time, and a moving-window script can still take a million units in one call on a slow machine.
+// The value is half the default decision timeout. That is short enough for commands queued behind an endless script
+// to be decided in time. It is long enough for a moving-window rate limit script to consume a million units in one
+// call, even on a slow machine.
 const exclusiveTime = 250 * time.Millisecond
 
 func (r *runner) Continue() int {
@@ -36,8 +38,8 @@ func (r *runner) Continue() int {
 	}
 	now := time.Now()
 	if !r.threadLocked {
-		// Estimate the CPU time of the first steps from the wall clock, with a cap so that a busy machine does not
-		// stop the script.
+		// The CPU time used so far was not measured, so estimate it from the wall clock. Cap the estimate, because
+		// on a busy machine it includes time spent waiting for a CPU.
 		runtime.LockOSThread()
 		r.threadLocked, r.cpuAtStart = true, threadCPUTime()-min(now.Sub(r.begun), exclusiveTime/5)
 	}

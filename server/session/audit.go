@@ -19,8 +19,8 @@ import (
 func (s *Session) mayNeedAudit(cmd int32) bool { return cmd != rejectedCmd && s.server.Audit.May(cmd) }
 
 // auditLine returns the audit line for a command, without the result. Action is empty if the command is not
-// audited. Call it before the command runs, because other commands in the pipeline can change the user, or delete
-// the policy that identifies a DEL as a counter reset.
+// audited. Call auditLine before the command runs, because the line depends on state that the pipeline can change.
+// That state is the user, and the policies that tell whether a DEL resets a counter.
 func (s *Session) auditLine(cmd int32, args [][]byte) audit.Line {
 	if !s.mayNeedAudit(cmd) {
 		return audit.Line{}

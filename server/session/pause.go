@@ -25,7 +25,7 @@ func (s *Session) receiptMayHaveExpired(requests []store.Request, now int64) boo
 		if cmd.Policies == nil {
 			return false
 		}
-		// SETTLE shortens a receipt's TTL to the default.
+		// Assume at most the default TTL, because a SETTLE may have shortened the receipt's TTL to that.
 		ttl := min(command.IdempotentFor(cmd, r.Args), time.Duration(engine.DefaultReceiptTTL))
 		return ttl > 0 && age >= ttl
 	})

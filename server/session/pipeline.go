@@ -6,9 +6,9 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// pipeline is the state of the current pipeline, which includes every command that arrives before all earlier
-// replies are sent. Some clients resend a whole pipeline if its first reply is CLUSTERDOWN, so in that case none of
-// its commands may be applied.
+// pipeline is the state of the current pipeline. A command belongs to the pipeline if it arrives before all earlier
+// replies are sent. If the first reply is CLUSTERDOWN, no command of the pipeline may be applied, because some
+// clients then resend all of them.
 type pipeline struct {
 	applied   bool   // some commands may have been applied
 	continued bool   // more commands may follow the current batch
@@ -23,8 +23,9 @@ var errPipelineAborted = errors.New("no decision could be made, and the rest of 
 // p.continued is set.
 func (p *pipeline) begin() { *p = pipeline{applied: p.applied && p.continued} }
 
-// recordConnCommandOutcome updates the pipeline state after a connection command. A cluster administration command
-// may have changed something, or may have failed for lack of a leader, in which case this writes the error reply.
+// recordConnCommandOutcome updates s.pipe after a connection command. An admin command or SCRIPT FLUSH counts as
+// possibly applied. If the command set c.NotApplied, for example because there is no leader, the error reply is
+// written here.
 func (s *Session) recordConnCommandOutcome(c *command.ConnCtx) {
 	switch {
 	case c.NotApplied == "":

@@ -62,8 +62,8 @@ func (s *Session) leadingScriptLoads(items []store.Request) []store.Request {
 	return items[:end]
 }
 
-// hasOnlyScriptLoads reports whether the transaction only loads scripts. The bottleneck library sends such a
-// transaction on every new connection.
+// hasOnlyScriptLoads reports whether the transaction only loads scripts. The rate limiter library Bottleneck sends
+// such a transaction on every new connection.
 func (t *transaction) hasOnlyScriptLoads(s *Session) bool {
 	return len(t.queue) > 0 && len(t.watched) == 0 && !slices.ContainsFunc(t.queue, func(r store.Request) bool {
 		return !s.isCommandNamed(&r, "script|load") || (s.access.rights != nil && s.access.rights.Check(s.commandAt(r.Cmd), r.Args) != nil)
@@ -75,6 +75,6 @@ func (t *transaction) hasOnlyScriptLoads(s *Session) bool {
 func (s *Session) execScriptLoads(w *pipelineWork, item *store.Request, out []byte) []byte {
 	exec, queue := *s.commandAt(item.Cmd), s.tx.queue
 	exec.Conn = func(c *command.ConnCtx) { c.W.Array(len(queue)) }
-	out = s.runConnCommand(w, &exec, item.Args, out) // so that EXEC appears in the command statistics
+	out = s.runConnCommand(w, &exec, item.Args, out) // write the array header through runConnCommand, so that the stats count the EXEC
 	return s.runScriptLoads(w, queue, out)
 }

@@ -32,7 +32,7 @@ import (
 
 // Info describes a connection. The transport provides it.
 type Info struct {
-	ID        uint64 // connection ID; starts at 1 and is never reused
+	ID        uint64 // starts at 1 and is never reused; 0 for the admin UI's sessions
 	Addr      string // the client's address
 	LocalAddr string // the listener's address
 	Unix      bool   // came over a unix socket
@@ -76,7 +76,8 @@ type Session struct {
 // Reasons to close a connection.
 var (
 	errQuit = errors.New("the client asked to close the connection")
-	// Closing lets the client reconnect to another node, through a load balancer or discovery.
+	// errExcluded closes a connection to a node that serves no clients. The client can then reach another node
+	// through a load balancer or discovery.
 	errExcluded = errors.New("this node serves no clients")
 	errClosed   = errors.New("the connection is gone")
 )
@@ -105,7 +106,7 @@ func (e wouldBlockError) Late() (ran int) { return int(e) }
 
 // New makes the session of a new connection.
 func New(server *introspect.Server, info Info) *Session {
-	users := server.Users.Current() // read first, so that a concurrent ACL reload is noticed
+	users := server.Users.Current() // read before NewConn, so that refreshACL notices a reload in between
 	s := &Session{
 		server: server,
 		conn:   server.NewConn(info.ID, info.Addr, info.LocalAddr),
@@ -161,8 +162,8 @@ type pipelineWork struct {
 // rejectedCmd is the Cmd value of a command that gets an error without being run.
 const rejectedCmd = -1
 
-// maxPooledItems is the largest capacity of items with which a pipelineWork returns to the pool. A transport
-// collects 1,024 commands at a time, and append allocates some extra capacity.
+// maxPooledItems limits the size of a pooled pipelineWork: it is dropped if cap(items) is larger. The limit covers
+// the 1,024 commands that a transport collects at a time, plus the spare capacity from append.
 const maxPooledItems = 2048
 
 var workPool = sync.Pool{New: func() any { return &pipelineWork{batch: ask.NewBatch()} }}
@@ -188,7 +189,8 @@ func (w *pipelineWork) free() {
 	workPool.Put(w)
 }
 
-// Authenticated reports whether the connection has logged in or needs no login. The result changes only in Flush.
+// Authenticated reports whether the connection has logged in or needs no login. The result changes only in Flush,
+// Submit and Messages.
 func (s *Session) Authenticated() bool { return s.conn.Authenticated }
 
 // Messages appends pending pub/sub messages to out, and reports whether the connection is still subscribed.
@@ -234,7 +236,8 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 		return false
 	}
 	audits := cmd != nil && s.mayNeedAudit(cmd.Index())
-	// Test only auditable commands for a required upgrade, so that rate limit checks do not pay for the test.
+	// See whether the command needs a cluster upgrade. This is done only for auditable commands, to keep it off the
+	// hot path.
 	if audits {
 		line = s.upgradeRequiredError(cmd, args)
 		if line != "" {
@@ -316,8 +319,8 @@ func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end erro
 	return out, false, s.closeReason
 }
 
-// run executes commands in order until none is left or out reaches resp.FlushBytes. The size is checked only after
-// the first command.
+// run executes commands in order until none is left or out reaches resp.FlushBytes. The first command runs even if
+// out is already that large.
 func (s *Session) run(w *pipelineWork, out []byte) ([]byte, error) {
 	if !w.submitted && !s.refreshACL() {
 		return out, errRevoked
@@ -380,9 +383,9 @@ func (s *Session) runNext(w *pipelineWork, out []byte) (replies []byte, n int, e
 	return out, n, nil
 }
 
-// admitCommands returns the items from w.next on that the user may run on this node. If the first item is
-// rejected, it returns no items and appends the error to out. The order of the cases decides which error a client
-// gets.
+// admitCommands returns the consecutive items, starting at w.next, that the user may run on this node. If the first
+// item is rejected, it returns no items and appends the error to out. The order of the cases decides which error a
+// client gets.
 func (s *Session) admitCommands(w *pipelineWork, out []byte) (items []store.Request, replies []byte) {
 	items = w.items[w.next:]
 	item := &items[0]
@@ -444,7 +447,7 @@ func (s *Session) exceedsMaxOutput(size, n int) bool {
 	return n == 1 || size > s.maxOutput+store.ReplyBytes
 }
 
-// newReplyTooLargeError returns the error for a reply to item that has size bytes.
+// newReplyTooLargeError returns the error for an oversized reply to item. size is the reply's length in bytes.
 func (s *Session) newReplyTooLargeError(item *store.Request, size int) error {
 	name := "a rejected command"
 	if item.Cmd != rejectedCmd {
@@ -522,7 +525,7 @@ func (s *Session) runBatch(w *pipelineWork, requests []store.Request, out []byte
 	}
 	s.beginBatch(w, requests, out, start)
 	var outcome store.Outcome
-	if w.audits && s.server.Grants.Holds(requests) { // GRANT is an audited command, so batches of plain checks skip the search for it
+	if w.audits && s.server.Grants.Holds(requests) { // Holds searches for a GRANT; there can be none unless w.audits is set
 		outcome = s.server.Grants.Run(&w.batch.Batch, func() store.Outcome { return s.sendBatchToStore(w) })
 	} else {
 		outcome = s.sendBatchToStore(w)

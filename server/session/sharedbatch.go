@@ -49,8 +49,8 @@ func (s *Session) isCommandNamed(item *store.Request, name string) bool {
 }
 
 // countItemsInNextRequest returns how many leading items form one request of a shared batch, or 0 if the first item
-// cannot join the batch. A transaction qualifies only if it is complete and contains only store commands that need
-// no audit line.
+// cannot join the batch. A transaction can join only if it is complete, watches no keys, and consists of store
+// commands. None of them may be CHECK or an auditable command.
 func (s *Session) countItemsInNextRequest(items []store.Request) int {
 	if s.isStoreCommand(&items[0]) && s.commandAt(items[0].Cmd).Flags&command.Slow == 0 {
 		return 1
@@ -98,7 +98,8 @@ func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 		}
 		r := prepare(items[n-1])
 		if n > 1 {
-			// All transactions append to b.exec, whose first argument is EXEC.
+			// b.exec accumulates the args of all transactions in the batch. This request gets the leading EXEC,
+			// followed by the args added below.
 			from, first := len(b.exec.Args()), len(b.execArgs)
 			for _, q := range items[1 : n-1] {
 				q = prepare(q)
@@ -143,7 +144,7 @@ func (s *Session) runSharedBatch(w *pipelineWork, out []byte) ([]byte, error) {
 			}
 		}
 		w.next += span
-		size := len(replies) // the last reply is truncated if it is too large
+		size := len(replies) // do not parse the last reply for its size: an oversized reply may be truncated
 		if i < ran-1 {
 			size = check.ReplySize(replies)
 		}

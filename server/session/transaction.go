@@ -48,7 +48,7 @@ func (s *Session) endTransaction() {
 	transactionPool.Put(t)
 }
 
-// maxPooledBytes is the largest capacity of argBytes with which a transaction returns to the pool.
+// maxPooledBytes limits the size of a pooled transaction: it is dropped if cap(argBytes) is larger.
 const maxPooledBytes = 4 << 10
 
 type watchedKey struct {
@@ -102,8 +102,8 @@ func (s *Session) handleTransactionCommand(w *pipelineWork, item *store.Request,
 	case cmd.FullName() == "reset", cmd.FullName() == "quit":
 		return out, false
 	case cmd.FullName() == "revision|apply", cmd.FullName() == "revision|rollback":
-		// These commands would run before the watched keys are compared, and would stay applied even if EXEC then
-		// aborts.
+		// REVISION APPLY and ROLLBACK cannot be part of a transaction. They would run before the watched keys are
+		// compared, and would stay applied even if EXEC then aborts.
 		return s.rejectCommand(item, "ERR REVISION "+strings.ToUpper(cmd.Name)+" inside MULTI is not allowed", out), true
 	case cmd.Name == "check": // CHECK's HTTP response is rendered only for top-level replies, not inside an EXEC reply
 		return s.rejectCommand(item, "ERR CHECK inside MULTI is not allowed: send it in a pipeline without a transaction, or use LIMITALL", out), true
@@ -119,8 +119,8 @@ func (s *Session) handleTransactionCommand(w *pipelineWork, item *store.Request,
 	return r.B, true
 }
 
-// copyArgs copies a command's arguments out of the pipeline's buffer. A large buffer is replaced instead of grown,
-// because earlier commands would keep every outgrown copy alive.
+// copyArgs copies a command's arguments into the transaction's own buffers. When a buffer gets large, copyArgs
+// starts a new one. Growing it would waste memory, because earlier commands still point into the old array.
 func (t *transaction) copyArgs(args [][]byte) [][]byte {
 	if n := argsSize(args, 0); len(t.argBytes)+n > maxPooledBytes {
 		t.argBytes = make([]byte, 0, n)
@@ -166,6 +166,7 @@ func (s *Session) runWatch(w *pipelineWork, item *store.Request, out []byte) []b
 }
 
 // runExec runs the queued commands: first the connection commands, then the store commands as one atomic request.
+// PUBLISH commands run last, and only if that request succeeded.
 func (s *Session) runExec(w *pipelineWork, item *store.Request, out []byte) []byte {
 	w.wouldBlock = w.nonBlocking && !s.tx.isNonBlocking(s)
 	if w.wouldBlock {
@@ -218,7 +219,7 @@ func (s *Session) runExec(w *pipelineWork, item *store.Request, out []byte) []by
 	out, _ = s.runBatch(w, t.request[:], out)
 	s.auditExec(audited, out[before:])
 	if reply := out[before:]; reply[0] != '*' || reply[1] == '-' {
-		s.conn.DB = db // nothing was run, so SELECT has no effect either
+		s.conn.DB = db // EXEC failed or was aborted, so undo any queued SELECT
 		return out
 	}
 	for _, q := range messages {

@@ -11,9 +11,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// upgradeRequiredError returns the error for a command that needs a higher format level than the cluster or the
-// upstream has, or "". An older leader would only reject the command as unknown or invalid, without saying that an
-// upgrade is needed.
+// upgradeRequiredError returns an error line if the format level of the cluster or upstream is too low for a
+// command, and "" otherwise. An older leader would only reject the command as unknown or invalid, without saying
+// that an upgrade is needed.
 func (s *Session) upgradeRequiredError(cmd *command.Command, args [][]byte) string {
 	if before := s.server.Asker.BeforeOverage; before != nil && before() {
 		if feature := featureRequiringV06(cmd.FullName(), args); feature != "" {

@@ -88,7 +88,7 @@ func newCertificates(set *certs.Set) *certificates {
 		set: set,
 		config: &tls.Config{
 			MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{set.Pair},
-			DynamicRecordSizingDisabled: true, // small initial TLS records only help browsers, and each costs a system call
+			DynamicRecordSizingDisabled: true, // use full-size TLS records: small ones only help browsers, and each costs a system call
 		},
 		info: CertificateInfo{Names: set.Names(), ClientCAs: len(set.CAs)},
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// maxCommitWait bounds awaitCommit. The loop reads no requests while it waits, and a request's timeout only starts
-// once it is read.
+// maxCommitWait is the longest that awaitCommit blocks. It must be short, because the loop reads no requests
+// meanwhile, and a request's timeout starts only once the request is read.
 const maxCommitWait = 10 * time.Millisecond
 
 // completionQueue passes completed batches from the store to an event loop. Any goroutine may call add. Only the

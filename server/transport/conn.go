@@ -18,7 +18,7 @@ import (
 )
 
 // conn is a client connection, served either by its own goroutine or by an event loop (loop_linux.go). Other
-// goroutines may only access the atomics and the fields that mu protects.
+// goroutines may only access the atomics, the immutable fields and the fields that mu protects.
 //
 // Replies are sent in request order. No more input is read until all earlier commands have run and their replies
 // are written to the socket. This backpressure keeps a client from sending faster than it is served.
@@ -242,8 +242,8 @@ func (c *conn) runNextBatch() (more, ok bool, fault error) {
 		c.s.permits.release(&mine)
 	}
 	c.r += used
-	// More of the pipeline may follow if the buffer was full, or if input is left over, since a client does not
-	// stop in the middle of a command.
+	// More of the pipeline may follow if the buffer was full or if input is left over. Even an incomplete command
+	// counts, because the client will send the rest.
 	continued := c.r < c.w || c.w == len(c.buf)
 	c.commands.Add(uint64(count))
 	return next == batchFull, count == 0 || c.runQueuedCommands(continued), fault
@@ -345,8 +345,8 @@ func (c *conn) collectCommands(in []byte, maxBytes int, wait bool) (used, count 
 	return used, count, batchFull, nil
 }
 
-// nextCommand returns the arguments and the length of the first command of in. The length is 0 if it is incomplete. An
-// empty command or a line of blanks has no arguments.
+// nextCommand parses the first command in the input, and returns its args and its size in bytes. size is 0 if the
+// command is incomplete. An empty command or a blank line has no args.
 func (c *conn) nextCommand(in []byte, authenticated, wait bool) (args [][]byte, size int, fault error) {
 	if authenticated {
 		args, size = c.guard.Short(c.args[len(c.args):], in, &c.s.o.Limits)
@@ -387,7 +387,7 @@ func (c *conn) parseCommand(command []byte, wait bool) (args [][]byte, fault err
 	if c.guard.Args() > 0 {
 		_, args, _, _, fault = redcon.ReadNextCommand(command, buf)
 	} else if inlineArgs, err := resp.AppendWords(buf, command); err != nil {
-		fault = err // assigned only here, because a nil *ProtocolError would make fault non-nil
+		fault = err // err is a *ProtocolError, so assigning a nil err would make fault non-nil
 	} else {
 		args = inlineArgs
 	}
@@ -411,7 +411,7 @@ func (c *conn) compactBuffers() {
 	case len(c.buf) > bufLarge && c.w <= bufLarge/2:
 		c.resizeInputBuffer(bufLarge)
 	case more && len(c.buf) < bufLarge:
-		// The client sends more at a time than fits: a larger buffer means fewer batches.
+		// Grow the buffer, so that this client's pipelines need fewer batches.
 		c.resizeInputBuffer(2 * len(c.buf))
 	}
 	if cap(c.args) > maxRetainedArgs {
@@ -452,7 +452,7 @@ func (c *conn) growInputBuffer() bool {
 	return false
 }
 
-// resizeInputBuffer replaces the input buffer by one of size bytes, at least c.w.
+// resizeInputBuffer moves the input to a new buffer of the given size, which must be at least c.w.
 func (c *conn) resizeInputBuffer(size int) {
 	old := c.buf[:c.w]
 	c.buf = make([]byte, size)
@@ -474,7 +474,7 @@ func (c *conn) shrinkBuffers() {
 	c.args, c.out = nil, nil
 }
 
-// flushAndLinger writes the last replies and makes sure that the client can read them.
+// flushAndLinger writes the last replies and gives the client time to read them.
 func (c *conn) flushAndLinger() {
 	if c.flush() {
 		c.lingerBeforeClose()

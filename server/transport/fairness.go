@@ -8,8 +8,9 @@ import (
 
 // Go's scheduler and epoll serve connections in the order in which they became ready, so a single command could
 // wait for seconds behind thousands of deep pipelines. To prevent that, a connection with much input must acquire a
-// permit from a fairSemaphore. There are fewer permits than processors, which leaves a processor for connections
-// with little input. A waiting connection's socket is not read, which applies backpressure to the client.
+// permit from a fairSemaphore. On a multiprocessor there are fewer permits than processors, which leaves one
+// processor for connections with little input. A waiting connection's socket is not read, which applies
+// backpressure to the client.
 const (
 	lightBytes         = 256                   // input of up to this size needs no permit
 	permitStallTimeout = 10 * time.Millisecond // after this long without progress, the permit holders are assumed to be blocked
@@ -25,9 +26,10 @@ func (s *Server) fairShareBytes() int {
 	return int(min(waitingBytes/(s.flushing.Load()+1)+1, batchBytes))
 }
 
-// fairSemaphore is a semaphore with fair queueing, where work is measured in bytes of input. Waiters are admitted
-// in the order of a virtual deadline, which is the work served so far plus 2·min(own work × number of waiters,
-// total waiting work). So small batches overtake large ones, but cannot starve them.
+// fairSemaphore is a semaphore with fair queueing: small batches overtake large ones, but cannot starve them. Work
+// is measured in bytes of input. Waiters are admitted in the order of this virtual deadline:
+//
+//	work served so far + 2 × min(own work × number of waiters, total waiting work)
 type fairSemaphore struct {
 	size int
 

@@ -11,9 +11,10 @@ import (
 const (
 	shrinkAfter = 10 * time.Second // idle time after which a connection frees its buffers
 
-	// A connection with more than 4 KiB of an incomplete command must complete it, or send minProgress more bytes,
-	// within stallTimeout, because it holds memory that other clients may need. A smaller fragment costs no more
-	// than an idle connection, so only the idle timeout applies.
+	// stallTimeout applies to a connection that has sent more than 4 KiB of an incomplete command, and so holds
+	// memory that other clients may need. Within that time, the client must complete the command or send
+	// minProgress more bytes. A smaller fragment costs no more than an idle connection, so only the idle timeout
+	// applies to it.
 	stallTimeout = 30 * time.Second
 	minProgress  = 64 << 10
 )
@@ -46,8 +47,9 @@ func (c *conn) recordActivity(before int) {
 // checkIdleTimeouts reports whether the connection must be closed because it is idle or stalled. Otherwise it frees
 // the buffers of an idle connection and sets the next read deadline.
 func (c *conn) checkIdleTimeouts() (tooLong bool) {
-	// SetIdleTimeout stores the new timeout and then calls interruptRead, which also locks mu. So this function
-	// either sees the new timeout, or has its deadline overridden afterwards.
+	// Holding c.mu keeps a concurrent SetIdleTimeout from being missed. That method stores the new timeout and then
+	// calls interruptRead, which also locks c.mu. So either the new timeout is visible here, or interruptRead
+	// overrides the deadline set below.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, next := time.Now(), time.Time{}
@@ -58,7 +60,7 @@ func (c *conn) checkIdleTimeouts() (tooLong bool) {
 		}
 		return !now.Before(end)
 	}
-	// In-process pipes never time out: the client would not notice the close, so its next command would fail.
+	// In-process pipes have no idle timeout: the client would not notice the close, so its next command would fail.
 	mayIdle := c.subscribed || c.info.Local.Network() == pipe.Network
 	if idle := time.Duration(c.s.idleTimeout.Load()); idle > 0 && !mayIdle && due(c.lastInput, idle) {
 		c.reportIdleTimeout()
@@ -89,8 +91,8 @@ func (c *conn) reportIdleTimeout() {
 	c.s.o.Log.Debug("closing a client connection after the idle timeout", "id", c.info.ID)
 }
 
-// interruptRead wakes the connection's goroutine from a blocked read. Before the session exists, that would abort a
-// TLS handshake, so it then interrupts only during shutdown.
+// interruptRead wakes the connection's goroutine from a blocked read. A connection that has no session yet is woken
+// only during shutdown, because the interruption would abort its TLS handshake.
 func (c *conn) interruptRead() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -26,9 +26,9 @@ import (
 // path, with the same limits and timeouts as goroutines. An overloaded loop also hands deep pipelines to
 // goroutines, which apply fair queueing and backpressure (fairness.go).
 //
-// A loop gives up the processor only by blocking in epoll_wait. Yielding before that would wake another thread each
-// time, which finds no work. That costs futex calls and doubles the epoll waits, and is why this package does not
-// use gnet. gnet also stops when file descriptors run out, and its buffers are unbounded.
+// A loop does not yield the processor before it waits for events. Each yield would wake another thread that finds
+// no work, which costs futex calls and doubles the epoll waits. The gnet library yields that way, so this package
+// does not use it. gnet also stops when file descriptors run out, and its buffers are unbounded.
 
 // canMoveToEventLoop reports whether an event loop may take the connection now.
 func (c *conn) canMoveToEventLoop() bool {
@@ -141,8 +141,8 @@ func (l *eventLoop) handleReadable(c *conn) {
 	l.serveInput(c, in)
 }
 
-// readInput copies c's saved incomplete command into buf, and reads n more bytes after it. If n is 0, the
-// connection may have been closed.
+// readInput fills buf with c's saved incomplete command, followed by new input from the socket. n is the number of
+// new bytes. If n is 0, readInput may have closed the connection.
 func (l *eventLoop) readInput(c *conn, buf []byte) (in []byte, n int) {
 	kept := copy(buf, c.buf)
 	n, err := rawsock.Recv(c.fd, buf[kept:])
@@ -173,8 +173,9 @@ func (l *eventLoop) closeOnPanic(c *conn) {
 	}
 }
 
-// serveInput runs the commands in the input, batch by batch. The replies are written only after all ready
-// connections have been served, so clients wake up and send together, and the next epoll_wait finds more work.
+// serveInput runs the commands in the input, batch by batch, and buffers the replies. The loop writes them once it
+// has served all ready connections or reached flushThreshold. Clients then wake up and send together, so the next
+// epoll_wait finds more work.
 func (l *eventLoop) serveInput(c *conn, in []byte) {
 	start := len(l.out) // replies to earlier connections end here
 	c.args, c.out = l.args[:0], l.out
@@ -237,8 +238,8 @@ func (c *conn) skipCommands(batch []byte, n int) []byte {
 	return batch
 }
 
-// pendingWrite records a connection's unwritten replies in eventLoop.out, which run from the previous entry's end
-// up to end.
+// pendingWrite locates one connection's unwritten replies in eventLoop.out. They start where the previous entry's
+// replies stop, and stop at the offset end.
 type pendingWrite struct {
 	c   *conn
 	end int
@@ -312,7 +313,7 @@ func (l *eventLoop) handOffToGoroutine(c *conn, rest, out []byte, closeAfterFlus
 		rest = c.buf
 	}
 	size := bufSmall
-	for size < len(rest) { // a full buffer tells the goroutine that more may follow
+	for size < len(rest) { // rest may fill the buffer exactly, which tells the goroutine that more input may follow
 		size *= 2
 	}
 	buf := make([]byte, size)

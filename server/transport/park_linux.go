@@ -10,8 +10,8 @@ import (
 )
 
 // epollParker lets an event loop wait for epoll events by parking in Go's scheduler instead of blocking in a system
-// call. Goroutines that the loop wakes can then run on the loop's thread, and the loop resumes on its waker's
-// thread. Waking another thread in both directions would add a quarter to a follower's latency.
+// call. The loop and the goroutines that it exchanges work with can then take turns on one thread. Waking another
+// thread for each exchange would add 25% to the latency on a Raft follower.
 type epollParker struct {
 	file *os.File // a duplicate of the epoll instance, which Go's poller watches
 	raw  syscall.RawConn

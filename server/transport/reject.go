@@ -21,8 +21,9 @@ const (
 	maxLingering = 16                     // maximum number of rejected connections that linger at a time
 )
 
-// linger gives a client time to receive the last replies: until it closes its side, or has been silent for
-// quiet. The caller then closes the connection.
+// linger half-closes nc and discards its input, to give the client time to receive the last replies. It returns
+// when the client closes its side, is silent for the duration quiet, or reaches lingerFor or lingerBytes.
+// Unacknowledged replies extend the wait up to maxLinger. The caller then closes the connection.
 func linger(nc net.Conn, buf []byte, quiet time.Duration) {
 	half, ok := nc.(interface{ CloseWrite() error })
 	if !ok {
@@ -41,11 +42,11 @@ func linger(nc net.Conn, buf []byte, quiet time.Duration) {
 		now := time.Now()
 		over := now.Sub(begin) >= lingerFor || total >= lingerBytes
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			over = over || !now.Before(until) // an earlier timeout only means that Shutdown interrupted the read
+			over = over || !now.Before(until) // a timeout before the deadline comes from interruptRead, and does not end the wait
 		} else if err != nil {
 			return
 		}
-		// The client can still read acknowledged data after the close.
+		// Closing is safe once all replies are acknowledged, because the client can still read them afterwards.
 		if over && (unackedBytes(nc) == 0 || now.Sub(begin) >= maxLinger) {
 			return
 		}

@@ -19,9 +19,11 @@ import (
 // ErrStopped is returned by Serve when the Server was stopped before.
 var ErrStopped = errors.New("transport: the server has been stopped")
 
-// Server serves connections on goroutines and event loops. It uses one goroutine per call of Serve, per event loop
-// and per connection that is not on a loop, one for the loops' idle sweeps, and short-lived ones for rejected
-// connections. Shutdown stops them all and waits. All methods are safe for concurrent use.
+// Server serves connections on goroutines and event loops. All methods are safe for concurrent use.
+//
+// Each call of Serve, each event loop and each connection outside a loop has a goroutine. One more goroutine
+// triggers the loops' idle sweeps, and short-lived ones close rejected connections. Shutdown stops them all and
+// waits.
 type Server struct {
 	o       Options
 	loops   eventLoops

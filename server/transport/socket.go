@@ -10,9 +10,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/rawsock"
 )
 
-// socket wraps a client's connection, beneath TLS if that is used, to enforce the write timeout. The timeout
-// applies to each chunk of up to 64 KiB, so a slow reader is still served, but a client that stops reading is
-// disconnected.
+// socket wraps a client's connection to enforce the write timeout. With TLS, it sits below the tls.Conn. The
+// timeout applies to each chunk of up to 64 KiB, so a slow reader is still served, but a client that stops reading
+// is disconnected.
 type socket struct {
 	net.Conn
 	writeTimeout       time.Duration
@@ -27,7 +27,7 @@ const (
 
 // newSocket wraps a plain connection.
 func (s *Server) newSocket(nc net.Conn) *socket {
-	if s.o.Loops == 0 || s.o.FlushWaits { // the connection may never move to an event loop
+	if s.o.Loops == 0 || s.o.FlushWaits { // use the faster raw system calls, because the connection may stay on its goroutine
 		nc = rawsock.Conn(nc)
 	}
 	return &socket{Conn: nc, writeTimeout: s.writeTimeout}

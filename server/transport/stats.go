@@ -69,7 +69,7 @@ func (t *trafficTotals) add(c *conn) {
 type Traffic struct {
 	BytesIn, BytesOut uint64
 	Commands          uint64 // commands passed to the session
-	Held              int64  // bytes of unread replies, if they are over 64 KiB; else 0
+	Held              int64  // capacity in bytes of the reply buffer being written, if over 64 KiB; otherwise 0
 }
 
 // Traffic returns the counts of the connection with that ID, and whether it exists.

@@ -69,8 +69,8 @@ func (l *eventLoop) runWithAsyncCommits() {
 		if woken {
 			l.handleWakeup()
 		}
-		// Requests that arrive now would have to wait for the current commit anyway. Leaving them unread lets them
-		// share the next group commit with the follow-up requests of the clients that are waiting now.
+		// Read nothing more until the current commit ends, since new requests would have to wait for it anyway.
+		// They can then share a group commit with the next requests of the clients just served.
 		if exclusive && len(events) < loopEvents {
 			b.completions.awaitCommit()
 		}

@@ -59,8 +59,8 @@ type TLSAddr struct{ *net.TCPAddr }
 // Network returns "tls".
 func (TLSAddr) Network() string { return "tls" }
 
-// Verifies reports whether the handshake of nc, which may not have happened yet, requires a client
-// certificate that --tls-ca has signed.
+// Verifies reports whether nc requires a client certificate signed by --tls-ca. It may be called before the
+// handshake.
 func Verifies(nc net.Conn) bool {
 	s, ok := socketOf(nc)
 	return ok && s.requiresClientCert

@@ -24,8 +24,8 @@ func handshake(c *tls.Conn, within time.Duration) error {
 	return c.SetReadDeadline(time.Time{})
 }
 
-// handshakeIfTLS does the handshake if this is a TLS connection. It returns false if the connection must be closed,
-// and has told the client and the operator why.
+// handshakeIfTLS does the handshake if this is a TLS connection. It returns false if the connection must be closed.
+// A failed handshake is logged, except during shutdown.
 func (c *conn) handshakeIfTLS() bool {
 	t, ok := c.nc.(*tls.Conn)
 	if !ok {
@@ -65,8 +65,8 @@ func (s *Server) logRateLimited(logged *atomic.Int64, text string, args ...any) 
 	log(text, args...)
 }
 
-// shouldLogNow reports whether logEvery has passed since the time in logged, and if so stores the current time
-// there.
+// shouldLogNow rate-limits a log message to once per logEvery. *logged is when the message was last logged, in Unix
+// ns. It is updated if the result is true.
 func shouldLogNow(logged *atomic.Int64) bool {
 	now, last := time.Now().UnixNano(), logged.Load()
 	return now-last >= int64(logEvery) && logged.CompareAndSwap(last, now)

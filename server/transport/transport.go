@@ -50,8 +50,8 @@ type Session interface {
 	// again, with wait set.
 	Flush(out []byte, cut bool) (reply []byte, more bool, end error)
 
-	// Messages appends messages from other clients, and reports whether more may come. It is called before
-	// each wait for input, and after Server.Wake.
+	// Messages appends pending pub/sub messages to out, and reports whether more may come. The connection's
+	// goroutine calls it before each wait for input, and after Server.Wake. Event loops do not call it.
 	Messages(out []byte) (all []byte, listens bool)
 
 	// Authenticated reports whether the client has authenticated itself. It is called after each batch. While
@@ -119,7 +119,7 @@ type Options struct {
 	// if no later batch could be decided before these. It is required if sessions can submit.
 	StartCommit func() (exclusive bool)
 
-	MaxClients  int           // open connections at a time; 0: 10,000; below 0: no limit
+	MaxClients  int           // maximum number of open connections; 0 means 10,000, and a negative value means no limit
 	IdleTimeout time.Duration // connections that are idle for longer are closed; 0 disables the timeout
 
 	Log *slog.Logger // nil: nothing is logged

@@ -281,7 +281,7 @@ func sampleWithReplacement(v *data.Value, n int, f func(*data.Row)) {
 	}
 }
 
-// maxRepeated limits how many rows a negative count can ask for.
+// maxRepeated limits how many elements SRANDMEMBER and the like return for a negative count, which allows repeats.
 const maxRepeated = 1 << 20
 
 // sampleDistinctIndexes returns n distinct random numbers below size, in ascending order. For a small n it uses

@@ -285,7 +285,8 @@ func (r *memberRange) rankRange(v *data.Value) (from, n int) {
 	return from, max(to-from, 0)
 }
 
-// rankOfLexBound returns how many members sort before lexicographic bound i (0 for min, 1 for max).
+// rankOfLexBound returns the rank at which a lexicographic range starts (i = 0), or the rank just past its end (i =
+// 1).
 func (r *memberRange) rankOfLexBound(v *data.Value, i int) int {
 	switch r.end[i] {
 	case -1:

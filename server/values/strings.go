@@ -430,8 +430,8 @@ func parseLongDouble(arg []byte) (*big.Float, bool) {
 	return f, err == nil && f.MantExp(nil) >= minExponent
 }
 
-// addToFloatText adds by to the number in text, or to 0 if found is false, and formats the sum with at most 17
-// decimal places. notFloat is the error to return if text is not a number.
+// addToFloatText increments the number in text, which counts as 0 if found is false. It formats the sum with at
+// most 17 decimal places. notFloat is the error to return if text is not a number.
 func addToFloatText(text []byte, found bool, by *big.Float, notFloat string) (sum []byte, err string) {
 	total := new(big.Float).SetPrec(64)
 	if found {
@@ -449,7 +449,7 @@ func addToFloatText(text []byte, found bool, by *big.Float, notFloat string) (su
 
 // formatLongDouble writes a number with at most 17 digits after the point.
 func formatLongDouble(f *big.Float) []byte {
-	if f.MantExp(nil) < -60 { // rounds to 0, but Append would compute thousands of digits first
+	if f.MantExp(nil) < -60 { // shortcut for a value that rounds to 0, for which Append may compute thousands of digits
 		return []byte("0")
 	}
 	text := f.Append(nil, 'f', 17)
@@ -541,8 +541,9 @@ func increx(c *command.Ctx) {
 	}
 }
 
-// addIntWithinBounds adds by to the integer in text, and returns the sum and the amount added. A sum outside the
-// bounds is clamped if saturate is set. Otherwise the value is left unchanged, and added is nil.
+// addIntWithinBounds increments the integer in text, and returns the sum and the amount added. If the sum is out of
+// bounds and saturate is set, the sum is clamped. If it is out of bounds without saturate, the value is returned
+// unchanged and added is nil.
 func addIntWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, added []byte, err string) {
 	var numbers [4]int64
 	for i, arg := range [][]byte{text, by, lower, upper} {

@@ -143,9 +143,9 @@ func checkMemoryAndReopen(c *command.Ctx, v *data.Value, size int) (_ *data.Valu
 	return openValue(c, c.Args[1], v.Type) // another client may have changed the value meanwhile
 }
 
-// openValueForInsert opens the value of the command's first key, to which the remaining arguments will be added. If
-// the added data (for a string, the resulting value) is at least memoryCheckBytes long, it also checks the memory
-// limit.
+// openValueForInsert opens the value of the command's first key, to which the remaining arguments will be added. It
+// also checks the memory limit if those arguments total at least memoryCheckBytes. For a string, the existing
+// length counts too.
 func openValueForInsert(c *command.Ctx, t data.Type) (v *data.Value, found, ok bool) {
 	if v, found, ok = openValue(c, c.Args[1], t); !ok {
 		return nil, false, false
@@ -163,8 +163,8 @@ func openValueForInsert(c *command.Ctx, t data.Type) (v *data.Value, found, ok b
 	return checkMemoryAndReopen(c, v, size)
 }
 
-// saveValue stores the value that was opened last, or removes the key if the value is now empty. On failure it
-// writes the error reply.
+// saveValue stores the value that was opened last, or removes the key if the value is an empty collection. On
+// failure it writes the error reply.
 func saveValue(c *command.Ctx, key []byte, v *data.Value) (ok bool) {
 	if v.Type != data.String && v.Len() == 0 {
 		c.Tx.Delete(key)

@@ -60,8 +60,9 @@ type compiler struct {
 	deepest int // maximum depth reached in the current function
 }
 
-// The compiled closures recurse as deeply as the syntax tree nests, and a Go stack overflow kills the process. The
-// parser's nesting limit is not enough, because it parses 1+1+1… into a deep tree without recursing.
+// These constants bound the recursion of the compiled closures, because a Go stack overflow kills the process. The
+// closures recurse as deeply as the syntax tree nests. The parser's own nesting limit does not bound that depth:
+// 1+1+1… is parsed in a loop, yet gives a deep tree.
 const (
 	maxDepth       = 10_000
 	depthPerWeight = 20 // levels of nesting that add 1 to Function.weight

@@ -135,8 +135,8 @@ func (c *compiler) compileIndex(e syntax.IndexExpr) expression {
 	}
 }
 
-// flushItems is the number of positional items that a table constructor collects before storing them. Like the
-// initial sizes, it affects the table's layout.
+// flushItems is the number of positional items that a table constructor collects before storing them. Changing the
+// number would change the internal layout of tables.
 const flushItems = 50
 
 func (c *compiler) compileTable(e syntax.TableExpr) expression {
@@ -433,7 +433,7 @@ func applyArithmetic(op syntax.Token, x, y float64) float64 {
 	case '/':
 		return x / y
 	case '%':
-		// The conversion rounds the product. Without it, arm64 fuses both operations, and 1 % 0.1 is negative.
+		// The float64 conversion prevents a fused multiply-add on arm64, which would make 1 % 0.1 negative.
 		return fixNaNSign(x-float64(math.Floor(x/y)*y), x, y)
 	}
 	return fixNaNSign(power(x, y), x, y)

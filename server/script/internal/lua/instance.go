@@ -1,7 +1,8 @@
 package lua
 
-// Settings returns a pointer to the settings of the running library function, which last until the run ends. A
-// library copy from NewInstance has its own settings; otherwise the machine's are used. Only cjson has settings.
+// Settings returns a pointer to the settings of the library whose function is running. Only cjson has settings, and
+// they last until the script ends. Each copy of the library made by NewInstance has its own.
+//
 // Every cjson function must call Settings exactly once, before it does anything else.
 func Settings(m *Machine) *any {
 	s := m.instance

@@ -53,7 +53,7 @@ type Machine struct {
 	addressBase uint64 // see addressOf; 0 until first used in a run
 
 	settings any  // see Settings
-	instance *any // settings for the next library call; nil selects the settings field
+	instance *any // settings of the NewInstance copy being called; if nil, Settings uses m.settings
 
 	tableCapacityBytes int // bytes allocated for array and hash parts, summed over all runs; later runs reuse this capacity
 }
@@ -79,7 +79,7 @@ const (
 // MaxStack limits the number of values that library functions such as unpack and string.byte can return.
 const MaxStack = 8000
 
-// maxRetainedBytes is how much memory a machine keeps for the next run.
+// maxRetainedBytes limits the memory kept between runs. A machine that has grown larger drops all its buffers.
 const maxRetainedBytes = 1 << 20
 
 // scriptError is the panic value for an error that a script can catch with pcall.
@@ -110,8 +110,9 @@ func (m *Machine) refillStepBudget() {
 	}
 }
 
-// A script can use few steps but run slow commands, such as searching a list of a million elements. So after every
-// timedCalls commands, the elapsed time is charged too, at one step per stepTime.
+// Elapsed time also counts against the step budget, because a script can take few steps but run slow commands, such
+// as searching a list of a million elements. The time is charged once every timedCalls commands, at one step per
+// stepTime.
 const (
 	timedCalls = 8
 	stepTime   = 20 * time.Nanosecond

@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 )
 
-// fixNaNSign returns f, the result of an operation on x and y. Scripts can see the sign of a NaN, so the sign must
-// match C's: a NaN operand is propagated, and a new NaN is negative.
+// fixNaNSign corrects the sign of f if f is a NaN. f is the result of an operation on x and y. Scripts can see the
+// sign, so it must be the same as in C: a NaN operand is propagated, and a new NaN is negative.
 func fixNaNSign(f, x, y float64) float64 {
 	switch {
 	case f == f:
@@ -27,7 +27,7 @@ func MathLibrary() Library {
 			m.Give(from, Number(fixNaNSign(f(x), x, 0)))
 		}}
 	}
-	// positiveNaN wraps a function that must return a positive NaN for an argument outside its domain.
+	// positiveNaN makes a builtin from f. For an argument outside f's domain, the builtin returns a positive NaN.
 	positiveNaN := func(name string, f func(float64) float64) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)

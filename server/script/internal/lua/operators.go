@@ -370,8 +370,8 @@ func (m *Machine) ToText(v Value) Value {
 }
 
 // addressOf returns the address that tostring shows for a table or function: 12 hex digits, aligned to 16 bytes.
-// Each run picks a random base address. In Redis, tostring({}) differs between runs, and a script may rely on that
-// for a unique member of a sliding log, or for a seed.
+// Each run picks a random base address, so that tostring({}) differs between runs, as in Redis. A script may use
+// that string as a random seed, or as a unique entry in a sliding log.
 func (m *Machine) addressOf(v Value) uint64 {
 	if m.addressBase == 0 {
 		m.addressBase = 1<<46 + rand.Uint64N(1<<42)*16

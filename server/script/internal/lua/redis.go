@@ -89,7 +89,7 @@ func formatErrorReply(text string) string {
 	switch {
 	case found:
 	case code == "SETTINGS_KEY_NOT_FOUND", code == "UNKNOWN_CLIENT", strings.HasPrefix(code, "OVERWEIGHT:"):
-		return code // the library bottleneck 2.19.5 needs these errors in Redis 6's format to recover from expired keys
+		return code // no ERR prefix, as in Redis 6: the Bottleneck library (2.19.5) needs this form to recover from expired keys
 	default:
 		code, message = "ERR", code
 	}
@@ -187,7 +187,7 @@ func (m *Machine) runCommand(cmd int32, from int, raise bool) {
 			m.args = append(m.args, m.Bytes(v))
 		case KindNumber:
 			if i > 0 && v == m.Stack[from+i-1] && errText == "" {
-				m.args = append(m.args, m.args[i-1]) // format a repeated number once: limiters pass the same timestamp for each unit
+				m.args = append(m.args, m.args[i-1]) // reuse the text of a repeated number: rate limit scripts pass one timestamp many times
 				continue
 			}
 			begin := len(m.digits)
@@ -212,7 +212,7 @@ func (m *Machine) runCommand(cmd int32, from int, raise bool) {
 	for _, a := range m.args {
 		bytes += len(a)
 	}
-	if bytes/2 > m.MaxMemory { // args can exceed the memory limit by repeating one string
+	if bytes/2 > m.MaxMemory { // a string passed many times is charged only once, so check the total size
 		OutOfMemory()
 	}
 	m.Work(8 + len(m.args) + bytes>>4)

@@ -97,7 +97,7 @@ func (s *Script) parseShebang(text string) (rest string, err error) {
 	}
 	for _, word := range fields[1:] {
 		if strings.HasPrefix(word, "script_name=") {
-			continue // ignore this option, with which Upstash labels its metrics
+			continue // ignored: Upstash uses script_name to label its metrics
 		}
 		flags, ok := strings.CutPrefix(word, "flags=")
 		if !ok {

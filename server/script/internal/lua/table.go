@@ -2,9 +2,12 @@ package lua
 
 import "math/bits"
 
-// Table is a Lua table. list is the array part, and nodes is the hash part, which chains collisions through its own
-// nodes. Key placement and growth determine the iteration order of pairs and the length of arrays with holes, so
-// both follow Lua 5.1. See Ierusalimschy, de Figueiredo, Celes, "The Implementation of Lua 5.0", section 4.
+// Table is a Lua table. list is the array part, and nodes is the hash part. Colliding keys are chained within
+// nodes.
+//
+// Keys are placed and tables grow as in Lua 5.1, because scripts can observe the layout. It determines the order of
+// pairs(t), and the value of #t for an array with holes. See Ierusalimschy, de Figueiredo, Celes, "The
+// Implementation of Lua 5.0", section 4.
 type Table struct {
 	list  []Value // values of the keys 1 … len(list); some may be nil
 	nodes []node  // length is 0 or a power of two
@@ -135,7 +138,7 @@ func (m *Machine) Equal(a, b Value) bool {
 	return a.Bits == b.Bits
 }
 
-// findNode returns the node of a key, or -1.
+// findNode returns the index of key in t.nodes, or -1.
 func (m *Machine) findNode(t *Table, key Value) int {
 	if len(t.nodes) == 0 {
 		return -1
@@ -204,7 +207,7 @@ func (m *Machine) Set(t *Table, key, v Value) {
 		t.nodes[i].val = v
 		return
 	}
-	m.insertNewKey(t, key, v) // even if v is nil, because the insertion may trigger a rehash
+	m.insertNewKey(t, key, v) // insert even a nil value, so that the table is rehashed at the same point as in Lua
 }
 
 // rawSetInt stores t[i] = v without consulting the metatable.
@@ -347,7 +350,7 @@ func (m *Machine) tableLength(t *Table) int {
 		low = high
 		high *= 2
 		if high > 1<<31-1 {
-			// The table is pathological for the doubling search, so fall back to a linear scan.
+			// The doubled index no longer fits in an int32, so fall back to a linear scan.
 			for low = 1; m.Item(t, low).Kind != KindNil; low++ {
 				m.Work(1)
 			}

@@ -106,7 +106,7 @@ func tableInsert(m *Machine, from int) {
 	case 3:
 		at = m.IntArgument(from, 1)
 		n = max(n, at)
-		for i := n; i > at; i-- { // the index may be very negative, so each iteration is charged
+		for i := n; i > at; i-- { // charge a step per iteration: a large negative position makes this loop long
 			m.Work(1)
 			m.rawSetInt(t, i, m.Item(t, i-1))
 		}

@@ -43,7 +43,8 @@ func (p *parser) parseSuffixedExpr() any {
 			p.nextToken()
 			name := p.expectName()
 			nameLine, line := p.lastLine, p.line
-			// Lua rejects this line break in plain calls too. stint allows it there, because stored scripts may have one.
+			// Reject a line break before the "(" of a method call. Lua rejects it in plain function calls too, but
+			// stint does not, because stored scripts may contain such calls.
 			if p.token == '(' && line != nameLine {
 				p.fail("ambiguous syntax (function call x new statement)", p.tokenText())
 			}

@@ -40,7 +40,7 @@ func parseDecimal(text []byte) (f float64, ok bool) {
 	switch {
 	case point == 0:
 		return float64(digits), true
-	case digits < 1<<53: // both operands are exact, so the result is rounded once
+	case digits < 1<<53: // dividend and divisor are exact as float64, so the quotient is correctly rounded
 		return float64(digits) / math.Pow10(len(text)-1-point), true
 	}
 	f, err := strconv.ParseFloat(string(text), 64)
@@ -59,7 +59,7 @@ func ScanNumber(text string) (f float64, rest string, ok bool) {
 	digits := text[:n]
 	if i := strings.IndexAny(digits, "xX"); i >= 0 {
 		f = parseHex(digits[:i-1], digits[i+1:])
-	} else if c := digits[n-1] | 0x20; c == 'n' { // nan: ParseFloat rejects a signed NaN
+	} else if c := digits[n-1] | 0x20; c == 'n' { // "nan" is parsed here, because ParseFloat rejects it with a sign
 		f = math.NaN()
 		if digits[0] == '-' {
 			f = math.Copysign(f, -1)

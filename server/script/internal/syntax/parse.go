@@ -56,7 +56,7 @@ type (
 	}
 	CallExpr struct {
 		Of         any
-		Method     string // obj:method(…)
+		Method     string // the method's name in obj:method(…); empty for a plain call
 		MethodLine int
 		Args       []any
 		Line       int
@@ -80,7 +80,7 @@ type (
 	FunctionExpr struct {
 		Params   []*Variable
 		Dots     bool
-		Arg      *Variable // if Dots: the implicit local "arg", for Lua 5.0 scripts
+		Arg      *Variable // the implicit local "arg" of a vararg function (from Lua 5.0); nil for the main function
 		NeedsArg bool      // whether Arg holds a table of the varargs; false if the body uses "..."
 		Slots    int
 		Upvalues []Upvalue
@@ -326,7 +326,7 @@ func (p *parser) parseStatement() (s any, last bool) {
 	case tokenFor:
 		return p.parseFor(line), false
 	case tokenRepeat:
-		// The condition sees the variables of the body.
+		// The body's locals stay in scope for the "until" condition.
 		p.nextToken()
 		before := len(p.scope.active)
 		p.scope.loops++

@@ -3,7 +3,7 @@ package syntax
 // Upper bounds on the memory of compiled code, in bytes per token and per function.
 const (
 	tokenBytes    = 176
-	functionBytes = 3 << 10 // mostly for upvalues, which a function can pass to inner functions without naming them
+	functionBytes = 3 << 10 // mostly for the upvalue list, which also holds upvalues that only inner functions use
 )
 
 // CompiledSize returns an upper bound on the memory of the compiled script, in bytes. It only tokenizes the text,
@@ -16,7 +16,7 @@ func CompiledSize(text string) (bytes int) {
 			}
 		}
 	}()
-	bytes = len(text) // identifiers are substrings of text, and keep it alive
+	bytes = len(text) // the whole source stays in memory, because identifiers are substrings of it
 	l := lexer{text: text}
 	for l.nextToken(); l.token != tokenEOF; l.nextToken() {
 		bytes += tokenBytes
@@ -24,7 +24,7 @@ func CompiledSize(text string) (bytes int) {
 		case tokenFunction:
 			bytes += functionBytes
 		case tokenString:
-			bytes += 3 * len(l.name) // a string is kept as a constant and for error messages, with spare capacity
+			bytes += 3 * len(l.name) // one copy as a constant, one for error messages, and spare capacity
 		}
 	}
 	return bytes
