@@ -20,7 +20,7 @@ const (
 )
 
 // Shutdown hands over the leadership, drains in-flight requests, flushes the state and releases the data directory,
-// within 10 seconds. It returns Err, and may be called again.
+// within 10 seconds. It returns the same error as Server.Err, and may be called again.
 //
 // These steps begin after Config.ShutdownDelay. During the delay, health checks fail and a leader steps down, but
 // requests are still served.
@@ -32,7 +32,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return s.err
 }
 
-// reportFatalError triggers a shutdown without waiting for it. Err later returns the first error reported.
+// reportFatalError triggers a shutdown without waiting for it. The result of Server.Err then includes the first
+// error reported.
 func (s *Server) reportFatalError(err error) {
 	first := s.failure.CompareAndSwap(nil, &err)
 	s.log.Error("this node is stopping after a fatal error", "error", err)

@@ -106,7 +106,7 @@ func (s *secrets) warnCertificateProblems(now time.Time, log *slog.Logger) {
 
 func (s *Server) reloadCertificates(_ context.Context, a watch.Attempt) error {
 	certs := s.secrets.certs
-	err := a.Confirm() // must come first, because certs.Reload reads and swaps the files in one step
+	err := a.Confirm() // confirm before reading, because certs.Reload puts the files into use as soon as it has read them
 	if err == nil {
 		err = certificateError(certs.Reload())
 	}

@@ -15,8 +15,8 @@ import (
 // httpTokens are the tokens that HTTP and gRPC accept. A token is "" if its option is not set.
 type httpTokens struct{ current, previous string }
 
-// loadHTTPTokens reads the current token first. A rotation writes the previous token first, so a concurrent read finds the
-// old token in at least one of the files.
+// loadHTTPTokens reads the current token's file, and then the previous token's. A rotation writes the files in the
+// opposite order, so a concurrent read finds the old token in at least one of them.
 func (c *Config) loadHTTPTokens() (tokens httpTokens, err error) {
 	tokens.current, err = readToken("http-token-file", c.HTTPTokenFile)
 	if err != nil {
@@ -42,7 +42,7 @@ func readToken(flag, path string) (string, error) {
 	return token, nil
 }
 
-// applyTo replaces the tokens of the handler, which the gRPC port shares.
+// applyTo replaces the tokens that h accepts. The gRPC port uses the same tokens.
 func (t httpTokens) applyTo(h *gateway.Handler) {
 	(*credential.Set)(&h.Token).Replace([]byte(t.current), []byte(t.previous))
 }

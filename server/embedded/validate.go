@@ -24,9 +24,9 @@ const (
 	maxClock       = 1<<62 - 1             // the latest time that the engine supports, unix ns
 )
 
-// Validate checks the options, and the secrets and certificates that they name, as Start does. It logs warnings,
-// such as a certificate that expires soon. It opens no port, writes nothing, and leaves policies and rules to Start
-// and `stint check`.
+// Validate checks the options and their secret and certificate files, as Start does. It logs warnings, for example
+// about a certificate that expires soon. It opens no port and writes no file. Policies and rules are not validated:
+// Start and `stint check` do that.
 func (c Config) Validate() error {
 	if err := c.applyDefaultsAndValidate(); err != nil {
 		return c.rewordError(err)
@@ -80,7 +80,7 @@ func (c *Config) applyDefaultsAndValidate() error {
 	)
 }
 
-// normalizeEnumOption lower-cases *value, or returns an error if it is not among the allowed values, ignoring case.
+// normalizeEnumOption lower-cases *value. It returns an error if the result is not one of the allowed values.
 func normalizeEnumOption[T ~string](flag string, value *T, allowed ...string) error {
 	word := strings.ToLower(string(*value))
 	if !slices.Contains(allowed, word) {

@@ -61,7 +61,7 @@ func (h rewordingLogHandler) Enabled(ctx context.Context, level slog.Level) bool
 }
 
 func (h rewordingLogHandler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level < h.minLevel { // audit lines bypass Enabled
+	if r.Level < h.minLevel { // check the level here too, because audit lines are logged without calling Enabled
 		return nil
 	}
 	r.Message = replaceFlagsWithFields(r.Message)

@@ -29,8 +29,8 @@ func ParseProxies(texts []string) ([]netip.Prefix, error) {
 
 // origin describes the sender of a request, according to the proxies' forwarding headers.
 type origin struct {
-	client   netip.Addr // zero if the headers contain no address
-	isCaller bool       // true if client is the real caller; false if it is unknown, or a proxy that hid its caller's address
+	client   netip.Addr // zero if the header is missing or its last entry is not an address
+	isCaller bool       // client is the real caller; false if client is zero, or is a proxy that hid its caller's address
 	host     string     // set only from the Forwarded header
 }
 
@@ -70,7 +70,7 @@ func readForwardedFor(lines []string, proxies []netip.Prefix) (o origin) {
 	return o
 }
 
-// clientAddress returns the caller's address, or the gateway's address if none was forwarded.
+// clientAddress returns the forwarded address, or the gateway's own address if none was forwarded.
 func (o *origin) clientAddress(r *http.Request) netip.Addr {
 	if o.client.IsValid() {
 		return o.client

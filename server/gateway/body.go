@@ -29,7 +29,7 @@ type requestBody struct {
 type bodyCheck struct {
 	Policy string          `json:"policy"`
 	Key    identifier      `json:"key"`
-	Cost   json.RawMessage `json:"cost"`  // not a pointer, so that null can be distinguished from a missing member
+	Cost   json.RawMessage `json:"cost"`  // raw JSON, so that null can be distinguished from a missing member
 	Lease  identifier      `json:"lease"` // ID of the lease, for policies that limit concurrency
 }
 
@@ -53,9 +53,10 @@ func strictDecoder(text []byte) *json.Decoder {
 	return d
 }
 
-// isCheckWithoutOptions reports whether the body is a check without options. Callers of plain checks may fail open after a
-// 400, so ambiguous input is accepted in its strictest interpretation. In any other request it is rejected, because
-// it could affect billing.
+// isCheckWithoutOptions reports whether the body is a plain check, without id, ttl, mode or max_wait.
+//
+// A plain check accepts some ambiguous input in its strictest interpretation, because its caller may fail open
+// after a 400. Other requests reject such input, because it could affect billing.
 func (b *requestBody) isCheckWithoutOptions(settling bool) bool {
 	return !settling && b.ID == nil && b.TTL == nil && b.Mode == nil && b.MaxWait == nil
 }
@@ -122,7 +123,7 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 			return nil, t, c.Key.encodingError(fmt.Sprintf("checks[%d].key", i))
 		case command.EqualFold(l.Policy, "ID"): // LIMITALL would parse this name as its ID option
 			return nil, t, fmt.Errorf("unknown policy %s: that name is reserved", policy.Quote(l.Policy))
-		case settling && (c.Policy == "" || c.Key.text == ""): // SETTLE cannot check this, because it gets them joined as policy:key
+		case settling && (c.Policy == "" || c.Key.text == ""): // SETTLE cannot detect an empty policy or key, because it receives them joined as policy:key
 			return nil, t, fmt.Errorf("checks[%d] needs a policy and a key", i)
 		case settling && c.Lease.text == "" && t.ID == "":
 			return nil, t, errors.New("the id is missing: give the id that was sent to /v1/check, or a lease in each check")

@@ -31,13 +31,13 @@ func (q *originalRequest) cost(r *rules.Request) (cost int64, cause check.Wiring
 	return max(cost, 1), check.WiringNoCost, found
 }
 
-// contentLength returns the length of the original request's body. own is the Content-Length of the check itself,
-// which is meaningful if the gateway forwards the body. The larger of own and the forwarded header wins, because
-// the caller may have forged the header.
+// contentLength returns the length of the original request's body. The argument own is the Content-Length of the
+// check itself, which is meaningful if the gateway forwards the body. The result is at least own, because the
+// caller may have forged the forwardedLength header.
 //
-// own == 0 does not imply an empty body, because gateways send it with every bodiless check. Neither does the
-// method, because a GET can have a body. So the gateway must forward an explicit length of 0 for a request without
-// a body.
+// For a request without a body, the gateway must forward an explicit length of 0. An empty body cannot be inferred
+// from own == 0, which gateways send with every bodiless check. Nor can it be inferred from the method, because a
+// GET can have a body.
 func (q *originalRequest) contentLength(own int64) (length int64, known bool) {
 	if q.body != nil { // Traefik cannot forward the length, only the body itself, in chunked encoding
 		q.bodyLength, _ = io.Copy(io.Discard, q.body) // bounded by readTimeout; on error, count the bytes read so far
@@ -111,8 +111,8 @@ func parseJSONCost(value string) (n int64, want string) {
 	number, exponent, _ := strings.Cut(strings.ToLower(number), "e")
 	whole, fraction, _ := strings.Cut(number, ".")
 	digits := strings.TrimRight(whole+fraction, "0")
-	shift, _ := strconv.ParseInt(exponent, 10, 32) // 0 without an exponent; saturates far above the number of digits that a body can hold
-	zeros := shift + int64(len(whole)-len(digits)) // number of zeros between digits and the decimal point
+	shift, _ := strconv.ParseInt(exponent, 10, 32) // 0 if there is no exponent; clamping to int32 is harmless, because a body holds far fewer digits
+	zeros := shift + int64(len(whole)-len(digits)) // the value is digits × 10^zeros
 	switch {
 	case digits == "":
 		return 0, ""

@@ -27,9 +27,9 @@ const tokenHeader = "X-Stint-Token"
 type Handler struct {
 	Asker   *ask.Asker
 	Fields  answer.Fields                // header fields that tell callers about their limits
-	Token   introspect.Password          // if set, requests must send this token in X-Stint-Token
-	Rules   *rules.Live[[]rules.Request] // nil if there are no rules
-	Proxies []netip.Prefix               // proxies whose X-Forwarded-For entries are trusted
+	Token   introspect.Password          // if set, all requests except /healthcheck must send this token in X-Stint-Token
+	Rules   *rules.Live[[]rules.Request] // the rules for /check; may be nil
+	Proxies []netip.Prefix               // proxies whose X-Forwarded-For or Forwarded entries are trusted
 	Log     *slog.Logger
 	Envoy   http.Handler // serves /json and paths that begin with EnvoyPath; may be nil
 
@@ -83,8 +83,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// Trim the token: a client may send whitespace from its token file, and HTTP/2, unlike HTTP/1.1, preserves it.
 	authorized := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenHeader))))
 	h.detectMisconfig(r, path, authorized)
-	// Unauthenticated clients must not hold connections open, and clients of an excluded node should reconnect to
-	// another node.
+	// Unauthenticated clients must not hold connections open. If this node is excluded from its deployment, its
+	// clients should reconnect to another node.
 	if !authorized || h.Asker.Exclusion() != "" {
 		w.Header().Set("Connection", "close")
 	}

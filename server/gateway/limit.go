@@ -55,9 +55,11 @@ func (h *Handler) serveLimit(w http.ResponseWriter, r *http.Request, path string
 	}
 }
 
-// mayBeFromWebPage reports whether the request may have been sent by a web page. A browser can reach a server on
-// its own machine, even under a host name that the page controls (DNS rebinding), unless TLS requires a certificate
-// for that name. The gateway routes skip this test, because gateways forward their callers' headers.
+// mayBeFromWebPage reports whether the request may have been sent by a web page. Through DNS rebinding, a page can
+// reach a server on the browser's machine under a host name that the page controls. TLS prevents that, because the
+// server has no certificate for the name.
+//
+// The /check routes skip this test, because gateways forward their callers' headers.
 func (h *Handler) mayBeFromWebPage(r *http.Request) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "none" {
 		return true

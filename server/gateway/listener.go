@@ -13,7 +13,7 @@ import (
 
 // misconfigListener reports the requests that net/http rejects without calling a handler or logging. Their only
 // trace is the response written to the connection. To see that response in plaintext, the listener terminates TLS
-// itself, so net/http detects HTTP/2 by its preface, as on a plaintext port.
+// itself. net/http then detects HTTP/2 by its preface, as on a plaintext port.
 type misconfigListener struct {
 	net.Listener
 	h   *Handler

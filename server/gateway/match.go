@@ -32,8 +32,8 @@ func (m *Match) Refuses() bool { return m.lacksRequiredKey() && !m.Rule.Shadow }
 
 func (m *Match) lacksRequiredKey() bool { return m.Missing != nil && (m.Rule.Refuse || m.Ambiguous) }
 
-// Matches returns the rules that match a request to /check, in the order of the file. Nothing is charged, so it
-// needs only Rules, Proxies and Forwarded.
+// Matches returns the rules that match a request to /check, in the order of the file. It charges nothing, so only
+// h.Rules, h.Proxies and h.Forwarded need to be set.
 func (h *Handler) Matches(r *http.Request) []Match {
 	q := new(originalRequest)
 	h.readOriginalRequest(q, r, "")
@@ -77,7 +77,7 @@ func (q *originalRequest) chooseLimit(m *Match) {
 		parts, s = rule.NoKey, keyFormat{}
 		l.Key, l.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
-	if s.changed && rule.Prefix == (caller.Prefix{}) { // no legacy key if the rule sets a network prefix, because adding one changes the key anyway
+	if s.changed && rule.Prefix == (caller.Prefix{}) { // a rule with a network prefix needs no legacy key, because setting the prefix changed its keys anyway
 		s.asSent, m.legacyKey.Shared = true, s.shared
 		m.legacyKey.Key, m.legacyKey.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}

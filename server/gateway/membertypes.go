@@ -52,7 +52,8 @@ func checkMemberTypes(object []byte, prefix string) error {
 
 func decodesAs[T any](value []byte) bool { return json.Unmarshal(value, new(T)) == nil }
 
-// objectMembers yields the members of a JSON object in order, including repeated names, and nothing for other values.
+// objectMembers yields the members of a JSON object in order, including repeated names. It yields nothing if text
+// is not an object.
 func objectMembers(text []byte) iter.Seq2[string, json.RawMessage] {
 	return func(yield func(string, json.RawMessage) bool) {
 		d := json.NewDecoder(bytes.NewReader(text))

@@ -25,9 +25,9 @@ type originalRequest struct {
 	checker *Handler // nil if the request is only matched against rules, without a store
 }
 
-// readOriginalRequest fills q with the request that a gateway asks about. If subpath is empty, the X-Forwarded-*
-// headers describe that request. Under /check/, r's own method, host and path describe it. The corresponding
-// headers are then ignored, because they would come from the untrusted caller.
+// readOriginalRequest fills q with the request that a gateway asks about. If subpath is empty, the forwarding
+// headers describe that request. Otherwise the path is subpath, and the method and host come from r itself.
+// Forwarding headers for these three are then ignored, because they would come from the untrusted caller.
 func (h *Handler) readOriginalRequest(q *originalRequest, r *http.Request, subpath string) {
 	o := h.readOrigin(r)
 	q.checker, q.body, q.bodyLength = h, nil, 0
@@ -82,7 +82,8 @@ func firstOrEmpty(lines []string) string {
 	return lines[0]
 }
 
-// keyFormat selects how appendKey formats values, and receives its findings about the legacy key.
+// keyFormat tells appendKey whether to build the canonical key or the legacy key of older releases. appendKey also
+// records in it how the two keys differ.
 type keyFormat struct {
 	asSent bool // input: build the legacy key, without canonicalizing values, as releases up to 4ffeba1 did
 

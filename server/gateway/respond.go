@@ -35,7 +35,7 @@ func (h *Handler) handleCheckError(w http.ResponseWriter, r *http.Request, cause
 	switch e, ok := errors.AsType[*ask.Error](cause); {
 	case !ok || e.Down:
 		return false
-	case t == ask.Terms{}: // plain checks always get 400, the only error status that clients from before request IDs expect
+	case t == ask.Terms{}: // a check without options gets 400, because clients that predate request IDs expect no other error status
 		reject(w, http.StatusBadRequest, e.Text)
 	default:
 		writeAskError(w, e)

@@ -3,8 +3,8 @@
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
-// Anybody who can reach the address can use up the limits of others. So it belongs on an internal network,
-// and needs a token or mutual TLS unless only this machine can reach it.
+// Anybody who can reach the address can use up the limits of others. Serve it on an internal network, and require a
+// token or mutual TLS if other machines can reach it.
 package gateway
 
 import (
@@ -49,7 +49,8 @@ type Server struct {
 	ended chan struct{} // closed when the serving goroutine exits
 }
 
-// Serve serves h at addr, host:port, over HTTP/1.1 and over HTTP/2 without TLS, which Envoy uses.
+// Serve serves h without TLS at addr, which has the form host:port. It accepts HTTP/1.1 and HTTP/2; Envoy uses the
+// latter.
 func Serve(ctx context.Context, addr string, h *Handler, log *slog.Logger) (*Server, error) {
 	return ServeTLS(ctx, addr, nil, h, log)
 }
@@ -107,7 +108,7 @@ func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Serv
 }
 
 // Shutdown stops accepting connections and waits for in-flight requests. If ctx is done first, it closes their
-// connections and returns ctx's error.
+// connections and returns an error that wraps ctx.Err().
 func (s *Server) Shutdown(ctx context.Context) error {
 	if s == nil {
 		return nil

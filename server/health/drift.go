@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// Drift is a finding about the configuration in INFO: files or users that differ between nodes, or rules without a policy.
+// Drift is a configuration finding that INFO reports, such as files that differ between nodes or a rule without a
+// policy.
 type Drift struct {
 	Problem // filled in even if IsProblem is false
 
 	Cause, Option string
 	IsProblem     bool
-	Since         time.Time // when a file began to differ; zero for other findings
+	Since         time.Time // when the difference began, for findings that become a problem after a grace period; otherwise zero
 	Self          bool      // the affected nodes include the node that returned this INFO
-	Count         int64     // number of affected nodes or rules
+	Count         int64     // number of affected nodes, rules or policies, or of warnings
 	Nodes         []string
 }
 
@@ -52,8 +53,9 @@ func (i Info) Drift() (all []Drift) {
 	return all
 }
 
-// checkDrift adds the drift findings that are problems. It returns which of this node's problems they cover, so
-// that checkConfigFiles does not repeat them. The keys are the options whose files fail to load, and "mismatch".
+// checkDrift adds the drift findings that are problems. The result tells checkConfigFiles which of this node's
+// problems are already reported. It has a key for each option whose file failed to load. It also has the key
+// "mismatch" if a finding concerns the policies file.
 func (c *checker) checkDrift() (explained map[string]bool) {
 	explained = map[string]bool{}
 	for _, d := range c.Drift() {

@@ -15,7 +15,7 @@ import (
 // Thresholds for reporting a problem.
 const (
 	fullPercent           = 90               // percentage of the memory or connection limit
-	maxClockOffset        = 5 * time.Second  // how far the clock of decisions may differ from the wall clock
+	maxClockOffset        = 5 * time.Second  // maximum difference between the clock used for decisions and the wall clock
 	minUnflushedAge       = 60 * time.Second // changes may stay unflushed for this long, or for maxUnflushedIntervals flush intervals if that is longer
 	maxUnflushedIntervals = 10
 
@@ -33,7 +33,7 @@ const reloadAdvice = "send SIGHUP (embedded: call Reload instead)"
 // Problem is something that an operator must look at.
 type Problem struct {
 	Name  string // machine-readable identifier
-	Bad   bool   // critical: limits are not enforced, or no decisions are made; false for a warning
+	Bad   bool   // true for a critical problem, such as unenforced limits or a failing flush; false for a warning
 	Title string // a short sentence without a full stop
 	Text  string // what the problem means and how to fix it
 }

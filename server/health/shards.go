@@ -14,7 +14,7 @@ type Shard struct {
 	Self              bool // the node that returned this INFO belongs to the shard
 	Slots, Planned    int64
 	Memory, MaxMemory int64  // bytes
-	Forecast          int64  // the memory once all periods of HISTORY are stored, bytes
+	Forecast          int64  // expected memory use in bytes, once the usage histories hold all their periods
 	Down, Stalled     string // the reason why the shard is down or stalled; empty if it is not
 	Behind, Leaving   bool
 	Nodes             []Node

@@ -25,7 +25,7 @@ func (r *request) findRuleIgnoringOverride(x *descriptor, all *rules.Envoy) {
 		x.rulePolicy = plain.limit.Policy
 	} else {
 		plain.entries = x.entries
-		plain.limit = x.limit // no rule limits x, so check the override's key without the unit
+		plain.limit = x.limit // no rule limits x, so the block check uses the override's key without its time unit
 	}
 	if !plain.limit.Shadow && !x.refund {
 		r.canonicalizeEntries(plain, all)
@@ -49,7 +49,7 @@ func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []i
 		if x.withoutOverride.canonical != nil {
 			x.withoutOverride.useCanonicalKey(a, &l, r.domain)
 		}
-		if r.enforcesKey(l.Stored()) { // the key is already checked, and the store would merge both checks under the lower limit
+		if r.enforcesKey(l.Stored()) { // skip a duplicate check of the key: the store would merge the two and apply the lower limit
 			continue
 		}
 		l.Fail = policy.FailOpen // on failure, only the limit override's failure mode should decide
@@ -99,9 +99,9 @@ func (h *Handler) enforceWithBlockChecks(r *request) (answers []answer.Limit, ca
 	return answers, cause
 }
 
-// retryWithoutBlockChecks decides the all-or-nothing limits again if only a block check kept them from being
-// charged. That happens when the key is over its rule's limit, which denies even a cost of 0. Such a denial must
-// not count, because Envoy's limit override replaces the rule's limit.
+// retryWithoutBlockChecks decides the all-or-nothing limits again, provided that a block check was the only one to
+// deny. Even at a cost of 0, a block check denies when the key is over its rule's limit. Such a denial must not
+// count, because Envoy's limit override replaces the rule's limit.
 func (h *Handler) retryWithoutBlockChecks(r *request, answers []answer.Limit, cause error) ([]answer.Limit, error) {
 	var together []ask.Limit
 	var indexes []int

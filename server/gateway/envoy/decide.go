@@ -22,10 +22,13 @@ import (
 
 // decide decides each descriptor of a request, and returns the overall decision.
 //
-// Limits are decided atomically: if one denies, the others are not charged. Limits in shadow or quota mode are
-// decided separately, because they cannot deny a request by themselves. So are descriptors with an explicit cost
-// (hits_addend) whose limit has Force set. Envoy may report such a cost after the response, when it is too late to
-// deny, and the report looks like any other request.
+// Limits are decided atomically: if one denies, the others are not charged. The following are decided separately:
+//
+//   - Refunds.
+//   - Limits in shadow mode, which never deny.
+//   - Limits in quota mode, which deny the request only if all of them are exhausted.
+//   - Explicit costs (hits_addend) for a limit with Force set. Envoy may report such a cost after the response, when
+//     it is too late to deny, and the report looks like any other request.
 func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, err error) {
 	if len(r.domain) == 0 || len(r.descriptors) == 0 {
 		return d, grpcErrorf(codes.InvalidArgument, "the request has no domain or no descriptors")
@@ -166,8 +169,8 @@ func (x *descriptor) buildLimit(domain []byte, client netip.Prefix) ask.Limit {
 	return l
 }
 
-// clientAddress returns the first remote_address entry of any descriptor, which Envoy itself sets, or the zero
-// value.
+// clientAddress returns the request's first remote_address entry, or the zero value if there is none. Envoy itself
+// sets these entries.
 func (r *request) clientAddress() (n netip.Prefix) {
 	for i := range r.descriptors {
 		for _, e := range r.descriptors[i].entries {
@@ -205,8 +208,8 @@ func (x *descriptor) setCost(hits uint32) {
 	}
 }
 
-// hasExplicitCost reports whether Envoy sent a cost for the descriptor. A request-level cost of 1 does not count,
-// because it is the default.
+// hasExplicitCost reports whether Envoy sent a positive cost for the descriptor. A request-level cost of 1 does not
+// count, because it is the default.
 func (x *descriptor) hasExplicitCost() bool { return x.cost > 1 || (x.hasHits && x.cost > 0) }
 
 // combineDescriptorResults assigns each limited descriptor its entry of d.Limits, and sets the overall decision in

@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// detectDroppedCosts records the two symptoms of a quota that never takes effect because its rule lacks "force":
-// checks with 0 hits, and reported costs that are not charged because they exceed the limit. Call it after the
+// detectDroppedCosts looks for quotas that never take effect because their rule lacks "force". It records two
+// symptoms: checks with 0 hits, and reported costs that go uncharged because a limit denies them. Call it after the
 // descriptors are decided.
 func (h *Handler) detectDroppedCosts(r *request) {
 	// Limits that are decided together charge nothing if one of them denies.

@@ -28,7 +28,7 @@ type request struct {
 	value  []byte      // scratch buffer for canonicalizeEntries
 }
 
-// requests pools request values of a typical size.
+// requests is a pool of *request. Unusually large requests are not returned to it.
 var requests = sync.Pool{New: func() any { return new(request) }}
 
 // maxPooledLen is the maximum number of descriptors, and of entries per descriptor, in a request that is returned
@@ -64,11 +64,11 @@ type descriptor struct {
 	// The fields below are set while the descriptor is matched and decided.
 	limit           *rules.EnvoyLimit  // nil if no limit applies
 	canonical       []rules.EnvoyEntry // the entries in canonical form; nil if they are used as sent
-	rulePolicy      []byte             // the limit from the rules file, which a limit override replaces
+	rulePolicy      []byte             // the policy of the matching rule, even if a limit override replaces it
 	withoutOverride *descriptor        // this descriptor without its limit override, for the block check; nil if none is needed
 	cost            int64
 	apart           ask.Apart
-	answer          *answer.Limit // nil: there is nothing to decide
+	answer          *answer.Limit // the result for this descriptor; nil if it was not decided
 }
 
 // limitOverride is a limit that Envoy sends with a descriptor, in place of the limit from the rules.
@@ -80,7 +80,7 @@ type limitOverride struct {
 
 const (
 	maxLimits      = 64   // maximum number of limits that can be decided together
-	maxDescriptors = 1024 // counts descriptors with and without a limit, and bounds the memory of a request
+	maxDescriptors = 1024 // maximum number of descriptors, with or without a limit; bounds the memory of a request
 )
 
 var (
@@ -89,7 +89,7 @@ var (
 	errTooManyLimits      = grpcErrorf(codes.InvalidArgument, "the request has more than %d descriptors with a limit", maxLimits)
 )
 
-// Wire types of fields, which are the last three bits of a tag.
+// Protobuf wire types, which are the low three bits of a field's tag.
 const (
 	asNumber = uint64(protowire.VarintType)
 	asBytes  = uint64(protowire.BytesType)
@@ -214,7 +214,7 @@ func (r *request) appendResponse(b []byte, d *answer.Decision, headers answer.Fi
 		b = appendMessage(b, 2, r.descriptors[i].appendStatus)
 	}
 	headers.Each(d, time.Now(), func(name, value string) { b = appendHeader(b, toResponse, name, value) })
-	if delay, ok := d.Delay(); ok { // Envoy does not wait, but a later filter or the backend can
+	if delay, ok := d.Delay(); ok { // send the delay in headers: Envoy does not wait, but a later filter or the backend can
 		ms := strconv.FormatInt(delay.Milliseconds(), 10)
 		b = appendHeader(appendHeader(b, toResponse, answer.DelayField, ms), toRequest, answer.DelayField, ms)
 	}
@@ -274,8 +274,9 @@ func (x *descriptor) appendStatus(b []byte) []byte {
 	return appendMessage(b, 4, func(b []byte) []byte { return appendVarintField(b, 1, uint64(answer.Seconds(reset))) })
 }
 
-// toEnvoyRate expresses a limit as quota requests per (times × unit). unit is Envoy's enum value for the longest
-// time unit that divides the window. For a limit without a window, it returns l.Quota, 0, 0.
+// toEnvoyRate converts a limit to Envoy's form: a quota for a window of times × unit. The result unit is Envoy's
+// enum value for the longest time unit that divides the window. For a limit without a window, the results are
+// l.Quota, 0, 0.
 func toEnvoyRate(l *answer.Limit) (quota int64, unit, times uint64) {
 	quota, seconds := l.Advertised()
 	times = math.MaxUint32 + 1

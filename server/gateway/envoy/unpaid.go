@@ -6,13 +6,13 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// denyZeroQuotaChecks denies checks with 0 hits against a quota of 0, where the real cost would be force-charged
-// later. A cost of 0 fits any limit, so every caller who has never paid would otherwise get one free request.
-// answers holds the results for r.limits.
+// denyZeroQuotaChecks denies checks with 0 hits if the rule sets "force" and the caller's quota is 0. The store
+// allows such a check, and the real cost is charged later. Every caller who has never paid would thus get one free
+// request. answers holds the results for r.limits.
 //
-// The effective quota, including grants, is known only from the store's reply. So these callers, and no others,
-// need a second command. That command requests one unit, so that the denial is counted like any other, and refunds
-// the all-or-nothing limits that the first command charged.
+// The effective quota, including grants, is known only from the store's reply, so each such request needs a second
+// command. That command requests one unit, so that the denial is counted like any other. It also refunds the
+// all-or-nothing limits that the first command charged.
 func (h *Handler) denyZeroQuotaChecks(r *request, answers []answer.Limit) {
 	var second []ask.Limit
 	charged := true // whether the all-or-nothing limits were charged
@@ -47,9 +47,9 @@ func (h *Handler) denyZeroQuotaChecks(r *request, answers []answer.Limit) {
 	}
 }
 
-// isAllowedWithZeroQuota reports whether the store allowed a check of 0 hits although the limit is 0, which is
-// possible only for a calendar quota. Requiring ReasonOK excludes exempt keys, and also failure modes, which do not
-// know all grants.
+// isAllowedWithZeroQuota reports whether the store allowed a check of 0 hits against a limit of 0, under an
+// enforced rule with "force". Only a calendar quota can be 0. The result is false for exempt keys. It is also false
+// if a failure mode decided, because failure modes do not know all grants.
 func (h *Handler) isAllowedWithZeroQuota(x *descriptor, l *answer.Limit) bool {
 	checks := x.limit.Force && x.cost == 0 && !x.refund && !x.limit.Shadow
 	if !checks || l.Quota != 0 || check.Reason(l.Reason) != check.ReasonOK {

@@ -66,7 +66,7 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	if e.supportsPeek && hasPeekOption(cmd, args) && (u.allowed[cmd.Index()] || u.allowed[u.users.inspect]) {
 		return u.checkKeys(cmd, e.scope, args, read, read)
 	}
-	withExport := e.name == "unrecorded|get" && u.allowed[u.users.usageScan] // "stint usage" needs both commands
+	withExport := e.name == "unrecorded|get" && u.allowed[u.users.usageScan] // permission for USAGESCAN implies UNRECORDED GET, because "stint usage" needs both
 	if !u.allowed[cmd.Index()] && !withExport && cmd.Flags&command.NoAuth == 0 {
 		return u.newDenial(NoCommand, []byte(e.name))
 	}
@@ -101,7 +101,7 @@ func (u *User) checkKeys(cmd *command.Command, scope traits.Scope, args [][]byte
 	case traits.PolicyKeys:
 		return u.checkLimitKeys(check.CommandNamed(cmd.Name), args, first)
 	case traits.OverrideKey:
-		if _, network := policy.ParseNetwork(args[3]); network && first&write != 0 { // a network override affects many keys
+		if _, network := policy.ParseNetwork(args[3]); network && first&write != 0 { // a network override affects many keys, so require access to all keys of the policy
 			return u.checkKeyPrefix(engine.NamedKey(nil, args[2], nil), first)
 		}
 		return u.checkPolicyKey(args[2], args[3], first)

@@ -27,8 +27,8 @@ func digestOf(users map[string]*User) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// canonicalCommandRules returns the command rules, each prefixed with its rank: the length of the longest chain of
-// earlier rules that it may override. The ranks preserve any order that matters, even after sorting. Rules made
+// canonicalCommandRules returns the command rules in a form that can be sorted without losing their precedence.
+// Each rule is prefixed with a rank, which exceeds the rank of every earlier rule that it may override. Rules made
 // redundant by +@all or -@all are omitted.
 func (u *User) canonicalCommandRules() (ranked []string) {
 	ranks := map[string]int{}

@@ -26,8 +26,8 @@ type Client struct {
 	Addr, Name, User string
 }
 
-// Log keeps the most recent denials for ACL LOG, and counts all denials. It also writes warnings to the server log,
-// because many callers fail open on any error, which would silently disable their limits.
+// Log keeps the most recent denials for ACL LOG, and counts denials by reason. It also writes warnings to the
+// server log, because many callers fail open on any error, which would silently disable their limits.
 type Log struct {
 	log *slog.Logger
 
@@ -89,7 +89,7 @@ func (l *Log) record(e logEntry) (count int64, warn bool) {
 	e.count++
 	l.entries = slices.Insert(l.entries[:min(len(l.entries), maxEntries-1)], 0, e)
 	if e.Reason == NoCommand && e.Object == "client|setinfo" {
-		return 0, false // client libraries send CLIENT SETINFO on every connection and ignore errors
+		return 0, false // neither count nor warn: client libraries send CLIENT SETINFO on every connection and ignore errors
 	}
 	l.counts[e.Reason]++
 	warn = e.last.Sub(l.warned[e.Reason]) >= warnInterval
@@ -99,7 +99,7 @@ func (l *Log) record(e logEntry) (count int64, warn bool) {
 	return l.counts[e.Reason], warn
 }
 
-// Count returns the denials for a reason since the start or ResetCounts.
+// Count returns the number of denials for a reason since startup or the last ResetCounts.
 func (l *Log) Count(reason Reason) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -34,7 +34,7 @@ type loginSlot struct {
 const (
 	failurePenalty   = time.Second / 80
 	penaltyAllowance = 8 * failurePenalty // the first few failures, probably typos, cause no delay
-	maxWaiting       = 128                // per slot; further logins are rejected, which keeps waits under 2 s
+	maxWaiting       = 128                // waiting logins per throttled slot; further logins are rejected, which keeps waits under 2 s
 	slotCount        = 4096
 )
 

@@ -1,5 +1,5 @@
-// Package acl has the users of a server and their permissions, in the syntax and with the errors of Redis's access
-// control lists. The ACL file is their only source.
+// Package acl manages the users of a server and their permissions. It uses the syntax and the errors of Redis's
+// access control lists. Users can be defined only in the ACL file.
 //
 // A session checks each command before it runs. Keys that are known only at run time, as in a script or SCAN, are
 // checked during execution, against the permissions that are sent to the leader with the request.
@@ -34,7 +34,7 @@ type User struct {
 
 	allKeys, allChannels   bool
 	readsAll, unrestricted bool
-	rights                 string // see String
+	rights                 string // the key, channel and command rules as text, returned by String
 	implicit               bool   // the default user of --requirepass
 
 	users *Users
@@ -56,7 +56,7 @@ type keyPattern struct {
 	glob  []byte
 	grant access
 
-	// simple is set if the glob is prefix followed by "*". Nearly all patterns are, and a prefix is much cheaper to
+	// If simple is true, glob equals prefix + "*". Nearly all patterns have this form, which is much cheaper to
 	// match.
 	prefix string
 	simple bool
@@ -101,7 +101,7 @@ func (u *User) MayRead(key []byte) bool { return u.canAccessKey(key, read) }
 func (u *User) MayWrite(key []byte) bool { return u.canAccessKey(key, write) }
 
 // canAccessKey reports whether the user has the needed access to key. As in Redis, a single pattern must grant all
-// of need.
+// the needed permissions.
 func (u *User) canAccessKey(key []byte, need access) bool {
 	for i := range u.keys {
 		if p := &u.keys[i]; p.grant&need == need && p.matches(key) {
@@ -140,8 +140,9 @@ func (u *User) acceptsPassword(password []byte) bool {
 	return u.on && (u.noPass || found == 1)
 }
 
-// Succeeds reports whether a connection authenticated as old may continue as u after an ACL reload. u is nil if the
-// user was removed. A subscribed connection may not continue if the user has lost a channel pattern.
+// Succeeds reports whether a connection may stay logged in after an ACL reload has replaced its user, old, with u.
+// The receiver is nil if the user was removed. For a subscribed connection, the result is also false if the user
+// has lost a channel pattern.
 func (u *User) Succeeds(old *User, subscribed bool) bool {
 	if u == nil || !u.on || u.implicit != old.implicit {
 		return false

@@ -15,8 +15,8 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// Users are the users of one server. Set the exported fields before the first connection; then any goroutine may
-// use it.
+// Users holds the users of one server. Set the exported fields before the first connection. After that, it is safe
+// for concurrent use.
 type Users struct {
 	// Password is the --requirepass password. It applies to the default user, unless the ACL file defines that
 	// user.
@@ -91,9 +91,9 @@ func (us *Users) Enabled(set *Set, name string) *User {
 // FromFile reports whether there is an ACL file.
 func (s *Set) FromFile() bool { return s.users != nil }
 
-// Open reports whether new connections are logged in as the default user without a password. Unlike in Redis, an
-// ACL file that omits the default user turns this off, because an operator who defines users does not intend to
-// leave full access open.
+// Open reports whether new connections are logged in as the default user without a password. Unlike in Redis, they
+// are not if an ACL file omits the default user: an operator who defines users does not intend to leave full access
+// open.
 func (us *Users) Open() bool {
 	s := us.Current()
 	if u := s.users[Default]; u != nil {

@@ -20,17 +20,18 @@ import (
 // Line describes one change.
 type Line struct {
 	User, Client string // empty if the change was not requested by a client
-	Via          string // the entry point: resp, multi, script, admin-ui, or the cause of a reload
+	Via          string // the entry point: resp, multi, script, admin-ui, Apply, or the trigger of a reload
 	Action       string
-	Result       string // see SetResult
+	Result       string // "ok" or an error code; see SetResult
 	Repeat       bool   // no effect: a GRANT with a duplicate ID, or a GAP ACCEPT without a matching gap
 	Revision     uint64 // the configuration revision that the change created, if any
 
 	Decision bool // a sidecar awaits the reply, so log without blocking; a stalled log may drop the line
 }
 
-// Write logs l and waits until the line is written: see logqueue.Handler.Audit. It does nothing if log is nil.
-// Because it may block, call it only on the goroutine of the client that made the change.
+// Write logs l and normally waits until the line is written. For the exceptions, see Line.Decision and
+// logqueue.Handler.Audit. It does nothing if log is nil. Because it may block, call it only on the goroutine of the
+// client that made the change.
 func Write(log *slog.Logger, l Line) { logLine(log, l, (*logqueue.Handler).Audit) }
 
 // Post is like Write, but never blocks, so it is safe on a goroutine that other clients depend on. The caller must
@@ -40,7 +41,8 @@ func Post(log *slog.Logger, l Line) { logLine(log, l, (*logqueue.Handler).Keep) 
 // Congested reports whether the log is stalled and its queue of audit lines is full.
 func Congested(log *slog.Logger) bool { return logqueue.Of(log).Congested() }
 
-// logLine logs l regardless of the log level, because a client could raise the level with CONFIG SET.
+// logLine logs l regardless of the log level. Otherwise a client could hide its changes by raising the level with
+// CONFIG SET.
 func logLine(log *slog.Logger, l Line, enqueue func(*logqueue.Handler, slog.Record)) {
 	if log == nil {
 		return

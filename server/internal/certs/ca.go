@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// ReadCAs reads a file of CAs for a client that has no certificate of its own. The error is an *Error.
+// ReadCAs reads a file of CA certificates. Unlike Files.Read, it needs no certificate and key. The error is an
+// *Error.
 func ReadCAs(path string) (*x509.CertPool, error) {
 	data, err := readPEM(path)
 	if err != nil {

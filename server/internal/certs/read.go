@@ -1,4 +1,4 @@
-// Package certs reads and checks the PEM files of the client port and the Raft port.
+// Package certs reads and checks the PEM files used for TLS.
 package certs
 
 import (
@@ -32,7 +32,7 @@ func (e *Error) Error() string { return e.Err.Error() }
 type Set struct {
 	Pair tls.Certificate
 	CAs  []*x509.Certificate
-	Pool *x509.CertPool // contains CAs
+	Pool *x509.CertPool // the certificates in the field CAs, as a pool
 
 	// Each of these is an *Error if a file was only partly usable. Peers that depend on the unusable part cannot
 	// connect.

@@ -129,7 +129,7 @@ func (h Handling) InShadow() bool { return h == Shadow || h == ShadowForce }
 // Forces reports whether the cost is charged even if the limit denies.
 func (h Handling) Forces() bool { return h == Force || h == ShadowForce }
 
-// OnlyObserves reports whether the request stays allowed when only this limit denies.
+// OnlyObserves reports whether a denial by this limit is only reported, and does not deny the request.
 func (h Handling) OnlyObserves() bool { return h == Alone || h.InShadow() }
 
 // From returns the caller's address, or the zero value if the address is missing or invalid.

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// costReportWindow is how long after a check with 0 hits a call with a cost is assumed to report completed
-	// work.
+	// costReportWindow is how long a check with 0 hits is remembered. During that time, a call with a cost is
+	// assumed to report completed work.
 	costReportWindow = time.Hour
 	// maxListedNames is the maximum number of descriptors or unknown policies listed in a diagnostic.
 	maxListedNames = 5
@@ -29,7 +29,8 @@ type EnvoyRules interface {
 // is done. A single call does not reveal this, because a cost report looks like a check. The detector relies on
 // such gateways sending a check with 0 hits before the work.
 //
-// There is one entry per configured descriptor seen within costReportWindow. Callers' values create no entries.
+// There is at most one entry per descriptor in the rules, whatever values callers send. Stale entries are pruned as
+// the map grows.
 type droppedCostDetector struct {
 	mu           sync.Mutex
 	rules        EnvoyRules
@@ -76,7 +77,7 @@ func (d *droppedCostDetector) getOrCreateEntry(rules EnvoyRules, descriptor stri
 	if d.byDescriptor == nil {
 		d.byDescriptor = map[string]*descriptorCalls{}
 	}
-	if len(d.byDescriptor) >= d.pruneAt { // edits leave the entries of removed descriptors behind
+	if len(d.byDescriptor) >= d.pruneAt { // prune stale entries, such as those of descriptors that were removed from the rules
 		maps.DeleteFunc(d.byDescriptor, func(_ string, c *descriptorCalls) bool {
 			return now.Sub(c.lastZeroHits) > costReportWindow && now.Sub(c.lastDenied) > problemTTL
 		})

@@ -19,7 +19,7 @@ type Failure uint8
 const (
 	NotApplied Failure = iota // there is no quorum, shard or upstream, and the request has certainly not been charged
 	LostReply                 // the store may have charged the request
-	NoRoom                    // the store is up, but has no memory for the key or lacks the policy
+	NoRoom                    // the store replied with an error, for example because it has no memory for the key or lacks the policy
 	Excluded                  // this node is not a member of its deployment
 )
 
@@ -33,8 +33,9 @@ func (f Failure) Mode(chosen policy.FailMode, shadow bool) policy.FailMode {
 	case shadow:
 		mode = policy.FailOpen
 	case chosen == policy.FailLocal:
-		// A local share is unsafe for the other failures: it would add to what the store may have charged
-		// (LostReply), need memory (NoRoom), or exceed the planned number of shares (Excluded).
+		// For the other failures, enforcing this node's share of the limit is unsafe. After LostReply, the store
+		// may already have charged the request. After NoRoom, there may be no memory for a local counter. An
+		// Excluded node would exceed the planned number of shares.
 		mode = policy.FailClosed
 	}
 	if mode == policy.FailOpen && f == Excluded { // an error makes the caller try another node

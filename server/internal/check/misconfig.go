@@ -86,8 +86,9 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 // warnInterval is the minimum time between two warnings for the same cause.
 const warnInterval = time.Minute
 
-// WiringErrors counts and logs the requests that show a misconfigured gateway. Most gateways fail open, so without it a
-// wrong address or token would turn all limits off unnoticed. The zero value is ready, and safe for concurrent use.
+// WiringErrors counts and logs the requests that show a misconfigured gateway. Most gateways fail open, so a wrong
+// address or token would otherwise turn all limits off unnoticed. The zero value is ready, and safe for concurrent
+// use.
 type WiringErrors struct {
 	byCause [numWiringCauses]struct {
 		count  atomic.Int64

@@ -5,8 +5,8 @@ import "slices"
 // Releases before 0.5 reject the UNLESSBLOCKED option. Nodes and sidecars strip it from commands sent to those
 // releases, because the error would disable the whole limit for a caller that fails open.
 
-// IsUnlessBlocked reports whether arg is "UNLESSBLOCKED", ignoring case. A match may also be a key or another
-// value.
+// IsUnlessBlocked reports whether arg is "UNLESSBLOCKED", ignoring case. It cannot tell the option from a key or
+// value with the same text.
 func IsUnlessBlocked[W string | []byte](arg W) bool { return equalsKeyword(arg, "UNLESSBLOCKED") }
 
 // WithoutUnlessBlocked returns the args of any command with the UNLESSBLOCKED option removed. args must satisfy the

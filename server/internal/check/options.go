@@ -57,7 +57,7 @@ func parseOption(arg []byte) Option {
 	return 0
 }
 
-// equalsKeyword reports whether arg equals name, ignoring case. name must be upper-case ASCII.
+// equalsKeyword reports whether arg equals name, ignoring case. name must consist of upper-case ASCII letters.
 func equalsKeyword[W string | []byte](arg W, name string) bool {
 	if len(arg) != len(name) {
 		return false
@@ -136,8 +136,8 @@ func (o *Options) Window() limit.Kind {
 	return limit.KindSliding
 }
 
-// Parse reads an optional cost and the options in known into o, which must be the zero value. Options that take a
-// value may appear at any position.
+// Parse reads an optional cost and options into o, which must be the zero value. The argument known is the set of
+// accepted options. Options that take a value may appear at any position.
 func (o *Options) Parse(args [][]byte, known Option) *SyntaxError {
 	var buf [8][]byte
 	rest, err := o.CutTerms(buf[:0], args, known)
@@ -153,7 +153,8 @@ func (o *Options) Parse(args [][]byte, known Option) *SyntaxError {
 	return o.parseCostAndFlags(rest, known&^OptAddress)
 }
 
-// CutTerms parses the options ID, TTL and MAXWAIT, if they are in known, and appends all other args to rest.
+// CutTerms parses the options ID, TTL and MAXWAIT, and appends all other args to rest. It recognizes only options
+// that are in the set named known.
 func (o *Options) CutTerms(rest, args [][]byte, known Option) ([][]byte, *SyntaxError) {
 	for ; len(args) > 0; args = args[1:] {
 		opt := parseOption(args[0]) & known & OptTerms

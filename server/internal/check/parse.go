@@ -275,7 +275,9 @@ func emptyIfNil(arg []byte) []byte {
 // EnforceWords is the number of args per limit in ENFORCE. The last four may be empty.
 const EnforceWords = 8
 
-// parseEnforce reads: default-fail, for each limit: handling policy key cost fail counter address id, and [UNLESSBLOCKED address]
+// parseEnforce reads: default-fail limit ... [UNLESSBLOCKED address]
+//
+// Each limit consists of: handling policy key cost fail counter address id
 func (c *Check) parseEnforce(args [][]byte) {
 	var ok bool
 	c.DefaultFail, c.Revision, ok = ParseDefaultFail(args[0])

@@ -65,8 +65,8 @@ func (r *Reader) markMalformed() byte {
 	return 0
 }
 
-// readValue reads one value; for an array, it reads only the length. kind is the RESP type byte, '_' for any null,
-// or 0 if the input is malformed.
+// readValue reads one value; for an array, it reads only the length. kind is the RESP type byte, '_' for a RESP3
+// null or a null bulk string, or 0 if the input is malformed.
 func (r *Reader) readValue() (kind byte, n int64, text []byte) {
 	b, at := r.replies, r.pos
 	if at >= len(b) {

@@ -22,8 +22,8 @@ const (
 	ReasonShadow  Reason = "shadow"
 	ReasonRepeat  Reason = "repeat"
 
-	// ReasonAddress replaces ReasonBlocked if only the address of UNLESSBLOCKED is blocked, so that sidecars and
-	// clients know whom to deny in an outage. CHECK and HTTP do not show it.
+	// ReasonAddress replaces ReasonBlocked when the block applies to the UNLESSBLOCKED address and not to the key.
+	// Sidecars and clients thus know whom to deny in an outage. CHECK and HTTP do not show this reason.
 	ReasonAddress Reason = "address"
 
 	ReasonOpen   Reason = "open"
@@ -119,7 +119,7 @@ func WriteLimitAllReply(w *resp.Writer, rows []Row) {
 	WriteRows(w, rows)
 }
 
-// WriteRows writes the last field of the replies to LIMITALL and CHECK.
+// WriteRows writes the array of rows in a reply to LIMITALL or CHECK.
 func WriteRows(w *resp.Writer, rows []Row) {
 	w.Array(len(rows))
 	for i := range rows {

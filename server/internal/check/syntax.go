@@ -9,9 +9,9 @@ import (
 
 // SyntaxError is an error in a command's args that can be detected without looking up any policy.
 type SyntaxError struct {
-	// Limit is the index of the invalid limit. It is −1 for an option of the whole check, and the number of
-	// limits for invalid args after the last limit. An unknown policy at or before this index is reported instead
-	// of the syntax error.
+	// Limit is the index of the invalid limit. It is −1 for an option of the whole check. For invalid args after
+	// the last limit, it is len(Check.Limits). An unknown policy at or before this index is reported instead of the
+	// syntax error.
 	Limit int
 	// Usage is set if the args do not match the command's syntax. The error text must then come from the command
 	// table.

@@ -18,8 +18,8 @@ func PolicyName(arg []byte) []byte {
 	return name
 }
 
-// TitleOf returns the name that callers see for a rule's limit. This is the rule's name, with the tier removed if
-// the name equals the policy argument arg.
+// TitleOf returns the name that callers see for a rule's limit. This is normally ruleName. If the rule is named
+// after its policy argument, the "@tier" suffix is removed.
 func TitleOf(ruleName string, arg []byte) string {
 	if ruleName != string(arg) {
 		return ruleName
@@ -58,7 +58,7 @@ func EachTier(command string, args [][]byte, f func(at int)) {
 		if hasTier(args[1]) {
 			f(1)
 		}
-	case cmd != NoCommand && slices.ContainsFunc(args[1:], hasTier): // the match may be a key, so parse to be sure
+	case cmd != NoCommand && slices.ContainsFunc(args[1:], hasTier): // the arg that looks like policy@tier may be a key, so parse to be sure
 		c := Parse(cmd, args)
 		defer c.Free()
 		at := 0
@@ -88,7 +88,7 @@ const (
 // arbitrary names, so it keeps only a count and one recent sample of each kind. The zero value is ready to use, and
 // safe for concurrent use.
 type UnknownTiers struct {
-	// Early samples the tiers that checks name during an upgrade, before any policy can have tiers. These are not
+	// Early holds a tier that a check used during an upgrade, before any policy could have tiers. It is not
 	// reported as a health problem, because the upgrade waits for nodes to be healthy.
 	Early TierSample
 	// InKey samples tiers that a command wrongly included in a stored key, such as api@pro:alice instead of
@@ -115,7 +115,7 @@ func (s *TierSample) Keep(name, tier []byte) {
 	}
 }
 
-// Recent returns the sample, or nil if there is none or it is old.
+// Recent returns the sample, or nil if there is none or it is older than problemTTL.
 func (s *TierSample) Recent() *UnknownTier {
 	last := s.last.Load()
 	if last == nil || time.Since(last.At) > problemTTL {

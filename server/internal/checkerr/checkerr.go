@@ -1,5 +1,5 @@
 // Package checkerr counts and logs the errors that checks get, on every front end. Most clients and gateways fail
-// open, so without this a key that is too long or a misspelled policy would turn a limit off unnoticed.
+// open, so an overlong key or a misspelled policy would otherwise turn a limit off unnoticed.
 //
 // Errors are classified by their text, because nothing else is known about an error from a leader, another shard or
 // an upstream.
@@ -124,7 +124,8 @@ var quoted = regexp.MustCompile(`\B'(?:[^'\\]|\\.)*'(?:\.\.\.)?|"(?:[^"\\]|\\.)*
 
 const redacted = "(redacted)"
 
-// redact removes the client's text from an error, because keys are often tokens. The name of a policy stays.
+// redact removes the client's text from an error, because keys are often secret tokens. An error about an unknown
+// policy is returned unchanged.
 func redact(line string, c cause) string {
 	if c == unknownPolicy {
 		return line

@@ -46,7 +46,7 @@ func (e *Errors) Refused(t *command.Table, args [][]byte, line, client string) {
 		e.recordCommandError(cmd, line, client)
 		return
 	}
-	// Libraries probe for subcommands, such as those of CLIENT, and ignore the error.
+	// Do not count unknown subcommands: libraries probe for them, as with CLIENT, and ignore the error.
 	if classifyError(line) != unknownCommand {
 		return
 	}
@@ -67,7 +67,7 @@ func (e *Errors) recordCommandError(cmd *command.Command, line, client string) {
 	if c == invalid && cmd.Name == "exec" { // if EXEC itself was rejected, the cause follows the EXECABORT prefix
 		c = classifyError(strings.TrimPrefix(line, "EXECABORT Transaction discarded because of: "))
 	}
-	if !isUsedByLimiters(cmd) && (c != noAuth || cmd.Group == "connection") { // missing auth also counts for commands such as INFO, where some libraries give up
+	if !isUsedByLimiters(cmd) && (c != noAuth || cmd.Group == "connection") { // auth errors also count for commands such as INFO, because some libraries give up after such an error
 		return
 	}
 	scripted := cmd.Group == "scripts" || cmd.Name == "exec"

@@ -47,7 +47,7 @@ var policyName = regexp.MustCompile(`^ERR unknown (?:policy|rule) '[^']*'`)
 
 // loggableErrorText returns the part of a script or transaction error that is safe to log, or "".
 func loggableErrorText(line string, c cause) string {
-	if c == unknownPolicy { // as outside of scripts, the name of a policy is no secret
+	if c == unknownPolicy { // a policy name is not secret, so log it as for other commands
 		return policyName.FindString(line)
 	}
 	return loggableErrors.FindString(line)

@@ -1,5 +1,6 @@
-// Package configdiff compares two configurations, and says what replacing one with the other does to limits, counters and
-// overrides. It reads no stored state, so a consequence is what can happen to a key that is in use.
+// Package configdiff compares two configurations, and describes how the changes affect limits, counters and
+// overrides. It reads no stored state, so it describes what can happen to a key in use, whether or not such a key
+// exists.
 package configdiff
 
 import (
@@ -32,7 +33,7 @@ type Change struct {
 	After  string `json:"after,omitempty"`
 
 	Consequence string `json:"consequence,omitempty"` // one sentence for an operator
-	Confirm     bool   `json:"confirm"`               // needs confirmation: the change drops a policy, ends a limit, or resets counters
+	Confirm     bool   `json:"confirm"`               // the change needs confirmation, for example because it drops a policy, ends a limit, or resets counters
 }
 
 const (
@@ -64,8 +65,8 @@ type changeList struct {
 	consequences map[string]string // interns the consequence strings, because most changes share the same few
 }
 
-// changeBytes is the memory cost of a change, excluding its strings: its element in a growing slice, and the field
-// names in a reply.
+// changeBytes is the memory cost of a change without its strings. It covers the element in a growing slice, and the
+// field names in a reply.
 const changeBytes = 400
 
 // add appends a change. Once the budget is exceeded, changes are still charged but no longer stored, so that the

@@ -74,7 +74,7 @@ func findEnvoyMatch(all *rules.Envoy, class, domain string, sample []rules.Envoy
 		f.shared = f.shared || !bytes.Equal(e.Value, sample[i].Value)
 		canonical[i].Value = rulekey.Respell(string(e.Key), string(e.Value))
 	}
-	if all.Find([]byte(domain), slices.Clone(canonical)) == f.EnvoyLimit { // otherwise the rules file matches the non-canonical value explicitly
+	if all.Find([]byte(domain), slices.Clone(canonical)) == f.EnvoyLimit { // use the canonical values only if they match the same rule
 		entries = canonical
 	}
 	f.key = rulekey.Descriptor([]byte(domain), entries)

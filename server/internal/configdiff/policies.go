@@ -87,7 +87,7 @@ func parseInlineLimit(spec []byte) (p policy.Policy, ok bool) {
 	return p, ok
 }
 
-// addLimitChange adds what happens to the usage of an existing key when its limit changes. The cases mirror
+// addLimitChange describes the effect of a changed limit on the usage of existing keys. The cases mirror
 // limit.Value.As and the Convert functions in package limit.
 func (e *consequenceList) addLimitChange(old, p *policy.Policy) {
 	const overrides = "blocks and exemptions stay, but an override's limit applies only if its numbers are valid for the new algorithm"

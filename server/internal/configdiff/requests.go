@@ -83,7 +83,7 @@ func counterNames(all []*rule) map[string]bool {
 // on their keys.
 var identityFuncs = []func(r *rule) string{
 	func(r *rule) string { return strings.Join(r.canonical[:], "\n") },
-	func(r *rule) string { return strings.Join(r.canonical[:partCounter], "\n") }, // ignores the counter name, whose rank can change because of another rule
+	func(r *rule) string { return strings.Join(r.canonical[:partCounter], "\n") }, // ignores the counter name, whose numeric suffix can change because of another rule
 	func(r *rule) string { return r.Counter },
 	func(r *rule) string { return identityIfNamed(r, r.canonical[partMatch]+"\n"+r.canonical[partKey]) },
 	func(r *rule) string { return identityIfNamed(r, r.canonical[partMatch]) },
@@ -142,9 +142,9 @@ func describeAbandonedCounter(counter string, has map[string]bool) string {
 	return "the overrides and blocks of " + counter + " stay, but apply to nothing"
 }
 
-// addCounterChanges adds what happens to the counters of a changed rule. A counter's key is the rule's Counter or
-// policy name, followed by the parts of Key or NoKey. had and has are the counter names in the old and new
-// configurations.
+// addCounterChanges describes the effect of a rule change on the rule's counters. A counter's key is the rule's
+// Counter or policy name, followed by the parts of Key or NoKey. The sets had and has hold the counter names in the
+// old and new configurations.
 func (e *consequenceList) addCounterChanges(old, r *rule, had, has map[string]bool) {
 	differs := func(part int) bool { return old.canonical[part] != r.canonical[part] }
 	switch {

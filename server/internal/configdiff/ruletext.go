@@ -133,7 +133,7 @@ func (r *rule) noKeyText() string {
 	return keyText(r.NoKey)
 }
 
-// effectiveIPPrefix returns the rule's Prefix, if it counts by an address.
+// effectiveIPPrefix returns r.Prefix if the rule counts requests by IP address, and the zero value otherwise.
 func (r *rule) effectiveIPPrefix() caller.Prefix {
 	if hasAddress(r.Key) || (r.usesFallbackKey() && hasAddress(r.NoKey)) {
 		return r.Prefix

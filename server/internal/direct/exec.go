@@ -30,7 +30,7 @@ type Caller struct {
 
 	info        *introspect.Server
 	cfg         *server.Config
-	local       *sealableStore // the single-node store; nil if decisions go through Raft
+	local       *sealableStore // the single-node store; nil if decisions go through Raft or to an upstream
 	scratchPool sync.Pool      // holds *callScratch
 }
 
@@ -50,8 +50,8 @@ func New(info *introspect.Server, cfg *server.Config) *Caller {
 	return s
 }
 
-// Exec runs one of the commands that package client sends, and appends its reply to dst in RESP2. err is ErrClosed
-// if nothing was run, or ctx.Err(), in which case the command may still be applied.
+// Exec runs one of the commands that package client sends, and appends its reply to dst in RESP2. If the error is
+// ErrClosed, nothing was run. If it is ctx.Err(), the command may still be applied.
 func (s *Caller) Exec(ctx context.Context, dst []byte, args ...[]byte) (reply []byte, err error) {
 	if !s.Enter() {
 		return dst, ErrClosed
@@ -83,9 +83,9 @@ type callScratch struct {
 	tx                engine.Tx
 	key               []byte
 	throttles, limits latencySampler
-	rate              string // the last rate parsed; bucket caches the result
+	rate              string // the last rate parsed; the result is cached in the field bucket
 	bucket            limit.BucketLimit
-	inlineSpec        string // the last inline limit parsed; inline caches the result
+	inlineSpec        string // the last inline limit parsed; the result is cached in the field inline
 	inline            engine.Policy
 }
 

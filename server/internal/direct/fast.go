@@ -119,7 +119,7 @@ type latencySampler struct {
 
 const (
 	sampleEvery    = 16
-	outlierLatency = 10 * time.Microsecond // a longer sample is not reused for later calls
+	outlierLatency = 10 * time.Microsecond // after a sample above this latency, the next call is timed too
 )
 
 func newLatencySampler(info *introspect.Server, name string) latencySampler {
@@ -127,8 +127,8 @@ func newLatencySampler(info *introspect.Server, name string) latencySampler {
 	return latencySampler{request: [1]store.Request{{Args: args, Cmd: info.Commands.Called(args).Index()}}}
 }
 
-// recordDecision updates the command statistics, and reports whether the decision may be acknowledged, which is
-// false after Seal.
+// recordDecision updates the command statistics. It returns false after Seal, when the decision must not be
+// acknowledged.
 func (s *Caller) recordDecision(c *callScratch, m *latencySampler, begun time.Time) bool {
 	c.tx.End() // release the locks before updating the statistics
 	if m.calls%sampleEvery == 0 || m.took > outlierLatency {

@@ -25,7 +25,8 @@ func (s *sealableStore) Run(b *store.Batch) bool {
 	return true
 }
 
-// Seal makes all later decisions of the server fail. Call it before the final flush.
+// Seal makes all later decisions of a single-node store fail. It does nothing for other stores. Call it before the
+// final flush.
 func (s *Caller) Seal() {
 	if s.local != nil {
 		s.local.sealed.Store(true)

@@ -1,6 +1,6 @@
 // Package disconnect counts and logs the reasons why the server closes connections on the Redis port. Client
-// libraries reconnect silently and then retry their pipeline or fail open, so requests could otherwise be counted
-// twice, or not at all, without anyone noticing.
+// libraries reconnect silently and then retry their pipeline or fail open. A closed connection can thus cause
+// requests to be counted twice or not at all, which would otherwise go unnoticed.
 package disconnect
 
 import (

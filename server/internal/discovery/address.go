@@ -47,8 +47,8 @@ type clientView struct {
 	own   []string   // this node's addresses
 	bound []endpoint // this node's TCP listeners
 
-	// Other members do not say whether their addresses are advertised or bound, so they are assumed to be
-	// configured like this node.
+	// The next two fields describe this node, but are assumed to hold for the other members too. Members do not say
+	// whether their addresses are advertised or bound.
 	omitsPrefix    bool // this node advertises a TLS port without the tls: prefix
 	mappedLoopback bool // this node advertises loopback, as containers with published ports do
 }

@@ -12,8 +12,8 @@ import (
 // Cluster describes the shards to Redis Cluster clients. They get a separate port, because some clients switch to
 // cluster mode whenever CLUSTER SLOTS succeeds. A shard's leader is a master, and its followers are replicas.
 //
-// Every node forwards every command, so a description only has to name nodes that the client can reach. Set the
-// fields before the first connection; then any goroutine may use it.
+// Any node can forward a command to the right leader, so the description only has to name nodes that the client can
+// reach. Set the fields before the first connection; then any goroutine may use it.
 type Cluster struct {
 	Node *Sentinel // provides this node's status and the stand-in master
 
@@ -24,9 +24,8 @@ type Cluster struct {
 	Shards func() *store.ShardMap // returns the shard map; without sharding, the func or its result is nil
 }
 
-// PublicAddr returns the address to publish for a listener. It returns "" if the address is unknown, or if the
-// listener is on loopback with no advertised address while the Raft port is not on loopback. advertise and raftAddr
-// may be empty.
+// PublicAddr returns the address to publish for a listener, or "" if it is unknown. If the Raft port is not on
+// loopback, a loopback listener is published only with an advertised address. advertise and raftAddr may be empty.
 func PublicAddr(bound net.Addr, advertise, raftAddr string) string {
 	e, ok := parseEndpoint(cmp.Or(advertise, bound.String()))
 	raft, hasRaft := parseEndpoint(raftAddr)
@@ -81,11 +80,11 @@ type node struct {
 type slotRange struct{ first, last int }
 
 // buildTopology returns the topology for a client connected to localAddr. ok is false if this node's shard has
-// neither a leader nor a stand-in.
+// neither a leader nor a stand-in master.
 //
-// The slots of a shard that is down or has no Cluster port are assigned to the master of this node's shard, which
-// can forward requests or apply failure modes. Clients can do neither. They also route LIMIT by a slot other than
-// the counter's, so listing a dead master would fail keys of healthy shards too.
+// If a shard is down or has no Cluster port, its slots are assigned to the master of this node's shard. Unlike a
+// client, that master can forward requests or apply failure modes. Listing a dead master would also fail keys of
+// healthy shards, because clients do not route LIMIT by the slot of its counter.
 func (c *Cluster) buildTopology(localAddr string) (t topology, ok bool) {
 	status := c.Node.statusWithStandIn()
 	if status.Leader == nil {

@@ -12,8 +12,8 @@ import (
 
 const (
 	errNoTopology = "CLUSTERDOWN this node knows no leader: ask another node"
-	// SELECT is rejected because a redirected command would arrive on another connection, and be counted in
-	// database 0.
+	// SELECT accepts only database 0. A redirected command arrives on another connection, so it would be counted in
+	// database 0 whichever database was selected.
 	errSelect = "ERR SELECT is not allowed in cluster mode: use database 0, or the port of --addr"
 )
 

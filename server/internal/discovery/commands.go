@@ -36,7 +36,7 @@ func (s *Sentinel) Commands() []command.Command {
 	return []command.Command{{
 		Name: "sentinel", Group: "cluster", Since: "0.3.0", Arity: -2,
 		Syntax: "subcommand [argument ...]", Summary: "Lets Redis Sentinel clients find the leader",
-		// Applications use SENTINEL to find the leader.
+		// SENTINEL is in the ACL category @connection, because applications need it to find the leader.
 		Traits: traits.Set{FamilyCategories: "+@connection"},
 		Conn:   handleUnsupportedSubcommand,
 		Secret: func(_ [][]byte, i int) bool { return i > 1 }, // SET and CONFIG SET carry passwords
@@ -59,8 +59,8 @@ func (s *Sentinel) Commands() []command.Command {
 	}}
 }
 
-// checkMasterName reports whether the command names this sentinel's master. A mismatch is logged at most once a
-// minute, because a client that finds no master usually fails open.
+// checkMasterName reports whether the command names this sentinel's master. It logs a mismatch, because a client
+// that finds no master usually fails open. It logs at most once a minute.
 func (s *Sentinel) checkMasterName(c *command.ConnCtx) bool {
 	if string(c.Args[2]) == s.Name {
 		return true
@@ -114,7 +114,7 @@ func (s *Sentinel) handleMasters(c *command.ConnCtx) {
 	if status := s.statusForReply(); status.Leader != nil {
 		s.replyWithView(c, status, func(v *clientView) any { return []any{s.describeMaster(v)} })
 	} else {
-		c.W.Array(0) // not an error, which would stop redis-py from asking its next sentinel
+		c.W.Array(0) // reply with an empty list, because an error would stop redis-py from asking its next sentinel
 	}
 }
 

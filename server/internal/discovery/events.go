@@ -29,7 +29,7 @@ func (s *Sentinel) Watch(changes, stop <-chan struct{}, notify Notify) {
 	}
 }
 
-// publishLeaderChange tells subscribers of a new master, and reports whether there is a leader.
+// publishLeaderChange notifies subscribers if the master has changed, and reports whether there is a leader.
 func (s *Sentinel) publishLeaderChange(notify Notify) (hasLeader bool) {
 	status, former, changed := s.recordCurrentLeader()
 	if !changed {

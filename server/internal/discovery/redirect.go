@@ -17,7 +17,7 @@ type routingSnapshot struct {
 	shards *store.ShardMap
 	leads  bool
 
-	leaderResolved bool // leader and found have been looked up for this node's shard
+	leaderResolved bool // the fields leader and found are set; they describe the leader of this node's shard
 	leader         endpoint
 	found          bool
 }
@@ -39,7 +39,8 @@ func (r Redirect) Line() string { return fmt.Sprintf("MOVED %d %s:%s", r.slot, r
 // Redirect reports whether the client should send a command to another node. It does not allocate on a leader.
 func (cl *Client) Redirect(cmd *command.Command, args [][]byte) (r Redirect, ok bool) {
 	m := cl.routes.shards
-	// Clients do not know the keys of stint's own commands, and some fail on MOVED for commands that they do not know.
+	// Limit and policy commands are not redirected. Clients do not know the keys of these commands, and some fail
+	// on MOVED for an unknown command.
 	if (m == nil && cl.routes.leads) || !cmd.Store() || cmd.Group == "limits" || cmd.Group == "policies" {
 		return r, false
 	}
@@ -66,8 +67,8 @@ func (cl *Client) Redirect(cmd *command.Command, args [][]byte) (r Redirect, ok 
 	return r, cl.routes.found
 }
 
-// leaderEndpoint returns the Cluster port of the leader among nodes. It returns false if the leader is down or has
-// the server ID self.
+// leaderEndpoint returns the Cluster port of the leader among nodes. It returns false if there is no live leader
+// with a usable port, or if the leader's server ID equals self.
 func (c *Cluster) leaderEndpoint(nodes []store.ClusterNode, self string) (endpoint, bool) {
 	for i := range nodes {
 		if n := &nodes[i]; n.Leader && n.ServerID != self && !isKnownDown(n) {

@@ -46,16 +46,18 @@ type Sentinel struct {
 	Listeners []net.Addr // the bound addresses for Addrs
 
 	Status   func() store.ClusterStatus // nil: there is no Raft
-	Excluded func() string              // as in ask.Asker
+	Excluded func() string              // returns why this node is excluded from its deployment, or ""; may be nil
 	Log      *slog.Logger               // nil: nothing is logged
 
 	// Dial connects to the client port of another node. Watch needs it.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	mu              sync.Mutex         // held while calling Status, so that a stale reply is always followed by an event
+	// mu guards the fields below. statusForReply and recordCurrentLeader hold it while they call Status, so that
+	// a reply with a stale master is always followed by an event.
+	mu              sync.Mutex
 	announced       *store.ClusterNode // the leader last announced to subscribers; nil if none yet
 	standIn         *store.ClusterNode // the node reported as master while there is no leader; may be nil
-	reportedStandIn *store.ClusterNode // the last stand-in given to a client since the announcement, if different from announced
+	reportedStandIn *store.ClusterNode // the last stand-in master given to a client since the last announcement, unless it was the announced leader
 	warned          time.Time          // when a wrong master name was last logged
 }
 
