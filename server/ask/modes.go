@@ -17,7 +17,7 @@ func (c *checkBatch) writeFailureModes(w *resp.Writer, limits []check.Limit, row
 		switch p := c.findPolicy(&limits[i]); {
 		case rows[i].Reason == check.ReasonShadow: // trust the row, because a follower's copy of the policy may be stale
 			w.Simple(policy.FailOpen.String())
-		case p == nil: // do not guess: a client could forget that the policy fails closed
+		case p == nil: // unknown policy: a guessed mode could replace "closed" in a client's cache
 			w.Null()
 		case p.Shadow:
 			w.Simple(policy.FailOpen.String())

@@ -41,7 +41,7 @@ type outageTracker struct {
 
 func (a *Asker) outages() outageTracker { return outageTracker{&a.outage, a} }
 
-// recordFailure records that a batch was not decided, which begins an outage.
+// recordFailure records that a batch was not decided, and begins an outage if none is in progress.
 func (o outageTracker) recordFailure(reason string) {
 	o.lastFailure.Store(o.asker.Clock())
 	if o.active.Swap(true) {
@@ -82,7 +82,8 @@ func (o outageTracker) failedRecently() bool {
 	return since >= 0 && since < recoveryPeriod
 }
 
-// localShare returns this node's share of all limits in this outage.
+// localShare returns the counters that the failure mode "local" uses in this outage. They enforce this node's share
+// of each limit.
 func (o outageTracker) localShare() *share.Share {
 	o.mu.Lock()
 	defer o.mu.Unlock()

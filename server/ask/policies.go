@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// policyLookup finds policies and overrides without calling the store, in this node's copy of the committed state
-// or in its files. It is read-only, because the state is replicated. The fields are copied from Asker.
+// policyLookup finds policies and overrides without calling the store. It reads this node's files and its copy of
+// the committed state. It must not modify that state, which is replicated. The fields are copied from Asker.
 type policyLookup struct {
 	state  *engine.Keyspace
 	rules  command.Rules
@@ -103,8 +103,9 @@ func (l policyLookup) isPolicyMissing(word []byte) bool {
 	return tx.Policy(name) == nil && tx.RetiredPolicy(name) == nil
 }
 
-// callerFailureMode returns the failure mode that overrides the mode of lim's policy, or FailDefault. A limit that
-// cannot deny a request by itself fails open. The exception is an Alone limit whose policy sets FAIL.
+// callerFailureMode returns the failure mode that takes precedence over the mode of lim's policy, or FailDefault.
+// This is lim.Fail if lim.Handling is Together or Force, or if it is Alone and the policy sets FAIL. Other limits
+// fail open, because they do not deny a request by themselves.
 func (l policyLookup) callerFailureMode(lim *check.Limit) policy.FailMode {
 	switch lim.Handling {
 	case check.Together, check.Force:
@@ -143,7 +144,7 @@ func (l policyLookup) resolveFailureMode(word []byte, chosen, server policy.Fail
 func effectiveFailureMode(p *policy.Policy, chosen, server policy.FailMode) policy.FailMode {
 	mode := cmp.Or(chosen, p.Fail, server, policy.FailError)
 	if mode == policy.FailLocal && p.IsLifetime() {
-		return policy.FailClosed // local shares are never charged to a lifetime quota, so each outage would give the balance away again
+		return policy.FailClosed // local decisions are never charged to the quota, so each outage would hand out the balance again
 	}
 	return mode
 }
@@ -165,7 +166,7 @@ func (l policyLookup) decideByOverride(now int64, db uint8, p *engine.Policy, ke
 		d, ok = share.Denial(engine.ReasonBlocked, p.Admits(), tx.Now(), o.Until), true
 	case l.blocks != nil:
 		d, ok = l.blocks.Find(tx.Now(), share.Caller{DB: db, Key: key, From: p.From, UnlessBlocked: p.UnlessBlocked})
-		if ok && p.HasTiers() { // the denial may have been cached under another tier
+		if ok && p.HasTiers() { // use this tier's limit: the denial may have been cached under another tier
 			d.Limit = p.Admits()
 		}
 	case p.Bans(m):

@@ -12,9 +12,9 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// query decides a check for a caller that does not speak the Redis protocol. It encodes the check as commands,
-// which may travel to a leader or an upstream, and decodes their replies. One query may send several batches in
-// turn.
+// query decides a check from the HTTP or gRPC front end, or a CHECK that could not be decided as one LIMITALL. It
+// encodes the check as commands, which may travel to a leader or an upstream, and decodes their replies. One query
+// may send several batches in turn.
 type query struct {
 	asker *Asker
 	db    uint8
@@ -135,8 +135,8 @@ func (q *query) resolveFailureMode(l *check.Limit) appliedMode {
 // result is the outcome of a check.
 type result struct {
 	answer.Decision
-	granted []int64 // units granted by each limit; nil means the full costs if the request is allowed, and otherwise none
-	cause   *Error  // why a limit was not decided, or the request is invalid
+	granted []int64 // units granted by each limit; if nil, an allowed request got its full costs and a denied one got nothing
+	cause   *Error  // why a limit was not decided, or why the request is invalid
 	failed  bool    // a limit failed with FailError and none denies, so the caller must get cause as an error
 }
 

@@ -28,8 +28,8 @@ type resendState struct {
 }
 
 // resender retries requests that have IDs. Such requests are idempotent, so a failover need not result in
-// INDETERMINATE. Only a decision by the store replaces that error: CLUSTERDOWN, another error or a failure mode's
-// reply would wrongly tell the caller that nothing was charged.
+// INDETERMINATE. If no retry gets a decision from the store, the reply stays INDETERMINATE. Any other error, or a
+// failure mode's reply, would wrongly tell the caller that nothing was charged.
 type resender struct {
 	*resendState
 	asker *Asker
@@ -44,7 +44,7 @@ type retryableRequest struct {
 }
 
 // resendUnknown retries the batch's idempotent requests whose outcome is unknown. It may leave the batch partly
-// decided, as a Partial store does. sent is a timestamp taken before the first attempt.
+// decided, as described at Asker.Partial. sent is a timestamp taken before the first attempt.
 func (r resender) resendUnknown(b *Batch, sent time.Time) {
 	replies := b.splitReplies()
 	left := r.retryableRequests(b, replies, sent)
@@ -152,7 +152,8 @@ func collectIDs(ids map[string]bool, cmd *command.Command, args [][]byte) {
 	kind := check.CommandNamed(cmd.Name)
 	if kind == check.NoCommand {
 		var o check.Options
-		// The command was decided, so it is valid; ignore the error for CL.THROTTLE, whose last arguments are not options.
+		// Ignore the error. The command was decided, so it is valid. Parse can still fail for CL.THROTTLE, whose
+		// last arguments are not options.
 		_ = o.Parse(args[4:], check.OptAll)
 		ids[string(o.ID)] = true
 		return

@@ -5,15 +5,15 @@ import (
 	"github.com/stint-dev/stint/server/internal/checkerr"
 )
 
-// An event loop must not block on a commit, so instead of Ask it calls Submit, and then Await once the store is
-// done. Ask itself ends by calling Await, so both paths handle failures identically.
+// An event loop must not block on a commit, so it does not call Ask. It calls Submit, and later Await when the
+// store is done. Ask also ends by calling Await, so both paths handle failures identically.
 
 // CanSubmit reports whether Submit is possible now.
 func (a *Asker) CanSubmit() bool { return a.Enqueue != nil && (a.Sharded == nil || !a.Sharded()) }
 
-// Submit passes the batch to Enqueue and returns without waiting. Set checks if the batch may contain CHECK
-// commands. The callback answered runs once when the store is done with the batch, on any goroutine and possibly
-// before Submit returns. It must not block. The caller must call Await afterwards.
+// Submit passes the batch to Enqueue and returns without waiting. The checks argument must be true if the batch may
+// contain CHECK commands. The callback answered runs once when the store is done with the batch, on any goroutine
+// and possibly before Submit returns. It must not block. The caller must call Await afterwards.
 func (a *Asker) Submit(b *Batch, checks bool, answered func()) {
 	if checks {
 		a.rewriteChecks(b)

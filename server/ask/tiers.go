@@ -10,9 +10,11 @@ import (
 )
 
 // sampleAndStripTiers inspects the tiers in a batch that may be forwarded to another node. It records samples of
-// unknown tiers, so that the node the client is connected to also reports them. During an upgrade from a release
-// without tiers, it strips all tiers from the arguments. No policy has tiers yet, and an older leader would reply
-// "unknown policy", which leaves callers that fail open unlimited.
+// unknown tiers, so that this node reports them too.
+//
+// During an upgrade from a release without tiers, it also strips all tiers from the arguments. This is safe because
+// no policy has tiers yet. An older leader would otherwise reply "unknown policy", and callers that fail open would
+// not be limited at all.
 func (d dispatcher) sampleAndStripTiers() {
 	beforePlans := d.asker.BeforePlans
 	for i := range d.batch.Requests {
@@ -23,7 +25,7 @@ func (d dispatcher) sampleAndStripTiers() {
 			upgrading := beforePlans != nil && beforePlans()
 			d.sampleUnknownTier(name, tier, upgrading)
 			if !upgrading {
-				beforePlans = nil // do not call it again: in a sidecar it may block
+				beforePlans = nil // do not call BeforePlans again for this batch: in a sidecar it may block
 				return
 			}
 			if !cloned { // copy on write: the caller owns Args

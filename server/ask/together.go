@@ -22,7 +22,8 @@ func (q *query) decideCheck(c *check.Check) result {
 	return q.fallBackAfterError(c, r.cause)
 }
 
-// decideWithLimitAll sends a LIMITALL, and a command for each separate limit. After an error there is no decision.
+// decideWithLimitAll sends one LIMITALL for the all-or-nothing limits, and one command for each other limit. If the
+// result has a cause, it contains no decision.
 func (q *query) decideWithLimitAll(c *check.Check) result {
 	together, err := q.buildLimitAllBatch(c)
 	if err != nil {
@@ -98,11 +99,11 @@ func (q *query) encodeSeparateLimit(l *check.Limit) [][]byte {
 	return q.encoder.Limit(&check.Check{Shadow: l.Handling == check.Shadow}, &plain)
 }
 
-// decideAfterPartialFailure decides a check whose LIMITALL failed because of only some of its limits (see
-// Error.partial). The caller may fail open, so the healthy limits must still be charged, or they would never deny.
-// In addition, LIMITALL itself does not apply --fail.
+// decideAfterPartialFailure decides a check whose LIMITALL failed although some of its limits are healthy (see
+// Error.partial). It also applies --fail, which LIMITALL does not. The healthy limits must still be charged, or
+// they would never deny a caller that fails open.
 func (q *query) decideAfterPartialFailure(c *check.Check, cause *Error) (r result) {
-	if !hasIDOrMaxWait(c) { // ENFORCE does all of this atomically
+	if !hasIDOrMaxWait(c) { // ENFORCE charges the healthy limits and applies the failure modes in one atomic step
 		r = q.enforceLimits(c)
 		if r.isInvalid() {
 			r.cause = &Error{Text: r.cause.Text, Down: true} // ENFORCE applied a failure mode for this error too, so there is a decision
@@ -130,9 +131,10 @@ func (r *result) isChargedButNotAllowed() bool {
 	return false
 }
 
-// decideFailClosedOrLocalFirst first decides, atomically, the limits whose failure mode can deny (closed or local), so
-// that such a denial charges nothing. It then decides each remaining limit separately. The failed LIMITALL has just
-// shown that no counter denies, so only a race can leave a denied request charged.
+// decideFailClosedOrLocalFirst decides a check in two steps. First it atomically decides the limits whose failure
+// mode is closed or local, so that nothing is charged if such a mode denies. Then it decides each remaining limit
+// separately. The failed LIMITALL has just shown that no counter denies, so only a race can leave a denied request
+// charged.
 func (q *query) decideFailClosedOrLocalFirst(c *check.Check, cause *Error) result {
 	var strict, lenient []int
 	for i := range c.Limits {

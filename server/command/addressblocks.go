@@ -11,7 +11,7 @@ import (
 )
 
 // withUnlessBlockedAddress returns a copy of p that carries the check's UNLESSBLOCKED address, or p itself if no
-// block can apply. The copy is valid until policyScratch.copies is emptied, which each command does once.
+// block can apply. The copy is valid until a later command empties policyScratch.copies.
 func (c *Ctx) withUnlessBlockedAddress(p *engine.Policy, parsed *check.Check) *engine.Policy {
 	outage := c.fail != policy.FailDefault // in an outage, a sidecar may have cached blocks that its copy of p does not show
 	if p.Usual == nil && !outage {
@@ -28,16 +28,17 @@ func (c *Ctx) withUnlessBlockedAddress(p *engine.Policy, parsed *check.Check) *e
 }
 
 // attributeBlockToAddress changes a row's reason from "blocked" to "address" when the UNLESSBLOCKED address is
-// blocked and the key is not. That includes an invalid key that blockedAddressKey has replaced with that address.
+// blocked and the key is not. It does the same if the key was invalid and blockedAddressKey has replaced it with
+// that address.
 func attributeBlockToAddress(row *check.Row, l *check.Limit, d *engine.Decision) {
 	if row.Reason == check.ReasonBlocked && (d.ByAddress || (len(l.Address) == 0 && !isValidPolicyKey(l.Policy, l.Key))) {
 		row.Reason = check.ReasonAddress
 	}
 }
 
-// blockedAddressKey returns the counter key of the FROM or UNLESSBLOCKED address if that address is blocked, and
-// nil otherwise. The result replaces an invalid key, because an error reply would let a blocked client through an
-// application that fails open.
+// blockedAddressKey returns the counter key of the FROM or UNLESSBLOCKED address if that address is blocked.
+// Otherwise, and always for FORCE, it returns nil. Callers use the result in place of an invalid key. If they
+// replied with an error, an application that fails open would admit the blocked client.
 func (c *Ctx) blockedAddressKey(p *engine.Policy, policyArg []byte, m limit.Mode) []byte {
 	for _, address := range [...]netip.Prefix{p.From, p.UnlessBlocked} {
 		if !address.IsValid() || m == limit.Force {

@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// BORROW leaves Command.Policies nil, which disables failure modes: they must not lend tokens that no bucket was
-// charged for.
+// BORROW leaves Command.Policies nil, which disables failure modes. A failure mode must not lend tokens, because no
+// bucket would be charged for them.
 var borrowCommands = []Command{{
 	Name: "borrow", Group: "limits", Since: "0.3.0", Arity: -5,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,

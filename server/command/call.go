@@ -24,7 +24,7 @@ func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte 
 	}
 	i := c.inner
 	scratch, inner := i.scratchSpace, i.inner
-	*i = Ctx{} // a literal with values would be built on the stack and copied
+	*i = Ctx{} // clear, then assign the fields: a literal with values would be built on the stack and copied
 	i.Tx, i.decider, i.Debug, i.ScriptTime, i.Log, i.table, i.rules = c.Tx, c.decider, c.Debug, c.ScriptTime, c.Log, c.table, c.rules
 	i.conflicts, i.executor = c.conflicts, c.executor
 	i.cmd, i.Args, i.DB, i.W, i.scratchSpace, i.inner, i.Caller = cmd, args, db, w, scratch, inner, c.Caller
@@ -65,7 +65,7 @@ var transactionCommands = []Command{
 	{
 		Name: "exec", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Write | Atomic | Slow,
 		Summary: "Runs the queued commands as one: at one time, with nobody in between", Run: runExec, GivesUp: true,
-		// The ACL checks each queued command instead.
+		// EXEC itself needs no key permissions, because the ACL checks each queued command.
 		Traits: traits.Set{Scope: traits.NoKeys, Route: traits.ByQueue, Categories: "-@read -@write", Sidecar: true},
 	},
 }

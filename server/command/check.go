@@ -36,9 +36,9 @@ var namedCommands = []Command{
 	},
 }
 
-// CHECK never reaches a store. The receiving node sends LIMITALL instead and renders the HTTP response itself (see
-// ask.Asker.AskChecks). That way the receiving node's --http-headers apply, and the leader or upstream can run a
-// release that lacks CHECK.
+// A client's CHECK is not sent to the store. The receiving node sends LIMITALL instead and renders the HTTP
+// response itself (see ask.Asker.AskChecks). That way the receiving node's --http-headers apply, and the leader or
+// upstream can run a release that lacks CHECK.
 var checkCommands = []Command{{
 	Name: "check", Group: "limits", Since: "0.4.0", Arity: -4,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // key positions when no option is given
@@ -52,8 +52,8 @@ var checkCommands = []Command{{
 }}
 
 // ENFORCE carries requests from /check and Envoy's rate limit service to the store, which in a cluster means the
-// leader. Unlike LIMITALL, an error in one limit never fails the whole command, because gateways usually fail open.
-// ask.Asker.Enforce builds the command and parses the reply.
+// leader. Unlike LIMITALL, it does not fail as a whole if one limit cannot be decided. This matters
+// because gateways usually fail open. ask.Asker.Enforce builds the command and parses the reply.
 var enforceCommands = []Command{{
 	Name: "enforce", Group: "limits", Since: "0.3.0", Arity: -(2 + check.EnforceWords), Flags: Write | DenyOOM,
 	FirstKey: 4, LastKey: -6, Step: check.EnforceWords,

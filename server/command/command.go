@@ -7,7 +7,7 @@
 //
 // There are two kinds of commands. A store command is a function on an engine.Tx. A store runs it through the
 // Executor, on any goroutine. This package has the store commands for limits and keys. A connection command works
-// on the state of one connection, and the session of the connection runs it between two batches. Connection
+// on the state of one connection, and the session of the connection runs it between two batches. Most connection
 // commands are in package introspect, because they describe the server, which this package does not know.
 //
 // The package does no I/O and starts no goroutine. A table never changes, so any goroutine may read it.
@@ -68,7 +68,8 @@ type Command struct {
 	// only to commands that set this function.
 	Policies func(args [][]byte) [][]byte
 
-	// GivesUp means that the command honours Ctx.Brief (non-blocking mode), so an event loop can try to run it.
+	// GivesUp means that an event loop may try to run the command even though it can be slow. The attempt is
+	// abandoned if it would block: see Ctx.Brief.
 	GivesUp bool
 
 	Run  func(*Ctx)     // a store command
@@ -90,7 +91,7 @@ func (c *Command) Usage() string {
 }
 
 // Index returns the command's position in the table, for store.Request.Cmd. Indexes differ between builds of the
-// program, so never store or send one.
+// program, so another process must not rely on one.
 func (c *Command) Index() int32 { return c.index }
 
 // decisionReply names the five integers in the reply to every decision.
@@ -131,12 +132,12 @@ type Flags uint16
 const (
 	Write    Flags = 1 << iota // may change the keyspace
 	ReadOnly                   // reads the keyspace
-	DenyOOM                    // may need memory: rejected at the memory limit
-	Admin                      // changes or saves the server
+	DenyOOM                    // may need memory, and so may fail with OOM at the memory limit
+	Admin                      // inspects or manages the server as a whole
 	Fast                       // constant time, or nearly, and a small reply
-	NoAuth                     // runs before authentication
-	Slow                       // may take long or have a large reply: runs alone, and not on an event loop
-	Atomic                     // changes several keys as one: store.Batch.Atomic
+	NoAuth                     // may run before authentication
+	Slow                       // may take long or have a large reply: runs alone, and not on an event loop unless GivesUp is set
+	Atomic                     // changes several keys atomically: see store.Batch.Atomic
 )
 
 // FlagWords lists the flag names that COMMAND returns, with their meanings, in bit order.
@@ -177,7 +178,7 @@ type Decider interface {
 // Ctx is the execution context of a store command. It is reused after Run returns, so a command must not retain the
 // Ctx or its fields.
 type Ctx struct {
-	Tx   *engine.Tx  // has DB selected, and uses the batch's timestamp; nil in an outage
+	Tx   *engine.Tx  // has DB selected, and uses the batch's timestamp; nil in an outage, and when a sidecar decides from loans
 	Args [][]byte    // Args[0] is the command name; the arity is already checked
 	DB   uint8       // database the connection has selected
 	W    resp.Writer // the command must write exactly one reply
@@ -192,7 +193,7 @@ type Ctx struct {
 	ScriptTime time.Duration // time limit for a script; 0: five seconds
 	Log        *slog.Logger  // receives warnings and the log output of scripts; nil discards them
 
-	decider Decider         // Tx, or the fallback in an outage
+	decider Decider         // usually Tx; the fallback in an outage; a loanSpender when a sidecar decides from loans
 	fail    policy.FailMode // the failure mode in an outage, and FailDefault otherwise
 
 	// modes holds the failure mode of each limit of a check during an outage. Limits without an entry use the fail
@@ -206,7 +207,7 @@ type Ctx struct {
 	argRejected  bool           // set by rejectArg, cleared by takeArgRejected
 	requestIndex int            // index of the current request in its batch
 	scratchSpace *policyScratch // allocated on first use: see scratch
-	pin          *slotPin       // nil without Raft, where hash slots do not apply
+	pin          *slotPin       // hash slot of the current script or transaction; nil without Raft, where hash slots do not apply
 
 	conflicts *limitConflicts // nil in an outage
 	executor  *Executor       // nil in an outage

@@ -11,15 +11,15 @@ type Conn struct {
 	ID        uint64    // starts at 1, and is never reused while the server runs
 	Addr      string    // the client's address
 	LocalAddr string    // the listener's address
-	Unix      bool      // came over a unix socket
-	Cluster   bool      // came to the port for Redis Cluster clients
+	Unix      bool      // the client connected over a unix socket
+	Cluster   bool      // the client connected to the port for Redis Cluster clients
 	Created   time.Time // when the connection was accepted
 
-	User          string // ACL user name; empty for the default user
+	User          string // ACL user that the client has logged in as; empty means the default user
 	Authenticated bool   // the client has logged in, or needs no login
 	Closing       bool   // close the connection after sending the pending replies
 
-	Proto uint8 // RESP version replies are written in
+	Proto uint8 // RESP version of the replies
 	DB    uint8 // selected database
 
 	Fallback bool // HELLO FALLBACK: see ask.Batch.Fallback
@@ -52,7 +52,7 @@ type ConnCtx struct {
 	Args [][]byte    // Args[0] is the command name; the arity is already checked
 	W    resp.Writer // the command must write exactly one reply, or none if it sets NotApplied
 
-	// A command sets NotApplied to the reason if the cluster could not run it and definitely changed nothing. The
-	// session then writes the error reply.
+	// NotApplied is the reason why the cluster could not run the command. The command sets it only if definitely
+	// nothing was changed. The session then writes the error reply.
 	NotApplied string
 }

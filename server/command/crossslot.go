@@ -19,7 +19,8 @@ const (
 	ErrNotAtomic  = "ERR with shards, scripts and transactions cannot change policies or the overrides of networks, nor work on all keys: send the command by itself"
 )
 
-// CrossSlot records the last script or transaction that a sharded cluster would have rejected.
+// CrossSlot records the last script, transaction or atomic command such as MSET that a sharded cluster would have
+// rejected.
 type CrossSlot struct {
 	at      atomic.Int64 // unix seconds
 	command atomic.Pointer[string]

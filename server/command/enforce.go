@@ -151,7 +151,7 @@ func (c *Ctx) enforceAtomically(limits []enforcedLimit) {
 	if closed || len(all) == 0 {
 		c.peekAll(all)
 	} else if at, err := c.decider.LimitAll(all); err != nil {
-		_, failed, _ = c.decideRestAfterError(all, at, err, func(at int, _ error) policy.FailMode { // never returns FailDefault, so the call cannot fail
+		_, failed, _ = c.decideRestAfterError(all, at, err, func(at int, _ error) policy.FailMode { // the callback never returns FailDefault, so there is no error
 			mode := policy.FailOpen
 			for i := range limits {
 				if l := &limits[i]; l.requestIndex == at {

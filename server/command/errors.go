@@ -89,7 +89,8 @@ func ErrUnknownSub(container string, arg []byte) string {
 	return "ERR unknown subcommand " + policy.Quote(arg) + ". Try " + strings.ToUpper(container) + " HELP."
 }
 
-// ErrInvalid is the error for a wrong argument. what names it, and want says what is allowed.
+// ErrInvalid is the error for an invalid argument. The parameter what is the argument's name, and want describes
+// the allowed values.
 func ErrInvalid(what string, arg []byte, want string) string {
 	return check.ErrInvalid(what, arg, want)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// gapCommands list and accept gaps, which are time ranges for which recorded usage is known to be missing.
+// gapCommands list and accept gaps, which are time ranges for which recorded usage may be incomplete.
 var gapCommands = []Command{{
 	Name: "gap", Group: "policies", Since: "0.5.0", Arity: -2,
 	Syntax:  "<LIST | ACCEPT> [argument ...]",
@@ -23,7 +23,7 @@ var gapCommands = []Command{{
 		Name: "accept", Arity: -3, Flags: Write,
 		Syntax:  "id [NOTE text]",
 		Summary: "Accepts a gap, so that exports of its time pass",
-		// Accepting a gap affects the invoices of all keys.
+		// GAP ACCEPT needs access to all keys, because accepting a gap affects all their invoices.
 		Traits: traits.Set{
 			Access: traits.Write, Scope: traits.EveryKey, Route: traits.ToEveryShard,
 			Categories: traits.Admin, Audit: traits.Audited,

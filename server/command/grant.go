@@ -10,7 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// GRANT leaves Command.Policies nil, which disables failure modes: they must not acknowledge a paid top-up.
+// GRANT leaves Command.Policies nil, which disables failure modes. A failure mode must not acknowledge a paid
+// top-up that was never stored.
 var grantCommands = []Command{{
 	Name: "grant", Group: "policies", Since: "0.5.0", Arity: -4,
 	Flags: Write | DenyOOM, FirstKey: 2, LastKey: 2, Step: 1,

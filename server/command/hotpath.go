@@ -17,8 +17,8 @@ import (
 
 // This file is the hot path from a command's arguments to its reply, in execution order. The session finds the
 // command and checks its arity (Find). The store runs the batch (Execute). The command parses its arguments, calls
-// the engine and appends the reply (runThrottle). Nothing here allocates. The protocol is parsed earlier, in
-// packages resp and transport.
+// the engine and appends the reply (runThrottle). In the steady state, this path allocates only for errors. The
+// protocol is parsed earlier, in packages resp and transport.
 
 // Finder looks up commands in a table and caches the last result, because clients usually repeat a command. Each
 // connection has its own Finder.
@@ -65,8 +65,8 @@ func (t *Table) Find(args [][]byte) (*Command, string) {
 type Executor struct {
 	Table *Table // required
 
-	// Failed, if not nil, is called for each command that replies with an error, with its index and the reply. It
-	// runs on the goroutine of the batch.
+	// Failed, if not nil, is called for each command that replies with an error. It gets the command's table index
+	// and the reply, and runs on the goroutine that executes the batch.
 	Failed func(cmd int32, reply []byte)
 
 	// ScriptTime is how long a script may run; 0: five seconds.
@@ -94,8 +94,8 @@ type Executor struct {
 	// Debug allows DEBUG STAMP.
 	Debug bool
 
-	// A Ctx is passed through a function value, so it cannot stay on the stack. The pool saves an allocation
-	// for each batch.
+	// pool reuses Ctx values, which saves an allocation for each batch. A Ctx escapes to the heap because it is
+	// passed to a function value.
 	pool sync.Pool
 
 	conflicts         limitConflicts
@@ -106,7 +106,8 @@ var _ store.Executor = (*Executor)(nil)
 
 // Execute runs the requests on tx in order, appends their replies to out, and returns how many it ran. It stops
 // early once the replies reach store.ReplyBytes, or when a command sets GaveUp. Each request's Cmd must be the
-// Index of the store command that the table found for its Args; otherwise the reply is an error.
+// Index of the command that the table found for its Args. If Cmd is not the index of a store command, the reply is
+// an error.
 func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) (reply []byte, ran int) {
 	c, _ := e.pool.Get().(*Ctx)
 	if c == nil {
@@ -231,7 +232,8 @@ func runThrottle(c *Ctx) {
 		}
 	}
 	if r.WaitMs < 0 && len(c.Args) == 5 {
-		// Clients of throttlecrab send THROTTLE key 10 100 60, and mean 60 as the period.
+		// Log a cost above the capacity as a likely mistake. Clients written for throttlecrab send THROTTLE key 10
+		// 100 60, where 60 is meant as the period but is read as the cost.
 		c.Tx.TooCostly(c.Args[1], cost, l.Capacity)
 	}
 	c.writeDecision(r, err)

@@ -12,7 +12,7 @@ import (
 func IdempotentFor(cmd *Command, args [][]byte) time.Duration {
 	switch cmd.full {
 	case "settle":
-		return engine.DefaultReceiptTTL // a later retry would get the reply 0
+		return engine.DefaultReceiptTTL // a later retry would find no receipt, and get the reply 0
 	case "grant":
 		return engine.MaxReceiptTTL // a grant's ID is remembered far longer than any client retries
 	case "limit", "limitall", "check":

@@ -119,8 +119,8 @@ func (c *Ctx) Keys(args [][]byte) bool {
 // one key a million times would block the whole stripe.
 const unlockEvery = 128
 
-// Breathe periodically releases the stripe lock. A multi-key command that handles its keys one at a time calls it
-// before key i.
+// Breathe releases the stripe lock once every unlockEvery keys. A command that loops over many keys calls it before
+// each key, with i set to the key's index.
 func (c *Ctx) Breathe(i int) {
 	if i%unlockEvery == unlockEvery-1 {
 		c.Tx.End()
@@ -194,7 +194,8 @@ func runTTL(c *Ctx, unit int64) {
 	c.W.Int(ttl)
 }
 
-// ErrMoving is the error for a flush while slots move between shards, when the flush could miss keys.
+// ErrMoving is the error for FLUSHDB or FLUSHALL while slots move between shards. A flush could miss keys at that
+// time.
 const ErrMoving = "ERR keys cannot be flushed while slots are moving: wait for the rebalance, or stop it"
 
 // runFlush implements FLUSHDB and FLUSHALL. ASYNC needs no background work, because the hash tables are simply

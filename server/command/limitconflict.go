@@ -13,13 +13,14 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Each request carries its rule's inline limit, so callers with different rules files, as during a rollout, send
-// different limits for one counter. If the counter were converted on every request, it would refill at the pace of
-// the shorter window but allow the size of the larger limit.
+// A limit conflict arises when callers send different limits for one counter. This happens if their rules files
+// differ, as during a rollout, because each request carries its rule's inline limit. If the counter were converted
+// to each request's limit, it would refill at the pace of the shorter window but allow the size of the larger
+// limit.
 //
 // A deliberate edit looks the same at first and must apply immediately, so the first change does convert the
-// counter. A further change to a longer window is treated as a limit conflict: the limit with the longer window
-// then applies to all callers for as long as any caller keeps sending it.
+// counter. A further change to a longer window is treated as a conflict. The limit with the longer window then
+// applies to all callers for as long as any caller keeps sending it.
 
 // Bounds on the tracking of limit conflicts.
 const (
@@ -41,11 +42,12 @@ type limitConflicts struct {
 
 // limitConflict is the conflict state of one counter.
 type limitConflict struct {
-	kind  limit.Kind // kind and limit were used for the counter's last decision
+	kind  limit.Kind // kind and limit describe the limit that applied to the counter's last decision
 	limit limit.Params
 
-	// hold is how long the limit wins after it was last sent, in ns. It doubles with each conflict, up to the window,
-	// so that an infrequent caller does not keep losing.
+	// hold is how long this limit takes precedence after a caller last sent it, in ns. It doubles with each
+	// conflict, so that the limit of an infrequent caller is not replaced again and again. The doubling stops at
+	// the window's length or at conflictTTL.
 	hold   int64
 	until  int64 // the limit wins over shorter windows until this time, unix ns; 0: any limit replaces it
 	expiry int64 // when this entry expires, unix ns
@@ -104,9 +106,9 @@ func windowLength(kind limit.Kind, stored limit.Params) int64 {
 	return (&policy.Policy{Kind: kind, Limit: stored}).Window(0)
 }
 
-// resolveConflict records a request with limit p on counter id. changes is true if the counter's stored algorithm
-// or window differs from p. If another limit takes precedence, resolveConflict overwrites p with that limit and
-// sets held. warn is true at most once a minute.
+// resolveConflict records a request with limit p on counter id. The changes argument is true if the counter's
+// stored algorithm or window differs from p. If another limit takes precedence, resolveConflict overwrites p with
+// that limit and returns held == true. The warn result asks the caller to log the conflict, at most once a minute.
 func (all *limitConflicts) resolveConflict(id uint64, p *policy.Policy, changes bool, now int64) (held, warn bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// limiterCommands take the limit from their arguments instead of from a policy.
+// limiterCommands work directly on a counter's key. The checks among them take the limit from their arguments
+// instead of from a policy.
 var limiterCommands = []Command{
 	{
 		Name: "throttle", Group: "limits", Since: "0.1.0", Arity: -4,

@@ -11,8 +11,8 @@ import (
 
 // LimitWords holds the arguments of one limit of LIMITALL or ENFORCE.
 type LimitWords struct {
-	// Words holds the limit's arguments. The head that EachLimit returns, followed by the Words of only some of the
-	// limits, is also a valid command.
+	// Words holds the limit's arguments. To build a command for a subset of the limits, append their Words to the
+	// head that EachLimit returns.
 	Words    [][]byte
 	CostAt   int // index of the cost in Words
 	Slot     uint16
@@ -40,9 +40,9 @@ func EachLimit(c *Command, args [][]byte, f func(LimitWords)) (head [][]byte) {
 	return head
 }
 
-// AppendLimitsTail appends the trailing options of the command in args to part, a copy of that LIMITALL with only
-// some of its limits. For ENFORCE it appends nothing. TTL is omitted if part has no ID, because it would be an
-// error. Invalid options are copied unchanged, so that every part is rejected.
+// AppendLimitsTail appends the trailing options of the LIMITALL in args to part. The part argument is a copy of
+// that command with a subset of its limits. For ENFORCE nothing is appended. TTL is omitted if part has no ID,
+// because it would be an error. Invalid options are copied unchanged, so that every part is rejected.
 func AppendLimitsTail(part [][]byte, c *Command, args [][]byte) [][]byte {
 	if c.check != check.CmdLimitAll {
 		return part

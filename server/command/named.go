@@ -12,7 +12,7 @@ import (
 type policyScratch struct {
 	arg    []byte         // the argument that the cached policy was resolved from; nil if nothing is cached
 	policy *engine.Policy // the most recently resolved policy
-	inline engine.Policy  // storage for policy if the command gave it inline
+	inline engine.Policy  // backing storage for the policy field if the command gave an inline limit
 
 	// Prefetched counter keys. For i < n, keys[i] belongs to request first+i of the batch.
 	keys   [engine.MaxAhead][]byte
@@ -87,8 +87,8 @@ func (c *Ctx) resolvePolicy(arg, key []byte) (*engine.Policy, bool) {
 	return p, true
 }
 
-// recordUnknownPolicy records a check's unknown-policy error, so that it shows in the status of the deciding node,
-// whichever node the caller is connected to.
+// recordUnknownPolicy records a check's unknown-policy error. The error then shows in the status of the deciding
+// node, even if the client is connected to another node.
 func (c *Ctx) recordUnknownPolicy(errLine string) {
 	if c.executor != nil && c.cmd.check != check.NoCommand {
 		c.executor.UnknownPolicies.NoteError(errLine)
@@ -134,7 +134,7 @@ func (c *Ctx) policyForTier(p *engine.Policy, name, tier []byte) *engine.Policy 
 	}
 	c.scratch().arg = nil // do not cache, so that the next check with this tier is counted too
 	if e := c.executor; e != nil && e.UnknownTiers != nil && !c.Tx.Preparing() {
-		early := c.Tx.Level() < policy.PlansLevel && !p.HasTiers() // the level alone is not enough, because it also drops while a shard is down
+		early := c.Tx.Level() < policy.PlansLevel && !p.HasTiers() // also test for tiers, because the format level drops while a shard is down, not only in an upgrade
 		e.UnknownTiers.Report(name, tier, early)
 	}
 	return p

@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// HasNewWords reports whether a request may contain UNLESSBLOCKED, an option that a leader older than 0.5 would
-// reject and that can be omitted.
+// HasNewWords reports whether a request may contain UNLESSBLOCKED. A leader older than 0.5 would reject that
+// option, so WithoutNewWords removes it.
 func (t *Table) HasNewWords(r *store.Request) bool {
 	cmd := t.All[r.Cmd]
 	mayHave := cmd.check != check.NoCommand || cmd.Traits.Route == traits.ByBorrow || cmd.Traits.Route == traits.ByQueue

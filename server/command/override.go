@@ -77,7 +77,7 @@ type overrideTarget struct {
 	name    []byte
 	policy  *engine.Policy
 	key     []byte       // "name:key", with the key as the client typed it
-	network netip.Prefix // valid if the key is an address or a network
+	network netip.Prefix // valid if the override covers an address or a network: see policy.SharedNetwork
 }
 
 // parseOverrideTarget reads the policy or rule that a subcommand names, and the key if there is one. On failure it
@@ -210,9 +210,11 @@ func endsInNoteOption(args [][]byte) (isOption bool) {
 	return isOption
 }
 
-// checkExpectedOverride implements the IF option: it reports whether the key's own override equals expected, where
-// empty means no override. If not, it writes the error reply. The policy is prepared for the new override first, so
-// that the key's stripe can stay locked from the comparison until the write.
+// checkExpectedOverride implements the IF option. It reports whether the key's own override equals expected, and
+// writes the error reply if not. An empty expected means no override.
+//
+// It first makes the policy changes that the new override needs, so that the key's stripe can stay locked from the
+// comparison until the write.
 func (c *Ctx) checkExpectedOverride(t *overrideTarget, next *policy.OverrideRequest, expected []byte) bool {
 	c.Tx.Prepare(true)
 	err := c.setOverride(t, next)

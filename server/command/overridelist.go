@@ -65,8 +65,8 @@ func runOverrideFind(c *Ctx) {
 	c.writeMatchingOverrides(nil, c.Args[2], maxCount)
 }
 
-// writeMatchingOverrides writes up to maxCount overrides whose keys start with prefix, which is "policy:" or nil
-// for all policies. pattern, if not nil, must match the rest of the key.
+// writeMatchingOverrides writes up to maxCount overrides whose keys start with prefix. The prefix is a policy's
+// name and a colon, or nil for all policies. If pattern is not nil, it must match the rest of the key.
 func (c *Ctx) writeMatchingOverrides(prefix, pattern []byte, maxCount int64) {
 	if len(pattern) > MaxPattern {
 		c.W.Error(ErrPattern(pattern))
@@ -175,8 +175,8 @@ func (c *Ctx) describeOverride(p *engine.Policy, o *engine.Override) resp.Map {
 }
 
 // describeOverridesAndGrants returns the INSPECT fields for the key's overrides, grants and tier, or nil if there
-// are none. override_key is included if the override belongs to an address or a network. day is included if the
-// key's billing day is not the 1st.
+// are none. It includes "override_key" if the override is stored under another key, such as a network's. It
+// includes "day" if the key's billing day is not the 1st.
 func (c *Ctx) describeOverridesAndGrants() (fields resp.Map) {
 	key := c.Args[1]
 	p := c.policyOfKey(key)

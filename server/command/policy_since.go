@@ -32,10 +32,12 @@ func parseSinceOptions(args [][]byte) (policies, first bool, unknown []byte) {
 	return policies, first, nil
 }
 
-// runPolicyListSince replies with a map that always contains the token of the current revision. If the caller sent
-// the same token, the policies are added only with the POLICIES option. If the tokens differ, the map contains the
-// whole revision, unless the caller's revision is newer, because this shard may just be lagging. The FIRST option
-// skips that test: it routes the command to the first shard, which never lags.
+// runPolicyListSince replies with a map that contains the token of the current revision. If the caller sent the
+// same token, the policies are added only with the POLICIES option. If the tokens differ, the whole revision is
+// added.
+//
+// If the caller's revision is newer, this shard may be lagging, so only the token is sent. The FIRST option
+// disables this exception: it routes the command to the first shard, which never lags.
 func runPolicyListSince(c *Ctx) {
 	policies, first, unknown := parseSinceOptions(c.Args)
 	if unknown != nil {

@@ -22,9 +22,9 @@ func (c *Ctx) decideWithIDOrMaxWait(r *engine.Request, m limit.Mode, inline bool
 	return c.Tx.Decide(r, m)
 }
 
-// decideWithoutReceipt is like Decider.Limit, but also honours MAXWAIT. For that it calls LimitAll, the only
-// Decider method that takes a maximum wait, because the failure mode "local" must check the wait before it charges
-// the node's share.
+// decideWithoutReceipt is like Decider.Limit, but also honours MAXWAIT. The failure mode "local" must check the
+// wait before it charges the node's share. A charge with MAXWAIT therefore goes through LimitAll, the only Decider
+// method that takes a maximum wait.
 func (c *Ctx) decideWithoutReceipt(r *engine.Request, m limit.Mode) (err error) {
 	if r.MaxWait != 0 && m == limit.Consume {
 		n := c.scratch()

@@ -15,8 +15,8 @@ type Rules interface {
 	Names() []string
 	// Limit returns the inline limit that the named rule applies to key.
 	Limit(name, key []byte) (p policy.Policy, ok bool)
-	// Keys returns the counter keys that the rules use for a caller, such as an API key or an address, under the
-	// named policy or rule.
+	// Keys returns the counter keys that the rules use for a caller under the named policy or rule. The caller is a
+	// value such as an API key or an address.
 	Keys(name, caller []byte) []string
 	// Forms returns the key patterns of the named policy or rule, with * for each part that comes from the request.
 	Forms(name []byte) []string

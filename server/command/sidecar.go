@@ -31,7 +31,7 @@ func QueueOf(exec [][]byte) (queue [][][]byte, ok bool) {
 type Spending struct {
 	Policy, Key   []byte
 	Counter, From []byte // may be empty
-	OnlyBlocks    bool   // From is the address of UNLESSBLOCKED
+	OnlyBlocks    bool   // From holds the UNLESSBLOCKED address instead of the FROM address
 	Cost          int64
 	engine.Decision
 }
@@ -151,7 +151,7 @@ func (s *loanSpender) buildSpendings(first *engine.Policy) []Spending {
 			all[i].Counter = l.Counter
 		}
 	}
-	if s.ctx.cmd.check == check.CmdLimit && first.From.IsValid() { // canonicalize the address, so that it has only one loan
+	if s.ctx.cmd.check == check.CmdLimit && first.From.IsValid() { // canonicalize the address, so that its different spellings share one loan
 		s.from = policy.AppendNetwork(s.from[:0], first.From)
 		all[0].From = s.from
 	}

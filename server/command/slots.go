@@ -22,7 +22,7 @@ const (
 	AnyShard   Place = iota // the command reads data that every shard has, or its arguments are invalid
 	BySlot                  // the shards that own the command's keys
 	InCatalog               // the first shard: the command changes data that every shard has, or needs the latest version
-	EveryShard              // the command covers all keys
+	EveryShard              // all shards: the command covers all keys
 )
 
 // Slots appends the hash slots of the stored keys that a store command uses, and returns where the command runs.

@@ -17,10 +17,10 @@ type Table struct {
 	byName map[string]*Command // keyed by full name
 }
 
-// maxName is the length of the longest full name.
+// maxName is the maximum length of a command's full name.
 const maxName = 32
 
-// StoreCommands returns all commands on keys and policies, in groups for NewTable.
+// StoreCommands returns the commands defined in this package, in groups for NewTable.
 func StoreCommands() [][]Command {
 	return [][]Command{namedCommands, checkCommands, limiterCommands, receiptCommands, usageCommands, gapCommands, unrecordedCommands, leaseCommands, borrowCommands, enforceCommands, policyCommands, overrideCommands, grantCommands, rulesCommands, keyCommands, scanCommands, transactionCommands}
 }

@@ -132,8 +132,9 @@ func (c *Ctx) failureMode(i int) policy.FailMode {
 	return c.fail
 }
 
-// decisionReason returns the reason to report for a decision under p: the failure mode if one made the decision,
-// and otherwise r. failedBy is the failure mode that applied although the store was available, or FailDefault.
+// decisionReason returns the reason to report for a decision under p. That is r, unless a failure mode made the
+// decision. failedBy is the failure mode that was applied outside an outage, for example for lack of memory, or
+// FailDefault if none was.
 func (c *Ctx) decisionReason(p *engine.Policy, r engine.Reason, failedBy policy.FailMode) check.Reason {
 	switch {
 	case failedBy != policy.FailDefault:

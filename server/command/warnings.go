@@ -18,8 +18,8 @@ import (
 // log one.
 const inlineWarningEvery = int64(time.Hour)
 
-// warnOfSuspiciousLimit logs a warning if a limit that was just stored does not do what its arguments suggest, like
-// the rate 1.000/h.
+// warnOfSuspiciousLimit logs a warning if a limit that was just stored may not do what its author meant. An example
+// is the rate 1.000/h, which is not a thousand per hour.
 func (c *Ctx) warnOfSuspiciousLimit(p *policy.Policy, args [][]byte) {
 	if c.Log == nil {
 		return

@@ -29,14 +29,15 @@ const (
 // File is one configuration file. Only the kind EnvoyRules can have several files.
 type File struct {
 	Kind Kind
-	// Path is read if Text is nil, and may then be a directory of EnvoyRules. Otherwise it only names the file in messages.
+	// Path is the file to read if Text is nil. For EnvoyRules it may be a directory. If Text is set, Path only
+	// names the file in messages.
 	Path string
 	Text []byte
 }
 
-// Change describes a configuration change for Apply. Set either Files and/or Remove, or Rollback.
+// Change describes a configuration change for Apply. Set Files, Remove or both; or else set Rollback.
 type Change struct {
-	Files  []File // each replaces the document of its kind; other kinds are unchanged
+	Files  []File // the files of each kind replace that kind's document; other kinds are unchanged
 	Remove []Kind
 
 	Rollback bool   // restore an earlier revision, as a new one
@@ -47,7 +48,7 @@ type Change struct {
 	// IfRevision at the dry run's ChangeResult.Base.
 	IfRevision *uint64
 	DryRun     bool   // only compute the result; it needs no confirmation
-	Confirmed  bool   // the change may drop policies, end limits and reset counters
+	Confirmed  bool   // allow the change to drop policies, remove limits and reset counters
 	Author     string // optional; the revision's author is "application (Author)"
 }
 
@@ -152,7 +153,7 @@ func (s *Server) runRevisionCall(ctx context.Context, f func(context.Context) er
 
 // Apply makes a new revision of the configuration, as `stint apply` and `stint config rollback` do, and returns
 // when every node that can be reached enforces it. It can be called on any node of any shard. In a sidecar the
-// error is errors.ErrUnsupported, as it is for Revisions, Revision and Diff.
+// error wraps errors.ErrUnsupported, as it does for Revisions, Revision and Diff.
 func (s *Server) Apply(ctx context.Context, c Change) (result ChangeResult, err error) {
 	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		var r *control.Result

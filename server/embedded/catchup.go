@@ -8,9 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// rulesUnknownReason returns the reason why this node cannot know yet whether a revision contains rules, or "" if
-// it does know. A cluster node knows once it has caught up with a leader. In later outages it keeps using that
-// knowledge, as a sidecar does.
+// rulesUnknownReason explains why this node does not know yet whether the current revision contains rules. It
+// returns "" once the node has caught up with a leader, and keeps returning "" in later outages. A sidecar behaves
+// the same way with its upstream.
 func (s *Server) rulesUnknownReason() string {
 	if s.upstream != nil {
 		return s.upstream.Uninformed()
@@ -27,9 +27,9 @@ func (s *Server) rulesUnknownReason() string {
 	return ""
 }
 
-// rulesProvisionalReason returns the reason why a new node's own rules are still provisional, or "". Checks based
-// on provisional rules must not wait for the node to join its cluster. They would then be decided under the
-// cluster's revision, which may lack these rules and their policies.
+// rulesProvisionalReason explains why a new node's own rules may still be replaced by those of its cluster, or
+// returns "". Checks based on such provisional rules must not wait for the node to join. If they waited, they would
+// be decided under the cluster's revision, which may lack these rules and their policies.
 func (s *Server) rulesProvisionalReason() string {
 	if s.caughtUp.Load() || s.view.State().Current.Number > 0 {
 		return ""

@@ -9,9 +9,9 @@ import (
 
 // Config holds the options of a server. The zero Config is valid: it keeps the state in memory and opens no port.
 //
-// Each field is a flag of the stint command. The command's help and docs/reference/options.md are generated from
-// the struct tags. A zero or nil field gets the value of its "default" tag. The "cmd" tag is a default that only
-// the stint command applies. Sizes are in bytes.
+// Each field with a "name" tag is a flag of the stint command. The command's help and docs/reference/options.md are
+// generated from the struct tags. A zero or nil field gets the value of its "default" tag. The "cmd" tag is a
+// default that only the stint command applies. Sizes are in bytes.
 type Config struct {
 	// Network. Without Addrs there is no Redis port.
 	Addrs       []string      `name:"addr" cmd:"127.0.0.1:6390" help:"Address to listen on: host:port, tls:host:port or unix:/path. Repeat it for several." placeholder:"ADDR" group:"Network"`
@@ -47,7 +47,7 @@ type Config struct {
 	PoliciesFile string `name:"policies" help:"YAML file of policies, which POLICY SET cannot change. SIGHUP reloads it; after an error the old policies stay in use. A cluster adopts it once most voters have it." placeholder:"FILE" group:"Policies"`
 	Watch        bool   `name:"watch" help:"Reload policies, rules, users, secrets and certificates within 3 s of a change to their files, without SIGHUP." group:"Policies"`
 
-	// HTTP. All but HTTPAddr and GRPCAddr also apply to Server.Handler.
+	// HTTP. These options also apply to Server.Handler, except for HTTPAddr and GRPCAddr.
 	HTTPAddr              string   `name:"http-addr" help:"Serve rate limit checks over HTTP at this host:port or tls:host:port. Addresses other than loopback need --http-token-file, mutual TLS or --protected-mode no. At most 4096 connections. Default: off." placeholder:"ADDR" group:"HTTP"`
 	GRPCAddr              string   `name:"grpc-addr" help:"Serve Envoy's rate limit service, gRPC health checks and reflection at this host:port or tls:host:port. It takes less CPU than --http-addr, and is protected in the same way. Default: off." placeholder:"ADDR" group:"HTTP"`
 	HTTPTokenFile         string   `name:"http-token-file" help:"File whose first line HTTP requests must send in the header X-Stint-Token. SIGHUP reloads it." placeholder:"FILE" group:"HTTP"`
@@ -79,7 +79,7 @@ type Config struct {
 	DebugClock         *int64 `name:"debug-clock" help:"Start with the clock stopped at this unix time in nanoseconds. For tests only." placeholder:"NS" group:"Testing"`
 
 	// Now replaces time.Now as the clock of decisions. If its wall time can jump, its results must carry a
-	// monotonic reading, like those of time.Now. Timeouts and failure modes do not use it.
+	// monotonic reading, like those of time.Now. Timeouts and the tracking of outages do not use it.
 	Now func() time.Time
 
 	// Network opens every TCP port and connection of the server. If it is nil, package net is used.
@@ -132,7 +132,7 @@ type Durability string
 // The levels of durability.
 const (
 	DurabilityNone     Durability = "none"     // a crash loses everything
-	DurabilityInterval Durability = "interval" // a process crash loses nothing; a host crash loses the last Config.Interval plus one flush
+	DurabilityInterval Durability = "interval" // with the journal, a process crash loses nothing; a host crash loses the last Config.Interval plus one flush
 	DurabilityStrict   Durability = "strict"   // a crash loses nothing: each reply follows an fsync
 )
 

@@ -44,7 +44,7 @@ func convertStateToCluster(dir string, log *slog.Logger) error {
 func syncJournal(file string) error {
 	path := file + persist.JournalSuffix
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-		return nil // persist.OpenState handles a missing or irregular journal
+		return nil // persist.OpenState handles a journal that is missing or is not a regular file
 	}
 	journal, err := os.Open(path)
 	if err != nil {

@@ -8,8 +8,9 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// readoptingDebugger makes DEBUG RESET report the node's configuration files before it replies. A reset deletes the
-// revisions, so the next check would otherwise race with the background adoption, and could find no policy.
+// readoptingDebugger makes DEBUG RESET pass the node's configuration files to the revision controller before it
+// replies. A reset deletes the revisions. If the files were applied again only in the background, the next check
+// could find no policy.
 type readoptingDebugger struct {
 	introspect.Debugger
 	revisions *control.Controller

@@ -78,14 +78,15 @@ func (s *Server) notServingReason() string {
 	return probe.NotServing(s.info)
 }
 
-// Handler returns the routes of Config.HTTPAddr for the program's own HTTP server: /limit/, /check, /v1/, /openapi.json,
-// /healthcheck and Envoy's service. Mount it at the root or with http.StripPrefix. After a stop it responds with
-// status 503.
+// Handler returns the routes of Config.HTTPAddr for the program's own HTTP server: /limit/, /check, /v1/,
+// /openapi.json, /healthcheck and Envoy's service. Mount it at the root or with http.StripPrefix. After a stop it
+// responds with status 503.
 //
-// Without Config.HTTPTokenFile, /limit/, /v1/ and /json reject a Host other than localhost or an IP address, against DNS
-// rebinding.
+// To prevent DNS rebinding, the routes /limit/, /v1/ and /json reject a Host other than localhost or an IP address.
+// Setting Config.HTTPTokenFile lifts this restriction.
 //
-// Anyone who can reach it can use up the limits of others: set Config.HTTPTokenFile, or keep it off public ports.
+// Anyone who can reach the handler can use up the limits of others: set Config.HTTPTokenFile, or keep it off public
+// ports.
 func (s *Server) Handler() http.Handler { return s.rejectAfterShutdown(s.checks) }
 
 // AdminHandler returns the routes of Config.AdminAddr for the program's own HTTP server: the admin UI, /metrics,

@@ -10,7 +10,7 @@ import (
 // Maximum times to wait for the log queue to drain.
 const (
 	logFlushTimeoutAtExit   = time.Second
-	logFlushTimeoutOnReturn = 250 * time.Millisecond // before Start and Reload return, because their callers may inspect the log
+	logFlushTimeoutOnReturn = 250 * time.Millisecond // the wait before Start and Reload return, because their callers may inspect the log
 )
 
 // QueueLog returns a logger that queues lines for h and never blocks, and a function that waits a bounded time for

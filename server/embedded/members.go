@@ -100,7 +100,7 @@ func (s *Server) reloadMembers(_ context.Context, a watch.Attempt) error {
 // server's existing clients are still sending checks, which a failure mode would otherwise decide.
 func (s *Server) awaitStateImport(ctx context.Context) {
 	for end := time.Now().Add(importWait); !s.group.Serving() && s.failure.Load() == nil && time.Now().Before(end); {
-		if excluded, _ := s.group.Excluded(); excluded == store.ExcludedOutvoted { // stop waiting: an outvoted node is excluded from its cluster, so its failure modes allow nothing
+		if excluded, _ := s.group.Excluded(); excluded == store.ExcludedOutvoted { // split brain: this node is excluded and its failure modes allow nothing, so there is no need to wait
 			return
 		}
 		select {

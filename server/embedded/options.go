@@ -13,8 +13,8 @@ import (
 
 // option is a field of Config that has a flag.
 type option struct {
-	flag  string // without dashes
-	field string // such as Config.Raft.NodeID
+	flag  string // flag name, without the leading dashes
+	field string // field path, such as Config.Raft.NodeID
 	tag   reflect.StructTag
 	value reflect.Value
 }
@@ -98,7 +98,7 @@ func (o option) makePathAbsolute() {
 
 // optionError says that the value of an option is wrong.
 type optionError struct {
-	flag string // without dashes
+	flag string // flag name, without the leading dashes
 	text string // what is wrong and what is allowed
 }
 

@@ -37,8 +37,9 @@ type raftCertificates struct {
 	expiry       time.Time
 }
 
-// loadRaftTLS reads the certificates of the Raft port, or returns nil if the port has no TLS. At startup there are
-// no previous certificates to fall back on, so readable files that a reload would reject cause only a warning.
+// loadRaftTLS reads the certificates of the Raft port, or returns nil if the port has no TLS. Unlike a reload, it
+// accepts certificates that fail verification, because at startup there are no previous ones to fall back on. Such
+// certificates cause only a warning.
 func (c *Config) loadRaftTLS() (*raftTLS, error) {
 	if c.Raft.TLSCert == "" {
 		return nil, nil

@@ -187,8 +187,8 @@ func (s *Server) reloadPolicies(ctx context.Context, a watch.Attempt) error {
 }
 
 // leaderWaitStore retries Update while this node has won an election but does not serve as the leader yet. In that
-// window the node returns ErrNotLeader like a follower. But it may already have applied its old policies file, and
-// would then ignore the new file for the rest of its term.
+// window Update returns ErrNotLeader, although the node may already have applied its old policies file. Without the
+// retry, the node would ignore the new file for the rest of its term.
 type leaderWaitStore struct {
 	store.Store
 	isLeader func() bool

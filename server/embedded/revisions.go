@@ -66,9 +66,9 @@ func (s *Server) loadConfigFiles() error {
 }
 
 // canStartFromStoredRevision reports whether the node may fall back to a stored revision after a file failed to
-// load with err. A single server without --watch may not: it is presumably started by an operator, who will see the
-// error. The exception is a file that is too large for the available memory, because it may be identical to the
-// stored revision.
+// load with err. A single server without --watch normally fails instead, because an operator has presumably started
+// it and will see the error. It does fall back if the file is too large for the available memory, because that file
+// may be identical to the stored revision.
 func (s *Server) canStartFromStoredRevision(err error) bool {
 	c := &s.cfg
 	_, tooLarge := errors.AsType[*memlimit.Error](err)
@@ -216,8 +216,8 @@ func (s *Server) adoptConfigFiles(tx *engine.Tx) error {
 }
 
 // hasForbiddenPolicyEdit reports whether the policies file is valid, but changes a stored policy to or from a
-// lifetime quota, which is forbidden (see revision.CheckEdits). Validating the file before a restart cannot detect
-// this, so it must not keep a server that has a stored revision from starting.
+// lifetime quota. Such an edit is forbidden (see revision.CheckEdits). A server with a stored revision must start
+// anyway, because validating the file before the restart cannot detect the edit.
 func (s *Server) hasForbiddenPolicyEdit(tx *engine.Tx) bool {
 	own := s.policies.Loaded()
 	return own != nil && revision.CheckEdits(tx.PolicySet(), own.Policies.All...) != nil

@@ -56,7 +56,7 @@ func (c *Config) loadSecrets(log *slog.Logger) (loaded secrets, err error) {
 	return loaded, err
 }
 
-// logWarnings warns about secrets and certificates that will make clients fail.
+// logWarnings warns about secrets and certificates that may make clients fail.
 func (s *secrets) logWarnings(log *slog.Logger) {
 	warnInvisibleChars("the password", s.password, log)
 	s.tokens.warnInvisibleChars(log)
@@ -99,8 +99,8 @@ func (s *Server) reloadPassword(_ context.Context, a watch.Attempt) error {
 }
 
 // rejectPlaceholderSecret returns an error if the file watcher has read a blank line or a template comment such as
-// "# Managed by …", which would be an easily guessed secret. A generated secret may begin with #, but contains no
-// space.
+// "# Managed by …", which would be an easily guessed secret. A secret that begins with # but contains no space is
+// accepted, because it may have been generated.
 func rejectPlaceholderSecret(a watch.Attempt, flag, path, secret string) error {
 	line := strings.TrimSpace(secret)
 	if a.Trigger == watch.Change && (strings.Trim(line, "#") == "" || (line[0] == '#' && strings.ContainsAny(line, " \t"))) {

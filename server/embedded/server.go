@@ -71,7 +71,8 @@ type Server struct {
 	err       error                 // set before done is closed
 }
 
-// Addrs are the addresses that a server listens on, with the port that the system chose for port 0.
+// Addrs holds the addresses that a server listens on. A configured port 0 is replaced with the port that the system
+// chose.
 type Addrs struct {
 	Redis       []net.Addr // in the order of Config.Addrs; the network of a TLS address is "tls"
 	HTTP, Admin net.Addr   // nil: not configured; the network of a TLS address is "tls"
@@ -102,7 +103,7 @@ func (s *Server) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 		err = ErrClosed
 	}
 	if err != nil {
-		return nil, &net.OpError{Op: "dial", Net: pipe.Network, Err: err} // so clients know that nothing was sent
+		return nil, &net.OpError{Op: "dial", Net: pipe.Network, Err: err} // a dial error tells clients that nothing was sent
 	}
 	return c, nil
 }
@@ -118,8 +119,11 @@ func (s *Server) Direct() any {
 // readyPoll is the polling interval of WaitReady and of other waits for the cluster.
 const readyPoll = 10 * time.Millisecond
 
-// WaitReady waits until the server can decide, as /readyz reports it: with Raft, until there is a leader and this node
-// is a voter that has caught up; in a sidecar, until the upstream answers. If ctx ends first, the error says what is missing.
+// WaitReady waits until the server can decide. With Raft, there must be a leader, and this node must be a voter
+// that has caught up. In a sidecar, the upstream must have replied. If ctx ends first, the error says what is
+// missing.
+//
+// Unlike /readyz, WaitReady does not wait for a cluster with Raft.AwaitShard to be added as a shard.
 func (s *Server) WaitReady(ctx context.Context) error {
 	for {
 		if s.stopBegun.Load() {

@@ -25,7 +25,9 @@ import (
 // Start loads the state, opens the ports and returns the running server. After an error nothing is left open. ctx
 // covers the start only: the server runs until Shutdown.
 //
-// A node of a cluster does not wait for the others, nor a sidecar for its upstream: see WaitReady.
+// Start does not wait for a cluster or a sidecar's upstream to become ready: see WaitReady. The exceptions are
+// bounded waits for a cluster to import a single server's state, and for a stored revision to replace an invalid
+// file.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if err := cmp.Or(ctx.Err(), cfg.applyDefaultsAndValidate()); err != nil {
 		return nil, cfg.rewordError(err)
@@ -80,7 +82,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	s.filePassword = s.secrets.password
 	s.warnRiskyConfig()
-	if s.cfg.PprofAddr != "" { // first, so that a slow start can be profiled
+	if s.cfg.PprofAddr != "" { // open the pprof port first, so that a slow start can be profiled
 		s.profiles, err = admin.ServeProfiles(ctx, s.cfg.PprofAddr, s.log)
 		if err != nil {
 			return listenError(err, "pprof-addr")
@@ -112,7 +114,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.publishFileStatus() // before any port opens: requests read s.info without a lock
 	s.publishPolicyFileStatus()
 	s.publishRevisionStatus()
-	if s.info.Debug != nil { // never in a sidecar, which has no revision controller
+	if s.info.Debug != nil { // Debug is nil in a sidecar, so s.revisions is not nil here
 		s.info.Debug = readoptingDebugger{s.info.Debug, s.revisions}
 	}
 	s.info.AwaitShard = s.cfg.Raft.AwaitShard
