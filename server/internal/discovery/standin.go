@@ -10,10 +10,10 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// A stand-in is the node reported as master while this node knows no leader. This node may merely be cut off, by a
-// firewall, a bad certificate or its removal. If it then reported itself, clients would leave a healthy cluster and
-// get only its failure mode. After a real quorum loss, however, the failure mode is what clients need. Raft cannot
-// distinguish the two cases, so the node probes the other nodes' client ports.
+// A stand-in is the node that this node reports as master while it knows no leader. There are two cases. After a
+// real quorum loss, clients need a node that applies the failure mode. But this node may merely be cut off by a
+// firewall, a bad certificate or its removal. Reporting itself would then draw clients away from a healthy cluster.
+// Raft cannot distinguish the two cases, so this node probes the other nodes' client ports.
 
 const (
 	probeInterval = 250 * time.Millisecond // the pause between two searches for a stand-in

@@ -40,8 +40,9 @@ func New(table *command.Table, flusher Flusher, failed func(cmd int32, reply []b
 		run(c)
 		reply := check.NewReader(c.W.B[from:])
 		if added, err := reply.Number(); err == nil && added == 1 {
-			// A transaction commits later, so notify twice: now, because a duplicate GRANT may run right after the
-			// commit, and after the commit, because a flush may start before it.
+			// Notify twice, because a transaction commits only after this handler returns. The first call covers a
+			// duplicate GRANT that runs right after the commit. The second call is needed because a flush that
+			// starts before the commit would miss the grant.
 			flusher.NoteGrant()
 			c.Tx.After(flusher.NoteGrant)
 		}
@@ -86,8 +87,8 @@ func (g *Barrier) decideUnderLock(decide func() store.Outcome) store.Outcome {
 	return decide()
 }
 
-// unsavedGrantError returns the reply for a grant that could not be flushed. It includes store.SomeKeys, because
-// clients would otherwise drop the connection, which delays their checks.
+// unsavedGrantError returns the reply for a grant that could not be flushed. Without the store.SomeKeys marker,
+// clients would drop the connection, which would delay their checks.
 func unsavedGrantError(cause error) string {
 	return command.ErrIndeterminate(store.SomeKeys + "the grant may have counted, but could not be saved, so send it again with the same ID: " + cause.Error())
 }

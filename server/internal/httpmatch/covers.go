@@ -102,15 +102,15 @@ type inclusionSearch struct {
 	paths        bool // the strings are paths: they begin with a slash, contain no //, and match with or without a trailing slash
 	work         int
 
-	visited []int // for each instruction, the value of steps when nextStates last visited it
+	visited []int // for each instruction, the number of the nextStates call (s.steps) that last visited it
 	steps   int
 }
 
 // textBoundary is the pseudo-rune before the start and after the end of a string.
 const textBoundary = -1
 
-// isCounterexample reports whether the glob's own text, with each * replaced by a letter, is accepted by inner but
-// not by outer. This is true for most sensible exclusions, and avoids the exhaustive search in
+// isCounterexample tries one sample string: glob with each * replaced by a letter. It reports whether s.inner
+// accepts the sample and s.outer does not. For most sensible exclusions, this avoids the exhaustive search in
 // mayHaveCounterexample.
 func (s *inclusionSearch) isCounterexample(glob string) bool {
 	text := strings.ReplaceAll(strings.ToLower(glob), "*", "a")
@@ -129,8 +129,8 @@ func (s *inclusionSearch) isCounterexample(glob string) bool {
 	return accepts(s.inner) && !accepts(s.outer)
 }
 
-// mayHaveCounterexample searches breadth-first for a string that inner accepts and outer does not. It also returns
-// true if the search exceeds maxWork.
+// mayHaveCounterexample searches breadth-first for a string that s.inner accepts and s.outer does not. It also
+// returns true if the search exceeds maxWork.
 func (s *inclusionSearch) mayHaveCounterexample() bool {
 	type state struct {
 		outer, inner []uint32
@@ -189,7 +189,7 @@ func (s *inclusionSearch) representativeRunes() []rune {
 }
 
 // dropEquivalentRunes keeps one rune from each group of runes that all instructions treat alike. A class such as
-// \pL has hundreds of ranges, and more with each version of Unicode, so a letter for each range would use up
+// \pL has hundreds of ranges, and more with each version of Unicode. Trying one rune per range would use up
 // maxWork.
 func dropEquivalentRunes(runes []rune, insts []syntax.Inst) []rune {
 	literals := map[rune]bool{'/': true}
@@ -209,7 +209,7 @@ func dropEquivalentRunes(runes []rune, insts []syntax.Inst) []rune {
 	}
 	type kind struct {
 		classes uint64 // bit i: the rune is in classes[i]
-		isWord  bool   // for \b
+		isWord  bool   // the rune is a word character, which matters for \b
 	}
 	seen := map[kind]bool{}
 	var kept []rune
@@ -232,8 +232,8 @@ func dropEquivalentRunes(runes []rune, insts []syntax.Inst) []rune {
 	return kept
 }
 
-// isAccepting reports whether the automaton accepts if the input ends in the states pcs. last is the final rune of
-// the input.
+// isAccepting reports whether prog accepts an input that has led to the states pcs. last is the final rune of the
+// input.
 func (s *inclusionSearch) isAccepting(prog *syntax.Prog, pcs []uint32, last rune) bool {
 	return s.nextStates(prog, pcs, last, textBoundary) != nil ||
 		(s.paths && last != '/' && s.nextStates(prog, s.nextStates(prog, pcs, last, '/'), '/', textBoundary) != nil)

@@ -8,7 +8,7 @@ import (
 // Param locates the value of a named parameter in a path.
 type Param struct {
 	Name    string
-	Segment int            // 1-based index, if the value is always one whole segment; avoids the allocation of a Regexp match
+	Segment int            // 1-based index of the path segment that is the whole value, or 0; unlike Regexp, it needs no allocation
 	Regexp  *regexp.Regexp // if Segment is 0, the value is submatch number Group of this regexp
 	Group   int
 }
@@ -25,11 +25,11 @@ func (s *Selector) ParamValue(r *Request, name string) (value string, ok bool) {
 		case !matches:
 		case !found:
 			value, found = v, true
-		case !strings.HasPrefix(v, value) || (v != value && v[len(value)] != '/'): // group%2Fproject may be counted as group
+		case !strings.HasPrefix(v, value) || (v != value && v[len(value)] != '/'): // v may extend value by whole segments: group%2Fproject is counted as group
 			return "", false
 		}
 	}
-	if i := strings.IndexByte(value, ';'); i > 0 { // treat a%3Bb like a;b, from which Path has already stripped the ;b
+	if i := strings.IndexByte(value, ';'); i > 0 { // r.Path reduces "a;b" to "a", so do the same for the encoded form "a%3Bb"
 		value = value[:i]
 	}
 	return r.canonicalizeValue(value)

@@ -13,7 +13,7 @@ import (
 // counter, and treating the value as missing would let them evade their real counter.
 func (r *Request) QueryValue(name string) (value string, ok bool) {
 	var found, certain bool // found: some backends see the parameter; certain: all backends do
-	var hidden, ended bool  // the pair follows a ";" (hidden) or a "#" (ended), which only some backends treat as delimiters
+	var hidden, ended bool  // hidden: the pair follows a ";"; ended: it follows a "#"; backends disagree about both delimiters
 	for rest := r.Query; rest != ""; {
 		pair, end := rest, byte('&')
 		if i := strings.IndexAny(rest, "&;#"); i >= 0 {
@@ -42,9 +42,10 @@ func (r *Request) QueryValue(name string) (value string, ok bool) {
 	return value, true
 }
 
-// mayAliasParam reports whether some backends treat the parameter name got as equal to name. ASP.NET ignores case;
-// PHP drops leading spaces, stops at NUL and writes _ for a dot, space or bracket; Rack and qs read [name], name[]
-// and name[0].
+// mayAliasParam reports whether some backends treat the query parameter names got and name as the same:
+//   - ASP.NET ignores case.
+//   - PHP drops leading spaces, stops at NUL, and replaces a dot, space or bracket with "_".
+//   - Rack and qs accept "[name]", "name[]" and "name[0]".
 func mayAliasParam(got, name string) bool {
 	got = strings.TrimLeft(got, " +?[")
 	if len(got) < len(name) {

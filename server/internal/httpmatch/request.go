@@ -36,9 +36,9 @@ type Request struct {
 	Header          http.Header
 	Client          netip.Addr
 
-	// Known is the set of attributes that the gateway has forwarded unambiguously. Any other attribute may describe
-	// the check request instead of the original (Client may be the gateway's own address), so exclusions never rely
-	// on it.
+	// Known is the set of attributes that the gateway has forwarded unambiguously. Exclusions rely only on these.
+	// The other attributes may describe the gateway's own request: for example, Client may be the gateway's
+	// address.
 	Known Facts
 
 	host, path    string    // normalized on first use
@@ -93,8 +93,8 @@ func (r *Request) Host() string {
 }
 
 // Path returns the path as the most lenient backend interprets it. Otherwise a caller could write //login or /LOGIN
-// to avoid the limit of /login. The result is decoded, in lower case, and without //, ., .. and parameters. An
-// invalid %xx stays as it is.
+// to avoid the limit of /login. The result is decoded and in lower case. It has no repeated slashes, dot segments
+// or ;parameters. An invalid %xx stays as it is.
 func (r *Request) Path() string {
 	if r.path == "" {
 		r.path = r.cleanPath(r.toLower(r.decodePath(false)), true)

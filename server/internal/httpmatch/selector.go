@@ -31,7 +31,8 @@ type Pattern struct {
 	Regexp *regexp.Regexp
 }
 
-// Path is a pattern for paths. Glob has no trailing slash, and is in lower case except in an exclusion.
+// Path is a pattern for paths. Glob has no trailing slash, unless it is "/". It is in lower case, except in an
+// exclusion.
 type Path struct {
 	Pattern
 	Params []Param // the path parameters used in the rule's key
@@ -58,9 +59,9 @@ func (s *Selector) Matches(r *Request) bool {
 	return c.Paths == nil || s.Path(r) != ""
 }
 
-// Path returns the first interpretation of the request's path that satisfies Match, or "". Keys use this result,
-// because other interpretations may keep text that the backend drops: for /a/x%2Fy/../b, r.Path returns /a/x/b,
-// where the caller can choose any x.
+// Path returns the first interpretation of the request's path that satisfies s.Match, or "". Keys use this result,
+// because other interpretations may keep text that the backend drops. For example, r.Path turns /a/x%2Fy/../b into
+// /a/x/b, so a caller could get a new key by varying x.
 func (s *Selector) Path(r *Request) string {
 	c := &s.Match
 	if c.Paths == nil || c.matchingPath(r, r.Path()) != nil {
@@ -74,7 +75,8 @@ func (s *Selector) Path(r *Request) string {
 	return ""
 }
 
-// Excludes reports whether the request satisfies a condition in Except, however a backend interprets the request.
+// Excludes reports whether the request satisfies a condition in s.Except under every interpretation that a backend
+// might use.
 func (s *Selector) Excludes(r *Request) bool {
 	for i := range s.Except {
 		if s.Except[i].excludes(r) {

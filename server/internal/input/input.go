@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Bool reads true, yes, y, on or 1, and false, no, n, off or 0, in any case.
+// Bool parses true, yes, y, on and 1 as true, and false, no, n, off and 0 as false. It ignores letter case.
 func Bool(text string) (value, ok bool) {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "true", "yes", "y", "on", "1":

@@ -6,9 +6,9 @@ import (
 	"unicode/utf16"
 )
 
-// Text returns the content of a text file as UTF-8 without a byte order mark. It decodes UTF-16, which Windows
-// PowerShell writes, if there is a mark or the text begins with two ASCII characters. Anything else, including
-// invalid UTF-16, is returned unchanged.
+// Text returns the content of a text file as UTF-8 without a byte order mark (BOM). It also decodes UTF-16, which
+// Windows PowerShell writes. UTF-16 is recognized by a BOM or by two leading ASCII characters. Other encodings and
+// invalid UTF-16 are returned unchanged.
 func Text(data []byte) []byte {
 	if text, ok := decodeUTF16(data); ok {
 		data = text

@@ -2,8 +2,8 @@ package input
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// This file reads the numbers of a check. Python prints 10 / 2 as 5.0, so digits may be followed by exactly ".0".
-// More zeros are an error, because 10.000 is ten thousand in many countries.
+// This file parses the numeric arguments of a rate limit check. Python prints 10 / 2 as 5.0, so digits may be
+// followed by exactly ".0". More zeros are an error, because 10.000 is ten thousand in many countries.
 
 // Units reads a capacity, limit or cost without allocating.
 func Units(word []byte) (int64, bool) { return limit.ParseUnits(trimPointZero(word)) }

@@ -27,7 +27,8 @@ type Key struct {
 }
 
 // keyStatus is the state of a stored key, in increasing order of precedence. A request uses the legacy key only if
-// its status is higher than the current key's. Package httplimit uses the same order.
+// its status is higher than the current key's. Package httplimit has a similar order, but also ranks a network's
+// override: see its parseKeyStatus.
 type keyStatus uint8
 
 const (
@@ -38,9 +39,9 @@ const (
 	blocked
 )
 
-// knownUnused is a negative cache of legacy keys that another node reported as unused, or as having no override if
-// the key is Shared. Each entry is a hash of the key, the Asker and the Unix second of the lookup. A hit saves a
-// round trip. Entries are valid only within that second, because an operator or an older node may write the key.
+// knownUnused is a negative cache that saves round trips to other nodes. It holds legacy keys that a query found
+// unused, and Shared keys that had no override. Each entry is a hash of the key, the Asker and the Unix second of
+// the lookup. Entries are valid only within that second, because an operator or an older node may write the key.
 var knownUnused [4096]atomic.Uint64
 
 var seed = maphash.MakeSeed()

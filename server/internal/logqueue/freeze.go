@@ -17,8 +17,8 @@ const (
 	attrOverhead = 48
 )
 
-// snapshotRecord returns a copy of a record that shares no mutable memory with its caller, and the size of that copy. A
-// record is formatted later and on another goroutine, when a buffer or a struct that it points to may have changed.
+// snapshotRecord returns a deep copy of r, and the copy's size in bytes. The copy is needed because another
+// goroutine formats the record later. By then, the caller may have changed a buffer or struct that r points to.
 func snapshotRecord(r slog.Record) (snapshot slog.Record, size int) {
 	snapshot = slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	size = lineOverhead + len(r.Message)
@@ -49,13 +49,14 @@ func snapshotValue(v slog.Value) (snapshot slog.Value, size int) {
 	return v, 0
 }
 
-// snapshotAny keeps the type of a value where it can, because an embedder's handler may look at it.
+// snapshotAny copies a value of kind slog.KindAny. It preserves the Go type where possible, because an embedder's
+// handler may inspect the type.
 func snapshotAny(value any) (snapshot slog.Value, size int) {
 	if b, isBytes := value.([]byte); isBytes {
 		return slog.AnyValue(bytes.Clone(b)), len(b)
 	}
 	text := formatText(value)
-	_, isError := value.(error) // immutable by convention
+	_, isError := value.(error) // errors are immutable by convention, so they need no copy
 	if isError || isScalar(reflect.ValueOf(value).Kind()) {
 		return slog.AnyValue(value), len(text)
 	}

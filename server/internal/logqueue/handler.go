@@ -30,8 +30,8 @@ func Of(log *slog.Logger) *Handler {
 	return h
 }
 
-// Wrap returns a handler that shares h's queue, and writes through wrap applied to the underlying handler. Once
-// stopping is closed, its Audit method no longer blocks on a stalled log.
+// Wrap returns a handler that shares h's queue, and writes to wrap(h.next). Once the stopping channel is closed,
+// the new handler's Audit method no longer blocks on a stalled log.
 func (h *Handler) Wrap(wrap func(slog.Handler) slog.Handler, stopping <-chan struct{}) *Handler {
 	return &Handler{h.queue, wrap(h.next), stopping}
 }

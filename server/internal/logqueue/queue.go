@@ -3,8 +3,8 @@
 // block.
 //
 // One goroutine writes the queued lines in order, and runs only while the queue is not empty. When the queue is
-// full, ordinary lines are dropped and counted. Audit lines are never dropped; their callers block instead
-// (backpressure).
+// full, ordinary lines are dropped and counted. Audit lines are queued regardless, and callers of Audit block
+// instead (backpressure).
 package logqueue
 
 import (
@@ -42,7 +42,7 @@ type queue struct {
 	auditBytes int
 	accepted   uint64        // lines ever queued, which is also the latest line's sequence number
 	finished   uint64        // lines ever written or failed
-	advanced   chan struct{} // closed when finished grows; nil while nobody waits
+	advanced   chan struct{} // closed when q.finished grows; created on demand by q.progress
 	dropped    int64         // lines lost to a full queue or a failed write
 	reported   int64         // dropped lines already reported in a notice
 	reportAt   uint64        // sequence number of the line after which the next notice is due
@@ -155,8 +155,8 @@ func (q *queue) progress() progress {
 	}
 }
 
-// waitUntilWritten waits until the line with the given sequence number is written, or the log stalls. While the
-// audit lines are at capacity, it keeps waiting despite a stall, until stopping is closed.
+// waitUntilWritten waits until the line with the given sequence number is written, or the log stalls. If the queued
+// audit lines have reached maxBytes, it also waits during a stall, unless the stopping channel is closed.
 func (q *queue) waitUntilWritten(number uint64, stopping <-chan struct{}) {
 	for {
 		p := q.progress()

@@ -15,7 +15,7 @@ const Small = 16 << 20
 var largeParserMu sync.Mutex
 
 // Serving returns how many bytes a parser may use in a running server. The remaining free memory is reserved for
-// garbage, requests and future keys, since a restart must load both the keys and the file.
+// garbage, requests and future keys. Keys matter because a restart must load both the keys and the parsed file.
 func Serving() int64 { return Free() / ServingShare }
 
 // ServingShare is the divisor that Serving applies to the free memory.

@@ -1,6 +1,6 @@
-// Package memlimit keeps large input within Go's memory limit, which stint derives from the system's memory cap and
-// an operator or an embedder may set with GOMEMLIMIT. The limit is soft: near it, the runtime merely collects
-// garbage more often. Code that allocates for input must therefore check first.
+// Package memlimit keeps large input within Go's memory limit. stint derives that limit from the system's memory
+// cap. An operator or an embedder may also set it with GOMEMLIMIT. The limit is soft: near it, the runtime merely
+// collects garbage more often. Code that allocates for input must therefore check first.
 package memlimit
 
 import (

@@ -17,8 +17,9 @@ type DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 type listenKey struct{}
 
-// WithListen returns a context under which Listen calls listen. The value travels in the context because the
-// exported functions that open ports already take a context, and their signatures cannot change.
+// WithListen returns a context that makes Listen use the given function instead of the operating system. The
+// function travels in the context because the exported functions that open ports already take a context, and their
+// signatures cannot change.
 func WithListen(ctx context.Context, listen ListenFunc) context.Context {
 	return context.WithValue(ctx, listenKey{}, listen)
 }

@@ -21,8 +21,8 @@ type Watch struct {
 	last atomic.Pointer[span]
 }
 
-// span is the interval of a pause. If several pauses occur less than drainPeriod apart, first is the start of the
-// earliest, because the sockets may not have been read since then.
+// span describes a pause that began at span.from and ended at span.to. Pauses less than drainPeriod apart form a
+// series, and span.first is the start of the series. The sockets may not have been read since then.
 type span struct{ first, from, to int64 }
 
 // Beat records a heartbeat. A single goroutine must call it, several times per Shortest interval.

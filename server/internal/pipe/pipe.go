@@ -34,7 +34,7 @@ type Listener struct {
 // Listen returns a new Listener.
 func Listen() *Listener { return &Listener{conns: make(chan net.Conn), closed: make(chan struct{})} }
 
-// Dial waits until its connection is accepted.
+// Dial connects to the listener. It blocks until the connection is accepted, the listener is closed or ctx ends.
 func (l *Listener) Dial(ctx context.Context) (net.Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

@@ -14,8 +14,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// longestUsualWindow is the length of the longest month, in nanoseconds. A longer window is usually meant to run
-// from a key's first request.
+// longestUsualWindow is the length of the longest month, in nanoseconds. Users who set a longer window usually
+// expect it to start at a key's first request, not to be aligned to the Unix epoch.
 const longestUsualWindow = int64(31 * 24 * time.Hour)
 
 // IsLongWindow reports whether a limit is a window that is aligned to the Unix epoch, and longer than any month. It is
@@ -61,8 +61,9 @@ func Warnings(p *policy.Policy, args [][]byte, now int64) []string {
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
 }
 
-// DroppedOptions lists the options of old, with their values, that a POLICY SET drops by omitting them from args.
-// Options that args explicitly set to their default are not listed. It returns "" if no option is dropped.
+// DroppedOptions lists the options that the old policy loses because the args of a POLICY SET omit them. Each is
+// listed with its old value. Options that args explicitly set to their default are not listed. It returns "" if no
+// option is dropped.
 func DroppedOptions(old, next *policy.Policy, args [][]byte) string {
 	var dropped []string
 	had, has := argsWithoutTiers(*old), argsWithoutTiers(*next)
@@ -78,7 +79,8 @@ func DroppedOptions(old, next *policy.Policy, args [][]byte) string {
 	return strings.Join(dropped, ", ")
 }
 
-// DroppedTiers returns the names of the tiers that old has and next lacks, or "".
+// DroppedTiers returns the comma-separated names of the tiers that are in the old policy but not in the next, or
+// "".
 func DroppedTiers(old, next *policy.Policy) string {
 	var dropped []string
 	kept := next.Tiers.All()

@@ -50,9 +50,11 @@ func NotServing(node *introspect.Server) string {
 // and rollouts. The zero value is ready for use.
 type Rollout struct{ joined atomic.Bool }
 
-// NotReady behaves like the package-level NotReady until the node first becomes ready, so that a release that
-// cannot join halts the rollout. From then on it behaves like NotServing. It also reports ready while the quorum is
-// lost because other nodes are stopped, since the rollout that would repair those nodes waits for this one.
+// NotReady returns why the node is not ready, or "". Until the node first becomes ready, it uses the package-level
+// NotReady, so that a release that cannot join halts the rollout. From then on it uses NotServing.
+//
+// A quorum loss caused by stopped nodes does not make this node unready. Otherwise the rollout would wait for this
+// node instead of repairing the stopped ones.
 func (r *Rollout) NotReady(node *introspect.Server) string {
 	reason := NotReady(node)
 	switch {

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// injectDeletionBug deletes the policies that a revision has retired, if the environment asks for that deliberate fault.
+// injectDeletionBug deletes the policies that a revision has retired, if STINT_TEST_BUG is "noretire".
 func injectDeletionBug(set *policy.Set, revision uint64) {
 	if os.Getenv("STINT_TEST_BUG") == "noretire" {
 		set.ForgetRetired(revision + 1)

@@ -25,7 +25,7 @@ func (r *Revision) Token() string {
 		return NoToken
 	}
 	known := *r
-	known.Warnings = nil // nodes of earlier releases must compute the same token
+	known.Warnings = nil // omit the warnings, so that nodes of earlier releases compute the same token
 	sum := sha256.Sum256([]byte(encodeJSON(known)))
 	return strconv.FormatUint(r.Number, 10) + "-" + hex.EncodeToString(sum[:16])
 }
@@ -55,7 +55,7 @@ func Mirror(set *policy.Set, r Revision, packed map[Kind]string) {
 	r.Documents = map[Kind]Ref{}
 	for _, k := range RuleKinds {
 		doc := packed[k]
-		if len(doc) > maxPacked { // may not fit in an attachment, so store a placeholder that Unpack also rejects
+		if len(doc) > maxPacked { // an oversized document may not fit in an attachment; Unpack rejects it and this placeholder alike
 			doc = "\x00"
 		}
 		set.Attach(docPrefix+string(k), doc)

@@ -22,7 +22,7 @@ const (
 // History returns the kept revisions, oldest first. Only the first shard has more than the current one.
 func (s *State) History() (all []Revision) {
 	if past := s.attachments.Get(historyName); past != "" {
-		_ = json.Unmarshal([]byte(past), &all) // Decode has already checked the format version in the head
+		_ = json.Unmarshal([]byte(past), &all) // the format is known: Decode has already checked its version number
 	}
 	if s.Current.Number > 0 {
 		all = append(all, s.Current)
@@ -43,8 +43,8 @@ func (s *State) Find(number uint64) (Revision, error) {
 	return all[number-first], nil
 }
 
-// Replaced returns the policies that POLICY SET created and that revisions later than the given revision overwrote.
-// Each policy is returned as it was before the earliest such overwrite.
+// Replaced returns the policies from POLICY SET that were overwritten after the given revision. If several
+// revisions overwrote a policy, the result has its earliest version.
 func (s *State) Replaced(after uint64) map[string]policy.Policy {
 	all := map[string]policy.Policy{}
 	for n := s.Current.Number; n > after; n-- {

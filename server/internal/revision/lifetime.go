@@ -35,6 +35,6 @@ func retiredPolicyError(old *policy.Named) error {
 	return fmt.Errorf("policy %s %s: use another name, or delete them with POLICY DEL %s FORCE", policy.Quote([]byte(old.Name)), reason, old.Name)
 }
 
-// MayHaveGrants reports whether it is worth counting the grants of a policy, which may be nil. The algorithm does
-// not matter, because grants survive an edit, and apply again if the edit is undone.
+// MayHaveGrants reports whether p may have grants; p may be nil. It ignores the algorithm, because grants survive a
+// change of algorithm, and apply again if the change is undone.
 func MayHaveGrants(p *policy.Named) bool { return p != nil && p.HasGrants() }

@@ -15,7 +15,7 @@ type Report struct {
 	Node  string `json:"node,omitempty"` // the node's name; empty on a server without a Raft log
 	Shard int    `json:"shard"`
 
-	Files map[Kind]FileReport `json:"files,omitempty"` // one entry for each file option that is set on the node
+	Files map[Kind]FileReport `json:"files,omitempty"` // one entry for each of --policies, --rules and --envoy-rules that the node has set
 
 	Users      string    `json:"users,omitempty"` // digest of the node's ACL file; empty if there is no such file
 	UsersSince time.Time `json:"users_since,omitzero"`
@@ -30,12 +30,12 @@ type FileReport struct {
 	Error  string `json:"error,omitempty"`  // why the file's current content is invalid
 
 	// The leader sets the fields below. Times are for display only, and do not affect adoption.
-	Changed bool      `json:"changed,omitempty"` // the file has changed, or the node has joined, since the last adoption
-	Since   time.Time `json:"since,omitzero"`    // when Digest was first reported, or when an adoption made the file outdated
+	Changed bool      `json:"changed,omitempty"` // the file has changed, or the node has joined, since a file of this kind was last adopted
+	Since   time.Time `json:"since,omitzero"`    // when Digest was first reported, or when the cluster adopted a file that superseded this one
 }
 
-// Supports returns the digest of the file if the node votes for adopting it, or "". Only a valid, changed file is a
-// vote, so restarting a node with an outdated file does not count.
+// Supports returns the file's digest if the node votes to make the file the cluster's configuration, or "". A node
+// votes only for a file that is valid and has changed. Restarting with an outdated file is therefore not a vote.
 func (f FileReport) Supports() string {
 	if f.Error != "" || !f.Changed {
 		return ""
@@ -43,7 +43,7 @@ func (f FileReport) Supports() string {
 	return f.Digest
 }
 
-// mergeWithStored returns r with Seq and the leader-maintained fields derived from old, the node's previously
+// mergeWithStored returns r with Seq and the leader-maintained fields filled in. old is the node's previously
 // stored report.
 func (r Report) mergeWithStored(old Report, now time.Time) Report {
 	r.Seq, r.Files = old.Seq, maps.Clone(r.Files)
@@ -92,11 +92,12 @@ func (s *State) Record(id string, r Report, now time.Time) bool {
 	return true
 }
 
-// Pending returns the adoptions that are due. For each kind whose files have changed, the value is the digest
-// supported by a majority of the voters that have that file option, or "" if no voter has the option any more.
+// Pending returns the digests of the changed files that the cluster should now adopt as its configuration. Each
+// kind of document has a server flag, such as --rules. A file needs the support of a majority of the voters that
+// set the flag. The digest is "" if no voter sets the flag any more.
 //
-// A voter that has not reported yet is assumed to have the option; otherwise the first report in a cluster would be
-// a majority. Abstaining voters count towards the total, but support no digest.
+// A voter that has not reported yet is assumed to set the flag; otherwise the first report in a cluster would be a
+// majority. Abstaining voters count towards the total, but support no file.
 func (s *State) Pending(voters []string, abstaining ...string) map[Kind]string {
 	pending := map[Kind]string{}
 	for _, k := range Kinds {
@@ -123,9 +124,11 @@ func (s *State) Pending(voters []string, abstaining ...string) map[Kind]string {
 	return pending
 }
 
-// Adopt records an adoption that Pending has returned, and reports whether a new revision is needed. When a file
-// option is removed (digest is ""), all rules stay in force, as do policies from `stint apply`. Adopted policies
-// stay too, but their document is dropped: see Draft.Release.
+// Adopt records that the cluster has adopted a file that Pending returned, and reports whether a new revision is
+// needed.
+//
+// An empty digest means that no voter has such a file configured any more. All rules and policies then stay in
+// force. However, a policies document that came from the nodes' files is dropped: see Draft.Release.
 func (s *State) Adopt(k Kind, digest string, now time.Time) (changes bool) {
 	inForce := s.Current.Documents[k]
 	if digest == "" {

@@ -57,9 +57,9 @@ type Ref struct {
 // Adoption records the last file of a kind that a majority of the voters supported.
 type Adoption struct {
 	Digest string `json:"digest"`
-	// Ended means that the file option has since been removed from all voters, while a document stays in force.
-	// Digest is kept, because a node that restarts with its old options would otherwise form a majority of one for
-	// the old file.
+	// Ended means that no voter has a file of this kind configured any more, but a document is still in force.
+	// Digest is kept so that the old file does not count as new. Otherwise one node that restarts with its old
+	// flags would be a majority for that file.
 	Ended bool `json:"ended,omitempty"`
 }
 
@@ -122,7 +122,7 @@ func encodeJSON(v any) string {
 	return string(b)
 }
 
-// Empty reports whether nothing is stored: no node has a file or users, and nothing was ever applied.
+// Empty reports whether no configuration state has been stored yet: neither a revision nor a node's report.
 func (s *State) Empty() bool { return s.attachments.Get(headName) == "" }
 
 // Manages reports whether the revision is authoritative for a kind. If not, each node uses its local file. A kind

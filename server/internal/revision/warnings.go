@@ -8,13 +8,13 @@ import (
 )
 
 // Files are adopted without an operator's confirmation, so the warnings that `stint apply` would have shown are
-// stored with the revision. Earlier releases ignore these fields.
+// stored with the revision. Earlier releases ignore the stored warnings.
 
 // WarningNotice is how long the log and the status keep repeating the warnings about adopted files.
 const WarningNotice = 31 * 24 * time.Hour
 
-// Unbilled records that adopted files dropped or shortened a policy's usage history. The record outlives its
-// revision, so that a later revision, which may change only rules, does not hide the warning.
+// Unbilled records that an edit of the nodes' policies files dropped or shortened a policy's usage history. The
+// record outlives its revision, so that a later revision, which may change only rules, does not hide the warning.
 type Unbilled struct {
 	Policy    string    `json:"policy"`
 	Revision  uint64    `json:"revision"`
@@ -26,17 +26,17 @@ type Unbilled struct {
 // sidecar poll.
 const maxUnbilled = 100
 
-// Applies reports whether the warning is still relevant: it is newer than WarningNotice, and set has not restored
-// the policy's retention.
+// Applies reports whether the warning is still relevant: its age is below WarningNotice, and the policy is still
+// missing from set or still has a shorter retention.
 func (u Unbilled) Applies(set *policy.Set, now time.Time) bool {
 	p := set.Get([]byte(u.Policy))
 	return now.Sub(u.Time) < WarningNotice && (p == nil || p.Retention() < u.Retention)
 }
 
-// updateUnbilled updates s.Unbilled for the revision r, which changed the policies from before to after. Only an
-// adoption adds records, because an operator has already seen the effects of an apply or rollback. An apply
-// confirms the policies and clears all records. A rollback keeps the records that still apply, because it may not
-// have gone back far enough.
+// updateUnbilled updates s.Unbilled for a revision that changes the policies. The effect depends on r.Source:
+//   - FromFiles adds records, because no operator has reviewed the change.
+//   - FromApply clears all records, because the operator has confirmed the policies.
+//   - FromRollback keeps the records that are still relevant, because the rollback may not go back far enough.
 func (s *State) updateUnbilled(r *Revision, before []*policy.Named, after *policy.Set) {
 	if r.Source == FromApply {
 		s.Unbilled = nil

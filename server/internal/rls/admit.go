@@ -75,7 +75,7 @@ func (s *Server) admitCall(ctx context.Context, call *tap.Info) (context.Context
 		s.reportMisconfiguration(ctx, check.WiringEnvoyWrongToken)
 		err = errToken
 	}
-	if deadline, ok := ctx.Deadline(); err != nil || (ok && time.Until(deadline) <= readTimeout) { // Envoy normally sets a short enough deadline
+	if deadline, ok := ctx.Deadline(); err != nil || (ok && time.Until(deadline) <= readTimeout) { // a call with a short deadline, as Envoy normally sets, needs no extra timeout
 		return ctx, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout) // affects only the reading of the message

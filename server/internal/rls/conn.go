@@ -22,8 +22,9 @@ const (
 	// connection limit.
 	idleAfter = time.Second
 
-	// anonymousBytes is how much an unauthenticated connection may send per readTimeout. Health checks need far
-	// less. A call waits at most readTimeout for its message, so this also bounds the memory that such calls hold.
+	// anonymousBytes is how many bytes an unauthenticated connection may send per readTimeout. Health checks need
+	// far less. A call waits at most readTimeout for its message, so this also bounds the memory that
+	// unauthenticated calls hold.
 	anonymousBytes = 128 << 10
 )
 
@@ -74,12 +75,12 @@ type conn struct {
 	l              *listener
 	accepted       time.Time
 	handshakeDone  atomic.Bool  // the HTTP/2 preface has been received
-	lastAuthorized atomic.Int64 // time of the last authorized call, in ns since accepted; 0 if none
+	lastAuthorized atomic.Int64 // time of the last authorized call, in ns since c.accepted; 0 if none
 	auxCalls       atomic.Int32
 	closeScheduled atomic.Bool
 
 	// Read uses these fields to enforce anonymousBytes until the first authorized call.
-	period time.Duration // number of readTimeout periods since accepted
+	period time.Duration // number of readTimeout periods since c.accepted
 	read   int           // bytes read in the current period
 }
 

@@ -20,7 +20,8 @@ const maxJSON = 64 << 10
 // overLimit is the overall_code OVER_LIMIT.
 const overLimit = 2
 
-// serveJSON answers /json as envoyproxy/ratelimit does: for any method, with 200, 429, or 400 for every error.
+// serveJSON serves /json as envoyproxy/ratelimit does, for any HTTP method. The status is 200 if the request is
+// allowed, 429 if it is denied, and 400 if it is invalid or s.Call fails.
 func (s *Service) serveJSON(w http.ResponseWriter, r *http.Request) {
 	ctx := peer.NewContext(r.Context(), &peer.Peer{Addr: &net.UnixAddr{Name: r.RemoteAddr}}) // any net.Addr will do, as only String is called
 	reject := func(reason string) { http.Error(w, "Bad Request: "+reason, http.StatusBadRequest) }

@@ -42,7 +42,7 @@ var schema = sync.OnceValue(func() *protoregistry.Files {
 	return files
 })
 
-// method describes ShouldRateLimit.
+// method returns the protobuf descriptor of the ShouldRateLimit RPC.
 var method = sync.OnceValue(func() protoreflect.MethodDescriptor {
 	d, _ := schema().FindDescriptorByName(serviceName + "." + methodName)
 	return d.(protoreflect.MethodDescriptor)

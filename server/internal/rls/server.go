@@ -41,7 +41,7 @@ type Options struct {
 	Service
 	Token        *introspect.Password // required in x-stint-token for all calls except health checks
 	NotServing   func() string        // why health checks fail, or ""
-	Excluded     func() string        // as in ask.Asker
+	Excluded     func() string        // why this node is not part of its deployment, or ""; see ask.Asker.Excluded
 	Certificates *transport.Certificates
 	MaxConns     int // at this limit, a new connection evicts idle connections
 }
@@ -86,8 +86,9 @@ func ServeOn(l net.Listener, secure *port.TLS, o Options) *Server {
 		grpc.StaticConnWindowSize(16*streamWindow),
 		grpc.NumStreamWorkers(workers),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTimeout}),
-		// By default grpc-go hangs up on a client that pings more often than every 5 minutes, or while idle. Envoy's
-		// connection_keepalive does both, and the calls in flight would pass unlimited.
+		// Allow frequent pings. By default, grpc-go disconnects a client that pings more often than every 5
+		// minutes, or while idle. Envoy's connection_keepalive does both. A disconnect would let the requests in
+		// flight bypass their limits.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true}),
 	)
 	healthpb.RegisterHealthServer(s.grpc, healthServer{s: s})
@@ -103,8 +104,8 @@ func ServeOn(l net.Listener, secure *port.TLS, o Options) *Server {
 	return s
 }
 
-// Shutdown ends the server. It accepts no new calls and finishes those in flight until ctx ends. Then it cuts them off
-// and returns the error of ctx.
+// Shutdown stops accepting calls, and waits for those in flight. If ctx ends first, it closes all connections and
+// returns an error that wraps ctx.Err().
 func (s *Server) Shutdown(ctx context.Context) error {
 	if s == nil {
 		return nil

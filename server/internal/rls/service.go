@@ -1,7 +1,8 @@
-// Package rls carries Envoy's rate limit service (RLS) on grpc-go: on a port of its own with health checks and
-// reflection, through an http.Handler, and as JSON. Package envoy decides the calls.
+// Package rls serves Envoy's rate limit service (RLS) with grpc-go. A Server has its own port, with health checks
+// and reflection. Service.Handler serves gRPC and JSON through net/http. Package envoy decides the calls.
 //
-// It registers no codec, compressor or Envoy message globally, so a host's own gRPC is not affected.
+// The package registers no codec, compressor or Envoy message globally, so it does not affect an embedding
+// application's own use of gRPC.
 package rls
 
 import (
@@ -31,8 +32,8 @@ const (
 
 // Service is the rate limit service.
 type Service struct {
-	// Call answers an encoded RateLimitRequest with an encoded RateLimitResponse, or with a gRPC status. A Server
-	// takes nil to mean that there are no rules.
+	// Call answers an encoded RateLimitRequest with an encoded RateLimitResponse, or with a gRPC status. If Call is
+	// nil, a Server replies that there are no rules.
 	Call func(ctx context.Context, request []byte) ([]byte, error)
 	// HasRules reports whether any Envoy rules are currently loaded. If nil, rules are assumed to exist.
 	HasRules func() bool
@@ -51,7 +52,7 @@ func (s *Service) newGRPCServer(options ...grpc.ServerOption) *grpc.Server {
 	g := grpc.NewServer(append(options,
 		grpc.ForceServerCodecV2(codec{}),
 		grpc.MaxRecvMsgSize(MaxMessage),
-		// Without a decompressor, grpc-go would reject a gzip call before stint could report the misconfiguration.
+		// Accept gzip-compressed calls, which grpc-go rejects unless it has a decompressor.
 		//lint:ignore SA1019 the replacement is global
 		grpc.RPCDecompressor(grpc.NewGZIPDecompressor()),
 		grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return errUnknown }),

@@ -28,7 +28,7 @@ const (
 	noPort = "local"
 
 	maxAddr  = 261 // max bytes of host:port
-	maxToken = 64  // bytes
+	maxToken = 64  // max bytes of a rebalance's TOKEN
 
 	// listTimeout is how long SHARDS LIST waits for the other shards before showing their last known state.
 	listTimeout = 2 * time.Second

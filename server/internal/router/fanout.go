@@ -34,7 +34,8 @@ func (f *partResults) record(r result) bool {
 	return false
 }
 
-// combinedResult returns the result of the whole command: reply if every shard succeeded, and a failure otherwise.
+// combinedResult returns the result of the whole command: the given reply if every shard succeeded, and a failure
+// otherwise.
 func (f *partResults) combinedResult(reply []byte, cmd *command.Command) result {
 	switch writes := cmd.Flags&command.Write != 0; {
 	case !f.anyFailed:
@@ -129,8 +130,8 @@ func (c *batchRunner) fanOutAndMerge(m *store.ShardMap, r *store.Request, ownSha
 		if m.Unsettled.Len() > 0 {
 			return errorResult(command.ErrMoving)
 		}
-		// Run on the first shard before the others: it is the first to know of a rebalance, during which moving
-		// keys would escape a flush.
+		// Run on the first shard before the others, because it learns of a rebalance first. A flush must not run
+		// during a rebalance, or it would miss the keys that are moving.
 		results = c.runOnShards(m, r, ids[0])
 		if !results[0].ok() {
 			return results[0]

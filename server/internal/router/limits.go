@@ -18,8 +18,8 @@ import (
 
 // A LIMITALL or ENFORCE that spans shards runs in two phases. First all shards check their limits without charging.
 // Then they charge one at a time, starting with the shard whose limit has the fewest requests left. The request is
-// allowed only if every shard has charged it, so no limit is exceeded. If it loses a race between the phases, its
-// earlier charges are not rolled back: a refund could arrive after the units have refilled, and hand them out
+// allowed only if every shard has charged it, so no limit is exceeded. If a shard denies it in the second phase,
+// the earlier charges are not rolled back. A refund could arrive after the units have refilled, and hand them out
 // twice.
 
 // crossShardCheck is the state of a LIMITALL or ENFORCE whose limits may be on several shards.
@@ -28,7 +28,7 @@ type crossShardCheck struct {
 	request *store.Request
 	command check.Command
 	check   *check.Check
-	resent  bool              // see store.Batch
+	resent  bool              // the request may have been applied before: see store.Batch.Resent
 	modes   []policy.FailMode // the caller's failure mode for each limit; may be empty
 
 	encoder check.Encoder
@@ -69,8 +69,8 @@ func (s *crossShardCheck) hasFailed() bool {
 const maxIndependent = 256
 
 // countIndependentRequests returns how many leading LIMITALL, ENFORCE or SETTLE requests can run concurrently.
-// Requests are independent if they share no hash slot. If unrelated is set, as for a sidecar's batch, ENFORCE
-// requests come from different callers and are always independent.
+// Requests are independent if they share no hash slot. The unrelated flag means that the requests come from
+// different callers, as in a sidecar's batch. ENFORCE requests are then always independent.
 func (c *batchRunner) countIndependentRequests(requests []store.Request, unrelated bool) (n int) {
 	var used slot.Set
 	for ; n < min(len(requests), maxIndependent); n++ {
@@ -203,10 +203,11 @@ func (s *crossShardCheck) prepareAndCharge(together []int) {
 	}
 }
 
-// prepareLimits runs the first phase, in which all shards check their limits without charging. A denial is counted
-// even in this phase, including towards a ban, but an invalid LIMITALL must have no effect. So if a limit looks
-// invalid, its shard is asked first. That shard is authoritative, because this node's copy of the policies may be
-// stale.
+// prepareLimits runs the first phase, in which all shards check their limits without charging.
+//
+// If a limit of a LIMITALL looks invalid, its shard is asked first. An invalid command must have no effect, but the
+// other shards would count their denials, including towards a ban. This node cannot reject the command itself,
+// because its copy of the policies may be stale.
 func (s *crossShardCheck) prepareLimits(limits []int) {
 	if s.command == check.CmdLimitAll {
 		if at := command.RejectedLimit(s.Table.All[s.request.Cmd], s.request.Args, s.Asker.State.Begin(0)); at >= 0 {
@@ -222,8 +223,8 @@ func (s *crossShardCheck) prepareLimits(limits []int) {
 	s.sendLimits(limits, true)
 }
 
-// requestsLeft returns how many more requests of the same cost limit i would allow. It returns math.MaxInt64 if the
-// cost is 0 or the row's reason is not "ok".
+// requestsLeft returns how many more requests the i-th limit would allow at the same cost. It returns math.MaxInt64
+// if the cost is 0 or the row's reason is not "ok".
 func (s *crossShardCheck) requestsLeft(i int) int64 {
 	cost := s.check.Limits[i].Cost
 	if cost <= 0 || s.rows[i].Reason != check.ReasonOK {
@@ -292,7 +293,7 @@ func (s *crossShardCheck) encodeMergedReply(denied bool) []byte {
 		case r.HasLease:
 			r.Lease = nil
 		case s.rows[i].charged && s.check.Limits[i].ID != nil && r.Reason != check.ReasonOpen: // ReasonOpen means out of memory, so nothing was stored
-			r.Reason = check.ReasonRepeat // report the charge as a retry would, so that the caller can cancel it
+			r.Reason = check.ReasonRepeat // denied overall, but this limit was charged: mark it as a repeat, so that the caller can cancel the charge
 		}
 	}
 	if s.command == check.CmdEnforce {

@@ -58,8 +58,9 @@ func (s *crossShardCheck) shouldFailWholeRequest(worst result) bool {
 	case s.decided:
 		return false
 	}
-	// The Asker cannot tell whether any shard has replied. If a LIMITALL includes a limit with the failure mode
-	// "error", the Asker relies on the router to apply the failure modes.
+	// No shard has replied, so fail the whole request, with one exception: a LIMITALL with the failure mode "error"
+	// while only some shards are down. There, the Asker assumes that the router has applied the failure modes,
+	// because it cannot tell whether any shard has replied.
 	return !limitAll || worst.reason.Cause != store.CauseSomeKeys || !s.hasFailureModeError()
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// prepareQueuedGrants has the first shard enable grants on each policy that gets its first GRANT in a transaction.
-// This must happen in advance because, unlike a single GRANT, a transaction cannot be retried. If the preparation
-// fails, the GRANT itself replies with an error.
+// prepareQueuedGrants asks the first shard to enable grants on the policies that a transaction's GRANT commands
+// name, where necessary. This must happen in advance because, unlike a single GRANT, a transaction cannot be
+// retried. If the preparation fails, the GRANT itself replies with an error.
 func (r *Router) prepareQueuedGrants(exec *store.Request) {
 	r.Table.EachQueued(exec.Args, func(cmd *command.Command, _ int, args [][]byte) {
 		if cmd.Name != "grant" {

@@ -8,7 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// This file decodes RESP replies from shards. A malformed reply yields zero values, never a panic.
+// This file decodes RESP replies from shards. The functions do not validate a reply, but do not panic on a
+// malformed one.
 
 // replyElements returns the replies within an array, or the keys and values of a map.
 func replyElements(reply []byte) (all [][]byte) {
@@ -28,7 +29,7 @@ func elementAt(all [][]byte, i int) []byte {
 	return nil
 }
 
-// replyText returns the payload of an integer or string reply.
+// replyText returns the payload of an integer, string or error reply.
 func replyText(reply []byte) []byte {
 	line, rest, _ := bytes.Cut(reply, []byte("\r\n"))
 	switch {

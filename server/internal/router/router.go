@@ -44,14 +44,15 @@ type Router struct {
 	lastLagFailure atomic.Pointer[time.Time] // when a request last failed because its shard lacked a revision
 }
 
-// Troubled reports whether any shard is down. Successful requests to other shards do not end that shard's outage.
+// Troubled reports whether any shard is down. ask.Asker uses it so that a success on a healthy shard does not count
+// as the end of the outage.
 func (r *Router) Troubled() bool {
 	m := r.Shards()
 	return m != nil && slices.ContainsFunc(m.Shards, func(s store.Shard) bool { return s.Down != "" })
 }
 
-// OtherVoters returns the number of voters in the other shards. These nodes also receive requests for a shard that
-// is down.
+// OtherVoters returns the number of voters in the other shards. They count towards ask.Asker.Nodes, because they
+// too receive requests for a shard that is down.
 func (r *Router) OtherVoters() (n int) {
 	m := r.Shards()
 	for i := 0; m != nil && i < len(m.Shards); i++ {

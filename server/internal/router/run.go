@@ -100,7 +100,7 @@ func (r *Router) newBatchRunner() *batchRunner {
 	return c
 }
 
-// free drops the references to client data and returns c to the pool, unless its buffers have grown too large.
+// free drops the references to client data. It then returns c to the pool, unless c's buffers have grown too large.
 func (c *batchRunner) free() {
 	c.Router = nil
 	clear(c.results[:cap(c.results)])
@@ -204,8 +204,8 @@ func (c *batchRunner) classifyRequest(r *store.Request) (route, int) {
 
 func (r *Router) hasPolicy(name []byte) bool { return r.Asker.State.Begin(0).Policy(name) != nil }
 
-// runNextRequestGroup runs b.Requests[at] and the consecutive requests that take the same route. It returns at
-// least one result. The results are valid until the next call.
+// runNextRequestGroup runs b.Requests[at], together with any following requests that can be batched with it. It
+// returns at least one result. The results are valid until the next call.
 func (c *batchRunner) runNextRequestGroup(b *store.Batch, at int) []result {
 	requests := b.Requests[at:]
 	how, slot := c.classifyRequest(&requests[0])

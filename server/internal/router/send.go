@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// Requests are sent in rounds, with one batch per shard. A batch is retried only if the shard rejected it for lack
-// of a slot or a revision, in which case none of it was applied.
+// Requests are sent in rounds, with one batch per shard. A batch is retried only if its shard does not own a hash
+// slot, or has not received a configuration revision yet. In both cases, none of the batch was applied.
 
 // shardBatch is the batch sent to one shard in one round.
 type shardBatch struct {
@@ -102,13 +102,13 @@ func (c *batchRunner) shouldRetry(p *shardBatch) bool {
 	return true
 }
 
-// lagCooldown is how long the router stops waiting for lagging shards after a request has failed because its shard
-// lacked a revision. See shouldWaitForRevision.
+// lagCooldown is how long requests fail fast instead of waiting for a shard that lacks a revision. It is measured
+// from the last such failure: see shouldWaitForRevision.
 const lagCooldown = time.Second
 
 // shouldWaitForRevision reports whether a request should wait for its shard to receive a revision. After one such
-// wait times out, other requests fail fast, because each would block the rest of its pipeline, and all clients of a
-// sidecar share one pipeline.
+// wait times out, other requests fail fast. Otherwise each would block the rest of its pipeline, and all clients of
+// a sidecar share one pipeline.
 func (c *batchRunner) shouldWaitForRevision() bool {
 	if at := c.lastLagFailure.Load(); (at == nil || time.Since(*at) >= lagCooldown) && time.Since(c.timeoutStart) < c.DecisionTimeout() {
 		return true
@@ -117,13 +117,13 @@ func (c *batchRunner) shouldWaitForRevision() bool {
 	return false
 }
 
-// backOffForSlotMove sleeps briefly to let a slot migration finish. A migration usually takes a few commits, but
-// stalls while a shard is down.
+// backOffForSlotMove sleeps briefly before a retry, to let a slot migration finish or a revision arrive. A
+// migration usually takes a few commits, but stalls while a shard is down.
 func (c *batchRunner) backOffForSlotMove() {
 	time.Sleep(min(time.Millisecond+time.Since(c.timeoutStart)/16, 20*time.Millisecond))
 }
 
-// shardForSlot returns the shard for a slot, anySlot or firstSlot.
+// shardForSlot returns the shard that should run a request for slot, which may also be anySlot or firstSlot.
 func shardForSlot(m *store.ShardMap, slot int) int {
 	switch slot {
 	case anySlot:
@@ -219,7 +219,7 @@ func (c *batchRunner) collectResults(p *shardBatch) int {
 	c.replies = append(c.replies, p.Out...)
 	rest := c.replies[begin:]
 	for k, i := range p.items[:len(p.Requests)] {
-		size := len(rest) // the last reply is truncated if it is too large
+		size := len(rest) // do not parse the last reply, which the shard may have truncated because of its size
 		if k < len(p.Requests)-1 {
 			size = check.ReplySize(rest)
 		}

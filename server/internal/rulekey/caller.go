@@ -17,16 +17,16 @@ func Address(a netip.Addr) string { return string(caller.Prefix{}.Append(nil, a)
 // caller.NamesAddress. It is false for query and path parameters, because the caller controls the URI.
 func NamesAddress(name string) bool { return caller.NamesAddress(name) && !FromURI(name) }
 
-// Network returns the network under which all addresses of n are counted with the prefix lengths p. ok is false if
-// n spans several counters.
+// Network returns the network whose counter all addresses in n share, given the prefix lengths p. ok is false if n
+// spans several counters.
 func Network(p caller.Prefix, n netip.Prefix) (network string, ok bool) {
 	counted := p.Of(n.Addr())
 	return string(p.Append(nil, n.Addr())), n.IsSingleIP() || (counted.Contains(n.Addr()) && counted.Bits() <= n.Bits())
 }
 
-// Spellings returns the forms in which a value typed by an operator may appear in stored keys, for a header or
-// descriptor entry called name: the canonical form, and the legacy form if it differs (see package legacykey). The
-// result is empty if only one of name and typed denotes an address.
+// Spellings returns the forms that a value typed by an operator may have in stored keys: the canonical form, and
+// any different legacy form (see package legacykey). name is the name of the header or descriptor entry. The result
+// is empty if the name suggests an IP address and the value is not one, or vice versa.
 func Spellings(p caller.Prefix, name, typed string) (values []string) {
 	n, isAddress := policy.ParseNetwork([]byte(typed))
 	switch network, ok := Network(p, n); {

@@ -61,8 +61,9 @@ func unescape(s string) []byte {
 	return []byte(s)
 }
 
-// AppendDomain appends the name under which all inline limits of a domain are stored: @shop. Different domains may
-// map to the same name, which is safe because each key also contains its domain.
+// AppendDomain appends the name under which all inline limits of a domain are stored, such as "@shop" for the
+// domain "shop". Different domains may map to the same name, which is safe because each key also contains its
+// domain.
 func AppendDomain(b, domain []byte) []byte {
 	b = append(b, '@')
 	name := len(b)
@@ -79,12 +80,12 @@ func AppendDomain(b, domain []byte) []byte {
 	return b
 }
 
-// EnvoyCounter returns the stored key of a descriptor under the inline limit spec. inFile is the descriptor's limit
-// in the rules file, or nil. The two differ if the request carries its own limit.
+// EnvoyCounter returns the stored key for a descriptor's inline limit. spec is the limit to enforce, and inFile is
+// the descriptor's limit in the rules file, or nil. The two differ if the request carries its own limit.
 //
-// The key omits the limit's request count, and also the period if that equals the file's period. Any other period
-// is appended, because two routes may send different periods for one descriptor, and on a shared counter the
-// shorter period would keep resetting the longer.
+// The key never includes the limit's request count. It includes the period only if that differs from the file's
+// period. Two routes may send different periods for one descriptor, and on a shared counter the shorter period
+// would keep resetting the longer.
 func EnvoyCounter(domain, key, spec, inFile []byte) []byte {
 	b := append(append(AppendDomain(make([]byte, 0, len(domain)+len(key)+8), domain), ':'), key...)
 	if own := Period(spec); string(own) != string(Period(inFile)) {

@@ -67,8 +67,8 @@ func AppendCanonical(dst []byte, value string) []byte {
 	return dst
 }
 
-// Value converts a value to the form that keys use for the given part, so that operators can type the value as
-// callers send it.
+// Value converts a query or path parameter to the canonical form used in keys, so that operators can type it as
+// callers send it. Values of other key parts are returned unchanged.
 func Value(part, value string) string {
 	if !FromURI(part) {
 		return value

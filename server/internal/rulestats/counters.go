@@ -37,7 +37,8 @@ func ResultOf(l *answer.Limit) Result {
 	return Denied
 }
 
-// Labels identify a rule's counters. They contain neither the line nor the limit, so that the counters survive edits.
+// Labels identify a rule's counters. They contain neither the rule's line number nor its limit, so that the
+// counters survive edits.
 type Labels struct{ Name, Match string }
 
 // Counters are the counts of one rule.

@@ -1,5 +1,5 @@
-// Package traits defines the per-command metadata in the command table that the ACL, the shard router, the audit
-// log and a sidecar read. A new command needs no change in those packages, unless its route is ToEveryShard.
+// Package traits defines the per-command metadata in the command table. It is read by the ACL, the shard router,
+// the audit log and sidecars. A new command needs no change in those packages, unless its route is ToEveryShard.
 //
 // TestEveryCommandDeclaresItsTraits in package introspect fails if a command omits a required trait.
 package traits
@@ -8,7 +8,7 @@ package traits
 type Set struct {
 	Access Access // required if the ACL checks keys
 	Scope  Scope  // required unless the command's key positions give the stored keys
-	Route  Route  // required like Scope, but only for store commands
+	Route  Route  // required for a store command, unless its key positions give the stored keys
 
 	// Categories adjusts the ACL categories derived from the command's group and flags, as in "-@fast +@slow". A
 	// Redis command must have the same categories as in Redis, so that an ACL file grants the same access on both
@@ -47,7 +47,7 @@ const (
 	Write                       // %W: the command changes a value without revealing it
 	ReadWrite                   // %RW: the command changes and reveals a value
 	Move                        // %RW on the first key, which is the source, and %W on the others
-	Metadata                    // any matching pattern: the command reveals only existence, type or size
+	Metadata                    // any permission on the key is enough: the command reveals only existence, type or size
 )
 
 // Scope says which keys or channels the ACL checks.
@@ -64,7 +64,7 @@ const (
 	BorrowedKey                  // like PolicyKey, plus the value of the COUNTER option
 	OverrideKey                  // the args "subcommand policy key", where key may be a network; the handler gets Ctx.Caller
 	WholePolicy                  // all keys of the policy in the args "subcommand policy"
-	KeyUnlessFind                // the first argument, unless it is FIND
+	KeyUnlessFind                // the first argument, except in the form "FIND value"
 	EveryKey                     // all keys
 	EveryKeyIfSince              // all keys if SINCE is given, because rules may contain callers' keys; otherwise none
 	OneChannel                   // the first argument is a channel
@@ -82,7 +82,7 @@ const (
 	ByLimits                  // by the stored key of each limit in a check
 	ByBorrow                  // like ByPolicyKey, or by the value of the COUNTER option
 	BySettle                  // like ByPosition, but an invalid command is not split among shards
-	ByOverride                // by the args "subcommand policy key"; network overrides go to the catalog
+	ByOverride                // by the args "subcommand policy key"; for a network, writes are ToCatalog and reads ToAnyShard
 	ByPolicyName              // by the policy name after the subcommand, hashed like a key
 	ByQueue                   // by the queued commands of a transaction
 	BySince                   // ToCatalog if both SINCE and FIRST are given, otherwise ToAnyShard

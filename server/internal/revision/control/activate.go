@@ -57,7 +57,7 @@ func (c *Controller) logWarnings(r *revision.Revision) {
 // that a file drops at startup.
 func (c *Controller) setLogBaseline(set *policy.Set) { c.logBaseline.CompareAndSwap(nil, set) }
 
-// maxNamed is the maximum number of policies or nodes that a message lists.
+// maxNamed is the maximum number of policies, changes or warnings to list in a message or in the log.
 const maxNamed = 20
 
 func (c *Controller) logPolicyChanges(before, after *policy.Set) {
@@ -96,8 +96,8 @@ func (c *Controller) logDroppedTiers(before, after *policy.Set) {
 // awaitTimeout is how long a change waits for a node that does not respond or is behind.
 const awaitTimeout = 3 * time.Second
 
-// awaitRevisionOnAllNodes waits until all nodes enforce a revision, and returns the names of the nodes that have
-// not confirmed it.
+// awaitRevisionOnAllNodes waits up to awaitTimeout for all nodes to enforce a revision. It returns the names of the
+// nodes that have not confirmed it.
 func (c *Controller) awaitRevisionOnAllNodes(ctx context.Context, number uint64) (behind []string) {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()

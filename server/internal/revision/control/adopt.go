@@ -13,12 +13,12 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// This file implements the leader's side of adoption, which turns the files that a majority of the voters report
-// into a revision.
+// This file implements the leader's side of adoption: when a majority of the voters report the same changed file,
+// the leader makes that file part of a new revision.
 
-// Begin adopts the local files if this node is the only voter. It runs in the transaction in which the node becomes
-// leader or, without a Raft log, starts up, so no request is decided under the files of the previous run. It
-// returns an error if the files are rejected.
+// Begin adopts the local files if this node is the only voter, and returns an error if they are rejected. It runs
+// in the transaction in which the node becomes leader, or at startup if there is no Raft log. No request is
+// therefore decided under the files of the previous run.
 func (c *Controller) Begin(tx *engine.Tx) error {
 	defer c.Wake()
 	m := c.members()
@@ -92,8 +92,8 @@ func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (sto
 	return stored, nil
 }
 
-// adoptPendingFiles commits all pending files as one revision, and saves the state. If some documents are neither
-// loaded locally nor in fetched, it adopts nothing and returns the missing documents.
+// adoptPendingFiles commits all pending files as one revision, and saves the state. If some documents must first be
+// fetched from other nodes, it adopts nothing and returns their keys.
 func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentKey]*rules.Parsed) (missing []documentKey) {
 	maps.DeleteFunc(e.Reports, m.hasLeft)
 	e.Save(e.set)
@@ -119,8 +119,8 @@ func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentK
 	if len(missing) > 0 {
 		return missing
 	}
-	// Each path below saves Refused only once. An attempt that fails like the previous attempt must not count as an
-	// edit, because every edit triggers another attempt.
+	// Do not clear and save e.Refused here; each path below saves it once. Otherwise a repeated failure would count
+	// as an edit, and every edit triggers another attempt.
 	c.awaitedLevel.Store(0)
 	if len(pending) == 0 {
 		e.Refused = ""
@@ -160,8 +160,7 @@ func (e *edit) votersWithFailedFetch(fetched map[documentKey]*rules.Parsed, m me
 }
 
 // supersedePendingFiles marks pending files as adopted if the operator's draft replaces the document of their kind.
-// Otherwise files that were delayed or rejected could be adopted later and undo the operator's change, without
-// anyone editing them.
+// Otherwise an old file whose adoption was delayed or rejected could later undo the operator's change.
 func (e *edit) supersedePendingFiles(d *revision.Draft, m members) {
 	for k, digest := range e.Pending(m.voters) {
 		if _, replaced := d.Documents[k]; replaced && digest != "" {
@@ -170,10 +169,12 @@ func (e *edit) supersedePendingFiles(d *revision.Draft, m members) {
 	}
 }
 
-// shouldWaitForPoliciesFile reports whether the rules in p should wait for a policies file: they refer to a missing policy,
-// and a voter that supports them also has a new policies file. Rules can reach a majority first, for example when
-// their option was just added, and would then fail on every node until the rollout ends. An invalid policies file
-// also counts as new, so that a typo in it cannot cause working rules to be replaced by unenforceable rules.
+// shouldWaitForPoliciesFile reports whether to delay adopting the rules in p. It is true if the rules name a
+// missing or unusable policy or tier, and a voter that supports the rules also has a new policies file.
+//
+// Rules can reach a majority before their policies do, for example when --rules was just added. They would then
+// fail on every node until the rollout ends. An invalid policies file also counts as new, so that a typo in it
+// cannot replace working rules with unenforceable ones.
 func (e *edit) shouldWaitForPoliciesFile(p *rules.Parsed, m members) bool {
 	hasBoth := func(id string) bool {
 		files := e.Reports[id].Files

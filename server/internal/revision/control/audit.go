@@ -15,9 +15,9 @@ import (
 // is for the name of the ACL user.
 const maxClaimedAuthor = 100
 
-// Author formats the author of a change: the authenticated identity, such as "user alice" or "application",
-// followed in parentheses by the name that the client claims. A client therefore cannot impersonate another user or
-// a file adoption.
+// Author formats the author of a change as "known (claim)". known is the authenticated identity, such as "user
+// alice" or "application". claim is an optional name that the client supplies. The identity comes first, so a
+// client cannot attribute its change to another user or to the nodes' files.
 func Author(known, claim string) (string, error) {
 	known = strings.ToValidUTF8(known[:min(len(known), maxAuthor-maxClaimedAuthor-len(" ()"))], "?")
 	switch {

@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// injectRestartBug makes a restart count as an edit if the environment asks for that deliberate fault. It reports that the node
-// had other files, so its next report is a change.
+// injectRestartBug makes a restart count as a file edit if STINT_TEST_BUG is "restartedits". It sends the leader
+// false digests, so that the node's next report looks like a change.
 func (c *Controller) injectRestartBug(ctx context.Context) {
 	for seq := uint64(0); os.Getenv("STINT_TEST_BUG") == "restartedits" && !c.State().Empty() && sleep(ctx, electionPoll); {
 		own := c.localReport(c.members())

@@ -125,7 +125,7 @@ func (c *Controller) isUpgrading() bool {
 	return level > 0 && level < policy.RevisionsLevel
 }
 
-// sleep returns false if ctx ends first.
+// sleep waits for d. It returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

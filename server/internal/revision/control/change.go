@@ -35,7 +35,7 @@ type Result struct {
 	Base     uint64              `json:"base"`               // the revision that the change was compared with, for use in Change.If
 	Restores uint64              `json:"restores,omitempty"` // the revision that a rollback goes back to
 	Changed  []revision.Kind     `json:"changed"`            // empty: there is nothing to do
-	Changes  []configdiff.Change `json:"changes"`            // may be empty even if Changed is not, as when adopted files are applied unmodified
+	Changes  []configdiff.Change `json:"changes"`            // may be empty although r.Changed is not, as when `stint apply` sends the files already in force
 	Warnings []string            `json:"warnings"`
 	Cut      bool                `json:"cut,omitempty"` // a file may be truncated: it equals the active file minus its last lines; see Warnings
 
@@ -58,7 +58,8 @@ const (
 // Timeout bounds an operator's call, so that a leader that has stopped responding gives an error.
 const Timeout = 20 * time.Second
 
-// Change makes a revision, and returns when every node that can be reached enforces it.
+// Change runs an apply or rollback on the leader. If that makes a revision, Change waits up to awaitTimeout for all
+// nodes to enforce it: see Result.Behind.
 func (c *Controller) Change(ctx context.Context, q Change) (*Result, error) {
 	if err := q.validate(); err != nil {
 		return nil, invalidError(err)

@@ -41,7 +41,7 @@ type Options struct {
 	Excluded func() string  // says why this node serves no clients, or ""
 	Volatile bool           // nothing is stored on disk
 	Now      func() time.Time
-	Clock    func() int64 // used only if Cluster is nil: decision time (Unix ns) for usage histories; nil: the last decision's time
+	Clock    func() int64 // decision time in Unix ns, for usage histories; defaults to the last decision's time; unused with a Cluster
 	Log      *slog.Logger
 
 	// CountGrants returns the number of grants that a policy has across all shards. The policy may be retired.
@@ -54,7 +54,7 @@ type Controller struct {
 	wake chan struct{}
 
 	reporting          chan struct{} // a lock, held while this node reloads or reports its files
-	reportedSeq        uint64        // the Seq under which the leader stored, or may have stored, this node's last report; guarded by reporting
+	reportedSeq        uint64        // Seq of this node's last report, even if the leader has not confirmed storing it; guarded by c.reporting
 	adopting           chan struct{} // a lock, held while the leader fetches and adopts files
 	planning           chan struct{} // a lock, held while a change or a comparison has its documents in memory
 	uploadBytes        atomic.Int64  // total file size of the changes in progress on this node

@@ -10,11 +10,11 @@ const (
 	Conflict    Code = "conflict"    // the current revision does not match Change.If
 	Unconfirmed Code = "unconfirmed" // the change needs Change.Confirmed
 	Upgrading   Code = "upgrading"   // some node runs a release that is too old for revisions, or for this change
-	Unavailable Code = "unavailable" // there is no leader; a retry may succeed
+	Unavailable Code = "unavailable" // there is no leader, or the node cannot take the request now; a retry may succeed
 	Unclear     Code = "unclear"     // indeterminate: the change may have been committed, or may still be committed
 )
 
-// Error is the type of all errors that a Controller returns. Its text is for operators, and may have several lines.
+// Error is a Controller error with a Code. Its text is for operators, and may have several lines.
 type Error struct {
 	Code Code   `json:"code"`
 	Text string `json:"text"`
@@ -29,7 +29,7 @@ var (
 
 func invalidError(err error) *Error { return &Error{Invalid, err.Error()} }
 
-// toError returns err as an Error, or nil.
+// toError converts err to an *Error, and returns nil for nil. An error of another type gets the code Invalid.
 func toError(err error) *Error {
 	if e, ok := err.(*Error); ok || err == nil {
 		return e
@@ -37,5 +37,5 @@ func toError(err error) *Error {
 	return invalidError(err)
 }
 
-// hasCode reports whether err is an Error with that code.
+// hasCode reports whether err has the given code. An error that is not an *Error counts as Invalid.
 func hasCode(err error, code Code) bool { return err != nil && toError(err).Code == code }

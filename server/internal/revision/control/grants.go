@@ -20,8 +20,8 @@ import (
 // block a rollback.
 const countTimeout = 2 * time.Second
 
-// policiesLosingGrants returns the policies in before that may lose grants, because the new set either drops the
-// policy or changes it in a way that ends grants.
+// policiesLosingGrants returns the policies of the old set that may lose grants, because the new set either drops
+// the policy or changes it in a way that ends grants.
 func policiesLosingGrants(before, after *policy.Set) (all []*policy.Named) {
 	for _, old := range before.List() {
 		next := after.Get([]byte(old.Name))
@@ -32,8 +32,7 @@ func policiesLosingGrants(before, after *policy.Set) (all []*policy.Named) {
 	return all
 }
 
-// purgedPoliciesWithGrants returns the retired policies that may have grants and that exist in the old set but not
-// in the new set.
+// purgedPoliciesWithGrants returns the retired policies that the new set deletes for good, if they may have grants.
 func purgedPoliciesWithGrants(before, after *policy.Set) (all []*policy.Named) {
 	if !hasRetired(before) {
 		return nil // Differences would sort and encode each new policy for nothing
@@ -69,8 +68,8 @@ func (c *Controller) addEndedGrantCounts(ctx context.Context, p *plan) {
 	p.addGrantConsequences(func(name string) string { return c.describeGrants(ctx, name) })
 }
 
-// addGrantConsequences adds the grants that the plan ends to the affected changes, and marks those changes as
-// needing confirmation. describe returns a phrase for a policy's grants, as describeGrants does.
+// addGrantConsequences adds a warning to each entry of p.Changes that ends grants, and marks the entry as needing
+// confirmation. describe returns a phrase for a policy's grants, as describeGrants does.
 func (p *plan) addGrantConsequences(describe func(policy string) string) {
 	if p.after == nil {
 		return
@@ -99,8 +98,8 @@ func (p *plan) addGrantConsequences(describe func(policy string) string) {
 	}
 }
 
-// logEndedGrants logs the grants that are ended by adopted files, which no operator confirms. Counting grants
-// queries every shard, so only the leader logs.
+// logEndedGrants warns if a revision made from the nodes' files ends grants, since no operator confirms such a
+// revision. Counting grants queries every shard, so only the leader logs.
 func (c *Controller) logEndedGrants(before, after *policy.Set) {
 	losing := slices.DeleteFunc(policiesLosingGrants(before, after), func(p *policy.Named) bool { return !p.File })
 	if len(losing) == 0 || !c.members().selfIsLeader() {

@@ -35,7 +35,7 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 	}
 	content := &Content{r.Revisions[0], map[revision.Kind][]revision.File{}}
 	for k, packed := range r.Packed {
-		content.Files[k], err = unpackIfMemoryAllows(k, string(packed), 2) // two copies: the files and the reply
+		content.Files[k], err = unpackIfMemoryAllows(k, string(packed), 2) // needs memory for two copies: the unpacked files and the reply
 		if err != nil {
 			return nil, invalidError(err)
 		}

@@ -36,9 +36,9 @@ func (c *Controller) admitUpload(q *Change) (release func(), err error) {
 	return release, nil
 }
 
-// compareConfigs returns the changes, or an error if the changes and the reply that lists them would not fit in
-// memory. It may use all free memory, because the result is temporary, and because removing large rules is how an
-// operator frees memory.
+// compareConfigs lists the differences between two configurations. It fails if the list and its reply would not fit
+// in memory. It may use all free memory: the result is temporary, and an operator who is short of memory must still
+// be able to remove large rules.
 func compareConfigs(before, after configdiff.Config) ([]configdiff.Change, error) {
 	budget := memlimit.Budget{Room: memlimit.Free}
 	defer budget.Close()
@@ -63,9 +63,9 @@ func unpackIfMemoryAllows(k revision.Kind, packed string, copies int64) ([]revis
 // collection.
 const freeMemoryTimeout = 3 * time.Second
 
-// checkPeerMemory returns an error if another node has less than need bytes available for loading the rules. Once
-// the rules are stored, every node has to load them. Nodes that are down, or too old to report their memory, do not
-// block the change.
+// checkPeerMemory returns an error if another node lacks the memory to load the rules, which every node must do
+// once they are stored. need is in bytes. Nodes that are down, or too old to report their memory, do not block the
+// change.
 func (c *Controller) checkPeerMemory(ctx context.Context, need int64, rollback bool) error {
 	if need <= memlimit.Small {
 		return nil

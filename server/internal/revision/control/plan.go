@@ -26,7 +26,8 @@ type plan struct {
 	parseBytes int64           // memory that another node needs to parse the new rules
 }
 
-// result returns a copy, because a pointer into the plan would keep its documents in memory while the reply is written.
+// result returns a copy of p.Result. A pointer into the plan would keep its documents in memory while the reply is
+// written.
 func (p *plan) result() *Result { return new(p.Result) }
 
 func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (*plan, error) {
@@ -121,8 +122,8 @@ var noRulesWarnings = map[revision.Kind]string{
 	revision.EnvoyRules: `without Envoy rules, Envoy's calls get an error, so with failure_mode_deny it denies every request: to let all pass, apply a domain with "descriptors: []" instead`,
 }
 
-// addRetiredPolicyChanges reports the effects on retired policies, which earlier revisions dropped. A change can
-// bring such a policy back, or purge it from the history while a rule still uses it.
+// addRetiredPolicyChanges updates p.Changes for retired policies, which are those that earlier revisions dropped. A
+// change can bring such a policy back, or purge it from the history while a rule still uses it.
 func (p *plan) addRetiredPolicyChanges(after *policy.Set) {
 	for i := range p.Changes {
 		if c := &p.Changes[i]; c.Kind == string(revision.Policies) && p.before.Retired([]byte(c.Name)) != nil {
@@ -174,7 +175,7 @@ func (p *plan) parseDocuments(q *Change, s *revision.State) (given map[revision.
 			continue
 		}
 		given[document.Kind] = document
-		// Policies are replicated in their parsed form.
+		// Count only changed rules. Other nodes receive the policies already parsed.
 		if document.Kind != revision.Policies && document.Digest != s.Current.Documents[document.Kind].Digest {
 			p.parseBytes += budgets[i].Peak()
 		}
@@ -218,9 +219,10 @@ func (p *plan) parseStoredDocument(k revision.Kind, packed string) (*rules.Parse
 	return parsed, err
 }
 
-// needsRevision reports whether replacing the document in force with next (nil for removal) needs a new revision.
-// Applying adopted files unmodified does need a revision: it confirms their warnings, and makes the policies
-// document survive the removal of --policies.
+// needsRevision reports whether replacing the document in force needs a new revision. next is nil for a removal.
+//
+// If the document came from the nodes' files, even an apply of identical content needs a revision. That revision
+// confirms the files' warnings, and makes the policies document survive the removal of --policies.
 func needsRevision(inForce revision.Ref, next *rules.Parsed, rollback bool) bool {
 	if next == nil {
 		return inForce.ID != ""
@@ -229,7 +231,8 @@ func needsRevision(inForce revision.Ref, next *rules.Parsed, rollback bool) bool
 }
 
 // collectAffectedPolicies returns the old and new versions of the policies that a new policies document affects.
-// For a rollback, it also adds to the draft the POLICY SET policies that later revisions overwrote.
+// For a rollback, it also fills p.draft.Restore with the policies from POLICY SET that were overwritten after the
+// target revision.
 func (p *plan) collectAffectedPolicies(s *revision.State, set *policy.Set) (before, after []policy.Policy) {
 	listed := map[string]bool{}
 	for _, next := range p.draft.Policies {
@@ -271,8 +274,8 @@ func (p *plan) addWarnings(all []rules.Warning) {
 // maxUnenforced is the maximum number of unenforceable rules that an error lists.
 const maxUnenforced = 10
 
-// commit makes the revision, and returns an error if a rule would then refer to a missing policy. Rules in
-// unchanged documents whose policy was already missing do not cause an error.
+// commit commits the plan's draft to e. It returns an error if a rule would then name a missing or unusable policy.
+// A rule that was already broken is tolerated if its document is unchanged.
 func (p *plan) commit(e *edit) error {
 	explain := func(name string) string {
 		switch quoted := policy.Quote([]byte(name)); {

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// This file implements each node's side of adoption: reporting its local files to the leader.
+// This file reports a node's local configuration files to the leader, which adopts the files of the majority.
 
 type nodeReport struct {
 	ID string `json:"id"`
@@ -130,8 +130,8 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 		return err
 	}
 	defer unlock()
-	// Compare Seq too: if the local state does not include the last report yet, reverting an edit would look like
-	// no change.
+	// Also send a report if this node has not applied its own last report yet (Seq < c.reportedSeq). Otherwise
+	// reverting a file edit would look like no change.
 	s, own := c.State(), c.localReport(c.members())
 	if !shouldStoreReport(s, own) && s.Refused == "" && s.Reports[own.ID].Seq >= c.reportedSeq {
 		return nil
@@ -139,7 +139,7 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 	stored, err := c.sendReport(ctx)
 	c.activateRevision()
 	switch {
-	case hasCode(err, Upgrading): // the node uses its own files
+	case hasCode(err, Upgrading): // not an error: until the upgrade ends, each node uses its own files
 		return nil
 	case err != nil:
 		err = &Error{toError(err).Code, "the files were reloaded, but cannot take effect until they are reported to the leader; this node keeps retrying: " + err.Error()}

@@ -102,7 +102,7 @@ func (c *Controller) adoptionWarnings(before, after *edit, d *revision.Draft, pa
 		p.addDocumentWarnings(revision.Policies, next)
 		var from, to configdiff.Config
 		from.Policies, to.Policies = p.collectAffectedPolicies(before.State, before.set)
-		onlyNewNames := len(from.Policies) == 0 && !hasRetired(before.set) // as on the first start; new policies need no warning
+		onlyNewNames := len(from.Policies) == 0 && !hasRetired(before.set) // the file only adds policies, as on the first start, so no change needs a warning
 		if !onlyNewNames {
 			p.Changes, _ = configdiff.Compare(from, to, nil) // cannot fail without a budget
 		}
@@ -127,9 +127,9 @@ func (c *Controller) adoptionWarnings(before, after *edit, d *revision.Draft, pa
 	return p.storedWarnings()
 }
 
-// storedWarnings returns the warning lines to store with the revision: at most maxNamed and a count of the rest,
-// with policies that have a usage history first. The lines omit the values that a rule matches, which may be
-// secrets.
+// storedWarnings returns the warning lines to store with the revision. Lines about policies with a usage history
+// come first. After maxNamed lines, a last line counts the rest. The lines omit each change's Before and After
+// text, whose header values may be secrets.
 func (p *plan) storedWarnings() []string {
 	var billed, others []string
 	for _, c := range p.Changes {

@@ -10,9 +10,11 @@ import (
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
-// checkNotTruncated looks for half-written files that happen to parse: "limit: 10" may be the beginning of "limit:
-// 1000". old is the document in force, or nil. Truncation within a line is an error, because scripts confirm every
-// change automatically. Missing last lines can also be a deliberate edit, so they only require confirmation.
+// checkNotTruncated looks for half-written files that happen to parse. For example, "limit: 10" may be the
+// beginning of "limit: 1000". old is the document in force, or nil.
+//
+// Truncation within a line is an error, because asking for confirmation would not stop a script. Missing last lines
+// can be a deliberate edit, so they only require confirmation.
 func (p *plan) checkNotTruncated(old, next *revision.Document) error {
 	var before []revision.File
 	if old != nil {
@@ -37,8 +39,8 @@ func (p *plan) checkNotTruncated(old, next *revision.Document) error {
 	return nil
 }
 
-// activeDocument returns the current revision's document of a kind, or this node's local file if the kind is
-// unmanaged, or nil. It does not parse the document.
+// activeDocument returns the unparsed document of kind k that is in force, or nil. If no revision manages the kind,
+// that document is this node's local file.
 func (c *Controller) activeDocument(k revision.Kind, s *revision.State) *revision.Document {
 	if ref := s.Current.Documents[k]; ref.ID != "" {
 		files, _ := revision.Unpack(s.Packed(k, ref)) // ignore the error: a corrupt document must not block the change that repairs it
@@ -52,9 +54,9 @@ func (c *Controller) activeDocument(k revision.Kind, s *revision.State) *revisio
 	return nil
 }
 
-// detectTruncation reports how text appears to be truncated. It compares text with the file in before of which text
-// is a prefix, or else with all of the files. File names cannot identify the replaced file, because they depend on
-// the operator's working directory.
+// detectTruncation reports how text appears to be truncated, compared with the old files. If text is a prefix of an
+// old file, only that file is compared; otherwise all of them are. Files cannot be paired by name, because names
+// depend on the operator's working directory.
 func detectTruncation(before []revision.File, text []byte) (cut watch.Cut) {
 	for _, f := range before {
 		if bytes.Equal(bytes.TrimSpace(f.Text), bytes.TrimSpace(text)) {
@@ -76,7 +78,7 @@ func detectTruncation(before []revision.File, text []byte) (cut watch.Cut) {
 // such a collection would not parse.
 var flowCollectionEnd = regexp.MustCompile(`^\s*(- +)*([^\s#]+: +)?[{\[][^#]*[}\]]\s*$|^[\s}\]]*[}\]]\s*$`)
 
-// mayEndMidLine reports whether the last line of a valid file could be the beginning of a longer one.
+// mayEndMidLine reports whether the last line of a valid file could be the beginning of a longer line.
 func mayEndMidLine(text []byte) bool {
 	last := text[bytes.LastIndexAny(text, "\r\n")+1:]
 	return len(last) > 0 && !flowCollectionEnd.Match(last) && !json.Valid(text)

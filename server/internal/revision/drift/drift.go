@@ -1,4 +1,4 @@
-// Package drift finds where the files and users of the nodes differ from the configuration in force, and rules
+// Package drift detects nodes whose configuration files or ACL users differ from the cluster's. It also finds rules
 // whose policy is missing. INFO, the metrics and the log show its findings, and `stint status` and the admin UI
 // read them from INFO.
 //
@@ -32,7 +32,7 @@ const (
 	Differs    Cause = "differs"     // a voter's file differs from the adopted file, and has not changed since the adoption
 	NoMajority Cause = "no_majority" // a voter's file has changed, but too few voters have the same content
 	Pending    Cause = "pending"     // most voters have a new file, and the leader has not adopted it
-	NoVote     Cause = "no_vote"     // a file differs on a node that has no vote in adoptions
+	NoVote     Cause = "no_vote"     // a file differs on a node that is not a voter of the first shard
 	Users      Cause = "users"       // a node's ACL users differ from the majority's
 	Unreported Cause = "unreported"  // the leader has not stored this node's report
 	Refused    Cause = "refused"     // the leader cannot adopt the files of the majority
@@ -54,9 +54,9 @@ var OfNodes = [...]Cause{Invalid, Differs, NoMajority, Pending, NoVote, Users, U
 // Finding describes one anomaly on one or more nodes. Its texts are single printable lines of bounded length.
 type Finding struct {
 	Cause   Cause
-	Option  string    // the option that names the file, or ""
+	Option  string    // the name of the server flag for the affected file, such as "rules", or ""
 	Problem bool      // if false, the finding is informational
-	Since   time.Time // when the difference began, if it becomes a problem after Grace; otherwise zero
+	Since   time.Time // when the difference began; zero for findings that have no grace period
 
 	Self  bool     // this node is affected
 	Count int      // the number of affected nodes, rules or policies, or of warnings
@@ -74,7 +74,7 @@ type Status struct {
 	Revision revision.Revision // the current revision, with Author sanitized for printing
 	Findings []Finding         // problems come before informational findings
 
-	PoliciesMismatch   bool // this node's policies file has differed for Grace
+	PoliciesMismatch   bool // this node's policies file has differed from the cluster's for at least Grace
 	RulesWithoutPolicy int
 }
 
@@ -88,7 +88,7 @@ type Monitor struct {
 // differenceKey identifies one node's difference from the configuration across calls of Check.
 type differenceKey struct {
 	node, option, digest string
-	since                int64 // the latest of the stored times, in Unix ms
+	since                int64 // the latest stored timestamp passed to differenceStart, in Unix ms
 }
 
 // Check returns the current Status. A sidecar passes an Observation without nodes.
@@ -127,9 +127,9 @@ type checker struct {
 	before, seen map[differenceKey]time.Time
 }
 
-// differenceStart returns when a difference began: the latest of the stored times, but no later than when this node
-// first saw the difference. The local time is needed because stored times are zero until the report is stored, and
-// come from the leader's clock, which may be ahead.
+// differenceStart returns when a node began to differ from the configuration. That is normally the latest of the
+// timestamps that the leader stored. But those are zero until the report is stored, and the leader's clock may be
+// ahead. In these cases, the result is the time when this node first saw the difference.
 func (c *checker) differenceStart(n *control.Node, option, digest string, stored ...time.Time) time.Time {
 	latest := slices.MaxFunc(stored, time.Time.Compare)
 	d := differenceKey{n.ID, option, digest, latest.UnixMilli()}
@@ -149,8 +149,8 @@ func (c *checker) isPastGrace(since time.Time) bool { return c.Now.Sub(since) >=
 // findingGroup merges similar findings from several nodes, so that the output does not grow with the cluster.
 type findingGroup []Finding
 
-// addNode adds n to the finding that has the same Cause and Problem as f (and the same Detail, if byDetail is set),
-// creating that finding if necessary.
+// addNode adds n to the group's finding with the same Cause and Problem as f, and creates that finding if
+// necessary. If byDetail is set, Detail must match too.
 func (g *findingGroup) addNode(c *checker, n *control.Node, f Finding, byDetail bool) {
 	f.Detail = Printable(f.Detail)
 	alike := func(other Finding) bool {
@@ -238,8 +238,8 @@ func (c *checker) checkStoredState() {
 			Text: "it uses its own rules files, and cannot make revisions. Upgrade it to the version of the other nodes, or restore a backup",
 		})
 	} else if c.Unstored {
-		// An empty state never counts as a problem: the cluster may be in a rolling upgrade, which has no time
-		// limit.
+		// If no configuration is stored yet, this finding never becomes a problem. The cluster may be in a rolling
+		// upgrade, which has no time limit.
 		f := Finding{Cause: Unreported, Self: true, Count: 1, Title: "The files of this node are not reported yet"}
 		f.Text = "the files cannot be adopted until the leader (shard 1's, if sharded) has stored this node's report. That needs a quorum, so start the nodes that are down; this node keeps trying"
 		if s.Empty() {

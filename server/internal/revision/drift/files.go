@@ -27,8 +27,8 @@ func (c *checker) checkFiles(k revision.Kind) {
 			voted, digests[f.Digest] = voted || n.Votes, true
 		}
 	}
-	// If no voter has this file option, no file will be adopted. That is harmless if a revision manages this kind
-	// anyway, or if the non-voters all have the same rules file, which they then use.
+	// If no voter has a file of this kind, the cluster adopts none. That is harmless if a revision manages this
+	// kind anyway, or if the non-voters all have the same rules file, which they then use.
 	harmless := !voted && (adopted.Digest == "" || adopted.Ended) && (s.Manages(k) || (k != revision.Policies && len(digests) == 1))
 
 	var invalid, different findingGroup

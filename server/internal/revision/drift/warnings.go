@@ -9,11 +9,12 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// unbilledProblemPeriod is how long it counts as a problem that adopted files dropped or shortened a usage history.
-// After that the finding is informational, because the edit may be deliberate.
+// unbilledProblemPeriod is how long a finding about a dropped or shortened usage history counts as a problem. After
+// that the finding is informational, because the edit may be deliberate.
 const unbilledProblemPeriod = 24 * time.Hour
 
-// checkAdoptionWarnings adds findings for the unconfirmed effects of adopted files. set may be nil.
+// checkAdoptionWarnings adds findings for the warnings about file edits that took effect without an operator's
+// confirmation. set may be nil.
 func (c *checker) checkAdoptionWarnings(set *policy.Set) {
 	if set != nil {
 		c.checkLostUsageHistory(set)

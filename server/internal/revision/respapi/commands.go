@@ -20,7 +20,8 @@ import (
 // handler returns the reply of a subcommand.
 type handler func(context.Context, *control.Controller, *command.ConnCtx) (any, error)
 
-// Commands returns the REVISION command. controller is called only when the command runs, and may return nil.
+// Commands returns the REVISION command. The controller function is called only when the command runs, and may
+// return nil.
 func Commands(controller func() *control.Controller) []command.Command {
 	const (
 		flags   = command.Admin | command.Slow
