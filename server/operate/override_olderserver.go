@@ -44,8 +44,8 @@ func legacyErrorPrefixes(r Rule) (errPrefixes []string) {
 	return errPrefixes
 }
 
-// replaceOverride sets r as the key's only override. r.Words must already be expanded. own is the key's limit
-// without overrides.
+// replaceOverride sets r as the key's only override. r.Words must come from expandOverrideArgs. own is the key's
+// limit without overrides.
 func (k *keyInspector) replaceOverride(ctx context.Context, s Server, key string, own limitSpec, r Rule) error {
 	replies, err := runCommands(ctx, s, []string{"OVERRIDE", "GET", k.name, k.trimPolicy(key)})
 	if err != nil {
@@ -83,7 +83,7 @@ func (k *keyInspector) replaceOverride(ctx context.Context, s Server, key string
 	return err
 }
 
-// restoreOverrideCommand returns the command that sets the key's present override.
+// restoreOverrideCommand returns the shell command that would recreate the key's current override.
 func (k *keyInspector) restoreOverrideCommand() string {
 	command := "stint override " + shellQuoteKey(k.id) + " "
 	switch args := k.override.text("override"); {
@@ -94,7 +94,7 @@ func (k *keyInspector) restoreOverrideCommand() string {
 	default:
 		command += lowerASCII(args)
 	}
-	if end := k.Exception.UntilMs; end > 0 { // end is slightly late, so truncating to seconds recovers the original time
+	if end := k.Exception.UntilMs; end > 0 { // end is slightly after the real expiry; the format corrects that by truncating to seconds
 		command += " --until " + time.UnixMilli(end).UTC().Format(time.RFC3339)
 	}
 	if note := k.Exception.Note; note != "" {

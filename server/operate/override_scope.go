@@ -8,13 +8,13 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// hasActivity reports whether any counter of the target has had requests.
+// hasActivity reports whether the target has stored state, grants, recorded events or recent checks.
 func (k *keyInspector) hasActivity() bool {
 	return k.Type != "" || k.Granted > 0 || len(k.Events) > 0 || k.recentlyChecked
 }
 
-// matchesNoRule reports whether rules use the target's policy but none has a key for the target, and no request has
-// used the literal key either.
+// matchesNoRule reports whether the target's policy is used by rules, none of which has a key for the target. It
+// returns false for an address or a network, and if the key as typed is in use.
 func (k *keyInspector) matchesNoRule() bool {
 	_, parts := k.forms.match(k.caller)
 	return len(k.forms) > 0 && parts == nil && !k.network.IsValid() && len(k.ruleKeys) == 0 && !k.isLiteralKeyUsed()

@@ -12,8 +12,9 @@ type BillingPeriod struct {
 	Exempt  int64  `json:"exempt"`
 }
 
-// readBillingPeriods sets k.Periods and corrects k.owed. An error reply is not fatal, so that a user who may not
-// run USAGE still gets the rest of the report.
+// readBillingPeriods reads the key's usage history into k.Periods. It also corrects k.owed if INSPECT did not
+// report the overage. An error reply is not fatal, so that a user who may not run USAGE still gets the rest of the
+// report.
 func (k *keyInspector) readBillingPeriods(ctx context.Context, s Server) error {
 	hasHistory := k.policy.number("history") > 0
 	lacksOverage := k.debt > 0 && k.Granted == 0 && k.checkGrantable() == nil // INSPECT reports overage only for keys with grants

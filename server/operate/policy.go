@@ -37,7 +37,7 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 	was := cmp.Or(described.text("full_spec"), described.text("spec"))
 	was = strings.TrimSpace(was + " " + described.text("tiers"))
 	old, invalid := policy.Parse([]byte(name), toByteSlices(strings.Fields(was)))
-	if invalid != nil { // the policy is new
+	if invalid != nil { // the policy is new, or could not be read
 		return reply, warnings, nil
 	}
 	next, invalid = policy.ParseEdit([]byte(name), args, &old)

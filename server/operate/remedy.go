@@ -40,7 +40,7 @@ func (k *keyInspector) stateAfterUnblock(reset bool) predictedState {
 	return p
 }
 
-// stateAfterRaise is the state after a raise such as x10, which also ends a ban.
+// stateAfterRaise predicts the key's state after a raise such as "x10". A raise also ends a ban.
 func (k *keyInspector) stateAfterRaise(word string) predictedState {
 	p := k.currentState()
 	p.layers = slices.Insert(p.layers, 0, fields{"override": resp.Reply{Text: word}})
@@ -66,7 +66,7 @@ func (k *keyInspector) readSupernetOverrides(ctx context.Context, s Server) erro
 		}
 		k.outerLayers = append(k.outerLayers, overrideLayers(states[0])...)
 		inner = cmp.Or(parseNetwork(k.trimPolicy(states[0].text("override_key"))), outer)
-		if !isSubnet(outer, inner) { // an IPv4 network that covers an IPv6 address
+		if !isSubnet(outer, inner) { // the override is on an IPv4 network, which can also cover an IPv6 address
 			return nil
 		}
 	}
@@ -120,7 +120,7 @@ func (k *keyInspector) wouldAllow(p predictedState, t tier) bool {
 }
 
 // maxRestoredQuotaUsage returns an upper bound on the key's usage if its limit changes back to a calendar quota.
-// Overage incurred in the meantime is added to the saved count.
+// The bound includes the count that was saved when the limit changed, plus any overage since then.
 func (k *keyInspector) maxRestoredQuotaUsage() int64 {
 	used, saved := k.stored.number("used"), k.stored.number("saved")
 	if saved == 0 || used == saved {
@@ -139,9 +139,9 @@ func findDecidingLayer(layers []fields) fields {
 	return nil
 }
 
-// wouldResizedBucketAllow implements wouldAllow for a bucket without tiers, which keeps its used fraction when
-// resized. An empty bucket therefore stays empty, but a higher rate counts as a remedy if it yields a token within
-// a second.
+// wouldResizedBucketAllow implements wouldAllow for a bucket without tiers. Such a bucket keeps its used fraction
+// when resized, so an empty bucket stays empty. A higher refill rate still counts as allowing the key if it yields
+// a token within a second.
 func (k *keyInspector) wouldResizedBucketAllow(next limitSpec, scale int64) bool {
 	used := float64(k.stored.number("used")) * float64(next.limit()) / float64(k.stored.number("limit"))
 	free := float64(scaleLimit(next.limit(), scale)) - used

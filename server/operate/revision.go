@@ -28,8 +28,8 @@ func (e policyEdit) changesAlgorithm() bool {
 // each revision.
 const comparedRevisions = 8
 
-// LookForRevision adds to a denied key's explanation the revision that recently changed its policy. If a rollback
-// would let the key pass, the rollback becomes the first action. Nothing is added if the user may not read
+// LookForRevision looks for a recent revision that changed a denied key's policy, and mentions it in k.Why. If a
+// rollback would let the key pass, the rollback becomes the first action. Nothing is added if the user may not read
 // revisions.
 func (k *Key) LookForRevision(ctx context.Context, s Server) {
 	l := k.inspector
@@ -118,8 +118,8 @@ func (k *keyInspector) proposeRollback(edit policyEdit, current int64) Action {
 		return rollback
 	}
 	p := k.stateAfterRollback(&old)
-	// If the usage equals the old limit of one of the key's possible tiers, the denial need not be due to the edit,
-	// so the rollback is not marked as a remedy.
+	// Do not mark the rollback as a remedy if the usage equals the old limit of a possible tier. The key may have
+	// reached that limit before the edit.
 	for _, t := range p.tiers {
 		if !k.wouldAllow(p, t) && k.stored.number("used") == scaleLimit(k.predictLimit(p, t).limit()+k.Granted, p.scale) {
 			return rollback

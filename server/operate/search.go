@@ -18,7 +18,7 @@ import (
 type TopKeys struct {
 	TimeMs     int64       `json:"time_ms"`
 	Denied     []Rate      `json:"denied"`            // the most denied keys, including those in shadow mode (see Rate.Shadow)
-	Cut        bool        `json:"cut,omitempty"`     // Denied is truncated: keys with fewer denials were not examined
+	Cut        bool        `json:"cut,omitempty"`     // TOP DENIED hit its row limit, so Denied may lack keys with fewer denials
 	Busy       []Rate      `json:"busy"`              // the most checked keys
 	Exceptions []Exception `json:"exceptions"`        // the overrides; nil if unknown
 	Missing    []string    `json:"missing,omitempty"` // cluster nodes that did not reply, and shards that are down
@@ -97,8 +97,8 @@ func parseTopRates(r resp.Reply) (rates []Rate, missing []string) {
 	return rates, missing
 }
 
-// untruncateKeysAndMarkShadow restores the full names of keys that TOP has truncated, and marks the keys whose policy
-// or rule is in shadow mode.
+// untruncateKeysAndMarkShadow restores the keys that TOP has truncated, if the denial history has them in full. It
+// also marks the keys whose policy or rule is in shadow mode.
 func untruncateKeysAndMarkShadow(ctx context.Context, s Server, rates []Rate) error {
 	keys := make([]string, len(rates))
 	for i := range rates {
@@ -106,7 +106,7 @@ func untruncateKeysAndMarkShadow(ctx context.Context, s Server, rates []Rate) er
 		if len(keys[i]) < maxTopKeyLen {
 			continue
 		}
-		if whole, err := findDeniedKeys(ctx, s, keys[i]); err == nil && len(whole) > 0 { // a truncated key cannot be inspected
+		if whole, err := findDeniedKeys(ctx, s, keys[i]); err == nil && len(whole) > 0 { // INSPECT needs the full key
 			keys[i], rates[i].Key = whole[0], Escape(whole[0])
 		}
 	}
@@ -191,14 +191,14 @@ func parseOverrideList(r resp.Reply, nowMs int64) []Exception {
 	return all
 }
 
-// estimateToPerMinute converts an estimate of TOP to a rate. Estimates decay with a half-life of one minute, so a steady rate is
-// the estimate times the natural logarithm of 2.
+// estimateToPerMinute converts an estimated count from a TOP reply to a rate per minute. Estimates decay with a
+// half-life of one minute, so a steady rate is the estimate times the natural logarithm of 2.
 func estimateToPerMinute(estimate resp.Reply) int64 {
 	return int64(math.Round(float64(replyInt(estimate)) * math.Ln2))
 }
 
-// inspectKeys runs INSPECT on each key. The fields are empty for a missing key, and nil after an error reply, as
-// for a key that holds a Redis value.
+// inspectKeys runs INSPECT on each key. A key's result is empty if the key does not exist. It is nil if the reply
+// is an error, for example because the key holds a Redis value.
 func inspectKeys(ctx context.Context, s Server, keys []string) ([]fields, error) {
 	if len(keys) == 0 {
 		return nil, nil
@@ -273,9 +273,10 @@ const (
 // ErrPart is returned for a search text that is empty or too long.
 var ErrPart = errors.New("the search text must be 1 to 512 bytes long")
 
-// Search finds keys that contain part, ignoring ASCII case. It first tries cheap lookups: part as a key, part under
-// each policy, and the keys in TOP. Then it scans the keyspace for about 200 ms at most. from is Found.Next of the
-// previous call, or empty for the first call. If some shards are down, Search covers the others.
+// Search finds keys that contain part, ignoring ASCII case. It first tries cheap lookups: the keys "part" and
+// "policy:part", the keys in TOP, the overrides and the denial history. Then it scans the keyspace for about 200 ms
+// at most. from is Found.Next of the previous call, or empty for the first call. If some shards are down, Search
+// covers the others.
 //
 // Keys that were denied come first, then keys that shadow mode would have denied. Each group has the latest denial
 // first.
@@ -304,7 +305,7 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 	found.Searched, _ = strconv.ParseInt(searched, 10, 64)
 	var names []string
 	deniedMs := map[string]int64{}
-	shadowRank := map[string]int{} // sort rank of the keys last denied in shadow mode; at least 1, and highest for the first key of REFUSALS FIND
+	shadowRank := map[string]int{} // for keys last denied in shadow mode: their order in REFUSALS FIND, counting down to 1
 	if from == "" {
 		if names, err = findKeysWithoutScan(ctx, s, part); err != nil {
 			return nil, err

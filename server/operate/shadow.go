@@ -10,11 +10,11 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// This file distinguishes denied keys from keys that shadow mode allows, which TOP and INSPECT do not.
+// TOP and INSPECT do not distinguish denied keys from keys that shadow mode allows. This file does.
 //
-// A key is reported as allowed only if its policy, or its rule with an inline limit, is in shadow mode. A single
-// check can also request shadow mode, as LIMIT … SHADOW and a shadow rule with a named policy do. REFUSALS
-// records such checks, but the next check may still be enforced.
+// A key is reported as allowed only if the limit itself is in shadow mode: either the policy, or a rule with an
+// inline limit. A single check can also request shadow mode, through LIMIT … SHADOW or a shadow rule with a named
+// policy. REFUSALS records such checks, but the next check may still be enforced.
 
 // recentMinutes is how long after an enforced denial Top still lists a key as denied, even if later checks used
 // shadow mode.
@@ -42,7 +42,8 @@ func findShadowModeKeys(ctx context.Context, s Server, keys []string) (map[strin
 		}
 	}
 	if slices.ContainsFunc(keys, policy.IsRule) {
-		// An old leader would reject the whole batch that has RULES GET: see sendRulesCommands.
+		// Probe with RULES LIST first, because an old leader rejects a whole batch that contains RULES GET. See
+		// sendRulesCommands.
 		probe, err := sendBestEffort(ctx, s, []string{"RULES", "LIST"})
 		if err != nil || probe[0].Kind == '-' {
 			return nil, err
@@ -59,15 +60,15 @@ func findShadowModeKeys(ctx context.Context, s Server, keys []string) (map[strin
 	return shadow, nil
 }
 
-// selectTopDenied selects from the rows of TOP DENIED up to topCount denied keys and up to topCount keys in shadow
-// mode, so that trying out a tight limit does not hide the real denials. degraded means that a node is not
-// responding.
+// selectTopDenied filters the rows of TOP DENIED. It keeps up to topCount denied keys, plus up to topCount keys in
+// shadow mode. The separate caps keep a tight shadow limit from hiding the real denials. degraded means that a node
+// is not responding.
 func selectTopDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, degraded bool) ([]Rate, error) {
 	if len(rates) == 0 {
 		return rates, nil
 	}
-	// One REFUSALS FIND saves a query for each key whose latest denial was enforced. The colon matches every key
-	// under a policy.
+	// Find the keys whose latest denial was enforced, to avoid querying them one by one. Searching for ":" matches
+	// every key under a policy.
 	recent, err := sendBestEffort(ctx, s, []string{"REFUSALS", "FIND", ":"})
 	if err != nil {
 		return nil, err
@@ -109,8 +110,9 @@ func selectTopDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, d
 	return kept, nil
 }
 
-// readLastDenials returns the minute of each key's last enforced denial, in Unix ms. It reads the latest count
-// records per key, and gives 0 if all of them were in shadow mode. Keys without records are omitted.
+// readLastDenials returns the minute of each key's last enforced denial, in Unix ms. count is the number of recent
+// records to read per key. The time is 0 if all of those records are from shadow mode. Keys without records are
+// omitted.
 func readLastDenials(ctx context.Context, s Server, keys []string, count int) (map[string]int64, error) {
 	var commands [][]string
 	for _, key := range keys {

@@ -21,7 +21,8 @@ func (k *Key) Locate(shardOf func(key string) int) {
 	}
 }
 
-// Undecided reports whether an error says that the server, or one of its shards, cannot decide now.
+// Undecided reports whether err is a CLUSTERDOWN or INDETERMINATE reply, which means that the server or one of its
+// shards is unavailable.
 func Undecided(err error) bool {
 	var reply Error
 	return errors.As(err, &reply) && (strings.HasPrefix(string(reply), "CLUSTERDOWN") || strings.HasPrefix(string(reply), "INDETERMINATE"))

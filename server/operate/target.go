@@ -11,17 +11,17 @@ import (
 )
 
 // target is the resolved form of an operator's NAME:CALLER argument. The caller is a key, an address, a network, or
-// a value such as an API key that rules count under keys of their own.
+// a value from which rules build their keys, such as an API key.
 type target struct {
 	id     string // NAME:CALLER in its canonical spelling
 	name   string // the name of the policy or rule; empty if there is none
 	caller string
 
 	network      netip.Prefix // valid if the caller is an address or a network
-	from         netip.Prefix // equal to network, or the address inside a rule's key
+	from         netip.Prefix // the address to send with FROM: the caller itself, or the address inside a rule's key
 	isFullKey    bool         // caller is a rule's complete key, so it is not expanded to other keys
 	forms        keyForms
-	ruleKeys     []string // the keys at which rules count this caller alone
+	ruleKeys     []string // the keys that rules build from this caller, excluding composite keys
 	legacy       bool     // the server is too old to support RULES, the FROM option and network overrides
 	sameNameRule string   // a rule that has the same name, but was not chosen
 
@@ -30,7 +30,8 @@ type target struct {
 	policyScale int64  // SCALE in percent; 0 if unscaled
 }
 
-// resolveTarget resolves a key that an operator has typed. If exactly that key is in use, it is taken literally.
+// resolveTarget resolves a key that an operator has typed. If a key with exactly that spelling is in use, it is not
+// rewritten.
 func resolveTarget(ctx context.Context, s Server, typed string) (target, error) {
 	literal := target{id: typed}
 	name, caller, _ := strings.Cut(typed, ":")
@@ -98,7 +99,7 @@ func (t *target) canonicalizeAddress() error {
 	return err
 }
 
-// ipRuleKey returns the key, such as "ip=203.0.113.9", at which a rule that counts by IP address counts n.
+// ipRuleKey returns the key for n under a rule that counts by IP address, such as "ip=203.0.113.9".
 func ipRuleKey(n netip.Prefix) string { return "ip=" + rulekey.Address(n.Addr()) }
 
 // resolveRuleKeys finds the caller's address and the keys that rules have for it.

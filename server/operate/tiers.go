@@ -38,8 +38,9 @@ func listTiers(p *policy.Policy) []tier {
 	return all
 }
 
-// resolveTieredTarget resolves a key that is typed with a tier: quota@pro:acme is counted at quota:acme. found is
-// false if there is no such policy, or if the typed key itself is in use, since q@example.com:login is a legal key.
+// resolveTieredTarget resolves a key that is typed with a tier: quota@pro:acme resolves to quota:acme. found is
+// false if typed names no tier or no known policy. It is also false if typed is itself a key in use, since keys
+// such as q@example.com:login are legal.
 func resolveTieredTarget(ctx context.Context, s Server, typed string) (t target, found bool, err error) {
 	word, caller, _ := strings.Cut(typed, ":")
 	name, tier, found := policy.CutTier([]byte(word))
@@ -47,7 +48,7 @@ func resolveTieredTarget(ctx context.Context, s Server, typed string) (t target,
 		return t, false, nil
 	}
 	used, err := isKeyInUse(ctx, s, typed)
-	if used || (err != nil && err != Error(errNoKeyPermission)) { // a permission error is expected, because ACL key patterns contain no tiers
+	if used || (err != nil && err != Error(errNoKeyPermission)) { // ignore a key permission error, because ACL key patterns do not include tiers
 		return t, false, err
 	}
 	t, err = resolveTarget(ctx, s, string(name)+":"+caller)
@@ -55,10 +56,10 @@ func resolveTieredTarget(ctx context.Context, s Server, typed string) (t target,
 	return t, t.name == string(name), err
 }
 
-// peekResult is the decision that a request at a counter would get, under the tier of the counter's last check.
+// peekResult is the result of LIMIT … PEEK on a counter, under the counter's known or assumed tier.
 type peekResult struct {
 	resp.Reply        // the LIMIT reply
-	tier       tier   // zero without tiers
+	tier       tier   // the zero value if the policy has no tiers
 	assumed    bool   // tier is a guess, because the counter does not identify it
 	deniedBy   []tier // the possible tiers that would deny the request
 }
@@ -162,7 +163,7 @@ func (k *keyInspector) computeEffectiveLimit() {
 	switch applies := inspected.text("applies"); {
 	case applies != "" && !v.assumed && !k.byAddress:
 		k.spec = k.spec.withParams(applies)
-	case applies != "" || k.tiers != nil: // INSPECT knows neither an assumed tier nor the caller's address, but LIMIT does
+	case applies != "" || k.tiers != nil: // rely on the LIMIT reply, because INSPECT knows neither the assumed tier nor the caller's address
 		k.spec = k.spec.loweredBy(-k.Granted)
 		if admitted := replyInt(itemAt(v.Reply, 1)); v.hasEffectiveLimit() && admitted > 0 && admitted != scaleLimit(k.spec.limit(), k.policyScale) {
 			k.spec.first = strconv.FormatInt(admitted*100/cmp.Or(k.policyScale, 100), 10)
@@ -186,7 +187,7 @@ func (t *target) tiersSortedByLimit() []tier {
 	})
 }
 
-// findTiersWithSameLimit returns all tiers that have the same limit as the reported tier.
+// findTiersWithSameLimit returns all tiers that have the same limit as the key's tier, k.verdict.tier.
 func (k *keyInspector) findTiersWithSameLimit() []tier {
 	last := k.verdict.tier
 	return slices.DeleteFunc(slices.Clone(k.tiers), func(t tier) bool { return t.first != last.first || t.second != last.second })
@@ -240,8 +241,9 @@ func (t tier) String() string {
 	return "tier " + t.name
 }
 
-// LookForUnknownTiers warns if the key is denied by its policy's own limit while checks name a tier that the policy
-// lacks. The server keeps one recent sample of such checks, without the key.
+// LookForUnknownTiers warns if recent checks named a tier that the key's policy lacks. It warns only if the
+// policy's own limit denies the key. Those checks may have been for other keys: the server keeps only one recent
+// sample, without its key.
 func (k *Key) LookForUnknownTiers(ctx context.Context, s Server) {
 	if !k.inspector.verdict.isOverLimit() || k.Tier != "" || slices.ContainsFunc(overrideLayers(k.inspector.override), isAbsoluteLimit) {
 		return

@@ -27,7 +27,7 @@ func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, 
 	return k.Lift(ctx, s, reset)
 }
 
-// Lift unblocks like the function Lift, for a Key that Look has just returned.
+// Lift is like the package-level Lift, for a Key that Look has just returned.
 func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err error) {
 	found, err := k.inspector.unblock(ctx, s, reset)
 	if err == nil && !found && !k.Known() {
@@ -67,7 +67,7 @@ func (k *keyInspector) runReset(ctx context.Context, s Server) error {
 // unblock implements Lift. It reports whether it found a block or a counter, and adds the usage that it resets to
 // k.Forgot.
 func (k *keyInspector) unblock(ctx context.Context, s Server, reset bool) (found bool, err error) {
-	if k.Algorithm == "" { // a Redis value has no known limit, so only deleting the value is sure to help
+	if k.Algorithm == "" { // the limit on a Redis value is unknown, so unblock the key by deleting it
 		return false, runUntilError(ctx, s, deleteCommands([]string{k.key}))
 	}
 	if k.Policy == "" {

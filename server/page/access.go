@@ -24,8 +24,8 @@ type visitor struct {
 	password string
 }
 
-// authenticate returns the user who may read keys or, for a POST, attempt a change. The ACL still checks each of
-// the user's commands. If ok is false, an error response has been written.
+// authenticate identifies the user behind r, and applies CSRF checks to a POST. The ACL still checks each of the
+// user's commands. If ok is false, an error response has been written.
 func (a *accessControl) authenticate(w http.ResponseWriter, r *http.Request, mounted bool) (v visitor, ok bool) {
 	if r.Method == http.MethodPost {
 		// CSRF protection: a cross-site page can send neither this content type nor our origin.

@@ -11,8 +11,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// diffCache keeps the replies of REVISION DIFF for a minute. The UI polls a denied key every second, and for each
-// reply the server parses the files of two revisions.
+// diffCache caches the replies of REVISION DIFF for up to a minute. Without it, the server would parse the files of
+// two revisions every second while the UI polls a denied key.
 type diffCache struct {
 	mu      sync.Mutex
 	since   time.Time

@@ -203,7 +203,7 @@ func applyGrant(ctx context.Context, server operate.Node, k *operate.Key, amount
 	return message, err
 }
 
-// addDBFlagToActions makes the shell commands of a key's actions act on the database in which it was found.
+// addDBFlagToActions appends --db to the shell commands of k's actions, unless db is 0.
 func addDBFlagToActions(k *operate.Key, db int) {
 	for i := 0; db != 0 && i < len(k.Actions); i++ {
 		k.Actions[i].Command += " --db " + strconv.Itoa(db)

@@ -4,8 +4,8 @@
 //
 // Applications should not import it: use AdminHandler of package embedded.
 //
-// It keeps 15 minutes of decision counts. It queries the server for everything else, through package operate for
-// keys.
+// The package keeps 15 minutes of stats, and queries the server for everything else. It reads and changes keys
+// through package operate.
 package page
 
 import (
@@ -44,14 +44,14 @@ var securityHeaders = map[string]string{
 
 // Page is the HTTP handler of the admin UI. Create one with New.
 type Page struct {
-	// Mounted says that the page shares another program's HTTP server. A sidecar or TCP proxy in front of that
-	// server connects from loopback and adds no header, so no request counts as local. Set it before serving.
+	// Mounted means that the page shares another program's HTTP server. No request then counts as local, because a
+	// sidecar or TCP proxy in front of that server would look like a local browser. Set it before serving.
 	Mounted bool
 
 	node   *introspect.Server
 	log    *slog.Logger
 	access accessControl
-	begun  time.Time // the start time, by Page.now
+	begun  time.Time // the start time, from Page.now
 
 	mu       sync.Mutex
 	history  *history
@@ -187,7 +187,7 @@ func writeJSONBody(w http.ResponseWriter, status int, body []byte) {
 }
 
 // minCacheTTL is the minimum time for which a response is cached. A slow response is cached for ten times as long
-// as it took to compute. For example, the listing takes 100 ms with 100,000 overrides.
+// as it took to compute. For example, listing 100,000 overrides takes 100 ms.
 const minCacheTTL = 200 * time.Millisecond
 
 // responseCache briefly caches one JSON response, so that all polling browser tabs share it.

@@ -53,8 +53,8 @@ type tierView struct {
 // maxPolicies caps the "count" parameter of /api/policies.
 const maxPolicies = 1000
 
-// listPolicies returns up to "count" policies whose names contain "match", ordered by "sort" (refused, near or
-// name). The policy named by the query parameter "open" is always included.
+// listPolicies returns the policies that the query parameters select. "match" filters by a substring of the name,
+// "sort" is refused, near or name, and "count" caps the list. The policy named by "open" is always included.
 func (p *Page) listPolicies(query url.Values) *policyList {
 	p.sampleStats()
 	list := &policyList{Policies: []policyView{}}

@@ -8,9 +8,9 @@ import (
 
 // revisionView is the current revision as /api/status reports it.
 //
-// /api/status needs no password, so it omits two details that could leak secrets. Errors can quote any part of a
-// file, and the author of a revision made by a command includes a user name. Users who may see keys and run INFO
-// get both from /api/revision.
+// /api/status needs no password, so it omits error texts, which could leak secrets by quoting a file. It also omits
+// the author of a revision made by a command, which includes a user name. Users who may see keys and run INFO get
+// both from /api/revision.
 
 type revisionView struct {
 	Number int64  `json:"number"`

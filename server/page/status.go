@@ -22,7 +22,7 @@ type status struct {
 
 	Password bool        `json:"password"`        // viewing keys requires a password
 	Users    bool        `json:"users,omitempty"` // the login form also asks for a user name
-	Deciding bool        `json:"deciding"`        // checks sent to this node can be decided
+	Deciding bool        `json:"deciding"`        // this node can decide checks; with shards, at least one shard can
 	Problems []problem   `json:"problems"`
 	History  historyView `json:"history"`
 
@@ -35,7 +35,7 @@ type status struct {
 	Nodes          []node     `json:"nodes"`      // none on a single server
 
 	Revision *revisionView `json:"revision,omitempty"`
-	Notes    []problem     `json:"notes,omitempty"` // configuration drift that is not, or not yet, a problem
+	Notes    []problem     `json:"notes,omitempty"` // configuration drift that does not currently count as a problem
 
 	Shards []shard `json:"shards,omitempty"` // with shards, Keys and Nodes cover only this node's shard
 }
@@ -65,7 +65,7 @@ type node struct {
 	Role          string `json:"role"` // leader, voter, non-voter or joining; the local node can also be a candidate
 	Alive         bool   `json:"alive"`
 	BehindEntries uint64 `json:"behind_entries"`
-	HeardMs       int64  `json:"heard_ms"` // a lower bound on the time since the last contact; -1 if both this and Alive are unknown
+	HeardMs       int64  `json:"heard_ms"` // minimum time since the last contact; -1 if unknown, in which case Alive is unknown too
 }
 
 // chartValue is a number in a chart. It is encoded with at most six significant digits, and NaN as null.
@@ -106,7 +106,7 @@ func (p *Page) detectProblems() ([]problem, health.Info) {
 	now := p.now()
 	info := health.Parse(p.node.Info([][]byte{[]byte("server"), []byte("clients"), []byte("persistence"), []byte("tls"), []byte("cluster"), []byte("revision")}))
 	redactInfo(info)
-	// Fill in these fields directly, because their INFO sections would count all keys.
+	// Fill in these fields directly, because generating their INFO sections would scan all keys.
 	all := p.node.Counts()
 	info["used_memory"], info["maxmemory"] = strconv.FormatInt(all.Memory, 10), strconv.FormatInt(all.MaxMemory, 10)
 	info["used_memory_forecast"] = strconv.FormatInt(all.Memory+all.HistoryGrowth, 10)
@@ -195,8 +195,8 @@ type cachedKeyCount struct {
 	n    int64
 }
 
-// recountDelayFactor limits key counting, which scans all keys, to about 1% of the time: a 10 ms count is cached
-// for a second.
+// recountDelayFactor is how long a key count is cached, as a multiple of the time that it took. Counting scans all
+// keys, and this factor limits it to about 1% of the time.
 const recountDelayFactor = 100
 
 // countKeys returns the number of keys, from the cache if the last count is recent.

@@ -186,7 +186,7 @@ func (h *history) toView() (s historyView) {
 			return chartValue(float64(n) / max(p.duration, time.Second).Seconds())
 		}
 		micros := func(ns int64) chartValue {
-			if ns == 0 || p.allowed+p.denied+p.undecided == 0 { // operators' lookups record latency, but are not decisions
+			if ns == 0 || p.allowed+p.denied+p.undecided == 0 { // show no latency for a step without decisions; operators' lookups also record latency
 				return unknown
 			}
 			return chartValue(float64(ns) / 1e3)

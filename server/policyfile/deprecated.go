@@ -1,4 +1,4 @@
-// Package policyfile reads the file of --policies. Applications should not import it.
+// Package policyfile reads the file given by --policies. Applications should not import it.
 //
 // Deprecated: Use package rules.
 package policyfile

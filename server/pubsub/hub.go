@@ -95,7 +95,7 @@ func (h *Hub) subscriberFor(c *command.Conn) *Subscriber {
 	return s
 }
 
-// SetTell sets the broadcast function Tell, and is safe to call concurrently with Publish. This is needed because a
+// SetTell sets h.Tell, and is safe to call concurrently with Publish. The two can overlap at startup, because a
 // Raft group runs scripts forwarded by other nodes as soon as it starts.
 func (h *Hub) SetTell(tell func(message []byte)) {
 	h.mu.Lock()
@@ -103,8 +103,8 @@ func (h *Hub) SetTell(tell func(message []byte)) {
 	h.Tell = tell
 }
 
-// Publish sends a message to everybody who has subscribed to its channel, or to a pattern that matches it. It
-// returns how many clients of this server get it.
+// Publish sends a message to the subscribers of channel and of the patterns that match it. It returns the number of
+// matching subscriptions on this node.
 func (h *Hub) Publish(channel, message []byte) (receivers int) {
 	h.mu.RLock()
 	tell := h.Tell
@@ -123,7 +123,7 @@ func (h *Hub) Heard(told []byte) {
 	}
 }
 
-// Receivers returns how many clients of this server would get a message.
+// Receivers returns the number of subscriptions on this node that match channel.
 func (h *Hub) Receivers(channel []byte) (n int) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -139,7 +139,7 @@ func (h *Hub) Receivers(channel []byte) (n int) {
 func (h *Hub) deliver(channel, message []byte) (receivers int) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	mayShed := true // disconnectSlowest scans all subscribers, so stop calling it once it finds none
+	mayShed := true // false once disconnectSlowest finds nobody to disconnect, to avoid rescanning all subscribers
 	send := func(s *Subscriber, kind string, parts ...[]byte) {
 		if mayShed && h.pending.Load() > maxAllPending {
 			if need := s.backlogBytes() + sizeOf(parts); need > smallClient {
@@ -165,7 +165,7 @@ func (h *Hub) deliver(channel, message []byte) (receivers int) {
 }
 
 // disconnectSlowest disconnects the subscriber with the largest backlog, if that backlog exceeds thresholdBytes.
-// Otherwise a few stalled subscribers would use up maxAllPending, and healthy ones would be disconnected. The
+// This keeps a few stalled subscribers from using up maxAllPending and getting healthy ones disconnected. The
 // caller holds h.mu.
 func (h *Hub) disconnectSlowest(thresholdBytes int) (found bool) {
 	var slowest *Subscriber
@@ -229,7 +229,7 @@ func (s *Subscriber) send(kind string, parts ...[]byte) {
 	s.pending = w.B
 }
 
-// Take appends the messages that have arrived.
+// Take appends the queued messages to out, and empties the queue.
 func (s *Subscriber) Take(out []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -269,8 +269,8 @@ func (s *Subscriber) Leave() {
 	s.dropPending()
 }
 
-// hasMemoryFor reports whether adding names to the subscription set own stays within the memory limits. The caller
-// holds the hub's lock.
+// hasMemoryFor reports whether subscribing to names stays within the memory limits. own is s.channels or
+// s.patterns. The caller holds s.hub.mu.
 func (s *Subscriber) hasMemoryFor(own map[string]struct{}, names [][]byte) bool {
 	need := 0
 	for _, name := range names {

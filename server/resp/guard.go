@@ -15,8 +15,8 @@ type Limits struct {
 	MaxCommand   int // bytes of a whole command as sent, its lengths and line ends included
 	MaxInline    int // bytes of a command typed as one line, its line end not counted
 
-	// Limits for a client that has not authenticated itself: enough for AUTH and HELLO, too little to occupy
-	// memory. MaxCommand and MaxInline stay the same.
+	// Limits before authentication. They are enough for AUTH and HELLO, but keep the client's memory use small.
+	// MaxCommand and MaxInline apply unchanged.
 	MaxArgumentsBefore int
 	MaxArgumentBefore  int // bytes of one argument before authentication
 }
@@ -71,8 +71,8 @@ var (
 	errQuotes    = &ProtocolError{"unbalanced quotes in request", disconnect.Protocol}
 )
 
-// ErrTLS means that a client has started with a TLS handshake. The transport also tells the operator, because
-// the client's own error hardly says what is wrong.
+// ErrTLS means that a client has started with a TLS handshake. The transport also reports this to the operator,
+// because the error that the client sees is unhelpful.
 var ErrTLS = &ProtocolError{"this is a TLS handshake, and the port speaks the Redis protocol without TLS", disconnect.TLSOnPlainPort}
 
 // tlsHandshake is the first byte of a TLS connection. No command begins with it.
@@ -90,10 +90,12 @@ type Guard struct {
 	size int // length of the next argument, or -1 while it is unknown
 }
 
-// Next looks at b, which begins with a command and may have any number of bytes after it. After Complete and
-// Empty, n is the length of the command, and the next call is about the next command. After More, call it
-// again with the same bytes and some more. After Bad, the Guard must not be used again, and err says why.
-// authenticated says which limits apply.
+// Next validates the command at the start of b, which may be followed by more data. authenticated selects the
+// limits that apply.
+//
+// For Complete and Empty, n is the command's length, and the next call starts a new command. For More, call Next
+// again once more bytes have been appended to b. For Bad, err gives the reason, and the Guard must not be used
+// again.
 func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict, err *ProtocolError) {
 	if g.left == 0 {
 		if len(b) == 0 {
@@ -159,8 +161,8 @@ const maxShort = 99
 
 // Short is a fast path that validates and parses a command in one pass, for an authenticated client. It accepts a
 // complete, valid command whose count and lengths have one or two digits, as nearly all do. It returns the
-// arguments, which use the room parameter as their backing array, and the command's length. For other input, or if
-// room is too small, n is 0 and the caller must use Next.
+// arguments and the command's length. The slice room is the backing array for args. For other input, or if room is
+// too small, n is 0 and the caller must use Next.
 func (g *Guard) Short(room [][]byte, b []byte, l *Limits) (args [][]byte, n int) {
 	if g.pos > 0 || l.MaxArgument < maxShort { // once Next has started on a command, do not rescan it for every fragment
 		return nil, 0
@@ -288,8 +290,8 @@ const tooLarge = Bad + 1
 
 // parseLength parses the decimal number from b[i] to the end of the line, and returns it with the offset of the
 // next line. As in Redis, signs, blanks and leading zeros are invalid. It fails at the first invalid byte, so the
-// result does not depend on how the input is fragmented, and a retry rescans no more digits than max has. max must
-// be at least 1.
+// result does not depend on how the input is fragmented. A number above max fails early too, which bounds the
+// digits that a retry rescans. max must be at least 1.
 func parseLength(b []byte, i, max int) (n, end int, v Verdict) {
 	start := i
 	for ; i < len(b); i++ {

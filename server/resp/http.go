@@ -15,7 +15,8 @@ var ErrHTTP = &ProtocolError{"this is an HTTP request, and the port speaks the R
 const httpText = "This port speaks the Redis protocol, not HTTP: use redis-cli, a Redis client or `stint call`. " +
 	"Decisions are served over HTTP at --http-addr, health and metrics at --admin-addr.\n"
 
-// AppendHTTP appends the answer to a client that speaks HTTP. Close the connection after it.
+// AppendHTTP appends an HTTP 400 response for a client that sent HTTP to the RESP port. Close the connection after
+// sending it.
 func AppendHTTP(dst []byte) []byte {
 	dst = append(dst, "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\nContent-Length: "...)
 	dst = strconv.AppendInt(dst, int64(len(httpText)), 10)

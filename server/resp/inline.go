@@ -1,14 +1,13 @@
 package resp
 
-// AppendWords splits a command typed as one line, with or without its line end, and appends its words to dst.
-// A line of blanks has none. The time is linear in the length of the line. The words are written over the
-// line, because escapes only get shorter. It allocates only if dst is too short; MaxWords says what is
-// enough.
+// AppendWords splits an inline command into arguments and appends them to dst, in linear time. The line ending is
+// optional, and a blank line has no arguments. Arguments are unescaped in place, which overwrites line. AppendWords
+// allocates only if dst lacks capacity; MaxWords gives a sufficient size.
 //
-// The rules are those of Redis, except that vertical tabs and form feeds are ordinary bytes. Spaces, tabs and
-// returns separate words. Between double quotes, \n \r \t \b \a and \xHH are bytes, and a backslash before
-// any other byte means that byte. Between single quotes, only \' is an escape. Quotes may begin within a
-// word, but the word ends with them.
+// The syntax is that of Redis, except that vertical tabs and form feeds are ordinary bytes. Spaces, tabs and
+// carriage returns separate arguments. Between double quotes, \n \r \t \b \a and \xHH are escapes, and a backslash
+// before any other byte means that byte. Between single quotes, only \' is an escape. A quote may open within an
+// argument, but the closing quote must end the argument.
 func AppendWords(dst [][]byte, line []byte) ([][]byte, *ProtocolError) {
 	line = trimLineEnd(line)
 	for i := 0; ; {
@@ -33,7 +32,7 @@ func AppendWords(dst [][]byte, line []byte) ([][]byte, *ProtocolError) {
 			}
 			break
 		}
-		// The capacity ends with the word, so that an append cannot overwrite the next one.
+		// Cap the slice, so that appending to this argument cannot overwrite the next one.
 		dst = append(dst, line[start:w:w])
 	}
 }
@@ -75,7 +74,7 @@ func unquote(line []byte, i, w int, quote byte) (int, int) {
 	return -1, w
 }
 
-// unescapeByte returns the byte that a backslash and c mean between double quotes.
+// unescapeByte returns the byte for the escape sequence \c in a double-quoted string.
 func unescapeByte(c byte) byte {
 	switch c {
 	case 'n':

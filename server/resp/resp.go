@@ -1,10 +1,10 @@
 // Package resp implements RESP, the Redis wire protocol. The Guard validates a client's input before the parser
-// reads it. The Writer encodes replies in RESP2 or RESP3.
+// reads it. The Writer encodes replies in RESP2 or RESP3, and Read decodes them.
 //
 // Applications should not import it: use package client or any Redis client.
 //
-// It knows no commands, does no I/O and starts no goroutine. Its values belong to one connection, and one
-// goroutine at a time uses them.
+// The package knows no commands, starts no goroutines, and does no I/O except in Read. A Guard or Writer belongs to
+// one connection, and is not safe for concurrent use.
 package resp
 
 // Versions of the protocol. A connection begins with RESP2; HELLO changes it.

@@ -8,8 +8,9 @@ type Map []any
 // Words is a list of strings that Writer.Value writes as a RESP set of simple strings.
 type Words []string
 
-// Value writes a reply that consists of strings, whole numbers and nil, and of lists ([]any) and maps (Map)
-// of these. It allocates, so it is for rare replies. A func(*Writer) writes a large part directly.
+// Value writes v, which is nil, a string, an int, an int64, Words, or a []any or Map of such values. A value can
+// also be a func(*Writer), which is called to write a large part directly. Building v allocates, so use Value only
+// for infrequent replies.
 func (w *Writer) Value(v any) {
 	switch v := v.(type) {
 	case nil:

@@ -35,8 +35,8 @@ func (w *Writer) Int(n int64) {
 	}
 }
 
-// Ints5 writes an array of five integers, the reply to every decision. This is a hot path, and most of these
-// numbers have one or two digits.
+// Ints5 writes an array of five integers, the basic reply to a rate limit check. This is a hot path, and most of
+// these numbers have one or two digits.
 func (w *Writer) Ints5(a, b, c, d, e int64) { w.Ints5And(0, a, b, c, d, e) }
 
 // Ints5And begins an array of five integers and up to four more elements, which the caller writes next.
@@ -57,7 +57,8 @@ func (w *Writer) Ints5And(more int, a, b, c, d, e int64) {
 	w.B = out
 }
 
-// Bulk writes a string of any bytes. A nil slice is the empty string; Null writes a missing value.
+// Bulk writes a bulk string, which is binary-safe. A nil slice is written as the empty string; use Null for a
+// missing value.
 func (w *Writer) Bulk(s []byte) {
 	if w.Max > 0 {
 		if len(w.B) > w.Max {
@@ -68,7 +69,7 @@ func (w *Writer) Bulk(s []byte) {
 	w.B = append(append(appendHeader(w.B, '$', len(s)), s...), '\r', '\n')
 }
 
-// BulkString writes a string of any bytes.
+// BulkString writes s as a bulk string, which is binary-safe.
 func (w *Writer) BulkString(s string) {
 	w.B = append(append(appendHeader(w.B, '$', len(s)), s...), '\r', '\n')
 }
@@ -79,8 +80,7 @@ func (w *Writer) BulkInt(n int64) {
 	w.Bulk(strconv.AppendInt(digits[:0], n, 10))
 }
 
-// Simple writes a status line such as OK. A line break in it would end the reply early, so it becomes a
-// space.
+// Simple writes a simple string such as OK. Line breaks become spaces, because they would end the reply early.
 func (w *Writer) Simple(s string) { w.B = redcon.AppendString(w.B, s) }
 
 // OK writes the status line OK.
@@ -217,8 +217,8 @@ func appendHeader(dst []byte, kind byte, n int) []byte {
 	return append(format.AppendInt(append(dst, kind), int64(n)), '\r', '\n')
 }
 
-// appendDouble appends f as RESP3 spells it: inf, -inf and nan are words. As in Redis 8, a whole number up to
-// ±2⁶² has all its digits, so that a client can parse a score of nanoseconds as an integer.
+// appendDouble appends f in RESP3 syntax, including "inf", "-inf" and "nan". As in Redis 8, an integer up to
+// ±2⁶² is written without an exponent, so that a client can parse a score in nanoseconds as an integer.
 func appendDouble(dst []byte, f float64) []byte {
 	switch {
 	case math.IsNaN(f):

@@ -30,8 +30,8 @@ const (
 
 // SplitCacheKey splits an envoyproxy/ratelimit cache key, domain_key_value_key_value, back into descriptors.
 // Several splits may be valid, because that service does not escape underscores. SplitCacheKey calls visit for each
-// split that ends at a descriptor with a limit, or at a leaf descriptor, whose limit Envoy may send in the request.
-// visit must not retain entries. complete is false if the search was cut short.
+// split that ends at a descriptor with a limit. A leaf descriptor without a limit counts too, because Envoy may
+// send the limit in the request. visit must not retain entries. complete is false if the search was cut short.
 func (e *Envoy) SplitCacheKey(joined string, visit func(domain []byte, entries []EnvoyEntry)) (complete bool) {
 	s := cacheKeySplitter{visit: visit}
 	text := []byte(joined)
@@ -87,12 +87,12 @@ func (s *cacheKeySplitter) splitEntries(list *descriptorList, text []byte, befor
 	}
 }
 
-// matchesCacheKeyEntry reports whether a cache key would have this entry for a request that matches d.
+// matchesCacheKeyEntry reports whether e could appear in the cache key of a request that matches d.
 func (d *descriptor) matchesCacheKeyEntry(e EnvoyEntry) bool {
 	if d.shared && string(e.Value) != strings.TrimPrefix(d.joinKeyValue(), string(e.Key)+"_") { // with share_threshold, the cache key contains the pattern instead of the value
 		return false
 	}
-	// The split api=key_7 would also match {key: api_key, value: 7}, but assume that Envoy sends the key written in
-	// the file.
+	// Require the key that is written in the file, assuming that Envoy sends that key. Otherwise the split
+	// api=key_7 would also match {key: api_key, value: 7}.
 	return d.wildKey || d.value == "" || string(e.Key) == d.key
 }

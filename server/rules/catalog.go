@@ -11,9 +11,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// Catalog exposes the limits and keys of a running server's rules to commands, so that operators can refer to them.
-// It also keeps the store in sync with the rules. It implements command.Rules. Set the fields before the first use.
-// A nil Catalog has no rules.
+// Catalog lets operators' commands look up the limits and keys of a running server's rules. It also keeps the store
+// in sync with the rules. It implements command.Rules. Set the fields before the first use. A nil Catalog has no
+// rules.
 type Catalog struct {
 	Requests *Live[[]Request] // nil: no HTTP rules
 	Envoy    *Live[*Envoy]    // nil: no Envoy rules
@@ -99,8 +99,8 @@ func (e *Envoy) buildIndexes() {
 	}
 }
 
-// representativeLimit returns the inline limit that represents a domain: the first limit for addresses, or else the
-// first of all. A domain without inline limits gets a placeholder, because requests can still carry their own
+// representativeLimit returns the inline limit that represents a domain: its first per-address limit, or else its
+// first inline limit. A domain without inline limits gets a placeholder, because requests can still carry their own
 // limit.
 func (d *descriptorList) representativeLimit() []byte {
 	var best *descriptor
@@ -151,7 +151,7 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		for _, parts := range r.keyLayouts() {
 			switch p := parts[0]; {
 			case len(parts) > 1:
-			case p.From == rulekey.All: // the shared key belongs to no caller; otherwise blocking one caller would deny everybody
+			case p.From == rulekey.All: // return the shared key only if it is named explicitly, so that blocking one caller does not deny everybody
 				if string(caller) == rulekey.All {
 					add(caller)
 				}
@@ -240,12 +240,12 @@ type limitPath struct {
 	path   []*descriptor
 }
 
-// usesCounterName reports whether the rule stores its counters under the policy or inline limit called name.
+// usesCounterName reports whether name is one of the rule's policies, or the counter name of its inline limit.
 func (r *Request) usesCounterName(name string) bool {
 	return (r.Counter == name && name != "") || slices.Contains(r.Origin.policies, name)
 }
 
-// keyLayouts returns the parts of each key that the rule can use: Key, and NoKey if requests can fall back to it.
+// keyLayouts returns r.Key, followed by r.NoKey if requests can fall back to that key.
 func (r *Request) keyLayouts() [][]Part {
 	if r.Pass || r.Refuse || !r.mayLackKey() {
 		return [][]Part{r.Key}

@@ -18,10 +18,12 @@ import (
 
 // assignCounterNames sets the Counter of each rule with an inline limit. nodes are the YAML nodes of the rules.
 //
-// A named rule is identified by its name, so any other field can be edited without losing its counters. An unnamed
-// rule is identified by its Scope and by how it counts, so its exclusions, networks, header values and additional
-// paths can still be edited. Rules with the same identity, such as a burst limit and a quota, are numbered by
-// descending period. That numbering survives changed limits and reordering, but may shift when a rule is added.
+// A named rule's counter name comes from its name, so it survives edits to other fields. An unnamed rule's counter
+// name comes from its algorithm, Scope, key, cost header and prefix. It survives edits to exclusions, networks,
+// header values and additional paths.
+//
+// Rules can end up with the same name, for example a burst limit and a quota. They are then numbered by descending
+// period. The numbers survive changed limits and reordering, but may shift when a rule is added.
 //
 // The names are part of stored keys, so they must not change for any file that an earlier release accepts.
 func (f *requestsParser) assignCounterNames(nodes []*yaml.Node) {
@@ -88,8 +90,8 @@ func parseInlinePolicy(spec []byte) (p policy.Policy, ok bool) {
 	return p, ok
 }
 
-// escapeNewerRunes makes the output of %q independent of the Go version. %q escapes unassigned runes, and released
-// counters were named with Go 1.26, which has Unicode 15.0.
+// escapeNewerRunes escapes the runes that are unassigned in Unicode 15.0, so that counter names do not depend on
+// the Go version. It reproduces the %q output of Go 1.26, with which released versions named their counters.
 func escapeNewerRunes(quoted []byte) (escaped []byte) {
 	assigned := rangetable.Assigned("15.0.0")
 	for _, c := range string(quoted) {

@@ -57,8 +57,8 @@ func (old countersByLabels) reassignAfterReload(all []*Origin) countersByLabels 
 	return now
 }
 
-// Matches calls the callback for every rule in use, with the number of requests that the rule has matched on this
-// node.
+// Matches calls the callback with the number of requests that each rule has matched on this node. Rules beyond
+// maxSeries are reported together as "(other)".
 func (l *Live[T]) Matches(each func(name, match string, n int64)) {
 	for _, c := range l.rulesInUse().counters {
 		each(c.Name, c.Match, c.Matches.Load())

@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
-// Describe lists the rules in force with their counters: the HTTP rules in order, and then Envoy's limits by domain and
-// in order. One element stands for all of Envoy's limits after the first 1,000.
+// Describe lists the active rules with their stats counters. HTTP rules come first, in file order, followed by
+// Envoy limits, sorted by domain. Envoy limits beyond the first 1,000 are combined into one entry.
 func (c *Catalog) Describe() []rulestats.Rule {
 	s := c.currentRules()
 	var requests, limits []rulestats.Rule

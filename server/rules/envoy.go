@@ -34,7 +34,7 @@ type Envoy struct {
 	domains        map[string]*descriptorList
 	representative map[string][]byte // each domain's representative inline limit, keyed by counter name, such as @shop
 
-	pathsByName map[string][]limitPath // keyed by policy or counter name; indexed because `stint why` queries every policy
+	pathsByName map[string][]limitPath // paths to limits, by policy or counter name; precomputed because `stint why` queries every policy
 }
 
 // EnvoyLimit is the limit of a descriptor.
@@ -42,10 +42,10 @@ type EnvoyLimit struct {
 	Title     string // the name shown to callers; the policy name if the limit uses a policy
 	Policy    []byte // a policy name with an optional tier, or an inline limit in the syntax of LIMIT
 	Unlimited bool   // requests are not limited, and Policy is nil
-	Blocked   bool   // every request is denied; Policy still says 1, because an inline limit cannot be 0
+	Blocked   bool   // every request is denied; Policy holds a limit of 1, because an inline limit cannot be 0
 
 	Name     string   // the name by which other limits refer to this limit in Replaces
-	Replaces []string // limits that are ignored for a request with this limit
+	Replaces []string // names of the limits to ignore when this limit applies to a request
 
 	Shadow bool // shadow mode: the limit denies nothing
 	Quota  bool // quota mode: the limit denies only if all of the request's other Quota limits deny too
@@ -83,8 +83,8 @@ type EnvoyEntry struct{ Key, Value []byte }
 // Has reports whether there is a file for the domain.
 func (e *Envoy) Has(domain []byte) bool { return e.domains[string(domain)] != nil }
 
-// Find returns the limit for a descriptor of a request, or nil. If several values share one limit, it
-// replaces the value in entries with their pattern.
+// Find returns the limit for a descriptor of a request, or nil. For descriptors with share_threshold, it overwrites
+// the value in entries with the pattern, so that all matching values use one counter.
 func (e *Envoy) Find(domain []byte, entries []EnvoyEntry) *EnvoyLimit {
 	at := e.domains[string(domain)]
 	for i := range entries {
@@ -106,8 +106,9 @@ func (e *Envoy) Find(domain []byte, entries []EnvoyEntry) *EnvoyLimit {
 	return nil
 }
 
-// valueInStoredKey returns the value that stored keys contain for d, where the rules file fixes that value. A plan
-// name that only selects a tier is replaced by "*", so that a customer keeps the same counter after changing plans.
+// valueInStoredKey returns the value that stands for d in stored keys, unless d counts each value separately. With
+// share_threshold, a plan name that only selects a tier becomes "*", so that a customer keeps the same counter
+// after changing plans.
 func (d *descriptor) valueInStoredKey() string {
 	if d.shared && d.parts == nil {
 		return "*"
@@ -355,8 +356,8 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 	if d.key == "" {
 		f.errorAt(n, "the descriptor has no key")
 	}
-	// The cost grows with depth: the title copies the ancestors' keys, and the index holds a pointer for each
-	// ancestor.
+	// The memory cost grows with depth: the title copies the ancestors' keys, and the index holds a pointer for
+	// each ancestor.
 	if !f.chargeMemory(descriptorBytes + textCopies*int64(len(parent)+len(d.key))) {
 		return nil
 	}

@@ -11,8 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// maxWalked is the maximum number of directory entries that listRuleFiles searches for Envoy files in
-// subdirectories or without a YAML extension.
+// maxWalked caps the directory entries that listRuleFiles visits, not counting top-level YAML files.
 const maxWalked = 10_000
 
 var domainKey = regexp.MustCompile(`(?m)(^\x{FEFF}? *|[{,]\s*)["']?domain["']? *:`)
@@ -47,8 +46,9 @@ func readFilesWithin(budget *memlimit.Budget, path string, dirs bool) (files []r
 
 // listRuleFiles returns the .yaml and .yml files of a directory, except hidden ones.
 //
-// envoyproxy/ratelimit also reads subdirectories, and files with any name. Such files are used only if the
-// directory itself has no YAML files: beside .yaml files they are often backups, which earlier releases ignored.
+// envoyproxy/ratelimit also reads subdirectories, and files with any name. listRuleFiles falls back to those only
+// if the directory itself has no YAML files. Next to YAML files they are often backups, and earlier releases
+// ignored them.
 func (f *envoyParser) listRuleFiles(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

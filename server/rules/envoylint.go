@@ -12,8 +12,8 @@ import (
 // loading time linear.
 const maxCompared = 256
 
-// lint warns about descriptors that can never match or limit. It runs when all files are read, because several may
-// have the same domain.
+// lint warns about descriptors that never match or that limit nothing. It runs after all files are read, because
+// several files may share a domain.
 func (f *envoyParser) lint() {
 	for _, domain := range slices.Sorted(maps.Keys(f.rules.domains)) {
 		top, names := f.rules.domains[domain], map[string]bool{}
@@ -82,10 +82,11 @@ func (f *envoyParser) lintAgainstNeighbours(list *descriptorList, d *descriptor)
 	}
 }
 
-// foreignPattern finds regular expressions, route templates and lists of methods.
+// foreignPattern matches syntax that descriptor values do not support: regular expressions, route templates and
+// lists of methods.
 var foreignPattern = regexp.MustCompile(`^\^|(^|/)\.[*+]|\\[dw.]|\][*+]|^/.*[|$]$|\(.*\|.*\)|/(\{[^/]+\}|:\w+|<[^/]+>)(/|$)|^(GET|HEAD|POST|PUT|PATCH|DELETE) ?[|,] ?[A-Z]`)
 
-// lintValue checks a value against what Envoy sends.
+// lintValue warns if Envoy is unlikely to ever send the value of d.
 func (f *envoyParser) lintValue(d *descriptor) {
 	network, err := netip.ParsePrefix(d.value)
 	switch {

@@ -38,7 +38,7 @@ func (l *Live[T]) Missing() (missing bool, unknown string) {
 	if l.unknownReason != nil {
 		unknown = l.unknownReason()
 	}
-	switch u := l.rulesInUse(); { // check again, because the rules arrive before unknownReason starts returning ""
+	switch u := l.rulesInUse(); { // check again: rules may have arrived just before unknownReason returned ""
 	case u.parsed != nil:
 		return false, ""
 	case u.loadErr != nil:
@@ -47,7 +47,7 @@ func (l *Live[T]) Missing() (missing bool, unknown string) {
 	return true, unknown
 }
 
-// InUse returns the rules of a kind that this node enforces, or nil.
+// InUse returns this node's active rules of kind k, or nil.
 func (c *Catalog) InUse(k revision.Kind) *Parsed {
 	switch k {
 	case revision.Rules:
@@ -58,14 +58,14 @@ func (c *Catalog) InUse(k revision.Kind) *Parsed {
 	return nil
 }
 
-// Trouble returns why this node does not enforce the rules of the revision in force, or nil.
+// Trouble returns the error that kept this node from loading the current revision's rules, or nil.
 func (c *Catalog) Trouble() error {
 	return errors.Join(c.Requests.rulesInUse().loadErr, c.Envoy.rulesInUse().loadErr)
 }
 
-// Offer supplies the parsed rules of a revision that is about to be committed, so that they are not parsed again
-// while the first copy is still in memory. withdraw activates the offered rules if that revision is now in force,
-// and otherwise releases them.
+// Offer supplies the parsed rules of a revision that is about to be committed. This avoids parsing them again and
+// holding two copies in memory. withdraw activates the offered rules if that revision is now in force, and
+// otherwise releases them.
 func (c *Catalog) Offer(all []*Parsed) (withdraw func()) {
 	for _, p := range all {
 		switch p.Kind {
@@ -85,7 +85,7 @@ func (c *Catalog) Offer(all []*Parsed) (withdraw func()) {
 
 // rulesForRequest is like rulesInUse, but returns the previous rules instead of waiting while another goroutine
 // parses new rules. Parsing large files takes tenths of a second, and gateways fail open on a timeout. The previous
-// rules still work, because dropped policies are kept as retired policies.
+// rules still work, because a revision retires the policies that it drops instead of deleting them.
 func (l *Live[T]) rulesForRequest() *activeRules[T] {
 	if l.parsing.Load() {
 		if u := l.used.Load(); u != nil && u.parsed != nil {
@@ -95,8 +95,8 @@ func (l *Live[T]) rulesForRequest() *activeRules[T] {
 	return l.rulesInUse()
 }
 
-// rulesInUse returns the active rules. It checks the stored state on every call, so that rules change together with
-// the policies of their revision, and a restarted node never becomes ready with different rules.
+// rulesInUse returns the active rules. It checks the stored state on every call. A revision's rules thus take
+// effect together with its policies, and a restarted node uses them as soon as it is ready.
 func (l *Live[T]) rulesInUse() *activeRules[T] {
 	if u := l.used.Load(); u != nil && u.local == l.last.Load() && (l.view == nil || u.state == l.view.State()) {
 		return u

@@ -16,10 +16,12 @@ func (r *Request) Plans() (header string, policies map[string]string) {
 	return r.plans.header, r.plans.policies
 }
 
-// Samples calls visit with a sample descriptor for each class of requests that e or next distinguishes. Calling
-// Find on both with each sample shows the effect of replacing e with next, including for requests that move between
-// a general and a more specific descriptor. class has the format of Origin.Match. Each domain is first visited
-// without entries. visit must not retain or modify entries.
+// Samples generates sample requests for comparing the rules e and next. It calls visit once for each class of
+// requests that either rule set distinguishes. Comparing e.Find and next.Find on the samples shows what changes,
+// even for requests that move between a general and a more specific descriptor.
+//
+// class has the format of Origin.Match. Each domain is first visited without entries. visit must not retain or
+// modify entries.
 func (e *Envoy) Samples(next *Envoy, visit func(class, domain string, entries []EnvoyEntry)) {
 	domains := slices.AppendSeq(slices.Collect(maps.Keys(e.domains)), maps.Keys(next.domains))
 	slices.Sort(domains)
@@ -95,15 +97,15 @@ func (list *descriptorList) wildcardDescriptors(wild bool) []*descriptor {
 // maxOverlaps caps the result of reorderedPatternOverlaps, which can be quadratic in the number of patterns.
 const maxOverlaps = 10_000
 
-// reorderedPatternOverlaps returns the intersection of each pattern in b with every pattern that took precedence
-// over it in a, but does not in b.
+// reorderedPatternOverlaps finds pairs of patterns whose precedence differs between the old list a and the new list
+// b, and returns their intersections. A pattern that is missing from a list ranks last in that list.
 func reorderedPatternOverlaps(a, b []*descriptor) (all []entry) {
 	place := make(map[entry]int, len(a))
 	for i, p := range a {
 		place[p.entry] = i
 	}
 	passed := make([]bool, len(a))
-	first := 0 // the first index in a that is not yet marked in passed
+	first := 0 // the lowest index i for which passed[i] may be false
 	for _, q := range b {
 		end, kept := place[q.entry]
 		if kept {
@@ -164,7 +166,7 @@ func intersectPatterns(p, q []string) (pattern string, ok bool) {
 	return strings.Join(slices.Concat([]string{begin}, p[1:len(p)-1], q[1:len(q)-1], []string{end}), "*"), true
 }
 
-// sampleRequestEntry returns a request entry that matches e, but no more specific descriptor.
+// sampleRequestEntry returns a request entry that matches e without matching any more specific descriptor.
 func (e entry) sampleRequestEntry() EnvoyEntry {
 	const anyText = "\x00"
 	if star := strings.LastIndexByte(e.key, '*'); star >= 0 && e.value == "" { // the pattern applies to the joined "key_value"

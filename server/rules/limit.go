@@ -85,7 +85,7 @@ func (f *fileParser) warnSurprisingLimit(n *yaml.Node, p *policy.Policy) {
 	}
 }
 
-// warnAmbiguousRate warns if word is a valid but easily misread rate, such as 1.000/h.
+// warnAmbiguousRate warns if arg is a valid but easily misread rate, such as 1.000/h.
 func (f *fileParser) warnAmbiguousRate(n *yaml.Node, arg string) {
 	if text := input.RateWarning(arg); text != "" {
 		f.warnAt(n, "%s", text)

@@ -77,7 +77,7 @@ func (f *requestsParser) parseCondition(n *yaml.Node, section string) (c httpmat
 	return c, text
 }
 
-// maxAlternatives bounds the lists of a match, because a request is compared with each element.
+// maxAlternatives caps the length of each list in a match, because a request is compared with each element.
 const maxAlternatives = 1000
 
 // boundedScalarList is like scalarList, but rejects lists longer than maxAlternatives.
@@ -199,8 +199,8 @@ var knownMethods = strings.Fields(`GET HEAD POST PUT PATCH DELETE OPTIONS CONNEC
 	MKWORKSPACE MOVE ORDERPATCH PROPFIND PROPPATCH REBIND REPORT SEARCH UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE
 	UPDATEREDIRECTREF VERSION-CONTROL M-SEARCH NOTIFY SUBSCRIBE UNSUBSCRIBE PURGE BAN LIST`)
 
-// parseMethods reads GET, get, GET|POST, "GET, POST", ^(GET|POST)$, ANY and lists of those. asWritten keeps the
-// notation that Scope is built from.
+// parseMethods parses a method or a list of methods. Accepted forms include GET, get, GET|POST, "GET, POST",
+// ^(GET|POST)$ and ANY. asWritten keeps the original notation, from which Request.Scope is built.
 func (f *requestsParser) parseMethods(p pair) (methods, asWritten []string) {
 	all := false
 	for _, v := range f.scalarList(p) {
@@ -241,7 +241,7 @@ var (
 // parseHost reads names like *.example.com, .example.com and {tenant}.example.com, or a regular expression.
 func (f *requestsParser) parseHost(n *yaml.Node) (p httpmatch.Pattern) {
 	p.Glob = strings.ToLower(n.Value)
-	report := f.warnAt // only warn, because earlier releases accepted such a host
+	report := f.warnAt // only warn about most invalid hosts, because earlier releases accepted them
 	if p.Glob == "" || strings.ContainsAny(p.Glob, ":/ ") {
 		report = f.errorAt
 	}

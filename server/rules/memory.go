@@ -18,8 +18,8 @@ import (
 const (
 	nodeBytes       = 192  // a yaml.Node, its value and the parent's pointer to it
 	textCopies      = 4    // copies of each input byte: the scanner's buffers, the values and the stored document
-	keptCopies      = 2    // copies that outlive the parser: the stored document, and its text when the next change reads it
-	descriptorBytes = 800  // a descriptor with its limit, and its entries in the indexes and in a comparison
+	keptCopies      = 2    // copies that outlive the parser: the stored document, and one more when the next revision reads it
+	descriptorBytes = 800  // a descriptor with its limit, its index entries, and its share of a comparison of rule sets
 	listBytes       = 700  // the maps of a list of descriptors
 	warningBytes    = 300  // a warning, excluding its text
 	errorBytes      = 40   // an error beyond maxErrors, which has no text

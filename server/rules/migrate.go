@@ -59,7 +59,7 @@ func (m *migration) run() error {
 	return m.scanAndMoveCounters(false)
 }
 
-// Size limits of one transaction, which blocks all other decisions on the leader.
+// Size limits that keep each transaction short, because it blocks all decisions on the leader.
 const (
 	keysPerStep   = 200
 	writesPerStep = 20_000 // keys and log entries
@@ -154,10 +154,12 @@ func (m *migration) envoyTargetKeys(spec, key []byte, exact bool) [][]byte {
 	return to
 }
 
-// httpRuleTargetKeys returns the new keys for an old key of an HTTP rule. A key with a different limit is accepted
-// only in the first migration, and only for a rule that has no keys with its current limit. Otherwise the key is
-// left over from an earlier edit, or belongs to an application. If several rules match, the period decides between
-// them.
+// httpRuleTargetKeys returns the new keys for an old key of an HTTP rule. If several rules match, it prefers those
+// with the same period.
+//
+// An old key may contain a limit other than the rule's current one. Such a key is moved only in the first
+// migration, and only if the rule has no keys with its current limit. In other cases it is left over from an
+// earlier edit, or belongs to an application.
 func (m *migration) httpRuleTargetKeys(p *policy.Policy, spec, key []byte, exact bool) (to [][]byte) {
 	var otherPeriod [][]byte
 	for i := range m.requests {

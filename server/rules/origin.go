@@ -12,7 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
-// Origin identifies a rule for --rules or a limit for --envoy-rules in warnings, metrics and stint check.
+// Origin is the location and name of an HTTP rule or an Envoy limit. It is used in warnings, metrics and `stint
+// check`.
 type Origin struct {
 	File  string
 	Line  int

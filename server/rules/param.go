@@ -12,8 +12,8 @@ import (
 // query string, a stored key or RULES FORMS.
 var parameterName = regexp.MustCompile(`^[\w$@.~-][\w$@.~:\[\]-]{0,99}$`)
 
-// resolvePathParams locates each param: part of the rule's key in every path of the match. key and paths are the
-// corresponding YAML nodes.
+// resolvePathParams finds, in each of the rule's paths, the parameters that its key refers to as "param:NAME". key
+// and paths are the YAML nodes of the key parts and the paths.
 func (f *requestsParser) resolvePathParams(r *Request, key, paths []*yaml.Node) {
 	for i, n := range key {
 		part := r.Key[i]

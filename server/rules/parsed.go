@@ -47,7 +47,8 @@ func ParseWithin(budget *memlimit.Budget, kind revision.Kind, files []revision.F
 	return nil, kind.Check()
 }
 
-// readOptionFile reads the file of an option, or the directory of --envoy-rules.
+// readOptionFile reads and parses the path given by --policies, --rules or --envoy-rules. For --envoy-rules, it may
+// be a directory.
 func readOptionFile(kind revision.Kind, path string, a watch.Attempt) (*Parsed, error) {
 	budget := &memlimit.Budget{Room: memlimit.Serving}
 	if a.Trigger == "" { // the initial load at startup, when no clients are served yet

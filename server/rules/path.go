@@ -22,7 +22,7 @@ var (
 	// namedStar matches a trailing /*name, which captures the rest of the path in Gin, Rails and Express, but is a
 	// suffix match in stint.
 	namedStar = regexp.MustCompile(`/\*([A-Za-z]\w*)$`)
-	// severalPaths finds the place where a second path begins, and white space at the end.
+	// severalPaths detects a value that looks like several paths, such as "/a, /b", or that ends in white space.
 	severalPaths = regexp.MustCompile(`[,\s]/|\s$`)
 	// unmatchablePathRegexp detects a regular expression that expects a path without a leading slash, with a query,
 	// or with percent-encoding.

@@ -16,8 +16,8 @@ type policySelector struct {
 	unnamed  bool              // the rule has no name, so responses show the selected policy's name
 }
 
-// PolicyFor returns the policy or inline limit for a request, and its name in the response. A header that is
-// missing, repeated or unknown chooses the default.
+// PolicyFor returns the policy or inline limit for a request, and its name in the response. It returns the default
+// policy if the selecting header is missing, repeated or has an unknown value.
 func (r *Request) PolicyFor(header http.Header) (spec, name string) {
 	if r.plans == nil {
 		return r.Policy, r.Name

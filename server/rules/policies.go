@@ -18,7 +18,7 @@ import (
 // maxPolicies is the largest number of policies in a file.
 const maxPolicies = 10_000
 
-// Policies has the content of the file of --policies:
+// Policies holds a parsed --policies file:
 //
 //	policies:
 //	  api:
@@ -31,22 +31,23 @@ const maxPolicies = 10_000
 //	    shadow: true
 //	  search: {capacity: 20, rate: 100/m}
 //
-// A policy has an algorithm with its two parameters, or only the parameters of a token bucket, the
-// options of POLICY SET, and tiers.
+// A policy has an algorithm with its two parameters. For a token bucket, the parameters alone are enough. A policy
+// may also have tiers and the options of POLICY SET.
 type Policies struct {
 	All []policy.Policy // sorted by name, each with File set
 
 	Lines map[string]int // line of the file where each policy begins
 
-	// Hash is the same for files that mean the same: comments, order, quotes and options with their default
-	// value do not matter. It is hexadecimal.
+	// Hash is a hex digest that is equal for semantically equivalent files. It ignores comments, order, quotes, and
+	// options set to their defaults.
 	Hash string
 
 	Warnings []Warning
 }
 
-// ReadPolicies reads the file at path, of at most 4 MiB. An error has one to ten lines. Each is a sentence
-// that begins with path:line:column, or with the path alone if the file cannot be read.
+// ReadPolicies reads the policies file at path, which may be at most 4 MiB. A returned error has one problem per
+// line, and at most ten lines. Each line begins with path:line:column, or with the path alone if the file cannot be
+// read.
 func ReadPolicies(path string) (*Policies, error) {
 	data, err := readConfigFile(path)
 	if err != nil {

@@ -29,14 +29,14 @@ func (f *fileParser) checkPolicyRef(n *yaml.Node) {
 	}
 }
 
-// NamesTiers reports whether a rule names a tier, which releases before policy.PlansLevel cannot read.
+// NamesTiers reports whether any rule refers to a tier. Releases before policy.PlansLevel cannot read such rules.
 func (p *Parsed) NamesTiers() bool {
 	return slices.ContainsFunc(p.file.origins, func(o *Origin) bool { return len(o.tiers) > 0 })
 }
 
 // PolicyWarnings returns a warning for each rule in use whose policy is missing, limits concurrency, or lacks the
-// named tier. find looks up a policy: it returns nil if the policy does not exist, and a policy with an empty Name
-// if that is unknown.
+// named tier. find must return nil for a policy that does not exist, and a policy with an empty Name if it cannot
+// tell.
 func (l *Live[T]) PolicyWarnings(find func(name string) *policy.Policy) (all []Warning) {
 	return l.activeParseResult().referenceWarnings(find, missingPolicyText)
 }
@@ -96,7 +96,7 @@ func (f *fileParser) policyWarnings(find func(name string) *policy.Policy, expla
 	return all
 }
 
-// LogPolicyWarnings logs the PolicyWarnings, unless they are the same as at the last call and there was no reload.
+// LogPolicyWarnings logs the PolicyWarnings if they have changed, or the rules were reloaded, since the last call.
 func (l *Live[T]) LogPolicyWarnings(find func(name string) *policy.Policy) {
 	l.logPolicyWarnings(find, missingPolicyText)
 }

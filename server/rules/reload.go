@@ -22,7 +22,8 @@ type Live[T any] struct {
 	log          *slog.Logger
 	extractRules func(*Parsed) T // must accept nil
 	view         *revision.View  // nil: only the local file is used
-	// unknownReason returns why view may be missing rules that exist, or "". If it is nil, view is always complete.
+	// unknownReason returns the reason why l.view may be incomplete, or "". A nil function means that l.view is
+	// always complete.
 	unknownReason func() string
 
 	last    atomic.Pointer[loadedFile] // the last successful load of the local file, or nil
@@ -30,7 +31,7 @@ type Live[T any] struct {
 
 	used     atomic.Pointer[activeRules[T]]
 	choosing sync.Mutex
-	parsing  atomic.Bool                    // the holder of the choosing lock is parsing a stored document
+	parsing  atomic.Bool                    // a goroutine is parsing a stored document while holding l.choosing
 	offered  atomic.Pointer[Parsed]         // see Catalog.Offer
 	logged   atomic.Pointer[loggedWarnings] // the warnings that LogPolicyWarnings last logged
 }
@@ -40,8 +41,8 @@ type loadedFile struct {
 	at time.Time
 }
 
-// OpenRequests reads the file of --rules for the first time. Without a path, or after an error, the Live has no rules of
-// its own.
+// OpenRequests returns a Live for the --rules file at path, and loads the file. If path is empty or loading fails,
+// the Live has no local rules.
 func OpenRequests(path string, log *slog.Logger) (*Live[[]Request], error) {
 	return newLive(revision.Rules, path, log, func(p *Parsed) []Request {
 		if p == nil {
@@ -61,7 +62,8 @@ func OpenEnvoy(path string, log *slog.Logger) (*Live[*Envoy], error) {
 	})
 }
 
-// EnvoyFiles returns the files that OpenEnvoy would read now: none if path is a directory that it would reject.
+// EnvoyFiles returns the paths that OpenEnvoy would read now. It returns nil for a directory that is unreadable or
+// has no rule files.
 func EnvoyFiles(path string) []string {
 	if info, err := os.Stat(path); err != nil || !info.IsDir() {
 		return []string{path}
@@ -110,7 +112,7 @@ func rejectDomainOnlyFile(before, now *Parsed) error {
 // Rules returns the rules in use.
 func (l *Live[T]) Rules() T { return l.rulesForRequest().rules }
 
-// Exist reports whether there is a document of rules, which may be empty. l may be nil.
+// Exist reports whether a rules document is in use, even one without any rules. l may be nil.
 func (l *Live[T]) Exist() bool { return l != nil && l.rulesForRequest().parsed != nil }
 
 // Loaded returns the last valid content of the file, or nil.
@@ -144,7 +146,7 @@ func (l *Live[T]) Load(a watch.Attempt) error {
 		return err
 	}
 	l.rulesInUse()
-	if l.view == nil { // with revisions, it is not known yet whether the file will be adopted
+	if l.view == nil { // with revisions, the reloaded file is not necessarily in force yet
 		l.log.Info(a.Say("the rules are read again and in force"), "path", l.path)
 	}
 	return nil

@@ -20,7 +20,7 @@ import (
 // maxRules is the largest number of rules in a file.
 const maxRules = 1000
 
-// Request is a rule of the file of --rules: a limit for some HTTP requests.
+// Request is a rule from the --rules file. It limits the HTTP requests that it matches.
 //
 //	rules:
 //	- name: writes
@@ -43,8 +43,8 @@ type Request struct {
 	Selector httpmatch.Selector // which requests the rule is for
 
 	// These fields summarize the match: its methods, and its first host, path and header. An empty field matches
-	// anything. In Host and Path, a * means any characters. Both are in lower case, and Path is cleaned and
-	// decoded.
+	// anything. In Host and Path, a * means any characters. Both are in lower case. Path applies to the request's
+	// cleaned and decoded path.
 	Host, Path string
 	Methods    []string
 	Header     string // the request must have a header with this name
@@ -57,7 +57,7 @@ type Request struct {
 	Prefix caller.Prefix // prefix lengths for the addresses in Key and NoKey
 
 	Policy   string // policy[@tier] or an inline limit, as in LIMIT; the default if a header selects the policy
-	Scope    string // first part of the keys of an inline limit before format level 4
+	Scope    string // a summary of the match, for an inline limit; part of its stored keys before format level 4
 	Counter  string // the name under which an inline limit is stored, such as @login; "" with a policy
 	Cost     int64
 	CostFrom string // the header that holds the cost; if empty, Cost applies
@@ -68,10 +68,10 @@ type Request struct {
 	costHeader string          // CostFrom in canonical form; CostFrom stays as written, because Counter is derived from it
 }
 
-// CostIn returns the text of the header CostFrom, or "".
+// CostIn returns the first value of the header named by r.CostFrom, or "".
 func (r *Request) CostIn(header http.Header) string { return header.Get(r.costHeader) }
 
-// CostsIn returns all lines of the header CostFrom.
+// CostsIn returns all values of the header named by r.CostFrom.
 func (r *Request) CostsIn(header http.Header) []string { return header[r.costHeader] }
 
 // Part is a part of a key.
@@ -80,7 +80,7 @@ type Part struct {
 	Name string // the name of the header, cookie or parameter
 }
 
-// String returns the part as written in the file.
+// String returns the part in the syntax of the rules file, such as "header:X-Api-Key".
 func (p Part) String() string {
 	if p.Name == "" {
 		return p.From
@@ -218,7 +218,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 			r.CostFrom, ok = strings.CutPrefix(text, "header:")
 			if ok && isHTTPToken(r.CostFrom) {
 				r.costHeader = http.CanonicalHeaderKey(r.CostFrom)
-				if r.costHeader != "Content-Length" { // no warning for Content-Length, because a cost also reads the forwarded length header
+				if r.costHeader != "Content-Length" { // Content-Length works as a cost, because X-Forwarded-Content-Length is read too
 					f.warnUnmatchableName(p.value, Part{"header", r.CostFrom})
 				}
 				continue

@@ -27,9 +27,8 @@ type Source struct {
 	file    atomic.Pointer[loadedPolicies] // the last successful load
 	failing atomic.Bool                    // the last attempt to load or apply the file failed
 
-	// forceApply is set by a file edit or an explicit reload, until the file has been applied or left to the
-	// leader. In a cluster, a reload overrides a file that another node read more recently only while forceApply is
-	// set.
+	// forceApply makes a reload win even if another node read a different file more recently. A file edit or an
+	// explicit reload sets it. It is cleared once the file is applied, left to the leader, or found invalid.
 	forceApply atomic.Bool
 }
 
@@ -37,7 +36,7 @@ type loadedPolicies struct {
 	*Policies
 	parsed *Parsed
 	at     time.Time // the read time; if nodes have different files, the latest read wins
-	loaded time.Time // time of the last load; unlike the read time, it advances when the watcher reloads identical policies
+	loaded time.Time // time of the last load; unlike the field "at", it advances when the watcher reloads identical policies
 	byName map[string]*engine.Policy
 }
 
@@ -78,7 +77,7 @@ func (s *Source) loadLocalFile(a watch.Attempt) error {
 	r := &loadedPolicies{f, parsed, now, now, make(map[string]*engine.Policy, len(f.All))}
 	if last := s.file.Load(); last != nil {
 		if a.Trigger == watch.Change && last.Hash == f.Hash {
-			r.at = last.at // a repair, a retry or a new comment must not make an outdated file the newest
+			r.at = last.at // keep the read time of unchanged policies, so that an outdated file does not become the newest
 		} else {
 			s.forceApply.Store(true)
 		}
@@ -119,8 +118,8 @@ func revisionManagesPolicies(tx *engine.Tx) bool {
 	return revision.Decode(tx.PolicySet().Attachments()).Manages(revision.Policies)
 }
 
-// Differs reports whether the policies in force come from a different file than this node last loaded. It is also
-// true if only one of the two files exists.
+// Differs reports whether the policies in force come from a different file than this node last loaded. Having no
+// file counts as different from having one.
 func (s *Source) Differs(tx *engine.Tx) bool {
 	var hash string
 	if f := s.file.Load(); f != nil {
@@ -138,8 +137,8 @@ func (s *Source) Policy(name []byte) *engine.Policy {
 	return nil
 }
 
-// Where returns the location of a policy as file:line. If the local file lacks the policy, which then comes from
-// another node's file, Where returns only the path.
+// Where returns the location of a policy as file:line. It returns only the path if the local file lacks the policy,
+// as when the policy comes from another node's file.
 func (s *Source) Where(name string) string {
 	if f := s.file.Load(); f != nil && f.Lines[name] > 0 {
 		return s.path + ":" + strconv.Itoa(f.Lines[name])
@@ -226,7 +225,7 @@ type unappliedError struct {
 
 func (u unappliedError) Unwrap() error { return u.error }
 
-// Applied reports whether the file is in force by now.
+// Applied reports whether the file has been applied since the error.
 func (u unappliedError) Applied(tx *engine.Tx) bool { return tx.PolicyFile().Hash == u.hash }
 
 // Load is like TryReload, but uses the given attempt's trigger. Package embedded uses it for triggers other than
@@ -267,7 +266,7 @@ func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store)
 			s.log.Warn(a.Say(awaitingUpgrade), "file", s.path)
 		}
 		return unappliedError{fmt.Errorf("%s: %w", s.path, failure), s.file.Load().Hash}
-	case differs: // applyPolicies has logged the reason
+	case differs: // applyPolicies has logged the reason, unless a revision manages the policies
 	default:
 		s.log.Info(a.Say("the policies file is read again and in force"), "file", s.path, "policies", len(s.file.Load().All))
 	}

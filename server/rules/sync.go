@@ -13,8 +13,8 @@ import (
 
 // Sync updates the store's rule records to match the rules in use. It migrates the counters of rules that are new
 // to the store, and warns of edits that reset counters or leave overrides behind. It does nothing on a follower, or
-// while the cluster has an older node, so call it from time to time, from one goroutine. state is this node's copy
-// of the store.
+// while the cluster's format level is below policy.RulesLevel. Call it periodically, from one goroutine. state is
+// this node's copy of the store.
 func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspace, log *slog.Logger) error {
 	m := migration{ruleSet: c.currentRules(), ctx: ctx, to: to, state: state}
 	want := m.desiredRuleRecords()
@@ -73,8 +73,8 @@ func (s ruleSet) desiredRuleRecords() (all []policy.Policy) {
 type recordDiff struct {
 	put        []policy.Policy
 	unmigrated []string // the names in put whose counters are not migrated yet
-	gone       []string // records whose rule no longer exists
-	orphans    []string // records without a rule that are kept because they have had overrides
+	gone       []string // records to delete, because their rule no longer exists
+	orphans    []string // records of removed rules, kept because they have had overrides
 }
 
 func diffRuleRecords(want []policy.Policy, tx *engine.Tx) (d recordDiff) {

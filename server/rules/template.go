@@ -11,7 +11,7 @@ const (
 	optional    = `[^/]*`
 	anyRest     = `.*`
 	nonEmpty    = `.+`
-	wholeNumber = `[^/\pL]+` // lenient, because routers differ on signs, spaces and non-ASCII digits, which must not evade the limit
+	wholeNumber = `[^/\pL]+` // lenient, so that signs, spaces or non-ASCII digits, which some routers accept, cannot evade the limit
 )
 
 // parameterForms lists the parameter syntaxes of common routers. The first match wins.
@@ -111,7 +111,7 @@ func matchesOneSegment(expr string) bool { return expr == oneSegment || expr == 
 // templateParamNameRegexp finds the name of a parameter: the last word in <int:id>, and otherwise the first.
 var templateParamNameRegexp = regexp.MustCompile(`^<.*:([\w.-]+)>$|^[{<:\[.*]+([A-Za-z_](?:[\w.-]*\w)?)(?:$|[^\w,.-]|\.\.)`)
 
-// templateParamName returns the name of a parameter as a template writes it, or "" if it has none.
+// templateParamName returns the name in a template parameter, such as "id" for {id}, or "" if it has none.
 func templateParamName(parameter string) string {
 	found := templateParamNameRegexp.FindStringSubmatch(parameter)
 	if found == nil {

@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// maxLogged is the number of warnings that one load of a file logs.
+// maxLogged is the maximum number of warnings logged per load of a file.
 const maxLogged = 20
 
 // Warning reports something in a file that loads, but probably does not do what its author meant.

@@ -3,10 +3,9 @@
 //
 // Applications should not import it: name the files in embedded.Config, and validate them with `stint check`.
 //
-// yaml.go reads any such file, within the memory that memory.go accounts for. policies.go reads the --policies
-// file, and source.go applies it while no revision has policies; follow.go takes the rules from the revision in
-// force. Values are read as plain text, without YAML's type conversion: quotes do not matter, and 1e3 is not a
-// number.
+// yaml.go has the shared parsing code, and memory.go limits its memory use. policies.go reads the --policies file,
+// and source.go applies it while no revision has policies; follow.go takes the rules from the revision in force.
+// Values are read as plain text, without YAML's type conversion: quotes do not matter, and 1e3 is not a number.
 //
 // A file with any error is rejected as a whole. So is an empty file, because a failed write leaves one behind. To
 // replace a file while a server runs, write a new one and rename it.
@@ -145,7 +144,7 @@ func (f *fileParser) decodeDocuments(data []byte) (all []*yaml.Node, ok bool) {
 			if place, cause := findInvalidChar(text.data, at.Line); cause != "" {
 				f.errorAt(place, "%s", cause)
 			} else {
-				if before, _, found := bytes.Cut(text.data, []byte("\u00a0")); found { // pasted from a web page
+				if before, _, found := bytes.Cut(text.data, []byte("\u00a0")); found { // no-break spaces are common in text pasted from a web page
 					problem += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
 				}
 				f.errorAt(at, "not YAML: %s", problem)
@@ -242,7 +241,7 @@ func findInvalidChar(data []byte, line int) (at *yaml.Node, problem string) {
 type pair struct{ key, value *yaml.Node }
 
 // mappingPairs returns the pairs of a mapping in order, and records an error for each invalid or duplicate key. The
-// parameter what describes the expected mapping in errors.
+// parameter "what" describes the expected mapping in errors.
 func (f *fileParser) mappingPairs(n *yaml.Node, what string) []pair {
 	if !f.requireNoAliasOrTag(n) {
 		return nil

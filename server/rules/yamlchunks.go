@@ -15,11 +15,13 @@ import (
 // The YAML tree of a large Envoy file takes four times as much memory as the parsed rules. So the top-level list of
 // descriptors is parsed in chunks, and only one chunk's tree is in memory at a time.
 //
-// The result is the same as parsing the whole file. A chunk begins at a line with a dash in the list's column, and
-// is parsed below the same key. Such a line ends every block collection, block scalar and plain scalar of the
-// previous item. The line could continue a quoted scalar or a flow collection, but then the previous chunk is
-// invalid YAML, or has fewer items than dashes. Only aliases and directives can connect items otherwise. In all of
-// these cases the parser falls back to the whole file. FuzzPiecesEqualTheWhole compares the two methods.
+// A chunk begins at a line with a dash in the list's column, and is parsed under its own "descriptors:" key. Such a
+// line ends every block collection, block scalar and plain scalar of the previous item, so the result is the same
+// as parsing the whole file. FuzzPiecesEqualTheWhole checks this.
+//
+// There are two exceptions, for which the parser falls back to the whole file. First, the line may be inside a
+// quoted scalar or a flow collection. A chunk is then invalid YAML, or has fewer items than dashes. Second, aliases
+// and directives can make one item depend on another.
 
 const (
 	listKey = "descriptors:"
@@ -38,7 +40,8 @@ type chunk struct {
 // splitDescriptorList splits the list of descriptors into chunks of about size bytes. skeleton is the text with the
 // list's items replaced by one null item and blank lines. chunks is nil if the text has an unsupported layout.
 func splitDescriptorList(text []byte, size int) (skeleton []byte, chunks []chunk) {
-	// The YAML library accepts line breaks other than \n, and skips a byte order mark at the start of a line.
+	// Give up on unusual line breaks and byte order marks. The YAML library treats them specially, but this
+	// function splits only at \n.
 	if bytes.ContainsAny(text, "\u0085\u2028\u2029\ufeff") || bytes.Count(text, []byte("\r")) != bytes.Count(text, []byte("\r\n")) {
 		return nil, nil
 	}
@@ -48,8 +51,8 @@ func splitDescriptorList(text []byte, size int) (skeleton []byte, chunks []chunk
 		number++
 		content := bytes.Trim(line, " \r\n")
 		indent := len(line) - len(bytes.TrimLeft(line, " "))
-		// Give up on directives (%), leading tabs and explicit keys (?). Whether a tab is allowed, and the position
-		// of an explicit key's missing value, depend on the surrounding lines.
+		// Give up on directives (%), leading tabs and explicit keys (?). The surrounding lines determine whether a
+		// tab is allowed, and which position an explicit key's missing value gets.
 		if first := bytes.TrimLeft(content, "- "); len(first) > 0 && (first[0] == '%' || first[0] == '\t' || first[0] == '?') {
 			return nil, nil
 		}
@@ -126,7 +129,7 @@ func (f *envoyParser) parseInChunks(path string, data []byte, size int) bool {
 // the chunks. All are nil unless the document consists of just a plain domain and that list, with at least two
 // chunks.
 func parseSkeleton(text []byte, size int) (document, list *yaml.Node, chunks []chunk) {
-	const maxNodes = 10_000 // comments count too
+	const maxNodes = 10_000 // limit on the skeleton's size; estimateNodes also counts comments
 	skeleton, chunks := splitDescriptorList(text, size)
 	if len(chunks) < 2 || estimateNodes(skeleton) > maxNodes {
 		return nil, nil, nil

@@ -50,7 +50,7 @@ func jsonLibrary() lua.Library {
 			newJSONOptionSetter("encode_number_precision", numberPrecision), newJSONOptionSetter("encode_keep_buffer", keepBuffer),
 			newJSONOptionSetter("encode_invalid_numbers", encodeInvalid), newJSONOptionSetter("decode_invalid_numbers", decodeInvalid),
 			{Name: "new", Run: func(m *lua.Machine, from int) {
-				lua.Settings(m) // every cjson function must call Settings, but a new instance starts with the defaults
+				lua.Settings(m) // every cjson function must call Settings; the result is unused, as a new instance has the defaults
 				m.Give(from, lua.NewInstance(m, "cjson"))
 			}},
 		},
