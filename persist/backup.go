@@ -21,10 +21,10 @@ import (
 type BackupInfo struct {
 	Source  string    // the file that was copied
 	Bytes   int64     // size of the backup file
-	Changes int64     // number of records; a key has one record for each time it was written
+	Changes int64     // number of records; a key may have several, from different flushes
 	Saved   time.Time // wall-clock time of the last included flush
 	Latest  int64     // time of the latest decision, unix ns
-	Warning string    // see StateReader.Warning
+	Warning string    // describes changes that a crash may have lost; see StateReader.Warning
 }
 
 // Backup copies a state file to dest, and verifies every checksum and record of the copy. source is a state file or
@@ -120,7 +120,7 @@ func BackupRunning(ks *engine.Keyspace, dir, version string) (io.ReadCloser, err
 	return BackupRunningWith(ks, dir, Options{Version: version})
 }
 
-// BackupRunningWith is BackupRunning with the Version, ForceGC and BackupClock of o.
+// BackupRunningWith is like BackupRunning, but takes Options. It uses only o.Version, o.ForceGC and o.BackupClock.
 func BackupRunningWith(ks *engine.Keyspace, dir string, o Options) (io.ReadCloser, error) {
 	view, err := ks.Freeze()
 	if err != nil {

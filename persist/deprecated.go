@@ -41,7 +41,8 @@ func Holds(dir string) (state, log bool, err error) {
 	return state, log, nil
 }
 
-// ReadState calls head with the latest time of a state file, then changes with each chunk.
+// ReadState reads a state file. It passes the time of the latest decision to the head callback, and then each chunk
+// to the changes callback.
 //
 // Deprecated: Use [OpenState].
 func ReadState(source string, head func(latest int64) error, changes func(chunk []byte) error) error {
@@ -56,8 +57,8 @@ func ReadState(source string, head func(latest int64) error, changes func(chunk 
 	return r.Each(changes)
 }
 
-// BackupRewound is Backup, but if the latest decision is after now, unix ns, all timestamps in the copy are shifted
-// back by the difference. See engine.ShiftChunk.
+// BackupRewound is like Backup. If the latest decision is after now (unix ns), all timestamps in the copy are
+// shifted back by the difference. See engine.ShiftChunk.
 //
 // Deprecated: Use [Restore].
 func BackupRewound(source, dest string, now int64) (BackupInfo, error) {

@@ -35,8 +35,8 @@ func LockDir(dir string) (*DirLock, error) {
 }
 
 // lockDataDir locks dir without blocking, or returns ErrLocked. If create is false, a directory without a lock file
-// counts as unused, and the returned lock is nil. A read-only directory is then accepted too, because a shared lock
-// also keeps servers out.
+// counts as unused, and the returned lock is nil. If create is false and the lock file is read-only, it takes a
+// shared lock, which also keeps servers out.
 //
 // If the lock file is deleted, a second process can lock a new file. That process still cannot use the directory,
 // because bbolt locks the state file and the Raft log.

@@ -4,10 +4,11 @@
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
 // The engine remembers which keys have changed. Each interval, a Flusher takes one consistent checkpoint of them
-// and writes it to a bbolt file in a few large chunks. A key that was decided on a million times is written once,
+// and writes it to a bbolt file in a few large chunks. A key that changed a million times is written once,
 // and ten million keys take some thousands of sequential writes. A restart loads the last dump of all keys (the
 // base) and the checkpoints since then (the deltas). When the deltas outgrow the base, a new base is written while
-// flushing goes on, at twice its pace or more. docs/internals/formats.md gives an overview of the files.
+// flushes continue, at least twice as fast as the deltas grow.
+// docs/internals/formats.md gives an overview of the files.
 //
 // A power loss costs at most the last interval and the time of one flush, and so does a crash of the process
 // without Options.Journal. A clean Close loses nothing. A corrupt file is rejected with an error that says what to
@@ -61,15 +62,17 @@
 // go to an unlinked one. A missing file is rewritten in full. A foreign file is left alone, and flushes fail until
 // it is moved away.
 //
-// The Flusher's goroutine does all I/O on the state file. Its mutex guards only the statistics and the callers that
-// wait for a save, and is never held during I/O or a call of the engine. It pauses between chunks, but runs at
-// normal priority: it takes locks that decisions need, so at a lower priority it would delay them on a busy host.
+// The Flusher's goroutine does all I/O on the state file. It pauses between chunks, but runs at normal priority: it
+// takes locks that decisions need, so at a lower priority it would delay them on a busy host. The Flusher's mutex
+// guards its status and the list of pending Save calls, and is never held during I/O or a call of the engine.
 //
 // # The journal
 //
-// Records are encoded and checksummed concurrently, and one mutex covers the copy into the file. Its waiters hold
-// stripes of the keyspace, so they spin before they sleep, and the file is resized outside it: a goroutine adds the
-// next block while the last one fills. Blocks are reused after a flush, and the file shrinks when the load falls.
+// Records are encoded and checksummed concurrently, and one mutex covers the copy into the file. Goroutines that
+// wait for this mutex hold stripe locks of the keyspace, so they spin before they sleep. For the same reason, the
+// file is resized outside the mutex: a goroutine adds the next block while the last one fills. Blocks are reused
+// after a flush, and the file shrinks when the load falls.
+//
 // Without Options.Journal, the journal that a crash has left is still replayed.
 //
 // The journal stops if the disk is full or fails, if it reaches its limit, or if its file is deleted or truncated.

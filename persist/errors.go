@@ -11,9 +11,9 @@ import (
 var (
 	// ErrLocked: another process uses the directory or the file.
 	ErrLocked = fileerr.ErrLocked
-	// ErrForeign: the file is not a state file.
+	// ErrForeign means that a file or directory is not of the expected kind, such as another program's database.
 	ErrForeign = fileerr.ErrForeign
-	// ErrDamaged: the file is a state file, but is corrupt.
+	// ErrDamaged means that stored data is corrupt or incomplete.
 	ErrDamaged = fileerr.ErrDamaged
 	// ErrFormat: the file was written by a newer program.
 	ErrFormat = fileerr.ErrFormat

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// chunkBytes is the size at which a chunk is closed. One large value may exceed it.
+	// chunkBytes is the target size of a chunk. The last change in a chunk may take it past this size.
 	chunkBytes = 256 << 10
 	// batchBytes is how much one transaction writes. A larger checkpoint takes several transactions and is
 	// committed by the last, so memory stays bounded however many keys have changed. Larger batches would need
@@ -33,7 +33,7 @@ func (b *chunkBatch) reset() {
 }
 
 // fill reads chunks from a checkpoint or dump until the batch is full or the source is exhausted. p is the position
-// of the first chunk. pace, if not nil, is called after each chunk.
+// of the first chunk. pace, if not nil, is called between chunks.
 func (b *chunkBatch) fill(from dump, p chunkPosition, sequence uint64, o *Options, pace func(worked time.Duration)) (more bool) {
 	var blank [chunkHeader]byte
 	for size := 0; size < o.batch; {
@@ -71,7 +71,7 @@ type checkpointWriter struct {
 
 	journal *journaler
 
-	checkpoint checkpoint // the checkpoint being written; nil between flushes
+	checkpoint checkpoint // the checkpoint being written, or left unfinished by a failed flush; otherwise nil
 	more       bool       // the checkpoint has unread changes
 	work       chunkBatch // chunks read from the checkpoint but not yet written
 	delta      chunkGroup // the current delta generation, including chunks of the unfinished checkpoint
@@ -84,7 +84,7 @@ type checkpointWriter struct {
 	checkpointBytes uint64     // size of the last checkpoint
 
 	gc   gcTrigger
-	drop bool // delete the buckets that the header no longer refers to
+	drop bool // a compaction has finished, and the obsolete bbolt buckets have yet to be deleted
 
 	wrote       uint64        // bytes of chunks since the flush began
 	idle        bool          // the flush had nothing to write
@@ -101,8 +101,8 @@ func newCheckpointWriter(st *State, ks keyspace) *checkpointWriter {
 	return &checkpointWriter{st: st, ks: ks, journal: j, delta: *st.hdr.currentDelta(), gc: gcTrigger{force: st.o.ForceGC}}
 }
 
-// flush finishes any interrupted checkpoint, and then writes a new checkpoint. pace, if not nil, is called after
-// each chunk.
+// flush finishes any interrupted checkpoint, and then writes a new checkpoint. pace, if not nil, is called between
+// chunks.
 func (d *checkpointWriter) flush(pace func(worked time.Duration)) (err error) {
 	defer func() {
 		if errors.Is(err, errRemoved) || errors.Is(err, ErrReplaced) {

@@ -11,10 +11,12 @@ const (
 	// is. Replaying that much takes at most about two seconds. If a million keys all change each second, a new base
 	// is written every three or four seconds.
 	compactFrom = 128 << 20
-	// dumpLead is how many bytes of a new base must be written per byte of a checkpoint before the next checkpoint
-	// may start. This backpressure limits the deltas written during a compaction to half the size of the state,
-	// rounded up to whole checkpoints. With both bases and the old deltas, the file holds at most four times the
-	// state, or three times the state plus compactFrom.
+	// dumpLead paces compaction. After a checkpoint of n bytes, dumpLead*n bytes of the new base must be written
+	// before the next checkpoint may start.
+	//
+	// This backpressure limits the deltas written during a compaction to half the size of the state, rounded up to
+	// whole checkpoints. With both bases and the old deltas, the file holds at most four times the state, or three
+	// times the state plus compactFrom.
 	dumpLead = 2
 )
 
@@ -25,7 +27,7 @@ func (d *checkpointWriter) isDumping() bool { return d.dump != nil && (d.dumpMor
 func (d *checkpointWriter) isDumpBehind() bool { return d.isDumping() && d.base.bytes < d.baseDue }
 
 // compact deletes the buckets that a new base has replaced. It starts a new base if one more checkpoint of the same
-// size would make the deltas larger than the current base.
+// size would make the deltas larger than both the current base and compactFrom.
 //
 // A base is a dump of all keys that is interleaved with checkpoints, so it is not a point-in-time view. A new delta
 // generation therefore starts with each dump, and records every change from then on. Replaying that generation
@@ -70,9 +72,9 @@ func (d *checkpointWriter) writeDumpBatch() error {
 	return nil
 }
 
-// promoteDumpToBase makes a finished dump the base in hdr, the header that commits a checkpoint. The checkpoint
-// must have been taken after the dump finished: the dump may contain values newer than any earlier checkpoint, and
-// the deltas replayed on the base must include all those values.
+// promoteDumpToBase sets hdr.base to the new base, if its dump has finished. hdr must commit a checkpoint that was
+// taken after the dump finished. The dump may contain values newer than any earlier checkpoint, and the deltas
+// replayed on the base must include all those values.
 func (d *checkpointWriter) promoteDumpToBase(hdr *header) {
 	if d.dump != nil && !d.isDumping() {
 		hdr.base = d.base
@@ -81,8 +83,8 @@ func (d *checkpointWriter) promoteDumpToBase(hdr *header) {
 }
 
 // catchUpDump writes as much of the new base as dumpLead requires. Otherwise flushes that take their whole interval
-// would starve the compaction, and the file would grow without bound. This delays only the next flush; meanwhile
-// the keyspace coalesces the changes to each key.
+// would starve the compaction, and the file would grow without bound. Catching up delays only the next flush;
+// meanwhile the keyspace coalesces the changes to each key.
 func (f *Flusher) catchUpDump() {
 	for f.job.isDumpBehind() && !f.writeFails && !f.isStopping() {
 		f.writeDumpBatch()

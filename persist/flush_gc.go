@@ -11,8 +11,9 @@ const minGarbageBytes = 4 << 20
 
 // gcTrigger runs the garbage collector after large writes. bbolt copies every value that it writes and drops the
 // copy. Go itself would only collect when the heap has doubled, and the heap is mostly the engine's tables, so a
-// process of one gigabyte would grow to two. We collect when a sixteenth of the live heap was written. The tables
-// have few pointers, so this takes some milliseconds, and only the goroutine that writes waits for it.
+// process of one gigabyte would grow to two. gcTrigger collects when the bytes written reach a sixteenth of the
+// live heap. The tables have few pointers, so this takes some milliseconds, and only the goroutine that writes
+// waits for it.
 type gcTrigger struct {
 	force     bool  // Options.ForceGC; without it, bytes are only counted
 	sinceGC   int64 // bytes since the last collection
@@ -58,7 +59,7 @@ func (g *gcTrigger) maybeFreeOSMemory() bool {
 // freeMemory returns memory to the system after large writes. It is called between flushes.
 func (d *checkpointWriter) freeMemory() {
 	if d.work.n+d.dumpWork.n > 0 || d.isDumping() {
-		return // there is more to write
+		return // keep the buffers, because there is more to write
 	}
 	if d.gc.sinceFree >= minGarbageBytes {
 		d.work, d.dumpWork = chunkBatch{}, chunkBatch{}

@@ -15,7 +15,7 @@ const (
 	// logEvery is the shortest time between two log lines about failed flushes. The first failure is logged
 	// at once.
 	logEvery = 10 * time.Second
-	// retryClose is the pause between attempts of the last flush.
+	// retryClose is the pause between retries of the final flush during Close.
 	retryClose = 50 * time.Millisecond
 	// closeGracePeriod is how long Close keeps waiting for a write in progress after its context is done. A busy
 	// machine can delay even a write that fails immediately, and the write's error is more useful than a timeout.
@@ -46,7 +46,7 @@ type Flusher struct {
 
 	// Owned by the flush goroutine:
 	failingSince time.Time // start of the current run of failures; zero if healthy
-	dumpFails    bool      // the last write of a new base failed; flushes do not clear this while that base is unfinished
+	dumpFails    bool      // the last compaction write failed; cleared when one succeeds, or when nothing is left to dump
 	writeFails   bool      // the last write failed, so compaction is paused
 	logged       time.Time // when a failure was logged last
 	reported     bool      // the current failure has been logged
@@ -119,8 +119,8 @@ func (f *Flusher) run() {
 		case <-f.job.journal.due:
 			_ = f.flush(nil)
 		case <-check:
-			// Retry without waiting for the interval: the journal is useless without the state file, and grows
-			// until a flush succeeds.
+			// After a failure, flush without waiting for the interval. The journal is useless without the state
+			// file, and grows until a flush succeeds.
 			if f.checkJournal() || f.writeFails || f.st.checkNotReplaced() != nil {
 				_ = f.flush(durable.Pause)
 			}
@@ -143,7 +143,7 @@ func (f *Flusher) isStopping() bool {
 }
 
 // flush writes all changes so far, and sends the result to all pending Save calls (group commit). pace, if not nil,
-// is called after each chunk.
+// is called between chunks.
 func (f *Flusher) flush(pace func(worked time.Duration)) error {
 	f.mu.Lock()
 	waiters := f.waiters
@@ -230,7 +230,7 @@ func (f *Flusher) requestFlush(waiters ...chan error) error {
 
 // Close flushes for the last time, closes the file and unlocks the directory. The caller must stop all decisions
 // first, because changes after the final checkpoint are lost. A failed flush is retried until ctx is done, and the
-// error then says which changes are lost. Later calls return the same result.
+// error then says which changes are lost. Close may be called more than once.
 func (f *Flusher) Close(ctx context.Context) error {
 	f.mu.Lock()
 	if !f.closed {

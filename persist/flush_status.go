@@ -74,7 +74,7 @@ func (f *Flusher) Info() store.SaveStatus {
 	i := f.info
 	f.mu.Unlock() // unlock before calling the engine, which takes its own locks
 	f.job.journal.fillStatus(&i)
-	// Read in this order so that no change is missed: a flush adds changes to taken before the keyspace stops
+	// Read in this order so that no change is missed: a flush adds changes to f.job.taken before the keyspace stops
 	// counting them.
 	i.Changed = f.ks.Changed()
 	i.Changed += f.job.taken.Load()

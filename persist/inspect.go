@@ -20,8 +20,8 @@ import (
 type InspectOptions struct {
 	Keys bool // every key with its limit and state, sorted by database and key
 
-	// Revision, if not nil, describes the configuration revision stored in the policies' attachments, or returns
-	// "". It is an interface rather than a func, so that InspectOptions stays comparable.
+	// Revision is optional. Its Describe method formats the configuration revision stored in the attachments, or
+	// returns "" to omit it. It is an interface rather than a func, so that InspectOptions stays comparable.
 	Revision interface {
 		Describe(*policy.Attachments) string
 	}

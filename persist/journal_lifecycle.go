@@ -113,7 +113,7 @@ func (j *journaler) close() {
 }
 
 // discardIfDiskFull truncates a stopped journal to free disk space for a failed flush. Otherwise the flush would
-// wait forever for space, and the journal for a successful flush.
+// wait forever for space, while the journal would hold that space until a flush succeeds.
 func (j *journaler) discardIfDiskFull(flushErr error) {
 	if w := j.writer.Load(); w != nil && (errors.Is(w.Err(), journal.ErrGrow) || errors.Is(flushErr, syscall.ENOSPC)) {
 		w.Discard()
@@ -133,7 +133,7 @@ func (f *Flusher) startJournal() {
 		f.NoteGrant() // the replayed journal may have contained a grant
 	}
 	if err == nil && f.st.loss != (gap.Loss{}) {
-		err = f.checkpoint(nil) // persists the usage gap for the loss
+		err = f.checkpoint(nil) // save the gap in the usage history that records f.st.loss
 	}
 	if err == nil {
 		f.st.marker.recordFlush(f.st)
@@ -202,8 +202,8 @@ func setJournalStatus(i *store.SaveStatus, err error) {
 	i.JournalFailing = err != nil
 }
 
-// fillStatus adds the journal's current size and error to i, because the flush goroutine may be too busy to have
-// noticed a failure. Any goroutine may call it.
+// fillStatus adds the journal's current size and error to i. It asks the journal directly, because the flush
+// goroutine may be too busy to have noticed a failure. Any goroutine may call it.
 func (j *journaler) fillStatus(i *store.SaveStatus) {
 	if w := j.writer.Load(); w != nil {
 		i.JournalBytes = w.Size()

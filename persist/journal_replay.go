@@ -53,7 +53,7 @@ func (r *StateReader) replayJournal(ks *engine.Keyspace) (done replayResult, err
 	defer f.Close()
 	info, err := f.Stat()
 	if err == nil {
-		done.missing = info.Size() == 0 // even a new journal has a block
+		done.missing = info.Size() == 0 // an intact journal is never empty: it is created with one block
 		err = journal.Read(f, info.Size(), r.hdr.journal, engine.FormatLevel, func(record []byte) error {
 			done.records++
 			return ks.Replay(record)

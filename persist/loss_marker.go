@@ -28,7 +28,7 @@ const MarkerSuffix = ".marker"
 const (
 	markerVersion  = 1
 	maxMarkerBytes = 4096
-	// rollbackTime is the maximum age of a backup's last flush for a restore to count as a version rollback. See
+	// A restore counts as a version rollback only if the backup's last flush was less than rollbackTime ago. See
 	// markRestored.
 	rollbackTime = time.Hour
 	// journaledAt is the file offset of the value of marker.Journaled. The digit is overwritten in place, which
@@ -73,8 +73,9 @@ func readMarker(path string, hdr *header) (m marker) {
 	return m
 }
 
-// lossBeforeOtherVersion returns the usage that was lost before a version without marker support ran on this state
-// file. The times of the crash and of the following start are no longer known.
+// lossBeforeOtherVersion returns the lost usage according to a stale marker. A marker is stale if a version without
+// marker support has since run on the state file. The times of the crash and of the following start are then
+// unknown.
 func (m marker) lossBeforeOtherVersion() (loss gap.Loss) {
 	if m.Loss != (gap.Loss{}) && !m.Rollback {
 		loss = m.Loss
@@ -140,8 +141,8 @@ func (r *StateReader) RestoreLoss() gap.Loss {
 // markRestored writes a marker saying that the state file at path, to be renamed to dest, is a backup. The next
 // start of this version then records a usage gap.
 //
-// A version rollback is the exception. It lowers the format level by stopping the server, backing it up and
-// restoring the backup for the older version, which loses nothing. So if this version has just backed up a stopped
+// A version rollback is the exception. To lower the format level, the operator stops the server, backs it up and
+// restores the backup for the older version. That loses no usage. So if this version has just backed up a stopped
 // server, and a different version starts from the backup, no gap is recorded.
 func markRestored(path, dest, version string, disk *durable.Disk) error {
 	r, err := openReader(path, true)
@@ -171,17 +172,17 @@ type markerWriter struct {
 	mu      sync.Mutex // needed because any goroutine may stop the journal
 	content marker
 	file    *os.File // nil if the marker could not be written
-	current bool     // the marker has been rewritten since the startup transactions
+	current bool     // recordFlush has updated the marker that recordStart wrote
 	warned  bool     // a failed write has been logged
 }
 
-// recordStart writes the marker at startup. The marker holds loss until recordFlush is called.
+// recordStart writes the marker at startup. The given loss stays in the marker until recordFlush is called.
 func (m *markerWriter) recordStart(st *State, loss gap.Loss) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.content = marker{Running: true, Boot: bootID(), Writer: st.o.Version, Tx: st.hdr.tx, Created: st.hdr.created, At: st.o.now().UnixNano(), Loss: loss}
 	if st.o.Journal {
-		m.content.Journaled = 1 // safe: no request is served until the journal has started or failed
+		m.content.Journaled = 1 // safe to set early: no request is served until the journal has started or failed
 	}
 	m.rewrite(st)
 }
@@ -213,8 +214,8 @@ func (m *markerWriter) rewrite(st *State) (written bool) {
 	return true
 }
 
-// setJournaled records whether the journal has every change since the last flush. It calls complete under the lock,
-// so that a concurrent journal failure is never overwritten by a stale result.
+// setJournaled records whether the journal has every change since the last flush. It calls complete() while holding
+// m.mu, so that a concurrent journal failure is never overwritten by a stale result.
 func (m *markerWriter) setJournaled(complete func() bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

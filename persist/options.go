@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
-// Options of a State.
+// Options configures a State.
 type Options struct {
 	Interval time.Duration // time between flushes; 0 means one second
 	Logger   *slog.Logger  // logs failures, recoveries and compactions; may be nil
@@ -28,7 +28,7 @@ type Options struct {
 
 	created int64 // creation time to preserve in a backup, unix ns; 0 means now
 
-	// For tests.
+	// The remaining fields are hooks for tests. Backups also set the now and disk fields.
 	now     func() time.Time         // wall clock
 	tick    <-chan time.Time         // replaces the flush ticker
 	compact uint64                   // overrides compactFrom

@@ -12,9 +12,9 @@ import (
 	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
-// createFile writes a new state file with the keys of the dump from, which may be nil. latest is the time of the
-// latest decision, unix ns. The file is renamed into place only after an fsync, and never replaces an existing
-// file. After an error, the State is unchanged.
+// createFile writes a new state file with the keys of the given dump, or with no keys if the dump is nil. latest is
+// the time of the latest decision, unix ns. The file is renamed into place only after an fsync, and never replaces
+// an existing file. After an error, the State is unchanged.
 func (st *State) createFile(from dump, latest int64) error {
 	path := st.path + datadir.TempSuffix
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

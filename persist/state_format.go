@@ -25,8 +25,8 @@ const journaled = 100
 //	stint     one key, "state": the header
 //
 // G and E are 16 hex digits. The key of a chunk is its index, from 0, as 8 bytes big endian. The header lists the
-// committed base and delta generations in order, each with its chunk count and checksum. Everything else in the
-// file was left by an interrupted write.
+// committed base and delta generations in order, each with its chunk count and checksum. Any other chunks are
+// uncommitted or obsolete, and are ignored.
 const (
 	headerBucket = "stint"
 	headerKey    = "state"
@@ -66,13 +66,13 @@ func parseGroup(b []byte) chunkGroup {
 type header struct {
 	format    uint32
 	tx        uint64 // ID of the last bbolt transaction; every transaction rewrites the header
-	sequence  uint64 // number of the last flush
+	sequence  uint64 // sequence number of the last flush
 	latest    int64  // latest time of any decision, unix ns
 	created   int64  // wall clock, unix ns
 	saved     int64  // wall clock of the last flush, unix ns
 	base      chunkGroup
 	deltas    []chunkGroup // oldest first; never empty
-	createdBy string       // versions of stint
+	createdBy string       // version of stint that created the file
 	writtenBy string
 
 	journal journal.Position // where journal replay starts; zero if there is no journal

@@ -20,10 +20,11 @@ type LoadInfo struct {
 	Loss gap.Loss
 }
 
-// Load fills an empty keyspace, made with Options.Track, with the state of the file and its journal, and checks
-// every byte on the way. The keyspace must not be used before Load has returned, or after an error.
+// Load reads the state file and its journal into ks, verifying the data as it goes. ks must be empty and created
+// with engine.Options.Track. It must not be used before Load has returned, or after an error.
 //
-// Errors wrap ErrDamaged or ErrFormat, or come from the system.
+// Errors wrap ErrDamaged or ErrFormat, or come from the system. If another process has locked or replaced the file
+// since Open, they may also wrap ErrLocked, ErrForeign or ErrReplaced.
 func (st *State) Load(ks *engine.Keyspace) (LoadInfo, error) {
 	return st.load(engineKeyspace{ks})
 }

@@ -14,8 +14,8 @@ func (r *StateReader) hasPatches() (found bool) {
 	return found && err == nil
 }
 
-// mergeJournalAndPatches loads the state into r.merged if the file has a journal or holds patches. Callers can be
-// given only whole values, not journal records or patches.
+// mergeJournalAndPatches loads the state into r.merged if the file has a journal or holds patches. A StateReader
+// must return only whole values, not journal records or patches.
 func (r *StateReader) mergeJournalAndPatches() error {
 	if r.hdr.journal.Stream == 0 && !r.hasPatches() {
 		return nil

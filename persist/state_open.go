@@ -90,8 +90,7 @@ func Open(dir string, o Options) (_ *State, err error) {
 	return st, nil
 }
 
-// Close unlocks the directory and writes nothing. It is for a State that was not started; after Start, close the
-// Flusher.
+// Close unlocks the directory and writes nothing. After a successful Start, call Flusher.Close instead.
 func (st *State) Close() error {
 	err := st.db.Close()
 	if st.pin != nil {

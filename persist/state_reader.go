@@ -20,7 +20,7 @@ import (
 )
 
 // StateReader reads a state file and never writes. It does not map the file into memory. So a corrupt or
-// disappearing file causes an error and not a fault, and reading ten million buckets does not enlarge the resident
+// disappearing file causes an error and not a fault, and reading ten million keys does not enlarge the resident
 // set.
 type StateReader struct {
 	path string
@@ -37,9 +37,11 @@ type StateReader struct {
 	journalMissing bool // the header refers to a journal that is missing or empty
 }
 
-// OpenState opens a state file that no server is using. source is the file or its data directory. It returns the
-// same errors as Load, or ErrLocked. The caller must call Close. If the file has a journal from a crash, or patches
-// of large values, OpenState applies them in memory, and needs as much memory as a server.
+// OpenState opens a state file that no server is using. source is the file or its data directory. The caller must
+// call Close. OpenState applies any crash journal and any patches (partial updates of large values) in memory. In
+// that case it needs as much memory as a server.
+//
+// Errors wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func OpenState(source string) (*StateReader, error) {
 	path, err := resolveStateFile(source)
 	if err != nil {
@@ -103,7 +105,8 @@ func openReader(path string, takeSharedLock bool) (r *StateReader, err error) {
 	return r, nil
 }
 
-// Warning says what may be lost because the server crashed. It is empty after a clean stop.
+// Warning describes the changes that a crash may have lost. It is empty after a clean stop, and also if the server
+// ran without a journal.
 func (r *StateReader) Warning() string { return r.warning }
 
 // Close closes the file.
@@ -121,7 +124,7 @@ func (r *StateReader) readHeader() error {
 			raw, err = r.bolt.Read(v, nil)
 			return err
 		case strings.HasPrefix(string(bucket), basePrefix), strings.HasPrefix(string(bucket), deltaPrefix):
-			// chunks, either committed or left by an interrupted write
+			// Chunks are verified later, by forEachChunk.
 		default:
 			others = true
 			stray = string(bucket)
@@ -162,7 +165,7 @@ func (r *StateReader) forEachChunk(visit func(changes []byte) error) error {
 	err := r.bolt.Scan(func(bucket, key []byte, v boltfile.Value) error {
 		g := groups[string(bucket)]
 		if g == nil {
-			return nil // the header, or left by an interrupted flush
+			return nil // skip the header's bucket, and uncommitted or obsolete buckets
 		}
 		index, err := boltdb.ParseKey(key)
 		if err != nil {
@@ -232,14 +235,14 @@ func (r *StateReader) Latest() int64 {
 	return r.hdr.latest
 }
 
-// Each calls use with each chunk of changes, in order and in the engine's encoding. Loading all chunks into a
-// keyspace reproduces the state. A chunk is verified first, and is valid only during the call. If Each fails, the
-// caller must discard the earlier chunks too. An error from use is returned unchanged.
+// Each passes every chunk of changes to the callback, in order and in the engine's encoding. Loading all chunks
+// into a keyspace reproduces the state. A chunk is verified first, and is valid only during the call. If Each
+// fails, the caller must discard the earlier chunks too. An error from the callback is returned unchanged.
 func (r *StateReader) Each(use func(changes []byte) error) error {
 	if r.merged != nil {
 		return r.forEachMergedChunk(use)
 	}
-	var useErr error // kept apart, so that it is not reported as file corruption
+	var useErr error // the callback's error, kept apart so that it is not reported as file corruption
 	err := r.forEachChunk(func(chunk []byte) error {
 		if err := engine.VisitChunk(chunk, func(*engine.Change) error { return nil }); err != nil {
 			return err

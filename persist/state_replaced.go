@@ -15,8 +15,8 @@ import (
 // A process can go on writing to a file that was removed or replaced, and a restart would find none of those
 // writes. So the file is checked before each transaction, and again before a flush reports success.
 
-// ErrReplaced is the error of a flush when another file is at the path. That file is not changed. When it is
-// moved away, the next flush writes the whole state to a new file.
+// ErrReplaced means that the state file was replaced or overwritten while in use. Flushes fail, and leave the
+// replacement unchanged. When it is moved away, the next flush writes the whole state to a new file.
 var ErrReplaced = errors.New("replaced by another file")
 
 // errRemoved: there is no file at the path. The next flush creates one.
@@ -33,13 +33,14 @@ func replacedError(path string) error {
 // checkNotReplaced returns an error unless st.path is still the file that this process wrote, and contains the last
 // transaction. It costs a few system calls, or more after a failed write, when the file must be reopened.
 //
-// Errors wrap errRemoved or ErrReplaced, or come from the system.
+// Errors wrap errRemoved or ErrReplaced, or come from the system. Reopening may also report an invalid file, as
+// openReader does.
 func (st *State) checkNotReplaced() error {
 	if _, err := os.Lstat(st.path); errors.Is(err, fs.ErrNotExist) {
 		return errRemoved
 	}
 	there, err := os.Stat(st.path)
-	if err != nil { // includes a dangling symlink: only the operator knows where the file belongs
+	if err != nil { // for example a dangling symlink; do not recreate the file, because only the operator knows where it belongs
 		return fmt.Errorf("stat the state file: %w", err)
 	}
 	ours, err := st.pin.Stat()
@@ -60,8 +61,8 @@ func (st *State) checkNotReplaced() error {
 	return err
 }
 
-// checkSameFile returns an error unless r reads this State's file, and finds the header of the last successful or
-// attempted write.
+// checkSameFile verifies that r has this State's file open, and that the file's header is from the last successful
+// or attempted write.
 func (st *State) checkSameFile(r *StateReader) error {
 	found := r.hdr.append(nil)
 	if !sameFile(r.file, st.pin) || (!bytes.Equal(found, st.known) && !bytes.Equal(found, st.tried)) {
@@ -77,8 +78,8 @@ func sameFile(a, b *os.File) bool {
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
-// recreateStateFile writes everything in memory to a new file, because the state file was removed. Nothing else
-// changes until that succeeds, because the old file may come back.
+// recreateStateFile writes everything in memory to a new file, because the state file was removed. On failure, d is
+// left unchanged, because the old file may come back.
 func (d *checkpointWriter) recreateStateFile() (keys int, err error) {
 	all := d.ks.Dump()
 	if err = datadir.Create(d.st.dir, d.st.o.disk); err == nil {

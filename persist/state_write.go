@@ -26,8 +26,8 @@ func (st *State) reopen() error {
 
 // open opens the file at path for writing. After an error nothing is open or locked.
 func (st *State) open(path string, flags int) error {
-	// NoFreelistSync is only for opening. Without it, bbolt would add a transaction of its own, without our header,
-	// to a file that has no freelist.
+	// Set NoFreelistSync only while opening. Otherwise, if the file has no freelist, bbolt would write one in a
+	// transaction that does not update our header.
 	err := st.db.Open(path, flags, bolt.Options{NoFreelistSync: true}, func(f *os.File) error {
 		if st.pin != nil && !sameFile(f, st.pin) {
 			return replacedError(st.path)
@@ -48,12 +48,12 @@ func (st *State) open(path string, flags int) error {
 // change describes the work of one transaction, apart from writing the header.
 type change struct {
 	position chunkPosition // position of the first chunk
-	chunks   [][]byte      // with their headers filled in
-	drop     bool          // delete everything that the header does not refer to
+	chunks   [][]byte      // chunks to write, with their chunk headers filled in
+	drop     bool          // delete the bbolt buckets that the header does not refer to
 }
 
-// write applies c and stores the header next in one transaction. After an error the change may or may not be on
-// disk, and it is safe to retry.
+// write applies c and stores the given header, both in one transaction. After an error the change may or may not be
+// on disk, and it is safe to retry.
 func (st *State) write(next *header, c change) error {
 	err := st.o.commit(func() error { return st.transact(next, c) })
 	if err != nil {
@@ -82,7 +82,7 @@ func (st *State) transact(next *header, c change) error {
 			if err != nil {
 				return err
 			}
-			b.FillPercent = 1 // keys are only added at the end
+			b.FillPercent = 1 // fill pages completely, because keys are only appended
 			for i, chunk := range c.chunks {
 				if err := b.Put(boltdb.Key(c.position.index+uint64(i)), chunk); err != nil {
 					return err

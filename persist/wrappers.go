@@ -16,23 +16,23 @@ import (
 // LogFileName, "raft.db", is the name of Raft's log in the directory of a cluster's node.
 const LogFileName = datadir.LogFile
 
-// The stores for a Log's entries.
+// Values of LogOptions.Store, which selects how a Log stores its entries.
 const (
 	LogBolt = raftlog.Bolt // "bolt": entries are in the bbolt file; two fsyncs per append
 	LogWAL  = raftlog.WAL  // "wal": entries are in segment files; one fsync per append
 )
 
-// LogOptions of a Log.
+// LogOptions configures a Log.
 type LogOptions struct {
 	// Store is LogBolt or LogWAL. An existing log is converted if necessary. If Store is empty, an existing log
 	// keeps its store and a new log uses LogBolt.
 	Store string
 	// NoSync skips fsync. It exists only to prove that tests detect a missing fsync.
 	NoSync bool
-	// Logger logs failed writes; nil: none.
+	// Logger logs failed writes and conversions between stores. It may be nil.
 	Logger *slog.Logger
 
-	_ [0]func() // not comparable, so that a field of any type can be added
+	_ [0]func() // makes the struct non-comparable, so that adding a field of any type stays backward compatible
 }
 
 // Log stores Raft's votes in a bbolt file, and Raft's entries in the same file or in a write-ahead log (WAL). The
@@ -93,7 +93,7 @@ func (l *Log) StoreLogs(es []*raft.Log) error { return l.log.StoreLogs(es) }
 
 // DeleteRange deletes the entries in [lo, hi]. With bbolt it deletes in small batches, so that appends do not wait
 // long; a WAL needs only one step. Raft deletes either a prefix (old entries) or a suffix (entries that conflict
-// with a new leader's). Batches start at that end of the log, so a crash leaves no gap.
+// with a new leader's). A prefix is deleted from the front and a suffix from the back, so a crash leaves no gap.
 func (l *Log) DeleteRange(lo, hi uint64) error { return l.log.DeleteRange(lo, hi) }
 
 // Set stores a value under a key.
@@ -112,21 +112,21 @@ func (l *Log) GetUint64(key []byte) (uint64, error) { return l.log.GetUint64(key
 // Close closes the files. No method may be called after it.
 func (l *Log) Close() (err error) { return l.log.Close() }
 
-// RenameFile is [Rename] for package cluster, which reaches the disk only through its log.
+// RenameFile calls [Rename]. It lets package cluster rename files durably without importing this package.
 func (*Log) RenameFile(source, dest string) error { return Rename(source, dest) }
 
 // SnapshotDir, "snapshots", is the subdirectory of a node's data directory that holds its Raft snapshots.
 const SnapshotDir = datadir.SnapshotDir
 
-// SnapshotOptions of Snapshots.
+// SnapshotOptions configures a Snapshots store.
 type SnapshotOptions struct {
 	Retain int          // number of snapshots to keep; 0 means 2
 	Logger *slog.Logger // logs unusable snapshots; may be nil
 
-	// Deprecated: It has no effect, because a snapshot makes no garbage.
+	// Deprecated: ForceGC has no effect, because writing a snapshot leaves no garbage to collect.
 	ForceGC bool
 
-	_ [0]func() // not comparable, so that a field of any type can be added
+	_ [0]func() // makes the struct non-comparable, so that adding a field of any type stays backward compatible
 }
 
 // Snapshots is a raft.SnapshotStore: a directory with a file for each snapshot. Any goroutine may call its methods,
@@ -173,13 +173,14 @@ func MakeDir(dir string) error { return durable.Default.MakeDir(dir) }
 // fsynced the file. After an error the file may have either name.
 func Rename(source, dest string) error { return durable.Default.Rename(source, dest) }
 
-// Publish is Rename for a backup. It fails with fs.ErrExist if dest exists, and accepts a directory that cannot be
-// synced, as on some network file systems. The caller removes tmp, which may remain as a second link.
+// Publish moves a finished backup into place. Unlike Rename, it fails with fs.ErrExist if dest exists, and accepts
+// a directory that cannot be synced, as on some network file systems. The caller removes tmp, which may remain as a
+// second link.
 func Publish(tmp, dest string) error { return durable.Default.PublishBackup(tmp, dest) }
 
-// NewSyncingWriter returns a writer for the empty file f that fsyncs in small steps, so that a Raft log on the same
-// disk never waits behind much dirty data. The caller must fsync f at the end. After an error, f may have lost
-// data.
+// NewSyncingWriter returns a writer for f, which must be empty. The writer fsyncs in small steps, so that a Raft
+// log on the same disk never waits behind much dirty data. The caller must fsync f at the end. After an error, f
+// may have lost data.
 func NewSyncingWriter(f *os.File) io.Writer {
 	return io.NewOffsetWriter(durable.Default.NewSyncingWriter(f), 0)
 }

@@ -12,12 +12,12 @@ import (
 
 // OverrideRequest holds the parsed arguments of OVERRIDE SET.
 type OverrideRequest struct {
-	Override        // Until is not set; see Length
+	Override        // Override.Until is left unset; Length gives the duration instead
 	Length    int64 // duration in ns; 0 means until the override is deleted
 	KeepBlock bool  // keep an existing block on the key, and store the override beneath it
 }
 
-// ParseOverride is ParseOverrideRequest for callers that have no use for KEEPBLOCK.
+// ParseOverride is like ParseOverrideRequest, but does not report whether KEEPBLOCK was given.
 func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Error) {
 	r, err := ParseOverrideRequest(p, args)
 	return r.Override, r.Length, err
@@ -26,8 +26,8 @@ func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Err
 // overrideOptions lists the options of OVERRIDE SET that take a value. TZ and DAY are for calendar windows only.
 var overrideOptions = [...][]string{{"FOR", "period"}, {"NOTE", "text"}, {"TZ", "zone"}, {"DAY", "day"}}
 
-// ParseOverrideRequest parses the arguments of OVERRIDE SET that follow the key: the rule, and then options. args
-// must not be empty.
+// ParseOverrideRequest parses the arguments of OVERRIDE SET that follow the key: the override itself (such as BLOCK
+// or a limit), and then options. args must not be empty.
 func ParseOverrideRequest(p *Policy, args [][]byte) (r OverrideRequest, err *Error) {
 	at, err := r.parseRule(p, args)
 	if err != nil {
@@ -63,7 +63,8 @@ func ParseOverrideRequest(p *Policy, args [][]byte) (r OverrideRequest, err *Err
 	return r, nil
 }
 
-// parseRule parses the override's rule at the start of args, and returns the number of arguments consumed.
+// parseRule parses the override's type and limit at the start of args, and returns the number of arguments
+// consumed.
 func (o *Override) parseRule(p *Policy, args [][]byte) (n int, err *Error) {
 	a, word := findAlgorithm([]byte(p.Algorithm())), args[0]
 	switch {
@@ -102,7 +103,7 @@ func (o *Override) parseRule(p *Policy, args [][]byte) (n int, err *Error) {
 	return n, nil
 }
 
-// parseRaise reads x10 or +500.
+// parseRaise parses a relative increase of the limit, such as x10 or +500.
 func (o *Override) parseRaise(word []byte) *Error {
 	o.Rule = Times
 	if word[0] == '+' {

@@ -46,14 +46,14 @@ func ParseInline(b []byte, p *Policy) *Error {
 var colon = []byte{':'}
 
 // Parse parses the arguments of POLICY SET. args holds an algorithm, its two parameters, and options. The algorithm
-// defaults to token-bucket. Keywords are case-insensitive, and each option may appear once, in any order. A rate or
-// period may span several arguments (20 100 per minute), and a window may be written as a rate (fixed-window
-// 100/m).
+// defaults to token-bucket. Keywords are case-insensitive, and options may come in any order. Only TIER may be
+// repeated. A rate or period may span several arguments (20 100 per minute), and a window may be written as a rate
+// (fixed-window 100/m).
 func Parse(name []byte, args [][]byte) (Policy, *Error) { return ParseEdit(name, args, nil) }
 
 // ParseEdit is like Parse for a policy that replaces old, which may be nil. The new policy inherits old's HISTORY
-// and tiers unless args set them. Otherwise raising a quota would stop recording usage for invoices, and put every
-// customer on the lowest plan.
+// and tiers unless args set them. Without this inheritance, raising a quota would stop recording usage for
+// invoices, and put every customer on the lowest plan.
 func ParseEdit(name []byte, args [][]byte, old *Policy) (Policy, *Error) {
 	if err := CheckName(name); err != nil {
 		return Policy{}, err
@@ -64,7 +64,7 @@ func ParseEdit(name []byte, args [][]byte, old *Policy) (Policy, *Error) {
 	a, at := findAlgorithm(args[0]), 1 // at is where the parameters begin
 	switch {
 	case a != nil:
-	case len(args[0]) > 0 && args[0][0] < 'A': // a number, perhaps with a sign
+	case len(args[0]) > 0 && args[0][0] < 'A': // args start with a number, perhaps signed, so use the default algorithm
 		a, at = &algorithms[0], 0
 	default:
 		return Policy{}, invalidArgError(0, "algorithm", args[0], wantAlgorithm)

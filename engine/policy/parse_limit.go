@@ -17,8 +17,9 @@ const maxLimitArgs = 8
 const maxLimitArgLength = 64
 
 // parseLeadingLimit parses the limit at the start of args, and returns the number of arguments consumed. The
-// canonical form has two, but a rate or period may span several (20 100 per minute), and a window may be written as
-// a rate (100/m). An error's Index is relative to args. If there are too few arguments, n is 0 and err is nil.
+// canonical form has two arguments, but a rate or period may span several (20 100 per minute), and a window may be
+// written as a rate (100/m). An error's Index is relative to args. If there are too few arguments, n is 0 and err
+// is nil.
 func (a *algorithm) parseLeadingLimit(args [][]byte) (l limit.Params, n int, err *Error) {
 	end := 0
 	for end < min(len(args), maxLimitArgs) && len(args[end]) <= maxLimitArgLength && !isOptionKeyword(args[end]) {
@@ -46,8 +47,8 @@ func (a *algorithm) parseLeadingLimit(args [][]byte) (l limit.Params, n int, err
 	return l, n, err
 }
 
-// isOptionKeyword reports whether word begins an option of POLICY SET or OVERRIDE SET. DAY is a period too, as in
-// "100 per day", so it is the option only if the limit is complete without it.
+// isOptionKeyword reports whether word begins an option of POLICY SET or OVERRIDE SET. It returns false for the
+// option DAY, because that word can also be a period, as in "100 per day".
 func isOptionKeyword(word []byte) bool {
 	return (findOption(word) >= 0 && !matchesKeyword(word, "day")) || isTierKeyword(word) ||
 		matchesKeyword(word, "for") || matchesKeyword(word, "note") || matchesKeyword(word, "keepblock")
@@ -63,7 +64,8 @@ var (
 	asRate = regexp.MustCompile(`(?i)^([0-9][0-9.,]*[a-z ]*?) *(?:(?:/|\bper\b) *(.*)|[rq]p([sm]))$`)
 )
 
-// isRequestsSuffix reports whether text may follow the count of a rate without changing it, as " requests" does.
+// isRequestsSuffix reports whether text is a suffix such as " requests", which may follow a rate's count and does
+// not change its value.
 func isRequestsSuffix(text []byte) bool {
 	r, ok := limit.ParseExactRate(slices.Concat([]byte("1"), text, []byte("/s")))
 	return ok && r.Count == 1 && r.Period == 1e9
@@ -94,7 +96,7 @@ func (a *algorithm) parseLimitArgs(args [][]byte) (limit.Params, *Error) {
 		return a.parseParams(args[0], text[min(len(args[0])+1, len(text)):])
 	}
 	count, period := m[1], slices.Concat(m[2], bytes.ToLower(m[3]))
-	if r, ok := limit.ParseExactRate(slices.Concat(count, []byte("/s"))); ok && r.Period == 1e9 { // a whole number, perhaps 10k
+	if r, ok := limit.ParseExactRate(slices.Concat(count, []byte("/s"))); ok && r.Period == 1e9 { // count is a whole number, possibly abbreviated as in 10k
 		count = strconv.AppendInt(nil, r.Count, 10)
 	}
 	if noun, isZero := bytes.CutPrefix(count, []byte("0")); isZero && isRequestsSuffix(noun) {

@@ -1,14 +1,15 @@
 // Package policy parses, validates, formats and encodes policies (named limits) and their overrides. POLICY SET,
-// inline limits and the policies file share this one form, and its list of algorithms and options.
+// inline limits and the policies file all use the Policy type, and the algorithms and options defined here.
 //
 // Applications may import it, to define policies for package engine. It decides nothing: the keyspace stores
 // policies, and package limit has the arithmetic.
 //
-// A Policy is a plain value, and the functions here share no state, so any
-// goroutine may call anything.
+// A Policy is a plain value, and the package-level functions are safe for concurrent use. A Set must not be shared
+// while it is being edited.
 //
-// Files: parse*, validate.go and codec.go read, check and encode one policy. set* hold the policies of a keyspace.
-// A feature with files of its own, such as override*, tiers* or history*, is parsed and validated there.
+// Files: parse*.go, validate.go and codec.go parse, check and encode one policy. set*.go hold the policies of a
+// keyspace. Larger features are parsed and validated in their own files, such as override*.go, tiers*.go and
+// history*.go.
 package policy
 
 import (
@@ -20,12 +21,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// MaxName is the longest name of a policy, bytes.
+// MaxName is the maximum length of a policy name, in bytes.
 const MaxName = 64
 
 // Policy is a limit together with its options. Policies can be compared with ==.
 type Policy struct {
-	Name    string       // 1 to MaxName characters of [A-Za-z0-9_.-]; empty for an inline limit
+	Name    string       // 1 to MaxName characters of [A-Za-z0-9_.-]; a rule's name starts with @; empty for an inline limit
 	Kind    limit.Kind   // the algorithm
 	Limit   limit.Params // see limit.Params; for a calendar window, B is 0 and C is the period's nominal length in ns
 	Unit    Unit
@@ -37,25 +38,26 @@ type Policy struct {
 	History uint16 // how many past periods of a calendar window are kept for each key, up to 1000
 	Ban     Ban
 	Zone    *calendar.Zone // time zone of a calendar window; nil means UTC
-	Horizon int64          // loan horizon of a token bucket in ns; 0 lets the server choose, and NoLoans disables borrowing
-	Tiers   Tiers          // higher limits that a check can name
+	Horizon int64          // interval at which borrowers of tokens report, in ns; 0 lets the server choose, and NoLoans disables borrowing
+	Tiers   Tiers          // higher limits that a check can select as policy@tier
 	File    bool           // defined in the policies file, so POLICY SET must not change it
 
-	// Overrides is the policy's generation, which Set.Mark assigns, or 0 if the policy never had an override. Each
-	// override stores this number. Overrides with a different generation belong to an earlier policy of the same
-	// name, and are ignored.
+	// Overrides is the policy's generation number. It is 0 until Set.Mark assigns it for the first override or
+	// grant. Each override stores this number. Overrides with a different generation belong to an earlier policy of
+	// the same name, and are ignored.
 	Overrides int64
 	lengths   prefixLengths // prefix lengths of the networks that may have overrides
 	days      bool          // some overrides may have a billing day
 	zeros     bool          // some overrides may have the limit 0
-	grants    bool          // keys may have grants, which also store the generation
+	grants    bool          // some keys may have grants; like overrides, grants store the policy's generation
 
 	coverage      historyCoverage // periods that the usage history covers; assigned by Set
 	lifetimeStart int64           // start of a lifetime quota, unix seconds; assigned by Set
 
-	calendarEdit calendarEdit // assigned by Set
+	calendarEdit calendarEdit // last change to a calendar quota's algorithm, period, billing day or time zone; assigned by Set
 
-	// Migrated is set in a rule's record once none of the rule's counters remains under a legacy key.
+	// Migrated applies only to gateway rules. It is set once none of the rule's counters remains under a key in the
+	// legacy format.
 	Migrated bool
 }
 

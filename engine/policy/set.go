@@ -24,16 +24,16 @@ type Named struct {
 	Slot  uint32 // index of the policy's statistics, unique within the Set
 	Plain bool   // eligible for the fast path: a bucket without shadow mode, scaling or overrides; it may have bans and jitter
 
-	// Usual is the policy to use for keys without an override. It is nil if the policy has no generation (Overrides
-	// is 0); then use the Named itself.
+	// Usual is the policy to use for keys without an override. If Overrides is 0, Usual is nil and this Named is
+	// used directly.
 	Usual *Named
 
 	// From is the caller's address, set only in a per-request copy. Overrides on networks that contain the address
 	// apply to the request.
 	From netip.Prefix
 	// UnlessBlocked is an address to check for blocks, set only in a per-request copy. If the address is blocked,
-	// the request is denied regardless of the key's overrides. Unlike From, it never exempts a request or selects a
-	// different limit or counter.
+	// the request is denied regardless of the key's overrides, unless it uses limit.Force. Unlike From, this
+	// address never exempts a request or selects a different limit or counter.
 	UnlessBlocked netip.Prefix
 
 	// Tier is the name of the selected tier, in a policy returned by InTier.
@@ -73,7 +73,7 @@ type Set struct {
 	maxGeneration           int64 // the highest Overrides, HistoryEpoch or LastCalendarEdit that a policy has had
 	maxDeletedLifetimeStart int64 // highest lifetimeStart of any deleted policy, unix seconds
 
-	retired     map[string]retiredPolicy // disjoint from byName
+	retired     map[string]retiredPolicy // policies dropped by a configuration revision; no name is also in byName
 	attachments *Attachments
 
 	listed func() []*Named // memoized sortedPolicies; nil until Finish
@@ -86,13 +86,13 @@ type Set struct {
 	newSlots  []uint32
 	edits     int
 	tierBytes int   // see TierBytes
-	now       int64 // see SetNow
+	now       int64 // wall-clock time of the edit, unix ns
 
-	writeLevel int            // see SetLevel
-	lost       []lostInterval // see TakeGaps
-	pruned     bool           // see dropObsoleteTombstones
+	writeLevel int            // highest format level that the edit may write
+	lost       []lostInterval // usage history gaps that TakeGaps has not reported yet
+	pruned     bool           // dropObsoleteTombstones has already run in this edit
 
-	ownRetired bool // retired is not shared with another Set
+	ownRetired bool // s.retired is a private copy, and may be modified
 }
 
 // Edit returns a copy of s that may be modified.
@@ -106,8 +106,8 @@ func (s *Set) Edit() *Set {
 	return c
 }
 
-// Edits returns the number of changes since the last call. A change that may exceed editBytes counts more than
-// once.
+// Edits returns the number of changes since the last call, for estimating their encoded size. A change that may be
+// larger than editBytes counts as several.
 func (s *Set) Edits() (n int) {
 	n, s.edits = s.edits, 0
 	return n
@@ -129,7 +129,7 @@ func (s *Set) Finish() (fresh []uint32) {
 	return fresh
 }
 
-// Get is the policy with that name, nil if there is none.
+// Get returns the named policy, or nil if there is none.
 func (s *Set) Get(name []byte) *Named { return s.byName[string(name)] }
 
 // Len returns the number of policies, excluding rule records.
@@ -190,9 +190,9 @@ func (p *Policy) copyOverrideMetadata(from *Policy) {
 	p.grants = from.grants
 }
 
-// Mark enables overrides for the named policy by assigning it a generation (Policy.Overrides) based on now (unix
-// ns), unless it already has one. It returns the generation, which each override must store, or 0 if there is no
-// such policy.
+// Mark enables overrides for the named policy, and returns its generation (Policy.Overrides), which each override
+// must store. A policy without a generation gets one based on now (unix ns). Mark returns 0 if there is no such
+// policy.
 func (s *Set) Mark(name string, now int64) int64 {
 	old := s.byName[name]
 	if old == nil || old.Overrides > 0 {
@@ -205,8 +205,8 @@ func (s *Set) Mark(name string, now int64) int64 {
 }
 
 // MarkGrants records that the named policy's keys may have grants, and reports whether the policy changed. Call
-// Mark first. Without this flag, checks need not look up grants, and deleting the policy need not count grants on
-// all shards.
+// Mark first. While the flag is unset, checks need not look up grants, and deleting the policy need not count
+// grants on all shards.
 func (s *Set) MarkGrants(name string) bool {
 	old := s.byName[name]
 	if old.generation() == 0 || old.grants {
@@ -302,7 +302,7 @@ func (s *Set) Delete(name string) bool {
 	return s.remove(name)
 }
 
-// remove is Delete without a tombstone.
+// remove is like Delete, but leaves no tombstone from which a later policy could continue the usage history.
 func (s *Set) remove(name string) bool {
 	if s.byName[name] == nil {
 		return false

@@ -50,7 +50,8 @@ func (a *Attachments) All() iter.Seq2[string, string] {
 	}
 }
 
-// declaredFormatLevel returns the highest level under LevelPrefix, or 0.
+// declaredFormatLevel returns the highest format level stored in an attachment whose name starts with LevelPrefix,
+// or 0.
 func (a *Attachments) declaredFormatLevel() (highest int) {
 	if a == nil {
 		return 0
@@ -67,8 +68,8 @@ func (a *Attachments) declaredFormatLevel() (highest int) {
 // Attachments returns the set's attachments, or nil if it has none.
 func (s *Set) Attachments() *Attachments { return s.attachments }
 
-// Attach sets an attachment, or deletes it if data is empty. The name must not be empty or contain NUL, and both
-// together must have fewer than MaxAttachment bytes.
+// Attach sets an attachment, or deletes it if data is empty. The name must not be empty or contain NUL. The
+// combined length of name and data must be below MaxAttachment.
 func (s *Set) Attach(name, data string) {
 	if s.attachments.Get(name) == data {
 		return

@@ -21,7 +21,7 @@ const (
 
 // Differences calls f with each change needed to turn old into s.
 func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
-	var put []string // only the names that differ are sorted, because most edits change one
+	var put []string // names of new and changed policies; usually just one, so cheaper to sort than all names
 	kept := 0
 	for name, q := range s.byName {
 		o := old.byName[name]

@@ -1,6 +1,6 @@
 package policy
 
-// File identifies the policies file that defined the policies with Policy.File set.
+// File identifies one version of the policies file. The policies that came from it have Policy.File set.
 type File struct {
 	Hash string // hash of the parsed content; empty if no file was applied
 	Read int64  // when the file was read, in unix ns on the clock of the node that applied it

@@ -27,13 +27,14 @@ func (s *Set) findActiveOrRetired(name string) *Named {
 	return s.retired[name].Named
 }
 
-// Revise is like Apply for a configuration revision, numbered from 1. It is never skipped, and it retires dropped
-// policies instead of deleting them. hash becomes File.Hash. If it returns ErrPolicies, s is unchanged.
+// Revise installs the policies of a configuration revision. Revisions are numbered from 1. Unlike Apply, Revise
+// never skips the update, and it retires dropped policies instead of deleting them. hash becomes File.Hash. If it
+// returns ErrPolicies, s is unchanged.
 func (s *Set) Revise(all []Policy, hash string, revision uint64) error {
 	return s.replaceFilePolicies(all, File{Hash: hash}, func(p *Named) {
 		last := s.addTombstone(p)
-		// If an earlier edit shortened the History, retire the policy as it is in the tombstone. The shortened
-		// History could otherwise trim periods that the tombstone reports as recorded.
+		// If an earlier edit shortened the History, retire the tombstone's copy of the policy instead of p. The
+		// shortened History could otherwise trim periods that the tombstone reports as recorded.
 		if !p.HasLapsed() {
 			last = p.Policy
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A tier is a higher limit of a policy that a check names as policy@tier. All tiers share the policy's counters,
-// overrides and statistics, so nothing is stored about the tier of a key.
+// A tier is an alternative, higher limit within a policy. A check selects it as policy@tier. All tiers share the
+// policy's counters, overrides and statistics, so nothing is stored about the tier of a key.
 
 // PlansLevel is the format level (see engine.FormatLevel) that introduced tiers, lifetime quotas, grants, and keys
 // with several overrides.
@@ -173,7 +173,7 @@ func isValidTierName(name []byte) bool {
 }
 
 // checkTier returns an error if t is invalid for the policy's algorithm, or has a lower limit or rate than the
-// policy. A misspelt tier gets the policy's limit, so this ensures that it never gets more than the intended tier.
+// policy. The policy's limit must be the lowest, because a check with a misspelt tier falls back to it.
 func (p *Policy) checkTier(t Tier) error {
 	name, l := "tier "+Quote([]byte(t.Name)), p.LimitOf(t)
 	rate := view.Rate(t.Limit)

@@ -15,7 +15,7 @@ func isTierKeyword(word []byte) bool {
 // tierParser collects the tiers among the options of POLICY SET.
 type tierParser struct {
 	all  []Tier
-	none bool // TIERS none was given
+	none bool // the option "TIERS none" was given
 }
 
 // parse parses the TIER or TIERS option at args[at], and returns the index of the next argument.
@@ -51,8 +51,8 @@ func (r *tierParser) parse(p *Policy, args [][]byte, at int) (next int, err *Err
 	return first + n, nil
 }
 
-// parseLimit parses a tier's optional limit at the start of args, which is either the first number alone or a
-// complete limit. It returns the number of arguments consumed.
+// parseLimit parses a tier's optional limit at the start of args, and returns the number of arguments consumed. The
+// limit is either complete, or a single number without a rate or period.
 func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 	endsLimit := func(i int) bool { return i == len(args) || isOptionKeyword(args[i]) || startsWithDayOption(args[i:]) }
 	if endsLimit(0) {

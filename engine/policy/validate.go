@@ -91,9 +91,9 @@ func (b Ban) check() error {
 	return nil
 }
 
-// CheckName validates a policy name: 1 to MaxName characters of [A-Za-z0-9_.-]. The names of the algorithms and ID
-// are reserved, ignoring case. (LIMITALL could not tell a policy named ID from its ID option.) It does not allocate
-// for a valid name.
+// CheckName validates a policy name: 1 to MaxName characters of [A-Za-z0-9_.-]. "ID" and the algorithm names are
+// reserved, ignoring case. (LIMITALL could not tell a policy named ID from its ID option.) It does not allocate for
+// a valid name.
 func CheckName(name []byte) *Error {
 	if len(name) < 1 || len(name) > MaxName {
 		return invalidArgError(-1, "policy name", name, wantName)

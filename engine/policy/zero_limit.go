@@ -10,7 +10,8 @@ import (
 
 const wantUnitsOrPolicy = wantUnits + ", because a limit of 0 needs grants, and only a named policy has grants"
 
-// isZeroQuota reports whether l is a renewing calendar quota with the limit 0, which requires OverageLevel.
+// isZeroQuota reports whether l is a renewing calendar quota with the limit 0. Storing such a quota requires the
+// format level OverageLevel.
 func isZeroQuota(kind limit.Kind, l limit.Params) bool {
 	return kind == limit.KindCalendar && view.Units(l) == 0 && !isLifetime(kind, l)
 }
@@ -29,6 +30,6 @@ func (s *Set) MarkZeros(name string) bool {
 	return true
 }
 
-// AllowsZeros reports whether the policy may have overrides with the limit 0 (see Set.MarkZeros). A lifetime quota
-// always may, because every release that supports lifetime quotas can read such overrides.
+// AllowsZeros reports whether the policy may have overrides with the limit 0 (see Set.MarkZeros). It is always true
+// for a lifetime quota, because every release that supports lifetime quotas can read such overrides.
 func (p *Policy) AllowsZeros() bool { return p.zeros || p.IsLifetime() }

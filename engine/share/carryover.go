@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// carryOverUsage charges a key that has no local state yet with this process's share of its pre-outage usage. It
-// also copies the lease with the given id, if one was granted before the outage, so that its holder can renew it.
-// Errors are ignored, because the decision that follows hits and reports the same error.
+// carryOverUsage charges this process's share of a key's pre-outage usage, unless the key already has local state.
+// It also copies the lease with the given id, if one was granted before the outage, so that its holder can renew
+// it. Errors are ignored, because the decision that follows hits and reports the same error.
 func (tx *Tx) carryOverUsage(key []byte, part policy.Policy, id []byte) {
 	// Charging once is enough. Usage and refill rate are divided by the same number, so the local charge expires
 	// when the original usage would have.

@@ -21,7 +21,7 @@ type Denials struct {
 
 	mu     sync.RWMutex
 	tables [numTables]map[uint64]denial // keyed by hash, so that long keys take no extra memory
-	last   int64                        // latest expiry of any entry, unix ns
+	last   int64                        // no entry expires after this time, unix ns
 }
 
 // Each kind of entry has its own table, so that the many addresses of one blocked network cannot evict entries of
@@ -69,9 +69,9 @@ type entryID struct {
 type entryIDs [5]entryID
 
 const (
-	keyWithFrom = iota // equals keyAlone if From is not set
+	keyWithFrom = iota // the key combined with Caller.From; the same entry as keyAlone if From is not set
 	keyAlone
-	keyAsAddress  // set if the key is an address or a network, and From is not set
+	keyAsAddress  // the key parsed as an address or a network; unused if it is neither, or if Caller.From is set
 	callerAddress // the UnlessBlocked address
 	callerSubnet  // the /64 of UnlessBlocked; cached only if that subnet was blocked as a key
 )
@@ -110,9 +110,9 @@ func hashNetwork(n netip.Prefix) uint64 {
 // Empty reports whether the cache is empty. If so, callers can skip Note for replies other than blocks and bans.
 func (d *Denials) Empty() bool { return d.count.Load() == 0 }
 
-// Note updates the cache from the server's reply to caller c at now (unix ns). most is the limit in the reply. The
-// request must not have used FORCE, which bypasses blocks and bans. Replies from failure modes and shadow mode are
-// ignored, because they say nothing about the caller.
+// Note updates the cache from the server's reply to caller c at now (unix ns). The argument most is the limit in
+// the reply. The request must not have used FORCE, which bypasses blocks and bans. Replies from failure modes and
+// shadow mode are ignored, because they say nothing about the caller.
 func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
 	ids := c.cacheEntryIDs()
 	until := int64(forever)
@@ -120,7 +120,7 @@ func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
 		until = now + waitMs*1e6
 	}
 	switch block := (denial{engine.ReasonBlocked, most, until}); reason {
-	case engine.ReasonBlocked.String(): // the block may be due to From, so it must not affect other addresses with this key
+	case engine.ReasonBlocked.String(): // cache by key and c.From together, because the block may apply only to that address
 		d.add(ids[keyWithFrom], block)
 		d.add(ids[keyAsAddress], block)
 	case reasonAddress:
@@ -128,7 +128,7 @@ func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
 			d.add(ids[callerAddress], block)
 		}
 	case engine.ReasonBanned.String():
-		if waitMs >= 0 { // otherwise the cost exceeds the limit, and the reply does not say when the ban ends
+		if waitMs >= 0 { // a negative wait means that the cost exceeds the limit, and does not say when the ban ends
 			d.add(ids[keyAlone], denial{engine.ReasonBanned, most, until})
 		}
 	case engine.ReasonOK.String(), engine.ReasonExempt.String(), engine.ReasonQuota.String(), engine.ReasonReduced.String():
@@ -214,8 +214,8 @@ func (d *Denials) Find(now int64, c Caller) (engine.Decision, bool) {
 	return engine.Decision{}, false
 }
 
-// Denial builds the decision for a caller who is blocked or banned. why is the reason, most is the limit to report,
-// and until is the end of the block or ban. Times are unix ns.
+// Denial builds the decision for a caller who is blocked or banned. The arguments are the reason, the limit to
+// report, the current time, and the end of the block or ban. Times are unix ns.
 func Denial(why engine.Reason, most, now, until int64) engine.Decision {
 	waitMs := int64(-1)
 	if until < engine.Forever {

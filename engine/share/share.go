@@ -1,6 +1,6 @@
 // Package share implements the "local" failure mode, for a node that has lost its quorum or a client whose server
-// is unreachable. Each of n processes allows 1/n of every limit, so together they allow about the full limit.
-// Lifetime quotas and kept grants get a share of zero.
+// is unreachable. Each of n processes allows 1/n of every limit, so together they allow about the full limit. The
+// share is zero for lifetime quotas, and for grants that carry over between periods.
 //
 // Applications should not import it: set the failure mode of the client or the server instead.
 //
@@ -26,8 +26,8 @@ type Share struct {
 	parts     int64
 }
 
-// New returns a Share that allows 1/parts of each limit and uses at most maxMemory bytes. agreed is the state from
-// before the outage, or nil. Each key starts with 1/parts of its usage in agreed.
+// New returns a Share that allows 1/parts of each limit and uses at most maxMemory bytes. The keyspace agreed is
+// the state from before the outage, or nil. Each key starts with 1/parts of its pre-outage usage.
 func New(parts, maxMemory int64, agreed *engine.Keyspace) *Share {
 	keys, err := engine.New(engine.Options{Shards: 1, MaxMemory: maxMemory})
 	if err != nil {
@@ -42,7 +42,7 @@ func New(parts, maxMemory int64, agreed *engine.Keyspace) *Share {
 type Tx struct {
 	*engine.Tx
 	parts     int64
-	preOutage *engine.Tx // nil if unknown. It comes second in the lock order, so End it before using the embedded Tx
+	preOutage *engine.Tx // reads the pre-outage state, or is nil; the lock order requires ending it before using the embedded Tx
 }
 
 // Begin starts a transaction on a database at now, unix ns. End releases its locks.
@@ -163,7 +163,7 @@ func retryableIfWithinLimit(r limit.Result, cost, whole int64) limit.Result {
 
 // fullLimit is a key's limit before it is divided among the processes.
 type fullLimit struct {
-	policy  *engine.Policy // excludes kept grants: local usage is never deducted from them, so every outage would hand them out again
+	policy  *engine.Policy // excludes carry-over (kept) grants: local usage is never deducted from them, so every outage would hand them out again
 	key     []byte
 	hasKept bool
 }
@@ -187,12 +187,12 @@ func (tx *Tx) localPolicy(p *engine.Policy, key, id []byte) *engine.Policy {
 	own := p.Policy
 	own.Limit = tx.prepareLocalLimit(key, own, id)
 	part := engine.NewPolicy(own)
-	part.Ceiling = p.Ceiling // the ceiling includes the key's raise; without it, a check under a lower tier would lose usage
+	part.Ceiling = p.Ceiling // keep the ceiling that includes the key's overrides, or a check under a lower tier would lose usage
 	return &part
 }
 
-// resolveFullLimit returns the policy and the counter key that apply to key under the overrides from before the
-// outage.
+// resolveFullLimit applies the overrides from before the outage, and returns the effective policy and counter key
+// for key.
 func (tx *Tx) resolveFullLimit(p *engine.Policy, key []byte) fullLimit {
 	if tx.preOutage == nil || p.Usual == nil {
 		return fullLimit{policy: p, key: key}

@@ -23,8 +23,9 @@ func Redis(key []byte) uint16 {
 }
 
 // Of returns the slot of a stored key in any database. It equals Redis(key), except that a per-network counter such
-// as api:(10.0.0.0/8)alice is in the slot of api:alice, because only the deciding shard knows which of the two a
-// request is charged to. Slots are stored and sent between nodes, so this mapping must never change.
+// as api:(10.0.0.0/8)alice is in the slot of api:alice. The two must share a slot, because only the deciding shard
+// knows which counter a request is charged to. Slots are stored and sent between nodes, so this mapping must never
+// change.
 func Of(key []byte) uint16 {
 	name := bytes.IndexByte(key, ':') + 1
 	if name == 0 || name == len(key) || key[name] != '(' || hashTag(key) != nil {
@@ -98,7 +99,7 @@ var crcTable = func() (t [256]uint16) {
 // Set is a set of slots. The zero value is empty.
 type Set [Count / 64]uint64
 
-// Has reports whether the set has a slot.
+// Has reports whether slot is in the set.
 func (s *Set) Has(slot uint16) bool { return s[slot/64]&(1<<(slot%64)) != 0 }
 
 // Add adds a slot.

@@ -3,8 +3,8 @@ package store
 // CallersLevel is the engine.FormatLevel from which every node of a cluster understands a forwarded Caller.
 const CallersLevel = 6
 
-// Caller identifies the client that sent a request. It is set only for commands whose accesses are not known until
-// they run, such as scripts and SCAN.
+// Caller identifies the client that sent a request. It is set only for commands whose keys are not known until they
+// run, such as scripts and SCAN.
 type Caller struct {
 	User, Addr string
 	Rights     Rights // nil means unrestricted

@@ -18,15 +18,16 @@ type ClusterStatus struct {
 
 	Excluded Exclusion // if set, Why tells the operator how to fix it
 
-	// QuorumStopped: no leader can be elected, because too many other nodes are certainly not running.
+	// QuorumStopped means that too many other nodes appear to be stopped for a leader to be elected. A node counts
+	// as stopped if it keeps refusing connections, or its name keeps failing to resolve.
 	QuorumStopped bool
 	// MembersDeclared is the number of nodes in this node's members file, or 0 if there is no such file.
 	MembersDeclared int
 	// MembersDrift describes a difference between the cluster's members and this node's members file that has
 	// lasted for minutes. It is empty if there is none.
 	MembersDrift string
-	// SecondLimiter describes a split brain: nodes that this node lists, or that list this node, but that hold a
-	// separate state. It is empty if there are none.
+	// SecondLimiter describes a split brain, or is empty if none was detected. In a split brain, this node and
+	// another hold separate states, although one lists the other as a peer.
 	SecondLimiter string
 
 	Term, LastIndex, CommitIndex, AppliedIndex uint64
@@ -50,8 +51,9 @@ type ClusterStatus struct {
 	CertificateExpiry int64 // earliest expiry of the Raft certificate, its chain and its CA, in Unix seconds; 0 without TLS
 
 	Voters int // number of voters in the last committed configuration
-	// LikelyVoters is the number of voters in the newest configuration in the log or, if there is none, the number
-	// of nodes to join. Unlike Voters, it is known on a node that started without a quorum.
+	// LikelyVoters is the number of voters in the newest Raft configuration, committed or not. Without a
+	// configuration, it is estimated from the join addresses. Unlike Voters, it is known on a node that started
+	// without a quorum.
 	LikelyVoters int
 	Nodes        []ClusterNode
 	Leader       *ClusterNode // nil: no leader is known
@@ -61,8 +63,8 @@ type ClusterStatus struct {
 }
 
 // Exclusion is the reason why a running node is not part of its deployment. Unlike a node that has lost its quorum,
-// an excluded node knows that other nodes decide without it. It therefore fails every probe, and no failure mode
-// allows a request. The zero value means not excluded.
+// an excluded node knows that other nodes decide without it. It therefore fails its readiness probes, and no
+// failure mode allows a request. The zero value means not excluded.
 type Exclusion string
 
 // The values of Exclusion.
@@ -74,7 +76,7 @@ const (
 	ExcludedOutvoted Exclusion = "outvoted" // split brain: a majority of the nodes that this node lists belong to another cluster
 )
 
-// Errors with which a node rejects a backup to restore.
+// Errors returned when a node rejects a request to restore a backup.
 var (
 	ErrNotAwaited   = errors.New("the server is not waiting for a restore") // the deployment already has a state, or is a single server
 	ErrRestoreLater = errors.New("the backup cannot be restored yet")       // the same request may succeed later
@@ -86,14 +88,14 @@ type ClusterCounts struct {
 	Commands   uint64 // commands in the batches that this node ran
 	Entries    uint64 // log entries that this node committed as the leader
 	EntryBytes uint64
-	Confirmed  uint64 // leadership confirmations (as for a read index) for batches that wrote nothing
+	Confirmed  uint64 // attempts to confirm leadership (as for a read index) for batches that wrote nothing
 	Fenced     uint64 // entries of former leaders that were ignored
 
 	Forwarded    uint64 // batches sent to the leader
 	ForwardsLost uint64 // forwarded batches that got no reply
 	Relayed      uint64 // batches that other nodes forwarded to this one
 
-	NotApplied    uint64 // batches that were certainly not applied
+	NotApplied    uint64 // batches that were certainly not applied, except those redirected with CauseMoved
 	Indeterminate uint64 // batches whose outcome is unknown
 
 	StaleDenials uint64 // commands denied from the applied state, without a quorum; included in Commands

@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Reasons travel as text, between nodes and in error replies. This file is the only one that formats and parses that
-// text. Released nodes, sidecars and clients match it, so it never changes.
+// A Reason is sent as text, between nodes and in error replies. This file defines and parses that text. Released
+// nodes, sidecars and clients match it, so it must never change.
 
 // Cause classifies a Reason. Only reasons that code acts on have their own Cause. The numbers are neither stored
 // nor sent.
@@ -18,12 +18,13 @@ type Cause uint8
 const (
 	// CauseOther is any reason that is only displayed, and that no code acts on.
 	CauseOther Cause = iota
-	// CauseMoved means that another shard has, or is getting, the slot of the first request. A router retries there.
+	// CauseMoved means that the hash slot of the first request has moved, or is moving, to another shard. A router
+	// retries on that shard.
 	CauseMoved
 	// CauseUnknownCommand means that the leader runs an older release, which lacks a command of the batch.
 	CauseUnknownCommand
-	// CauseSomeKeys means that other shards are still available, so a client must not treat the whole server as
-	// down.
+	// CauseSomeKeys means that the failure is partial, for example because one shard is down. A client must not
+	// treat the whole server as down.
 	CauseSomeKeys
 
 	// The next four causes mean that the node rejected a batch that another leader may accept.
@@ -34,7 +35,7 @@ const (
 
 	// The next three causes reject a Rebalance request.
 	CauseShardsBusy       // another change of the shards holds the lock; a retry may succeed
-	CauseRebalanceBusy    // a different Rebalance.Token holds the rebalance; a retry succeeds once that hold expires
+	CauseRebalanceBusy    // a request with a different Rebalance.Token has locked the rebalance; retry after that lock expires
 	CauseRebalanceStopped // an operator has stopped the rebalance; a retry would start a new one
 
 	// CauseBehind means that the shard has not yet received a policy from the sender's configuration revision. A
@@ -42,13 +43,13 @@ const (
 	CauseBehind
 )
 
-// SomeKeys is the text of CauseSomeKeys. It is the prefix of Batch.Why when other shards are still available, so in
-// an error reply it follows CLUSTERDOWN or INDETERMINATE.
+// SomeKeys is the text of CauseSomeKeys. It is the prefix of Batch.Why after a partial failure. In an error reply,
+// it follows CLUSTERDOWN or INDETERMINATE.
 const SomeKeys = "only some keys are affected: "
 
 var causes = [...]struct {
 	text   string
-	prefix bool // a detail may follow; otherwise only the exact text has this cause
+	prefix bool // if true, text is matched as a prefix and a detail may follow; otherwise it must match exactly
 }{
 	CauseOther:            {"", true},
 	CauseMoved:            {"its slot is moving to another shard", true},
@@ -100,7 +101,8 @@ func (s SlotRecord) Reason() Reason {
 	return Reason{Cause: CauseMoved, Slots: s, text: text}
 }
 
-// parseSlotRecord reads the detail of CauseMoved. It returns the zero record unless there is a valid one.
+// parseSlotRecord parses the detail text of a CauseMoved reason. It returns the zero SlotRecord if the text is
+// invalid.
 func parseSlotRecord(detail string) SlotRecord {
 	ok := true
 	number := func(label string, bits int) uint64 {
@@ -156,11 +158,11 @@ func ParseReply(reply string) Reason {
 	return Reason{text: reply}
 }
 
-// SetReason sets Why, and keeps its typed form for Reason.
+// SetReason sets b.Why to the text of r, and caches r for b.Reason.
 func (b *Batch) SetReason(r Reason) { b.Why, b.reason = r.text, r }
 
-// Reason returns Why as a typed Reason. Why is authoritative, so it is parsed again if it was assigned directly,
-// for example by a Store that does not call SetReason or by a caller that resets the batch.
+// Reason returns b.Why as a typed Reason. It returns the value cached by SetReason if the text still matches.
+// Otherwise b.Why was assigned directly, and Reason parses it.
 func (b *Batch) Reason() Reason {
 	if b.reason.text == b.Why {
 		return b.reason

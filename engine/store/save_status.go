@@ -6,7 +6,7 @@ import "time"
 type SaveStatus struct {
 	Interval     time.Duration // time between flushes
 	Saving       bool          // a flush is running
-	Compacting   bool          // the whole state is being rewritten as a new base
+	Compacting   bool          // a compaction is writing a new base (a full dump of the state)
 	LastSave     time.Time     // time of the last successful flush; initially the save time of the loaded file
 	LastDuration time.Duration // duration of the last non-empty flush
 	LastKeys     int64         // changes written by the last non-empty flush
@@ -17,7 +17,7 @@ type SaveStatus struct {
 	LastError    string        // error of the last failure
 	Compactions  int64         // completed compactions
 	Changed      int64         // approximate number of changes not yet on disk
-	BaseBytes    int64         // size of the base, which the last compaction wrote
+	BaseBytes    int64         // size of the base, the last full dump of the state
 	DeltaBytes   int64         // size of the chunks to replay on top of the base
 	FileBytes    int64         // size of the state file
 

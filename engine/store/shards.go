@@ -19,14 +19,15 @@ type ShardMap struct {
 	Shards []Shard // sorted by ID
 	*SlotOwners
 	Rebalancing bool // a rebalance is planned, and some slots have yet to move
-	// LacksCatalog is set from when this shard gets its ID until it has copied the first shard's policies and rules.
+	// LacksCatalog means that this shard has an ID, but has not yet copied the first shard's policies and rules.
 	LacksCatalog bool
 }
 
 // SlotOwners says which shard has each slot.
 type SlotOwners struct {
-	Owner [slot.Count]uint16 // owning shard's ID; for a moving slot, the target's ID as soon as the slot is sealed
-	// Unsettled holds the slots whose Owner is not yet known to serve them.
+	Owner [slot.Count]uint16 // owning shard's ID; for a moving slot, the target's ID as soon as the source has frozen the slot's keys
+	// Unsettled holds the slots that are assigned to a shard in Owner, but not yet known to be served by that
+	// shard.
 	Unsettled slot.Set
 }
 
@@ -42,7 +43,7 @@ type Shard struct {
 	Planned int // number of slots after the rebalance; equal to Slots if none is running
 
 	Memory, MaxMemory int64  // in bytes, on the node that replied; a MaxMemory of 0 means no limit
-	HistoryGrowth     int64  // see engine.Stats
+	HistoryGrowth     int64  // estimated additional bytes that the usage histories will need; see engine.Stats
 	Keys              int64  // keys in all databases; counted only for a listing, and otherwise -1
 	Stalled           string // why the shard's planned slot moves are stuck; empty if they are not
 	Behind            bool   // the shard's copy of the catalog is out of date
@@ -63,8 +64,8 @@ type Rebalance struct {
 	// polls.
 	Token  string
 	Remove int // the ID of a shard that gives up all its slots and then leaves; 0: none
-	// Lost removes the shard in Remove even though it is unreachable. Its keys are lost, and its slots start empty
-	// on other shards.
+	// Lost forces the removal of an unreachable shard, whose ID is in the Remove field. The shard's keys are lost,
+	// and its slots start empty on other shards.
 	Lost bool
 }
 
@@ -79,5 +80,5 @@ type Progress struct {
 type MoveCounts struct {
 	Slots, Keys uint64
 	Pauses      uint64 // number of slot groups paused for a move; each group is paused once
-	PauseNanos  uint64 // total pause time, from sealing a group until the target confirms that it serves the group
+	PauseNanos  uint64 // total pause time, from freezing a group of slots until the target confirms that it serves the group
 }

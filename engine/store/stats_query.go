@@ -6,8 +6,8 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// Query selects the statistics, counted since startup, that a node should return. Zero fields select nothing. Nodes
-// exchange Query and NodeCounts as JSON, so older nodes would not recognize a renamed field.
+// Query selects the statistics that a node should return. They are counted since startup. Zero fields select
+// nothing. Nodes exchange Query and NodeCounts as JSON, so older nodes would not recognize a renamed field.
 type Query struct {
 	Policies bool // return NodeCounts.Policies and NodeCounts.Unnamed
 
@@ -15,7 +15,7 @@ type Query struct {
 	DB       uint8
 	Top      int  // number of most requested keys to return
 	Denied   bool // rank Top by denials instead of requests
-	Refusals int  // maximum number of results: recent minutes in which Key was denied, or denied keys that contain Part
+	Refusals int  // maximum length of NodeCounts.Found if Part is set, and otherwise of NodeCounts.Refusals
 	Key      []byte
 	Part     []byte
 

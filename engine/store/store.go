@@ -23,7 +23,7 @@ type Request struct {
 	Cmd   int32    // index of the command in the server's table
 	DB    uint8    // database the connection has selected, 0 to 15
 	Proto uint8    // RESP version the reply is written in, 2 or 3
-	Brief bool     // non-blocking: abort a slow command, with no changes and no reply
+	Brief bool     // non-blocking mode: a command that would be slow is aborted, with no changes and no reply
 
 	// Atomic marks a single request, such as a script or a transaction, as atomic within a batch that is not Atomic
 	// as a whole. Only a cluster at ScriptsLevel or later accepts such batches.
@@ -45,11 +45,11 @@ const (
 	Unknown
 )
 
-// Batch is the part of a connection's pipeline that has arrived, in order. It is reused, so a Store must not
-// keep any of it after Done.
+// Batch holds consecutive requests from a connection's pipeline. It is reused, so a Store must not keep any of it
+// after Done.
 type Batch struct {
 	// Requests are the commands to run, at least one. If the batch is Decided, the Store truncates the slice to the
-	// requests that ran. At least one runs, unless the first is Brief.
+	// requests that ran. At least one runs, unless the first has Request.Brief set and aborts.
 	Requests []Request
 	Out      []byte       // replies, appended in the order of the requests
 	Done     func(*Batch) // called once, on any goroutine, if Run returned false
@@ -71,17 +71,20 @@ type Batch struct {
 	// Continued says that more of the pipeline follows this batch.
 	Continued bool
 
-	// Resent says that the requests may have been applied before, so no failure mode may answer them.
+	// Resent marks a retry of requests that may already have been applied. They must not be answered by a failure
+	// mode.
 	Resent bool
 
-	// Prepare runs the requests with engine.Tx.Prepare. Only a router sets it.
+	// Prepare runs the requests as the prepare phase of a multi-shard request; see engine.Tx.Prepare. Such batches
+	// originate in a router.
 	Prepare bool
 
 	// Modes tells a router which failure mode the caller chose for each policy of each request. It may be empty.
 	Modes [][]policy.FailMode
 
-	// The Store sets Outcome if the batch is not Decided. Why is a short human-readable explanation. Code should
-	// read it with Reason, and a Store may set it with SetReason.
+	// The Store sets Outcome if the batch is not Decided. The Why field explains a failure to humans. It is also
+	// set in a Decided batch if some of the requests could not be decided. Code should read it with the Reason
+	// method, and a Store may set it with SetReason.
 	Outcome Outcome
 	Why     string
 	reason  Reason
@@ -91,8 +94,8 @@ type Batch struct {
 const ReplyBytes = 64 << 10
 
 // Executor runs requests in order on a transaction, appends their replies to out, and returns how many requests
-// ran. It stops early once the replies reach ReplyBytes. It returns 0 only if the first request was Brief and
-// aborted. Execute must not retain the requests or tx. The server's command table implements Executor.
+// ran. It stops early once the replies reach ReplyBytes. It returns 0 only if the first request had Request.Brief
+// set and aborted. Execute must not retain the requests or tx. The server's command table implements Executor.
 type Executor interface {
 	Execute(tx *engine.Tx, requests []Request, out []byte) (reply []byte, ran int)
 }

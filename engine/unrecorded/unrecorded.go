@@ -15,13 +15,13 @@ import (
 
 // Counts holds the unrecorded usage of one policy.
 type Counts struct {
-	Allowed, AllowedUnits int64 // requests that a failure mode has allowed
+	Allowed, AllowedUnits int64 // number and total cost of the requests that a failure mode has allowed
 
 	// Offered counts the requests in Allowed whose client was told to try another node. That node may have decided
 	// or counted them too.
 	Offered int64
 
-	Late, LateUnits int64 // settlements at a cost above 0 that found no receipt
+	Late, LateUnits int64 // number and total cost of the settlements that found no receipt; those with cost 0 are not counted
 }
 
 // Fields returns the counts in the order in which they are stored and sent.
@@ -89,11 +89,11 @@ type Tally struct {
 	wake    chan struct{}
 }
 
-// pending holds a bucket's unconfirmed counts. sent is kept separate because the store may already have it, so a
-// retry must resend it unchanged.
+// pending holds a bucket's unconfirmed counts. Counts that were already sent are kept apart from newer ones. The
+// store may have received them, so a retry must resend them unchanged.
 type pending struct {
 	sent, unsent Counts
-	seq          int64 // sequence number of sent; 0 if nothing is in flight
+	seq          int64 // Delivery.Seq of the sent counts; 0 if nothing is in flight
 }
 
 // Add adds c to bucket b. known says whether the node knows the policy. Add allocates only for a new bucket.

@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// PageSize is the page size of new files in bytes, the same on every machine. bbolt would use the system's, which is
-// 16 or 64 KiB on some.
+// PageSize is the page size of new files in bytes, the same on every machine. By default bbolt uses the OS page
+// size, which can be 16 or 64 KiB.
 const PageSize = 4096
 
 // LockTimeout limits the wait for bbolt's own file lock. A program that ignores the directory lock may be holding
@@ -33,7 +33,7 @@ func (d *DB) Open(path string, flags int, o bolt.Options, accept func(*os.File) 
 	defer func() {
 		if err != nil {
 			if d.File != nil {
-				UnlockAndClose(d.File) // already closed, unless bbolt panicked
+				UnlockAndClose(d.File) // still open if bbolt panicked or accept rejected the file
 			}
 			*d = DB{}
 		}
@@ -91,8 +91,9 @@ func (d *DB) Abandon() {
 	}
 }
 
-// Abandon closes a database that may have panicked, and always closes its file, which unlocks it. After a
-// panic in a transaction, bbolt's Close waits forever, so it runs in its own goroutine.
+// Abandon closes a database that may have panicked. After a panic in a transaction, bbolt's Close blocks forever,
+// so closeDB runs in its own goroutine. If it has not finished within LockTimeout, Abandon unlocks and closes file
+// directly.
 func Abandon(closeDB func() error, file *os.File) {
 	closed := make(chan struct{})
 	go func() {
@@ -118,7 +119,7 @@ func RecoverPanic(err *error) {
 	}
 }
 
-// OpenUnmapped opens a bbolt database that is only read, without mapping it.
+// OpenUnmapped opens a bbolt database read-only, without mmap.
 func OpenUnmapped(path string) (*os.File, *boltfile.File, error) {
 	f, err := fileerr.OpenRegular(path)
 	if err != nil {
@@ -139,8 +140,8 @@ func OpenUnmapped(path string) (*os.File, *boltfile.File, error) {
 	return f, b, nil
 }
 
-// ReleasePages removes the pages that bbolt has read from the resident set. bbolt deletes a base by reading all its
-// pages, which is about 360 MB for ten million token buckets.
+// ReleasePages drops bbolt's mapped pages from the process's resident set. They accumulate because bbolt reads all
+// pages of a bucket to delete it: about 360 MB for a dump of ten million token buckets.
 func (d *DB) ReleasePages() {
 	if d.Bolt == nil {
 		return
@@ -149,7 +150,7 @@ func (d *DB) ReleasePages() {
 	var err error // ignored: a failure only leaves the resident set larger
 	defer RecoverPanic(&err)
 	err = d.Bolt.View(func(tx *bolt.Tx) error {
-		// The database stays mapped during a transaction. The file may be longer than the map.
+		// The transaction keeps the database mapped. Use tx.Size, because the file may be longer than the mapping.
 		return dropResidentPages(d.Bolt, tx.Size())
 	})
 }

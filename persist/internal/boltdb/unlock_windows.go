@@ -2,5 +2,5 @@ package boltdb
 
 import "os"
 
-// UnlockAndClose unlocks and closes a file. A closed handle has no lock.
+// UnlockAndClose closes a file. On Windows, that also releases its lock.
 func UnlockAndClose(f *os.File) { f.Close() }

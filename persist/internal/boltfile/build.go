@@ -36,7 +36,7 @@ type child struct {
 
 // NewBuilder begins a database in an empty file.
 func NewBuilder(w io.WriterAt) *Builder {
-	return &Builder{w: w, next: 2} // after the meta pages
+	return &Builder{w: w, next: 2} // pages 0 and 1 are the meta pages
 }
 
 // Add writes a value. Keys must ascend.
@@ -103,7 +103,7 @@ func (b *Builder) writeBranch(children []child) (page uint64, err error) {
 	return b.appendPage(p)
 }
 
-// writeMetas writes both meta pages. They differ only in the number of their transaction.
+// writeMetas writes both meta pages. They describe the same tree, with transaction IDs 0 and 1.
 func (b *Builder) writeMetas(root uint64) error {
 	for slot := range uint64(2) {
 		p := b.beginPage(slot, flagMeta, 0)

@@ -2,8 +2,8 @@
 //
 // bbolt maps its file into memory and trusts the pages. A corrupt page makes it panic, read past the end of the
 // file (which kills the process), or loop forever. A server must instead report a corrupt state file with a clear
-// error. So everything that reads a state file uses this package, and bbolt opens a file for writing only after a
-// Scan has passed.
+// error. So everything that reads a state file uses this package, and bbolt opens an existing file for writing only
+// after a Scan has passed.
 //
 // The package checks both meta pages with their checksums, and the type, ID, length, position and order of every
 // reachable page and element. It also checks that no page is reached twice (which bounds the running time), and
@@ -31,10 +31,10 @@ const (
 	magic   = 0xED0CDAED
 	version = 2
 
-	headerSize  = 16 // page: id 8, flags 2, count 2, overflow 4
-	elementSize = 16 // branch: pos 4, key size 4, page 8; leaf: flags, pos, key size, value size
+	headerSize  = 16 // page header, in bytes: ID (8), flags (2), count (2), overflow (4)
+	elementSize = 16 // branch element: key offset (4), key size (4), page ID (8); leaf element: flags, key offset, key size, value size (4 each)
 	metaSize    = 64 // without the page header
-	bucketSize  = 16 // root page 8, sequence 8; an inline page may follow
+	bucketSize  = 16 // bucket header: root page ID (8), sequence (8); an inline page may follow
 
 	flagBranch = 0x01
 	flagLeaf   = 0x02
@@ -44,7 +44,7 @@ const (
 	flagBucket = 0x01 // flag of a leaf element, not of a page
 
 	noFreelist = ^uint64(0) // freelist page ID meaning that no freelist is stored
-	longList   = 0xFFFF     // count meaning that the real count is the freelist's first element
+	longList   = 0xFFFF     // sentinel in a freelist's count field: the real count is stored as the first element
 	idSize     = 8          // size of a page ID in bytes
 
 	minPageSize     = 512
@@ -58,7 +58,7 @@ type meta struct {
 	pageSize int64
 	root     uint64 // page of the root bucket
 	freelist uint64
-	pages    uint64 // number of pages in use; higher ones were never written
+	pages    uint64 // high-water mark: pages with this ID or higher hold no committed data
 	txid     uint64
 }
 
@@ -175,7 +175,8 @@ func (f *File) ListsFree() bool { return f.freelist != noFreelist }
 // Transaction is the number of the newest transaction.
 func (f *File) Transaction() uint64 { return f.txid }
 
-// Used is how many bytes from the beginning of the file are in use. The rest was reserved and never written.
+// Used returns the size of the database in bytes, up to its high-water mark. The rest of the file holds no
+// committed data.
 func (f *File) Used() int64 { return int64(f.pages) * f.pageSize }
 
 // Value is the location of a value in the file.
