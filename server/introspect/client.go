@@ -88,12 +88,12 @@ func (s *Server) clientCommands() []command.Command {
 	}}
 }
 
-// maxConnName limits the names that a client gives its connection, in bytes, because they stay in memory as
-// long as the connection.
+// maxConnName is the maximum length in bytes of a name that a client sets on its connection. Names are limited
+// because they stay in memory for the life of the connection.
 const maxConnName = 1024
 
 // validateClientName returns an error reply if name is too long or would break the format of CLIENT LIST, and ""
-// otherwise. what is the subject of the error message.
+// otherwise. The parameter what names the field in the error message.
 func validateClientName(what string, name []byte) string {
 	if len(name) > maxConnName {
 		return "ERR " + what + " cannot be longer than " + strconv.Itoa(maxConnName) + " bytes"

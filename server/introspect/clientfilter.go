@@ -42,7 +42,7 @@ func (f *clientFilter) matcher(me *command.Conn, now time.Time) func(*Client) bo
 func (f *clientFilter) setType(arg []byte) string {
 	switch {
 	case command.EqualFold(arg, "normal"):
-	// Unlike in Redis this includes subscribers: operators rely on it to disconnect everybody after
+	// Unlike in Redis, TYPE normal also matches subscribers. Operators rely on it to disconnect all clients after
 	// rotating the password.
 	case command.EqualFold(arg, "pubsub"):
 		f.subscribed = true

@@ -21,7 +21,7 @@ import (
 type Client struct {
 	id       uint64
 	snapshot atomic.Pointer[connState] // the latest published state
-	last     atomic.Uint64             // packs the last command's start time (Ticks, in ms) and its index plus 1; 0 before the first command
+	last     atomic.Uint64             // high bits: the last command's start (Ticks, in ms); low bits: its index plus 1; 0 before the first command
 	killed   atomic.Bool               // the connection is being closed, by CLIENT KILL or an ACL reload
 }
 

@@ -37,7 +37,7 @@ func (u *Usage) recordCalls(n, nsPerCall int64) {
 // reset zeroes the statistics. Concurrent calls may go uncounted.
 func (u *Usage) reset() {
 	if u.Time.Swap(0)+u.Failed.Swap(0)+u.Rejected.Swap(0) == 0 && u.Calls() == 0 {
-		return // avoid writing to untouched pages, which use no physical memory
+		return // already zero; writing to untouched pages would make them use physical memory
 	}
 	for b := range u.times {
 		u.times[b].Store(0)
@@ -114,7 +114,7 @@ func (t *Times) add(u *Usage) {
 	}
 }
 
-// Since returns the histogram of the calls made since the snapshot before was taken.
+// Since returns the histogram of the calls made between an earlier snapshot and t.
 func (t *Times) Since(before *Times) (since Times) {
 	for b := range t {
 		since[b] = max(0, t[b]-before[b]) // the difference can be negative after CONFIG RESETSTAT

@@ -101,8 +101,7 @@ func (s *Server) authenticate(c *command.ConnCtx, name, password []byte) bool {
 	return true
 }
 
-// runHello validates all arguments before it changes anything. A rejected HELLO leaves the connection unchanged,
-// except that a successful AUTH takes effect.
+// runHello validates all arguments before it changes anything. A rejected HELLO leaves the connection unchanged.
 func (s *Server) runHello(c *command.ConnCtx) {
 	proto := c.Conn.Proto
 	args := c.Args[1:]

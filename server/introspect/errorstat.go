@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// maxErrorKinds caps the number of distinct error codes that are counted. Only about ten exist; the cap guards
-// against an error that starts with client-supplied text.
+// maxErrorKinds caps the number of distinct error codes that are counted. The server has fewer codes than this. The
+// cap guards against an error that starts with client-supplied text.
 const maxErrorKinds = 64
 
 // errorCounts counts error replies by their code, which is their first word. The zero value is ready to use, and is

@@ -167,7 +167,7 @@ func writeClientsInfo(w *infoWriter, s *Server) {
 	w.writeField("clients_output_bytes", t.HeldReplies)
 }
 
-// Names of the runtime's metrics, in bytes.
+// Names of the Go runtime's memory metrics, whose values are in bytes.
 const (
 	metricTotal    = "/memory/classes/total:bytes"
 	metricReleased = "/memory/classes/heap/released:bytes"
@@ -375,8 +375,8 @@ func writeClusterInfo(w *infoWriter, s *Server) {
 	w.writeShardFields(s)
 }
 
-// writeKeyspaceInfo writes the key count of each database, excluding limits that have fully refilled. Limits count
-// as expiring keys, and Redis values only if they have a TTL.
+// writeKeyspaceInfo writes the key count of each database, excluding limits that have fully refilled. The "expires"
+// field counts limits, and Redis values that have a TTL.
 func writeKeyspaceInfo(w *infoWriter, s *Server) {
 	w.writeSidecarKeyspaceNote(s)
 	for db, n := range w.keyspaceStats(s).Keys {

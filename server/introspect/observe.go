@@ -15,7 +15,7 @@ import (
 // command flagged Slow is a batch of its own. The clock is read before and after, and the time is divided equally
 // among the commands.
 
-// epoch is the zero of Ticks.
+// epoch is the time from which Ticks counts.
 var epoch = time.Now()
 
 // Ticks returns the nanoseconds since the program started, on the monotonic clock.
@@ -44,12 +44,12 @@ func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 	if !checkerr.MayHave(replies) {
 		return
 	}
-	// Only errors that come from a cluster still need a call to Failed. A single node, a sidecar and the Asker have
-	// already reported theirs.
+	// Call s.Failed only for errors from a cluster. A single node, a sidecar and the Asker have already called it
+	// for their own errors.
 	remote := s.Cluster != nil && b.Outcome == store.Decided
 	for i := 0; i < len(b.Requests) && len(replies) > 0; i++ {
 		cmd, reply := b.Requests[i].Cmd, replies
-		if i < len(b.Requests)-1 { // the last reply need not be parsed; this covers scripts and EXEC, which run alone in a batch
+		if i < len(b.Requests)-1 { // the last reply needs no parsing; scripts and EXEC run alone, so their replies are never parsed
 			reply = replies[:check.ReplySize(replies)]
 		}
 		replies = replies[len(reply):]

@@ -21,8 +21,9 @@ func (p *Password) Set(plain []byte) { p.secrets().Replace(plain) }
 // Required reports whether there is a password.
 func (p *Password) Required() bool { return !p.secrets().Empty() }
 
-// Check reports whether plain is the password. If no password is set, it accepts any value. The password may also
-// be the undecoded first line of a UTF-16 file, as earlier releases of the CLI send it.
+// Check reports whether plain is the password. If no password is set, it accepts any value. It also accepts the
+// password in UTF-16, because earlier releases of the CLI send the first line of a UTF-16 password file without
+// decoding it.
 func (p *Password) Check(plain []byte) bool {
 	if p.secrets().Accepts(plain) {
 		return true

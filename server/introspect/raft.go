@@ -177,8 +177,8 @@ func (w *infoWriter) writeClusterStatus(prefix string, s store.ClusterStatus) {
 	w.writeNodes(prefix, s.Nodes)
 }
 
-// writeSplitBrainField writes raft_second_limiter, the only Raft field that a standalone server with a members file
-// also reports.
+// writeSplitBrainField writes raft_second_limiter for a standalone server with a members file. Such a server
+// reports no other Raft field.
 func (w *infoWriter) writeSplitBrainField(s *Server) {
 	if s.Cluster == nil && s.SecondLimiter != nil {
 		w.writeField("raft_second_limiter", s.SecondLimiter())

@@ -63,7 +63,7 @@ func (s *Server) saveOrReplyError(c *command.ConnCtx, f func(Persister) error) b
 	return false
 }
 
-// lastSaveUnix returns the unix time of the last save in seconds, or of the start if there was none.
+// lastSaveUnix returns the time of the last save in Unix seconds, or the server's start time if there was no save.
 func (s *Server) lastSaveUnix() int64 {
 	if s.Persist != nil {
 		if t := s.Persist.Info().LastSave; !t.IsZero() {

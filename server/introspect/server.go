@@ -38,23 +38,23 @@ import (
 // RedisVersion is the version of Redis whose protocol this server speaks. Clients check it.
 const RedisVersion = "7.4.0"
 
-// Server holds the state and dependencies of the server commands. Set its fields before the first connection; after
-// that only the counters change. A nil field means that the feature is absent. The function fields are called
+// Server holds the state and dependencies of the server commands. Set its fields before the first connection, and
+// do not reassign them afterwards. A nil field means that the feature is absent. The function fields are called
 // concurrently.
 type Server struct {
 	Version string    // stint's version; if empty, Init uses BuildVersion
 	RunID   string    // 40 hexadecimal digits, new for each run
-	Started time.Time // start of the process
+	Started time.Time // when the server was created
 	Port    int       // the port of the first TCP listener, or 0
 
 	Commands *command.Table // set by Init
 	Password Password
 	Users    *acl.Users // made by Init if it is nil
 	Audit    audit.Log
-	// Unprotected accepts clients of other machines even without a password.
+	// Unprotected makes the server accept clients from other machines even if it has no password.
 	Unprotected atomic.Bool
 
-	Config   []Param // settings of CONFIG, by name
+	Config   []Param // the settings that CONFIG shows, sorted by name
 	Counters Counters
 	Slowlog  SlowLog
 	Latency  SlowEvents
@@ -67,7 +67,7 @@ type Server struct {
 	Asker ask.Asker
 	HTTP  Usage // latency of HTTP checks
 
-	// If these are nil, Init uses the wall clock and empty counts.
+	// Init supplies defaults for the nil functions in this group: the wall clock and empty stats.
 	Now      func() time.Time
 	Clock    func() int64                // the clock used for decisions, in Unix ns
 	Keyspace func() engine.Stats         // the keyspace's current stats, including key counts
@@ -86,7 +86,7 @@ type Server struct {
 	Persist    Persister                                        // nil if there is no state file
 	TLS        func() transport.CertificateInfo                 // nil if no listener uses TLS
 	Debug      Debugger                                         // nil if DEBUG is disabled
-	Cluster    Cluster                                          // nil if there is no cluster
+	Cluster    Cluster                                          // nil if there is no Raft log
 	Sidecar    *upstream.Store                                  // nil unless this server is a sidecar
 	Router     *router.Router                                   // nil if there is no Raft log
 
@@ -98,8 +98,8 @@ type Server struct {
 	// runs the server.
 	Drift func() *drift.Status
 
-	// AwaitShard means that this cluster is waiting to be added as a shard, and must not decide requests until
-	// then.
+	// AwaitShard means that this cluster must not decide requests until it has been added as a shard. The field
+	// stays set afterwards; Awaited reports whether the cluster is still waiting.
 	AwaitShard bool
 
 	// SecondLimiter reports a split brain, like store.ClusterStatus.SecondLimiter. It is set only on a standalone
@@ -143,7 +143,7 @@ type Server struct {
 // Counters holds totals across all sessions.
 type Counters struct {
 	Commands     atomic.Int64 // commands run, including failed ones; updated every second and by TotalCommands
-	AuthFailures atomic.Int64 // wrong passwords
+	AuthFailures atomic.Int64 // failed logins: wrong passwords, unknown users and throttled attempts
 }
 
 // NewTable returns the table of all commands. The server commands are bound to s, which may be nil if the table is
@@ -154,7 +154,7 @@ func NewTable(s *Server) (t *command.Table) {
 		messages = s.Messages
 	}
 	if s != nil && s.Scripts != nil {
-		library = s.Scripts // a shared library may already be running scripts, so it keeps its own, equivalent table
+		library = s.Scripts // leave library.Table alone: scripts may already be running with it, and it is equivalent
 	} else {
 		library.Messages = messages
 		defer func() { library.Table = t }()
@@ -224,6 +224,6 @@ type Persister interface {
 // Debugger implements DEBUG CLOCK and DEBUG RESET.
 type Debugger interface {
 	FreezeClock(ns int64) // stops the clock at the given Unix time
-	RunClock()            // the clock runs again
+	RunClock()            // unfreezes the clock
 	Reset() error         // clears the state and the latest observed time
 }

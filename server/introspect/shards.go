@@ -41,7 +41,7 @@ func (s *Server) Shards() *store.ShardMap {
 }
 
 // Awaited reports whether this node's cluster is still waiting to be added as a shard. It stays true until the
-// catalog has been copied, because the node would otherwise enforce its own rules and policies.
+// first shard's policies and rules have been copied, so that the node does not enforce its own.
 func (s *Server) Awaited() bool {
 	if !s.AwaitShard {
 		return false
@@ -86,7 +86,7 @@ func (w *infoWriter) writeShardFields(s *Server) {
 	}
 }
 
-// slotRanges returns the slots of each shard, as first-last.
+// slotRanges returns the slot ranges of each shard, formatted as "first-last".
 func slotRanges(o *store.SlotOwners) map[int][]string {
 	ranges, first := map[int][]string{}, 0
 	for n, id := range o.Owner {

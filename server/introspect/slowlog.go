@@ -127,7 +127,7 @@ func (s *Server) runSlowlogGet(c *command.ConnCtx) {
 		}
 	}
 	user := s.Users.Current().Find(c.Conn.User)
-	rows, hidden := []any{}, user == nil || !user.ReadsAll() // the arguments can contain other users' keys and values
+	rows, hidden := []any{}, user == nil || !user.ReadsAll() // redact the args, which can contain other users' keys and values
 	for _, e := range s.Slowlog.latest(int(n)) {
 		args := make([]any, len(e.args))
 		for i, arg := range e.args {

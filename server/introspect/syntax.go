@@ -38,7 +38,7 @@ func (p *syntaxParser) next() (word string) {
 	return word
 }
 
-// parseList parses arguments up to and including the closing bracket end.
+// parseList parses arguments until it has consumed the given closing bracket.
 func (p *syntaxParser) parseList(end string) []argument {
 	var args, choices []argument
 	for word := p.next(); word != "" && word != end; word = p.next() {

@@ -172,14 +172,14 @@ func policyCountsReply(n engine.PolicyCounts) resp.Map {
 		"allowed", n.Allowed, "refused", n.Refused, "reduced", n.Reduced, "banned", n.Banned,
 		"shadow", n.Shadowed, "units", n.Units, "near_limit", n.Near, "bans", n.Bans,
 	}
-	if max(n.Lent, n.Spent, n.Returned, n.Local, n.Lost) > 0 { // Borrows is not tested, because it also counts clients that were told to use LIMIT instead
+	if max(n.Lent, n.Spent, n.Returned, n.Local, n.Lost) > 0 { // ignore n.Borrows, which also counts clients that were told to use LIMIT instead
 		all = append(all, "local", n.Local, "borrows", n.Borrows, "lost", n.Lost, "lent", n.Lent, "spent", n.Spent, "returned", n.Returned)
 	}
 	return all
 }
 
-// The default number of rows (minutes or keys) in a REFUSALS reply, and the maximum COUNT, which is a week of
-// minutes.
+// The default and maximum number of rows in a REFUSALS reply. A row is a minute or a key, and the maximum covers a
+// week of minutes.
 const (
 	defaultDenialRows = 100
 	maxDenialRows     = 7 * 24 * 60
@@ -268,7 +268,7 @@ func mergeDenialHistories(nodes []store.NodeCounts) (all []engine.Refusals) {
 	merged := all[:0]
 	for _, r := range all {
 		if last := len(merged) - 1; last >= 0 && merged[last].Minute == r.Minute {
-			// The leader has changed in this minute.
+			// Two nodes denied the key in the same minute, as after a leader change.
 			merged[last] = mergeDenialMinute(merged[last], r)
 		} else {
 			merged = append(merged, r)

@@ -12,8 +12,9 @@ const modulePath = "github.com/stint-dev/stint"
 // release is the version of this source tree. cmd/stint/package/version.sh reads this line.
 const release = "0.7.0"
 
-// BuildVersion is the version of stint in this program, as main module or dependency, such as "0.7.0". A build from a
-// known commit other than the release's tag adds that commit, as in "0.7.0+1a2b3c4", and ".dirty" if files were changed.
+// BuildVersion returns the version of stint in this program, such as "0.7.0". stint may be the main module or a
+// dependency. If the build's commit is known and is not the release's tag, the commit is appended, as in
+// "0.7.0+1a2b3c4". A further ".dirty" means that there were uncommitted changes.
 func BuildVersion() string {
 	info, _ := debug.ReadBuildInfo()
 	return moduleVersion(info)
@@ -37,7 +38,7 @@ func moduleVersion(info *debug.BuildInfo) string {
 	if m := regexp.MustCompile(`\d{14}-([0-9a-f]{12})`).FindStringSubmatch(version); m != nil {
 		commit = m[1]
 	}
-	if i == 0 { // the settings describe the main module's repository
+	if i == 0 { // info.Settings describes only the main module's repository
 		for _, s := range info.Settings {
 			if s.Key == "vcs.revision" {
 				commit = s.Value

@@ -9,21 +9,21 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Clock is the decision clock of a single node, in unix ns. It follows the wall clock, but never runs backwards. If
-// the wall clock is behind, because it was set back or the saved state has a later time, Clock keeps advancing with
-// the monotonic clock, so that limits continue to refill. It is safe for concurrent use.
+// Clock is the decision clock of a single node, in unix ns. It follows the wall clock, but does not follow it
+// backwards. The wall clock can be behind if it was set back, or if the saved state has a later time. Clock then
+// keeps advancing with the monotonic clock, so that limits continue to refill. It is safe for concurrent use.
 type Clock struct {
 	read  func() time.Time // returns the wall and monotonic time
 	start time.Time        // the origin for measuring elapsed monotonic time
 
-	replaced bool // read is not time.Now, so timeAt must ignore the caller's time.Now reading
+	replaced bool // Clock.read is a custom time source, so timeAt must ignore the caller's time.Now reading
 
-	// The time is offset + monotonic time since start. The offset only grows: each reading of the wall clock
-	// that is ahead raises it.
+	// offset is added to the monotonic time since c.start to give the clock's time. It is raised whenever the wall
+	// clock is found to be ahead. Only Reset lowers it.
 	offset atomic.Int64
 
 	// frozen is the time at which a test has frozen the clock, in unix ns. While the clock is not frozen, it holds
-	// the sentinel value running.
+	// the constant running (-1).
 	frozen atomic.Int64
 
 	mu         sync.Mutex       // guards writes to wallOffset and keyspace
@@ -31,17 +31,17 @@ type Clock struct {
 	keyspace   *engine.Keyspace // notified when wallOffset changes; may be nil
 }
 
-// wallOffsetTolerance is the largest change of wallOffset that is ignored, in ns. It keeps Ahead stable, and
-// normally 0.
+// wallOffsetTolerance is the largest change of wallOffset that is ignored, in ns. The tolerance keeps the result of
+// Ahead stable, and at 0 in normal operation.
 const wallOffsetTolerance = int64(100 * time.Millisecond)
 
 // running is the value of Clock.frozen while the clock runs.
 const running = -1
 
-// NewClock makes a running clock that does not begin before latest, unix ns.
+// NewClock returns a running clock. latest is a lower bound for its start time, in Unix ns.
 func NewClock(latest int64) *Clock { return NewClockFrom(nil, latest) }
 
-// NewClockFrom is like NewClock, but reads the time from now. If now is nil, it uses time.Now.
+// NewClockFrom is like NewClock, but calls the given function to read the time. A nil function means time.Now.
 func NewClockFrom(now func() time.Time, latest int64) *Clock {
 	c := &Clock{read: now, replaced: now != nil}
 	if now == nil {
@@ -87,7 +87,7 @@ func isWithinTolerance(a, b int64) bool {
 	return a-b <= wallOffsetTolerance && b-a <= wallOffsetTolerance
 }
 
-// Now is the time, unix ns within 0 … limit.MaxTime.
+// Now returns the time in Unix ns, between 0 and limit.MaxTime.
 func (c *Clock) Now() int64 {
 	if f := c.frozen.Load(); f != running {
 		return f
@@ -135,14 +135,14 @@ func (c *Clock) Ahead() time.Duration {
 	return time.Duration(c.wallOffset.Load())
 }
 
-// Freeze stops the clock at ns, which must be within 0 … limit.MaxTime. It may
-// be called again to move it, backwards too.
+// Freeze stops the clock at ns, which must be between 0 and limit.MaxTime. Calling it again moves the frozen time,
+// forwards or backwards.
 func (c *Clock) Freeze(ns int64) {
 	c.frozen.Store(ns)
 	c.updateWallOffset()
 }
 
-// Run unfreezes the clock. It resumes no earlier than the wall clock or latest, so time keeps advancing even if the
+// Run unfreezes the clock. It resumes no earlier than max(wall clock, latest), so time keeps advancing even if the
 // clock was frozen in the future.
 func (c *Clock) Run(latest int64) {
 	t := c.read()
@@ -151,7 +151,7 @@ func (c *Clock) Run(latest int64) {
 	c.updateWallOffset()
 }
 
-// Reset sets the running clock to the wall clock, however far ahead it is.
+// Reset sets the running clock to the wall clock's time, even if that moves it backwards.
 func (c *Clock) Reset() {
 	t := c.read()
 	c.offset.Store(t.UnixNano() - int64(t.Sub(c.start)))

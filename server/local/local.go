@@ -44,8 +44,8 @@ func (s *Store) Run(b *store.Batch) bool {
 	s.ks.BeginInto(tx, s.clock.Now())
 	done := false
 	defer func() {
-		// A command that panics ends only its connection: the lock of its stripe is released, and the
-		// transaction is not reused.
+		// If a command panics, release its stripe lock and do not reuse the transaction. The panic then ends only
+		// the command's connection.
 		tx.End()
 		if done {
 			s.txs.Put(tx)
@@ -76,13 +76,13 @@ func (s *Store) runAtomic(b *store.Batch) {
 		}
 		return true
 	})
-	// After a panic there are no replies, and the overlay is not reused.
+	// A panic skips these lines, so the batch gets no replies and the overlay is not reused.
 	b.Out, b.Requests = out, b.Requests[:ran]
 	s.overlays.Put(o)
 }
 
 // BeginAt begins tx at time t, which the caller has just read from the monotonic clock. This saves a second clock
-// read. A jump of the wall clock is noticed only at the next Run or Clock.Ahead.
+// read. A jump of the wall clock is noticed only at the next call of Clock.Now, as in Run.
 func (s *Store) BeginAt(tx *engine.Tx, t time.Time) { s.ks.BeginInto(tx, s.clock.timeAt(t)) }
 
 // Update runs f synchronously in a transaction.

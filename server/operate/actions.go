@@ -22,8 +22,8 @@ func (r Rule) parseRaise() (sign byte, n int64) {
 	return parseRaise(strings.TrimSpace(strings.Join(r.Words, " ")))
 }
 
-// offerActions fills k.Actions with the actions that an operator can take on the key. It omits actions without
-// effect, and sets Remedy on those that let a denied key pass.
+// offerActions fills k.Actions with the actions that an operator can take on the key. It omits actions that would
+// have no effect, and sets Action.Remedy on actions that let a denied key pass.
 func (k *keyInspector) offerActions() {
 	grantable := k.checkGrantable() == nil && k.checkOverrideHasEffect() == nil
 	// If usage is far above the limit, the last check probably named the wrong tier, so grants and resets are
@@ -216,8 +216,8 @@ func (k *keyInspector) offerRaise() {
 // chooseRaiseFactor returns the lowest of the factors 10, 100 and 1000 that lets a denied key pass. If it finds
 // none, it returns 10 and false.
 func (k *keyInspector) chooseRaiseFactor() (factor int64, suffices bool) {
-	// A raise is not counted as a remedy if an exemption or a network's block lies beneath the key's limit
-	// override. The server rejects a raise that would outlast such an override.
+	// Do not promise that a raise helps if an exemption or a network's block lies beneath the key's limit override.
+	// The server rejects a raise that would outlast such an override.
 	mayBeRejected := isBlock(findDecidingLayer(k.outerLayers)) || slices.ContainsFunc(slices.Concat(overrideLayers(k.override), k.outerLayers), isExemption)
 	if k.Allowed || mayBeRejected {
 		return 10, false
@@ -268,8 +268,8 @@ func (k *keyInspector) offerExemption(who string) {
 	})
 }
 
-// Raise runs the "raise" action with a custom limit and duration. to has the syntax of Rule.Words. An empty period
-// means no expiry.
+// Raise runs the "raise" action with a custom limit and duration. The new limit is a factor, an addition or an
+// absolute limit, written as in Rule.Words. An empty period means no expiry.
 func (k *Key) Raise(ctx context.Context, s Server, to, period string) error {
 	if !slices.ContainsFunc(k.Actions, func(a Action) bool { return a.ID == "raise" }) {
 		return ErrAction

@@ -59,7 +59,8 @@ func (s limitSpec) billingDay() int64 {
 	return s.day
 }
 
-// describePeriodStart says when a calendar window begins, as "on the 15th at midnight in Asia/Tokyo". It is empty for the default.
+// describePeriodStart says when a calendar window begins, as "on the 15th at midnight in Asia/Tokyo". It returns ""
+// for the default billing day in UTC.
 func (s limitSpec) describePeriodStart() string {
 	var words []string
 	if day := s.billingDay(); day > 28 {

@@ -10,10 +10,12 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Named returns the keys that an operator may mean by name. It is for commands that change a key, so it does not
-// match substrings. If name is an existing key, or starts with a policy or rule prefix, that key is the only
-// result. Otherwise Named returns name under each policy and rule that has seen it, or, failing that, under each
-// that could count it. Addresses are canonicalized.
+// Named resolves a name that an operator has typed into the keys that it may mean. It is for commands that change a
+// key, so it does not match substrings. Addresses are canonicalized.
+//
+// If the name is an existing key, or starts with a policy or rule prefix, that key is the only result. Otherwise
+// the name is taken as a caller, and Named returns its key under each policy and rule that has seen it. If none
+// has, Named returns its key under each policy and rule that could count it.
 func Named(ctx context.Context, s Server, name string) ([]string, error) {
 	key := Unescape(name)
 	t, err := resolveTarget(ctx, s, key)
@@ -61,7 +63,7 @@ func findCanonicalCandidateKeys(ctx context.Context, s Server, key string, liter
 	case parseErr != nil:
 		return nil, nil, parseErr
 	case len(literal) > 0 && (after.IsValid() || parseErrAfter != nil || (policy.IsRule(name) && rest != "")):
-		// The prefix is more likely a mistyped policy name than part of a key under the only policy.
+		// Return an error, because the prefix is more likely a mistyped policy name than part of the caller.
 		if all, _, err = findCandidateKeys(ctx, s, rest); err != nil {
 			return nil, nil, err
 		}
@@ -116,8 +118,8 @@ func findCandidateKeys(ctx context.Context, s Server, caller string) (all, known
 	return all, distinct(known), err
 }
 
-// Elsewhere returns a warning that lists the policies and rules which a change does not cover, if name is a bare
-// address and chosen is only one of its possible keys. Otherwise it returns "".
+// Elsewhere returns a warning that lists an address's keys under other policies and rules, which a change to the
+// chosen key does not affect. It returns "" if name is not a bare address, or has no other keys.
 func Elsewhere(ctx context.Context, s Server, name, chosen string) (string, error) {
 	name = Unescape(name)
 	if !isBareAddress(name) {

@@ -41,7 +41,7 @@ func (t *target) needsCounterScan() bool {
 func (t *target) counterKeySubstring() string {
 	switch a := t.network.Addr(); {
 	case !t.network.IsValid() && t.forms.canonicalizesValue(t.caller):
-	case !t.network.IsValid() && len(t.caller) <= 64 && !strings.ContainsAny(t.caller, ",=%"): // other values are stored hashed or escaped
+	case !t.network.IsValid() && len(t.caller) <= 64 && !strings.ContainsAny(t.caller, ",=%"): // a value that fails this test may be stored hashed or escaped
 		return t.caller
 	case t.network.IsSingleIP() && !t.forms.hasCustomIPPrefix():
 		return strings.TrimSuffix(rulekey.Address(a), "::/64")
@@ -118,7 +118,7 @@ func (t *target) forEachStoredCounter(ctx context.Context, s Server, extraKey st
 	return nil
 }
 
-// findCandidateCounters returns the keys that may count the target's requests.
+// findCandidateCounters returns the keys at which the target's requests may be counted.
 func (k *keyInspector) findCandidateCounters(ctx context.Context, s Server, withEvents bool) ([]string, error) {
 	if k.isMultiCallerNetwork() || !k.needsCounterScan() {
 		return k.knownCounterKeys(), nil
@@ -167,7 +167,7 @@ func (k *keyInspector) selectMostRestrictiveCounter(ctx context.Context, s Serve
 		if state.text("limit") == "" && state.number("granted") == 0 {
 			idle[c.Key] = 1
 		}
-		// A key that is only a guess at a counter is omitted unless it has usage, grants or an override.
+		// If the key is not known to be a counter, list it only if it has usage, grants or an override.
 		maybe := (key == k.id) != k.legacy
 		if d.Kind != '-' && (!maybe || idle[c.Key] == 0 || (hasOwnOverride(state) && (k.legacy || !k.network.IsValid()))) {
 			k.Counters = append(k.Counters, c)

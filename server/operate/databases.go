@@ -42,7 +42,8 @@ func (k *Key) LookInOtherDatabases(ctx context.Context, s Server, db int) {
 	}
 }
 
-// inDatabase is a Server that runs commands in database db, and then selects database home again.
+// inDatabase is a Server that runs commands in another database (db), and then switches back to the original one
+// (home).
 type inDatabase struct {
 	Server
 	db, home int

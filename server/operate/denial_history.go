@@ -5,7 +5,7 @@ import (
 	"context"
 )
 
-// Period is an interval in which a key was repeatedly denied for the same reason.
+// Period is an interval with one or more denials of a key, all for the same reason.
 type Period struct {
 	FromMs, ToMs int64 // the start of the first minute and of the last minute
 	Text         string
@@ -61,7 +61,7 @@ func (k *Key) RefusedAt(ms int64) (event *Event, known bool) {
 	return event, event != nil || (k.Since != 0 && ms >= k.RememberedMs())
 }
 
-// RememberedMs returns the time after which Events includes every denial.
+// RememberedMs returns the time after which Events includes every denial, or 0 if that time is unknown.
 func (k *Key) RememberedMs() int64 {
 	if n := len(k.Events); n > 0 && n >= k.inspector.maxDenials {
 		return max(k.Since, k.Events[n-1].TimeMs)

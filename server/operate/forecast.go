@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// forecastSamples is the number of costs that a forecast queries with PEEK. For a limit that refills in steps, each
-// sample yields two points.
+// forecastSamples is the maximum number of evenly spaced costs that a forecast queries with PEEK. For a limit that
+// refills in steps, each sample yields two points.
 const forecastSamples = 12
 
 // forecaster predicts how one counter refills over time.
@@ -23,7 +23,7 @@ type forecaster struct {
 	nextPeriodLimit int64 // scaledLimit in the next period, in which only kept grants remain
 	queriedAtMs     int64 // the server's time after the last reply that the forecast has used
 
-	recounted bool // the usage in state was derived from a LIMIT reply
+	recounted bool // state["used"] was derived from a LIMIT reply, not from INSPECT
 }
 
 // forecastRefill predicts how the remaining units grow if no requests arrive. It ignores bans, blocks and
@@ -80,8 +80,8 @@ func (q *forecaster) forecastRefill(ctx context.Context, s Server) ([]Point, err
 }
 
 // forecastAfterConversion returns the forecast for a key whose stored algorithm, scaled rate or tier is out of
-// date, and nil for other keys. The points come from decision, a LIMIT reply, because only LIMIT converts the
-// stored state as the next request will.
+// date, and nil for other keys. decision is a LIMIT reply. The points are taken from it because only LIMIT converts
+// the stored state as the next request will.
 func (q *forecaster) forecastAfterConversion(stored string, decision resp.Reply, tiered bool) []Point {
 	otherRate := q.state.text("rate") != q.spec.withScaledRate(q.scale).second
 	otherTier := tiered && (otherRate || q.state.number("limit") != q.spec.limit())
@@ -102,8 +102,9 @@ func (q *forecaster) forecastAfterConversion(stored string, decision resp.Reply,
 	return points
 }
 
-// loanStallLevels returns extra amounts to sample: each level above left at which the refill can stall until a
-// loan expires, and that level plus one. Without these samples, the forecast would show lent tokens as available.
+// loanStallLevels returns extra token counts for the forecast to sample. A bucket's refill can stall at a level
+// until a loan expires. The result has n and n+1 for such levels n > left. Without these samples, the forecast
+// would show lent tokens as available.
 func (q *forecaster) loanStallLevels(left int64) (amounts []int64) {
 	ceiling, holders := q.scaledLimit-q.state.number("lent"), q.state["holders"].Items
 	for _, h := range holders[:min(len(holders), forecastSamples)] {
@@ -123,7 +124,8 @@ func (q *forecaster) refillsInSteps() bool {
 	return !q.spec.isBucket() && q.spec.algorithm != "sliding-window"
 }
 
-// appendPoint extends the forecast with a point at which left units are available, inMs from now.
+// appendPoint extends the forecast with a point. inMs is its time from now, and left is the number of units
+// available then.
 func (q *forecaster) appendPoint(points []Point, inMs, left int64) []Point {
 	last := &points[len(points)-1]
 	if last.InMs == inMs && len(points) > 1 {
@@ -177,8 +179,8 @@ func (q *forecaster) truncateForecast(points []Point, endMs int64) []Point {
 	return append(points[:i], Point{InMs: endMs, Left: left, Label: "override ends"})
 }
 
-// replaceForecastStart replaces the first inMs of the forecast with the constant amount left, as during a ban, a
-// block or an exemption.
+// replaceForecastStart makes the first inMs of the forecast constant, as during a ban, a block or an exemption.
+// left is the number of units available during that time.
 func (q *forecaster) replaceForecastStart(points []Point, inMs, left int64, label string) []Point {
 	out := []Point{{Left: left, Label: "now"}, {InMs: inMs, Left: left}, {InMs: inMs, Left: q.remainingAt(points, inMs), Label: label}}
 	for _, p := range points {

@@ -38,7 +38,7 @@ var timeUnits = []struct {
 	{1, "ms", "a millisecond", "milliseconds"},
 }
 
-// Span formats a duration in its two largest units, as in "7 min 10 s".
+// Span formats a duration in at most two units, as in "7 min 10 s".
 func Span(ms int64) string {
 	if ms >= 10_000 {
 		ms = (ms + 500) / 1000 * 1000

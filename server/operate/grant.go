@@ -15,9 +15,9 @@ import (
 // Grant adds units to the key's calendar quota for the current period. Negative units revoke earlier grants. It
 // returns a sentence that describes the result. repeat is true if the ID was used before, so that nothing changed.
 //
-// The grant always goes to the key that was passed to Look, without its tier. IDs are deduplicated per counter for
-// 32 days. If Grant chose among the existing counters instead, a retry in the next period could credit a second
-// counter.
+// The grant always goes to the key that was passed to Look, without its tier. Choosing among the caller's existing
+// counters would be unsafe: IDs are deduplicated per counter (for 32 days), so a retry in the next period could
+// credit a second counter.
 func (k *Key) Grant(ctx context.Context, s Server, units int64, id string) (said string, repeat bool, err error) {
 	return k.sendGrant(ctx, s, units, id, false)
 }
@@ -62,7 +62,7 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 		message = fmt.Sprintf("Took %s off the kept units of %s.", formatNumber(-units), Escape(key))
 	case units > 0:
 		message = fmt.Sprintf("Granted %s to %s%s.", formatNumber(units), Escape(key), k.inspector.spec.describeGrantPeriod())
-	case hasKept: // granted includes the kept units, so the revoked amount is unknown
+	case hasKept: // INSPECT's "granted" includes the kept units, so the revoked amount is unknown
 		message = fmt.Sprintf("Took back up to %s of the units granted to %s%s. Kept units are unchanged: take them back with --keep and a new ID.", formatNumber(-units), Escape(key), k.inspector.spec.describeGrantPeriod())
 	case granted == 0:
 		message = fmt.Sprintf("Took nothing back: %s has no grants%s.", Escape(key), k.inspector.spec.describeGrantPeriod())
@@ -112,8 +112,8 @@ func (s limitSpec) describeGrantPeriod() string {
 	return " for this " + s.second
 }
 
-// newGrantActions proposes a grant to the described counter and, if the target's own key differs, a second grant to
-// that key. Each action names its counter.
+// newGrantActions proposes a grant to k.key, the counter that the report describes. If the target's own key (k.id)
+// differs, it proposes a second grant to that key. Each action names its counter.
 func (k *keyInspector) newGrantActions() []Action {
 	if k.key == k.id {
 		return []Action{k.newGrantAction(k.id)}
@@ -139,8 +139,8 @@ func (k *keyInspector) newGrantAction(key string) Action {
 	if k.isPrepaid() {
 		effect = "Adds " + formatNumber(units) + " to its balance."
 	}
-	// A grant may be paused while the key's network has an override with a shorter period. Unlike with the key's
-	// own overrides, this holds even if the override is permanent.
+	// An override with a shorter period can pause grants. The key's own override does so only if it is temporary,
+	// but an override on the key's network may do so even if it is permanent.
 	mayPause := k.grantsPaused || (k.from.IsValid() && k.spec.windowNs() < k.policyLimit.windowNs())
 	return Action{
 		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockRemainsNote(),

@@ -16,7 +16,7 @@ import (
 type keyInspector struct {
 	*Key
 	target
-	forecaster // for the counter that the report describes
+	forecaster // forecasts the counter that the report describes
 
 	typed          string   // the key as the operator typed it, unescaped
 	counters       []string // the keys whose denials are reported for the target
@@ -26,7 +26,7 @@ type keyInspector struct {
 	override       fields   // the INSPECT reply, with the fields of the effective override
 
 	stored      fields   // the unmodified INSPECT reply
-	outerLayers []fields // overrides of the networks that enclose overrideKey, smallest first; read only for a denied key
+	outerLayers []fields // overrides of the networks that enclose overrideKey, smallest first; loaded only for a denied key
 
 	confirmReset func() error // see Key.ConfirmQuotaReset
 
@@ -38,7 +38,7 @@ type keyInspector struct {
 	debt            int64     // units that were charged beyond the limit
 	owed            int64     // the part of debt that a grant would pay off first
 	denials         []denialMinute
-	maxDenials      int  // the maximum length of denials
+	maxDenials      int  // upper bound on len(denials)
 	recentlyChecked bool // TOP BUSY lists the key, although it has no state and no denials
 
 	grantsPaused bool // a temporary override with a shorter period has paused the grants
@@ -56,8 +56,9 @@ type denialMinute struct {
 }
 
 // Look returns the full report on a key, which is given in escaped form (see Escape). If the key has no state, no
-// policy and no recent checks, the report has no limit, explanation or actions. In NAME:CALLER, where NAME is a
-// policy or rule, the caller may also be an address, a network, or a value that rules count by; see Key.Counters.
+// policy, no denials and no recent checks, the report has no limit, explanation or actions. In NAME:CALLER, where
+// NAME is a policy or rule, the caller may also be an address, a network, or a value that rules count by; see
+// Key.Counters.
 func Look(ctx context.Context, s Server, key string) (*Key, error) {
 	return describeKey(ctx, s, key, true)
 }
@@ -172,7 +173,7 @@ func (k *keyInspector) parseDenialHistory(replies []resp.Reply, maxMinutes int) 
 		}
 	}
 	if k.isMultiCallerNetwork() && len(k.denials) == 0 {
-		k.Since = 0 // unknown: denials are recorded per key, so the network's callers may have been denied
+		k.Since = 0 // coverage is unknown: denials of the network's callers are recorded under their own keys
 	}
 	slices.SortStableFunc(k.denials, func(a, b denialMinute) int { return cmp.Compare(b.minute, a.minute) })
 	k.denials, k.Missing = k.denials[:min(len(k.denials), maxMinutes)], distinct(k.Missing)
@@ -275,7 +276,7 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 	// so a request at the reported time is allowed.
 	k.TimeMs = k.queriedAtMs
 	maxUnits := k.state.number("limit")
-	if k.Policy != "" && (k.spec.windowNs() > 0 || k.spec.isLifetime()) { // a window keeps its count when its limit changes, and the stored limit may be stale
+	if k.Policy != "" && (k.spec.windowNs() > 0 || k.spec.isLifetime()) { // use the current limit: a window keeps its count when its limit changes, and the stored limit may be stale
 		maxUnits = k.scaledLimit
 	}
 	k.debt = max(0, k.chargedUnits()-k.state.number("lent")-maxUnits)
@@ -301,9 +302,10 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 	return nil
 }
 
-// resolveInheritedOverride puts the effective override into k.state. A counter's INSPECT reply omits any override
-// on the caller's address. The address's override applies if the counter has no override other than a billing day,
-// or if it is the block that denied the request. reason comes from the LIMIT reply.
+// resolveInheritedOverride puts the effective override into k.state. The caller's address is inspected separately,
+// because a counter's INSPECT reply omits overrides on the address. The address's override applies if the counter
+// has at most a billing day override, or if the address's block denied the request. reason is the reason in the
+// LIMIT reply.
 func (k *keyInspector) resolveInheritedOverride(ctx context.Context, s Server, reason string) error {
 	key := k.key
 	if address := k.name + ":" + formatNetwork(k.from); k.from.IsValid() && !k.legacy && address != key {
@@ -326,8 +328,8 @@ func (k *keyInspector) resolveInheritedOverride(ctx context.Context, s Server, r
 	return nil
 }
 
-// addBanAndOverridesToReport adds the key's overrides to the report, and sets k.Forecast. points is the forecast for the
-// limit alone, over which bans and overrides take precedence.
+// addBanAndOverridesToReport adds the key's overrides to the report, and sets k.Forecast. points is the forecast
+// for the limit alone, and is adjusted here for bans and overrides.
 func (k *keyInspector) addBanAndOverridesToReport(points []Point, inspected fields) {
 	ends, banned := inspected.number("override_ms"), k.remainingBanMs(inspected)
 	if inspected.text("override") != "" {

@@ -59,11 +59,12 @@ func (f keyForm) hasClientAddress() bool {
 	return f.domain == "" || slices.ContainsFunc(f.parts, keyPart.isAddress)
 }
 
-// match splits key, given without its policy prefix, into parts. It returns nil if the key does not have this form.
+// match splits key into parts, or returns nil if key does not have this form. key must not include the policy
+// prefix.
 func (f keyForm) match(key string) (parts []keyPart) {
 	if f.domain != "" {
 		domain, parts, _ := rulekey.ParseDescriptor[keyPart]([]byte(key))
-		if strings.LastIndex(key, ",") > strings.LastIndex(key, "=") { // drop the period that ends the key when the request supplies the limit
+		if strings.LastIndex(key, ",") > strings.LastIndex(key, "=") { // a key whose limit comes from the request ends with the limit's period; drop that part
 			parts = parts[:len(parts)-1]
 		}
 		same := func(want, got keyPart) bool {

@@ -59,7 +59,7 @@ type limitSpec struct {
 
 	zone   string // time zone of a calendar window; empty for UTC
 	day    int64  // billing day of a calendar window; 0: the 1st
-	ownDay bool   // day comes from the key's override, not from the policy
+	ownDay bool   // the billing day comes from the key's override, not from the policy
 }
 
 // algorithmByType maps a TYPE reply to the algorithm's name.
@@ -71,8 +71,8 @@ var algorithmByType = func() map[string]string {
 	return all
 }()
 
-// parseLimitSpec extracts the limit from a POLICY GET or INSPECT reply. It tries the parameters of all algorithms,
-// because INSPECT calls a capacity "limit" too.
+// parseLimitSpec extracts the limit from a POLICY GET or INSPECT reply. It tries the parameter names of all
+// algorithms, because INSPECT reports a bucket's capacity under the name "limit".
 func parseLimitSpec(algorithm string, f fields) limitSpec {
 	s := limitSpec{algorithm: algorithm}
 	for _, a := range policy.Algorithms() {

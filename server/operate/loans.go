@@ -10,7 +10,7 @@ import (
 // setLoanFields sets the loan fields from the INSPECT reply. free is the number of tokens that are neither used nor
 // lent, and is negative if the key is in debt.
 func (k *keyInspector) setLoanFields(free int64) {
-	if k.Algorithm != "token-bucket" { // any loans date from before a change of algorithm, and the next request converts the key
+	if k.Algorithm != "token-bucket" { // ignore loans left from before a change of algorithm; the next request converts the key
 		if k.state.number("loans") > 0 {
 			delete(k.state, "holders")
 		}

@@ -25,7 +25,7 @@ type Node struct {
 // Do runs commands as a client's connection would.
 func (n Node) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, err // stops a search whose caller has gone
+		return nil, err // stop a search that was canceled
 	}
 	s := session.New(n.Server, session.Info{Addr: n.Addr, Via: "admin-ui"})
 	defer s.Closed()

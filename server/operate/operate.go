@@ -1,5 +1,5 @@
-// Package operate implements why, block, unblock, override and grant for the CLI and the admin UI, with the explanations
-// that both show.
+// Package operate implements the operator commands "why", "block", "unblock", "override" and "grant". The CLI and
+// the admin UI both use it, and show the explanations that it writes.
 //
 // Applications should not import it: use the CLI with --json.
 //
@@ -66,7 +66,7 @@ type Key struct {
 	Inherited bool       `json:"inherited,omitempty"` // Exception was set for another key, such as the network of an address
 	Restore   string     `json:"restore,omitempty"`   // the shell command that recreates Exception, unless that override is inherited
 	Events    []Event    `json:"events"`
-	Since     int64      `json:"events_since_ms,omitempty"` // Events includes every denial after this time, unless Events is truncated
+	Since     int64      `json:"events_since_ms,omitempty"` // Events includes every denial after this time, unless Events is truncated; 0 if unknown
 	Missing   []string   `json:"missing,omitempty"`         // cluster nodes that did not reply, so that Events lacks their denials
 	Actions   []Action   `json:"actions"`
 
@@ -125,8 +125,8 @@ type Action struct {
 	Effect  string `json:"effect"`
 	Command string `json:"command"` // the equivalent shell command
 	Danger  bool   `json:"danger,omitempty"`
-	Remedy  bool   `json:"remedy,omitempty"` // the key is denied now, and would be allowed after this action
-	Limit   string `json:"limit,omitempty"`  // the proposed raise; Key.Raise accepts a different limit
+	Remedy  bool   `json:"remedy,omitempty"` // the key is denied now, and this action would let it pass under at least one of its possible tiers
+	Limit   string `json:"limit,omitempty"`  // the proposed raise; call Key.Raise to choose another
 	Units   int64  `json:"units,omitempty"`  // the proposed grant; use Key.Grant instead of Key.Act, because a grant needs an ID
 	Key     string `json:"key,omitempty"`    // the counter that receives the grant
 	Keep    bool   `json:"keep,omitempty"`   // use Key.GrantKept instead of Key.Grant

@@ -77,9 +77,10 @@ func isEmptyBucket(f fields) bool {
 	return parseLimitSpec(algorithmByType[f.text("kind")], f).isBucket() && f.number("remaining")+f.number("lent") <= 0
 }
 
-// refundAddedCapacity credits an empty bucket with the capacity that its override has added. Without tiers, a
-// resized bucket keeps its used fraction, so it would stay empty. Charging one unit under the new capacity resizes
-// the bucket, and a refund then restores the previous number of used tokens.
+// refundAddedCapacity credits an empty bucket with the capacity that its override has added. Under a policy without
+// tiers, resizing preserves the fraction of the bucket that is used, so the bucket would stay empty. The function
+// triggers the resize by charging one unit under the new capacity. It then refunds enough to restore the previous
+// number of used tokens.
 func (k *keyInspector) refundAddedCapacity(ctx context.Context, s Server, key string, before fields) error {
 	r, err := sendCommands(ctx, s, k.peekCommand(key, ""), []string{"INSPECT", key})
 	if err != nil {
@@ -162,8 +163,8 @@ func (t *target) setOverrideCommand(key string, r Rule) []string {
 	return set
 }
 
-// findCompetingOverrides returns the overrides that would take precedence over r, and are stored under other keys
-// for the target's address.
+// findCompetingOverrides returns the overrides that would take precedence over r. It searches the other keys that
+// stand for the target's address.
 func (k *keyInspector) findCompetingOverrides(ctx context.Context, s Server, r Rule) ([]keyOverride, error) {
 	if !k.network.IsValid() || k.legacy || r.OnlyDay() {
 		return nil, nil
@@ -228,7 +229,7 @@ func deleteCommands(keys []string) (commands [][]string) {
 // checkNoInheritedBlock returns an error if the target is still blocked by an inherited block after its own
 // override has ended.
 func (k *keyInspector) checkNoInheritedBlock(ctx context.Context, s Server) error {
-	if !k.blocked || (!k.from.IsValid() && len(k.forms) == 0) { // only addresses and rules' callers inherit overrides
+	if !k.blocked || (!k.from.IsValid() && len(k.forms) == 0) { // overrides are inherited only by addresses and by callers that a rule counts
 		return nil
 	}
 	now, err := Glance(ctx, s, k.Key.Key)

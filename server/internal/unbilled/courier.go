@@ -19,7 +19,7 @@ const (
 	pauseAfterError   = 30 * time.Second // for errors that an operator must fix, such as NOPERM
 )
 
-// maxBatch is how many deliveries are sent together.
+// maxBatch is the maximum number of deliveries that are sent together.
 const maxBatch = 256
 
 // Courier sends a node's counts of unrecorded usage to the store. It uses UNRECORDED ADD, which is routed to a
@@ -31,7 +31,7 @@ type Courier struct {
 	Source  string // uniquely identifies this process
 	Log     *slog.Logger
 
-	// Ready reports whether the store may be asked now.
+	// Ready reports whether commands may be sent to the store now.
 	Ready func() bool
 
 	lastError string
@@ -60,7 +60,7 @@ func (c *Courier) Run(stop <-chan struct{}) {
 // Finish makes a final attempt after Run has returned, and logs any counts that remain unsent.
 func (c *Courier) Finish() {
 	if c.sendPendingCounts() == pauseAfterSuccess {
-		c.sendPendingCounts() // also send counts that accumulated behind a retried delivery
+		c.sendPendingCounts() // send the counts that were added while an earlier delivery was unconfirmed
 	}
 	for name, n := range c.Tally.Pending() {
 		c.Log.Warn("the counts of unrecorded usage could not be stored before shutdown, so stint usage may not report them",

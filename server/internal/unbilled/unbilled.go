@@ -50,7 +50,7 @@ type Answer struct {
 	Command check.Command
 	Request *store.Request
 	Reply   []byte
-	Offered bool // see unrecorded.Counts
+	Offered bool // the client was told to try another node; see unrecorded.Counts.Offered
 
 	// KnowsGrants is true if the local keyspace records which policies have grants. It is false on a sidecar.
 	KnowsGrants bool

@@ -25,7 +25,8 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 	case !s.served[c.Index()]:
 		return "ERR this is a sidecar, which serves only limiter commands: send " + displayName(c) + " to its upstream " + s.name
 	case c.Store() && c.Group != "transactions" && c.Name != "enforce":
-		// An upstream with a lower --max-argument would close the connection that all clients share.
+		// Reject long arguments here. If one exceeded the upstream's --max-argument, the upstream would close the
+		// connection that all clients share.
 		for _, arg := range truncateOversizedKeys(args) {
 			if len(arg) > engine.MaxKey {
 				return command.ErrInvalid("argument", arg, "at most 4096 bytes")
@@ -91,7 +92,7 @@ func (s *Store) encodeRequest(call *call, r *store.Request) (rejection string) {
 		return ""
 	}
 	queue, ok := command.QueueOf(r.Args)
-	if !ok { // Store.Refusal has ruled out every cause but an ACL change
+	if !ok { // the ACL has changed since MULTI; Store.Refusal has ruled out the other causes
 		return "EXECABORT Transaction discarded because of: NOPERM the ACL file has changed since MULTI"
 	}
 	addCommand(call, "MULTI")

@@ -33,7 +33,7 @@ type call struct {
 
 	replies []byte
 	ends    []int // end offset in replies of each reply received so far
-	sent    bool  // at least part of commands may have been written to the socket
+	sent    bool  // writing the commands to the socket may have begun
 	err     error // why replies are missing
 
 	next *call
@@ -182,7 +182,7 @@ func (c *conn) readLoop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.first != nil {
-		c.onLost(cmp.Or(c.err, err)) // before failing the calls, so that their callers do not redial this node
+		c.onLost(cmp.Or(c.err, err)) // mark the node as failed first, so that the pending calls do not redial it
 	}
 	c.closeLocked(err)
 	for c.first != nil {

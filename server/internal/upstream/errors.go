@@ -70,7 +70,8 @@ func (s *Store) handleNodeUnavailable(n *node, err error) {
 // applied.
 func isIndeterminateError(err error) bool { return errorCode(err) == "INDETERMINATE" }
 
-// recentWindow is how long an error stays in Status, and the minimum interval between repeated log lines.
+// recentWindow is how long an error stays in Status.RecentError, and the minimum interval between repeated log
+// lines.
 const recentWindow = time.Minute
 
 // problem records an upstream error that does not cause a failover.
@@ -80,8 +81,8 @@ type problem struct {
 }
 
 // reportError counts and logs an error that does not cause a failover: a permission error, or a failure to read the
-// upstream's configuration. A permission error disables a limit just as an outage does, but no health check shows
-// it.
+// upstream's configuration. Permission errors need reporting because they disable a limit as an outage does,
+// without failing a health check.
 func (s *Store) reportError(err error) {
 	s.errors.Add(1)
 	old, p := s.problem.Load(), &problem{text: err.Error(), at: time.Now()}
@@ -96,8 +97,8 @@ func (s *Store) reportError(err error) {
 }
 
 // Troubled reports whether the upstream is down, or has recently failed a check because of missing permissions or
-// an unavailable shard. Other requests may succeed in the meantime, and must not reset the shares of the "local"
-// failure mode.
+// an unavailable shard. While it returns true, successful requests do not end the outage, which would reset the
+// counters of the "local" failure mode.
 func (s *Store) Troubled() bool {
 	at := s.deniedAt.Load()
 	return s.route.Load().node == nil || (at != nil && time.Since(*at) < recentWindow)

@@ -25,8 +25,8 @@ func (s *Store) countFallbackUsage(r *store.Request, reply []byte) {
 	answer.Count(s.o.Keyspace, s.Now())
 }
 
-// hasFailureModeRow reports whether any row of a LIMITALL reply came from a failure mode. Such a reply has no
-// fallback mark if only some of the limits' shards were unavailable.
+// hasFailureModeRow reports whether any row of a LIMITALL reply came from a failure mode. When some of the limits'
+// shards were available, the reply is not marked as a fallback, so the rows must be checked.
 func hasFailureModeRow(reply []byte) bool {
 	reader := check.NewReader(reply)
 	rows, _ := reader.Rows(check.CmdLimitAll, nil) // an error reply has no rows

@@ -8,7 +8,7 @@ import (
 )
 
 // A reachable upstream may still be unable to decide some limits. The sidecar detects this from the replies that it
-// forwards and, when there is no traffic, from the upstream's INFO.
+// forwards. It also polls the upstream's INFO, which works even without traffic.
 
 const (
 	healthCheckInterval = 5 * time.Second // time between INFO requests
@@ -29,7 +29,7 @@ func (s *Store) markDegraded(reason string) {
 // Degraded returns a one-line reason if the upstream has recently left some limits undecided, and "" otherwise.
 func (s *Store) Degraded() string { return s.degraded.Load().textIfNewerThan(degradedFor) }
 
-// textIfNewerThan returns the problem's text, or "" if the problem occurred at least age ago.
+// textIfNewerThan returns the problem's text, or "" if the problem has reached the given age.
 func (p *problem) textIfNewerThan(age time.Duration) string {
 	if time.Since(p.at) >= age {
 		return ""

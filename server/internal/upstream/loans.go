@@ -15,8 +15,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// takeFromLoans decides either all or none of a request's limits from borrowed tokens. Different addresses share a
-// loan only while the upstream confirms that no override treats them differently.
+// takeFromLoans tries to decide a request from borrowed tokens. It decides all of the request's limits, or none.
+// Client addresses share a loan only while the upstream confirms that no override treats them differently.
 func (s *Store) takeFromLoans(w *batchScratch, all []command.Spending) (taken bool) {
 	requests := w.requests[:0]
 	for i := range all {

@@ -26,7 +26,7 @@ type route struct {
 	replaced  chan struct{} // closed when the route is replaced
 }
 
-// swapRoute replaces the route old with next, unless another goroutine has already replaced old.
+// swapRoute makes next the current route, unless s.route no longer points to old.
 func (s *Store) swapRoute(old *route, next route) {
 	next.replaced = make(chan struct{})
 	if s.route.CompareAndSwap(old, &next) {
@@ -158,7 +158,7 @@ func (s *Store) pollUntilFailure(n *node) error {
 			return errClosed
 		}
 		select {
-		case <-n.ctx.Done(): // a request found the node hung, so fail over without waiting for the poll
+		case <-n.ctx.Done(): // the node was marked as failed or the store was closed; do not wait for the poll
 			return context.Cause(n.ctx)
 		case <-done:
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// ClientName is the name of a sidecar's connections in CLIENT LIST. Sidecars reject connections with this name, so
-// they cannot form a loop.
+// ClientName is the name of a sidecar's connections in CLIENT LIST. A sidecar rejects a HELLO with this name, so
+// that sidecars cannot forward to each other in a loop.
 const ClientName = "stint-sidecar"
 
 // node is one address of the upstream, from the time it is dialed until it fails.
@@ -26,8 +26,8 @@ type node struct {
 	fail    context.CancelCauseFunc
 	control *conn // a separate connection for polling, so that large policy lists do not delay checks
 
-	// conns has one connection per database and protocol version. A connection never switches either, because a
-	// pipelined SELECT might be rejected.
+	// conns has one connection per database and protocol version. A connection keeps its database and protocol
+	// version, because a pipelined SELECT might be rejected.
 	conns [engine.Databases][2]lazyConn
 	// grantConns carry the calls with a GRANT, which may wait for the upstream's disk. Other clients must not wait behind them.
 	grantConns [engine.Databases][2]lazyConn
@@ -36,14 +36,14 @@ type node struct {
 	lacksPlans   atomic.Pointer[bool] // cached result of Store.LacksPlans; nil until probed
 
 	probing   atomic.Bool               // a liveness probe is in flight
-	prober    *conn                     // dedicated connection for probes; nil until needed; guarded by probing
+	prober    *conn                     // dedicated connection for probes; nil until needed; guarded by node.probing
 	lastAlive atomic.Pointer[time.Time] // when the node last replied to a probe
 
 	// Only the polling goroutine uses the following fields.
 	checked    time.Time // when INFO was last read
 	deniesInfo bool
 	listDue    time.Time // when to fetch the policy list next
-	keysDenied time.Time // when POLICY LIST SINCE last failed because the user lacks access to all keys
+	keysDenied time.Time // when POLICY LIST SINCE last failed because the user's key access is restricted
 	lacksSince bool      // the node runs a release without revisions
 }
 

@@ -3,8 +3,8 @@ package upstream
 import "github.com/stint-dev/stint/server/resp"
 
 // LacksPlans reports whether the current node runs a release without tiers and GRANT. The first call for a node
-// blocks on a probe, so it must not run on an event loop. The result is cached until the connection ends, as it
-// does when the node is upgraded.
+// blocks on a probe, so it must not run on an event loop. The result is cached until the connection ends. That is
+// safe because upgrading the node closes the connection.
 func (s *Store) LacksPlans() bool {
 	if n := s.route.Load().node; n != nil && n.lacksPlans.Load() != nil {
 		return *n.lacksPlans.Load()

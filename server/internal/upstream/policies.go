@@ -101,8 +101,9 @@ func parsePolicies(list *resp.Reply) (fromFile, others []policy.Policy, err erro
 	return fromFile, others, err
 }
 
-// keepRetired is the number of revisions for which a dropped policy is retained, including the revision that drops
-// it. This matches the upstream's history. Older rules that the sidecar still uses may refer to the policy.
+// keepRetired is how many revisions a dropped policy is kept for, counting the revision that drops it. The policy
+// is kept because the sidecar may still use older rules that refer to it. The value matches the length of the
+// upstream's revision history.
 const keepRetired = 32
 
 // replacePolicies replaces the policies in set. As on the upstream, policies dropped by a revision are retired
@@ -139,7 +140,7 @@ func replacePolicies(set *policy.Set, fromFile, others []policy.Policy, number u
 // preloadRulesAndLogRevision parses the rules of a new revision eagerly, so that no request has to, and logs the
 // revision.
 func (s *Store) preloadRulesAndLogRevision(r *revision.Revision) {
-	if s.rulesProblem() == "" && r.Number > 0 { // otherwise rules.Live logs the problem
+	if s.rulesProblem() == "" && r.Number > 0 { // if the rules have a problem, rules.Live logs it
 		s.o.Log.Info("this sidecar follows a revision of its upstream", "revision", r.Number, "author", r.Author, "source", string(r.Source), "for", s.followedRuleKinds())
 	}
 }

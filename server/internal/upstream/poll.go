@@ -157,7 +157,7 @@ func parseListSinceReply(raw []byte, currentToken string, follows []revision.Kin
 	}
 	at, err := time.Parse(time.RFC3339Nano, fields["time"].Text)
 	at = at.UTC()
-	if err != nil || at.Year() < 0 || at.Year() > 9999 { // other years cannot be encoded as JSON
+	if err != nil || at.Year() < 0 || at.Year() > 9999 { // years outside 0 to 9999 cannot be encoded as JSON
 		return invalidField("time")
 	}
 	p.revision = &revision.Revision{Number: number, Time: at, Author: sanitizeText(fields["author"].Text), Source: revision.Source(sanitizeText(fields["source"].Text))}

@@ -11,10 +11,10 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Soft limits on the bytes of commands that one batch forwards. All clients share one pipeline to the upstream.
-// Once congestionThreshold bytes are in flight, which keeps the upstream busy, each batch adds only a command or
-// two, and the session sends the rest later. A quiet client then waits behind only a command or two per other
-// connection, however deep their pipelines are.
+// Soft limits on the size of the commands that one batch forwards, in bytes. They keep the shared pipeline to the
+// upstream fair. With congestionThreshold bytes in flight the upstream is already busy, so each batch adds only a
+// command or two, and its session sends the rest later. A quiet client thus waits behind only a command or two from
+// each other client, however deep their pipelines are.
 const (
 	maxForwarded          = 1 << 20
 	congestionThreshold   = 256 << 10
@@ -29,7 +29,7 @@ type batchScratch struct {
 
 	spend     func(r *store.Request, out []byte) (reply []byte, answered bool)
 	requests  []borrow.Request // buffer for takeFromLoans
-	addresses []addressCheck   // in the same order as forwarded
+	addresses []addressCheck   // in the same order as batchScratch.forwarded
 }
 
 // forwardedRequest tracks one request of a batch that is forwarded to the upstream.
@@ -39,7 +39,7 @@ type forwardedRequest struct {
 	first, last int // indexes of the request's commands in call; they differ for a transaction
 
 	call *call // the call that holds the reply
-	node *node // the node that call was sent to; nil if not sent
+	node *node // the node that the request was sent to; nil if not sent
 }
 
 // hitUnavailableShard reports whether the request failed because its shard is unavailable, while the node still
@@ -152,7 +152,7 @@ func (s *Store) mergeUpstreamReplies(w *batchScratch, b *store.Batch, start int,
 	b.Out = append(b.Out, w.local[done:]...)
 	s.forwarded.Add(int64(outcomes[store.Decided]))
 	if outcomes[store.NotApplied] == len(b.Requests) && continued && w.forwarded[len(w.forwarded)-1].hitUnavailableShard() {
-		return // NotApplied would fail the rest of the pipeline, even keys on healthy shards
+		return // keep b.Outcome: NotApplied would fail the rest of the pipeline, even keys on healthy shards
 	}
 	for _, all := range [...]store.Outcome{store.NotApplied, store.Unknown} {
 		if outcomes[all] == len(b.Requests) {
@@ -204,7 +204,7 @@ func (s *Store) classifyOutcome(f forwardedRequest, b *store.Batch) (store.Outco
 		n.lacksEnforce.Store(true)
 		return store.NotApplied, reasonLacksEnforce
 	case s.isEnforceBatch(b) && errorCause(err) == store.CauseUnknownCommand:
-		return store.NotApplied, reasonLacksEnforce // not cached, because the node may get a different leader
+		return store.NotApplied, reasonLacksEnforce // do not set n.lacksEnforce: the node may get a different leader
 	}
 	return store.Decided, store.Reason{}
 }

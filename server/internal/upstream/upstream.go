@@ -27,8 +27,8 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// Options configures a Store. All fields are required except User, Password, Dial and Follows. Rules is needed only
-// with Follows.
+// Options configures a Store. All fields are required except User, Password, TLS, Dial and Follows. Rules is needed
+// only with Follows.
 type Options struct {
 	Addrs          []string // nodes of one cluster: host:port, tls:host:port or unix:/path
 	User, Password string
@@ -103,8 +103,8 @@ func New(o Options) *Store {
 	return s
 }
 
-// Start begins connecting. Call it before any other method except Close. table is the command table that requests
-// refer to. failed is called for each error reply, as in command.Executor.
+// Start begins connecting. Call it before sending requests or reading the store's status. table is the command
+// table that requests refer to. failed is called for each error reply, as in command.Executor.
 func (s *Store) Start(table *command.Table, failed func(cmd int32, reply []byte)) {
 	s.table, s.failed = table, failed
 	for _, c := range table.All {
@@ -181,9 +181,9 @@ type Status struct {
 	RulesProblem string            // why the sidecar does not enforce the rules of Revision
 
 	Allowed, Refused int64 // requests allowed and denied locally, from loans
-	Forwarded        int64 // requests that the upstream has answered
-	Borrows          int64 // BORROW commands
-	Keys, Tokens     int64 // keys and tokens currently on loan
+	Forwarded        int64 // forwarded requests with the outcome store.Decided
+	Borrows          int64 // number of BORROW commands sent
+	Keys, Tokens     int64 // open loans, and the unused tokens in them
 }
 
 // Status returns the sidecar's current state. The fields are not read atomically.

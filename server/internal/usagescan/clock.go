@@ -6,10 +6,12 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// checkMisdatedUsage returns an error if a key's usage on the queried dates was recorded in a later period, because
-// the wall clock was ahead. Until that period begins, accepting the gap does not suppress the error: the key keeps
-// counting in the wrong period, and a restore with --reset-clock can fix that. Once the period has begun and the
-// gap is stored, the ordinary gap check applies instead.
+// checkMisdatedUsage returns an error if a key's usage on the queried dates was recorded in a later period because
+// the wall clock was ahead.
+//
+// Until the later period begins, the key keeps counting in the wrong period, which a restore with --reset-clock can
+// fix. The error is therefore returned even if an operator has accepted the gap in the usage history. Once the
+// period has begun and the gap is stored, the ordinary gap check applies instead.
 func (c *gapCheck) checkMisdatedUsage(tx *engine.Tx, key []byte) error {
 	if c.query.Partial || c.query.Dates == (Dates{}) {
 		return nil

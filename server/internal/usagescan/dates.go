@@ -42,7 +42,7 @@ func ParseDates(text []byte) (d Dates, ok bool) {
 
 func (d Dates) contains(date calendar.Date) bool { return d.first <= date && date <= d.last }
 
-// periodStart returns the beginning of the period of p that contains t, both unix ns.
+// periodStart returns the start of p's period that contains t. Both times are in Unix ns.
 func periodStart(p *policy.Policy, t int64) int64 {
 	return limit.CalendarLimitOf(p.At(max(t, 0))).Start
 }
@@ -51,7 +51,8 @@ func periodStart(p *policy.Policy, t int64) int64 {
 // begin on any day.
 func hasPerKeyBillingDays(p *engine.Policy) bool { return p.HasDays() && p.BillingDay() != 0 }
 
-// checkPeriodStarted returns an error unless a period of p has begun on one of the dates by now.
+// checkPeriodStarted returns an error if no period of p has begun within d yet. It returns nil if per-key billing
+// days or an edit of p's calendar may have started one.
 func (d Dates) checkPeriodStarted(p *engine.Policy, now int64) error {
 	if (hasPerKeyBillingDays(p) && d.first <= p.Zone.Date(now)) || d.first <= p.CalendarEdited() {
 		return nil

@@ -9,7 +9,7 @@ import (
 )
 
 // Days returns the first and the last day of the periods that the query selects, by the policy's own calendar. If
-// no period is selected, first > last. now is unix ns of the wall clock.
+// no period is selected, first > last. now is the wall-clock time in Unix ns.
 func (q *Query) Days(p *engine.Policy, now int64) (first, last calendar.Date) {
 	if q.Dates == (Dates{}) {
 		w := limit.CalendarLimitOf(p.At(now))

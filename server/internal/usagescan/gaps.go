@@ -17,7 +17,7 @@ type gapCheck struct {
 	began  int64 // see Cursor.Began
 
 	stored      []gap.Gap
-	open        []gap.Gap // unaccepted gaps not yet known to overlap the export
+	open        []gap.Gap // gaps that no operator has accepted, and that are not yet known to overlap the export
 	overlapping []gap.Gap
 }
 
@@ -36,8 +36,8 @@ func (q *Query) newGapCheck(tx *engine.Tx, p *engine.Policy, began int64) gapChe
 	return c
 }
 
-// findGapsForKey checks the gaps against a key's periods, since the key may have, or have had, its own billing day
-// or time zone.
+// findGapsForKey collects the gaps that overlap a key's selected periods. These periods can differ from the
+// policy's if the key has ever had its own billing day or time zone.
 func (c *gapCheck) findGapsForKey(tx *engine.Tx, key []byte, u *engine.Usage) {
 	if len(c.open) == 0 {
 		return

@@ -37,8 +37,9 @@ func (q *Query) addIdlePeriods(tx *engine.Tx, p *engine.Policy, key []byte, u *e
 	}
 }
 
-// visitIdlePeriods calls visit for each period between previous and next, using the allowance of previous. It skips
-// periods that the policy has not retained, because they may have had usage.
+// visitIdlePeriods calls visit for each period between the stored periods previous and next. Each visited period
+// gets the previous period's allowance. Periods that the policy has not retained are skipped, because they may have
+// had usage.
 func visitIdlePeriods(tx *engine.Tx, p *engine.Policy, key []byte, previous, next *engine.Period, visit func(engine.Period)) {
 	own := tx.Holding(p, key).Policy
 	own.Limit = p.Limit // usage history follows the policy's period, not an override's

@@ -64,7 +64,7 @@ func addSaturating(a, b int64) int64 { return a + min(b, math.MaxInt64-a) }
 // hasUsedPercent reports whether at least the given percentage of the limit is used.
 func (r *Row) hasUsedPercent(percent int64) bool {
 	if r.Itemized && r.Limit == 0 && r.counted <= 0 {
-		// A key with usage whose limit was lowered to 0 counts as 100% used, as after any other downgrade.
+		// If a key has usage and its limit was lowered to 0, count it as 100% used, as for any other lowered limit.
 		return percent == 0 || (percent <= 100 && r.Used > r.Exempt)
 	}
 	usedHi, usedLo := bits.Mul64(uint64(max(r.counted, 0)), 100)

@@ -6,15 +6,17 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// shadowUse indicates whether shadow mode lets over-limit requests pass under a policy. Such requests are in the
-// usage history but not in the counter. The same is true of usage before a reset, which the OVER filter must
-// ignore, and the stored data cannot distinguish the two. OVER therefore uses the history only if shadow mode may
-// explain the difference.
+// shadowUse indicates whether shadow mode lets over-limit requests pass under a policy. It decides whether the OVER
+// filter reads a key's usage history or only its counter.
+//
+// The history can exceed the counter for two reasons: requests passed in shadow mode, or the counter was reset.
+// OVER must count the shadow requests but ignore usage before a reset, and the stored data cannot tell them apart.
+// OVER therefore uses the history only if shadow mode may explain the difference.
 type shadowUse int
 
 const (
 	noShadow   shadowUse = iota
-	someShadow           // a request has passed in shadow mode, set by a rule, a check or an earlier policy version
+	someShadow           // a rule, a check or an earlier policy version has let a request pass in shadow mode
 	allShadow            // the policy has SHADOW
 )
 

@@ -28,7 +28,7 @@ func staleCursorError(reason string) error {
 // Query says which usage to show. It must be the same in all steps of a scan.
 type Query struct {
 	Dates   Dates // if zero, selects the period that was current when the scan began
-	Ended   bool  // match periods by their last day instead of their first; once Dates are past, the selection is final
+	Ended   bool  // select periods by their last day, not their first; Dates must be past, so that the selection is final
 	Over    int64 // only keys that have used at least this percentage of their limit
 	Partial bool  // export the stored usage even if it may be incomplete
 	DB      uint8 // the selected database
@@ -37,8 +37,8 @@ type Query struct {
 }
 
 // Step calls show for the next keys under the calendar policy p, and advances c. It returns the scan's progress in
-// percent. After an error, the rows of all steps must be discarded. show is also called for rows that are left out
-// of the export because they are in another database.
+// percent. After an error, the rows of all steps must be discarded. Unless q.OnlyDB or q.Partial is set, show also
+// receives the rows of other databases, which are not part of the export.
 func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db uint8, key []byte, r Row)) (percent int64, err error) {
 	if p.IsLifetime() && q.Dates != (Dates{}) {
 		return 0, errLifetime

@@ -30,7 +30,7 @@ type Result struct {
 	Err          error
 }
 
-// File is a Source in a running server. Its methods are safe for concurrent use.
+// File is a Source in a running server. Its methods are safe for concurrent use, except for Opened and Rejected.
 type File struct {
 	Source
 	log    *slog.Logger
@@ -67,8 +67,8 @@ func New(s Source, watched bool, log *slog.Logger, report func(context.Context, 
 	return f
 }
 
-// Opened must be called after the first read, before any other method. If the file was written since New, it is
-// unknown which content that read saw, so the watcher will load the file again.
+// Opened must be called after the first read, before any other method. If the file has been written since New, the
+// watcher will load it again, because the first read may have seen either version.
 func (f *File) Opened() { f.stale = f.watched && !f.isUnchangedOnDisk() }
 
 // Rejected must be called after Opened if the first read failed and the server starts anyway.
@@ -77,7 +77,8 @@ func (f *File) Rejected(err error) {
 	f.failure.Store(&err)
 }
 
-// Changing reports whether the watcher is about to reload the file. It waits for a reload that is under way.
+// Changing reports whether a watched file's content has changed since the last load attempt. It first waits for any
+// reload that is under way.
 func (f *File) Changing(ctx context.Context) bool {
 	if !f.watched || f.lock(ctx) != nil {
 		return false

@@ -21,9 +21,9 @@ type pollState struct {
 	watched bool // never changes after New
 
 	seen            snapshot  // the most recent snapshot
-	since           time.Time // when the content in seen was first observed
+	since           time.Time // when the current content was first observed
 	unsettled       time.Time // when the content began to change; zero: it has settled
-	reloadRequested bool      // an explicit reload was requested for seen, so its content is trusted to be complete
+	reloadRequested bool      // a reload of the current content was requested explicitly, so it is trusted to be complete
 
 	good  snapshot // the snapshot of the last successful load
 	tried snapshot // the snapshot of the last load attempt
@@ -34,8 +34,8 @@ type pollState struct {
 }
 
 // Watch reloads the file whenever its content has changed and settled, and retries a failed reload, until ctx ends.
-// Each File needs its own goroutine, so that a blocked reload does not delay other files. It returns at once for a
-// File that is not watched.
+// Each File needs its own goroutine, so that a blocked reload does not delay other files. Watch returns at once for
+// a File that is not watched.
 func (f *File) Watch(ctx context.Context) {
 	if !f.watched {
 		return
@@ -69,7 +69,7 @@ func (f *File) poll(ctx context.Context) {
 	case f.stale || !f.seen.sameContent(f.tried):
 	case f.Err() == nil:
 		return
-	case now.Before(f.retryAt) && f.seen.sameInodesAndModTimes(f.tried): // a rename skips the backoff, because it shows that rejected content is complete
+	case now.Before(f.retryAt) && f.seen.sameInodesAndModTimes(f.tried): // wait for the backoff, unless the file was touched or replaced: a rename shows that the content is complete
 		return
 	default:
 		a.Retry = true

@@ -51,7 +51,7 @@ func takeSnapshot(paths []string, previous snapshot) snapshot {
 // consuming their input.
 func readRegularFile(path string) ([]byte, fs.FileInfo, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, nil, errNotRegular // merely opening a FIFO would unblock its writer
+		return nil, nil, errNotRegular // do not open the file: opening a FIFO would unblock its writer
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// checkSafeToLoad returns an error if the watcher must not load s in place of good. It rejects non-regular files,
-// which would block Load, and files that look half-written, which may still parse if their writer stalled or died.
+// checkSafeToLoad returns an error if the watcher must not load s. good is the last snapshot that loaded
+// successfully. Non-regular files are rejected, because they would block Load. Files that look half-written are
+// rejected unless reloadRequested is set, because the partial output of a stalled or dead writer may still parse.
 // Missing, empty and invalid files are left for Load to reject.
 func (s snapshot) checkSafeToLoad(good snapshot, reloadRequested bool) error {
 	before := good.byPath()
