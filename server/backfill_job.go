@@ -21,14 +21,14 @@ const (
 // backfillJob updates the usage history of idle keys after HISTORY was set or raised, or a calendar edit was rolled
 // back: see engine.Tx.Backfill.
 //
-// Every node scans its own copy of the keys, and also does so at startup. A follower's scan waits at the first key
-// that the leader has not updated yet. The next leader therefore finishes the work, and no progress has to be
-// stored.
+// Every node scans its own copy of the keys, at startup and after such an edit. A follower's scan waits at the
+// first key that the leader has not updated yet. The next leader therefore finishes the work, and no progress has
+// to be stored.
 type backfillJob struct {
 	state *engine.Keyspace
 	store store.Store
 
-	edited <-chan struct{} // closed when the policies may have changed since the known map was built
+	edited <-chan struct{} // closed when the policies may have changed since b.known was built
 	known  map[historySettings]bool
 	owners *store.SlotOwners
 

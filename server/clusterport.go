@@ -37,7 +37,7 @@ func (s *Server) ListenCluster(ctx context.Context, addr, advertise, raftAddr st
 	return nil
 }
 
-// ClusterAddr returns where ListenCluster listens, or nil.
+// ClusterAddr returns the address of the port opened by ListenCluster, or nil.
 func (s *Server) ClusterAddr() net.Addr {
 	if s.clusterPort.listener == nil {
 		return nil

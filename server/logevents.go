@@ -77,8 +77,8 @@ func (s *Server) logUnknownTier(warned time.Time) bool {
 	return true
 }
 
-// logTierBeforeUpgrade logs a warning if, since the last warning, a check has named a tier before all nodes were
-// upgraded. It reports whether it logged.
+// logTierBeforeUpgrade warns that a check named a tier before all nodes were upgraded, if that has happened since
+// the last warning. It reports whether it logged.
 func (s *Server) logTierBeforeUpgrade(warned time.Time) bool {
 	t := s.info.Asker.UnknownTiers.Early.Recent()
 	if t == nil || !t.At.After(warned) {
@@ -89,8 +89,8 @@ func (s *Server) logTierBeforeUpgrade(warned time.Time) bool {
 	return true
 }
 
-// logTierInKey logs a warning if, since the last warning, a command has used a key that contains a tier
-// (policy@tier:key). It reports whether it logged.
+// logTierInKey logs a warning if a command has found nothing under a key of the form policy@tier:key since the last
+// warning. It reports whether it logged.
 func (s *Server) logTierInKey(warned time.Time) bool {
 	t := s.info.Asker.UnknownTiers.InKey.Recent()
 	if t == nil || !t.At.After(warned) {

@@ -18,7 +18,7 @@ const (
 // clockTolerance is how far the decision clock may be ahead of the wall clock without a warning.
 const clockTolerance = 5 * time.Second
 
-// sampleEvery is the number of maintenance rounds between samples of the statistics, which makes one second.
+// sampleEvery is the number of maintenance rounds between samples of the statistics. Ten rounds take one second.
 const sampleEvery = 10
 
 // runMaintenance is the goroutine for periodic work. It sweeps expired keys and monitors the clock and memory use.
@@ -65,8 +65,8 @@ func (s *Server) sweepExpiredKeys() {
 	}
 }
 
-// logClockOffset logs once when the wall clock falls behind the decision clock, and once when it has caught up. In
-// between, decisions follow the monotonic clock. It returns the new value of warned.
+// logClockOffset logs once when the wall clock falls more than clockTolerance behind the decision clock, and once
+// when it has caught up. In between, decisions follow the monotonic clock. It returns the new value of warned.
 func (s *Server) logClockOffset(warned bool) bool {
 	if s.info.ClockAhead == nil {
 		return false

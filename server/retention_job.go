@@ -8,19 +8,19 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// reviewEvery is the interval between reviews of the usage histories. It is measured in calendar time, so setting
-// the clock back counts too.
+// reviewEvery is the interval between reviews of the usage histories, in calendar time. Setting the clock back also
+// starts a review.
 const reviewEvery = time.Hour
 
-// historyReview releases usage histories whose retention has ended, and records usage gaps for misdated usage: see
-// engine.Histories. Like backfillJob, it runs on every node, and a follower waits at the first key that the leader
-// has not reviewed yet.
+// historyReview releases usage histories whose retention has ended. It also records a gap for usage that was
+// counted in a future period because the wall clock was ahead. See engine.Histories. Like backfillJob, it runs on
+// every node, and a follower waits at the first key that the leader has not reviewed yet.
 type historyReview struct {
 	state *engine.Keyspace
 	store store.Store
 
 	hour        int64 // when the last scan began, in hours since 1970
-	clockOffset int64 // smallest offset from the wall clock since the last scan began, ns
+	clockOffset int64 // smallest value of Keyspace.Ahead since the last scan began, in ns; a rise means the wall clock was set back
 	scanning    bool
 	db          uint8
 	cursor      uint64

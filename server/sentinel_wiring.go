@@ -22,7 +22,8 @@ func (s *Server) configureSentinel() error {
 	return nil
 }
 
-// publishLeaderChanges publishes Sentinel's events until Shutdown, if the Cluster signals changes as cluster.Group does.
+// publishLeaderChanges publishes Sentinel events until Shutdown. It returns at once unless the Cluster has a
+// Changes method, as cluster.Group does.
 func (s *Server) publishLeaderChanges() {
 	if c, ok := s.cfg.Cluster.(interface{ Changes() <-chan struct{} }); ok {
 		s.info.Sentinel.Watch(c.Changes(), s.stop, s.info.Messages.Notify)

@@ -52,8 +52,8 @@ type Config struct {
 	// Backup returns a point-in-time copy of the whole state.
 	Backup func() (io.ReadCloser, error)
 
-	// Cluster decides requests and serves the RAFT command. If it is nil, this server is a single node that decides
-	// in its own memory.
+	// Cluster decides requests and serves the RAFT command. If Cluster and Upstream are both nil, this server is a
+	// single node that decides in its own memory.
 	Cluster Cluster
 	Fail    policy.FailMode // default failure mode, used when no decision can be made
 	// Upstream is set if this server is a sidecar. The upstream then decides requests, Keyspace holds only a copy
@@ -80,7 +80,7 @@ type Config struct {
 	MaxArgument   int                     // maximum size of an argument, in bytes
 	Password      string                  // required from clients; empty: no password
 	Users         *acl.Users              // ACL users; nil: only the default user
-	ProtectedMode bool                    // without a password, only this machine may connect
+	ProtectedMode bool                    // reject remote clients unless a password or client certificate is required
 
 	SentinelName string   // the master name that Sentinel clients ask for; empty: mymaster
 	Advertise    []string // this node's addresses as announced to Sentinel clients; nil: Addrs
@@ -145,7 +145,7 @@ type Server struct {
 	running   sync.WaitGroup // the goroutines started by startBackgroundJobs
 
 	mu      sync.Mutex
-	stopped bool // Shutdown was called; stop is closed
+	stopped bool // Shutdown was called; s.stop is closed
 }
 
 // commitQueue is a Cluster that accepts batches without blocking, as event loops require. *cluster.Group documents
@@ -298,7 +298,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.initConfigParams()
 	if cfg.Rules != nil && cfg.Cluster == nil {
-		s.syncRulesOnce(context.Background()) // before the first request
+		s.syncRulesOnce(context.Background()) // sync now, so that the store matches the rules before the first request
 	}
 
 	limits := resp.DefaultLimits()
@@ -379,7 +379,7 @@ func (s *Server) checkProtectedMode(nc net.Conn) string {
 	case network.Name:
 		return errProtected
 	}
-	return "" // a client without a TCP address, such as on a unix socket, counts as local
+	return "" // a loopback or unix socket client
 }
 
 // transportStats returns the counts of the transport since the last CONFIG RESETSTAT.
@@ -446,8 +446,8 @@ func (s *Server) SetPassword(plain string) (changed bool) {
 	return true
 }
 
-// Addrs returns the addresses of the listeners, after Listen. A configured port 0 is replaced by the port that the
-// system chose. The network of a TLS address is "tls".
+// Addrs returns the addresses that Listen opened for Config.Addrs. A configured port 0 is replaced by the port that
+// the system chose. The network of a TLS address is "tls".
 func (s *Server) Addrs() []net.Addr {
 	addrs := make([]net.Addr, len(s.listeners))
 	for i, l := range s.listeners {
@@ -480,10 +480,12 @@ func (s *Server) Serve() error {
 	return nil
 }
 
-// Shutdown stops the server. The transport stops first, because commands change the keyspace: it accepts no new
+// Shutdown stops the server. Once it returns, the server no longer touches the keyspace, so a final save is
+// complete.
+//
+// The transport stops before the background jobs, because commands change the keyspace. It stops accepting
 // connections, finishes running batches and sends their replies. When ctx ends, the remaining connections are
-// closed. The background jobs stop next. Once Shutdown returns, the server no longer touches the keyspace, so a
-// final save is complete.
+// closed.
 func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.transport.Shutdown(ctx)
 	s.mu.Lock()

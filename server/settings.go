@@ -17,7 +17,7 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// Bounds on settings, which apply to both CONFIG SET and Config.
+// Bounds on settings. CONFIG SET enforces them, and package embedded checks the exported ones at startup.
 const (
 	// MinMaxMemory is the smallest allowed memory limit in bytes, apart from 0 for no limit. An empty keyspace
 	// alone would use much of a smaller limit.
@@ -53,7 +53,7 @@ func (s *Server) initConfigParams() {
 	slices.SortFunc(s.info.Config, func(a, b introspect.Param) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// configParams returns the only list of CONFIG settings. A setting uses Redis's name if Redis has it, and otherwise
+// configParams defines all CONFIG settings. A setting uses Redis's name if Redis has that setting, and otherwise
 // the name of its flag.
 func (s *Server) configParams() []introspect.Param {
 	// fixed is a setting that CONFIG SET cannot change.
@@ -81,8 +81,8 @@ func (s *Server) configParams() []introspect.Param {
 			},
 		}
 	}
-	// acceptDuration makes an integer setting in the given time unit (Redis's format) also accept a duration such
-	// as 10ms (the flag's format).
+	// acceptDuration makes a setting accept a duration such as 10ms, as its flag does. A plain integer is still
+	// read in the given unit, as in Redis.
 	acceptDuration := func(unit time.Duration, p introspect.Param) introspect.Param {
 		set := p.Set
 		p.Set = func(v string) (func(), error) {
@@ -136,8 +136,7 @@ func (s *Server) configParams() []introspect.Param {
 		fixed("proto-max-bulk-len", "max-argument", func() string { return strconv.Itoa(s.cfg.MaxArgument) }),
 		fixed("max-output", "max-output", func() string { return strconv.Itoa(s.cfg.MaxOutput) }),
 		{
-			// The password is masked. A client that can run CONFIG GET already knows it, but dashboards and logs
-			// must not show it.
+			// The password is masked, so that dashboards and logs do not show it.
 			Name: "requirepass", Flag: "requirepass", Secret: true,
 			Get: func() string {
 				if s.info.Password.Required() {
@@ -226,7 +225,7 @@ func (s *Server) certificateFiles() transport.CertificateFiles {
 	return s.cfg.TLS.Files()
 }
 
-// logLevels maps the values of the --log-level flag to levels. verbose, notice and warning are Redis's names.
+// logLevels maps the values of CONFIG SET loglevel to levels. verbose, notice and warning are Redis's names.
 var logLevels = map[string]slog.Level{
 	"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError,
 	"verbose": slog.LevelInfo, "notice": slog.LevelInfo, "warning": slog.LevelWarn,

@@ -30,7 +30,7 @@ func (s *Server) syncRules() {
 }
 
 func (s *Server) syncRulesOnce(ctx context.Context) (ok bool) {
-	if r := s.cfg.Rules; !r.Requests.Exist() && !r.Envoy.Exist() { // this node has no rules, but another node may
+	if r := s.cfg.Rules; !r.Requests.Exist() && !r.Envoy.Exist() { // this node has no rules; leave the store alone, because another node may have some
 		return true
 	}
 	err := s.cfg.Rules.Sync(ctx, s.info.Asker.Store, s.cfg.Keyspace, s.cfg.Log)

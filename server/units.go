@@ -70,14 +70,14 @@ func parseSize(text string, preferredUnits []unit) (int64, error) {
 	for range decimals {
 		scale *= 10
 	}
-	rest := int64(part) * factor / scale // less than factor
+	rest := int64(part) * factor / scale // the fractional part in bytes, less than one unit
 	if size > math.MaxInt64-rest {
 		return 0, errInvalid
 	}
 	return size + rest, nil
 }
 
-// FormatSize writes a size for ParseSize, with the largest unit that divides it.
+// FormatSize formats a size so that ParseSize can read it, using the largest unit that divides the size evenly.
 func FormatSize(bytes int64) string {
 	for _, u := range []unit{{"TiB", 1 << 40}, {"TB", 1e12}, {"GiB", 1 << 30}, {"GB", 1e9}, {"MiB", 1 << 20}, {"MB", 1e6}, {"KiB", 1 << 10}, {"KB", 1e3}} {
 		if bytes != 0 && bytes%u.bytes == 0 {
@@ -87,7 +87,7 @@ func FormatSize(bytes int64) string {
 	return strconv.FormatInt(bytes, 10)
 }
 
-// FormatDuration writes a duration for ParseDuration, without trailing zero units: 1s, 5m, 1h30m.
+// FormatDuration formats a duration so that ParseDuration can read it, without trailing zero units: 1s, 5m, 1h30m.
 func FormatDuration(d time.Duration) string {
 	if d == 0 {
 		return "0"
@@ -102,8 +102,8 @@ func FormatDuration(d time.Duration) string {
 	return s
 }
 
-// ParseDuration reads a duration as in the options: 250ms, 30s, 5m, 1h30m, 1d, or plain seconds as in Redis's
-// configuration. The error is a sentence that says what is allowed.
+// ParseDuration parses a duration option: 250ms, 30s, 5m, 1h30m, 1d, or plain seconds as in Redis's configuration.
+// The error describes the accepted formats.
 func ParseDuration(text string) (time.Duration, error) {
 	written := strings.TrimSpace(text)
 	if n, err := strconv.ParseUint(written, 10, 32); err == nil {
@@ -119,7 +119,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	return 0, fmt.Errorf("%q is not a duration: want a number with a unit (250ms, 30s, 5m, 1h30m, 1d) or plain seconds (30)", written)
 }
 
-// ParseBool reads a boolean as in the options: true, yes, y, on or 1, and false, no, n, off or 0, in any case.
+// ParseBool parses a boolean option, ignoring case: true, yes, y, on or 1, and false, no, n, off or 0.
 func ParseBool(text string) (bool, error) {
 	value, ok := input.Bool(text)
 	if !ok {

@@ -3,6 +3,7 @@ package server
 import "github.com/stint-dev/stint/server/internal/unbilled"
 
 // newUnrecordedUsageSender returns the job that sends this node's counts of unrecorded usage to the store.
+// Unrecorded usage is missing from the usage history, for example because a failure mode allowed it.
 func (s *Server) newUnrecordedUsageSender() *unbilled.Courier {
 	asker := &s.info.Asker
 	return &unbilled.Courier{
@@ -15,6 +16,6 @@ func (s *Server) newUnrecordedUsageSender() *unbilled.Courier {
 	}
 }
 
-// FlushUnrecorded stores the last counts of unrecorded usage, or logs them. Call it after Shutdown, once no other front end
-// answers requests, and before the last save.
+// FlushUnrecorded stores the remaining counts of unrecorded usage, and logs those that it cannot store. Call it
+// after Shutdown and after all other front ends have stopped, but before the final save.
 func (s *Server) FlushUnrecorded() { s.newUnrecordedUsageSender().Finish() }

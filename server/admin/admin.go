@@ -3,8 +3,8 @@
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
-// Only the keys in the admin UI need a password. Everybody who reaches the address can see the rest, so the caller must
-// choose a safe address.
+// A password is needed only to access keys in the admin UI. Everybody who reaches the address can see the rest, so
+// the caller must choose a safe address.
 package admin
 
 import (
@@ -26,7 +26,8 @@ import (
 
 // Limits for clients.
 const (
-	// MaxConns is the maximum number of open connections. Each further connection closes the oldest.
+	// MaxConns is the maximum number of open connections. A connection is closed once MaxConns newer ones have been
+	// accepted.
 	MaxConns = 256
 
 	headerTimeout = 5 * time.Second  // from the connection to the end of the headers
@@ -51,8 +52,8 @@ func Serve(ctx context.Context, addr string, node *introspect.Server, log *slog.
 	return ServeTLS(ctx, addr, nil, node, log)
 }
 
-// ServeTLS is like Serve, but addr may also be tls:host:port. If certs has CAs, all paths but /healthz and /readyz
-// need a client certificate.
+// ServeTLS is like Serve, but addr may also be tls:host:port. On a TLS address, if certs has CAs, all paths but
+// /healthz and /readyz need a client certificate.
 func ServeTLS(ctx context.Context, addr string, certs *transport.Certificates, node *introspect.Server, log *slog.Logger) (*Server, error) {
 	// HTTP/2 gains nothing with one request per connection. It is offered only to detect an Envoy that calls the
 	// wrong port.

@@ -44,7 +44,8 @@ func newHandler(node *introspect.Server, p *page.Page, stopping *atomic.Bool, lo
 	reg.MustRegister(&collector{node, h.notReadyReason}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	h.metrics = promhttp.HandlerFor(reg, promhttp.HandlerOpts{
 		ErrorLog: promLog{log},
-		// Some metrics are better than none: alerts keep working, and one of the metrics counts these errors.
+		// Serve the remaining metrics after an error, so that alerts keep working. promhttp counts the errors in a
+		// metric.
 		ErrorHandling: promhttp.ContinueOnError,
 		Registry:      reg,
 		// Counting keys scans all of them, so concurrent scrapes share one result.
@@ -111,7 +112,8 @@ func isRateLimitRequest(r *http.Request) bool {
 // notReadyReason returns a one-line reason why this node is not ready, or "" if it is ready.
 func (h *handler) notReadyReason() string { return h.probeFailureReason(probe.NotReady) }
 
-// probeFailureReason returns the reason why a probe fails, or "". Every probe fails once shutdown has begun.
+// probeFailureReason returns the reason why a readiness probe fails, or "". Every readiness probe fails once
+// shutdown has begun.
 func (h *handler) probeFailureReason(check func(*introspect.Server) string) string {
 	if h.stopping.Load() {
 		return "the server is stopping"

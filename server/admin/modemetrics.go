@@ -6,9 +6,9 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// failureModeCounts returns the number of decisions made by each failure mode. An alert detects an increase only in
-// a series that already exists. So on a node that can have outages, the result includes a zero count for every mode
-// of every policy and algorithm, because a rule may choose any mode.
+// failureModeCounts returns the number of decisions made by each failure mode. On a node that can have outages, it
+// adds zero counts, because an alert detects an increase only in a series that already exists. Each policy and
+// algorithm gets a count for every mode, because a rule may choose any mode.
 func failureModeCounts(s *introspect.Server) []ask.ModeCount {
 	all := s.Asker.Counts()
 	if (s.Cluster == nil && s.Sidecar == nil) || s.Asker.State == nil {

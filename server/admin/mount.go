@@ -40,7 +40,8 @@ func NewHandler(node *introspect.Server, log *slog.Logger) *Handler {
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !strings.HasPrefix(r.URL.Path, "/") {
 		if sent, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && sent != "" && !strings.HasSuffix(sent, "/") {
-			// The UI's relative URLs need the slash. http.Redirect would resolve against the stripped path.
+			// Redirect to add the trailing slash, which the UI's relative URLs need. http.Redirect is not used,
+			// because it would resolve the target against the stripped path.
 			w.Header().Set("Location", "./"+path.Base(sent)+"/")
 			w.WriteHeader(http.StatusTemporaryRedirect)
 			return
@@ -51,8 +52,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.routes.ServeHTTP(w, r)
 }
 
-// Stopping makes /readyz say that the server is stopping, ends the sampling and waits for it. Requests are
-// still served. It may be called again, and on a nil Handler.
+// Stopping makes /readyz report that the server is stopping, and stops and waits for the sampling goroutine.
+// Requests are still served. Stopping is idempotent, and safe on a nil Handler.
 func (h *Handler) Stopping() {
 	if h == nil {
 		return

@@ -149,6 +149,6 @@ func sleepUnlessCanceled(r *http.Request, d time.Duration) {
 }
 
 func writeProfileError(w http.ResponseWriter, status int, text string) {
-	w.Header().Set("X-Go-Pprof", "1") // go tool pprof then shows the text
+	w.Header().Set("X-Go-Pprof", "1") // makes "go tool pprof" show the error text
 	writePlainText(w, status, text+"\n")
 }

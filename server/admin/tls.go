@@ -10,8 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// requireClientCertificate enforces mutual TLS on all paths except /healthz and /readyz, because a kubelet cannot
-// present a certificate.
+// requireClientCertificate enforces mutual TLS. /healthz and /readyz are exempt, because a kubelet cannot present a
+// certificate.
 func requireClientCertificate(next http.Handler, node *introspect.Server, log *slog.Logger) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if (r.TLS != nil && len(r.TLS.VerifiedChains) > 0) || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {

@@ -14,8 +14,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Never is the Wait value for a request that waiting cannot help: it costs more than the whole limit, or more than
-// the remaining prepaid balance.
+// Never is the Wait value when waiting cannot help. For example, the request costs more than the whole limit or the
+// remaining prepaid balance, or the caller is blocked permanently.
 const Never time.Duration = -1
 
 // Limit is the decision under one policy.
@@ -32,7 +32,7 @@ type Limit struct {
 	Shadow    bool          // a shadow limit denies no request and is hidden from callers
 
 	Rate  limit.Rate    // sustained rate; zero if unknown, or if the limit has no rate
-	Next  time.Duration // for an allowed request, the time until Remaining next increases; 0 means Reset
+	Next  time.Duration // for an allowed request, the time until Remaining next increases; if 0, Reset is used
 	Leaky bool          // a leaky bucket: an allowed request should be delayed by Wait
 
 	Lifetime bool // a lifetime quota, or a balance that the next period does not refill; its Quota may be 0

@@ -51,8 +51,8 @@ func ParseFields(names []string) (f Fields, err error) {
 	return f, nil
 }
 
-// maxShownLimits is the maximum number of limits reported to a caller. nginx accepts only 4 kB of header fields,
-// including the problem document.
+// maxShownLimits is the maximum number of limits reported to a caller. nginx accepts only 4 kB of headers, and it
+// receives the JSON error body in a header too.
 const maxShownLimits = 8
 
 // Set sets the rate limit headers for d in h. For a denied request, it also sets headers that say when to retry and
@@ -60,7 +60,7 @@ const maxShownLimits = 8
 func (f Fields) Set(h http.Header, d *Decision, now time.Time) {
 	r := renderers.Get().(*Renderer)
 	defer renderers.Put(r)
-	policies := make([]byte, 0, 128) // on the stack
+	policies := make([]byte, 0, 128) // the constant capacity keeps this buffer on the stack
 	r.EachField(f, d, now, func(name string, value []byte) {
 		switch name { // fast path for the two usual headers, which Header.Set would canonicalize and allocate separately
 		case "RateLimit-Policy":
@@ -202,8 +202,8 @@ func appendParameter(b []byte, name byte, value int64) []byte {
 // during a ban or a temporary block.
 func (l *Limit) neverRenews() bool { return l.Lifetime && (l.Allowed || l.Wait == Never) }
 
-// resetSeconds returns the reset time for the headers: the seconds until more than Remaining is available or, for a
-// denied request, until a retry can pass.
+// resetSeconds returns the reset time for the headers, in seconds. For an allowed request, it is the time until
+// l.Remaining increases. For a denied request, it is the time until a retry can pass.
 func (l *Limit) resetSeconds() int64 {
 	switch {
 	case l.neverRenews():

@@ -79,8 +79,8 @@ func appendPrintable(dst []byte, name string) []byte {
 	return dst
 }
 
-// advertisedLimits returns the limits for the RateLimit fields, the most urgent first. It omits limits that failed
-// open, closed or with an error, because they have no counts to show.
+// advertisedLimits returns up to maxShownLimits limits for the RateLimit fields, the most urgent first. It omits
+// shadow limits and limits with no counts to show, such as those with the reason "open", "closed" or "error".
 func (r *Renderer) advertisedLimits(d *Decision) []shownLimit {
 	limits := r.assignUniqueNames(d)
 	if len(limits) > 1 {

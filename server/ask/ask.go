@@ -27,8 +27,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/checkerr"
 )
 
-// Asker submits commands to one store. It holds the configuration and the counters that the types of this package work
-// with. Its exported fields are set before the first call; then any goroutine may use it.
+// Asker submits commands to one store, and holds this package's configuration and counters. Set its exported fields
+// before the first call. After that it is safe for concurrent use.
 type Asker struct {
 	Store store.Store
 	Table *command.Table // the command table that store.Request.Cmd indexes
@@ -54,8 +54,8 @@ type Asker struct {
 	// Timeout is how long a Partial store waits for a leader or an upstream. If it is above 0, requests with IDs are sent
 	// again after a failover.
 	Timeout time.Duration
-	// Troubled, if not nil, reports whether an outage continues even though a batch was decided, for example from a
-	// sidecar's borrowed tokens.
+	// Troubled, if not nil, reports whether an outage continues even though a batch was decided. For example, a
+	// sidecar can decide from borrowed tokens while its upstream is down.
 	Troubled func() bool
 	// Serving, if not nil, reports whether the store can decide. It lets an outage end even if no request arrives.
 	Serving func() bool
@@ -64,12 +64,12 @@ type Asker struct {
 	// fail over to a working node.
 	Excluded func() string
 	// Provisional, if not nil, returns the reason why this node's rules may differ from the cluster's, or "". While
-	// there is a reason, Enforce applies failure modes without waiting for Store, which may lack the policies that
-	// the rules name.
+	// the reason is not empty, Enforce skips Store and applies failure modes, because Store may lack the policies
+	// that the rules name.
 	Provisional func() string
 
 	Mode  policy.FailMode  // default failure mode, for policies that do not set one
-	Nodes func() int       // number of nodes that share each limit in mode local
+	Nodes func() int       // number of nodes that share each limit in the failure mode "local"
 	State *engine.Keyspace // this node's copy of the last committed state
 	Clock func() int64     // clock for tracking outages, unix ns
 	Now   func() int64     // the time of decisions, unix ns; nil: Clock
@@ -93,8 +93,8 @@ type Asker struct {
 	// replicated state yet.
 	File func(name []byte) *engine.Policy
 
-	// Changed, if not nil, is called when an outage begins, with the reason, and when it ends, with the
-	// number of commands that had no decision.
+	// Changed, if not nil, is called when an outage begins, with the reason, and when it ends, with the number of
+	// commands that failure modes answered meanwhile.
 	Changed func(active bool, why string, answered int64)
 	// Differs, if not nil, is called the first time in each outage that a policy applies a failure mode other than
 	// Mode. It must not call the Asker.
@@ -103,9 +103,9 @@ type Asker struct {
 	// Refused, if not nil, is called for each key that a failure mode denies during an outage, except in a peek.
 	Refused func(db uint8, key []byte, mode policy.FailMode, waitMs int64)
 
-	// Answered counts the commands that the store did not decide, indexed by the failure mode applied. Unknown
-	// counts the commands with an unknown outcome, which may have been applied. HTTP and Envoy requests with an
-	// unknown outcome also get a failure mode, so they appear in both counters.
+	// Answered counts the commands to which a failure mode was applied, indexed by mode. Unknown counts the
+	// commands that the store may or may not have applied. A CHECK, HTTP or Envoy request with an unknown outcome
+	// can also get a failure mode, and then appears in both counters.
 	Answered [policy.FailLocal + 1]atomic.Int64
 	Unknown  atomic.Int64
 	// Resent counts commands with IDs whose outcome was unknown, and that were decided by sending them again.

@@ -29,14 +29,14 @@ type Batch struct {
 	Fallback bool
 
 	done     chan struct{}
-	waiting  bool      // Submit enqueued the batch, so Await must receive from done
+	waiting  bool      // Submit enqueued the batch, so Await must receive from b.done
 	answered func()    // the callback passed to Submit; nil if Submit was not used
-	sent     time.Time // taken before the first attempt; set only if requests may be resent
+	sent     time.Time // when the first attempt began; set only if requests may be resent
 	start    int       // offset in Out of this batch's first reply
 
 	checks    *checkBatch         // nil if the batch has no CHECK
 	fromCheck []bool              // marks the requests that were rewritten from CHECK to LIMITALL; empty if there are none
-	notes     map[int]failureNote // keyed by request index; nil outside outages
+	notes     map[int]failureNote // keyed by request index; nil until a failure is noted
 }
 
 // failureNote records a detail about a request's failure that cannot be seen from its reply.
@@ -52,7 +52,7 @@ const (
 func NewBatch() *Batch {
 	b := &Batch{done: make(chan struct{}, 1)}
 	b.Done = func(*store.Batch) {
-		answered := b.answered // the batch may be reused as soon as done has a value
+		answered := b.answered // read first, because the batch may be reused right after the send on b.done
 		b.done <- struct{}{}
 		if answered != nil {
 			answered()
@@ -61,8 +61,8 @@ func NewBatch() *Batch {
 	return b
 }
 
-// isQuery reports whether a query built the batch, as for HTTP and Envoy checks. It is false for the pipeline of a
-// RESP connection.
+// isQuery reports whether the batch belongs to a [query], which decides HTTP and Envoy checks. It is false for the
+// pipeline of a RESP connection.
 func (b *Batch) isQuery() bool { return len(b.Modes) > 0 }
 
 func (b *Batch) isFromCheck(i int) bool { return i < len(b.fromCheck) && b.fromCheck[i] }

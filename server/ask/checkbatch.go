@@ -93,7 +93,7 @@ func (c *checkBatch) free() {
 	checkBatches.Put(c)
 }
 
-// encodeChecks copies sent to c.requests, replacing each CHECK with a LIMITALL.
+// encodeChecks copies the client's requests to c.requests, replacing each CHECK with a LIMITALL.
 func (c *checkBatch) encodeChecks(sent []store.Request) {
 	table, n := c.asker.Table, len(sent)
 	checkIndex, limitAllIndex := table.Named(checkName).Index(), table.Named(limitAllName).Index()
@@ -180,7 +180,7 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	d := &c.decision
 	d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
 	if !d.Allowed {
-		changed = mapAddressReasonToBlocked(rows) // safe to overwrite changed: mapRepeatReasonToOK never changes a denial
+		changed = mapAddressReasonToBlocked(rows) // overwrites nothing: mapRepeatReasonToOK returns false for a denial
 	}
 	if slices.ContainsFunc(rows, func(r check.Row) bool { return r.WaitMs < 0 && r.Reason == check.ReasonQuota }) {
 		parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // parse the costs, which distinguish an exhausted balance from a request that is too large
@@ -265,7 +265,7 @@ func (c *checkBatch) rowsOfResult(parsed *check.Check, r *result) []check.Row {
 		case row.HasLease && r.Allowed && row.Reason == check.ReasonOK && lim.Cost > 0:
 			row.Lease = parsed.ID
 		case !row.HasLease && !r.Allowed && granted && parsed.ID != nil:
-			row.Reason = check.ReasonRepeat // this limit was charged; report it as a retry would, so that the caller cancels the charge
+			row.Reason = check.ReasonRepeat // tells the caller that this limit was charged, so that it can cancel the charge
 		}
 	}
 	return rows

@@ -69,7 +69,8 @@ func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
 	by, reason := &p.Policy, check.Reason(l.Reason)
 	if reason == check.ReasonLocal && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // report this node's share of the rate
 		d.bare.Policy, by = *by, &d.bare.Policy
-		// Avoid a deadlock: Nodes waits for the log entry being applied, which may need the stripe that d.tx has locked.
+		// End the transaction first, to avoid a deadlock. Asker.Nodes waits until the current log entry is applied,
+		// and that entry may need the stripe that d.tx has locked.
 		d.tx.End()
 		by.Limit = limit.BucketLimitOf(by.Limit).Share(int64(d.asker.Nodes())).Params()
 	}
@@ -98,8 +99,8 @@ func (d *rowDescriber) findPolicy(lim *check.Limit) *engine.Policy {
 	return &d.own
 }
 
-// lowestTier returns the tier of p that decided lim. If the command names the same counter under several tiers,
-// that is the lowest of them.
+// lowestTier returns the tier of p that decided lim. If the command names the same counter under several tiers, the
+// lowest tier decides.
 func (d *rowDescriber) lowestTier(p *engine.Policy, lim *check.Limit) *engine.Policy {
 	for i := range d.limits {
 		l := &d.limits[i]

@@ -15,7 +15,8 @@ import (
 // Ask passes the batch to the store and waits for the decision. The store may run only a prefix of the batch, and
 // then shortens b.Requests. Afterwards b.Out has a reply to each of b.Requests. The outcome covers the whole batch:
 //
-//   - Decided: the store or a failure mode has decided every request.
+//   - Decided: the store or a failure mode has answered every request. In an HTTP, Envoy or sidecar batch,
+//     individual replies may still be the error CLUSTERDOWN.
 //   - NotApplied: some replies are the error CLUSTERDOWN. Nothing was applied, so all requests may be sent again.
 //   - Unknown: some replies are the error INDETERMINATE. Only requests with IDs may be sent again.
 func (a *Asker) Ask(b *Batch) store.Outcome {
@@ -153,8 +154,8 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 		b.noteFailure(i, noteShardLost)
 	}
 	// Some clients resend a whole pipeline after CLUSTERDOWN, so once one request gets that error, the later ones
-	// get it too. CHECK and HTTP or Envoy queries are the exception. Their callers may fail open on an error, so
-	// one failed request would disable the limits of the next.
+	// get it too. CHECK, HTTP and Envoy requests are exempt. Their callers may fail open on an error, so passing
+	// the error on would leave the later requests unlimited.
 	answerable := outcome != store.NotApplied || b.isFromCheck(i) || b.isQuery()
 	if answerable && a.Exclusion() == "" && d.writeFallback(f) {
 		a.outages().countFallback(f.decidingFailureMode())
@@ -164,7 +165,7 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 	failed.mode = policy.FailError
 	a.outages().countFallback(failed)
 	switch {
-	case b.isQuery(), b.Unrelated && b.Reason().Cause == store.CauseSomeKeys: // no client resends such a batch as a whole
+	case b.isQuery(), b.Unrelated && b.Reason().Cause == store.CauseSomeKeys: // HTTP, Envoy and sidecar batches are never resent as a whole, so only this request fails
 		d.writeError(i, command.ErrDown(b.Why))
 		return outcome
 	case b.Applied:
@@ -204,9 +205,10 @@ func (d dispatcher) answerUnknownOutcome(i int, line string, outcome store.Outco
 	return store.Unknown
 }
 
-// writeDenialForLostReply appends a denial for a request whose reply was lost, and reports whether it did. A denied
-// LIMIT or LIMITALL guarantees that nothing was charged, which is certain only for a blocked or banned key. A CHECK
-// reply can state that the outcome is unknown, so failure modes may deny a CHECK too.
+// writeDenialForLostReply appends a denial for a request whose reply was lost, and reports whether it did.
+//
+// LIMIT and LIMITALL are denied only for a blocked or banned key, because their denial guarantees that nothing was
+// charged. A CHECK may also be denied by a failure mode, because its reply can state that the outcome is unknown.
 func (d dispatcher) writeDenialForLostReply(i int, line string) bool {
 	b := d.batch
 	f := newFallback(d.asker, &b.Requests[i], nil, check.LostReply)

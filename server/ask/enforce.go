@@ -108,7 +108,7 @@ func (q *query) fallBackAfterError(c *check.Check, cause *Error) result {
 		failure = check.LostReply
 	}
 	r, by := q.applyFailureModes(c, failure, cause)
-	if cause.outcomeUnknown && !r.failed { // the dispatcher does not count a fallback when a query's reply is lost
+	if cause.outcomeUnknown && !r.failed { // count the fallback here, because the dispatcher does not when a query's reply is lost
 		q.asker.outages().recordFailureAndFallback(cause.Text, by)
 	}
 	if failure == check.NoRoom {

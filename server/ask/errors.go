@@ -20,8 +20,8 @@ type Error struct {
 	// charged, unless partlyCharged is set too: then one shard ran out of memory after other shards had charged
 	// their limits.
 	partial, partlyCharged bool
-	// notApplied means that the store did not apply the request, and that the fallback already ran without finding
-	// a denial to return instead.
+	// notApplied means that the store did not apply the request. The dispatcher has already tried the failure
+	// modes, unless this node is excluded.
 	notApplied bool
 
 	outcomeUnknown bool       // the request was sent, and its outcome is unknown
@@ -54,7 +54,8 @@ var errorCodes = []struct {
 	{command.ErrEngine(engine.ErrSettled), check.CodeAlreadySettled},
 	{command.ErrEngine(engine.ErrFinalCost), check.CodeAlreadySettled},
 	{command.ErrEngine(engine.ErrLevel), check.CodeNotUpgraded},
-	// This package sends only well-formed commands, so these come from a leader or an upstream of an older release.
+	// This package sends only well-formed commands, so the following errors come from a leader or an upstream of an
+	// older release.
 	{"ERR " + store.CauseUnknownCommand.Reason("").String(), check.CodeNotUpgraded},
 	{"ERR unknown command ", check.CodeNotUpgraded},
 	{"ERR wrong number of arguments ", check.CodeNotUpgraded},

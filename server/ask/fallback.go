@@ -127,7 +127,7 @@ func (f *fallback) countUnrecordedUsage(reply []byte, offered bool) {
 
 func (f *fallback) Policy(name []byte) *engine.Policy { return f.policies.findPolicyOrUnknown(name) }
 
-// Rules lets commands find the limit of a rule as the leader does.
+// Rules returns this node's rules, so that commands look up a rule's limit in the same way as on the leader.
 func (f *fallback) Rules() command.Rules { return f.asker.Rules }
 
 // FailureModes returns the failure mode of each limit. Commands set that mode on the policy that they pass to Limit
@@ -157,8 +157,8 @@ func (f *fallback) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode,
 	return f.decideByFailureMode(p, key, cost, m, id)
 }
 
-// LimitAll decides the limits with FailLocal last and atomically, so that a denied request is not charged to any
-// local share.
+// LimitAll decides all limits of a request. Limits in mode FailLocal are decided last and atomically, so that a
+// denied request is not charged to this node's share of any limit.
 func (f *fallback) LimitAll(all []engine.Request) (denied int, err error) {
 	var local []int
 	charge := !f.keepShares
@@ -186,8 +186,8 @@ func (f *fallback) LimitAll(all []engine.Request) (denied int, err error) {
 	return slices.IndexFunc(all, func(r engine.Request) bool { return r.Refused() }), nil
 }
 
-// chargeLocalShares charges the requests at the given indexes to the local share, all or none. On error, at is the
-// index of the request that failed.
+// chargeLocalShares charges the requests at the given indexes to this node's share of each limit, all or none. On
+// error, it returns the index of the request that failed.
 func (f *fallback) chargeLocalShares(all []engine.Request, indexes []int) (at int, err error) {
 	if len(indexes) == 0 {
 		return -1, nil
@@ -225,7 +225,8 @@ func (f *fallback) peekLocalShares(all []engine.Request, indexes []int) (at int,
 }
 
 // shareReceiptTTL returns how long the local share remembers the request's IDs, in nanoseconds. Clients retry a
-// check when another of its limits fails. Without receipts, the retries of one request would use up the share.
+// check when another of its limits fails. If the IDs were not remembered, the retries of one request would use up
+// the share.
 func (f *fallback) shareReceiptTTL() int64 {
 	if f.command != check.CmdLimitAll {
 		return 0
@@ -233,7 +234,8 @@ func (f *fallback) shareReceiptTTL() int64 {
 	return f.check.TTL.Nanos
 }
 
-// failureModeOf returns p's failure mode, or the request's mode if p has none, as for LEAK with MAXWAIT.
+// failureModeOf returns p's failure mode. If p has none, as for LEAK with MAXWAIT, it returns the request's
+// strictest mode.
 func (f *fallback) failureModeOf(p *engine.Policy) policy.FailMode {
 	return cmp.Or(p.Fail, f.strictest.mode)
 }
@@ -255,8 +257,8 @@ func (f *fallback) decideByOverride(p *engine.Policy, key []byte, cost int64, m 
 	return d, true
 }
 
-// decideByFailureMode decides one limit by its failure mode. FailError yields an allowed result here, which
-// appendReply turns into the verdict Fail.
+// decideByFailureMode decides one limit by its failure mode. FailError yields an allowed result here, and
+// appendReply then returns the verdict Fail unless another limit denies.
 func (f *fallback) decideByFailureMode(p *engine.Policy, key []byte, cost int64, m limit.Mode, id []byte) (d engine.Decision, err error) {
 	mode := f.failureModeOf(p)
 	switch {
@@ -286,8 +288,8 @@ func (f *fallback) decideInline(key []byte, capacity, cost int64, m limit.Mode, 
 	return r, nil
 }
 
-// recordDenial does nothing unless r is a denial. It marks the request as denied and, except for a peek or
-// check.NoRoom, calls Asker.Refused, so that the REFUSALS command also lists denials during outages.
+// recordDenial marks the request as denied if r is a denial. It also reports the denial to Asker.Refused, so that
+// the REFUSALS command lists denials during outages. Peeks and check.NoRoom failures are not reported.
 func (f *fallback) recordDenial(key []byte, r *limit.Result, mode policy.FailMode, m limit.Mode) {
 	if !r.Refused() {
 		return

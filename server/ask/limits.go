@@ -24,7 +24,7 @@ type Limit struct {
 	Apart  Apart
 	Fail   policy.FailMode // overrides the policy's failure mode, unless it is FailDefault
 
-	// Only Enforce reads Counter and From.
+	// Counter and From are for the limits of gateway rules; see Enforce.
 	Counter []byte       // the stored key of a rule's inline limit, such as @login:ip=192.0.2.7; nil: Policy:Key
 	From    netip.Prefix // the caller's address, for overrides of addresses and networks
 }
@@ -135,7 +135,7 @@ func (a *Asker) FailMode(limits []Limit) policy.FailMode {
 }
 
 // WithoutRules decides a gateway's request by the server's failure mode, on a node that does not know the rules.
-// The argument why is the reason that the rules are unknown. The results are as for Enforce.
+// The argument says why they are unknown. The results are as for Enforce.
 func (a *Asker) WithoutRules(why string) (d answer.Decision, ok bool, cause error) {
 	why = "the rules are not known: " + why
 	by := a.policies().resolveFailureMode(nil, policy.FailDefault, a.Mode, effectiveFailure(a, check.NotApplied)) // as for an unknown policy

@@ -6,19 +6,20 @@ import (
 )
 
 const (
-	// maxDepth limits the height of a tree. Even with two elements a page, a tree of this height would fill
-	// any disk.
+	// maxDepth is the tree height that a scan allows for. Even with two elements per page, such a tree would fill
+	// any disk. The enforced limit is 2*maxDepth, for the root tree and a bucket's tree together.
 	maxDepth = 32
-	// maxKey is the longest name or key that we expect, in bytes.
+	// maxKey is the maximum length of a bucket name or key, in bytes.
 	maxKey = 64
-	// wholePage is the size in bytes up to which a page, including its overflow pages, is read in one call. Larger
-	// pages hold large values, so only their elements and keys are read.
+	// wholePage is the size in bytes of the largest page that is read in one call, overflow pages included. Larger
+	// pages hold large values, so only their element headers and keys are read.
 	wholePage = 64 << 10
 )
 
-// Scan visits every key of every bucket, in the order of bucket names and then keys, and checks everything on the
-// way. Buckets within buckets, and names or keys of more than 64 bytes, count as corruption. The bytes passed to
-// visit are valid during the call only. An error of visit ends the scan and is returned unchanged.
+// Scan visits every key of every bucket, in the order of bucket names and then keys, and verifies the page
+// structure and the freelist. Buckets within buckets, and names or keys of more than 64 bytes, count as corruption.
+// The bytes passed to visit are valid during the call only. An error from visit ends the scan and is returned
+// unchanged.
 func (f *File) Scan(visit func(bucket, key []byte, v Value) error) error {
 	s := scanner{f: f, used: make([]uint64, f.pages/64+1), visit: visit}
 	if f.ListsFree() {
@@ -41,7 +42,7 @@ type scanner struct {
 	bucket []byte // name of the current bucket; nil: the root
 	bufs   [2 * maxDepth][]byte
 
-	// last is the last key that was read in this bucket. leaf says whether it was in a leaf.
+	// The last key read in the current bucket, and whether it came from a leaf page.
 	last []byte
 	leaf bool
 	buf  [maxKey]byte

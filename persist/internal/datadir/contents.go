@@ -18,7 +18,7 @@ type Contents struct {
 	State     bool // state.db, written with --durability interval
 	RaftLog   bool // raft.db or segments in raft.wal, written with --durability strict
 	Snapshots bool // Raft snapshots, which go with the Raft log
-	Import    bool // import.stint, a restored cluster backup that no node has imported yet
+	Import    bool // import.stint, the initial state of a new cluster, waiting to be imported
 }
 
 // Scan reports the contents of a data directory. A missing directory counts as empty.
@@ -49,7 +49,7 @@ func Scan(dir string) (c Contents, err error) {
 // RejectRaftState returns an error if dir holds a Raft node's state. A single server would ignore that state and
 // start empty.
 func RejectRaftState(dir string) error {
-	holds, _ := Scan(dir) // any error recurs when the directory is used
+	holds, _ := Scan(dir) // an error is ignored here, because it recurs when the directory is used
 	there := []bool{holds.RaftLog, holds.Snapshots, holds.Import}
 	for i, name := range []string{LogFile, SnapshotDir, ImportFile} {
 		if there[i] {
@@ -63,9 +63,9 @@ func RejectRaftState(dir string) error {
 	return nil
 }
 
-// RejectOrphanJournal returns an error if a journal exists for the missing state file at path. A crash cannot cause
-// this: a journal is created only after its state file is durable, and the conversion to a cluster writes
-// ImportFile first.
+// RejectOrphanJournal is called when the state file at path is missing. It returns an error if that file's journal
+// exists. A crash does not cause this error: a journal is created only after its state file is durable, and a
+// conversion to a cluster writes ImportFile before it moves the state file away.
 func RejectOrphanJournal(path string) error {
 	journal := path + JournalSuffix
 	info, err := os.Lstat(journal)
@@ -81,7 +81,7 @@ func RejectOrphanJournal(path string) error {
 }
 
 // RejectStateFile returns an error if dir holds a single server's state file or an orphaned journal. A new Raft log
-// would ignore that state and start empty.
+// would ignore that state and start empty. An orphaned journal is accepted if dir also holds ImportFile.
 func RejectStateFile(dir string) error {
 	holds, _ := Scan(dir)
 	if !holds.State && holds.Import {

@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// The tests create and delete thousands of files, which on a busy disk takes longer than all their other
-// work. So the files are in memory, unless TMPDIR is set or /dev/shm is as small as a container's.
+// init points TMPDIR at /dev/shm, unless TMPDIR is set or /dev/shm has less than 1 GiB free, as in a container. The
+// tests create and delete thousands of files, which on a busy disk takes longer than all their other work.
 func init() {
 	const dir, writable = "/dev/shm", 2
 	var fs syscall.Statfs_t

@@ -11,7 +11,7 @@ import (
 // fsync the directory. Tests replace the functions to record the order.
 type Disk struct {
 	Sync    func(f *os.File) error
-	Place   func(tmp, dest string) error // gives tmp the name dest; fails if dest exists
+	Place   func(tmp, dest string) error // gives tmp the name dest; by default, fails if dest exists
 	SyncDir func(dir string) error
 	NoSync  bool // disables the fsyncs that bypass Sync, such as bbolt's
 }
@@ -31,8 +31,8 @@ var (
 	Default = chooseDisk()
 )
 
-// skipSyncs disables fsync if it is not empty. The linker sets it, only for the binaries of "make test" and for the
-// control run of .ci/power-cuts. No flag or environment variable can set it in a server.
+// skipSyncs disables fsync if it is not empty. Only the linker sets it, for test binaries built by the Makefile and
+// for the control run of .ci/power-cuts. No flag or environment variable can set it in a server.
 var skipSyncs string
 
 func chooseDisk() Disk {

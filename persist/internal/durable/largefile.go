@@ -56,8 +56,8 @@ func Shrink(f *os.File, size int64, truncate func(*os.File, int64) error) {
 	}
 }
 
-// maxPause limits the pause after a chunk. A chunk takes a fraction of a millisecond, unless another
-// process has the processor.
+// maxPause is the longest that Pause sleeps. A chunk of background work takes only a fraction of a millisecond,
+// unless it is preempted by another process.
 const maxPause = 2 * time.Millisecond
 
 // Pause throttles background work by sleeping for as long as the work took, at most maxPause. Requests that need

@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// Until the directory is fsynced, a power loss may undo a rename while keeping later writes to other files. All
-// renames in the program therefore go through this file, which a test enforces.
+// Until the directory is fsynced, a power loss may undo a rename while keeping later writes to other files. Renames
+// that must be durable therefore go through this file, which a test enforces.
 
 // ErrNameNotSynced means that a rename succeeded but the directory fsync failed, so a power loss may still undo the
 // rename.
@@ -24,7 +24,7 @@ func (d *Disk) Rename(source, dest string) error {
 	return d.syncParentDir(dest)
 }
 
-// Publish is like Rename, but uses d.Place, which does not replace an existing dest.
+// Publish is like Rename, but uses d.Place, which by default does not replace an existing dest.
 func (d *Disk) Publish(tmp, dest string) error {
 	if err := d.Place(tmp, dest); err != nil {
 		return err

@@ -40,7 +40,7 @@ func Foreign(format string, args ...any) error {
 type Error struct {
 	Fact       string
 	Advice     string // shown at server startup
-	ToolAdvice string // shown by Backup and Inspect; defaults to Advice
+	ToolAdvice string // replaces Advice for tools such as Backup and Inspect; optional
 	Sentinel   error  // such as ErrDamaged
 	Cause      error
 }

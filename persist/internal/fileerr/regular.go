@@ -2,8 +2,8 @@ package fileerr
 
 import "os"
 
-// OpenRegular opens a file for reading. Opening a pipe would wait for a writer, and opening a device may do
-// anything. So everything except a regular file, or a link to one, is ErrForeign and is not opened.
+// OpenRegular opens a regular file, or a link to one, for reading. For any other file type it returns ErrForeign
+// without opening the file. Opening a pipe would wait for a writer, and opening a device may have side effects.
 func OpenRegular(path string) (*os.File, error) {
 	info, err := os.Stat(path)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// block is a shared mapping, so a write reaches the page cache without a system call. It faults if the disk fails.
+// block is a shared memory mapping of part of the file, so a write reaches the page cache without a system call. If
+// the disk fails, an access raises SIGBUS.
 type block []byte
 
 func openBlock(f *os.File, at int64) (block, error) {

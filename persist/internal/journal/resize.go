@@ -5,9 +5,9 @@ import (
 	"os"
 )
 
-// The system calls that resize the file take hundreds of microseconds, or much longer on a busy disk. A goroutine
-// that waits for Writer.mu holds stripes of the keyspace, so these calls run under Writer.resizing instead. An
-// append waits for them only if it has used up all blocks.
+// The file is resized under Writer.resizing rather than Writer.mu, because a goroutine that waits for Writer.mu
+// holds stripe locks of the keyspace. A resize takes hundreds of microseconds, or much longer on a busy disk. An
+// append waits for a resize when it has used up all blocks.
 
 var zeros [BlockSize]byte
 
@@ -33,7 +33,7 @@ func (w *Writer) addSlot() error {
 }
 
 // allocateSpareBlock adds a block to the file, unless a spare block exists. It writes zeros, so that a full disk is
-// an error now and not a SIGBUS later. The caller holds resizing.
+// an error now and not a SIGBUS later. The caller holds w.resizing.
 func (w *Writer) allocateSpareBlock() error {
 	if w.spare != nil {
 		return nil
@@ -59,7 +59,7 @@ func (w *Writer) allocateSpareBlock() error {
 	return nil
 }
 
-// addSpareToSlots makes the spare block, if any, a free slot. The caller holds both locks.
+// addSpareToSlots makes the spare block, if any, a free slot. The caller holds w.mu and w.resizing.
 func (w *Writer) addSpareToSlots() {
 	if w.spare != nil {
 		w.slots = append(w.slots, slot{*w.spare, free})
@@ -94,7 +94,7 @@ func (w *Writer) dropLastBlock(keep int) (dropped bool) {
 	}
 	err := w.truncateLastBlock(last)
 	if err != nil {
-		w.mu.Lock() // so that no append is skipped before Options.Stopped has returned
+		w.mu.Lock() // block appends until Options.Stopped has returned, so that none is dropped before then
 		defer w.mu.Unlock()
 		w.stop(err)
 	}
@@ -111,8 +111,9 @@ func (w *Writer) truncateLastBlock(last slot) error {
 	return w.file.Truncate(w.size.Add(-BlockSize))
 }
 
-// detachLastSlot removes the last slot, if there are more than keep slots, and moves its records to a free slot. If
-// ok is true, the caller holds resizing and must call truncateLastBlock.
+// detachLastSlot removes the last slot and moves its records to a free slot. It does nothing unless the file has
+// more than keep blocks and a free slot. If ok is true, w.resizing is left locked and the caller must call
+// truncateLastBlock.
 func (w *Writer) detachLastSlot(keep int) (last slot, ok bool) {
 	defer w.unlock(w.lock())
 	to := w.firstFreeSlot()
@@ -124,7 +125,7 @@ func (w *Writer) detachLastSlot(keep int) (last slot, ok bool) {
 	last = w.slots[n]
 	if last.number != free {
 		// After a crash during this move, replay finds one copy of the block or two identical copies. The next
-		// append would make them differ, so invalidate the old copy first.
+		// append would make them differ, so invalidate the old copy before that append.
 		err := w.slots[to].copyData(last.block)
 		if err == nil {
 			err = w.assignSlot(to, last.number)

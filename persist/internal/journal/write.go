@@ -54,7 +54,7 @@ type Writer struct {
 	// mu is held while a record is copied. Without it, a crash could leave a gap before an acknowledged record.
 	mu      sync.Mutex
 	end     Position
-	at      int    // write offset in current; BlockSize if a new block is needed
+	at      int    // write offset in w.current; BlockSize if a new block is needed
 	due     uint64 // offset at which Options.Due is signalled
 	current block
 	slots   []slot // the blocks of the file
@@ -63,7 +63,7 @@ type Writer struct {
 
 type slot struct {
 	block
-	number uint64 // block number in the stream, or the constant free
+	number uint64 // block number in the stream; the constant "free" if the slot is unused
 }
 
 const free = math.MaxUint64
@@ -93,7 +93,7 @@ func Create(path string, o Options) (*Writer, error) {
 	return w, nil
 }
 
-// Err is why the Writer has stopped, or nil.
+// Err returns the error that stopped the Writer, or nil.
 func (w *Writer) Err() error {
 	if err := w.err.Load(); err != nil {
 		return *err
@@ -122,7 +122,7 @@ func (w *Writer) Size() int64 { return w.size.Load() }
 func (w *Writer) lock() (oldPanicOnFault bool) {
 	oldPanicOnFault = debug.SetPanicOnFault(true)
 	for range w.spins {
-		if w.mu.TryLock() { // TryLock does not write to a held mutex, and fails in starvation mode
+		if w.mu.TryLock() { // safe to spin on: TryLock only reads a held mutex, and yields to starving waiters
 			return oldPanicOnFault
 		}
 	}
@@ -142,7 +142,7 @@ func (w *Writer) unlock(oldPanicOnFault bool) {
 	}
 }
 
-// Append adds a record, which must not be empty, unless the Writer has stopped.
+// Append adds a record, which must not be empty. It does nothing if the Writer has stopped.
 func (w *Writer) Append(record []byte) {
 	sum := crc32.Checksum(record, castagnoli)
 	defer w.unlock(w.lock())
@@ -199,7 +199,7 @@ func (w *Writer) nextBlock() error {
 	if err := w.assignSlot(i, number); err != nil {
 		return err
 	}
-	if number > 0 && w.firstFreeSlot() < 0 { // an idle server needs no second block
+	if number > 0 && w.firstFreeSlot() < 0 { // do not preallocate during block 0: an idle server needs no second block
 		w.growInBackground()
 	}
 	return nil
@@ -225,7 +225,8 @@ func (w *Writer) Check() error {
 	return w.Err()
 }
 
-// Mark returns the end of the stream, or the zero Position if the Writer has stopped.
+// Mark returns the end of the stream, and restarts the byte count for Options.Due. It returns the zero Position if
+// the Writer has stopped.
 func (w *Writer) Mark() Position {
 	w.mu.Lock()
 	defer w.mu.Unlock()

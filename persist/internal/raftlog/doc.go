@@ -9,7 +9,7 @@
 //
 // raft.db is raft-boltdb's file, with these changes:
 //
-//   - Each entry has a checksum, and all are verified at startup, because a node that forgot its vote could vote twice.
+//   - Entries and votes have checksums, which are verified at startup. A node that forgot its vote could vote twice.
 //   - An empty or truncated log is rejected. A new log is renamed into place only when it is complete, so such a file
 //     has lost data.
 //   - With entries in bbolt, at most 256 entries or 1 MiB are deleted at a time, because a deletion blocks appends.
@@ -21,8 +21,8 @@
 //
 // An append to the WAL is one pwrite and one fdatasync, however many entries it has (group commit). Segments are
 // zero-filled in the background, so the sync writes no metadata. They grow from 256 KiB to 4 MiB and are deleted
-// whole, so the first, the last and the next segment add up to 12 MiB to the log. Rotation and truncation are one
-// update of the manifest, and entries are never overwritten.
+// whole, so the first, the last and the spare segment hold at most 12 MiB of unused space. A rotation or truncation
+// is one update of the manifest, which lists the segments. Entries are never overwritten.
 //
 // Open drops an incomplete last append as a torn write. It rejects a WAL in these cases:
 //

@@ -53,19 +53,19 @@ func (o *Options) runStepHook(step string) error {
 // the node must stop. The error for a full disk wraps syscall.ENOSPC.
 //
 // bbolt has no data checksums, so Log adds a checksum to each StableStore value and to each entry, including the
-// entry's index, term and type. The error for a corrupt entry or value wraps fileerr.ErrDamaged.
+// entry's index, term and type. The error for a checksum mismatch wraps fileerr.ErrDamaged.
 type Log struct {
 	path  string
 	store *raftboltdb.BoltStore
-	file  *os.File // the file that store has open
+	file  *os.File // the file that l.store has open
 	keys  [][]byte // the StableStore's keys when the log was opened
 
-	wal    *wal // nil: the entries are in store
+	wal    *wal // nil if the entries are in bbolt
 	walDir string
 
 	commit func(func() error) error // wraps every transaction
 
-	deleting sync.Mutex // held during a deletion, while l.entries may list entries already deleted on disk
+	deleting sync.Mutex // held during a deletion, when l.entries may still list entries that are gone from disk
 
 	mu      sync.Mutex  // guards what follows
 	entries []entryMeta // the stored entries, in index order
@@ -85,8 +85,8 @@ type entryMeta struct {
 	size  uint32 // bytes in the file, roughly
 }
 
-// entryOverhead is roughly how many bytes an entry needs in the file besides its data: the names of its
-// fields, numbers and the checksum.
+// entryOverhead is roughly how many bytes an entry needs in the file besides its data: field names, numeric fields
+// and the checksum.
 const entryOverhead = 90
 
 // Limits on how much one transaction deletes, because a deletion blocks appends.
@@ -224,7 +224,8 @@ func (l *Log) trackEntry(e *raft.Log) {
 	l.insertEntryMeta(entryMeta{e.Index, uint32(len(e.Data) + len(e.Extensions) + entryOverhead)})
 }
 
-// insertEntryMeta adds e to l.entries, replacing any entry with the same index. The caller holds mu.
+// insertEntryMeta adds e to l.entries, replacing any entry with the same index. The caller holds mu, unless the log
+// is still being opened.
 func (l *Log) insertEntryMeta(e entryMeta) {
 	i := l.searchEntries(e.index)
 	if i < len(l.entries) && l.entries[i].index == e.index {
@@ -238,7 +239,7 @@ func (l *Log) insertEntryMeta(e entryMeta) {
 
 // DeleteRange deletes the entries in [lo, hi]. With bbolt it deletes in small batches, so that appends do not wait
 // long; a WAL needs only one step. Raft deletes either a prefix (old entries) or a suffix (entries that conflict
-// with a new leader's). Batches start at that end of the log, so a crash leaves no gap.
+// with a new leader's). A prefix is deleted oldest first and a suffix newest first, so a crash leaves no gap.
 func (l *Log) DeleteRange(lo, hi uint64) error {
 	_, last := l.Bounds()
 	fromTop := hi >= last
@@ -296,7 +297,8 @@ func (l *Log) nextDeleteBatch(lo, hi uint64, fromTop bool) (from, to uint64, ok 
 	return part[0].index, part[n-1].index, true
 }
 
-// untrackEntries removes entries from memory. A concurrent compaction may have removed some already.
+// untrackEntries removes the entries in [from, to] from l.entries. A concurrent compaction may have removed some
+// already.
 func (l *Log) untrackEntries(from, to uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -98,10 +98,10 @@ func (l *Log) copyEntries(to *Log) error {
 	return nil
 }
 
-// isConverting reports whether this bbolt log is marked as part of a conversion, so that any WAL segments are
-// leftovers. Without the mark, segments may be the real log.
+// isConverting reports whether this bbolt log is marked as the source or target of a conversion. If so, any WAL
+// segments beside it are leftovers. Otherwise they may be the real log.
 func (l *Log) isConverting() bool {
-	b, _ := l.readStableValue(convertingKey) // the value was already verified, and may be absent
+	b, _ := l.readStableValue(convertingKey) // the key may be absent; its checksum was verified when the log was opened
 	return len(b) > 0
 }
 
@@ -123,7 +123,7 @@ func (l *Log) dropSegments(o Options) error {
 	if err := durable.Default.SyncDir(l.walDir); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	_ = os.Remove(l.walDir) // stays if it is a mount point or holds other files
+	_ = os.Remove(l.walDir) // the directory stays if it is a mount point or holds other files
 	if err := durable.Default.SyncDir(filepath.Dir(l.walDir)); err != nil {
 		return err
 	}

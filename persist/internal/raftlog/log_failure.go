@@ -85,11 +85,13 @@ type noSpaceError struct{ error }
 
 func (e noSpaceError) Unwrap() []error { return []error{e.error, syscall.ENOSPC} }
 
-// boltLogger logs a failed write immediately, and aborts the commit. After a failed write, bbolt would scan the
-// whole file for free pages on a separate goroutine, where a broken disk would crash the process. A Log never
-// writes after a failure, so it does not need that scan. The logger is bbolt's only hook before the scan, so it
-// panics out of the commit. raft-boltdb then rolls back in memory, and Log.runRecoveringPanics returns the error.
-// If the commit was inside raftboltdb.New, the file is closed but stays mapped.
+// boltLogger logs a failed write immediately, and aborts the commit by panicking. raft-boltdb then rolls back in
+// memory, and Log.runRecoveringPanics returns the error. If the commit was inside raftboltdb.New, the file is
+// closed but stays mapped.
+//
+// Without the panic, bbolt would scan the whole file for free pages on a separate goroutine, where a broken disk
+// would crash the process. A Log never writes after a failure, so it does not need that scan. The logger is bbolt's
+// only hook before the scan.
 type boltLogger struct {
 	bolt.Logger // provides the other methods
 	log         *slog.Logger

@@ -132,7 +132,7 @@ func loadLog(path, walDir string, o Options) (_ *Log, err error) {
 	if err == nil {
 		err = cmp.Or(l.verify(o), l.closeStore())
 	}
-	if err == nil { // open for writing only after verification, because that modifies the file
+	if err == nil { // opening for writing modifies the file, so it comes after verification
 		err = l.open(false, 0, o)
 	}
 	if err != nil {
@@ -144,8 +144,8 @@ func loadLog(path, walDir string, o Options) (_ *Log, err error) {
 	return l, nil
 }
 
-// createLog creates a log without entries, and renames it into place only after an fsync. A zero-length log file
-// therefore means data loss, including the node's votes, and so does a log file that has disappeared.
+// createLog creates a log without entries, and renames it into place only after an fsync. A log file that is later
+// empty or missing therefore means that data was lost, including the node's votes.
 func createLog(path string, o Options) error {
 	defer os.Remove(path + datadir.TempSuffix)
 	n, err := newEmptyLog(path+datadir.TempSuffix, datadir.WALDir(path), o)
@@ -158,7 +158,7 @@ func createLog(path string, o Options) error {
 	return durable.Default.Publish(n.path, path)
 }
 
-// newEmptyLog creates a log of o.Store under a temporary name. It is complete after Close.
+// newEmptyLog creates a log of the kind o.Store at the temporary path. The file is complete only after Close.
 func newEmptyLog(path, walDir string, o Options) (*Log, error) {
 	l, format := &Log{path: path, walDir: walDir, commit: o.commit}, uint64(boltFormat)
 	if o.Store == WAL {

@@ -53,7 +53,7 @@ func (l *Log) SetUint64(key []byte, value uint64) error {
 	return l.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
-// GetUint64 returns the number stored under key. It returns the same errors as Get.
+// GetUint64 returns the number stored under key. It reports a missing key as Get does.
 func (l *Log) GetUint64(key []byte) (uint64, error) {
 	b, err := l.Get(key)
 	if err != nil {

@@ -40,7 +40,8 @@ func (l *Log) scanFile() (keys [][]byte, err error) {
 	return keys, err
 }
 
-// verify reads and checks everything in the files.
+// verify checks the format version, and reads and checks every StableStore value and entry. It loads the WAL, if
+// there is one.
 func (l *Log) verify(o Options) error {
 	b, err := l.readStableValue(logFormatKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {

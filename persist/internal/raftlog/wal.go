@@ -46,7 +46,7 @@ type wal struct {
 	saved   []byte // the manifest on disk
 	batch   []types.LogEntry
 
-	mu       sync.RWMutex // changing the fields below requires both locks; mu is never held during a disk write
+	mu       sync.RWMutex // changing the fields below requires w.writing and w.mu; w.mu is never held during a disk write
 	segments []walSegment
 	recent   recordCache
 }
@@ -119,8 +119,8 @@ func (w *wal) write(es []*raft.Log) error {
 	} else if err := w.sealTail(indexStart); err != nil {
 		return err
 	}
-	// This append has extended the file. The manifest must include the append before it is acknowledged, or a
-	// truncated file would be mistaken for a torn write.
+	// This append has grown the file beyond its preallocated size. Rotate now, so that the manifest records the
+	// append before it is acknowledged. Otherwise a truncated file would be mistaken for a torn write.
 	return w.rotate(w.lastSegment().Last+1, w.files.nextSegmentSize(w.lastSegment().Size))
 }
 
@@ -193,7 +193,8 @@ func (w *wal) deleteRangeInMemory(lo, hi uint64) ([]walSegment, error) {
 	return w.removeEmptySegments(), nil
 }
 
-// removeEmptySegments removes the segments without entries, except the tail, from the list.
+// removeEmptySegments removes the empty segments from w.segments and returns them. It keeps the segment that w.tail
+// writes to.
 func (w *wal) removeEmptySegments() (empty []walSegment) {
 	w.segments = slices.DeleteFunc(w.segments, func(s walSegment) bool {
 		if s.First <= s.Last || s.reader == w.tail {
@@ -230,8 +231,8 @@ func (w *wal) commitManifest() error {
 	return w.save(b)
 }
 
-// close closes the files. If clean, it first records the last index, so that corruption in the last append is not
-// mistaken for a torn write.
+// close closes the files. If clean is true, it first records the last index in the manifest, so that corruption in
+// the last append is not mistaken for a torn write.
 func (w *wal) close(clean bool) (err error) {
 	w.writing.Lock()
 	defer w.writing.Unlock()

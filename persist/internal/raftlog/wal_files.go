@@ -31,7 +31,7 @@ type walFiles struct {
 	spare     chan error // result of the goroutine that fills the next segment; nil: none
 	spareSize uint64
 	scanning  bool         // raft-wal is recovering a segment; only at startup
-	opened    *segmentFile // the last file opened, which raft-wal leaves open if it rejects the segment
+	opened    *segmentFile // the last file opened; kept because raft-wal does not close a segment that it rejects
 }
 
 // nextSegmentSize returns the size of the next segment, given the size of the segment that has filled up.

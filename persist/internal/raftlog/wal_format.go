@@ -75,8 +75,8 @@ func decodeRecord(b []byte, id, index uint64, e *raft.Log) error {
 	return nil
 }
 
-// latestAppendIndex scans b for record markers of the log id. It returns the first entry index of the latest append
-// found, or 0.
+// latestAppendIndex scans b for record markers that carry the given log ID. It returns the first entry index of the
+// latest append found, or 0.
 func latestAppendIndex(b []byte, id uint64) (first uint64) {
 	for mark := codec.Order.AppendUint64(nil, id); ; b = b[1:] {
 		at := bytes.Index(b, mark)
@@ -93,7 +93,7 @@ func latestAppendIndex(b []byte, id uint64) (first uint64) {
 // The manifest is a manifestHeader, then a segmentMeta for each segment, oldest first.
 type manifestHeader struct {
 	ID, NextID uint64
-	Open       bool // the last segment may have entries after its Last
+	Open       bool // whether the last segment is still being written, and may have entries after segmentMeta.Last
 }
 
 type segmentMeta struct {

@@ -24,7 +24,7 @@ func newWAL(dir string, o Options, save func([]byte) error) *wal {
 	return &wal{id: rand.Uint64(), files: files, filer: segment.NewFiler(dir, files), save: save}
 }
 
-// load opens the segments of a manifest, checks every entry and passes it to the callback each. It writes nothing.
+// load opens the segments of a manifest, verifies every entry and passes it to the callback. It modifies no file.
 func (w *wal) load(manifest []byte, each func(*raft.Log)) error {
 	h, segments, err := parseManifest(manifest)
 	if err != nil {
@@ -146,7 +146,7 @@ func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 	} else if log := w.files.o.Logger; log != nil {
 		log.Warn("the last append to the Raft log was interrupted", "file", w.path(s.segmentMeta), "last_index", last)
 	}
-	// After a crash of the process, the last append may be only in the page cache.
+	// Sync the segment, because after a process crash the last append may be only in the page cache.
 	return w.files.opened.Sync()
 }
 

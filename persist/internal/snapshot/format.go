@@ -124,8 +124,8 @@ func (h *fileHeader) meta() *raft.SnapshotMeta {
 	}
 }
 
-// fileName uniquely identifies a snapshot. Its string form is both the file's base name and Raft's snapshot ID, and
-// sorts by index.
+// fileName uniquely identifies a snapshot. Its string form is Raft's snapshot ID and, with fileSuffix, the name of
+// the file. The strings sort by index.
 type fileName struct{ index, term, random uint64 }
 
 func (n fileName) String() string {

@@ -59,9 +59,9 @@ func (c *readerCounts) has(path string) bool {
 	return c.byPath[path] > 0
 }
 
-// removeOldSnapshots deletes the snapshots older than the newest Retain usable ones. It always keeps stored, the
-// snapshot just completed: if the leader sent it, Raft opens it next, even if this follower has newer snapshots
-// from an earlier leader.
+// removeOldSnapshots keeps the newest Options.Retain usable snapshots and deletes the older ones. It never deletes
+// the snapshot just stored. If the leader sent that snapshot, Raft opens it next, even if this follower has newer
+// snapshots from an earlier leader.
 func (s *Store) removeOldSnapshots(stored fileName) {
 	names, err := s.listNames()
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isOpenElsewhere reports whether any process has the file open through another descriptor, as a copy in progress
-// does. The kernel grants a write lease only if no other descriptor is open. The result is false where leases are
-// not supported.
+// isOpenElsewhere reports whether any process has the file open through another descriptor, for example to copy it.
+// It tries to take a write lease, which the kernel grants only if no other descriptor is open. The result is false
+// where leases are not supported.
 func isOpenElsewhere(f *os.File) bool {
 	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK)
 	if err == nil {

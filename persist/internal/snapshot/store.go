@@ -39,7 +39,7 @@ type Store struct {
 	o   Options
 
 	logged   sync.Map      // names of unreadable snapshots that were already logged
-	minIndex atomic.Uint64 // index of the oldest usable snapshot; see Check
+	minIndex atomic.Uint64 // List omits snapshots below this index; set by Check
 	cleanups atomic.Uint64 // incremented before old snapshots are removed
 
 	readers readerCounts
@@ -92,8 +92,8 @@ func (s *Store) path(n fileName) string {
 	return filepath.Join(s.dir, n.String()+fileSuffix)
 }
 
-// Create begins a snapshot, which exists once its sink was closed without an error. The sink has an open file,
-// so Close or Cancel must be called.
+// Create begins a snapshot, which becomes visible once its sink is closed without an error. The sink holds an open
+// file, so Close or Cancel must be called.
 func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	k, err := newFileSink(s, fileHeader{
 		name:    fileName{index: index, term: term, random: rand.Uint64()},
@@ -112,7 +112,7 @@ func (s *Store) listNames() ([]fileName, error) {
 		return nil, fmt.Errorf("list the snapshots: %w", err)
 	}
 	var list []fileName
-	for _, f := range slices.Backward(files) { // ReadDir sorts
+	for _, f := range slices.Backward(files) { // ReadDir sorts by name, which is oldest first
 		id, ok := strings.CutSuffix(f.Name(), fileSuffix)
 		if n, err := parseName(id); ok && err == nil {
 			list = append(list, n)

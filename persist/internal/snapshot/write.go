@@ -36,7 +36,7 @@ type fileSink struct {
 	file      *os.File
 	builder   *boltfile.Builder
 	chunk     []byte    // space for the header, and the payload so far
-	resumed   time.Time // when the last pause ended
+	resumed   time.Time // when the last chunk was written, or the sink was created
 
 	ended  bool  // set by Close, Cancel or a failed Write
 	result error // returned by Close
