@@ -215,7 +215,7 @@ func (l Layers) replaceStack(old, next *layers.Stack, tier *Policy) error {
 	newDay := cmp.Or(old.Day, l.p.Day, 1) != cmp.Or(next.Day, l.p.Day, 1)
 	realignGrants(tx, l.p, l.key, newDay)
 	if !InCatalog(codec.Overrides, l.key) {
-		endCalendarOverrides(tx, l.p, l.key, old, next)
+		updateWindowAfterOverrideEdit(tx, l.p, l.key, old, next)
 	}
 	if tier != nil {
 		tx.reapplyTierLimit(l.p, tier.Tier, l.key)

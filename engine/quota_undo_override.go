@@ -13,9 +13,9 @@ import (
 // on a monthly quota. This is treated like a calendar rollback: see quota_undo.go. Nothing is written when a
 // temporary override expires, so its end time is stored in advance, with the saved counts.
 
-// endCalendarOverrides runs after a key's overrides change. If an override with a longer window has ended, it moves
+// updateWindowAfterOverrideEdit runs after a key's overrides change. If an override with a longer window has ended, it moves
 // the quota back to the normal window. It also stores when any such temporary override will end.
-func endCalendarOverrides(tx *Tx, p *Policy, key []byte, old, next *layers.Stack) {
+func updateWindowAfterOverrideEdit(tx *Tx, p *Policy, key []byte, old, next *layers.Stack) {
 	if p.Kind != limit.KindCalendar || !tx.shardSupportsLevel(policy.UndoLevel) {
 		return
 	}
