@@ -15,7 +15,7 @@ import (
 //
 // If the reply is lost, the units may stay taken until the lease expires.
 func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.Duration, options ...Option) (Result, error) {
-	q := checkParams{algorithm: "concurrency", size: limit, per: ttl, timed: true, key: key}
+	q := checkParams{algorithm: "concurrency", size: limit, per: ttl, timed: true, key: key, isLease: true}
 	return c.runCheck(ctx, "ACQUIRE", &q, options)
 }
 

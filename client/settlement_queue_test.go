@@ -202,6 +202,17 @@ func TestALeaseThatCannotBeReleasedIsOnlyLogged(t *testing.T) {
 	}
 }
 
+func TestAnAcquireThatCannotBeCancelledIsOnlyLogged(t *testing.T) {
+	l := watchLosses(t)
+	bubble(t, Options{Retry: time.Second, OnUnsettled: l.add}, inTurn(lostReply, noQuorum), func(t *testing.T, _ *fake, c *Client) {
+		_, _ = c.Acquire(t.Context(), "k", 1, time.Minute)
+		_ = c.Close()
+		if got := l.take(); got != "" || l.countLogged("a lease could not be released") != 1 {
+			t.Errorf("given up: %s; the log is %s", got, &l.log)
+		}
+	})
+}
+
 func TestARecordSaysWhatIsOnTheBill(t *testing.T) {
 	claimed := allowedRow
 	for name, x := range map[string]struct {
