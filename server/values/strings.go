@@ -579,7 +579,8 @@ func addIntWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, adde
 	return data.AppendInt(nil, after), data.AppendInt(nil, after-n), ""
 }
 
-// addFloatWithinBounds is like addIntWithinBounds, for floating-point numbers.
+// addFloatWithinBounds is like addIntWithinBounds, for floating-point numbers. Clamping to an infinite bound is an
+// error.
 func addFloatWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, added []byte, err string) {
 	var numbers [4]*big.Float
 	for i, arg := range [][]byte{text, by, lower, upper} {
@@ -596,7 +597,10 @@ func addFloatWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, ad
 	if n.IsInf() || more.IsInf() {
 		return nil, nil, errNotFinite
 	}
-	if low != nil && high != nil && low.Cmp(high) > 0 {
+	// As in Redis, an omitted bound is the largest or smallest finite number.
+	lowAboveDefault := high == nil && low != nil && low.IsInf() && low.Sign() > 0
+	highBelowDefault := low == nil && high != nil && high.IsInf() && high.Sign() < 0
+	if lowAboveDefault || highBelowDefault || (low != nil && high != nil && low.Cmp(high) > 0) {
 		return nil, nil, "ERR LBOUND can't be greater than UBOUND"
 	}
 	after := new(big.Float).SetPrec(64).Add(n, more)
@@ -610,6 +614,9 @@ func addFloatWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, ad
 				return formatLongDouble(n), nil, ""
 			}
 		}
+	}
+	if after.IsInf() {
+		return nil, nil, "ERR applied increment would be Infinity"
 	}
 	return formatLongDouble(after), formatLongDouble(new(big.Float).SetPrec(64).Sub(after, n)), ""
 }
