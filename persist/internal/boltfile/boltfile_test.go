@@ -234,6 +234,17 @@ func TestACycleIsNoticed(t *testing.T) {
 	}
 }
 
+func TestAnInlineBucketCountsTowardsTheDepthLimit(t *testing.T) {
+	b, _ := build(t, 1, true, shapes["small"])
+	f := opened(t, b)
+	for depth, want := range map[int]error{2*maxDepth - 2: nil, 2*maxDepth - 1: ErrDamaged} {
+		s := scanner{f: f, used: make([]uint64, f.pages/64+1), visit: func(_, _ []byte, _ Value) error { return nil }}
+		if err := s.walkTree(f.root, depth); !errors.Is(err, want) {
+			t.Errorf("an inline bucket in a leaf at depth %d: %v, want %v", depth, err, want)
+		}
+	}
+}
+
 func TestElementsOutOfPlaceAreNoticed(t *testing.T) {
 	// Two buckets of several pages.
 	b, _ := build(t, 40, true, func(tx *bolt.Tx, i int) {

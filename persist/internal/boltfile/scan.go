@@ -7,7 +7,8 @@ import (
 
 const (
 	// maxDepth is the tree height that a scan allows for. Even with two elements per page, such a tree would fill
-	// any disk. The enforced limit is 2*maxDepth, for the root tree and a bucket's tree together.
+	// any disk. The enforced limit is 2*maxDepth, for the root tree and a bucket's tree together. An inline
+	// bucket counts as one level.
 	maxDepth = 32
 	// maxKey is the maximum length of a bucket name or key, in bytes.
 	maxKey = 64
@@ -234,6 +235,9 @@ func (s *scanner) walkBucket(p page, v Value, depth int) error {
 	}
 	if v.Size < len(b) {
 		return fmt.Errorf("%w: %s: a bucket value of %d bytes is too short", ErrDamaged, p.name, v.Size)
+	}
+	if depth+1 >= len(s.bufs) {
+		return fmt.Errorf("%w: %s: the tree is too deep", ErrDamaged, p.name)
 	}
 	h := [headerSize]byte(b[bucketSize:])
 	in, err := s.readElements("a bucket within "+p.name, h, v.Offset+bucketSize, int64(v.Size-bucketSize), depth+1)
