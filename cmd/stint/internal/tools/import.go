@@ -39,7 +39,6 @@ type importCommand struct {
 
 	Operator
 
-	command       *cli.Command
 	source        *Remote
 	database      int
 	moreHosts     bool

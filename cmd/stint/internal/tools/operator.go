@@ -95,6 +95,7 @@ func newOperatorCommand(name, help string, fields any, o *Operator, failureCode 
 		}
 		return failureCode, err
 	})
+	o.command = c
 	return c
 }
 

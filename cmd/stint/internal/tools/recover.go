@@ -32,8 +32,6 @@ type recoverCommand struct {
 	RaftTLSCA   string   `name:"raft-tls-ca" help:"For a stopped node, as for the server." placeholder:"FILE"`
 
 	Remote
-
-	command *cli.Command
 }
 
 // Recover returns `stint recover`.

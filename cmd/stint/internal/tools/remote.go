@@ -46,6 +46,8 @@ type Remote struct {
 	Timeout time.Duration `help:"How long to wait for a reply." default:"3s" placeholder:"DURATION"`
 	Config  string        `help:"YAML file of the server, to read --addr and the password from." placeholder:"FILE" target:""`
 
+	command *cli.Command // the subcommand that parses these options; nil if they are set directly
+
 	dial func(ctx context.Context, network, addr string) (net.Conn, error) // see cli.Process.Dial
 	hint string                                                            // if set, replaces the default advice in the "no server listens" error
 }

@@ -42,11 +42,12 @@ func Commands(program *cli.Program) []*cli.Command {
 			return cli.ExitOK, nil
 		}
 	}
+	status.command = cli.New("status", "Check a running server; the exit code is for scripts.", &status, status.run)
+	call.command = cli.New("call", "Send a command and show the reply.", &call, call.run)
 	backup.command = cli.New("backup", "Copy the state of a server to FILE and verify the copy.", &backup, tool(backup.run))
 	restore.command = cli.New("restore", "Start a new server or cluster from a backup FILE.", &restore, tool(restore.run))
-	imports.command = newOperatorCommand("import", "Copy the keys of limiters from a live Redis or Valkey.", &imports, &imports.Operator, cli.ExitFailure, imports.run)
 	return []*cli.Command{
-		cli.New("status", "Check a running server; the exit code is for scripts.", &status, status.run),
+		status.command,
 		newOperatorCommand("why", "Say whether a key is denied, why and until when.", &why, &why.Operator, whyUnknown, why.run),
 		newOperatorCommand("top", "Show the keys that are denied most, and the hot keys.", &top, &top.Operator, cli.ExitFailure, top.run),
 		newOperatorCommand("unblock", "Let a denied key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
@@ -59,10 +60,10 @@ func Commands(program *cli.Program) []*cli.Command {
 		newOperatorCommand("config", "Show, compare and roll back revisions of policies and rules.", &config, &config.Operator, cli.ExitFailure, config.run),
 		newOperatorCommand("shards", "List, add, rebalance and remove shards.", &shards, &shards.Operator, cli.ExitFailure, shards.run),
 		cli.New("resize", "Demote nodes that are about to leave a cluster.", &resize, resize.run),
-		cli.New("call", "Send a command and show the reply.", &call, call.run),
+		call.command,
 		backup.command,
 		restore.command,
-		imports.command,
+		newOperatorCommand("import", "Copy the keys of limiters from a live Redis or Valkey.", &imports, &imports.Operator, cli.ExitFailure, imports.run),
 		cli.New("inspect", "Show what is in a state file or a backup.", &inspect, tool(func(p *cli.Process) error { return inspect.run(p.Stdout) })),
 	}
 }

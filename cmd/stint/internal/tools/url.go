@@ -14,7 +14,7 @@ var errURL = errors.New("the URL is not redis://[[user]:password@]host[:port][/d
 	"percent-encode special characters of the password, such as , / ? # and %")
 
 // expandURLIntoOptions splits a URL in the first address into the address, user, password and database options.
-// Explicit options take precedence over the URL, except that --db 0 counts as unset.
+// Explicit options take precedence over the URL.
 func (r *Remote) expandURLIntoOptions() error {
 	if !strings.Contains(r.Addr[0], "://") {
 		return nil
@@ -40,7 +40,12 @@ func (r *Remote) expandURLIntoOptions() error {
 	if !both { // as in redis-cli, a single word before the @ is the password
 		user, password = "", user
 	}
-	r.Addr, r.User, r.DB = []string{addr}, cmp.Or(r.User, user), cmp.Or(r.DB, int(db))
+	r.Addr = []string{addr}
+	r.User = cmp.Or(r.User, user)
+	explicitDB := r.DB != 0 || (r.command != nil && r.command.Given("db"))
+	if !explicitDB {
+		r.DB = int(db)
+	}
 	if r.RequirepassFile == "" {
 		r.Requirepass = cmp.Or(r.Requirepass, password)
 	}

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 )
 
 func TestAddrTakesRedisURLs(t *testing.T) {
@@ -30,6 +32,18 @@ func TestAddrTakesRedisURLs(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s: %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestExplicitDBOverridesTheURL(t *testing.T) {
+	for flags, want := range map[string]int{"": 3, "--db 0": 0, "--db 2": 2} {
+		var o Operator
+		c := newOperatorCommand("top", "", &o, &o, cli.ExitFailure, nil)
+		new(cli.Program).Add(c)
+		p := &cli.Process{Args: strings.Fields("--addr redis://host/3 " + flags)}
+		if err := c.Parse(p); err != nil || o.DB != want {
+			t.Errorf("%q: database %d, want %d; error: %v", flags, o.DB, want, err)
 		}
 	}
 }
