@@ -17,7 +17,9 @@ const (
 	refusedFor    = 10 * time.Second
 	unresolvedFor = 35 * time.Second
 
-	quorumStoppedTTL = 2 * peer.ProbeTimeout // how long isQuorumStopped stays true after a round of probes; a leaderless node probes more often
+	// quorumStoppedTTL is how long isQuorumStopped stays true after a round of probes. A leaderless node starts its
+	// next round within this time.
+	quorumStoppedTTL = 2 * peer.ProbeTimeout
 )
 
 // stoppedPeerTracker detects that the quorum is lost because peers are not running, rather than through a fault of

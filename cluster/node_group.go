@@ -64,7 +64,7 @@ type Group struct {
 	waiting         []*pendingBatch
 	retrying        bool                   // a timer will call dispatchWaiting
 	work            chan struct{}          // wakes the proposer when batches are waiting
-	proposals       chan proposal          // carries entries that do not come from a batch to the proposer
+	proposals       chan proposal          // the proposer's queue of entries other than client batches
 	pauses          chan (<-chan struct{}) // see pauseProposer
 	changes         chan struct{}          // see Changes
 	deadlines       deadlines

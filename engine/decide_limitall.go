@@ -16,9 +16,9 @@ import (
 // A request that already has a receipt is a retry and is not charged again. Repeating a call therefore completes an
 // earlier attempt that reached only some of the limits.
 //
-// LimitAll returns the same errors as Decide. After an error nothing has changed, and at is the index of the
-// request that failed. For ErrOOM, this is the last request with a new key, or else the first request whose value
-// would grow.
+// LimitAll returns the same errors as Decide. After an error nothing has changed, except that ErrTooLarge on a
+// nearly full Overlay can leave earlier requests charged. With an error, at is the index of the request that
+// failed. For ErrOOM, this is the last request with a new key, or else the first request whose value would grow.
 func (tx *Tx) LimitAll(all []Request) (at int, err error) {
 	if tx.abandonProbeIfIneligible(all) {
 		return -1, nil

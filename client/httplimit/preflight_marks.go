@@ -47,8 +47,8 @@ type addressLock struct {
 	users   int
 }
 
-// awaitPermitToRunUnchecked waits up to maxPermitWait for permission to run a preflight unchecked. If ok is true, the caller must
-// call end once it knows whether the preflight reached a handler.
+// awaitPermitToRunUnchecked waits up to maxPermitWait for permission to pass on a CORS preflight without a rate limit
+// check. If ok is true, the caller must call end once it knows whether the preflight reached a handler.
 func (m *preflightGate) awaitPermitToRunUnchecked(ctx context.Context, address netip.Prefix, v *layerContext) (end func(), ok bool) {
 	t, allMarked, nested := m.refAddressLock(address, v)
 	if t == nil {

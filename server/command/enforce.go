@@ -95,8 +95,8 @@ func (c *Ctx) resolveEnforcedLimit(l *enforcedLimit, parsed *check.Check, i int)
 }
 
 // useRuleCounter switches an inline limit to the counter and the overrides of its rule. The legacy counter key,
-// which contains the limit's numbers, stays in use until every node of the cluster supports rule keys. It returns
-// an error line, or "".
+// which contains the limit's numbers, stays in use until every node of the cluster supports keys that are named
+// after rules. The result is an error line, or "".
 func (c *Ctx) useRuleCounter(l *enforcedLimit, counter []byte) (errLine string) {
 	name, _, _ := bytes.Cut(counter, []byte(":"))
 	record := c.decider.Policy(name)
