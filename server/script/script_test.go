@@ -96,6 +96,14 @@ func TestAnUncaughtErrorAtTheMemoryLimit(t *testing.T) {
 	}
 }
 
+// The expected text is that of Redis with glibc.
+func TestAnOddPowerDropsTheSignOfNaN(t *testing.T) {
+	got, err := run(t, &Machine{MaxMemory: 4 << 20}, "local x = tonumber('-nan') return table.concat({x^9, x^-1, x^2, x^0.5, math.pow(x, 3)}, ' ')")
+	if want := "$21\r\nnan nan -nan -nan nan\r\n"; got != want || err != nil {
+		t.Errorf("got %q, %v, want %q", got, err, want)
+	}
+}
+
 // slow is a host whose commands take a second, and that stops scripts after a minute.
 type slow struct {
 	bounded

@@ -436,6 +436,9 @@ func applyArithmetic(op syntax.Token, x, y float64) float64 {
 		// The float64 conversion prevents a fused multiply-add on arm64, which would make 1 % 0.1 negative.
 		return fixNaNSign(x-float64(math.Floor(x/y)*y), x, y)
 	}
+	if math.IsNaN(x) && math.Abs(math.Mod(y, 2)) == 1 {
+		return math.Abs(x) // glibc's pow, which Redis calls, drops the sign of a NaN under an odd exponent
+	}
 	return fixNaNSign(power(x, y), x, y)
 }
 

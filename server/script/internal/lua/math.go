@@ -46,6 +46,9 @@ func MathLibrary() Library {
 			m.Give(from, Number(fixNaNSign(f(x, y), x, y)))
 		}}
 	}
+	pow := Builtin{"pow", func(m *Machine, from int) {
+		m.Give(from, Number(applyArithmetic('^', m.FloatArgument(from, 0), m.FloatArgument(from, 1))))
+	}}
 	// extremum builds math.max or math.min.
 	extremum := func(name string, better func(x, y float64) bool) Builtin {
 		return Builtin{name, func(m *Machine, from int) {
@@ -82,7 +85,7 @@ func MathLibrary() Library {
 				}
 				m.Give(from, Number(whole), Number(part))
 			}},
-			binary("pow", power), unary("rad", func(x float64) float64 { return x * (math.Pi / 180) }),
+			pow, unary("rad", func(x float64) float64 { return x * (math.Pi / 180) }),
 			{"random", mathRandom},
 			{"randomseed", func(m *Machine, from int) {
 				m.random = rand.New(rand.NewPCG(uint64(m.IntArgument(from, 0)), 0))
