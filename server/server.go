@@ -74,7 +74,7 @@ type Config struct {
 	Listener      net.Listener            // optional; served in addition to Addrs, and closed by Shutdown
 	TLS           *transport.Certificates // certificates for tls: addresses; nil if there are none
 	MaxClients    int                     // maximum number of open connections, at least 1
-	EventLoops    int                     // number of event loops for plaintext connections; 0: a goroutine per connection
+	EventLoops    int                     // number of event loops; 0: a goroutine per connection
 	IdleTimeout   time.Duration           // a connection that is silent for longer is closed; 0: never
 	MaxOutput     int                     // maximum size of a reply, in bytes
 	MaxArgument   int                     // maximum size of an argument, in bytes

@@ -21,7 +21,7 @@ type serveOptions struct {
 
 	embedded.Config
 
-	EventLoops string `help:"Event loops that serve connections, 0 to 256. auto: one for every two CPUs. 0: each connection has its own goroutine, as always over TLS, with shards and on systems other than Linux." default:"auto" placeholder:"auto|N" group:"Network"`
+	EventLoops string `help:"Event loops that serve connections, 0 to 256. auto: one for every two CPUs. 0: each connection has its own goroutine, as always with shards and on systems other than Linux." default:"auto" placeholder:"auto|N" group:"Network"`
 
 	defaultMemory bool // --max-memory was not given; under a memory cap, that differs from an explicit 0
 }

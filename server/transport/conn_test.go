@@ -311,7 +311,7 @@ func TestHalfClosedClientGetsItsReplies(t *testing.T) {
 	s := newServer(t, Options{})
 	c := dial(t, onLoopback(t, s))
 	c.send("PING\r\nPING\r\n")
-	if err := c.Conn.(*net.TCPConn).CloseWrite(); err != nil {
+	if err := c.Conn.(halfCloser).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
 	if got := c.end(); got != "+PONG\r\n+PONG\r\n" {

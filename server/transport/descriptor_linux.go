@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"errors"
 	"net"
 	"os"
 	"syscall"
@@ -46,6 +47,15 @@ type fileConn struct {
 
 func (c *fileConn) LocalAddr() net.Addr  { return c.local }
 func (c *fileConn) RemoteAddr() net.Addr { return c.remote }
+
+// Read returns a timeout as a net.Error. A tls.Conn would treat an os.PathError as permanent.
+func (c *fileConn) Read(b []byte) (int, error) {
+	n, err := c.File.Read(b)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		err = os.ErrDeadlineExceeded
+	}
+	return n, err
+}
 
 func (c *fileConn) CloseWrite() error {
 	raw, err := c.SyscallConn()

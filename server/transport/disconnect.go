@@ -35,12 +35,23 @@ func (c *conn) reportProtocolError(fault error) {
 	}
 }
 
-// Disconnect is like Kill, but also counts and logs the cause. It is for errors that other packages detect.
+// Disconnect is like Kill, but also counts and logs the cause. It is for errors that other packages detect. An
+// event loop may call it, because it does not wait to send TLS's closing alert.
 func (s *Server) Disconnect(id uint64, cause disconnect.Cause) bool {
 	c := s.connByID(id)
 	if c != nil {
 		c.reportDisconnect(cause)
+		c.closeBareSocket()
 		c.kill()
 	}
 	return c != nil
+}
+
+// closeBareSocket closes the socket below TLS, if a goroutine serves the connection.
+func (c *conn) closeBareSocket() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if sock, ok := socketOf(c.nc); ok {
+		_ = sock.Close()
+	}
 }

@@ -31,6 +31,9 @@ func TestServeReturnsTheErrorOfAnEventLoop(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if present.tls {
+		tcp = &tlsListener{tcp, newAuthority(t).load(nil)}
+	}
 	inProcess := newPipes()
 	served := make(chan error, 3)
 	go func() { served <- s.Serve(tcp) }()

@@ -28,14 +28,14 @@ func TestUnixSocketServesAndLeavesNoFile(t *testing.T) {
 	}})
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
-	dial(t, "unix:"+path).ping()
+	dialPlain(t, "unix:"+path).ping()
 	if !<-unix {
 		t.Error("the session is not told that it is on a unix socket")
 	}
 	if _, err := Listen(t.Context(), "unix:"+path); err == nil || !strings.Contains(err.Error(), "the socket is in use by another process") {
 		t.Errorf("a second listener on the path: %v", err)
 	}
-	dial(t, "unix:"+path).ping()
+	dialPlain(t, "unix:"+path).ping()
 	if err := s.Shutdown(t.Context()); err != nil {
 		t.Error(err)
 	}

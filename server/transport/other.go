@@ -9,10 +9,14 @@ type eventLoops struct{ s *Server }
 
 type pendingBatch struct{}
 
+type loopTLS struct{}
+
 func (*eventLoops) stop()                {}
 func (*eventLoops) adoptConn(*conn) bool { return false }
 func (*eventLoops) drain()               {}
 func (c *conn) canMoveToEventLoop() bool { return false }
+func (c *conn) leaveLoopTLS() bool       { return true }
+func (c *conn) sendCloseNotifyOnLoop()   {}
 func shutdownSocket(int)                 {}
 
 const initialGoroutineRounds, minBackoffRounds = 0, 0

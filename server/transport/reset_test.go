@@ -14,7 +14,7 @@ func TestAResetOfAnIdleConnectionIsNoFault(t *testing.T) {
 	logged := new(syncBuilder)
 	a := newAuthority(t)
 	s := newServer(t, Options{Log: slog.New(slog.NewTextHandler(logged, nil))})
-	plain := dial(t, onLoopback(t, s))
+	plain := dialPlain(t, plainOnLoopback(t, s))
 	secure := dialTLS(t, tlsOnLoopback(t, s, a.load(nil)), a.client(nil))
 	plain.ping()
 	secure.ping()

@@ -1,3 +1,5 @@
+//go:build !race
+
 package transport
 
 import (
@@ -24,6 +26,7 @@ func (s *counter) Flush(out []byte, _ bool) ([]byte, bool, error) {
 
 // TestLargePipelinesLeaveNoGarbage sends pipelines of more commands than one batch has.
 // With garbage from each of them the heap would grow to twice what is live.
+// With the race detector, sync.Pool drops the buffers of crypto/tls at random.
 func TestLargePipelinesLeaveNoGarbage(t *testing.T) {
 	s := newServer(t, Options{NewSession: func(ConnInfo) Session { return new(counter) }})
 	c := dial(t, onLoopback(t, s))

@@ -159,6 +159,8 @@ func (s *Server) closeListeners() {
 func (s *Server) admitConn(nc net.Conn, l net.Listener) {
 	if _, ok := nc.(*tls.Conn); !ok {
 		nc = s.newSocket(nc)
+	} else if sock, ok := socketOf(nc); ok {
+		sock.writeTimeout = s.writeTimeout
 	}
 	rejection, cause := "", disconnect.ProtectedMode
 	if s.o.Admit != nil {

@@ -15,7 +15,7 @@ import (
 func TestThousandsOfConnections(t *testing.T) {
 	const n = 2000
 	s := newServer(t, Options{})
-	addr := onLoopback(t, s)
+	addr := plainOnLoopback(t, s)
 	before := inUse()
 	conns := make([]net.Conn, 0, n)
 	defer func() {
@@ -38,7 +38,7 @@ func TestThousandsOfConnections(t *testing.T) {
 			t.Fatalf("connection %d: %v", len(conns), err)
 		}
 	}
-	dial(t, addr).ping()
+	dialPlain(t, addr).ping()
 	each := (inUse() - before) / int64(n)
 	t.Logf("%d bytes of memory a connection, its client in the same process included", each)
 	if each > 32<<10 {

@@ -198,16 +198,16 @@ func TestAStopLosesNoReply(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if present.tls {
+		l = &tlsListener{l, newAuthority(t).load(nil)}
+	}
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
 	var replies atomic.Int64
 	stopping := make(chan struct{})
 	var clients sync.WaitGroup
 	for range 4 {
-		c, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := dial(t, l.Addr().String())
 		clients.Go(func() {
 			batch := bytes.Repeat([]byte("PING\r\n"), 5000)
 			for {

@@ -46,7 +46,7 @@ func newSubmissions(epoll int) (*submissions, error) {
 // do not fit in a pendingBatch stays on its goroutine.
 func (c *conn) canSubmitAsync() bool {
 	sess, ok := c.sess.(Submitter)
-	return ok && len(c.buf) == bufSmall && c.w-c.r < bufSmall && sess.CanSubmit()
+	return ok && len(c.buf) == bufSmall && sess.CanSubmit()
 }
 
 // runWithAsyncCommits is the main loop when sessions wait for commits (Options.FlushWaits).

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/server/internal/disconnect"
 )
 
 // tlsBubble is bubble with TLS on the pipes. dial finishes the handshake.
@@ -67,7 +68,7 @@ func TestTLSServesWithPlainBesideIt(t *testing.T) {
 		infos <- info
 		return &toy{open: true}
 	}})
-	secure, plain := tlsOnLoopback(t, s, a.load(nil)), onLoopback(t, s)
+	secure, plain := tlsOnLoopback(t, s, a.load(nil)), plainOnLoopback(t, s)
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		config := a.client(nil)
 		config.MinVersion, config.MaxVersion = version, version
@@ -83,7 +84,7 @@ func TestTLSServesWithPlainBesideIt(t *testing.T) {
 			t.Errorf("the session is told %+v, want TLS", info)
 		}
 	}
-	dial(t, plain).ping()
+	dialPlain(t, plain).ping()
 	if info := <-infos; info.TLS {
 		t.Error("a connection without TLS is said to have it")
 	}
@@ -244,6 +245,7 @@ func TestEveryEndSaysThatItIsOne(t *testing.T) {
 		}
 	}
 	s := newServer(t, Options{IdleTimeout: 50 * time.Millisecond})
+	s.o.Loops = 0 // a loop's idle sweep takes seconds, so TestTheLoopSendsCloseNotify runs that sweep itself
 	c, heard := connect(tlsOnLoopback(t, s, a.load(nil)))
 	c.send("")
 	ends("an idle client", c, heard)
@@ -273,12 +275,14 @@ func TestEveryEndSaysThatItIsOne(t *testing.T) {
 // tap keeps what a connection has read.
 type tap struct {
 	net.Conn
-	read []byte
+	read  []byte
+	ended bool // a read has failed
 }
 
 func (p *tap) Read(b []byte) (int, error) {
 	n, err := p.Conn.Read(b)
 	p.read = append(p.read, b[:n]...)
+	p.ended = err != nil
 	return n, err
 }
 
@@ -306,5 +310,19 @@ func TestAKillEndsAWriteOverTLS(t *testing.T) {
 			t.Errorf("after %v there are %d connections, want 1 at once", took, s.Stats().Current)
 		}
 		other.ping()
+	})
+}
+
+// PUBLISH runs on an event loop, and disconnects subscribers that do not read.
+func TestDisconnectDoesNotWaitForATLSClient(t *testing.T) {
+	tlsBubble(t, Options{}, func(t *testing.T, s *Server, _ *pipes, dial func() *client) {
+		dial().ping()
+		synctest.Wait()
+		began := time.Now()
+		s.Disconnect(1, disconnect.Subscriber)
+		synctest.Wait()
+		if took := time.Since(began); took != 0 || s.Stats().Current != 0 {
+			t.Errorf("after %v there are %d connections, want 0 at once", took, s.Stats().Current)
+		}
 	})
 }

@@ -3,7 +3,9 @@ package transport
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -28,12 +30,15 @@ var ways = []way{
 	{name: "an event loop from the first byte", loops: 1, stay: 0},
 	{name: "two event loops, and back to them soon", loops: 2, stay: 2},
 	{name: "two event loops that submit batches", loops: 2, stay: 1, submits: true},
+	{name: "TLS on two event loops", loops: 2, stay: 0, tls: true},
+	{name: "TLS on two event loops that submit batches", loops: 2, stay: 1, submits: true, tls: true},
 }
 
 type way struct {
 	name        string
 	loops, stay int
 	submits     bool
+	tls         bool // onLoopback and dial use TLS
 }
 
 // present is the way of this run.
@@ -42,6 +47,10 @@ var present way
 type suite struct{ *testing.M }
 
 func (s suite) Run() (code int) {
+	flag.Parse()
+	if flag.Lookup("test.fuzz").Value.String() != "" { // Go's fuzzer runs only once per process
+		return s.M.Run()
+	}
 	for _, present = range ways {
 		fmt.Println("=== transport:", present.name)
 		code = max(code, s.M.Run())
@@ -174,8 +183,16 @@ func newServer(t testing.TB, o Options) *Server {
 	return s
 }
 
-// onLoopback serves on a TCP port of the loopback device.
+// onLoopback serves on a TCP port of the loopback device, with TLS if this run uses it.
 func onLoopback(t testing.TB, s *Server) (addr string) {
+	t.Helper()
+	if present.tls {
+		return tlsOnLoopback(t, s, newAuthority(t).load(nil))
+	}
+	return plainOnLoopback(t, s)
+}
+
+func plainOnLoopback(t testing.TB, s *Server) (addr string) {
 	t.Helper()
 	l, err := Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
@@ -199,7 +216,18 @@ type client struct {
 // Read takes what the reader has before it asks the connection.
 func (c *client) Read(p []byte) (int, error) { return c.Reader.Read(p) }
 
+type halfCloser interface{ CloseWrite() error }
+
+// dial connects to an address from onLoopback.
 func dial(t testing.TB, addr string) *client {
+	t.Helper()
+	if present.tls {
+		return dialTLS(t, addr, &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.CurveP256}})
+	}
+	return dialPlain(t, addr)
+}
+
+func dialPlain(t testing.TB, addr string) *client {
 	t.Helper()
 	network := "tcp"
 	if IsUnix(addr) {

@@ -8,9 +8,9 @@
 // connection.
 //
 // server.go accepts connections. conn.go serves each on a goroutine, on every system and for every net.Listener. On
-// Linux, loop_linux.go serves plain connections on a few event loops, as long as their commands do not block;
-// submit_linux.go extends the loops to commands that wait for a commit. fairness.go uses fair queueing and
-// backpressure to keep a flood from delaying other clients.
+// Linux, loop_linux.go serves connections on a few event loops, as long as their commands do not block;
+// submit_linux.go extends the loops to commands that wait for a commit, and tls_loop_linux.go to TLS. fairness.go
+// uses fair queueing and backpressure to keep a flood from delaying other clients.
 //
 // The package holds no lock while it calls a Session or blocks.
 package transport
