@@ -150,6 +150,7 @@ func (d *checkpointWriter) nextChunkPosition() chunkPosition {
 func (d *checkpointWriter) writeCheckpoint(pace func(worked time.Duration)) error {
 	before := d.st.hdr
 	for last := false; !last; {
+		d.gc.maybeCollect()
 		if d.work.n == 0 && d.more {
 			d.more = d.work.fill(d.checkpoint, d.nextChunkPosition(), before.sequence+1, &d.st.o, pace)
 		}

@@ -53,6 +53,7 @@ func (d *checkpointWriter) compact() error {
 // writeDumpBatch writes the next part of the new base in one transaction. Readers ignore the new base until the
 // header refers to it.
 func (d *checkpointWriter) writeDumpBatch() error {
+	d.gc.maybeCollect()
 	position := chunkPosition{baseChunk, d.base.id, d.base.chunks}
 	if d.dumpWork.n == 0 {
 		d.dumpMore = d.dumpWork.fill(d.dump, position, d.st.hdr.sequence, &d.st.o, durable.Pause)

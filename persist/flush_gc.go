@@ -33,10 +33,15 @@ func (g *gcTrigger) thresholdBytes() int64 {
 	return max(minGarbageBytes, live/16)
 }
 
-// addWritten counts n written bytes. If force is set, it runs the garbage collector at the threshold.
+// addWritten counts n written bytes.
 func (g *gcTrigger) addWritten(n int64) {
 	g.sinceGC += n
 	g.sinceFree += n
+}
+
+// maybeCollect runs the garbage collector if force is set and sinceGC has reached the threshold. It is called
+// before a write, because maybeFreeOSMemory collects after the last one.
+func (g *gcTrigger) maybeCollect() {
 	if g.force && g.sinceGC >= minGarbageBytes && g.sinceGC >= g.thresholdBytes() {
 		g.sinceGC = 0
 		runtime.GC()

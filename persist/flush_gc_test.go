@@ -13,7 +13,7 @@ func TestGarbageIsCollectedByHowMuchIsWritten(t *testing.T) {
 	collections := func() uint32 {
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
-		return m.NumGC
+		return m.NumForcedGC
 	}
 	g := gcTrigger{force: true}
 	most := g.thresholdBytes()
@@ -27,6 +27,7 @@ func TestGarbageIsCollectedByHowMuchIsWritten(t *testing.T) {
 	// The limit follows what is live, so more than it was before.
 	before := collections()
 	g.addWritten(most)
+	g.maybeCollect()
 	if collections() == before {
 		t.Error("nothing was collected after much was written")
 	}
@@ -35,5 +36,13 @@ func TestGarbageIsCollectedByHowMuchIsWritten(t *testing.T) {
 	}
 	if g.maybeFreeOSMemory() {
 		t.Error("memory was given back twice")
+	}
+
+	before = collections()
+	g.addWritten(g.thresholdBytes())
+	g.maybeFreeOSMemory()
+	g.maybeCollect()
+	if got := collections() - before; got != 1 {
+		t.Errorf("a flush that reaches the threshold forces %d collections, want 1", got)
 	}
 }

@@ -72,6 +72,7 @@ func (st *State) writeBase(from dump, pace func(worked time.Duration)) error {
 	var work chunkBatch
 	gc := gcTrigger{force: st.o.ForceGC}
 	for more := true; more; work.reset() {
+		gc.maybeCollect()
 		position := chunkPosition{baseChunk, base.id, base.chunks}
 		more = work.fill(from, position, 0, &st.o, pace)
 		before := base.bytes
