@@ -35,7 +35,7 @@ type loopTLS struct {
 func (c *conn) enterLoopTLS(secured *tls.Conn, fd int) {
 	c.loopTLS = &loopTLS{Conn: secured, raw: nonblockingSocket{fd: fd, info: &c.info}}
 	sock, _ := socketOf(secured)
-	sock.Conn = &c.loopTLS.raw
+	sock.replaceConn(&c.loopTLS.raw, true)
 }
 
 // leaveLoopTLS runs on the goroutine after a handoff, when c.nc is the bare socket. It sends the records that the
@@ -47,8 +47,7 @@ func (c *conn) leaveLoopTLS() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	sock, _ := socketOf(c.loopTLS.Conn)
-	sock.Conn = c.nc.(*socket).Conn
-	sock.writeDeadline = time.Time{}
+	sock.replaceConn(c.nc.(*socket).Conn, false)
 	c.nc = c.loopTLS.Conn
 	c.loopTLS = nil
 	return !c.killed
