@@ -35,14 +35,16 @@ func (ks *Keyspace) historyGrowth() int64 {
 	if !ks.usesReceiptsOrHistory.Load() {
 		return 0
 	}
+	ks.forecasting.Lock()
+	defer ks.forecasting.Unlock()
 	next := growthForecast{at: max(ks.Latest()-max(ks.Ahead(), 0), 0), used: ks.budget.Used(), policies: ks.policies.Load()}
-	if last := ks.forecast.Load(); last != nil && last.isReusableFor(&next) {
-		return last.growth
+	if ks.forecast.isReusableFor(&next) {
+		return ks.forecast.growth
 	}
 	for db := range uint8(Databases) {
 		next.growth += next.sampleGrowth(ks, db)
 	}
-	ks.forecast.Store(new(next))
+	ks.forecast = next
 	return next.growth
 }
 
@@ -51,26 +53,19 @@ func (f *growthForecast) isReusableFor(next *growthForecast) bool {
 	return recent && f.policies == next.policies && max(next.used-f.used, f.used-next.used) <= f.used/forecastDrift
 }
 
-// sampleGrowth estimates the growth of a database's histories, in bytes. It samples the keys with the lowest
-// hashes, which is unbiased.
+// sampleGrowth estimates the growth of a database's histories, in bytes.
 func (f *growthForecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 	var all, seen, sum int64
 	tallies := map[*Policy]*growthSample{}
-	var v limit.Value
 	for i := range ks.stripes {
 		st := &ks.stripes[i]
 		st.mu.Lock()
-		t := st.tables[codec.Ledgers+db]
-		if t != nil {
+		if t := st.tables[codec.Ledgers+db]; t != nil {
 			all += int64(t.Len())
-		}
-		if t != nil && seen < historySample {
-			t.KeysIn(0, t.RangeEnd(0), func(key []byte) {
+			t.Sample(ks.samplePerStripe(historySample), func(key []byte, v *limit.Value) {
 				seen++
-				hash := ks.hash(key)
-				t.Get(hash, key, &v)
 				counters := st.tables[db]
-				hasCounter := counters != nil && counters.Find(hash, key) != table.NoRef
+				hasCounter := counters != nil && counters.Find(ks.hash(key), key) != table.NoRef
 				if l, ok := v.Object.(*usagehistory.Stored); ok {
 					f.addKey(tallies, key, l, hasCounter)
 				}

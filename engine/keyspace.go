@@ -71,7 +71,9 @@ type Keyspace struct {
 	reaper         orphanReaper
 	historySweeper historySweeper
 	overdraft      overdraft
-	forecast       atomic.Pointer[growthForecast] // the cached forecast, or nil
+
+	forecasting sync.Mutex // lets concurrent callers share one forecast; lock order: before any stripe lock
+	forecast    growthForecast
 
 	limitConflicts limitconflict.Table
 	conflictCount  atomic.Int64 // see Stats.Disputed

@@ -120,10 +120,6 @@ func (r *receiptTracker) trackExpiry(v *limit.Value) {
 	}
 }
 
-// settledSample is the number of receipts per database that ReceiptPressure samples. Their keys are hashes, so the
-// sample is unbiased.
-const settledSample = 2048
-
 // ReceiptPressure helps to tell whether the receipt memory limit is too low, or is merely filled by settled
 // receipts, which is normal under a billed policy. The result settled estimates how many bytes of ReceiptStats.Size
 // are settled receipts that would be evicted before any unsettled one. lastOpenEviction is when an unsettled
@@ -137,14 +133,18 @@ func (ks *Keyspace) ReceiptPressure() (settled, lastOpenEviction int64) {
 			continue
 		}
 		var seen, found int64
-		visitStored(tx, codec.Receipts+db, func(v *limit.Value) bool {
+		visit := func(_ []byte, v *limit.Value) {
 			if v.Kind == limit.KindReceipt {
 				seen++
 				if newReceiptVictim(db, new(receipt.Of(v)), tx.now).class == classSettled {
 					found++
 				}
 			}
-			return seen < settledSample
+		}
+		tx.eachStripe(func(st *stripe) {
+			if t := st.tables[codec.Receipts+db]; t != nil {
+				t.Sample(ks.samplePerStripe(statsSample), visit)
+			}
 		})
 		settled += records * receiptBytes * found / max(seen, 1)
 	}

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/table"
 )
 
 // Stats holds the statistics of a keyspace.
@@ -35,7 +36,43 @@ type Stats struct {
 // Stats returns the statistics at time now, in unix ns, without advancing Latest. If now is negative, it omits the
 // statistics that require reading every key, and Changed, Expired and Ended are incomplete. Stats locks one stripe
 // at a time, so the totals are approximate under concurrent decisions.
+//
+// Counting millions of keys delays decisions, so use EstimateStats for monitoring.
 func (ks *Keyspace) Stats(now int64) Stats {
+	return ks.collectStats(now, func(total int64, t *table.Table, now int64) int64 { return total + int64(t.CountLive(now)) })
+}
+
+// statsSample is about how many records of a database a statistic reads. The standard error of an estimate is then
+// at most 0.8% of the stored records.
+const statsSample = 4096
+
+// EstimateStats is like Stats, but its work does not grow with the number of keys. Keys, Overrides, Histories and
+// Granted are estimates if a database stores more than about 2,000 records and some have expired. A count of 0 is
+// always exact.
+func (ks *Keyspace) EstimateStats(now int64) Stats {
+	sample := ks.samplePerStripe(statsSample)
+	s := ks.collectStats(now, func(total int64, t *table.Table, now int64) int64 {
+		total += int64(t.EstimateLive(now, sample))
+		if t.Len() > sample {
+			return max(total, 1) // the sample may have missed live keys, and tools skip a database that looks empty
+		}
+		return total
+	})
+	for db, persistent := range s.Persistent {
+		s.Keys[db] = max(s.Keys[db], persistent)
+	}
+	return s
+}
+
+// samplePerStripe divides a sample among the stripes. The minimum lets the sample cover a small database, whose
+// keys are spread unevenly over many stripes.
+func (ks *Keyspace) samplePerStripe(records int) int { return max(records/len(ks.stripes), 32) }
+
+// liveCounter returns total plus the number of a table's records that expire after now.
+type liveCounter func(total int64, t *table.Table, now int64) int64
+
+// collectStats implements Stats and EstimateStats.
+func (ks *Keyspace) collectStats(now int64, addLive liveCounter) Stats {
 	s := Stats{
 		Memory:    ks.budget.Used(),
 		MaxMemory: ks.budget.Max(),
@@ -64,25 +101,8 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		s.Refused += byPolicy.Refused + byPolicy.Reduced + byPolicy.Banned
 		s.Expired += st.expired
 		s.Ended += st.ended
-		for db, t := range st.tables {
-			if t != nil && keys && db > codec.Overrides {
-				s.Changed += int64(t.Dirty())
-				if isHistoryDB(db) {
-					s.Histories += int64(t.CountLive(now))
-				} else if isGrantDB(db) {
-					s.Granted += int64(t.CountLive(now))
-				}
-			} else if t != nil && keys {
-				if live := int64(t.CountLive(now)); db == codec.Overrides {
-					s.Overrides += live
-				} else {
-					s.Keys[db] += live
-					s.Persistent[db] += int64(t.Persistent())
-				}
-				s.Changed += int64(t.Dirty())
-				s.Expired += t.Swept()
-				s.Ended += t.Ended()
-			}
+		if keys {
+			s.addTables(st, now, addLive)
 		}
 		st.mu.Unlock()
 	}
@@ -92,4 +112,29 @@ func (ks *Keyspace) Stats(now int64) Stats {
 	s.Allowed += s.Unnamed[0]
 	s.Refused += s.Unnamed[1]
 	return s
+}
+
+// addTables adds the statistics of a stripe's tables. The caller must hold the stripe's lock.
+func (s *Stats) addTables(st *stripe, now int64, addLive liveCounter) {
+	for db, t := range &st.tables {
+		if t == nil {
+			continue
+		}
+		switch {
+		case db < Databases:
+			s.Keys[db] = addLive(s.Keys[db], t, now)
+			s.Persistent[db] += int64(t.Persistent())
+		case db == codec.Overrides:
+			s.Overrides = addLive(s.Overrides, t, now)
+		case isHistoryDB(db):
+			s.Histories = addLive(s.Histories, t, now)
+		case isGrantDB(db):
+			s.Granted = addLive(s.Granted, t, now)
+		}
+		s.Changed += int64(t.Dirty())
+		if db <= codec.Overrides {
+			s.Expired += t.Swept()
+			s.Ended += t.Ended()
+		}
+	}
 }

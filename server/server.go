@@ -185,7 +185,7 @@ func New(cfg Config) (*Server, error) {
 		Started:    time.Now(),
 		Clock:      s.clock.Now,
 		ClockAhead: s.clock.Ahead,
-		Keyspace:   func() engine.Stats { return cfg.Keyspace.Stats(s.clock.Now()) },
+		Keyspace:   func() engine.Stats { return cfg.Keyspace.EstimateStats(s.clock.Now()) },
 		Counts:     func() engine.Stats { return cfg.Keyspace.Stats(-1) },
 		Policies:   cfg.Keyspace.PolicyStats,
 		AskNodes: func(_ context.Context, q store.Query) []store.NodeCounts {
@@ -209,7 +209,7 @@ func New(cfg Config) (*Server, error) {
 			s.info.Clock = func() int64 { return g.Wall() + cfg.Keyspace.Ahead() }
 			s.info.ClockAhead = func() time.Duration { return time.Duration(cfg.Keyspace.Ahead()) }
 		}
-		s.info.Keyspace = func() engine.Stats { return cfg.Keyspace.Stats(cfg.Keyspace.Latest()) }
+		s.info.Keyspace = func() engine.Stats { return cfg.Keyspace.EstimateStats(cfg.Keyspace.Latest()) }
 	}
 	s.info.Messages, s.info.Scripts = cfg.Messages, cfg.Scripts
 	s.info.Users = cfg.Users

@@ -48,7 +48,7 @@ func newHandler(node *introspect.Server, p *page.Page, stopping *atomic.Bool, lo
 		// metric.
 		ErrorHandling: promhttp.ContinueOnError,
 		Registry:      reg,
-		// Counting keys scans all of them, so concurrent scrapes share one result.
+		// Concurrent scrapes share one result, which bounds the work that a flood of them causes.
 		CoalesceGather: true,
 	})
 	return h

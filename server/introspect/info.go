@@ -57,7 +57,8 @@ var infoSections = []struct {
 // infoWriter collects the lines of INFO.
 type infoWriter struct {
 	strings.Builder
-	stats *engine.Stats // cached by keyspaceStats; nil until first used
+	stats    *engine.Stats    // cached by keyspaceStats; nil until first used
+	pressure *receiptPressure // cached by receiptPressure; nil until first used
 
 	clusterPort bool
 }
@@ -71,12 +72,21 @@ func (w *infoWriter) keyspaceStats(s *Server) engine.Stats {
 	return *w.stats
 }
 
-func (s *Server) receiptEvictionStats() (settled, lastOpenEviction int64) {
-	if s.Asker.State == nil {
-		return 0, 0
+// receiptPressure holds the results of engine.Keyspace.ReceiptPressure.
+type receiptPressure struct{ settled, lastOpenEviction int64 }
+
+// receiptPressure samples the receipts once per INFO call.
+func (w *infoWriter) receiptPressure(s *Server) receiptPressure {
+	if w.pressure == nil {
+		w.pressure = new(receiptPressure)
+		if s.Asker.State != nil {
+			w.pressure.settled, w.pressure.lastOpenEviction = s.Asker.State.ReceiptPressure()
+		}
 	}
-	return s.Asker.State.ReceiptPressure()
+	return *w.pressure
 }
+
+var lineBreaksToSpaces = strings.NewReplacer("\r", " ", "\n", " ")
 
 // writeField writes a name:value line. Line breaks in the value become spaces, and booleans become 1 or 0.
 func (w *infoWriter) writeField(name string, value any) {
@@ -86,7 +96,7 @@ func (w *infoWriter) writeField(name string, value any) {
 	case false:
 		value = 0
 	}
-	text := strings.NewReplacer("\r", " ", "\n", " ").Replace(fmt.Sprint(value))
+	text := lineBreaksToSpaces.Replace(fmt.Sprint(value))
 	w.WriteString(name + ":" + text + "\r\n")
 }
 
@@ -178,7 +188,7 @@ const (
 // used_memory_rss covers the whole process, and is estimated from the Go runtime's metrics if the OS does not
 // report it.
 func writeMemoryInfo(w *infoWriter, s *Server) {
-	stats := w.keyspaceStats(s)
+	stats := s.Counts()
 	samples := []metrics.Sample{{Name: metricTotal}, {Name: metricReleased}, {Name: metricObjects}}
 	metrics.Read(samples)
 	bytes := func(i int) uint64 {
@@ -203,8 +213,7 @@ func writeMemoryInfo(w *infoWriter, s *Server) {
 	w.writeField("used_memory_scripts", scriptBytes)
 	w.writeField("number_of_cached_scripts", scripts)
 	w.writeField("used_memory_receipts", stats.Receipts.Size)
-	settled, _ := s.receiptEvictionStats()
-	w.writeField("used_memory_receipts_settled", settled)
+	w.writeField("used_memory_receipts_settled", w.receiptPressure(s).settled)
 	w.writeField("maxmemory_receipts", stats.Receipts.MaxSize)
 	w.writeField("maxmemory", stats.MaxMemory)
 	w.writeField("maxmemory_human", humanBytes(stats.MaxMemory))
@@ -329,8 +338,7 @@ func writeStatsInfo(w *infoWriter, s *Server) {
 	w.writeField("receipts_evicted_open", receipts.EvictedOpen)
 	w.writeField("receipts_evicted_settled", receipts.EvictedSettled)
 	w.writeField("receipts_last_eviction_time", receipts.LastEviction/int64(time.Second))
-	_, lastOpenEviction := s.receiptEvictionStats()
-	w.writeField("receipts_last_open_eviction_time", lastOpenEviction/int64(time.Second))
+	w.writeField("receipts_last_open_eviction_time", w.receiptPressure(s).lastOpenEviction/int64(time.Second))
 	w.writeField("usage_histories", w.keyspaceStats(s).Histories)
 	w.writeField("usage_gaps", w.keyspaceStats(s).OpenGaps)
 	w.writeField("policies", w.keyspaceStats(s).Policies)
@@ -375,8 +383,8 @@ func writeClusterInfo(w *infoWriter, s *Server) {
 	w.writeShardFields(s)
 }
 
-// writeKeyspaceInfo writes the key count of each database, excluding limits that have fully refilled. The "expires"
-// field counts limits, and Redis values that have a TTL.
+// writeKeyspaceInfo writes the estimated key count of each database, excluding limits that have fully refilled. The
+// "expires" field counts limits, and Redis values that have a TTL.
 func writeKeyspaceInfo(w *infoWriter, s *Server) {
 	w.writeSidecarKeyspaceNote(s)
 	for db, n := range w.keyspaceStats(s).Keys {

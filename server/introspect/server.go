@@ -70,7 +70,7 @@ type Server struct {
 	// Init supplies defaults for the nil functions in this group: the wall clock and empty stats.
 	Now      func() time.Time
 	Clock    func() int64                // the clock used for decisions, in Unix ns
-	Keyspace func() engine.Stats         // the keyspace's current stats, including key counts
+	Keyspace func() engine.Stats         // the keyspace's current stats, including estimated key counts
 	Counts   func() engine.Stats         // like Keyspace, but cheaper because it does not count keys
 	Policies func() []engine.PolicyStats // per-policy stats of this process only
 	// AskNodes queries every cluster node for its stats. Without a cluster, it returns one result.

@@ -28,7 +28,7 @@ type report struct {
 
 	Memory    int64 `json:"memory"`
 	MaxMemory int64 `json:"max_memory"`
-	Keys      int64 `json:"keys"` // number of keys, or -1 if they were not counted
+	Keys      int64 `json:"keys"` // estimated number of keys, or -1 if they were not counted
 
 	HistoryGrowth int64 `json:"history_growth,omitempty"` // see engine.Stats; older versions leave it out
 
@@ -38,7 +38,7 @@ type report struct {
 // reportRequest asks for a report. It identifies the caller, so that the caller's shard can be found again after
 // all its addresses have changed.
 type reportRequest struct {
-	Keys  bool         `json:"keys,omitempty"` // count the keys, which scans the whole keyspace
+	Keys  bool         `json:"keys,omitempty"` // estimate the number of keys; releases up to 0.6 scan the whole keyspace
 	Users bool         `json:"users,omitempty"`
 	Set   string       `json:"set,omitempty"`
 	Shard int          `json:"shard,omitempty"`
@@ -55,7 +55,7 @@ func (co *Coordinator) serveReport(_ context.Context, q reportRequest) (report, 
 	}
 	if q.Keys {
 		r.Keys = 0
-		for _, n := range ks.Stats(co.host.Now()).Keys {
+		for _, n := range ks.EstimateStats(co.host.Now()).Keys {
 			r.Keys += n
 		}
 	}
