@@ -44,3 +44,34 @@ func TestSweepKeepsKeysWrittenAfterAConcurrentReset(t *testing.T) {
 		t.Errorf("a bucket of 1 allowed %d before the sweep and %d after it, want 1 and 0", before, after)
 	}
 }
+
+func TestSweepAsksForMoreOnlyIfThatPays(t *testing.T) {
+	const keys = 20_000
+	few := func(i int) bool { return i%100 == 0 }
+	for name, c := range map[string]struct {
+		isShort    func(i int) bool
+		full, more bool
+	}{
+		"few expired":              {isShort: few},
+		"few expired, full memory": {isShort: few, full: true, more: true},
+		"a flood in later pages":   {isShort: func(i int) bool { return few(i) || i > keys*2/3 }, more: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ks := newKeyspace(t, Options{Shards: 32})
+			fillExpiring(t, ks, keys, c.isShort)
+			if c.full {
+				ks.SetMaxMemory(ks.UsedMemory())
+			}
+			ks.Advance(t0 + 2*second)
+			if more := ks.Sweep(32); more != c.more {
+				t.Errorf("Sweep returned %v, want %v", more, c.more)
+			}
+			for range 10 {
+				ks.Sweep(32)
+			}
+			if s := ks.Stats(0); s.Keys[0]+s.Expired != keys {
+				t.Errorf("%d keys are live and %d were freed, want %d in all", s.Keys[0], s.Expired, keys)
+			}
+		})
+	}
+}
