@@ -56,7 +56,6 @@ type Page struct {
 	mu       sync.Mutex
 	history  *history
 	problems map[string]time.Time // when each problem was first seen, by name and title
-	keys     cachedKeyCount
 
 	status, top responseCache
 	diffs       diffCache
@@ -187,7 +186,7 @@ func writeJSONBody(w http.ResponseWriter, status int, body []byte) {
 }
 
 // minCacheTTL is the minimum time for which a response is cached. A slow response is cached for ten times as long
-// as it took to compute. For example, listing 100,000 overrides takes 100 ms.
+// as it took to compute.
 const minCacheTTL = 200 * time.Millisecond
 
 // responseCache briefly caches one JSON response, so that all polling browser tabs share it.

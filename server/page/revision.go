@@ -19,12 +19,25 @@ type revisionView struct {
 	Author string `json:"author,omitempty"` // set only for the source "files", whose author names nodes rather than users
 }
 
+// redactedNames has the replacements for INFO fields that quote requests. A caller that mixes up its
+// args sends a key as the name of a policy or tier.
+var redactedNames = map[string]string{
+	"unknown_policy_recent": "a policy that stint status shows",
+	"unknown_tier_recent":   "their policy lacks a tier that stint status shows",
+	"tier_in_key_recent":    "POLICY@TIER:KEY in place of POLICY:KEY",
+}
+
 // redactInfo removes the INFO fields that /api/status must not expose.
 func redactInfo(info health.Info) {
 	for name, detail := range info {
 		if finding, ok := strings.CutSuffix(name, "_detail"); ok && detail != "" && strings.HasPrefix(name, "drift") {
 			delete(info, name)
 			info[finding+"_text"] += ". The details are in stint status"
+		}
+	}
+	for name, replacement := range redactedNames {
+		if info[name] != "" {
+			info[name] = replacement
 		}
 	}
 	if info["revision_source"] != "files" {

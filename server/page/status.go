@@ -100,21 +100,11 @@ func (p *Page) sampleStats() {
 }
 
 // detectProblems runs the health checks of `stint status`, and tracks when each problem first appeared. It also
-// returns the INFO fields that it examined. It does not read the Stats section, so it misses problems such as usage
-// gaps and unknown policies.
+// returns the INFO fields that it examined.
 func (p *Page) detectProblems() ([]problem, health.Info) {
 	now := p.now()
-	info := health.Parse(p.node.Info([][]byte{[]byte("server"), []byte("clients"), []byte("persistence"), []byte("tls"), []byte("cluster"), []byte("revision")}))
+	info := health.Parse(p.node.Info(nil))
 	redactInfo(info)
-	// Fill in these fields directly, because generating their INFO sections would scan all keys.
-	all := p.node.Counts()
-	info["used_memory"], info["maxmemory"] = strconv.FormatInt(all.Memory, 10), strconv.FormatInt(all.MaxMemory, 10)
-	info["used_memory_forecast"] = strconv.FormatInt(all.Memory+all.HistoryGrowth, 10)
-	if p.node.PolicyFile != nil {
-		if _, failing := p.node.PolicyFile(); failing {
-			info["policies_failing"] = "1"
-		}
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	found, since := []problem{}, map[string]time.Time{}
@@ -139,11 +129,11 @@ func (p *Page) detectProblems() ([]problem, health.Info) {
 func (p *Page) currentStatus() *status {
 	now := p.now()
 	p.sampleStats()
-	traffic, all := p.node.Traffic(), p.node.Counts()
+	traffic, all := p.node.Traffic(), p.node.Keyspace()
 	problems, info := p.detectProblems()
 	s := &status{
 		TimeMs: now.UnixMilli(), Version: p.node.Version, UptimeS: int64(now.Sub(p.begun).Seconds()),
-		Password: p.access.needsLogin(), Users: p.node.Users.Current().FromFile(), Deciding: true, Problems: problems, MemoryLimitMiB: mebibytes(all.MaxMemory), Keys: p.countKeys(),
+		Password: p.access.needsLogin(), Users: p.node.Users.Current().FromFile(), Deciding: true, Problems: problems, MemoryLimitMiB: mebibytes(all.MaxMemory), Keys: sum(all.Keys[:]),
 		Clients: int(traffic.Current), ClientsLimit: int(traffic.MaxClients), Durability: "none", Nodes: []node{},
 	}
 	s.addRevision(info)
@@ -185,38 +175,6 @@ func (s *status) addClusterNodes(c *store.ClusterStatus) {
 		s.Nodes = append(s.Nodes, one)
 	}
 	slices.SortFunc(s.Nodes, func(a, b node) int { return strings.Compare(a.Name, b.Name) })
-}
-
-// cachedKeyCount is the result of the latest key count.
-type cachedKeyCount struct {
-	at   time.Time
-	took time.Duration
-	busy bool
-	n    int64
-}
-
-// recountDelayFactor is how long a key count is cached, as a multiple of the time that it took. Counting scans all
-// keys, and this factor limits it to about 1% of the time.
-const recountDelayFactor = 100
-
-// countKeys returns the number of keys, from the cache if the last count is recent.
-func (p *Page) countKeys() int64 {
-	p.mu.Lock()
-	last, begun := p.keys, time.Now()
-	if last.busy || begun.Sub(last.at) < max(minCacheTTL, recountDelayFactor*last.took) {
-		p.mu.Unlock()
-		return last.n
-	}
-	p.keys.busy = true
-	p.mu.Unlock()
-	total := int64(0)
-	for _, n := range p.node.Keyspace().Keys {
-		total += n
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.keys = cachedKeyCount{at: time.Now(), took: time.Since(begun), n: total}
-	return total
 }
 
 // toSentence capitalizes text, and ends it with a period unless it is a question.
