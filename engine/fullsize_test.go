@@ -369,10 +369,10 @@ func TestTheForecastSamplesManyKeys(t *testing.T) {
 	if got := s.ks.Stats(-1).HistoryGrowth; got != want {
 		t.Errorf("%d bytes, want %d", got, want)
 	}
-	first := s.ks.forecast.Load()
+	first := s.ks.forecast
 	s.useAll("late", 1)
 	s.ks.Stats(-1)
-	if s.ks.forecast.Load() != first {
+	if s.ks.forecast != first {
 		t.Error("it has sampled again")
 	}
 }

@@ -62,7 +62,7 @@ func (f *growthForecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 		st.mu.Lock()
 		if t := st.tables[codec.Ledgers+db]; t != nil {
 			all += int64(t.Len())
-			t.Sample(ks.samplePerStripe(historySample), func(key []byte, v *limit.Value) {
+			t.Sample(historySample/len(ks.stripes), func(key []byte, v *limit.Value) {
 				seen++
 				counters := st.tables[db]
 				hasCounter := counters != nil && counters.Find(ks.hash(key), key) != table.NoRef

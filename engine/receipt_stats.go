@@ -143,7 +143,7 @@ func (ks *Keyspace) ReceiptPressure() (settled, lastOpenEviction int64) {
 		}
 		tx.eachStripe(func(st *stripe) {
 			if t := st.tables[codec.Receipts+db]; t != nil {
-				t.Sample(ks.samplePerStripe(statsSample), visit)
+				t.Sample(ks.statsSampleOf(t), visit)
 			}
 		})
 		settled += records * receiptBytes * found / max(seen, 1)

@@ -42,16 +42,12 @@ func (ks *Keyspace) Stats(now int64) Stats {
 	return ks.collectStats(now, func(total int64, t *table.Table, now int64) int64 { return total + int64(t.CountLive(now)) })
 }
 
-// statsSample is about how many records of a database a statistic reads. The standard error of an estimate is then
-// at most 0.8% of the stored records.
-const statsSample = 4096
-
 // EstimateStats is like Stats, but its work does not grow with the number of keys. Keys, Overrides, Histories and
-// Granted are estimates if a database stores more than about 2,000 records and some have expired. A count of 0 is
-// always exact.
+// Granted may be estimates if a database stores more than about 2,000 records and some have expired. A count of 0
+// is always exact.
 func (ks *Keyspace) EstimateStats(now int64) Stats {
-	sample := ks.samplePerStripe(statsSample)
 	s := ks.collectStats(now, func(total int64, t *table.Table, now int64) int64 {
+		sample := ks.statsSampleOf(t)
 		total += int64(t.EstimateLive(now, sample))
 		if t.Len() > sample {
 			return max(total, 1) // the sample may have missed live keys, and tools skip a database that looks empty
@@ -64,9 +60,22 @@ func (ks *Keyspace) EstimateStats(now int64) Stats {
 	return s
 }
 
-// samplePerStripe divides a sample among the stripes. The minimum lets the sample cover a small database, whose
-// keys are spread unevenly over many stripes.
-func (ks *Keyspace) samplePerStripe(records int) int { return max(records/len(ks.stripes), 32) }
+// A statistic reads all records of a database that has up to about statsExact, and otherwise a sample of about
+// statsSample. The standard error of an estimate is then at most 1.6% of the stored records.
+const (
+	statsExact  = 4096
+	statsSample = 1024
+)
+
+// statsSampleOf returns how many records of one stripe's table a statistic reads.
+func (ks *Keyspace) statsSampleOf(t *table.Table) int {
+	// The more stripes there are, the less evenly a small database is spread, so a stripe's share has a minimum.
+	shares := min(len(ks.stripes), DefaultShards)
+	if t.Len() <= statsExact/shares {
+		return statsExact / shares
+	}
+	return statsSample / shares
+}
 
 // liveCounter returns total plus the number of a table's records that expire after now.
 type liveCounter func(total int64, t *table.Table, now int64) int64
