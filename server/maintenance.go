@@ -3,16 +3,20 @@ package server
 import (
 	"time"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/server/introspect"
 )
 
 // Pacing of the expiry sweep. It runs every maintenanceEvery and works for at most sweepFor, so it uses at most a
-// tenth of a CPU. After each call of Keyspace.Sweep, which takes sweepSteps steps, it pauses for at most sweepRest.
+// tenth of a CPU. A round ends once sweepCalls calls of Keyspace.Sweep have found little work, which is enough to visit
+// every stripe. After each sweepSlice of work, it pauses for at most sweepRest.
 const (
 	maintenanceEvery = 100 * time.Millisecond
 	sweepFor         = 10 * time.Millisecond
 	sweepRest        = 2 * time.Millisecond
-	sweepSteps       = 64
+	sweepSlice       = 100 * time.Microsecond
+	sweepSteps       = 16
+	sweepCalls       = engine.DefaultShards / sweepSteps
 )
 
 // clockTolerance is how far the decision clock may be ahead of the wall clock without a warning.
@@ -39,8 +43,8 @@ func (s *Server) runMaintenance() {
 		s.info.Pauses.Beat(introspect.Ticks())
 		begun := time.Now()
 		s.info.NoteEvent("pause", begun.Sub(ended)-maintenanceEvery)
-		s.sweepExpiredKeys()
-		s.info.NoteEvent("sweep", time.Since(begun))
+		worked := s.sweepExpiredKeys()
+		s.info.NoteEvent("sweep", worked)
 		if round%sampleEvery == 0 {
 			s.info.Sample()
 		}
@@ -50,19 +54,26 @@ func (s *Server) runMaintenance() {
 	}
 }
 
-// sweepExpiredKeys frees expired keys, such as buckets that have refilled. After each call of Keyspace.Sweep it
-// sleeps for as long as the call took (at most sweepRest), so that requests on the same CPU wait for one call
-// instead of the whole sweep.
-func (s *Server) sweepExpiredKeys() {
-	for worked := time.Duration(0); worked < sweepFor; {
+// sweepExpiredKeys frees expired keys, such as buckets that have refilled. Between calls of Keyspace.Sweep it sleeps
+// for as long as it has worked (at most sweepRest), so that requests on the same CPU wait for one call instead of the
+// whole sweep. It returns the time spent in those calls.
+func (s *Server) sweepExpiredKeys() (worked time.Duration) {
+	var unrested time.Duration
+	deadline := time.Now().Add(maintenanceEvery / 2) // short sleeps overshoot, and must not delay the next round
+	for callsLeft := sweepCalls; callsLeft > 0 && worked < sweepFor && time.Now().Before(deadline); {
+		if unrested >= sweepSlice {
+			time.Sleep(min(unrested, sweepRest))
+			unrested = 0
+		}
 		begun := time.Now()
 		if !s.cfg.Keyspace.Sweep(sweepSteps) {
-			return
+			callsLeft--
 		}
 		took := time.Since(begun)
 		worked += took
-		time.Sleep(min(took, sweepRest))
+		unrested += took
 	}
+	return worked
 }
 
 // logClockOffset logs once when the wall clock falls more than clockTolerance behind the decision clock, and once
