@@ -11,10 +11,15 @@ package load
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"slices"
 	"time"
 )
+
+// HandshakeTimeout is how long to wait for a reply to a TLS handshake or its AUTH, before trying a new connection.
+// Redis 8.8 sometimes never polls a TLS connection whose descriptor is a power of two, such as 2048.
+const HandshakeTimeout = 2 * time.Second
 
 // Config describes a run. In Command, each # is replaced by the request's 12-digit key number, and each % by a
 // 12-digit serial number that is unique to the request within this process.
@@ -24,6 +29,9 @@ type Config struct {
 	Conns    int
 	Pipeline int   // requests in flight on each connection
 	Keys     int64 // key numbers are 0 to Keys-1
+
+	TLS      *tls.Config // nil for plaintext
+	Password string      // if not empty, each connection first sends AUTH
 
 	// Numbers, if not nil, lists the key numbers to use instead of 0 to Keys-1. Its length is Keys.
 	Numbers []int64
@@ -43,6 +51,16 @@ type Config struct {
 	// connection first sends one warm-up pipeline, which is not counted.
 	Rate float64
 	Seed uint64 // seeds the schedule and the keys of an open loop
+
+	// RoundRobin makes an open loop use all connections in turn. By default it uses as few as it can.
+	RoundRobin bool
+
+	// WarmUp is how long an open loop runs before the measurement begins.
+	WarmUp time.Duration
+
+	// PauseGC turns off this process's garbage collector once the connections are open, so that a collection does
+	// not count as the server's latency. Only one run at a time may set it.
+	PauseGC bool
 
 	// During, if not nil, runs concurrently with an open loop, to measure its effect on latency. The schedule
 	// begins when During is called and ends when it returns. The run fails if During returns an error or takes

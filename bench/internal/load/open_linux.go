@@ -38,7 +38,7 @@ func (g *generator) runOpenLoop(ctx context.Context, start time.Time) error {
 		return fmt.Errorf("poll a timer: %w", err)
 	}
 	next := schedule{random: g.random, rate: g.Rate, due: start}
-	idle := slices.Clone(g.conns) // a stack, so that no more connections are in use than are needed
+	idle := slices.Clone(g.conns) // a queue with RoundRobin, and otherwise a stack
 	var armed time.Time
 	for {
 		select {
@@ -55,8 +55,14 @@ func (g *generator) runOpenLoop(ctx context.Context, start time.Time) error {
 				}
 				break
 			}
-			c := idle[len(idle)-1]
-			idle = idle[:len(idle)-1]
+			var c *conn
+			if g.RoundRobin {
+				c = idle[0]
+				idle = idle[1:]
+			} else {
+				c = idle[len(idle)-1]
+				idle = idle[:len(idle)-1]
+			}
 			if _, err := g.sendNextPipeline(c, next.due); err != nil {
 				return err
 			}
@@ -96,11 +102,18 @@ func (g *generator) runOpenLoopDuringEvent(ctx context.Context, start time.Time)
 }
 
 // warmUpConnections sends one unmeasured pipeline on each connection, so that the schedule does not begin while the
-// server is still accepting connections.
+// server is still accepting connections. It then runs the open loop for Config.WarmUp.
 func (g *generator) warmUpConnections(ctx context.Context) error {
 	now := time.Now()
 	g.end = now.Add(1) // a 1 ns run sends exactly one pipeline per connection
 	err := g.runClosedLoop(ctx, now)
-	g.result = Result{}
+	if err == nil && g.WarmUp > 0 {
+		now = time.Now()
+		g.end = now.Add(g.WarmUp)
+		err = g.runOpenLoop(ctx, now)
+	}
+	// Reserve space for the latencies, because copying a large slice would delay the schedule.
+	expected := g.Rate * min(g.Duration, time.Minute).Seconds()
+	g.result = Result{latencies: make([]time.Duration, 0, int(1.1*expected))}
 	return err
 }

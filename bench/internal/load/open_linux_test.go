@@ -131,3 +131,23 @@ func TestOpenLoopNeedsADuration(t *testing.T) {
 		t.Error("accepted")
 	}
 }
+
+func TestRoundRobinWarmsUpEveryConnection(t *testing.T) {
+	s := serve(t, func(string) string { return ":1\r\n" })
+	c := openConfig(s)
+	c.Conns = 40
+	c.RoundRobin = true
+	c.WarmUp = c.Duration
+	c.Duration = 1
+	r, err := Run(t.Context(), c)
+	if err != nil || r.Requests != 1 {
+		t.Fatalf("the warm-up was counted: %+v, %v", r, err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, n := range s.requests {
+		if n < 2 {
+			t.Fatal("a connection sent only its greeting")
+		}
+	}
+}

@@ -2,10 +2,13 @@ package load
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
+	"runtime/debug"
 	"strconv"
 	"syscall"
 	"time"
@@ -32,14 +35,20 @@ type generator struct {
 // edgeTriggered is EPOLLET, which package syscall defines as a negative number.
 const edgeTriggered = 1 << 31
 
+// maxStalledHandshakes is how many connections of a run may be replaced after HandshakeTimeout.
+const maxStalledHandshakes = 20
+
 type conn struct {
 	fd      int
 	out     *pipeline
-	unsent  []byte // the part of out that is not written yet
+	unsent  []byte // the part of out, or of ciphertext, that is not written yet
 	in      []byte
 	filled  int       // number of valid bytes in the input buffer
 	waiting int       // replies still to come
 	due     time.Time // scheduled time of the pipeline in flight
+
+	tls        *tls.Conn // nil for plaintext
+	ciphertext []byte
 }
 
 func run(ctx context.Context, c Config) (*Result, error) {
@@ -60,10 +69,12 @@ func run(ctx context.Context, c Config) (*Result, error) {
 		}
 		_ = syscall.Close(epoll)
 	}()
-	for range c.Conns {
-		if err := g.connect(); err != nil {
-			return nil, fmt.Errorf("connect to %s: %w", c.Addr, err)
-		}
+	if err := g.connectAll(ctx); err != nil {
+		return nil, fmt.Errorf("connect to %s, with %d connections open: %w", c.Addr, len(g.conns), err)
+	}
+	if c.PauseGC {
+		gcPercent := debug.SetGCPercent(-1)
+		defer debug.SetGCPercent(gcPercent)
 	}
 	loop := g.runClosedLoop
 	if c.Rate > 0 {
@@ -82,6 +93,18 @@ func run(ctx context.Context, c Config) (*Result, error) {
 	return &g.result, err
 }
 
+func (g *generator) connectAll(ctx context.Context) error {
+	for stalled := 0; len(g.conns) < g.Conns; {
+		err := g.connect()
+		if errors.Is(err, syscall.EAGAIN) && stalled < maxStalledHandshakes && ctx.Err() == nil {
+			stalled++
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (g *generator) connect() error {
 	addr, err := net.ResolveTCPAddr("tcp4", g.Addr)
 	if err != nil {
@@ -91,16 +114,38 @@ func (g *generator) connect() error {
 	if err != nil {
 		return err
 	}
-	g.conns = append(g.conns, &conn{fd: fd, out: encodePipeline(g.Command, g.Pipeline), in: make([]byte, maxReply)})
-	if err := syscall.Connect(fd, &syscall.SockaddrInet4{Port: addr.Port, Addr: [4]byte(addr.IP.To4())}); err != nil {
+	c := &conn{fd: fd, out: encodePipeline(g.Command, g.Pipeline), in: make([]byte, maxReply)}
+	if err := g.setUpConnection(c, addr); err != nil {
+		_ = syscall.Close(fd)
 		return err
 	}
+	g.conns = append(g.conns, c)
+	return nil
+}
+
+// setUpConnection connects c, logs in, and registers c with epoll as the next entry of g.conns.
+func (g *generator) setUpConnection(c *conn, addr *net.TCPAddr) error {
+	if err := syscall.Connect(c.fd, &syscall.SockaddrInet4{Port: addr.Port, Addr: [4]byte(addr.IP.To4())}); err != nil {
+		return err
+	}
+	if err := syscall.SetsockoptInt(c.fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1); err != nil {
+		return err
+	}
+	if g.TLS != nil {
+		if err := c.startTLS(g.TLS); err != nil {
+			return err
+		}
+	}
+	if g.Password != "" {
+		if err := c.authenticate(g.Password); err != nil {
+			return err
+		}
+	}
 	// Edge-triggered, so that the epoll registration need not change when the send buffer fills up.
-	event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLOUT | edgeTriggered, Fd: int32(len(g.conns) - 1)}
+	event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLOUT | edgeTriggered, Fd: int32(len(g.conns))}
 	return errors.Join(
-		syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1),
-		syscall.SetNonblock(fd, true),
-		syscall.EpollCtl(g.epoll, syscall.EPOLL_CTL_ADD, fd, &event),
+		syscall.SetNonblock(c.fd, true),
+		syscall.EpollCtl(g.epoll, syscall.EPOLL_CTL_ADD, c.fd, &event),
 	)
 }
 
@@ -193,8 +238,38 @@ func (g *generator) sendNextPipeline(c *conn, due time.Time) (bool, error) {
 	// If the pipeline is partial, the trailer overwrites the unused encoded requests. That is safe, because only a
 	// connection's last pipeline can be partial.
 	c.out.bytes = append(c.out.bytes[:c.waiting*c.out.size], g.trailer.bytes...)
-	c.unsent, c.due = c.out.bytes, due
-	return true, c.flush()
+	c.due = due
+	return true, c.send(c.out.bytes)
+}
+
+// send starts writing requests. Later calls of flush write the rest.
+func (c *conn) send(requests []byte) error {
+	if c.tls != nil {
+		_, err := c.tls.Write(requests)
+		return err
+	}
+	c.unsent = requests
+	return c.flush()
+}
+
+// receive reads plaintext. It returns EAGAIN if none has arrived.
+func (c *conn) receive(buf []byte) (int, error) {
+	if c.tls != nil {
+		return c.tls.Read(buf)
+	}
+	return c.readSocket(buf)
+}
+
+func (c *conn) readSocket(buf []byte) (int, error) {
+	for {
+		n, err := syscall.Read(c.fd, buf)
+		if n == 0 {
+			return 0, io.EOF
+		}
+		if err != syscall.EINTR {
+			return max(n, 0), err
+		}
+	}
 }
 
 // flush writes as much of c.unsent as possible without blocking.
@@ -220,21 +295,22 @@ func (g *generator) flushAndReadReplies(c *conn) (bool, error) {
 	}
 	for {
 		buf := c.in[c.filled:]
-		n, err := syscall.Read(c.fd, buf)
+		n, err := c.receive(buf)
 		switch {
+		case n > 0: // crypto/tls may return an error with the last data, and then repeats the error
+		case err == io.EOF:
+			return false, errClosed
 		case err == syscall.EAGAIN:
 			return false, nil
 		case err != nil:
 			return false, fmt.Errorf("receive: %w", err)
-		case n == 0:
-			return false, errClosed
 		}
 		c.filled += n
 		if err := g.consumeReplies(c); err != nil || c.waiting == 0 {
 			return err == nil, err
 		}
-		if n < len(buf) {
-			return false, nil // a short read has drained the socket
+		if n < len(buf) && c.tls == nil {
+			return false, nil // a short read has drained the socket, but crypto/tls returns one record at a time
 		}
 	}
 }

@@ -17,19 +17,29 @@ import (
 // server answers every command with answer, and remembers the keys (second
 // argument) it saw.
 type server struct {
-	addr   string
-	answer func(key string) string
-	mu     sync.Mutex
-	keys   map[string]int
+	addr     string
+	answer   func(key string) string
+	mu       sync.Mutex
+	keys     map[string]int
+	requests map[net.Conn]int
 }
 
-func serve(t *testing.T, answer func(key string) string) *server {
+func listen(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &server{addr: l.Addr().String(), answer: answer, keys: map[string]int{}}
+	return l
+}
+
+func serve(t *testing.T, answer func(key string) string) *server {
+	t.Helper()
+	return serveOn(t, listen(t), answer)
+}
+
+func serveOn(t *testing.T, l net.Listener, answer func(key string) string) *server {
+	s := &server{addr: l.Addr().String(), answer: answer, keys: map[string]int{}, requests: map[net.Conn]int{}}
 	var all sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
 	all.Go(func() {
@@ -73,6 +83,7 @@ func (s *server) handle(conn net.Conn) {
 		}
 		s.mu.Lock()
 		s.keys[args[1]]++
+		s.requests[conn]++
 		s.mu.Unlock()
 		if _, err := io.WriteString(conn, s.answer(args[1])); err != nil {
 			return
