@@ -195,7 +195,7 @@ browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js
 gateways: ## Run five gateways with the files of docs/gateways, and the Helm chart; .ci/gateways --help says what it needs
 	.ci/gateways
 
-bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 20 minutes; ARGS='-only failover' for one table; the page says what it needs
+bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 30 minutes; ARGS='-only failover' for one table; the page says what it needs
 	go run ./bench $(ARGS)
 
 bench-clients: ## Compare the clients and their middleware with limiter libraries on Redis, about 5 minutes; ARGS=fastify for one row; it changes no page

@@ -199,6 +199,7 @@ func (r *benchRun) measureAndPublish(ctx context.Context, parts []tablePlan) err
 	for _, p := range parts {
 		err := p.runRounds(ctx, cmp.Or(r.rounds, p.rounds))
 		for _, s := range r.reusedServers {
+			err = attachLogs(err, s.nodes...)
 			s.kill()
 		}
 		clear(r.reusedServers)
@@ -252,7 +253,7 @@ func (r *benchRun) withServers(ctx context.Context, s deployment, f func(*server
 		return err
 	}
 	defer running.kill()
-	return f(running)
+	return attachLogs(f(running), running.nodes...)
 }
 
 // reuseOrStartServers returns servers that stay up for all rounds of a table, and starts them on first use. It is

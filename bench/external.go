@@ -14,6 +14,8 @@ import (
 
 // The tables of this file are measured by other programs of the repository.
 
+const callColumn = "ns a call"
+
 // planGoBenchmark plans a table with a row for each case of a Go benchmark. columns maps the units to show to their
 // column headings.
 func (r *benchRun) planGoBenchmark(name string, rounds int, pkg, benchmark string, columns map[string]string) tablePlan {

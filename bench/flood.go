@@ -46,7 +46,7 @@ func (r floodRun) plan() tablePlan {
 }
 
 // measure floods one node, while quiet clients send requests for a key whose limit is exhausted.
-func (r floodRun) measure(ctx context.Context, t *table, row string, on *server, s loadShape, choose floodTargets) error {
+func (r floodRun) measure(ctx context.Context, t *table, row string, on *server, s loadShape, choose floodTargets) (err error) {
 	addrs, err := freeAddresses(1)
 	if err != nil {
 		return err
@@ -57,6 +57,7 @@ func (r floodRun) measure(ctx context.Context, t *table, row string, on *server,
 		return err
 	}
 	defer sidecar.signalAndWait(syscall.SIGKILL)
+	defer func() { err = attachLogs(err, sidecar) }()
 	if _, err := throttleExhaustedKey(leader.sendCommand); err != nil {
 		return err
 	}

@@ -118,7 +118,7 @@ func runGatewayBenchmark(ctx context.Context, args []string) (err error) {
 			for i := 0; i < len(c.rows) && err == nil; i++ {
 				p.add(c.rows[i], c.column, cpu)
 			}
-			return err
+			return attachLogs(err, running.stint.nodes[0], running.gateway)
 		}})
 	}
 	if err := p.runRounds(ctx, r.rounds); err != nil {

@@ -53,6 +53,7 @@ type job struct {
 	duration time.Duration
 	round    int   // seeds an open loop, so that all subjects of a round get the same schedule
 	n        int64 // request count, for callgrind runs and for redis-benchmark, which cannot run for a duration
+	tls      bool  // whether redis-benchmark uses TLS and the password
 }
 
 // jobResult is the throughput and latency that a load generator reports.
@@ -92,6 +93,9 @@ func (j job) verifyReplies(m *load.Result) error {
 func (j job) redisBenchmarkArgs(tool, addr string) []string {
 	host, port, _ := strings.Cut(addr, ":")
 	line := fmt.Sprintf("-h %s -p %s -c %d -P %d -r %d -n %d --csv %s", host, port, j.conns, j.depth, j.keys, j.n, strings.ReplaceAll(j.command, "#", "__rand_int__"))
+	if j.tls {
+		line = "--tls --insecure --tls-ciphersuites " + cipherSuite + " -a " + password + " " + line
+	}
 	return append([]string{tool}, strings.Fields(line)...)
 }
 

@@ -64,7 +64,7 @@ func (r *benchRun) planRequestTable(name string, rounds int, keys int64, duratio
 // redis-benchmark job.
 func (r *benchRun) measureSubject(ctx context.Context, t *table, s subject, on *server, jobs []job) error {
 	addr := on.nodes[0].addr
-	if _, err := load.Run(ctx, load.Config{Addr: addr, Command: s.command, Trailer: s.trailer, Conns: 8, Pipeline: 256, Keys: jobs[0].keys}); err != nil {
+	if _, err := load.Run(ctx, on.nodes[0].targetLoad(load.Config{Command: s.command, Trailer: s.trailer, Conns: 8, Pipeline: 256, Keys: jobs[0].keys})); err != nil {
 		return fmt.Errorf("create the keys: %w", err)
 	}
 	if t.round == 0 {
@@ -81,6 +81,7 @@ func (r *benchRun) measureSubject(ctx context.Context, t *table, s subject, on *
 	}
 	for i := range jobs {
 		j := &jobs[i]
+		j.tls = on.nodes[0].usesTLS()
 		if j.counter != "" && j.n == 0 {
 			var err error
 			j.n, err = j.calibrateRequestCount(ctx, r.peer.benchmark, addr)

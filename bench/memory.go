@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
-	"net"
 	"syscall"
 	"time"
 
@@ -27,7 +25,17 @@ func (o options) startupRowName() string {
 
 // measureMemory measures the memory per connection and per key, each on a fresh server.
 func measureMemory(ctx context.Context, r *benchRun, t *table, s subject) error {
-	err := r.withServers(ctx, s.deployment, func(on *server) error { return measureConnectionMemory(ctx, r, t, s.name, on) })
+	err := r.withServers(ctx, s.deployment, func(on *server) error {
+		return measureConnectionMemory(ctx, r, t, cell{"bytes per new connection", s.name}, on)
+	})
+	if err != nil {
+		return err
+	}
+	if s.persists { // once for each program, because the handshakes are slow
+		err = r.withServers(ctx, s.withTLS(), func(on *server) error {
+			return measureConnectionMemory(ctx, r, t, cell{"bytes per new TLS connection", s.name}, on)
+		})
+	}
 	if err != nil {
 		return err
 	}
@@ -35,22 +43,23 @@ func measureMemory(ctx context.Context, r *benchRun, t *table, s subject) error 
 }
 
 // measureConnectionMemory measures the memory per connection, after one PING on each.
-func measureConnectionMemory(ctx context.Context, r *benchRun, t *table, name string, s *server) error {
+func measureConnectionMemory(ctx context.Context, r *benchRun, t *table, at cell, s *server) error {
 	const many = 5000
 	before, _, err := s.nodes[0].residentBytes()
 	if err != nil {
 		return err
 	}
 	for range many {
-		c, err := net.Dial("tcp", s.nodes[0].addr)
+		var c redis.Conn
+		err := retry(ctx, func() (err error) {
+			c, err = s.nodes[0].dialWithOptions(redis.DialTLSHandshakeTimeout(load.HandshakeTimeout), redis.DialReadTimeout(load.HandshakeTimeout))
+			return err
+		})
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		if _, err := io.WriteString(c, "*1\r\n$4\r\nPING\r\n"); err != nil {
-			return err
-		}
-		if _, err := io.ReadFull(c, make([]byte, len("+PONG\r\n"))); err != nil {
+		if _, err := c.Do("PING"); err != nil {
 			return err
 		}
 	}
@@ -58,7 +67,7 @@ func measureConnectionMemory(ctx context.Context, r *benchRun, t *table, name st
 		return err
 	}
 	after, _, err := s.nodes[0].residentBytes()
-	t.add("bytes per new connection", name, (after-before)/many)
+	t.add(at.row, at.column, (after-before)/many)
 	return err
 }
 

@@ -20,16 +20,16 @@ type mixEntry struct {
 
 // runMixedLoad sends a mixed load until ctx ends, reconnecting every few seconds. It returns the number of errors,
 // and logs the first 20.
-func runMixedLoad(ctx context.Context, addr string, mix []mixEntry) int64 {
+func runMixedLoad(ctx context.Context, to *process, mix []mixEntry) int64 {
 	var all sync.WaitGroup
 	var failed atomic.Int64
 	for _, m := range mix {
 		all.Go(func() {
 			for ctx.Err() == nil {
-				_, err := load.Run(ctx, load.Config{
-					Addr: addr, Command: m.command, Conns: m.conns, Pipeline: m.pipeline, Keys: m.keys,
+				_, err := load.Run(ctx, to.targetLoad(load.Config{
+					Command: m.command, Conns: m.conns, Pipeline: m.pipeline, Keys: m.keys,
 					Duration: 2*time.Second + rand.N(4*time.Second),
-				})
+				}))
 				if err == nil || ctx.Err() != nil {
 					continue
 				}

@@ -63,16 +63,14 @@ func (p *peer) detectVersion(ctx context.Context, r *benchRun) error {
 // rdbDeployment returns a single server that writes an RDB file at shutdown. RDB is the format that Redis loads
 // fastest.
 func (p peer) rdbDeployment() deployment {
-	s := p.newDeployment("", 1)
-	args := s.args
+	s := p.newDeployment("", 1, "--save", "86400", "1")
 	s.persists = true
-	s.args = func(i int, addrs []string) []string { return append(args(i, addrs), "--save", "86400", "1") }
 	return s
 }
 
 // newDeployment returns a primary with nodes-1 replicas. fsync is the appendfsync policy; if it is empty, nothing
 // is persisted.
-func (p peer) newDeployment(fsync string, nodes int) deployment {
+func (p peer) newDeployment(fsync string, nodes int, flags ...string) deployment {
 	return deployment{nodes: nodes, args: func(i int, addrs []string) []string {
 		host, port, _ := strings.Cut(addrs[i], ":")
 		args := []string{p.server, "--bind", host, "--port", port, "--save", ""}
@@ -87,6 +85,6 @@ func (p peer) newDeployment(fsync string, nodes int) deployment {
 		} else if nodes > 1 {
 			args = append(args, "--repl-diskless-sync", "no") // a diskless sync would wait 5 s for more replicas
 		}
-		return args
+		return append(args, flags...)
 	}}
 }

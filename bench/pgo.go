@@ -48,6 +48,13 @@ var typicalMix = []mixEntry{
 	{2, 4, 100_000, "WINDOW f:# 100 10s 1"},
 }
 
+// tlsMix is the load over TLS. Its pipelines are short, so that the work per record dominates.
+var tlsMix = []mixEntry{
+	{conns, 1, manyKeys, throttle.command},
+	{10, 16, manyKeys, throttle.command},
+	{10, 1, manyKeys, clientLibraryCheck.stint.command},
+}
+
 // leaderMix and followerMix are the load on a cluster. Most clients connect to the leader; a follower forwards the
 // requests of the rest.
 var (
@@ -71,10 +78,10 @@ type pgoRun struct {
 	dir string
 }
 
-// writePGO writes the merged CPU profiles of a single node, and of a leader and a follower.
+// writePGO writes the merged CPU profiles of a single node with and without TLS, and of a leader and a follower.
 func writePGO(ctx context.Context, args []string) error {
 	f := flag.NewFlagSet("bench profile", flag.ContinueOnError)
-	duration := f.Duration("d", 50*time.Second, "duration of all loads together")
+	duration := f.Duration("d", 60*time.Second, "duration of all loads together")
 	file := f.String("o", pgoFile, "`file` for the profile")
 	if err := parseFlags(f, args); err != nil {
 		return err
@@ -97,9 +104,10 @@ func writePGO(ctx context.Context, args []string) error {
 		percent time.Duration
 		record  func(context.Context, time.Duration) ([]*profile.Profile, error)
 	}{
-		{"a single node", 64, r.profileSingleNode},
-		{"sliding logs", 12, r.profileSlidingLogs},
-		{"three nodes", 24, r.profileCluster},
+		{"a single node", 54, r.profileSingleNode},
+		{"TLS", 16, r.profileTLS},
+		{"sliding logs", 10, r.profileSlidingLogs},
+		{"three nodes", 20, r.profileCluster},
 	} {
 		log.Printf("profile %s", phase.name)
 		recorded, err := phase.record(ctx, *duration*phase.percent/100)
@@ -139,6 +147,16 @@ func (r pgoRun) profileSingleNode(ctx context.Context, d time.Duration) ([]*prof
 	})
 }
 
+// profileTLS profiles one node under tlsMix.
+func (r pgoRun) profileTLS(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
+	s, err := startServers(ctx, r.dir, r.newDeployment("interval", 1).withTLS().withPprof())
+	if err != nil {
+		return nil, err
+	}
+	defer s.kill()
+	return profileUnderLoad(ctx, d, s.nodes, newMixedLoad(s.nodes[0], tlsMix))
+}
+
 // profileSlidingLogs profiles each variant in slidingLogs, on a small and a large sorted set.
 func (r pgoRun) profileSlidingLogs(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
 	s, err := startServers(ctx, r.dir, r.newDeployment("interval", 1).withPprof())
@@ -171,7 +189,7 @@ func (r pgoRun) profileCluster(ctx context.Context, d time.Duration) ([]*profile
 // newMixedLoad wraps runMixedLoad as a load function for profileUnderLoad.
 func newMixedLoad(to *process, mix []mixEntry) func(context.Context) error {
 	return func(ctx context.Context) error {
-		if n := runMixedLoad(ctx, to.addr, mix); n > 0 {
+		if n := runMixedLoad(ctx, to, mix); n > 0 {
 			return fmt.Errorf("the load had %d errors, so the profile was not written", n)
 		}
 		return nil
@@ -194,7 +212,7 @@ func profileUnderLoad(ctx context.Context, d time.Duration, nodes []*process, lo
 	profiling.Wait()
 	stop()
 	loading.Wait()
-	return profiles, errors.Join(slices.Concat(profileErrors, loadErrors)...)
+	return profiles, attachLogs(errors.Join(slices.Concat(profileErrors, loadErrors)...), nodes...)
 }
 
 // withHTTP returns a copy of the single-node deployment s that serves HTTP on its otherwise unused Raft address.

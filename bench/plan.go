@@ -51,13 +51,16 @@ func (r *benchRun) planPeerComparison(p program) []tablePlan {
 func (r *benchRun) planPublished(p program) []tablePlan {
 	return []tablePlan{
 		r.planResults(p),
+		r.planTLS(p),
 		r.planDurability(p),
+		r.planScale(p),
 		r.planCluster(p),
 		r.planCeiling(p),
 		r.planCloud(p),
 		r.planWorstCaseTable("failover", 7, measureFailover, subject{name: stintCluster, deployment: p.newDeployment("strict", 3)}),
 		r.planMemory(p),
 		r.planCheckCost(p),
+		r.planHighlights(p),
 		r.planExternalTable("gateways", ".ci/gateways", "--measure"),
 		r.planClients("middleware", "middleware", 10),
 	}
@@ -83,6 +86,7 @@ func (r *benchRun) planExtras(p program) []tablePlan {
 		r.planSortedSets(15, subject{name: "stint", deployment: stint}, subject{name: r.peer.name, deployment: redis}),
 		r.planEventLoops(p),
 		floodRun{r, p}.plan(),
+		r.planPolls(p),
 		r.planDenials(p),
 		r.planSnapshot(p),
 		shards.planShardLoads(),
@@ -91,7 +95,7 @@ func (r *benchRun) planExtras(p program) []tablePlan {
 		r.planHistory(p),
 		r.planGoBenchmark("receipt-memory", 1, "./engine", "Receipts", map[string]string{"bytes/receipt": "bytes a receipt", "log-bytes/op": "Raft log bytes a request"}),
 		r.planGoBenchmark("export", 1, "./cmd/stint/e2e/cluster", "UsageExport", map[string]string{"ns/op": "seconds", "peak-MiB": "peak resident set, MiB"}),
-		r.planGoBenchmark("embedded", 5, "./server/embedded", "Decision", map[string]string{"ns/op": "ns a call", "allocs/op": "allocations"}),
+		r.planGoBenchmark("embedded", 5, "./server/embedded", "Decision", map[string]string{"ns/op": callColumn, "allocs/op": "allocations"}),
 		r.planGoBenchmark("loan", 5, "./server/embedded", "Loan", map[string]string{"ns/Allow": "x/time/rate, ns", "ns/Limit": "from a loan, ns", "ratio": "ratio"}),
 		r.planGoBenchmark("hot-key", 3, "./cmd/stint/e2e/cluster", "HotKey", map[string]string{"decisions/s": "decisions/s", "%local": "decided locally, %"}),
 		r.planExternalTable("borrowers", "go", "test", "-vet=off", "-tags", "slow", "-count", "1", "-v", "-run", "Figures", "./client/borrow"),

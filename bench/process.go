@@ -34,14 +34,18 @@ func startProcess(ctx context.Context, dir, addr string, args []string) (*proces
 
 // startAndAwaitReady starts a server in dir, and waits until ready returns nil.
 func startAndAwaitReady(ctx context.Context, dir, addr string, args []string, ready func(*process) error) (*process, error) {
-	output := filepath.Join(dir, "output.log")
-	log, err := os.Create(output)
+	log, err := os.Create(filepath.Join(dir, outputFile))
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close() // the child process has its own descriptor
 	p := &process{addr: addr, dir: dir, args: args, cmd: exec.CommandContext(ctx, args[0], args[1:]...), ended: make(chan struct{})}
 	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr = dir, log, log
+	if p.usesTLS() {
+		if err := writeCertificate(dir); err != nil {
+			return nil, err
+		}
+	}
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}
@@ -64,8 +68,7 @@ func startAndAwaitReady(ctx context.Context, dir, addr string, args []string, re
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		logged, _ := os.ReadFile(output)
-		return nil, fmt.Errorf("%s did not start: %w\n%s", filepath.Base(args[0]), err, logged)
+		return nil, attachLogs(fmt.Errorf("%s did not start: %w", filepath.Base(args[0]), err), p)
 	}
 }
 
@@ -75,8 +78,14 @@ func (p *process) signalAndWait(signal os.Signal) {
 	<-p.ended
 }
 
-func (p *process) dial() (redis.Conn, error) {
-	return redis.Dial("tcp", p.addr, redis.DialConnectTimeout(time.Second), redis.DialReadTimeout(30*time.Second))
+func (p *process) dial() (redis.Conn, error) { return p.dialWithOptions() }
+
+func (p *process) dialWithOptions(overrides ...redis.DialOption) (redis.Conn, error) {
+	options := []redis.DialOption{redis.DialConnectTimeout(time.Second), redis.DialReadTimeout(30 * time.Second)}
+	if p.usesTLS() {
+		options = append(options, redis.DialUseTLS(true), redis.DialTLSConfig(clientTLS), redis.DialPassword(password))
+	}
+	return redis.Dial("tcp", p.addr, append(options, overrides...)...)
 }
 
 func (p *process) loadScriptsAndPolicies() {

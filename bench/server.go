@@ -158,8 +158,8 @@ func startEmptyServers(ctx context.Context, dir string, s deployment) (*server, 
 		r.nodes = append(r.nodes, p)
 	}
 	if err := r.awaitLeader(ctx); err != nil {
-		r.kill()
-		return nil, err
+		defer r.kill()
+		return nil, attachLogs(err, r.nodes...)
 	}
 	return r, nil
 }

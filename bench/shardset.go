@@ -50,10 +50,10 @@ func withShards(ctx context.Context, dir string, p program, n int, f func(shardS
 			_, err := set.firstShardLeader().sendCommand("SHARDS", "ADD", s.nodes[0].flagValue("--raft-addr"))
 			return err
 		}); err != nil {
-			return fmt.Errorf("SHARDS ADD: %w", err)
+			return attachLogs(fmt.Errorf("SHARDS ADD: %w", err), set.nodes()...)
 		}
 	}
-	return f(set)
+	return attachLogs(f(set), set.nodes()...)
 }
 
 // retry repeats f until it succeeds, for up to a minute.

@@ -64,7 +64,7 @@ func measureSnapshot(ctx context.Context, r *benchRun, t *table, s subject) erro
 	t.add(s.name, "snapshot, s", took.Seconds())
 	t.add(s.name, p50Column, 1000*during.Latency(50).Seconds())
 	t.add(s.name, p99Column, 1000*during.Latency(99).Seconds())
-	t.add(s.name, "longest, ms", 1000*during.Latency(100).Seconds())
+	t.add(s.name, longestColumn, 1000*during.Latency(100).Seconds())
 	t.add(s.name, "p99 without, ms", 1000*without.Latency(99).Seconds())
 	return nil
 }

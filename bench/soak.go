@@ -99,12 +99,12 @@ func runSoakTest(ctx context.Context, args []string) error {
 	loaded, stop := context.WithTimeout(ctx, *duration)
 	defer stop()
 	failed := make(chan int64, 2)
-	go func() { failed <- runMixedLoad(loaded, server.addr, soakMix) }()
+	go func() { failed <- runMixedLoad(loaded, server, soakMix) }()
 	go func() { failed <- churnConnections(loaded, server.addr) }()
 	samples, err := collectSamples(loaded, server, *duration/60)
 	stop()
 	failures := <-failed + <-failed
-	if err := errors.Join(ctx.Err(), err); err != nil {
+	if err := errors.Join(ctx.Err(), attachLogs(err, server)); err != nil {
 		return err
 	}
 	if err := sleep(ctx, 5*time.Second); err != nil { // let the connections close
@@ -114,7 +114,7 @@ func runSoakTest(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	return checkSoakResults(before, after, samples, failures)
+	return attachLogs(checkSoakResults(before, after, samples, failures), server)
 }
 
 // collectSamples takes and prints a sample at the given interval until ctx ends.
