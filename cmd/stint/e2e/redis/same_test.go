@@ -25,7 +25,7 @@ import (
 
 var (
 	duration = flag.Duration("for", 5*time.Second, "how long random commands are compared")
-	seed     = flag.Uint64("seed", 0, "of the first round; 0: one from the clock")
+	seed     = flag.Uint64("seed", 1, "of the first round; 0: one from the clock")
 	strict   = flag.Bool("strict", false, "the server decides through its Raft log, as in a cluster")
 )
 
