@@ -152,7 +152,7 @@ const (
 // garbage collections to keep its peak memory low, and messages name flags and SIGHUP instead of fields and Reload.
 type Standalone struct {
 	Version    string         // for HELLO and INFO
-	EventLoops int            // number of event loops for plaintext connections on Linux; add it to GOMAXPROCS unless durability is strict
+	EventLoops int            // number of event loops on Linux; add it to GOMAXPROCS unless durability is strict
 	LogFormat  string         // for CONFIG GET
 	LogLevel   *slog.LevelVar // the level of Config.Logger, which CONFIG SET loglevel changes
 

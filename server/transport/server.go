@@ -157,10 +157,12 @@ func (s *Server) closeListeners() {
 // admitConn starts a goroutine for a new connection, or rejects the connection. It must not block, because it runs
 // in the accept loop.
 func (s *Server) admitConn(nc net.Conn, l net.Listener) {
+	var records *recordReader
 	if _, ok := nc.(*tls.Conn); !ok {
 		nc = s.newSocket(nc)
 	} else if sock, ok := socketOf(nc); ok {
 		sock.writeTimeout = s.writeTimeout
+		records = sock.records
 	}
 	rejection, cause := "", disconnect.ProtectedMode
 	if s.o.Admit != nil {
@@ -184,7 +186,7 @@ func (s *Server) admitConn(nc net.Conn, l net.Listener) {
 		return
 	}
 	s.lastID++
-	c := &conn{s: s, nc: nc, roundsLeft: s.initialRounds}
+	c := &conn{s: s, nc: nc, records: records, roundsLeft: s.initialRounds}
 	c.info = ConnInfo{ID: s.lastID, Remote: nc.RemoteAddr(), Local: nc.LocalAddr(), Listener: l, Kill: c.kill}
 	_, c.info.Unix = c.info.Local.(*net.UnixAddr)
 	_, c.info.TLS = nc.(*tls.Conn)

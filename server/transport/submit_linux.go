@@ -143,7 +143,8 @@ func (l *eventLoop) submitBatch(s *pendingBatch) {
 		l.batches.recycle(s)
 		return
 	}
-	c.collected = collectedBatch{count: count, continued: used < len(s.in), protocolErr: fault}
+	continued := used < len(s.in) || c.records.mayHaveMore()
+	c.collected = collectedBatch{count: count, continued: continued, protocolErr: fault}
 	submitted := next == needInput && c.sess.(Submitter).Submit(c.collected.continued, s.onComplete)
 	if !submitted {
 		l.handOffToGoroutine(c, nil, nil, false)

@@ -21,10 +21,6 @@ import (
 // epoll cannot see the buffers of a tls.Conn. A connection therefore waits on a loop only if its last read timed
 // out and all its records are sent. Any other connection is handed to a goroutine.
 
-// tlsReadBudget is how many bytes of records a loop reads from a connection per event. The budget counts
-// ciphertext, because padding and key updates cost time but yield no plaintext.
-const tlsReadBudget = 2 * tlsRecord
-
 // loopTLS is the TLS state of a connection on an event loop.
 type loopTLS struct {
 	*tls.Conn
@@ -63,20 +59,14 @@ func (c *conn) sendCloseNotifyOnLoop() {
 // readPlaintext decrypts the records that have arrived into buf. Like recv, it returns EAGAIN if there is no
 // plaintext, and 0 and nil at the end of the stream. handOff reports work that epoll would not signal: buffered
 // input, a close_notify alert behind the plaintext, or an unsent reply to a key update.
-func (t *loopTLS) readPlaintext(buf []byte) (n int, handOff bool, err error) {
-	t.raw.readBudget = tlsReadBudget
-	for err == nil && n < len(buf) {
-		var more int
-		more, err = t.Read(buf[n:])
-		n += more
-	}
+func (c *conn) readPlaintext(buf []byte) (n int, handOff bool, err error) {
+	n, err = c.records.readAvailable(c.loopTLS.Conn, buf, 0, tlsReadBudget)
 	switch err {
 	case os.ErrDeadlineExceeded:
-		return n, t.raw.full.Load(), unix.EAGAIN
+		return n, c.loopTLS.raw.full.Load(), unix.EAGAIN
 	case nil, io.EOF:
 		return n, n > 0, nil
 	}
-	// Drop the plaintext, so that requests are not charged when their replies cannot be sent.
 	return 0, false, err
 }
 
@@ -92,23 +82,14 @@ func (t *loopTLS) writePlaintext(out []byte) (n int, full bool, err error) {
 
 // nonblockingSocket is the net.Conn below a tls.Conn on an event loop. The loop owns and closes fd.
 type nonblockingSocket struct {
-	fd         int
-	info       *ConnInfo
-	readBudget int         // bytes that Read may still receive for the current event
-	unsent     []byte      // records that did not fit in the socket buffer; protected by the tls.Conn's write lock
-	full       atomic.Bool // unsent is not empty; atomic because conn.kill writes an alert from any goroutine
+	fd     int
+	info   *ConnInfo
+	unsent []byte      // records that did not fit in the socket buffer; protected by the tls.Conn's write lock
+	full   atomic.Bool // unsent is not empty; atomic because conn.kill writes an alert from any goroutine
 }
 
 func (s *nonblockingSocket) Read(b []byte) (int, error) {
-	b = b[:min(len(b), s.readBudget)]
-	if len(b) == 0 {
-		return 0, os.ErrDeadlineExceeded
-	}
 	n, err := rawsock.Recv(s.fd, b)
-	s.readBudget -= n
-	if n < len(b) {
-		s.readBudget = 0 // the socket is empty, so save the system call that would confirm it
-	}
 	switch {
 	case n > 0:
 		return n, nil

@@ -117,20 +117,80 @@ func TestTLSRecordsThatArriveTogetherAreAllServed(t *testing.T) {
 	}
 }
 
-// Padding yields no plaintext, so only the read budget makes the loop turn to other connections.
+// Padding and key updates yield no plaintext, so only the read budget makes the loop turn to other connections.
 func TestALoopReadsABoundedAmountOfCiphertext(t *testing.T) {
 	s := newTLSLoop(t, Options{})
-	c, served := s.connect()
-	var records []byte
-	for len(records) < tlsReadBudget+5000 {
-		records = append(records, c.seal(dataRecord, "\n", 1000)...)
-	}
-	s.runOnLoop(func(l *eventLoop) {
-		c.sendRecords(records)
-		if _, n := l.readInput(served, l.in); n > tlsReadBudget/1000 {
-			t.Errorf("one event has read %d records of 1,000 bytes", n)
+	for _, burst := range []struct{ records, padding, maxRead int }{{5, 8000, 4}, {1000, 0, 100}} {
+		c, served := s.connect()
+		c.sendRecords(c.seal(dataRecord, "PING\r\n", 16_000)) // grows the buffer of the tls.Conn
+		c.want("+PONG\r\n")
+		var records []byte
+		for range burst.records {
+			records = append(records, c.seal(dataRecord, "\n", burst.padding)...)
 		}
-	})
+		s.runOnLoop(func(l *eventLoop) {
+			c.sendRecords(records)
+			n := 0
+			for n == 0 && served.fd != 0 {
+				_, n = l.readInput(served, l.in)
+			}
+			if n == 0 || n > burst.maxRead {
+				t.Errorf("%+v: one event has read %d records", burst, n)
+			}
+		})
+	}
+}
+
+// cutSession replies to each batch with its number of commands, and whether its pipeline may continue.
+type cutSession struct {
+	echoSession
+	commands int
+}
+
+func (s *cutSession) Command([][]byte, bool) bool {
+	s.commands++
+	return true
+}
+
+func (s *cutSession) Flush(out []byte, cut bool) ([]byte, bool, error) {
+	out = fmt.Appendln(out, s.commands, cut)
+	s.commands = 0
+	return out, false, nil
+}
+
+// If a pipeline seemed to end with a record, its first command could get CLUSTERDOWN while the others are charged.
+func TestAPipelineDoesNotEndWithATLSRecord(t *testing.T) {
+	for _, initialRounds := range []int{0, maxBackoffRounds} {
+		o := Options{NewSession: func(ConnInfo) Session { return new(cutSession) }}
+		s := newTLSLoop(t, o, func(s *Server) { s.initialRounds = initialRounds })
+		c := dialRecords(t, s.addr, s.authority.client(nil))
+		if initialRounds == 0 {
+			s.awaitNewestOnLoop()
+		}
+		for _, split := range []int{1, 5, 10} {
+			first := c.sealData("PING\r\n")
+			second := c.sealData("PING\r\n")
+			c.sendRecords(first, second[:split])
+			c.want("1 true\n")
+			c.sendRecords(second[split:], c.sealData("PING\r\n"))
+			c.want("2 false\n")
+		}
+
+		var records []byte
+		for range 500 {
+			records = append(records, c.sealData("PING\r\n")...)
+		}
+		c.sendRecords(records)
+		for left := 500; left > 0; {
+			var commands int
+			var cut bool
+			_, err := fmt.Fscanln(c.Reader, &commands, &cut)
+			left -= commands
+			if err != nil || left > 0 && !cut {
+				t.Fatalf("the pipeline has ended with %d commands left: %v", left, err)
+			}
+		}
+	}
 }
 
 func TestTLSKeyUpdatesAreAnsweredOnTheLoop(t *testing.T) {

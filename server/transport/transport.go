@@ -104,7 +104,7 @@ type Options struct {
 
 	Limits resp.Limits // size limits for one command; the zero value means resp.DefaultLimits
 
-	// Loops is the number of event loops for plaintext connections. With 0, and on systems other than Linux, each
+	// Loops is the number of event loops. With 0, and on systems other than Linux, each
 	// connection has a goroutine. A Session must not block on commands that it accepts with wait set to false. With
 	// FlushWaits, loops serve only sessions that implement Submitter.
 	Loops int
