@@ -41,10 +41,6 @@ const (
 	overrideCount = 100
 )
 
-// maxTopScanSteps bounds Top's scan of the overrides, because the admin UI repeats it every second. The bound matters
-// for a user who may read only a few of very many overrides.
-const maxTopScanSteps = 16
-
 // Top returns the most denied keys, the busiest keys and the overrides. If some shards are down, it returns the
 // keys of the remaining shards.
 func Top(ctx context.Context, s Server) (*TopKeys, error) {
@@ -62,7 +58,7 @@ func readTopKeys(ctx context.Context, s Server) (*TopKeys, error) {
 	if err != nil {
 		return nil, err
 	}
-	overrides, complete, err := scanOverrides(ctx, s, "", overrideCount, maxTopScanSteps)
+	overrides, err := scanOverrides(ctx, s, "", overrideCount)
 	if err != nil {
 		return nil, err
 	}
@@ -83,9 +79,7 @@ func readTopKeys(ctx context.Context, s Server) (*TopKeys, error) {
 			return nil, err
 		}
 	}
-	if complete {
-		top.Exceptions = parseOverrideList(overrides, now)
-	}
+	top.Exceptions = parseOverrideList(overrides, now)
 	return top, nil
 }
 
@@ -145,7 +139,7 @@ func Exceptions(ctx context.Context, s Server, part string) (all []Exception, no
 	if err != nil {
 		return nil, 0, err
 	}
-	overrides, _, err := scanOverrides(ctx, s, Unescape(part), math.MaxInt32, math.MaxInt)
+	overrides, err := scanOverrides(ctx, s, Unescape(part), math.MaxInt32)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -153,28 +147,30 @@ func Exceptions(ctx context.Context, s Server, part string) (all []Exception, no
 }
 
 // scanOverrides returns up to maxCount overrides of keys that contain part, sorted by key. It scans incrementally,
-// to keep replies small and to avoid delaying checks. complete is false if maxSteps calls were not enough.
-func scanOverrides(ctx context.Context, s Server, part string, maxCount, maxSteps int) (all resp.Reply, complete bool, err error) {
-	for cursor := "0"; !complete && maxSteps > 0; maxSteps-- {
+// to keep replies small and to avoid delaying checks.
+func scanOverrides(ctx context.Context, s Server, part string, maxCount int) (all resp.Reply, err error) {
+	for cursor := "0"; ; {
 		r, err := sendCommands(ctx, s, []string{"OVERRIDE", "SCAN", cursor, "MATCH", substringPattern(part), "COUNT", "2000"})
 		if denied := Error(""); (err == nil && r[0].Kind == '-') || (errors.As(err, &denied) && strings.HasPrefix(string(denied), "NOPERM")) {
 			// Older releases lack OVERRIDE SCAN, and an ACL written for such a release may not permit it.
 			if r, err = runCommands(ctx, s, []string{"OVERRIDE", "FIND", substringPattern(part), "COUNT", strconv.Itoa(maxCount)}); err == nil {
-				return r[0], true, nil
+				return r[0], nil
 			}
 		}
 		if err != nil {
-			return all, false, err
+			return all, err
 		}
 		all.Items = append(all.Items, itemAt(r[0], 1).Items...)
 		cursor = itemAt(r[0], 0).Text
-		complete = cursor == "0" || len(all.Items) >= maxCount
+		if cursor == "0" || len(all.Items) >= maxCount {
+			break
+		}
 	}
 	key := func(row resp.Reply) string { return itemAt(row, 1).Text }
 	slices.SortFunc(all.Items, func(a, b resp.Reply) int { return strings.Compare(key(a), key(b)) })
 	all.Items = slices.CompactFunc(all.Items, func(a, b resp.Reply) bool { return key(a) == key(b) })
 	all.Items = all.Items[:min(len(all.Items), maxCount)]
-	return all, complete, nil
+	return all, nil
 }
 
 func parseOverrideList(r resp.Reply, nowMs int64) []Exception {
@@ -409,7 +405,7 @@ func findKeysWithoutScan(ctx context.Context, s Server, part string) (names []st
 	if err != nil {
 		return nil, err
 	}
-	overrides, _, err := scanOverrides(ctx, s, part, foundCount, math.MaxInt)
+	overrides, err := scanOverrides(ctx, s, part, foundCount)
 	if err != nil {
 		return nil, err
 	}
