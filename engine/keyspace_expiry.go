@@ -2,7 +2,7 @@ package engine
 
 // Sweeping a page reads all its records, however few have expired, and a large keyspace always has some expired
 // records. Sweep therefore asks for more calls only while at least 1/toleratedExpired of the records have expired, or
-// less than 1/sweepHeadroom of the memory limit is free.
+// less than 1/sweepHeadroom of a memory limit is free.
 const (
 	toleratedExpired = 16
 	sweepHeadroom    = 8
@@ -43,7 +43,12 @@ func (ks *Keyspace) Sweep(steps int) (more bool) {
 	return ks.reapOrphans(steps) || more
 }
 
+// isNearlyFull reports whether keys or receipts are near their memory limit. Expired records count towards both
+// limits, and so could cause new keys to be rejected or live receipts to be evicted.
 func (ks *Keyspace) isNearlyFull() bool {
-	maxMemory := ks.MaxMemory()
-	return maxMemory > 0 && maxMemory-ks.UsedMemory() < maxMemory/sweepHeadroom
+	return lacksHeadroom(ks.UsedMemory(), ks.MaxMemory()) || lacksHeadroom(ks.receipts.weight.Load(), ks.maxReceiptMemory())
+}
+
+func lacksHeadroom(usedBytes, maxBytes int64) bool {
+	return maxBytes > 0 && maxBytes-usedBytes < maxBytes/sweepHeadroom
 }

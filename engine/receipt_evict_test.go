@@ -63,6 +63,24 @@ func TestNewReceiptsReplaceExpiredOnes(t *testing.T) {
 	})
 }
 
+// Expired receipts count towards the limit until they are swept, and must not displace live ones.
+func TestSweepHurriesWhenReceiptsAreNearTheirLimit(t *testing.T) {
+	for live, want := range map[int]bool{1000: false, 1600: true} {
+		s := newSite(t, "direct", smallMemory)
+		s.setPolicy("fixed-window 1000000 1d")
+		s.take("k", "short", 1, ReasonOK, func(r *Request) { r.TTL = second })
+		s.flood(0, live)
+		s.ks.Advance(s.now + 2*second)
+		more := false
+		for range 20 {
+			more = s.ks.Sweep(4) || more
+		}
+		if stored := s.ks.ReceiptStats().Stored; more != want || stored != int64(live) {
+			t.Errorf("with %d live receipts, Sweep returned %v and left %d", live, more, stored)
+		}
+	}
+}
+
 func TestReceiptsWorkWithFullMemory(t *testing.T) {
 	eachSite(t, smallMemory, func(s *site) {
 		s.setPolicy("fixed-window 1000000 1d")
