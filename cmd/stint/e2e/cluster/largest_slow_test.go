@@ -1,4 +1,4 @@
-//go:build unix && slow
+//go:build unix && slow && !race
 
 package cluster
 
@@ -27,6 +27,7 @@ func (m configMap) largest() embedded.Change {
 	return c
 }
 
+// With the race detector, files of this size take half of the tier's timeout. Other tests race the same steps with small files.
 func TestTheLargestRevisionsAreReplicatedAndStored(t *testing.T) {
 	for _, shards := range [][]int{nil, {3}, {1, 1}} {
 		t.Run(fmt.Sprint(shards), func(t *testing.T) {
