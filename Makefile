@@ -32,7 +32,7 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/lib/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile download fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -166,6 +166,11 @@ test-goflags:
 # .ci/run compiles for make test while it installs programs.
 test-compile:
 	go list $(TOOLEXEC) -test -export ./... >/dev/null
+
+# .ci/run lints and packages offline. With -n, go install downloads the modules and compiles nothing.
+download:
+	go mod download
+	commands=$$(go install -n $(STATICCHECK) 2>&1) || { echo "$$commands"; exit 1; }
 
 # When the time is over in the middle of an execution, Go's fuzzer sometimes
 # calls that a failure of the target. It has found nothing then: no input is
