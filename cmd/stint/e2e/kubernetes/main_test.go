@@ -42,8 +42,8 @@ const (
 	root      = "../../../.."
 	chartPath = "cmd/stint/package/helm"
 
-	// oldRelease is the release whose installations must upgrade: 0.6.
-	oldRelease = "6cda8a6"
+	// oldRelease is the release whose installations must upgrade: 0.7.
+	oldRelease = "bf4c741"
 	oldImage   = "localhost/stint:" + oldRelease
 )
 
