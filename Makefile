@@ -19,6 +19,10 @@ ORDER :=
 BUG   :=
 TRACE :=
 
+# Of make build: its output, and further flags of go build.
+BINARY     := bin/stint
+BUILDFLAGS :=
+
 # Of make cluster: its directory, its ports without their last digit (SLOTS_PORT is for Redis Cluster clients), and its shards.
 CLUSTER_DIR  ?= stint-cluster
 CLUSTER_PORT ?= 639
@@ -32,43 +36,24 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/lib/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile download fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded check lint race goflags test-compile download fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
 
-help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
-
-# A release (make dist) is compiled by a profile of the server's load, which makes it
-# somewhat faster. Without it, Go compiles each package once for this, for the tests, and
-# for programs of yours.
-build: ## Build ./bin/stint
-	@mkdir -p bin
-	go build -pgo=off -ldflags '-X main.version=$(VERSION)' -o bin/stint ./cmd/stint
-
-run: build ## Build and run the server on port 6390, 6380 for HTTP and 6381 for the admin UI; ARGS='--addr …' for more
-	@echo "To try it, in a second terminal:"
-	@echo "  ./bin/stint call THROTTLE alice 20 100/m 1"
-	@echo "To limit an application, go on with docs/start/tutorial.md."
-	@echo "To see who is denied, and why, open http://127.0.0.1:6381/ in a browser."
-	@echo "If a port is in use, choose others, here and in the commands above:"
-	@echo "  make run ARGS='--addr 127.0.0.1:7390 --http-addr 127.0.0.1:7380 --admin-addr 127.0.0.1:7381'"
-	@exec ./bin/stint --http-addr 127.0.0.1:6380 --admin-addr 127.0.0.1:6381 $(ARGS)
-
-cluster: build ## Build and run a cluster of three nodes on this machine, client ports 6391 to 6393; SHARDS=2 for two of them as shards
-	@SHARDS='$(SHARDS)' CLUSTER_DIR='$(CLUSTER_DIR)' CLUSTER_PORT=$(CLUSTER_PORT) RAFT_PORT=$(RAFT_PORT) ADMIN_PORT=$(ADMIN_PORT) SLOTS_PORT=$(SLOTS_PORT) \
-	  exec cmd/stint/package/cluster.sh $(ARGS)
+# Go compiles a package again for each set of flags, so make build, the tests and .ci/run share one. With -trimpath, all clones
+# share the compiled packages too. Debug information and the profile only add compile time. A release (make dist) has both.
+# For each package, the last -gcflags that matches replaces the earlier ones.
+SHARED_GOFLAGS = $(shell go env GOFLAGS) -trimpath -pgo=off -gcflags=all=-dwarf=false $(call unoptimized,$(TEST_LIBRARIES))
 
 # Without optimization, a package compiles in a third of the time. That suits the large libraries that tests import and the
 # server does not, and in make test also the packages that only drive the server.
 unoptimized     = $(foreach prefix,$(1),'-gcflags=github.com/$(prefix)/...=-N -l -dwarf=false')
 TEST_LIBRARIES := redis envoyproxy cncf felixge santhosh-tekuri
 TEST_DRIVERS   := stint-dev/stint/bench stint-dev/stint/cmd/stint/e2e
-TEST_GOFLAGS    = $(shell go env GOFLAGS) -pgo=off $(call unoptimized,$(TEST_LIBRARIES))
 
-test test-compile: export GOFLAGS = $(TEST_GOFLAGS) $(call unoptimized,$(TEST_DRIVERS))
-test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded race test-goflags fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
+test test-compile: export GOFLAGS = $(SHARED_GOFLAGS) $(call unoptimized,$(TEST_DRIVERS))
+build test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded race goflags fuzz diff docs: export GOFLAGS = $(SHARED_GOFLAGS)
 
 # The linters compile our packages once more, with all tags, and need only their types.
-lint: export GOFLAGS = $(TEST_GOFLAGS) $(call unoptimized,stint-dev/stint)
+lint: export GOFLAGS = $(SHARED_GOFLAGS) $(call unoptimized,stint-dev/stint)
 
 # Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
 test test-integration race: export RAPID_SEED ?= 1
@@ -84,14 +69,89 @@ CHECK_CURSOR := -X github.com/stint-dev/stint/engine.checkCursor=yes
 
 TEST_LDFLAGS := -ldflags '$(SKIP_SYNCS) $(CHECK_CURSOR)'
 
+##@ Daily
+
+help: ## List the targets
+	@awk -F ':.*## ' '/^##@ / { print gap substr($$0, 5); gap = "\n" } /^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+build: ## Build ./bin/stint, without debug information
+	@mkdir -p bin
+	go build $(BUILDFLAGS) -ldflags '-w -X main.version=$(VERSION)' -o $(BINARY) ./cmd/stint
+
+run: build ## Build and run the server on port 6390, 6380 for HTTP and 6381 for the admin UI; ARGS='--addr …' for more
+	@echo "To try it, in a second terminal:"
+	@echo "  ./bin/stint call THROTTLE alice 20 100/m 1"
+	@echo "To limit an application, go on with docs/start/tutorial.md."
+	@echo "To see who is denied, and why, open http://127.0.0.1:6381/ in a browser."
+	@echo "If a port is in use, choose others, here and in the commands above:"
+	@echo "  make run ARGS='--addr 127.0.0.1:7390 --http-addr 127.0.0.1:7380 --admin-addr 127.0.0.1:7381'"
+	@exec ./bin/stint --http-addr 127.0.0.1:6380 --admin-addr 127.0.0.1:6381 $(ARGS)
+
+cluster: build ## Build and run a cluster of three nodes on this machine, client ports 6391 to 6393; SHARDS=2 for two of them as shards
+	@SHARDS='$(SHARDS)' CLUSTER_DIR='$(CLUSTER_DIR)' CLUSTER_PORT=$(CLUSTER_PORT) RAFT_PORT=$(RAFT_PORT) ADMIN_PORT=$(ADMIN_PORT) SLOTS_PORT=$(SLOTS_PORT) \
+	  exec cmd/stint/package/cluster.sh $(ARGS)
+
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
 # Tests have small heaps, so Go's default GOGC would spend a fifth of their time on garbage collection.
 test: ## Run the tests without a build tag; Go alone, about 3 minutes on 2 cores after make build
 	GOGC=400 go test -vet=off $(TOOLEXEC) $(TEST_LDFLAGS) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
+docs: ## Write the generated documents: the reference in docs/reference, shown output, and pictures
+	go test -tags integration ./cmd/stint ./server/admin ./server/gateway ./server/introspect ./engine -run Document -count 1 -update
+	go test -tags integration ./cmd/stint/e2e -run 'Documented(Night|Revisions)' -count 1 -update
+
+clean: ## Remove what the other targets made, but no state
+	rm -rf bin dist
+
+# With GOFLAGS=$(make -s goflags), any go command shares the compiled packages. .ci/run does that for its scripts.
+goflags:
+	@echo "$$GOFLAGS"
+
+##@ Before a merge. Run make check; CI runs the others for each pull request
+
+check: lint test race ## Run this before you send a change: make lint, make test and make race
+
+lint: ## Check format, go vet and staticcheck
+	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
+	if [ -n "$$unformatted" ]; then echo "not formatted by gofmt: $$unformatted"; exit 1; fi
+	go vet -tags integration,slow,compat,overload,kubernetes,packages,replay,stintbugs ./... ./.ci/clients/...
+	go run $(STATICCHECK) -tags integration,slow,compat,overload,kubernetes,packages,replay,stintbugs ./... ./.ci/clients/...
+
+# Package boltfile and those below engine are used by one goroutine at a time; the tests of their callers would find
+# their races. Of those below cmd/stint, these three run nodes within the test's process.
+RACE_PACKAGES = $$(go list ./... | grep -vE '/stint/(engine|cmd/stint)/|/boltfile$$') $(addprefix ./cmd/stint/e2e/,cluster sim testnet)
+
+race: ## Run the untagged tests with the race detector, except for files tagged !race
+	STINT_TEST_RACE=1 GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
+	GOGC=400 go test -vet=off $(TOOLEXEC) -race -timeout 600s $(TESTFLAGS) $(RACE_PACKAGES)
+
 test-integration: ## Run the tests tagged integration: real processes, cluster scenarios, full sizes; needs redis-server, strace and git
 	.ci/tier integration $(TOOLEXEC) -timeout 1200s $(TESTFLAGS)
+
+# Most of these tests wait for elections, so more of them than cores run at once.
+compat: ## Check data, mixed clusters, the Go API and all names against the releases; needs the git history, Python and Node.js
+	go test -vet=off -tags compat -count 1 -timeout 1800s -parallel 6 $(TESTFLAGS) ./cmd/stint/e2e/compat
+
+gateways: ## Run five gateways with the files of docs/gateways, and the Helm chart; .ci/gateways --help says what it needs
+	.ci/gateways
+
+browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js too. SCREENSHOTS=1 makes docs/pictures anew
+	.ci/browser
+
+interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server; needs Python and Node.js too
+	.ci/interop $(ARGS)
+
+# .ci/run compiles for make test while it installs programs.
+test-compile:
+	go list $(TOOLEXEC) -test -export ./... >/dev/null
+
+# .ci/run lints and packages offline. With -n, go install downloads the modules and compiles nothing.
+download:
+	go mod download
+	commands=$$(go install -n $(STATICCHECK) 2>&1) || { echo "$$commands"; exit 1; }
+
+##@ Rare: long proofs, measurements and releases
 
 # After the tier, untagged tests run in other ways: against servers with the race detector, with more
 # seeds, and with new inputs for every property. TMPDIR keeps the files of persist on a real disk.
@@ -126,51 +186,8 @@ sim-check: SEEDS = 20
 sim-check: ## Show that SEEDS (20) seeds give the same trace twice, and that a pinned seed finds each seeded bug
 	@$(call replay,TestSeedsRepeat|TestOrdersDiffer|TestSeededBugsAreFound)
 
-# The tests wait for pods most of the time, so three installations run at once.
-test-kubernetes: ## Install, scale, break and restore the Helm chart under load: KUBE_CONTEXT=kind-stint; needs kubectl, helm and git
-	$(if $(KUBE_CONTEXT),,$(error name the cluster to test in, such as KUBE_CONTEXT=kind-stint. The current context is never used))
-	$(if $(KUBE_BUILDER),,$(error $(KUBE_CONTEXT) is not a cluster of kind: set KUBE_BUILDER as in CONTRIBUTING.md))
-	KUBE_CONTEXT='$(KUBE_CONTEXT)' KUBE_BUILDER='$(KUBE_BUILDER)' \
-	go test -vet=off -tags kubernetes -v -count 1 -timeout 3600s -parallel 3 ./cmd/stint/e2e/kubernetes $(TESTFLAGS)
-
-overload: ## Show that ten minutes with 20 busy processes a core cause no election
-	go test -v -count 1 -timeout 900s -tags integration,slow,overload -run CPUOverload ./cmd/stint/e2e/cluster
-
-# Most of these tests wait for elections, so more of them than cores run at once.
-compat: ## Check data, mixed clusters, the Go API and all names against the releases; needs the git history, Python and Node.js
-	go test -vet=off -tags compat -count 1 -timeout 1800s -parallel 6 $(TESTFLAGS) ./cmd/stint/e2e/compat
-
 compat-seeded: ## Show that make compat fails on seeded breaks, such as a removed flag or a changed forwarded reply
 	go test -vet=off -tags compat,slow -count 1 -timeout 1800s -run SeededBreaks $(TESTFLAGS) ./cmd/stint/e2e/compat
-
-check: lint race ## Check format, go vet, staticcheck, and run the tests with the race detector
-
-lint: ## Check format, go vet and staticcheck
-	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
-	if [ -n "$$unformatted" ]; then echo "not formatted by gofmt: $$unformatted"; exit 1; fi
-	go vet -tags integration,slow,compat,overload,kubernetes,packages,replay,stintbugs ./... ./.ci/clients/...
-	go run $(STATICCHECK) -tags integration,slow,compat,overload,kubernetes,packages,replay,stintbugs ./... ./.ci/clients/...
-
-# Package boltfile and those below engine are used by one goroutine at a time; the tests of their callers would find
-# their races. Of those below cmd/stint, these three run nodes within the test's process.
-RACE_PACKAGES = $$(go list ./... | grep -vE '/stint/(engine|cmd/stint)/|/boltfile$$') $(addprefix ./cmd/stint/e2e/,cluster sim testnet)
-
-race: ## Run the untagged tests with the race detector, except for files tagged !race
-	STINT_TEST_RACE=1 GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
-	GOGC=400 go test -vet=off $(TOOLEXEC) -race -timeout 600s $(TESTFLAGS) $(RACE_PACKAGES)
-
-# .ci/run gives these flags to its scripts too, which would otherwise compile the large libraries again.
-test-goflags:
-	@echo "$$GOFLAGS"
-
-# .ci/run compiles for make test while it installs programs.
-test-compile:
-	go list $(TOOLEXEC) -test -export ./... >/dev/null
-
-# .ci/run lints and packages offline. With -n, go install downloads the modules and compiles nothing.
-download:
-	go mod download
-	commands=$$(go install -n $(STATICCHECK) 2>&1) || { echo "$$commands"; exit 1; }
 
 # When the time is over in the middle of an execution, Go's fuzzer sometimes
 # calls that a failure of the target. It has found nothing then: no input is
@@ -192,14 +209,18 @@ fuzz: ## Run every fuzz target for FUZZTIME (30s) each
 diff: ## Compare random commands with a redis-server, which must be installed: T=15m SEED=1
 	go test -tags integration -timeout 0 -v ./cmd/stint/e2e/redis -for $(or $(T),20s) -seed $(or $(SEED),0)
 
-interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server; needs Python and Node.js too
-	.ci/interop $(ARGS)
+overload: ## Show that ten minutes with 20 busy processes a core cause no election
+	go test -v -count 1 -timeout 900s -tags integration,slow,overload -run CPUOverload ./cmd/stint/e2e/cluster
 
-browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js too. SCREENSHOTS=1 makes docs/pictures anew
-	.ci/browser
+# The tests wait for pods most of the time, so three installations run at once.
+test-kubernetes: ## Install, scale, break and restore the Helm chart under load: KUBE_CONTEXT=kind-stint; needs kubectl, helm and git
+	$(if $(KUBE_CONTEXT),,$(error name the cluster to test in, such as KUBE_CONTEXT=kind-stint. The current context is never used))
+	$(if $(KUBE_BUILDER),,$(error $(KUBE_CONTEXT) is not a cluster of kind: set KUBE_BUILDER as in CONTRIBUTING.md))
+	KUBE_CONTEXT='$(KUBE_CONTEXT)' KUBE_BUILDER='$(KUBE_BUILDER)' \
+	go test -vet=off -tags kubernetes -v -count 1 -timeout 3600s -parallel 3 ./cmd/stint/e2e/kubernetes $(TESTFLAGS)
 
-gateways: ## Run five gateways with the files of docs/gateways, and the Helm chart; .ci/gateways --help says what it needs
-	.ci/gateways
+soak: ## Full load for 10 minutes, to see what grows; ARGS='-d 1h' for longer
+	go run ./bench soak $(ARGS)
 
 bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 30 minutes; ARGS='-only failover' for one table; the page says what it needs
 	go run ./bench $(ARGS)
@@ -213,16 +234,6 @@ bench-compare: ## Measure the server here beside that of another commit, by time
 pgo: ## Profile the server under load, for the compiler: cmd/stint/default.pgo
 	go run ./bench profile $(ARGS)
 
-soak: ## Full load for 10 minutes, to see what grows; ARGS='-d 1h' for longer
-	go run ./bench soak $(ARGS)
-
-docs: ## Write the generated documents: the reference in docs/reference, shown output, and pictures
-	go test -tags integration ./cmd/stint ./server/admin ./server/gateway ./server/introspect ./engine -run Document -count 1 -update
-	go test -tags integration ./cmd/stint/e2e -run 'Documented(Night|Revisions)' -count 1 -update
-
 # The same commit and versions of Go and GoReleaser give the same bytes.
 dist: ## Build the archives, deb and rpm packages of a release into ./dist; needs GoReleaser; TARGETS='linux/arm64 …' for others
 	VERSION='$(VERSION)' cmd/stint/package/release.sh snapshot $(TARGETS)
-
-clean: ## Remove what the other targets made, but no state
-	rm -rf bin dist
