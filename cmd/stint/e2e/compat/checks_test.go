@@ -41,6 +41,12 @@ var tierPipelines = []string{
 	"CHECK three @a 1 UNLESSBLOCKED 192.0.2.7; LIMIT three @a UNLESSBLOCKED 203.0.113.9; CHECK credits acme 31",
 }
 
+// computedRatePipelines are checkPipelines for the releases that read computed rates, and whole numbers such as 5.0.
+var computedRatePipelines = []string{
+	"THROTTLE @a 2.0 1.6666666666666667 2.0; THROTTLE @a 2 100/m; LEAK @b 5 2.5e-05; WINDOW @c 5.0 60.0 2.0",
+	"CHECK computed @a 2.0; LIMIT computed @a; LIMIT token-bucket:2:33.333333333333336/m @b 2",
+}
+
 // receiptPolicies has a policy of stateCases for each algorithm that can be settled at a cost.
 var receiptPolicies = []string{"three", "leaky", "smooth", "exact", "fixed", "pro"}
 

@@ -17,10 +17,10 @@ import (
 var goPrograms = []struct {
 	name  string
 	level int
-}{{"borrower", loansLevel}, {"plans", policy.PlansLevel}, {"prepaid", policy.OverageLevel}}
+}{{"borrower", loansLevel}, {"plans", policy.PlansLevel}, {"prepaid", policy.OverageLevel}, {"rates", computedRatesLevel}}
 
 // releaseFlags leave out inlining and debug information, so a release's own packages compile in two thirds of the time.
-// Its dependencies keep their flags, and so share Go's cache with the working tree, which -trimpath would prevent.
+// Its dependencies keep the flags of GOFLAGS, and so share Go's cache with the working tree.
 const releaseFlags = "-pgo=off -buildvcs=false '-gcflags=" + module + "/...=-l -dwarf=false'"
 
 // cacheDir returns the directory of the releases' programs and the packages' dependencies. It is outside the
@@ -71,7 +71,7 @@ func (b *build) fromHistory(cache string) error {
 	if _, err := os.Stat(b.dir); err == nil {
 		return nil
 	}
-	// A package's directory is part of its key in Go's cache. With a fixed one, a second build only links.
+	// The directory is fixed, so that the next build removes what an interrupted one has left.
 	source := filepath.Join(cache, "source")
 	if err := os.RemoveAll(source); err != nil {
 		return err

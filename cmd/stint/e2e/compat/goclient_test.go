@@ -15,11 +15,11 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// TestGoPrograms runs testdata/plans and testdata/prepaid with the release's client and the current one, each against both servers.
+// TestGoPrograms runs testdata/plans, prepaid and rates with the release's client and the current one, each against both servers.
 func TestGoPrograms(t *testing.T) {
 	currentDir := t.TempDir()
 	buildCurrent := sync.OnceValue(func() error {
-		_, err := tool(".", nil, "go", "build", "-buildvcs=false", "-ldflags=-s", "-o", currentDir, "./testdata/plans", "./testdata/prepaid")
+		_, err := tool(".", nil, "go", "build", "-buildvcs=false", "-ldflags=-s", "-o", currentDir, "./testdata/plans", "./testdata/prepaid", "./testdata/rates")
 		return err
 	})
 	eachRelease(t, from(policy.PlansLevel), func(t *testing.T, old *build) {
@@ -30,6 +30,9 @@ func TestGoPrograms(t *testing.T) {
 				n.runPlansProgram(builtWith, func() (string, error) { return tool(".", nil, filepath.Join(dir, "plans"), n.addr) })
 				if hasOverage(old) {
 					n.runPrepaidProgram(builtWith, func() (string, error) { return tool(".", nil, filepath.Join(dir, "prepaid"), n.addr) })
+				}
+				if hasComputedRates(old) {
+					n.runRatesProgram(builtWith, func() (string, error) { return tool(".", nil, filepath.Join(dir, "rates"), n.addr) })
 				}
 				n.stop()
 			}

@@ -13,9 +13,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// A language has a client package, and six scripts in testdata/packages: program, which is written against the oldest
-// release with that package, plans and prepaid, which use what 0.5 and 0.6 have added, names, which prints what the package
-// exports, tier, which checks one, and job, a batch job.
+// A language has a client package, and these scripts in testdata/packages: program, which is written against the oldest
+// release with that package, plans, prepaid and rates, which use what 0.5, 0.6 and 0.7 have added, names, which prints what the
+// package exports, tier, which checks one, and job, a batch job.
 type language struct {
 	source    string   // the package's directory in the repository
 	manifests []string // its files beside src
@@ -69,6 +69,9 @@ func TestPackages(t *testing.T) {
 						if hasOverage(old) {
 							n.runPrepaidProgram(client, func() (string, error) { return run("prepaid"+l.extension, n.addr) })
 						}
+						if hasComputedRates(old) {
+							n.runRatesProgram(client, func() (string, error) { return run("rates"+l.extension, n.addr) })
+						}
 						n.stop()
 					}
 				}
@@ -112,6 +115,18 @@ func (n *node) runPrepaidProgram(client *build, run func() (string, error)) {
 	n.expect("USAGE seats acme", juneRow+"1550 1700 150 0 700 550 <nil> 150]")
 	n.expect("USAGE wallet acme", juneRow+"35 100 65 0 100 35 30 65]")
 	n.expect("USAGE seats anniversary", "[2020-06-10 1591740000000 1594332000000 0 3000 3000 ")
+}
+
+// runRatesProgram runs a program that is written against a client of 0.7. Those of all languages leave the same state.
+func (n *node) runRatesProgram(client *build, run func() (string, error)) {
+	n.do("POLICY SET partners 1 1/h")
+	if _, err := run(); err != nil {
+		n.t.Errorf("rates, with the client of %s and %s: %v", client.name, n, err)
+		return
+	}
+	n.expect("THROTTLE fast 2 100/m PEEK", "[0 2 0 600 1200]")
+	n.expect("THROTTLE slow 5 1/40000s PEEK", "[1 5 2 0 120000000]")
+	n.expect("LIMIT partners acme PEEK", "[0 2 0 600 1200 quota]")
 }
 
 // programPolicies are those that the programs use.

@@ -34,6 +34,7 @@ var releases = []*build{
 	{name: "b62fc2e", level: 10},
 	{name: "7dd59a9", level: 12},
 	{name: "6cda8a6", level: 14},
+	{name: "bf4c741", level: 15},
 }
 
 // newest has every name of the releases before it, because it passed these tests. So names are compared with it alone.

@@ -91,6 +91,10 @@ var stateCases = []stateCase{
 	// Kept grants, overage and saved counts were released together.
 	{"grant --keep", keptOverage},
 
+	// Computed rates and the undo of a calendar edit were released together with this flag.
+	{"--http-previous-token-file", keptComputedRates},
+	{"--http-previous-token-file", keptUndo},
+
 	{"GAP", keptAcceptedGap},
 	{"UNRECORDED", keptExactly("UNRECORDED ADD plan sidecar 1 1592222400000 3 30 1 2 20", replies{
 		"UNRECORDED GET plan": "[2020-06-01 2020-06-30 3 30 1 2 20 0]",

@@ -50,6 +50,12 @@ var overagePipelines = []string{
 	"LIMIT sold^pro @a 4000; GRANT sold @a 50 ID x; LIMIT sold @a 10; OVERRIDE SET sold @a 10 day; LIMIT sold @a; OVERRIDE DEL sold @a; LIMIT sold @a; USAGE sold @a",
 }
 
+// undoPipelines are pipelines for the releases that remember the undo of a calendar edit.
+var undoPipelines = []string{
+	"POLICY SET @p calendar-window 9 month; LIMIT @p k 2; POLICY SET @p calendar-window 9 year; LIMIT @p k; " +
+		"POLICY SET @p calendar-window 9 month; LIMIT @p k; OVERRIDE SET @p k 50 year FOR 1d; LIMIT @p k; USAGE @p k; POLICY DEL @p",
+}
+
 // frontEnds check a key against a limit of 3 and return an HTTP status.
 var frontEnds = map[string]func(n *node, key string) int{
 	"/check, inline limit": func(n *node, key string) int { return n.check("/key", key) },
@@ -125,7 +131,10 @@ func (tr *traffic) checks() []string {
 	if tr.release.level < policy.PlansLevel {
 		return checkPipelines
 	}
-	return slices.Concat(checkPipelines, tierPipelines)
+	if !hasComputedRates(tr.release) {
+		return slices.Concat(checkPipelines, tierPipelines)
+	}
+	return slices.Concat(checkPipelines, tierPipelines, computedRatePipelines)
 }
 
 // pipelines returns the other pipelines that the release can run.
@@ -136,7 +145,10 @@ func (tr *traffic) pipelines() []string {
 	if !hasOverage(tr.release) {
 		return slices.Concat(pipelines, planPipelines)
 	}
-	return slices.Concat(pipelines, planPipelines, overagePipelines)
+	if !hasUndo(tr.release) {
+		return slices.Concat(pipelines, planPipelines, overagePipelines)
+	}
+	return slices.Concat(pipelines, planPipelines, overagePipelines, undoPipelines)
 }
 
 func (tr *traffic) run(d deployment) {

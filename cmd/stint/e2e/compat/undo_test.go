@@ -16,6 +16,9 @@ const (
 // beforeUndo selects the releases that save counts, and remember no undo.
 func beforeUndo(old *build) bool { return old.level == policy.SavedCountLevel }
 
+// hasUndo selects the releases that remember the undo of a calendar edit, and the end of an override with a longer period.
+func hasUndo(b *build) bool { return b.level >= policy.UndoLevel }
+
 func TestUndoRollback(t *testing.T) {
 	eachRelease(t, beforeUndo, func(t *testing.T, old *build) {
 		for name, commands := range map[string]string{"edit": undoneEdit, "override": longerOverride} {
@@ -24,6 +27,37 @@ func TestUndoRollback(t *testing.T) {
 				n.do("POLICY SET plan calendar-window 9 month; " + commands)
 				n.refusesRollback(old, policy.UndoLevel)
 			})
+		}
+	})
+}
+
+// keptUndo is a stateCase with two keys that were last checked under a period of a year: one during an edit that has
+// been undone, and one under an override that ends tomorrow.
+var keptUndo = keptExactly("POLICY SET restored calendar-window 100 month HISTORY 2; LIMIT restored idle 99; "+
+	"POLICY SET restored calendar-window 100 year HISTORY 2; LIMIT restored idle; POLICY SET restored calendar-window 100 month HISTORY 2; "+
+	"POLICY SET trial calendar-window 100 month; LIMIT trial idle 99; OVERRIDE SET trial idle 500 year FOR 1d; LIMIT trial idle", replies{
+	"LIMIT restored idle PEEK": "[0 100 0 1339200000 1339200000 quota]",
+	"LIMIT trial idle PEEK":    "[1 500 400 0 17236800000 ok]",
+})
+
+// TestUndoOfRelease has one build leave the state of keptUndo, and crash. The other build must renew both keys in the
+// next month.
+func TestUndoOfRelease(t *testing.T) {
+	eachRelease(t, hasUndo, func(t *testing.T, old *build) {
+		crash := func(writer, reader *build) {
+			n := newNode(t, "single").start(writer)
+			keptUndo(n)
+			n.kill()
+			n.clock = inJuly
+			n.start(reader)
+			n.expect("LIMIT restored idle 3", "[1 100 97 ")
+			n.expect("USAGE restored idle", juneRow+"100 100 0 ")
+			n.expect("LIMIT trial idle 3", "[1 100 97 ")
+			n.stop()
+		}
+		crash(old, current)
+		if old.readsCurrent() {
+			crash(current, old)
 		}
 	})
 }
