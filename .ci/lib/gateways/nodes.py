@@ -10,7 +10,7 @@ import subprocess
 from lib.ports import free_port
 
 from .recipes import documented
-from .servers import DEADLINE, ROOT, Failure, eventually, start
+from .servers import DEADLINE, STINT, Failure, eventually, start
 
 LIMIT = 3
 POLICIES = f"""policies:
@@ -50,7 +50,7 @@ class Node:
     def __init__(self, stack: contextlib.ExitStack, folder: pathlib.Path, digit: str, ports: dict[str, int], options: list[str]) -> None:
         command = documented(r"  stint (--node-id .*?) &\n").replace("\\\n", "").replace("${i}", digit).replace("$i", digit)
         command = re.sub(r"(?<=:)\d{4}\b", lambda usual: str(ports.setdefault(usual[0], free_port())), command)
-        self.command = [str(ROOT / "bin/stint"), *command.split(), *options]
+        self.command = [str(STINT), *command.split(), *options]
         self.stack = stack
         self.folder = folder / digit
         self.port = ports[f"6{digit}90"]

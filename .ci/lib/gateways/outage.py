@@ -4,7 +4,7 @@ import subprocess
 
 from .checks import Caller
 from .recipes import GATEWAYS, documented, start_gateway
-from .servers import ROOT, Failure, eventually, free_port, start_api, start_stint
+from .servers import STINT, Failure, eventually, free_port, start_api, start_stint
 
 MODES = {"error": 200, "open": 200, "closed": 503}  # what callers get without a quorum
 POLICIES = ("policies:\n  once: {sliding-log: {limit: 1, period: 1h}}\n"
@@ -53,7 +53,7 @@ def test(stack, folder, report):
     ports = nodes[0][1] | {"8000": api.server_port}
 
     def limit():
-        return subprocess.run([ROOT / "bin/stint", "call", "--addr", f"127.0.0.1:{ports['6390']}", "LIMIT", "error-mode", "probe"], check=False, capture_output=True, text=True)
+        return subprocess.run([STINT, "call", "--addr", f"127.0.0.1:{ports['6390']}", "LIMIT", "error-mode", "probe"], check=False, capture_output=True, text=True)
 
     eventually("the cluster decides", lambda: limit().returncode == 0)
     callers = []

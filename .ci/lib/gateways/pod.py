@@ -16,7 +16,7 @@ import tempfile
 
 import yaml
 
-from .servers import DEADLINE, ROOT, Failure, free_port, start
+from .servers import DEADLINE, ROOT, STINT, Failure, free_port, start
 
 PACKAGE = ROOT / "cmd/stint/package"
 
@@ -64,7 +64,7 @@ class Pod:
         self.update(objects)
         variables = image_variables() | {v["name"]: v.get("value", "$(POD)").replace("$(POD)", "stint-0") for v in self.container["env"]}
         self.environment = {name: self.moved(value) for name, value in variables.items()}
-        self.process = start(stack, [ROOT / "bin/stint"], self.port("metrics"), folder, self.environment)
+        self.process = start(stack, [STINT], self.port("metrics"), folder, self.environment)
 
     def moved(self, text):
         paths = "|".join(mount["mountPath"] for mount in self.mounts.values() if mount["mountPath"] != "/tmp")
@@ -114,7 +114,7 @@ class Pod:
 
     def exec(self, *arguments):
         """The output of kubectl exec … -- stint."""
-        return subprocess.run([ROOT / "bin/stint", *arguments], env=self.environment, text=True,
+        return subprocess.run([STINT, *arguments], env=self.environment, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout
 
 

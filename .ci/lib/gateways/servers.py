@@ -11,6 +11,7 @@ import time
 from lib.ports import free_port
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
+STINT = ROOT / "bin/stint-grpcnotrace"  # has the build tag of releases, which changes the gRPC server that Envoy calls
 FILES = ROOT / "docs/gateways"
 DEADLINE = 30  # seconds
 CLOCK = "1893501000000000000"  # for --debug-clock: while it stands still, no limit refills
@@ -92,7 +93,7 @@ def start(stack, command, port, folder, environment=None):
 def start_stint(stack, folder, rules, envoy_rules, *options, durability=("--durability", "none")):
     """Starts a server with these limits. Returns its process, and its ports by their usual numbers."""
     ports = {usual: free_port() for usual in ("6390", "6380", "6382")}
-    command = [ROOT / "bin/stint", "--addr", f"127.0.0.1:{ports['6390']}", "--http-addr", f"127.0.0.1:{ports['6380']}",
+    command = [STINT, "--addr", f"127.0.0.1:{ports['6390']}", "--http-addr", f"127.0.0.1:{ports['6380']}",
                "--grpc-addr", f"127.0.0.1:{ports['6382']}", "--admin-addr", f"127.0.0.1:{(last := free_port())}",
                "--rules", rules, "--envoy-rules", envoy_rules, *durability, *options]
     return start(stack, command, last, folder), ports

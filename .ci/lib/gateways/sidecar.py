@@ -8,7 +8,7 @@ from .servers import (
     CLOCK,
     DEADLINE,
     FILES,
-    ROOT,
+    STINT,
     Failure,
     eventually,
     free_port,
@@ -23,7 +23,7 @@ BURST = 300  # of that policy
 
 
 def call(port, *words):
-    return subprocess.run([ROOT / "bin/stint", "call", "--addr", f"127.0.0.1:{port}", *words], check=True, capture_output=True, text=True).stdout
+    return subprocess.run([STINT, "call", "--addr", f"127.0.0.1:{port}", *words], check=True, capture_output=True, text=True).stdout
 
 
 def check_hot(caller, port):
@@ -42,7 +42,7 @@ def check_hot(caller, port):
 def test(stack, folder, report):
     api, port = start_api(stack), free_port()
     (folder / "upstream").mkdir()
-    upstream = start(stack, [ROOT / "bin/stint", "--addr", f"127.0.0.1:{port}", "--durability", "none", "--event-loops", "2", "--debug-clock", CLOCK],
+    upstream = start(stack, [STINT, "--addr", f"127.0.0.1:{port}", "--durability", "none", "--event-loops", "2", "--debug-clock", CLOCK],
                      port, folder / "upstream")
     call(port, "POLICY", "SET", "hot", str(BURST), f"{BURST}/10s")
     (folder / "hot.yaml").write_text(HOT)

@@ -9,7 +9,7 @@ from .servers import (
     CLOCK,
     DEADLINE,
     FILES,
-    ROOT,
+    STINT,
     Failure,
     eventually,
     start_api,
@@ -32,7 +32,7 @@ class Budget:
         self.caller = Caller("Envoy", port, 0, 1)
 
     def run(self, command, *arguments):
-        return subprocess.run([ROOT / "bin/stint", command, "--addr", self.address, *arguments],
+        return subprocess.run([STINT, command, "--addr", self.address, *arguments],
                               capture_output=True, text=True, timeout=DEADLINE, check=False)
 
     def read_usage(self):

@@ -13,6 +13,8 @@ builds:
     targets: [] # from release.sh
     env: [CGO_ENABLED=0]
     flags: [-trimpath, -buildvcs=false, -pgo=cmd/stint/default.pgo]
+    # gRPC's tracing, which stint does not use, imports html/template. That keeps the linker from dropping unused methods.
+    tags: [grpcnotrace]
     # Symbols stay in, for profilers.
     ldflags: ["-X main.version={{ .Env.VERSION }}"]
     mod_timestamp: "{{ .Env.SOURCE_DATE_EPOCH }}"

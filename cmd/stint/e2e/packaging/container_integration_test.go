@@ -73,7 +73,10 @@ func TestTheImageBuildsFromWhatItCopies(t *testing.T) {
 	if text := read(t, "cmd/stint/package/Containerfile"); !strings.Contains(text, `-X main.version=${VERSION}" -o /out/stint ./cmd/stint`) {
 		t.Error("the image is not built from ./cmd/stint with its version")
 	}
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{if .Error}}{{.Error}}{{end}}", "./cmd/stint")
+	if text := read(t, "cmd/stint/package/Containerfile"); !strings.Contains(text, " -tags grpcnotrace ") {
+		t.Error("the image is not built with the tag of releases")
+	}
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-tags", "grpcnotrace", "-deps", "-f", "{{if .Error}}{{.Error}}{{end}}", "./cmd/stint")
 	cmd.Dir = source
 	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("the sources that are copied lack something: %v\n%s", err, text)
