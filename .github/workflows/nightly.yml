@@ -20,7 +20,7 @@ jobs:
     container:
       image: golang:1.26-bookworm
       # test.yml says which tests need these rights.
-      options: --init --shm-size 1g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
+      options: --init --shm-size 2g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
@@ -45,7 +45,7 @@ jobs:
   power-cuts:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    container: {image: "golang:1.26-bookworm", options: --init --shm-size 1g}
+    container: {image: "golang:1.26-bookworm", options: --init --shm-size 2g}
     steps:
       - uses: actions/checkout@v6
         with: {persist-credentials: false}

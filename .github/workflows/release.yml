@@ -14,7 +14,7 @@ jobs:
     container:
       image: golang:1.26-bookworm
       # test.yml says which tests need these rights.
-      options: --init --shm-size 1g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
+      options: --init --shm-size 2g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
     permissions:
       contents: read
     steps:

@@ -21,7 +21,8 @@ jobs:
       image: golang:1.26-bookworm
       # The full-disk tests mount a tmpfs, which takes SYS_ADMIN, and which Docker's AppArmor profile denies even then.
       # SYS_PTRACE lets strace attach to a server, and SYS_NICE lets a test read a server's timer slack.
-      options: --init --shm-size 1g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
+      # The tests keep their files in /dev/shm only while it has 1 GiB free.
+      options: --init --shm-size 2g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false} # make compat builds the releases from the history
@@ -37,6 +38,20 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@v6
         with: {go-version: stable, check-latest: true, cache: false}
+      - run: make build
+      - uses: ./.github/actions/run-tests
+        with:
+          command: make test TESTFLAGS=-v
+
+  # Releases include linux/arm64, and the event loops make Linux's system calls themselves.
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.26", check-latest: true, cache: false}
       - run: make build
       - uses: ./.github/actions/run-tests
         with:
