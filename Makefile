@@ -110,7 +110,7 @@ goflags:
 
 ##@ Before a merge. Run make check; CI runs the others for each pull request
 
-check: lint test race ## Run this before you send a change: make lint, make test and make race
+check: lint test race ## The linters, make test and make race; Go alone
 
 lint: ## Check format, go vet and staticcheck
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
