@@ -36,7 +36,7 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/lib/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded check lint race goflags test-compile download fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded check lint race race-integration goflags test-compile download fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
 
 # Go compiles a package again for each set of flags, so make build, the tests and .ci/run share one. With -trimpath, all clones
 # share the compiled packages too. Debug information and the profile only add compile time. A release (make dist) has both.
@@ -93,7 +93,7 @@ cluster: build ## Build and run a cluster of three nodes on this machine, client
 
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
 # Tests have small heaps, so Go's default GOGC would spend a fifth of their time on garbage collection.
-test: ## Run the tests without a build tag; Go alone, about 3 minutes on 2 cores after make build
+test: ## Run the tests without a build tag; Go alone; the first run after make build takes 3 to 6 minutes on 2 cores
 	GOGC=400 go test -vet=off $(TOOLEXEC) $(TEST_LDFLAGS) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
@@ -108,7 +108,7 @@ clean: ## Remove what the other targets made, but no state
 goflags:
 	@echo "$$GOFLAGS"
 
-##@ Before a merge. Run make check; CI runs the others for each pull request
+##@ Before a merge. Run make check; CI runs the others, some of them in part
 
 check: lint test race ## The linters, make test and make race; Go alone
 
@@ -141,6 +141,10 @@ browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js
 
 interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server; needs Python and Node.js too
 	.ci/interop $(ARGS)
+
+# For .ci/run: make race, and the integration tier outside cmd and bench. Together, they link each package with the race detector only once.
+race-integration:
+	UNTAGGED=$$(echo $(RACE_PACKAGES)) PACKAGES=$$(go list ./... | grep -vE '/stint/(cmd|bench)(/|$$)' | paste -sd ' ' -) $(MAKE) test-integration
 
 # .ci/run compiles for make test while it installs programs.
 test-compile:
