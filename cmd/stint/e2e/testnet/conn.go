@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -12,6 +13,9 @@ import (
 
 // window is how many unread bytes make a writer wait. It is about what Linux buffers at most.
 const window = 8 << 20
+
+// segmentSize is how many bytes arrive at once if the bandwidth is limited.
+const segmentSize = 16 << 10
 
 // conn is one end of a connection.
 type conn struct {
@@ -33,7 +37,8 @@ type stream struct {
 	inFlight []segment
 	timer    *time.Timer // for the first of inFlight
 	received bytes.Buffer
-	unread   int // bytes in flight and received
+	unread   int       // bytes in flight and received
+	busyTill time.Time // when a limited bandwidth will have carried all that was written
 
 	finished  bool // the writer has closed its side
 	eof       bool // and that has arrived
@@ -41,6 +46,7 @@ type stream struct {
 	broken    bool // and the writer has learned of it by writing
 	torn      bool // bytes were dropped
 	reset     bool
+	silent    bool // nothing arrives any more, not even a reset
 }
 
 // segment is one write on its way. Without data it is the end of the stream.
@@ -71,14 +77,32 @@ func (s *stream) send(data []byte) {
 		s.net.tap(s.direction.from, s.direction.to, data)
 	}
 	s.unread += len(data)
-	s.inFlight = append(s.inFlight, segment{data, time.Now().Add(Latency + s.fault().Delay)})
-	if len(s.inFlight) == 1 {
+	f, idle := s.fault(), len(s.inFlight) == 0
+	if f.Bandwidth == 0 || data == nil {
+		s.inFlight = append(s.inFlight, segment{data, time.Now().Add(Latency + f.Delay)})
+	} else {
+		s.sendPaced(data, f)
+	}
+	if idle {
 		s.deliver()
+	}
+}
+
+func (s *stream) sendPaced(data []byte, f Fault) {
+	if now := time.Now(); s.busyTill.Before(now) {
+		s.busyTill = now
+	}
+	for part := range slices.Chunk(data, segmentSize) {
+		s.busyTill = s.busyTill.Add(time.Duration(len(part)) * time.Second / time.Duration(f.Bandwidth))
+		s.inFlight = append(s.inFlight, segment{part, s.busyTill.Add(Latency + f.Delay)})
 	}
 }
 
 // deliver hands the reader what is due and may pass, in order, and sets the timer for the rest.
 func (s *stream) deliver() {
+	if s.silent {
+		return
+	}
 	f, back := s.fault(), s.reverse.fault()
 	if f.Refuse || back.Refuse || ((s.torn || s.reverse.torn) && !f.Drop && !back.Drop) {
 		s.reset, s.reverse.reset, s.inFlight = true, true, nil
@@ -212,7 +236,7 @@ func (c *conn) close() {
 	delete(c.host.net.conns, c)
 	c.closed, c.in.abandoned = true, true
 	// Unread bytes make the kernel reset the connection, which frees a writer that waits for room.
-	c.in.broken = c.in.broken || c.in.received.Len() > 0
+	c.in.broken = c.in.broken || (c.in.received.Len() > 0 && !c.in.silent)
 	c.in.received = bytes.Buffer{}
 	c.out.finish()
 	c.in.changed.Broadcast()

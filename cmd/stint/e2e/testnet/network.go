@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -31,6 +32,11 @@ type Fault struct {
 	Refuse bool
 	// RequestsOnly limits Hold and Drop to connections that the sender has dialed. Its responses pass.
 	RequestsOnly bool
+	// NoDials makes the sender's dials hang while its open connections work, as behind a stateful firewall.
+	NoDials bool
+	// Bandwidth limits each connection, in bytes a second. As under fair queueing, a bulk transfer delays no other
+	// connection. Writes succeed until the window is full, so they tell the writer little about what has arrived.
+	Bandwidth int
 }
 
 // Network is a simulated TCP network, made by Bubble. Every address is on 127.0.0.1, so a port identifies a listener.
@@ -77,6 +83,26 @@ func (n *Network) SetFault(from, to string, f Fault) {
 	n.change(func() { n.faults[direction{from, to}] = f })
 }
 
+// Silence makes connections between two hosts silent for good, in both directions and without a reset, as when a
+// firewall forgets them. It offers each open connection that from has dialed to chosen, the oldest first, with the
+// number of bytes that are on their way from the dialer. chosen must not use the network.
+func (n *Network) Silence(from, to string, chosen func(unread int) bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	var dialed []*conn
+	for c := range n.conns {
+		if c.out.fromDialer && c.out.direction == (direction{from, to}) {
+			dialed = append(dialed, c)
+		}
+	}
+	slices.SortFunc(dialed, func(a, b *conn) int { return b.local.Port - a.local.Port })
+	for _, c := range dialed {
+		if chosen(c.out.unread) {
+			c.in.silent, c.out.silent = true, true
+		}
+	}
+}
+
 // Tap calls f for each write, and without data for the end of a stream. f must not use the network.
 func (n *Network) Tap(f func(from, to string, data []byte)) {
 	n.mu.Lock()
@@ -84,7 +110,7 @@ func (n *Network) Tap(f func(from, to string, data []byte)) {
 	n.tap = f
 }
 
-// Heal ends all faults.
+// Heal ends all faults that SetFault has set.
 func (n *Network) Heal() { n.change(func() { clear(n.faults) }) }
 
 func (n *Network) change(f func()) {
@@ -209,7 +235,7 @@ func (h *Host) connect(ctx context.Context, endpoint *net.TCPAddr, port int) (ne
 			return nil, ctx.Err()
 		case h.crashed:
 			return nil, os.NewSyscallError("connect", syscall.ENETDOWN)
-		case port < 0, !there.Refuse && (there.Hold || there.Drop || back.Hold || back.Drop):
+		case port < 0, !there.Refuse && (there.NoDials || there.Hold || there.Drop || back.Hold || back.Drop):
 		case !travelled:
 			changed, arrived, travelled = nil, time.After(2*Latency+there.Delay+back.Delay), true
 		case l == nil || there.Refuse:

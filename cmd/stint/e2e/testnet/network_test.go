@@ -126,6 +126,34 @@ func TestFaults(t *testing.T) {
 			receive(t, a, "", os.ErrDeadlineExceeded)
 			wantDial(t, n, b, context.DeadlineExceeded)
 		},
+		"open connections work where dials hang": func(t *testing.T, n *Network, a, b net.Conn, _ *Host) {
+			n.SetFault("a", "b", Fault{NoDials: true})
+			wantDial(t, n, b, context.DeadlineExceeded)
+			send(t, a, "request")
+			receive(t, b, "request", nil)
+		},
+		"a limited bandwidth delivers a large write in parts": func(t *testing.T, n *Network, a, b net.Conn, _ *Host) {
+			n.SetFault("a", "b", Fault{Bandwidth: 2 * segmentSize})
+			part, sent := string(make([]byte, segmentSize)), time.Now()
+			send(t, a, part+part)
+			send(t, a, part)
+			for i := range time.Duration(3) {
+				receive(t, b, part, nil)
+				if took := time.Since(sent); took != (i+1)*time.Second/2+Latency {
+					t.Errorf("part %d took %v", i, took)
+				}
+			}
+		},
+		"a silent connection stays silent, and a new one works": func(t *testing.T, n *Network, a, b net.Conn, server *Host) {
+			send(t, a, "lost")
+			n.Silence("a", "b", func(unread int) bool { return unread == len("lost") })
+			n.Heal()
+			receive(t, b, "", os.ErrDeadlineExceeded)
+			wantDial(t, n, b, nil)
+			server.Crash()
+			send(t, a, "lost too")
+			receive(t, a, "", os.ErrDeadlineExceeded)
+		},
 		"a writer waits for its reader": func(t *testing.T, _ *Network, a, b net.Conn, _ *Host) {
 			full := string(make([]byte, window))
 			send(t, a, full)
