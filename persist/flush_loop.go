@@ -75,6 +75,7 @@ func (st *State) Start() (*Flusher, error) {
 		info: store.SaveStatus{Interval: st.o.Interval, LastSave: time.Unix(0, st.hdr.saved), Journal: st.o.Journal},
 	}
 	f.startJournal()
+	st.marker.confirmStart(st)
 	f.publishStats()
 	go f.run()
 	return f, nil
@@ -183,7 +184,7 @@ func (f *Flusher) finalFlush() {
 func (f *Flusher) shutdown() {
 	kept := f.job.journal.checkReplayable() == nil
 	f.job.journal.close()
-	f.st.marker.setJournaled(func() bool { return kept })
+	f.st.marker.setJournaled(f.st, func() bool { return kept })
 	f.st.marker.recordStop(f.st, f.err == nil)
 	err := f.st.Close()
 	f.mu.Lock()

@@ -95,7 +95,7 @@ func (j *journaler) recreateFile() error {
 
 // markStopped records in the marker file that the journal is incomplete. It runs before any unjournaled change is
 // acknowledged.
-func (j *journaler) markStopped() { j.st.marker.setJournaled(func() bool { return false }) }
+func (j *journaler) markStopped() { j.st.marker.setJournaled(j.st, func() bool { return false }) }
 
 // isWriting reports whether there is a journal that has not stopped.
 func (j *journaler) isWriting() bool {
@@ -177,7 +177,7 @@ func (f *Flusher) checkJournal() (stopped bool) {
 // recordJournalStatus records and logs the journal's health. err is why the journal has stopped, or nil if it
 // works.
 func (f *Flusher) recordJournalStatus(err error) {
-	f.st.marker.setJournaled(func() bool { return err == nil && f.job.journal.isWriting() })
+	f.st.marker.setJournaled(f.st, func() bool { return err == nil && f.job.journal.isWriting() })
 	f.mu.Lock()
 	setJournalStatus(&f.info, err)
 	cause := f.info.JournalError

@@ -32,7 +32,7 @@ const (
 	// markRestored.
 	rollbackTime = time.Hour
 	// journaledAt is the file offset of the value of marker.Journaled. The digit is overwritten in place, which
-	// works even on a full disk.
+	// works on a full disk unless the file system is copy-on-write. See truncateIfUnreliable.
 	journaledAt = int64(len(`{"journaled":`))
 )
 
@@ -50,8 +50,8 @@ type marker struct {
 	Loss      gap.Loss `json:"loss,omitzero"` // lost usage that the state file does not record as a gap yet
 }
 
-// readMarker returns the marker of the state file at path, or the zero value if there is none. An unreadable marker
-// is treated as a crash with an incomplete journal.
+// readMarker returns the marker of the state file at path, or the zero value if there is none. An empty or
+// unreadable marker is treated as a crash with an incomplete journal.
 func readMarker(path string, hdr *header) (m marker) {
 	f, err := fileerr.OpenRegular(path + MarkerSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -123,11 +123,14 @@ func (r *StateReader) Loss() gap.Loss {
 	}
 	covered := m.Journaled == 1 && m.Boot != "" && m.Boot == bootID()
 	if (m.Running && !covered) || r.journalMissing {
-		// The last flush covers changes only up to its latest decision, which is slightly earlier than h.saved.
-		loss = loss.Join(gap.Loss{Cause: gap.Crash, From: min(h.saved, cmp.Or(h.latest, h.saved))})
+		loss = loss.Join(gap.Loss{Cause: gap.Crash, From: h.flushedUntil()})
 	}
 	return loss
 }
+
+// flushedUntil returns the time up to which the last flush covers all changes, unix ns. That is the time of its
+// latest decision, which is slightly earlier than h.saved.
+func (h *header) flushedUntil() int64 { return min(h.saved, cmp.Or(h.latest, h.saved)) }
 
 // looksLikeBackup reports whether the file has keys but was never flushed. This detects a running server's backup
 // that was copied into place by hand.
@@ -169,26 +172,41 @@ func releaseOf(version string) string {
 
 // markerWriter maintains the marker file of a running server.
 type markerWriter struct {
-	mu      sync.Mutex // needed because any goroutine may stop the journal
-	content marker
-	file    *os.File // nil if the marker could not be written
-	current bool     // recordFlush has updated the marker that recordStart wrote
-	warned  bool     // a failed write has been logged
+	mu         sync.Mutex // needed because any goroutine may stop the journal
+	content    marker
+	file       *os.File // nil if the marker could not be written
+	current    bool     // recordFlush has written the marker, and it has not been truncated since
+	unreliable bool     // a write has failed, so the marker on disk may be missing or may hide a loss
+	warned     bool     // a failed write has been logged
 }
 
 // recordStart writes the marker at startup. The given loss stays in the marker until recordFlush is called.
+//
+// After a failed write, the previous marker stays as it is, so that a start that a full disk aborts causes no gap.
+// The caller must call confirmStart before any request is served.
 func (m *markerWriter) recordStart(st *State, loss gap.Loss) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.content = marker{Running: true, Boot: bootID(), Writer: st.o.Version, Tx: st.hdr.tx, Created: st.hdr.created, At: st.o.now().UnixNano(), Loss: loss}
-	if st.o.Journal {
+	// An empty marker reports a loss only from the last flush on. A marker with an older loss must therefore not
+	// be truncated before a flush has stored that loss. With Journaled at 0, it needs no overwrite until then.
+	olderLoss := loss != (gap.Loss{}) && loss.From < st.hdr.flushedUntil()
+	if st.o.Journal && !olderLoss {
 		m.content.Journaled = 1 // safe to set early: no request is served until the journal has started or failed
 	}
-	m.rewrite(st)
+	written := m.rewrite(st)
+	m.unreliable = !written && !olderLoss
+}
+
+// confirmStart leaves an empty marker if recordStart could not write one.
+func (m *markerWriter) confirmStart(st *State) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.truncateIfUnreliable(st)
 }
 
 // recordFlush is called after a successful flush. It clears the marker's loss, which the flush has stored as a gap.
-// It also rewrites the marker if the marker was deleted or the state file was recreated.
+// It also rewrites the marker if the marker was deleted or truncated, or the state file was recreated.
 func (m *markerWriter) recordFlush(st *State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -197,16 +215,15 @@ func (m *markerWriter) recordFlush(st *State) {
 		m.content.Loss, m.content.Created = gap.Loss{}, st.hdr.created
 		m.content.Tx = st.hdr.tx // lets readMarker detect a copy of the state file from before this start
 		m.current = m.rewrite(st)
+		m.unreliable = !m.current
+		m.truncateIfUnreliable(st)
 	}
 }
 
 func (m *markerWriter) rewrite(st *State) (written bool) {
 	f, err := m.content.write(st.path, st.o.disk)
 	if err != nil {
-		if !m.warned {
-			m.warned = true
-			st.o.Logger.Warn("the crash marker file cannot be written, so usage exports may not report the usage lost in a crash", "error", err)
-		}
+		m.warnOnce(st, err)
 		return false
 	}
 	m.closeFile()
@@ -214,9 +231,37 @@ func (m *markerWriter) rewrite(st *State) (written bool) {
 	return true
 }
 
+// truncateIfUnreliable leaves an empty marker after a failed write. An empty file needs no data block, and every
+// version with marker support reads it as a crash with an incomplete journal. The next successful flush rewrites
+// the marker. If even the truncation fails, each check of the journal retries it.
+func (m *markerWriter) truncateIfUnreliable(st *State) {
+	if !m.unreliable {
+		return
+	}
+	m.closeFile()
+	m.current = false
+	path := st.path + MarkerSuffix
+	err := os.Truncate(path, 0) // no fsync: after a power loss, the boot ID reveals the loss
+	if errors.Is(err, fs.ErrNotExist) {
+		err = errors.Join(os.WriteFile(path, nil, 0o600), st.o.disk.SyncDir(st.dir))
+	}
+	if err != nil {
+		m.warnOnce(st, err)
+		return
+	}
+	m.unreliable = false
+}
+
+func (m *markerWriter) warnOnce(st *State, err error) {
+	if !m.warned {
+		m.warned = true
+		st.o.Logger.Warn("the crash marker file cannot be written, so usage exports may not report the usage lost in a crash", "error", err)
+	}
+}
+
 // setJournaled records whether the journal has every change since the last flush. It calls complete() while holding
 // m.mu, so that a concurrent journal failure is never overwritten by a stale result.
-func (m *markerWriter) setJournaled(complete func() bool) {
+func (m *markerWriter) setJournaled(st *State, complete func() bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	journaled := 0
@@ -224,9 +269,11 @@ func (m *markerWriter) setJournaled(complete func() bool) {
 		journaled = 1
 	}
 	if journaled != m.content.Journaled && m.file != nil {
-		_, _ = m.file.WriteAt([]byte{'0' + byte(journaled)}, journaledAt) // if even this write fails, nothing can be recorded
+		_, err := m.file.WriteAt([]byte{'0' + byte(journaled)}, journaledAt)
+		m.unreliable = err != nil
 	}
 	m.content.Journaled = journaled
+	m.truncateIfUnreliable(st)
 }
 
 // recordStop closes the marker file, and deletes it if all changes were flushed.
