@@ -22,7 +22,7 @@ func newFailureDetector(g *Group) *failover.Detector {
 }
 
 func (h failoverHost) CanVote() bool {
-	return h.g.isReady() && h.g.ctx.Err() == nil && !h.g.trans.isMuted()
+	return h.g.isReady() && h.g.ctx.Err() == nil && !h.g.trans.isMuted() && !h.g.elections.isWriting()
 }
 
 func (h failoverHost) StartElection() error {

@@ -32,6 +32,7 @@ type Group struct {
 	acceptRaft func()                // makes the port accept connections for Raft; nil: there is no port
 	drainCalls func(context.Context) // see port.Drain; nil: there is no port
 	raft       *raft.Raft
+	reloading  sync.Mutex    // see reloadRaftConfig
 	ready      chan struct{} // closed once Raft has started and the raft field is set
 
 	dialProbe func(ctx context.Context, addr, id string) ([]byte, error) // sends rpc.KindProbe on a new connection
@@ -79,6 +80,7 @@ type Group struct {
 	acks            *ackTracker
 	failover        *failover.Detector
 	progress        leaderProgress
+	elections       electionTimer
 	inbox           inbox
 	divergence      divergenceGuard
 	removal         removalWatch

@@ -42,6 +42,11 @@ func (in *inbox) handleRequest(rpc raft.RPC) {
 		committed := max(in.g.state.Index(), in.g.raft.CommitIndex())
 		in.g.divergence.detectConflicts(req, committed, in.g.raft.CurrentTerm())
 		rpc.Command = in.fixAppendRequest(req)
+	case *raft.RequestPreVoteRequest:
+		if in.g.elections.isVoting() {
+			rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term}, nil)
+			return
+		}
 	case *raft.InstallSnapshotRequest:
 		in.receiveSnapshot(rpc, req)
 		return

@@ -73,7 +73,12 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	if t.g.failure() != nil {
 		return errMuted // a failed node must not campaign, because its term may not be on disk
 	}
-	return retryOnStaleConn(func() error { return t.baseTransport.RequestVote(id, target, args, resp) })
+	sent := time.Now()
+	err := retryOnStaleConn(func() error { return t.baseTransport.RequestVote(id, target, args, resp) })
+	if err == nil && resp.Granted {
+		t.g.elections.allowForVote(time.Since(sent))
+	}
+	return err
 }
 
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
@@ -130,8 +135,7 @@ func (t *transport) sendAppend(id raft.ServerID, target raft.ServerAddress, args
 const (
 	// Limits of one AppendEntries request. A follower gets one request per round trip, so a request must be able to
 	// hold all entries committed in that time. Raft limits only the entry count. The byte limit is needed because
-	// the request must arrive within the transport's timeout, and the follower handles no heartbeats while writing
-	// it.
+	// the follower holds the request in memory, and handles no heartbeats while writing it.
 	maxAppendEntries = 256
 	maxAppendBytes   = 4 << 20
 
@@ -280,9 +284,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	if err := t.checkMayReplicate(args.Term); err != nil {
 		return err
 	}
-	t.g.progress.installing.Add(1)
 	err := t.baseTransport.InstallSnapshot(id, target, args, resp, data)
-	t.g.progress.installing.Add(-1)
 	if err == nil && !resp.Success && resp.Term == args.Term {
 		t.g.snapshot.wanted.Store(true) // the follower has a newer snapshot; take a fresh one, or Raft keeps resending the old one
 	}

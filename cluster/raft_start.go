@@ -16,6 +16,7 @@ func (g *Group) startRaft() error {
 	}
 	g.deferred = g.newDeferredLog()
 	g.trans = &transport{baseTransport: g.cfg.transport, g: g}
+	g.elections = electionTimer{StableStore: g.deferred, g: g}
 	notify := make(chan bool, 16)
 	conf := g.raftConfig(notify)
 	if g.calls != nil { // a node without peers needs no replay, because it commits its whole log immediately
@@ -24,7 +25,7 @@ func (g *Group) startRaft() error {
 		}
 		conf.NoSnapshotRestoreOnStart = true
 	}
-	r, err := raft.NewRaft(conf, guardedState{g.state, g}, g.deferred, g.deferred, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
+	r, err := raft.NewRaft(conf, guardedState{g.state, g}, g.deferred, &g.elections, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
 	if failure := g.failure(); failure != nil {
 		if err == nil {
 			_ = r.Shutdown().Error() // always nil
@@ -96,9 +97,16 @@ func (g *Group) electSelfIfAlone() {
 	if len(c.Servers) != 1 || c.Servers[0].ID != g.id {
 		return
 	}
-	rc := g.raft.ReloadableConfig()
-	rc.HeartbeatTimeout -= time.Millisecond
-	if err := g.raft.ReloadConfig(rc); err != nil {
-		g.log.Debug("could not trigger an immediate election; waiting for the election timeout", "error", err)
+	g.reloadRaftConfig(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout -= time.Millisecond })
+}
+
+// reloadRaftConfig changes some of Raft's settings, without undoing a concurrent change of others.
+func (g *Group) reloadRaftConfig(change func(*raft.ReloadableConfig)) {
+	g.reloading.Lock()
+	defer g.reloading.Unlock()
+	c := g.raft.ReloadableConfig()
+	change(&c)
+	if err := g.raft.ReloadConfig(c); err != nil {
+		g.log.Error("Raft has rejected a setting: this is a bug in stint", "error", err)
 	}
 }

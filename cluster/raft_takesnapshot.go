@@ -88,11 +88,8 @@ func (g *Group) Snapshot() error {
 	first, _ := g.cfg.Log.FirstIndex()
 	if n := last - first + 1; last >= first && n > 0 {
 		each := max(g.cfg.Log.Bytes()/int64(n), 1)
-		rc := g.raft.ReloadableConfig()
-		rc.TrailingLogs = uint64(max(min(trailingBytes, g.cfg.SnapshotBytes/4)/each, minTrailingLogs))
-		if err := g.raft.ReloadConfig(rc); err != nil {
-			return fmt.Errorf("configure Raft's trailing logs: %w", err)
-		}
+		trailing := uint64(max(min(trailingBytes, g.cfg.SnapshotBytes/4)/each, minTrailingLogs))
+		g.reloadRaftConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs = trailing })
 	}
 	begun := time.Now()
 	err := g.raft.Snapshot().Error()

@@ -13,7 +13,7 @@ import (
 // Host is the node that a Detector runs on. Its methods are safe for concurrent use.
 type Host interface {
 	// CanVote reports whether Raft has started and the node is working: it is not stopping, resigning or failed,
-	// and its disk is not hung.
+	// its disk is not hung, and it is not busy storing a term or a vote.
 	CanVote() bool
 	// Raft returns the node's Raft instance. It is called only after CanVote has returned true, or Run has begun.
 	Raft() Raft

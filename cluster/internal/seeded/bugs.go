@@ -28,6 +28,12 @@ const (
 	NoLease        Bug = "nolease"        // the leader lease never expires, so a deposed leader keeps denying from stale state
 	NoCommitBound  Bug = "nocommitbound"  // a follower commits entries that AppendEntries has not matched against the leader's log
 
+	// Each of these bugs leaves a cluster stuck for as long as a fault stays.
+	NoCallCheck      Bug = "nocallcheck"      // a follower that cannot call its leader stays ready
+	SnapshotDeadline Bug = "snapshotdeadline" // a snapshot's connection may be silent for 8 s per MiB
+	AppendDeadline   Bug = "appenddeadline"   // an append ends after a fixed time, although its bytes are arriving
+	FixedElection    Bug = "fixedelection"    // an election gets no more time after slow votes
+
 	// Each of these bugs disables one of the four safeguards of package cluster's deferredLog.
 	NoApplyWait  Bug = "noapplywait"  // a leader applies an entry that is not on its disk yet
 	NoCommitWait Bug = "nocommitwait" // a leader tells followers that an entry is committed before its own fsync

@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/seeded"
+)
+
+// A commit takes one sync, but a vote takes six: the term, the candidate and the vote's term are a bbolt transaction
+// each. An election can take the candidate's vote and then a voter's. So on disks that are fast enough to serve, a
+// fixed election timeout could end every election before its votes arrive.
+
+const (
+	maxElectionTimeouts = 10 // the cap of an election's time, in election timeouts
+
+	// After a vote, a node denies pre-votes for the election timeout divided by this, which is two round trips.
+	voteGraceDivisor = 2
+)
+
+// electionTimer gives elections the time that their votes need. It wraps Raft's stable store, to time this node's own
+// votes.
+type electionTimer struct {
+	raft.StableStore
+	g *Group
+
+	mu          sync.Mutex
+	slowestVote time.Duration // since the last known leader
+	writing     bool          // a term or a vote is being stored
+	voted       time.Time     // when this node last stored a vote
+}
+
+func (e *electionTimer) SetUint64(key []byte, val uint64) error {
+	e.setWriting(true)
+	defer e.setWriting(false)
+	return e.StableStore.SetUint64(key, val)
+}
+
+// Set stores a vote, which is two of its three transactions; see watchedLog.Set.
+func (e *electionTimer) Set(key, val []byte) error {
+	e.setWriting(true)
+	defer e.setWriting(false)
+	begun := time.Now()
+	err := e.StableStore.Set(key, val)
+	e.allowForVote(time.Since(begun) * 3 / 2)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.voted = time.Now()
+	return err
+}
+
+func (e *electionTimer) setWriting(writing bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.writing = writing
+}
+
+// isWriting reports whether this node is storing a term or a vote. It cannot hear a new leader meanwhile, so it
+// abstains from the failure detector's polls.
+func (e *electionTimer) isWriting() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.writing
+}
+
+// isVoting reports whether this node is voting, or has just voted. It then denies pre-votes. Otherwise a voter with a
+// fast disk, which times out while the others store their votes, would depose each winner at once.
+func (e *electionTimer) isVoting() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.writing || time.Since(e.voted) < e.g.cfg.ElectionTimeout/voteGraceDivisor
+}
+
+// allowForVote extends this node's next elections after a vote, its own or a peer's, has taken the given time.
+func (e *electionTimer) allowForVote(took time.Duration) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.g.isReady() && !e.hasLeader() && took > e.slowestVote && !e.g.bugs.Has(seeded.FixedElection) {
+		e.setSlowestVote(took)
+	}
+}
+
+// resetIfElected restores the configured timeout once a leader is known.
+func (e *electionTimer) resetIfElected() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.hasLeader() {
+		e.setSlowestVote(0)
+	}
+}
+
+func (e *electionTimer) hasLeader() bool {
+	_, leader := e.g.raft.LeaderWithID()
+	return leader != ""
+}
+
+// setSlowestVote changes only the candidate's timer. Raft's heartbeat timeout, which detects a lost leader, stays.
+func (e *electionTimer) setSlowestVote(took time.Duration) {
+	e.slowestVote = took
+	configured := e.g.cfg.ElectionTimeout
+	e.g.reloadRaftConfig(func(c *raft.ReloadableConfig) {
+		c.ElectionTimeout = min(configured+2*took, maxElectionTimeouts*configured)
+	})
+}
