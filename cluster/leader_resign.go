@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
 // Raft keeps a leader as long as its heartbeats succeed, even if it cannot commit. That happens if a leadership
@@ -23,7 +24,6 @@ type leaderProgress struct {
 	stuck      atomic.Bool   // the leader has had work but committed nothing for Group.livenessTimeout
 	resigned   atomic.Bool   // the leader is resigning, so the transport is muted
 	replicated atomic.Uint64 // number of non-empty AppendEntries requests that followers have accepted
-	installing atomic.Int32  // number of snapshots being sent
 	rounds     atomic.Uint64 // incremented at the start and end of each proposer round, so odd during a round
 }
 
@@ -41,6 +41,16 @@ func isProposerBlocked(g *Group, round, earlier uint64) bool {
 	return round%2 == 1 && round == earlier && !g.deadlines.self.executing.Load() && !g.importing.Load()
 }
 
+// countSteps returns a number that grows while followers receive or accept entries or a snapshot, or this node
+// applies entries.
+func (p *leaderProgress) countSteps(g *Group) uint64 {
+	steps := p.replicated.Load() + g.state.Index()
+	if raftPort, ok := g.calls.(*port.Port); ok {
+		steps += raftPort.StreamProgress()
+	}
+	return steps
+}
+
 // watchForStall makes the leader resign if it stops making progress. It runs until ctx is canceled at the end of
 // the leadership. Catching up a follower or applying a backlog counts as progress, because a new leader would have
 // to restart that work.
@@ -55,13 +65,13 @@ func (p *leaderProgress) watchForStall(ctx context.Context, g *Group) {
 			return
 		case <-ticker.C:
 		}
-		now, commit, step := time.Now(), g.raft.CommitIndex(), p.replicated.Load()+g.state.Index()
+		now, commit, step := time.Now(), g.raft.CommitIndex(), p.countSteps(g)
 		round := p.rounds.Load()
 		idle := commit >= g.raft.LastIndex() && !isProposerBlocked(g, round, rounds)
 		if g.term.Load() != 0 && (commit != committed || idle) {
 			decided, moved = now, now
 		}
-		if step != steps || p.installing.Load() > 0 {
+		if step != steps {
 			moved = now
 		}
 		committed, steps, rounds = commit, step, round

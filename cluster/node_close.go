@@ -66,7 +66,10 @@ func (g *Group) shutDown(ctx context.Context) error {
 		g.restoring <- struct{}{}
 		<-g.restoring
 		g.drainInFlightEntries(ctx)
+		// Raft waits for its outgoing requests, and a request to a slow peer has no time limit.
+		abort := time.AfterFunc(g.streamTimeout(), func() { _ = g.cfg.transport.Close() })
 		err = g.raft.Shutdown().Error()
+		abort.Stop()
 	} else {
 		err = g.cfg.transport.Close()
 	}

@@ -48,6 +48,9 @@ func (g *Group) openPort() {
 		MaxFrame:  maxForwardBytes,
 		Log:       g.log,
 
+		StreamHeartbeat: g.cfg.ElectionTimeout / 2, // watchForStall must see several in its time
+		Bugs:            g.bugs.Switch,
+
 		Misdirected:  g.splitBrain.NoteCaller,
 		GetClientTLS: g.cfg.Port.GetClientTLS,
 		Dial:         g.cfg.Port.Dial,
@@ -57,7 +60,7 @@ func (g *Group) openPort() {
 		Logger:                newRaftLogger(g.log),
 		Stream:                p,
 		MaxPool:               maxPool,
-		Timeout:               max(2*g.cfg.ElectionTimeout, 2*time.Second),
+		Timeout:               g.streamTimeout(),
 	})
 	g.calls = p
 	g.acceptRaft = p.AcceptRaft
@@ -67,6 +70,10 @@ func (g *Group) openPort() {
 		g.siblings = port.Foreign{Port: p}
 	}
 }
+
+// streamTimeout is how long the receiver of a Raft request may be silent. For a receiver before version 10 of the node
+// protocol, it limits the whole request.
+func (g *Group) streamTimeout() time.Duration { return max(2*g.cfg.ElectionTimeout, 2*time.Second) }
 
 // addressProvider resolves Raft IDs for Raft's transport. It returns host:port#ID, so that the handshake can verify
 // the receiver's ID.

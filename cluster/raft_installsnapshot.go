@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
 // snapshotReadTimeout is how long the sender of a snapshot may be silent. Raft reads a snapshot on its main loop
 // without a deadline, so a leader that freezes halfway would keep this node from voting for a successor.
-const snapshotReadTimeout = 5 * time.Second
+const snapshotReadTimeout = port.SnapshotSilence
 
 var errSnapshotStalled = fmt.Errorf("the leader has sent no snapshot data for %v", snapshotReadTimeout)
 

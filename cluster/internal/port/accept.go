@@ -59,11 +59,7 @@ func (p *Port) handleNewConn(socket net.Conn) {
 			p.logRejectedConn(c, h, err)
 			_ = c.Close()
 		case h.Raft:
-			select {
-			case p.streams <- c:
-			case <-p.ctx.Done():
-				_ = c.Close()
-			}
+			p.serveStream(c)
 		default:
 			p.serveCalls(h, c)
 		}

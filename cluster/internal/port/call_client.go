@@ -8,13 +8,13 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
 	maxQueuedBytes = 64 << 20        // backpressure limit per connection, on outstanding calls or on unsent replies
 	idleTimeout    = 3 * time.Second // an outgoing RPC connection that receives nothing for this long is considered dead
-	writeTimeout   = 5 * time.Second // time limit for writing one chunk; see writeChunkSize
 	redialAfter    = 50 * time.Millisecond
 )
 
@@ -103,6 +103,7 @@ type link struct {
 	p            *Port
 	reconnecting bool // the previous link failed, and this link has not connected yet
 	out          *sendQueue
+	reads        *atomic.Uint64 // shared with the earlier links to the target; see CountReads
 
 	mu           sync.Mutex // acquired before sendQueue.mu
 	pending      map[uint64]pendingCall
@@ -128,11 +129,26 @@ func (p *Port) getOrOpenLink(t target) (*link, error) {
 	}
 	l := p.links[t]
 	if l == nil || l.canRedial() {
-		l = &link{target: t, p: p, reconnecting: l != nil, out: newSendQueue(), pending: map[uint64]pendingCall{}}
+		reads := new(atomic.Uint64)
+		if l != nil {
+			reads = l.reads
+		}
+		l = &link{target: t, p: p, reconnecting: l != nil, out: newSendQueue(), reads: reads, pending: map[uint64]pendingCall{}}
 		p.links[t] = l
 		p.wg.Go(l.run)
 	}
 	return l, nil
+}
+
+// CountReads returns a number that grows whenever bytes arrive on the connection that Go uses for a node. While that
+// connection works, bytes arrive at least once per HeartbeatInterval.
+func (p *Port) CountReads(addr, to string) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l := p.links[target{addr: addr, to: to}]; l != nil {
+		return l.reads.Load()
+	}
+	return 0
 }
 
 func (l *link) canRedial() bool {
@@ -174,7 +190,7 @@ func (l *link) run() {
 		l.p.o.Log.Info("another node can be reached again", "addr", l.addr, "node", l.to)
 	}
 	c.resetOnClose()
-	c.readTimeout, c.writeTimeout = idleTimeout, writeTimeout
+	c.readTimeout, c.reads = idleTimeout, l.reads
 	written := make(chan error, 1)
 	l.p.wg.Go(func() {
 		written <- l.out.writeLoop(c)

@@ -12,7 +12,7 @@ import (
 // serveCalls reads the calls of one connection and gives them to Serve. A second goroutine
 // writes the replies.
 func (p *Port) serveCalls(h hello, c *conn) {
-	c.readTimeout, c.writeTimeout = 3*idleTimeout, writeTimeout
+	c.readTimeout = 3 * idleTimeout
 	out := newSendQueue()
 	defer p.registerForDrain(out)()
 	p.wg.Go(func() {

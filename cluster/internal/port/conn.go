@@ -2,6 +2,7 @@ package port
 
 import (
 	"net"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,12 +13,13 @@ type conn struct {
 	p      *Port
 	socket net.Conn
 
-	verified bool // the peer of this incoming connection is known to be compatible; see Version1
+	version  uint8 // the negotiated protocol version
+	verified bool  // the peer of this incoming connection is known to be compatible; see Version1
 
-	// Timeouts of an RPC connection. They are 0 (disabled) on Raft connections, because Raft sets its own
-	// deadlines.
-	readTimeout  time.Duration // how long a read may wait for data
-	writeTimeout time.Duration // how long writing one chunk may take
+	// readTimeout is how long a read of an RPC connection may wait for data. Writes have no timeout: both sides send
+	// heartbeats, so a read notices a dead peer, however large a frame and however slow the link.
+	readTimeout time.Duration
+	reads       *atomic.Uint64 // counts the reads that return data; may be nil
 }
 
 // trackConn wraps and registers a socket, so that Port.Close closes it.
@@ -55,23 +57,9 @@ func (c *conn) Read(b []byte) (int, error) {
 			return 0, err
 		}
 	}
-	return c.Conn.Read(b)
-}
-
-// writeChunkSize is the number of bytes that must be written within each conn.writeTimeout.
-const writeChunkSize = 256 << 10
-
-func (c *conn) Write(b []byte) (n int, err error) {
-	if c.writeTimeout == 0 {
-		return c.Conn.Write(b)
-	}
-	for len(b) > 0 && err == nil {
-		if err := c.SetWriteDeadline(time.Now().Add(c.writeTimeout)); err != nil {
-			return n, err
-		}
-		var w int
-		w, err = c.Conn.Write(b[:min(len(b), writeChunkSize)])
-		n, b = n+w, b[w:]
+	n, err := c.Conn.Read(b)
+	if n > 0 && c.reads != nil {
+		c.reads.Add(1)
 	}
 	return n, err
 }

@@ -68,7 +68,7 @@ func TestACutAtAnyByteIsToldTruthfully(t *testing.T) {
 				calls := rapid.IntRange(1, 60).Draw(rt, "calls")
 				sizes := rapid.SliceOfN(rapid.IntRange(4, 9000), calls, calls).Draw(rt, "sizes")
 				if rapid.IntRange(0, 3).Draw(rt, "large") == 0 {
-					sizes[calls/2] += writeChunkSize
+					sizes[calls/2] += 4 * readBuffer
 				}
 				total := 200
 				for _, n := range sizes {

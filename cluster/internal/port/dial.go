@@ -12,11 +12,11 @@ import (
 
 // connect opens a connection to a compatible node, by the deadline of ctx.
 func (p *Port) connect(ctx context.Context, addr string, h hello) (*conn, error) {
-	c, version, err := p.dialAndHandshake(ctx, addr, h)
+	c, err := p.dialAndHandshake(ctx, addr, h)
 	if err != nil || h.foreign {
 		return c, err
 	}
-	if err := p.verifyPeerVersion(ctx, version, addr, h.To); err != nil {
+	if err := p.verifyPeerVersion(ctx, c.version, addr, h.To); err != nil {
 		_ = c.Close()
 		if refused := new(RefusedError); errors.As(err, &refused) {
 			p.logRateLimited(slog.LevelWarn, "incompatible "+addr, "another node runs an incompatible release", "addr", addr, "why", refused.Text)
@@ -27,7 +27,7 @@ func (p *Port) connect(ctx context.Context, addr string, h hello) (*conn, error)
 }
 
 // dialAndHandshake dials a node and does the handshake, by the deadline of ctx.
-func (p *Port) dialAndHandshake(ctx context.Context, addr string, h hello) (c *conn, version uint8, err error) {
+func (p *Port) dialAndHandshake(ctx context.Context, addr string, h hello) (*conn, error) {
 	var d dialResult
 	if hasHostname(addr) {
 		d = p.dialHostname(ctx, addr, h)
@@ -38,15 +38,14 @@ func (p *Port) dialAndHandshake(ctx context.Context, addr string, h hello) (c *c
 		p.logRateLimited(slog.LevelWarn, "refused by "+addr+refused.Text, "a peer rejected this node's handshake on the Raft port",
 			"addr", addr, "meant", h.To, "why", refused.Text)
 	}
-	return d.conn, d.version, d.err
+	return d.conn, d.err
 }
 
 // dialResult is the outcome of one attempt to reach a node.
 type dialResult struct {
-	conn    *conn
-	version uint8
-	ip      netip.Addr // the IP that was dialed, if known
-	err     error
+	conn *conn
+	ip   netip.Addr // the IP that was dialed, if known
+	err  error
 }
 
 // dial connects to endpoint and performs the handshake. addr is the node's advertised address, against which its
@@ -67,7 +66,7 @@ func (p *Port) dial(ctx context.Context, endpoint, addr string, h hello) (d dial
 		return d
 	}
 	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Now()) })
-	d.version, d.err = p.clientHandshake(ctx, c, addr, h)
+	c.version, d.err = p.clientHandshake(ctx, c, addr, h)
 	if !stop() && d.err == nil {
 		d.err = fmt.Errorf("handshake with %s: %w", addr, ctx.Err())
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// After the handshake, an RPC connection carries frames:
+// After the handshake, an RPC connection carries frames, and so do the responses on a Raft stream:
 //
 //	length of the rest (4 bytes, little endian), call ID (8), kind (1), payload
 //
@@ -25,10 +25,12 @@ const (
 	kindDrain     = 0xfa // the sender is shutting down (see Drain); since protocol version 3
 )
 
+// HeartbeatInterval is how often each side of an idle RPC connection sends a heartbeat.
+const HeartbeatInterval = time.Second
+
 const (
-	heartbeatInterval = time.Second
-	readBuffer        = 64 << 10
-	maxReusedBuffer   = 4 << 20 // larger buffers are not reused
+	readBuffer      = 64 << 10
+	maxReusedBuffer = 4 << 20 // larger buffers are not reused
 )
 
 type frame struct {

@@ -52,7 +52,7 @@ func (o *sendQueue) wakeWriter() {
 // writeLoop writes the queued frames in batches, until the queue is closed or a write fails. While idle it sends
 // heartbeats. Otherwise the peer would consider this node dead when a reply is slow, as after a large request.
 func (o *sendQueue) writeLoop(c net.Conn) error {
-	beat := time.NewTicker(heartbeatInterval)
+	beat := time.NewTicker(HeartbeatInterval)
 	defer beat.Stop()
 	var spare []byte
 	for {

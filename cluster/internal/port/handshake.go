@@ -85,6 +85,7 @@ func (p *Port) serverHandshake(c *conn) (h hello, err error) {
 		}
 		return h, err
 	}
+	c.version = h.Version
 	p.learnCallerIP(Hint{Addr: h.Addr, ID: h.From, IP: ipOf(c.RemoteAddr())})
 	if _, err := c.Write(appendHelloReply(nil, h.Version, nil)); err != nil {
 		return h, err

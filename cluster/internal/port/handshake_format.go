@@ -36,14 +36,17 @@ import (
 //	   the members file and whether the node is demoted, stopping or waiting for a backup
 //	8  rejection by a single server, and asking whether a node has the memory to parse a revision
 //	9  the option UNLESSBLOCKED in forwarded batches, after a marker that makes older nodes reject them
+//	10 heartbeats and frames from the receiver of a Raft stream; in replies to reports, who cannot call the leader
 const (
 	classRaft  = 'R'
 	classCalls = 'C'
 
 	magic       = "stint"
 	minVersion  = 1
-	maxVersion  = 9
+	maxVersion  = 10
 	addrVersion = 7 // the first protocol version whose hello includes an address
+
+	streamHeartbeatVersion = 10 // see raft_stream.go
 
 	helloHeaderSize = 1 + len(magic) + 2 + 2
 	maxHelloBody    = 1024 // maximum bytes after the header

@@ -14,9 +14,12 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
 const (
@@ -27,8 +30,8 @@ const (
 	logInterval     = 10 * time.Second // minimum time between log lines with the same key
 )
 
-// Options configures a Port. A cluster node must set all fields except the TLS settings, Lost, Misdirected, Single
-// and Dial.
+// Options configures a Port. A cluster node must set all fields except the TLS settings, Lost, Misdirected, Single,
+// StreamHeartbeat, Bugs and Dial.
 type Options struct {
 	Listener  net.Listener // the Port closes it
 	Advertise string       // host:port at which other nodes reach this one
@@ -62,6 +65,12 @@ type Options struct {
 
 	Version1 Version1
 
+	// StreamHeartbeat is the interval of heartbeats while a Raft request arrives or is handled. The default and the
+	// maximum is maxStreamHeartbeat.
+	StreamHeartbeat time.Duration
+
+	Bugs seeded.Switch
+
 	MaxFrame int // maximum payload of a call or reply, in bytes; must be the same on all nodes
 	Log      *slog.Logger
 
@@ -71,7 +80,8 @@ type Options struct {
 // Port is a node's open Raft port. It also implements raft.StreamLayer, and is closed by Raft's transport.
 //
 // A Port runs one goroutine to accept connections, one per incoming handshake, two per RPC connection in either
-// direction, one per hostname dial, and one per hint verification. Close stops them all and waits for them.
+// direction, one per Raft stream, one per hostname dial, and one per hint verification. Close stops them all and
+// waits for them.
 type Port struct {
 	o       Options
 	ctx     context.Context // canceled by Close
@@ -79,6 +89,8 @@ type Port struct {
 	wg      sync.WaitGroup
 	streams chan net.Conn // incoming Raft connections, returned by Accept
 	hints   hintTable
+
+	streamProgress atomic.Uint64
 
 	mu           sync.Mutex // acquired before link.mu
 	raft         bool       // connections for Raft are accepted
@@ -96,6 +108,9 @@ var _ raft.StreamLayer = (*Port)(nil)
 func Open(o Options) *Port {
 	if o.Dial == nil {
 		o.Dial = new(net.Dialer).DialContext
+	}
+	if o.StreamHeartbeat <= 0 || o.StreamHeartbeat > maxStreamHeartbeat {
+		o.StreamHeartbeat = maxStreamHeartbeat
 	}
 	p := &Port{o: o, streams: make(chan net.Conn), conns: map[*conn]struct{}{}, links: map[target]*link{}, logged: map[string]time.Time{}}
 	p.callers = map[*sendQueue]chan struct{}{}

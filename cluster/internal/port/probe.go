@@ -41,7 +41,7 @@ func isPeerDownError(err error) bool {
 }
 
 func (p *Port) probeOnNewConn(ctx context.Context, addr, id string) (reply []byte, err error) {
-	c, _, err := p.dialAndHandshake(ctx, addr, hello{To: id, probe: true})
+	c, err := p.dialAndHandshake(ctx, addr, hello{To: id, probe: true})
 	if err != nil {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ func (p *Port) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn
 	if err != nil {
 		return nil, dialError{err} // do not return c: a nil *conn would become a non-nil net.Conn
 	}
-	return c, nil
+	return p.newOutgoingStream(c, timeout)
 }
 
 type dialError struct{ error }
@@ -70,12 +70,20 @@ func (p *Port) dialSelf(ctx context.Context) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !p.offerStream(ctx, c) {
+		return nil, ctx.Err()
+	}
+	return near, nil
+}
+
+// offerStream waits until Accept returns c. If ctx ends first, it closes c.
+func (p *Port) offerStream(ctx context.Context, c net.Conn) (accepted bool) {
 	select {
 	case p.streams <- c:
-		return near, nil
+		return true
 	case <-ctx.Done():
 		_ = c.Close()
-		return nil, ctx.Err()
+		return false
 	}
 }
 

@@ -57,36 +57,6 @@ func TestANodeThatFallsSilentIsNoticedAfterThreeSeconds(t *testing.T) {
 	})
 }
 
-func TestANodeThatTakesNothingIsNoticed(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, n *pipes) {
-		b := n.listen("b")
-		a := netPort(t, n, "a", Options{})
-		r := newResults(t)
-		start := time.Now()
-		a.Go("b", "b.2", 1, []byte("hello"), r.done(1))
-		c := welcomed(t, b)
-		stop := make(chan struct{})
-		go func() { // it says that it is alive, and reads nothing
-			for {
-				select {
-				case <-stop:
-					return
-				case <-time.After(time.Second):
-					_, _ = c.Write(appendFrame(nil, 0, kindHeartbeat, nil))
-				}
-			}
-		}()
-		if got := r.wait()[1]; !errors.Is(got.err, ErrLost) {
-			t.Errorf("a part of it may have been written: %+v", got)
-		}
-		if took := time.Since(start); took < writeTimeout || took > writeTimeout+time.Second {
-			t.Errorf("it took %v", took)
-		}
-		close(stop)
-		_ = c.Close()
-	})
-}
-
 func TestACallerThatFallsSilentIsForgotten(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, n *pipes) {
 		b := netPort(t, n, "b", Options{Self: self("c", "b.2")})
@@ -105,7 +75,7 @@ func TestACallerThatFallsSilentIsForgotten(t *testing.T) {
 			t.Errorf("it took %v", took)
 		}
 		// Until then b has said every second that it is alive itself.
-		if beats := got / frameHeaderSize; beats < int64(3*idleTimeout/heartbeatInterval)-1 {
+		if beats := got / frameHeaderSize; beats < int64(3*idleTimeout/HeartbeatInterval)-1 {
 			t.Errorf("%d beats in %v", beats, 3*idleTimeout)
 		}
 		synctest.Wait()
@@ -229,6 +199,23 @@ func TestCloseWaitsForServe(t *testing.T) {
 		synctest.Wait()
 		if !closed.Load() {
 			t.Error("Close still waits after Serve has returned")
+		}
+	})
+}
+
+func TestReadsAreCountedWhileAPeerIsBusyAndAcrossLinks(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, n *pipes) {
+		b := netPort(t, n, "b", Options{Self: self("c", "b.2"), Serve: func(uint8, []byte, func([]byte)) {}})
+		a := netPort(t, n, "a", Options{})
+		call := func() uint64 {
+			a.Go("b", "b.2", 1, nil, func([]byte, error) {})
+			time.Sleep(HeartbeatInterval + time.Millisecond)
+			return a.CountReads("b", "b.2")
+		}
+		first, second := call(), call()
+		_ = b.Close()
+		if last := call(); first == 0 || second <= first || last != second || call() != second {
+			t.Errorf("%d and %d reads without a reply, then %d without a peer", first, second, last)
 		}
 	})
 }
