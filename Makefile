@@ -213,7 +213,7 @@ fuzz: ## Run every fuzz target for FUZZTIME (30s) each
 diff: ## Compare random commands with a redis-server, which must be installed: T=15m SEED=1
 	go test -tags integration -timeout 0 -v ./cmd/stint/e2e/redis -for $(or $(T),20s) -seed $(or $(SEED),0)
 
-overload: ## Show that ten minutes with 20 busy processes a core cause no election
+overload: ## Show that ten minutes with 20 busy processes a core cause no election and no unready node
 	go test -v -count 1 -timeout 900s -tags integration,slow,overload -run CPUOverload ./cmd/stint/e2e/cluster
 
 # The tests wait for pods most of the time, so three installations run at once.

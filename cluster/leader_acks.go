@@ -25,6 +25,7 @@ type ack struct {
 	lastLog     uint64    // the last log index that the follower reported
 	match       uint64    // the highest index at which the follower's log is known to match the leader's
 	failed      time.Time // when a request last failed
+	reported    time.Time // when the follower's latest report arrived
 	unreachable bool      // no request sent after the last failure has had a response
 
 	caughtUp time.Time // send time of the last request that brought the follower up to the commit index; zero after a failure
@@ -78,7 +79,25 @@ func (a *ackTracker) recordFailure(id raft.ServerID) {
 func (a *ackTracker) recordNewMember(id raft.ServerID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.last[id] = ack{seen: time.Now()}
+	a.last[id] = ack{seen: time.Now(), reported: time.Now()}
+}
+
+// recordReport records that a follower's own call has reached this node.
+func (a *ackTracker) recordReport(id raft.ServerID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if was, known := a.last[id]; known {
+		was.reported = time.Now()
+		a.last[id] = was
+	}
+}
+
+// timeWithoutReport returns how long a follower has responded to this leader without reporting to it.
+func (a *ackTracker) timeWithoutReport(id raft.ServerID) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	was := a.last[id]
+	return min(time.Since(was.reported), time.Since(was.failed), time.Since(a.leaderSince))
 }
 
 // lastAck returns the recorded replication status of a follower.

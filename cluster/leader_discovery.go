@@ -86,10 +86,13 @@ func (g *Group) rediscoverPeers() {
 	ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
 	defer cancel()
 	var a reportReply
-	if err := g.callJSON(ctx, addr, leader, rpc.KindReport, g.ownMemberRecord(), &a); err != nil || g.Serving() {
+	err := g.callJSON(ctx, addr, leader, rpc.KindReport, g.ownMemberRecord(), &a)
+	if g.Serving() {
 		return
 	}
-	if a.Refused == nil {
+	if err != nil {
+		g.recordProblem(unreachableLeaderReason(leaderRoute{peer: raft.ServerID(leader), addr: addr}))
+	} else if a.Refused == nil {
 		g.recordProblem(fmt.Sprintf("the leader, %s, has not reached this node at %s yet: if this persists, check --raft-advertise, and that %s can connect to that address", identity.NodeName(leader), g.addr(), identity.NodeName(leader)))
 	} else if reason := a.permanentProblem(); reason != "" {
 		g.recordProblem(reason)

@@ -29,6 +29,7 @@ type memberHealth struct {
 	Behind  uint64        `json:"behind"` // replication lag, in entries
 
 	CatchingUp *bool `json:"catching_up,omitempty"` // nil from a leader before version 3 of the node protocol
+	CannotCall bool  `json:"cannot_call,omitempty"` // the follower responds, but its reports do not arrive; since version 10
 }
 
 // reportReply is the leader's reply to a follower's periodic report.
@@ -75,6 +76,7 @@ func (g *Group) runReportLoop() {
 		if r == (leaderRoute{}) && time.Since(leaderless) >= g.livenessTimeout() {
 			g.caughtUp.Store(false)
 		}
+		g.reachability.update(g, r)
 		switch {
 		case r.peer != "":
 			g.reportToLeader(r)
@@ -113,9 +115,14 @@ func (g *Group) reportToLeader(r leaderRoute) {
 // leader replies as a non-leader, which fails its followers' readiness checks.
 func (g *Group) handleMemberReport(ctx context.Context, report []byte) (a reportReply) {
 	leads := g.isReady() && g.raft.State() == raft.Leader && !g.progress.stuck.Load()
-	err := errNoLeader
+	err := rpc.Decode(report, func(m state.Member) error {
+		g.acks.recordReport(raft.ServerID(m.ID))
+		if !leads {
+			return errNoLeader
+		}
+		return g.updateMember(ctx, m)
+	})
 	if leads {
-		err = rpc.Decode(report, func(m state.Member) error { return g.updateMember(ctx, m) })
 		a.Members, a.Hints = g.followerHealth(), g.recentIPHints()
 	}
 	if err != nil {
@@ -161,6 +168,7 @@ func (g *Group) followerHealth() map[string]memberHealth {
 		// the loss immediately.
 		c.Alive = c.Silence >= 0 && c.Silence < g.livenessTimeout() && !a.unreachable
 		c.CatchingUp = new(g.isCatchingUp(a))
+		c.CannotCall = c.Alive && g.acks.timeWithoutReport(s.ID) >= g.callSilenceTimeout()
 		if !a.seen.IsZero() {
 			c.Behind = last - min(a.lastLog, last)
 		}

@@ -80,6 +80,7 @@ type Group struct {
 	acks            *ackTracker
 	failover        *failover.Detector
 	progress        leaderProgress
+	reachability    leaderReachability
 	elections       electionTimer
 	inbox           inbox
 	divergence      divergenceGuard

@@ -7,7 +7,18 @@ func (g *Group) Serving() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	excluded, _ := g.Excluded()
-	return !g.closing && g.failure() == nil && excluded == "" && g.route != leaderRoute{} && !g.isLeaderStuck(g.route)
+	return !g.closing && g.failure() == nil && excluded == "" && g.route != leaderRoute{} && g.leaderProblem(g.route) == ""
+}
+
+// leaderProblem returns why the leader identified by r decides nothing for this node, or "".
+func (g *Group) leaderProblem(r leaderRoute) string {
+	switch {
+	case g.reachability.isUnreachable(r):
+		return unreachableLeaderReason(r)
+	case g.isLeaderStuck(r):
+		return reasonLeaderStuck
+	}
+	return ""
 }
 
 // Excluded returns the reason why this running node must not serve clients, such as its removal or a split brain.

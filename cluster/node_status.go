@@ -81,14 +81,11 @@ func (g *Group) baseStatus() store.ClusterStatus {
 	}
 	g.mu.Lock()
 	s.Waiting = len(g.waiting)
-	switch {
-	case g.closing:
+	s.Why = g.leaderProblem(g.route)
+	if g.closing {
 		s.Why = reasonStopping.String()
-	case g.isLeaderStuck(g.route):
-		s.Why = reasonLeaderStuck
-	default:
-		s.Serving = g.route != leaderRoute{}
 	}
+	s.Serving = s.Why == "" && g.route != leaderRoute{}
 	g.mu.Unlock()
 	if !g.isReady() {
 		s.Why = "this node is not yet part of a cluster"
@@ -158,6 +155,7 @@ func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Config
 		case ok && k.Silence >= 0:
 			v.Alive, v.Contact, v.Behind = k.Alive, k.Silence+age, k.Behind
 			v.CatchingUp = k.Alive && k.isCatchingUp()
+			v.CannotCallLeader = k.CannotCall
 		}
 		present[v.ServerID], present[v.NodeID] = true, true
 		all = append(all, v)

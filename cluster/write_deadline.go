@@ -172,7 +172,7 @@ func (g *Group) timeoutReason(pb *pendingBatch) store.Reason {
 	case pb.shard != 0:
 		return store.CauseOther.Reason(cmp.Or(g.shards.PeerLeader(pb.shard).Why, fmt.Sprintf("the leader of shard %d cannot be reached", pb.shard)))
 	case !g.Serving():
-		return store.CauseOther.Reason(g.noLeaderReason())
+		return store.CauseOther.Reason(cmp.Or(g.leaderProblem(g.leader()), g.noLeaderReason()))
 	}
 	return reasonTimeout
 }

@@ -217,6 +217,9 @@ func (g *Group) enqueue(pb *pendingBatch) (waits bool) {
 		// The outage has lasted longer than an election. Fail fast, so that the client gets a reply before its own
 		// timeout.
 		rejection = store.CauseOther.Reason(g.noLeaderReason())
+	case g.reachability.isUnreachable(r):
+		// A forwarded batch would wait for the decision timeout, and then have an unknown outcome.
+		rejection = store.CauseOther.Reason(unreachableLeaderReason(r))
 	case r.peer == "":
 		pb.setMonitor(&g.deadlines.self)
 		g.waiting = append(g.waiting, pb)

@@ -116,6 +116,9 @@ type ClusterNode struct {
 	Behind  uint64 // number of log entries that the node still lacks
 	// CatchingUp means that the node is alive but lacks committed entries, so it cannot help form a quorum yet.
 	CatchingUp bool
+	// CannotCallLeader means that the node responds to the leader, but its own calls do not reach the leader. No
+	// decision can be made through such a node.
+	CannotCallLeader bool
 
 	FormatLevel int // highest format level that the node can read
 	Version     string

@@ -282,6 +282,8 @@ func (c *checker) checkCluster() {
 func (c *checker) checkNode(name string, n Node) {
 	switch {
 	case n["role"] == "non-voter" && c.Number("raft_members_declared") > 0: // the node is leaving; if it stays, it is reported as members drift
+	case n["cannot_call_leader"] == "1":
+		c.addWarning("node", name+" cannot call the leader", "no decision can be made through the node at %s: check the firewall and the route from there to the leader's Raft port, or send RAFT TRANSFER to the leader", n["raft"])
 	case n["role"] == "joining":
 		c.addWarning("vote", name+" has no vote yet", "do not stop or replace another node until the node at %s is a voter", n["raft"])
 	case n["alive"] == "0":

@@ -188,8 +188,8 @@ func (w *infoWriter) writeSplitBrainField(s *Server) {
 // writeNodes writes a line for each node.
 func (w *infoWriter) writeNodes(prefix string, nodes []store.ClusterNode) {
 	for i, n := range nodes {
-		w.writeField(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s,certificate_valid_until=%d,catching_up=%s",
-			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), formatNodeAlive(n), lastContactMs(n), n.Behind, n.Version, n.CertificateExpiry, formatNodeCatchingUp(n)))
+		w.writeField(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s,certificate_valid_until=%d,catching_up=%s,cannot_call_leader=%s",
+			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), formatNodeAlive(n), lastContactMs(n), n.Behind, n.Version, n.CertificateExpiry, formatFlag(n.CatchingUp), formatFlag(n.CannotCallLeader)))
 	}
 }
 
@@ -204,8 +204,8 @@ func formatNodeAlive(n store.ClusterNode) string {
 	return "0"
 }
 
-func formatNodeCatchingUp(n store.ClusterNode) string {
-	if n.CatchingUp {
+func formatFlag(set bool) string {
+	if set {
 		return "1"
 	}
 	return "0"

@@ -9,11 +9,28 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/server/health"
 )
+
+// notReadyReason applies the rule of /readyz to a voter's INFO.
+func notReadyReason(n *node) string {
+	info := health.Info(n.Info("INFO"))
+	if info["raft_serving"] != "1" {
+		return "it does not serve: " + info["raft_why_not_serving"]
+	}
+	for _, member := range info.Nodes() {
+		if member["node"] == n.Name && member["catching_up"] == "1" {
+			return "it is catching up"
+		}
+	}
+	return ""
+}
 
 // It takes the whole machine, so only make overload runs it.
 func TestCPUOverloadCausesNoElection(t *testing.T) {
 	c := directProcesses(t).startCluster(3, defaultTimeouts)
+	c.awaitHealthy(c.nodes.AwaitLeader())
 	term := raftInfo(c.nodes.AwaitLeader())["term"]
 	for range 20 * runtime.NumCPU() {
 		// The loop ends with this process, however that ends.
@@ -25,7 +42,13 @@ func TestCPUOverloadCausesNoElection(t *testing.T) {
 	}
 	var failed atomic.Int64
 	stop := c.count(c.nodes, seeded(t), 0, func(*node, error) { failed.Add(1) })
-	during(10 * time.Minute)
+	for end := time.Now().Add(10 * time.Minute); time.Now().Before(end); during(200 * time.Millisecond) {
+		for _, n := range c.nodes {
+			if why := notReadyReason(n); why != "" {
+				t.Errorf("%s is not ready: %s", n.Name, why)
+			}
+		}
+	}
 	t.Logf("%d requests were decided, %d were not", stop(), failed.Load())
 	for _, n := range c.nodes {
 		if now := raftInfo(n)["term"]; now != term {
