@@ -17,6 +17,7 @@ type electionPlan struct {
 	slowSyncs       int           // one in so many syncs is slow; 0: none
 	writePause      time.Duration // the longest pause between a client's requests
 	raftSteps       []raftStep    // one after the other
+	lastingPlan
 }
 
 type raftStep struct {
@@ -37,6 +38,14 @@ func cutLinks(what string, outgoing, incoming testnet.Fault) raftAction {
 var (
 	repairAll  = raftAction{"repair all", func(g *raftGroup, _ *raftNode) { g.repair() }}
 	compactLog = raftAction{"take a snapshot", func(g *raftGroup, n *raftNode) { g.operate(n, (*raftProcess).compactLog) }}
+
+	crashAndStart = raftAction{"crash and start", func(g *raftGroup, n *raftNode) {
+		g.crashNode(n)
+		g.startNode(n)
+	}}
+	transferLeadership = raftAction{"transfer the leadership", func(g *raftGroup, n *raftNode) {
+		g.operate(n, func(p *raftProcess) error { return p.Transfer("") })
+	}}
 
 	// raftOutages last until a repair.
 	raftOutages = []raftAction{
@@ -60,17 +69,12 @@ var (
 			delay := testnet.Fault{Delay: g.plan.electionTimeout / 8}
 			g.setLinks(n, delay, delay)
 		}},
-		{"crash and start", func(g *raftGroup, n *raftNode) {
-			g.crashNode(n)
-			g.startNode(n)
-		}},
+		crashAndStart,
 		{"repair all and crash", func(g *raftGroup, n *raftNode) {
 			g.repair()
 			g.crashNode(n)
 		}},
-		{"transfer the leadership", func(g *raftGroup, n *raftNode) {
-			g.operate(n, func(p *raftProcess) error { return p.Transfer("") })
-		}},
+		transferLeadership,
 		{"demote and promote", func(g *raftGroup, n *raftNode) {
 			g.operate(n, func(p *raftProcess) error {
 				_ = p.Demote(n.name) // the outcome may be unknown
@@ -116,6 +120,7 @@ func newElectionPlan(seed uint64) *plan {
 		p.addStep((*raftGroup).repair, "repair all")
 		p.addPause(d.between(0, p.electionTimeout))
 	}
+	p.addLastingFaults()
 	return p
 }
 
@@ -194,8 +199,9 @@ func (p *plan) describeElections() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d: %d nodes, election timeout %v, Raft log %s, sync up to %v, one in %d slow, pauses of clients up to %v\n",
 		p.seed, p.size(0), p.electionTimeout, p.raftLog, p.syncTime, p.slowSyncs, p.writePause)
-	for _, s := range p.raftSteps {
+	for _, s := range slices.Concat(p.raftSteps, p.lastingSteps) {
 		fmt.Fprintln(&b, s.what)
 	}
+	fmt.Fprintf(&b, "repair the quorum of the first leader + %v\n", p.quorum)
 	return b.String()
 }

@@ -26,11 +26,16 @@ func runElections(c *harness.Cluster, p *plan) *history {
 	g.setSlowSyncs(0)
 	stopClients()
 	g.awaitAgreement()
+	g.runLastingFaults()
+	g.crashAll()
+	return g.history
+}
+
+func (g *raftGroup) crashAll() {
 	for _, n := range g.nodes {
 		g.crashNode(n)
 	}
 	g.background.Wait()
-	return g.history
 }
 
 // startClients starts a client on each node.
@@ -90,7 +95,7 @@ func (g *raftGroup) describeNodes() string {
 }
 
 func missingFromElections(seen coverage) (missing []string) {
-	for _, m := range slices.Concat(electionMoments, catchUpMoments, []moment{atOwnSnapshot, atAppend}) {
+	for _, m := range slices.Concat(electionMoments, catchUpMoments, []moment{atOwnSnapshot, atAppend, outsiderLeads, nodeUnready}) {
 		if seen[string(m)] == 0 && !slices.Contains(missing, string(m)) {
 			missing = append(missing, string(m))
 		}

@@ -42,6 +42,8 @@ const (
 
 	uncommitted invariant = "a node applies an entry that is not committed"
 	stopped     invariant = "a node with a sound disk stops"
+	unexplained invariant = "a node does not decide, and does not say why"
+	quorumStuck invariant = "a well-connected quorum does not decide, or does not catch up"
 
 	wrongInvoice invariant = "an export that passes differs from what the applications have done"
 	falseGap     invariant = "an export fails, or a gap is stored, although nothing was lost"

@@ -166,7 +166,7 @@ func (p *plan) hasStep(beginning string) bool {
 	for _, m := range p.monthEnds {
 		steps = append(steps, m.schedule...)
 	}
-	for _, s := range p.raftSteps {
+	for _, s := range slices.Concat(p.raftSteps, p.lastingSteps) {
 		steps = append(steps, step{what: s.what})
 	}
 	return slices.ContainsFunc(steps, func(s step) bool { return strings.HasPrefix(s.what, beginning) })

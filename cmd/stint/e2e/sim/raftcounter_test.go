@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"math"
 	"strconv"
 	"sync"
 
@@ -30,11 +31,17 @@ func newSharedCounter(h *history) *sharedCounter {
 	return &sharedCounter{history: h, values: map[int64]int64{}}
 }
 
-// Execute adds each request's only argument. 0 is a read, which writes no entry.
+// Execute adds each request's first argument. 0 is a read, which writes no entry. A request of a bulk load also has a
+// key and its value.
 func (c *sharedCounter) Execute(tx *engine.Tx, requests []store.Request, out []byte) ([]byte, int) {
 	for _, r := range requests {
 		if amount := parseNumber(r.Args[0]); amount != 0 {
 			if _, err := tx.Add(counterKey, amount); err != nil {
+				c.history.violate(unexpected, "%v", err)
+			}
+		}
+		if len(r.Args) == 3 {
+			if err := tx.Set(r.Args[1], r.Args[2], math.MaxInt64); err != nil {
 				c.history.violate(unexpected, "%v", err)
 			}
 		}
@@ -67,14 +74,7 @@ func (c *sharedCounter) send(p *raftProcess, write bool) (value int64, decided b
 	least := c.acknowledged + amount
 	c.mu.Unlock()
 
-	done := make(chan struct{})
-	batch := &store.Batch{
-		Requests: []store.Request{{Proto: 2, Args: [][]byte{strconv.AppendInt(nil, amount, 10)}}},
-		Done:     func(*store.Batch) { close(done) },
-	}
-	if !p.Run(batch) {
-		<-done
-	}
+	batch := runBatch(p, strconv.AppendInt(nil, amount, 10))
 	if batch.Outcome != store.Decided || p.crashed.Load() {
 		return 0, false
 	}
@@ -87,6 +87,15 @@ func (c *sharedCounter) send(p *raftProcess, write bool) (value int64, decided b
 	defer c.mu.Unlock()
 	c.acknowledged = max(c.acknowledged, value)
 	return value, true
+}
+
+func runBatch(p *raftProcess, args ...[]byte) *store.Batch {
+	done := make(chan struct{})
+	batch := &store.Batch{Requests: []store.Request{{Proto: 2, Args: args}}, Done: func(*store.Batch) { close(done) }}
+	if !p.Run(batch) {
+		<-done
+	}
+	return batch
 }
 
 // checkApplied checks and returns the value that a node has applied.

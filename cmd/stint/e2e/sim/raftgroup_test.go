@@ -25,6 +25,10 @@ type raftGroup struct {
 	counter    *sharedCounter
 	background sync.WaitGroup
 
+	// For the last phase.
+	firstLeader *raftNode
+	links       map[[2]*raftNode]testnet.Fault // from and to
+
 	diskMu    sync.Mutex // guards what follows
 	diskDice  dice
 	slowSyncs int // one in so many syncs is slow; 0: none
@@ -35,6 +39,10 @@ type raftNode struct {
 	name, addr string
 	disk       *raftDisk // for the next start
 	process    atomic.Pointer[raftProcess]
+
+	// Faults of the last phase; 0: none.
+	slowSync  atomic.Int64 // the time of every sync
+	bandwidth int          // of each connection, in bytes a second
 }
 
 // raftProcess is one run of a node. After a crash the run shuts down unseen, on a disk that no later run uses.
@@ -56,6 +64,7 @@ type trap struct {
 
 func newRaftGroup(c *harness.Cluster, p *plan) *raftGroup {
 	g := &raftGroup{history: newHistory(p), network: c.Network(), diskDice: newDice(p.seed, 1)}
+	g.links = map[[2]*raftNode]testnet.Fault{}
 	g.counter = newSharedCounter(g.history)
 	for i := range p.size(0) {
 		n := &raftNode{name: fmt.Sprint("n", i+1), addr: g.network.Addr(), disk: newRaftDisk(p.raftLog)}
@@ -150,10 +159,20 @@ func (g *raftGroup) drawSync(n *raftNode, m moment) (sync time.Duration, early b
 	switch {
 	case m == atRead:
 		return 0, early
+	case n.slowSync.Load() > 0:
+		return time.Duration(n.slowSync.Load()) * countSyncs(m, g.plan.raftLog), early
 	case g.slowSyncs > 0 && d.oneIn(g.slowSyncs):
 		return g.plan.drawSlowSync(d), early
 	}
 	return time.Duration(d.Int64N(int64(g.plan.syncTime) + 1)), early
+}
+
+// countSyncs returns how many syncs a write takes on a real disk. Only an append to the WAL needs no bbolt transaction.
+func countSyncs(m moment, store string) time.Duration {
+	if store == "wal" && (m == atAppend || m == atFirstEntry || m == atAfterInstall) {
+		return 1
+	}
+	return 2
 }
 
 func (g *raftGroup) setSlowSyncs(oneIn int) {
