@@ -27,7 +27,7 @@ const (
 )
 
 // Timeout is the time limit of a control-plane call. The caller and the serving node each apply it to their
-// context.
+// context. It does not apply to slot moves or to copies of the catalog, whose duration depends on their size.
 const Timeout = 10 * time.Second
 
 // Caller sends calls to other nodes. In both methods, to is the Raft ID of the node, or empty for any node at addr.

@@ -85,7 +85,8 @@ func (co *Coordinator) servePullCatalog(ctx context.Context, version uint64) (no
 	return none{}, co.pullCatalog(ctx, version)
 }
 
-// pullCatalog updates this shard's catalog to at least the given version. Only the leader may call it.
+// pullCatalog updates this shard's catalog to at least the given version. Only the leader may call it. ctx limits
+// only the wait for another pull: a copy that has begun is a transfer, and outlasts ctx.
 func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 	if co.state.Shard().Catalog.Version >= version {
 		return nil
@@ -100,9 +101,13 @@ func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 	if had.Version >= version {
 		return nil
 	}
+	ctx, err := co.transferContext()
+	if err != nil {
+		return err
+	}
 	term := co.host.Term()
 	var c state.CatalogCopy
-	if err := co.callLeader(ctx, store.FirstShard, opCatalog, had.Version, &c); err != nil {
+	if err := co.transferWithLeader(ctx, store.FirstShard, opCatalog, had.Version, &c); err != nil {
 		return rpc.Errorf("the catalog cannot be fetched: %v", err)
 	}
 	if c.Catalog.Version < version {
@@ -131,6 +136,8 @@ func (co *Coordinator) shiftOverrideExpiries(ctx context.Context, parts state.Pa
 	if len(parts) == 0 {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+	defer cancel()
 	var first preflight
 	before := co.host.LeaderNow()
 	if err := co.callLeader(ctx, store.FirstShard, opCheck, 0, &first); err != nil {

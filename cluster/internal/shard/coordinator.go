@@ -98,6 +98,8 @@ type Coordinator struct {
 	spawnMu sync.Mutex      // guards stopped
 	stopped bool            // Wait was called, so wg must not grow
 
+	leadership atomic.Pointer[context.Context] // the context of the latest call of Lead; nil before the first
+
 	peers   peers
 	mover   mover
 	exports sync.Map // maps a backup's token to its *snapshotExport
@@ -130,10 +132,21 @@ func (co *Coordinator) Start() {
 // Lead runs the leader's background loops until ctx is done. The caller cancels ctx when this node loses the
 // leadership.
 func (co *Coordinator) Lead(ctx context.Context) {
+	co.leadership.Store(&ctx)
 	var moving sync.WaitGroup
 	moving.Go(func() { co.moveLoop(ctx) })
 	co.reconcile(ctx)
 	moving.Wait()
+}
+
+// transferContext returns the context in which the leader receives and commits a transfer. It has no deadline, and
+// ends with the leadership; see transferWithLeader.
+func (co *Coordinator) transferContext() (context.Context, error) {
+	ctx := co.leadership.Load()
+	if ctx == nil || (*ctx).Err() != nil {
+		return nil, rpc.ErrNoLeader
+	}
+	return *ctx, nil
 }
 
 // Wait waits for the pollers and exports. The context of New must have ended.

@@ -254,10 +254,7 @@ func (co *Coordinator) transferSealedSlots(ctx context.Context, to int, slots []
 		if q.Own {
 			q.Time = co.host.LeaderNow() // the current time, not the seal time: sealed keys still expire
 		}
-		call, cancel := context.WithTimeout(ctx, rpc.Timeout)
-		err := co.callLeader(call, to, opCopy, q, &reached)
-		cancel()
-		if err != nil {
+		if err := co.transferWithLeader(ctx, to, opCopy, q, &reached); err != nil {
 			return rpc.Errorf("slots %d to %d could not be copied to shard %d: %v", sealed[0].First, sealed[len(sealed)-1].Last, to, err)
 		}
 		if !q.Own {

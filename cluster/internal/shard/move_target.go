@@ -23,7 +23,11 @@ type copyRequest struct {
 // serveCopySlots stores one part of a slot move, and returns the slots whose ownership has passed to this shard. It
 // is idempotent: if any of the slots was already handed over, it stores nothing. It ignores the memory limit,
 // because the source cannot cancel a move once the slots are sealed.
-func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reached state.Runs, err error) {
+func (co *Coordinator) serveCopySlots(_ context.Context, q copyRequest) (reached state.Runs, err error) {
+	ctx, err := co.transferContext()
+	if err != nil {
+		return nil, err
+	}
 	if err := co.pullCatalog(ctx, q.Catalog); err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
@@ -50,26 +51,72 @@ func (co *Coordinator) callNode(ctx context.Context, node state.Server, c reques
 // retries during an election, and gives up once the shard counts as down. resp may be nil.
 func (co *Coordinator) callLeader(ctx context.Context, id int, op string, req, resp any) error {
 	for {
-		c := request{Op: op}
-		if s := co.state.Shard(); s != nil {
-			c.Set, c.To = s.Set, id
-		}
 		to := co.leaderOf(id)
-		var err error = &rpc.Error{Text: to.Why, NoLead: true}
-		if to.Why == "" {
-			// Retry only errors with NoLead set. After any other error the call may have run.
-			if err = co.callNode(ctx, to.Node, c, req, resp); err == nil || !rpc.ErrorOf(err).NoLead {
-				return err
-			}
-		} else if to.whyNamesShard {
-			err = downError{err, id}
-		}
-		co.peers.triggerPoll(id)
-		if to.Down || !sleep(ctx, retryDelay) {
+		err := co.callLeaderOnce(ctx, id, to, op, req, resp)
+		if !isRetryable(err) || to.Down || !sleep(ctx, retryDelay) {
 			return err
 		}
 	}
 }
+
+// transferWithLeader is callLeader for a transfer: an RPC whose duration depends on the amount of data. ctx should
+// have no deadline, because a retry would send the same data and time out again. The port ends a call whose peer
+// goes silent. A leader that cannot commit loses its leadership, which also ends the call.
+//
+// Only the retries are limited. They go on even if the shard counts as down, as it does just after a slow commit of
+// the previous part.
+func (co *Coordinator) transferWithLeader(ctx context.Context, id int, op string, req, resp any) error {
+	for end := time.Now().Add(co.cfg.DownAfter); ; {
+		err := co.callUntilLeaderChanges(ctx, id, op, req, resp)
+		if !isRetryable(err) || time.Now().After(end) || !sleep(ctx, retryDelay) {
+			return err
+		}
+	}
+}
+
+// callUntilLeaderChanges is callLeaderOnce, but stops waiting once the polls name another leader. A deposed leader
+// may never reply although its port still sends heartbeats.
+func (co *Coordinator) callUntilLeaderChanges(ctx context.Context, id int, op string, req, resp any) error {
+	to := co.leaderOf(id)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watching.Go(func() {
+		for sleep(ctx, co.pollInterval()) {
+			current := co.leaderOf(id)
+			if current.Why == "" && current.Node.ID != to.Node.ID {
+				cancel(rpc.Errorf("the shard's leader has changed"))
+			}
+		}
+	})
+	err := co.callLeaderOnce(ctx, id, to, op, req, resp)
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// callLeaderOnce sends an RPC to the known leader of shard id. If no leader has run the call, it triggers a poll.
+func (co *Coordinator) callLeaderOnce(ctx context.Context, id int, to Leader, op string, req, resp any) error {
+	c := request{Op: op}
+	if s := co.state.Shard(); s != nil {
+		c.Set, c.To = s.Set, id
+	}
+	var err error = &rpc.Error{Text: to.Why, NoLead: true}
+	if to.Why == "" {
+		err = co.callNode(ctx, to.Node, c, req, resp)
+	} else if to.whyNamesShard {
+		err = downError{err, id}
+	}
+	if isRetryable(err) {
+		co.peers.triggerPoll(id)
+	}
+	return err
+}
+
+// isRetryable reports whether err has NoLead set. After any other error the call may have run.
+func isRetryable(err error) bool { return err != nil && rpc.ErrorOf(err).NoLead }
 
 // leaderOf returns the leader of shard id, or this cluster's leader if the cluster is unsharded.
 func (co *Coordinator) leaderOf(id int) Leader {
