@@ -3,6 +3,7 @@ package tools
 import (
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -91,11 +92,11 @@ func (e *endpoint) inheritPassword() error {
 	return err
 }
 
-// connectAndSend connects and sends the first command.
+// connectAndSend connects and sends the first command with callTransferStep.
 //
 // The password from the environment or the config file may not be meant for an address given on the command line.
 // For such an address, the password is sent only if a user is given or the server replies NOAUTH.
-func (e *endpoint) connectAndSend(first ...string) (*respClient, error) {
+func (e *endpoint) connectAndSend(timeout time.Duration, first ...string) (*respClient, error) {
 	if e.User != "" {
 		if err := e.inheritPassword(); err != nil {
 			return nil, err
@@ -105,7 +106,7 @@ func (e *endpoint) connectAndSend(first ...string) (*respClient, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err = q.callTransferStep(first...); err == nil {
+	if _, err = q.callTransferStep(timeout, first...); err == nil {
 		return q, nil
 	}
 	_ = q.nc.Close()
@@ -115,17 +116,39 @@ func (e *endpoint) connectAndSend(first ...string) (*respClient, error) {
 	if err := e.inheritPassword(); err != nil {
 		return nil, err
 	}
-	return e.connectAndSend(first...)
+	return e.connectAndSend(timeout, first...)
 }
 
-// partTimeout limits the wait for one step of a backup or restore transfer. It is long because the server takes a
-// snapshot at the start of a backup, and verifies the whole upload at the end of a restore.
-const partTimeout = 5 * time.Minute
+// How long the server may be silent during one step of a backup or restore.
+const (
+	// partTimeout applies to one part of the file. The server is silent while it receives a part, or while it
+	// fetches a part from another shard.
+	partTimeout = 30 * time.Second
+	// wholeStateTimeout applies while the server takes the snapshot of a backup, or verifies a whole upload.
+	wholeStateTimeout = 5 * time.Minute
+)
 
-// callTransferStep is like callString, with a deadline of partTimeout.
-func (a *respClient) callTransferStep(args ...string) (string, error) {
-	_ = a.nc.SetDeadline(time.Now().Add(partTimeout))
+// callTransferStep is like callString, but fails if the server is silent for timeout. A reply that keeps arriving
+// may take any time.
+func (a *respClient) callTransferStep(timeout time.Duration, args ...string) (string, error) {
+	_ = a.nc.SetDeadline(time.Now().Add(timeout))
+	a.r.Reset(renewingReader{a.nc, timeout}) // drops nothing, because the previous reply has been read
+	defer a.r.Reset(a.nc)
 	return a.callString(args...)
+}
+
+// renewingReader renews the read deadline of a connection whenever data arrives.
+type renewingReader struct {
+	nc      net.Conn
+	timeout time.Duration
+}
+
+func (r renewingReader) Read(b []byte) (int, error) {
+	n, err := r.nc.Read(b)
+	if n > 0 {
+		_ = r.nc.SetReadDeadline(time.Now().Add(r.timeout))
+	}
+	return n, err
 }
 
 // errorCode returns the first word of a server's error reply, or "" if err is not a replyError.

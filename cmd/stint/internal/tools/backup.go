@@ -164,7 +164,7 @@ func downloadBackup(server *endpoint, dest string) (none backupResult, err error
 	if _, err := os.Lstat(dest); err == nil {
 		return none, fileExistsError(dest)
 	}
-	q, err := server.connectAndSend("RAFT", "BACKUP")
+	q, err := server.connectAndSend(wholeStateTimeout, "RAFT", "BACKUP")
 	if replyErr := replyError(""); errors.As(err, &replyErr) {
 		return none, fmt.Errorf("the server at %s rejected the backup request: %s", server, replyErr.withAdvice())
 	} else if err != nil {
@@ -180,7 +180,7 @@ func downloadBackup(server *endpoint, dest string) (none backupResult, err error
 	syncing := persist.NewSyncingWriter(out) // sync as we write, because the server's Raft log may share this disk
 	size := int64(0)
 	for {
-		part, err := q.callTransferStep("RAFT", "BACKUP", "READ")
+		part, err := q.callTransferStep(partTimeout, "RAFT", "BACKUP", "READ")
 		if errors.Is(err, errNil) {
 			break
 		}

@@ -113,7 +113,7 @@ func (c *restoreCommand) openAsImportFile(stderr io.Writer, latest int64) (_ *os
 
 // sendBackupFile uploads f over one connection. If f is nil, it only checks that the node would accept a backup.
 func sendBackupFile(node *endpoint, f *os.File) error {
-	q, err := node.connectAndSend("RAFT", "RESTORE")
+	q, err := node.connectAndSend(partTimeout, "RAFT", "RESTORE")
 	if err != nil {
 		return err
 	}
@@ -134,11 +134,11 @@ func sendBackupFile(node *endpoint, f *os.File) error {
 		for part := range slices.Chunk(buf[:n], uploadArgBytes) {
 			args = append(args, string(part))
 		}
-		if _, err := q.callTransferStep(args...); err != nil {
+		if _, err := q.callTransferStep(partTimeout, args...); err != nil {
 			return fmt.Errorf("send the backup to %s: %w", node, err)
 		}
 	}
-	if _, err = q.callTransferStep("RAFT", "RESTORE", "COMMIT"); err != nil && errorCode(err) == "" {
+	if _, err = q.callTransferStep(wholeStateTimeout, "RAFT", "RESTORE", "COMMIT"); err != nil && errorCode(err) == "" {
 		return permanentError{fmt.Errorf("the node at %s may or may not have accepted the backup (check stint status): %w", node, err)}
 	}
 	return err
