@@ -67,6 +67,17 @@ func TestLargeValuesMoveOverASlowLink(t *testing.T) {
 	})
 }
 
+// While the target replicates a part, its leader reports that it cannot commit, so the shard counts as down when the
+// next part is due.
+func TestLargeValuesMoveToAShardWithSlowLinks(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := b.startShards([]int{1, 3}, nil)
+		b.limitBandwidth(megabit, s.nodes.Names()...)
+		s.startLargeMove()
+		s.awaitLargeMove(100 * time.Second) // 45 s to send the values, and 34 s to replicate them
+	})
+}
+
 func TestSlotsMoveToAShardThatCommitsSlowly(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		s := b.startShards([]int{1, 1}, nil)
