@@ -19,7 +19,7 @@
 //	write_       the write path: the queue, the proposer, fairness and deadlines
 //	read_        requests without a log entry: confirming the leadership, slow reads and stale denials
 //	forward      sending batches to the leader
-//	leader_      finding the leader, beginning to lead, the followers' acknowledgements, failover, resignation and transfer
+//	leader_      finding and reaching the leader, elections, beginning to lead, acknowledgements, resignation and transfer
 //	clock        the decision clock, and the wall clock of the majority
 //	raft_        running hashicorp/raft: its outgoing and incoming requests, snapshots and logger
 //	log_         guards around the Raft log, and its replay at a start
@@ -133,6 +133,8 @@
 //	state.Applied  the state, against stale denials          the engine's stripes, peers.mu
 //	peers.mu       the coordinator's polls and routing map   its spawnMu
 //	mu             the known leader and the queued batches   nothing
-//	failover.mu    this node's ballot in a poll              nothing
+//	failover.mu    this node's ballot in a poll              elections.mu
+//	elections.mu   the times of this node's votes            reloading
+//	reloading      Raft's reloadable settings                nothing
 //	changing       one change of the members at a time       nothing
 package cluster

@@ -19,12 +19,13 @@ jobs:
     timeout-minutes: 180
     container:
       image: golang:1.26-bookworm
-      # test.yml says which tests need these rights.
-      options: --init --shm-size 2g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
+      # test.yml says which tests need rights. The slow tier also mounts loop devices.
+      options: --init --privileged --volume /dev:/dev
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
       - uses: ./.github/actions/setup
+      - run: apt-get install -y -q --no-install-recommends btrfs-progs e2fsprogs
       - uses: ./.github/actions/run-tests
         with:
           command: make ${{ matrix.target }} TESTFLAGS=-v

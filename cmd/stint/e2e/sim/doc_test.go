@@ -65,6 +65,15 @@
 //   - No node stops by itself.
 //   - Within 20 seconds of the last repair, every node has applied a new write.
 //
+// # Faults that stay
+//
+// The last phase of TestElections adds crashes, one-way cuts, blocked dials, silent connections, slow links and slow
+// disks. It then repairs only a quorum: those nodes run and reach each other. Every other fault stays, as do slow links
+// and disks. Within 30 seconds, plus the time to transfer a bulk load, these must hold for ten election timeouts:
+//
+//   - Each node decides, or does not serve and names a cause. That is what /readyz and stint status show.
+//   - Each node of the quorum decides, is ready and applies new writes, unless a node outside it keeps leading.
+//
 // # Seeded bugs
 //
 // TestSeededBugsAreFound runs these tests on servers with a deliberate bug, and a pinned seed must find each. It
@@ -75,7 +84,8 @@
 //   - A fault or an operator action is a function in the list of actions_test.go.
 //   - A way to change the configuration is a function in the list of edits_test.go. Directed scenarios for it are in
 //     adoption_integration_test.go and retired_integration_test.go of cmd/stint/e2e/cluster.
-//   - A fault that only concerns Raft is an entry of raftActions in electionplan_test.go.
+//   - A fault that only concerns Raft is an entry of raftActions in electionplan_test.go. One that can stay for
+//     good goes into lastingplan_test.go.
 //   - A front end is an entry in frontends_test.go.
 //   - A fact about the real process or machine that a node sends, such as its CPU time, goes into stintEdits in
 //     cmd/stint/e2e/internal/overlay. Otherwise seeds no longer repeat.
