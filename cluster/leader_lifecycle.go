@@ -58,6 +58,7 @@ const retryPause = 20 * time.Millisecond
 // unknown, it starts over with a barrier, after which every earlier entry has either been applied or never will be.
 func (g *Group) runLeaderLoop(ctx context.Context) {
 	g.acks.recordLeadershipStart()
+	g.progress.late.Store(0)
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
 	g.readers.Go(func() { g.progress.watchForStall(watching, g) })

@@ -17,12 +17,18 @@ import (
 // resignTimeouts is how long a resigning leader stays muted, in election timeouts. An election takes up to three.
 const resignTimeouts = 3
 
-const reasonLeaderStuck = "the leader is reachable but cannot commit: a majority of the nodes is lagging or not receiving log entries"
+const reasonLeaderStuck = "the leader is reachable but cannot commit: a majority of the nodes is lagging or not receiving log entries, " +
+	"or a disk or the network is too slow for --decision-timeout"
+
+// maxLateCommits is how many commits in a row may outlast the decision timeout before the leader counts as too slow.
+// A single late commit follows any short outage.
+const maxLateCommits = 2
 
 // leaderProgress detects a leader that has stopped committing.
 type leaderProgress struct {
 	stuck      atomic.Bool   // the leader has had work but committed nothing for Group.livenessTimeout
 	resigned   atomic.Bool   // the leader is resigning, so the transport is muted
+	late       atomic.Int32  // number of commits in a row that have outlasted the decision timeout
 	replicated atomic.Uint64 // number of non-empty AppendEntries requests that followers have accepted
 	rounds     atomic.Uint64 // incremented at the start and end of each proposer round, so odd during a round
 }
@@ -33,6 +39,19 @@ func (p *leaderProgress) beginRound() { p.rounds.Add(1) }
 func (p *leaderProgress) endRound()   { p.rounds.Add(1) }
 
 func (p *leaderProgress) inRound() bool { return p.rounds.Load()%2 == 1 }
+
+// recordCommit records whether a commit has come too late for its batches, which have then timed out.
+func (p *leaderProgress) recordCommit(late bool) {
+	if late {
+		p.late.Add(1)
+	} else {
+		p.late.Store(0)
+	}
+}
+
+// isTooSlow reports whether the leader commits, but too late to decide anything. Such a leader does not resign,
+// because its successor may be as slow.
+func (p *leaderProgress) isTooSlow() bool { return p.late.Load() > maxLateCommits }
 
 // isProposerBlocked reports whether the proposer is still in the same round as at the previous check. It returns
 // false while commands execute, because they have their own time limits. It also returns false during an import,
@@ -89,10 +108,10 @@ func (p *leaderProgress) watchForStall(ctx context.Context, g *Group) {
 	}
 }
 
-// isLeaderStuck reports whether the leader identified by r has declared itself unable to commit.
+// isLeaderStuck reports whether the leader identified by r has declared itself unable to commit in time.
 func (g *Group) isLeaderStuck(r leaderRoute) bool {
 	if r.peer == "" {
-		return g.progress.stuck.Load() && g.isLeadingOrElected(r)
+		return (g.progress.stuck.Load() || g.progress.isTooSlow()) && g.isLeadingOrElected(r)
 	}
 	n := g.lastReportReply.Load()
 	return n != nil && n.leader == r.peer && n.notLeading

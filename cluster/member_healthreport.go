@@ -111,8 +111,8 @@ func (g *Group) reportToLeader(r leaderRoute) {
 	})
 }
 
-// handleMemberReport stores a follower's member record, and replies with the health of all followers. A stalled
-// leader replies as a non-leader, which fails its followers' readiness checks.
+// handleMemberReport stores a follower's member record, and replies with the health of all followers. A stalled or
+// slow leader replies as a non-leader, which fails its followers' readiness checks.
 func (g *Group) handleMemberReport(ctx context.Context, report []byte) (a reportReply) {
 	leads := g.isReady() && g.raft.State() == raft.Leader && !g.progress.stuck.Load()
 	err := rpc.Decode(report, func(m state.Member) error {
@@ -122,6 +122,9 @@ func (g *Group) handleMemberReport(ctx context.Context, report []byte) (a report
 		}
 		return g.updateMember(ctx, m)
 	})
+	if g.progress.isTooSlow() {
+		leads, err = false, errNoLeader // only after the update, since a follower's new address may be the cure
+	}
 	if leads {
 		a.Members, a.Hints = g.followerHealth(), g.recentIPHints()
 	}

@@ -52,9 +52,17 @@ func (p *proposer) serve(ctx context.Context) error {
 			}
 		default:
 		}
+		var recheck <-chan time.Time
+		if g.progress.isTooSlow() {
+			recheck = time.After(g.cfg.ElectionTimeout) // unready nodes may get no request that would show a recovery
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case <-recheck:
+			if err := p.propose(state.Effects, nil); err != nil {
+				return err
+			}
 		case resume := <-g.pauses:
 			select {
 			case <-resume:
@@ -319,11 +327,13 @@ func (p *proposer) commitEntry(data []byte, now int64) error {
 	// that should be Raft's. Otherwise Raft would queue behind all the connections woken by the previous round's
 	// replies.
 	var f raft.ApplyFuture
+	begun := time.Now()
 	if err := g.awaitRaftCall(func() error { f = g.raft.Apply(data, enqueueTimeout); return f.Error() }); isNotApplied(err) {
 		return errNotApplied
 	} else if err != nil {
 		return err
 	}
+	g.progress.recordCommit(time.Since(begun) > g.cfg.DecisionTimeout)
 	if _, refused := f.Response().(state.Fenced); refused {
 		return errNotApplied
 	}

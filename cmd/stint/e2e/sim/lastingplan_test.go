@@ -40,9 +40,14 @@ const bulkValueBytes = 100_000
 func (p *plan) addLastingFaults() {
 	d := newDice(p.seed, 2)
 	size := p.size(0)
-	p.quorum = d.Perm(size)[:size/2+1]
+	order := d.Perm(size)
+	p.quorum = order[:size/2+1]
 	if d.oneIn(4) {
 		p.addSlowDisks(d)
+	} else if d.oneIn(8) && p.raftLog == "wal" {
+		// The disk of a node outside the quorum is too slow to serve, but does not hang.
+		sync := d.between(p.electionTimeout*3/5, p.electionTimeout)
+		p.addSlowDisk(order[size-1], sync)
 	}
 	catchUpAt := d.IntN(12) // most plans do without, because a bulk load costs more than all other faults
 	for i := range 1 + d.IntN(4) {
@@ -73,9 +78,13 @@ func (p *plan) addSlowDisks(d dice) {
 	}
 	for places := range p.size(0) {
 		if sync := pick(d, 0, slowest, slowest, d.between(slowest/4, slowest)); sync > 0 {
-			p.addLasting(places, fmt.Sprint("a sync takes ", sync), func(_ *raftGroup, n *raftNode) { n.slowSync.Store(int64(sync)) })
+			p.addSlowDisk(places, sync)
 		}
 	}
+}
+
+func (p *plan) addSlowDisk(places int, sync time.Duration) {
+	p.addLasting(places, fmt.Sprint("a sync takes ", sync), func(_ *raftGroup, n *raftNode) { n.slowSync.Store(int64(sync)) })
 }
 
 func (p *plan) addLastingFault(d dice) {

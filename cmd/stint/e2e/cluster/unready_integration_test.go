@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -94,4 +95,46 @@ func TestNoRestartOrFailoverLooksLikeAFollowerThatCannotCall(t *testing.T) {
 			watch()
 		}
 	})
+}
+
+func TestALeaderWhoseCommitsAllComeTooLateSaysSo(t *testing.T) {
+	for cure, apply := range map[string]func(leader *node){
+		"the disk recovers": func(leader *node) { leader.Disk.SetSyncTime(0) },
+		"a transfer":        func(leader *node) { leader.Must("RAFT", "TRANSFER") },
+	} {
+		t.Run(cure, func(t *testing.T) {
+			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+				g := declaredGroup(c, 3, embedded.FailError)[:3]
+				leader := g.AwaitLeader()
+				allRespond := func(code int) func() bool {
+					return func() bool {
+						return !slices.ContainsFunc(g, func(n *node) bool { return adminStatus(n, "/readyz") != code })
+					}
+				}
+				c.Eventually("all are ready", allRespond(200))
+				leader.Disk.SetSyncTime(700 * time.Millisecond)
+				for i := range 3 {
+					if !allRespond(200)() {
+						t.Errorf("a node is unready after %d late commits", i)
+					}
+					if _, err := leader.Do("INCR", "count"); err == nil {
+						t.Fatal("a late commit decides")
+					}
+					during(time.Second)
+				}
+				if within(time.Minute, func() bool { return !allRespond(503)() }) {
+					t.Error("a node is ready while no request comes")
+				}
+				for _, n := range g {
+					if text := statusText(n); !strings.Contains(text, "too slow for --decision-timeout") {
+						t.Errorf("%s: %q", n.Name, text)
+					}
+				}
+				apply(leader)
+				if !within(5*time.Second, allRespond(200)) {
+					t.Errorf("a node is still unready: %s", statusText(leader))
+				}
+			})
+		})
+	}
 }
