@@ -93,7 +93,7 @@ func (e *electionTimer) resetIfElected() {
 
 func (e *electionTimer) hasLeader() bool {
 	_, leader := e.g.raft.LeaderWithID()
-	return leader != ""
+	return leader != "" && e.g.raft.State() != raft.Candidate // a candidate's leader may be gone; see forgetLostLeader
 }
 
 // setSlowestVote changes only the candidate's timer. Raft's heartbeat timeout, which detects a lost leader, stays.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"io"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -47,11 +48,23 @@ func (in *inbox) handleRequest(rpc raft.RPC) {
 			rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term}, nil)
 			return
 		}
+		in.forgetLostLeader(req.RPCHeader)
 	case *raft.InstallSnapshotRequest:
 		in.receiveSnapshot(rpc, req)
 		return
 	}
 	in.sendToRaft(rpc)
+}
+
+// forgetLostLeader makes a candidate forget a leader that has gone silent. A candidate that TimeoutNow has made notes a
+// leader of its own term, but does not become a follower. Only a follower's timer forgets a leader, so that candidate
+// would deny every vote for good. Another TimeoutNow clears the leader, and does not restart the election.
+func (in *inbox) forgetLostLeader(header raft.RPCHeader) {
+	r := in.g.raft
+	_, leader := r.LeaderWithID()
+	if leader != "" && r.State() == raft.Candidate && time.Since(r.LastContact()) >= in.g.cfg.ElectionTimeout {
+		in.callRaft(&raft.TimeoutNowRequest{RPCHeader: header}, nil)
+	}
 }
 
 // fixAppendRequest adjusts an AppendEntries request to work around hashicorp/raft's deviations. It modifies a copy,

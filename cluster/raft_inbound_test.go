@@ -329,3 +329,31 @@ func TestADeposedLeaderReplicatesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestACandidateForgetsALeaderOfItsTermThatIsGone(t *testing.T) {
+	withScriptedPeers(t, nil, func(t *testing.T, p scriptedPeers) {
+		g := p.node(0)
+		if err := p.dial().TimeoutNow("", p.addr(0), &raft.TimeoutNowRequest{RPCHeader: p.header(1)}, new(raft.TimeoutNowResponse)); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		term := g.raft.CurrentTerm()
+		p.mustAppend(term, position{}, 0, 0)
+		if _, leader := g.raft.LeaderWithID(); leader == "" || g.raft.State() != raft.Candidate {
+			t.Fatalf("hashicorp/raft no longer deviates: a %v has the leader %q", g.raft.State(), leader)
+		}
+		grantsPreVote := func() bool {
+			req := &raft.RequestPreVoteRequest{RPCHeader: p.header(2), Term: term + 1, LastLogIndex: 1000, LastLogTerm: term}
+			var resp raft.RequestPreVoteResponse
+			return p.dial().RequestPreVote("", p.addr(0), req, &resp) == nil && resp.Granted
+		}
+		time.Sleep(g.cfg.ElectionTimeout * 3 / 4)
+		if grantsPreVote() {
+			t.Error("it grants a pre-vote just after it has heard the leader")
+		}
+		time.Sleep(time.Minute)
+		if !grantsPreVote() {
+			t.Error("it denies a pre-vote a minute after it has heard the leader")
+		}
+	})
+}
