@@ -25,7 +25,7 @@ type ack struct {
 	lastLog     uint64    // the last log index that the follower reported
 	match       uint64    // the highest index at which the follower's log is known to match the leader's
 	failed      time.Time // when a request last failed
-	reported    time.Time // when the follower's latest report arrived
+	reported    time.Time // when the follower's latest report arrived, or the follower came back
 	unreachable bool      // no request sent after the last failure has had a response
 
 	caughtUp time.Time // send time of the last request that brought the follower up to the commit index; zero after a failure
@@ -41,6 +41,9 @@ func (a *ackTracker) recordResponse(id raft.ServerID, sent time.Time, req *raft.
 	defer a.mu.Unlock()
 	was := a.last[id]
 	back := sent.After(was.failed) // a pipelined response may be recorded after a later request has failed
+	if was.unreachable || time.Since(was.seen) > time.Second {
+		was.reported = time.Now() // a follower that has been away has had no chance to report
+	}
 	was.unreachable = was.unreachable && !back
 	if resp.Term == req.Term {
 		was.seen, was.lastLog = time.Now(), resp.LastLog
@@ -96,8 +99,7 @@ func (a *ackTracker) recordReport(id raft.ServerID) {
 func (a *ackTracker) timeWithoutReport(id raft.ServerID) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	was := a.last[id]
-	return min(time.Since(was.reported), time.Since(was.failed), time.Since(a.leaderSince))
+	return min(time.Since(a.last[id].reported), time.Since(a.leaderSince))
 }
 
 // lastAck returns the recorded replication status of a follower.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -57,8 +58,7 @@ func (e *electionTimer) setWriting(writing bool) {
 	e.writing = writing
 }
 
-// isWriting reports whether this node is storing a term or a vote. It cannot hear a new leader meanwhile, so it
-// abstains from the failure detector's polls.
+// isWriting reports whether this node is storing a term or a vote.
 func (e *electionTimer) isWriting() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -80,6 +80,23 @@ func (e *electionTimer) allowForVote(took time.Duration) {
 	if e.g.isReady() && !e.hasLeader() && took > e.slowestVote && !e.g.bugs.Has(seeded.FixedElection) {
 		e.setSlowestVote(took)
 	}
+}
+
+// awaitPreVoteRetry pauses for as long as a round normally takes, and reports whether a pre-vote that began at the given
+// time should be repeated. Raft gives a round that has lost its pre-vote as much time as an election, so an extended
+// round would otherwise just wait.
+func (e *electionTimer) awaitPreVoteRetry(term uint64, begun time.Time) bool {
+	g := e.g
+	pause := g.cfg.ElectionTimeout + rand.N(g.cfg.ElectionTimeout)
+	if !g.isReady() || time.Since(begun)+pause > 2*(g.raft.ReloadableConfig().ElectionTimeout-g.cfg.ElectionTimeout) {
+		return false
+	}
+	select {
+	case <-g.ctx.Done():
+		return false
+	case <-time.After(pause):
+	}
+	return g.raft.State() == raft.Candidate && g.disk.term.Load() < term
 }
 
 // resetIfElected restores the configured timeout once a leader is known.

@@ -22,7 +22,7 @@ func newFailureDetector(g *Group) *failover.Detector {
 }
 
 func (h failoverHost) CanVote() bool {
-	return h.g.isReady() && h.g.ctx.Err() == nil && !h.g.trans.isMuted() && !h.g.elections.isWriting()
+	return h.g.isReady() && h.g.ctx.Err() == nil && !h.g.trans.isMuted()
 }
 
 func (h failoverHost) StartElection() error {
@@ -49,6 +49,7 @@ func (h failoverHost) Probe(ctx context.Context, addr, id string) ([]byte, error
 }
 
 func (h failoverHost) Raft() failover.Raft            { return h.g.raft }
+func (h failoverHost) IsStoringVote() bool            { return h.g.elections.isWriting() }
 func (h failoverHost) NewestTerm() uint64             { return h.g.disk.term.Load() }
 func (h failoverHost) AddressOf(s raft.Server) string { return h.g.addressOf(s) }
 func (h failoverHost) Calls() rpc.Caller              { return h.g.calls }

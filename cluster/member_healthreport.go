@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
@@ -171,7 +172,8 @@ func (g *Group) followerHealth() map[string]memberHealth {
 		// the loss immediately.
 		c.Alive = c.Silence >= 0 && c.Silence < g.livenessTimeout() && !a.unreachable
 		c.CatchingUp = new(g.isCatchingUp(a))
-		c.CannotCall = c.Alive && g.acks.timeWithoutReport(s.ID) >= g.callSilenceTimeout()
+		// A follower that has just found its leader may still be waiting for the probes of rediscoverPeers.
+		c.CannotCall = c.Alive && g.acks.timeWithoutReport(s.ID) >= g.callSilenceTimeout()+peer.ProbeTimeout
 		if !a.seen.IsZero() {
 			c.Behind = last - min(a.lastLog, last)
 		}

@@ -82,10 +82,17 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 }
 
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.g.progress.resigned.Load() {
-		return errMuted // a resigning leader has the longest log, and would be re-elected
+	for begun := time.Now(); ; {
+		if t.g.progress.resigned.Load() {
+			return errMuted // a resigning leader has the longest log, and would be re-elected
+		}
+		*resp = raft.RequestPreVoteResponse{}
+		err := retryOnStaleConn(func() error { return t.baseTransport.RequestPreVote(id, target, args, resp) })
+		conclusive := err == nil && (resp.Granted || resp.Term > args.Term)
+		if conclusive || !t.g.elections.awaitPreVoteRetry(args.Term, begun) {
+			return err
+		}
 	}
-	return retryOnStaleConn(func() error { return t.baseTransport.RequestPreVote(id, target, args, resp) })
 }
 
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {

@@ -13,13 +13,15 @@ import (
 // Host is the node that a Detector runs on. Its methods are safe for concurrent use.
 type Host interface {
 	// CanVote reports whether Raft has started and the node is working: it is not stopping, resigning or failed,
-	// its disk is not hung, and it is not busy storing a term or a vote.
+	// and its disk is not hung.
 	CanVote() bool
 	// Raft returns the node's Raft instance. It is called only after CanVote has returned true, or Run has begun.
 	Raft() Raft
 	// NewestTerm returns the current term, including one that is still being written to disk. Raft reports a term
 	// only after the write.
 	NewestTerm() uint64
+	// IsStoringVote reports whether a term or a vote is being written to disk.
+	IsStoringVote() bool
 	// StartElection makes this node a candidate, without a pre-vote.
 	StartElection() error
 

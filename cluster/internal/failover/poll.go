@@ -40,9 +40,11 @@ func (d *Detector) ownBallot() Ballot {
 	}
 	role := r.State()
 	heard := r.LastContact()
+	lost := leader == "" || d.leaderDownAt.After(heard) || time.Since(heard) >= d.leaderSilenceTimeout()
+	deaf := d.host.IsStoringVote() // a new leader's heartbeat may be waiting behind the write
 	return Ballot{
 		ID: d.cfg.ID, Term: max(term, d.campaignTerm), Standing: d.campaignTerm >= term, electionRunning: term > d.lastLeaderTerm,
-		Misses:   role != raft.Leader && (leader == "" || d.leaderDownAt.After(heard) || time.Since(heard) >= d.leaderSilenceTimeout()),
+		Misses:   role != raft.Leader && lost && !deaf,
 		Eligible: role == raft.Follower && d.lastLeaderTerm > 0 && term <= d.lastLeaderTerm+1 && d.campaignTerm <= d.lastLeaderTerm,
 	}
 }

@@ -99,6 +99,7 @@ type Port struct {
 	conns        map[*conn]struct{}
 	unidentified []*conn // incoming connections with a pending handshake, oldest first
 	links        map[target]*link
+	openStreams  map[string]int       // outgoing Raft streams with heartbeats, by the peer's ID
 	logged       map[string]time.Time // when each logRateLimited key was last logged
 }
 
@@ -114,6 +115,7 @@ func Open(o Options) *Port {
 	}
 	p := &Port{o: o, streams: make(chan net.Conn), conns: map[*conn]struct{}{}, links: map[target]*link{}, logged: map[string]time.Time{}}
 	p.callers = map[*sendQueue]chan struct{}{}
+	p.openStreams = map[string]int{}
 	p.hints = hintTable{known: map[string]knownHint{}, checks: map[Hint]context.CancelFunc{}, changed: make(chan struct{})}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.wg.Go(p.acceptLoop)

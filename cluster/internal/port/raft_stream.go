@@ -23,10 +23,15 @@ import (
 // handled. Its responses travel in frames, to keep them apart from the heartbeats. Requests have no frames.
 
 const (
-	// SnapshotSilence is the least silence that ends a snapshot's transfer. Other requests are cheaper to repeat.
+	// SnapshotSilence is the silence that ends the transfer of a large snapshot, unless the timeout of Raft's transport
+	// is longer. Other requests are cheaper to repeat.
 	SnapshotSilence = 5 * time.Second
 
 	maxStreamHeartbeat = 500 * time.Millisecond
+
+	// maxStreamsPerPeer bounds the requests that wait for a peer whose port works while its Raft is blocked. Each round
+	// of an election adds one.
+	maxStreamsPerPeer = 32
 )
 
 // incomingStream is the receiver's end of a Raft stream.
@@ -51,18 +56,19 @@ func (p *Port) serveStream(c *conn) {
 	p.offerStream(ctx, s)
 	ticker := time.NewTicker(p.o.StreamHeartbeat)
 	defer ticker.Stop()
-	heartbeat := appendFrame(nil, 0, kindHeartbeat, nil)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
-		starved := !s.received.Swap(false) && s.reading.Load()
-		if starved {
+		kind := uint8(kindHeartbeat)
+		if s.received.Swap(false) {
+			kind = kindReceiving
+		} else if s.reading.Load() {
 			continue
 		}
-		if _, err := c.Write(heartbeat); err != nil {
+		if _, err := c.Write(appendFrame(nil, 0, kind, nil)); err != nil {
 			return
 		}
 	}
@@ -103,7 +109,7 @@ type outgoingStream struct {
 	err        error // why the stream has ended
 }
 
-func (p *Port) newOutgoingStream(c *conn, timeout time.Duration) (net.Conn, error) {
+func (p *Port) newOutgoingStream(c *conn, id string, timeout time.Duration) (net.Conn, error) {
 	if c.version < streamHeartbeatVersion {
 		return c, nil
 	}
@@ -114,7 +120,9 @@ func (p *Port) newOutgoingStream(c *conn, timeout time.Duration) (net.Conn, erro
 	if p.ctx.Err() != nil {
 		return nil, errClosed // Close is closing c, and waits for no new goroutine
 	}
+	p.openStreams[id]++
 	p.wg.Go(func() {
+		defer p.releaseStream(id)
 		defer context.AfterFunc(p.ctx, func() { _ = s.Close() })()
 		err := s.readFrames(writer)
 		s.mu.Lock()
@@ -129,11 +137,26 @@ func (p *Port) newOutgoingStream(c *conn, timeout time.Duration) (net.Conn, erro
 	return s, nil
 }
 
+func (p *Port) releaseStream(id string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.openStreams[id]--
+	if p.openStreams[id] == 0 {
+		delete(p.openStreams, id)
+	}
+}
+
+func (p *Port) hasTooManyStreams(id string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.openStreams[id] >= maxStreamsPerPeer
+}
+
 // readFrames copies the responses to w until the stream fails.
 func (s *outgoingStream) readFrames(w io.Writer) error {
 	r := bufio.NewReader(s.conn)
 	var buf []byte
-	for heartbeats := 0; ; {
+	for receiving := 0; ; {
 		f, err := readFrame(r, s.p.o.MaxFrame, buf)
 		if err != nil {
 			return err
@@ -142,21 +165,21 @@ func (s *outgoingStream) readFrames(w io.Writer) error {
 		s.renewDeadline()
 		switch f.kind {
 		case kindReply:
-			heartbeats = 0
+			receiving = 0
 			if _, err := w.Write(f.payload); err != nil {
 				return err
 			}
-		case kindHeartbeat:
-			// The first heartbeat proves no progress: a request's first bytes also pass a path that drops large packets.
-			heartbeats++
-			if heartbeats > 1 {
+		case kindReceiving:
+			// The first such frame proves no progress: a request's first bytes also pass a path that drops large packets.
+			receiving++
+			if receiving > 1 {
 				s.p.streamProgress.Add(1)
 			}
 		}
 	}
 }
 
-// StreamProgress returns a number that grows while any peer is receiving or handling a long Raft request.
+// StreamProgress returns a number that grows while a long Raft request is arriving at any peer.
 func (p *Port) StreamProgress() uint64 { return p.streamProgress.Load() }
 
 func (s *outgoingStream) renewDeadline() {

@@ -228,3 +228,26 @@ func TestACallEndsIfThePeerReceivesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestRequestsToABlockedPeerAreBoundedAndAreNoProgress(t *testing.T) {
+	withStreamPair(t, func(t *testing.T, s streamPair) {
+		results := make(chan error, maxStreamsPerPeer)
+		for range maxStreamsPerPeer {
+			go func() { results <- s.sendEntry(1) }()
+		}
+		time.Sleep(time.Minute)
+		if err := s.sendEntry(1); !errors.Is(err, errTooManyStreams) || s.a.StreamProgress() != 0 {
+			t.Errorf("%v, with a progress of %d", err, s.a.StreamProgress())
+		}
+		for range maxStreamsPerPeer {
+			s.respondAfter(t, 0)
+			if err := <-results; err != nil {
+				t.Error(err)
+			}
+		}
+		time.Sleep(time.Second)
+		if s.a.hasTooManyStreams("b") {
+			t.Error("closed streams still count")
+		}
+	})
+}

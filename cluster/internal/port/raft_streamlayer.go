@@ -39,12 +39,17 @@ func (p *Port) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn
 	if id == p.o.Self().ID {
 		return p.dialSelf(ctx)
 	}
+	if p.hasTooManyStreams(id) {
+		return nil, dialError{errTooManyStreams}
+	}
 	c, err := p.connect(ctx, addr, hello{Raft: true, To: id})
 	if err != nil {
 		return nil, dialError{err} // do not return c: a nil *conn would become a non-nil net.Conn
 	}
-	return p.newOutgoingStream(c, timeout)
+	return p.newOutgoingStream(c, id, timeout)
 }
+
+var errTooManyStreams = errors.New("too many requests are waiting for the node")
 
 type dialError struct{ error }
 

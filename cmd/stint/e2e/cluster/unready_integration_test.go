@@ -39,7 +39,7 @@ func TestAFollowerThatCannotCallItsLeaderIsNotReady(t *testing.T) {
 					c.Network().Silence(n.Name, leader.Name, func(int) bool { return true })
 				}
 
-				for _, wait := range []time.Duration{3 * time.Second, time.Minute} {
+				for _, wait := range []time.Duration{5 * time.Second, time.Minute} {
 					during(wait)
 					for _, n := range followers {
 						if code, text := adminStatus(n, "/readyz"), statusText(n); code != 503 || !strings.Contains(text, addr) {

@@ -68,6 +68,22 @@ func TestAQuorumRecoversWhileAFaultStays(t *testing.T) {
 			g.crashNode(n[1])
 			return n[2:]
 		}},
+		"the quorum returns after a slow vote": {3, 4 * time.Second, func(g *raftGroup, n []*raftNode) []*raftNode {
+			g.crashNode(n[2])
+			g.counter.send(n[0].process.Load(), true) // now only n[1] can succeed the leader
+			slowDown(n[1])
+			term := n[1].process.Load().Status().Term
+			g.crashNode(n[0])
+			g.startNode(n[2])
+			if !testnet.Await(livenessBound, func() bool { return n[1].process.Load().Status().Term > term }) {
+				g.violate(unexpected, "no election begins")
+			}
+			g.crashNode(n[2])
+			time.Sleep(time.Minute)
+			n[1].slowSync.Store(0)
+			g.startNode(n[2])
+			return n[1:]
+		}},
 		"a slow voter, and a leader that refuses the third node": {3, 10 * time.Second, func(g *raftGroup, n []*raftNode) []*raftNode {
 			slowDown(n[1])
 			if err := n[0].process.Load().Transfer(n[2].name); err != nil {
@@ -109,6 +125,32 @@ func TestASlowTransferDoesNotHoldUpAStop(t *testing.T) {
 		err := nodes[0].process.Load().Close(context.Background())
 		if took := time.Since(begun); err != nil || took > 3*time.Second {
 			t.Errorf("%v after %v", err, took)
+		}
+	})
+}
+
+func TestAFailoverOnFastDisksHasOneCandidate(t *testing.T) {
+	withDefaultGroup(t, 5, func(t *testing.T, g *raftGroup, nodes []*raftNode) {
+		for i, n := range nodes {
+			n.slowSync.Store(int64(2*time.Millisecond + time.Duration(i)*250*time.Microsecond))
+		}
+		for range 10 {
+			time.Sleep(time.Second)
+			leader := g.findLeader()
+			term := leader.process.Load().Status().Term
+			g.crashNode(leader)
+			candidates := map[string]bool{}
+			for end := time.Now().Add(100 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {
+				for _, n := range nodes {
+					if p := n.process.Load(); p != nil && p.Status().State == "candidate" {
+						candidates[n.name] = true
+					}
+				}
+			}
+			if next := g.findLeader(); next == nil || len(candidates) != 1 {
+				t.Fatalf("after term %d, the candidates were %v%s", term, candidates, g.describeNodes())
+			}
+			g.startNode(leader)
 		}
 	})
 }
