@@ -407,6 +407,9 @@ func (p *proposer) propose(kind state.Kind, value any) (err error) {
 	now := p.clock.now(p.g.cfg.Keyspace.Latest())
 	p.g.state.Unlock()
 	err = p.commitEntry(append(p.appendEntryHeader(kind, now, nil), payload...), now)
+	if err == nil {
+		p.g.deadlines.self.recordProgress() // the waiting batches need the whole decision timeout for their own commit
+	}
 	if kind == state.ResetAll && err == nil {
 		p.loggedTime = 0
 		p.clock.reset()
