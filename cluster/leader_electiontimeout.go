@@ -28,7 +28,9 @@ type electionTimer struct {
 	g *Group
 
 	mu          sync.Mutex
-	slowestVote time.Duration // since the last known leader
+	slowestVote time.Duration // since the last leader that has lasted
+	leaderless  time.Time     // when resetIfLeaderLasts last found no leader, or a new term
+	term        uint64        // at the last call of resetIfLeaderLasts
 	writing     bool          // a term or a vote is being stored
 	voted       time.Time     // when this node last stored a vote
 }
@@ -65,19 +67,24 @@ func (e *electionTimer) isWriting() bool {
 	return e.writing
 }
 
-// isVoting reports whether this node is voting, or has just voted. It then denies pre-votes. Otherwise a voter with a
-// fast disk, which times out while the others store their votes, would depose each winner at once.
+// isVoting reports whether this node is voting, has just voted, or is a candidate whose votes may still come. It then
+// denies pre-votes. Otherwise a node with a fast disk, which times out while the others store their votes, would end
+// each election.
 func (e *electionTimer) isVoting() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.writing || time.Since(e.voted) < e.g.cfg.ElectionTimeout/voteGraceDivisor
+	grace := e.g.cfg.ElectionTimeout / voteGraceDivisor
+	if e.g.raft.State() == raft.Candidate {
+		grace += e.slowestVote
+	}
+	return e.writing || time.Since(e.voted) < grace
 }
 
 // allowForVote extends this node's next elections after a vote, its own or a peer's, has taken the given time.
 func (e *electionTimer) allowForVote(took time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.g.isReady() && !e.hasLeader() && took > e.slowestVote && !e.g.bugs.Has(seeded.FixedElection) {
+	if e.g.isReady() && took > e.slowestVote && !e.g.bugs.Has(seeded.FixedElection) {
 		e.setSlowestVote(took)
 	}
 }
@@ -99,18 +106,21 @@ func (e *electionTimer) awaitPreVoteRetry(term uint64, begun time.Time) bool {
 	return g.raft.State() == raft.Candidate && g.disk.term.Load() < term
 }
 
-// resetIfElected restores the configured timeout once a leader is known.
-func (e *electionTimer) resetIfElected() {
+// resetIfLeaderLasts restores the configured timeout once a leader has lasted as long as an election may take. A
+// leader that is deposed as soon as the slow voters hear of it must not make the next election start from scratch. It
+// is called once per reportInterval.
+func (e *electionTimer) resetIfLeaderLasts() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.hasLeader() {
+	r := e.g.raft
+	_, leader := r.LeaderWithID()
+	led := leader != "" && r.State() != raft.Candidate // a candidate's leader may be gone; see forgetLostLeader
+	if term := r.CurrentTerm(); !led || term != e.term {
+		e.term, e.leaderless = term, time.Now()
+	}
+	if e.slowestVote > 0 && time.Since(e.leaderless) >= r.ReloadableConfig().ElectionTimeout {
 		e.setSlowestVote(0)
 	}
-}
-
-func (e *electionTimer) hasLeader() bool {
-	_, leader := e.g.raft.LeaderWithID()
-	return leader != "" && e.g.raft.State() != raft.Candidate // a candidate's leader may be gone; see forgetLostLeader
 }
 
 // setSlowestVote changes only the candidate's timer. Raft's heartbeat timeout, which detects a lost leader, stays.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestSlowVotesExtendElectionsUntilThereIsALeader(t *testing.T) {
+func TestSlowVotesExtendElectionsUntilALeaderLasts(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		leader := s.leader()
 		g := s.node(s.after(leader))
@@ -18,6 +18,7 @@ func TestSlowVotesExtendElectionsUntilThereIsALeader(t *testing.T) {
 		}
 		soon(t, 5*time.Second, "it follows", g.Serving)
 		g.elections.allowForVote(configured)
+		time.Sleep(4 * configured)
 		want("after a vote that arrives once there is a leader", configured)
 
 		other := s.after(s.after(leader))
@@ -33,7 +34,8 @@ func TestSlowVotesExtendElectionsUntilThereIsALeader(t *testing.T) {
 		s.start(leader)
 		s.start(other)
 		s.leader()
-		time.Sleep(configured)
+		want("with a leader that may not last", maxElectionTimeouts*configured)
+		time.Sleep((maxElectionTimeouts + 1) * configured)
 		want("with a new leader", configured)
 	})
 }

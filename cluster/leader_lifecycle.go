@@ -34,7 +34,6 @@ func (g *Group) watchLeader(observations <-chan raft.Observation, notify <-chan 
 		case <-observations:
 			g.updateRoute()
 			g.failover.NoteChange()
-			g.elections.resetIfElected()
 		case leads := <-notify:
 			stop()
 			if !leads {

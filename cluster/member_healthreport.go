@@ -78,6 +78,7 @@ func (g *Group) runReportLoop() {
 			g.caughtUp.Store(false)
 		}
 		g.reachability.update(g, r)
+		g.elections.resetIfLeaderLasts()
 		switch {
 		case r.peer != "":
 			g.reportToLeader(r)

@@ -93,6 +93,13 @@ func TestAQuorumRecoversWhileAFaultStays(t *testing.T) {
 			g.setLink(n[0], n[2], testnet.Fault{Refuse: true})
 			return n[:2]
 		}},
+		"a slow voter, and a leader that refuses both followers": {3, livenessBound, func(g *raftGroup, n []*raftNode) []*raftNode {
+			slowDown(n[1])
+			for _, follower := range n[1:] {
+				g.setLink(follower, n[0], testnet.Fault{Refuse: true})
+			}
+			return n[1:]
+		}},
 		"a backlog at 5 Mbit/s": {3, 10 * time.Second, func(g *raftGroup, n []*raftNode) []*raftNode {
 			g.missBulkLoad(n[1], 625_000, false)
 			return n
