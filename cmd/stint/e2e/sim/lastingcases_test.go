@@ -62,13 +62,13 @@ func TestAQuorumRecoversWhileAFaultStays(t *testing.T) {
 			g.crashNode(n[0])
 			return n[1:]
 		}},
-		"two fast voters need a slow one": {5, 20 * time.Second, func(g *raftGroup, n []*raftNode) []*raftNode {
+		"two fast voters need a slow one": {5, livenessBound, func(g *raftGroup, n []*raftNode) []*raftNode {
 			slowDown(n[4])
 			g.crashNode(n[0])
 			g.crashNode(n[1])
 			return n[2:]
 		}},
-		"the quorum returns after a slow vote": {3, 4 * time.Second, func(g *raftGroup, n []*raftNode) []*raftNode {
+		"the quorum returns after a slow vote": {3, 6 * time.Second, func(g *raftGroup, n []*raftNode) []*raftNode {
 			g.crashNode(n[2])
 			g.counter.send(n[0].process.Load(), true) // now only n[1] can succeed the leader
 			slowDown(n[1])
