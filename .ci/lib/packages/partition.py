@@ -4,11 +4,11 @@ The reservations that were sent into the cut are resent on the other path, and s
 first connection, the kernel delivers them once more when the path is back, and no receipt stops them.
 """
 
-import os
 import time
 
 from lib.failover import PASSWORD
-from lib.script import ROOT, STINT, Failure, attempts, run
+from lib.namespaces import Namespace
+from lib.script import STINT, Failure, attempts, run
 
 from .install import Workspace
 from .pressure_app import QUOTA, SET_POLICY, App
@@ -20,22 +20,10 @@ PORT = 6390
 SHORTEST_FAILOVER = 0.04  # seconds
 
 
-class Host:
-    """A network namespace, which has no route to the machine's network."""
-
+class Host(Namespace):
     def __init__(self, name: str, scene: Scene) -> None:
-        self.name = f"stint-{os.getpid()}-{name}"
+        super().__init__(name, scene)
         self.scene = scene
-        self.wrapper = "ip", "netns", "exec", self.name
-        run(ROOT, "ip", "netns", "add", self.name)
-        scene.callback(run, ROOT, "ip", "netns", "delete", self.name)
-        self.run_ip("link set lo up")
-
-    def run_ip(self, words: str) -> None:
-        run(ROOT, "ip", "-n", self.name, *words.split())
-
-    def list_sockets(self, *filters: str) -> list[str]:
-        return run(ROOT, *self.wrapper, "ss", "-Htn", *filters).splitlines()
 
     def start_stint(self, ip: str, *options: str) -> None:
         self.scene.converse([*self.wrapper, STINT, "--addr", f"{ip}:{PORT}", "--requirepass-file", "password", "--log-level", "warn", *options])

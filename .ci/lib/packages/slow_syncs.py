@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from lib.failover import PASSWORD, Node
 from lib.ports import free_port
 from lib.script import STINT, Failure, attempts
+from lib.syncs import delay_syncs
 
 from .install import Workspace
 from .overload import PROBE_RATE, probe_key
@@ -19,11 +20,6 @@ ROUNDS = 4  # only later requests would meet a circuit breaker that the first ha
 SYNC_MS = 40
 GRANT_SYNC_MS = 4000
 GRANTS = 3  # one a second
-
-
-def delay_syncs(ms: int) -> tuple[str, ...]:
-    """Returns a wrapper for a server's command. With -D the server stays our child, and strace ends with it."""
-    return "strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", f"inject=fsync,fdatasync:delay_exit={ms}ms"
 
 
 def keep_syncing(node: Node, done: threading.Event) -> float:
