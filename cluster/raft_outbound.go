@@ -30,7 +30,8 @@ type baseTransport interface {
 //   - A restarted peer is reconnected without backoff: see retryOnStaleConn and awaitPeer.
 type transport struct {
 	baseTransport
-	g *Group
+	g     *Group
+	sizes appendSizes
 }
 
 func (t *transport) isMuted() bool {
@@ -135,47 +136,32 @@ func (t *transport) sendAppend(id raft.ServerID, target raft.ServerAddress, args
 		t.recordResponse(id, sent, args, resp)
 	} else {
 		t.g.acks.recordFailure(id)
+		t.sizes.reset(id)
 	}
 	return err
 }
 
-const (
-	// Limits of one AppendEntries request. A follower gets one request per round trip, so a request must be able to
-	// hold all entries committed in that time. Raft limits only the entry count. The byte limit is needed because
-	// the follower holds the request in memory, and handles no heartbeats while writing it.
-	maxAppendEntries = 256
-	maxAppendBytes   = 4 << 20
-
-	// farBehind is the replication lag, in entries, above which a follower catches up without a pipeline. A smaller
-	// lag is normal under load.
-	farBehind = maxAppendEntries
-)
-
-// countEntriesThatFit returns how many leading entries fit into maxAppendBytes. The first entry counts even if it
-// is larger.
-func countEntriesThatFit(entries []*raft.Log) int {
-	size := 0
-	for i, e := range entries {
-		size += len(e.Data)
-		if size > maxAppendBytes && i > 0 {
-			return i
-		}
-	}
-	return len(entries)
-}
+// farBehind is the replication lag, in entries, above which a follower catches up without a pipeline. A smaller lag is
+// normal under load.
+const farBehind = maxAppendEntries
 
 // appendInParts splits an oversized AppendEntries request into several. resp receives the last response, or the
 // first rejection. After a rejection Raft resends the entries, and the follower skips those that it already has.
 func (t *transport) appendInParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
-		n := countEntriesThatFit(args.Entries)
-		if n == len(args.Entries) {
+		n := countEntriesThatFit(args.Entries, t.sizes.limit(id))
+		if n == 0 {
 			return t.sendAppend(id, target, args, resp)
 		}
 		part, rest, last := *args, *args, args.Entries[n-1]
 		part.Entries = args.Entries[:n]
+		cut, sent := n < len(args.Entries), time.Now()
 		if err := t.sendAppend(id, target, &part, resp); err != nil || !resp.Success {
 			return err
+		}
+		t.sizes.adjust(id, cut, time.Since(sent), t.g.cfg.ElectionTimeout/2)
+		if !cut {
+			return nil
 		}
 		rest.Entries, rest.PrevLogEntry, rest.PrevLogTerm = args.Entries[n:], last.Index, last.Term
 		args = &rest
@@ -245,7 +231,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	if err := p.t.checkMayReplicate(args.Term); err != nil {
 		return nil, err
 	}
-	if followerLagAfter(args) > farBehind || countEntriesThatFit(args.Entries) < len(args.Entries) {
+	if followerLagAfter(args) > farBehind || countEntriesThatFit(args.Entries, maxAppendBytes) < len(args.Entries) {
 		return nil, errFarBehind
 	}
 	p.t.g.deferred.capCommitIndex(args)

@@ -80,7 +80,7 @@ func TestLargeValuesMoveToAShardWithSlowLinks(t *testing.T) {
 
 func TestSlotsMoveToAShardThatCommitsSlowly(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
-		s := b.startShards([]int{1, 1}, nil)
+		s := b.startShards([]int{1, 1}, func(_ int, n *node) { n.Config.DecisionTimeout = 15 * time.Second })
 		s.shard(2).nodes[0].Disk.SetSyncTime(11 * time.Second)
 		s.startLargeMove()
 		s.awaitLargeMove(5 * time.Minute)

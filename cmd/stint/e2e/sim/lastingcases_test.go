@@ -109,6 +109,14 @@ func TestAQuorumRecoversWhileAFaultStays(t *testing.T) {
 			g.crashNode(n[2])
 			return n[:2]
 		}},
+		"the leader changes again and again during a backlog": {3, time.Second, func(g *raftGroup, n []*raftNode) []*raftNode {
+			g.missBulkLoad(n[1], 625_000, false)
+			for range 6 {
+				time.Sleep(3 * time.Second)
+				g.operate(g.findLeader(), func(p *raftProcess) error { return p.Transfer("") })
+			}
+			return n
+		}},
 		"a snapshot's connection goes silent": {3, 15 * time.Second, func(g *raftGroup, n []*raftNode) []*raftNode {
 			g.missBulkLoad(n[1], 625_000, true)
 			time.Sleep(2 * time.Second)
