@@ -28,7 +28,7 @@ type electionTimer struct {
 	g *Group
 
 	mu          sync.Mutex
-	slowestVote time.Duration // since the last leader that has lasted
+	slowestVote time.Duration // since the last leader that has lasted; capped, see setSlowestVote
 	leaderless  time.Time     // when resetIfLeaderLasts last found no leader, or a new term
 	term        uint64        // at the last call of resetIfLeaderLasts
 	writing     bool          // a term or a vote is being stored
@@ -125,9 +125,7 @@ func (e *electionTimer) resetIfLeaderLasts() {
 
 // setSlowestVote changes only the candidate's timer. Raft's heartbeat timeout, which detects a lost leader, stays.
 func (e *electionTimer) setSlowestVote(took time.Duration) {
-	e.slowestVote = took
 	configured := e.g.cfg.ElectionTimeout
-	e.g.reloadRaftConfig(func(c *raft.ReloadableConfig) {
-		c.ElectionTimeout = min(configured+2*took, maxElectionTimeouts*configured)
-	})
+	e.slowestVote = min(took, (maxElectionTimeouts-1)*configured/2)
+	e.g.reloadRaftConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = configured + 2*e.slowestVote })
 }
