@@ -17,8 +17,10 @@ import (
 // resignTimeouts is how long a resigning leader stays muted, in election timeouts. An election takes up to three.
 const resignTimeouts = 3
 
-const reasonLeaderStuck = "the leader is reachable but cannot commit: a majority of the nodes is lagging or not receiving log entries, " +
-	"or a disk or the network is too slow for --decision-timeout"
+const (
+	reasonLeaderStuck = "the leader is reachable but cannot commit: a majority of the nodes is lagging or not receiving log entries"
+	reasonLeaderSlow  = "commits take longer than --decision-timeout: if only the leader's disk is slow, send RAFT TRANSFER to the leader; otherwise raise that timeout"
+)
 
 // maxLateCommits is how many commits in a row may outlast the decision timeout before the leader counts as too slow.
 // A single late commit follows any short outage.
@@ -108,11 +110,19 @@ func (p *leaderProgress) watchForStall(ctx context.Context, g *Group) {
 	}
 }
 
-// isLeaderStuck reports whether the leader identified by r has declared itself unable to commit in time.
-func (g *Group) isLeaderStuck(r leaderRoute) bool {
-	if r.peer == "" {
-		return (g.progress.stuck.Load() || g.progress.isTooSlow()) && g.isLeadingOrElected(r)
+// leaderStallReason returns why the leader identified by r has declared itself unable to commit in time, or "".
+func (g *Group) leaderStallReason(r leaderRoute) string {
+	var stuck, slow bool
+	if r.peer == "" && g.isLeadingOrElected(r) {
+		stuck, slow = g.progress.stuck.Load(), g.progress.isTooSlow()
+	} else if n := g.lastReportReply.Load(); n != nil && n.leader == r.peer {
+		stuck, slow = n.notLeading, n.slow
 	}
-	n := g.lastReportReply.Load()
-	return n != nil && n.leader == r.peer && n.notLeading
+	switch {
+	case slow:
+		return reasonLeaderSlow
+	case stuck:
+		return reasonLeaderStuck
+	}
+	return ""
 }

@@ -50,7 +50,11 @@ func (g *Group) transferLeadership(ctx context.Context, node string) error {
 	done := make(chan error, 1)
 	go func() {
 		err := g.raft.LeadershipTransferToServer(to.ID, to.Address).Error()
-		if err != nil && !isNotApplied(err) {
+		switch {
+		case err == nil || isNotApplied(err):
+		case !g.isElected():
+			err = nil // Raft's timer has ended while this node was storing its successor's term
+		default:
 			// Mark the successor as unreachable until it responds again, because each failed transfer blocks
 			// requests for an election timeout.
 			g.acks.recordFailure(to.ID)
@@ -102,8 +106,9 @@ func (g *Group) awaitSuccessor(ctx context.Context, node string, isCaughtUp func
 	}
 }
 
-// chooseSuccessor returns the named voter, or the reachable voter with the most entries if node is empty. Naming an
-// unreachable node is an error.
+// chooseSuccessor returns the named voter, or the reachable voter with the most entries if node is empty. A voter that
+// cannot call this node is the last choice, because it could not replicate to this node. Naming an unreachable node is
+// an error.
 func (g *Group) chooseSuccessor(node string) (best raft.Server, err error) {
 	if node != "" {
 		best, err = g.findMember(node)
@@ -117,11 +122,15 @@ func (g *Group) chooseSuccessor(node string) (best raft.Server, err error) {
 		return best, err
 	}
 	var bestAck ack
+	var bestCalls bool
 	for _, s := range g.latestConfiguration().Servers {
-		a := g.acks.lastAck(s.ID)
-		better := best.ID == "" || cmp.Or(cmp.Compare(a.match, bestAck.match), a.caughtUp.Compare(bestAck.caughtUp)) > 0
-		if s.ID != g.id && s.Suffrage == raft.Voter && !a.unreachable && better {
-			best, bestAck = s, a
+		a, calls := g.acks.lastAck(s.ID), g.acks.timeWithoutReport(s.ID) < g.callSilenceTimeout()
+		better := cmp.Or(cmp.Compare(a.match, bestAck.match), a.caughtUp.Compare(bestAck.caughtUp)) > 0
+		if calls != bestCalls {
+			better = calls
+		}
+		if s.ID != g.id && s.Suffrage == raft.Voter && !a.unreachable && (better || best.ID == "") {
+			best, bestAck, bestCalls = s, a, calls
 		}
 	}
 	if best.ID == "" {

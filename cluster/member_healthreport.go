@@ -38,6 +38,7 @@ type reportReply struct {
 	Refused *adminError             `json:"refused,omitempty"`
 	Members map[string]memberHealth `json:"members,omitempty"` // keyed by Raft ID
 	Hints   []port.Hint             `json:"hints,omitempty"`   // the peers' recent IP addresses; sent since version 7 of the node protocol
+	Slow    bool                    `json:"slow,omitempty"`    // the leader rejects the report because its commits come too late; since version 10
 }
 
 // permanentProblem returns the leader's reason for rejecting the report, or "" if the report was accepted or the
@@ -55,6 +56,7 @@ type leaderReply struct {
 	at         time.Time
 	members    map[string]memberHealth
 	notLeading bool // the leader replied as a non-leader, because it is stuck or was deposed
+	slow       bool // see reportReply.Slow
 }
 
 // runReportLoop is the goroutine that reports to the leader, or probes for peers if there is no leader. It also
@@ -104,7 +106,7 @@ func (g *Group) reportToLeader(r leaderRoute) {
 			}
 			return
 		}
-		g.lastReportReply.Store(&leaderReply{r.peer, time.Now(), a.Members, a.Members == nil && a.Refused != nil && a.Refused.NoLead})
+		g.lastReportReply.Store(&leaderReply{r.peer, time.Now(), a.Members, a.Members == nil && a.Refused != nil && a.Refused.NoLead, a.Slow})
 		g.updateCaughtUp(a.Members)
 		g.learnIPHints(a.Hints)
 		if reason := a.permanentProblem(); reason != "" {
@@ -124,7 +126,8 @@ func (g *Group) handleMemberReport(ctx context.Context, report []byte) (a report
 		}
 		return g.updateMember(ctx, m)
 	})
-	if g.progress.isTooSlow() {
+	a.Slow = leads && g.progress.isTooSlow()
+	if a.Slow {
 		leads, err = false, errNoLeader // only after the update, since a follower's new address may be the cure
 	}
 	if leads {

@@ -12,13 +12,10 @@ func (g *Group) Serving() bool {
 
 // leaderProblem returns why the leader identified by r decides nothing for this node, or "".
 func (g *Group) leaderProblem(r leaderRoute) string {
-	switch {
-	case g.reachability.isUnreachable(r):
+	if g.reachability.isUnreachable(r) {
 		return unreachableLeaderReason(r)
-	case g.isLeaderStuck(r):
-		return reasonLeaderStuck
 	}
-	return ""
+	return g.leaderStallReason(r)
 }
 
 // Excluded returns the reason why this running node must not serve clients, such as its removal or a split brain.

@@ -27,7 +27,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is in failure mode {{ $labels.mode }}"
-          description: "The mode comes from --fail or from the policy {{ $labels.policy }}. With open nothing is limited, and with closed everything is denied. With local each node enforces its share, and with error callers get CLUSTERDOWN. Restore the quorum, or a sidecar's upstream."
+          description: "The mode comes from --fail or from the policy {{ $labels.policy }}. With open nothing is limited, and with closed everything is denied. With local each node enforces its share, and with error callers get CLUSTERDOWN. Run stint status on the node for the cause, such as a lost quorum, a leader that it cannot call, or a sidecar's upstream."
 
       - alert: StintDecisionsFailed
         expr: increase(stint_failed_decisions_total[10m]) > 0

@@ -36,7 +36,8 @@ import (
 //	   the members file and whether the node is demoted, stopping or waiting for a backup
 //	8  rejection by a single server, and asking whether a node has the memory to parse a revision
 //	9  the option UNLESSBLOCKED in forwarded batches, after a marker that makes older nodes reject them
-//	10 heartbeats and frames from the receiver of a Raft stream; in replies to reports, who cannot call the leader
+//	10 heartbeats and frames from the receiver of a Raft stream; in replies to reports, who cannot call the leader,
+//	   and whether its commits come too late
 const (
 	classRaft  = 'R'
 	classCalls = 'C'

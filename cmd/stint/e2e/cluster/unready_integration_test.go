@@ -75,6 +75,25 @@ func TestAFollowerThatCannotCallItsLeaderIsNotReady(t *testing.T) {
 	}
 }
 
+func TestATransferAvoidsAFollowerThatCannotCall(t *testing.T) {
+	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+		g := declaredGroup(c, 3, embedded.FailError)[:3]
+		for i := range 8 {
+			leader := g.AwaitLeader()
+			c.Eventually("all are healthy", func() bool { return statusText(leader) == "" })
+			blocked := g.Without(leader)[i%2]
+			c.SetFault(blocked.Name, leader.Name, testnet.Fault{NoDials: true})
+			c.Network().Silence(blocked.Name, leader.Name, func(int) bool { return true })
+			c.Eventually("it is unready", func() bool { return adminStatus(blocked, "/readyz") == 503 })
+			leader.Must("RAFT", "TRANSFER")
+			if g.AwaitLeader(leader) == blocked {
+				t.Fatalf("%s leads, and cannot replicate to %s", blocked.Name, leader.Name)
+			}
+			c.Heal()
+		}
+	})
+}
+
 func TestNoRestartOrFailoverLooksLikeAFollowerThatCannotCall(t *testing.T) {
 	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
 		g := declaredGroup(c, 3, embedded.FailError)[:3]
@@ -126,7 +145,7 @@ func TestALeaderWhoseCommitsAllComeTooLateSaysSo(t *testing.T) {
 					t.Error("a node is ready while no request comes")
 				}
 				for _, n := range g {
-					if text := statusText(n); !strings.Contains(text, "too slow for --decision-timeout") {
+					if text := statusText(n); !strings.Contains(text, "commits take longer than --decision-timeout") {
 						t.Errorf("%s: %q", n.Name, text)
 					}
 				}

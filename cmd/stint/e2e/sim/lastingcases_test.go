@@ -169,3 +169,12 @@ func TestAFailoverOnFastDisksHasOneCandidate(t *testing.T) {
 		}
 	})
 }
+
+func TestATransferFromASlowDiskReportsItsSuccess(t *testing.T) {
+	withDefaultGroup(t, 3, func(t *testing.T, g *raftGroup, nodes []*raftNode) {
+		nodes[0].slowSync.Store(int64(700 * time.Millisecond))
+		if err := nodes[0].process.Load().Transfer(""); err != nil {
+			t.Errorf("%v%s", err, g.describeNodes())
+		}
+	})
+}
