@@ -34,10 +34,10 @@ var seededBugs = []seededBug{
 	{"evictbilled", invoiceRuns, 1, "a wave", []invariant{wrongInvoice}},
 	{"noroom", invoiceRuns, 1, "a wave", []invariant{crowdedOut}},
 	{"nogap", invoiceRuns, 2, "lose usage", []invariant{wrongInvoice}},
-	{"nocommitbound", electionRuns, 71, string(atFirstEntry), []invariant{uncommitted}},
+	{"nocommitbound", electionRuns, 101, string(atFirstEntry), []invariant{uncommitted}},
 	{"nocallcheck", electionRuns, 6, "for good: drop the packets", []invariant{unexplained}},
 	{"snapshotdeadline", electionRuns, 66, "for good: silence the transfer", []invariant{quorumStuck}},
-	{"appenddeadline", electionRuns, 1, "for good: write", []invariant{quorumStuck}},
+	{"appenddeadline", electionRuns, 8, "for good: write", []invariant{quorumStuck}},
 	{"fixedelection", electionRuns, 1, "for good: a sync takes", []invariant{unexplained, quorumStuck}},
 }
 
