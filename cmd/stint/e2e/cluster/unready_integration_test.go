@@ -84,7 +84,7 @@ func TestATransferAvoidsAFollowerThatCannotCall(t *testing.T) {
 			blocked := g.Without(leader)[i%2]
 			c.SetFault(blocked.Name, leader.Name, testnet.Fault{NoDials: true})
 			c.Network().Silence(blocked.Name, leader.Name, func(int) bool { return true })
-			c.Eventually("it is unready", func() bool { return adminStatus(blocked, "/readyz") == 503 })
+			c.Eventually("the follower names the cause", func() bool { return strings.Contains(statusText(blocked), "cannot call its leader") })
 			leader.Must("RAFT", "TRANSFER")
 			if g.AwaitLeader(leader) == blocked {
 				t.Fatalf("%s leads, and cannot replicate to %s", blocked.Name, leader.Name)
