@@ -130,7 +130,7 @@ var borders = map[string]string{
 	"persist/internal/raftlog":  "boltdb boltfile codec datadir durable fileerr",
 	"persist/internal/snapshot": "boltdb boltfile codec datadir durable fileerr",
 
-	"cluster/internal/port":       "",
+	"cluster/internal/port":       "seeded",
 	"cluster/internal/seeded":     "",
 	"cluster/internal/rpc":        "engine/store",
 	"cluster/internal/identity":   "state",
