@@ -32,7 +32,9 @@ func (q *query) enforceLimits(c *check.Check) result {
 	}
 	q.reportDuration(begun)
 	if b.Outcome == store.NotApplied {
-		return q.fallBackForUnapplied(c, b.Why)
+		r := q.fallBackForUnapplied(c, b.Why)
+		r.uncharged = !q.usedShare
+		return r
 	}
 	d.completeReplies()
 	r := q.readEnforceReply(c, b.Out)
@@ -138,6 +140,7 @@ func (q *query) applyFailureModes(c *check.Check, failure check.Failure, cause *
 	defer f.free()
 	reply, verdict := f.appendReply(q.batch.Out[:0])
 	q.batch.Out = reply
+	q.usedShare = q.usedShare || f.usedShare
 	r := q.readEnforceReply(c, reply)
 	// Keep the per-limit results if any limit denies, even if the check has failed. The Envoy service needs them,
 	// because it combines the denials of observe-only limits itself.

@@ -32,6 +32,7 @@ type fallback struct {
 
 	keepShares bool      // do not charge local shares, because the request is already denied or will be decided again
 	denied     bool      // a limit has denied the request
+	usedShare  bool      // a limit of a policy may have been charged to a local share
 	share      *share.Tx // nil until a limit with FailLocal needs it
 }
 
@@ -192,6 +193,7 @@ func (f *fallback) chargeLocalShares(all []engine.Request, indexes []int) (at in
 	if len(indexes) == 0 {
 		return -1, nil
 	}
+	f.usedShare = true
 	local := make([]engine.Request, len(indexes))
 	for n, i := range indexes {
 		local[n] = all[i]
@@ -263,6 +265,7 @@ func (f *fallback) decideByFailureMode(p *engine.Policy, key []byte, cost int64,
 	mode := f.failureModeOf(p)
 	switch {
 	case mode == policy.FailLocal:
+		f.usedShare = f.usedShare || m != limit.Peek
 		if d, err = f.lockLocalShare().Limit(p, key, cost, m, id); err != nil {
 			return d, err
 		}

@@ -110,6 +110,23 @@ func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error
 	return r.Decision, !r.failed, r.cause.orNil()
 }
 
+// EnforceRetryable is Enforce for a caller that can try another node. retryable means that the request is not
+// allowed, that nothing was charged, not even a local share, and that this node cannot decide. It is false in an
+// overload, because retries would only add to the load of the same leader.
+func (a *Asker) EnforceRetryable(limits []Limit) (d answer.Decision, ok, retryable bool, cause error) {
+	q := newQuery(a, 0)
+	defer q.free()
+	r := q.enforceLimits(q.buildCheck(limits, Terms{}))
+	retryable = !r.Allowed && r.uncharged && !a.canEnforce()
+	return r.Decision, !r.failed, retryable, r.cause.orNil()
+}
+
+// canEnforce reports whether this node has the cluster's rules and reaches a store that decides.
+func (a *Asker) canEnforce() bool {
+	provisional := a.Provisional != nil && a.Provisional() != ""
+	return !provisional && a.Exclusion() == "" && a.Serving != nil && a.Serving()
+}
+
 // Undecided applies failure modes after Limits has failed with err. Its results are as for Enforce. A request that
 // fails open is allowed even if it may have been charged. Blocks, bans and exemptions still apply.
 func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool, cause error) {

@@ -20,6 +20,7 @@ type query struct {
 	db    uint8
 
 	leftReceipts bool // an earlier, failed attempt may have stored receipts
+	usedShare    bool // a fallback may have charged a local share
 
 	check check.Check // reused by buildCheck
 	text  []byte      // backing buffer for the check's addresses and options
@@ -36,7 +37,8 @@ var queries = sync.Pool{New: func() any { return &query{batch: NewBatch()} }}
 // newQuery returns a query on a database. Call free afterwards.
 func newQuery(a *Asker, db uint8) *query {
 	q := queries.Get().(*query)
-	q.asker, q.db, q.text, q.leftReceipts = a, db, q.text[:0], false
+	q.asker, q.db, q.text = a, db, q.text[:0]
+	q.leftReceipts, q.usedShare = false, false
 	return q
 }
 
@@ -138,6 +140,8 @@ type result struct {
 	granted []int64 // units granted by each limit; if nil, an allowed request got its full costs and a denied one got nothing
 	cause   *Error  // why a limit was not decided, or why the request is invalid
 	failed  bool    // a limit failed with FailError and none denies, so the caller must get cause as an error
+
+	uncharged bool // the store did not apply an ENFORCE, and no local share was charged in its place
 }
 
 // failedResult returns the result of a check that failed without any per-limit decisions.

@@ -13,7 +13,7 @@ import (
 
 func TestANodeThatCannotKnowItsRulesAnswersByTheFailureMode(t *testing.T) {
 	const json = `POST {"domain": "shop", "descriptors": [{"entries": [{"key": "user", "value": "a"}]}]}`
-	fails := [3][]string{{"503 ", "Retry-After:[1]", "does not know its rules"}, {"the rules are not known"}, {"Unavailable", "the rules are not known"}}
+	fails := [3][]string{{"503 ", "Retry-After:[1]", "X-Ratelimit-Uncharged:[1]", "does not know its rules"}, {"the rules are not known"}, {"Unavailable", "the rules are not known"}}
 	for mode, want := range map[FailMode][3][]string{
 		FailOpen:   {{"200 ", "X-Ratelimit-Mode:[open]"}, {"200 ", "x-ratelimit-mode"}, {"OK ", "x-ratelimit-mode", "open"}},
 		FailClosed: {{"503 ", "X-Ratelimit-Mode:[closed]", "does not know its rules"}, {"429 ", "closed"}, {"OVER_LIMIT ", "x-ratelimit-mode", "closed"}},

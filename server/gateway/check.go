@@ -9,6 +9,10 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
+// unchargedHeader marks a 503 of a node without a leader that has charged nothing, so that a gateway may send the
+// check to another node.
+const unchargedHeader = "X-Ratelimit-Uncharged"
+
 // checkScratch holds the reusable buffers for one check.
 type checkScratch struct {
 	originalRequest
@@ -56,7 +60,7 @@ func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, subp
 	if len(c.limits) == 0 {
 		return // implicit 200 OK
 	}
-	d, ok, cause := h.Asker.Enforce(c.limits)
+	d, ok, retryable, cause := h.Asker.EnforceRetryable(c.limits)
 	h.Asker.Audit(h.Log, c.limits, &d)
 	for i, m := range c.owners {
 		result := rulestats.Undecided
@@ -67,6 +71,9 @@ func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, subp
 		m.Rule.Origin.CountDecision(result)
 	}
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
+	if retryable && d.Status() == http.StatusServiceUnavailable {
+		w.Header().Set(unchargedHeader, "1")
+	}
 	h.writeDecision(w, &d, use403 && ok && d.Mode() != "closed") // a denial caused by an outage keeps its status 503
 }
 
@@ -77,6 +84,7 @@ func (h *Handler) serveWithoutRules(w http.ResponseWriter, r *http.Request, reas
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
 	h.setDecisionHeaders(w.Header(), &d, new(response))
 	if !d.Allowed {
+		w.Header().Set(unchargedHeader, "1")
 		reject(w, http.StatusServiceUnavailable, "The rate limiter does not know its rules yet. Try again in a second.")
 	}
 }

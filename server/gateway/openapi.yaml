@@ -145,7 +145,14 @@ paths:
               schema: {$ref: "#/components/schemas/Problem"}
         "404": &noRules {$ref: "#/components/responses/NoRules"}
         "429": *denied
-        "503": *undecided
+        "503": &undecidedByRules
+          description: stint cannot decide and the failure mode is `error` or `closed`, or a limit that is scaled down has denied the request.
+          headers:
+            <<: *deniedHeaders
+            X-RateLimit-Uncharged:
+              description: The node has no leader and has charged nothing, so the check may be sent to another node.
+              schema: {type: integer, enum: [1]}
+          content: *problem
 
   /check/{path}:
     get:
@@ -177,7 +184,7 @@ paths:
             X-Error-Body: {description: The body for the caller., schema: {type: string}}
           content: *problem
         "404": *noRules
-        "503": *undecided
+        "503": *undecidedByRules
 
   /json:
     post:
