@@ -35,11 +35,14 @@ GATEWAYS = {
     "Traefik": Gateway("traefik.yaml", None, None, 20, "traefik --configFile=static.yaml"),
 }
 
+NGINX_MAIN = ("daemon off; master_process off; pid pid; events {} http { include nginx.conf; access_log off; "
+              "client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e; }")
+
 # Envoy's recipe for --http-addr, which has no gRPC health service.
 ENVOY_ON_HTTP = [("port_value: 6382", "port_value: 6380"), (r"    health_checks:.*?(?=    typed_extension)", "")]
 
 
-def replace(text, old, new):
+def replace(text: str, old: str, new: str) -> str:
     """Replaces the one place where old, a pattern, is."""
     text, count = re.subn(old, lambda _: new, text, flags=re.DOTALL)
     if count != 1:
@@ -47,7 +50,15 @@ def replace(text, old, new):
     return text
 
 
-def documented(pattern, indent=0):
+def find(pattern: str, text: str) -> str:
+    """Returns the first group of a pattern that a comment in a gateway's file must match."""
+    found = re.search(pattern, text)
+    if not found:
+        raise Failure(f"the file lacks {pattern!r}")
+    return found[1]
+
+
+def documented(pattern: str, indent: int = 0) -> str:
     """The lines that the guide or its recipes tell to add to a file."""
     found = re.search(pattern, "".join((ROOT / page).read_text() for page in PAGES), flags=re.DOTALL)
     if not found:
@@ -75,9 +86,7 @@ def start_gateway(stack, name, changes, ports, folder, recipe=None, long_timeout
     if name == "HAProxy":
         files["stint.lua"] = (FILES / "stint.lua").read_text()
     if name == "nginx":
-        files["main.conf"] = ("daemon off; master_process off; pid pid; events {} http { include nginx.conf; access_log off; "
-                              "client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; "
-                              "uwsgi_temp_path d; scgi_temp_path e; }")
+        files["main.conf"] = NGINX_MAIN
     if name == "Envoy" and "9901" in ports:
         files[gateway.file] += "admin: {address: {socket_address: {address: 127.0.0.1, port_value: 9901}}}\n"
     if name == "Traefik":

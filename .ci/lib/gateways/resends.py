@@ -106,7 +106,7 @@ def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> N
         with contextlib.ExitStack() as inner:
             relays = [Relay(inner, ports[usual]) for _ in range(3)]
             relayed = ports | {f"6{digit}8{last}": relay.port for digit, relay in zip("345", relays) for last in "02"}
-            if name in ("HAProxy", "Envoy"):
+            if name != "Caddy":
                 caller = Caller(name, start_gateway(inner, name, [], relayed | {usual: isolated[usual]}, folder), 0, 1)
                 report(f"{name} avoids a node that is cut off", await_denials, caller, "spent")
             caller = Caller(name, start_gateway(inner, name, [], relayed, folder), 0, 1)

@@ -9,16 +9,13 @@ import threading
 import time
 
 from lib.ports import free_port
+from lib.script import Failure
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 STINT = ROOT / "bin/stint-grpcnotrace"  # has the build tag of releases, which changes the gRPC server that Envoy calls
 FILES = ROOT / "docs/gateways"
 DEADLINE = 30  # seconds
 CLOCK = "1893501000000000000"  # for --debug-clock: while it stands still, no limit refills
-
-
-class Failure(Exception):
-    """A sentence that says what is wrong."""
 
 
 class API(http.server.BaseHTTPRequestHandler):

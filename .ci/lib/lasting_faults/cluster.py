@@ -54,6 +54,7 @@ class Node:
         self.directory = directory
         self.socket_path = directory / f"{name}.sock"
         self.join: list[str] = []
+        self.options: list[str] = []
         self.process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -70,7 +71,7 @@ class Node:
                 [*self.host.wrapper, *wrapper, self.binary, "--node-id", self.name, "--dir", self.name, "--policies", "policies.yaml",
                  "--addr", f"unix:{self.socket_path}", "--admin-addr", ADMIN_ADDRESS,
                  "--raft-addr", self.raft_address, "--join", ",".join(self.join), "--bootstrap-expect", str(len(self.join)),
-                 "--raft-tls-ca", "ca.crt", "--raft-tls-cert", f"{self.name}.crt", "--raft-tls-key", f"{self.name}.key"],
+                 "--raft-tls-ca", "ca.crt", "--raft-tls-cert", f"{self.name}.crt", "--raft-tls-key", f"{self.name}.key", *self.options],
                 cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def kill(self) -> None:
@@ -138,6 +139,8 @@ class Node:
 
 class Cluster:
     def __init__(self, size: int, binary: Path, directory: Path, cleanup: contextlib.ExitStack) -> None:
+        self.directory = directory
+        self.cleanup = cleanup
         run(directory, *NEW_CERTIFICATE, "-subj", "/CN=stint nodes", "-addext", "keyUsage=critical,keyCertSign", "-keyout", "ca.key", "-out", "ca.crt")
         (directory / "policies.yaml").write_text(POLICIES)
         self.bridge = Bridge(cleanup)
