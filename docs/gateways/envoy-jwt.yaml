@@ -1,6 +1,11 @@
 # These filters verify a JWT, and pass its claims sub and plan to stint as X-User and X-Plan.
-# Put them into envoy.yaml in place of both ratelimit filters, and keep use_remote_address. They call /check, so point the
-# cluster stint at --http-addr and remove its gRPC health check.
+# Put them into envoy.yaml in place of both ratelimit filters, and keep use_remote_address. They call /check, whose rules
+# are in limits.yaml, so make three changes in the cluster stint:
+#
+# - Use the port of --http-addr, which is 6380.
+# - Replace "grpc_health_check: {}" with "http_health_check: {path: /healthcheck}".
+# - Delete typed_extension_protocol_options. Over HTTP/2, a caller can break the check with large headers or a malformed
+#   path, and the request then fails open.
 #
 # To use Envoy's rate limit service instead, keep the first two filters and the ratelimit filters, and make descriptors
 # of the two headers with request_headers actions.
@@ -15,6 +20,8 @@
       issuer:
         issuer: https://issuer.example
         audiences: [api]
+        subjects: {safe_regex: {regex: '[^[:cntrl:] ]([^[:cntrl:]]*[^[:cntrl:] ])?'}}   # a sub that fits into a header, or 401
+        forward: true   # your API gets Authorization too
         local_jwks: {filename: /etc/envoy/jwks.json}
         claim_to_headers:
         - {claim_name: sub, header_name: x-user}
@@ -24,9 +31,17 @@
   typed_config:
     "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
     failure_mode_allow: true   # Fails open, even for a rule with fail: closed, whose 503 is an error to Envoy. To fail closed: false
-    allowed_headers: {patterns: [{exact: x-user}, {exact: x-plan}, {exact: x-forwarded-for}]}
+    allowed_headers: {patterns: [{safe_regex: {regex: '.*'}}]}   # a rule may read any header
+    disallowed_headers:
+      patterns:
+      - exact: x-forwarded-content-length   # callers could choose their cost
+      - exact: upgrade   # the check of a WebSocket is an ordinary request
+    encode_raw_headers: true   # or Envoy joins a repeated header into one value, which would be a new key
     http_service:
       server_uri: {uri: "http://stint", cluster: stint, timeout: 1s}   # twice stint's --decision-timeout
       path_prefix: /check
+      authorization_request:
+        headers_to_add:
+        - {key: x-stint-token, value: SECRET}   # what is in stint's --http-token-file, if it has one
       authorization_response:
         allowed_client_headers_on_success: {patterns: [{prefix: ratelimit}]}

@@ -6,8 +6,14 @@ descriptors:
   rate_limit: {unit: minute, requests_per_unit: 100}
 - key: remote_address # also limits callers that invent API keys
   rate_limit: {unit: minute, requests_per_unit: 1000}
-- key: header_match # if stint runs with --fail open or local, replace rate_limit with a policy that has fail: closed
+- key: header_match
   value: login
   descriptors:
   - key: remote_address
     rate_limit: {unit: minute, requests_per_unit: 5}
+    # A rate_limit follows stint's --fail, so under "open" spent logins pass while there is no quorum. With --fail open or
+    # local, replace the line above with:
+    #     policy: login
+    # Add this to your policies.yaml, and run: stint apply policies.yaml envoy-limits.yaml
+    #     policies:
+    #       login: {sliding-log: {limit: 5, period: 1m}, fail: closed}

@@ -4,6 +4,10 @@
 #
 # Istio speaks HTTP/2 to port 6382 because the chart's Service names it grpc. For Envoy to see that //login is /login, set
 # meshConfig.pathNormalization.normalization to MERGE_SLASHES. The Service balances the checks over the ready nodes.
+#
+# Envoy must see the caller's address, or all callers share five logins. Behind proxies that append to X-Forwarded-For,
+# set meshConfig.defaultConfig.gatewayTopology.numTrustedProxies to their number. Behind a load balancer that passes TCP
+# through, set externalTrafficPolicy: Local in the gateway's Service.
 apiVersion: networking.istio.io/v1alpha3
 kind: EnvoyFilter
 metadata:
@@ -12,6 +16,8 @@ metadata:
   annotations:
     envoyfilter.istio.io/referenced-services: stint.default.svc.cluster.local
 spec:
+  # The labels and the namespace must be those of your gateway's pods, or nothing is limited and no error says so.
+  # A Helm release named istio-ingress has "istio: ingress". To see yours: kubectl get pods -A -l istio --show-labels
   workloadSelector:
     labels:
       istio: ingressgateway

@@ -17,4 +17,5 @@ services:
       redis:
         host: 127.0.0.1 # for a cluster, a TCP load balancer in front of the nodes
         port: 6390
+        # password: SECRET # stint requires one on any address but loopback
         timeout: 1000 # ms, twice stint's --decision-timeout
