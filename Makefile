@@ -143,8 +143,11 @@ interop: ## Run the tests of limiter libraries here, on a cluster and on redis-s
 	.ci/interop $(ARGS)
 
 # For .ci/run: make race, and the integration tier outside cmd and bench. Together, they link each package with the race detector only once.
+# FILTER is a command that selects among the packages.
+FILTER = cat
 race-integration:
-	UNTAGGED=$$(echo $(RACE_PACKAGES)) PACKAGES=$$(go list ./... | grep -vE '/stint/(cmd|bench)(/|$$)' | paste -sd ' ' -) $(MAKE) test-integration
+	UNTAGGED=$$(printf '%s\n' $(RACE_PACKAGES) | $(FILTER) | paste -sd ' ' -) \
+	PACKAGES=$$(go list ./... | grep -vE '/stint/(cmd|bench)(/|$$)' | $(FILTER) | paste -sd ' ' -) $(MAKE) test-integration
 
 # .ci/run compiles for make test while it installs programs.
 test-compile:
