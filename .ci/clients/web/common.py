@@ -28,6 +28,8 @@ def options(layer, limiter):
         chosen["key"] = lambda request: request.headers[layer["own_key"]]
     if "skip" in layer:
         chosen["skip"] = lambda request: request.path == layer["skip"]
+    if "refund" in layer:
+        chosen["refund"] = lambda status: status in layer["refund"]
     if "also" in layer:
         policy, key = chosen.pop("policy"), chosen.pop("key", lambda request: None)
         chosen["limits"] = lambda request: [(policy, key(request)), (layer["also"], None)]

@@ -62,6 +62,7 @@ class Case:
     steps: list[dict[str, Any]]
     app: dict[str, Any] = field(default_factory=dict)
     warns: list[str] = field(default_factory=list)
+    logs: list[str] = field(default_factory=list)
     may_not_warn: list[str] = field(default_factory=list)
     cure: dict[str, str] = field(default_factory=dict)
     errors: bool = False
@@ -226,6 +227,10 @@ def check_log(case: Case, app: App, log: str, phrases: list[str]) -> None:
             if not line.startswith(app.target.warning) or case.cure.get(app.name, "") not in line:
                 raise Failure(f"want a warning that begins with {app.target.warning!r} and names {case.cure.get(app.name, 'the cure')}")
             lines.remove(line)
+    for phrase in case.logs:
+        count = sum(phrase in line for line in lines)
+        if count != 1:
+            raise Failure(f"{count} lines of the log have {phrase!r}, want 1")
     if "secret" in log:
         raise Failure("the log has an API key")
     if lines and not case.errors:

@@ -26,6 +26,7 @@ type layer struct {
 	Policy, Header, Skip, Also, Fail string
 	OwnKey                           string `json:"own_key"`
 	Cost                             int64
+	Refund                           []int // statuses
 }
 
 type app struct {
@@ -122,6 +123,9 @@ func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
 	}
 	if l.Skip != "" {
 		options = append(options, httplimit.Skip(func(r *http.Request) bool { return r.URL.Path == l.Skip }))
+	}
+	if l.Refund != nil {
+		options = append(options, httplimit.Refund(func(status int) bool { return slices.Contains(l.Refund, status) }))
 	}
 	if l.Also == "slots" {
 		options = append(options, httplimit.AndRunning(l.Also, address))
