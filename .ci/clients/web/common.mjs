@@ -14,7 +14,8 @@ export function options(layer, limiter) {
   if (layer.header) limit.key = stint.header(layer.header);
   if (layer.own_key) limit.key = (req) => req.headers[layer.own_key.toLowerCase()].trim();
   const skip = layer.skip && ((req) => req.url === layer.skip);
-  return { limiter, skip, fail: layer.fail, ...(layer.also ? { limits: [limit, { policy: layer.also }] } : limit) };
+  const refund = layer.refund && ((status) => layer.refund.includes(status));
+  return { limiter, skip, refund, fail: layer.fail, ...(layer.also ? { limits: [limit, { policy: layer.also }] } : limit) };
 }
 
 async function* model(spec, reservation) {

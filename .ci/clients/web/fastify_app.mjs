@@ -24,7 +24,7 @@ await serve(async (spec, limiter) => {
   const preHandler = later.map((layer) => rateLimitHook(layer));
   app.get("/", { preHandler }, handle);
   app.all("/any", { preHandler }, handle);
-  app.get("/stream", async (request, reply) => {
+  app.get("/stream", { preHandler }, async (request, reply) => {
     const chunks = await meter(spec, limiter, request.query, reply.raw);
     if (request.query.unread === "fail") throw new Error("the handler has failed");
     return request.query.unread ? chunks.return().then(() => "") : Readable.from(chunks);

@@ -73,7 +73,7 @@ export class Backlog {
   /** One function for each running flush, which returns whether that flush is over. */
   readonly #flushes = new Set<() => boolean>();
   #poll?: Timer;
-  /** The promises of onUnsettled that are pending. */
+  /** The pending promises of onUnsettled and `delayFlushes`. */
   #callbacks = 0;
 
   constructor(transport: Transport, log: Log, options: BacklogOptions) {
@@ -126,6 +126,12 @@ export class Backlog {
       this.#pause = undefined;
       this.#scheduleRetries(0);
     });
+  }
+
+  /** Makes flushes wait for a promise, which must not reject. */
+  delayFlushes(work: Promise<unknown>): void {
+    this.#callbacks++;
+    void work.then(() => this.#callbacks--);
   }
 
   /** Gives up all pending settlements, with the reason "closed". */

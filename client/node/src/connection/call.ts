@@ -7,8 +7,8 @@ import type { StintError } from "../errors.js";
 export const RESENT_TTL_MS = 600_000;
 
 /**
- * A call's priority when the in-flight window is full. Urgent calls are settlements, lease renewals and releases, and changes to
- * a key's limit.
+ * A call's priority when the in-flight window is full. Urgent calls are settlements, refunds, lease renewals and releases, and
+ * changes to a key's limit.
  */
 export type Lane = "urgent" | "cancellation" | "request";
 
@@ -61,6 +61,11 @@ export class Call {
    * command.
    */
   constructor(readonly name: string, readonly args: string[], readonly repeatMs: number) {}
+
+  /** Returns the arguments of the attempt that is about to be sent. */
+  buildArgs(): string[] {
+    return this.options && !this.optionsLeftOut ? this.args.concat(this.options) : this.args;
+  }
 
   /** Notes that the last attempt may have been applied. */
   markUncertain(): void {

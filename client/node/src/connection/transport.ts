@@ -220,8 +220,7 @@ export class Transport {
       call.sentAt = now;
       call.sentMonotonic = monotonic;
       call.optionsLeftOut = call.options !== undefined && monotonic < (link.omitOptionsUntil ?? -Infinity);
-      const args = call.options && !call.optionsLeftOut ? call.args.concat(call.options) : call.args;
-      link.connection.send(call.name, args).then(receive, receive);
+      link.connection.send(call.name, call.buildArgs()).then(receive, receive);
       link.inFlight.push(call);
       if (call.lane === "cancellation") link.cancellations++;
     }

@@ -1,6 +1,7 @@
 import type { Backlog } from "../calls/backlog.js";
 import { cancelCheck, mayBeCharged } from "../calls/cancel.js";
 import type { MakeCheck, PolicyCache } from "../calls/policies.js";
+import { Refunds } from "../calls/refunds.js";
 import { receiptLifetime, Settlement } from "../calls/settlement.js";
 import type { Call } from "../connection/call.js";
 import { findReply } from "../connection/replies.js";
@@ -44,6 +45,7 @@ export function admitterFor(limiter: Limiter): Admitter {
 export class Admitter {
   readonly warnings = new Warnings();
   readonly preflights = new Preflights();
+  readonly refunds: Refunds;
   readonly #policies: PolicyCache;
   readonly #transport: Transport;
   readonly #backlog: Backlog;
@@ -51,6 +53,7 @@ export class Admitter {
 
   constructor(limiter: Limiter) {
     const { policies, transport, backlog, makeCheck } = limiter.parts;
+    this.refunds = new Refunds(transport, backlog);
     this.#policies = policies;
     this.#transport = transport;
     this.#backlog = backlog;

@@ -34,6 +34,13 @@ export function findLatestLayer({ incoming, response }: Target): LayerCharge | u
   return layer?.incoming === incoming ? layer : undefined;
 }
 
+/** Returns the most recent charge that one limiter has made since the request was last dispatched. */
+export function findOwnLayer(target: Target, owner: object): LayerCharge | undefined {
+  let layer = findLatestLayer(target);
+  while (layer && layer.owner !== owner) layer = layer.earlier;
+  return layer?.isStale ? undefined : layer;
+}
+
 export function recordLayer(target: Target, owner: object, totals: Limits, headers: Result["headers"]): void {
   const { incoming, response, reply } = target;
   const earlier = findLatestLayer(target);
@@ -67,6 +74,13 @@ export function subtractCharges(latest: LayerCharge, owner: object, limits: Limi
     if (found) outdated.push({ name: headerItemName(found.layer.totals, found.index), headers: found.layer.headers });
   }
   return { due, totals, outdated };
+}
+
+/** Lowers a counter's total by the units of a refund. `latest` is the limiter's most recent charge. */
+export function deductRefund(latest: LayerCharge, limit: Limit, units: number): void {
+  const { layer, index } = findCharge(latest, latest.owner, limit)!;
+  const total = layer.totals[index]!;
+  layer.totals = layer.totals.with(index, { ...total, cost: total.cost - units });
 }
 
 function findCharge(latest: LayerCharge, owner: object, { policy, key }: Limit): { layer: LayerCharge; index: number } | undefined {

@@ -10,7 +10,9 @@ import { hasKeyHeader, isHeaderAddress, shortenKey } from "./keys.js";
 import { findLatestLayer, type HeaderItem, recordLayer, subtractCharges } from "./layers.js";
 import { type HandlerEvidence, watchPreflightOutcome } from "./outcome.js";
 import { isPreflight } from "./preflight.js";
+import { type EndCheck, findRefundPlan, RefundPlan } from "./refundplan.js";
 import { waitForHandler, hasLostPeer, onClosed, type Target } from "./response.js";
+import { watchStatus } from "./status.js";
 import type { SetupHints } from "./warnings.js";
 
 type FromRequest<Request, T> = (request: Request) => T | PromiseLike<T>;
@@ -36,6 +38,12 @@ export type MiddlewareOptions<Request> = {
    * one of their policies was last seen with the failure mode `closed` or `local`, or if stint is overloaded.
    */
   fail?: "open" | "closed";
+  /**
+   * Gives a request's units back if the function returns true for the response's status. If layers share a counter, the highest
+   * cost among the layers that do not refund stays charged. A WebSocket is never refunded, nor is a request whose caller hangs up
+   * before the response begins. A refund is sent once, and a failure is reported like other errors of stint.
+   */
+  refund?: (status: number) => boolean | PromiseLike<boolean>;
   /** Gets every error of stint, in addition to the log. */
   onError?: (error: StintError, request: Request) => unknown;
   /** For how long a handler keeps its lease after the caller has hung up, unless it ends the response. By default a minute. */
@@ -101,11 +109,12 @@ export class MiddlewareLayer<Request extends object> {
   readonly #log = new Log();
 
   constructor(options: MiddlewareOptions<Request>, framework: Framework<Request>) {
-    checkOptions(options, ["limiter", "skip", "fail", "onError", "holdMs", ...(options?.limits ? ["limits"] : ["policy", "key", "cost"])]);
+    checkOptions(options, ["limiter", "skip", "fail", "refund", "onError", "holdMs", ...(options?.limits ? ["limits"] : ["policy", "key", "cost"])]);
     // Each copy of the package tracks a request's charges separately, so two copies that shared a limiter would charge twice.
     if (!(options.limiter instanceof Limiter)) throw new TypeError("the option limiter must be a Limiter from the same copy of the package as this middleware");
     if (![undefined, "open", "closed"].includes(options.fail)) throw new TypeError('the option fail must be "open" or "closed"');
     checkType("skip", options.skip, "function", "undefined");
+    checkType("refund", options.refund, "function", "undefined");
     checkType("onError", options.onError, "function", "undefined");
     this.#holdMs = options.holdMs ?? HOLD_MS;
     checkMs("holdMs", this.#holdMs, 0, MAX_TIMER_MS);
@@ -128,7 +137,8 @@ export class MiddlewareLayer<Request extends object> {
    */
   async decide(exchange: Exchange<Request>, reachesHandler = false): Promise<Verdict> {
     const { request, incoming } = exchange;
-    const { skip } = this.#options;
+    const { skip, refund } = this.#options;
+    if (refund) watchStatus(exchange); // the response can begin before the check ends
     if (skip && (await skip(request))) return PASS;
     // A caller who disconnects immediately has no address. Deny the request, or it would evade the address's limits and blocks.
     if (exchange.ip === undefined && hasLostPeer(incoming)) return this.#deny(exchange, UNAVAILABLE);
@@ -242,11 +252,40 @@ export class MiddlewareLayer<Request extends object> {
 
     const earlier = findLatestLayer(exchange);
     const rest = earlier && subtractCharges(earlier, this.#admitter, limits);
-    if (rest?.due.length === 0) return {};
+    const endCheck = earlier || this.#options.refund ? this.#joinRefundPlan(exchange, limits, rest?.due ?? limits, refundable) : undefined;
+    if (rest?.due.length === 0) {
+      endCheck?.([]);
+      return {};
+    }
     const admission = await this.#admitter.admit(rest?.due ?? limits, { address, fail: this.#options.fail, refundable });
     const { outcome } = admission;
-    if (!(outcome instanceof StintError) && outcome.allowed) recordLayer(exchange, this.#admitter, rest?.totals ?? limits, outcome.headers);
+    const isAllowed = !(outcome instanceof StintError) && outcome.allowed;
+    if (isAllowed) recordLayer(exchange, this.#admitter, rest?.totals ?? limits, outcome.headers);
+    endCheck?.(isAllowed ? outcome.limits : undefined);
     return rest ? { ...admission, outdated: rest.outdated } : admission;
+  }
+
+  /** Returns undefined if neither this layer nor an earlier one has the option `refund`. */
+  #joinRefundPlan(exchange: Exchange<Request>, limits: Limits, due: Limits, mayBeFreePreflight: boolean): EndCheck | undefined {
+    const { refund } = this.#options;
+    const plan = findRefundPlan(exchange, this.#admitter) ?? (refund && new RefundPlan(exchange, this.#admitter));
+    if (!plan) return undefined;
+    const rule = refund && {
+      selectsStatus: (status: number) => this.#callRefund(refund, status),
+      reportFailure: (error: StintError) => this.#reportError(error, exchange.request, "a refund has failed, so the request may stay charged"),
+    };
+    const isFree = mayBeFreePreflight ? this.#admitter.preflights.find(exchange.incoming)?.isFree() : undefined;
+    return plan.beginCheck({ limits, due, rule, isFree });
+  }
+
+  /** Calls the application's function. The response is under way, so an exception can only be logged. */
+  async #callRefund(refund: (status: number) => boolean | PromiseLike<boolean>, status: number): Promise<boolean> {
+    try {
+      return await Promise.resolve(status).then(refund); // in a microtask, so that the response is written first
+    } catch (thrown) {
+      this.#log.error("refund", `the function refund has failed, so the request stays charged: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
+      return false;
+    }
   }
 
   async #releaseWhenDone(request: Request, done: boolean | Promise<boolean>, release: () => Promise<Error[]>): Promise<void> {

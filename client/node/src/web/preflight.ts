@@ -137,6 +137,7 @@ export class Preflight {
   #entries: { layer: object; charge?: () => Promise<void>; refund?: () => void }[] = [];
   #outcome?: Outcome;
   #denied = false;
+  readonly #waiters: ((isFree: boolean) => void)[] = [];
 
   constructor(public isCheckedFirst: boolean, endTurn: () => void, mark: () => void) {
     this.#endTurn = endTurn;
@@ -152,6 +153,12 @@ export class Preflight {
   refundIfFree(layer: object, refund: () => void): void {
     this.#entries.push({ layer, refund });
     this.#chargeOrRefund();
+  }
+
+  /** Resolves once the outcome is known. */
+  isFree(): Promise<boolean> {
+    if (this.#outcome) return Promise.resolve(this.#outcome === "free");
+    return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
   /** Removes a layer that knows that a handler is about to run. Reports whether the layer has yet to check the preflight. */
@@ -172,6 +179,7 @@ export class Preflight {
 
   end(outcome: Outcome): void {
     this.#outcome = outcome;
+    for (const resolve of this.#waiters) resolve(outcome === "free");
     this.#chargeOrRefund();
     this.#endTurn();
   }

@@ -1,0 +1,141 @@
+// Decides how much of a request is refunded. If layers share a counter, the highest cost among the layers that do not refund stays
+// charged.
+import type { Charge } from "../calls/refunds.js";
+import { clock } from "../clock.js";
+import type { StintError } from "../errors.js";
+import { counterName } from "../names.js";
+import type { Limit, LimitResult, Limits } from "../result.js";
+import { makeWeakField } from "../weakfield.js";
+import type { Admitter } from "./admission.js";
+import { deductRefund, findOwnLayer, type LayerCharge } from "./layers.js";
+import type { Target } from "./response.js";
+import { watchStatus } from "./status.js";
+
+/** A layer's option `refund`, bound to one request. */
+export interface RefundRule {
+  /** Never rejects. */
+  selectsStatus(status: number): Promise<boolean>;
+  reportFailure(error: StintError): void;
+}
+
+/** One layer's part in a request. */
+export interface LayerCheck {
+  /** The layer's limits at their full costs. */
+  limits: Limits;
+  /** The limits that the layer sends, at the costs that earlier layers have not charged. */
+  due: Limits;
+  rule: RefundRule | undefined;
+  /** For a preflight that is checked first: whether it turns out to be free, in which case its check is cancelled instead. */
+  isFree: Promise<boolean> | undefined;
+}
+
+/** Gets the decisions of the limits that were due, or undefined if the layer has denied the request or has got an error. */
+export type EndCheck = (rows: readonly LimitResult[] | undefined) => void;
+
+/** A charge whose layer has asked for a refund. */
+interface WithdrawnCharge extends Charge {
+  /** The layer's limit, whose cost includes the units that earlier layers have charged. */
+  limit: Required<Limit>;
+  rule: RefundRule;
+}
+
+const plans = makeWeakField<LayerCharge, RefundPlan>();
+
+/** Returns the plan that an earlier layer of this limiter has begun. */
+export function findRefundPlan(target: Target, owner: Admitter): RefundPlan | undefined {
+  const layer = findOwnLayer(target, owner);
+  return layer && plans.get(layer);
+}
+
+/**
+ * Collects the choices of a request's layers under one limiter, from the first layer that has the option `refund`. The layers
+ * before that one need no entry, because later layers charge only what exceeds their costs.
+ *
+ * Nothing is sent until every layer has chosen, so that each charge gets one REFUND. Two partial refunds could together give
+ * back units that have refilled.
+ */
+export class RefundPlan {
+  readonly #target: Target;
+  readonly #owner: Admitter;
+  /** For each counter, the highest cost among the layers that do not refund. */
+  readonly #keptCosts = new Map<string, number>();
+  readonly #withdrawn: WithdrawnCharge[] = [];
+  /** The layers that wait for their check, for the status or for their rule. */
+  #undecided = 0;
+  #latest?: LayerCharge;
+
+  constructor(target: Target, owner: Admitter) {
+    this.#target = target;
+    this.#owner = owner;
+  }
+
+  /** Adds a layer that is about to send its check. */
+  beginCheck(check: LayerCheck): EndCheck {
+    const startedAt = clock.readMonotonic();
+    this.#undecided++;
+    return (rows) => {
+      if (!rows) return this.#dropLayer();
+      this.#latest = findOwnLayer(this.#target, this.#owner)!;
+      plans.set(this.#latest, this);
+      const choose = () => this.#chooseByStatus(check, rows, startedAt);
+      if (check.isFree) void check.isFree.then((isFree) => (isFree ? this.#dropLayer() : choose()));
+      else choose();
+    };
+  }
+
+  #dropLayer(): void {
+    this.#owner.refunds.trackWork(this.#endLayer());
+  }
+
+  #chooseByStatus({ limits, due, rule }: LayerCheck, rows: readonly LimitResult[], startedAt: number): void {
+    if (!rule) {
+      this.#keepCosts(limits);
+      return this.#dropLayer();
+    }
+    const applyRule = async (status: number) => {
+      const refunds = await rule.selectsStatus(status);
+      if (refunds) this.#withdrawn.push(...listCharges(limits, due, rows).map((charge) => ({ ...charge, startedAt, rule })));
+      else this.#keepCosts(limits);
+      await this.#endLayer();
+    };
+    watchStatus(this.#target).onStatus((status) => this.#owner.refunds.trackWork(applyRule(status)));
+  }
+
+  #keepCosts(limits: Limits): void {
+    for (const { policy, key, cost } of limits) {
+      const counter = counterName(policy, key);
+      this.#keptCosts.set(counter, Math.max(cost, this.#keptCosts.get(counter) ?? 0));
+    }
+  }
+
+  async #endLayer(): Promise<void> {
+    this.#undecided--;
+    if (this.#undecided > 0) return;
+    await Promise.all(this.#withdrawn.splice(0).map((charge) => this.#refundExcess(charge)));
+  }
+
+  async #refundExcess(charge: WithdrawnCharge): Promise<void> {
+    const { counter, limit, rule } = charge;
+    const units = Math.min(charge.units, limit.cost - (this.#keptCosts.get(counter) ?? 0));
+    if (units <= 0) return;
+    // A layer can still follow, as when a preflight is charged after its response. That layer must not rely on these units.
+    deductRefund(this.#latest!, limit, units);
+    await this.#owner.refunds.sendRefund(charge, units).catch((error: StintError) => rule.reportFailure(error));
+  }
+}
+
+function listCharges(limits: Limits, due: Limits, rows: readonly LimitResult[]): Pick<WithdrawnCharge, "counter" | "units" | "limit">[] {
+  return due.flatMap(({ policy, key, cost }, i) => {
+    if (!isRefundable(rows[i]!)) return [];
+    const limit = limits.find((other) => other.policy === policy && other.key === key)!;
+    return [{ counter: counterName(policy, key), units: cost, limit }];
+  });
+}
+
+/**
+ * Reports whether a limit was charged in a way that REFUND undoes. `repeat` means that an earlier attempt of the same check was
+ * charged. An exempt key, an excess in shadow mode and a failure mode take no units, and a lease is released instead.
+ */
+function isRefundable({ reason, lease }: LimitResult): boolean {
+  return (reason === "ok" || reason === "repeat") && lease === undefined;
+}

@@ -1,0 +1,60 @@
+// Finds the status by which the option `refund` judges a response.
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { makeWeakField } from "../weakfield.js";
+import { intercept } from "./outcome.js";
+import type { Target } from "./response.js";
+
+/** Only a request of HTTP/2 has a stream. */
+type Incoming = IncomingMessage & { upgrade?: boolean; stream?: { closed?: boolean } };
+
+const watchers = makeWeakField<ServerResponse, StatusWatcher>();
+
+/** Starts to watch a response, unless another layer already does. */
+export function watchStatus({ incoming, response }: Target): StatusWatcher {
+  const watcher = watchers.get(response) ?? new StatusWatcher(incoming, response);
+  watchers.set(response, watcher);
+  return watcher;
+}
+
+/**
+ * Reports the status that the application sends. A WebSocket handshake has none. Neither has a response that begins after its
+ * caller has hung up: a hang-up makes many handlers fail, so a caller could otherwise get their work for free.
+ */
+export class StatusWatcher {
+  #status?: number;
+  readonly #listeners: ((status: number) => void)[] = [];
+
+  constructor(incoming: Incoming, response: ServerResponse) {
+    if (incoming.upgrade) return;
+    const { socket, stream } = incoming; // read now, because a failed `pipeline` clears the request's socket
+    const isConnected = () => !socket.destroyed && !socket.writableEnded && !stream?.closed;
+    if (response.headersSent) {
+      if (isConnected()) this.#status = response.statusCode;
+      return;
+    }
+    // Wrap `writeHead`, which `write` and `end` call too. By the event "close", a response to a hang-up looks like any other.
+    const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
+    response.writeHead = (...args: unknown[]) => {
+      const wasConnected = isConnected();
+      const result = writeHead(...args);
+      if (wasConnected) this.#reportStatus(response.statusCode);
+      return result;
+    };
+    // If its source throws, `pipeline` destroys the response, and the framework's error handler cannot send a status.
+    intercept(response, "destroy", (error) => {
+      if (error && isConnected()) this.#reportStatus(500);
+    });
+  }
+
+  /** Calls back once, as soon as the status is known. */
+  onStatus(listener: (status: number) => void): void {
+    if (this.#status === undefined) this.#listeners.push(listener);
+    else listener(this.#status);
+  }
+
+  #reportStatus(status: number): void {
+    if (this.#status !== undefined) return;
+    this.#status = status;
+    for (const listener of this.#listeners.splice(0)) listener(status);
+  }
+}
