@@ -1,6 +1,7 @@
 """The Django middleware, where the table of middleware cases does not go."""
 
 import asyncio
+import contextlib
 import functools
 import threading
 from collections.abc import AsyncIterator, Iterator
@@ -31,7 +32,13 @@ LEASE = "one:127.0.0.1"
 
 
 def stream(request: Any) -> Any:
-    return StreamingHttpResponse(iter(["first", "second"]))
+    def chunks() -> Iterator[str]:
+        for i, chunk in enumerate(["first", "second"]):
+            if request.GET.get("fail") == str(i):
+                raise BrokenPipeError
+            yield chunk
+
+    return StreamingHttpResponse(chunks())
 
 
 async def async_stream(request: Any, end: str) -> Any:
@@ -145,6 +152,39 @@ def test_leases_and_fields_under_wsgi(limiter: stint.Limiter, server: Server) ->
         assert (next(response.streaming_content), client.get("/").status_code) == (b"first", 429)
         response.close()
     assert server.used(LEASE) == 0
+
+
+@pytest.mark.parametrize(("path", "used"), [("/stream", 1), ("/stream?fail=0", 0), ("/stream?fail=1", 1)])
+def test_a_stream_is_refunded_if_it_raises_before_its_first_chunk(
+    path: str, used: int, limiter: stint.Limiter, server: Server
+) -> None:
+    server.send("POLICY", "SET", "api", "calendar-window", 20, "month")
+    with override_settings(STINT={"limiter": limiter, "policy": "api", "refund": lambda status: status == 500}):
+        response = Client().get(path)
+        with pytest.raises(BrokenPipeError) if "fail" in path else contextlib.nullcontext():
+            list(response.streaming_content)
+    limiter.close()
+    assert server.used("api:127.0.0.1") == used
+
+
+def test_a_propagated_exception_is_refunded(limiter: stint.Limiter, server: Server) -> None:
+    server.send("POLICY", "SET", "api", "calendar-window", 20, "month")
+    options = {"limiter": limiter, "policy": "api", "refund": lambda status: status == 500}
+    with override_settings(STINT=options, DEBUG_PROPAGATE_EXCEPTIONS=True), pytest.raises(ZeroDivisionError):
+        Client().get("/error")
+    limiter.close()
+    assert server.used("api:127.0.0.1") == 0
+
+
+async def test_an_async_refund_applies_to_an_error_but_not_to_a_hang_up(limiter: stint.Limiter, server: Server) -> None:
+    async def refund(status: int) -> bool:
+        return status == 500
+
+    server.send("POLICY", "SET", "api", "calendar-window", 20, "month")
+    handler = make_handler(limiter=limiter, policy="api", refund=refund)
+    assert [await get(handler, path) for path in ("/", "/error", "/hang")] == [200, 500, None]
+    limiter.close()
+    assert server.used("api:127.0.0.1") == 2
 
 
 def test_an_outage_does_not_mail_the_admins(limiter: stint.Limiter, caplog: pytest.LogCaptureFixture) -> None:

@@ -79,6 +79,38 @@ def test_an_error_gets_the_fields_and_ends_the_lease(app: flask.Flask, limiter: 
     assert server.used(LEASE) == 0
 
 
+@pytest.mark.parametrize(("chunks", "used"), [([], 0), (["first"], 1)])
+def test_a_stream_is_refunded_if_it_raises_before_its_first_chunk(
+    chunks: list[str], used: int, app: flask.Flask, limiter: stint.Limiter, server: Server
+) -> None:
+    @app.get("/")
+    def stream() -> Iterator[str]:
+        yield from chunks
+        raise BrokenPipeError
+
+    server.send("POLICY", "SET", "api", "calendar-window", 20, "month")
+    RateLimit(app, limiter=limiter, policy="api", refund=lambda status: status == 500)
+    with pytest.raises(BrokenPipeError):
+        app.test_client().get("/", buffered=True)
+    limiter.close()
+    assert server.used(USED) == used
+
+
+def test_refund_gets_the_status_of_an_error_handler(app: flask.Flask, limiter: stint.Limiter) -> None:
+    statuses: list[int] = []
+    app.get("/handled", endpoint="handled")(lambda: {}["absent"])
+    app.get("/aborted", endpoint="aborted")(lambda: flask.abort(401))
+    app.get("/propagated")(lambda: 1 / 0)
+    app.register_error_handler(KeyError, lambda _: ("", 422))
+    app.testing = True
+    RateLimit(app, limiter=limiter, policy="api", refund=statuses.append)
+    for path in "/handled", "/aborted":
+        app.test_client().get(path, buffered=True)
+    with pytest.raises(ZeroDivisionError):
+        app.test_client().get("/propagated")
+    assert statuses == [422, 401, 500]
+
+
 def test_a_copied_context_does_not_end_the_lease(app: flask.Flask, limiter: stint.Limiter, server: Server) -> None:
     @app.get("/")
     def index() -> str:

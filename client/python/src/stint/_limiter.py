@@ -61,7 +61,7 @@ class Limiter(_LimiterBase):
 
     Up to `max_unsettled` settlements and cancellations wait in the background for the end of an outage. Closing and
     exiting wait `flush_timeout` seconds for them. `on_unsettled` runs in a background thread, and gets each settlement
-    that is given up.
+    that is given up. The middleware's refunds have a queue of the same size, which is flushed too.
     """
 
     def __init__(

@@ -98,9 +98,10 @@ class RateLimitMiddleware:
     `policy` and `cost` are values or functions of the request. `key` is a function; without it, or if it returns
     nothing, the client's address is the key. `limits` replaces those three with a function that returns a list of
     (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; by default, the policies'
-    failure modes decide. Functions may be async.
+    failure modes decide. `refund` is a function of the response's status; if it returns true, the request's cost is
+    given back in the background. WebSockets are never refunded. Functions may be async.
 
-    At the server's shutdown the middleware flushes the limiter's queued settlements.
+    At the server's shutdown the middleware flushes the limiter's queued settlements and refunds.
     """
 
     def __init__(
@@ -115,6 +116,7 @@ class RateLimitMiddleware:
         skip: _Function[bool] | None = None,
         fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
+        refund: Callable[[int], bool | Awaitable[bool]] | None = None,
     ) -> None:
         if not isinstance(limiter, AsyncLimiter):
             raise TypeError("ASGI middleware needs a stint.AsyncLimiter")
@@ -128,6 +130,7 @@ class RateLimitMiddleware:
             skip=skip,
             fail=fail,
             on_error=on_error,
+            refund=refund,
             awaits=True,
         )
 
@@ -145,11 +148,14 @@ class RateLimitMiddleware:
             if message["type"] in _STARTS:
                 headers = list(message.get("headers", ()))
                 message = {**message, "headers": headers + _response_headers(check, headers)}
+                if check.refund_pending and scope["type"] == "http":
+                    await check.refund_by_status(message["status"])
             await send(message)
             # Release the leases when the response ends, because the application may go on to run background tasks.
             if check.hold and message["type"] == "http.response.body" and not message.get("more_body"):
                 await check.end()
 
+        raised = False
         try:
             await check.begin()
             result = check.result
@@ -165,11 +171,14 @@ class RateLimitMiddleware:
                 else send_with_fields
             )
             await self.app(scope, receive, send_on)
+        except Exception:
+            raised = scope["type"] == "http"  # a WebSocket is never refunded
+            raise
         finally:
             if check.preflight_pending:
-                await _run_shielded(check, check.end())
-            elif check.hold:
-                await check.end()
+                await _run_shielded(check, check.end(raised))
+            elif check.hold or raised:
+                await check.end(raised)
 
     async def _run_lifespan(self, scope: _Message, receive: _Receive, send: _Send) -> None:
         """Flushes settlements after the application's shutdown. uvicorn then exits by SIGTERM, which skips atexit."""

@@ -24,12 +24,22 @@ from ._web.environ import EnvironRequest, LeaseHoldingBody, wait_for_delay
 from ._web.layers import LISTS
 from ._web.middleware import EXPOSE, MiddlewareLayer, RequestCheck
 from ._web.preflight import PreflightResponse, Routing
+from ._web.refunding_body import RefundingBody
 from ._web.request import SetupHints
 
 __all__ = ["RateLimitMiddleware", "Request"]
 
 _EXAMPLE = 'STINT = {"limiter": stint.Limiter("redis://localhost:6390"), "policy": "api"}'
-_DEFAULTS = {"policy": None, "key": None, "cost": 1, "limits": None, "skip": None, "fail": None, "on_error": None}
+_DEFAULTS = {
+    "policy": None,
+    "key": None,
+    "cost": 1,
+    "limits": None,
+    "skip": None,
+    "fail": None,
+    "on_error": None,
+    "refund": None,
+}
 _PROXY_FIX = (
     "Have your proxy set X-Forwarded-For. Under WSGI, wrap the application in Werkzeug's ProxyFix; "
     "under uvicorn, name the proxy in --forwarded-allow-ips"
@@ -83,8 +93,8 @@ class RateLimitMiddleware:
             wait_for_delay(checks[0])
             response = _make_denial(checks[0]) or self.get_response(request)
             return _finish_response(checks[0], request, response)
-        except BaseException:
-            _end_checks(checks)
+        except BaseException as error:
+            _end_checks(checks, error)
             raise
 
     async def _call_async(self, request: Any) -> Any:
@@ -97,12 +107,12 @@ class RateLimitMiddleware:
             if check.result.delay:
                 await asyncio.sleep(check.result.delay)
             response = _make_denial(check) or await self.get_response(request)
-            if check.preflight_pending or check.hold is not None:
+            if check.preflight_pending or check.refund_pending or check.hold is not None:
                 return await sync_to_async(_finish_response)(check, request, response)
             return _finish_response(check, request, response)
-        except BaseException:
+        except BaseException as error:
             # A disconnect cancels this task. The request's thread ends the check after finishing its current work.
-            await sync_to_async(_end_checks)(checks)
+            await sync_to_async(_end_checks)(checks, error)
             raise
 
     def _begin_check(self, request: Any, checks: list[RequestCheck]) -> None:
@@ -175,9 +185,9 @@ def _read_routing(request: Any, response: Any) -> Routing:
 
 
 def _finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
-    """Adds the headers and arranges for the leases to end.
+    """Adds the headers, and arranges for any refund and for the leases to end.
 
-    Blocks only if `check.preflight_pending` or `check.hold` is set.
+    Blocks only if `check.preflight_pending`, `check.refund_pending` or `check.hold` is set.
     """
     if check.preflight_pending:
         preflight = PreflightResponse(response.status_code, response.items(), _read_routing(request, response))
@@ -188,6 +198,8 @@ def _finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
         for name, value in check.response_headers(response.items()):
             is_list = name.lower() in LISTS and name in response
             response[name] = f"{response[name]}, {value}" if is_list else value
+    if check.refund_pending:
+        _report_status(check, request, response)
     if check.hold is not None and response.streaming:
         body_class = _LeaseHoldingAsyncBody if response.is_async else LeaseHoldingBody
         response.streaming_content = body_class(response.streaming_content, check)
@@ -196,9 +208,19 @@ def _finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
     return response
 
 
-def _end_checks(checks: list[RequestCheck]) -> None:
+def _report_status(check: RequestCheck, request: Any, response: Any) -> None:
+    status = response.status_code
+    is_wsgi = not hasattr(request, "scope")  # under ASGI, Django sends the status before it reads the body
+    is_file = getattr(response, "file_to_stream", None) is not None  # a file stays unwrapped, for sendfile
+    if response.streaming and is_wsgi and not response.is_async and not is_file:
+        response.streaming_content = RefundingBody(response.streaming_content, check, lambda: status)
+    else:
+        run_sync(check.refund_by_status(status))
+
+
+def _end_checks(checks: list[RequestCheck], error: BaseException) -> None:
     for check in checks:
-        run_sync(check.end())
+        run_sync(check.end(raised=isinstance(error, Exception)))
 
 
 class _LeaseHoldingAsyncBody:

@@ -15,6 +15,7 @@ from ._web import middleware as _middleware
 from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, read_routing, wait_for_delay
 from ._web.keys import RequestKey
 from ._web.preflight import PreflightResponse, is_preflight
+from ._web.refunding_body import RefundingBody
 from ._web.request import SetupHints
 
 __all__ = ["RateLimit", "Request"]
@@ -62,12 +63,21 @@ class RateLimit:
         skip: Callable[[Request], bool] | None = None,
         fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
+        refund: Callable[[int], bool] | None = None,
     ) -> None:
         if not isinstance(limiter, Limiter):
             raise TypeError("the Flask extension needs a stint.Limiter")
         self._limiter = limiter
         self._layer = _middleware.MiddlewareLayer(
-            limiter, policy=policy, key=key, cost=cost, limits=limits, skip=skip, fail=fail, on_error=on_error
+            limiter,
+            policy=policy,
+            key=key,
+            cost=cost,
+            limits=limits,
+            skip=skip,
+            fail=fail,
+            on_error=on_error,
+            refund=refund,
         )
         if app is not None:
             self.init_app(app)
@@ -134,6 +144,14 @@ def _has_cors_extension() -> bool:
     return any(getattr(hook, "__module__", None) == "flask_cors.extension" for hook in hooks)
 
 
+def _report_status(check: _middleware.RequestCheck, response: Any) -> None:
+    status = response.status_code
+    if response.is_streamed and not response.direct_passthrough:  # a file stays unwrapped, for sendfile
+        response.response = RefundingBody(response.response, check, lambda: status)
+    else:
+        run_sync(check.refund_by_status(status))
+
+
 def _finish_response(app: object, response: Any, **_: object) -> None:
     checks = vars(_get_request()).get(_CHECKS_ATTRIBUTE)
     while checks:
@@ -142,6 +160,8 @@ def _finish_response(app: object, response: Any, **_: object) -> None:
             _finish_preflight(check, response)
         if check.result.allowed:
             response.headers.extend(check.response_headers(response.headers))
+        if check.refund_pending:
+            _report_status(check, response)
         if check.hold is not None and response.is_streamed:
             response.response = LeaseHoldingBody(response.response, check)
         elif check.hold is not None:
@@ -149,9 +169,9 @@ def _finish_response(app: object, response: Any, **_: object) -> None:
         checks.pop()
 
 
-def _end_checks(app: object, **_: object) -> None:
+def _end_checks(app: object, exc: BaseException | None = None, **_: object) -> None:
     """Ends the checks of a request that got no response because an exception is propagating."""
     checks = vars(_get_request()).get(_CHECKS_ATTRIBUTE)
     # Ignore the teardown of a context copied to another thread, which can happen while the view still runs.
     while checks and checks.thread == threading.get_ident():
-        run_sync(checks.pop().end())
+        run_sync(checks.pop().end(raised=isinstance(exc, Exception)))

@@ -11,6 +11,7 @@ from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, read_
 from ._web.keys import RequestKey
 from ._web.layers import Field
 from ._web.preflight import PreflightResponse
+from ._web.refunding_body import RefundingBody
 from ._web.request import SetupHints
 
 __all__ = ["RateLimitMiddleware", "Request"]
@@ -37,7 +38,8 @@ class RateLimitMiddleware:
     `policy` and `cost` are values or functions of the request. `key` is a function; without it, or if it returns
     nothing, the client's address is the key. `limits` replaces those three with a function that returns a list of
     (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; by default, the policies'
-    failure modes decide.
+    failure modes decide. `refund` is a function of the response's status; if it returns true, the request's cost is
+    given back in the background.
     """
 
     def __init__(
@@ -52,12 +54,21 @@ class RateLimitMiddleware:
         skip: Callable[[Request], bool] | None = None,
         fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
+        refund: Callable[[int], bool] | None = None,
     ) -> None:
         if not isinstance(limiter, Limiter):
             raise TypeError("WSGI middleware needs a stint.Limiter")
         self.app, self._limiter = app, limiter
         self._layer = _middleware.MiddlewareLayer(
-            limiter, policy=policy, key=key, cost=cost, limits=limits, skip=skip, fail=fail, on_error=on_error
+            limiter,
+            policy=policy,
+            key=key,
+            cost=cost,
+            limits=limits,
+            skip=skip,
+            fail=fail,
+            on_error=on_error,
+            refund=refund,
         )
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
@@ -75,12 +86,40 @@ class RateLimitMiddleware:
                 start_response(format_status(result.status), check.denial_headers())
                 return [] if check.request.method == "HEAD" else [result._body]
             wait_for_delay(check)
+            if self._layer.refund is not None:
+                return self._serve_refundable(check, environ, start_with_fields)
             if check.preflight_pending:
                 return self._serve_preflight(check, environ, start_with_fields)
             body = self.app(environ, start_with_fields)
-        except BaseException:
-            run_sync(check.end())
+        except BaseException as error:
+            run_sync(check.end(raised=isinstance(error, Exception)))
             raise
+        return body if check.hold is None else LeaseHoldingBody(body, check)
+
+    def _serve_refundable(
+        self, check: _middleware.RequestCheck, environ: dict[str, Any], start_response: Callable[..., Any]
+    ) -> Iterable[bytes]:
+        """Runs the application, and reports the response's status to `check` once the status is final."""
+        code: int | None = None
+
+        def note_status(status: str, headers: list[Field], exc_info: Any = None) -> Any:
+            nonlocal code
+            write = start_response(status, headers, exc_info)
+            code = int(status[:3])
+
+            def report_and_write(chunk: bytes) -> Any:
+                run_sync(check.refund_by_status(int(status[:3])))
+                return write(chunk)
+
+            return report_and_write
+
+        if check.preflight_pending:
+            return RefundingBody(self._serve_preflight(check, environ, note_status), check, lambda: code)
+        body = self.app(environ, note_status)
+        if code is not None and _is_ready_made(body, environ):
+            run_sync(check.refund_by_status(code))
+        else:
+            body = RefundingBody(body, check, lambda: code)
         return body if check.hold is None else LeaseHoldingBody(body, check)
 
     def _serve_preflight(
@@ -118,3 +157,8 @@ class RateLimitMiddleware:
             LeaseHoldingBody(body, check).close()
             raise
         return LeaseHoldingBody(body, check, chunks, rest)
+
+
+def _is_ready_made(body: Iterable[bytes], environ: dict[str, Any]) -> bool:
+    """Whether a body runs no more code of the application. Wrapping it would hide its length, or disable sendfile."""
+    return isinstance(body, list | tuple) or type(body) is environ.get("wsgi.file_wrapper")

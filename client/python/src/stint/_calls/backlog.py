@@ -26,6 +26,7 @@ from .._connection.settings import Settings
 from .._errors import StintError, Unavailable
 from .._log import LOG_INTERVAL, ErrorLog, log
 from .._unsettled import Reason, Unsettled
+from .refunds import RefundQueue
 from .settlement import Settlement
 from .unsettled import Reporter
 from .worker import Worker
@@ -66,6 +67,7 @@ class Backlog:
         self._worker = Worker(self.run_step)
         self._reporter = Reporter(settings.on_unsettled, self._has_work)
         self.scheduler = scheduler
+        self.refunds = RefundQueue(settings, self._is_exiting)
         self._log = ErrorLog(clock)
 
         # Reentrant, because the garbage collector can end a reservation in a thread that holds the lock.
@@ -125,7 +127,8 @@ class Backlog:
     def flush(self, began: float, skip_drivers: Container[object] = ()) -> Iterator[None]:
         """Empties the queue within flush_timeout. The caller sleeps for POLL_INTERVAL at each yield.
 
-        It first settles the open reservations, except those of the drivers in `skip_drivers`.
+        It first settles the open reservations, except those of the drivers in `skip_drivers`. It also waits for the
+        middleware's refunds.
         """
         if self._is_exiting():
             return
@@ -151,6 +154,7 @@ class Backlog:
         self._linger_until = -math.inf
         if self._worker.running:
             self._worker.wake()
+        yield from self.refunds.flush(give_up)
         while self._reporter.reports and self.clock() < end:
             yield
 

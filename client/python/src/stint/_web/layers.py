@@ -5,14 +5,15 @@ from collections.abc import Iterable, MutableMapping, Sequence
 from typing import Any
 
 from .._calls.arguments import Entry
+from .._calls.refunds import Refund
 from .._names import strip_tier
 from .._result import REASON, Result
+from .refundable import NOT_CHARGED, LimitCharge, RefundableCharges
 
 Field = tuple[str, str]
 
 STORE_KEY = "stint.layers"  # key in the ASGI scope or the WSGI environ
 LISTS = ("ratelimit", "ratelimit-policy")  # headers that list one item per policy
-NOT_CHARGED = (b"open", b"error")  # REASON values of limits that pass without being charged
 
 _ITEM = re.compile(r'("(?:[^"\\]|\\.)*")(?:[^,"]|"[^"]*")*')
 
@@ -21,6 +22,7 @@ class RequestCharges:
     """The middleware layers that have seen one request, and their charges."""
 
     free: bool | None = None  # whether the preflight is free of charge; None until a layer knows
+    refundable: RefundableCharges | None = None  # None until a layer with the option `refund` allows the request
 
     def __init__(self, layer: object) -> None:
         self.layers = [layer]
@@ -73,6 +75,20 @@ class RequestCharges:
         charged = [entries[i] for i, row in enumerate(result._rows) if row[REASON] not in NOT_CHARGED]
         self._charges.append((limiter, charged))
         return charged
+
+    def withdraw_charges(self, charges: Sequence[LimitCharge]) -> list[Refund]:
+        """Returns the refunds that are due for a layer's charges.
+
+        The refunded units are recorded as negative costs, so that a later layer, such as a fallback application's,
+        charges them again.
+        """
+        assert self.refundable is not None
+        refunds = []
+        for charge in charges:
+            for refund in self.refundable.withdraw_charge(charge):
+                self._charges.append((charge.limiter, [(charge.policy, charge.key, -refund.units)]))
+                refunds.append(refund)
+        return refunds
 
     def forget_leases(self, limiter: object, charged: Sequence[Entry], leasing: set[bytes]) -> None:
         """Forgets released leases, so that a later layer, such as a fallback application's, takes a new lease."""

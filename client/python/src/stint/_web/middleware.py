@@ -1,7 +1,7 @@
 """The framework-independent part of the middleware: options, the decision, and error handling.
 
 An adapter gets a RequestCheck from MiddlewareLayer.new_check, calls `begin`, adds the headers to the response, and
-calls `end`.
+calls `end`. If `refund_pending` is set, the adapter also passes the response's status to `refund_by_status`.
 """
 
 import inspect
@@ -22,6 +22,7 @@ from .admission import Hold, admit
 from .keys import RequestKey, make_key
 from .layers import Field, RequestCharges, drop_superseded_fields
 from .preflight import PreflightResponse, is_preflight
+from .refundable import LimitCharge, RefundableCharges
 from .request import Request
 from .shared import shared_state_for
 from .turns import PreflightTurns
@@ -46,6 +47,8 @@ UNAVAILABLE = Result(
 )
 UNLIMITED = Result([200, [], b"", 0, []])
 
+EXCEPTION_STATUS = 500  # what the option `refund` gets if the application raises before its response
+
 EXPOSE = "Access-Control-Expose-Headers"
 NOT_EXPOSED = ("cache-control", "content-type")  # CORS-safelisted, so browsers expose these headers anyway
 
@@ -64,6 +67,7 @@ class MiddlewareLayer:
         skip: object,
         fail: str | None,
         on_error: Callable[..., object] | None,
+        refund: object = None,
         awaits: bool = False,
     ) -> None:
         if (policy is None) == (limits is None) or (limits is not None and (key is not None or cost != 1)):
@@ -74,10 +78,13 @@ class MiddlewareLayer:
         for name, function in functions.items():
             if function is not None and not callable(function):
                 raise TypeError(f"{name} must be a function of the request")
-        if not awaits and any(map(inspect.iscoroutinefunction, (policy, cost, *functions.values()))):
+        if refund is not None and not callable(refund):
+            raise TypeError("refund must be a function of the response's status")
+        if not awaits and any(map(inspect.iscoroutinefunction, (policy, cost, refund, *functions.values()))):
             raise TypeError("the callbacks of WSGI middleware cannot be async")
         self._policy, self._key, self._cost, self._limits, self._skip = policy, key, cost, limits, skip
         self._fail, self._on_error = fail, on_error
+        self.refund = refund
         self._modes_option: Command = (b"WITH", b"MODES") if fail is None else ()
         self.shared = shared_state_for(limiter)
         self.modes = mode_cache_for(limiter)
@@ -131,9 +138,11 @@ class RequestCheck:
     result = UNLIMITED
     hold: Hold | None = None
     preflight_pending = False  # the request is a preflight whose response will show whether to charge it
+    refund_pending = False  # the request is charged, and the option `refund` has not seen its status yet
     _checked = False
     _turns: PreflightTurns | None = None  # set if this preflight has taken its address's turn to run unchecked
     _charged: Sequence[Entry] = ()
+    _limit_charges: Sequence[LimitCharge] = ()  # what a refund withdraws
 
     def __init__(self, layer: MiddlewareLayer, driver: Driver, request: Request, record: RequestCharges) -> None:
         self.layer, self.request, self._driver, self._record = layer, request, driver, record
@@ -168,7 +177,7 @@ class RequestCheck:
             if self._record.free:
                 if preflight is not None and preflight.has_cors and not adds_to_denials:
                     warnings.warn_of_inner_cors(self.request)
-                await self._refund()
+                await self._refund_free_preflight()
             else:
                 if preflight is not None and preflight.looks_like_cors_response:
                     warnings.warn_of_charged_preflight(self.request)
@@ -194,10 +203,30 @@ class RequestCheck:
             fields += [(EXPOSE, ", ".join(exposed))] if exposed else []
         return [*fields, ("Content-Length", str(len(self.result._body)))]
 
-    async def end(self) -> None:
-        """Releases the leases. Idempotent. A preflight that is still pending is assumed to have reached a handler."""
+    async def refund_by_status(self, status: int) -> None:
+        """Queues the request's refunds if the option `refund` selects this status. Only the first status counts."""
+        if not self.refund_pending:
+            return
+        self.refund_pending = False
+        try:
+            selected = bool(await _call_option(self.layer.refund, status))
+        except Exception as error:  # the response must still be sent
+            self.layer.log.write(error, "the function refund has failed, so the request stays charged")
+            return
+        if selected and not self._driver.is_forked_copy():
+            for refund in self._record.withdraw_charges(self._limit_charges):
+                self._driver.backlog.refunds.add(refund)
+
+    async def end(self, raised: bool = False) -> None:
+        """Releases the leases. Idempotent. A preflight that is still pending is assumed to have reached a handler.
+
+        `raised` means that the application has raised an Exception. A cancellation is not one, because a caller could
+        otherwise get a refund by disconnecting.
+        """
         if self.preflight_pending:
             await self.finish_preflight(None)
+        if raised:
+            await self.refund_by_status(EXCEPTION_STATUS)
         hold = self._take_hold()
         if hold is not None:
             try:
@@ -229,7 +258,11 @@ class RequestCheck:
             outcome = error
         else:
             due = self._record.subtract_charges(shared, entries)
+            may_refund = layer.refund is not None or self._record.refundable is not None
+            checked_at = clock() if may_refund else 0.0
             if not due:
+                if may_refund:
+                    self._record_refundable(entries, due, UNLIMITED, checked_at)
                 return UNLIMITED
             options = layer.check_command_options(due, request._client.text)
             call, outcome, self.hold = await admit(
@@ -240,12 +273,23 @@ class RequestCheck:
             if isinstance(outcome, Result):
                 layer.modes.learn_modes(due, outcome)
                 self._charged = self._record.record_charges(shared, due, outcome)
+                if may_refund and outcome.allowed:
+                    self._record_refundable(entries, due, outcome, checked_at)
                 return outcome
         passes = layer.fails_open(outcome, entries)
         await layer.report_error(outcome, request, "requests pass unlimited" if passes else "requests get 503")
         return UNLIMITED if passes else UNAVAILABLE
 
-    async def _refund(self) -> None:
+    def _record_refundable(self, entries: list[Entry], due: list[Entry], result: Result, checked_at: float) -> None:
+        """Records this layer's costs. A layer without `refund` does so too, to keep its costs from being refunded."""
+        record = self._record
+        if record.refundable is None:
+            record.refundable = RefundableCharges()
+        self._limit_charges = record.refundable.record_layer(self.layer.shared, entries, due, result, checked_at)
+        self.refund_pending = self.layer.refund is not None
+
+    async def _refund_free_preflight(self) -> None:
+        self.refund_pending = False
         hold, self.hold, self.result = self.hold, None, UNLIMITED
         if hold is not None:
             try:
@@ -264,8 +308,8 @@ class RequestCheck:
                 self.layer.log.write(error, "cannot charge a preflight that reached a handler")
 
 
-async def _call_option(option: Any, request: Request) -> Any:
-    value = option(request)
+async def _call_option(option: Any, argument: Request | int) -> Any:
+    value = option(argument)
     return await value if hasattr(value, "__await__") else value
 
 
