@@ -109,16 +109,20 @@ for (const [name, build] of Object.entries(forms)) {
     assert.deepEqual(seen, [[200], [503], [500], [401]]);
   });
 
-  test(`${name} does not refund a failure that a hang-up has caused`, async (t) => {
-    let failed = false;
-    const { limiter, open } = await start(t, { refund: always }, async (res) => {
+  test(`${name} goes by the handler's status after a hang-up`, async (t) => {
+    const seen = [];
+    const refund = (status) => seen.push(status) && isServerError(status);
+    const { limiter, open } = await start(t, { refund }, async (res) => {
       request.destroy();
       await once(res, "close");
-      failed = true;
-      throw new Error("aborted");
+      if (seen.length === 0) return 499;
+      throw new Error("oops");
     });
-    const request = open().end();
-    await until(() => failed);
+    let request = open().end();
+    await until(() => seen.length === 1);
+    request = open().end();
+    await until(() => seen.length === 2);
+    assert.deepEqual(seen, [499, 500]);
     assert.equal(await usedAtLast(limiter), 1);
   });
 
@@ -127,12 +131,12 @@ for (const [name, build] of Object.entries(forms)) {
   });
 }
 
-test("an upload that its caller breaks off is not refunded", async (t) => {
+test("a hang-up without a status is not refunded", async (t) => {
   const limiter = newLimiter(t, server.url);
   let response;
   const app = express().use(rateLimit({ limiter, policy: "api", refund: always }));
   app.use((req, res) => {
-    req.on("aborted", () => (response = res.writeHead(400).end()));
+    pipeline(new Readable({ read() {} }), res).catch(() => (response = res));
     request.destroy();
   });
   const request = (await serve(t, http.createServer(app))).open({ method: "POST" });
@@ -141,7 +145,7 @@ test("an upload that its caller breaks off is not refunded", async (t) => {
   assert.equal(await usedAtLast(limiter), 1);
 });
 
-test("in HTTP/2, a status is refunded unless the caller has reset the stream", async (t) => {
+test("in HTTP/2, a status counts even if the caller has reset the stream", async (t) => {
   const limiter = newLimiter(t, server.url);
   let reset;
   const handle = async (res) => {
@@ -159,8 +163,7 @@ test("in HTTP/2, a status is refunded unless the caller has reset the stream", a
   for (const method of ["GET", "HEAD"]) await once(session.request({ ":method": method }).resume(), "close");
   const stream = session.request();
   reset = () => stream.close(http2.constants.NGHTTP2_CANCEL);
-  await until(() => !reset);
-  assert.equal(await usedAtLast(limiter), 1);
+  await until(async () => !reset && (await server.used(KEY)) === 0);
 });
 
 test("a pipeline that fails before the response counts as 500", async (t) => {

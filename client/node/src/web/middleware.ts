@@ -40,8 +40,8 @@ export type MiddlewareOptions<Request> = {
   fail?: "open" | "closed";
   /**
    * Gives a request's units back if the function returns true for the response's status. If layers share a counter, the highest
-   * cost among the layers that do not refund stays charged. A WebSocket is never refunded, nor is a request whose caller hangs up
-   * before the response begins. A refund is sent once, and a failure is reported like other errors of stint.
+   * cost among the layers that do not refund stays charged. A WebSocket is never refunded. A refund is sent once, and a failure is
+   * reported like other errors of stint.
    */
   refund?: (status: number) => boolean | PromiseLike<boolean>;
   /** Gets every error of stint, in addition to the log. */

@@ -16,10 +16,7 @@ export function watchStatus({ incoming, response }: Target): StatusWatcher {
   return watcher;
 }
 
-/**
- * Reports the status that the application sends. A WebSocket handshake has none. Neither has a response that begins after its
- * caller has hung up: a hang-up makes many handlers fail, so a caller could otherwise get their work for free.
- */
+/** Reports the status that the application sends, even to a caller who has hung up. A WebSocket handshake has none. */
 export class StatusWatcher {
   #status?: number;
   readonly #listeners: ((status: number) => void)[] = [];
@@ -29,18 +26,22 @@ export class StatusWatcher {
     const { socket, stream } = incoming; // read now, because a failed `pipeline` clears the request's socket
     const isConnected = () => !socket.destroyed && !socket.writableEnded && !stream?.closed;
     if (response.headersSent) {
-      if (isConnected()) this.#status = response.statusCode;
+      this.#status = response.statusCode;
       return;
     }
-    // Wrap `writeHead`, which `write` and `end` call too. By the event "close", a response to a hang-up looks like any other.
+    // Wrap `writeHead`, which `write` and `end` call too. The event "close" would be too late for a stream.
     const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
     response.writeHead = (...args: unknown[]) => {
-      const wasConnected = isConnected();
       const result = writeHead(...args);
-      if (wasConnected) this.#reportStatus(response.statusCode);
+      this.#reportStatus(response.headersSent ? response.statusCode : Number(args[0])); // a closed HTTP/2 stream ignores the call
       return result;
     };
+    // After a hang-up, `end` may skip `writeHead`.
+    intercept(response, "end", () => {
+      if (!isConnected()) this.#reportStatus(response.statusCode);
+    });
     // If its source throws, `pipeline` destroys the response, and the framework's error handler cannot send a status.
+    // A hang-up destroys the response too, but is no failure of the application.
     intercept(response, "destroy", (error) => {
       if (error && isConnected()) this.#reportStatus(500);
     });
