@@ -94,6 +94,7 @@ class Node:
         self.decision = f":1\r\n:{BURST}\r\n".encode()  # a pattern for the replies that a fault can replace
         self.decided: set[str] = set()
         self.faults: list[Callable[[], object]] = []  # one runs in place of the next decision's reply; then the connection ends
+        self.before_reply: Callable[[], object] = lambda: None  # runs before each decision's reply, so it can delay one
 
     def take_fault(self) -> Callable[[], object] | None:
         with contextlib.suppress(IndexError):
@@ -172,6 +173,7 @@ class Node:
                         if fault := self.take_fault():
                             fault()
                             break
+                        self.before_reply()
                     client.sendall(data)
             hang_up(client, server)
             other.join()

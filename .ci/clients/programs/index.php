@@ -1,16 +1,5 @@
 <?php
-// The part of a Laravel application that the middleware of docs/reference/frameworks.md needs, from Debian's packages.
+// Boots the application for each request, as under PHP-FPM.
 
-require 'Illuminate/autoload.php';
-require 'Limited.php';
-
-$connections = [
-    'stint' => [], // DOCUMENTED
-];
-$app = new Illuminate\Foundation\Application(__DIR__);
-$app->instance('redis', new Illuminate\Redis\RedisManager($app, 'phpredis', $connections));
-$app->instance('log', new Monolog\Logger('app', [new Monolog\Handler\ErrorLogHandler()]));
-Illuminate\Support\Facades\Facade::setFacadeApplication($app);
-
-$app['router']->get('/', fn () => 'hello')->middleware(App\Http\Middleware\Limited::class);
+$app = require 'app.php';
 $app['router']->dispatch(Illuminate\Http\Request::capture())->send();

@@ -3,7 +3,7 @@
 import contextlib
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from lib.failover import PASSWORD, Node, Trial
@@ -22,7 +22,25 @@ class Tally(NamedTuple):
     errors: int
 
 
-class Load:
+class Cluster:
+    """Starts nodes, which end with the scene."""
+
+    def __init__(self, scene: Scene, nodes: Sequence[Node]) -> None:
+        self.scene, self.nodes = scene, nodes
+        for node in nodes:
+            node.start(nodes, scene.directory, scene.log)
+
+    def must(self, *words: str) -> list[str]:
+        return next(reply for _ in attempts(" ".join(words)) if (reply := self.nodes[0].call(*words)))
+
+    def elect(self, leader: Node) -> None:
+        Trial([], self.nodes, self.scene.directory, self.scene.log).elect(leader)
+
+    def respawn(self, node: Node) -> None:
+        node.respawn([n.raft for n in self.nodes], self.scene.directory / node.name, self.scene.log)
+
+
+class Load(Cluster):
     """Three nodes, and a program for each client.
 
     A program takes a key, a number of workers and the URLs. For each line that it reads it prints its Tally;
@@ -30,20 +48,12 @@ class Load:
     """
 
     def __init__(self, workspace: Workspace, scene: Scene) -> None:
-        self.scene, self.nodes = scene, [Node(f"n{i}", scene) for i in (1, 2, 3)]
-        for node in self.nodes:
-            node.start(self.nodes, scene.directory, scene.log)
+        super().__init__(scene, [Node(f"n{i}", scene) for i in (1, 2, 3)])
         self.must("POLICY", "SET", "load", "sliding-log", "1000000", "1d")
         python: Command = [workspace.bin / "python", PROGRAMS / "load.py"]
         commands: dict[str, Command] = {"Limiter": python, "AsyncLimiter": python, "Node": ["node", scene.copy(PROGRAMS / "load.mjs")]}
         urls = [f"redis://:{PASSWORD}@127.0.0.1:{node.direct}" for node in self.nodes]
         self.clients = {name: scene.converse([*command, name, str(WORKERS), *urls]) for name, command in commands.items()}
-
-    def must(self, *words: str) -> list[str]:
-        return next(reply for _ in attempts(" ".join(words)) if (reply := self.nodes[0].call(*words)))
-
-    def elect(self, leader: Node) -> None:
-        Trial([], self.nodes, self.scene.directory, self.scene.log).elect(leader)
 
     def tally(self, name: str, request: str = "tally") -> Tally:
         tally = Tally(*map(int, self.clients[name].ask(request).split()))
@@ -66,14 +76,14 @@ class Load:
 
 
 @contextlib.contextmanager
-def killed(load: Load, node: Node) -> Iterator[None]:
+def killed(cluster: Cluster, node: Node) -> Iterator[None]:
     node.process.kill()
     yield
-    node.respawn([n.raft for n in load.nodes], load.scene.directory / node.name, load.scene.log)
+    cluster.respawn(node)
 
 
 @contextlib.contextmanager
-def frozen(load: Load, node: Node) -> Iterator[None]:
+def frozen(cluster: Cluster, node: Node) -> Iterator[None]:
     node.process.send_signal(signal.SIGSTOP)
     yield
     node.process.send_signal(signal.SIGCONT)
