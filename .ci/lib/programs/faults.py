@@ -79,10 +79,9 @@ class Application(failover.Trial):
             (self.directory / name).write_text(substitute(text))
         if recipe.build:
             run(self.directory, *recipe.build)
-        with_password = ("env", f"STINT_REQUIREPASS={PASSWORD}")
         if recipe.sidecar:
-            scene.serve(local_port, *with_password, STINT, *map(substitute, recipe.sidecar))
-        scene.serve(self.port, *with_password, *recipe.command(self.port))
+            scene.serve(local_port, STINT, *map(substitute, recipe.sidecar))
+        scene.serve(self.port, "env", f"STINT_REQUIREPASS={PASSWORD}", *recipe.command(self.port))
 
     def stop_servers(self) -> None:
         """Stops them at once, so that no node hands its clients to another."""

@@ -58,7 +58,7 @@ def rails(cluster: bool = False) -> Recipe:
 def laravel(cluster: bool = False) -> Recipe:
     files = {"Limited.php": program("Laravel", nth=2), "app.php": documented(SOURCES / "app.php", program("Laravel"))}
     files |= {name: (SOURCES / name).read_text() for name in ("index.php", "worker.php")}
-    sidecar = shlex.split(program("Laravel", nth=3))[1:] if cluster else None
+    sidecar = shlex.split(program("Laravel", nth=3).replace("\\\n", ""))[1:] if cluster else None
     return Recipe(files, lambda port: ["php", "worker.php", str(port)], threads=1, sidecar=sidecar)
 
 
