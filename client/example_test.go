@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"time"
@@ -107,6 +108,36 @@ func ExampleClient_Reserve() {
 	// Output:
 	// 5000 tokens left during the request
 	// 9100 afterwards
+}
+
+// A stream keeps its slot for longer than the policy's 5 seconds, because Hold renews the lease.
+func ExampleReservation_Hold() {
+	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // with a server: Addrs and Retry
+		"tokens":  "10000 1/h",
+		"streams": "concurrency 5 5s",
+	}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer limits.Close()
+
+	ctx := context.Background()
+	r, err := limits.Reserve(ctx, []client.Request{
+		client.For("tokens", "acme", client.Cost(5000)),
+		client.For("streams", "acme"),
+	})
+	if err != nil || !r.Allowed {
+		log.Fatal("not now: ", err)
+	}
+	defer r.Cancel() // releases the lease after a panic
+
+	var used int64
+	err = r.Hold(ctx, func(ctx context.Context) error {
+		used = complete(ctx, "Why is the sky blue?") // ctx ends if the lease is lost
+		return nil
+	})
+	fmt.Println(used, errors.Join(err, r.Settle(ctx, used, 1)))
+	// Output: 900 <nil>
 }
 
 // complete stands for the model. It returns how many tokens it has used.

@@ -3,12 +3,17 @@ package client
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // ErrLeaseLost means that Hold could not renew its lease, for example because the lease expired or was released.
 // The context of Hold's work function is cancelled with this cause.
 var ErrLeaseLost = errors.New("client: the lease is lost")
+
+// minHeldTTL is the shortest TTL of a held lease, which is then renewed every millisecond.
+const minHeldTTL = 3 * time.Millisecond
 
 // Hold keeps a lease alive while the work function runs. It renews the lease every third of ttl, and releases it
 // when work returns or panics. The key has the same form as in Renew, and ttl is at least 3 ms.
@@ -25,57 +30,122 @@ var ErrLeaseLost = errors.New("client: the lease is lost")
 //
 // Hold returns the error of work, joined with ErrLeaseLost if the lease was lost. If the lease ID is empty, as from
 // a check that failed open, Hold just calls work.
+//
+// For the leases of a reservation, use Reservation.Hold, which leaves their release to Settle.
 func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration, work func(context.Context) error) (err error) {
-	if ttl < 3*time.Millisecond {
+	if ttl < minHeldTTL {
 		return errors.New("client: the ttl of Hold must be at least 3 ms")
 	}
 	if lease == "" {
 		return work(ctx)
 	}
 	key = c.tiers.stripKnownTier(key)
-	held, lose := context.WithCancelCause(ctx)
-	renewed := make(chan struct{})
-	go func() {
-		defer close(renewed)
-		c.renewLeaseLoop(held, key, lease, ttl, lose)
-	}()
+	now := time.Now()
+	keeper := c.newLeaseKeeper(ctx, new(atomic.Bool))
+	keeper.startRenewals(newHeldLease(key, lease, ttl, now), now)
 	defer func() {
-		lose(nil)
-		<-renewed
-		if errors.Is(context.Cause(held), ErrLeaseLost) {
+		keeper.stopRenewals()
+		if keeper.hasLostLease() {
 			err = errors.Join(err, ErrLeaseLost)
 			return
 		}
 		// Release the lease even if ctx is cancelled. If Release fails, the lease expires by itself.
 		_, _ = c.Release(context.WithoutCancel(ctx), key, lease)
 	}()
-	return work(held)
+	return work(keeper.ctx)
 }
 
-// renewLeaseLoop renews the lease until ctx ends or the lease is lost.
-func (c *Client) renewLeaseLoop(ctx context.Context, key, lease string, ttl time.Duration, lose context.CancelCauseFunc) {
-	over := time.AfterFunc(ttl, func() { lose(ErrLeaseLost) })
-	defer over.Stop()
-	tick := time.NewTicker(ttl / 3)
-	defer tick.Stop()
+// heldLease is a lease that a leaseKeeper can renew. Concurrent calls of Reservation.Hold share a heldLease.
+type heldLease struct {
+	key, id string
+	ttl     time.Duration
+	expiry  atomic.Pointer[time.Time] // ttl after the start of the call that last granted or renewed the lease
+}
+
+func newHeldLease(key, id string, ttl time.Duration, grantedAt time.Time) *heldLease {
+	lease := &heldLease{key: key, id: id, ttl: ttl}
+	lease.extendFrom(grantedAt)
+	return lease
+}
+
+func (l *heldLease) extendFrom(sentAt time.Time) { l.expiry.Store(new(sentAt.Add(l.ttl))) }
+
+func (l *heldLease) timeLeft() time.Duration { return time.Until(*l.expiry.Load()) }
+
+// leaseKeeper renews the leases of one call of Hold, and cancels the work's context if a lease is lost.
+type leaseKeeper struct {
+	client   *Client
+	ctx      context.Context // the work's context; the renewals end with this context
+	cancel   context.CancelCauseFunc
+	released *atomic.Bool // set before the leases' owner releases them, so that a missing lease is not taken for lost
+	loops    sync.WaitGroup
+}
+
+func (c *Client) newLeaseKeeper(ctx context.Context, released *atomic.Bool) *leaseKeeper {
+	keeper := &leaseKeeper{client: c, released: released}
+	keeper.ctx, keeper.cancel = context.WithCancelCause(ctx)
+	return keeper
+}
+
+// startRenewals renews a lease in the background, every third of the lease's TTL after since.
+func (k *leaseKeeper) startRenewals(lease *heldLease, since time.Time) {
+	k.loops.Go(func() { k.renewLeaseLoop(lease, since) })
+}
+
+// stopRenewals cancels the work's context, and waits for the renewals to end.
+func (k *leaseKeeper) stopRenewals() {
+	k.cancel(nil)
+	k.loops.Wait()
+}
+
+// renewLeaseLoop renews the lease until the work's context ends, or the lease is lost or released.
+func (k *leaseKeeper) renewLeaseLoop(lease *heldLease, since time.Time) {
+	expired := time.AfterFunc(lease.timeLeft(), k.markLeaseLost) // fires even while a renewal waits for its reply
+	defer expired.Stop()
+	interval := lease.ttl / 3
+	due := time.NewTimer(interval - time.Since(since))
+	defer due.Stop()
 	for {
 		select {
-		case <-ctx.Done():
+		case <-k.ctx.Done():
 			return
-		case <-tick.C:
+		case <-due.C:
 		}
-		began := time.Now()
-		ok, err := c.Renew(ctx, key, lease, truncateToMs(ttl))
-		switch {
-		case ctx.Err() != nil:
-			return
-		case ok:
-			over.Reset(ttl - time.Since(began))
-		case !errors.Is(err, ErrUnavailable): // the lease no longer exists (err is nil), or the renewal was rejected
-			lose(ErrLeaseLost)
+		if k.released.Load() {
 			return
 		}
+		if lease.timeLeft() <= 0 { // both timers are due; a renewal now would only delay the return of Hold
+			k.markLeaseLost()
+			return
+		}
+		due.Reset(interval)
+		_ = k.renewLease(lease) // a loss ends k.ctx
+		expired.Reset(lease.timeLeft())
 	}
 }
+
+// renewLease renews the lease once, and returns the error of Client.Renew. The lease is lost if the lease no longer
+// exists, if the server rejects the renewal, or if an outage has outlasted the lease.
+func (k *leaseKeeper) renewLease(lease *heldLease) error {
+	sentAt := time.Now()
+	renewed, err := k.client.Renew(k.ctx, lease.key, lease.id, truncateToMs(lease.ttl))
+	if renewed {
+		lease.extendFrom(sentAt)
+	}
+	mayExist := renewed || errors.Is(err, ErrUnavailable)
+	if !mayExist || lease.timeLeft() <= 0 {
+		k.markLeaseLost()
+	}
+	return err
+}
+
+// markLeaseLost has no effect after the work's context has ended, because a context keeps its first cause.
+func (k *leaseKeeper) markLeaseLost() {
+	if !k.released.Load() {
+		k.cancel(ErrLeaseLost)
+	}
+}
+
+func (k *leaseKeeper) hasLostLease() bool { return errors.Is(context.Cause(k.ctx), ErrLeaseLost) }
 
 func truncateToMs(d time.Duration) time.Duration { return d.Truncate(time.Millisecond) }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -17,6 +18,8 @@ import (
 // reservationTTL is the default TTL of a reservation's receipts. It can be generous, because the server evicts
 // settled receipts first.
 const reservationTTL = 10 * time.Minute
+
+var errNotAllowed = fmt.Errorf("client: %w: the reservation was not allowed", ErrNoReceipt)
 
 // Reservation is a request whose final cost is not known yet. Reserve makes it. Its methods may be called from any
 // goroutine.
@@ -29,7 +32,9 @@ type Reservation struct {
 	// ID names the receipts and the leases. With it, another process can call Client.Settle.
 	ID string
 
-	client *Client
+	client   *Client
+	leases   []*heldLease // the leases that Hold renews, one for each counter
+	released atomic.Bool  // Settle or Cancel was called; not under mu, which both hold while they wait for the server
 
 	mu      sync.Mutex
 	bill    settlementSet
@@ -38,7 +43,8 @@ type Reservation struct {
 }
 
 // Reserve is like LimitAll, but its costs are estimates. Settle corrects them when the work is done, and releases
-// the leases of concurrency policies. An estimate that is neither settled nor cancelled stays charged.
+// the leases of concurrency policies. An estimate that is neither settled nor cancelled stays charged. The leases
+// expire after their policy's TTL, unless the work runs in Reservation.Hold.
 //
 //	r, err := limits.Reserve(ctx, []client.Request{
 //		client.For("requests", "acme"),
@@ -90,6 +96,9 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 			s.lease = c.local.limitsConcurrency(q)
 		}
 		s.setState(r.initialSettlementState(i, &o, rows), granted)
+	}
+	if r.Allowed {
+		r.recordLeases()
 	}
 	if !r.Allowed && given.id == "" {
 		c.cancelInBackground(r.bill)
@@ -186,8 +195,7 @@ func (b *settlementSet) spansSlots() bool {
 
 // Settle sets the final costs, one for each request, in order. A cost below the estimate refunds the difference,
 // except for units that have already refilled. A higher cost is charged even beyond the limit. A lease is released,
-// whatever its cost. Leases still expire after their policy's TTL, so for longer work call Client.Renew with the
-// reservation's ID.
+// whatever its cost. Leases still expire after their policy's TTL, so run longer work in Hold.
 //
 // Settle makes one attempt within Options.Timeout, even if ctx has ended. If the server is unavailable or out of
 // memory, or the circuit breaker is open, Settle queues the costs and returns nil. The client then resends them
@@ -203,8 +211,9 @@ func (b *settlementSet) spansSlots() bool {
 // this process's own counters.
 func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	if r == nil || !r.Allowed {
-		return fmt.Errorf("client: %w: the reservation was not allowed", ErrNoReceipt)
+		return errNotAllowed
 	}
+	r.released.Store(true)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.settled = true
@@ -220,6 +229,7 @@ func (r *Reservation) Cancel() error {
 	if r == nil {
 		return nil
 	}
+	r.released.Store(true)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.settled || len(r.bill.settlements) == 0 {

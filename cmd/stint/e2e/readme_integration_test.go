@@ -109,7 +109,7 @@ func TestDocumentedPrograms(t *testing.T) {
 	}{
 		{"README.md", 1},
 		{"docs/reference/frameworks.md", 1},
-		{"docs/reference/go.md", 1},
+		{"docs/reference/go.md", 2},
 		{"docs/guides/embedding.md", 1},
 	} {
 		n := 0
