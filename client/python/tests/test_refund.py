@@ -15,6 +15,7 @@ import pytest
 from conftest import NOW
 from harness import Proxy, Server
 from test_middleware import messages, scope_of
+from test_open import until
 
 import stint
 from stint import asgi, wsgi
@@ -107,6 +108,18 @@ def test_a_check_that_was_resent_is_refunded(limiter: stint.Limiter, server: Ser
     call(wrap(respond(500), limiter))
     limiter.close()
     assert (proxy.faulted.is_set(), server.used(USED)) == (True, 10)
+
+
+def test_a_refund_is_not_written_to_a_connection_that_closed_while_idle(
+    limiter: stint.Limiter, server: Server, proxy: Proxy, caplog: pytest.LogCaptureFixture
+) -> None:
+    app = wrap(respond(500), limiter)
+    call(app)
+    asyncio.run(until(lambda: not limiter._get_backlog().refunds._count_unfinished()))
+    proxy.disconnect()
+    call(app)
+    limiter.close()
+    assert (server.used(USED), failures(caplog)) == (10, [])
 
 
 def test_a_refund_waits_for_a_connection(

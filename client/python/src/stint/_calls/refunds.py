@@ -99,6 +99,7 @@ class RefundQueue:
                 return linger
             self._pipeline.close()
             return None
+        self._pipeline.discard_if_closed()
         try:
             self._pipeline.connect()
         except StintError as error:  # nothing was written, so the refunds can wait for the next attempt

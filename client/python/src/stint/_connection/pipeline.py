@@ -45,6 +45,15 @@ class Pipeline:
                 self._fail_over(node.classify_error(error, connected=False))
         raise type(self._failure)(*self._failure.args)
 
+    def discard_if_closed(self) -> None:
+        """Discards an idle connection that the server has closed, before a command that cannot be resent is lost."""
+        try:
+            closed = self._connection is not None and self._connection.can_read(0)  # no reply is due
+        except (redis.RedisError, OSError):
+            closed = True
+        if closed:
+            self.close()
+
     def round_trip(self, commands: list[Command]) -> list[tuple[Any, bool]]:
         """Returns each command's reply or StintError, and whether it may have been applied in spite of that error."""
         node = self._nodes[self._index]
