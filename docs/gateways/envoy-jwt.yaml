@@ -2,10 +2,12 @@
 # Put them into envoy.yaml in place of both ratelimit filters, and keep use_remote_address. They call /check, whose rules
 # are in limits.yaml, so make three changes in the cluster stint:
 #
-# - Use the port of --http-addr, which is 6380.
+# - Give every endpoint the port of its --http-addr: 6380, and for three nodes also 6480 and 6580.
 # - Replace "grpc_health_check: {}" with "http_health_check: {path: /healthcheck}".
 # - Delete typed_extension_protocol_options. Over HTTP/2, a caller can break the check with large headers or a malformed
 #   path, and the request then fails open.
+#
+# For three nodes, uncomment the lines that are marked "cluster".
 #
 # To use Envoy's rate limit service instead, keep the first two filters and the ratelimit filters, and make descriptors
 # of the two headers with request_headers actions.
@@ -39,6 +41,14 @@
     encode_raw_headers: true   # or Envoy joins a repeated header into one value, which would be a new key
     http_service:
       server_uri: {uri: "http://stint", cluster: stint, timeout: 1s}   # twice stint's --decision-timeout
+      #cluster retry_policy:
+      #cluster   retry_on: connect-failure # and nothing else: a check that is sent again may be charged twice
+      #cluster   num_retries: 2
+      #cluster   retry_back_off: {base_interval: 0.001s, max_interval: 60s} # max_interval is also the timeout of a try
+      #cluster   host_selection_retry_max_attempts: 3
+      #cluster   retry_host_predicate:
+      #cluster   - name: previous_hosts
+      #cluster     typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
       path_prefix: /check
       authorization_request:
         headers_to_add:

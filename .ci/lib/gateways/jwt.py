@@ -19,6 +19,7 @@ from .checks import (
     check_refusal,
 )
 from .recipes import documented, find, start_gateway
+from .resends import Relay, check_crash, check_refused_connection
 from .servers import CLOCK, FILES, Failure, start_api, start_stint
 from .uploads import CHUNKED, CHUNKS
 
@@ -178,19 +179,21 @@ def check_api_headers(caller: SignedIn, requests: list) -> None:
         raise Failure(f"the API gets {got}")
 
 
-def list_changes(name: str, issuer: Issuer) -> list[tuple[str, str]]:
-    """Returns the changes that put the JWT file into the gateway's file, as its first lines say."""
+def list_changes(name: str, issuer: Issuer, nodes: str = "3") -> list[tuple[str, str]]:
+    """Returns the changes that put the JWT file into the gateway's file, as its first lines say. nodes has a digit for each node."""
     if name == "HAProxy":
         lines = (FILES / "haproxy-jwt.cfg").read_text().replace("/etc/haproxy/issuer.pem", str(issuer.pem))
         token = documented(r"\| HAProxy \| `([^`]*SECRET)`")
         return [(r"(?<=\n)(?=    http-request lua\.stint)", lines), ("bind abns@stint", f"bind abns@stint\n{token}")]
     filters = (FILES / "envoy-jwt.yaml").read_text().replace("/etc/envoy/jwks.json", str(issuer.jwks))
+    if len(nodes) > 1:
+        filters = filters.replace("#cluster ", "")
     ratelimit_filters = " +- name: ratelimit_closed.*" + re.escape("rate_limit_service: *stint\n")
-    http_port = "port_value: 6382", "port_value: " + find(r"--http-addr, which is (\d+)", filters)
+    http_ports = [(f"port_value: 6{digit}82", f"port_value: 6{digit}80") for digit in nodes]
     health_check = "grpc_health_check: {}", find(r'"(http_health_check: .*)"', filters)
     http1 = r" +typed_extension_protocol_options:\n.*?\n\n", ""
     websockets = "stat_prefix: api", "stat_prefix: api\n          upgrade_configs: [{upgrade_type: websocket}]"
-    return [http_port, health_check, http1, websockets, (ratelimit_filters, textwrap.indent(filters, " " * 10))]
+    return [*http_ports, health_check, http1, websockets, (ratelimit_filters, textwrap.indent(filters, " " * 10))]
 
 
 def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> None:
@@ -204,7 +207,8 @@ def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> N
         home.mkdir()
         _, ports = start_stint(stack, home, folder / "rules.yaml", FILES / "envoy-limits.yaml", "--policies", folder / "policies.yaml",
                                "--http-token-file", folder / "token", "--enable-debug-command", "--debug-clock", CLOCK)
-        port = start_gateway(stack, name, list_changes(name, issuer), ports | {"8000": api.server_port}, folder)
+        ports["8000"] = api.server_port
+        port = start_gateway(stack, name, list_changes(name, issuer), ports, folder)
         caller = Caller(name, port, 0, 1)
         report(f"{name} verifies a JWT", check_verification, caller, issuer)
         report(f"{name} counts each sub apart, or rejects it", check_subs, caller, issuer)
@@ -219,3 +223,10 @@ def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> N
         report(f"{name} with a JWT ignores a forged length", check_forged_length, user)
         report(f"{name} with a JWT limits whatever the path is", check_odd_targets, user, api.requests)
         report(f"{name} with a JWT limits whatever the headers are", check_disruptive_headers, caller, issuer, api.requests)
+
+    # In Envoy, the JWT file replaces the filters that have the lines for a cluster.
+    relays = [Relay(stack, ports["6380"]) for _ in range(3)]
+    nodes = {f"6{digit}80": relay.port for digit, relay in zip("345", relays)}
+    user.port = start_gateway(stack, "Envoy", list_changes("Envoy", issuer, "345"), ports | nodes, folder)
+    report("Envoy with a JWT does not resend a check after a crash", check_crash, user, relays)
+    report("Envoy with a JWT tries the next node if a connection is refused", check_refused_connection, user, relays)
