@@ -145,14 +145,7 @@ paths:
               schema: {$ref: "#/components/schemas/Problem"}
         "404": &noRules {$ref: "#/components/responses/NoRules"}
         "429": *denied
-        "503": &undecidedByRules
-          description: stint cannot decide and the failure mode is `error` or `closed`, or a limit that is scaled down has denied the request.
-          headers:
-            <<: *deniedHeaders
-            X-RateLimit-Uncharged:
-              description: The node has no leader and has charged nothing, so the check may be sent to another node.
-              schema: {type: integer, enum: [1]}
-          content: *problem
+        "503": *undecided
 
   /check/{path}:
     get:
@@ -184,7 +177,7 @@ paths:
             X-Error-Body: {description: The body for the caller., schema: {type: string}}
           content: *problem
         "404": *noRules
-        "503": *undecidedByRules
+        "503": *undecided
 
   /json:
     post:
@@ -272,7 +265,11 @@ components:
     TooManyRequests: {description: "Denied. Try again after `Retry-After` seconds. If that header is missing, waiting does not help.", headers: *deniedHeaders, content: *problem}
     Undecided:
       description: stint cannot decide and the failure mode is `error` or `closed`, or a limit that is scaled down has denied the request.
-      headers: *deniedHeaders
+      headers:
+        <<: *deniedHeaders
+        X-RateLimit-Uncharged:
+          description: Only on a gateway's check. The node has no leader and has charged nothing, so the check may be sent to another node.
+          schema: {type: integer, enum: [1]}
       content: *problem
     Invalid: {description: "The request is invalid, or its body is over 64 KiB. The response says why.", content: *problem}
     Unauthorized:
