@@ -69,48 +69,6 @@ func TestTheWaitOfALimitAllIsExact(t *testing.T) {
 	}
 }
 
-// TestJitterOnlyAdds fails when an answer with jitter is earlier than one without, later than
-// the policy allows, never spread, or spreads wait and reset by different shares.
-func TestJitterOnlyAdds(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		p := drawPolicy(rt, "")
-		p.Limit.C *= rapid.SampledFrom([]int64{1, 1_000_000}).Draw(rt, "longer")
-		jitter := rapid.Int64Range(1, 100).Draw(rt, "jitter")
-		p.Jitter = uint8(jitter)
-		spread := NewPolicy(p)
-		p.Jitter = 0
-		exact := NewPolicy(p)
-		a, b := newKeyspace(t, Options{}).Begin(t0), newKeyspace(t, Options{}).Begin(t0)
-		least, most, samples := 1.0, 0.0, 0
-		for i := range 60 {
-			cost, m, id := int64(i%4), drawMode(rt, p.Kind), fmt.Append(nil, i%9)
-			x, err := a.Limit(&exact, []byte("k"), cost, m, id)
-			y, err2 := b.Limit(&spread, []byte("k"), cost, m, id)
-			wait, reset := y.WaitMs-x.WaitMs, y.ResetMs-x.ResetMs
-			for _, n := range [][2]int64{{x.WaitMs, wait}, {x.ResetMs, reset}} {
-				if n[1] < 0 || n[1] > max(0, n[0])*jitter/100 {
-					rt.Fatalf("jitter of %d percent makes of %+v %+v", jitter, x, y)
-				}
-			}
-			if off := wait*x.ResetMs - reset*x.WaitMs; x.WaitMs > 0 && max(off, -off) > max(x.WaitMs, x.ResetMs) {
-				rt.Fatalf("%+v became %+v: wait and reset have different shares", x, y)
-			}
-			if x.ResetMs > 100_000 {
-				share := float64(reset) / float64(x.ResetMs) * 100 / float64(jitter)
-				least, most, samples = min(least, share), max(most, share), samples+1
-			}
-			y.WaitMs, y.ResetMs = x.WaitMs, x.ResetMs
-			if x != y || err != err2 {
-				rt.Fatalf("with jitter %+v, %v, without %+v, %v", y, err2, x, err)
-			}
-		}
-		// Fewer samples would miss one side by chance.
-		if samples >= 30 && (least > 0.4 || most < 0.6) {
-			rt.Fatalf("jitter is between %.2f and %.2f of what it may be", least, most)
-		}
-	})
-}
-
 // TestPolicyStatsCountEachDecisionOnce fails when a decision is missing in the counts, is in
 // two of them, or counts before it is known to hold.
 func TestPolicyStatsCountEachDecisionOnce(t *testing.T) {

@@ -169,6 +169,9 @@ func (tx *Tx) initRequestFrom(q *request, r *Request, cost int64, m limit.Mode) 
 	tx.initRequest(q, r.Policy, cost, m, r.ID)
 	q.MaxWait, q.replace, q.CostFollows = r.MaxWait, !r.inline, r.needsReceipt()
 	q.quota = r.quota
+	if r.MaxWait > 0 {
+		q.MaxWait = scaledMaxWait(r.Policy, q.Limit, r.MaxWait)
+	}
 }
 
 // resolveRequests computes each request's receipt name and applies overrides. A blocked or exempt request is
@@ -203,13 +206,7 @@ func (tx *Tx) resolveRequests(all []Request, m limit.Mode) {
 // recordReceiptAndUsage stores the receipt of an allowed request and adds the request to the usage history. taken
 // is the amount charged to the counter. Neither write can fail, so a charge is never left without its records.
 func (tx *Tx) recordReceiptAndUsage(r *Request, m limit.Mode, taken grants.Usage) {
-	if r.Refused() {
-		return
-	}
-	if r.MaxWait != 0 { // jitter must not push the wait above MaxWait
-		r.WaitMs = min(r.WaitMs, ceilMillis(max(r.MaxWait, 0)))
-	}
-	if m == limit.Peek {
+	if r.Refused() || m == limit.Peek {
 		return
 	}
 	granted := min(r.Cost, limit.MaxUnits) // cap the cost, because shadow mode also allows one above limit.MaxUnits

@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"cmp"
+
 	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -29,4 +31,15 @@ func (tx *Tx) scaledBucketLimit(p *Policy, cost int64, m limit.Mode) limit.Param
 		}
 	}
 	return scaled.Params()
+}
+
+// scaledMaxWait returns the MaxWait with which to decide a request under the limit l from scaledBucketLimit.
+//
+// A leaky bucket that still drains at its faster rate denies the request anyway, so MaxWait only sets the wait. The
+// retry will be delayed at the scaled rate, so the queue must first shrink to SCALE percent of maxWait.
+func scaledMaxWait(p *Policy, l limit.Params, maxWait int64) int64 {
+	if p.Scale == 100 || p.Kind != limit.KindLeak || l == limit.BucketLimitOf(p.Limit).Slowed(int64(p.Scale)).Params() {
+		return maxWait
+	}
+	return cmp.Or(maxWait/100*int64(p.Scale), limit.NoWait)
 }

@@ -154,6 +154,9 @@ func (s *site) take(key, id string, cost int64, want Reason, edits ...func(*Requ
 	return d
 }
 
+// within sets a request's MaxWait.
+func within(ns int64) func(*Request) { return func(r *Request) { r.MaxWait = ns } }
+
 func (s *site) trySettle(key, id string, cost int64) (known bool, err error) {
 	s.do(func(tx *Tx) { known, err = tx.Settle(apiKey(key), []byte(id), cost) })
 	return known, err

@@ -289,7 +289,6 @@ func TestBelowTheLevelOfReceipts(t *testing.T) {
 
 func TestMaxWait(t *testing.T) {
 	eachSite(t, 0, func(s *site) {
-		within := func(ns int64) func(*Request) { return func(r *Request) { r.MaxWait = ns } }
 		s.setPolicy("leaky-bucket 100 1/s")
 		s.take("k", "a", 3, ReasonOK, within(limit.NoWait))
 		s.take("k", "b", 1, ReasonQuota, within(limit.NoWait))

@@ -39,8 +39,8 @@ func (r Reason) String() string {
 // Refuses reports whether r is a denial. It is also true for ReasonShadow, a denial that was not enforced.
 func (r Reason) Refuses() bool { return r > ReasonExempt && r != ReasonRepeat }
 
-// Decision is the result of checking a request against a policy. WaitMs and ResetMs already include the policy's
-// jitter.
+// Decision is the result of checking a request against a policy. WaitMs and ResetMs already include any
+// jitter: see Policy.Finish.
 type Decision struct {
 	limit.Result
 	Reason Reason

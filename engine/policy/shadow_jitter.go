@@ -18,25 +18,34 @@ func (p *Policy) Finish(d *Decision, cost int64, m limit.Mode) {
 	case p.Kind == limit.KindLeak:
 		d.WaitMs = 0
 	}
-	if p.Jitter > 0 {
-		// Use the same factor for WaitMs and ResetMs to keep their order, so that a client that waits for the later
-		// one does not retry early.
-		basisPoints := rand.Int64N(int64(p.Jitter)*jitterSteps + 1)
-		d.WaitMs = addJitter(d.WaitMs, basisPoints)
-		d.ResetMs = addJitter(d.ResetMs, basisPoints)
+	denied := d.Reason.Refuses()
+	holdsLease := p.Kind == limit.KindLeases && !denied // holders time their renewals by ResetMs
+	if p.Jitter == 0 || holdsLease || m == limit.Peek { // a peek is a query, from which operators get dates
+		return
+	}
+	// Use the same fraction for WaitMs and ResetMs to keep their order, so that a client that waits for the later one
+	// does not retry early.
+	fraction := rand.Int64N(maxJitterMs + 1)
+	d.ResetMs = addJitter(d.ResetMs, int64(p.Jitter), fraction)
+	// The wait of an allowed request is its turn in a leaky bucket's queue. Jitter there would reorder the requests,
+	// and bunch them above the rate.
+	if denied {
+		d.WaitMs = addJitter(d.WaitMs, int64(p.Jitter), fraction)
 	}
 }
 
-// jitterSteps is the number of basis points in one percent.
-const jitterSteps = 100
+// maxJitterMs is the most that jitter adds to a time: one hour.
+const maxJitterMs = 3_600_000
 
-// addJitter lengthens ms by basisPoints hundredths of a percent. It leaves 0 and -1 (never) unchanged.
-func addJitter(ms, basisPoints int64) int64 {
-	const whole = 100 * jitterSteps
+// addJitter lengthens ms by fraction/maxJitterMs of its jitter range, which is percent of ms and at most maxJitterMs.
+// Capping the range rather than the result keeps long waits evenly spread. 0 and -1 (never) stay unchanged.
+func addJitter(ms, percent, fraction int64) int64 {
 	if ms <= 0 {
 		return ms
 	}
-	return ms + ms/whole*basisPoints + ms%whole*basisPoints/whole
+	// Even 1 % of 100 hours fills the range, so the inner min only prevents an overflow.
+	rangeMs := min(min(ms, 100*maxJitterMs)*percent/100, maxJitterMs)
+	return ms + rangeMs*fraction/maxJitterMs
 }
 
 // InShadow returns the policy as if it had the option SHADOW.

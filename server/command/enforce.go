@@ -207,6 +207,7 @@ func (c *Ctx) chargeDespiteDenial(l *enforcedLimit) {
 		_ = c.Tx.Owe(l.Policy, l.Key, cost)
 	}
 	if after, err := c.decider.Limit(l.Policy, l.Key, l.Cost, limit.Peek, nil); err == nil && after.Reason.Refuses() {
+		l.Policy.Finish(&after, l.Cost, limit.Consume) // a peek has no jitter, but this result is a denial
 		l.Result = after.Result
 	}
 }
