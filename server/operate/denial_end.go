@@ -6,12 +6,13 @@ import (
 	"slices"
 )
 
-// refineDenialEndTime corrects UntilMs for a denied key whose limit will change when an override expires. points is the
-// forecast under the current limit.
+// refineDenialEndTime corrects UntilMs for a denied key whose limit will change when an override expires, or at its first
+// request after a ban or a block. points is the forecast under the current limit.
 func (k *keyInspector) refineDenialEndTime(ctx context.Context, s Server, points []Point) error {
 	layers := overrideLayers(k.override)
 	changesLimit := func(layer fields) bool { return isTemporary(layer) && !isBlock(layer) }
-	if k.Allowed || !slices.ContainsFunc(layers, changesLimit) {
+	needsPrediction := slices.ContainsFunc(layers, changesLimit) || slices.ContainsFunc(layers, isExemption) || k.awaitsConversion()
+	if k.Allowed || !needsPrediction {
 		return nil
 	}
 	// An override with an absolute limit hides the key's tier, but the tier matters again once the override
@@ -39,6 +40,13 @@ func (k *keyInspector) refineDenialEndTime(ctx context.Context, s Server, points
 	return nil
 }
 
+// awaitsConversion reports whether a ban or a block keeps the key's bucket under an earlier limit. The bucket refills at
+// the earlier rate until a request converts it, so the forecast under the current limit does not hold.
+func (k *keyInspector) awaitsConversion() bool {
+	heldBack := k.Reason == "banned" || k.Reason == "blocked"
+	return heldBack && k.spec.isBucket() && len(k.state) > 0 && k.isStoredUnderOtherLimit()
+}
+
 // slackMs is the tolerance for comparing two forecast times, which differ slightly because each is relative to a
 // different reply.
 const slackMs = 1000
@@ -54,13 +62,17 @@ func (k *keyInspector) predictDenialEnd(ctx context.Context, s Server, in tier, 
 		deciding := slices.IndexFunc(left, func(layer fields) bool { return !isRaise(layer) })
 		start := max(from, banned)
 		switch {
-		case deciding >= 0 && left[deciding].text("override") == "OPEN":
+		case deciding >= 0 && isExemption(left[deciding]) && from == 0: // the key is denied, so this exemption has just ended
+			continue
+		case deciding >= 0 && isExemption(left[deciding]):
 			return k.TimeMs + from, false, nil
 		case deciding >= 0 && isBlock(left[deciding]), start >= to:
 			continue
 		}
 		q, forecast := k.forecaster, points
 		switch next := k.limitForTier(in, left); {
+		case k.awaitsConversion():
+			return k.TimeMs + start, k.state.number("reset_ms") > start, nil
 		case next == limitNow:
 		case next.isBucket() || next.second != limitNow.second || next.zone != limitNow.zone: // the next check converts the usage to the new limit
 			return k.TimeMs + start, q.remainingAt(points, start) < k.nextPeriodLimit, nil

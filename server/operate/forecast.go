@@ -74,32 +74,13 @@ func (q *forecaster) forecastRefill(ctx context.Context, s Server) ([]Point, err
 	}
 	q.queriedAtMs = parseTimeMs(waits[len(amounts)])
 	for i, n := range amounts {
-		points = q.appendPoint(points, retryAfterMs(waits[i]), n)
+		inMs := retryAfterMs(waits[i])
+		if replyInt(itemAt(waits[i], 0)) > 0 { // the units have arrived since the first reply, and any wait is a leaky bucket's delay
+			inMs = 0
+		}
+		points = q.appendPoint(points, inMs, n)
 	}
 	return points, nil
-}
-
-// forecastAfterConversion returns the forecast for a key whose stored algorithm, scaled rate or tier is out of
-// date, and nil for other keys. decision is a LIMIT reply. The points are taken from it because only LIMIT converts
-// the stored state as the next request will.
-func (q *forecaster) forecastAfterConversion(stored string, decision resp.Reply, tiered bool) []Point {
-	otherRate := q.state.text("rate") != q.spec.withScaledRate(q.scale).second
-	otherTier := tiered && (otherRate || q.state.number("limit") != q.spec.limit())
-	otherBucket := q.spec.isBucket() && (otherTier || (q.scale > 0 && otherRate))
-	if reason := itemAt(decision, 5).Text; len(q.state) == 0 || (stored == q.spec.algorithm && !otherBucket) || (reason != "ok" && reason != "quota" && reason != "reduced") {
-		return nil
-	}
-	points := []Point{{Left: max(replyInt(itemAt(decision, 2)), 0), Label: "now"}}
-	if q.spec.isLifetime() || q.scaledLimit == 0 {
-		return points
-	}
-	if points[0].Left == 0 {
-		points = q.appendPoint(points, retryAfterMs(decision), 1)
-	}
-	if last := points[len(points)-1]; last.Left < q.scaledLimit {
-		points = q.appendPoint(points, max(replyInt(itemAt(decision, 4)), last.InMs), q.scaledLimit)
-	}
-	return points
 }
 
 // loanStallLevels returns extra token counts for the forecast to sample. A bucket's refill can stall at a level
@@ -128,6 +109,7 @@ func (q *forecaster) refillsInSteps() bool {
 // available then.
 func (q *forecaster) appendPoint(points []Point, inMs, left int64) []Point {
 	last := &points[len(points)-1]
+	inMs = max(inMs, last.InMs, 1) // each point comes from another reply, so the times may be out of order
 	if last.InMs == inMs && len(points) > 1 {
 		last.Left = left
 		return points
@@ -145,9 +127,10 @@ func (q *forecaster) forecastFromInspect() []Point {
 	points := []Point{{Left: max(free, 0), Label: "now"}}
 	holders := q.state["holders"].Items
 	for i, h := range holders {
+		wasFull := free <= 0
 		free += replyInt(itemAt(h, 1))
-		// With many lease holders, plot only a sample, which always includes the last holder.
-		if (len(holders)-1-i)%(len(holders)/forecastSamples+1) == 0 {
+		// With many lease holders, plot only a sample, which always includes the end of a denial and the last holder.
+		if (wasFull && free > 0) || (len(holders)-1-i)%(len(holders)/forecastSamples+1) == 0 {
 			points = q.appendPoint(points, replyInt(itemAt(h, 2)), max(free, 0))
 		}
 	}

@@ -98,8 +98,10 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	}
 	k.TimeMs = parseTimeMs(first[0])
 	k.Type = first[1].Text
-	if parseFields(first[3]).text("kind") == "calendar" { // if the key has returned to a calendar quota, only INSPECT shows its saved count
-		k.Type = "calendar"
+	if k.Type == "none" || algorithmByType[k.Type] != "" {
+		// Prefer INSPECT, because a counter may have appeared or expired since TYPE, and only INSPECT shows the saved
+		// count of a key that has returned to a calendar quota.
+		k.Type = parseFields(first[3]).text("kind")
 	}
 	if k.Type == "none" {
 		k.Type = ""
@@ -255,7 +257,7 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 	if k.PeriodMs == 0 {
 		k.Period, k.BillingDay = k.spec.second, k.spec.billingDay()
 	}
-	if k.Period != "" && len(k.state) > 0 && (k.verdict.reason() == "ok" || k.verdict.isOverLimit()) {
+	if k.Period != "" && len(k.state) > 0 && k.verdict.isDecidedByLimit() {
 		// Take the usage and reset time from the LIMIT reply. INSPECT reports the policy's window, but an override
 		// may use a different window.
 		used := k.scaledLimit - replyInt(itemAt(decision, 2))
@@ -266,11 +268,9 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 		k.state["reset_ms"] = itemAt(decision, 4)
 	}
 	k.queriedAtMs = k.TimeMs
-	points := k.forecastAfterConversion(algorithmByType[k.Type], decision, k.tiers != nil)
-	if points == nil {
-		if points, err = k.forecastRefill(ctx, s); err != nil {
-			return err
-		}
+	points, err := k.forecastLimit(ctx, s)
+	if err != nil {
+		return err
 	}
 	// Waits are relative to when the server ran the query. Adding them to a later timestamp errs on the late side,
 	// so a request at the reported time is allowed.
@@ -351,7 +351,7 @@ func (k *keyInspector) addBanAndOverridesToReport(points []Point, inspected fiel
 	}
 	left := k.scaledLimit
 	if k.Reason == "blocked" {
-		left, ends = 0, msUntilUnblocked(inspected, 0)
+		left, ends = 0, cmp.Or(msUntilUnblocked(inspected, 0), retryAfterMs(k.verdict.Reply)) // the block may be newer than inspected
 	}
 	switch {
 	case k.Reason != "blocked" && k.Reason != "exempt":
@@ -385,8 +385,11 @@ func (k *keyInspector) addBanAndOverridesToReport(points []Point, inspected fiel
 
 // remainingBanMs returns the time left on the key's ban.
 func (k *keyInspector) remainingBanMs(inspected fields) int64 {
-	if k.policy.text("ban") == "no" { // the policy does not ban any more
+	switch {
+	case k.policy.text("ban") == "no", k.verdict.isDecidedByLimit(): // the policy does not ban any more, or the ban has just ended
 		return 0
+	case k.verdict.reason() == "banned": // the ban may be newer than inspected
+		return cmp.Or(inspected.number("banned_ms"), retryAfterMs(k.verdict.Reply))
 	}
 	return inspected.number("banned_ms")
 }

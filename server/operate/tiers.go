@@ -66,6 +66,10 @@ type peekResult struct {
 
 func (v *peekResult) reason() string { return itemAt(v.Reply, 5).Text }
 
+// isDecidedByLimit reports whether the limit itself allows or denies the request, and not a ban, an override, shadow
+// mode or a failure mode.
+func (v *peekResult) isDecidedByLimit() bool { return v.reason() == "ok" || v.isOverLimit() }
+
 // isOverLimit reports whether the limit itself denies the request.
 func (v *peekResult) isOverLimit() bool { return v.reason() == "quota" || v.reason() == "reduced" }
 
