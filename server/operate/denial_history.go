@@ -48,7 +48,7 @@ func (k *Key) Recall(ctx context.Context, s Server) error {
 }
 
 // RefusedAt returns the denial event for the minute that contains Unix time ms, or nil. known is false if the
-// denial history does not cover that time.
+// denial history does not cover that time, or lacks a node.
 func (k *Key) RefusedAt(ms int64) (event *Event, known bool) {
 	for i := range k.Events {
 		if e := &k.Events[i]; ms >= e.TimeMs && ms < e.TimeMs+minuteMs {
@@ -58,7 +58,7 @@ func (k *Key) RefusedAt(ms int64) (event *Event, known bool) {
 			event = cmp.Or(event, e) // another counter may have a real denial in this minute
 		}
 	}
-	return event, event != nil || (k.Since != 0 && ms >= k.RememberedMs())
+	return event, event != nil || (k.Since != 0 && len(k.Missing) == 0 && ms >= k.RememberedMs())
 }
 
 // RememberedMs returns the time after which Events includes every denial, or 0 if that time is unknown.

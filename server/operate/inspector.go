@@ -166,9 +166,7 @@ func (k *keyInspector) parseDenialHistory(replies []resp.Reply, maxMinutes int) 
 	k.Since, k.maxDenials, k.Events, k.denials, k.Missing = 0, maxMinutes, []Event{}, nil, nil
 	for _, r := range replies {
 		k.Since = max(k.Since, replyInt(itemAt(r, 0))*1000)
-		for _, node := range itemAt(r, 2).Items {
-			k.Missing = append(k.Missing, Escape(node.Text))
-		}
+		k.Missing = mergeMissingNodes(k.Missing, parseMissingNodes(r))
 		for _, item := range itemAt(r, 1).Items {
 			f := parseFields(item)
 			k.denials = append(k.denials, denialMinute{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms"), k.hasBalance()})
@@ -178,7 +176,7 @@ func (k *keyInspector) parseDenialHistory(replies []resp.Reply, maxMinutes int) 
 		k.Since = 0 // coverage is unknown: denials of the network's callers are recorded under their own keys
 	}
 	slices.SortStableFunc(k.denials, func(a, b denialMinute) int { return cmp.Compare(b.minute, a.minute) })
-	k.denials, k.Missing = k.denials[:min(len(k.denials), maxMinutes)], distinct(k.Missing)
+	k.denials = k.denials[:min(len(k.denials), maxMinutes)]
 	for _, run := range k.denials {
 		k.Events = append(k.Events, Event{TimeMs: run.minute * 1000, Text: run.describe(), Bad: run.reason != "quota" && run.reason != "shadow", Refused: run.count, Reason: run.reason})
 	}

@@ -70,7 +70,8 @@ func readTopKeys(ctx context.Context, s Server) (*TopKeys, error) {
 	if err != nil {
 		return nil, err
 	}
-	top.Busy, top.Missing = parseTopRates(replies[2])
+	busy, missing := parseTopRates(replies[2])
+	top.Busy, top.Missing = busy, mergeMissingNodes(top.Missing, missing)
 	if err := untruncateKeysAndMarkShadow(ctx, s, top.Busy); err != nil {
 		return nil, err
 	}
@@ -95,6 +96,27 @@ func parseTopRates(r resp.Reply) (rates []Rate, missing []string) {
 		}
 	}
 	return rates, missing
+}
+
+// parseMissingNodes returns the messages in a REFUSALS reply about nodes that did not reply.
+func parseMissingNodes(r resp.Reply) (missing []string) {
+	for _, message := range itemAt(r, 2).Items {
+		missing = append(missing, Escape(message.Text))
+	}
+	return missing
+}
+
+// mergeMissingNodes returns the messages of several replies about nodes that did not reply, one for each node.
+func mergeMissingNodes(lists ...[]string) (all []string) {
+	seen := map[string]bool{}
+	for _, message := range slices.Concat(lists...) {
+		node, _, _ := strings.Cut(message, ": ") // the cause may differ between replies
+		if !seen[node] {
+			seen[node] = true
+			all = append(all, message)
+		}
+	}
+	return all
 }
 
 // untruncateKeysAndMarkShadow restores the keys that TOP has truncated, if the denial history has them in full. It
@@ -237,6 +259,10 @@ type Found struct {
 	SinceMs  int64      `json:"since_ms,omitempty"` // start of the denial history; set only on the first page
 	Next     string     `json:"next,omitempty"`     // cursor for the next page; empty on the last page
 	Missing  []string   `json:"missing,omitempty"`  // shards that were skipped because they are down; Searched and Total are then 0
+
+	// MissingNodes are the cluster nodes that did not reply, so that Keys lacks their denials. It is set only on the
+	// first page.
+	MissingNodes []string `json:"missing_nodes,omitempty"`
 }
 
 // FoundKey is a key that Search has found.
@@ -315,6 +341,7 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 			return nil, err
 		}
 		found.SinceMs = replyInt(itemAt(r[0], 0)) * 1000
+		found.MissingNodes = parseMissingNodes(r[0])
 		var shadowed []string
 		rows := itemAt(r[0], 1).Items
 		for i, item := range rows {
@@ -325,7 +352,7 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 				continue
 			}
 			shadowRank[f.text("key")] = len(rows) - i
-			if len(itemAt(r[0], 2).Items) == 0 { // skip if a node is missing, because each REFUSALS query would wait for it
+			if found.MissingNodes == nil { // skip if a node is missing, because each REFUSALS query would wait for it
 				shadowed = append(shadowed, f.text("key"))
 			}
 		}

@@ -5,6 +5,7 @@ package cluster
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/contract"
 )
@@ -31,7 +32,17 @@ func TestAnOperatorNeedsNotTheLeader(t *testing.T) {
 		leader.Kill()
 		c.nodes.AwaitLeader(leader)
 		c.ready()
-		sh.want(0, "("+leader.Name+" is missing: ", "why", "acme-corp")
+		missing := "(" + leader.Name + " is missing: "
+		sh.want(0, missing, "why", "acme-corp")
+
+		// The old leader has made all denials, so the other nodes know of none.
+		sh.want(0, missing, "top")
+		sh.want(0, "The nodes that replied report no denials.", "top")
+		sh.want(2, missing, "why", "nobody")
+		sh.want(0, "other keys may match too "+missing, "why", "cme")
+		at := time.Now().Format(time.RFC3339)
+		sh.want(2, "not known. The nodes that replied have no denial on record.", "why", "acme-corp", "--at", at)
+		sh.want(2, missing, "why", "acme-corp", "--at", at, "--json")
 
 		// Alone, a node can only say what is wrong.
 		for _, n := range c.nodes {

@@ -184,10 +184,13 @@ func (p *Printer) writeHolders(k *operate.Key) {
 
 // writeDenials lists when the key was denied.
 func (p *Printer) writeDenials(k *operate.Key) {
-	if k.Since == 0 || k.Reason == "" {
-		return // the server keeps no denial log, or the key is a plain Redis value, whose denials stint cannot see
+	if k.Reason == "" {
+		return // the key is a plain Redis value, whose denials stint cannot see
 	}
 	defer p.writeMissingNodes(k.Missing)
+	if k.Since == 0 {
+		return // the server keeps no denial log
+	}
 	since := p.Moment(k.RememberedMs(), k.TimeMs)
 	periods := k.Refusals()
 	if len(periods) == 0 {
@@ -229,6 +232,8 @@ func (p *Printer) At(k *operate.Key, ms int64) {
 		p.printLine("%s at %s: %s.", k.Key, when, lowerFirst(event.Text))
 	case known:
 		p.printLine("%s at %s: not denied.", k.Key, when)
+	case len(k.Missing) > 0 && ms >= k.RememberedMs():
+		p.printLine("%s at %s: not known. The nodes that replied have no denial on record.", k.Key, when)
 	case k.Since == 0:
 		p.printLine("%s at %s: not known, because this server does not remember its denials.", k.Key, when)
 	default:
@@ -322,10 +327,19 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 func (p *Printer) Top(t *operate.TopKeys) {
 	denied := slices.DeleteFunc(slices.Clone(t.Denied), func(r operate.Rate) bool { return r.Shadow })
 	shadowed := slices.DeleteFunc(slices.Clone(t.Denied), func(r operate.Rate) bool { return !r.Shadow })
-	nobody := "Nobody is denied."
-	if t.Cut {
+	nobody, noRequests := "Nobody is denied.", "There are no requests."
+	if len(t.Missing) > 0 {
+		p.printLine("This report is incomplete:")
+		p.writeMissingNodes(t.Missing)
+		p.printLine("")
+		noRequests = "The nodes that replied report no requests."
+	}
+	switch {
+	case t.Cut:
 		nobody = "No key is denied as often as those in shadow mode would be."
-	} else if len(shadowed) > 0 { // use the past tense, because the next check of a key in shadow mode may be enforced
+	case len(t.Missing) > 0:
+		nobody = "The nodes that replied report no denials."
+	case len(shadowed) > 0: // use the past tense, because the next check of a key in shadow mode may be enforced
 		nobody = "Nobody was denied in the last minutes."
 	}
 	example := ""
@@ -335,7 +349,7 @@ func (p *Printer) Top(t *operate.TopKeys) {
 	}{
 		{"Denied most, a minute:", nobody, denied},
 		{"Over the limit but allowed in shadow mode, a minute:", "", shadowed},
-		{"Checked most, a minute:", "There are no requests.", t.Busy},
+		{"Checked most, a minute:", noRequests, t.Busy},
 	} {
 		if len(list.rates) == 0 {
 			if list.none != "" {
@@ -360,7 +374,6 @@ func (p *Printer) Top(t *operate.TopKeys) {
 			p.printLine("  no key stands out")
 		}
 		p.writeColumns(names, texts)
-		p.writeMissingNodes(t.Missing)
 		p.printLine("")
 	}
 	if t.Exceptions != nil {

@@ -29,7 +29,8 @@ type whyCommand struct {
 
 	Operator
 
-	missing []string // shards that the search had to leave out
+	missing      []string // shards that the search had to leave out
+	missingNodes []string // nodes whose denials the search lacks
 }
 
 // Help returns the long description for --help.
@@ -40,7 +41,8 @@ func (*whyCommand) Help() string {
 
 Exit code 0: the key is allowed now, which includes an unused key and a key in shadow mode. 1:
 the key is denied, or one of several matching keys is. 2: the key is unknown, the server or a
-shard does not respond, the server does not remember the time of --at, or the options are wrong.
+shard does not respond, the server does not remember the time of --at or cannot ask a node
+about it, or the options are wrong.
 ` + keyHelp + `
 Examples:
   stint why acme                 a customer reports errors with status 429
@@ -90,8 +92,8 @@ func (w *whyCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	for _, shard := range w.missing {
-		fmt.Fprintln(o.stderr, "stint: other keys may match too", shard)
+	for _, gap := range slices.Concat(w.missing, w.missingNodes) {
+		fmt.Fprintln(o.stderr, "stint: other keys may match too", gap)
 	}
 	if w.At != "" {
 		printOtherDatabasesNote(o)
@@ -140,10 +142,11 @@ func annotateWithShards(o *operation, keys []*operate.Key) {
 // reportDenialsAtTime implements --at: it prints whether each key was denied at that time.
 func (w *whyCommand) reportDenialsAtTime(o *operation, keys []*operate.Key) (code int, err error) {
 	type answer struct {
-		Key    string         `json:"key"`
-		TimeMs int64          `json:"time_ms"`
-		Known  bool           `json:"known"` // false if the server's denial log does not cover that time
-		Event  *operate.Event `json:"event,omitempty"`
+		Key     string         `json:"key"`
+		TimeMs  int64          `json:"time_ms"`
+		Known   bool           `json:"known"` // false if the server's denial log does not cover that time, or lacks a node
+		Event   *operate.Event `json:"event,omitempty"`
+		Missing []string       `json:"missing,omitempty"` // nodes that did not reply
 	}
 	var answers []answer
 	for _, k := range keys {
@@ -157,7 +160,7 @@ func (w *whyCommand) reportDenialsAtTime(o *operation, keys []*operate.Key) (cod
 			}
 		}
 		event, known := k.RefusedAt(t.UnixMilli())
-		answers = append(answers, answer{k.Key, t.UnixMilli(), known, event})
+		answers = append(answers, answer{k.Key, t.UnixMilli(), known, event, k.Missing})
 		switch {
 		case event != nil && event.Reason != "shadow":
 			code = whyDenied
@@ -194,7 +197,7 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	if err != nil {
 		return nil, false, err
 	}
-	w.missing = found.Missing
+	w.missing, w.missingNodes = found.Missing, found.MissingNodes
 	all = found.Next == "" && len(matches) <= maxListedKeys
 	look := operate.Glance
 	if len(matches) == 1 || w.At != "" {
@@ -226,7 +229,7 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	case whole.Policy != "":
 		return []*operate.Key{whole}, true, nil // the key belongs to a policy, but has had no requests
 	case w.missing != nil:
-		return nil, false, fmt.Errorf("no key containing %s was found %s", whole.Key, strings.Join(w.missing, " "))
+		return nil, false, fmt.Errorf("no key containing %s was found %s", whole.Key, strings.Join(slices.Concat(w.missing, w.missingNodes), " "))
 	case !all:
 		return nil, false, fmt.Errorf("no key contains %s among the first %d of %d keys: --timeout 1m searches longer", whole.Key, found.Searched, found.Total)
 	}
@@ -235,6 +238,9 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 		searched = fmt.Sprintf("all keys in use were searched (%d)", found.Total)
 	}
 	text := fmt.Sprintf("no key contains %s: %s, and denials are known only since %s", whole.Key, searched, o.Moment(found.SinceMs, whole.TimeMs))
+	for _, node := range w.missingNodes {
+		text += " " + node
+	}
 	if like, err := operate.Some(ctx, o); err == nil && like != "" {
 		text += "; keys here look like " + like
 	}
@@ -256,6 +262,7 @@ func (w *whyCommand) findKeysWithSameName(o *operation, plain *operate.Key) (key
 	} else if err != nil {
 		return nil, false, err
 	}
+	w.missingNodes = found.MissingNodes
 	namesakes := slices.DeleteFunc(found.Keys, func(k operate.FoundKey) bool { return k.Unused || !keyHasCallerName(k.Key, plain.Key) })
 	slices.SortStableFunc(namesakes, compareDeniedFirst)
 	for _, match := range namesakes[:min(len(namesakes), maxListedKeys)] {
@@ -294,12 +301,14 @@ func printOtherDatabasesNote(o *operation) {
 // maxListedKeys.
 func (w *whyCommand) searchKeys(o *operation) (matches []operate.FoundKey, found *operate.Found, err error) {
 	begun, sinceMs := time.Now(), int64(0)
+	var missingNodes []string
 	for next := ""; ; next = found.Next {
 		if found, err = operate.Search(context.Background(), o, w.Name, next); err != nil {
 			return nil, nil, err
 		}
 		sinceMs = max(sinceMs, found.SinceMs)
-		found.SinceMs = sinceMs
+		missingNodes = append(missingNodes, found.MissingNodes...)
+		found.SinceMs, found.MissingNodes = sinceMs, missingNodes
 		for _, k := range found.Keys {
 			if !k.Unused && !slices.ContainsFunc(matches, func(m operate.FoundKey) bool { return m.Key == k.Key }) {
 				matches = append(matches, k)

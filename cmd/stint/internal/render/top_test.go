@@ -1,0 +1,24 @@
+package render
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/server/operate"
+)
+
+func TestTopNamesMissingNodes(t *testing.T) {
+	const missing = "(n1 is missing: the node cannot be reached)"
+	some := []operate.Rate{{Key: "api:k", PerMinute: 60}}
+	for _, top := range []operate.TopKeys{{}, {Busy: some}, {Denied: some, Busy: some}} {
+		top.Missing = []string{missing}
+		var out strings.Builder
+		p := Printer{W: &out, Zone: time.UTC}
+		p.Top(&top)
+		text := out.String()
+		if strings.Count(text, missing) != 1 || strings.Contains(text, "Nobody") || strings.Contains(text, "There are no requests") {
+			t.Error(text)
+		}
+	}
+}
