@@ -27,7 +27,7 @@ func (c *Ctx) takeArgRejected() bool {
 	return rejected
 }
 
-// parseUnitsArg is like parseIntArg, but parses a capacity, limit or cost, which may end in ".0".
+// parseUnitsArg is like parseIntArg, but parses a capacity, limit or cost, which may be written as 5.0 or 1e+06.
 func (c *Ctx) parseUnitsArg(what string, arg []byte, minValue, maxValue int64) int64 {
 	n, ok := input.Units(arg)
 	if !ok || n < minValue || n > maxValue {

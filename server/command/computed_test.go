@@ -19,7 +19,7 @@ func TestComputedRatesReplyAsExactOnes(t *testing.T) {
 	}
 }
 
-func TestWholeNumbersOfChecksMayEndInPointZero(t *testing.T) {
+func TestWholeNumbersOfChecksMayBeFloats(t *testing.T) {
 	for _, commands := range []string{
 		"THROTTLE k # 1/s", "THROTTLE k 9 1/s #", "THROTTLE k 9 1/s # FORCE", "THROTTLE k 9 1/s ID a TTL #",
 		"LEAK k # 1/s", "LEAK k 9 1/s #", "LEAK k 9 1/s 8; LEAK k 9 1/s MAXWAIT #",
@@ -28,11 +28,29 @@ func TestWholeNumbersOfChecksMayEndInPointZero(t *testing.T) {
 		"ACQUIRE k # 60 ID a", "ACQUIRE k 9 # ID a", "ACQUIRE k 9 60 # ID a", "ACQUIRE k 9 60 ID a; RENEW k a #; INSPECT k",
 		"LIMIT token-bucket:9:1 k #", "LIMIT token-bucket:9:1 k # FORCE", "LIMITALL token-bucket:9:1 k #",
 		"THROTTLE k 9 1/s 8; REFUND k #", "THROTTLE k 9 1/s 8 ID a; SETTLE k a #; INSPECT k",
+		"THROTTLE k 9 1/s 8; REFUND k 2 AGE # OF #",
 	} {
-		checkSameReplies(t, commands, "5.0", "5")
-		for _, word := range []string{"5.5", "10.000", "5.00", "5.", ".0", "5.0.0", "5s.0", "-5.0", "5e0"} {
+		for _, word := range []string{"5.0", "5e+00", "0.5E1"} {
+			checkSameReplies(t, commands, word, "5")
+		}
+		for _, word := range []string{"5.5", "10.000", "5.00", "5.", ".0", "5.0.0", "5s.0", "-5.0", "1.25E1", "1e400"} {
 			checkRejected(t, commands, word)
 		}
+	}
+}
+
+// Each row has what Java's Double.toString and redigo print for a float64, and then the exact form.
+func TestFloatsOfJavaAndRedigoReplyAsExactNumbers(t *testing.T) {
+	for commands, spellings := range map[string][3]string{
+		"THROTTLE k # 1/s #":                {"1.0E7", "1e+07", "10000000"},
+		"LIMIT fixed-window:99999999:1 k #": {"1.2345678E7", "1.2345678e+07", "12345678"},
+		"WINDOW k # 60 #":                   {"9.007199254740991E15", "9.007199254740991e+15", "9007199254740991"},
+		"WINDOW k 9 #":                      {"3.1536E7", "3.1536e+07", "365d"},
+		"THROTTLE k 9 # 9; INSPECT k":       {"1.0E-4", "0.0001", "1/10000s"},
+		"THROTTLE k 99999999 # 99999999":    {"1.2345678E7", "1.2345678e+07", "12345678/s"},
+	} {
+		checkSameReplies(t, commands, spellings[0], spellings[2])
+		checkSameReplies(t, commands, spellings[1], spellings[2])
 	}
 }
 

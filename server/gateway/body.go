@@ -131,7 +131,7 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 			return nil, t, fmt.Errorf("invalid cost null in checks[%d]: mode force needs a known cost, so give a whole number, or omit the cost to charge 1", i)
 		case c.Cost != nil && !nullCost:
 			var want string
-			l.Cost, want = parseJSONCost(string(c.Cost))
+			l.Cost, want = parseJSONCost(c.Cost)
 			if want != "" {
 				return nil, t, fmt.Errorf("invalid cost %s in checks[%d]: want %s", policy.Quote(c.Cost), i, want)
 			}

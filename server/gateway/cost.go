@@ -1,12 +1,14 @@
 package gateway
 
 import (
+	"bytes"
 	"io"
 	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -101,31 +103,19 @@ func parseCost(text string) (n int64, ok bool) {
 }
 
 // parseJSONCost parses a well-formed JSON value as an exact integer cost: 3200, 3200.0 and 3.2e3 are equal. If the
-// value is not a valid cost, want describes what was expected. The run time is linear in len(value), regardless of
-// the exponent.
-func parseJSONCost(value string) (n int64, want string) {
-	number, negative := strings.CutPrefix(value, "-")
-	if !isDigits(number[:1]) {
-		return 0, "a number, without quotes"
-	}
-	number, exponent, _ := strings.Cut(strings.ToLower(number), "e")
-	whole, fraction, _ := strings.Cut(number, ".")
-	digits := strings.TrimRight(whole+fraction, "0")
-	shift, _ := strconv.ParseInt(exponent, 10, 32) // 0 if there is no exponent; clamping to int32 is harmless, because a body holds far fewer digits
-	zeros := shift + int64(len(whole)-len(digits)) // the value is digits × 10^zeros
+// value is not a valid cost, want describes what was expected.
+func parseJSONCost(value []byte) (n int64, want string) {
+	number, hasMinus := bytes.CutPrefix(value, []byte("-"))
+	n, err := input.ParseWhole(number)
+	isZero := err == nil && n == 0
 	switch {
-	case digits == "":
-		return 0, ""
-	case negative:
+	case err == input.ErrNotNumber:
+		return 0, "a number, without quotes"
+	case hasMinus && !isZero:
 		return 0, "0 or more"
-	case zeros < 0:
+	case err == input.ErrFraction:
 		return 0, "a whole number, so round it"
-	}
-	n, _ = strconv.ParseInt(digits, 10, 64) // saturates on overflow
-	for ; zeros > 0 && n <= limit.MaxUnits; zeros-- {
-		n *= 10
-	}
-	if n > limit.MaxUnits {
+	case err == input.ErrTooLarge:
 		return 0, "at most " + strconv.FormatInt(limit.MaxUnits, 10)
 	}
 	return n, ""

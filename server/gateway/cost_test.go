@@ -69,7 +69,7 @@ func FuzzWholeCost(f *testing.F) {
 		if json.Unmarshal([]byte(text), &value) != nil {
 			return
 		}
-		got, want := parseJSONCost(string(value))
+		got, want := parseJSONCost(value)
 		exact, known := new(big.Rat).SetString(string(value))
 		if !known { // no number, or its exponent is too large for big.Rat
 			if got != 0 {

@@ -104,6 +104,7 @@ func TestLimit(t *testing.T) {
 		{"GET /limit/api/alice?cost=0", 200, `"api";r=0;t=1`},
 		{"GET /limit/api/bob?cost=4", 429, ""},
 		{"GET /limit/api/bob?cost=4.0", 429, ""},
+		{"GET /limit/api/bob?cost=1.0E7", 429, ""},
 		{"GET /limit/fixed-window:5:1%2Fm/bob", 400, "invalid period"},
 		{"GET /limit/token-bucket:5:1%2Fm/bob", 200, `"token-bucket";r=4;t=60`},
 		{"GET /limit/jobs/a?lease=1", 200, `"jobs";r=0;t=30`},

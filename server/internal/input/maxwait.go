@@ -6,8 +6,14 @@ import "github.com/stint-dev/stint/engine/limit"
 // programs send when no time is left before their deadline.
 func MaxWait(text []byte) (ns int64, ok bool) {
 	switch string(text) {
-	case "0", "0.0", "0s", "0ms":
+	case "0", "0s", "0ms":
 		return limit.NoWait, true
 	}
-	return Period(text)
+	if ns, ok := Period(text); ok {
+		return ns, true
+	}
+	if seconds, ok := Units(text); ok && seconds == 0 {
+		return limit.NoWait, true
+	}
+	return 0, false
 }
