@@ -139,6 +139,17 @@ func withoutRoom(t *testing.T, mode policy.FailMode) (s *Session, fresh string) 
 	return s, " api " + strings.Repeat("n", 100) + " 1"
 }
 
+func TestEverySpellingOfACostIsChargedWithFullMemory(t *testing.T) {
+	for _, cost := range []string{"20", "20.0", "2.0E1", "2e+01"} {
+		s, fresh := withoutRoom(t, policy.FailOpen)
+		reply, _ := send(s, "CHECK wide u "+cost+fresh)
+		left, _ := send(s, "LIMIT wide u PEEK")
+		if !strings.HasPrefix(reply, "*5\r\n:200") || !strings.Contains(left, ":100\r\n:79\r\n") {
+			t.Errorf("cost %s: %q and then %q, want 200 and 79 left", cost, reply, left)
+		}
+	}
+}
+
 func TestDeniedChecksOfAPipelineChargeNothingWithFullMemory(t *testing.T) {
 	for _, mode := range []policy.FailMode{policy.FailError, policy.FailOpen} {
 		for _, terms := range []string{"", " ID request-#", " MAXWAIT 1s"} {

@@ -103,7 +103,7 @@ type Limit struct {
 	Fail     policy.FailMode // replaces the policy's failure mode, unless set to FailDefault
 	Handling Handling
 
-	costArg []byte // the raw cost argument, kept even if invalid
+	costArg []byte // the raw cost argument, if it is invalid or SplitCheck has left it unparsed
 }
 
 // Handling specifies how a limit is decided in relation to the other limits of the same check.

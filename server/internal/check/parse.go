@@ -58,8 +58,9 @@ func (c *Check) addLimit(policyArg, key []byte) *Limit {
 func (c *Check) addLimitWithCost(args [][]byte) *Limit {
 	l := c.addLimit(args[0], args[1])
 	cost, ok := input.Units(args[2])
-	l.Cost, l.costArg = cost, emptyIfNil(args[2])
+	l.Cost = cost
 	if !ok {
+		l.costArg = emptyIfNil(args[2])
 		c.recordError(len(c.Limits)-1, invalidArgError("cost", args[2], wantCost+" after each policy and key"))
 	}
 	return l
