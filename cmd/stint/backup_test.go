@@ -78,6 +78,13 @@ func TestBackupFindsTheServerOfItsEnvironment(t *testing.T) {
 	wantTool(t, cli.ExitFailure, []string{"restore", "x", "--if-awaited"}, "give --to too")
 }
 
+func TestRestoreAndRecoverNameThePermissionsThatTheyNeed(t *testing.T) {
+	users := file(t, "users.acl", "user reader on >secret %R~* +@all\n")
+	url := "redis://reader:secret@" + serveAlone(t, embedded.Config{ACLFile: users}).Addrs().Redis[0].String()
+	wantTool(t, cli.ExitFailure, []string{"restore", "none", "--to", url, "--if-awaited"}, "NOPERM", "+raft|restore and write access to all keys")
+	wantTool(t, cli.ExitFailure, []string{"recover", "--yes", "--addr", url}, "NOPERM", "+raft|recover and write access to all keys")
+}
+
 func TestKeepDeletesOnlyOldBackupsAfterANewOne(t *testing.T) {
 	state, dir := stateFolder(t), t.TempDir()
 	const old, newer, future = "stint-20000101T000000Z.backup", "stint-20010101T000000Z.backup", "stint-29990101T000000Z.backup"

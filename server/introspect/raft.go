@@ -86,8 +86,9 @@ func (s *Server) raftCommands() []command.Command {
 				Summary: "Receives a backup in parts on a node with --await-restore, as stint restore sends it",
 				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.runRaftRestore,
 				Secret: func(_ [][]byte, i int) bool { return i > 2 },
+				// A restore sets every key and policy.
 				Traits: traits.Set{
-					Access: traits.Read, Scope: traits.EveryKey,
+					Access: traits.ReadWrite, Scope: traits.EveryKey, DeniedWithWrite: true,
 					Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return len(args) == 3 && command.EqualFold(args[2], "COMMIT") },
 				},
 			},
@@ -95,9 +96,9 @@ func (s *Server) raftCommands() []command.Command {
 				Name: "recover", Since: "0.4.0", Syntax: "<PLAN | CONFIRM> [node ...]",
 				Summary: "Cuts a cluster that has lost its quorum down to the survivors, as stint recover needs it",
 				Arity:   -3, Flags: command.Admin | command.Slow, Conn: s.requireCluster(s.runRaftRecover),
-				// The scope is EveryKey because a recovery can lose any key.
+				// A recovery can lose changes to any key.
 				Traits: traits.Set{
-					Access: traits.Read, Scope: traits.EveryKey,
+					Access: traits.ReadWrite, Scope: traits.EveryKey, DeniedWithWrite: true,
 					Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return command.EqualFold(args[2], "CONFIRM") },
 				},
 			},

@@ -151,7 +151,11 @@ func TestCheck(t *testing.T) {
 		},
 		`~api: ~p*\* ~q:?* +@all`: {"POLICY DEL api": "key api:*", "POLICY DEL p": "key p:*", "POLICY DEL q": "key q:*"},
 		"%R~* +@all": {"SHARDS LIST": "", "SHARDS ADD a:1": "key *", "SHARDS REBALANCE": "key *", "SHARDS REMOVE 2 LOST": "key *", "SHARDS STOP": "key *",
-			"RAFT BACKUP": "", "FLUSHALL": "key *", "LIMIT api a": "key api:a", "DEBUG RESET": "key *"},
+			"RAFT BACKUP": "", "FLUSHALL": "key *", "LIMIT api a": "key api:a", "DEBUG RESET": "key *",
+			"RAFT RESTORE": "key *", "RAFT RECOVER CONFIRM": "key *"},
+		"%R~* +@all -@write": {"RAFT BACKUP": "", "RAFT RESTORE COMMIT": "command raft|restore", "RAFT RECOVER CONFIRM": "command raft|recover"},
+		"~* +@all -@write":   {"RAFT BACKUP": "", "RAFT RESTORE COMMIT": "command raft|restore", "RAFT RECOVER CONFIRM": "command raft|recover"},
+		"~* +@admin":         {"RAFT RESTORE COMMIT": "", "RAFT RECOVER CONFIRM": ""},
 		"~* &a* +@all -client|kill -shutdown -@array": {"PUBLISH ab c": "", "SUBSCRIBE ab c": "channel c", "PSUBSCRIBE a*": "", "PSUBSCRIBE ab*": "channel ab*", "CLIENT KILL x": "command client|kill"},
 		"~* +@all reset +get ~a":                      {"GET a": "", "GET b": "key b", "DEL a": "command del"},
 	} {

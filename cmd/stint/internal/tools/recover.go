@@ -155,6 +155,9 @@ func (c *recoverCommand) recoverRunningNode(confirmed bool) (plan []string, err 
 	if err != nil && confirmed && !errors.As(err, new(replyError)) {
 		return nil, fmt.Errorf("the recovery may or may not have been requested (check the node's log): %w", err)
 	}
+	if errorCode(err) == "NOPERM" {
+		return nil, replyError(err.Error() + "; a recovery needs a --user with +raft|recover and write access to all keys (~*)")
+	}
 	for _, line := range r.Items {
 		plan = append(plan, line.Text)
 	}

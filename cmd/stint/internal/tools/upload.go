@@ -40,6 +40,8 @@ func (c *restoreCommand) restoreToNode(p *cli.Process, node *endpoint) error {
 		return err
 	case errorCode(replyErr) == "NOTYET" && c.Wait == 0:
 		replyErr += "; --wait keeps trying"
+	case errorCode(replyErr) == "NOPERM":
+		replyErr += "; a restore needs a --user with +raft|restore and write access to all keys (~*)"
 	}
 	return fmt.Errorf("the node at %s rejected the backup: %s", node, replyErr.withAdvice())
 }
