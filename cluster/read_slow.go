@@ -51,8 +51,16 @@ func (g *Group) runSlowRead(pb *pendingBatch) {
 	}
 }
 
-// isSlowRead reports whether a batch is a single read-only command that may take a long time. Such commands arrive
-// in their own batch.
+// isSlowRead reports whether a batch has only read-only commands that may take a long time. Such a command arrives
+// in its own batch, or with a few neighbours on the same key.
 func (g *Group) isSlowRead(b *store.Batch) bool {
-	return !b.Atomic && len(b.Requests) == 1 && b.Requests[0].Cmd != scriptCmd && g.cfg.SlowRead != nil && g.cfg.SlowRead(b.Requests[0].Cmd)
+	if b.Atomic || g.cfg.SlowRead == nil || len(b.Requests) == 0 {
+		return false
+	}
+	for i := range b.Requests {
+		if cmd := b.Requests[i].Cmd; cmd == scriptCmd || !g.cfg.SlowRead(cmd) {
+			return false
+		}
+	}
+	return true
 }

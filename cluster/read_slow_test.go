@@ -45,3 +45,22 @@ func TestSlowReadsRunOneAfterTheOther(t *testing.T) {
 		}
 	})
 }
+
+// Neighbouring slow reads of one key arrive in one batch. The proposer must not wait for them.
+func TestABatchOfSlowReadsIsASlowRead(t *testing.T) {
+	const fast, slow = 0, 1
+	g := &Group{cfg: Config{SlowRead: func(cmd int32) bool { return cmd == slow }}}
+	for _, c := range []struct {
+		requests []store.Request
+		want     bool
+	}{
+		{[]store.Request{{Cmd: slow}, {Cmd: slow}}, true},
+		{[]store.Request{{Cmd: slow}, {Cmd: fast}}, false},
+		{[]store.Request{{Cmd: fast}, {Cmd: slow}}, false},
+		{nil, false},
+	} {
+		if got := g.isSlowRead(&store.Batch{Requests: c.requests}); got != c.want {
+			t.Errorf("%+v: %v, want %v", c.requests, got, c.want)
+		}
+	}
+}

@@ -42,7 +42,9 @@ func (p *proposer) adjustEntrySize(committedBytes int, took time.Duration) {
 // script or transaction gets its own chunk, because its arguments do not show how long it runs or how much it
 // writes.
 func nextRequestChunk(requests []store.Request) []store.Request {
-	requests = requests[:min(requestsPerStep, len(requests))]
+	if len(requests) > requestsPerStep {
+		requests = requests[:findChunkEnd(requests)]
+	}
 	size := 0
 	for i := range requests {
 		if requests[i].Atomic {
@@ -56,4 +58,17 @@ func nextRequestChunk(requests []store.Request) []store.Request {
 		}
 	}
 	return requests
+}
+
+// findChunkEnd returns the length of the first chunk of more than requestsPerStep requests. A round may end after
+// any chunk, so neighbouring commands on one key stay in one chunk if they fit. The first argument stands for the
+// key: if it is something else, a chunk is merely shorter than it could be.
+func findChunkEnd(requests []store.Request) int {
+	for end := requestsPerStep; end > 0; end-- {
+		last, next := requests[end-1].Args, requests[end].Args
+		if len(last) < 2 || len(next) < 2 || string(last[1]) != string(next[1]) {
+			return end
+		}
+	}
+	return requestsPerStep
 }

@@ -102,6 +102,17 @@ func (c *Command) isRedisCommand() bool {
 	return c.Group != "limits" && c.Group != "policies" && !strings.HasPrefix(c.full, "raft") && !strings.HasPrefix(c.full, "shards")
 }
 
+// deriveKeyRun returns which calls of c can be part of a key run. An Atomic command needs a batch of its own.
+func (c *Command) deriveKeyRun() traits.KeyRun {
+	switch {
+	case !c.Store() || !c.isRedisCommand() || c.Flags&Atomic != 0 || c.FirstKey != 1:
+		return 0
+	case c.LastKey == 1:
+		return traits.EveryCall
+	}
+	return traits.WithOneKey
+}
+
 // Store reports whether the command runs on the store and not on the connection.
 func (c *Command) Store() bool { return c.Run != nil }
 
@@ -136,7 +147,7 @@ const (
 	Admin                      // inspects or manages the server as a whole
 	Fast                       // constant time, or nearly, and a small reply
 	NoAuth                     // may run before authentication
-	Slow                       // may take long or have a large reply: runs alone, and not on an event loop unless GivesUp is set
+	Slow                       // may take long or have a large reply: runs alone or with its key run, and not on an event loop unless GivesUp is set
 	Atomic                     // changes several keys atomically: see store.Batch.Atomic
 )
 

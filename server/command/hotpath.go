@@ -12,6 +12,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -124,7 +125,11 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 	for ; ran < len(requests) && len(c.W.B) < enough; ran++ {
 		c.requestIndex = ran
 		if ran >= prefetchedEnd && ran+1 < len(requests) {
-			prefetchedEnd = ran + c.prefetchKeys(commands, requests[ran:])
+			// A prefetch releases the lock of the previous key, so it waits for the end of a key run.
+			inKeyRun := ran > 0 && ran < prefetchedEnd+traits.MaxKeyRun-1 && continuesKeyRun(commands, &requests[ran-1], &requests[ran])
+			if !inKeyRun {
+				prefetchedEnd = ran + c.prefetchKeys(commands, requests[ran:])
+			}
 		}
 		r, before := &requests[ran], len(c.W.B)
 		c.Args, c.DB, c.W.Proto, c.Brief, c.Caller = r.Args, r.DB, r.Proto, r.Brief, r.Caller
@@ -155,6 +160,14 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 	}
 	e.pool.Put(c)
 	return out, ran
+}
+
+// continuesKeyRun reports whether next belongs to the key run of the request before it.
+func continuesKeyRun(commands []*Command, previous, next *store.Request) bool {
+	if uint(previous.Cmd) >= uint(len(commands)) || uint(next.Cmd) >= uint(len(commands)) {
+		return false
+	}
+	return traits.InOneKeyRun(commands[previous.Cmd].Traits.KeyRun, previous.Args, commands[next.Cmd].Traits.KeyRun, next.Args)
 }
 
 // Answer handles a request that the store could not decide. It runs the request against by, the fallback Decider,

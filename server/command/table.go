@@ -57,6 +57,7 @@ func (t *Table) add(c, parent *Command) {
 	}
 	t.All = append(t.All, c)
 	c.check = check.CommandNamed(c.full)
+	c.Traits.KeyRun = c.deriveKeyRun()
 	t.byName[c.full] = c
 }
 

@@ -12,8 +12,8 @@ import (
 
 // A command takes a fraction of a microsecond, so reading the clock for each would be too expensive. The unit of
 // measurement is therefore a batch of consecutive store commands in a pipeline, or a single connection command. A
-// command flagged Slow is a batch of its own. The clock is read before and after, and the time is divided equally
-// among the commands.
+// command flagged Slow is a batch of its own, or shares one with its key run. The clock is read before and after,
+// and the time is divided equally among the commands.
 
 // epoch is the time from which Ticks counts.
 var epoch = time.Now()

@@ -10,7 +10,7 @@
 // admitCommands whether the command may run, and passes it to the store with runBatch.
 //
 // A batch ends after store.ReplyBytes of replies, which bounds what a small request can make the server buffer.
-// Slow commands and those with large replies run alone.
+// Slow commands and those with large replies run alone, or with their neighbours on the same key: see keyrun.go.
 package session
 
 import (
@@ -136,7 +136,7 @@ type pipelineWork struct {
 	ctx           command.ConnCtx
 
 	nonBlocking    bool // the pipeline runs on an event loop, so a slow command must abort
-	wouldBlock     bool // items[next] aborted because it would block
+	wouldBlock     bool // items[next] aborted, or must not start, because it or its key run would block
 	receiptExpired bool // items[next] must not run: see errReceiptExpired
 
 	began     int64  // when batch was passed to the store, from introspect.Ticks
@@ -219,7 +219,7 @@ func (s *Session) Closed() {
 //
 // If wait is false (non-blocking mode), Command returns false without queuing a command that may be slow or have a
 // large reply. Scripts and transactions are still queued; if one turns out to be slow, Flush returns an error that
-// has a Late method.
+// has a Late method. Flush does the same if the command that was not queued must run together with earlier ones.
 func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	if s.closeReason != nil || len(args) == 0 {
 		return true
@@ -233,6 +233,7 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 		}
 	}
 	if !wait && cmd != nil && !isNonBlocking(cmd) && !cmd.GivesUp {
+		s.holdBackKeyRun(cmd, args)
 		return false
 	}
 	audits := cmd != nil && s.mayNeedAudit(cmd.Index())
@@ -245,6 +246,7 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 		}
 	}
 	if !wait && cmd != nil && (audits || s.tx != nil) && s.waitsForAuditLog(cmd.Index(), args) {
+		s.holdBackKeyRun(cmd, args)
 		return false
 	}
 	if cmd == nil && looksLikeHTTP(args[0]) {
@@ -327,7 +329,7 @@ func (s *Session) run(w *pipelineWork, out []byte) ([]byte, error) {
 	}
 	first := w.next
 	defer func() { s.server.AddCommands(w.next - first) }()
-	for w.next < len(w.items) {
+	for w.next < len(w.items) && !w.wouldBlock {
 		before := len(out)
 		var n int
 		var err error
@@ -488,25 +490,27 @@ func (s *Session) unsupportedInSidecarError(item *store.Request) string {
 }
 
 // prepareBatch prepares the leading store commands of items, and returns how many of them form one batch. The first
-// item must be a store command. A slow command forms its own batch, because its reply may be large and needs a
-// separate size check.
+// item must be a store command. A slow command shares its batch only with its key run, because it may take long or
+// have a large reply.
 func (s *Session) prepareBatch(items []store.Request, nonBlocking bool) int {
-	for n := range items {
+	for n := 0; n < len(items); n++ {
 		if items[n].Cmd == rejectedCmd {
 			return n
 		}
 		cmd := s.commandAt(items[n].Cmd)
-		slow := cmd.Flags&(command.Slow|command.Atomic) != 0
-		if !cmd.Store() || (slow && n > 0) || cmd.Group == "transactions" {
+		if !cmd.Store() || cmd.Group == "transactions" {
 			return n
+		}
+		if cmd.Flags&(command.Slow|command.Atomic) != 0 {
+			if start := s.findKeyRunStart(items, n); start > 0 {
+				return start
+			}
+			items = items[:s.countKeyRun(items)]
 		}
 		items[n].DB, items[n].Proto, items[n].Brief = s.conn.DB, s.conn.Proto, nonBlocking && cmd.GivesUp
 		items[n].Caller = s.callerFor(cmd)
 		if cmd.Group == "scripts" && s.server.Cluster != nil {
 			s.server.Scripts.WithText(&items[n])
-		}
-		if slow {
-			return 1
 		}
 	}
 	return len(items)

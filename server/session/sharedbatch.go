@@ -91,6 +91,7 @@ func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 		bytesLeft -= argsSize(r.Args, 64)
 		return r
 	}
+	all := items
 	for len(items) > 0 {
 		n := s.countItemsInNextRequest(items)
 		if n == 0 {
@@ -108,14 +109,21 @@ func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 					r.Caller = cmp.Or(r.Caller, q.Caller)
 				}
 			}
-			all := b.exec.Args()
-			b.execArgs = append(append(b.execArgs, all[0]), all[from:]...)
+			args := b.exec.Args()
+			b.execArgs = append(append(b.execArgs, args[0]), args[from:]...)
 			r.Args = b.execArgs[first:]
 		}
 		if bytesLeft < 0 {
 			break
 		}
 		b.requests, b.spans, items = append(b.requests, r), append(b.spans, n), items[n:]
+	}
+	if len(items) > 0 {
+		// Leave the beginning of an unfinished key run to the next batch. Each of its commands is one request.
+		end := len(all) - len(items)
+		kept := len(b.requests) - (end - s.findKeyRunStart(all, end))
+		clear(b.requests[kept:])
+		b.requests, b.spans = b.requests[:kept], b.spans[:kept]
 	}
 	if len(b.requests) <= max(plain, 1) {
 		b.reset()

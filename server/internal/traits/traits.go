@@ -29,6 +29,8 @@ type Set struct {
 	// Sidecar lets a sidecar serve the command and its subcommands. Commands in the "limits" and "connection"
 	// groups are always served.
 	Sidecar bool
+
+	KeyRun KeyRun // derived by the command table from the group, the flags and the key positions
 }
 
 // Common values of Set.Categories.
