@@ -16,23 +16,31 @@ func (s *Session) continuesKeyRun(previous, next *store.Request) bool {
 	return traits.InOneKeyRun(s.commandAt(previous.Cmd).Traits.KeyRun, previous.Args, s.commandAt(next.Cmd).Traits.KeyRun, next.Args)
 }
 
-// findKeyRunStart returns the index at which the key run of items[n] starts. A long run counts as several runs of
-// traits.MaxKeyRun commands.
-func (s *Session) findKeyRunStart(items []store.Request, n int) int {
-	start := n
-	for start > 0 && s.continuesKeyRun(&items[start-1], &items[start]) {
+// findKeyRun returns the bounds of the items that must share a batch with w.items[w.next+n]. Like n, the bounds
+// count from w.next, so start is negative if a part of the run has been executed.
+//
+// A run of more than traits.MaxKeyRun commands is divided before each slow command. The run then blocks other
+// clients for only one slow command at a time, and a count still shares its batch with the add that follows.
+func (s *Session) findKeyRun(w *pipelineWork, n int) (start, end int) {
+	continues := func(i int) bool {
+		i += w.next
+		return i > 0 && i < len(w.items) && s.continuesKeyRun(&w.items[i-1], &w.items[i])
+	}
+	start, end = n, n+1
+	for end-start <= traits.MaxKeyRun && continues(start) {
 		start--
 	}
-	return n - (n-start)%traits.MaxKeyRun
-}
-
-// countKeyRun returns the length of the key run that starts at items[0], from 1 to traits.MaxKeyRun.
-func (s *Session) countKeyRun(items []store.Request) int {
-	n := 1
-	for n < min(len(items), traits.MaxKeyRun) && s.continuesKeyRun(&items[n-1], &items[n]) {
-		n++
+	for end-start <= traits.MaxKeyRun && continues(end) {
+		end++
 	}
-	return n
+	if end-start <= traits.MaxKeyRun {
+		return start, end
+	}
+	end = n + 1
+	for end-n < traits.MaxKeyRun && continues(end) && s.isBatchable(&w.items[w.next+end]) {
+		end++
+	}
+	return n, end
 }
 
 // holdBackKeyRun is called for a command that an event loop must leave to a goroutine. If the command continues a

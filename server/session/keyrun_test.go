@@ -31,9 +31,13 @@ func TestBatchesEndBetweenKeyRuns(t *testing.T) {
 		{false, "EXISTS k;HGETALL k;DEL k", []int{3}},
 		{false, "GET a;GET b;" + slidingLog + "GET c;GET d", []int{2, 4, 2}},
 		{false, slidingLog + "SMEMBERS s;SADD s a", []int{4, 2}},
-		{false, strings.Repeat("LPOS k a;", 40), []int{16, 16, 8}},
-		{false, strings.Repeat(slidingLog, 5), []int{16, 4}},
-		{false, strings.Repeat("ZCARD k;", 18) + slidingLog, []int{16, 6}},
+		{false, strings.Repeat(slidingLog, 4), []int{16}},
+		{false, "GET a;" + strings.Repeat("LPOS k a;", 16) + "GET a", []int{1, 16, 1}},
+
+		// A long run has one slow command in each batch.
+		{false, strings.Repeat("LPOS k a;", 17), slices.Repeat([]int{1}, 17)},
+		{false, strings.Repeat(slidingLog, 5), []int{1, 4, 4, 4, 4, 3}},
+		{false, "SMEMBERS k;" + strings.Repeat("SADD k a;", 20), []int{16, 5}},
 
 		// These are not key runs.
 		{false, "ZADD a 1 m;ZRANGE b 0 -1;ZADD a 2 m", []int{1, 1, 1}},

@@ -380,7 +380,7 @@ func (s *Session) runNext(w *pipelineWork, out []byte) (replies []byte, n int, e
 	if cmd.Group == "scripts" {
 		s.prefetchScriptKeys(w)
 	}
-	n = s.prepareBatch(items, w.nonBlocking)
+	n = s.prepareBatch(w, items, w.nonBlocking)
 	out, n = s.runBatch(w, items[:n], out)
 	return out, n, nil
 }
@@ -490,9 +490,9 @@ func (s *Session) unsupportedInSidecarError(item *store.Request) string {
 }
 
 // prepareBatch prepares the leading store commands of items, and returns how many of them form one batch. The first
-// item must be a store command. A slow command shares its batch only with its key run, because it may take long or
-// have a large reply.
-func (s *Session) prepareBatch(items []store.Request, nonBlocking bool) int {
+// item must be w.items[w.next], and a store command. A slow command shares its batch only with its key run, because
+// it may take long or have a large reply.
+func (s *Session) prepareBatch(w *pipelineWork, items []store.Request, nonBlocking bool) int {
 	for n := 0; n < len(items); n++ {
 		if items[n].Cmd == rejectedCmd {
 			return n
@@ -502,10 +502,11 @@ func (s *Session) prepareBatch(items []store.Request, nonBlocking bool) int {
 			return n
 		}
 		if cmd.Flags&(command.Slow|command.Atomic) != 0 {
-			if start := s.findKeyRunStart(items, n); start > 0 {
+			start, end := s.findKeyRun(w, n)
+			if start > 0 {
 				return start
 			}
-			items = items[:s.countKeyRun(items)]
+			items = items[:min(end, len(items))]
 		}
 		items[n].DB, items[n].Proto, items[n].Brief = s.conn.DB, s.conn.Proto, nonBlocking && cmd.GivesUp
 		items[n].Caller = s.callerFor(cmd)

@@ -91,7 +91,7 @@ func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 		bytesLeft -= argsSize(r.Args, 64)
 		return r
 	}
-	all := items
+	admitted := len(items)
 	for len(items) > 0 {
 		n := s.countItemsInNextRequest(items)
 		if n == 0 {
@@ -109,8 +109,8 @@ func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 					r.Caller = cmp.Or(r.Caller, q.Caller)
 				}
 			}
-			args := b.exec.Args()
-			b.execArgs = append(append(b.execArgs, args[0]), args[from:]...)
+			all := b.exec.Args()
+			b.execArgs = append(append(b.execArgs, all[0]), all[from:]...)
 			r.Args = b.execArgs[first:]
 		}
 		if bytesLeft < 0 {
@@ -120,8 +120,9 @@ func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 	}
 	if len(items) > 0 {
 		// Leave the beginning of an unfinished key run to the next batch. Each of its commands is one request.
-		end := len(all) - len(items)
-		kept := len(b.requests) - (end - s.findKeyRunStart(all, end))
+		planned := admitted - len(items)
+		start, _ := s.findKeyRun(w, planned)
+		kept := len(b.requests) - (planned - max(start, 0))
 		clear(b.requests[kept:])
 		b.requests, b.spans = b.requests[:kept], b.spans[:kept]
 	}

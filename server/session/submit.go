@@ -32,7 +32,7 @@ func (s *Session) Submit(cut bool, answered func()) bool {
 	}
 	s.work = nil // detach w, so that it is not reused after a panic
 	s.pipe.continued = cut
-	s.prepareBatch(w.items, false)
+	s.prepareBatch(w, w.items, false)
 	s.beginBatch(w, w.items, w.replies[:0], start)
 	s.server.Asker.Submit(w.batch, w.checks, answered)
 	s.work, w.submitted = w, true

@@ -4,8 +4,8 @@ package traits
 // executes the commands of one read without interruption, and some limiters rely on that: they count and then add,
 // without MULTI. So every layer that divides a pipeline does so between key runs.
 
-// MaxKeyRun is the number of commands after which a key run may be interrupted, so that a long run does not block
-// other clients. Package cluster keeps runs of up to requestsPerStep commands together, which must be no fewer.
+// MaxKeyRun is the number of commands in the longest key run that stays together. A longer run may be interrupted,
+// so that it does not block other clients. requestsPerStep in package cluster must be at least as large.
 const MaxKeyRun = 16
 
 // KeyRun says which calls of a command can be part of a key run. The zero value means none.
