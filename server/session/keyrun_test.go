@@ -102,3 +102,23 @@ func TestAKeyRunHoldsItsLock(t *testing.T) {
 	}
 	clients.Wait()
 }
+
+// DEL also looks for a key's grants and saved counts, which must not release the key's lock.
+func TestDeletingTheKeyDoesNotInterruptItsRun(t *testing.T) {
+	server := newNode(t).server
+	run := splitCommands("DEL k;INCR k;DEL k;EXISTS k;INCR k;PEXPIRE k 0;INCR k;TYPE k;GETDEL k;MGET k;INCR k;UNLINK k")
+	want, _ := send(New(server, Info{ID: 2}), run...)
+	var clients sync.WaitGroup
+	for id := range uint64(4) {
+		clients.Go(func() {
+			s := New(server, Info{ID: 3 + id})
+			for range 1000 {
+				if got, _ := send(s, run...); got != want {
+					t.Errorf("replies %q, want %q", got, want)
+					return
+				}
+			}
+		})
+	}
+	clients.Wait()
+}
