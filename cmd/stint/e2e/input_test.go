@@ -32,7 +32,7 @@ func TestBadArgumentsGetAClearError(t *testing.T) {
 		{throttle("k", " 1", "1"), "ERR invalid capacity ' 1'"},
 		{throttle("k", "1 ", "1"), "ERR invalid capacity '1 '"},
 		{throttle("k", "0x10", "1"), "ERR invalid capacity '0x10'"},
-		{throttle("k", "1e3", "1"), "ERR invalid capacity '1e3'"},
+		{throttle("k", "1.25e1", "1"), "ERR invalid capacity '1.25e1'"},
 		{throttle("k", "1.5", "1"), "ERR invalid capacity '1.5'"},
 		{throttle("k", "0", "1"), "ERR invalid capacity '0'"},
 		{throttle("k", "", "1"), "ERR invalid capacity ''"},
