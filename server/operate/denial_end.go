@@ -40,11 +40,12 @@ func (k *keyInspector) refineDenialEndTime(ctx context.Context, s Server, points
 	return nil
 }
 
-// awaitsConversion reports whether a ban or a block keeps the key's bucket under an earlier limit. The bucket refills at
-// the earlier rate until a request converts it, so the forecast under the current limit does not hold.
+// awaitsConversion reports whether a ban or a block keeps the key's counter under an earlier algorithm, or its bucket
+// under an earlier limit. The counter refills as before until a request converts it, so the forecast does not hold.
 func (k *keyInspector) awaitsConversion() bool {
 	heldBack := k.Reason == "banned" || k.Reason == "blocked"
-	return heldBack && k.spec.isBucket() && len(k.state) > 0 && k.isStoredUnderOtherLimit()
+	otherBucket := k.spec.isBucket() && k.isStoredUnderOtherLimit()
+	return heldBack && len(k.state) > 0 && (k.isStoredUnderOtherAlgorithm() || otherBucket)
 }
 
 // slackMs is the tolerance for comparing two forecast times, which differ slightly because each is relative to a
@@ -72,7 +73,9 @@ func (k *keyInspector) predictDenialEnd(ctx context.Context, s Server, in tier, 
 		q, forecast := k.forecaster, points
 		switch next := k.limitForTier(in, left); {
 		case k.awaitsConversion():
-			return k.TimeMs + start, k.state.number("reset_ms") > start, nil
+			resetMs := k.state.number("reset_ms")
+			refilledByThen := 0 <= resetMs && resetMs <= start && k.nextPeriodLimit > 0
+			return k.TimeMs + start, !refilledByThen, nil
 		case next == limitNow:
 		case next.isBucket() || next.second != limitNow.second || next.zone != limitNow.zone: // the next check converts the usage to the new limit
 			return k.TimeMs + start, q.remainingAt(points, start) < k.nextPeriodLimit, nil

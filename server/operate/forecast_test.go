@@ -98,3 +98,15 @@ func (n *node) agrees(now int64, key string) {
 		before += got
 	}
 }
+
+func TestDateOfABlockedKeyIsALowerBoundAfterAnEdit(t *testing.T) {
+	for _, edited := range []string{"10 1/h", "fixed-window 10 1d"} {
+		n := newNode(t)
+		for _, line := range []string{"POLICY SET p 10 10/h", "LIMIT p k 10", "OVERRIDE SET p k BLOCK FOR 3s", "POLICY SET p " + edited} {
+			n.do(line)
+		}
+		if k := n.look("p:k"); k.UntilMs != start+3000 || !k.AtLeast {
+			t.Errorf("under %s: %s", edited, formatReport(k))
+		}
+	}
+}

@@ -11,22 +11,25 @@ func (k *keyInspector) forecastLimit(ctx context.Context, s Server) ([]Point, er
 		return k.forecastRefill(ctx, s)
 	}
 	// Only LIMIT converts a counter to another algorithm, tier or scale as the next request will.
-	otherAlgorithm := algorithmByType[k.Type] != k.spec.algorithm
 	otherBucket := k.spec.isBucket() && (k.tiers != nil || k.scale > 0) && k.isStoredUnderOtherLimit()
 	fromVerdict := k.forecastFromVerdict()
-	if len(k.state) > 0 && (otherAlgorithm || otherBucket) {
+	if len(k.state) > 0 && (k.isStoredUnderOtherAlgorithm() || otherBucket) {
 		return fromVerdict, nil
 	}
 	points, err := k.forecastRefill(ctx, s)
-	switch waitMs := retryAfterMs(k.verdict.Reply); {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case points[0].Left != fromVerdict[0].Left:
+	}
+	// Otherwise prefer the forecast's times, because a server before 0.8 adds jitter to the verdict's.
+	wronglyEndless := k.verdict.isOverLimit() && points[len(points)-1].Left == 0 && retryAfterMs(k.verdict.Reply) > 0
+	if points[0].Left != fromVerdict[0].Left || wronglyEndless {
 		return fromVerdict, nil
-	case k.verdict.isOverLimit() && waitMs > 0:
-		return k.moveFirstUnit(points, waitMs), nil
 	}
 	return points, nil
+}
+
+func (k *keyInspector) isStoredUnderOtherAlgorithm() bool {
+	return algorithmByType[k.Type] != k.spec.algorithm
 }
 
 // isStoredUnderOtherLimit reports whether the key's counter has another capacity or rate than its bucket has now.
@@ -48,15 +51,4 @@ func (k *keyInspector) forecastFromVerdict() []Point {
 		points = k.appendPoint(points, resetMs, k.nextPeriodLimit)
 	}
 	return points
-}
-
-// moveFirstUnit returns the forecast of a spent key, changed so that the first unit returns in inMs.
-func (q *forecaster) moveFirstUnit(points []Point, inMs int64) []Point {
-	moved := q.appendPoint([]Point{points[0]}, inMs, 1)
-	for _, p := range points {
-		if p.Left > moved[len(moved)-1].Left {
-			moved = q.appendPoint(moved, p.InMs, p.Left)
-		}
-	}
-	return moved
 }

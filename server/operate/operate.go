@@ -51,7 +51,7 @@ type Key struct {
 	Shadow  bool   `json:"shadow,omitempty"`         // the key would be denied, but its policy or rule is in shadow mode
 	Reason  string `json:"reason,omitempty"`         // the reason in the LIMIT reply
 	UntilMs int64  `json:"until_ms,omitempty"`       // when a denied key is allowed again, or 0 if waiting cannot help; for a Redis value, its expiry; otherwise 0
-	AtLeast bool   `json:"until_at_least,omitempty"` // UntilMs is a lower bound: an override ends then, and the next limit may deny too
+	AtLeast bool   `json:"until_at_least,omitempty"` // UntilMs is a lower bound: an override or a ban ends then, and the next limit may deny too
 	Why     string `json:"why,omitempty"`
 
 	Forgot int64 `json:"forgot,omitempty"` // units of usage that the preceding change has reset
