@@ -110,3 +110,13 @@ func TestDateOfABlockedKeyIsALowerBoundAfterAnEdit(t *testing.T) {
 		}
 	}
 }
+
+func TestSpentKeyPassesWhenABlockOverItsExemptionEnds(t *testing.T) {
+	n := newNode(t)
+	for _, line := range []string{"POLICY SET p calendar-window 1 day", "LIMIT p k", "OVERRIDE SET p k OPEN", "OVERRIDE SET p k BLOCK FOR 3s"} {
+		n.do(line)
+	}
+	if k := n.look("p:k"); k.UntilMs != start+3000 || k.AtLeast {
+		t.Error(formatReport(k))
+	}
+}
