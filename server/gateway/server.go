@@ -14,8 +14,10 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/bodiless"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/port"
 	"github.com/stint-dev/stint/server/internal/rawsock"
@@ -45,7 +47,7 @@ const (
 type Server struct {
 	Addr net.Addr // the listen address; if port 0 was requested, it has the actual port
 
-	http  *http.Server
+	http  *bodiless.Server
 	ended chan struct{} // closed when the serving goroutine exits
 }
 
@@ -72,10 +74,36 @@ func ServeTLS(ctx context.Context, addr string, certs *transport.Certificates, h
 type overTLS struct{}
 
 func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Server {
+	s := &Server{
+		Addr:  secure.Addr(l),
+		http:  bodiless.NewServer(newHTTPServer(secure, h, log), isGatewayTarget),
+		ended: make(chan struct{}),
+	}
+	closeIdle := func() {
+		h.Asker.Wiring.Report(h.Log, check.WiringConnections, "address", s.Addr.String())
+		s.http.CloseIdle()
+	}
+	go func() {
+		defer close(s.ended)
+		if err := s.http.Serve(misconfigListener{transport.LimitListener(rawsock.Listener(l), MaxConns, closeIdle), h, secure}); !errors.Is(err, http.ErrServerClosed) {
+			log.Error("decisions are no longer served over HTTP", "error", err)
+		}
+	}()
+	return s
+}
+
+// isGatewayTarget reports whether a request target belongs on the fast path. /healthcheck does, because Caddy sends
+// its probes on the connections of its checks.
+func isGatewayTarget(target string) bool {
+	return strings.HasPrefix(target, "/check") || strings.HasPrefix(target, "/limit/") || target == "/healthcheck"
+}
+
+// newHTTPServer returns the configuration of both paths.
+func newHTTPServer(secure *port.TLS, h *Handler, log *slog.Logger) *http.Server {
 	var both http.Protocols
 	both.SetHTTP1(true)
 	both.SetUnencryptedHTTP2(true)
-	s := &Server{Addr: secure.Addr(l), ended: make(chan struct{}), http: &http.Server{
+	s := &http.Server{
 		Handler:        h,
 		Protocols:      &both,
 		ReadTimeout:    readTimeout,
@@ -89,21 +117,10 @@ func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Serv
 			MaxReceiveBufferPerConnection: maxWindow,
 			MaxReceiveBufferPerStream:     maxWindow,
 		},
-	}}
+	}
 	if secure != nil {
-		s.http.BaseContext = func(net.Listener) context.Context { return context.WithValue(context.Background(), overTLS{}, true) }
+		s.BaseContext = func(net.Listener) context.Context { return context.WithValue(context.Background(), overTLS{}, true) }
 	}
-	closeIdle := func() {
-		h.Asker.Wiring.Report(h.Log, check.WiringConnections, "address", s.Addr.String())
-		s.http.SetKeepAlivesEnabled(false)
-		s.http.SetKeepAlivesEnabled(true)
-	}
-	go func() {
-		defer close(s.ended)
-		if err := s.http.Serve(misconfigListener{transport.LimitListener(rawsock.Listener(l), MaxConns, closeIdle), h, secure}); !errors.Is(err, http.ErrServerClosed) {
-			log.Error("decisions are no longer served over HTTP", "error", err)
-		}
-	}()
 	return s
 }
 
@@ -115,7 +132,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 	err := s.http.Shutdown(ctx)
 	if err != nil {
-		_ = s.http.Close()
 		err = fmt.Errorf("in-flight HTTP requests were aborted: %w", err)
 	}
 	<-s.ended
