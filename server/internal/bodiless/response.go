@@ -6,10 +6,8 @@ import (
 	"strconv"
 )
 
-// maxUnchunked is the size of the largest body that net/http sends with a Content-Length.
-const maxUnchunked = 2048
-
-// response is an http.ResponseWriter that buffers a whole response, and encodes it as net/http does.
+// response is an http.ResponseWriter that buffers a whole response, and encodes it as net/http does for
+// a body of up to 2 KiB. A larger body gets a Content-Length too, where net/http would send chunks.
 type response struct {
 	header  http.Header
 	date    []byte
@@ -28,7 +26,7 @@ func (w *response) WriteHeader(status int) {
 		return
 	}
 	w.message.WriteString("HTTP/1.1 ")
-	w.writeInt(status, 10)
+	w.writeInt(status)
 	w.message.WriteByte(' ')
 	w.message.WriteString(http.StatusText(status))
 	w.message.WriteString("\r\n")
@@ -49,12 +47,11 @@ func (w *response) Write(b []byte) (int, error) {
 func (w *response) finish(method string, mayKeepAlive bool) (message []byte, keepAlive bool) {
 	w.WriteHeader(http.StatusOK)
 	isHead := method == http.MethodHead
-	isLarge := len(w.body) > maxUnchunked
 	w.message.WriteString("Date: ")
 	w.message.Write(w.date)
-	if !isLarge && (!isHead || len(w.body) > 0) {
+	if !isHead || len(w.body) > 0 {
 		w.message.WriteString("\r\nContent-Length: ")
-		w.writeInt(len(w.body), 10)
+		w.writeInt(len(w.body))
 	}
 	if len(w.body) > 0 && !w.hasContentType {
 		w.message.WriteString("\r\nContent-Type: ")
@@ -63,17 +60,8 @@ func (w *response) finish(method string, mayKeepAlive bool) (message []byte, kee
 	if !mayKeepAlive && !w.hasClose {
 		w.message.WriteString("\r\nConnection: close")
 	}
-	switch {
-	case isHead:
-		w.message.WriteString("\r\n\r\n")
-	case isLarge:
-		w.message.WriteString("\r\nTransfer-Encoding: chunked\r\n\r\n")
-		w.writeInt(len(w.body), 16)
-		w.message.WriteString("\r\n")
-		w.message.Write(w.body)
-		w.message.WriteString("\r\n0\r\n\r\n")
-	default:
-		w.message.WriteString("\r\n\r\n")
+	w.message.WriteString("\r\n\r\n")
+	if !isHead {
 		w.message.Write(w.body)
 	}
 	message = w.message.Bytes()
@@ -83,6 +71,6 @@ func (w *response) finish(method string, mayKeepAlive bool) (message []byte, kee
 	return message, mayKeepAlive && !w.hasClose
 }
 
-func (w *response) writeInt(n, base int) {
-	w.message.Write(strconv.AppendInt(w.message.AvailableBuffer(), int64(n), base))
+func (w *response) writeInt(n int) {
+	w.message.Write(strconv.AppendInt(w.message.AvailableBuffer(), int64(n), 10))
 }

@@ -29,7 +29,7 @@ type Server struct {
 // NewServer returns a server whose fast path takes the request targets for which serves is true. s must have
 // ReadTimeout, WriteTimeout, IdleTimeout and MaxHeaderBytes.
 //
-// For those targets, the handler must write a status that permits a body, and the body in one call. The handler must
+// For those targets, the handler must write a status that permits a body, and the body must be small. The handler must
 // not set Date or the framing fields, keep the response's header, or wait for the request's context.
 func NewServer(s *http.Server, serves func(target string) bool) *Server {
 	return &Server{http: s, serves: serves, drained: make(chan struct{}), conns: map[*conn]struct{}{}}
