@@ -198,15 +198,15 @@ compat-seeded: ## Show that make compat fails on seeded breaks, such as a remove
 
 # When the time is over in the middle of an execution, Go's fuzzer sometimes
 # calls that a failure of the target. It has found nothing then: no input is
-# written, and the target is run once more. The transport is fuzzed with the race
-# detector, because its connections move between goroutines. Its coverage depends on
+# written, and the target is run once more. The transport and the two HTTP paths are fuzzed
+# with the race detector, because their connections move between goroutines. Their coverage depends on
 # scheduling, so minimizing each input with new coverage would take all the time.
 fuzz: ## Run every fuzz target for FUZZTIME (30s) each
 	@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; \
 	for found in $$(grep -roE --include '*_test.go' '^func Fuzz[[:alnum:]_]+' . | sort | sed 's/func //'); do \
 	  package=$${found%/*} target=$${found#*:}; \
 	  echo "$$package $$target"; \
-	  flags=; if [ $$package = ./server/transport ]; then flags='-race -fuzzminimizetime 0s'; fi; \
+	  flags=; if [ $$package = ./server/transport ] || [ $$target = FuzzBothPaths ]; then flags='-race -fuzzminimizetime 0s'; fi; \
 	  run() { go test -vet=off $$flags -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $(TESTFLAGS) $$package >"$$log" 2>&1; }; \
 	  run || if grep -q 'context deadline exceeded' "$$log" && ! grep -q 'Failing input' "$$log"; then run; else false; fi \
 	    || { cat "$$log"; exit 1; }; \

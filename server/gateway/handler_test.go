@@ -36,6 +36,11 @@ func newHandlerWith(t testing.TB, o engine.Options, policies ...string) *Handler
 	if err != nil {
 		t.Fatal(err)
 	}
+	return newHandlerOn(t, ks, policies...)
+}
+
+func newHandlerOn(t testing.TB, ks *engine.Keyspace, policies ...string) *Handler {
+	t.Helper()
 	srv, err := server.New(server.Config{Keyspace: ks, Addrs: []string{"127.0.0.1:0"}, MaxClients: 1, DebugClock: &now, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)

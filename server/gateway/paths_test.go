@@ -15,9 +15,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/server/internal/bodiless"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/port"
-	"github.com/stint-dev/stint/server/rules"
 )
 
 // head returns a request head with a Host and the given header lines.
@@ -93,10 +94,10 @@ var conversations = []struct {
 
 // setup is the configuration of a port and its client.
 type setup struct {
-	rules  *rules.Live[[]rules.Request]
-	token  string
-	server *port.TLS
-	client *tls.Config
+	handler *Handler // shared by all conversations, because creating one takes longer than a conversation
+	keys    *engine.Keyspace
+	server  *port.TLS
+	client  *tls.Config
 }
 
 func newSetup(t testing.TB) setup {
@@ -104,7 +105,18 @@ func newSetup(t testing.TB) setup {
 	for i := range 9 {
 		text += fmt.Sprintf("- {name: r%063d, match: {path: /many}, key: ip, limit: fixed-window 1 1h}\n", i)
 	}
-	return setup{rules: withRules(t, new(Handler), text).Rules}
+	keys, err := engine.New(engine.Options{Shards: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return setup{handler: withRules(t, newHandlerOn(t, keys, "api 3 1/s"), text), keys: keys}
+}
+
+func (s setup) resetCounts() {
+	tx := s.keys.Begin(now)
+	tx.FlushAll()
+	tx.End()
+	s.handler.Asker.Wiring = check.WiringErrors{}
 }
 
 // transcript is all that a caller or an operator can see of a conversation.
@@ -117,9 +129,8 @@ type transcript struct {
 // record has a conversation with a new server. With fastPath, it also counts the requests that this path serves.
 func (s setup) record(t *testing.T, conversation string, fastPath bool) (result transcript, fast int) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHandler(t, "api 3 1/s")
-		h.Rules = s.rules
-		h.Token.Set([]byte(s.token))
+		s.resetCounts()
+		h := s.handler
 		plain := newHTTPServer(s.server, h, slog.New(slog.DiscardHandler))
 		var server interface {
 			Serve(net.Listener) error
@@ -192,7 +203,7 @@ func (tr transcript) statuses() (all []string) {
 
 func TestBothPathsNeedTheToken(t *testing.T) {
 	s := newSetup(t)
-	s.token = "secret"
+	s.handler.Token.Set([]byte("secret"))
 	withToken := head("GET /check", "X-Stint-Token: secret")
 	got, fast := s.compare(t, withToken+head("GET /check", "X-Stint-Token: guess")+withToken)
 	if !slices.Equal(got.statuses(), []string{"200", "401"}) || got.closedAfter > 0 || fast != 2 {

@@ -31,6 +31,7 @@ import (
 type client struct {
 	resp *redis.Pool
 	http *http.Client
+	fast *http.Transport // its connections carry only checks without a body, so they stay on the fast path
 	grpc *grpc.ClientConn
 	url  string
 }
@@ -45,6 +46,7 @@ func connect(t *testing.T, cluster *harness.Cluster, n *harness.Node) *client {
 			return redis.Dial("tcp", n.Addr(), redis.DialContextFunc(dial), redis.DialReadTimeout(testnet.Patience))
 		}},
 		http: &http.Client{Timeout: testnet.Patience, Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: workers}},
+		fast: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: workers},
 		grpc: conn, url: "http://" + n.Config.HTTPAddr,
 	}
 	t.Cleanup(c.close)
@@ -54,6 +56,7 @@ func connect(t *testing.T, cluster *harness.Cluster, n *harness.Node) *client {
 func (c *client) close() {
 	_, _ = c.resp.Close(), c.grpc.Close()
 	c.http.CloseIdleConnections()
+	c.fast.CloseIdleConnections()
 }
 
 // do sends a command whose words are separated by spaces.

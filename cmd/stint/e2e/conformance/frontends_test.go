@@ -37,6 +37,7 @@ type frontEnd struct {
 	source   source
 	gateway  bool // rules choose the limit and the key
 	from     bool // a request has an address besides its key
+	twin     bool // repeats the previous front end, on the HTTP port's other path
 	send     func(c *cell, user, from string) string
 }
 
@@ -46,8 +47,10 @@ var frontEnds = []frontEnd{
 	{name: "LIMITALL", protocol: overRESP, send: viaLimitAll},
 	{name: "CHECK", protocol: overHTTP, send: viaCheckCommand}, // it replies an HTTP response
 	{name: "/limit", protocol: overHTTP, send: viaHTTPLimit},
+	{name: "/limit by net/http", protocol: overHTTP, twin: true, send: viaHTTPLimit},
 	{name: "/v1/check", protocol: overHTTP, send: viaV1Check},
 	{name: "/check", protocol: overHTTP, gateway: true, from: true, send: viaCheck},
+	{name: "/check by net/http", protocol: overHTTP, gateway: true, from: true, twin: true, send: viaCheck},
 	{name: "/check, inline limit", protocol: overHTTP, source: inRules, gateway: true, from: true, send: viaCheck},
 	{name: "Envoy", protocol: overGRPC, gateway: true, from: true, send: viaEnvoy},
 	{name: "Envoy, rate_limit", protocol: overGRPC, source: inEnvoyRules, gateway: true, from: true, send: viaEnvoy},
@@ -66,10 +69,12 @@ func viaCheckCommand(c *cell, user, from string) string {
 	return c.d.checkCommand(c.check(cmp.Or(user, from)))
 }
 func viaHTTPLimit(c *cell, user, from string) string {
-	return c.d.httpLimit(c.check(cmp.Or(user, from)))
+	return c.recordingClient().httpLimit(c.check(cmp.Or(user, from)))
 }
 func viaV1Check(c *cell, user, from string) string { return c.d.v1Check(c.check(cmp.Or(user, from))) }
-func viaCheck(c *cell, user, from string) string   { return c.d.gatewayCheck(c.id, user, from) }
+func viaCheck(c *cell, user, from string) string {
+	return c.recordingClient().gatewayCheck(c.id, user, from)
+}
 
 func viaEnvoy(c *cell, user, from string) string {
 	all := []*common.RateLimitDescriptor{descriptor("user", user)}

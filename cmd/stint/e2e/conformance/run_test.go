@@ -54,7 +54,7 @@ func (s section) cells() (all []*cell) {
 		for _, algorithm := range algorithms {
 			for _, f := range frontEnds {
 				if f.source.hasSyntax(algorithm, r.limit) {
-					all = append(all, &cell{frontEnd: f, id: fmt.Sprint("c", len(all)), algorithm: algorithm, limit: r.limit, serverFail: s.fail, row: &s.rows[i]})
+					all = append(all, &cell{frontEnd: f, id: fmt.Sprintf("c%04d", len(all)), algorithm: algorithm, limit: r.limit, serverFail: s.fail, row: &s.rows[i]})
 				}
 			}
 		}
@@ -89,6 +89,7 @@ func (s section) run(t *testing.T, on topology) {
 			}
 		})
 	}
+	t.Run("both HTTP paths", func(t *testing.T) { compareTwins(t, cells) })
 	if s.rows[0].stats != nil {
 		t.Run("STATS", func(t *testing.T) { checkStats(t, cells, counted) })
 	}

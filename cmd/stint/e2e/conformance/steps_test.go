@@ -20,7 +20,8 @@ type cell struct {
 	row        *row
 	next       int // of the row's steps
 	leases     int
-	err        error // ends the cell
+	err        error    // ends the cell
+	transcript []string // the responses to checks without a body
 }
 
 // policy is the name of the cell's limit in commands.
