@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -23,14 +24,14 @@ import (
 
 // A conversation is what a client sends. These bytes in it are instructions.
 const (
-	briefPause = "\x01" // ends a packet
-	longPause  = "\x02" // one is within the read timeout, and two are beyond it
-	idlePause  = "\x03" // beyond the idle timeout
-	halfClose  = "\x04"
+	briefPause = "\xf1" // ends a packet
+	longPause  = "\xf2" // one is within the read timeout, and two are beyond it
+	idlePause  = "\xf3" // beyond the idle timeout
+	halfClose  = "\xf4"
 
 	// Five fillers exceed maxHeader, but not the limit with net/http's slack. Six exceed both. In between, net/http's
 	// verdict depends on the sizes of the packets.
-	filler = "\x05"
+	filler = "\xf5"
 )
 
 var pauses = map[string]time.Duration{briefPause: time.Millisecond, longPause: 3100 * time.Millisecond, idlePause: idleTimeout + time.Minute}
@@ -51,7 +52,7 @@ func converse(c net.Conn, conversation string) (received string, closedAfter tim
 
 func send(c net.Conn, conversation string, closed <-chan struct{}) {
 	for {
-		end := strings.IndexAny(conversation, briefPause+longPause+idlePause+halfClose)
+		end := slices.IndexFunc([]byte(conversation), func(b byte) bool { return b >= briefPause[0] && b <= halfClose[0] })
 		if end < 0 {
 			_, _ = io.WriteString(c, conversation)
 			return

@@ -28,6 +28,15 @@ func head(methodAndTarget string, lines ...string) string {
 
 const http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
+// http2Check returns a conversation in HTTP/2. net/http writes frames on another goroutine, so its output is
+// deterministic only if the client waits between frames.
+func http2Check(key string) string {
+	fields := "\x82\x86\x44\x06/check\x40\x09x-api-key" + string([]byte{byte(len(key))}) + key // GET, http, :path
+	settings := "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+	headers := "\x00\x00" + string([]byte{byte(len(fields))}) + "\x01\x05\x00\x00\x00\x01" + fields
+	return http2Preface + settings + briefPause + headers
+}
+
 var (
 	plainCheck = head("GET /check", "X-Api-Key: alice")
 	jsonCheck  = head("POST /v1/check", "Content-Length: 39") + `{"checks":[{"policy":"api","key":"k"}]}`
@@ -86,10 +95,10 @@ var conversations = []struct {
 	{"a large head", head("GET /check", "Cookie: "+strings.Repeat(filler, 4)) + plainCheck, 2},
 	{"a head within the slack", plainCheck + head("GET /check", "Cookie: "+strings.Repeat(filler, 5)), 1},
 	{"too large a head", plainCheck + head("GET /check", "Cookie: "+strings.Repeat(filler, 6)), 1},
-	{"HTTP/2", http2Preface + "\x00\x00\x00\x06\x00\x00\x00\x00\x00", 0}, // a ping in place of the settings
+	{"HTTP/2", http2Check("alice"), 0},
 	{"HTTP/2 after a check", plainCheck + http2Preface, 1},
 	{"an upgrade", head("GET /check", "Connection: Upgrade", "Upgrade: h2c") + plainCheck, 2},
-	{"a TLS handshake", "\x16\x00\x00 of a client that expects TLS", 0},
+	{"a TLS handshake", "\x16\x03\x01 of a client that expects TLS", 0},
 }
 
 // setup is the configuration of a port and its client.
@@ -201,6 +210,14 @@ func (tr transcript) statuses() (all []string) {
 	return all
 }
 
+func TestHTTP2IsServedAfterTheHandover(t *testing.T) {
+	s := newSetup(t)
+	s.record(t, http2Check("alice"), true)
+	if got := s.handler.ask("GET /check", "X-Api-Key", "alice").Header().Get("RateLimit"); !strings.Contains(got, ";r=0;") {
+		t.Errorf("the second of two checks: %s", got)
+	}
+}
+
 func TestBothPathsNeedTheToken(t *testing.T) {
 	s := newSetup(t)
 	s.handler.Token.Set([]byte("secret"))
@@ -229,16 +246,38 @@ func TestBothPathsRejectTheSameBytes(t *testing.T) {
 	}
 }
 
+// compose returns a conversation of well-formed requests, which mutating a text rarely produces. Each three bytes of
+// the recipe choose a request, an instruction, and the instruction's place in the request.
+func compose(recipe []byte) (conversation string) {
+	requests := []string{
+		plainCheck, jsonCheck, head("POST /check403", "Content-Length: 0"), head("HEAD /limit/api/k"), head("GET /healthcheck"),
+		head("GET /"), head("GET /check", "Connection: close"), head("GET /check", "Cookie: "+filler), "\r\n", http2Preface,
+	}
+	instructions := []string{"", briefPause, briefPause, briefPause, longPause, longPause, idlePause, halfClose}
+	for ; len(recipe) >= 3; recipe = recipe[3:] {
+		request := requests[int(recipe[0])%len(requests)]
+		cut := min(int(recipe[2])/2, len(request))
+		conversation += request[:cut] + instructions[int(recipe[1])%len(instructions)] + request[cut:]
+	}
+	return conversation
+}
+
 func FuzzBothPaths(f *testing.F) {
 	for _, c := range conversations {
-		f.Add(c.text)
+		f.Add([]byte{}, c.text)
 	}
+	f.Add([]byte{0, 1, 60, 2, 4, 9, 8, 0, 0, 7, 4, 99, 1, 1, 140, 3, 7, 255}, "")
 	s := newSetup(f)
-	f.Fuzz(func(t *testing.T, conversation string) {
+	withoutPauses := strings.NewReplacer(briefPause, "x", longPause, "x", idlePause, "x")
+	f.Fuzz(func(t *testing.T, recipe []byte, text string) {
+		conversation := compose(recipe) + text
 		conversation = conversation[:min(len(conversation), 1500)] // see filler
 		// net/http starts the first body's timeout once it has ruled out HTTP/2, and the fast path at the first byte.
 		start := min(len(conversation), len(http2Preface))
-		conversation = strings.NewReplacer(longPause, "", briefPause, "").Replace(conversation[:start]) + conversation[start:]
+		conversation = withoutPauses.Replace(conversation[:start]) + conversation[start:]
+		if rest, ok := strings.CutPrefix(conversation, http2Preface); ok {
+			conversation = http2Check(rest[:min(len(rest), 100)])
+		}
 		s.compare(t, conversation)
 	})
 }
