@@ -3,7 +3,7 @@
 //	go run ./bench                   against Redis; rewrites docs/benchmarks.md, its charts and bench/commands
 //	go run ./bench -only durability  measures one table
 //	go run ./bench -ref main         against the commit main
-//	go run ./bench gateways          behind Envoy and nginx, against another commit
+//	go run ./bench gateways          over HTTP, and behind Envoy and nginx, against another commit
 //	go run ./bench soak              full load for ten minutes, to find leaks
 //	go run ./bench profile           the PGO profile for releases
 //

@@ -48,6 +48,9 @@ var typicalMix = []mixEntry{
 	{2, 4, 100_000, "WINDOW f:# 100 10s 1"},
 }
 
+// httpMix is the load over HTTP. Its entries run one after another, each for the same time.
+var httpMix = []httpLoad{allowedChecks, deniedChecks, allowedChecks, limitCalls, allowedChecks}
+
 // tlsMix is the load over TLS. Its pipelines are short, so that the work per record dominates.
 var tlsMix = []mixEntry{
 	{conns, 1, manyKeys, throttle.command},
@@ -130,20 +133,29 @@ func writePGO(ctx context.Context, args []string) error {
 	return os.WriteFile(*file, data.Bytes(), 0o644)
 }
 
-// profileSingleNode profiles one node under typicalMix and HTTP checks.
+// profileSingleNode profiles one node under typicalMix and httpMix.
 func (r pgoRun) profileSingleNode(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
 	rules := filepath.Join(r.dir, "rules.yaml")
-	if err := os.WriteFile(rules, []byte(httpRules), 0o600); err != nil {
+	if err := os.WriteFile(rules, []byte("rules:\n"+allowingRule+denyingRule), 0o600); err != nil {
 		return nil, err
 	}
-	s, err := startServers(ctx, r.dir, r.newDeployment("interval", 1, "--rules", rules).withHTTP().withPprof())
+	s, err := startServers(ctx, r.dir, r.newDeployment("interval", 1, "--rules", rules).withPort("--http-addr").withPprof())
 	if err != nil {
 		return nil, err
 	}
 	defer s.kill()
+	addr := s.nodes[0].flagValue("--http-addr")
+	if err := deniedChecks.createKeys(ctx, addr); err != nil {
+		return nil, attachLogs(err, s.nodes...)
+	}
 	return profileUnderLoad(ctx, d, s.nodes, newMixedLoad(s.nodes[0], typicalMix), func(context.Context) error {
-		_, err := sendHTTPLoad(ctx, s.nodes[0].flagValue("--http-addr"), d/4, true) // only d/4, so that the Redis protocol dominates the profile
-		return err
+		for _, l := range httpMix {
+			// HTTP gets only d/4, so that the Redis protocol dominates the profile.
+			if _, err := l.send(ctx, addr, d/4/time.Duration(len(httpMix))); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
@@ -213,11 +225,4 @@ func profileUnderLoad(ctx context.Context, d time.Duration, nodes []*process, lo
 	stop()
 	loading.Wait()
 	return profiles, attachLogs(errors.Join(slices.Concat(profileErrors, loadErrors)...), nodes...)
-}
-
-// withHTTP returns a copy of the single-node deployment s that serves HTTP on its otherwise unused Raft address.
-func (s deployment) withHTTP() deployment {
-	plain := s.args
-	s.args = func(i int, addrs []string) []string { return append(plain(i, addrs), "--http-addr", addrs[1]) }
-	return s
 }
