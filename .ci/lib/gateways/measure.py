@@ -37,10 +37,10 @@ def measure(stack, folder):
     stint, ports = start_stint(stack, folder, folder / "limits.yaml", folder / "envoy-limits.yaml", "--dir", folder / "data", durability=())
     api_port = free_port()
     (folder / "api.conf").write_text("daemon off; master_process off; pid pid; events {} http { access_log off; "
-                                     f"server {{ listen 127.0.0.1:{api_port}; return 200; }} }}")
-    start(stack, ["nginx", "-e", "stderr", "-p", folder, "-c", "api.conf"], api_port, folder)
+                                     f"keepalive_requests 1000000000; server {{ listen 127.0.0.1:{api_port}; return 200; }} }}")
+    api = start(stack, ["nginx", "-e", "stderr", "-p", folder, "-c", "api.conf"], api_port, folder)
 
-    subjects = {}
+    subjects = {}  # by title: the process whose CPU time counts, and the load
     for title, name, changes in (
         ("nginx", "nginx", [("auth_request /_stint;", "")]),
         ("nginx with stint", "nginx", []),
@@ -49,19 +49,20 @@ def measure(stack, folder):
         ("Envoy with stint's HTTP port", "Envoy", ENVOY_ON_HTTP),
     ):
         gateway = start_gateway(stack, name, changes, ports | {"8000": api_port}, folder)
-        subjects[title] = functools.partial(wrk, gateway, "/")
+        subjects[title] = stint, functools.partial(wrk, gateway, "/")
     policy = PLENTY.replace(" ", ":")
     path = f"/limit/{urllib.parse.quote(policy, safe='')}/alice"
-    subjects["`/limit` over HTTP"] = functools.partial(wrk, ports["6380"], path)
+    subjects["`/limit` over HTTP"] = stint, functools.partial(wrk, ports["6380"], path)
+    subjects["floor: nginx's `return 200`"] = api, functools.partial(wrk, api_port, path)
 
     alone, busy = ({title: [] for title in subjects} for _ in range(2))
     for _ in range(5):
-        for title, ask in subjects.items():
+        for title, (server, ask) in subjects.items():
             alone[title].append(ask(1)[0])
-            before = cpu(stint)
+            before = cpu(server)
             requests = ask(50)[1]
-            busy[title].append((cpu(stint) - before) / requests)
-    print("| | median latency, one connection, µs | CPU time of stint per request, 50 connections, µs |\n| --- | --- | --- |")
+            busy[title].append((cpu(server) - before) / requests)
+    print("| | median latency, one connection, µs | server CPU per request, 50 connections, µs |\n| --- | --- | --- |")
     for title in subjects:
         print(f"| {title} | {spread(alone[title])} | {spread(busy[title])} |")
 
