@@ -59,7 +59,9 @@ func (v *walFiles) zeroFillSpare(size uint64) error {
 	if err != nil {
 		return err
 	}
-	chunk := make([]byte, 32<<10) // larger writes create large page cache folios, which slow down every fsync
+	// Write one page at a time. Linux sizes a page cache folio after the write that creates it, and an append
+	// dirties a whole folio. With larger chunks, each small commit would count as a write of a whole chunk.
+	chunk := make([]byte, 4<<10)
 	copy(chunk, unusedMagic)
 	for n := 0; size > 0 && err == nil; size -= uint64(n) {
 		n, err = f.Write(chunk[:min(size, uint64(len(chunk)))])
