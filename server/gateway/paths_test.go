@@ -68,6 +68,7 @@ var conversations = []struct {
 	{"in pieces", "GET /check HTTP/1.1\r" + briefPause + "\nHost: a\r\n" + longPause + "\r\nG" + longPause + longPause + plainCheck[1:], 2},
 	{"idle after pieces", plainCheck + plainCheck[:9] + briefPause + plainCheck[9:] + longPause + longPause + plainCheck, 3},
 	{"a slow first head", plainCheck[:25] + longPause + longPause + plainCheck[25:], 0},
+	{"a late first head", longPause + plainCheck[:25] + longPause + plainCheck[25:], 0},
 	{"a slow head", plainCheck + plainCheck[:9] + longPause + "k" + longPause + plainCheck[10:], 1},
 	{"a slow head and body", plainCheck + jsonCheck[:9] + longPause + jsonCheck[9:70] + longPause + jsonCheck[70:], 1},
 	{"a slow first head and body", jsonCheck[:25] + longPause + jsonCheck[25:70] + longPause + jsonCheck[70:], 0},

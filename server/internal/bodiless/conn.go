@@ -26,7 +26,8 @@ type conn struct {
 	in  headReader
 	out response
 
-	renewedAt int64 // the Unix second in which the deadlines and the date were last renewed
+	renewedAt     int64 // the Unix second in which the deadlines and the date were last renewed
+	writeDeadline time.Time
 }
 
 func newConn(s *Server, accepted net.Conn) *conn {
@@ -97,12 +98,14 @@ func (c *conn) respond(r *http.Request) (keepAlive bool) {
 	c.renewDeadlines()
 	c.server.http.Handler.ServeHTTP(&c.out, r)
 	message, keepAlive := c.out.finish(r.Method, !r.Close && !c.server.stopping.Load())
+	_ = c.SetWriteDeadline(c.writeDeadline)
 	_, err := c.Write(message)
+	_ = c.SetWriteDeadline(time.Time{}) // TLS also writes while it reads, to confirm a key update
 	c.in.finishRequest(r.Method)
 	return keepAlive && err == nil
 }
 
-// renewDeadlines sets the write deadline, the idle deadline and the date. To save two timer updates a request, it does
+// renewDeadlines advances the write deadline, the idle deadline and the date. To save two timer updates a request, it does
 // so once a second, unless reading the head has changed the read deadline.
 func (c *conn) renewDeadlines() {
 	now := time.Now()
@@ -111,6 +114,6 @@ func (c *conn) renewDeadlines() {
 	}
 	c.renewedAt = now.Unix()
 	c.out.date = now.UTC().AppendFormat(c.out.date[:0], http.TimeFormat)
-	_ = c.SetWriteDeadline(now.Add(c.server.http.WriteTimeout))
+	c.writeDeadline = now.Add(c.server.http.WriteTimeout)
 	_ = c.SetReadDeadline(now.Add(c.server.http.IdleTimeout))
 }
