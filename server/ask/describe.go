@@ -17,11 +17,12 @@ import (
 type rowDescriber struct {
 	asker *Asker
 	tx    engine.Tx
-	own   engine.Policy // scratch: an inline limit, or a copy of a policy with the caller's address set
+	own   engine.Policy // scratch: a rule's limit with its overrides, or a copy of a policy with the caller's address set
 	bare  engine.Policy // scratch: a policy without options
 	key   []byte
 
 	limits []check.Limit // all limits of the command being described
+	parser check.InlineParser
 }
 
 // beginTx opens a transaction to read database db while describing a command with the given limits. Call endTx
@@ -85,17 +86,25 @@ func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
 }
 
 func (d *rowDescriber) findPolicy(lim *check.Limit) *engine.Policy {
+	if policy.IsInline(lim.Policy) {
+		if p, err := d.parser.Parse(lim.Policy); err == nil {
+			return d.withRuleOverrides(p, lim.Counter)
+		}
+	}
 	if p := check.FindPolicy(lim.Policy, d.tx.Policy); p != nil {
 		return p
 	}
-	if p := check.FindPolicy(lim.Policy, d.tx.RetiredPolicy); p != nil {
+	return check.FindPolicy(lim.Policy, d.tx.RetiredPolicy)
+}
+
+// withRuleOverrides returns the inline limit p, or a copy that honors the overrides of the rule that owns counter.
+func (d *rowDescriber) withRuleOverrides(p *engine.Policy, counter []byte) *engine.Policy {
+	rule, _, _ := bytes.Cut(counter, []byte(":"))
+	record := d.tx.Policy(rule)
+	if record == nil || record.Overrides == 0 {
 		return p
 	}
-	if !policy.IsInline(lim.Policy) || policy.ParseInline(lim.Policy, &d.bare.Policy) != nil {
-		return nil
-	}
-	rule, _, _ := bytes.Cut(lim.Counter, []byte(":"))
-	d.own = policy.ForRule(d.bare.Policy, d.tx.Policy(rule))
+	d.own = policy.ForRule(p.Policy, record)
 	return &d.own
 }
 

@@ -108,8 +108,13 @@ func (c *Ctx) useRuleCounter(l *enforcedLimit, counter []byte) (errLine string) 
 			return ErrEngine(err)
 		}
 	}
-	l.policyCopy, l.Key = policy.ForRule(l.policyCopy.Policy, record), counter
-	l.policyCopy = *c.resolveLimitConflict(&l.policyCopy, counter)
+	l.Key = counter
+	if record != nil && record.Overrides > 0 {
+		l.policyCopy = policy.ForRule(l.policyCopy.Policy, record)
+	}
+	if agreed := c.resolveLimitConflict(&l.policyCopy, counter); agreed != &l.policyCopy {
+		l.policyCopy = *agreed
+	}
 	return ""
 }
 

@@ -32,6 +32,8 @@ type policyScratch struct {
 	copies   []engine.Policy // copies of policies with the UNLESSBLOCKED address set
 
 	enforced []enforcedLimit // the limits of the current ENFORCE
+
+	parser check.InlineParser
 }
 
 // scratch returns the Ctx's policyScratch, allocating it on first use.
@@ -102,11 +104,11 @@ func (c *Ctx) findPolicy(arg []byte, inline *engine.Policy) (p *engine.Policy, e
 		return c.findTier(name, tier)
 	}
 	if policy.IsInline(arg) {
-		var q policy.Policy
-		if err := policy.ParseInline(arg, &q); err != nil {
+		parsed, err := c.scratch().parser.Parse(arg)
+		if err != nil {
 			return nil, ErrPolicy(err)
 		}
-		*inline = engine.NewPolicy(q)
+		*inline = *parsed
 		return inline, ""
 	}
 	p = c.decider.Policy(arg)
