@@ -20,7 +20,7 @@ func (q *query) enforceLimits(c *check.Check) result {
 	if err := q.buildEnforceBatch(c); err != nil {
 		return failedResult(err)
 	}
-	a, b, begun := q.asker, q.batch, time.Now()
+	a, b, begun := q.asker, q.batch, time.Since(epoch)
 	var rejection string
 	if a.Provisional != nil {
 		rejection = a.Provisional()

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/answer"
+	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -27,6 +28,7 @@ type query struct {
 
 	batch     *Batch
 	encoder   check.Encoder
+	finder    command.Finder
 	modes     []policy.FailMode // backing array for batch.Modes
 	rows      []check.Row
 	describer rowDescriber
@@ -39,6 +41,9 @@ func newQuery(a *Asker, db uint8) *query {
 	q := queries.Get().(*query)
 	q.asker, q.db, q.text = a, db, q.text[:0]
 	q.leftReceipts, q.usedShare = false, false
+	if q.finder.Table != a.Table {
+		q.finder = command.Finder{Table: a.Table}
+	}
 	return q
 }
 
@@ -88,7 +93,7 @@ func (q *query) resetBatch() {
 
 // addRequest adds a command to the batch, with the failure modes that its caller chose.
 func (q *query) addRequest(args [][]byte, modes ...policy.FailMode) *Error {
-	cmd, errText := q.asker.Table.Find(args)
+	cmd, errText := q.finder.Find(args)
 	if errText != "" {
 		return &Error{Text: errText}
 	}
@@ -100,7 +105,7 @@ func (q *query) addRequest(args [][]byte, modes ...policy.FailMode) *Error {
 
 // sendTimedBatch sends q.batch to the store, reports the duration, and returns a reader for the replies.
 func (q *query) sendTimedBatch() check.Reader {
-	begun := time.Now()
+	begun := time.Since(epoch)
 	q.asker.Ask(q.batch)
 	q.reportDuration(begun)
 	for _, note := range q.batch.notes {
@@ -109,9 +114,13 @@ func (q *query) sendTimedBatch() check.Reader {
 	return check.NewReader(q.batch.Out)
 }
 
-func (q *query) reportDuration(begun time.Time) {
+// epoch is the origin for timing batches. time.Since reads one clock, whereas time.Now reads two.
+var epoch = time.Now()
+
+// reportDuration reports the duration of a batch that began at the given time since epoch.
+func (q *query) reportDuration(begun time.Duration) {
 	if q.asker.Took != nil {
-		q.asker.Took(time.Since(begun))
+		q.asker.Took(time.Since(epoch) - begun)
 	}
 }
 
