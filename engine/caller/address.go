@@ -117,6 +117,8 @@ func isDestinationName(name string) bool {
 	return false
 }
 
+// hasSuffixFold reports whether s ends in suffix, ignoring case. suffix must be ASCII and not empty.
 func hasSuffixFold(s, suffix string) bool {
-	return len(s) >= len(suffix) && strings.EqualFold(s[len(s)-len(suffix):], suffix)
+	mayMatch := len(s) >= len(suffix) && s[len(s)-1]|0x20 == suffix[len(suffix)-1]|0x20
+	return mayMatch && strings.EqualFold(s[len(s)-len(suffix):], suffix)
 }
