@@ -60,19 +60,9 @@ const maxShownLimits = 8
 func (f Fields) Set(h http.Header, d *Decision, now time.Time) {
 	r := renderers.Get().(*Renderer)
 	defer renderers.Put(r)
-	policies := make([]byte, 0, 128) // the constant capacity keeps this buffer on the stack
-	r.EachField(f, d, now, func(name string, value []byte) {
-		switch name { // fast path for the two usual headers, which Header.Set would canonicalize and allocate separately
-		case "RateLimit-Policy":
-			policies = append(policies, value...)
-		case "RateLimit":
-			both := string(policies) + string(value)
-			pair := []string{both[:len(policies)], both[len(policies):]}
-			h["Ratelimit-Policy"], h["Ratelimit"] = pair[:1:1], pair[1:]
-		default:
-			h.Set(name, string(value))
-		}
-	})
+	r.header.Reset()
+	r.EachField(f, d, now, r.header.Add)
+	r.header.CopyTo(h)
 }
 
 // Each calls set for each header that Set would write.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // Renderer writes header fields and problem documents like Fields.Each and Decision.Problem, but reuses its buffers
@@ -15,6 +17,8 @@ type Renderer struct {
 	shown []shownLimit
 	names []byte
 	value []byte // buffer for the current header value
+
+	header format.Header // used only by Fields.Set
 
 	lastPolicies [4]struct {
 		key        policyKey

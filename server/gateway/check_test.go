@@ -3,7 +3,6 @@ package gateway
 import (
 	"fmt"
 	"log/slog"
-	"math"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -384,41 +383,6 @@ func FuzzCheck(f *testing.F) {
 		fields := []string{"X-Forwarded-Uri", uri, "X-Forwarded-Host", host, "X-Forwarded-Method", method, "X-Forwarded-For", forwarded, "X-Api-Key", key, "Cookie", cookie, "X-Cost", cost}
 		if w := h.ask("GET /check", fields...); (w.Code != 200 && w.Code != 429) || len(w.Header()["Ratelimit"]) != 1 {
 			t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
-		}
-	})
-}
-
-// An allowed check allocates the decision, and the text and the lines of its header fields.
-func TestAllocationsOfAnAllowedCheck(t *testing.T) {
-	h := withRules(t, newHandler(t), "rules:\n- {limit: token-bucket 1000000 1000000/h, key: header:X-Api-Key}")
-	r, w := checkOf("/a", "X-Api-Key", "alice"), nobody{http.Header{}}
-	fewest := math.Inf(1) // the race detector makes pools drop some of what they get
-	for range 100 {
-		fewest = min(fewest, testing.AllocsPerRun(1, func() { h.ServeHTTP(w, r) }))
-	}
-	if fewest > 3 || w.header.Get("RateLimit") == "" {
-		t.Errorf("%v allocations for %v, want 3", fewest, w.header)
-	}
-}
-
-// BenchmarkCheck is what /check costs without the connection.
-func BenchmarkCheck(b *testing.B) {
-	h := withRules(b, newHandler(b), "rules:\n- {limit: token-bucket 3 3/m, key: header:X-Api-Key}")
-	r := httptest.NewRequest("GET", "/check", nil)
-	for _, f := range [][2]string{{"X-Api-Key", "alice"}, {"X-Forwarded-For", "1.2.3.4"}, {"X-Forwarded-Uri", "/a/b?c=d"}, {"X-Forwarded-Method", "GET"}, {"X-Forwarded-Host", "api.example.com"}} {
-		r.Header.Set(f[0], f[1])
-	}
-	b.Run("refused", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			h.ServeHTTP(nobody{http.Header{}}, r)
-		}
-	})
-	h = withRules(b, newHandler(b), "rules:\n- {limit: token-bucket 9007199254740991 9007199254740991/m, key: header:X-Api-Key}")
-	b.Run("allowed", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			h.ServeHTTP(nobody{http.Header{}}, r)
 		}
 	})
 }

@@ -1,19 +1,19 @@
 package gateway
 
 import (
+	"bytes"
 	"log/slog"
 	"net/http"
 	"net/netip"
 	"net/textproto"
 	"runtime/debug"
-	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/format"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/rules"
@@ -140,32 +140,42 @@ func (h *Handler) serveHealthcheck(w http.ResponseWriter) {
 // response holds the reusable buffers for rendering one decision.
 type response struct {
 	check.Responder
-	body []byte
+	fields format.Header
+	body   []byte
 }
 
 var responses = sync.Pool{New: func() any { return new(response) }}
 
+// collectFields fills res.fields with the header fields that describe a decision.
+func (h *Handler) collectFields(res *response, d *answer.Decision) {
+	res.fields.Reset()
+	res.EachField(h.Fields, d, check.TimeFor(h.Fields), res.fields.Add)
+	res.ServerFields(d, res.fields.Add)
+}
+
 // setDecisionHeaders sets the header fields that describe a decision.
 func (h *Handler) setDecisionHeaders(header http.Header, d *answer.Decision, res *response) {
-	h.Fields.Set(header, d, time.Now())
-	res.ServerFields(d, func(name string, value []byte) { header.Set(name, string(value)) })
+	h.collectFields(res, d)
+	res.fields.CopyTo(header)
 }
 
 // writeDecision writes the response for d. If use403 is set, a denial has status 403.
 func (h *Handler) writeDecision(w http.ResponseWriter, d *answer.Decision, use403 bool) {
 	header, res := w.Header(), responses.Get().(*response)
 	defer responses.Put(res)
-	h.setDecisionHeaders(header, d, res)
 	if d.Allowed {
+		h.setDecisionHeaders(header, d, res)
 		return // implicit 200 OK
 	}
+	h.collectFields(res, d)
 	status := d.Status()
 	res.body = res.AppendProblem(res.body[:0], d, status)
 	if use403 {
-		header.Set("X-Error-Status", strconv.Itoa(status))
-		header.Set("X-Error-Body", strings.TrimSpace(string(res.body)))
+		res.fields.Add("X-Error-Status", format.AppendInt(make([]byte, 0, 24), int64(status)))
+		res.fields.Add("X-Error-Body", bytes.TrimSpace(res.body))
 		status = http.StatusForbidden
 	}
+	res.fields.CopyTo(header)
 	w.WriteHeader(status)
 	_, _ = w.Write(res.body) // an error only means that the client has disconnected
 }

@@ -28,11 +28,28 @@ func (h *Handler) serveLimit(w http.ResponseWriter, r *http.Request, path string
 		h.rejectMalformed(w, r, "Want a policy and a key, like /limit/api/alice.")
 		return
 	}
-	l := ask.Limit{Policy: unescape(name), Key: unescape(key), Cost: 1}
-	query, err := url.ParseQuery(r.URL.RawQuery)
-	if err != nil {
-		h.rejectMalformed(w, r, "The query string is malformed.")
+	c := checkScratchPool.Get().(*checkScratch)
+	defer checkScratchPool.Put(c)
+	defer c.reset()
+	c.limits = append(c.limits, ask.Limit{Policy: c.copyToKeyBuf(unescape(name)), Key: c.copyToKeyBuf(unescape(key)), Cost: 1})
+	if problem := readLimitQuery(&c.limits[0], r.URL.RawQuery); problem != "" {
+		h.rejectMalformed(w, r, problem)
 		return
+	}
+	if d, _, cause := h.Asker.Check(c.limits, ask.Terms{}); !h.handleCheckError(w, r, cause, ask.Terms{}) {
+		h.writeDecision(w, &d, false)
+	}
+}
+
+// readLimitQuery sets the cost and the lease of l from a query string. It returns what is wrong with the query
+// string, or "".
+func readLimitQuery(l *ask.Limit, rawQuery string) (problem string) {
+	if rawQuery == "" {
+		return ""
+	}
+	query, err := url.ParseQuery(rawQuery)
+	if err != nil {
+		return "The query string is malformed."
 	}
 	for parameter, values := range query {
 		value, ok := []byte(values[0]), true
@@ -40,19 +57,15 @@ func (h *Handler) serveLimit(w http.ResponseWriter, r *http.Request, path string
 		case "cost":
 			l.Cost, ok = input.Units(value)
 			if !ok {
-				h.rejectMalformed(w, r, "The cost is "+policy.Quote(value)+": want a whole number.")
-				return
+				return "The cost is " + policy.Quote(value) + ": want a whole number."
 			}
 		case "lease":
 			l.Lease = value
 		default:
-			h.rejectMalformed(w, r, "Unknown parameter "+policy.Quote([]byte(parameter))+": want cost or lease.")
-			return
+			return "Unknown parameter " + policy.Quote([]byte(parameter)) + ": want cost or lease."
 		}
 	}
-	if d, _, cause := h.Asker.Check([]ask.Limit{l}, ask.Terms{}); !h.handleCheckError(w, r, cause, ask.Terms{}) {
-		h.writeDecision(w, &d, false)
-	}
+	return ""
 }
 
 // mayBeFromWebPage reports whether the request may have been sent by a web page. Through DNS rebinding, a page can
@@ -61,16 +74,21 @@ func (h *Handler) serveLimit(w http.ResponseWriter, r *http.Request, path string
 //
 // The /check routes skip this test, because gateways forward their callers' headers.
 func (h *Handler) mayBeFromWebPage(r *http.Request) bool {
-	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "none" {
+	if site := firstOrEmpty(r.Header["Sec-Fetch-Site"]); site != "" && site != "none" {
 		return true
 	}
 	host := cleanHost(r.Host)
+	if host == "localhost" || h.Token.Required() || r.Context().Value(overTLS{}) != nil {
+		return false
+	}
 	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
-	return err != nil && host != "localhost" && !h.Token.Required() && r.Context().Value(overTLS{}) == nil
+	return err != nil
 }
 
 // unescape percent-decodes a part of a path. Its escapes must be valid.
-func unescape(s string) []byte {
-	s, _ = url.PathUnescape(s)
-	return []byte(s)
+func unescape(s string) string {
+	if strings.Contains(s, "%") {
+		s, _ = url.PathUnescape(s)
+	}
+	return s
 }

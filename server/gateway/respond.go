@@ -31,6 +31,9 @@ func allowMethods(w http.ResponseWriter, r *http.Request, methods ...string) boo
 // handleCheckError counts the error of a check, if any. If the error leaves no decision, it writes an error
 // response and returns true.
 func (h *Handler) handleCheckError(w http.ResponseWriter, r *http.Request, cause error, t ask.Terms) bool {
+	if cause == nil {
+		return false
+	}
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
 	switch e, ok := errors.AsType[*ask.Error](cause); {
 	case !ok || e.Down:

@@ -16,6 +16,14 @@ type Responder struct {
 	number [20]byte
 }
 
+// TimeFor returns the time to pass to EachField. It reads the clock only if f has a field that shows the time.
+func TimeFor(f answer.Fields) time.Time {
+	if f&answer.XRateLimitEpoch == 0 {
+		return time.Time{}
+	}
+	return time.Now()
+}
+
 // ServerFields calls set for each header that the server adds after the answer.Fields headers: the failure mode,
 // and a leaky bucket's delay. value is valid only during the call.
 func (r *Responder) ServerFields(d *answer.Decision, set func(name string, value []byte)) {
