@@ -45,9 +45,9 @@ func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []i
 		if x.withoutOverride == nil {
 			continue
 		}
-		l := x.withoutOverride.buildLimit(r.domain, r.limits[at].From)
+		l := r.buildLimit(x.withoutOverride, r.limits[at].From)
 		if x.withoutOverride.canonical != nil {
-			x.withoutOverride.useCanonicalKey(a, &l, r.domain)
+			r.useCanonicalKey(a, x.withoutOverride, &l)
 		}
 		if r.enforcesKey(l.Stored()) { // skip a duplicate check of the key: the store would merge the two and apply the lower limit
 			continue

@@ -8,7 +8,6 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/internal/legacykey"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -34,12 +33,9 @@ func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), l
 
 // useCanonicalKey switches l from the key as sent to the canonical key. If the Asker is not nil, legacykey.Choose
 // may keep the key as sent, to preserve its existing usage or overrides.
-func (x *descriptor) useCanonicalKey(a *ask.Asker, l *ask.Limit, domain []byte) {
+func (r *request) useCanonicalKey(a *ask.Asker, x *descriptor, l *ask.Limit) {
 	old := legacykey.Key{Key: l.Key, Counter: l.Counter}
-	l.Key = rulekey.Descriptor(domain, x.canonical)
-	if l.Counter != nil {
-		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.rulePolicy)
-	}
+	r.setKeyAndCounter(l, x.canonical, x.rulePolicy)
 	if a != nil {
 		legacykey.Choose(a, l, old)
 	}

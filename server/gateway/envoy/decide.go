@@ -69,9 +69,9 @@ func (r *request) buildLimits(a *ask.Asker) []ask.Limit {
 	for i := range r.descriptors {
 		if x := &r.descriptors[i]; x.isLimited() {
 			x.setCost(r.hits)
-			r.limits = append(r.limits, x.buildLimit(r.domain, client))
+			r.limits = append(r.limits, r.buildLimit(x, client))
 			if x.canonical != nil {
-				x.useCanonicalKey(a, &r.limits[len(r.limits)-1], r.domain)
+				r.useCanonicalKey(a, x, &r.limits[len(r.limits)-1])
 			}
 		}
 	}
@@ -153,20 +153,31 @@ func (x *descriptor) isLimited() bool { return x.limit != nil && !x.limit.Unlimi
 
 // buildLimit returns the limit to check for x. client is used as the caller's address, unless the descriptor
 // contains an address itself.
-func (x *descriptor) buildLimit(domain []byte, client netip.Prefix) ask.Limit {
-	l := ask.Limit{Policy: x.limit.Policy, Key: rulekey.Descriptor(domain, x.entries), Cost: x.cost, Apart: x.apart, From: client}
+func (r *request) buildLimit(x *descriptor, client netip.Prefix) ask.Limit {
+	l := ask.Limit{Policy: x.limit.Policy, Cost: x.cost, Apart: x.apart, From: client}
 	if x.override == nil {
 		x.rulePolicy = l.Policy
 	}
-	if policy.IsInline(l.Policy) {
-		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.rulePolicy)
-	}
+	r.setKeyAndCounter(&l, x.entries, x.rulePolicy)
 	for _, e := range x.entries {
-		if n, ok := policy.ParseNetwork(e.Value); ok && (n.IsSingleIP() || !l.From.IsValid()) && rulekey.NamesAddress(string(e.Key)) {
+		if n, ok := policy.ParseNetwork(e.Value); ok && (n.IsSingleIP() || !l.From.IsValid()) && rulekey.NamesAddress(unsafeString(e.Key)) {
 			l.From = n
 		}
 	}
 	return l
+}
+
+// setKeyAndCounter sets the key of l from a descriptor's entries, and its counter if l is an inline limit. Both
+// point into r.keyBuf, and stay valid even if later appends reallocate the buffer.
+func (r *request) setKeyAndCounter(l *ask.Limit, entries []rules.EnvoyEntry, rulePolicy []byte) {
+	begin := len(r.keyBuf)
+	r.keyBuf = rulekey.AppendDescriptor(r.keyBuf, r.domain, entries)
+	l.Key = slices.Clip(r.keyBuf[begin:])
+	if policy.IsInline(l.Policy) {
+		begin = len(r.keyBuf)
+		r.keyBuf = rulekey.AppendEnvoyCounter(r.keyBuf, r.domain, l.Key, l.Policy, rulePolicy)
+		l.Counter = slices.Clip(r.keyBuf[begin:])
+	}
 }
 
 // clientAddress returns the request's first remote_address entry, or the zero value if there is none. Envoy itself

@@ -48,7 +48,7 @@ func (h *Handler) Call(ctx context.Context, message []byte) ([]byte, error) {
 		}
 		var d answer.Decision
 		if d, err = h.decide(ctx, q); err == nil {
-			return q.appendResponse(make([]byte, 0, 256), &d, h.Fields), nil
+			return q.encodeResponse(&d, h.Fields), nil
 		}
 	}
 	switch {
@@ -87,5 +87,5 @@ func (h *Handler) respondWithoutRules(ctx context.Context, r *request, reason st
 	for i := range r.descriptors {
 		r.descriptors[i].answer = &d.Limits[0]
 	}
-	return appendHeader(r.appendResponse(nil, &d, h.Fields), toResponse, "X-Ratelimit-Mode", d.Mode()), nil
+	return appendHeader(r.encodeResponse(&d, h.Fields), toResponse, "X-Ratelimit-Mode", d.Mode()), nil
 }

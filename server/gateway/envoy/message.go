@@ -8,13 +8,13 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -26,6 +26,11 @@ type request struct {
 
 	limits []ask.Limit // the limits to check, filled by buildLimits
 	value  []byte      // scratch buffer for canonicalizeEntries
+	keyBuf []byte      // backing buffer for the keys and counters of the limits
+
+	response []byte // scratch buffer for encodeResponse
+	problem  []byte // scratch buffer for the body of a denial
+	renderer answer.Renderer
 }
 
 // requests is a pool of *request. Unusually large requests are not returned to it.
@@ -49,7 +54,8 @@ func (r *request) release() {
 		*x = descriptor{entries: x.entries[:0]}
 	}
 	clear(r.limits)
-	*r = request{descriptors: r.descriptors[:0], limits: r.limits[:0], value: r.value[:0]}
+	r.domain, r.hits = nil, 0
+	r.descriptors, r.limits, r.keyBuf = r.descriptors[:0], r.limits[:0], r.keyBuf[:0]
 	requests.Put(r)
 }
 
@@ -207,21 +213,23 @@ const (
 	codeOver = 2
 )
 
-// appendResponse appends a RateLimitResponse.
-func (r *request) appendResponse(b []byte, d *answer.Decision, headers answer.Fields) []byte {
-	b = appendVarintField(b, 1, responseCode(d.Allowed))
+// encodeResponse returns a RateLimitResponse. The result is a copy, because grpc-go sends it after r is released.
+func (r *request) encodeResponse(d *answer.Decision, headers answer.Fields) []byte {
+	b := appendVarintField(r.response[:0], 1, responseCode(d.Allowed))
 	for i := range r.descriptors {
 		b = appendMessage(b, 2, r.descriptors[i].appendStatus)
 	}
-	headers.Each(d, time.Now(), func(name, value string) { b = appendHeader(b, toResponse, name, value) })
+	r.renderer.EachField(headers, d, check.TimeFor(headers), func(name string, value []byte) { b = appendHeader(b, toResponse, name, value) })
 	if delay, ok := d.Delay(); ok { // send the delay in headers: Envoy does not wait, but a later filter or the backend can
 		ms := strconv.FormatInt(delay.Milliseconds(), 10)
 		b = appendHeader(appendHeader(b, toResponse, answer.DelayField, ms), toRequest, answer.DelayField, ms)
 	}
 	if !d.Allowed {
-		b = appendBytesField(b, 5, d.Problem(http.StatusTooManyRequests))
+		r.problem = r.renderer.AppendProblem(r.problem[:0], d, http.StatusTooManyRequests)
+		b = appendBytesField(b, 5, r.problem)
 	}
-	return b
+	r.response = b
+	return slices.Clone(b)
 }
 
 // Field numbers of response_headers_to_add and request_headers_to_add.
@@ -230,7 +238,7 @@ const (
 	toRequest  = 4
 )
 
-func appendHeader(b []byte, to protowire.Number, name, value string) []byte {
+func appendHeader[T string | []byte](b []byte, to protowire.Number, name string, value T) []byte {
 	return appendMessage(b, to, func(b []byte) []byte {
 		b = appendBytesField(b, 1, name)
 		for i := len(b) - len(name); i < len(b); i++ {
@@ -298,21 +306,30 @@ func responseCode(allowed bool) uint64 {
 	return codeOver
 }
 
+// appendTag is like protowire.AppendTag, but is small enough to be inlined.
+func appendTag(b []byte, field protowire.Number, kind protowire.Type) []byte {
+	return binary.AppendUvarint(b, protowire.EncodeTag(field, kind))
+}
+
 func appendVarintField(b []byte, field protowire.Number, n uint64) []byte {
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), n)
+	return binary.AppendUvarint(appendTag(b, field, protowire.VarintType), n)
 }
 
 func appendBytesField[T string | []byte](b []byte, field protowire.Number, text T) []byte {
-	b = protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(len(text)))
+	b = binary.AppendUvarint(appendTag(b, field, protowire.BytesType), uint64(len(text)))
 	return append(b, text...)
 }
 
-// appendMessage appends a nested message as a field. It encodes the message first, and then inserts the length
-// prefix.
+// appendMessage appends a nested message as a field. It encodes the message first, and then fills in the length
+// prefix. The message is moved only if its length needs more than one byte.
 func appendMessage(b []byte, field protowire.Number, message func([]byte) []byte) []byte {
-	b = protowire.AppendTag(b, field, protowire.BytesType)
+	b = append(appendTag(b, field, protowire.BytesType), 0)
 	begin := len(b)
 	b = message(b)
+	if len(b)-begin < 0x80 {
+		b[begin-1] = byte(len(b) - begin)
+		return b
+	}
 	var length [binary.MaxVarintLen64]byte
-	return slices.Insert(b, begin, protowire.AppendVarint(length[:0], uint64(len(b)-begin))...)
+	return slices.Replace(b, begin-1, begin, protowire.AppendVarint(length[:0], uint64(len(b)-begin))...)
 }

@@ -18,15 +18,21 @@ const maxDescriptor = 256
 // Descriptor encodes an Envoy descriptor as a key, such as "shop,plan=gold,user=7". A long key is truncated, and a
 // hash of the full key is appended. Hashed keys are longer than all unhashed keys, so the two kinds cannot collide.
 func Descriptor[E entry](domain []byte, entries []E) []byte {
-	b := appendEscaped(make([]byte, 0, 64), domain)
+	return AppendDescriptor(make([]byte, 0, 64), domain, entries)
+}
+
+// AppendDescriptor appends the result of Descriptor to b.
+func AppendDescriptor[E entry](b, domain []byte, entries []E) []byte {
+	begin := len(b)
+	b = appendEscaped(b, domain)
 	for i := range entries {
 		e := struct{ Key, Value []byte }(entries[i])
 		b = appendEscaped(append(b, ','), e.Key)
 		b = appendEscaped(append(b, '='), e.Value)
 	}
-	if len(b) > maxDescriptor {
-		hash := sha256.Sum256(b)
-		b = hex.AppendEncode(append(b[:maxDescriptor], '#'), hash[:])
+	if len(b)-begin > maxDescriptor {
+		hash := sha256.Sum256(b[begin:])
+		b = hex.AppendEncode(append(b[:begin+maxDescriptor], '#'), hash[:])
 	}
 	return b
 }
@@ -87,7 +93,12 @@ func AppendDomain(b, domain []byte) []byte {
 // period. Two routes may send different periods for one descriptor, and on a shared counter the shorter period
 // would keep resetting the longer.
 func EnvoyCounter(domain, key, spec, inFile []byte) []byte {
-	b := append(append(AppendDomain(make([]byte, 0, len(domain)+len(key)+8), domain), ':'), key...)
+	return AppendEnvoyCounter(make([]byte, 0, len(domain)+len(key)+8), domain, key, spec, inFile)
+}
+
+// AppendEnvoyCounter appends the result of EnvoyCounter to b.
+func AppendEnvoyCounter(b, domain, key, spec, inFile []byte) []byte {
+	b = append(append(AppendDomain(b, domain), ':'), key...)
 	if own := Period(spec); string(own) != string(Period(inFile)) {
 		b = append(append(b, ','), own...)
 	}
