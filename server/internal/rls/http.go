@@ -59,10 +59,14 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // growStack grows the goroutine's stack in one step. Under net/http each call has new goroutines, whose stacks
-// would otherwise grow and be copied several times.
+// would otherwise grow and be copied several times. Pass 0: the size of the frame grows the stack, and clearing the
+// buffer would only cost time.
 //
 //go:noinline
 func growStack(i int) byte {
+	if i == 0 {
+		return 0
+	}
 	var buf [10 << 10]byte
 	return buf[i]
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/port"
+	"github.com/stint-dev/stint/server/internal/rawsock"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/transport"
 )
@@ -74,7 +75,7 @@ func Serve(ctx context.Context, addr string, o Options) (*Server, error) {
 // ServeOn is like Serve, but uses an existing listener.
 func ServeOn(l net.Listener, secure *port.TLS, o Options) *Server {
 	report := func(cause check.WiringCause, args ...any) { o.Wiring.Report(o.Log, cause, args...) }
-	s := &Server{Options: o, Addr: secure.Addr(l), conns: newListener(l, o.MaxConns, report), ended: make(chan struct{})}
+	s := &Server{Options: o, Addr: secure.Addr(l), conns: newListener(rawsock.Listener(l), o.MaxConns, report), ended: make(chan struct{})}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.grpc = s.newGRPCServer(
 		grpc.Creds(handshaker{insecure.NewCredentials(), secure, s}),
