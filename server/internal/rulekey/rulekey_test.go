@@ -42,3 +42,15 @@ func TestNamesAddress(t *testing.T) {
 		}
 	}
 }
+
+// Truncating and hashing a long key must not depend on the keys that precede it in the buffer.
+func TestAppendDescriptorIgnoresEarlierBytes(t *testing.T) {
+	earlier := strings.Repeat("e", 100)
+	for size := range 2 * maxDescriptor {
+		entries := []pair{{[]byte("k"), []byte(strings.Repeat("v", size))}}
+		want := earlier + string(Descriptor([]byte("shop"), entries))
+		if got := AppendDescriptor([]byte(earlier), []byte("shop"), entries); string(got) != want {
+			t.Fatalf("got %s, want %s", got, want)
+		}
+	}
+}
