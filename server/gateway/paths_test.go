@@ -55,6 +55,8 @@ var conversations = []struct {
 	{"a host that needs TLS", "GET /limit/api/k HTTP/1.1\r\nHost: stint\r\n\r\n", 1},
 	{"an unknown path", head("GET /checks") + head("GET /") + plainCheck, 1},
 	{"close", head("GET /check", "Connection: close") + plainCheck, 1},
+	{"close in a malformed list", head("GET /check", "Connection: a\tClose") + plainCheck, 0},
+	{"keep-alive", head("GET /check", "Connection: keep-alive") + plainCheck, 2},
 	{"bare line feeds and a folded line", "GET /check HTTP/1.1\nHost: a\nX-Api-Key: a\n b\n\n" + plainCheck, 2},
 	{"half-close", plainCheck + plainCheck + halfClose, 2},
 	{"idle", plainCheck + longPause + longPause + plainCheck + idlePause + plainCheck, 2},

@@ -11,6 +11,7 @@ import (
 // primer precedes the input of a connection that has served requests. net/http answers it without the handler, and
 // the response is discarded. Otherwise net/http would take the connection for a new one: it would accept HTTP/2's
 // preface, wait for enough bytes to rule that out, and apply a lower limit to the size of the head.
+// Until net/http has read the replayed head, the connection counts as idle, as it would without the fast path.
 const primer = "OPTIONS * HTTP/1.1\r\nHost: primer\r\n\r\n"
 
 // handOver makes s serve c, and returns without waiting. It returns false if s has been shut down.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"golang.org/x/net/http/httpguts"
@@ -129,7 +130,9 @@ func isPlain(r *http.Request) bool {
 	}
 	fields := 0
 	for name, values := range r.Header {
-		if name == "Expect" || !httpguts.ValidHeaderFieldName(name) {
+		// The server, unlike the parser, also finds the token in a malformed list such as "a close".
+		mayClose := name == "Connection" && !r.Close && strings.Contains(strings.ToLower(values[0]), "close")
+		if mayClose || name == "Expect" || !httpguts.ValidHeaderFieldName(name) {
 			return false
 		}
 		fields += len(values)
