@@ -279,7 +279,7 @@ func FuzzBothPaths(f *testing.F) {
 		start := min(len(conversation), len(http2Preface))
 		conversation = withoutPauses.Replace(conversation[:start]) + conversation[start:]
 		if rest, ok := strings.CutPrefix(conversation, http2Preface); ok {
-			conversation = http2Check(rest[:min(len(rest), 100)])
+			conversation = http2Check(strings.ReplaceAll(rest[:min(len(rest), 100)], filler, "x"))
 		}
 		s.compare(t, conversation)
 	})
