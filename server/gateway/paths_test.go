@@ -79,6 +79,7 @@ var conversations = []struct {
 	{"a short line", plainCheck + "BAD\r\n", 1},
 	{"line breaks after GET", plainCheck + "\r\n" + plainCheck, 1},
 	{"line breaks after POST", head("POST /check") + "\r\n" + head("POST /check") + "\r\n" + jsonCheck, 2},
+	{"too many line breaks after POST", head("POST /check") + "\r\n\r\n\r\n", 1},
 
 	{"a body after a check", plainCheck + jsonCheck + plainCheck + longPause + longPause + jsonCheck, 1},
 	{"a check in a body", head("GET /check", fmt.Sprint("Content-Length: ", len(plainCheck))) + plainCheck, 0},

@@ -118,6 +118,11 @@ func (h *headReader) rewind() *replayConn {
 	if h.lastMethod != "" {
 		c.primer = primer
 		c.discardsWrite.Store(true)
+		// The line breaks after a POST counted towards requestPrefix, so the rest can be shorter. Such a line is
+		// malformed or truncated, and stays so with padding.
+		for len(c.pending) > 0 && len(c.pending) < requestPrefix {
+			c.pending = append(c.pending, ' ')
+		}
 	}
 	return c
 }
