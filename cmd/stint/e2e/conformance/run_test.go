@@ -89,7 +89,9 @@ func (s section) run(t *testing.T, on topology) {
 			}
 		})
 	}
-	t.Run("both HTTP paths", func(t *testing.T) { compareTwins(t, cells) })
+	if on.size == 1 { // a follower takes some header values from its own state, so they depend on its lag
+		t.Run("both HTTP paths", func(t *testing.T) { compareTwins(t, cells) })
+	}
 	if s.rows[0].stats != nil {
 		t.Run("STATS", func(t *testing.T) { checkStats(t, cells, counted) })
 	}
