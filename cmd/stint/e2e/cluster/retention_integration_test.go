@@ -38,7 +38,7 @@ func TestInvoicesSurviveAStepOfTheClock(t *testing.T) {
 						n.Clock.Step(by)
 					}
 					if c.restart {
-						g.Start()
+						startAndAwaitWrites(g)
 					}
 				}
 				stepClocks(g, -2*month) // it is March

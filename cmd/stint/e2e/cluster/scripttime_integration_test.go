@@ -74,6 +74,7 @@ func simulateNodeAndGroup(t *testing.T, f func(t *testing.T, c *harness.Cluster,
 	})
 }
 
+// startAndAwaitWrites starts a single node or a cluster, and waits out the election, so that Must sends the next command once.
 func startAndAwaitWrites(g harness.Group) {
 	g.Start()
 	for _, n := range g {

@@ -24,7 +24,7 @@ func stepClocks(g harness.Group, by time.Duration) {
 // startAhead starts nodes whose clocks are ahead, and corrects the clocks.
 func startAhead(g harness.Group, by time.Duration) {
 	stepClocks(g, by)
-	g.Start()
+	startAndAwaitWrites(g)
 	g[0].Must("THROTTLE", "before", "5", "5/d")
 	stepClocks(g, -by)
 	<-time.After(clockCheck)

@@ -169,11 +169,21 @@ func (n *Node) Do(args ...string) (any, error) {
 	return c.Do(commandTimeout, args...)
 }
 
-// Must repeats a command until it is decided, and ends the test if its reply is an error. It must be safe to repeat.
+// Must repeats a command until it is decided, and ends the test if its reply is an error.
+//
+// A command that waits through an election can time out just before its commit, and then takes effect twice. So before a
+// command that is not idempotent, such as LIMIT without an ID, wait until the node serves.
 func (n *Node) Must(args ...string) (reply any) {
 	n.cluster.T.Helper()
 	var err error
-	testnet.Await(testnet.Patience, func() bool { reply, err = n.Do(args...); return OutcomeOf(err) == Decided })
+	testnet.Await(testnet.Patience, func() bool {
+		reply, err = n.Do(args...)
+		outcome := OutcomeOf(err)
+		if outcome == Unknown {
+			n.cluster.T.Logf("node %s: %.200q is resent, and may take effect twice: %v", n.Name, args, err)
+		}
+		return outcome == Decided
+	})
 	if err != nil {
 		n.cluster.T.Fatalf("node %s: %.200q: %v", n.Name, args, err)
 	}
