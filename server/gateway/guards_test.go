@@ -164,6 +164,21 @@ func TestAStalledReaderIsCutOff(t *testing.T) {
 	})
 }
 
+// TLS confirms a key update with a write on the idle connection. Go's client cannot request a key update, so the test
+// makes that write itself.
+func TestAnIdleConnectionHasNoWriteDeadline(t *testing.T) {
+	onBothPaths(t, func(t *testing.T, p *guardedPort) {
+		client, accepted := net.Pipe()
+		p.listener.conns <- accepted
+		go func() { _, _ = io.Copy(io.Discard, client) }()
+		_, _ = io.WriteString(client, p.opening)
+		<-time.After(2 * writeTimeout)
+		if _, err := io.WriteString(accepted, "key update"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestAPanicEndsOneConnection(t *testing.T) {
 	onBothPaths(t, func(t *testing.T, p *guardedPort) {
 		c := p.dial()
