@@ -271,7 +271,7 @@ components:
           description: Only on a gateway's check. The node has no leader and has charged nothing, so the check may be sent to another node.
           schema: {type: integer, enum: [1]}
       content: *problem
-    Invalid: {description: "The request is invalid, or its body is over 64 KiB. The response says why.", content: *problem}
+    Invalid: {description: "The request is invalid, or the route takes a body and the body is over 64 KiB. The response says why.", content: *problem}
     Unauthorized:
       description: The token is missing or wrong.
       headers: {WWW-Authenticate: {required: true, schema: {type: string}}}

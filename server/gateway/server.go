@@ -26,8 +26,7 @@ import (
 
 // Limits for clients.
 const (
-	// MaxConns is the maximum number of open connections. When a further client connects, idle connections are
-	// closed.
+	// MaxConns is the maximum number of open connections. When that many are open, the idle ones are closed.
 	MaxConns = 4096
 
 	readTimeout  = 5 * time.Second  // from the first byte of a request to the last
