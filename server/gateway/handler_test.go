@@ -138,6 +138,19 @@ func TestLimit(t *testing.T) {
 	}
 }
 
+// The requests are repeated, because a parsed query is a map with a random order.
+func TestAQueryWithSeveralFaultsAlwaysGetsTheSameError(t *testing.T) {
+	h := newHandler(t, "api 3 1/s")
+	for query, want := range map[string]string{"c&cost=x&a": "The cost is 'x'", "c&lease=1&a&cost=1&b": "Unknown parameter 'a'"} {
+		for range 20 {
+			got := detail(t, h.ask("GET /limit/api/alice?"+query))
+			if !strings.HasPrefix(got, want) {
+				t.Fatalf("%s: %s, want %s", query, got, want)
+			}
+		}
+	}
+}
+
 // The window of a quota is as long as the month is.
 func TestTheWindowOfAQuota(t *testing.T) {
 	h := newHandler(t, "quota calendar-window 1000 month TZ Asia/Tokyo")

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -51,19 +52,26 @@ func readLimitQuery(l *ask.Limit, rawQuery string) (problem string) {
 	if err != nil {
 		return "The query string is malformed."
 	}
-	for parameter, values := range query {
-		value, ok := []byte(values[0]), true
-		switch parameter {
-		case "cost":
-			l.Cost, ok = input.Units(value)
-			if !ok {
-				return "The cost is " + policy.Quote(value) + ": want a whole number."
-			}
-		case "lease":
-			l.Lease = value
-		default:
-			return "Unknown parameter " + policy.Quote([]byte(parameter)) + ": want cost or lease."
+	if query.Has("cost") {
+		value := []byte(query.Get("cost"))
+		cost, ok := input.Units(value)
+		if !ok {
+			return "The cost is " + policy.Quote(value) + ": want a whole number."
 		}
+		l.Cost = cost
+	}
+	if query.Has("lease") {
+		l.Lease = []byte(query.Get("lease"))
+	}
+	var unknown []string
+	for parameter := range query {
+		if parameter != "cost" && parameter != "lease" {
+			unknown = append(unknown, parameter)
+		}
+	}
+	if len(unknown) > 0 {
+		first := slices.Min(unknown) // a map's order is random, and equal requests should get equal errors
+		return "Unknown parameter " + policy.Quote([]byte(first)) + ": want cost or lease."
 	}
 	return ""
 }
