@@ -10,7 +10,10 @@
 //		log.Fatal(err)
 //	}
 //	defer limits.Close()
-//	if err := limits.Require(ctx, "api"); err != nil {
+//	err = limits.Require(ctx, "api")
+//	if errors.Is(err, client.ErrUnavailable) {
+//		log.Print("starting without stint: ", err)
+//	} else if err != nil {
 //		log.Fatal(err)
 //	}
 //

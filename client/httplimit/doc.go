@@ -8,7 +8,10 @@
 //	if err != nil {
 //		log.Fatal(err)
 //	}
-//	if err := limits.Require(ctx, "api"); err != nil {
+//	err = limits.Require(ctx, "api")
+//	if errors.Is(err, client.ErrUnavailable) {
+//		log.Print("starting without stint: ", err)
+//	} else if err != nil {
 //		log.Fatal(err)
 //	}
 //	limited := httplimit.New(limits, "api", httplimit.Header("X-Api-Key"))
