@@ -342,17 +342,12 @@ func TestACandidateForgetsALeaderOfItsTermThatIsGone(t *testing.T) {
 		if _, leader := g.raft.LeaderWithID(); leader == "" || g.raft.State() != raft.Candidate {
 			t.Fatalf("hashicorp/raft no longer deviates: a %v has the leader %q", g.raft.State(), leader)
 		}
-		grantsPreVote := func() bool {
-			req := &raft.RequestPreVoteRequest{RPCHeader: p.header(2), Term: term + 1, LastLogIndex: 1000, LastLogTerm: term}
-			var resp raft.RequestPreVoteResponse
-			return p.dial().RequestPreVote("", p.addr(0), req, &resp) == nil && resp.Granted
-		}
 		time.Sleep(g.cfg.ElectionTimeout * 3 / 4)
-		if grantsPreVote() {
+		if p.grantsPreVote() {
 			t.Error("it grants a pre-vote just after it has heard the leader")
 		}
 		time.Sleep(time.Minute)
-		if !grantsPreVote() {
+		if !p.grantsPreVote() {
 			t.Error("it denies a pre-vote a minute after it has heard the leader")
 		}
 	})
