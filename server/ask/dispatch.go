@@ -141,6 +141,7 @@ func (d dispatcher) completePartialReplies() store.Outcome {
 // returns the batch's updated outcome.
 func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) store.Outcome {
 	a, b := d.asker, d.batch
+	a.releaseLocalLeases(&b.Requests[i])
 	f := newFallback(a, &b.Requests[i], b.callerFailureModes(i), check.NotApplied)
 	defer f.free()
 	switch {
@@ -198,6 +199,7 @@ func (d dispatcher) writeFallback(f *fallback) bool {
 // if one applies, and otherwise the error in line. It returns the batch's updated outcome.
 func (d dispatcher) answerUnknownOutcome(i int, line string, outcome store.Outcome) store.Outcome {
 	d.asker.Unknown.Add(1)
+	d.asker.releaseLocalLeases(&d.batch.Requests[i])
 	if !d.batch.isQuery() && d.writeDenialForLostReply(i, line) { // a query applies the failure modes itself
 		return outcome
 	}

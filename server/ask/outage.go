@@ -97,6 +97,13 @@ func (o outageTracker) localShare() *share.Share {
 	return o.share
 }
 
+// existingLocalShare is like localShare, but returns nil if the failure mode "local" has decided nothing in this outage.
+func (o outageTracker) existingLocalShare() *share.Share {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.share
+}
+
 // countFallback counts a command to which a failure mode was applied.
 func (o outageTracker) countFallback(by appliedMode) {
 	o.asker.Answered[by.mode].Add(1)
