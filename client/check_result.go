@@ -48,6 +48,10 @@ type Result struct {
 	// RetryAfter and ResetAfter are then estimates. Local is false if a failure mode applied, even the mode Local.
 	Local bool
 
+	// localLease is the ID of a lease that a node's failure mode local has granted. It is not in Lease, because a
+	// renewal would find it lost as soon as the outage ends.
+	localLease string
+
 	onlyBlocks bool // if Local: the borrow.Key.OnlyBlocks of the loan, needed to find the loan again
 	byAddress  bool // if blocked: the block is on the client address, not on the key
 	costFits   bool // the cost is within Limit and the limit resets, yet RetryAfter is Never; see isBalanceSpent
@@ -141,6 +145,9 @@ func isFailureModeReason(reason string) bool {
 func (r *Result) fillServerFields(sentAt time.Time, mode limit.Mode, reason, lease string) {
 	if reason != "" {
 		r.Reason = reason
+		if reason == "local" {
+			r.localLease = lease
+		}
 		if reason != "ok" { // no lease and nothing to refund, as when a failure mode or a shadow policy allowed the request
 			return
 		}

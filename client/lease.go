@@ -30,7 +30,7 @@ func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration
 	if lease == "" || c.local.renew(key, lease, ttl) {
 		return true, nil
 	}
-	return c.sendLeaseCommand(ctx, "RENEW", key, lease, formatDuration(ttl))
+	return c.sendLeaseCommand(ctx, c.sendIdempotent, "RENEW", key, lease, formatDuration(ttl))
 }
 
 // Release ends a lease. It returns false if the lease has already expired, and true for an empty lease ID. The key
@@ -44,15 +44,22 @@ func (c *Client) Release(ctx context.Context, key, lease string) (bool, error) {
 	if lease == "" || c.local.release(key, lease) {
 		return true, nil
 	}
-	return c.releaseOnServer(ctx, key, lease)
+	return c.releaseOnServer(ctx, c.sendIdempotent, key, lease)
+}
+
+// leaseSender sends a command for a lease, with or without retries.
+type leaseSender func(ctx context.Context, args []any) outcome
+
+func (c *Client) sendIdempotent(ctx context.Context, args []any) outcome {
+	return c.doIdempotent(ctx, args...)
 }
 
 // sendLeaseCommand sends RENEW, RELEASE or SETTLE for a lease, and converts the reply of 1 or 0 to a bool.
-func (c *Client) sendLeaseCommand(ctx context.Context, args ...any) (bool, error) {
+func (c *Client) sendLeaseCommand(ctx context.Context, send leaseSender, args ...any) (bool, error) {
 	if c.local != nil && c.local.noServer {
 		return false, nil // no server, and the caller has not found the lease locally
 	}
-	o := c.doIdempotent(ctx, args...)
+	o := send(ctx, args)
 	if o.err != nil {
 		return false, o.err
 	}
@@ -112,9 +119,9 @@ func (l *retriedLeases) remove(name leaseName) bool {
 }
 
 // releaseOnServer ends a lease on the server.
-func (c *Client) releaseOnServer(ctx context.Context, key, lease string) (bool, error) {
+func (c *Client) releaseOnServer(ctx context.Context, send leaseSender, key, lease string) (bool, error) {
 	if name := (leaseName{key, lease}); c.retriedLeases.remove(name) {
-		ok, err := c.sendLeaseCommand(ctx, "SETTLE", key, lease, 0)
+		ok, err := c.sendLeaseCommand(ctx, send, "SETTLE", key, lease, 0)
 		if err == nil {
 			return ok, nil
 		}
@@ -125,5 +132,5 @@ func (c *Client) releaseOnServer(ctx context.Context, key, lease string) (bool, 
 		// The server rejected SETTLE, for example because it is too old or out of memory, or the user lacks the
 		// permission. RELEASE may still work.
 	}
-	return c.sendLeaseCommand(ctx, "RELEASE", key, lease)
+	return c.sendLeaseCommand(ctx, send, "RELEASE", key, lease)
 }

@@ -19,6 +19,13 @@ const minHeldTTL = 3 * time.Millisecond
 // much shorter TTL than the client assumes, as after the policy's TTL was lowered. RENEW sets the assumed TTL.
 const maxUnconfirmedInterval = time.Second
 
+// A renewal that fails in an outage is retried after the lease's TTL divided by renewalRetryDivisor, and at the latest
+// after maxRenewalRetryInterval.
+const (
+	renewalRetryDivisor     = 24
+	maxRenewalRetryInterval = time.Second
+)
+
 // Hold keeps a lease alive while the work function runs. It renews the lease every third of ttl, and releases it
 // when work returns or panics. The key has the same form as in Renew, and ttl is at least 3 ms. Until a renewal has
 // succeeded, Hold waits at most a second to renew, because the lease may have been granted for less than ttl.
@@ -30,8 +37,11 @@ const maxUnconfirmedInterval = time.Second
 //	err = limits.Hold(ctx, "reports", result.Lease, 30*time.Second, report)
 //
 // If the lease is lost, work's context ends with the cause ErrLeaseLost, because others may then acquire its units.
-// If the server cannot be reached, Hold keeps trying, and the lease is lost when ttl has passed since the last
-// renewal.
+// If the server cannot be reached, Hold tries again at least every second, and the lease is lost when ttl has passed
+// since the last renewal.
+//
+// If the release fails, Hold logs that with log/slog and leaves the lease to expire. It queues nothing, because a late
+// release could end a new lease with the same ID.
 //
 // Hold returns the error of work, joined with ErrLeaseLost if the lease was lost. If the lease ID is empty, as from
 // a check that failed open, Hold just calls work.
@@ -52,10 +62,14 @@ func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration,
 		keeper.stopRenewals()
 		if keeper.hasLostLease() {
 			err = errors.Join(err, ErrLeaseLost)
+		}
+		if keeper.lostOwnLease.Load() {
 			return
 		}
-		// Release the lease even if ctx is cancelled. If Release fails, the lease expires by itself.
-		_, _ = c.Release(context.WithoutCancel(ctx), key, lease)
+		_, releaseErr := c.Release(context.WithoutCancel(ctx), key, lease)
+		if releaseErr != nil {
+			logUnreleasedLease("id", lease, "err", releaseErr)
+		}
 	}()
 	return work(keeper.ctx)
 }
@@ -87,6 +101,11 @@ func (l *heldLease) timeUntilRenewal(since time.Time) time.Duration {
 	return interval - time.Since(since)
 }
 
+// timeUntilRetry is like timeUntilRenewal, after an attempt that has failed.
+func (l *heldLease) timeUntilRetry(since time.Time) time.Duration {
+	return min(l.ttl/renewalRetryDivisor, maxRenewalRetryInterval) - time.Since(since)
+}
+
 // leaseKeeper renews the leases of one call of Hold, and cancels the work's context if a lease is lost.
 type leaseKeeper struct {
 	client   *Client
@@ -94,6 +113,9 @@ type leaseKeeper struct {
 	cancel   context.CancelCauseFunc
 	released *atomic.Bool // set before the leases' owner releases them, so that a missing lease is not taken for lost
 	loops    sync.WaitGroup
+
+	lostOwnLease atomic.Bool // false if only an enclosing Hold has lost its lease
+	onLost       func()      // called when lostOwnLease is set; may be nil
 }
 
 func (c *Client) newLeaseKeeper(ctx context.Context, released *atomic.Bool) *leaseKeeper {
@@ -133,8 +155,12 @@ func (k *leaseKeeper) renewLeaseLoop(lease *heldLease, since time.Time) {
 			return
 		}
 		sentAt := time.Now()
-		_ = k.renewLease(lease, !lease.confirmed.Load()) // a loss ends k.ctx
-		due.Reset(lease.timeUntilRenewal(sentAt))
+		err := k.renewLease(lease, !lease.confirmed.Load()) // a loss ends k.ctx
+		if errors.Is(err, ErrUnavailable) {
+			due.Reset(lease.timeUntilRetry(sentAt))
+		} else {
+			due.Reset(lease.timeUntilRenewal(sentAt))
+		}
 		expired.Reset(lease.timeLeft())
 	}
 }
@@ -161,13 +187,19 @@ func (k *leaseKeeper) renewLease(lease *heldLease, early bool) error {
 	return err
 }
 
-// markLeaseLost has no effect after the work's context has ended, because a context keeps its first cause.
+// markLeaseLost has no effect after the work's context has ended, because that also cancels a renewal in flight.
 func (k *leaseKeeper) markLeaseLost() {
-	if !k.released.Load() {
-		k.cancel(ErrLeaseLost)
+	if k.released.Load() || k.ctx.Err() != nil {
+		return
 	}
+	first := !k.lostOwnLease.Swap(true)
+	if first && k.onLost != nil {
+		k.onLost()
+	}
+	k.cancel(ErrLeaseLost)
 }
 
+// hasLostLease reports whether this keeper, or the keeper of an enclosing Hold, has lost a lease.
 func (k *leaseKeeper) hasLostLease() bool { return errors.Is(context.Cause(k.ctx), ErrLeaseLost) }
 
 func truncateToMs(d time.Duration) time.Duration { return d.Truncate(time.Millisecond) }

@@ -190,3 +190,29 @@ func TestHoldWithoutALease(t *testing.T) {
 		}
 	})
 }
+
+func TestANestedHoldReleasesItsLeaseWhenTheOuterOneIsLost(t *testing.T) {
+	answer := func(args []string) any { return map[string]int{"inner": 1}[args[1]] }
+	bubble(t, Options{}, answer, func(t *testing.T, f *fake, c *Client) {
+		err := c.Hold(t.Context(), "outer", "a", ttl/2, func(ctx context.Context) error {
+			return c.Hold(ctx, "inner", "b", ttl, work(time.Hour))
+		})
+		if !errors.Is(err, ErrLeaseLost) {
+			t.Errorf("got %v", err)
+		}
+		wantCommands(t, f, "RENEW outer a 1500ms", "RELEASE inner b")
+	})
+}
+
+// The caller of Hold may reuse its ID, and a late release would end the new lease.
+func TestHoldLogsAFailedReleaseAndQueuesNothing(t *testing.T) {
+	bubble(t, Options{}, always(noQuorum), func(t *testing.T, f *fake, c *Client) {
+		l := watchLosses(t)
+		err := c.Hold(t.Context(), "secret", "id", ttl, work(0))
+		time.Sleep(time.Minute)
+		if err != nil || l.countLogged("a lease could not be released") != 1 || l.countLogged("secret") != 0 {
+			t.Errorf("got %v, and the log is %s", err, &l.log)
+		}
+		wantCommands(t, f, "RELEASE secret id")
+	})
+}

@@ -21,11 +21,9 @@ import (
 // cancellation.
 const admitMargin = 5 * time.Second
 
-// leaseWindow is how long the middleware keeps trying to release a lease whose TTL it does not know.
-const leaseWindow = 10 * time.Minute
-
 func init() {
 	admit.Func = (*Client).admit
+	admit.Hold = (*Client).holdRequestLease
 	admit.Shared = func(c any) *atomic.Value { return &c.(*Client).middleware }
 }
 
@@ -42,6 +40,7 @@ func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, e
 	}
 	if c.direct != nil || len(c.nodes) == 0 {
 		all, each, err = c.admitInProcess(ctx, limits)
+		release = c.localLeaseReleaser(&outcome{}, limits, each)
 	} else {
 		all, each, release, err = c.admitRemote(ctx, limits)
 	}
@@ -142,12 +141,12 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 	}
 	if !all.Allowed && !c.failsOpenOnError(err, limits) {
 		c.cancelCheck(&o)
-		return all, each, nil, err
+		return all, each, c.localLeaseReleaser(&o, limits, each), err
 	}
 	for i := range each {
 		c.retriedLeases.addIfRetried(&o, &requests[i].q, &each[i])
 	}
-	return all, each, c.uncertainLeaseReleaser(&o, limits, each), err
+	return all, each, c.unrenewedLeaseReleaser(&o, limits, each), err
 }
 
 // sendAdmission sends LIMIT or LIMITALL. After an error that may have left some limits unenforced, it sends the
@@ -294,34 +293,4 @@ func withoutCost(requests []Request) []Request {
 		free[i].q.address = q.address
 	}
 	return free
-}
-
-// uncertainLeaseReleaser returns a function that releases any leases that the server may have granted although no
-// reply confirmed them. It returns nil if there can be no such lease.
-func (c *Client) uncertainLeaseReleaser(o *outcome, limits []admit.Limit, each []Result) func() {
-	if !o.unknown && !o.partial {
-		return nil
-	}
-	var b settlementSet
-	for i, s := range newSettlements(o.sent) {
-		q := &o.sent[i].q
-		mayLease := limits[i].Running || len(limits) == 1 // LIMIT takes a lease under a concurrency policy even if Running is not set
-		decided := o.err == nil && each != nil && !isFailureModeReason(each[i].Reason)
-		if mayLease && !limits[i].Held && q.randomID && !decided {
-			s.state = stateUnknownAlgorithm
-			if limits[i].Running {
-				s.state = stateMaybeLeased
-			}
-			s.lease = true
-			b.id = q.id
-			b.settlements = append(b.settlements, s)
-		}
-	}
-	if b.settlements == nil {
-		return nil
-	}
-	return func() {
-		b.expiry.latest = time.Now().Add(leaseWindow)
-		c.cancelInBackground(b)
-	}
 }

@@ -59,8 +59,8 @@ type Options struct {
 	//
 	// Timeout bounds each attempt, and Mode applies after the last. Retries also end at the context's deadline, and
 	// after half of the receipt's TTL (15 s by default). A decision by the server's own failure mode is not
-	// retried. The circuit breaker counts calls, not attempts, so checks wait at the start of a long outage and
-	// fail fast after that.
+	// retried. Checks wait only at the start of a long outage: once the server has decided nothing for Retry, and
+	// while the circuit breaker is open, a call gets one attempt.
 	//
 	// A check can be charged although it ends in an error or a denial. The client cancels such a charge in the
 	// background, unless the check used Force or your own ID. After a lost reply, later attempts ask for a TTL of
@@ -88,7 +88,7 @@ type Options struct {
 	Policies map[string]string
 
 	// Failures is the number of consecutive failures that opens the circuit breaker, 5 by default. Pause is how
-	// long the open breaker waits before it lets one trial call through, 1 s by default.
+	// long the open breaker waits before it lets one trial call through: by default 1 s, or 250 ms with Retry.
 	//
 	// In the modes Policy, Open and Local, an open breaker still sends all calls while the server replies that it
 	// has no quorum. Such a server can still deny requests by a policy's FAIL option.
@@ -156,6 +156,9 @@ func (o *Options) validateAndSetDefaults() error {
 		o.OnChange = logBreakerChange
 	}
 	o.Failures = cmp.Or(o.Failures, 5)
+	if o.Retry > 0 { // trial calls take the place of retries, and notice the end of an outage as soon
+		o.Pause = cmp.Or(o.Pause, maxBackoff)
+	}
 	o.Pause = cmp.Or(o.Pause, time.Second)
 	o.MaxUnsettled = cmp.Or(o.MaxUnsettled, defaultMaxUnsettled)
 	o.FlushTimeout = cmp.Or(o.FlushTimeout, 10*time.Second)

@@ -23,6 +23,8 @@ import (
 //		log.Fatal(err)
 //	}
 //
+// If a node is silent, Require tries the others, even without Options.Retry.
+//
 // With a server older than 0.5, the error is ErrUnsupported.
 func (c *Client) Require(ctx context.Context, policies ...string) error {
 	if len(policies) == 0 {
@@ -66,8 +68,7 @@ func (c *Client) sendForRequire(ctx context.Context, args ...string) (any, error
 	if err := c.checkSendable(ctx); err != nil {
 		return nil, err
 	}
-	timeout := max(c.timeout, learnTimeout) // a Timeout that suits checks may be too short to connect
-	o := c.retryUntilDecided(ctx, c.retry, func(ctx context.Context) outcome { return c.attemptWithTimeout(ctx, timeout, toAnySlice(args)) })
+	o := c.retryUntilDecided(ctx, c.retry, func(ctx context.Context) outcome { return c.attemptEachNode(ctx, toAnySlice(args)) })
 	switch {
 	case conn.IsAuthFailure(o.err):
 		return nil, asNoPermission(o.err)
@@ -77,4 +78,17 @@ func (c *Client) sendForRequire(ctx context.Context, args ...string) (any, error
 		return nil, fmt.Errorf("%w: Require needs stint 0.5", ErrUnsupported)
 	}
 	return o.reply, o.err
+}
+
+// attemptEachNode sends an idempotent command to one node after another, until a node replies. A failover alone stops
+// at a silent node, which may have applied the command and has used up the timeout.
+func (c *Client) attemptEachNode(ctx context.Context, args []any) (o outcome) {
+	timeout := max(c.timeout, learnTimeout) // a Timeout that suits checks may be too short to connect
+	for range max(len(c.nodes), 1) {
+		o = c.attemptWithTimeout(ctx, timeout, args)
+		if !c.isRetryable(o.err) || reply.IsError(o.err) || ctx.Err() != nil {
+			break
+		}
+	}
+	return o
 }

@@ -1,9 +1,13 @@
 package client
 
 import (
+	"context"
 	"errors"
+	"net"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stint-dev/stint/client/internal/admit"
 )
@@ -29,5 +33,29 @@ func TestRequire(t *testing.T) {
 				t.Errorf("%s: %+v and %+v", policies, alone, both)
 			}
 		})
+	}
+}
+
+func TestRequireTriesTheOtherNodes(t *testing.T) {
+	dropPackets := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		<-ctx.Done()
+		return nil, &net.OpError{Op: "dial", Err: ctx.Err()}
+	}
+	up := withModes(map[string]any{"login": "closed", "api": "open"})
+	for fault, answer := range map[string]func([]string) any{"frozen": always(silence{}), "closing": always(hangUp{}), "unreachable": nil} {
+		for failing, want := range map[int]error{1: nil, 2: nil, 3: ErrUnavailable} {
+			answers := append(slices.Repeat([]func([]string) any{answer}, failing), up, up)[:3]
+			bubbleWithNodes(t, Options{Mode: Policy}, answers, func(t *testing.T, nodes []*fake, c *Client) {
+				for i := 0; i < failing && answer == nil; i++ {
+					nodes[i].network = dropPackets
+				}
+				began := time.Now()
+				err := c.Require(t.Context(), "api", "login")
+				learned := c.failureModeFor("login") == Closed
+				if !errors.Is(err, want) || learned != (want == nil) || time.Since(began) > time.Duration(failing)*time.Second {
+					t.Errorf("%d nodes are %s: %v after %v", failing, fault, err, time.Since(began))
+				}
+			})
+		}
 	}
 }

@@ -23,6 +23,10 @@ func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
 	defer func() { c.breaker.recordOutcome(trial, v, err) }()
 	o := c.attempt(ctx, args)
 	v = o.health
+	if v == healthFailed && c.retry > 0 && !trial {
+		// Do not let a few refunds open the breaker at the start of a failover, which would end the retries of checks.
+		v = healthUnknown
+	}
 	return o.reply, o.err
 }
 
@@ -56,6 +60,16 @@ func (c *Client) attempt(ctx context.Context, args []any) outcome {
 }
 
 func (c *Client) attemptWithTimeout(ctx context.Context, timeout time.Duration, args []any) outcome {
+	if c.retry == 0 {
+		return c.attemptWithFailover(ctx, timeout, args)
+	}
+	began := time.Now()
+	o := c.attemptWithFailover(ctx, timeout, args)
+	c.outage.recordAttempt(began, args[0], &o)
+	return o
+}
+
+func (c *Client) attemptWithFailover(ctx context.Context, timeout time.Duration, args []any) outcome {
 	if c.direct != nil {
 		return c.attemptDirect(ctx, timeout, args)
 	}

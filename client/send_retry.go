@@ -42,6 +42,7 @@ type outcome struct {
 	health  serverHealth
 	unknown bool // an attempt that failed may have been applied
 	shared  bool // the last attempt failed in a pipeline with other calls
+	final   bool // of one attempt: no retry may follow
 
 	// The remaining fields are set only for checks.
 	sent    []Request    // the requests as sent, including client-generated IDs
@@ -77,7 +78,7 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 		o.health = cmp.Or(last.health, o.health) // keep the earlier health if the last attempt was inconclusive
 		o.unknown = o.unknown || last.unknown
 		pause := withJitter(backoff)
-		if !c.isRetryable(o.err) || pause >= time.Until(end) {
+		if last.final || !c.isRetryable(o.err) || pause >= time.Until(end) {
 			return o
 		}
 		select {
@@ -111,14 +112,25 @@ func (c *Client) isRetryable(err error) bool {
 }
 
 // retryBehindBreaker runs retryUntilDecided through the circuit breaker. The breaker counts all attempts as one
-// call, because it would otherwise open early in every failover.
+// call, because it would otherwise open early in every failover. In a known outage, a call gets one attempt.
 func (c *Client) retryBehindBreaker(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
 	trial, err := c.enterBreaker(ctx)
 	if err != nil {
 		return outcome{err: err}
 	}
 	defer func() { c.breaker.recordOutcome(trial, o.health, o.err) }()
-	return c.retryUntilDecided(ctx, window, try)
+	return c.retryUntilDecided(ctx, window, func(ctx context.Context) outcome {
+		last := try(ctx)
+		last.final = last.err != nil && c.isInKnownOutage(window)
+		return last
+	})
+}
+
+// isInKnownOutage reports whether a call that may be retried for window should give up instead. Only the breaker
+// shortens a window beyond Options.Retry, such as paymentWindow.
+func (c *Client) isInKnownOutage(window time.Duration) bool {
+	outlastsRetry := window <= c.retry && c.outage.hasLasted(c.retry)
+	return outlastsRetry || c.breaker.isOpen()
 }
 
 // doWithRetries is like Client.do, but retries the command for up to window.

@@ -195,7 +195,7 @@ func TestALeaseThatCannotBeReleasedIsOnlyLogged(t *testing.T) {
 		bubble(t, Options{Mode: Open, OnUnsettled: l.add}, answer, func(t *testing.T, _ *fake, c *Client) {
 			mustSettle(t, mustReserve(t, c, "k"), 1)
 			_ = c.Close()
-			if got := l.take(); got != "" || l.countLogged("\n") != 1 || l.countLogged(`a lease could not be released, and is left to expire" key=p:k`) != 1 {
+			if got := l.take(); got != "" || l.countLogged("\n") != 1 || l.countLogged(`a lease could not be released, and is left to expire" policy=p id=`) != 1 {
 				t.Errorf("%s: given up: %s; the log is %s", name, got, &l.log)
 			}
 		})

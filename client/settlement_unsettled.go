@@ -61,7 +61,7 @@ func (r *unsettledReporter) report(s *settlement) {
 	// ErrNoReceipt means that the lease has already expired, which needs no warning.
 	if s.lease && !errors.Is(s.err, ErrNoReceipt) {
 		r.reported.Add(1)
-		slog.Warn("stint: a lease could not be released, and is left to expire", "key", s.name, "id", s.id, "reason", string(s.reason), "err", s.err)
+		logUnreleasedLease("policy", s.policy, "id", s.id, "reason", string(s.reason), "err", s.err)
 	}
 	if !s.changesBill() {
 		return
@@ -79,6 +79,11 @@ func (r *unsettledReporter) report(s *settlement) {
 		attrs = append(attrs, "callback", "skipped, because OnUnsettled is too slow")
 	}
 	slog.Error("stint: a cost is not settled", attrs...)
+}
+
+// logUnreleasedLease logs a failed release. The attributes must not include the key, which may be a secret.
+func logUnreleasedLease(attrs ...any) {
+	slog.Warn("stint: a lease could not be released, and is left to expire", attrs...)
 }
 
 // enqueueCallback queues u for the callback. It returns false if the backlog is full.

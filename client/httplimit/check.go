@@ -45,7 +45,7 @@ type requestCheck struct {
 	// These fields are set by the check method.
 	charges []limitCharge
 	delay   time.Duration
-	release func() // releases any leases that the request may hold after an error; may be nil
+	release func() // releases any leases that the request may hold after an error or from a failure mode; may be nil
 }
 
 func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
@@ -65,7 +65,7 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 // checkAndRun checks the request, and either writes a denial or calls work, after any delay from a leaky bucket.
 func (p *requestCheck) checkAndRun(w http.ResponseWriter, work func()) {
 	ctx := p.r.Context()
-	defer p.releaseUncertainLeases()
+	defer p.releaseUnrenewedLeases()
 	d := p.check(ctx)
 	shown := p.layer.withEarlierLimits(*d, p.charges, p.fields)
 	p.fields.Set(w.Header(), &shown, time.Now())
@@ -139,6 +139,9 @@ func (p *requestCheck) buildCharges(ctx context.Context) []limitCharge {
 // admitRequest is the unexported method Client.admit, obtained through package admit.
 var admitRequest = admit.Func.(func(*client.Client, context.Context, []admit.Limit) (client.Result, []client.Result, func(), error))
 
+// holdLease is the unexported method Client.holdRequestLease, obtained in the same way.
+var holdLease = admit.Hold.(func(*client.Client, context.Context, string, string, *client.Result, func()))
+
 // sendCharges checks the charges that no earlier layer covers, and stores the result of each. It returns the
 // combined result, whose Allowed says whether the request may run even if err is not nil.
 func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, err error) {
@@ -161,7 +164,7 @@ func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, err 
 	return all, err
 }
 
-func (p *requestCheck) releaseUncertainLeases() {
+func (p *requestCheck) releaseUnrenewedLeases() {
 	if p.release != nil {
 		p.release()
 	}
@@ -176,15 +179,7 @@ func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
 	}
 	t := &charges[first]
 	defer p.layer.endLease(t)
-	// ResetAfter is the time until the key's last lease expires, which exceeds this lease's TTL if an older lease lasts
-	// longer. Hold's first renewal comes within a second, and makes ResetAfter the TTL.
-	//
-	// The handler keeps running if the lease is lost, because a server outage should not abort long responses.
-	ttl := max(t.result.ResetAfter, 3*time.Millisecond)
-	_ = p.client.Hold(context.WithoutCancel(p.r.Context()), t.counterKey(), t.result.Lease, ttl, func(context.Context) error {
-		p.holdLeases(charges[first+1:], work)
-		return nil
-	})
+	holdLease(p.client, p.r.Context(), t.base, t.id, &t.result, func() { p.holdLeases(charges[first+1:], work) })
 }
 
 // sleepContext waits for d, the delay from a leaky bucket. It returns false if ctx ends first.
@@ -219,7 +214,8 @@ func (p *requestCheck) refundByStatus(status int) {
 		return
 	}
 	p.refundCharges(func(r refund, err error) {
-		slog.ErrorContext(p.r.Context(), "stint: a refund has failed, so the request may stay charged", "key", r.of.counterKey(), "cost", r.units, "err", err)
+		// The key is not logged, because it may be a secret.
+		slog.ErrorContext(p.r.Context(), "stint: a refund has failed, so the request may stay charged", "policy", r.of.base, "cost", r.units, "err", err)
 	})
 }
 

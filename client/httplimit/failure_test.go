@@ -86,7 +86,7 @@ func TestARefundThatFailsIsLogged(t *testing.T) {
 		})
 		out.Reset()
 		wantStatus(t, send(New(c, "key", sameKey, Refund(func(int) bool { return true }))(respond(http.StatusOK)), "/"), http.StatusOK)
-		if strings.Count(out.String(), "key=key:k cost=1") != want {
+		if strings.Count(out.String(), "policy=key cost=1") != want || strings.Contains(out.String(), "key:k") {
 			t.Errorf("after %q the log has %s", limit, out.String())
 		}
 	}

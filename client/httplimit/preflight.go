@@ -105,7 +105,7 @@ func (p *requestCheck) checkPreflightFirst(w http.ResponseWriter, next http.Hand
 func (p *requestCheck) chargePreflightAfterwards(w http.ResponseWriter, next http.Handler, onHandler func()) {
 	defer func() {
 		p.holdLeases(p.charges, func() {}) // with no work to do, this just releases the check's leases
-		p.releaseUncertainLeases()
+		p.releaseUnrenewedLeases()
 	}()
 	o := preflightObserver{onHandler: func() {
 		onHandler()

@@ -20,6 +20,9 @@ type Limit struct {
 // because naming its type would cause an import cycle.
 var Func any
 
+// Hold holds the method expression (*client.Client).holdRequestLease, in the same way as Func.
+var Hold any
+
 // Shared returns the storage for the state that all middleware of a *client.Client shares. Package client sets this
 // variable.
 var Shared func(client any) *atomic.Value

@@ -161,6 +161,13 @@ func (d *Dialer) CountConnections() uint64 {
 // Otherwise go-redis would run the HELLO handshake within the next call's deadline and drop the connection when
 // that expires, so no command would ever reach a slow server.
 func (d *Dialer) warmUpConnection(r redis.UniversalClient) {
+	d.runInBackground(func(ctx context.Context) {
+		_ = r.Ping(ctx).Err() // the next call will report any failure
+	})
+}
+
+// runInBackground calls send on a goroutine that Close waits for, with a context that ends after minDialTimeout.
+func (d *Dialer) runInBackground(send func(context.Context)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
@@ -169,7 +176,7 @@ func (d *Dialer) warmUpConnection(r redis.UniversalClient) {
 	d.pending.Go(func() {
 		ctx, cancel := context.WithTimeout(d.ctx, minDialTimeout)
 		defer cancel()
-		_ = r.Ping(ctx).Err() // the next call will report any failure
+		send(ctx)
 	})
 }
 
@@ -187,7 +194,7 @@ func (d *Dialer) handshakeTLS(ctx context.Context, conn net.Conn, addr string) (
 	return secured, secured.HandshakeContext(ctx)
 }
 
-// Close waits for all dials and connection warm-ups to finish. The context passed to NewDialer must have ended.
+// Close waits for all dials and background commands to finish. The context passed to NewDialer must have ended.
 func (d *Dialer) Close() {
 	d.mu.Lock()
 	d.closed = true

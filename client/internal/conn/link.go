@@ -87,6 +87,11 @@ func (l *Link) Send(ctx context.Context, args []any) Attempt {
 	return a
 }
 
+// SendInBackground is like Send, but neither waits for the reply nor reports it. The Link must come from a Dialer.
+func (l *Link) SendInBackground(args ...any) {
+	l.dialer.runInBackground(func(ctx context.Context) { l.Send(ctx, args) })
+}
+
 // chooseBatcher returns the batcher for a command, or nil if the command must be sent individually. For example,
 // GRANT is not batched, because its wait for the disk would delay the rest of a batch.
 func (l *Link) chooseBatcher(args []any) *batcher {

@@ -1,0 +1,159 @@
+package client
+
+import (
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// printed are the options of the manual's programs.
+var printed = Options{Mode: Policy, Retry: 5 * time.Second}
+
+// lastingFaults are the replies of a server that decides nothing.
+var lastingFaults = map[string]func([]string) any{
+	"stopped":   always(hangUp{}),
+	"frozen":    always(silence{}),
+	"no quorum": always(noQuorum),
+}
+
+// timeCheck returns how long a check takes, and its reason.
+func timeCheck(t *testing.T, c *Client, key string) (time.Duration, string) {
+	began := time.Now()
+	r, err := c.Limit(t.Context(), "p", key)
+	if err != nil {
+		t.Error(err)
+	}
+	return time.Since(began), r.Reason
+}
+
+func TestAnOutageCostsOnePause(t *testing.T) {
+	for fault, answer := range lastingFaults {
+		for _, interval := range []time.Duration{300 * time.Millisecond, 7 * time.Second} {
+			bubbleWithDefaults(t, printed, answer, func(t *testing.T, _ *fake, c *Client) {
+				watchLosses(t)
+				var callers sync.WaitGroup
+				for outage := time.Now(); time.Since(outage) < 22*time.Second; time.Sleep(interval) {
+					callers.Go(func() {
+						took, reason := timeCheck(t, c, "k")
+						isAfterPause := time.Since(outage) > printed.Retry+defaultTimeout+maxBackoff
+						if reason != "open" || (isAfterPause && took > defaultTimeout) {
+							t.Errorf("%s, a check every %v: %s after %v, at %v", fault, interval, reason, took, time.Since(outage))
+						}
+					})
+				}
+				callers.Wait()
+			})
+		}
+	}
+}
+
+// A node without a quorum still replies for blocked keys, and for policies with a failure mode of their own.
+func TestAReplyThatNeedsNoQuorumStartsNoNewPause(t *testing.T) {
+	answer := func(args []string) any {
+		if args[0] == "LIMIT" && args[2] != "k" {
+			return limitRow(0, args[2])[1:]
+		}
+		return noQuorum
+	}
+	bubbleWithDefaults(t, printed, answer, func(t *testing.T, f *fake, c *Client) {
+		timeCheck(t, c, "k")
+		time.Sleep(maxBackoff)
+		for _, reason := range []string{"open", "closed", "local", "blocked", "banned", "exempt", "quota"} {
+			timeCheck(t, c, reason)
+			if took, _ := timeCheck(t, c, "k"); (took > 0) != (reason == "quota") {
+				t.Errorf("after a reply with the reason %s, a check takes %v", reason, took)
+			}
+		}
+	})
+}
+
+func TestOnlyTheRowsOfAReplySayWhetherItNeededAQuorum(t *testing.T) {
+	for reason, want := range map[string]bool{"ok": false, "closed": true} {
+		rows := []any{append([]any{"open"}, limitRow(1, "ok")[1:]...), limitRow(1, reason)}
+		for command, reply := range map[string]any{"LIMITALL": []any{1, -1, 0, rows}, "CHECK": checkReply(200, "", rows...)} {
+			if got := canReplyWithoutQuorum(command, reply); got != want {
+				t.Errorf("%s with the reason %s: %v", command, reason, got)
+			}
+		}
+	}
+}
+
+func TestWhileTheBreakerIsOpenACallGetsOneAttempt(t *testing.T) {
+	bubbleWithDefaults(t, Options{Mode: Open, Retry: time.Minute, Failures: 1}, always(noQuorum), func(t *testing.T, f *fake, c *Client) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, _ = c.Limit(ctx, "p", "k")
+		f.took()
+		for _, pause := range []time.Duration{0, time.Second} { // the second call is a trial
+			time.Sleep(pause)
+			if took, _ := timeCheck(t, c, "k"); took > 0 || len(f.took()) != 1 {
+				t.Errorf("after %v, a check is retried for %v", pause, took)
+			}
+		}
+	})
+}
+
+func TestChecksAreDecidedSoonAfterAnOutageAndRetriedInTheNext(t *testing.T) {
+	for fault, answer := range lastingFaults {
+		for outage := 12 * time.Second; outage < 13*time.Second; outage += 330 * time.Millisecond {
+			bubbleWithDefaults(t, printed, answer, func(t *testing.T, f *fake, c *Client) {
+				watchLosses(t)
+				const interval = 10 * time.Millisecond
+				end := time.Now().Add(outage)
+				time.AfterFunc(outage, func() { f.set(false, always(allowedRow)) })
+				for _, reason := timeCheck(t, c, "k"); reason != "ok"; _, reason = timeCheck(t, c, "k") {
+					time.Sleep(interval)
+				}
+				allowed := maxBackoff + interval
+				if fault == "frozen" { // the fake never replies to an attempt that it got while frozen
+					allowed += defaultTimeout
+				}
+				if late := time.Since(end); late > allowed {
+					t.Errorf("%s for %v: the first decision is %v late", fault, outage, late)
+				}
+				time.Sleep(maxBackoff)
+				timeCheck(t, c, "k")
+				f.set(false, answer)
+				time.AfterFunc(3*time.Second, func() { f.set(false, always(allowedRow)) })
+				if _, reason := timeCheck(t, c, "k"); reason != "ok" {
+					t.Errorf("%s: the reason in a later failover is %s", fault, reason)
+				}
+			})
+		}
+	}
+}
+
+func TestRefundsAndReleasesDoNotEndTheRetriesOfAFailover(t *testing.T) {
+	bubbleWithDefaults(t, printed, always(noQuorum), func(t *testing.T, f *fake, c *Client) {
+		for range 10 {
+			_, _ = c.Refund(t.Context(), "p:k", 1)
+			c.holdRequestLease(t.Context(), "p", "k", &Result{Lease: "id", ResetAfter: time.Minute}, func() {})
+		}
+		time.AfterFunc(3*time.Second, func() { f.set(false, always(limitRow(0, "quota")[1:])) })
+		if _, reason := timeCheck(t, c, "k"); reason != "quota" {
+			t.Errorf("a spent key gets the reason %s", reason)
+		}
+	})
+}
+
+// bubbleWithNodes is like bubbleWithDefaults, with the nodes a:1, b:1 and so on.
+func bubbleWithNodes(t *testing.T, o Options, answers []func([]string) any, test func(*testing.T, []*fake, *Client)) {
+	synctest.Test(t, func(t *testing.T) {
+		var nodes []*fake
+		for i, answer := range answers {
+			nodes = append(nodes, newFake(t, answer))
+			o.Addrs = append(o.Addrs, string(rune('a'+i))+":1")
+		}
+		c, err := newClient(o, func(ctx context.Context, network, addr string) (net.Conn, error) {
+			return nodes[addr[0]-'a'].dialNetwork(ctx, network, addr)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		test(t, nodes, c)
+	})
+}
