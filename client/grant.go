@@ -41,6 +41,8 @@ func (c *Client) sendGrant(ctx context.Context, args ...any) (added bool, err er
 		timeout = max(timeout, grantTimeout)
 	}
 	// Like Client.Settle, Grant bypasses the circuit breaker: for a payment, waiting is better than failing fast.
-	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome { return c.attemptWithTimeout(ctx, timeout, args) })
+	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome {
+		return c.attemptFromNode(ctx, c.currentNode.Load(), timeout, args)
+	})
 	return c.parseBoolReply(&o)
 }

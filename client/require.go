@@ -84,8 +84,12 @@ func (c *Client) sendForRequire(ctx context.Context, args ...string) (any, error
 // at a silent node, which may have applied the command and has used up the timeout.
 func (c *Client) attemptEachNode(ctx context.Context, args []any) (o outcome) {
 	timeout := max(c.timeout, learnTimeout) // a Timeout that suits checks may be too short to connect
-	for range max(len(c.nodes), 1) {
-		o = c.attemptWithTimeout(ctx, timeout, args)
+	first := c.currentNode.Load()
+	for i := range uint32(max(len(c.nodes), 1)) {
+		o = c.attemptFromNode(ctx, first+i, timeout, args)
+		if i > 0 && o.health == healthOK {
+			c.currentNode.Store(first + i)
+		}
 		if !c.isRetryable(o.err) || reply.IsError(o.err) || ctx.Err() != nil {
 			break
 		}

@@ -56,24 +56,25 @@ func (c *Client) checkSendable(ctx context.Context) error {
 // attempt makes one attempt within Options.Timeout, without consulting the circuit breaker. It returns the same
 // errors as Client.do.
 func (c *Client) attempt(ctx context.Context, args []any) outcome {
-	return c.attemptWithTimeout(ctx, c.timeout, args)
+	return c.attemptFromNode(ctx, c.currentNode.Load(), c.timeout, args)
 }
 
-func (c *Client) attemptWithTimeout(ctx context.Context, timeout time.Duration, args []any) outcome {
+// attemptFromNode is like attempt, but begins with the node at this index, modulo the number of nodes.
+func (c *Client) attemptFromNode(ctx context.Context, at uint32, timeout time.Duration, args []any) outcome {
 	if c.retry == 0 {
-		return c.attemptWithFailover(ctx, timeout, args)
+		return c.attemptWithFailover(ctx, at, timeout, args)
 	}
 	began := time.Now()
-	o := c.attemptWithFailover(ctx, timeout, args)
+	o := c.attemptWithFailover(ctx, at, timeout, args)
 	c.outage.recordAttempt(began, args[0], &o)
 	return o
 }
 
-func (c *Client) attemptWithFailover(ctx context.Context, timeout time.Duration, args []any) outcome {
+func (c *Client) attemptWithFailover(ctx context.Context, at uint32, timeout time.Duration, args []any) outcome {
 	if c.direct != nil {
 		return c.attemptDirect(ctx, timeout, args)
 	}
-	began, at := time.Now(), c.currentNode.Load()
+	began := time.Now()
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	a := c.sendToNode(limited, int(at)%len(c.nodes), args)

@@ -121,17 +121,12 @@ func (c *Client) retryBehindBreaker(ctx context.Context, window time.Duration, t
 	defer func() { c.breaker.recordOutcome(trial, o.health, o.err) }()
 	return c.retryUntilDecided(ctx, window, func(ctx context.Context) outcome {
 		last := try(ctx)
-		last.final = last.err != nil && c.isInKnownOutage(window)
+		last.final = last.err != nil && c.isInKnownOutage()
 		return last
 	})
 }
 
-// isInKnownOutage reports whether a call that may be retried for window should give up instead. Only the breaker
-// shortens a window beyond Options.Retry, such as paymentWindow.
-func (c *Client) isInKnownOutage(window time.Duration) bool {
-	outlastsRetry := window <= c.retry && c.outage.hasLasted(c.retry)
-	return outlastsRetry || c.breaker.isOpen()
-}
+func (c *Client) isInKnownOutage() bool { return c.outage.hasLasted(c.retry) || c.breaker.isOpen() }
 
 // doWithRetries is like Client.do, but retries the command for up to window.
 func (c *Client) doWithRetries(ctx context.Context, window time.Duration, args ...any) outcome {
