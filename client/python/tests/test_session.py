@@ -365,3 +365,33 @@ def test_without_a_quorum_every_call_reaches_a_node_and_denials_do_not_restart_t
         world.run(0.04)
     assert all(call.result(0) == denial for call in spent)
     assert all(isinstance(call.result(0), Unavailable) for call in fresh)
+
+
+@pytest.mark.parametrize("nodes", [["up"], ["fallback"] * 3])
+def test_each_node_gets_a_local_release_once_and_ahead_of_its_checks(nodes: list[str]) -> None:
+    world = World(*nodes)
+    world.special[b"RELEASE"] = ResponseError("CLUSTERDOWN no leader")
+    world.finish(world.call())
+    world.run(1)
+    world.received.clear()
+    world.session.local_releases.add(b"jobs:k", b"id")
+    world.session.send_local_releases()
+    for _ in range(40):
+        assert world.finish(world.call())[1] == 0
+        world.run(0.05)
+    for index in range(len(nodes)):
+        names = [name for node, name in world.received if node == index]
+        assert (names[:2], names.count(b"RELEASE")) == ([b"RELEASE", 0], 1)
+    assert len(nodes) > 1 or world.dials == 1
+
+
+def test_a_local_release_from_a_finalizer_is_sent_at_the_next_tick_and_never_again() -> None:
+    world = World("up")
+    world.finish(world.call())
+    world.nodes[0] = "closing"
+    world.session.local_releases.add(b"jobs:k", b"id")
+    world.run(world.session.interval)
+    assert world.received == [(0, 0), (0, b"RELEASE")]
+    world.nodes[0] = "up"
+    world.finish(world.call(1))
+    assert world.received[2:] == [(0, 1)]

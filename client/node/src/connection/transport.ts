@@ -28,12 +28,17 @@ const MAX_BACKOFF_MS = 500;
  */
 const OMIT_OPTIONS_MS = 60_000;
 
+/** The most releases of local leases that wait for one node. The oldest is dropped, and its lease is left to expire. */
+const MAX_LOCAL_RELEASES = 4096;
+
 interface Node {
   endpoint: Endpoint;
   /** The node's last failure. A successful handshake clears it. */
   error?: StintError;
   /** When the node may be dialed again, on the watchdog's clock. */
   backoffUntil: number;
+  /** The arguments of the RELEASE commands that `releaseLocalLease` has not sent to this node yet. */
+  localReleases: string[][];
 }
 
 interface Link {
@@ -104,7 +109,7 @@ export class Transport {
   constructor(endpoints: Endpoint[], givenTimeoutMs: number | undefined, log: Log) {
     const timeoutMs = givenTimeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#hasTimeout = givenTimeoutMs !== undefined;
-    this.#nodes = endpoints.map((endpoint) => ({ endpoint, backoffUntil: 0 }));
+    this.#nodes = endpoints.map((endpoint) => ({ endpoint, backoffUntil: 0, localReleases: [] }));
     this.#timeoutMs = timeoutMs;
     this.#maxSilenceMs = Math.min(MAX_SILENCE_MS, timeoutMs / 2);
     this.#tickMs = Math.ceil(this.#maxSilenceMs / 10);
@@ -132,6 +137,18 @@ export class Transport {
       if (this.#queue.length === BATCH && this.#active?.state === "up") this.#flush();
       else this.#flushSoon();
     });
+  }
+
+  /**
+   * Releases a lease that the failure mode `local` has granted. Every node that was asked may hold the lease, and the active node
+   * changes throughout an outage. So each node gets the release once, ahead of its next checks.
+   */
+  releaseLocalLease(name: string, id: string): void {
+    for (const { localReleases } of this.#nodes) {
+      localReleases.push([name, id]);
+      if (localReleases.length > MAX_LOCAL_RELEASES) localReleases.shift();
+    }
+    this.#sendLocalReleases();
   }
 
   get hasCallers(): boolean {
@@ -187,6 +204,14 @@ export class Transport {
 
   #makeOverloadError(): Overloaded {
     return new Overloaded(`stint is overloaded: calls arrive faster than they are decided, so this call cannot finish within ${this.#timeoutMs} ms`);
+  }
+
+  /** The replies are ignored: they are errors for as long as the outage lasts, and the leases end with the outage. */
+  #sendLocalReleases(): void {
+    const link = this.#active;
+    if (!link?.connection.writable) return;
+    for (const args of link.node.localReleases.splice(0)) link.connection.send("release", args).catch(() => {});
+    link.connection.flush();
   }
 
   #flushSoon(): void {
@@ -405,6 +430,7 @@ export class Transport {
     this.#stopDialing();
     if (old?.inFlight.length === 0) this.#closeLink(old);
     else if (old) old.state = "retired";
+    this.#sendLocalReleases();
     this.#flush();
   }
 

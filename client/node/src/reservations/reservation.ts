@@ -59,6 +59,8 @@ export class TrackedCheck {
   readonly #call: Call;
   readonly #limits: readonly Required<Limit>[];
   readonly #entries = new Map<string, CounterState>();
+  /** The counters on which a node's failure mode `local` has granted a lease. Such a lease needs no renewal. */
+  #localLeases?: string[];
   readonly #lost = new AbortController();
   #final?: number[];
   #ended = false;
@@ -102,6 +104,7 @@ export class TrackedCheck {
     result.limits.forEach((row, i) => {
       const state = this.#stateFromRow(row);
       const concurrency = row.lease !== undefined;
+      if (isLocalLease(row)) (this.#localLeases ??= []).push(counterName(this.#limits[i]!.policy, this.#limits[i]!.key));
       if (state === "absent" || (leasesOnly && !concurrency)) return;
       const entry = this.#addEntry(i, state, concurrency);
       if (holdsLease(entry)) this.#scheduleRenewal(entry, row.resetMs, this.#call.sentAt);
@@ -177,6 +180,7 @@ export class TrackedCheck {
   }
 
   async #endEntries(includes: (entry: CounterState) => boolean): Promise<StintError[]> {
+    for (const name of this.#localLeases?.splice(0) ?? []) this.#transport.releaseLocalLease(name, this.#id);
     const lifetime = this.#lifetime;
     const entries = [...this.#entries.values()].filter((entry) => !entry.ended && includes(entry));
     const errors = await Promise.all(entries.map((entry) => this.#settle(entry, lifetime)));
@@ -270,6 +274,11 @@ export class TrackedCheck {
     else if (!this.#call.uncertain) settlement.charged = 0;
     return settlement;
   }
+}
+
+/** Reports whether a node's failure mode `local` has decided a concurrency limit. */
+export function isLocalLease(row: LimitResult): boolean {
+  return row.reason === "local" && row.lease !== undefined;
 }
 
 function holdsLease({ state, concurrency }: CounterState): boolean {

@@ -9,7 +9,7 @@ import type { Transport } from "../connection/transport.js";
 import { Overloaded, StintError, Unavailable, UnknownPolicy } from "../errors.js";
 import type { Limiter } from "../limiter.js";
 import { stripTier } from "../names.js";
-import { TrackedCheck } from "../reservations/reservation.js";
+import { isLocalLease, TrackedCheck } from "../reservations/reservation.js";
 import { type Limits, parseCheck, type Result } from "../result.js";
 import { Preflights } from "./preflight.js";
 import { Warnings } from "./warnings.js";
@@ -92,7 +92,7 @@ export class Admitter {
       return { outcome: result };
     }
     const refund = options.refundable ? () => this.#refund(call, limits, result) : undefined;
-    const mayHoldLease = result.limits.some((row) => row.lease || (row.lease === null && call.uncertain));
+    const mayHoldLease = result.limits.some((row) => row.lease || isLocalLease(row) || (row.lease === null && call.uncertain));
     if (call.id === undefined || !mayHoldLease) return { outcome: result, refund };
     const tracked = new TrackedCheck(this.#transport, this.#backlog, call.id, call, limits);
     tracked.recordResult(result, true);

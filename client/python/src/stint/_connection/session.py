@@ -20,6 +20,7 @@ from .._nodes import Refused
 from .call import Call, is_failure_mode_reply, mark_uncertain, may_shed
 from .endpoint import Command, Node
 from .link import Link, Transport
+from .local_releases import LocalRelease, LocalReleases
 from .overload import LoadControl
 from .queue import CallQueue
 from .replies import affects_some_keys, decode_error, decode_fallback, error_kind
@@ -54,6 +55,7 @@ class Session:
 
         self._load = LoadControl(self._timeout_ticks, self._max_silence)
         self._queue = CallQueue()
+        self.local_releases = LocalReleases(len(nodes))
         self._parked: list[Call] = []  # calls to retry after a backoff
         self._with_deadline: deque[Call] = deque()  # calls with a deadline, whether queued, parked or in flight
         self._links: list[Link] = []
@@ -92,6 +94,10 @@ class Session:
         if was_empty:
             self._send_or_dial()
 
+    def send_local_releases(self) -> None:
+        """Sends `local_releases` to the active node now, instead of at the next tick."""
+        self._send_or_dial()
+
     def on_connected(self, link: Link) -> None:
         """Handles a completed handshake. The first link to connect becomes the active link."""
         if link.closed:
@@ -111,10 +117,13 @@ class Session:
             return []
         if link.failing and not self._down:
             return []
-        commands = self._fill_batch(link) if self._queue else []
+        commands = self._fill_batch(link) if self._has_commands_for(link) else []
         if not commands and not self.linger:
             self._close_link(link)
         return commands
+
+    def _has_commands_for(self, link: Link) -> bool:
+        return bool(self._queue) or self.local_releases.has_pending(link.index)
 
     def _fill_batch(self, link: Link) -> list[Command]:
         now = self._clock()
@@ -122,6 +131,12 @@ class Session:
         load = self._load
         bytes_left = load.batch_bytes
         commands: list[Command] = []
+        while bytes_left > 0 and self.local_releases.has_pending(link.index):
+            release = self.local_releases.take_next(link.index)
+            release.start_tick = self._now
+            bytes_left -= release.size + FRAMING_BYTES
+            link.batch.append(release)
+            commands.append(release.command)
         while call := queue.take_next(bytes_left - FRAMING_BYTES if commands else math.inf):
             if now >= call.resend_until:
                 self._time_out_call(call, overloaded=load.is_deciding())
@@ -155,7 +170,9 @@ class Session:
             if type(reply) is Unavailable:
                 undecided = reply
 
-        if undecided is not None:
+        if type(call) is LocalRelease:
+            pass
+        elif undecided is not None:
             self._handle_undecided(link, call, undecided)
         elif type(reply) is InvalidRequest and _rejects_options(call, reply):
             link.omit_options_until = self._clock() + OMIT_OPTIONS_FOR
@@ -261,7 +278,7 @@ class Session:
         """Wakes the active link to send the queue, and dials a node if that link is missing or failing."""
         active = self._active
         if active is not None:
-            if not active.batch and self._queue:
+            if not active.batch and self._has_commands_for(active):
                 self._transport.wake_link(active)
             if not active.failing:
                 return

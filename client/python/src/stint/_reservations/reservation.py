@@ -41,6 +41,7 @@ class CounterState:
     concurrency: bool
     ttl: float = 0.0  # lease TTL in seconds
     expires: float = math.inf  # earliest time at which the lease can expire, if `ttl` is right
+    local: bool = False  # the lease is from a node's failure mode `local`, and needs no renewal
     confirmed: bool = False  # a renewal has set `ttl`, or is not permitted; until then, the real TTL may be shorter
 
     @property
@@ -93,6 +94,7 @@ class TrackedCheck:
         """Records the receipts and leases of an allowed check, and starts renewing the leases."""
         for (policy, key, _), row in zip(self.entries, result._rows, strict=True):
             first = CounterState(policy, key, self._state_from_row(row), len(row) > LEASE)
+            first.local = first.concurrency and row[REASON] == b"local"
             item = self.items.setdefault(first.name, first)
             if item.holds_lease and self.call.sent_at is not None:
                 item.ttl = row[RESET_MS] / 1000
@@ -193,6 +195,7 @@ class TrackedCheck:
         backlog.track_in_flight(settlements)
         try:
             if self.driver.may_wait():
+                self._send_local_releases()
                 await self._send_settlements(settlements)
         finally:  # also if the caller is cancelled
             backlog.add(settlements)
@@ -217,6 +220,9 @@ class TrackedCheck:
         self._ended = True
         if self._stop is not None:
             self._stop.set()
+        for name, item in self.items.items():
+            if item.local:
+                self.driver.session.local_releases.add(name, self.id)
         estimates, finals = dict.fromkeys(self.items, 0), dict.fromkeys(self.items, 0)
         for (policy, key, estimate), cost in zip(self.entries, costs, strict=True):
             name = counter_name(policy, key)
@@ -242,6 +248,11 @@ class TrackedCheck:
         elif not self.call.uncertain:
             settlement.charged = 0
         return settlement
+
+    def _send_local_releases(self) -> None:
+        if any(item.local for item in self.items.values()):
+            with self.driver.lock:
+                self.driver.session.send_local_releases()
 
     async def _send_settlements(self, settlements: list[Settlement]) -> None:
         driver = self.driver
