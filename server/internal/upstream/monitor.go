@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,8 +66,8 @@ func (s *Store) markNodeFailed(n *node, reason error) {
 func (s *Store) monitorLoop() {
 	logged := time.Time{}
 	for pause := minBackoff; ; {
-		next := time.After(pause/2 + rand.N(pause)) // jitter, so that sidecars do not all reconnect at once
-		if n, p, err := s.findAvailableNode(); err == nil {
+		next := time.After(addJitter(pause))
+		if n, p, err := s.findAvailableNode(pause); err == nil {
 			s.applyPollResult(p)
 			s.connects.Add(1)
 			s.swapRoute(s.route.Load(), route{node: n})
@@ -93,45 +94,76 @@ func (s *Store) monitorLoop() {
 	}
 }
 
+// addJitter randomizes a pause, so that sidecars do not all reconnect at once.
+func addJitter(pause time.Duration) time.Duration { return pause/2 + rand.N(pause) }
+
 // findAvailableNode requests the configuration from all addresses in parallel, and returns the first node that
 // succeeds, with its reply. Only a node that can decide checks succeeds, and the leader is usually the fastest.
-func (s *Store) findAvailableNode() (found *node, p *pollResult, err error) {
+//
+// The search fails once every address has failed. A frozen node takes controlTimeout to fail, and the other nodes
+// may elect a leader meanwhile. So a failed address is asked again, with a backoff that starts at pause.
+func (s *Store) findAvailableNode(pause time.Duration) (found *node, p *pollResult, err error) {
 	type result struct {
 		at  int
 		p   *pollResult
 		err error
 	}
-	nodes, results := make([]*node, len(s.o.Addrs)), make(chan result, len(s.o.Addrs))
-	for i, addr := range s.o.Addrs {
-		n := newNode(addr)
-		n.ctx, n.fail = context.WithCancelCause(s.ctx)
-		nodes[i] = n
-		defer func() {
-			if n != found {
+	nodes := make([]*node, len(s.o.Addrs)) // the latest attempt for each address
+	results := make(chan result, len(nodes))
+	defer func() {
+		for _, n := range nodes {
+			if n != nil && n != found {
 				n.fail(errRetired)
 			}
-		}()
-		started := s.spawn(func() {
-			r := result{at: i}
-			n.control, r.err = s.dialAndLogin(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout), func(reason error) { s.markNodeFailed(n, reason) })
-			if r.err == nil {
-				r.p, r.err = s.pollConfig(n, false)
-			}
-			results <- r
+		}
+	}()
+	startAttempt := func(at int, delay time.Duration) bool {
+		n := newNode(s.o.Addrs[at])
+		n.ctx, n.fail = context.WithCancelCause(s.ctx)
+		nodes[at] = n
+		return s.spawn(func() {
+			p, err := s.dialAndPoll(n, delay)
+			results <- result{at: at, p: p, err: err}
 		})
-		if !started {
+	}
+	for at := range nodes {
+		if !startAttempt(at, 0) {
 			return nil, nil, errClosed
 		}
 	}
 	failures := make([]string, len(nodes))
-	for range nodes {
+	pauses := slices.Repeat([]time.Duration{pause}, len(nodes))
+	for {
 		r := <-results
 		if r.err == nil {
 			return nodes[r.at], r.p, nil
 		}
 		failures[r.at] = nodes[r.at].wrapError(r.err).Error()
+		if !slices.Contains(failures, "") {
+			return nil, nil, errors.New(strings.Join(failures, "; "))
+		}
+		nodes[r.at].fail(errRetired)
+		if !startAttempt(r.at, addJitter(pauses[r.at])) {
+			return nil, nil, errClosed
+		}
+		pauses[r.at] = min(2*pauses[r.at], maxBackoff)
 	}
-	return nil, nil, errors.New(strings.Join(failures, "; "))
+}
+
+// dialAndPoll waits for delay, opens the control connection of n, and requests the configuration.
+func (s *Store) dialAndPoll(n *node, delay time.Duration) (p *pollResult, err error) {
+	if delay > 0 {
+		select {
+		case <-time.After(delay):
+		case <-n.ctx.Done():
+			return nil, context.Cause(n.ctx)
+		}
+	}
+	n.control, err = s.dialAndLogin(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout), func(reason error) { s.markNodeFailed(n, reason) })
+	if err != nil {
+		return nil, err
+	}
+	return s.pollConfig(n, false)
 }
 
 // pollUntilFailure keeps the configuration up to date until n fails. Polling detects a failure even when there is

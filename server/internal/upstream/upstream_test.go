@@ -25,6 +25,18 @@ type mock struct {
 	*Store
 	reply atomic.Pointer[func(node string, words []string) string] // "": as usual; "hang": nothing more is read
 	sent  atomic.Int64                                             // decisions that have arrived
+	open  atomic.Int64                                             // connections that the store has not closed
+}
+
+// countedSocket keeps mock.open up to date.
+type countedSocket struct {
+	net.Conn
+	open *atomic.Int64
+}
+
+func (c countedSocket) Close() error {
+	c.open.Add(-1)
+	return c.Conn.Close()
 }
 
 func (m *mock) replies(f func(node string, words []string) string) { m.reply.Store(&f) }
@@ -73,7 +85,8 @@ func inBubble(t *testing.T, test func(*testing.T, *mock), options ...func(*Optio
 		m.connect = func(_ context.Context, node string) (net.Conn, net.Conn, error) {
 			near, far := net.Pipe()
 			go m.serve(node, far, t.Context().Done())
-			return near, near, nil
+			m.open.Add(1)
+			return near, countedSocket{Conn: near, open: &m.open}, nil
 		}
 		m.replies(func(node string, _ []string) string { return map[string]string{"b": "-LOADING"}[node] })
 		m.Start(command.NewTable(command.StoreCommands()...), func(int32, []byte) {})
