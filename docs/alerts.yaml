@@ -42,7 +42,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The upstream of {{ $labels.instance }} leaves some limits undecided"
-          description: "It lacks memory, a policy or a shard, so failure modes decide those limits. stint status at the sidecar names the cause."
+          description: "It lacks memory, a policy or a shard, so failure modes decide those limits. Or checks wait on a silent connection, because of overload or lost packets. stint status at the sidecar names the cause."
 
       # StintAccessDenied and StintFailModeActive cover the other causes.
       - alert: StintChecksFailing

@@ -82,13 +82,20 @@ type conn struct {
 	closed chan struct{}
 
 	olderRelease atomic.Pointer[bool] // whether the peer predates 0.5; nil until probed
+	silent       atomic.Bool          // set by Store.detectSilence, and cleared by any input
+	receivedAt   time.Time            // when input last arrived; used only by readLoop
 
 	mu          sync.Mutex
 	out         []byte // commands not yet written
 	first, last *call  // queue of calls awaiting replies, linked by call.next
 	unsent      *call  // the first call whose commands are still in out
 	retired     bool   // close the connection once no call is pending
+	replaced    bool   // see closeWhenIdle
 	err         error  // why the connection was closed
+
+	// onWait is called each time the wait for a reply is extended, with how long the pending calls have waited
+	// without any input. It may be nil.
+	onWait func(silence time.Duration)
 }
 
 // send queues a call. call.done is signalled once when the call completes. If send returns an error, the call was
@@ -195,19 +202,36 @@ func (c *conn) readLoop() {
 func (c *conn) Read(b []byte) (int, error) {
 	for {
 		n, err := c.nc.Read(b)
+		if n > 0 {
+			c.receivedAt = time.Now()
+			c.silent.Store(false)
+		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
-		c.mu.Lock()
-		next, err := c.timer.extendDeadline()
-		if err == nil {
-			err = c.nc.SetReadDeadline(next)
-		}
-		c.mu.Unlock()
+		err = c.handleReadDeadline()
 		if n > 0 || err != nil {
 			return n, err
 		}
 	}
+}
+
+// handleReadDeadline sets the next read deadline, or returns why the connection must end.
+func (c *conn) handleReadDeadline() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.first == nil { // only a replaced connection has a deadline while idle
+		c.closeLocked(errRetired)
+		return errRetired
+	}
+	next, err := c.timer.extendDeadline()
+	if err != nil {
+		return err
+	}
+	if c.onWait != nil {
+		c.onWait(min(time.Since(c.timer.since), time.Since(c.receivedAt)))
+	}
+	return c.nc.SetReadDeadline(next)
 }
 
 func (c *conn) readNextCallReplies(r *bufio.Reader) (err error) {
@@ -241,7 +265,22 @@ func (c *conn) readNextCallReplies(r *bufio.Reader) (err error) {
 	if c.retired {
 		return errRetired
 	}
+	if c.replaced {
+		return c.nc.SetReadDeadline(time.Now().Add(c.timer.timeout))
+	}
 	return c.nc.SetReadDeadline(time.Time{})
+}
+
+// closeWhenIdle closes the connection once no call has been pending for one timeout. Unlike a retired connection,
+// the connection accepts calls until then. A caller that got the connection before its replacement, and has waited
+// for a probe in Store.adaptCallToOlderRelease, would otherwise be past its deadline and get a failure mode.
+func (c *conn) closeWhenIdle() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.replaced = true
+	if c.first == nil {
+		_ = c.nc.SetReadDeadline(time.Now().Add(c.timer.timeout)) // if this fails, the read fails too
+	}
 }
 
 // completeOldestCall dequeues the oldest pending call and wakes its caller. c.mu must be held.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
@@ -80,18 +81,23 @@ type problem struct {
 	at, logged time.Time
 }
 
+// recordProblem stores a problem in latest, and reports whether to log the problem: at most once per recentWindow.
+func recordProblem(latest *atomic.Pointer[problem], text string) (logs bool) {
+	old, p := latest.Load(), &problem{text: text, at: time.Now()}
+	logs = p.at.Sub(old.logged) >= recentWindow
+	p.logged = old.logged
+	if logs {
+		p.logged = p.at
+	}
+	return latest.CompareAndSwap(old, p) && logs
+}
+
 // reportError counts and logs an error that does not cause a failover: a permission error, or a failure to read the
 // upstream's configuration. Permission errors need reporting because they disable a limit as an outage does,
 // without failing a health check.
 func (s *Store) reportError(err error) {
 	s.errors.Add(1)
-	old, p := s.problem.Load(), &problem{text: err.Error(), at: time.Now()}
-	logs := p.at.Sub(old.logged) >= recentWindow
-	p.logged = old.logged
-	if logs {
-		p.logged = p.at
-	}
-	if s.problem.CompareAndSwap(old, p) && logs {
+	if recordProblem(&s.problem, err.Error()) {
 		s.o.Log.Error("the upstream rejected a command, or this sidecar cannot load the upstream's configuration: for a permission error, see docs/guides/hot-keys.md; this is logged once a minute at most", "upstream", s.name, "error", err)
 	}
 }

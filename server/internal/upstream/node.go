@@ -56,6 +56,9 @@ type lazyConn struct {
 	dialing  chan struct{}
 	denied   error // the last permission error from SELECT
 	deniedAt time.Time
+
+	replaced        []*conn // silent connections that may still await replies; see Store.replaceSilentConn
+	replaceFailedAt time.Time
 }
 
 func newNode(addr string) *node {
@@ -76,18 +79,21 @@ func (s *Store) getOrDialConn(n *node, db, proto uint8, hasGrant bool) (*conn, e
 	if hasGrant {
 		l = &n.grantConns[db][proto-resp.RESP2]
 	}
-	if c := l.conn.Load(); c != nil && c.closeReason() == nil {
+	if c := l.conn.Load(); c != nil && c.closeReason() == nil && !c.silent.Load() {
 		return c, nil
 	}
 	l.dialing <- struct{}{}
 	defer func() { <-l.dialing }()
 	if c := l.conn.Load(); c != nil && c.closeReason() == nil {
+		if c.silent.Load() {
+			return s.replaceSilentConn(n, l, db, proto), nil
+		}
 		return c, nil
 	}
 	if l.denied != nil && time.Since(l.deniedAt) < time.Second {
 		return nil, l.denied
 	}
-	c, err := s.dialAndLogin(n, db, proto, s.o.Timeout, func(reason error) { s.markNodeFailed(n, reason) })
+	c, err := s.dialForRequests(n, db, proto, hasGrant)
 	switch {
 	case isPermissionError(err):
 		l.denied, l.deniedAt = err, time.Now()
@@ -95,12 +101,26 @@ func (s *Store) getOrDialConn(n *node, db, proto uint8, hasGrant bool) (*conn, e
 	case err != nil:
 		s.markNodeFailed(n, err)
 	default:
-		c.mu.Lock()
-		c.timer.probe = func() time.Time { return s.probeLiveness(n) }
-		c.mu.Unlock()
 		l.conn.Store(c)
 	}
 	return c, err
+}
+
+// dialForRequests opens a connection for the requests of clients, whose wait liveness probes extend. The
+// caller decides whether a failed dial or login fails the node.
+func (s *Store) dialForRequests(n *node, db, proto uint8, hasGrant bool) (*conn, error) {
+	c, err := s.dialAndLogin(n, db, proto, s.o.Timeout, func(error) {})
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.onLost = func(reason error) { s.markNodeFailed(n, reason) }
+	c.timer.probe = func() time.Time { return s.probeLiveness(n) }
+	if !hasGrant { // a GRANT may wait long for the upstream's disk
+		c.onWait = func(silence time.Duration) { s.detectSilence(n, c, silence) }
+	}
+	return c, nil
 }
 
 // dialAndLogin opens a connection and logs in. The timeout applies to each step. onLost is called if the connection

@@ -175,11 +175,11 @@ func (s *Store) Uninformed() string {
 	return "this sidecar has not read the configuration of " + s.name + " yet"
 }
 
-// NotReady returns the reason why the sidecar is not ready, or "": either the upstream is down, or the sidecar
-// lacks rules that it should follow. A missing permission to read the rules does not fail readiness, because such a
-// sidecar still serves its other checks, as in earlier releases.
+// NotReady returns the reason why the sidecar is not ready, or "": the upstream is down, a connection is silent, or
+// the sidecar lacks rules that it should follow. A missing permission to read the rules does not fail readiness,
+// because such a sidecar still serves its other checks, as in earlier releases.
 func (s *Store) NotReady() string {
-	if reason := s.Down(); reason != "" || len(s.o.Follows) == 0 || s.pollDenied.Load() {
+	if reason := cmp.Or(s.Down(), s.silenceReason()); reason != "" || len(s.o.Follows) == 0 || s.pollDenied.Load() {
 		return reason
 	}
 	if reason := s.Uninformed(); reason != "" {

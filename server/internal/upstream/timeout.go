@@ -16,7 +16,7 @@ import (
 func (s *Store) Timeout() time.Duration { return s.o.Timeout }
 
 // maxReplyWait is how long probes can extend the wait for a reply. It catches a broken connection to a healthy
-// node.
+// node. New checks leave such a connection much sooner: see silence.go.
 const maxReplyWait = 30 * time.Second
 
 // replyTimer tracks the deadline for a connection's next reply. It is guarded by conn.mu.

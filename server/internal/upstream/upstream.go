@@ -7,6 +7,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -76,6 +77,7 @@ type Store struct {
 	pollDenied     atomic.Bool // the last poll lacked permissions
 
 	problem, degraded, full     atomic.Pointer[problem]
+	silence                     atomic.Pointer[problem]   // see detectSilence
 	deniedAt                    atomic.Pointer[time.Time] // when a check last hit NOPERM or an unavailable shard
 	forwarded, connects, errors atomic.Int64
 
@@ -97,6 +99,7 @@ func New(o Options) *Store {
 	s.problem.Store(new(problem))
 	s.degraded.Store(new(problem))
 	s.full.Store(new(problem))
+	s.silence.Store(new(problem))
 	s.policiesRead.Store(new(time.Time))
 	s.following.Store(&followedRevision{token: revision.NoToken})
 	s.scratchPool.New = func() any { return s.newBatchScratch() }
@@ -169,7 +172,7 @@ func (r *route) downReason() string {
 type Status struct {
 	Node         string    // address of the current node; empty if none is available
 	Down         string    // why no node is available
-	Degraded     string    // why the upstream recently left some limits undecided
+	Degraded     string    // why the upstream recently left some limits undecided, or checks waiting on a silent connection
 	Memory       string    // a warning if the upstream's memory is nearly full
 	Connects     int64     // how often a node was chosen
 	Errors       int64     // number of permission errors and failures to read the configuration
@@ -198,6 +201,8 @@ func (s *Store) Status() Status {
 	if r.node != nil {
 		status.Node = r.node.addr
 	}
-	status.RecentError, status.Degraded, status.Memory = s.problem.Load().textIfNewerThan(recentWindow), s.Degraded(), s.full.Load().textIfNewerThan(degradedFor)
+	status.RecentError = s.problem.Load().textIfNewerThan(recentWindow)
+	status.Degraded = cmp.Or(s.Degraded(), s.silenceReason()) // Store.Degraded omits silence, because it affects the failure modes
+	status.Memory = s.full.Load().textIfNewerThan(degradedFor)
 	return status
 }
