@@ -53,6 +53,9 @@ func TestAnOutageCostsOnePause(t *testing.T) {
 // A node without a quorum still replies for blocked keys, and for policies with a failure mode of their own.
 func TestAReplyThatNeedsNoQuorumStartsNoNewPause(t *testing.T) {
 	answer := func(args []string) any {
+		if args[0] == "LIMIT" && args[2] == "invalid" {
+			return failure("ERR invalid key")
+		}
 		if args[0] == "LIMIT" && args[2] != "k" {
 			return limitRow(0, args[2])[1:]
 		}
@@ -61,12 +64,41 @@ func TestAReplyThatNeedsNoQuorumStartsNoNewPause(t *testing.T) {
 	bubbleWithDefaults(t, printed, answer, func(t *testing.T, f *fake, c *Client) {
 		timeCheck(t, c, "k")
 		time.Sleep(maxBackoff)
-		for _, reason := range []string{"open", "closed", "local", "blocked", "banned", "exempt", "quota"} {
-			timeCheck(t, c, reason)
+		for _, reason := range []string{"open", "closed", "local", "blocked", "banned", "exempt", "invalid", "quota"} {
+			_, _ = c.Limit(t.Context(), "p", reason)
 			if took, _ := timeCheck(t, c, "k"); (took > 0) != (reason == "quota") {
 				t.Errorf("after a reply with the reason %s, a check takes %v", reason, took)
 			}
 		}
+	})
+}
+
+func TestALostShardCostsOnePause(t *testing.T) {
+	down := func(args []string) any {
+		if args[0] == "LIMIT" && args[2] == "lost" {
+			return lostShard
+		}
+		return allowedRow
+	}
+	bubbleWithDefaults(t, printed, down, func(t *testing.T, f *fake, c *Client) {
+		failOver := func(when string) {
+			f.set(false, down)
+			time.AfterFunc(4*time.Second, func() { f.set(false, always(allowedRow)) })
+			if _, reason := timeCheck(t, c, "lost"); reason != "ok" {
+				t.Errorf("the reason in a failover %s is %s", when, reason)
+			}
+		}
+		timeCheck(t, c, "lost")
+		for range 10 {
+			time.Sleep(time.Second)
+			timeCheck(t, c, "healthy")
+			if took, reason := timeCheck(t, c, "lost"); took > 0 || reason != "open" {
+				t.Errorf("%s after %v", reason, took)
+			}
+		}
+		time.Sleep(printed.Retry + 1)
+		failOver("after the outage")
+		failOver("right after another")
 	})
 }
 

@@ -119,14 +119,23 @@ func (c *Client) retryBehindBreaker(ctx context.Context, window time.Duration, t
 		return outcome{err: err}
 	}
 	defer func() { c.breaker.recordOutcome(trial, o.health, o.err) }()
+	missedShard := false
 	return c.retryUntilDecided(ctx, window, func(ctx context.Context) outcome {
 		last := try(ctx)
-		last.final = last.err != nil && c.isInKnownOutage()
+		switch {
+		case last.err == nil && missedShard:
+			c.lostShard.stop()
+		case last.err == nil:
+		case reply.IsLostShard(last.err):
+			missedShard = true
+			outlastsRetry := c.lostShard.recordFailure(c.retry)
+			last.final = outlastsRetry || c.breaker.isOpen()
+		default:
+			last.final = c.outage.hasLasted(c.retry) || c.breaker.isOpen()
+		}
 		return last
 	})
 }
-
-func (c *Client) isInKnownOutage() bool { return c.outage.hasLasted(c.retry) || c.breaker.isOpen() }
 
 // doWithRetries is like Client.do, but retries the command for up to window.
 func (c *Client) doWithRetries(ctx context.Context, window time.Duration, args ...any) outcome {

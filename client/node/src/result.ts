@@ -145,9 +145,14 @@ export function isFailureModeReason(reason: string): boolean {
   return reason === "open" || reason === "closed" || reason === "local" || reason === "error";
 }
 
-export function hasFailureModeRow(reply: unknown[]): boolean {
+/** Reports whether a reason comes from an override, which a node knows without a quorum. */
+export function isOverrideReason(reason: string): boolean {
+  return reason === "blocked" || reason === "banned" || reason === "exempt";
+}
+
+export function hasRowWithReason(reply: unknown[], matches: (reason: string) => boolean): boolean {
   const rows = reply[4];
-  return Array.isArray(rows) && rows.some((row: Row | null) => row !== null && isFailureModeReason(row[6]));
+  return Array.isArray(rows) && rows.some((row: Row | null) => row !== null && matches(row[6]));
 }
 
 /**

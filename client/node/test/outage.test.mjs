@@ -489,3 +489,18 @@ for (const count of [1, 2]) {
     for (const call of fresh.slice(15)) assertOutcome(call, Unavailable, 0);
   });
 }
+
+for (const reason of ["blocked", "banned", "exempt", "closed", "invalid", "quota"]) {
+  test(`without a quorum, a reply of the kind ${reason} starts ${reason === "quota" ? "a" : "no"} new pause`, async (t) => {
+    const special = reason === "invalid" ? new Error("ERR invalid key") : decision(reason, 0);
+    const node = await startNode(t, (command) => (command[2] === "special" ? special : DOWN));
+    const { limiter, pass } = setUp(t, [node], { timeoutMs: 1000 });
+    watch(limiter.limit("api", "k"));
+    await pass(1500);
+    watch(limiter.limit("api", "special"));
+    await pass(0);
+    const next = watch(limiter.limit("api", "k"));
+    await pass(1500);
+    assert.equal(next.ms > 0, reason === "quota");
+  });
+}

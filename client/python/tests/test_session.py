@@ -395,3 +395,17 @@ def test_a_local_release_from_a_finalizer_is_sent_at_the_next_tick_and_never_aga
     world.nodes[0] = "up"
     world.finish(world.call(1))
     assert world.received[2:] == [(0, 1)]
+
+
+@pytest.mark.parametrize("reason", [b"blocked", b"banned", b"exempt", b"closed", "invalid", b"quota"])
+def test_a_reply_that_needs_no_quorum_starts_no_new_pause(reason: bytes | str) -> None:
+    world = World("up")
+    world.special[0] = ResponseError("CLUSTERDOWN no leader")
+    denial = [429, [], b"", 0, [[b"api", 0, 5, 0, 0, 600, reason]]]
+    world.special[b"CHECK"] = ResponseError("ERR invalid key") if reason == "invalid" else denial
+    assert world.finish(world.call())[1] >= 5
+    check = Call((b"CHECK",), 0, 5.0)
+    future = check.waiter = Future[Any]()
+    world.session.submit(check)
+    world.finish(future)
+    assert (world.finish(world.call())[1] > 0) == (reason == b"quota")

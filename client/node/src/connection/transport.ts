@@ -1,7 +1,7 @@
 import { clock, type Timer } from "../clock.js";
 import { AuthError, Overloaded, type StintError, Unavailable } from "../errors.js";
 import type { Log } from "../log.js";
-import { isFailureModeReason, hasFailureModeRow } from "../result.js";
+import { hasRowWithReason, isFailureModeReason, isOverrideReason } from "../result.js";
 import type { Call } from "./call.js";
 import { Connection, isConnectionRefused, isErrorReply } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
@@ -274,11 +274,10 @@ export class Transport {
       call.fallback ??= fallback.answer;
       this.#handleUndecided(link, call, fallback.outage);
     } else {
-      const decided = !isFailureModeReply(call, reply);
+      const decided = !hasReason(call, reply, isFailureModeReason);
       if (decided) this.#load.noteProgress(this.#now, call);
       if (decided && this.#load.noteDecision(this.#now, this.#outage !== undefined)) this.#shedRequests();
-      // A failure mode's reply does not end an outage. Otherwise the next undecided calls would wait for a full timeout again.
-      this.#markLinkHealthy(link, this.#outage === undefined || decided);
+      this.#markLinkHealthy(link, this.#outage === undefined || (decided && this.#provesQuorum(call, reply)));
       if (call.missedShard) this.#lostShard = undefined;
       this.#finish(call, reply, rejection);
     }
@@ -286,6 +285,14 @@ export class Transport {
       link.connection.close("replaced", true);
       this.#removeLink(link);
     }
+  }
+
+  /**
+   * A node without a quorum still applies overrides and rejects invalid arguments. Like a failure mode's reply, such a reply does
+   * not end an outage. Otherwise one blocked caller would make the next undecided calls wait for a full timeout again.
+   */
+  #provesQuorum(call: Call, reply: unknown): boolean {
+    return !this.#lacksQuorum || !(reply instanceof Error || hasReason(call, reply, isOverrideReason));
   }
 
   #shedRequests(): void {
@@ -543,8 +550,8 @@ function isFatal(error: StintError | undefined): boolean {
   return error !== undefined && !(error instanceof Unavailable);
 }
 
-function isFailureModeReply(call: Call, reply: unknown): boolean {
+function hasReason(call: Call, reply: unknown, matches: (reason: string) => boolean): boolean {
   if (!Array.isArray(reply)) return false;
-  if (call.name === "limit" && call.args.at(-1) === "PEEK") return isFailureModeReason(reply[5] as string);
-  return call.name === "check" && hasFailureModeRow(reply);
+  if (call.name === "limit" && call.args.at(-1) === "PEEK") return matches(reply[5] as string);
+  return call.name === "check" && hasRowWithReason(reply, matches);
 }

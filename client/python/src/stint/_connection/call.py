@@ -3,8 +3,12 @@
 import math
 from typing import Any, Protocol
 
+from .._errors import StintError
 from .._result import FAILURE_MODES, REASON
 from .endpoint import Command
+
+# The reasons that a node can give without a quorum.
+QUORUMLESS_REASONS = (*FAILURE_MODES, b"blocked", b"banned", b"exempt")
 
 RESENT_TTL = 600  # receipt TTL in seconds for a check that is resent
 
@@ -51,11 +55,20 @@ def may_shed(call: Call) -> bool:
 
 
 def is_failure_mode_reply(call: Call, reply: Any) -> bool:
+    return _has_reason(call, reply, FAILURE_MODES)
+
+
+def needs_no_quorum(call: Call, reply: Any) -> bool:
+    """Whether a node that decides nothing could have sent this reply. Such a node also rejects invalid arguments."""
+    return isinstance(reply, StintError) or _has_reason(call, reply, QUORUMLESS_REASONS)
+
+
+def _has_reason(call: Call, reply: Any, reasons: tuple[bytes, ...]) -> bool:
     if type(reply) is not list:
         return False
     if call.command[-1] == b"PEEK" and call.command[0] == b"LIMIT":
-        return reply[REASON - 1] in FAILURE_MODES
-    return call.command[0] == b"CHECK" and any(row[REASON] in FAILURE_MODES for row in reply[4])
+        return reply[REASON - 1] in reasons
+    return call.command[0] == b"CHECK" and any(row[REASON] in reasons for row in reply[4])
 
 
 def mark_uncertain(call: Call) -> None:

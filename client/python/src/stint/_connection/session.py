@@ -17,7 +17,7 @@ from redis.exceptions import ResponseError
 from .._errors import InternalError, InvalidRequest, Overloaded, StintError, Unavailable
 from .._log import ErrorLog
 from .._nodes import Refused
-from .call import Call, is_failure_mode_reply, mark_uncertain, may_shed
+from .call import Call, is_failure_mode_reply, mark_uncertain, may_shed, needs_no_quorum
 from .endpoint import Command, Node
 from .link import Link, Transport
 from .local_releases import LocalRelease, LocalReleases
@@ -179,11 +179,9 @@ class Session:
             link.to_retry.append(call)
         else:
             link.has_decided, link.failing = True, False
-            # A failure mode's reply does not end an outage. Otherwise the next undecided calls would wait for a full
-            # timeout again.
-            if (self._stalled_ticks or self._errors) and not (
-                self._lacks_quorum and is_failure_mode_reply(call, reply)
-            ):
+            # A reply that needs no quorum does not end an outage. Otherwise one blocked caller would make the next
+            # undecided calls wait for a full timeout again.
+            if (self._stalled_ticks or self._errors) and not (self._lacks_quorum and needs_no_quorum(call, reply)):
                 self._end_outage()
             needs_recording = self._load.decided_at < self._now or self._load.decisions_to_recover
             if needs_recording and not is_failure_mode_reply(call, reply):
