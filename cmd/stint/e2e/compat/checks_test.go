@@ -47,6 +47,11 @@ var computedRatePipelines = []string{
 	"CHECK computed @a 2.0; LIMIT computed @a; LIMIT token-bucket:2:33.333333333333336/m @b 2",
 }
 
+// exponentPipelines are checkPipelines for the releases that read whole numbers as Java and redigo write them.
+var exponentPipelines = []string{
+	"THROTTLE @a 1.0E7 1/s 1e+06; WINDOW @b 2.0E7 1h 1.5E7; CHECK fixed-window:20000000:1h @c 1.0E7",
+}
+
 // receiptPolicies has a policy of stateCases for each algorithm that can be settled at a cost.
 var receiptPolicies = []string{"three", "leaky", "smooth", "exact", "fixed", "pro"}
 

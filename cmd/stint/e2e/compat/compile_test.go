@@ -13,11 +13,17 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// goPrograms are directories of testdata. Each is built with the Go client of the releases from a format level on.
+// goPrograms are directories of testdata. Each is built with the Go client of the releases that it selects.
 var goPrograms = []struct {
-	name  string
-	level int
-}{{"borrower", loansLevel}, {"plans", policy.PlansLevel}, {"prepaid", policy.OverageLevel}, {"rates", computedRatesLevel}}
+	name    string
+	selects func(*build) bool
+}{
+	{"borrower", from(loansLevel)},
+	{"plans", from(policy.PlansLevel)},
+	{"prepaid", hasOverage},
+	{"rates", hasComputedRates},
+	{"holder", hasHold},
+}
 
 // releaseFlags leave out inlining and debug information, so a release's own packages compile in two thirds of the time.
 // Its dependencies keep the flags of GOFLAGS, and so share Go's cache with the working tree.
@@ -94,7 +100,7 @@ func (b *build) fromHistory(cache string) error {
 func (b *build) readGoPrograms() (map[string][]byte, error) {
 	sources := map[string][]byte{}
 	for _, program := range goPrograms {
-		if b.level < program.level {
+		if !program.selects(b) {
 			continue
 		}
 		text, err := os.ReadFile(filepath.Join("testdata", program.name, "main.go"))

@@ -15,11 +15,12 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// TestGoPrograms runs testdata/plans, prepaid and rates with the release's client and the current one, each against both servers.
+// TestGoPrograms runs testdata/plans, prepaid, rates and holder with the release's client and the current one, each against both servers.
 func TestGoPrograms(t *testing.T) {
 	currentDir := t.TempDir()
 	buildCurrent := sync.OnceValue(func() error {
-		_, err := tool(".", nil, "go", "build", "-buildvcs=false", "-ldflags=-s", "-o", currentDir, "./testdata/plans", "./testdata/prepaid", "./testdata/rates")
+		_, err := tool(".", nil, "go", "build", "-buildvcs=false", "-ldflags=-s", "-o", currentDir,
+			"./testdata/plans", "./testdata/prepaid", "./testdata/rates", "./testdata/holder")
 		return err
 	})
 	eachRelease(t, from(policy.PlansLevel), func(t *testing.T, old *build) {
@@ -34,10 +35,24 @@ func TestGoPrograms(t *testing.T) {
 				if hasComputedRates(old) {
 					n.runRatesProgram(builtWith, func() (string, error) { return tool(".", nil, filepath.Join(dir, "rates"), n.addr) })
 				}
+				if hasHold(old) {
+					n.runHolderProgram(builtWith, filepath.Join(dir, "holder"))
+				}
 				n.stop()
 			}
 		}
 	})
+}
+
+// runHolderProgram runs a program that is written against the Go client of 0.8.
+func (n *node) runHolderProgram(builtWith *build, program string) {
+	n.do("POLICY SET exports concurrency 1 1h; POLICY SET pages calendar-window 1000 month")
+	if _, err := tool(".", nil, program, n.addr); err != nil {
+		n.t.Errorf("holder, with the client of %s and %s: %v", builtWith.name, n, err)
+		return
+	}
+	n.expect("LIMIT pages acme PEEK", "[1 1000 880 ")
+	n.expect("LIMIT exports acme", "[1 1 0 ") // the lease is released
 }
 
 // retrying returns a client that gives each check an ID, and fails open at the first outage.

@@ -210,7 +210,11 @@ func testOverridesOfTheManual(t *testing.T, old *build) {
 			w.compare("INSPECT " + o.policy + ":" + o.key)
 		}
 	}
-	if len(w.sent) < 15 {
+	minExamples := 15
+	if since("4b2967a")(old) { // 0.8 has shortened the manual
+		minExamples = 11
+	}
+	if len(w.sent) < minExamples {
 		t.Errorf("the manual has only these commands: %q", w.sent)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // A language has a client package, and these scripts in testdata/packages: program, which is written against the oldest
-// release with that package, plans, prepaid and rates, which use what 0.5, 0.6 and 0.7 have added, names, which prints what the
+// release with that package, plans, prepaid, rates and refunds, which use what 0.5 to 0.8 have added, names, which prints what the
 // package exports, tier, which checks one, and job, a batch job.
 type language struct {
 	source    string   // the package's directory in the repository
@@ -72,6 +72,9 @@ func TestPackages(t *testing.T) {
 						if hasComputedRates(old) {
 							n.runRatesProgram(client, func() (string, error) { return run("rates"+l.extension, n.addr) })
 						}
+						if hasRefunds(old) {
+							n.runRefundsProgram(client, func() (string, error) { return run("refunds"+l.extension, n.addr) })
+						}
 						n.stop()
 					}
 				}
@@ -127,6 +130,17 @@ func (n *node) runRatesProgram(client *build, run func() (string, error)) {
 	n.expect("THROTTLE fast 2 100/m PEEK", "[0 2 0 600 1200]")
 	n.expect("THROTTLE slow 5 1/40000s PEEK", "[1 5 2 0 120000000]")
 	n.expect("LIMIT partners acme PEEK", "[0 2 0 600 1200 quota]")
+}
+
+// runRefundsProgram runs a program that is written against a package of 0.8. Those of both languages leave the same state.
+func (n *node) runRefundsProgram(client *build, run func() (string, error)) {
+	// A bucket would not do: a refund leaves out what has refilled in real time, although the server's clock is stopped.
+	n.do("POLICY SET searches fixed-window 10 1d")
+	if _, err := run(); err != nil {
+		n.t.Errorf("refunds, with the client of %s and %s: %v", client.name, n, err)
+		return
+	}
+	n.expect("LIMIT searches acme PEEK", "[1 10 6 ") // two of three requests stay charged, at a cost of 2
 }
 
 // programPolicies are those that the programs use.

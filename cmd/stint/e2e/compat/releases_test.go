@@ -35,6 +35,7 @@ var releases = []*build{
 	{name: "7dd59a9", level: 12},
 	{name: "6cda8a6", level: 14},
 	{name: "bf4c741", level: 15},
+	{name: "4b2967a", level: 15},
 }
 
 // newest has every name of the releases before it, because it passed these tests. So names are compared with it alone.
@@ -79,6 +80,16 @@ func rolls(old *build) bool { return !old.fullStop }
 
 func from(level int) func(*build) bool  { return func(old *build) bool { return old.level >= level } }
 func below(level int) func(*build) bool { return func(old *build) bool { return old.level < level } }
+
+// since selects a release and the later ones. It is for the features of a release that has not raised the format level.
+func since(name string) func(*build) bool {
+	first := slices.IndexFunc(releases, func(b *build) bool { return b.name == name })
+	return func(old *build) bool { return slices.Contains(releases[first:], old) }
+}
+
+// These select the releases that have Reservation.Hold in Go, the middleware option refund in Python and Node, and
+// whole numbers with an exponent.
+var hasHold, hasRefunds, hasExponents = since("4b2967a"), since("4b2967a"), since("4b2967a")
 
 // mixesBelow selects the releases that can be in a mixed cluster, and lack a feature.
 func mixesBelow(level int) func(*build) bool {

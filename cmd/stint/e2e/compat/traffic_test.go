@@ -134,7 +134,10 @@ func (tr *traffic) checks() []string {
 	if !hasComputedRates(tr.release) {
 		return slices.Concat(checkPipelines, tierPipelines)
 	}
-	return slices.Concat(checkPipelines, tierPipelines, computedRatePipelines)
+	if !hasExponents(tr.release) {
+		return slices.Concat(checkPipelines, tierPipelines, computedRatePipelines)
+	}
+	return slices.Concat(checkPipelines, tierPipelines, computedRatePipelines, exponentPipelines)
 }
 
 // pipelines returns the other pipelines that the release can run.

@@ -42,8 +42,8 @@ const (
 	root      = "../../../.."
 	chartPath = "cmd/stint/package/helm"
 
-	// oldRelease is the release whose installations must upgrade: 0.7.
-	oldRelease = "bf4c741"
+	// oldRelease is the release whose installations must upgrade: 0.8.
+	oldRelease = "4b2967a"
 	oldImage   = "localhost/stint:" + oldRelease
 )
 
