@@ -46,7 +46,7 @@ func configure(n *node) {
 // defaultTimeouts is an edit that undoes the short election timeout.
 func defaultTimeouts(_ int, n *node) { n.Config.Raft.ElectionTimeout = 0 }
 
-// startCluster starts the nodes n1, n2, … and returns when they decide.
+// startCluster starts the nodes n1, n2, … and returns when they are ready.
 func (b *testbed) startCluster(size int, edit func(i int, n *node)) *cluster {
 	b.T.Helper()
 	c := b.newCluster("n", size, edit)
@@ -55,9 +55,10 @@ func (b *testbed) startCluster(size int, edit func(i int, n *node)) *cluster {
 	return c
 }
 
-// ready waits until decisions can be made through every node that runs.
+// ready waits until every node that runs is ready, and has decided a command.
 func (c *cluster) ready() {
 	c.T.Helper()
+	c.nodes.AwaitReady()
 	for _, n := range c.nodes {
 		if n.Running() {
 			c.Eventually("decisions can be made through node "+n.Name, func() bool {

@@ -93,7 +93,7 @@ func (d *deployment) start() {
 
 func (d *deployment) serve(g harness.Group) {
 	if g[0].Config.Raft.Addr != "" {
-		g.AwaitServing()
+		g.AwaitReady()
 	}
 }
 

@@ -27,7 +27,7 @@ func failingBy(c *harness.Cluster, mode embedded.FailMode, change func(*embedded
 		}
 	}
 	g.Start()
-	g.AwaitServing()
+	g.AwaitReady()
 	for _, line := range []string{"POLICY SET api 3 1/d", "LIMIT api spent 3", "OVERRIDE SET api bad BLOCK", "OVERRIDE SET api 10.0.0.0/8 BLOCK"} {
 		g[0].Must(strings.Fields(line)...)
 	}

@@ -9,23 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/stint-dev/stint/server/health"
 )
-
-// notReadyReason applies the rule of /readyz to a voter's INFO.
-func notReadyReason(n *node) string {
-	info := health.Info(n.Info("INFO"))
-	if info["raft_serving"] != "1" {
-		return "it does not serve: " + info["raft_why_not_serving"]
-	}
-	for _, member := range info.Nodes() {
-		if member["node"] == n.Name && member["catching_up"] == "1" {
-			return "it is catching up"
-		}
-	}
-	return ""
-}
 
 // It takes the whole machine, so only make overload runs it.
 func TestCPUOverloadCausesNoElection(t *testing.T) {
@@ -44,7 +28,7 @@ func TestCPUOverloadCausesNoElection(t *testing.T) {
 	stop := c.count(c.nodes, seeded(t), 0, func(*node, error) { failed.Add(1) })
 	for end := time.Now().Add(10 * time.Minute); time.Now().Before(end); during(200 * time.Millisecond) {
 		for _, n := range c.nodes {
-			if why := notReadyReason(n); why != "" {
+			if why := n.NotReadyReason(); why != "" {
 				t.Errorf("%s is not ready: %s", n.Name, why)
 			}
 		}

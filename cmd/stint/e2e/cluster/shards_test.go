@@ -34,7 +34,7 @@ func (b *testbed) startShards(sizes []int, edit func(shard int, n *node)) *shard
 		s.shards, s.nodes = append(s.shards, c), append(s.nodes, c.nodes...)
 	}
 	s.repair()
-	s.nodes.AwaitServing() // without a key, which would make a cluster not empty
+	s.nodes.AwaitReady() // without a key, which would make a cluster not empty
 	for _, c := range s.shards[1:] {
 		s.shard(1).nodes.AddShard(c.nodes)
 	}

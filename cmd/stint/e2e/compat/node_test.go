@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -158,7 +159,13 @@ func (d deployment) stop() {
 
 func (n *node) leads() bool { return n.info()["raft_state"] == "leader" }
 
-// awaitConvergence waits until every node reaches the leader and has applied the whole log.
+// isReady asks /readyz. A new follower forwards commands before it is ready, but applies no rules yet.
+func (n *node) isReady() bool {
+	resp, _ := n.request(n.admin+"/readyz", "")
+	return resp.StatusCode == http.StatusOK
+}
+
+// awaitConvergence waits until every node reaches the leader, is ready, and has applied the whole log.
 func (d deployment) awaitConvergence() {
 	d[0].t.Helper()
 	testnet.Eventually(d[0].t, fmt.Sprint(d, " serve and agree"), func() bool {
@@ -169,6 +176,9 @@ func (d deployment) awaitConvergence() {
 				return false
 			}
 			must(n.t, err)
+			if !n.isReady() {
+				return false
+			}
 			f := n.info()
 			views[[3]string{f["raft_leader_id"], f["raft_commit_index"], f["raft_applied_index"]}] = true
 		}

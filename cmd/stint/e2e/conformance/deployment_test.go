@@ -127,11 +127,15 @@ func (d *deployment) write(f files) {
 func (d *deployment) start(f files) {
 	d.write(f)
 	d.nodes.Start()
+	if d.size > 1 {
+		d.nodes.AwaitReady()
+	}
 	d.awaitPolicies()
 	d.entry = d.nodes[len(d.nodes)-1]
 	if d.replicated() {
 		d.entry = d.nodes.Without(d.nodes.AwaitLeader())[0]
 	}
+	d.awaitReplication() // the leader has answered awaitPolicies, but the follower applies its own copy of the rules
 	d.client = connect(d.t, d.cluster, d.entry)
 }
 
@@ -176,6 +180,7 @@ func (d *deployment) reload(f files) {
 		d.cluster.Eventually("the rules are reloaded", func() bool { return reloads() == want })
 	}
 	d.awaitPolicies()
+	d.awaitReplication()
 }
 
 func (d *deployment) restart(f files) {

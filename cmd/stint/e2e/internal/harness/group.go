@@ -44,7 +44,7 @@ func (g Group) Start() {
 	}
 }
 
-// AwaitServing waits until every running node has a leader that decides. It writes no key.
+// AwaitServing waits until every running node has a leader that decides. It writes no key. Rules need AwaitReady.
 func (g Group) AwaitServing() {
 	for _, n := range g {
 		n.cluster.T.Helper()
