@@ -265,6 +265,7 @@ func (l *Link) sendBatch(calls []*batchedCall) {
 	for _, call := range calls {
 		_ = pipe.Process(ctx, noRetryCmd{call.cmd}) // Process only queues the command
 	}
+	began := time.Since(l.epoch)
 	_, failure := pipe.Exec(ctx)
 	var down, broken bool
 	for _, call := range calls {
@@ -287,5 +288,5 @@ func (l *Link) sendBatch(calls []*batchedCall) {
 		}
 		call.finish(a)
 	}
-	l.reconnectAfterTimeout(failure)
+	l.reconnectAfterTimeout(failure, began)
 }

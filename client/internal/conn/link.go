@@ -37,6 +37,7 @@ type Link struct {
 	spareConns chan struct{} // semaphore for calls that skip batching because of shortDeadline
 
 	decidedAt   atomic.Int64 // when the node last decided a call, in ns since Link.epoch
+	probedAt    atomic.Int64 // when probeIdleConnections last ran, in ns since Link.epoch
 	pausedUntil atomic.Int64 // when batching resumes after a batchingPause, in ns since Link.epoch
 }
 
@@ -113,10 +114,11 @@ func (l *Link) chooseBatcher(args []any) *batcher {
 }
 
 func (l *Link) sendAlone(ctx context.Context, cmd *redis.Cmd) Attempt {
+	began := time.Since(l.epoch)
 	err := l.redis.Process(ctx, noRetryCmd{cmd})
 	a := AttemptOf(cmd.Val(), err)
 	l.recordAttempt(&a)
-	l.reconnectAfterTimeout(err)
+	l.reconnectAfterTimeout(err, began)
 	return a
 }
 
@@ -142,8 +144,28 @@ func shouldPauseBatching(err error) bool {
 	return kind == reply.ClusterDown || kind == reply.Protocol || (kind == reply.Indeterminate && reply.IsLostShard(err))
 }
 
-func (l *Link) reconnectAfterTimeout(err error) {
-	if l.dialer != nil && IsTimeout(err) {
+// reconnectAfterTimeout replaces the connection of a round trip that has timed out. began is the start of the round
+// trip, relative to Link.epoch.
+func (l *Link) reconnectAfterTimeout(err error, began time.Duration) {
+	if l.dialer == nil || !IsTimeout(err) {
+		return
+	}
+	if !l.DecidedDuring(time.Since(l.epoch) - began) {
+		l.probeIdleConnections()
+	}
+	l.dialer.warmUpConnection(l.redis)
+}
+
+// probeIdleConnections pings all idle connections at once, which takes the silent ones out of the pool. After a
+// firewall has lost its state, each of them would otherwise cost a call its timeout, and keep the circuit breaker
+// open although new connections work. Probes do not overlap, because many calls may time out together.
+func (l *Link) probeIdleConnections() {
+	now := time.Since(l.epoch)
+	last := l.probedAt.Load()
+	if now-time.Duration(last) < minDialTimeout || !l.probedAt.CompareAndSwap(last, int64(now)) {
+		return
+	}
+	for range l.redis.PoolStats().IdleConns {
 		l.dialer.warmUpConnection(l.redis)
 	}
 }
