@@ -32,14 +32,14 @@ CALLERS = 16  # requests in flight
 
 class Language(NamedTuple):
     fence: str
-    account: str  # the code for a user of acme whose name is its API key
+    account: str  # the code for a user {0}, whose name is its API key, in the organisation {1}
     export: str  # the body of an export that fails if the request has a query, and otherwise never ends
 
 
 LANGUAGES = {
-    "Python": Language("python", '"{0}": ("{0}", "acme")', "abort(500) if request.args else time.sleep(3600)"),
-    "Node": Language("js", '["{0}", {{ user: "{0}", org: "acme" }}]', 'if (req.query.fail) throw new Error("failed"); await setTimeout(3_600_000);'),
-    "Go": Language("go", '"{0}": {{"{0}", "acme"}}', 'if r.URL.RawQuery != "" { w.WriteHeader(500); return }; time.Sleep(time.Hour)'),
+    "Python": Language("python", '"{0}": ("{0}", "{1}")', "abort(500) if request.args else time.sleep(3600)"),
+    "Node": Language("js", '["{0}", {{ user: "{0}", org: "{1}" }}]', 'if (req.query.fail) throw new Error("failed"); await setTimeout(3_600_000);'),
+    "Go": Language("go", '"{0}": {{"{0}", "{1}"}}', 'if r.URL.RawQuery != "" { w.WriteHeader(500); return }; time.Sleep(time.Hour)'),
 }
 
 
@@ -47,6 +47,27 @@ def replace_once(pattern: str, replacement: str, code: str) -> str:
     edited, count = re.subn(pattern, lambda _: replacement, code)
     expect(f"the number of places like {pattern} in the program", count, 1)
     return edited
+
+
+def add_accounts(language: Language, code: str, orgs: dict[str, str]) -> str:
+    """orgs has the organisation of each new user."""
+    accounts = "".join(language.account.format(user, org) + ", " for user, org in orgs.items())
+    return replace_once(r'(?=\[?"key-2")(?<!\[)', accounts, code)
+
+
+def replace_export(code: str, export: str) -> str:
+    return replace_once(r"\S.* the export\n", export + "\n", code)
+
+
+def build_program(scene: Scene, commands: str) -> str:
+    """Takes the commands that the page prints below a program, and returns the command that starts the program."""
+    *setup, start = commands.replace("/path/to/stint", str(ROOT)).splitlines()
+    if not start.startswith("go run"):
+        return start
+    (scene.directory / "go.mod").unlink(missing_ok=True)
+    run(scene.directory, "sh", "-ec", "\n".join(setup))
+    run(scene.directory, *shlex.split(start.replace("go run", "go build -ldflags=-s")))  # a signal would not end the child of go run
+    return "./api"
 
 
 class Reader:
@@ -62,8 +83,7 @@ class Reader:
                 (scene.directory / block.file).write_text(block.code)
 
     def localize(self, code: str) -> str:
-        with_ports = re.sub(rf"\b({'|'.join(self.ports)})\b", lambda port: str(self.ports[port[1]]), code)
-        return with_ports.replace("/path/to/stint", str(ROOT))
+        return re.sub(rf"\b({'|'.join(self.ports)})\b", lambda port: str(self.ports[port[1]]), code)
 
     def next_block(self, block: Block) -> Block:
         return self.blocks[self.blocks.index(block) + 1]
@@ -71,21 +91,12 @@ class Reader:
     def run_stint(self, port: int, command: str, *args: str) -> str:
         return run(self.scene.directory, STINT, command, "--addr", f"127.0.0.1:{port}", *args)
 
-    def read_remaining(self, port: int, policy: str, key: str) -> int:
-        return int(self.run_stint(port, "call", "LIMIT", policy, key, "0", "PEEK").split("remaining")[1].split()[0])
-
     def await_remaining(self, port: int, policy: str, key: str, want: int) -> None:
         """Python and Node release leases and send refunds after the response."""
-        next(True for _ in attempts(f"{want} to remain of {policy}:{key}") if self.read_remaining(port, policy, key) == want)
+        next(True for _ in attempts(f"{want} to remain of {policy}:{key}") if self.scene.read_remaining(port, policy, key) == want)
 
     def start_program(self) -> subprocess.Popen[bytes]:
-        *setup, start = self.next_block(self.program).code.splitlines()
-        if self.language.fence == "go":
-            (self.scene.directory / "go.mod").unlink(missing_ok=True)
-            run(self.scene.directory, "sh", "-ec", "\n".join(setup))
-            run(self.scene.directory, *shlex.split(start.replace("go run", "go build -ldflags=-s")))  # a signal would not end the child of go run
-            start = "./api"
-        return self.scene.serve(self.ports["8000"], *shlex.split(start))
+        return self.scene.serve(self.ports["8000"], *shlex.split(build_program(self.scene, self.next_block(self.program).code)))
 
     def compare_output(self, command: Block) -> None:
         env = os.environ | {"PATH": f"{STINT.parent}:{os.environ['PATH']}", "STINT_ADDR": f"127.0.0.1:{self.ports['6390']}"}
@@ -116,7 +127,7 @@ def follow_commands(reader: Reader) -> None:
     for command in commands:
         reader.compare_output(command)
     reader.await_remaining(port, "exports", "acme", EXPORT_LIMIT)
-    expect("what remains for bob after a denied export", reader.read_remaining(port, "user", "bob"), USER_LIMIT - EXPORT_LIMIT)
+    expect("what remains for bob after a denied export", reader.scene.read_remaining(port, "user", "bob"), USER_LIMIT - EXPORT_LIMIT)
 
     policies = reader.scene.directory / "policies.yaml"
     original = policies.read_text()
@@ -149,8 +160,8 @@ def start_cluster(reader: Reader) -> Callable[[], None]:
 def start_cluster_program(reader: Reader) -> None:
     language, code = reader.language, reader.program.code
     code = replace_once(rf"(?m)^.*localhost:{reader.ports['6390']}.*\n", reader.cluster_line.code, code)
-    code = replace_once(r'(?=\[?"key-2")(?<!\[)', "".join(language.account.format(name) + ", " for name in COLLEAGUES), code)
-    code = replace_once(r"\S.* the export\n", language.export + "\n", code)
+    code = add_accounts(language, code, dict.fromkeys(COLLEAGUES, "acme"))
+    code = replace_export(code, language.export)
     (reader.scene.directory / str(reader.program.file)).write_text(code)
     reader.start_program()
 

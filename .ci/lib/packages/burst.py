@@ -73,11 +73,15 @@ def flask(workspace: Workspace, scene: Scene) -> None:
     gunicorn(workspace, scene, "main:app")
 
 
-def django(workspace: Workspace, scene: Scene) -> None:
+def create_django_project(workspace: Workspace, scene: Scene, settings: str) -> None:
     run(scene.directory, workspace.bin / "django-admin", "startproject", "mysite", ".")
     shutil.copy(ROOT / ".ci/clients/programs/urls.py", scene.directory / "mysite")
-    with open(scene.directory / "mysite/settings.py", "a") as settings:
-        settings.write(connect(scene, code(workspace.python_sources, PYTHON, "Django")[0]))
+    with open(scene.directory / "mysite/settings.py", "a") as file:
+        file.write(settings)
+
+
+def django(workspace: Workspace, scene: Scene) -> None:
+    create_django_project(workspace, scene, connect(scene, code(workspace.python_sources, PYTHON, "Django")[0]))
     gunicorn(workspace, scene, "mysite.wsgi")
 
 

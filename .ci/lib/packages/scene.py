@@ -21,12 +21,16 @@ class Scene(contextlib.ExitStack):
         self.directory = Path(tempfile.mkdtemp(dir=parent))
         self.log = self.enter_context((self.directory / "log").open("a"))
 
-    def serve(self, port: int, *command: str | Path) -> subprocess.Popen[bytes]:
-        """Starts a server and waits until it listens. It has had no request by then."""
+    def spawn(self, *command: str | Path) -> subprocess.Popen[bytes]:
         process = subprocess.Popen(command, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log)
         self.callback(stop, process)
+        return process
+
+    def serve(self, port: int, *command: str | Path) -> subprocess.Popen[bytes]:
+        """Starts a server and waits until it listens. It has had no request by then."""
+        process = self.spawn(*command)
         for _ in attempts(f"{command[0]} to listen"):
-            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 1):
+            if is_listening(port):
                 break
             if process.poll() is not None:
                 raise Failure(f"{command[0]} ends with exit code {process.returncode}")
@@ -45,6 +49,10 @@ class Scene(contextlib.ExitStack):
     def call(self, port: int, *words: str) -> None:
         run(self.directory, STINT, "call", "--addr", f"127.0.0.1:{port}", *words)
 
+    def read_remaining(self, port: int, policy: str, key: str) -> int:
+        reply = run(self.directory, STINT, "call", "--addr", f"127.0.0.1:{port}", "LIMIT", policy, key, "0", "PEEK")
+        return int(reply.split("remaining")[1].split()[0])
+
     def copy(self, program: Path) -> Path:
         copy = self.directory / program.name
         copy.write_text(program.read_text())
@@ -56,6 +64,12 @@ class Scene(contextlib.ExitStack):
         self.callback(trial.stop)
         trial.spawn()
         return trial
+
+
+def is_listening(port: int) -> bool:
+    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 1):
+        return True
+    return False
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:
