@@ -36,8 +36,8 @@ type Client struct {
 	failOpenLoggedAt atomic.Int64   // when logFailOpenError last logged, in ns since Client.epoch
 
 	retry         time.Duration
-	outage        outageClock // runs only if retry is set
-	lostShard     lostShardClock
+	outage        outageClock
+	shardOutage   outageClock  // for replies that only some keys are affected
 	noIDsUntil    atomic.Int64 // when to try request IDs again after an old server rejected them, in ns since Client.epoch
 	noCheckUntil  atomic.Int64 // when to try CHECK again after it was unsupported or not permitted, in ns since Client.epoch
 	oldNodes      oldNodes

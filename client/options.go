@@ -59,8 +59,8 @@ type Options struct {
 	//
 	// Timeout bounds each attempt, and Mode applies after the last. Retries also end at the context's deadline, and
 	// after half of the receipt's TTL (15 s by default). A decision by the server's own failure mode is not
-	// retried. Checks wait only at the start of a long outage: once the server or the key's shard has decided
-	// nothing for Retry, and while the circuit breaker is open, a call gets one attempt.
+	// retried. Checks wait only at the start of a long outage: once attempts have failed for Retry, and while the
+	// circuit breaker is open, a call gets one attempt.
 	//
 	// A check can be charged although it ends in an error or a denial. The client cancels such a charge in the
 	// background, unless the check used Force or your own ID. After a lost reply, later attempts ask for a TTL of

@@ -61,12 +61,8 @@ func (c *Client) attempt(ctx context.Context, args []any) outcome {
 
 // attemptFromNode is like attempt, but begins with the node at this index, modulo the number of nodes.
 func (c *Client) attemptFromNode(ctx context.Context, at uint32, timeout time.Duration, args []any) outcome {
-	if c.retry == 0 {
-		return c.attemptWithFailover(ctx, at, timeout, args)
-	}
-	began := time.Now()
 	o := c.attemptWithFailover(ctx, at, timeout, args)
-	c.outage.recordAttempt(began, args[0], &o)
+	c.outage.recordReply(args[0], &o)
 	return o
 }
 

@@ -9,62 +9,72 @@ import (
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
-// outageClock measures how long the server has decided nothing, so that Options.Retry costs the process one pause,
-// however few calls it makes. The circuit breaker cannot do that: it opens only after several calls have failed, and
-// a reply from the server's failure mode closes it.
-type outageClock struct {
-	since atomic.Pointer[time.Time] // the start of the first attempt that failed since the last decision; or nil
+const (
+	// maxFailureGap is the longest time between two attempts that fail continuously. It exceeds maxBackoff.
+	maxFailureGap = time.Second
 
-	lacksQuorum atomic.Bool // since then, a node has replied that it cannot decide
+	// outageMemory is how long a process without calls assumes that a confirmed outage goes on.
+	outageMemory = time.Minute
+)
+
+// outageClock confirms an outage once attempts have failed continuously for Options.Retry. Calls then get one attempt,
+// so the outage costs the process one pause, however few calls it makes. The circuit breaker cannot do that: it opens
+// only after several calls have failed, and a reply from the server's failure mode closes it.
+type outageClock struct {
+	running atomic.Bool // an attempt has failed since the last decision; lets successful calls skip the lock
+
+	mu          sync.Mutex
+	first, last time.Time // the start of the first failed attempt, and the end of the last
+	confirmed   bool
+	lacksQuorum bool // a node has replied that it cannot decide
 }
 
-// recordAttempt starts the clock after a failure, and stops the clock after a reply that shows the failure to be over.
-func (k *outageClock) recordAttempt(began time.Time, command any, o *outcome) {
-	if o.health == healthFailed {
-		k.since.CompareAndSwap(nil, new(began))
-		if reply.IsError(o.err) {
-			k.lacksQuorum.Store(true)
-		}
-		return
+// recordFailure notes an attempt that has failed with err, and reports whether the outage is confirmed. A confirmed
+// outage is forgotten if no attempt fails for the duration memory.
+func (k *outageClock) recordFailure(began time.Time, err error, retry, memory time.Duration) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	maxGap := maxFailureGap
+	if k.confirmed {
+		maxGap = memory
 	}
-	if o.health != healthOK || k.since.Load() == nil {
+	wasRunning := k.running.Swap(true)
+	if !wasRunning || began.Sub(k.last) > maxGap {
+		k.first, k.confirmed, k.lacksQuorum = began, false, false
+	}
+	k.last = time.Now()
+	lastBackoff := min(maxBackoff, retry/2) // a call's last attempt can end this long before its retry window
+	k.confirmed = k.confirmed || k.last.Sub(k.first) >= retry-lastBackoff
+	k.lacksQuorum = k.lacksQuorum || reply.IsError(err)
+	return k.confirmed
+}
+
+// recordReply stops the clock if the outcome of an attempt shows that the outage is over.
+func (k *outageClock) recordReply(command any, o *outcome) {
+	if o.health != healthOK || !k.running.Load() {
 		return
 	}
 	needsNoQuorum := o.err != nil || canReplyWithoutQuorum(command, o.reply) // such a node still rejects invalid arguments
-	if !needsNoQuorum || !k.lacksQuorum.Load() {
-		k.lacksQuorum.Store(false)
-		k.since.Store(nil)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !needsNoQuorum || !k.lacksQuorum {
+		k.stop()
 	}
 }
 
-func (k *outageClock) hasLasted(d time.Duration) bool {
-	since := k.since.Load()
-	return since != nil && time.Since(*since) >= d
-}
+func (k *outageClock) stop() { k.running.Store(false) }
 
-// lostShardClock is like outageClock, for one shard while the others decide. The client does not know a key's shard, so
-// the outage ends when a retry succeeds, or when no call has found a shard down for a whole retry window.
-type lostShardClock struct {
-	mu          sync.Mutex
-	first, last time.Time // when a call found its shard down
-}
-
-// recordFailure notes that a call has found its shard down, and reports whether that outage has lasted for window.
-func (k *lostShardClock) recordFailure(window time.Duration) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	now := time.Now()
-	if now.Sub(k.last) > window {
-		k.first = now
+// isInKnownOutage notes a failed attempt of a call with retries, and reports whether the call should give up.
+func (c *Client) isInKnownOutage(began time.Time, o *outcome) bool {
+	confirmed := false
+	switch {
+	case reply.IsLostShard(o.err):
+		// The client does not know a key's shard, so all shards share one clock, which no other call's success stops.
+		confirmed = c.shardOutage.recordFailure(began, o.err, c.retry, c.retry)
+	case o.health == healthFailed:
+		confirmed = c.outage.recordFailure(began, o.err, c.retry, outageMemory)
 	}
-	k.last = now
-	return now.Sub(k.first) >= window
-}
-
-func (k *lostShardClock) stop() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.last = time.Time{}
+	return confirmed || c.breaker.isOpen()
 }
 
 // canReplyWithoutQuorum reports whether a node that decides nothing could have sent this reply to a check.

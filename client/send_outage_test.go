@@ -171,6 +171,35 @@ func TestRefundsAndReleasesDoNotEndTheRetriesOfAFailover(t *testing.T) {
 	})
 }
 
+func TestAnEarlierFaultDoesNotEndTheRetriesOfAnIdleProcess(t *testing.T) {
+	for name, x := range map[string]struct {
+		fail func(context.Context, *Client)
+		idle time.Duration
+	}{
+		"Require": {func(ctx context.Context, c *Client) { _ = c.Require(ctx, "p") }, 0},
+		"a release": {func(ctx context.Context, c *Client) {
+			c.holdRequestLease(ctx, "p", "k", &Result{Lease: "id", ResetAfter: time.Minute}, func() {})
+		}, 10 * time.Second},
+		"a check with a deadline": {func(ctx context.Context, c *Client) {
+			ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+			defer cancel()
+			_, _ = c.Limit(ctx, "p", "k")
+		}, 10 * time.Second},
+		"a long outage": {func(ctx context.Context, c *Client) { _, _ = c.Limit(ctx, "p", "k") }, outageMemory + time.Second},
+	} {
+		bubbleWithDefaults(t, printed, always(hangUp{}), func(t *testing.T, f *fake, c *Client) {
+			x.fail(t.Context(), c)
+			f.set(false, always(1))
+			time.Sleep(x.idle)
+			f.set(false, always(hangUp{}))
+			time.AfterFunc(4*time.Second, func() { f.set(false, always(limitRow(0, "quota")[1:])) })
+			if _, reason := timeCheck(t, c, "k"); reason != "quota" {
+				t.Errorf("after %s, a spent key gets the reason %s", name, reason)
+			}
+		})
+	}
+}
+
 // bubbleWithNodes is like bubbleWithDefaults, with the nodes a:1, b:1 and so on.
 func bubbleWithNodes(t *testing.T, o Options, answers []func([]string) any, test func(*testing.T, []*fake, *Client)) {
 	synctest.Test(t, func(t *testing.T) {

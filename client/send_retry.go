@@ -119,19 +119,19 @@ func (c *Client) retryBehindBreaker(ctx context.Context, window time.Duration, t
 		return outcome{err: err}
 	}
 	defer func() { c.breaker.recordOutcome(trial, o.health, o.err) }()
+	if window <= 0 {
+		return try(ctx)
+	}
 	missedShard := false
 	return c.retryUntilDecided(ctx, window, func(ctx context.Context) outcome {
+		began := time.Now()
 		last := try(ctx)
-		switch {
-		case last.err == nil && missedShard:
-			c.lostShard.stop()
-		case last.err == nil:
-		case reply.IsLostShard(last.err):
-			missedShard = true
-			outlastsRetry := c.lostShard.recordFailure(c.retry)
-			last.final = outlastsRetry || c.breaker.isOpen()
-		default:
-			last.final = c.outage.hasLasted(c.retry) || c.breaker.isOpen()
+		if last.err == nil && missedShard {
+			c.shardOutage.stop()
+		}
+		if last.err != nil {
+			missedShard = missedShard || reply.IsLostShard(last.err)
+			last.final = c.isInKnownOutage(began, &last)
 		}
 		return last
 	})
