@@ -13,9 +13,9 @@ import (
 // leaseWindow is how long the middleware keeps trying to release a lease whose TTL it does not know.
 const leaseWindow = 10 * time.Minute
 
-// holdRequestLease is Hold for package httplimit. The handler keeps running if the lease is lost, because an outage
-// should not abort long responses.
-func (c *Client) holdRequestLease(ctx context.Context, policy, key string, r *Result, handler func()) {
+// holdRequestLease renews the lease in r for package httplimit, until release is called. The handler keeps running if
+// the lease is lost, because an outage should not abort long responses.
+func (c *Client) holdRequestLease(ctx context.Context, policy, key string, r *Result) (release func()) {
 	ctx = context.WithoutCancel(ctx)
 	// ResetAfter is the time until the key's last lease expires, which exceeds this lease's TTL if an older lease lasts
 	// longer. The first renewal comes within a second, and makes ResetAfter the TTL.
@@ -26,11 +26,10 @@ func (c *Client) holdRequestLease(ctx context.Context, policy, key string, r *Re
 		slog.WarnContext(ctx, "stint: a request has lost its lease, so more requests may run than the limit allows", "policy", policy)
 	}
 	keeper.startRenewals(lease, now)
-	defer func() {
+	return func() {
 		keeper.stopRenewals()
 		c.releaseOrQueue(ctx, policy, lease) // also after a loss, because the server may still have the lease
-	}()
-	handler()
+	}
 }
 
 // releaseOrQueue makes at most one attempt to release a request's lease, and otherwise queues the release. A late

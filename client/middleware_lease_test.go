@@ -54,7 +54,9 @@ func TestAnOutageOfHalfTheTTLNeitherLosesNorLeaksASlot(t *testing.T) {
 						var requests sync.WaitGroup
 						run := func(id string, d time.Duration) {
 							began := time.Now()
-							c.holdRequestLease(t.Context(), "p", "k", &Result{Lease: id, ResetAfter: ttl}, func() { time.Sleep(d) })
+							release := c.holdRequestLease(t.Context(), "p", "k", &Result{Lease: id, ResetAfter: ttl})
+							time.Sleep(d)
+							release()
 							if delay := time.Since(began) - d; delay > 2*defaultTimeout { // for a renewal in flight, and the release
 								t.Errorf("%s, Retry %v: the response is %v late", fault, o.Retry, delay)
 							}
@@ -86,12 +88,12 @@ func TestARequestsLostLeaseIsLoggedAtOnce(t *testing.T) {
 	for name, answer := range map[string]any{"an outage": noQuorum, "released by another": 0} {
 		bubbleWithDefaults(t, printed, always(answer), func(t *testing.T, f *fake, c *Client) {
 			l := watchLosses(t)
-			c.holdRequestLease(t.Context(), "exports", "secret", &Result{Lease: "id", ResetAfter: ttl}, func() {
-				time.Sleep(ttl)
-				if l.countLogged(lossWarning) != 1 {
-					t.Errorf("%s: the log is %s", name, &l.log)
-				}
-			})
+			release := c.holdRequestLease(t.Context(), "exports", "secret", &Result{Lease: "id", ResetAfter: ttl})
+			time.Sleep(ttl)
+			if l.countLogged(lossWarning) != 1 {
+				t.Errorf("%s: the log is %s", name, &l.log)
+			}
+			release()
 			time.Sleep(time.Minute)
 			if l.countLogged(lossWarning) != 1 || l.countLogged("policy=exports") == 0 || l.countLogged("secret") != 0 {
 				t.Errorf("%s: the log is %s", name, &l.log)
@@ -117,7 +119,7 @@ func TestHowARequestsLeaseIsReleased(t *testing.T) {
 			if x.retried {
 				c.retriedLeases.add(leaseName{"p:k", "id"})
 			}
-			c.holdRequestLease(t.Context(), "p", "k", &Result{Lease: "id", ResetAfter: ttl}, func() {})
+			c.holdRequestLease(t.Context(), "p", "k", &Result{Lease: "id", ResetAfter: ttl})()
 			if got := commandsOf(t, f, 2); got != x.want || l.countLogged("could not be released") != x.logged {
 				t.Errorf("%s: sent %s, and the log is %s", name, got, &l.log)
 			}

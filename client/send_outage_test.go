@@ -162,7 +162,7 @@ func TestRefundsAndReleasesDoNotEndTheRetriesOfAFailover(t *testing.T) {
 	bubbleWithDefaults(t, printed, always(noQuorum), func(t *testing.T, f *fake, c *Client) {
 		for range 10 {
 			_, _ = c.Refund(t.Context(), "p:k", 1)
-			c.holdRequestLease(t.Context(), "p", "k", &Result{Lease: "id", ResetAfter: time.Minute}, func() {})
+			c.holdRequestLease(t.Context(), "p", "k", &Result{Lease: "id", ResetAfter: time.Minute})()
 		}
 		time.AfterFunc(3*time.Second, func() { f.set(false, always(limitRow(0, "quota")[1:])) })
 		if _, reason := timeCheck(t, c, "k"); reason != "quota" {
@@ -178,7 +178,7 @@ func TestAnEarlierFaultDoesNotEndTheRetriesOfAnIdleProcess(t *testing.T) {
 	}{
 		"Require": {func(ctx context.Context, c *Client) { _ = c.Require(ctx, "p") }, 0},
 		"a release": {func(ctx context.Context, c *Client) {
-			c.holdRequestLease(ctx, "p", "k", &Result{Lease: "id", ResetAfter: time.Minute}, func() {})
+			c.holdRequestLease(ctx, "p", "k", &Result{Lease: "id", ResetAfter: time.Minute})()
 		}, 10 * time.Second},
 		"a check with a deadline": {func(ctx context.Context, c *Client) {
 			ctx, cancel := context.WithTimeout(ctx, 3*time.Second)

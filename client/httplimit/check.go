@@ -140,7 +140,7 @@ func (p *requestCheck) buildCharges(ctx context.Context) []limitCharge {
 var admitRequest = admit.Func.(func(*client.Client, context.Context, []admit.Limit) (client.Result, []client.Result, func(), error))
 
 // holdLease is the unexported method Client.holdRequestLease, obtained in the same way.
-var holdLease = admit.Hold.(func(*client.Client, context.Context, string, string, *client.Result, func()))
+var holdLease = admit.Hold.(func(*client.Client, context.Context, string, string, *client.Result) func())
 
 // sendCharges checks the charges that no earlier layer covers, and stores the result of each. It returns the
 // combined result, whose Allowed says whether the request may run even if err is not nil.
@@ -179,7 +179,9 @@ func (p *requestCheck) holdLeases(charges []limitCharge, work func()) {
 	}
 	t := &charges[first]
 	defer p.layer.endLease(t)
-	holdLease(p.client, p.r.Context(), t.base, t.id, &t.result, func() { p.holdLeases(charges[first+1:], work) })
+	release := holdLease(p.client, p.r.Context(), t.base, t.id, &t.result)
+	defer release()
+	p.holdLeases(charges[first+1:], work)
 }
 
 // sleepContext waits for d, the delay from a leaky bucket. It returns false if ctx ends first.
