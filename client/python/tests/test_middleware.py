@@ -243,6 +243,37 @@ async def test_a_cancelled_request_leaves_no_lease(turns: int, server: Server) -
     assert server.used("one:192.0.2.1") == 0
 
 
+async def test_closing_waits_for_the_release_of_a_check_that_is_still_under_way(server: Server) -> None:
+    """The backlog's release overtakes the check, so only the release on the check's own connection ends the lease."""
+    held, applied = asyncio.Event(), asyncio.Event()
+
+    async def forward_with_slow_checks(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", server.port)
+        try:
+            while data := await reader.read(65536):
+                if b"CHECK" in data:
+                    held.set()
+                    await asyncio.sleep(0.1)
+                far_writer.write(data)
+                writer.write(await far_reader.read(65536))
+                if b"CHECK" in data:
+                    applied.set()
+        except ConnectionError:
+            pass
+        finally:
+            far_writer.close()
+            writer.close()
+
+    async with await asyncio.start_server(forward_with_slow_checks, "127.0.0.1", 0) as proxy:
+        async with stint.AsyncLimiter(f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}") as limiter:
+            request = asyncio.create_task(messages(asgi.RateLimitMiddleware(None, limiter, "one"), scope_of()))
+            await held.wait()
+            request.cancel()
+            await asyncio.wait([request])
+        await applied.wait()
+    assert server.used("one:192.0.2.1") == 0
+
+
 async def test_websocket_handshakes_are_limited(server: Server) -> None:
     async def app(scope: Any, receive: Any, send: Any) -> None:
         await send({"type": "websocket.accept" if scope["type"] == "websocket" else "lifespan.startup.complete"})

@@ -39,7 +39,7 @@ class LoopRuntime(Runtime):
         self._loop = asyncio.get_running_loop()
         self._closed = False
         self._timer: asyncio.TimerHandle | None = None
-        self._jobs: set[asyncio.Task[None]] = set()
+        self._jobs: set[asyncio.Future[Any]] = set()
         self._links: dict[Link, asyncio.Task[None]] = {}
         self._idle: dict[Link, asyncio.Future[None]] = {}
 
@@ -49,6 +49,12 @@ class LoopRuntime(Runtime):
             call.waiter.set_result(Unavailable("the limiter was closed"))
         else:
             self.session.submit(call)
+
+    def send_before_close(self, call: Call) -> None:
+        self.send(call)
+        assert isinstance(call.waiter, asyncio.Future)
+        self._jobs.add(call.waiter)
+        call.waiter.add_done_callback(self._jobs.discard)
 
     async def await_reply(self, call: Call) -> Any:
         reply = await call.waiter  # type: ignore[misc]  # send has made it a future

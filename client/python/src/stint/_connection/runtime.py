@@ -49,6 +49,10 @@ class Runtime(ABC):
         """Whether the current thread may wait for a reply."""
         return True
 
+    def send_before_close(self, call: Call) -> None:
+        """Sends a call that no caller awaits. An event loop's runtime waits for the reply before it closes."""
+        self.send(call)
+
     @abstractmethod
     def send(self, call: Call) -> None: ...
 

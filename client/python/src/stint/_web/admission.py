@@ -12,7 +12,7 @@ from .._connection.endpoint import Command
 from .._connection.settings import RECEIPT_MARGIN
 from .._errors import InvalidRequest, StintError
 from .._names import strip_tier
-from .._reservations.reservation import TrackedCheck
+from .._reservations.reservation import FIRST_ATTEMPT_TIMEOUT, TrackedCheck
 from .._result import LEASE, Result
 
 MAX_SEEN = 4096  # bounds Driver.seen_policies, because a policy callback can return any number of distinct names
@@ -82,7 +82,8 @@ class PossibleLeases:
                 call = Call((b"RELEASE", release.name, release.id), len(release.name), SETTLED_TTL)
                 call.urgent = check.waiter.done()  # do not overtake a check that may still be queued
                 call.has_timeout = True
-                driver.send(call)
+                call.deadline = driver.clock() + FIRST_ATTEMPT_TIMEOUT  # in an outage, the backlog goes on
+                driver.send_before_close(call)
 
 
 Hold = Charge | PossibleLeases
