@@ -76,6 +76,40 @@ func TestAHeaderThatIsRepeatedUnchangedCounts(t *testing.T) {
 	}
 }
 
+func TestAHeaderWithDifferentValuesIsAmbiguous(t *testing.T) {
+	for _, rule := range []string{
+		"key: 'header:X-Api-Key'",
+		"key: 'header:X-Api-Key', no-key: pass",
+		"key: 'header:X-Api-Key', no-key: refuse",
+		"key: ['header:X-Missing', 'header:X-Api-Key'], no-key: pass",
+	} {
+		for _, values := range [][2]string{{"alice", "bob"}, {"alice", ""}, {"", "alice"}} {
+			fields := []string{"X-Api-Key", values[0], "X-Api-Key", values[1]}
+			h := withRules(t, newHandler(t, "api 9 9/h"), "rules: [{policy: api, "+rule+"}]")
+			w := h.ask("GET /check", fields...)
+			if w.Code != 403 || !strings.Contains(detail(t, w), "header:X-Api-Key, which the rate limit uses as its key, is ambiguous: send the header once") {
+				t.Errorf("%s with %q: %d %s", rule, values, w.Code, w.Body)
+			}
+			h = withRules(t, newHandler(t, "api 9 9/h"), "rules: [{policy: api, shadow: true, "+rule+"}]")
+			if got := h.ask("GET /check", fields...).Code; got != 200 {
+				t.Errorf("%s with %q in shadow mode: %d", rule, values, got)
+			}
+		}
+	}
+}
+
+func TestARepeatedCookieOrAddressHeaderCountsAsMissing(t *testing.T) {
+	for key, fields := range map[string][]string{
+		"header:X-Real-Ip": {"X-Real-Ip", "198.51.100.1", "X-Real-Ip", "198.51.100.2"},
+		"cookie:sid":       {"Cookie", "sid=1", "Cookie", "sid=2"},
+	} {
+		h := withRules(t, newHandler(t), "rules: [{key: '"+key+"', policy: api}]")
+		if got := h.outcome("/", append(fields, "X-Forwarded-For", "203.0.113.9")...); got != "api:ip=203.0.113.9" {
+			t.Errorf("under %s, the request is %s", key, got)
+		}
+	}
+}
+
 func TestNetworksCoverTranslatedAddresses(t *testing.T) {
 	const translated = "64:ff9b::198.51.100.2"
 	for overrides, want := range map[string]int{

@@ -118,6 +118,8 @@ func (m *Match) denialDetail() string {
 	switch part := m.Missing.String(); {
 	case !m.Ambiguous:
 		return "This request has no " + part + ", which the rate limit uses as its key."
+	case m.Missing.From == "header":
+		return "This request's " + part + ", which the rate limit uses as its key, is ambiguous: send the header once."
 	case m.Missing.From == "query":
 		return "This request's " + part + ", which the rate limit uses as its key, is ambiguous: send it once, under exactly that name, separated by &, without NUL, and with ; and # percent-encoded."
 	default:

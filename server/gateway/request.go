@@ -158,7 +158,8 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 	case "path":
 		return rule.Selector.Path(&q.Request), true
 	case "header":
-		return q.Single(p.Name), true
+		value, ok = q.HeaderValue(p.Name)
+		return value, ok || rulekey.NamesAddress(p.Name) // each proxy of an honest request may add an address header
 	case "cookie":
 		return q.Cookie(p.Name), true
 	case "query":
@@ -172,7 +173,8 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 func (q *originalRequest) addressForOverrides(r *rules.Request) netip.Prefix {
 	for i := range r.Key {
 		if p := &r.Key[i]; p.From == "header" && rulekey.NamesAddress(p.Name) {
-			if a, ok := caller.ParseAddress(q.Single(p.Name)); ok {
+			value, _ := q.HeaderValue(p.Name)
+			if a, ok := caller.ParseAddress(value); ok {
 				return netip.PrefixFrom(a, a.BitLen())
 			}
 		}

@@ -258,18 +258,21 @@ func (r *Request) withTrailingSlash(path string) string {
 	return s
 }
 
-// Single returns the value of a header. A header that is repeated with different values counts as missing, because
-// the backend may use any of them.
-func (r *Request) Single(name string) string {
+// HeaderValue returns the value of a header, or "" if the header is missing. ok is false if the header is repeated
+// with different values, an empty one included, because the backend may use any of them.
+func (r *Request) HeaderValue(name string) (value string, ok bool) {
 	values := r.Header[name]
-	if len(values) == 0 || slices.ContainsFunc(values[1:], func(v string) bool { return v != values[0] }) {
-		return ""
+	if len(values) == 0 {
+		return "", true
 	}
-	return values[0]
+	if slices.ContainsFunc(values[1:], func(v string) bool { return v != values[0] }) {
+		return "", false
+	}
+	return values[0], true
 }
 
-// Cookie returns the value of a cookie. As in Single, a cookie that is repeated with different values counts as
-// missing.
+// Cookie returns the value of a cookie. A cookie that is repeated with different values counts as missing, not as
+// ambiguous, because browsers send one name several times if it is set for several paths or domains.
 func (r *Request) Cookie(name string) string {
 	if value, differs := caller.Cookie(r.Header["Cookie"], name); !differs {
 		return value
