@@ -1,5 +1,7 @@
 # Envoy checks every request with stint, through its rate limit service. The limits are in envoy-limits.yaml.
 # Behind a load balancer, add xff_num_trusted_hops: 1 next to use_remote_address.
+# Envoy cannot read an address with a port in X-Forwarded-For, as Azure's Application Gateway sends it. Envoy then uses the
+# balancer's address, and all callers share five logins, so have the balancer leave the port out.
 # For three nodes, uncomment the lines that are marked "cluster".
 static_resources:
   clusters:
@@ -96,6 +98,11 @@ static_resources:
                 - header_value_match:
                     descriptor_value: login
                     headers:
-                    - {name: ":method", string_match: {exact: POST}}
-                    - {name: ":path", string_match: {safe_regex: {regex: '(?i)/login([/;?].*)?'}}}
+                    - {name: ":method", string_match: {exact: POST, ignore_case: true}}
+                    # /login and /login.json, but not /login-events or /login/help. The groups cover what Envoy does not normalize:
+                    # %2F, ;parameters, the dot segments beside those (as in /x%2F..%2Flogin), and %C4%B0, whose lower case is i.
+                    - name: ":path"
+                      string_match:
+                        safe_regex:
+                          regex: '(?i)([^?]*\.)?(/|%2f|;[^/?]*/)+log(i|%c4%b0)n(\.[^/?]*|[^?]*\.)?(/|%2f|;[^/?]*)*(\?\C*)?' # \C is any byte
                 - remote_address: {}

@@ -7,7 +7,8 @@
 #
 # Envoy must see the caller's address, or all callers share five logins. Behind proxies that append to X-Forwarded-For,
 # set meshConfig.defaultConfig.gatewayTopology.numTrustedProxies to their number. Behind a load balancer that passes TCP
-# through, set externalTrafficPolicy: Local in the gateway's Service.
+# through, set externalTrafficPolicy: Local in the gateway's Service. Envoy cannot read an address with a port in
+# X-Forwarded-For, as Azure's Application Gateway sends it, so have the proxy leave the port out.
 apiVersion: networking.istio.io/v1alpha3
 kind: EnvoyFilter
 metadata:
@@ -78,6 +79,11 @@ spec:
           - header_value_match:
               descriptor_value: login
               headers:
-              - {name: ":method", string_match: {exact: POST}}
-              - {name: ":path", string_match: {safe_regex: {regex: '(?i)/login([/;?].*)?'}}}
+              - {name: ":method", string_match: {exact: POST, ignore_case: true}}
+              # /login and /login.json, but not /login-events or /login/help. The groups cover what Envoy does not normalize:
+              # %2F, ;parameters, the dot segments beside those (as in /x%2F..%2Flogin), and %C4%B0, whose lower case is i.
+              - name: ":path"
+                string_match:
+                  safe_regex:
+                    regex: '(?i)([^?]*\.)?(/|%2f|;[^/?]*/)+log(i|%c4%b0)n(\.[^/?]*|[^?]*\.)?(/|%2f|;[^/?]*)*(\?\C*)?' # \C is any byte
           - remote_address: {}

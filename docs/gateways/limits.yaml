@@ -9,7 +9,9 @@ rules:
   key: ip
   limit: token-bucket 200 1000/m
 - name: login
-  match: {method: POST, path: /login}
+  match:
+    method: POST
+    path: ^/login(\.[^/]*)?$ # also /login.json, which runs the same handler in Rails
   key: ip
   limit: sliding-log 5 1m
   fail: closed # deny logins while stint responds but cannot decide

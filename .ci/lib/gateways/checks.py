@@ -10,7 +10,7 @@ from .servers import DEADLINE, Failure
 
 # Ways to ask for /login, and headers that make a request look like another one.
 LOGINS = ["/login", "//login", "/./login", "/x/../login", "/%6Cogin", "/login/", "/LOGIN", "/login;a=b",
-          "/login?deny_status=200", "/login?cost=0"]
+          "/login?deny_status=200", "/login?cost=0", "/login.json", "/login%2F"]
 FORGED = {"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Host": "elsewhere", "X-Forwarded-Method": "GET",
           "X-Forwarded-Uri": "/", "X-Real-IP": "192.0.2.1", "Forwarded": "for=192.0.2.1"}
 BALANCER = "127.0.2.1"  # the address of a load balancer that Traefik trusts
@@ -37,11 +37,12 @@ class Caller:
         self.name, self.port, self.burst, self.closed = name, port, burst, closed
         self.address = f"127.0.1.{number}"
         self.key = {"X-Api-Key": f"key-{number}"}
+        self.authorization = {}  # a header for every request, if the gateway verifies a JWT
 
     def ask(self, path="/", method="GET", headers=None, source=None, body=None):
         connection = http.client.HTTPConnection("127.0.0.1", self.port, DEADLINE, (source or self.address, 0))
         with contextlib.closing(connection):
-            connection.request(method, path, body, headers or {})
+            connection.request(method, path, body, self.authorization | (headers or {}))
             answer = connection.getresponse()
             answer.text = answer.read().decode()
             return answer

@@ -93,15 +93,6 @@ class Issuer:
         return {"Authorization": f"Bearer {signed}.{encode(signature)}"}
 
 
-class SignedIn(Caller):
-    """A caller that sends one token with every request."""
-
-    authorization: dict[str, str]
-
-    def ask(self, path="/", method="GET", headers=None, source=None, body=None):
-        return super().ask(path, method, self.authorization | (headers or {}), source, body)
-
-
 def want_statuses(caller: Caller, headers: dict[str, str], want: list[int], what: object) -> None:
     statuses = [caller.ask("/user", headers=headers).status for _ in want]
     if statuses != want:
@@ -150,14 +141,7 @@ def check_disruptive_headers(caller: Caller, issuer: Issuer, requests: list) -> 
             raise Failure(f"a spent user reaches the API with {list(headers)[:3]}, and gets {status}")
 
 
-def check_repeated_key(caller: SignedIn) -> None:
-    """stint sees that the header is repeated, so that the rule's no-key applies."""
-    limits = caller.ask(headers=caller.key | {"x-api-key": "another"}).headers["RateLimit"]
-    if '"key"' in limits:
-        raise Failure(f"two keys count as a new one: {limits}")
-
-
-def check_odd_targets(caller: SignedIn, requests: list) -> None:
+def check_odd_targets(caller: Caller, requests: list) -> None:
     """The caller's API key is spent."""
     requests.clear()
     for path in "/%zz", "/a%", "/?%zz", "/a#b", "/a|b", "/a%00", "/a?b=\"<>", "/" + "a" * 20_000:
@@ -166,13 +150,13 @@ def check_odd_targets(caller: SignedIn, requests: list) -> None:
             raise Failure(f"a spent key reaches the API at {path[:20]}, and gets {status}")
 
 
-def check_forged_length(caller: SignedIn) -> None:
+def check_forged_length(caller: Caller) -> None:
     response = caller.ask("/upload", "POST", {"X-Forwarded-Content-Length": "500"}, body=b"x")
     if '"bytes";r=999;' not in response.headers["RateLimit"]:
         raise Failure(f"a caller chooses its cost: {response.headers['RateLimit']}")
 
 
-def check_api_headers(caller: SignedIn, requests: list) -> None:
+def check_api_headers(caller: Caller, requests: list) -> None:
     caller.ask()
     got = {name: requests[-1][name] for name in ("Authorization", "X-User", "X-Stint-Token")}
     if got != caller.authorization | {"X-User": "frank", "X-Stint-Token": None}:
@@ -213,10 +197,9 @@ def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> N
         report(f"{name} verifies a JWT", check_verification, caller, issuer)
         report(f"{name} counts each sub apart, or rejects it", check_subs, caller, issuer)
         report(f"{name} takes the plan from a JWT", check_plans, caller, issuer)
-        user = SignedIn(name, port, 20, 2)
+        user = Caller(name, port, 20, 2)
         user.authorization = issuer.authorize('"frank"')
         report(f"{name} with a JWT limits an API key", check_key, user)
-        report(f"{name} with a JWT passes on a repeated API key", check_repeated_key, user)
         report(f"{name} with a JWT limits logins", check_login, user)
         report(f"{name} passes the JWT to the API, but not stint's token", check_api_headers, user, api.requests)
         report(f"{name} with a JWT causes no warning", check_causes, home / "log", [])

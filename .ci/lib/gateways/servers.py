@@ -30,7 +30,7 @@ class API(http.server.BaseHTTPRequestHandler):
             self.send_header(name, value)
         self.end_headers()
 
-    do_POST = do_DELETE = do_REPORT = do_GET
+    do_HEAD = do_POST = do_DELETE = do_REPORT = do_GET
 
     def read_body(self):
         """Returns its length. Closing a connection with unread data would reset it, and the gateway could lose the response."""
@@ -89,8 +89,8 @@ def start(stack, command, port, folder, environment=None):
 
 def start_stint(stack, folder, rules, envoy_rules, *options, durability=("--durability", "none")):
     """Starts a server with these limits. Returns its process, and its ports by their usual numbers."""
-    ports = {usual: free_port() for usual in ("6390", "6380", "6382")}
+    ports = {usual: free_port() for usual in ("6390", "6380", "6381", "6382")}
     command = [STINT, "--addr", f"127.0.0.1:{ports['6390']}", "--http-addr", f"127.0.0.1:{ports['6380']}",
-               "--grpc-addr", f"127.0.0.1:{ports['6382']}", "--admin-addr", f"127.0.0.1:{(last := free_port())}",
+               "--grpc-addr", f"127.0.0.1:{ports['6382']}", "--admin-addr", f"127.0.0.1:{ports['6381']}",
                "--rules", rules, "--envoy-rules", envoy_rules, *durability, *options]
-    return start(stack, command, last, folder), ports
+    return start(stack, command, ports["6381"], folder), ports
