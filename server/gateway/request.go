@@ -110,6 +110,14 @@ func (q *originalRequest) appendKey(rule *rules.Request, parts []rules.Part, s *
 			q.keyBuf = q.keyBuf[:begin]
 			return p, true
 		}
+		if p.Name != "" && value == "" && missing == nil {
+			missing = p
+		}
+		if p.From == rulekey.Secret { // a secret has no legacy form, which would contain the value
+			q.value = rule.Prefix.AppendValue(q.value[:0], p.Name, value)
+			q.keyBuf = rulekey.AppendSecret(q.keyBuf, p.Name, q.valueString(), last)
+			continue
+		}
 		if p.From == "header" && !s.asSent {
 			q.value = rule.Prefix.AppendValue(q.value[:0], p.Name, value)
 			value, s.changed = q.valueString(), s.changed || q.valueString() != value
@@ -117,9 +125,6 @@ func (q *originalRequest) appendKey(rule *rules.Request, parts []rules.Part, s *
 		q.keyBuf = append(q.keyBuf, p.From...)
 		if p.Name != "" {
 			q.keyBuf = append(q.keyBuf, ':')
-			if value == "" && missing == nil {
-				missing = p
-			}
 		}
 		q.keyBuf = rulekey.AppendPart(q.keyBuf, p.Name, value, last)
 	}
@@ -157,7 +162,7 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 		return q.Method, true
 	case "path":
 		return rule.Selector.Path(&q.Request), true
-	case "header":
+	case "header", rulekey.Secret:
 		value, ok = q.HeaderValue(p.Name)
 		return value, ok || rulekey.NamesAddress(p.Name) // each proxy of an honest request may add an address header
 	case "cookie":
@@ -172,7 +177,7 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 // header such as X-Real-Ip, that header is used, and otherwise the client address.
 func (q *originalRequest) addressForOverrides(r *rules.Request) netip.Prefix {
 	for i := range r.Key {
-		if p := &r.Key[i]; p.From == "header" && rulekey.NamesAddress(p.Name) {
+		if p := &r.Key[i]; rulekey.FromHeader(p.From) && rulekey.NamesAddress(p.Name) {
 			value, _ := q.HeaderValue(p.Name)
 			if a, ok := caller.ParseAddress(value); ok {
 				return netip.PrefixFrom(a, a.BitLen())

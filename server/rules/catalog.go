@@ -134,14 +134,15 @@ func (d *descriptorList) eachLimit(path []*descriptor, f func(path []*descriptor
 const maxKeys = 1000
 
 // Keys returns the stored keys under which rules count a caller, for the policy or inline limit called name. caller
-// is an address, or the value of a header, cookie, parameter or descriptor. Keys with more than one variable part
-// are not returned.
+// is an address, or the value of a header, cookie, parameter or descriptor. The value of a secret header may be
+// given as "(sha256)=" and its hash. Keys with more than one variable part are not returned.
 func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 	s := c.currentRules()
 	from, isAddress := policy.ParseNetwork(caller)
 	if isAddress {
 		caller = policy.AppendNetwork(nil, from)
 	}
+	isHash := rulekey.IsHash(string(caller))
 	add := func(key []byte) { keys = append(keys, string(name)+":"+string(key)) }
 	for i := range s.requests {
 		r := &s.requests[i]
@@ -151,6 +152,14 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		for _, parts := range r.keyLayouts() {
 			switch p := parts[0]; {
 			case len(parts) > 1:
+			case isHash:
+				if p.From == rulekey.Secret {
+					add(append([]byte("header:"+p.Name), caller...))
+				}
+			case p.From == rulekey.Secret:
+				if values := rulekey.Spellings(r.Prefix, p.Name, string(caller)); len(values) > 0 {
+					add(rulekey.AppendSecret(nil, p.Name, values[0], true))
+				}
 			case p.From == rulekey.All: // return the shared key only if it is named explicitly, so that blocking one caller does not deny everybody
 				if string(caller) == rulekey.All {
 					add(caller)
@@ -175,7 +184,7 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		}
 	}
 	s.eachDescriptor(name, func(domain []byte, path []*descriptor) {
-		if entries := entriesForCaller(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() {
+		if entries := entriesForCaller(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() && !isHash {
 			add(rulekey.Descriptor(domain, entries))
 			for i, e := range entries {
 				if string(e.Value) != path[i].valueInStoredKey() {
@@ -191,7 +200,8 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 }
 
 // Forms returns the key patterns of the rules that use the policy or inline limit called name: "ip=* path=*" for
-// /check, or "shop,plan=gold,user=*" for Envoy. An address with prefix lengths appears as "ip=*/24/56".
+// /check, or "shop,plan=gold,user=*" for Envoy. An address with prefix lengths appears as "ip=*/24/56", and a
+// secret header as "header:X-Api-Key(sha256)=*".
 func (c *Catalog) Forms(name []byte) (forms []string) {
 	s := c.currentRules()
 	for i := range s.requests {
@@ -221,6 +231,8 @@ func (r *Request) formatKeyPart(p Part) string {
 	switch {
 	case p.From == rulekey.All:
 		return rulekey.All
+	case p.From == rulekey.Secret:
+		return rulekey.SecretPart(p.Name) + "=*"
 	case p.isAddress():
 		return p.String() + "=*" + rulekey.FormatPrefix(r.Prefix)
 	}

@@ -44,7 +44,7 @@ func (f *fileParser) parseInlineLimit(n *yaml.Node) string {
 	}
 	f.warnSurprisingLimit(n, &p)
 	if rateNeedsNewSyntax(&p, args) {
-		f.level = revision.SyntaxLevel
+		f.level = max(f.level, revision.SyntaxLevel)
 	} else if verbatim.MatchString(written) {
 		return written
 	}

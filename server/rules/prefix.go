@@ -45,5 +45,5 @@ func (f *requestsParser) warnUnusedIPPrefix(r *Request, n *yaml.Node) {
 }
 
 func (p Part) isAddress() bool {
-	return p.From == "ip" || (p.From == "header" && rulekey.NamesAddress(p.Name))
+	return p.From == "ip" || (rulekey.FromHeader(p.From) && rulekey.NamesAddress(p.Name))
 }

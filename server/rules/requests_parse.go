@@ -76,7 +76,7 @@ func (r *Request) CostsIn(header http.Header) []string { return header[r.costHea
 
 // Part is a part of a key.
 type Part struct {
-	From string // all, ip, host, method, path, header, cookie, query or param
+	From string // all, ip, host, method, path, header, secret, cookie, query or param
 	Name string // the name of the header, cookie or parameter
 }
 
@@ -121,7 +121,7 @@ const (
 	ifNone    = "which would end all limits over HTTP: write \"rules: []\" if that is meant"
 	wantRule  = "name, match, except, key, no-key, prefix, policy, limit, cost, fail or shadow"
 	wantMatch = "host, method, path, header or ip"
-	wantPart  = "ip, host, method, path, header:NAME, cookie:NAME, query:NAME, param:NAME or all"
+	wantPart  = "ip, host, method, path, header:NAME, secret:NAME, cookie:NAME, query:NAME, param:NAME or all"
 )
 
 // requestsParser collects the rules of a file.
@@ -306,7 +306,7 @@ func (f *requestsParser) parseKeyParts(key *yaml.Node, values []*yaml.Node, want
 		switch from {
 		case "ip", "host", "method", "path", rulekey.All:
 			named = !named
-		case "header", "cookie":
+		case "header", rulekey.Secret, "cookie":
 			named = named && isHTTPToken(name)
 		case "query", "param":
 			named = named && parameterName.MatchString(name)
@@ -317,21 +317,32 @@ func (f *requestsParser) parseKeyParts(key *yaml.Node, values []*yaml.Node, want
 			f.errorAt(v, "unknown %s %s: want %s", key.Value, quote(v.Value), want)
 		}
 		if from == rulekey.All {
-			f.level = revision.SyntaxLevel
+			f.level = max(f.level, revision.SyntaxLevel)
 			if len(values) > 1 {
 				f.errorAt(v, "the key 'all' counts every request together, so it cannot be combined with other parts: remove it, or write \"%s: all\"", key.Value)
 			}
 		}
-		f.warnUnmatchableName(v, Part{from, name})
-		if from == "header" {
-			name = http.CanonicalHeaderKey(name)
-			if name == "X-Forwarded-For" || name == "Forwarded" {
-				f.warnAt(v, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
-			}
+		if from == rulekey.Secret {
+			f.level = max(f.level, revision.SecretsLevel)
+		}
+		if rulekey.FromHeader(from) {
+			name = f.parseKeyHeader(v, name)
+		} else {
+			f.warnUnmatchableName(v, Part{from, name})
 		}
 		all = append(all, Part{from, name})
 	}
 	return all
+}
+
+// parseKeyHeader returns the canonical name of a header in a key, and warns if the header is unsuitable.
+func (f *requestsParser) parseKeyHeader(n *yaml.Node, written string) string {
+	f.warnUnmatchableName(n, Part{"header", written})
+	name := http.CanonicalHeaderKey(written)
+	if name == "X-Forwarded-For" || name == "Forwarded" {
+		f.warnAt(n, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
+	}
+	return name
 }
 
 // scalarList returns the elements of a list, or a single value.

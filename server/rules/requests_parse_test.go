@@ -81,9 +81,9 @@ func TestRequestErrors(t *testing.T) {
 		{"rules:\n- limit: token-bucket 3 x", "f:2:10: invalid rate 'x': want N or N/P with P like 30s, m, 1h"},
 		{"rules:\n- limit: concurrency 3 30s", "f:2:10: a rule cannot limit concurrency, because gateways do not report when a request ends"},
 		{"rules:\n- {policy: a, name: 'x y'}", "f:2:21: invalid policy name 'x y': want 1 to 64 characters of A-Z a-z 0-9 _ . -"},
-		{"rules:\n- {policy: a, key: user}", "f:2:20: unknown key 'user': want ip, host, method, path, header:NAME, cookie:NAME, query:NAME, param:NAME or all"},
-		{"rules:\n- {policy: a, key: [ip, 'header:']}", "f:2:25: unknown key 'header:': want ip, host, method, path, header:NAME, cookie:NAME, query:NAME, param:NAME or all"},
-		{"rules:\n- {policy: a, key: 'ip:x'}", "f:2:20: unknown key 'ip:x': want ip, host, method, path, header:NAME, cookie:NAME, query:NAME, param:NAME or all"},
+		{"rules:\n- {policy: a, key: user}", "f:2:20: unknown key 'user': want ip, host, method, path, header:NAME, secret:NAME, cookie:NAME, query:NAME, param:NAME or all"},
+		{"rules:\n- {policy: a, key: [ip, 'header:']}", "f:2:25: unknown key 'header:': want ip, host, method, path, header:NAME, secret:NAME, cookie:NAME, query:NAME, param:NAME or all"},
+		{"rules:\n- {policy: a, key: 'ip:x'}", "f:2:20: unknown key 'ip:x': want ip, host, method, path, header:NAME, secret:NAME, cookie:NAME, query:NAME, param:NAME or all"},
 		{"rules:\n- {policy: a, key: []}", "f:2:20: key has no value"},
 		{"rules:\n- {policy: a, key: [[ip]]}", "f:2:21: key must be a single value"},
 		{"rules:\n- {policy: a, no-key: skip}", "f:2:23: unknown no-key 'skip': want pass, refuse, ip, host, method, path or all"},
@@ -158,16 +158,28 @@ func FuzzRequests(f *testing.F) {
 	})
 }
 
-func TestTheKeyAllStandsAloneAndNeedsTheSyntaxLevel(t *testing.T) {
+func TestKeysAndTheirFormatLevels(t *testing.T) {
 	parse := func(key string) (*Parsed, error) {
 		return Parse(revision.Rules, []revision.File{{Name: "f", Text: []byte("rules: [{policy: a, " + key + "}]")}})
 	}
-	for key, level := range map[string]int{"key: all": revision.SyntaxLevel, "no-key: [all]": revision.SyntaxLevel, "key: query:all": 0} {
+	for key, level := range map[string]int{
+		"key: all":                         revision.SyntaxLevel,
+		"no-key: [all]":                    revision.SyntaxLevel,
+		"key: query:all":                   0,
+		"key: header:secret":               0,
+		"key: [ip, secret:X-Key]":          revision.SecretsLevel,
+		"key: secret:X-Key, no-key: [all]": revision.SecretsLevel,
+	} {
 		if p, err := parse(key); err != nil || p.Level != level {
 			t.Errorf("%s: %+v, %v; want level %d", key, p, err, level)
 		}
 	}
-	for key, want := range map[string]string{"key: [ip, all]": "cannot be combined", "key: all:x": "unknown key"} {
+	for key, want := range map[string]string{
+		"key: [ip, all]":       "cannot be combined",
+		"key: all:x":           "unknown key",
+		"key: secret":          "unknown key",
+		"no-key: secret:X-Key": "no-key cannot use",
+	} {
 		if _, err := parse(key); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", key, err, want)
 		}

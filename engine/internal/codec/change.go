@@ -55,7 +55,8 @@ const MaxKey = 4096
 //	14 saved counts and their databases, the saved part of grants (policy.SavedCountLevel)
 //	15 attachments that state a level (policy.LevelPrefix), for rules with computed rates or the key "all";
 //	   calendar edits of policies, an override's end time in saved counts (policy.UndoLevel)
-const FormatLevel = 15
+//	16 rules with a "secret:" key
+const FormatLevel = 16
 
 // Decoding errors. ErrDamaged means that the data is corrupt.
 var (

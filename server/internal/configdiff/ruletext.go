@@ -142,7 +142,9 @@ func (r *rule) effectiveIPPrefix() caller.Prefix {
 }
 
 func hasAddress(key []rules.Part) bool {
-	return slices.ContainsFunc(key, func(p rules.Part) bool { return p.From == "ip" || (p.From == "header" && rulekey.NamesAddress(p.Name)) })
+	return slices.ContainsFunc(key, func(p rules.Part) bool {
+		return p.From == "ip" || (rulekey.FromHeader(p.From) && rulekey.NamesAddress(p.Name))
+	})
 }
 
 func keyText(key []rules.Part) string {

@@ -67,6 +67,9 @@ type Document struct {
 // digits.
 const SyntaxLevel = 15
 
+// SecretsLevel is the first format level at which rules may use a key such as "secret:X-Api-Key".
+const SecretsLevel = 16
+
 // Size limits of a document. A single file of MaxFile bytes never exceeds the other limits.
 const (
 	MaxFile   = 4 << 20

@@ -26,8 +26,7 @@ const All = "all"
 func AppendPart(key []byte, part, value string, last bool) []byte {
 	key = append(key, part...)
 	if len(value) > maxPart {
-		sum := sha256.Sum256(unsafe.Slice(unsafe.StringData(value), len(value))) // unsafe avoids the copy that []byte(value) would make
-		key = hex.AppendEncode(append(key, hashMarker+"="...), sum[:])
+		key = appendHash(key, value)
 	} else {
 		if !last {
 			key = append(strconv.AppendInt(append(key, '('), int64(len(value)), 10), ')')
@@ -39,6 +38,15 @@ func AppendPart(key []byte, part, value string, last bool) []byte {
 	}
 	return key
 }
+
+// appendHash appends "(sha256)=" and the hash of value in hexadecimal.
+func appendHash(key []byte, value string) []byte {
+	sum := sha256.Sum256(unsafe.Slice(unsafe.StringData(value), len(value))) // unsafe avoids the copy that []byte(value) would make
+	return hex.AppendEncode(append(key, hashMarker+"="...), sum[:])
+}
+
+// FromHeader reports whether a kind of part, such as "header" or "cookie", has the value of a whole header.
+func FromHeader(kind string) bool { return kind == "header" || kind == Secret }
 
 // FromURI reports whether a part, such as query:user, is a parameter of the query or the path.
 func FromURI(part string) bool {
@@ -80,14 +88,15 @@ func Value(part, value string) string {
 }
 
 // CutPart removes the prefix that AppendPart wrote for this part, and returns the rest of key. ok is false if key
-// does not begin with that part.
+// does not begin with that part. A part from SecretPart matches only a hashed value.
 func CutPart(key []byte, part string, last bool) (rest []byte, ok bool) {
 	if part == All {
 		return nil, string(key) == All
 	}
 	head, rest, found := bytes.Cut(key, []byte("="))
+	part, secret := strings.CutSuffix(part, hashMarker)
 	length, named := strings.CutPrefix(string(head), part)
-	if !found || !named {
+	if !found || !named || (secret && length != hashMarker) {
 		return nil, false
 	}
 	if last {

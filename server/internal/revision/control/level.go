@@ -18,6 +18,7 @@ var (
 	errPlansLevel   = errors.New("some nodes of the cluster cannot read tiers and lifetime quotas: upgrade them first")
 	errOverageLevel = errors.New("some nodes of the cluster cannot read a calendar quota with the limit 0: upgrade them first")
 	errSyntaxLevel  = errors.New("some nodes of the cluster cannot read a rule with the key all, or with a rate that has an exponent or many digits: upgrade them first")
+	errSecretsLevel = errors.New("some nodes of the cluster cannot read a rule with a secret: key, which needs stint 0.9: upgrade them first")
 )
 
 // requiredLevelForError returns the format level that would resolve an error from checkFormatLevel, or 0 for any
@@ -30,6 +31,8 @@ func requiredLevelForError(err error) int32 {
 		return policy.OverageLevel
 	case errSyntaxLevel:
 		return revision.SyntaxLevel
+	case errSecretsLevel:
+		return revision.SecretsLevel
 	}
 	return 0
 }
@@ -40,8 +43,14 @@ func checkFormatLevel(level int, policies []policy.Policy, documents []*rules.Pa
 	for i := range policies {
 		needed = max(needed, policies[i].Level())
 	}
+	neededByRules := 0
+	for _, d := range documents {
+		neededByRules = max(neededByRules, d.Level)
+	}
 	switch {
-	case slices.ContainsFunc(documents, func(d *rules.Parsed) bool { return d.Level > level }):
+	case level < neededByRules && neededByRules >= revision.SecretsLevel:
+		return errSecretsLevel
+	case level < neededByRules:
 		return errSyntaxLevel
 	case level < policy.OverageLevel && needed >= policy.OverageLevel:
 		return errOverageLevel

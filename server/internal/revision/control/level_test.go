@@ -111,6 +111,21 @@ func TestARuleWithAComputedRateWaitsForTheUpgrade(t *testing.T) {
 	}
 }
 
+func TestARuleWithASecretWaitsForTheUpgrade(t *testing.T) {
+	const secret = "rules: [{key: secret:X-Api-Key, limit: 100 1.6666666666666667}]"
+	s := newSingle(t)
+	cluster := &mixed{standalone{ks: s.o.Keyspace}, revision.SecretsLevel - 1}
+	s.o.Cluster = cluster
+	s.makes(files(policies("api"), "rules: [{key: all, policy: api}]"), 1, "api")
+	s.refuses(files(secret), Upgrading, "a secret: key, which needs stint 0.9")
+	s.withFiles(secret)
+	cluster.level = revision.SecretsLevel
+	s.withFiles(secret)
+	if now := s.State(); now.Current.Number != 2 || s.o.Keyspace.PolicyLevel() != revision.SecretsLevel {
+		t.Errorf("after the upgrade: revision %d at level %d, refused: %q", now.Current.Number, s.o.Keyspace.PolicyLevel(), now.Refused)
+	}
+}
+
 func TestAnUnknownTierIsAWarning(t *testing.T) {
 	s := newSingle(t)
 	if r := s.makes(files(withTier, ruleOf("api@pro")), 1, "api"); len(r.Warnings) != 0 {
