@@ -44,16 +44,23 @@ func (o *origin) visitForwardedHop(text string, proxies []netip.Prefix) bool {
 		return false
 	}
 	o.client = a
-	return slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(a) })
+	return isInNetworks(a, proxies)
+}
+
+func isInNetworks(a netip.Addr, networks []netip.Prefix) bool {
+	return slices.ContainsFunc(networks, func(n netip.Prefix) bool { return n.Contains(a) })
 }
 
 // readOrigin reads either Forwarded or X-Forwarded-For, whichever the gateway is configured to write. The other
 // header is ignored, because the caller could forge it.
-func (h *Handler) readOrigin(r *http.Request) origin {
+func (h *Handler) readOrigin(r *http.Request) origin { return h.readOriginBehind(r, h.Proxies) }
+
+// readOriginBehind is readOrigin with another list of trusted proxies.
+func (h *Handler) readOriginBehind(r *http.Request, proxies []netip.Prefix) origin {
 	if h.Forwarded {
-		return readForwarded(r.Header["Forwarded"], h.Proxies)
+		return readForwarded(r.Header["Forwarded"], proxies)
 	}
-	return readForwardedFor(r.Header["X-Forwarded-For"], h.Proxies)
+	return readForwardedFor(r.Header["X-Forwarded-For"], proxies)
 }
 
 // readForwardedFor reads the lines of X-Forwarded-For.

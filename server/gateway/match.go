@@ -3,6 +3,7 @@ package gateway
 import (
 	"bytes"
 	"net/http"
+	"slices"
 
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/ask"
@@ -22,6 +23,7 @@ type Match struct {
 	BadCost   bool        // the cost header is not a number
 
 	legacyKey   legacykey.Key
+	byAddress   bool              // the limit's key contains the client's address
 	costUnknown bool              // the cost header is missing or unusable
 	costCause   check.WiringCause // the reason for costUnknown
 }
@@ -81,6 +83,7 @@ func (q *originalRequest) chooseLimit(m *Match) {
 		s.asSent, m.legacyKey.Shared = true, s.shared
 		m.legacyKey.Key, m.legacyKey.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
+	m.byAddress = slices.Contains(parts, rules.Part{From: "ip"})
 	spec, name := rule.PolicyFor(q.Header)
 	cost, cause, known := q.cost(rule)
 	m.costUnknown, m.costCause, m.BadCost = !known, cause, !known && cause == check.WiringBadCost

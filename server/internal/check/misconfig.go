@@ -3,6 +3,7 @@ package check
 import (
 	"iter"
 	"log/slog"
+	"net/netip"
 	"sync/atomic"
 	"time"
 )
@@ -92,9 +93,22 @@ const warnInterval = time.Minute
 type WiringErrors struct {
 	byCause [numWiringCauses]struct {
 		count  atomic.Int64
-		warned atomic.Pointer[time.Time]
+		warned lastWarning
 	}
-	dropped droppedCostDetector
+	dropped     droppedCostDetector
+	warnedProxy lastWarning
+}
+
+// lastWarning limits a warning to one per warnInterval.
+type lastWarning struct{ at atomic.Pointer[time.Time] }
+
+// claim reports whether the warning is due, and if so starts a new interval.
+func (w *lastWarning) claim() bool {
+	last := w.at.Load()
+	if last != nil && time.Since(*last) < warnInterval {
+		return false
+	}
+	return w.at.CompareAndSwap(last, new(time.Now()))
 }
 
 // Report counts an occurrence of c and logs a warning with args as attributes. Warnings are rate-limited per cause,
@@ -102,12 +116,17 @@ type WiringErrors struct {
 func (e *WiringErrors) Report(log *slog.Logger, c WiringCause, args ...any) {
 	counter := &e.byCause[c]
 	n := counter.count.Add(1)
-	last := counter.warned.Load()
-	if last != nil && time.Since(*last) < warnInterval {
-		return
-	}
-	if now := time.Now(); counter.warned.CompareAndSwap(last, &now) {
+	if counter.warned.claim() {
 		log.With("cause", wiringCauses[c].label, "count", n).Warn(wiringCauses[c].warning, args...)
+	}
+}
+
+// WarnOfUntrustedProxy logs that a rule counts by the address of what seems to be a proxy. It counts no error,
+// because a caller on a private network can provoke the warning, and alerts fire on every counted cause.
+func (e *WiringErrors) WarnOfUntrustedProxy(log *slog.Logger, rule string, proxy netip.Addr) {
+	if e.warnedProxy.claim() {
+		log.Warn("a rule counts by a private address that has forwarded a public one; if that address is your load balancer's, "+
+			"all callers behind it share one limit: add it to --trusted-proxies", "rule", rule, "address", proxy)
 	}
 }
 
