@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // Named resolves a name that an operator has typed into the keys that it may mean. It is for commands that change a
@@ -15,7 +16,7 @@ import (
 //
 // If the name is an existing key, or starts with a policy or rule prefix, that key is the only result. Otherwise
 // the name is taken as a caller, and Named returns its key under each policy and rule that has seen it. If none
-// has, Named returns its key under each policy and rule that could count it.
+// has, Named returns its key under each policy and rule that could count it. A secret value is hashed in the result.
 func Named(ctx context.Context, s Server, name string) ([]string, error) {
 	key := Unescape(name)
 	t, err := resolveTarget(ctx, s, key)
@@ -45,6 +46,9 @@ func Named(ctx context.Context, s Server, name string) ([]string, error) {
 	if len(known) > 0 {
 		all = known
 	}
+	if err := hashSecretCandidates(ctx, s, all, len(known) > 0); err != nil {
+		return nil, err
+	}
 	for i := range all {
 		all[i] = Escape(all[i])
 	}
@@ -72,36 +76,42 @@ func findCanonicalCandidateKeys(ctx context.Context, s Server, key string, liter
 	return literal, nil, nil
 }
 
-// findCandidateKeys returns "name:caller" for each policy and rule that can count the caller. known is the subset
-// that has state, an override or denials.
-func findCandidateKeys(ctx context.Context, s Server, caller string) (all, known []string, err error) {
-	replies, err := runCommands(ctx, s, []string{"POLICY", "LIST"})
+// listPoliciesAndRules returns the names of all policies and inline limits.
+func listPoliciesAndRules(ctx context.Context, s Server) (names []string, err error) {
+	policies, err := runCommands(ctx, s, []string{"POLICY", "LIST"})
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	rules, _, err := sendRulesCommands(ctx, s, []string{"RULES", "LIST"})
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	var names []string
-	for _, p := range replies[0].Items {
+	for _, p := range policies[0].Items {
 		names = append(names, parseFields(p).text("name"))
 	}
-	names = append(names, replyStrings(rules[0])...)
-	if len(names) == 0 {
-		return nil, nil, nil
+	return append(names, replyStrings(rules[0])...), nil
+}
+
+// findCandidateKeys returns "name:caller" for each policy and rule that can count the caller. known is the subset
+// that has state, an override or denials.
+func findCandidateKeys(ctx context.Context, s Server, caller string) (all, known []string, err error) {
+	names, err := listPoliciesAndRules(ctx, s)
+	if err != nil || len(names) == 0 {
+		return nil, nil, err
 	}
 	var commands [][]string
 	for _, name := range names {
 		commands = append(commands, []string{"RULES", "KEYS", name, caller})
 	}
-	if replies, _, err = sendRulesCommands(ctx, s, commands...); err != nil {
+	replies, _, err := sendRulesCommands(ctx, s, commands...)
+	if err != nil {
 		return nil, nil, err
 	}
 	var keys []string
 	for i, name := range names {
 		keys = append(append(keys, name+":"+caller), replyStrings(replies[i])...)
-		if !policy.IsRule(name) || len(replies[i].Items) > 0 || parseNetwork(caller).IsValid() {
+		hasLiteralKey := !policy.IsRule(name) && !rulekey.IsHash(caller)
+		if hasLiteralKey || len(replies[i].Items) > 0 || parseNetwork(caller).IsValid() {
 			all = append(all, name+":"+caller)
 		}
 	}
@@ -143,7 +153,10 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 		return err
 	}
 	var keys []string
+	hashed, isSecret := t.forms.hashCaller(t.caller)
 	switch n, parseErr := parseAddress(text); {
+	case isSecret:
+		keys = []string{t.name + ":" + hashed}
 	case t.network.IsValid() || len(t.ruleKeys) > 0 || t.typedTier != "":
 		keys = []string{t.id}
 	case parseErr != nil:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // Grant adds units to the key's calendar quota for the current period. Negative units revoke earlier grants. It
@@ -121,6 +122,9 @@ func (k *keyInspector) newGrantActions() []Action {
 	counted, own := k.newGrantAction(k.key), k.newGrantAction(k.id)
 	counted.ID, counted.Label = "grant:"+counted.Key, "Grant to "+Escape(k.trimPolicy(k.key))+" …"
 	counted.Effect += " The grant applies to the requests that rules count under this key."
+	if rulekey.IsHash(k.caller) { // a hash is not a counter
+		return []Action{counted}
+	}
 	own.Effect += " The grant applies only to callers that send this key to LIMIT or /limit."
 	return []Action{counted, own}
 }

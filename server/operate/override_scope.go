@@ -32,7 +32,7 @@ func (k *keyInspector) checkOverrideHasEffect() error {
 	case !k.matchesNoRule():
 	case len(k.Counters) > 0:
 		return fmt.Errorf("the rules use %s only as part of composite keys: give a whole key, such as %s", Escape(k.caller), shellQuoteKey(k.key))
-	case policy.IsRule(k.name):
+	case policy.IsRule(k.name), k.forms.hasSecret(): // an override of a mistaken key would store the secret in it
 		return fmt.Errorf("no request can match the key %s: the keys of %s have the form %s", k.Key.Key, k.Policy, k.forms)
 	}
 	return nil

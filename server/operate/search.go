@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -171,7 +172,11 @@ func Exceptions(ctx context.Context, s Server, part string) (all []Exception, no
 	if err != nil {
 		return nil, 0, err
 	}
-	overrides, err := scanOverrides(ctx, s, Unescape(part), math.MaxInt32)
+	part = Unescape(part)
+	if _, caller, _ := strings.Cut(part, ":"); rulekey.IsHash(caller) { // in a key, the header's name precedes the hash
+		part = caller
+	}
+	overrides, err := scanOverrides(ctx, s, part, math.MaxInt32)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -41,36 +41,18 @@ func resolveTarget(ctx context.Context, s Server, typed string) (target, error) 
 	if t, found, err := resolveTieredTarget(ctx, s, typed); found || err != nil {
 		return t, err
 	}
-	rule := name
-	if !policy.IsRule(name) {
-		rule = string(rulekey.AppendDomain(nil, []byte(name)))
-	}
-	described, err := sendCommands(ctx, s, []string{"POLICY", "GET", name})
-	if err != nil {
+	t, err := resolveName(ctx, s, name)
+	if err != nil || t.name == "" {
 		return literal, err
 	}
-	r, legacy, err := sendRulesCommands(ctx, s, []string{"RULES", "GET", rule, caller}, []string{"RULES", "FORMS", name}, []string{"RULES", "FORMS", rule})
-	if err != nil {
-		return literal, err
-	}
-	isPolicy, isRule := len(described[0].Items) > 0, len(r[0].Items) > 0
-	if !isPolicy && !isRule {
-		return literal, nil
-	}
-	t, listed := target{id: typed, name: name, caller: caller, legacy: legacy}, r[1]
-	if !isPolicy {
-		t.name, listed = rule, r[2]
-	}
-	t.forms, t.tiers = parseKeyForms(listed), parseTiers(parseFields(described[0]))
-	t.policyScale = parseFields(described[0]).number("scale") % 100
+	t.id, t.caller = typed, caller
 	if t.name == name {
 		literal = t
+	} else {
+		literal.sameNameRule = t.name
 	}
-	if isRule && rule != name {
-		literal.sameNameRule = rule
-		if isPolicy {
-			t.sameNameRule = rule
-		}
+	if rulekey.IsHash(caller) {
+		t.caller = t.forms.completeHash(caller)
 	}
 	parseErr := t.canonicalizeAddress()
 	if bare := isBareAddress(typed); t.id != typed || parseErr != nil || bare {
@@ -89,6 +71,37 @@ func resolveTarget(ctx context.Context, s Server, typed string) (target, error) 
 	return t, err
 }
 
+// resolveName returns a target without a caller for the policy of that name, or else for the rule or Envoy domain.
+// The target's name is empty if there is neither.
+func resolveName(ctx context.Context, s Server, name string) (target, error) {
+	rule := name
+	if !policy.IsRule(name) {
+		rule = string(rulekey.AppendDomain(nil, []byte(name)))
+	}
+	described, err := sendCommands(ctx, s, []string{"POLICY", "GET", name})
+	if err != nil {
+		return target{}, err
+	}
+	const anyKey = "-" // the key only chooses among a rule's limits
+	r, legacy, err := sendRulesCommands(ctx, s, []string{"RULES", "GET", rule, anyKey}, []string{"RULES", "FORMS", name}, []string{"RULES", "FORMS", rule})
+	if err != nil {
+		return target{}, err
+	}
+	isPolicy, isRule := len(described[0].Items) > 0, len(r[0].Items) > 0
+	if !isPolicy && !isRule {
+		return target{}, nil
+	}
+	t, listed := target{name: name, legacy: legacy}, r[1]
+	if !isPolicy {
+		t.name, listed = rule, r[2]
+	} else if isRule && rule != name {
+		t.sameNameRule = rule
+	}
+	t.forms, t.tiers = parseKeyForms(listed), parseTiers(parseFields(described[0]))
+	t.policyScale = parseFields(described[0]).number("scale") % 100
+	return t, nil
+}
+
 // canonicalizeAddress rewrites t.caller in canonical form if it is an address, and updates t.id.
 func (t *target) canonicalizeAddress() error {
 	n, err := parseAddress(t.caller)
@@ -105,7 +118,7 @@ func ipRuleKey(n netip.Prefix) string { return "ip=" + rulekey.Address(n.Addr())
 // resolveRuleKeys finds the caller's address and the keys that rules have for it.
 func (t *target) resolveRuleKeys(ctx context.Context, s Server) error {
 	t.network, t.from = parseNetwork(t.caller), t.forms.extractAddress(t.caller)
-	t.isFullKey = t.forms.looksLikeFullKey(t.caller)
+	t.isFullKey = t.forms.looksLikeFullKey(t.caller) && !rulekey.IsHash(t.caller)
 	switch {
 	case t.legacy:
 		if t.network.IsValid() && "ip="+t.caller == ipRuleKey(t.network) {
@@ -170,9 +183,10 @@ func (t *target) keysToOverride() []string {
 }
 
 // knownCounterKeys returns the target's counters that are known without a scan. Under a policy, they include the
-// literal key, which callers of LIMIT use.
+// literal key, which callers of LIMIT use, unless the caller is a hash.
 func (t *target) knownCounterKeys() []string {
-	if policy.IsRule(t.name) && len(t.ruleKeys) > 0 {
+	hasLiteralKey := !policy.IsRule(t.name) && !rulekey.IsHash(t.caller)
+	if !hasLiteralKey && len(t.ruleKeys) > 0 {
 		return slices.Clone(t.ruleKeys)
 	}
 	return append(slices.Clone(t.ruleKeys), t.id)

@@ -23,6 +23,10 @@ type keyChange struct {
 // beginKeyChange finds the key that is to be changed.
 func (o *operation) beginKeyChange(name string) (c keyChange, err error) {
 	c = keyChange{operation: o, server: newConfigCachingServer(o)}
+	name, err = operate.HashSecret(context.Background(), c.server, name)
+	if err != nil {
+		return c, err
+	}
 	c.before, err = resolveUniqueKey(context.Background(), c.server, name)
 	return c, err
 }

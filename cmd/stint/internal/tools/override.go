@@ -17,6 +17,7 @@ const keyHelp = `
 KEY can be NAME:CALLER. NAME is a policy, a rule with an inline limit or an
 Envoy domain; write @login for a rule if a policy is named login too. CALLER is
 a key, an address, a network, or a value that rules count by, like an API key.
+If a rule of NAME has a secret: key, a value is hashed before it is sent.
 A tier in the name, as in quota@pro:acme, is ignored.
 `
 
@@ -153,7 +154,11 @@ func (c *overrideCommand) run(o *operation) (int, error) {
 	case c.For != "" || c.Until != "" || c.Note != "":
 		return 0, cli.Invalid("for", "a limit is missing: stint override api:acme 200 1000/m --for 12h")
 	}
-	all, now, err := operate.Exceptions(context.Background(), o, c.Name)
+	part, err := operate.HashSecret(context.Background(), o, c.Name)
+	if err != nil {
+		return 0, err
+	}
+	all, now, err := operate.Exceptions(context.Background(), o, part)
 	if err != nil {
 		return 0, err
 	}

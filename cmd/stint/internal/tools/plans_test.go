@@ -20,7 +20,8 @@ import (
 type desk struct {
 	t     *testing.T
 	addr  string
-	trips int // round trips of the last command
+	trips int             // round trips of the last command
+	sent  strings.Builder // what the last command has sent
 }
 
 var deskStart = time.Date(2030, 1, 10, 0, 0, 0, 0, time.UTC)
@@ -43,14 +44,15 @@ func newDeskAt(t *testing.T, now time.Time, calls ...string) *desk {
 	return d
 }
 
-// countedConn counts writes, each of which is a pipeline.
+// countedConn counts and records writes, each of which is a pipeline.
 type countedConn struct {
 	net.Conn
-	writes *int
+	desk *desk
 }
 
 func (c countedConn) Write(b []byte) (int, error) {
-	*c.writes++
+	c.desk.trips++
+	c.desk.sent.Write(b)
 	return c.Conn.Write(b)
 }
 
@@ -58,9 +60,10 @@ func (c countedConn) Write(b []byte) (int, error) {
 func (d *desk) want(line string, texts ...string) (output string) {
 	d.t.Helper()
 	d.trips = 0
+	d.sent.Reset()
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		nc, err := new(net.Dialer).DialContext(ctx, network, addr)
-		return countedConn{nc, &d.trips}, err
+		return countedConn{nc, d}, err
 	}
 	var out strings.Builder
 	g := &cli.Program{Ready: func() error { return nil }}

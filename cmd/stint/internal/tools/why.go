@@ -87,7 +87,11 @@ func parseDateTime(text string, zone *time.Location) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-func (w *whyCommand) run(o *operation) (int, error) {
+func (w *whyCommand) run(o *operation) (code int, err error) {
+	w.Name, err = operate.HashSecret(context.Background(), o, w.Name)
+	if err != nil {
+		return 0, err
+	}
 	keys, all, err := w.findKeys(o)
 	if err != nil {
 		return 0, err
@@ -107,7 +111,7 @@ func (w *whyCommand) run(o *operation) (int, error) {
 	} else {
 		printOtherDatabasesNote(o)
 	}
-	code := whyPasses
+	code = whyPasses
 	if w.missing != nil { // the intended key may be on a shard that did not respond
 		code = whyUnknown
 	}

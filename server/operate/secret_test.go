@@ -1,0 +1,84 @@
+package operate
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stint-dev/stint/server/rules"
+)
+
+func newSecretsNode(t *testing.T) *node {
+	const text = `rules:
+- {name: key, key: secret:X-Api-Key, limit: fixed-window 1 1h}
+- {name: token, key: secret:Authorization, limit: fixed-window 1 1h}
+- {name: files, key: [secret:X-Api-Key, path], no-key: pass, limit: fixed-window 1 1h}
+`
+	path := filepath.Join(t.TempDir(), "rules.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	web, err := rules.OpenRequests(path, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return newNodeWith(t, &rules.Catalog{Requests: web})
+}
+
+func hashOf(value string) string { return fmt.Sprintf("(sha256)=%x", sha256.Sum256([]byte(value))) }
+
+func (n *node) hashSecret(typed string) string {
+	n.t.Helper()
+	hashed, err := HashSecret(n.t.Context(), n, typed)
+	n.ok(err)
+	return hashed
+}
+
+func TestASecretIsNormalizedAsItsRuleDoes(t *testing.T) {
+	n := newSecretsNode(t)
+	n.request("@token:header:Authorization"+hashOf("Basic dTpw"), "192.0.2.1")
+	for typed, want := range map[string]string{
+		"token:basic  dTpw": "token:header:Authorization" + hashOf("Basic dTpw"),
+		"key:basic  dTpw":   "key:header:X-Api-Key" + hashOf("basic  dTpw"),
+		`key:bearer\x09t1`:  "key:header:X-Api-Key" + hashOf("Bearer t1"),
+		"basic  dTpw":       hashOf("Basic dTpw"),
+		"unknown":           "unknown",
+		"2001:db8::1":       "2001:db8::1",
+	} {
+		if got := n.hashSecret(typed); got != want {
+			t.Errorf("%s becomes %s, want %s", typed, got, want)
+		}
+	}
+}
+
+func TestASecretReachesItsCompositeKeys(t *testing.T) {
+	const from = "192.0.2.1"
+	n := newSecretsNode(t)
+	own, other := "@files:header:X-Api-Key"+hashOf("sk_1")+" path=/a", "@files:header:X-Api-Key"+hashOf("sk_2")+" path=/a"
+	n.request(own, from)
+	n.request(other, from)
+	if got := n.hashSecret("sk_1"); got != hashOf("sk_1") {
+		t.Errorf("without a name, the value becomes %s", got)
+	}
+	hashed := n.hashSecret("files:sk_1")
+	n.has(n.look(hashed).Counters, own)
+	n.has(Except(t.Context(), n, hashed, block), "give a whole key", own)
+	n.ok(Unblock(t.Context(), n, hashed))
+	n.has(n.request(own, from), "ok")
+	n.has(n.request(other, from), "quota")
+	n.ok(Except(t.Context(), n, own, block))
+	n.has(n.request(own, from), "blocked")
+}
+
+// The admin UI logs and changes the keys that a search lists.
+func TestASearchListsASecretAsItsHash(t *testing.T) {
+	n := newSecretsNode(t)
+	found, err := Search(t.Context(), n, "key:sk_1", "")
+	n.ok(err)
+	if want := "@key:header:X-Api-Key" + hashOf("sk_1"); len(found.Keys) != 1 || found.Keys[0].Key != want {
+		t.Errorf("the search finds %+v, want %s", found.Keys, want)
+	}
+}
