@@ -2,7 +2,7 @@
 # A request is allowed only if every rule that matches it allows it.
 rules:
 - name: key
-  key: header:X-Api-Key # stores whole API keys; the gateway guide shows how to count by a customer's ID
+  key: secret:X-Api-Key
   no-key: pass
   limit: token-bucket 20 100/m
 - name: address # also limits callers that invent API keys

@@ -1,4 +1,4 @@
-"""The guide's lines that count by a customer's ID, so that stint stores no API key."""
+"""The guide's lines that count by a customer's ID, so that a customer's API keys share one limit."""
 
 import contextlib
 import pathlib
@@ -6,7 +6,7 @@ import re
 import urllib.request
 
 from .checks import Caller, Report
-from .recipes import documented, start_gateway
+from .recipes import documented, replace, start_gateway
 from .servers import CLOCK, DEADLINE, FILES, Failure, start_api, start_stint
 
 
@@ -24,7 +24,7 @@ def check_customers(caller: Caller, api_keys: list[str], http_port: int) -> None
 
 def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> None:
     rules = folder / "limits.yaml"
-    rules.write_text((FILES / "limits.yaml").read_text().replace("key: header:X-Api-Key", documented(r"`(key: header:X-Customer)`")))
+    rules.write_text(replace((FILES / "limits.yaml").read_text(), "key: secret:X-Api-Key", documented(r"`(key: header:X-Customer)`")))
     _, ports = start_stint(stack, folder, rules, FILES / "envoy-limits.yaml", "--enable-debug-command", "--debug-clock", CLOCK)
     ports["8000"] = start_api(stack).server_port
     mapping = documented(r"```nginx\n(map_hash_bucket_size.*?)```")
