@@ -1,0 +1,194 @@
+"""Requests that could escape the shipped rules, through each gateway and each JWT file."""
+
+import contextlib
+import hashlib
+import http.server
+import pathlib
+import re
+import subprocess
+import urllib.request
+
+from . import jwt
+from .checks import BALANCER, Caller, Report, check_causes, check_login, check_refusal
+from .recipes import GATEWAYS, start_gateway
+from .servers import CLOCK, DEADLINE, FILES, STINT, Failure, start_api, start_stint
+from .spellings import check_rule, check_same_logins
+from .uploads import HTTP2
+
+# These rules come on top of limits.yaml.
+RULES = """- {name: get, match: {method: GET, path: /get}, key: ip, limit: sliding-log 1 1h}
+- {name: get-head, match: {method: [GET, HEAD], path: /get-head}, key: ip, limit: sliding-log 1 1h}
+"""
+HTTP1_OPTION = "--http1.1"
+HTTP2_OPTION = "--http2-prior-knowledge"
+# curl sends "Name;" as an empty header.
+AMBIGUOUS = [
+    ["X-Api-Key: {key}", "X-Api-Key: other"],
+    ["X-Api-Key: {key}", "x-api-KEY: other"],
+    ["X-Api-Key: {key}", "X-Api-Key;"],
+    ["X-Api-Key;", "X-Api-Key: {key}"],
+]
+EQUAL = ["X-Api-Key: {key}", "X-Api-Key: {key}"]
+WARNING = re.compile(r"WARN.*(?=.*--trusted-proxies)(?=.*all callers behind it share one limit)")
+# Caddy drops the X-Forwarded-For of a load balancer that it does not trust. So does Traefik, which always trusts BALANCER here.
+TRUST_BALANCER = {"Caddy": [("uri /check", f"uri /check\ntrusted_proxies {BALANCER}")]}
+
+
+class Setup:
+    """A gateway in front of a stint of its own, because stint logs a warning only once a minute."""
+
+    def __init__(self, stack: contextlib.ExitStack, folder: pathlib.Path, api: http.server.HTTPServer, name: str,
+                 issuer: jwt.Issuer | None = None) -> None:
+        folder.mkdir()
+        rules = folder / "limits.yaml"
+        rules.write_text((FILES / "limits.yaml").read_text() + RULES)
+        self.name = name
+        self.uses_descriptors = name == "Envoy" and issuer is None
+        self.log = folder / "log"
+        self.api = api
+        _, self.ports = start_stint(stack, folder, rules, FILES / "envoy-limits.yaml", "--enable-debug-command", "--debug-clock", CLOCK)
+        self.ports["8000"] = self.api.server_port
+
+        changes = jwt.list_changes(name, issuer) if issuer else TRUST_BALANCER.get(name, [])
+        http1_port = start_gateway(stack, name, changes, self.ports, folder)
+        http2_port = start_gateway(stack, name, HTTP2[name], self.ports, folder) if name in HTTP2 else http1_port
+        self.protocol_ports = {HTTP1_OPTION: http1_port, HTTP2_OPTION: http2_port}
+        self.caller = Caller(name, http1_port, 100 if self.uses_descriptors else 20, 1)
+        if issuer:
+            self.caller.authorization = issuer.authorize('"alice"')
+
+    def send_lines(self, protocol: str, lines: list[str], key: str) -> tuple[int, str]:
+        """Sends a request with these header lines, and returns the status and the body."""
+        command = ["curl", "-q", "-s", "--noproxy", "*", protocol, "-w", "%{http_code}"]
+        for line in lines:
+            command += ["-H", line.format(key=key)]
+        for name, value in self.caller.authorization.items():
+            command += ["-H", f"{name}: {value}"]
+        command.append(f"http://127.0.0.1:{self.protocol_ports[protocol]}/")
+        output = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE, check=True).stdout
+        return int(output[-3:]), output[:-3]
+
+
+def check_repeated_lines(setup: Setup, key: str) -> None:
+    """No second header line gets a denied API key to the API."""
+    denial = setup.caller.ask(headers={"X-Api-Key": key}).status
+    if denial != 429:
+        raise Failure(f"the API key alone gets {denial}, want 429")
+    setup.api.requests.clear()
+    for protocol in setup.protocol_ports:
+        for lines in EQUAL, *AMBIGUOUS:
+            if setup.uses_descriptors and "{key}" not in lines[0]:
+                continue  # see check_first_line
+            wanted = 429 if lines is EQUAL or setup.uses_descriptors else 403
+            status, body = setup.send_lines(protocol, lines, key)
+            if status != wanted or setup.api.requests:
+                raise Failure(f"{lines} with {protocol} gets {status}, want {wanted}; the API got {len(setup.api.requests)} requests")
+            has_problem = wanted == 403 and setup.name != "nginx"  # nginx sends its own page with a 403
+            if has_problem and "is ambiguous" not in body:
+                raise Failure(f"{lines} with {protocol} gets the body {body!r}")
+
+
+def check_spent_key(setup: Setup) -> None:
+    """Equal lines count as one line."""
+    equal_lines = {"X-Api-Key": "spent-key", "x-api-key": "spent-key"}
+    statuses = [setup.caller.ask(headers=equal_lines).status for _ in range(setup.caller.burst)]
+    if set(statuses) != {200}:
+        raise Failure(f"equal lines get {statuses}")
+    check_repeated_lines(setup, "spent-key")
+
+
+def check_hashed_counter(setup: Setup) -> None:
+    """The counter of the spent API key is named after the key's SHA-256."""
+    digest = hashlib.sha256(b"spent-key").hexdigest()
+    stint = Caller("stint", setup.ports["6380"], 0, 1)
+    limit = stint.ask(f"/limit/@key/header:X-Api-Key(sha256)={digest}?cost=0").headers["RateLimit"]
+    if ";r=0;" not in limit:
+        raise Failure(f"the counter of the hash has {limit}")
+
+
+def check_blocked_key(setup: Setup) -> None:
+    name = "api" if setup.uses_descriptors else "key"  # the domain or the rule
+    command = [str(STINT), "block", f"{name}:blocked-key", "--addr", f"127.0.0.1:{setup.ports['6390']}"]
+    subprocess.run(command, capture_output=True, timeout=DEADLINE, check=True)
+    check_repeated_lines(setup, "blocked-key")
+
+
+def check_first_line(setup: Setup) -> None:
+    """Envoy's descriptor has only the first line, even an empty one, while the API gets both lines."""
+    for protocol in setup.protocol_ports:
+        for first in "", "other":
+            line = f"X-Api-Key: {first}" if first else "X-Api-Key;"
+            status, _ = setup.send_lines(protocol, [line, "X-Api-Key: {key}"], "spent-key")
+            if status != 200 or setup.api.requests[-1].get_all("X-Api-Key") != [first, "spent-key"]:
+                raise Failure(f"{line!r} with {protocol} gets {status}, or the API gets other lines")
+
+
+def check_logins(setup: Setup) -> None:
+    check_login(setup.caller)
+    check_same_logins(setup.caller, setup.api.bodies, setup.ports["6380"])
+
+
+def check_head(caller: Caller) -> None:
+    """A rule for GET covers HEAD only if the rule names HEAD too."""
+    for path, wanted in ("/get", 200), ("/get-head", 429):
+        caller.ask(path)
+        check_refusal(caller.ask(path))
+        status = caller.ask(path, "HEAD").status
+        if status != wanted:
+            raise Failure(f"HEAD {path} gets {status}, want {wanted}")
+
+
+def check_untrusted_balancer(setup: Setup) -> None:
+    """Visitors behind the balancer share five logins. stint warns once, and counts no misconfiguration."""
+    setup.caller.ask(source=BALANCER)
+    if WARNING.search(setup.log.read_text()):
+        raise Failure("a request without a public address causes the warning")
+
+    visitors = [{"X-Forwarded-For": f"203.0.113.{i}"} for i in range(1, 7)]
+    statuses = [setup.caller.ask("/login", "POST", headers, BALANCER).status for headers in visitors]
+    if statuses != [200] * 5 + [429]:
+        raise Failure(f"six visitors get {statuses}")
+    warnings = len(WARNING.findall(setup.log.read_text()))
+    wanted = 0 if setup.uses_descriptors else 1  # a descriptor has only one address
+    if warnings != wanted:
+        raise Failure(f"the log has {warnings} warnings, want {wanted}")
+
+    check_causes(setup.log, [])
+    with urllib.request.urlopen(f"http://127.0.0.1:{setup.ports['6381']}/metrics", timeout=DEADLINE) as response:
+        counts = re.findall(r"(?m)^stint_gateway_errors_total\S* (\S+)$", response.read().decode())
+    if set(counts) != {"0"}:
+        raise Failure(f"stint_gateway_errors_total has the values {counts}")
+
+
+def check_istio() -> None:
+    """Istio does not run here, so its descriptors must be those that Envoy is tested with."""
+    def read_descriptors(file: str) -> list[str]:
+        return (FILES / file).read_text().partition("rate_limits:")[2].split()
+
+    if read_descriptors("istio.yaml") != read_descriptors("envoy.yaml"):
+        raise Failure("the rate_limits of istio.yaml and envoy.yaml differ")
+
+
+def check_gateway(report: Report, title: str, setup: Setup) -> None:
+    # This check comes first, because check_login forges public addresses, which also causes the warning.
+    report(f"{title} behind an untrusted load balancer causes at most one warning, and no error", check_untrusted_balancer, setup)
+    report(f"{title} keeps a key's limit if its header is repeated", check_spent_key, setup)
+    report(f"{title} keeps a key's block if its header is repeated", check_blocked_key, setup)
+    report(f"{title} limits the same logins as stint's rule", check_logins, setup)
+    if setup.uses_descriptors:
+        report(f"{title} sends the first line of a repeated header", check_first_line, setup)
+    else:
+        report(f"{title} counts an API key by its hash", check_hashed_counter, setup)
+        report(f"{title} limits HEAD only by a rule that names HEAD", check_head, setup.caller)
+
+
+def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> None:
+    _, ports = start_stint(stack, folder, FILES / "limits.yaml", FILES / "envoy-limits.yaml")
+    report("the login rule matches a format suffix, and spares other paths", check_rule, ports["6380"])
+    api = start_api(stack)
+    for name in GATEWAYS:
+        check_gateway(report, name, Setup(stack, folder / name, api, name))
+    issuer = jwt.Issuer(folder)
+    for name in "HAProxy", "Envoy":
+        check_gateway(report, f"{name} with a JWT", Setup(stack, folder / f"{name}-jwt", api, name, issuer))
+    report("Istio has the descriptors of Envoy", check_istio)
