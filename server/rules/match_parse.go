@@ -150,8 +150,8 @@ func (f *requestsParser) parseHeaderValue(n *yaml.Node, caseSensitive bool) http
 		}
 		expr = "^" + globToRegexp(n.Value) + "$"
 	}
-	var err error
-	p.Regexp, err = f.compileRegexpWithinBudget(expr, caseSensitive)
+	compiled, err := f.compileRegexpWithinBudget(expr, caseSensitive)
+	p.SetRegexp(compiled)
 	if err != nil {
 		f.errorAt(n, "invalid value %s: %v", quote(n.Value), err)
 	}
@@ -265,8 +265,8 @@ func (f *requestsParser) parseHost(n *yaml.Node) (p httpmatch.Pattern) {
 		}
 		expr = "^(?:" + expr + ")$"
 	}
-	var err error
-	p.Regexp, err = f.compileRegexpWithinBudget(expr, false)
+	compiled, err := f.compileRegexpWithinBudget(expr, false)
+	p.SetRegexp(compiled)
 	if err != nil {
 		report(n, "invalid host %s: %v", quote(n.Value), err)
 	}

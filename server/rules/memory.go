@@ -24,8 +24,9 @@ const (
 	warningBytes    = 300  // a warning, excluding its text
 	errorBytes      = 40   // an error beyond maxErrors, which has no text
 	expansionBytes  = 16   // a reference to a shared node in an expanded alias
-	regexpBytes     = 1000 // a compiled expression, without its instructions
+	regexpBytes     = 1200 // a compiled expression and its wildcard, without their instructions
 	opBytes         = 140  // an instruction, and its copy for one-pass matching
+	stepBytes       = 56   // a step of httpmatch's wildcard; there is at most about one for each node of an expression
 	rangeBytes      = 16   // a range of a character class, in each copy of its instruction
 )
 
@@ -164,7 +165,7 @@ func estimateRegexpBytes(re *syntax.Regexp) int64 {
 		size += rangeBytes * int64(len(re.Rune)/2)
 	}
 	for _, sub := range re.Sub {
-		size += estimateRegexpBytes(sub)
+		size += stepBytes + estimateRegexpBytes(sub)
 	}
 	if re.Op == syntax.OpRepeat {
 		size *= int64(max(re.Min, re.Max, 1))

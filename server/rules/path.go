@@ -63,8 +63,8 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 	} else if unmatchablePathRegexp.MatchString(expr) {
 		f.warnAt(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(text))
 	}
-	var err error
-	p.Regexp, err = f.compileRegexpWithinBudget(expr, caseSensitive)
+	compiled, err := f.compileRegexpWithinBudget(expr, caseSensitive)
+	p.SetRegexp(compiled)
 	if err != nil {
 		report(n, "invalid path %s: %v", quote(text), err)
 	}

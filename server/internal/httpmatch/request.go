@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 	"unsafe"
 
@@ -41,22 +42,30 @@ type Request struct {
 	// address.
 	Known Facts
 
-	host, path    string    // normalized on first use
-	altPaths      [3]string // cached result of alternativePaths
-	altPathsReady bool      // altPaths has been computed
-	buf           []byte    // backing memory for the strings that the methods return
+	// The methods compute these on first use, so that the work is done once per request instead of once per rule.
+	host, path string
+	altPaths   [3]string // of alternativePaths
+	barePath   string    // of plainPath
+	plainHost  bool      // of hasPlainHost
+
+	hostReady, altPathsReady, barePathReady, plainHostReady bool
+
+	cache subjectCache
+	buf   []byte // backing memory for the strings that the methods return
 }
 
-// Reset clears the request, and keeps its buffer for reuse.
+// Reset clears the request, and keeps its buffers for reuse.
 func (r *Request) Reset() {
-	*r = (Request{buf: r.buf[:0]})
+	r.cache.reset()
+	*r = (Request{cache: r.cache, buf: r.buf[:0]})
 	if cap(r.buf) > maxRetainedBuf {
 		r.buf = nil
 	}
 }
 
-// maxRetainedBuf is the largest buffer, in bytes, that Reset keeps.
-const maxRetainedBuf = 64 << 10
+// maxRetainedBuf is the largest buffer, in bytes, that Reset keeps. It suffices for all interpretations of a path of
+// 4 KiB.
+const maxRetainedBuf = 256 << 10
 
 // bufStringFrom returns r.buf[begin:] as a string, without copying. The string stays valid even if r.buf is later
 // reallocated.
@@ -82,7 +91,8 @@ func SplitURI(uri string) (rawPath, query string) {
 
 // Host returns the host in lower case, without a port or a dot at the end.
 func (r *Request) Host() string {
-	if r.host == "" {
+	if !r.hostReady {
+		r.hostReady = true
 		host := r.RawHost
 		if colon := strings.LastIndexByte(host, ':'); colon > strings.LastIndexByte(host, ']') {
 			host = host[:colon]
@@ -220,22 +230,25 @@ func hexDigit(c byte) byte {
 	return 16
 }
 
-// toLower is like strings.ToLower, but uses r.buf to avoid allocating for ASCII input.
+// toLower is like strings.ToLower, but uses r.buf to avoid allocating.
 func (r *Request) toLower(s string) string {
-	upper := false
-	for i := range len(s) {
-		if s[i] >= utf8.RuneSelf {
-			return strings.ToLower(s)
-		}
-		upper = upper || s[i]-'A' < 26
+	same := 0
+	for same < len(s) && s[same] < utf8.RuneSelf && s[same]-'A' >= 26 {
+		same++
 	}
-	if !upper {
+	if same == len(s) {
 		return s
 	}
 	begin := len(r.buf)
-	for i := range len(s) {
-		r.buf = append(r.buf, lowerByte(s[i]))
+	buf := append(r.buf, s[:same]...)
+	for _, c := range s[same:] {
+		if c < utf8.RuneSelf {
+			buf = append(buf, lowerByte(byte(c)))
+		} else {
+			buf = utf8.AppendRune(buf, unicode.ToLower(c))
+		}
 	}
+	r.buf = buf
 	return r.bufStringFrom(begin)
 }
 
@@ -246,16 +259,14 @@ func lowerByte(c byte) byte {
 	return c
 }
 
-// withTrailingSlash returns a cleaned path with a trailing slash. The result is valid until the next call of any method.
+// withTrailingSlash returns a cleaned path with a trailing slash.
 func (r *Request) withTrailingSlash(path string) string {
 	if path == "/" {
 		return path
 	}
 	begin := len(r.buf)
 	r.buf = append(append(r.buf, path...), '/')
-	s := r.bufStringFrom(begin)
-	r.buf = r.buf[:begin] // release the space; otherwise buf would hold one copy of a long path for each rule
-	return s
+	return r.bufStringFrom(begin)
 }
 
 // HeaderValue returns the value of a header, or "" if the header is missing. ok is false if the header is repeated

@@ -1,6 +1,7 @@
 package httpmatch
 
 import (
+	"cmp"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -29,6 +30,8 @@ type Condition struct {
 type Pattern struct {
 	Glob   string // * is any text
 	Regexp *regexp.Regexp
+
+	wildcard *wildcard // see SetRegexp; a pointer, so that patterns are comparable
 }
 
 // Path is a pattern for paths. Glob has no trailing slash, unless it is "/". It is in lower case, except in an
@@ -48,11 +51,11 @@ type Header struct {
 func (s *Selector) Matches(r *Request) bool {
 	c := &s.Match
 	if (c.Methods != nil && !slices.ContainsFunc(c.Methods, func(m string) bool { return strings.EqualFold(m, r.Method) })) ||
-		(c.Hosts != nil && !c.hasHost(r.Host())) || (c.Networks != nil && !slices.ContainsFunc(c.Networks, func(n netip.Prefix) bool { return caller.In(n, r.Client) })) {
+		(c.Hosts != nil && !c.hasHost(r)) || (c.Networks != nil && !slices.ContainsFunc(c.Networks, func(n netip.Prefix) bool { return caller.In(n, r.Client) })) {
 		return false
 	}
 	for i := range c.Headers {
-		if !c.Headers[i].matchesAnyLine(r.Header[c.Headers[i].Name]) {
+		if !c.Headers[i].matchesLoosely(r) {
 			return false
 		}
 	}
@@ -88,28 +91,19 @@ func (s *Selector) Excludes(r *Request) bool {
 
 func (c *Condition) excludes(r *Request) bool {
 	if c.requiredFacts()&^r.Known != 0 || (c.Methods != nil && !slices.Contains(c.Methods, r.Method)) ||
-		(c.Hosts != nil && !(isPlainHost(r.Host()) && c.hasHost(r.Host()))) || (c.Networks != nil && !c.hasAddress(r.Client)) {
+		(c.Hosts != nil && !(r.hasPlainHost() && c.hasHost(r))) || (c.Networks != nil && !c.hasAddress(r.Client)) {
 		return false
 	}
 	for i := range c.Headers {
-		if !c.Headers[i].matchesStrictly(r.Header[c.Headers[i].Name]) {
+		if !c.Headers[i].matchesStrictly(r) {
 			return false
 		}
 	}
 	if c.Paths == nil {
 		return true
 	}
-	if !isPlainPath(r.RawPath) {
-		return false
-	}
-	begin := len(r.buf)
-	bare := r.percentDecode(r.RawPath)
-	if bare != "/" {
-		bare = strings.TrimSuffix(bare, "/")
-	}
-	found := c.matchingPath(r, bare) != nil
-	r.buf = r.buf[:begin]
-	return found
+	path, ok := r.plainPath()
+	return ok && c.matchingPath(r, path) != nil
 }
 
 // Needs returns the parts of a request that the selector looks at.
@@ -137,10 +131,15 @@ func (c *Condition) requiredFacts() (all Facts) {
 	return all
 }
 
-func (c *Condition) hasHost(host string) bool {
-	return slices.ContainsFunc(c.Hosts, func(p Pattern) bool {
-		return matchGlob(p.Glob, host) || (p.Regexp != nil && p.Regexp.MatchString(host))
-	})
+func (c *Condition) hasHost(r *Request) bool {
+	host := r.Host()
+	for i := range c.Hosts {
+		p := &c.Hosts[i]
+		if matchGlob(p.Glob, host) || (p.Regexp != nil && r.matchRegexp(r.findSubject(wholeValue, host), p)) {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *Condition) hasAddress(a netip.Addr) bool {
@@ -150,7 +149,8 @@ func (c *Condition) hasAddress(a netip.Addr) bool {
 // matchingPath returns the first pattern that matches path, with or without a trailing slash, or nil.
 func (c *Condition) matchingPath(r *Request, path string) *Path {
 	for i := range c.Paths {
-		if p := &c.Paths[i]; p.matchesGlob(path) || (p.Regexp != nil && (p.Regexp.MatchString(path) || p.Regexp.MatchString(r.withTrailingSlash(path)))) {
+		p := &c.Paths[i]
+		if p.matchesGlob(path) || (p.Regexp != nil && r.matchRegexp(r.findSubject(cleanedPath, path), &p.Pattern)) {
 			return p
 		}
 	}
@@ -164,6 +164,12 @@ func (p *Path) matchesGlob(path string) bool {
 
 // matchGlob reports whether s matches a pattern, in which * means any characters.
 func matchGlob(pattern, s string) bool {
+	if pattern != "" && s != "" {
+		last := pattern[len(pattern)-1]
+		if last != '*' && last != s[len(s)-1] { // a shortcut: most routes differ at their ends
+			return false
+		}
+	}
 	begin, rest, found := strings.Cut(pattern, "*")
 	s, ok := strings.CutPrefix(s, begin)
 	for found && ok {
@@ -177,47 +183,59 @@ func matchGlob(pattern, s string) bool {
 	return ok && s == ""
 }
 
-// matchesAnyLine reports whether any line of the header matches, or any comma-separated element of a line, because
-// proxies join repeated headers with commas.
-func (h *Header) matchesAnyLine(lines []string) bool {
+// matchesLoosely reports whether any value that a backend may read from the header matches, ignoring case.
+func (h *Header) matchesLoosely(r *Request) bool {
 	if h.Values == nil {
-		return len(lines) > 0 || h.Name == "Host" // net/http removes Host from the headers
+		return len(r.Header[h.Name]) > 0 || h.Name == "Host" // net/http removes Host from the headers
 	}
-	for _, line := range lines {
-		if h.matchesLoosely(line) {
+	s := r.findSubject(headerName, h.Name)
+	if s == nil {
+		return false
+	}
+	for i := range h.Values {
+		p := &h.Values[i]
+		if (p.Regexp == nil && r.matchLiteral(s, p.Glob)) || (p.Regexp != nil && r.matchRegexp(s, p)) {
 			return true
-		}
-		if !strings.Contains(line, ",") {
-			continue
-		}
-		for element := range strings.SplitSeq(line, ",") {
-			if h.matchesLoosely(strings.Trim(element, " \t")) {
-				return true
-			}
 		}
 	}
 	return false
-}
-
-// matchesLoosely reports whether value matches case-insensitively, with or without its ;parameters.
-func (h *Header) matchesLoosely(value string) bool {
-	bare, _, found := strings.Cut(value, ";")
-	return h.matchesValue(value, strings.EqualFold) || (found && h.matchesValue(strings.TrimRight(bare, " \t"), strings.EqualFold))
 }
 
 // matchesStrictly reports whether the header has exactly one line and that line matches. A second line may have
 // been injected by the caller.
-func (h *Header) matchesStrictly(lines []string) bool {
-	return len(lines) == 1 && (h.Values == nil || h.matchesValue(lines[0], func(a, b string) bool { return a == b }))
-}
-
-func (h *Header) matchesValue(value string, equal func(a, b string) bool) bool {
-	for _, p := range h.Values {
-		if (p.Regexp == nil && equal(p.Glob, value)) || (p.Regexp != nil && p.Regexp.MatchString(value)) {
+func (h *Header) matchesStrictly(r *Request) bool {
+	lines := r.Header[h.Name]
+	if len(lines) != 1 {
+		return false
+	}
+	for i := range h.Values {
+		p := &h.Values[i]
+		if (p.Regexp == nil && p.Glob == lines[0]) || (p.Regexp != nil && r.matchRegexp(r.findSubject(wholeValue, lines[0]), p)) {
 			return true
 		}
 	}
-	return false
+	return h.Values == nil
+}
+
+// hasPlainHost returns isPlainHost(r.Host()), which it computes once.
+func (r *Request) hasPlainHost() bool {
+	if !r.plainHostReady {
+		r.plainHostReady = true
+		r.plainHost = isPlainHost(r.Host())
+	}
+	return r.plainHost
+}
+
+// plainPath returns the path that exclusions are compared with: decoded, and without a trailing slash. ok is false
+// if backends may route the path differently.
+func (r *Request) plainPath() (path string, ok bool) {
+	if !r.barePathReady {
+		r.barePathReady = true
+		if isPlainPath(r.RawPath) {
+			r.barePath = cmp.Or(strings.TrimSuffix(r.percentDecode(r.RawPath), "/"), "/")
+		}
+	}
+	return r.barePath, r.barePath != ""
 }
 
 // isPlainHost reports whether host is a single name or address, rather than a list or URL that merely ends in a
