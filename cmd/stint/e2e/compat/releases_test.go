@@ -56,6 +56,7 @@ const (
 	shardsLevel  = 8
 
 	computedRatesLevel = 15
+	secretsLevel       = 16
 	// Overrides are no format level, but were released together with this one.
 	overridesLevel = 3
 	// The WAL and the journal are no format levels, but were released together with this one.
