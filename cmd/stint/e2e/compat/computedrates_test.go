@@ -42,7 +42,7 @@ func (n *node) awaitDenial() {
 
 // Counters and policies are replicated as numbers, so only the text of a rule waits for the last node. Until then, the
 // leader also stores no undo, which has the same level.
-func TestClusterGainsComputedRates(t *testing.T) {
+func TestOlderClusterGainsComputedRates(t *testing.T) {
 	eachReleaseCostly(t, beforeComputedRates, func(t *testing.T, old *build) {
 		d := newCluster(t)
 		for _, n := range d {
