@@ -9,22 +9,25 @@ import (
 // A symbol is a byte that stands for one rune, as the regexp package decodes runes. An ASCII character is its own
 // symbol. The other symbols are these.
 const (
-	eitherCase = 0x80 // plus the low five bits of an ASCII letter: the runes that case folding equates with the letter
+	eitherCase = 0x80 // plus the caselessBits of an ASCII letter: the runes that case folding equates with the letter
 	nonASCII   = 0xa0 // every other rune, and a byte of invalid UTF-8
 	noSymbol   = 0xff // occurs in no text
 )
+
+// caselessBits masks the bits that all symbols of an ASCII letter have in common.
+const caselessBits = 0x1f
 
 // toSymbol returns the symbol of c, ignoring case if fold is set.
 func toSymbol(c rune, fold bool) byte {
 	switch {
 	case fold && uint32(c|0x20-'a') < 26:
-		return eitherCase | byte(c)&0x1f
+		return eitherCase | byte(c)&caselessBits
 	case c < utf8.RuneSelf:
 		return byte(c)
 	case c == '\u212a': // the Kelvin sign and the long s are the only other runes that fold to ASCII
-		return eitherCase | 'k'&0x1f
+		return eitherCase | 'k'&caselessBits
 	case c == '\u017f':
-		return eitherCase | 's'&0x1f
+		return eitherCase | 's'&caselessBits
 	}
 	return nonASCII
 }
@@ -43,8 +46,11 @@ func appendSymbols(to []byte, literal string, fold bool) (symbols []byte, exact 
 // contain the literal, which rules out most patterns for a short text with one instruction.
 type pairSet uint64
 
-// hashPair returns the set of one pair. The low five bits of a letter's symbol are the same in each case.
-func hashPair(first, second byte) pairSet { return 1 << ((first&0x1f*11 + second&0x1f) % 64) }
+// hashPair returns the set of one pair.
+func hashPair(first, second byte) pairSet {
+	hash := (first&caselessBits)*11 + second&caselessBits
+	return 1 << (hash % 64)
+}
 
 // blockSize is the number of positions in a block: the bits of a word.
 const blockSize = 64

@@ -116,9 +116,16 @@ func trimBlanksRight(s string) string {
 
 func isBlank(c byte) bool { return c == ' ' || c == '\t' }
 
+// fewValues is the number of values up to which comparing a literal with each value is faster than using the index.
+const fewValues = 8
+
 // matchWildcard reports whether w matches a value of s.
 func (c *subjectCache) matchWildcard(s *subject, w *wildcard) bool {
 	if s.index == nil {
+		ruledOut := len(s.values) <= fewValues && !slices.ContainsFunc(s.values, w.mayMatchStart)
+		if ruledOut {
+			return false
+		}
 		c.buildIndex(s)
 	}
 	return w.pairs&^s.pairs == 0 && s.index.matchSteps(w.steps, c.scratch[:cap(c.scratch)])
@@ -142,9 +149,6 @@ func (r *Request) matchRegexp(s *subject, p *Pattern) bool {
 	}
 	return slices.ContainsFunc(s.values, p.Regexp.MatchString)
 }
-
-// fewValues is the number of values up to which comparing a literal with each value is faster than using the index.
-const fewValues = 8
 
 // matchLiteral reports whether a value of s equals literal, ignoring case.
 func (r *Request) matchLiteral(s *subject, literal string) bool {

@@ -5,6 +5,7 @@ import (
 	"regexp/syntax"
 	"slices"
 	"unicode"
+	"unicode/utf8"
 )
 
 // wildcard is a regular expression reduced to literals, gaps and choices. A step costs a few instructions for each
@@ -137,6 +138,25 @@ func classContains(class []rune, c rune) bool {
 		}
 	}
 	return false
+}
+
+// mayMatchStart returns false only if value does not begin with the wildcard's leading literal. It needs no index.
+func (w *wildcard) mayMatchStart(value string) bool {
+	if len(w.steps) == 0 {
+		return true
+	}
+	for i, symbol := range w.steps[0].literal {
+		if i == len(value) {
+			return false
+		}
+		if value[i] >= utf8.RuneSelf { // from here on, bytes and symbols do not line up
+			return true
+		}
+		if value[i]&caselessBits != symbol&caselessBits {
+			return false
+		}
+	}
+	return true
 }
 
 // scratchWords returns the length of the scratch space that matchSteps needs.
