@@ -46,7 +46,7 @@ func parseOptions(args []string) (options, error) {
 	f.StringVar(&o.server, "peer", "redis-server", "the redis-server or valkey-server `program` to compare with")
 	f.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of a peer")
 	f.StringVar(&o.newer, "new", "", "measure this `commit` instead of the working tree")
-	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(publishedNames, ", ")+", or those that are only printed: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, check-cost, zset and memory, and also instructions, start and engine")
+	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(publishedNames, ", ")+", or those that are only printed: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, check-cost, zset, memory and patterns, and also instructions, start and engine")
 	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: each has its own)")
 	f.DurationVar(&o.duration, "d", standardDuration, "duration of one measurement of results; the other tables scale with it")
 	f.StringVar(&o.flags, "flags", "", "more flags for stint, separated by spaces")

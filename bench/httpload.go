@@ -30,11 +30,13 @@ const nginxCheck = "GET /check403 HTTP/1.1\r\n" +
 	"X-Forwarded-For: 192.0.2.1\r\n" +
 	"X-Forwarded-Host: api.example.com\r\n" +
 	"X-Forwarded-Method: GET\r\n" +
-	"X-Forwarded-Uri: /v1/orders?page=2\r\n" +
+	"X-Forwarded-Uri: " + nginxURI + "\r\n" +
 	"Host: stint\r\n" +
-	"User-Agent: python-requests/2.32.3\r\n" +
+	"User-Agent: " + nginxAgent + "\r\n" +
 	"Accept-Encoding: gzip, deflate\r\n" +
 	"Accept: application/json\r\n"
+
+const nginxURI, nginxAgent = "/v1/orders?page=2", "python-requests/2.32.3"
 
 // The rules for allowedChecks and deniedChecks. Each has a header of its own, so that one server can have both.
 const (

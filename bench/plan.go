@@ -62,6 +62,7 @@ func (r *benchRun) planPublished(p program) []tablePlan {
 		r.planMemory(p),
 		r.planCheckCost(p),
 		r.planHighlights(p),
+		r.planPatterns(publishedPatterns, p),
 		r.planExternalTable("gateways", ".ci/gateways", "--measure"),
 		r.planClients("middleware", "middleware", 10),
 	}
@@ -217,6 +218,7 @@ func (r *benchRun) planCommitComparison(old, p program) []tablePlan {
 		r.planInstructionCounts(p, old),
 		r.planSortedSets(15, subject{name: p.name, deployment: p.newDeployment("none", 1)}, subject{name: old.name, deployment: old.newDeployment("none", 1)}),
 		r.planStepPerSubject("memory", 2, measureMemory, both("interval", 1, requestPair{name: "THROTTLE", stint: throttle})...),
+		r.planPatterns(slices.Concat(publishedPatterns, extremePatterns()), old, p),
 		r.planStartup(p, old),
 		engine,
 	}

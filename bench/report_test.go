@@ -202,7 +202,7 @@ func TestFlagsChooseTheTables(t *testing.T) {
 	for args, want := range map[string][]string{
 		"":                                       publishedNames,
 		"-only " + strings.Join(extraNames, ","): extraNames,
-		"-ref main":                              {"results", "durability", "failover", "commands", "limiters", checkCostTable, instructionsTable, "zset", "memory", "start", "engine"},
+		"-ref main":                              {"results", "durability", "failover", "commands", "limiters", checkCostTable, instructionsTable, "zset", "memory", patternsTable, "start", "engine"},
 		"-ref main -only instructions":           {instructionsTable},
 	} {
 		o, err := parseOptions(strings.Fields(args))
