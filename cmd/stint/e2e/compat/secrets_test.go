@@ -36,14 +36,14 @@ func TestClusterGainsSecrets(t *testing.T) {
 		d[1].expectStatus("/a", long, http.StatusOK)
 		d[1].expectStatus("/a", "short", http.StatusOK)
 		d.replace(d[0], current)
-		for leader, want := range map[*node]string{d[0]: "a secret: key, which needs stint 0.9: upgrade them first", d[1]: "unknown key 'secret:X-Api-Key'"} {
+		for _, leader := range d[:2] {
 			d.lead(leader)
-			if err := leader.applyText(secretRule); !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("%s as the leader: %v, want %s", leader, err, want)
+			if err := d[0].applyText(secretRule); !strings.Contains(fmt.Sprint(err), "a secret: key, which needs stint 0.9: upgrade them first") {
+				t.Errorf("with %s as the leader: %v", leader, err)
 			}
 		}
-		if err := d[0].applyText(secretRule); err == nil {
-			t.Errorf("%s accepts the rule as a follower of %s", d[0], d[1])
+		if err := d[1].applyText(secretRule); !strings.Contains(fmt.Sprint(err), "unknown key 'secret:X-Api-Key'") {
+			t.Errorf("%s: %v", d[1], err)
 		}
 		for _, n := range d {
 			n.expectStatus("/a", "short", http.StatusTooManyRequests)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -58,6 +59,18 @@ func checkFormatLevel(level int, policies []policy.Policy, documents []*rules.Pa
 		return errPlansLevel
 	}
 	return nil
+}
+
+// secretsAwaitUpgrade reports whether a change has valid rules with a secret key, which some nodes cannot read. An
+// older leader takes that key for a mistake.
+func (c *Controller) secretsAwaitUpgrade(q *Change) bool {
+	files := q.Files[revision.Rules]
+	level := c.o.Cluster.Level()
+	if files == nil || level == 0 || level >= revision.SecretsLevel {
+		return false
+	}
+	parsed, err := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Serving}, revision.Rules, files)
+	return err == nil && parsed.Level >= revision.SecretsLevel
 }
 
 // upgradeHasEnded reports whether the cluster has reached the format level needed by files that checkFormatLevel
