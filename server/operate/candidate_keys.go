@@ -16,7 +16,7 @@ import (
 //
 // If the name is an existing key, or starts with a policy or rule prefix, that key is the only result. Otherwise
 // the name is taken as a caller, and Named returns its key under each policy and rule that has seen it. If none
-// has, Named returns its key under each policy and rule that could count it. A secret value is hashed in the result.
+// has, Named returns its key under each policy and rule that could count it.
 func Named(ctx context.Context, s Server, name string) ([]string, error) {
 	key := Unescape(name)
 	t, err := resolveTarget(ctx, s, key)
@@ -37,17 +37,18 @@ func Named(ctx context.Context, s Server, name string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := range known {
-		if t, err = resolveTarget(ctx, s, known[i]); err != nil {
+	if len(known) > 0 {
+		all = nil
+	}
+	for _, key := range known {
+		if t, err = resolveTarget(ctx, s, key); err != nil {
 			return nil, err
 		}
-		known[i] = t.id
-	}
-	if len(known) > 0 {
-		all = known
-	}
-	if err := hashSecretCandidates(ctx, s, all, len(known) > 0); err != nil {
-		return nil, err
+		inUse, err := t.findKeysInUse(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, inUse...)
 	}
 	for i := range all {
 		all[i] = Escape(all[i])
@@ -110,8 +111,7 @@ func findCandidateKeys(ctx context.Context, s Server, caller string) (all, known
 	var keys []string
 	for i, name := range names {
 		keys = append(append(keys, name+":"+caller), replyStrings(replies[i])...)
-		hasLiteralKey := !policy.IsRule(name) && !rulekey.IsHash(caller)
-		if hasLiteralKey || len(replies[i].Items) > 0 || parseNetwork(caller).IsValid() {
+		if !policy.IsRule(name) || len(replies[i].Items) > 0 || parseNetwork(caller).IsValid() {
 			all = append(all, name+":"+caller)
 		}
 	}
@@ -153,10 +153,13 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 		return err
 	}
 	var keys []string
-	hashed, isSecret := t.forms.hashCaller(t.caller)
 	switch n, parseErr := parseAddress(text); {
-	case isSecret:
-		keys = []string{t.name + ":" + hashed}
+	case t.forms.isSecretValue(t.caller):
+		keys = []string{t.name + ":" + t.forms.hashCaller(t.caller)}
+	case rulekey.IsHash(text): // the scan may have ended before it reached the hash's keys
+		if _, keys, err = findCandidateKeys(ctx, s, text); err != nil {
+			return err
+		}
 	case t.network.IsValid() || len(t.ruleKeys) > 0 || t.typedTier != "":
 		keys = []string{t.id}
 	case parseErr != nil:

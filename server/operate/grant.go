@@ -102,7 +102,7 @@ func (k *keyInspector) checkGrantable() error {
 	case k.isMultiCallerNetwork():
 		return fmt.Errorf("%s is a network, whose callers are counted separately: give one address", k.Key.Key)
 	}
-	return nil
+	return k.checkSecretIsHashed()
 }
 
 // describeGrantPeriod returns a phrase such as " for this month", or "" for a lifetime quota.

@@ -166,21 +166,30 @@ func unescapeRateKeys(rates []Rate) []string {
 	return keys
 }
 
-// Exceptions returns the overrides of all keys that contain part. nowMs is the server's time.
+// Exceptions returns the overrides of all keys that contain part, or its hash as a secret. nowMs is the server's time.
 func Exceptions(ctx context.Context, s Server, part string) (all []Exception, nowMs int64, err error) {
 	replies, err := runCommands(ctx, s, []string{"TIME"})
 	if err != nil {
 		return nil, 0, err
 	}
-	part = Unescape(part)
+	all, nowMs, part = []Exception{}, parseTimeMs(replies[0]), Unescape(part)
+	var hashes []string
 	if _, caller, _ := strings.Cut(part, ":"); rulekey.IsHash(caller) { // in a key, the header's name precedes the hash
 		part = caller
+	} else if part != "" {
+		hashes, err = findSecretHashes(ctx, s, part)
 	}
-	overrides, err := scanOverrides(ctx, s, part, math.MaxInt32)
 	if err != nil {
 		return nil, 0, err
 	}
-	return parseOverrideList(overrides, parseTimeMs(replies[0])), parseTimeMs(replies[0]), nil
+	for _, text := range append(hashes, part) {
+		overrides, err := scanOverrides(ctx, s, text, math.MaxInt32)
+		if err != nil {
+			return nil, 0, err
+		}
+		all = append(all, parseOverrideList(overrides, nowMs)...)
+	}
+	return all, nowMs, nil
 }
 
 // scanOverrides returns up to maxCount overrides of keys that contain part, sorted by key. It scans incrementally,
@@ -320,7 +329,7 @@ var ErrPart = errors.New("the search text must be 1 to 512 bytes long")
 // covers the others.
 //
 // Keys that were denied come first, then keys that shadow mode would have denied. Each group has the latest denial
-// first.
+// first. Keys that have the hash of part as a secret precede all others.
 func Search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	found, err := searchKeys(ctx, s, part, from)
 	if partial := newPartialServer(ctx, s, err); partial != nil {
@@ -434,6 +443,11 @@ func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error
 	}
 	if err := found.markShadow(ctx, s); err != nil {
 		return nil, err
+	}
+	if from == "" && !rulekey.IsHash(part) {
+		if err := found.addKeysOfSecret(ctx, s, part); err != nil {
+			return nil, err
+		}
 	}
 	return found, nil
 }

@@ -1,7 +1,6 @@
 package operate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,111 +11,99 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// HashSecret replaces a secret value, such as an API key, in a name that an operator has typed with its hash. It
-// does not send the value, so the server cannot store or log it. Pass the result to Look, Named, Search or
-// Exceptions.
+// HashSecret replaces the value in an operator's NAME:VALUE with its hash, if a rule of that name or policy has a
+// "secret:" key. It returns any other text unchanged, and does not send the value to the server. Pass the result to
+// Look, Named, Search or Exceptions.
 //
-// In NAME:VALUE, the value is a secret if a rule of that name or policy has a "secret:" key. A value without a name
-// is a secret only if the server knows its hash, because the text may also be another key or a part of one.
+// A value without a name stays plain, because it may be any other key, and callers choose which hashes exist.
 func HashSecret(ctx context.Context, s Server, typed string) (string, error) {
 	key := Unescape(typed)
-	if key == "" || isBareAddress(key) {
+	word, caller, _ := strings.Cut(key, ":")
+	if word == "" || caller == "" || isBareAddress(key) {
 		return typed, nil
 	}
-	if word, caller, _ := strings.Cut(key, ":"); word != "" && caller != "" {
-		name, _, _ := policy.CutTier([]byte(word))
-		t, err := resolveName(ctx, s, string(name))
-		if err != nil {
-			return "", err
-		}
-		if hashed, ok := t.forms.hashCaller(caller); ok {
-			return Escape(word + ":" + hashed), nil
-		}
-		if t.name != "" {
-			return typed, nil
-		}
+	name, _, _ := policy.CutTier([]byte(word))
+	t, err := resolveName(ctx, s, string(name))
+	if err != nil || !t.forms.isSecretValue(caller) {
+		return typed, ignorePermissionError(err)
 	}
-	hash, err := findKnownHash(ctx, s, key)
-	if _, rejected := errors.AsType[Error](err); rejected { // a user may be allowed to read only the key itself
-		return typed, nil
-	}
-	return cmp.Or(hash, typed), err
+	return Escape(word + ":" + t.forms.hashCaller(caller)), nil
 }
 
-// readSecretForms returns the key patterns of each policy and rule that has a secret part, by name.
-func readSecretForms(ctx context.Context, s Server) (map[string]keyForms, error) {
-	names, err := listPoliciesAndRules(ctx, s)
-	if err != nil || len(names) == 0 {
-		return nil, err
+// ignorePermissionError returns nil for NOPERM, so that a user may search keys and list overrides without the
+// permission to read the rules.
+func ignorePermissionError(err error) error {
+	if reply, _ := errors.AsType[Error](err); strings.HasPrefix(string(reply), "NOPERM") {
+		return nil
 	}
+	return err
+}
+
+// findSecretHashes returns the hashes that the rules' secret headers would give a value. The result is empty if no
+// rule has one, or if the user may not read the rules.
+func findSecretHashes(ctx context.Context, s Server, value string) (hashes []string, err error) {
+	names, err := listPoliciesAndRules(ctx, s)
 	var commands [][]string
 	for _, name := range names {
 		commands = append(commands, []string{"RULES", "FORMS", name})
 	}
+	if len(commands) == 0 {
+		return nil, ignorePermissionError(err)
+	}
 	replies, _, err := sendRulesCommands(ctx, s, commands...)
-	if err != nil {
-		return nil, err
-	}
-	byName := map[string]keyForms{}
-	for i, name := range names {
-		if forms := parseKeyForms(replies[i]); forms.hasSecret() {
-			byName[name] = forms
-		}
-	}
-	return byName, nil
-}
-
-// findKnownHash returns the hash of value if a key with that hash is in use or has lately been, and otherwise "".
-func findKnownHash(ctx context.Context, s Server, value string) (string, error) {
-	byName, err := readSecretForms(ctx, s)
-	if err != nil {
-		return "", err
-	}
-	var hashes []string
-	for _, forms := range byName {
-		if forms.isSecretValue(value) {
+	for _, r := range replies {
+		if forms := parseKeyForms(r); forms.isSecretValue(value) {
 			hashes = append(hashes, forms.hashValue(value))
 		}
 	}
-	slices.Sort(hashes)
-	for _, hash := range slices.Compact(hashes) {
-		_, known, err := findCandidateKeys(ctx, s, hash)
-		if err != nil || len(known) > 0 {
-			return hash, err
-		}
-		found, err := Search(ctx, s, hash, "") // finds composite keys, and keys that were only checked
-		if err != nil || len(found.Keys) > 0 {
-			return hash, err
-		}
-	}
-	return "", nil
+	return distinct(hashes), ignorePermissionError(err)
 }
 
-// hashSecretCandidates replaces the value in each NAME:VALUE whose rules hash it. known says that the keys are those
-// of a caller whom the server has seen.
-func hashSecretCandidates(ctx context.Context, s Server, keys []string, known bool) error {
-	byName, err := readSecretForms(ctx, s)
+// addKeysOfSecret puts the keys that have the hash of value at the start of f.Keys, because they match exactly.
+func (f *Found) addKeysOfSecret(ctx context.Context, s Server, value string) error {
+	hashes, err := findSecretHashes(ctx, s, value)
 	if err != nil {
 		return err
 	}
-	for i, key := range keys {
-		name, caller, _ := strings.Cut(key, ":")
-		hashed, isSecret := byName[name].hashCaller(caller)
-		if !isSecret {
-			continue
-		}
-		if prefix, _, hasPrefix := strings.Cut(caller, ":"); hasPrefix && !known { // the hash would hide a mistyped name
-			return fmt.Errorf("no policy, inline limit or Envoy domain is named %s; nothing was changed. Begin the key with a name such as %s", Escape(prefix), name)
-		}
-		sentByApplication, err := isKeyInUse(ctx, s, key)
+	for _, hash := range hashes {
+		hashed, err := searchKeys(ctx, s, hash, "")
 		if err != nil {
 			return err
 		}
-		if !sentByApplication {
-			keys[i] = name + ":" + hashed
-		}
+		f.Keys = append(hashed.Keys, f.Keys...)
 	}
 	return nil
+}
+
+// findKeysInUse returns the keys that name a caller whom the server has seen. Under a secret rule those are whole
+// keys, because t.id would be hashed even if another rule has counted the caller.
+func (t *target) findKeysInUse(ctx context.Context, s Server) ([]string, error) {
+	if !t.forms.isSecretValue(t.caller) {
+		return []string{t.id}, nil
+	}
+	keys, err := filterExistingKeys(ctx, s, t.ruleKeys)
+	if len(keys) == 0 {
+		keys = []string{t.id}
+	}
+	return keys, err
+}
+
+// checkSecretIsHashed returns an error for a header's key that no rule builds, if a rule has a secret. Such a key
+// probably has the plain value, which an override or a grant would store without affecting any request.
+func (t *target) checkSecretIsHashed() error {
+	_, parts := t.forms.match(t.caller)
+	if !t.forms.hasSecret() || parts != nil || !beginsWithHeader(t.caller) {
+		return nil
+	}
+	return fmt.Errorf("no request can match the key %s: the keys of %s have the form %s. To find the key of a secret: stint why %[2]s:VALUE", Escape(t.id), t.name, t.forms)
+}
+
+func beginsWithHeader(caller string) bool { return strings.HasPrefix(lowerASCII(caller), "header:") }
+
+// hasSecretHash reports whether the target is a hash, or a whole key of a secret rule.
+func (t *target) hasSecretHash() bool {
+	form, _ := t.forms.match(t.caller)
+	return form.hasSecret() || rulekey.IsHash(t.caller)
 }
 
 // secretHeaders returns the names of the form's secret headers.
@@ -133,12 +120,17 @@ func (f keyForm) hasSecret() bool { return len(f.secretHeaders()) > 0 }
 
 func (all keyForms) hasSecret() bool { return slices.ContainsFunc(all, keyForm.hasSecret) }
 
-// isSecretValue reports whether caller may be the value of a secret header, as opposed to an address or a whole key.
+// isSecretValue reports whether caller may be the value of a secret header, as opposed to an address, a hash or a
+// whole key.
 func (all keyForms) isSecretValue(caller string) bool {
+	if !all.hasSecret() {
+		return false
+	}
 	address, err := parseAddress(caller)
+	isAddress := address.IsValid() || err != nil
 	_, parts := all.match(caller)
-	isWholeKey := parts != nil || all.looksLikeFullKey(strings.TrimRight(caller, "=")) // trim the padding of base64
-	return all.hasSecret() && !address.IsValid() && err == nil && !isWholeKey
+	isWholeKey := parts != nil || beginsWithHeader(caller)
+	return !isAddress && !isWholeKey && !rulekey.IsHash(caller)
 }
 
 // hashValue returns the hash of a secret value. Only some headers have an authentication scheme to normalize, and a
@@ -155,13 +147,8 @@ func (all keyForms) hashValue(value string) string {
 	return asAnyHeader
 }
 
-// hashCaller returns the text that names a secret value after "NAME:". ok is false if caller is not a secret.
-func (all keyForms) hashCaller(caller string) (hashed string, ok bool) {
-	if !all.isSecretValue(caller) {
-		return "", false
-	}
-	return all.completeHash(all.hashValue(caller)), true
-}
+// hashCaller returns the text that names a secret value after "NAME:".
+func (all keyForms) hashCaller(value string) string { return all.completeHash(all.hashValue(value)) }
 
 // completeHash returns the whole key for a hash, if only one key can contain the hash. Otherwise the hash stays, and
 // stands for the value in all keys, as a plain value does.

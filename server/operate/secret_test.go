@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/stint-dev/stint/server/rules"
@@ -39,12 +40,10 @@ func (n *node) hashSecret(typed string) string {
 
 func TestASecretIsNormalizedAsItsRuleDoes(t *testing.T) {
 	n := newSecretsNode(t)
-	n.request("@token:header:Authorization"+hashOf("Basic dTpw"), "192.0.2.1")
 	for typed, want := range map[string]string{
 		"token:basic  dTpw": "token:header:Authorization" + hashOf("Basic dTpw"),
 		"key:basic  dTpw":   "key:header:X-Api-Key" + hashOf("basic  dTpw"),
 		`key:bearer\x09t1`:  "key:header:X-Api-Key" + hashOf("Bearer t1"),
-		"basic  dTpw":       hashOf("Basic dTpw"),
 		"unknown":           "unknown",
 		"2001:db8::1":       "2001:db8::1",
 	} {
@@ -60,9 +59,7 @@ func TestASecretReachesItsCompositeKeys(t *testing.T) {
 	own, other := "@files:header:X-Api-Key"+hashOf("sk_1")+" path=/a", "@files:header:X-Api-Key"+hashOf("sk_2")+" path=/a"
 	n.request(own, from)
 	n.request(other, from)
-	if got := n.hashSecret("sk_1"); got != hashOf("sk_1") {
-		t.Errorf("without a name, the value becomes %s", got)
-	}
+	n.has(n.searchNames("sk_1"), own)
 	hashed := n.hashSecret("files:sk_1")
 	n.has(n.look(hashed).Counters, own)
 	n.has(Except(t.Context(), n, hashed, block), "give a whole key", own)
@@ -76,9 +73,21 @@ func TestASecretReachesItsCompositeKeys(t *testing.T) {
 // The admin UI logs and changes the keys that a search lists.
 func TestASearchListsASecretAsItsHash(t *testing.T) {
 	n := newSecretsNode(t)
-	found, err := Search(t.Context(), n, "key:sk_1", "")
-	n.ok(err)
-	if want := "@key:header:X-Api-Key" + hashOf("sk_1"); len(found.Keys) != 1 || found.Keys[0].Key != want {
-		t.Errorf("the search finds %+v, want %s", found.Keys, want)
+	token := "@token:header:Authorization" + hashOf("Basic dTpw")
+	n.request(token, "192.0.2.1")
+	for text, want := range map[string]string{"key:sk_1": "@key:header:X-Api-Key" + hashOf("sk_1"), "basic  dTpw": token} {
+		if got := n.searchNames(text); !slices.Equal(got, []string{want}) {
+			t.Errorf("a search for %s finds %q, want %s", text, got, want)
+		}
 	}
+}
+
+func (n *node) searchNames(text string) (names []string) {
+	n.t.Helper()
+	found, err := Search(n.t.Context(), n, text, "")
+	n.ok(err)
+	for _, k := range found.Keys {
+		names = append(names, k.Key)
+	}
+	return names
 }

@@ -167,7 +167,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 	var match matchText
 	var key, except []*yaml.Node
 	var prefix *yaml.Node
-	for _, p := range f.mappingPairs(n, "a rule, like \"{key: header:X-Api-Key, policy: api}\"") {
+	for _, p := range f.mappingPairs(n, "a rule, like \"{key: secret:X-Api-Key, policy: api}\"") {
 		switch p.key.Value {
 		case "match":
 			match = f.parseMatch(&r, p.value)

@@ -73,7 +73,7 @@ func TestRequestErrors(t *testing.T) {
 		{"rule: []", "f:1:1: unknown key 'rule': want rules"},
 		{"rules: {policy: a}", `f:1:8: want a list of rules, like "- policy: api"`},
 		{"rules: &a []", "f:1:8: anchors are not supported: remove '&a'"},
-		{"rules:\n- api", `f:2:3: want a rule, like "{key: header:X-Api-Key, policy: api}"`},
+		{"rules:\n- api", `f:2:3: want a rule, like "{key: secret:X-Api-Key, policy: api}"`},
 		{"rules:\n- {key: ip}", `f:2:3: the rule has no limit: want "policy: NAME", or a limit like "limit: token-bucket 20 100/m"`},
 		{"rules:\n- {policy: a, polcy: b}", "f:2:15: unknown key 'polcy': want name, match, except, key, no-key, prefix, policy, limit, cost, fail or shadow"},
 		{"rules:\n- {policy: a, limit: token-bucket 1 1}", "f:2:15: a rule cannot have both policy and limit"},

@@ -68,14 +68,15 @@ func useAPIKey(t *testing.T, durability, name, rules string) map[string]string {
 	expect(t, check(), 429)
 
 	key := name + ":" + secretAPIKey
-	output := n.says(1, "", "why", key) + n.says(1, "", "why", secretAPIKey, "--json")
-	output += n.says(0, "", "override", key, "x10", "--for", "1h")
+	output := n.says(1, "", "why", key) + n.says(0, "", "override", key, "x10", "--for", "1h")
 	expect(t, check(), 200)
-	output += n.says(0, "", "block", secretAPIKey)
+	output += n.says(0, "", "block", key)
 	expect(t, check(), 429)
 	output += n.says(0, "", "unblock", key)
 	expect(t, check(), 200)
-	output += n.says(0, "", "block", key) + n.says(0, "", "override", key) + n.says(0, "", "top")
+	output += n.says(0, "", "override", key)
+	slowLog := fmt.Sprintf("%s", n.Do("SLOWLOG", "GET", "-1")) // a value without a name is searched in plain text
+	output += n.says(0, "", "block", secretAPIKey) + n.says(1, "", "why", secretAPIKey, "--json") + n.says(0, "", "top")
 	expect(t, check(), 429)
 	if code, _, stderr := tool(t, "backup", backup, "--from", s.Addr); code != 0 {
 		t.Fatal(stderr)
@@ -94,7 +95,7 @@ func useAPIKey(t *testing.T, durability, name, rules string) map[string]string {
 		"the CLI's output":          output,
 		"the export":                n.says(0, "", "usage", "quota", "--csv"),
 		"the backup":                readFiles(t, backup),
-		"the slow log":              fmt.Sprintf("%s", n.Do("SLOWLOG", "GET", "-1")),
+		"the slow log":              slowLog,
 		"the admin UI's top keys":   get("/api/top"),
 		"the admin UI's search":     get("/api/keys?part=header"),
 		"the admin UI's key":        get("/api/key?key=" + url.QueryEscape(strings.Fields(output)[0])),

@@ -96,7 +96,7 @@ func CutPart(key []byte, part string, last bool) (rest []byte, ok bool) {
 	head, rest, found := bytes.Cut(key, []byte("="))
 	part, secret := strings.CutSuffix(part, hashMarker)
 	length, named := strings.CutPrefix(string(head), part)
-	if !found || !named || (secret && length != hashMarker) {
+	if !found || !named || (secret && !IsHash(length+"="+string(rest[:min(len(rest), 2*sha256.Size)]))) {
 		return nil, false
 	}
 	if last {

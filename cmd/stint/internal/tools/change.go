@@ -41,8 +41,14 @@ func resolveUniqueKey(ctx context.Context, s operate.Server, name string) (*oper
 	case len(keys) == 0:
 		return nil, fmt.Errorf("there is no key %s, and no policy could count it: use stint why to search for a part of a key", operate.Escape(operate.Unescape(name)))
 	case len(keys) == 1:
-		k, err := operate.Look(ctx, s, keys[0])
 		completed := strings.HasSuffix(operate.Unescape(keys[0]), ":"+operate.Unescape(name)) // whether operate.Named added a policy or rule prefix to name
+		if completed {
+			keys[0], err = operate.HashSecret(ctx, s, keys[0])
+		}
+		if err != nil {
+			return nil, err
+		}
+		k, err := operate.Look(ctx, s, keys[0])
 		if err != nil || !completed || k.Known() {
 			return k, err
 		}

@@ -63,18 +63,34 @@ func TestASecretIsHashedBeforeItIsSent(t *testing.T) {
 func TestASecretWithoutAName(t *testing.T) {
 	d := newDeskWithRules(t, "{policy: api, key: secret:X-Api-Key}")
 	whole := "api:" + hashedKey("X-Api-Key", apiKey)
-	d.want("block "+apiKey, whole+" is denied", "!"+apiKey, "exit 0") // the server does not know the hash yet
-	d.wantUnsent("why "+apiKey, whole+" is denied", "exit 1")
-	d.wantUnsent("override "+apiKey, whole)
-	d.wantUnsent("unblock "+apiKey, whole+" passes now", "exit 0")
+	d.want("block "+apiKey, whole+" is denied", "No recent request has this hash", "!"+apiKey, "exit 0")
+	d.want("why "+apiKey, whole+" is denied", "exit 1")
+	d.want("override "+apiKey, whole)
+	d.want("unblock "+apiKey, whole+" passes now", "exit 0")
 	d.want("override", "!api:")
-	d.want("block apii:"+apiKey, "no policy, inline limit or Envoy domain is named apii", "exit 1")
 
 	d.want("call LIMIT api "+hashedKey("X-Api-Key", apiKey), "ok")
 	d.want("why "+whole[len(whole)-20:], whole+" is denied")
 	d.want("call POLICY SET other 1 1/h", "exit 0")
-	d.wantUnsent("block "+apiKey, whole+" is denied", "exit 0")
-	d.want("block unseen", "ambiguous", "api:"+hashedKey("X-Api-Key", "unseen"), "other:unseen", "exit 1")
+	d.want("block "+apiKey, whole+" is denied", "!No recent request", "exit 0")
+	d.want("block unseen", "ambiguous", "api:unseen, other:unseen", "exit 1")
+	d.want("top", "!"+apiKey)
+}
+
+// A gateway checks any API key that a caller invents, so a caller chooses which hashes exist.
+func TestAHashDoesNotHideAnotherKey(t *testing.T) {
+	d := newDeskWithRules(t, "{policy: api, key: secret:X-Api-Key}", "{policy: api, key: header:X-User}")
+	d.want("call POLICY SET other 1 1/h", "exit 0")
+	d.want("call LIMIT other acme", "ok")
+	d.want("call LIMIT api "+hashedKey("X-Api-Key", "acme")+" 0", "ok")
+	d.want("call OVERRIDE SET api "+hashedKey("X-Api-Key", "acme")+" OPEN", "exit 0")
+	d.want("why acme", "other:acme", hashedKey("X-Api-Key", "acme"), "exit 1")
+	d.want("block acme", "ambiguous", "other:acme", hashedKey("X-Api-Key", "acme"), "exit 1")
+
+	d.want("call LIMIT api header:X-User=bob", "ok")
+	d.want("block api:bob --for 1h", "No recent request has this hash", "exit 0")
+	d.want("unblock api:bob", "exit 0")
+	d.want("block bob", "api:header:X-User=bob is denied", "exit 0")
 }
 
 func TestOnlyValuesAreHashed(t *testing.T) {
@@ -87,28 +103,31 @@ func TestOnlyValuesAreHashed(t *testing.T) {
 		"header:X-Customer=acme": "header:X-Customer=acme",
 		digits:                   hashedKey("X-Api-Key", digits),
 		"id:c2VjcmV0==":          hashedKey("X-Api-Key", "id:c2VjcmV0=="),
+		"a,b=c":                  hashedKey("X-Api-Key", "a,b=c"),
 	} {
 		d.want("block api:"+typed, "api:"+want+" is denied", "exit 0")
 	}
 	d.want("block api:198.51.100.*", "invalid address", "exit 1")
 	d.want("block api:header:X-Api-Key="+apiKey, "no request can match", "header:X-Api-Key(sha256)=*", "exit 1")
+	d.want("block api:header:X-Api-Key(sha256)="+strings.ToUpper(digits), "no request can match", "exit 1")
 	d.want("top", "!"+apiKey)
 }
 
-// The overrides of a rule that has changed from header: to secret: contain the API key, so an operator must be able
-// to remove them.
-func TestPlainKeysInUseStayReachable(t *testing.T) {
+// A rule that has changed from header: to secret: leaves counters and overrides that contain the API key.
+func TestOldKeysGetNoNewOverridesOrGrants(t *testing.T) {
 	d := newDeskWithRules(t, "{policy: api, key: secret:X-Api-Key}")
-	d.want("call OVERRIDE SET api header:X-Api-Key="+apiKey+" BLOCK", "exit 0")
-	d.want("call OVERRIDE SET api "+apiKey+" BLOCK", "exit 0")
-	d.want("unblock api:header:X-Api-Key="+apiKey, "exit 0")
-	d.want("unblock "+apiKey, "exit 0")
-	d.want("override", "!"+apiKey)
+	old := "header:X-Api-Key=" + apiKey
+	d.want("call LIMIT api "+old, "ok")
+	d.want("call OVERRIDE SET api "+apiKey+" OPEN", "exit 0")
+	for _, line := range []string{"block api:" + old, "grant api:" + old + " 5 --id a"} {
+		d.want(line, "no request can match", "stint why api:VALUE", "exit 1")
+	}
+	d.want("block "+apiKey, "ambiguous", "exit 1")
+	d.want("block api:"+apiKey, "api:"+hashedKey("X-Api-Key", apiKey)+" is denied", "exit 0")
+	d.want("call OVERRIDE GET api "+apiKey, "OPEN", "!BLOCK")
 
-	d.want("call LIMIT api acme", "ok")
-	d.want("block acme", "api:acme is denied", "exit 0")
-	d.want("call LIMIT api acme", "blocked")
-	d.want("grant api:new 5 --id a", "Granted 5 to api:new", "exit 0")
+	d.want("grant api:"+hashedKey("X-Api-Key", apiKey)+" 5 --id a", "Granted 5", "exit 0")
+	d.want("grant api:acme 5 --id a", "Granted 5 to api:acme", "exit 0")
 }
 
 func TestASecretInSeveralKeys(t *testing.T) {
