@@ -17,7 +17,7 @@ import (
 const (
 	statusHealthy     = 0
 	statusProblem     = 1 // the server responds, but has a problem
-	statusUnreachable = 2 // the server does not respond, or the flags are invalid
+	statusUnreachable = 2 // the first address does not respond, or the flags are invalid
 )
 
 // statusCommand is `stint status`.
@@ -32,6 +32,9 @@ type statusCommand struct {
 // Help returns the long description for --help.
 func (*statusCommand) Help() string {
 	return "Exit code 0: healthy. 1: the server responds and has a problem. 2: it does not respond, or the options are wrong." + `
+
+If the first of several addresses does not respond, the report is that of the next one that
+does, and the exit code is still 2. --alive asks only the first.
 
 Problems of the node: flushes fail or are far behind, more than 90 % of memory or clients are
 used, the clock was set back, the TLS certificate or a node's Raft certificate expires within 14
@@ -59,12 +62,15 @@ func (c *statusCommand) Validate() error {
 // report, and are not returned as errors.
 func (c *statusCommand) run(p *cli.Process) (code int, err error) {
 	c.dial = p.Dial
-	r, err := c.fetchStatus()
+	if c.Alive { // another node's reply says nothing about the process that the check would restart
+		c.Addr = c.Addr[:1]
+	}
+	r, skipped, err := c.fetchStatus(p.Stderr)
 	if err != nil {
 		return cli.ExitUsage, err
 	}
 	switch {
-	case r.State == "unreachable":
+	case skipped, r.State == "unreachable":
 		code = statusUnreachable
 	case r.State == "problem" && !c.Alive:
 		code = statusProblem
@@ -78,34 +84,49 @@ func (c *statusCommand) run(p *cli.Process) (code int, err error) {
 	return code, err
 }
 
-// fetchStatus builds the report from INFO. With --for, it waits that long and takes a second sample. It returns an
-// error only for an invalid option.
-func (c *statusCommand) fetchStatus() (*render.Status, error) {
-	begun := time.Now()
-	q, err := c.connect()
+// fetchStatus builds the report from the INFO of the first address that responds. With --for, it waits that long and
+// takes a second sample. It returns an error only for an invalid option.
+func (c *statusCommand) fetchStatus(stderr io.Writer) (r *render.Status, skipped bool, err error) {
+	var (
+		q     *respClient
+		first string
+		took  time.Duration
+	)
+	skipped, err = c.selectAddress(stderr, func(node *Remote) (err error) {
+		begun := time.Now()
+		q, err = node.connect()
+		if err != nil {
+			return err
+		}
+		first, err = q.callString("INFO")
+		took = time.Since(begun)
+		if err != nil {
+			_ = q.nc.Close()
+		}
+		return err
+	})
 	if wrong := cli.OptionError(nil); errors.As(err, &wrong) {
-		return nil, err
+		return nil, false, err
 	}
 	if err != nil {
-		return statusFromError(c.Addr[0], err), nil
+		return statusFromError(c.Addr[0], err), skipped, nil
 	}
 	defer q.nc.Close()
-	first, err := q.callString("INFO")
-	last, took := first, time.Since(begun)
-	if err == nil && c.For > 0 {
+	last := first
+	if c.For > 0 {
 		<-time.After(c.For)
 		_ = q.nc.SetDeadline(time.Now().Add(c.Timeout))
 		last, err = q.callString("INFO")
 	}
 	if err != nil {
-		return statusFromError(c.Addr[0], err), nil
+		return statusFromError(c.Addr[0], err), skipped, nil
 	}
-	r := render.NewStatus(c.Addr[0], health.Parse(last))
+	r = render.NewStatus(c.Addr[0], health.Parse(last))
 	r.AnswerSeconds = took.Seconds()
 	if c.For > 0 {
 		r.Measure(health.Parse(first), r.Info)
 	}
-	return r, nil
+	return r, skipped, nil
 }
 
 // statusFromError returns the report for a server that is unreachable or has replied with an error.

@@ -14,7 +14,8 @@ var errURL = errors.New("the URL is not redis://[[user]:password@]host[:port][/d
 	"percent-encode special characters of the password, such as , / ? # and %")
 
 // expandURLIntoOptions splits a URL in the first address into the address, user, password and database options.
-// Explicit options take precedence over the URL.
+// Explicit options take precedence over the URL. Its login and database apply to the other addresses too. After
+// rediss://, a bare host:port also gets TLS, so that the URL's password is not sent in the clear.
 func (r *Remote) expandURLIntoOptions() error {
 	if !strings.Contains(r.Addr[0], "://") {
 		return nil
@@ -32,15 +33,18 @@ func (r *Remote) expandURLIntoOptions() error {
 		return errURL
 	}
 	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")) // the default port of redis:// URLs, as in every Redis client
-	if u.Scheme == "rediss" {
-		addr = tlsPrefix + addr
+	r.Addr = append([]string{addr}, r.Addr[1:]...)
+	for i, addr := range r.Addr {
+		bare := !strings.Contains(addr, "://") && !strings.HasPrefix(addr, tlsPrefix) && !strings.HasPrefix(addr, "unix:")
+		if bare && u.Scheme == "rediss" {
+			r.Addr[i] = tlsPrefix + addr
+		}
 	}
 	password, both := u.User.Password()
 	user := u.User.Username()
 	if !both { // as in redis-cli, a single word before the @ is the password
 		user, password = "", user
 	}
-	r.Addr = []string{addr}
 	r.User = cmp.Or(r.User, user)
 	explicitDB := r.DB != 0 || (r.command != nil && r.command.Given("db"))
 	if !explicitDB {
@@ -52,16 +56,21 @@ func (r *Remote) expandURLIntoOptions() error {
 	return nil
 }
 
-// withoutPassword returns an address as it may be shown, and whether it had a password.
-func withoutPassword(addr string) (shown string, had bool) {
-	u, err := url.Parse(addr)
-	if err != nil || u.User == nil {
-		return addr, false
+// withoutPassword returns a comma-separated list of addresses as it may be shown, and whether it had a password.
+func withoutPassword(list string) (shown string, had bool) {
+	addrs := strings.Split(list, ",")
+	for i, addr := range addrs {
+		u, err := url.Parse(strings.TrimSpace(addr))
+		if err != nil || u.User == nil {
+			continue
+		}
+		if _, both := u.User.Password(); both && u.User.Username() != "" {
+			u.User = url.UserPassword(u.User.Username(), "")
+		} else {
+			u.User = nil
+		}
+		addrs[i] = u.String()
+		had = true
 	}
-	if _, both := u.User.Password(); both && u.User.Username() != "" {
-		u.User = url.UserPassword(u.User.Username(), "")
-	} else {
-		u.User = nil
-	}
-	return u.String(), true
+	return strings.Join(addrs, ","), had
 }
