@@ -89,6 +89,16 @@ func (k *keyInspector) keepBlockFlag() string {
 	return ""
 }
 
+const allLeases = "all leases, including those of jobs that are still running"
+
+// describeReset returns the effect of a reset, to continue a sentence.
+func (k *keyInspector) describeReset() string {
+	if k.holdsLeases() {
+		return "releases " + allLeases
+	}
+	return "resets this key's usage"
+}
+
 func (k *keyInspector) offerReset() {
 	reset := Action{ID: "reset", Label: "Reset", Effect: "Resets this key's usage.", Command: "stint unblock " + shellQuoteKey(k.id), do: k.runReset}
 	after := k.stateAfterUnblock(false)
@@ -109,16 +119,16 @@ func (k *keyInspector) offerReset() {
 		}
 		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usage+" If the caller goes on like this, it is banned again.", k.runUnblock
 		after.reset = !k.isResetIneffective() && !k.wouldAllow(after, k.verdict.tier)
-		if after.reset && k.hasCalendarQuota() {
-			reset.Effect = "Ends the ban, and resets this key's usage."
+		if after.reset && (k.hasCalendarQuota() || k.holdsLeases()) {
+			reset.Effect = "Ends the ban, and " + k.describeReset() + "."
 			reset.Command += " --reset"
 			reset.do = k.runReset
 		}
 	case k.isResetIneffective():
 		return
 	default:
-		if k.Algorithm == "concurrency" {
-			reset.Effect = "Releases all leases, including those of jobs that are still running."
+		if k.holdsLeases() {
+			reset.Effect = "Releases " + allLeases + "."
 		}
 		if k.state.number("overage") > 0 {
 			reset.Effect = "Restores this key's allowance for the period. Spent grants stay spent."
@@ -147,7 +157,7 @@ func (k *keyInspector) mayStayDeniedAfterUnblock() bool {
 func (k *keyInspector) offerUnblockWithReset() {
 	both := k.markIfRemedy(Action{
 		ID: "unblock-reset", Label: "Unblock and reset", Command: "stint unblock " + shellQuoteKey(k.id) + " --reset", do: k.runReset,
-		Effect: "Ends the block, and resets this key's usage. Without --reset, only the block ends, and its usage still counts against its limit.",
+		Effect: "Ends the block, and " + k.describeReset() + ". Without --reset, only the block ends, and its usage still counts against its limit.",
 	}, k.stateAfterUnblock(true))
 	if both.Remedy {
 		k.Actions = append(k.Actions, both)

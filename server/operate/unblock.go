@@ -36,8 +36,8 @@ func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err
 	return k.Forgot, err
 }
 
-// ConfirmQuotaReset makes Lift call confirm before resetting the usage of a calendar quota. If confirm returns an
-// error, Lift keeps the usage and returns that error.
+// ConfirmQuotaReset makes Lift call confirm before resetting the usage of a calendar quota, or releasing the leases
+// of a concurrency limit. If confirm returns an error, Lift keeps the usage and returns that error.
 func (k *Key) ConfirmQuotaReset(confirm func() error) { k.inspector.confirmReset = confirm }
 
 // hasCalendarQuota reports whether a reset would discard a calendar quota's count, including a count that was saved
@@ -45,6 +45,9 @@ func (k *Key) ConfirmQuotaReset(confirm func() error) { k.inspector.confirmReset
 func (k *keyInspector) hasCalendarQuota() bool {
 	return k.Algorithm == "calendar-window" || k.stored.number("saved") > 0
 }
+
+// holdsLeases reports whether a reset would release leases, and so let more jobs run than the limit allows.
+func (k *keyInspector) holdsLeases() bool { return k.Algorithm == "concurrency" }
 
 // SayForgotten records in k.Forgot and k.Why that a change has just reset the given units of usage.
 func (k *Key) SayForgotten(units int64) {
@@ -133,7 +136,7 @@ func (k *keyInspector) unban(ctx context.Context, s Server, banned []string, fre
 		switch {
 		case !errors.As(err, &replyErr) || (!strings.HasPrefix(string(replyErr), "ERR ") && !strings.HasPrefix(string(replyErr), "NOPERM")):
 		case k.policyLimit.isLifetime():
-		case k.Algorithm != "concurrency":
+		case !k.holdsLeases():
 			err = k.recreateCounter(ctx, s, banned[i])
 		case freeLeases:
 			err = k.resetCounters(ctx, s, banned[i:i+1])
@@ -191,7 +194,8 @@ func (k *keyInspector) resetExhaustedCounters(ctx context.Context, s Server, key
 
 // resetCounters deletes the counters, and adds their usage to k.Forgot.
 func (k *keyInspector) resetCounters(ctx context.Context, s Server, keys []string) error {
-	if len(keys) > 0 && k.confirmReset != nil && k.hasCalendarQuota() {
+	costly := k.hasCalendarQuota() || k.holdsLeases()
+	if len(keys) > 0 && k.confirmReset != nil && costly {
 		if err := k.confirmReset(); err != nil {
 			return err
 		}

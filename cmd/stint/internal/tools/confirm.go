@@ -25,9 +25,16 @@ func (o *operation) promptAndReconnect(remote *Remote, question string, declined
 	return err
 }
 
-// confirmReset asks for confirmation before unblock resets a calendar quota. The reset may be unintended: the
-// operator may not know that someone else has already lifted the key's block.
+// allLeases names what a reset of a concurrency limit releases, in the words of stint why.
+const allLeases = "all leases, including those of jobs that are still running"
+
+// confirmReset asks for confirmation before unblock resets a calendar quota or releases leases. The reset may be
+// unintended: the operator may not know that someone else has already lifted the key's block.
 func (c *unblockCommand) confirmReset(o *operation, k *operate.Key) error {
-	question := k.Key + " is not blocked or banned now, but it has reached the limit of its last check. Reset its calendar quota?"
+	action := "Reset its calendar quota?"
+	if k.Algorithm == "concurrency" {
+		action = "Release " + allLeases + "?"
+	}
+	question := k.Key + " is not blocked or banned now, but it has reached the limit of its last check. " + action
 	return o.promptAndReconnect(&c.Remote, question, errors.New("any ban is lifted, but the usage stays: to reset it, type yes, or give --reset"))
 }

@@ -38,7 +38,9 @@ If the key has used up its limit and is not blocked, the command also resets its
 prints how much that was. That gives the allowance back, but no spent grants. A lifetime quota is
 never reset, and a limit of 0 only with --reset: top them up with stint grant.
 
-On a terminal, the reset of a calendar quota needs a confirmation, unless you give --reset.
+The reset of a concurrency limit releases all leases, including those of jobs that are still
+running. On a terminal, such a reset and that of a calendar quota need a confirmation, unless
+you give --reset.
 ` + keyHelp + exitCodesHelp
 }
 
@@ -64,6 +66,9 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	after, err := change.inspectAfterChange()
 	if err != nil {
 		return 0, err
+	}
+	if before.Algorithm == "concurrency" && before.Forgot > 0 {
+		addWarnings(after, "The reset has released "+allLeases+". Until those jobs end, more can run than the limit allows.")
 	}
 	return cli.ExitOK, change.printResult(after, func() { o.Unblocked(before, after) }, before.LoansWarning()) // use the earlier state, because a reset drops the loans
 }
