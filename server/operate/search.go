@@ -35,6 +35,11 @@ type Rate struct {
 
 	// DeniedUntilMs is Key.UntilMs. It is set only in TopKeys.Denied, for a fixed or calendar window with over a minute left.
 	DeniedUntilMs int64 `json:"denied_until_ms,omitempty"`
+
+	// Denials is the exact number of denials since DenialsSinceMs. Only TopWithCounts sets it, and then derives
+	// PerMinute from the same denials.
+	Denials        int64 `json:"denials,omitempty"`
+	DenialsSinceMs int64 `json:"denials_since_ms,omitempty"`
 }
 
 // Top returns up to topCount busy keys and overrideCount overrides. From the first deniedCount rows of TOP DENIED,
@@ -48,16 +53,20 @@ const (
 // Top returns the most denied keys, the busiest keys and the overrides. If some shards are down, it returns the
 // keys of the remaining shards.
 func Top(ctx context.Context, s Server) (*TopKeys, error) {
-	top, err := readTopKeys(ctx, s)
+	return readTopOfLiveShards(ctx, s, false)
+}
+
+func readTopOfLiveShards(ctx context.Context, s Server, withCounts bool) (*TopKeys, error) {
+	top, err := readTopKeys(ctx, s, withCounts)
 	if partial := newPartialServer(ctx, s, err); partial != nil {
-		if top, err = readTopKeys(ctx, partial); err == nil {
+		if top, err = readTopKeys(ctx, partial, withCounts); err == nil {
 			top.Missing, top.Exceptions = append(top.Missing, partial.missing...), nil
 		}
 	}
 	return top, err
 }
 
-func readTopKeys(ctx context.Context, s Server) (*TopKeys, error) {
+func readTopKeys(ctx context.Context, s Server, withCounts bool) (*TopKeys, error) {
 	replies, err := runCommands(ctx, s, []string{"TIME"}, []string{"TOP", "DENIED", strconv.Itoa(deniedCount)}, []string{"TOP", "BUSY", strconv.Itoa(topCount)})
 	if err != nil {
 		return nil, err
@@ -70,7 +79,7 @@ func readTopKeys(ctx context.Context, s Server) (*TopKeys, error) {
 	top := &TopKeys{TimeMs: now}
 	top.Denied, top.Missing = parseTopRates(replies[1])
 	top.Cut = len(top.Denied) == deniedCount
-	top.Denied, err = selectTopDenied(ctx, s, top.Denied, now, top.Missing != nil)
+	top.Denied, err = selectDeniedRows(ctx, s, top, withCounts)
 	if err != nil {
 		return nil, err
 	}
@@ -89,6 +98,27 @@ func readTopKeys(ctx context.Context, s Server) (*TopKeys, error) {
 	}
 	top.Exceptions = parseOverrideList(overrides, now)
 	return top, nil
+}
+
+// selectDeniedRows returns the final rows for top.Denied, which holds all rows of TOP DENIED.
+func selectDeniedRows(ctx context.Context, s Server, top *TopKeys, withCounts bool) ([]Rate, error) {
+	rates, degraded := top.Denied, top.Missing != nil
+	if len(rates) == 0 && !withCounts {
+		return rates, nil
+	}
+	found, err := sendBestEffort(ctx, s, []string{"REFUSALS", "FIND", ":"}) // matches every key under a policy
+	if err != nil {
+		return nil, err
+	}
+	latest := parseDenialRecords(found[0])
+	if withCounts {
+		rates = appendUnsampledKeys(rates, latest, top.TimeMs)
+	}
+	rates, err = selectTopDenied(ctx, s, rates, latest, top.TimeMs, degraded)
+	if err != nil || !withCounts {
+		return rates, err
+	}
+	return countUncertainRates(ctx, s, rates, latest, top.TimeMs, degraded)
 }
 
 // parseTopRates parses a TOP reply. missing lists the nodes that did not reply.
@@ -132,7 +162,7 @@ func untruncateKeysAndMarkShadow(ctx context.Context, s Server, rates []Rate) er
 	keys := make([]string, len(rates))
 	for i := range rates {
 		keys[i] = Unescape(rates[i].Key)
-		if len(keys[i]) < maxTopKeyLen {
+		if len(keys[i]) != maxTopKeyLen {
 			continue
 		}
 		if whole, err := findDeniedKeys(ctx, s, keys[i]); err == nil && len(whole) > 0 { // INSPECT needs the full key

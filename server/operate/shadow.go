@@ -61,22 +61,12 @@ func findShadowModeKeys(ctx context.Context, s Server, keys []string) (map[strin
 }
 
 // selectTopDenied filters the rows of TOP DENIED. It keeps up to topCount denied keys, plus up to topCount keys in
-// shadow mode. The separate caps keep a tight shadow limit from hiding the real denials. degraded means that a node
-// is not responding.
-func selectTopDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, degraded bool) ([]Rate, error) {
-	if len(rates) == 0 {
-		return rates, nil
-	}
-	// Find the keys whose latest denial was enforced, to avoid querying them one by one. Searching for ":" matches
-	// every key under a policy.
-	recent, err := sendBestEffort(ctx, s, []string{"REFUSALS", "FIND", ":"})
-	if err != nil {
-		return nil, err
-	}
-	denied := map[string]bool{}
-	for _, item := range itemAt(recent[0], 1).Items {
-		f := parseFields(item)
-		denied[Escape(f.text("key"))] = f.text("reason") != "shadow"
+// shadow mode. The separate caps keep a tight shadow limit from hiding the real denials. latest holds the last record
+// of the recently denied keys. degraded means that a node is not responding.
+func selectTopDenied(ctx context.Context, s Server, rates []Rate, latest []denialRecord, nowMs int64, degraded bool) ([]Rate, error) {
+	denied := map[string]bool{} // the keys whose latest denial was enforced, which need no query of their own
+	for _, d := range latest {
+		denied[d.key] = !d.shadow
 	}
 	kept, count := []Rate{}, map[bool]int{}
 	for chunk := range slices.Chunk(rates, topCount) {
@@ -121,10 +111,9 @@ func readLastDenials(ctx context.Context, s Server, keys []string, count int) (m
 	replies, err := sendBestEffort(ctx, s, commands...)
 	deniedMs := map[string]int64{}
 	for i, r := range replies {
-		for _, item := range itemAt(r, 1).Items {
-			f := parseFields(item)
-			if f.text("reason") != "shadow" {
-				deniedMs[keys[i]] = f.number("minute") * 1000
+		for _, d := range parseDenialRecords(r) {
+			if !d.shadow {
+				deniedMs[keys[i]] = d.startMs
 				break
 			}
 			deniedMs[keys[i]] = 0

@@ -35,11 +35,11 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 	}
 	switch {
 	case r.URL.Path == "/api/top" && (who.Rights() != nil || server.DB != 0): // bypass the cache, which holds the unfiltered keys of database 0
-		if !p.work.runExclusive(r, func() { v, err = operate.Top(r.Context(), server) }) {
+		if !p.work.runExclusive(r, func() { v, err = operate.TopWithCounts(r.Context(), server) }) {
 			return
 		}
 	case r.URL.Path == "/api/top":
-		p.top.serve(w, func() (any, error) { return operate.Top(r.Context(), server) })
+		p.top.serve(w, func() (any, error) { return operate.TopWithCounts(r.Context(), server) })
 		return
 	case r.URL.Path == "/api/keys":
 		if !p.work.runExclusive(r, func() { v, err = operate.Search(r.Context(), server, query.Get("part"), query.Get("from")) }) {

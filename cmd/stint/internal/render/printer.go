@@ -346,10 +346,11 @@ func (p *Printer) Top(t *operate.TopKeys) {
 	for _, list := range []struct {
 		title, none string
 		rates       []operate.Rate
+		hideNoise   bool // omit the keys whose rate is mostly estimation error
 	}{
-		{"Denied most, a minute:", nobody, denied},
-		{"Over the limit but allowed in shadow mode, a minute:", "", shadowed},
-		{"Checked most, a minute:", noRequests, t.Busy},
+		{title: "Denied most, a minute:", none: nobody, rates: denied},
+		{title: "Over the limit but allowed in shadow mode, a minute:", rates: shadowed},
+		{title: "Checked most, a minute:", none: noRequests, rates: t.Busy, hideNoise: true},
 	} {
 		if len(list.rates) == 0 {
 			if list.none != "" {
@@ -360,10 +361,16 @@ func (p *Printer) Top(t *operate.TopKeys) {
 		p.printLine("%s", list.title)
 		var names, texts []string
 		for _, r := range list.rates {
-			if e := r.ErrorPerMinute; e > 5 && r.PerMinute < 2*e {
-				continue // the rate is mostly estimation error, so the key does not stand out
-			}
+			noisy := r.ErrorPerMinute > 5 && r.PerMinute < 2*r.ErrorPerMinute
 			text := fmt.Sprint(r.PerMinute)
+			switch {
+			case noisy && list.hideNoise:
+				continue
+			case noisy:
+				text += fmt.Sprint(" ± ", r.ErrorPerMinute)
+			case r.Denials > 0:
+				text = fmt.Sprint(r.Denials, " in total since ", p.Moment(r.DenialsSinceMs, t.TimeMs))
+			}
 			if until := max(r.BlockedUntilMs, r.DeniedUntilMs); until > 0 {
 				text += "  denied " + p.formatUntil(until, t.TimeMs)
 			}

@@ -34,3 +34,14 @@ func TestTopSaysUntilWhenAKeyIsDenied(t *testing.T) {
 		}
 	}
 }
+
+func TestTopHidesNoDeniedKey(t *testing.T) {
+	noisy := []operate.Rate{{Key: "api:k", PerMinute: 458, ErrorPerMinute: 604}}
+	var out strings.Builder
+	p := Printer{W: &out, Zone: time.UTC}
+	p.Top(&operate.TopKeys{Denied: noisy, Busy: noisy})
+	const want = "Denied most, a minute:\n  api:k  458 ± 604\n\nChecked most, a minute:\n  no key stands out\n"
+	if !strings.HasPrefix(out.String(), want) {
+		t.Error(&out)
+	}
+}

@@ -342,11 +342,18 @@ type topCommand struct{ Operator }
 
 // Help returns the long description for --help.
 func (*topCommand) Help() string {
-	return "It shows the keys that are denied most, those that shadow mode would deny, those that are checked most, and the overrides that operators have made.\n" + exitCodesHelp
+	return "It shows the keys that are denied most, those that shadow mode would deny, those that are checked most, and the overrides that operators have made.\n" + `
+The rates are estimates from a sample. If the sample is too small for a denied key, its row has
+the exact number of denials instead, except in --json.
+` + exitCodesHelp
 }
 
 func (*topCommand) run(o *operation) (int, error) {
-	top, err := operate.Top(context.Background(), o)
+	readTop := operate.TopWithCounts
+	if o.json {
+		readTop = operate.Top // programs get each estimate with its error bound
+	}
+	top, err := readTop(context.Background(), o)
 	if err != nil {
 		return 0, err
 	}

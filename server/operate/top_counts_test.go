@@ -1,0 +1,122 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// setSample replaces the random sample of TOP DENIED.
+func (n *node) setSample(sample ...engine.Heavy) {
+	askNodes := n.Server.AskNodes
+	n.Server.AskNodes = func(ctx context.Context, q store.Query) []store.NodeCounts {
+		all := askNodes(ctx, q)
+		if q.Denied {
+			all[0].Top = sample
+		}
+		return all
+	}
+}
+
+func (n *node) deny(key string, times int, options ...string) {
+	for range times {
+		n.do("LIMIT p "+key+" 2", options...)
+	}
+}
+
+// deniedRows returns each row of TopWithCounts as key=count@minute, or as key~rate if it has no exact count.
+func (n *node) deniedRows() string {
+	top, err := TopWithCounts(n.t.Context(), n)
+	n.ok(err)
+	var rows []string
+	for _, r := range top.Denied {
+		row := fmt.Sprintf("%s=%d@%d", r.Key, r.Denials, (r.DenialsSinceMs-start)/minuteMs)
+		if r.Denials == 0 {
+			row = fmt.Sprint(r.Key, "~", r.PerMinute)
+		}
+		if r.Shadow {
+			row += "(shadow)"
+		}
+		rows = append(rows, row)
+	}
+	return strings.Join(rows, " ")
+}
+
+func sampled(key string, estimate, bound int64) engine.Heavy {
+	return engine.Heavy{Key: []byte(key), Estimate: estimate, Bound: bound}
+}
+
+func TestTopCountsWhatTheSampleCannotTell(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p 1 1/h")
+	n.deny("old", 1)
+	n.deny("burst", 7)
+	n.at(20 * minuteMs)
+	n.deny("burst", 919)
+	n.at(21 * minuteMs)
+	n.deny("burst", 1)
+	n.deny("lucky", 2)
+	n.deny("steady", 10)
+	n.deny("missed", 30)
+	n.deny("trial", 5, "SHADOW")
+	n.setSample(sampled("p:lucky", 900, 900), sampled("p:burst", 660, 870), sampled("p:evicted", 20, 20), sampled("p:steady", 10, 0))
+
+	want := "p:burst=920@20 p:missed=30@21 p:evicted~14 p:steady~7 p:trial=5@21(shadow) p:lucky=2@21"
+	if got := n.deniedRows(); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	top, err := Top(t.Context(), n)
+	n.ok(err)
+	if len(top.Denied) != 4 || top.Denied[0] != (Rate{Key: "p:lucky", PerMinute: 624, ErrorPerMinute: 624}) {
+		t.Errorf("Top does not return the sample: %+v", top.Denied)
+	}
+}
+
+func TestTopFillsItsRowsWithTheMostDeniedKeys(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p 1 1/h")
+	n.setSample()
+	n.deny("worst", 500)
+	n.at(minuteMs)
+	for i := range 2 * topCount {
+		n.deny(fmt.Sprint(i), 1)
+	}
+	if rows := strings.Fields(n.deniedRows()); len(rows) != topCount || rows[0] != "p:worst=500@0" {
+		t.Error(rows)
+	}
+	n.at(hourMs)
+	if rows := n.deniedRows(); rows != "" {
+		t.Errorf("an hour later: %s", rows)
+	}
+}
+
+func TestTopListsALongKeyOnce(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p 1 1/h")
+	long := strings.Repeat("k", 2*maxTopKeyLen)
+	n.deny(long, 3)
+	if got := n.deniedRows(); got != "p:"+long+"~2" {
+		t.Error(got)
+	}
+}
+
+func TestTopWaitsForAMissingNodeOnlyAFewTimes(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p 1 1/h")
+	n.setSample()
+	for i := range topCount {
+		n.deny(fmt.Sprint(i), i+1)
+	}
+	askNodes, histories := n.Server.AskNodes, 0
+	n.Server.AskNodes = func(ctx context.Context, q store.Query) []store.NodeCounts {
+		if q.Key != nil {
+			histories++
+		}
+		return append(askNodes(ctx, q), store.NodeCounts{Node: "n2", Err: errors.New("timeout")})
+	}
+	rows := strings.Fields(n.deniedRows())
+	if len(rows) != topCount || rows[0] != "p:19=20@0" || strings.Contains(fmt.Sprint(rows), "~") || histories != maxDegradedHistories {
+		t.Errorf("%d queries for %v", histories, rows)
+	}
+}
