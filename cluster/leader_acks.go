@@ -28,6 +28,8 @@ type ack struct {
 	reported    time.Time // when the follower's latest report arrived, or the follower came back
 	unreachable bool      // no request sent after the last failure has had a response
 
+	storeTime time.Duration // from sending the latest request with new entries to its response
+
 	caughtUp time.Time // send time of the last request that brought the follower up to the commit index; zero after a failure
 }
 
@@ -51,8 +53,11 @@ func (a *ackTracker) recordResponse(id raft.ServerID, sent time.Time, req *raft.
 	if req.Term > was.term || !resp.Success {
 		was.match = 0
 	}
-	if resp.Success && req.Term >= was.term {
-		was.match = max(was.match, req.PrevLogEntry+uint64(len(req.Entries)))
+	if match := req.PrevLogEntry + uint64(len(req.Entries)); resp.Success && req.Term >= was.term && match > was.match {
+		was.match = match
+		if len(req.Entries) > 0 {
+			was.storeTime = time.Since(sent)
+		}
 	}
 	switch {
 	case !resp.Success:

@@ -92,10 +92,12 @@ func (g *Group) rediscoverPeers() {
 	}
 	if err != nil {
 		g.recordProblem(unreachableLeaderReason(leaderRoute{peer: raft.ServerID(leader), addr: addr}))
-	} else if a.Refused == nil || a.Refused.NoLead { // a stalled or slow leader replies as a non-leader
-		g.recordProblem(fmt.Sprintf("the leader, %s, has not reached this node at %s yet: if this persists, check --raft-advertise, and that %s can connect to that address", identity.NodeName(leader), g.addr(), identity.NodeName(leader)))
 	} else if reason := a.permanentProblem(); reason != "" {
 		g.recordProblem(reason)
+	} else if g.waits.ownWait() != "" {
+		g.recordProblem("") // the leader's requests may be queued behind that wait, which noLeaderReason names
+	} else if a.Refused == nil || a.Refused.NoLead { // a stalled or slow leader replies as a non-leader
+		g.recordProblem(fmt.Sprintf("the leader, %s, has not reached this node at %s yet: if this persists, check --raft-advertise, and that %s can connect to that address", identity.NodeName(leader), g.addr(), identity.NodeName(leader)))
 	}
 }
 

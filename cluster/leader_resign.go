@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -16,11 +17,6 @@ import (
 
 // resignTimeouts is how long a resigning leader stays muted, in election timeouts. An election takes up to three.
 const resignTimeouts = 3
-
-const (
-	reasonLeaderStuck = "the leader is reachable but cannot commit: a majority of the nodes is lagging or not receiving log entries"
-	reasonLeaderSlow  = "commits take longer than --decision-timeout: if only the leader's disk is slow, send RAFT TRANSFER to the leader; otherwise raise that timeout"
-)
 
 // maxLateCommits is how many commits in a row may outlast the decision timeout before the leader counts as too slow.
 // A single late commit follows any short outage.
@@ -52,7 +48,7 @@ func (p *leaderProgress) recordCommit(late bool) {
 }
 
 // isTooSlow reports whether the leader commits, but too late to decide anything. Such a leader does not resign,
-// because its successor may be as slow.
+// because its successor may be as slow; see slowDiskHandover.
 func (p *leaderProgress) isTooSlow() bool { return p.late.Load() > maxLateCommits }
 
 // isProposerBlocked reports whether the proposer is still in the same round as at the previous check. It returns
@@ -120,9 +116,11 @@ func (g *Group) leaderStallReason(r leaderRoute) string {
 	}
 	switch {
 	case slow:
-		return reasonLeaderSlow
+		cause := cmp.Or(g.waits.describeWaits(), "a disk, a link or the leader's CPU is too slow")
+		return "commits take longer than --decision-timeout: " + cause + "; repair that, or raise the timeout"
 	case stuck:
-		return reasonLeaderStuck
+		cause := cmp.Or(g.waits.describeWaits(), "a majority of the nodes is lagging or not receiving log entries")
+		return "the leader is reachable but cannot commit: " + cause
 	}
 	return ""
 }

@@ -106,26 +106,34 @@ func (g *Group) awaitSuccessor(ctx context.Context, node string, isCaughtUp func
 	}
 }
 
-// chooseSuccessor returns the named voter, or the reachable voter with the most entries if node is empty. A voter that
-// cannot call this node is the last choice, because it could not replicate to this node. Naming an unreachable node is
-// an error.
-func (g *Group) chooseSuccessor(node string) (best raft.Server, err error) {
-	if node != "" {
-		best, err = g.findMember(node)
-		switch {
-		case err != nil || best.ID == g.id:
-		case best.Suffrage != raft.Voter:
-			err = adminErrorf("%s does not vote and cannot lead: see RAFT SERVER PROMOTE", node)
-		case g.acks.lastAck(best.ID).unreachable:
-			err = adminErrorf("the leadership was not handed over: %s is unreachable", node)
-		}
-		return best, err
+// chooseSuccessor returns the named voter, or the best one if node is empty. Naming an unreachable node is an error.
+func (g *Group) chooseSuccessor(node string) (raft.Server, error) {
+	if node == "" {
+		return g.chooseBestSuccessor(g.latestConfiguration().Servers)
 	}
+	named, err := g.findMember(node)
+	switch {
+	case err != nil || named.ID == g.id:
+	case named.Suffrage != raft.Voter:
+		err = adminErrorf("%s does not vote and cannot lead: see RAFT SERVER PROMOTE", node)
+	case g.acks.lastAck(named.ID).unreachable:
+		err = adminErrorf("the leadership was not handed over: %s is unreachable", node)
+	}
+	return named, err
+}
+
+// chooseBestSuccessor returns the reachable voter with the most entries, and of several one that stores them in time.
+// A voter that cannot call this node is the last choice, because it could not replicate to this node.
+func (g *Group) chooseBestSuccessor(members []raft.Server) (best raft.Server, err error) {
 	var bestAck ack
 	var bestCalls bool
-	for _, s := range g.latestConfiguration().Servers {
+	for _, s := range members {
 		a, calls := g.acks.lastAck(s.ID), g.acks.timeWithoutReport(s.ID) < g.callSilenceTimeout()
+		slow, bestSlow := a.storeTime > g.appendBudget(), bestAck.storeTime > g.appendBudget()
 		better := cmp.Or(cmp.Compare(a.match, bestAck.match), a.caughtUp.Compare(bestAck.caughtUp)) > 0
+		if a.match == bestAck.match && slow != bestSlow {
+			better = bestSlow
+		}
 		if calls != bestCalls {
 			better = calls
 		}

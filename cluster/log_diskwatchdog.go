@@ -34,8 +34,11 @@ type watchedLog struct {
 
 	hungWrites atomic.Int32             // writes in progress that have taken longer than hangAfter
 	slowest    atomic.Int64             // duration of the slowest write, in ns
+	lastAppend atomic.Int64             // duration of the latest append, in ns
 	idle       atomic.Pointer[watchdog] // a spare watchdog, reused so that an append allocates no timers
 	term       atomic.Uint64            // the newest term, set before it is written to disk; Raft reports a term only after the write
+
+	writes writeTimer
 
 	voteTerm uint64 // term of the vote that Raft's main loop is storing; see Set
 }
@@ -71,8 +74,9 @@ func (w *watchedLog) writeWithWatchdog(what string, f func() error) error {
 	if err := w.failure(); err != nil {
 		return err
 	}
-	begun, d := time.Now(), w.armWatchdog()
+	begun, d := w.writes.beginWrite(), w.armWatchdog()
 	err := f()
+	took := int64(w.writes.endWrite(begun))
 	d.exitTimer.Stop()
 	if d.hangTimer.Stop() {
 		w.idle.Store(d)
@@ -82,7 +86,7 @@ func (w *watchedLog) writeWithWatchdog(what string, f func() error) error {
 			w.logger.Warn("the disk is responding again", "dir", w.dir)
 		}
 	}
-	if took := int64(time.Since(begun)); took > w.slowest.Load() {
+	if took > w.slowest.Load() {
 		w.slowest.Store(took)
 	}
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
@@ -105,7 +109,10 @@ func (w *watchedLog) IsMonotonic() bool {
 func (w *watchedLog) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
 
 func (w *watchedLog) StoreLogs(ls []*raft.Log) error {
-	return w.writeWithWatchdog("write the log", func() error { return w.LogStore.StoreLogs(ls) })
+	begun := time.Now()
+	err := w.writeWithWatchdog("write the log", func() error { return w.LogStore.StoreLogs(ls) })
+	w.lastAppend.Store(int64(time.Since(begun)))
+	return err
 }
 
 // Set stores a key. If the key is a vote's candidate, Set then stores the vote's term, which SetUint64 has held

@@ -78,7 +78,12 @@ func (s guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c r
 	if err := s.g.failure(); err != nil {
 		return nil, err // a failed node may have skipped entries
 	}
-	return s.SnapshotStore.Create(v, index, term, c, cIndex, t)
+	defer s.g.disk.watchSnapshotWrite()()
+	sink, err := s.SnapshotStore.Create(v, index, term, c, cIndex, t)
+	if err != nil {
+		return nil, err
+	}
+	return watchedSink{sink, s.g.disk}, nil
 }
 
 func (s guardedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {

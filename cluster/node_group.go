@@ -81,6 +81,7 @@ type Group struct {
 	failover        *failover.Detector
 	progress        leaderProgress
 	reachability    leaderReachability
+	waits           waitTracker
 	elections       electionTimer
 	inbox           inbox
 	divergence      divergenceGuard

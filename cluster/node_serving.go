@@ -12,10 +12,19 @@ func (g *Group) Serving() bool {
 
 // leaderProblem returns why the leader identified by r decides nothing for this node, or "".
 func (g *Group) leaderProblem(r leaderRoute) string {
+	if r.self && g.isLeaderBlockedByDisk() {
+		return "this node is " + store.WaitDisk.Describe() + ", and cannot lead"
+	}
 	if g.reachability.isUnreachable(r) {
 		return unreachableLeaderReason(r)
 	}
 	return g.leaderStallReason(r)
+}
+
+// isLeaderBlockedByDisk reports whether the disk of a serving leader hangs, or delays the end of a lost leadership. The
+// route changes only when the proposer and Raft's leader loop have ended, and both wait for the disk.
+func (g *Group) isLeaderBlockedByDisk() bool {
+	return g.disk.isHung() || (!g.isElected() && g.waits.ownWait() == store.WaitDisk)
 }
 
 // Excluded returns the reason why this running node must not serve clients, such as its removal or a split brain.
@@ -56,6 +65,9 @@ func (g *Group) noLeaderReason() string {
 	}
 	if reason := g.problem.Load(); reason != nil {
 		return *reason
+	}
+	if waits := g.waits.describeWaits(); waits != "" {
+		return "no leader is known: " + waits
 	}
 	return errNoLeader.Error()
 }

@@ -139,7 +139,7 @@ func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Config
 			NodeID: identity.NodeName(string(c.ID)), ServerID: string(c.ID), Addr: g.addressOf(c), Clients: slices.Clone(member.Clients),
 			Voter: c.Suffrage == raft.Voter, Held: member.Hold, Leader: c.ID == leader, Contact: -1,
 			FormatLevel: member.MaxLevel, Version: member.Version, CertificateExpiry: member.CertificateExpiry,
-			ClusterAddr: member.ClusterAddr,
+			ClusterAddr: member.ClusterAddr, WaitsFor: g.waits.waitOf(c.ID),
 		}
 		switch k, ok := health[v.ServerID]; {
 		case c.ID == g.id:
@@ -150,6 +150,9 @@ func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Config
 			v.Contact = 0
 			if at := g.raft.LastContact(); !at.IsZero() {
 				v.Contact = time.Since(at)
+			}
+			if g.waits.ownWait() != "" { // the leader's heartbeats are queued behind that wait, but its replies to reports arrive
+				v.Contact = min(v.Contact, age)
 			}
 			v.Alive = v.Contact < g.livenessTimeout()
 		case ok && k.Silence >= 0:

@@ -36,6 +36,8 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 		g.runForwarded(payload, reply)
 	case rpc.KindProbe:
 		replyJSON(g.localPeerInfo())
+	case rpc.KindWait:
+		replyJSON(waitReply{g.waits.ownWait()})
 	case rpc.KindPoll:
 		replyJSON(g.failover.ServePoll(payload))
 	case rpc.KindClock:

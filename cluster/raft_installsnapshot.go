@@ -33,6 +33,8 @@ func (p timedPipe) Read(b []byte) (int, error) {
 // goroutine drains the connection before responding, because the transport reads the next request right after the
 // response.
 func (in *inbox) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
+	in.g.waits.installing.Store(true)
+	defer in.g.waits.installing.Store(false)
 	reader, writer := io.Pipe()
 	defer reader.Close()
 	responses := make(chan raft.RPCResponse, 1)

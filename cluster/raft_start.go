@@ -52,6 +52,7 @@ func (g *Group) startRaft() error {
 	g.wg.Go(func() { g.clock.watchWallClocks(g.ctx) })
 	if g.calls != nil {
 		g.wg.Go(g.runReportLoop)
+		g.wg.Go(func() { g.waits.run(g.ctx) })
 		g.wg.Go(func() { g.failover.Run(g.ctx) })
 		g.wg.Go(func() { g.removal.watch(g) })
 		if p, ok := g.calls.(*port.Port); ok {

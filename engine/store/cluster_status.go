@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"time"
 )
@@ -119,11 +120,33 @@ type ClusterNode struct {
 	// CannotCallLeader means that the node responds to the leader, but its own calls do not reach the leader. No
 	// decision can be made through such a node.
 	CannotCallLeader bool
+	// WaitsFor is what the node itself says that it is waiting for. Such a node is reachable, even if it is not Alive.
+	WaitsFor Wait `json:",omitempty"`
 
 	FormatLevel int // highest format level that the node can read
 	Version     string
 
 	CertificateExpiry int64 // the node's last reported ClusterStatus.CertificateExpiry; 0 if unknown or without TLS
+}
+
+// Wait is what keeps a running node from responding to Raft in time. The zero value means nothing.
+type Wait string
+
+// The values of Wait.
+const (
+	WaitDisk     Wait = "disk"     // writes are slow or hang
+	WaitSnapshot Wait = "snapshot" // the node is receiving or restoring the leader's snapshot
+)
+
+// Describe returns the words that follow "the node is", or "" for any other value than the constants.
+func (w Wait) Describe() string {
+	switch w {
+	case WaitDisk:
+		return "waiting for its disk"
+	case WaitSnapshot:
+		return "installing a snapshot"
+	}
+	return ""
 }
 
 // RoleJoining is the role of a node that gets its vote once it has caught up.
@@ -153,7 +176,8 @@ func (s *ClusterStatus) Ready() (ok bool, why string) {
 			return false, "this node is still joining the cluster and has no vote yet: wait for it before you stop or replace another one"
 		}
 		if n.ServerID == s.ServerID && n.CatchingUp {
-			return false, "this node is catching up with the leader: wait for it before you stop or replace another one"
+			activity := cmp.Or(n.WaitsFor.Describe(), "catching up with the leader")
+			return false, "this node is " + activity + ": wait for it before you stop or replace another one"
 		}
 	}
 	return true, ""

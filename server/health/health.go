@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/stint-dev/stint/engine/store"
 )
 
 // Thresholds for reporting a problem.
@@ -92,9 +94,19 @@ func (c *checker) addWarning(name, title, format string, args ...any) {
 // them.
 func (c *checker) checkFailureModes() {
 	if c.Info["fail_mode_recent"] == "1" && !slices.ContainsFunc(c.problems, func(p Problem) bool { return p.Bad }) {
-		c.addCritical("fail_mode", "A failure mode has decided within the last second",
-			"some requests got no decision in time, as during a failover or on a slow network. The log says why")
+		cause := cmp.Or(c.describeDiskWaits(), ", as during a failover or on a slow network")
+		c.addCritical("fail_mode", "A failure mode has decided within the last second", "some requests got no decision in time%s. The log says why", cause)
 	}
+}
+
+// describeDiskWaits returns a clause, with a leading comma, for each node that is waiting for its disk.
+func (c *checker) describeDiskWaits() (clauses string) {
+	for _, n := range c.Nodes() {
+		if store.Wait(n["waits_for"]) == store.WaitDisk {
+			clauses += ", and " + n["node"] + " is " + store.WaitDisk.Describe()
+		}
+	}
+	return clauses
 }
 
 func (c *checker) checkDisk() {
@@ -285,12 +297,17 @@ func (c *checker) checkCluster() {
 }
 
 func (c *checker) checkNode(name string, n Node) {
+	wait := store.Wait(n["waits_for"])
 	switch {
 	case n["role"] == "non-voter" && c.Number("raft_members_declared") > 0: // the node is leaving; if it stays, it is reported as members drift
 	case n["cannot_call_leader"] == "1":
 		c.addWarning("node", name+" cannot call the leader", "no decision can be made through the node at %s: check the firewall and the route from there to the leader's Raft port, or send RAFT TRANSFER to the leader", n["raft"])
 	case n["role"] == "joining":
 		c.addWarning("vote", name+" has no vote yet", "do not stop or replace another node until the node at %s is a voter", n["raft"])
+	case n["alive"] != "1" && wait.Describe() != "":
+		c.addWait("node", name, wait, n["raft"])
+	case n["catching_up"] == "1" && wait.Describe() != "":
+		c.addWait("behind", name, wait, n["raft"])
 	case n["alive"] == "0":
 		c.addWarning("node", name+" does not respond", "the leader cannot reach it at %s", n["raft"])
 	case n["catching_up"] == "1":
@@ -298,6 +315,15 @@ func (c *checker) checkNode(name string, n Node) {
 	case n["alive"] == "unknown":
 		c.addWarning("node", name+" may not be alive", "it is not known yet whether the node responds at %s: try again in a moment", n["raft"])
 	}
+}
+
+// addWait reports a node that is silent or behind for a reason that the node itself has named.
+func (c *checker) addWait(problem, name string, wait store.Wait, addr string) {
+	advice := "do not stop or replace another node until the node at %s has all committed entries"
+	if wait == store.WaitDisk {
+		advice = "the node at %s is reachable, but its writes are slow or hang. Check its disk, and do not stop or replace another node"
+	}
+	c.addWarning(problem, name+" is "+wait.Describe(), advice, addr)
 }
 
 // MiB formats a byte count in mebibytes, such as "1.5 MiB".

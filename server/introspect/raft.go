@@ -189,8 +189,8 @@ func (w *infoWriter) writeSplitBrainField(s *Server) {
 // writeNodes writes a line for each node.
 func (w *infoWriter) writeNodes(prefix string, nodes []store.ClusterNode) {
 	for i, n := range nodes {
-		w.writeField(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s,certificate_valid_until=%d,catching_up=%s,cannot_call_leader=%s",
-			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), formatNodeAlive(n), lastContactMs(n), n.Behind, n.Version, n.CertificateExpiry, formatFlag(n.CatchingUp), formatFlag(n.CannotCallLeader)))
+		w.writeField(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s,certificate_valid_until=%d,catching_up=%s,cannot_call_leader=%s,waits_for=%s",
+			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), formatNodeAlive(n), lastContactMs(n), n.Behind, n.Version, n.CertificateExpiry, formatFlag(n.CatchingUp), formatFlag(n.CannotCallLeader), n.WaitsFor))
 	}
 }
 

@@ -66,6 +66,8 @@ type node struct {
 	Alive         bool   `json:"alive"`
 	BehindEntries uint64 `json:"behind_entries"`
 	HeardMs       int64  `json:"heard_ms"` // minimum time since the last contact; -1 if unknown, in which case Alive is unknown too
+
+	Wait string `json:"wait,omitempty"` // such as "waiting for its disk"; the node then responds, whatever Alive says
 }
 
 // chartValue is a number in a chart. It is encoded with at most six significant digits, and NaN as null.
@@ -163,6 +165,7 @@ func (s *status) addClusterNodes(c *store.ClusterStatus) {
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
 		one := node{Name: n.NodeID, Addr: n.Addr, Role: n.Role(), Alive: n.Alive, BehindEntries: n.Behind, HeardMs: n.Contact.Milliseconds()}
+		one.Wait = n.WaitsFor.Describe()
 		if n.Contact < 0 { // only a leader tracks the nodes
 			one.HeardMs = -1
 		}

@@ -38,13 +38,14 @@ import (
 //	9  the option UNLESSBLOCKED in forwarded batches, after a marker that makes older nodes reject them
 //	10 heartbeats and frames from the receiver of a Raft stream; in replies to reports, who cannot call the leader,
 //	   and whether its commits come too late
+//	11 a call that asks what a node is waiting for, and that wait in the nodes of a shard's report
 const (
 	classRaft  = 'R'
 	classCalls = 'C'
 
 	magic       = "stint"
 	minVersion  = 1
-	maxVersion  = 10
+	maxVersion  = 11
 	addrVersion = 7 // the first protocol version whose hello includes an address
 
 	streamHeartbeatVersion = 10 // see raft_stream.go

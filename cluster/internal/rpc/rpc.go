@@ -24,6 +24,7 @@ const (
 	KindShard     = uint8(11) // a request to the shard coordinator; since version 4
 	KindMaxMemory = uint8(12) // sets a node's memory limit; since version 5
 	KindPeer      = uint8(13) // a message about configuration revisions, for cluster.Peers.Serve; since version 6
+	KindWait      = uint8(14) // asks whether a node is waiting for its disk or a snapshot; since version 11
 )
 
 // Timeout is the time limit of a control-plane call. The caller and the serving node each apply it to their

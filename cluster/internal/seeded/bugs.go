@@ -33,6 +33,7 @@ const (
 	SnapshotDeadline Bug = "snapshotdeadline" // a snapshot's connection may be silent for 8 s per MiB
 	AppendDeadline   Bug = "appenddeadline"   // an append ends after a fixed time, although its bytes are arriving
 	FixedElection    Bug = "fixedelection"    // an election gets no more time after slow votes
+	NoHandover       Bug = "nohandover"       // a leader keeps leading although only its own disk is too slow
 
 	// Each of these bugs disables one of the four safeguards of package cluster's deferredLog.
 	NoApplyWait  Bug = "noapplywait"  // a leader applies an entry that is not on its disk yet

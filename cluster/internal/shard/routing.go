@@ -146,6 +146,7 @@ func (pr *peer) nodes(m state.ShardMember) []store.ClusterNode {
 	}
 	for i := range nodes {
 		nodes[i].Leader, nodes[i].Alive, nodes[i].Contact = false, false, -1
+		nodes[i].WaitsFor = ""
 	}
 	return nodes
 }

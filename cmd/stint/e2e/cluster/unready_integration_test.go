@@ -117,9 +117,9 @@ func TestNoRestartOrFailoverLooksLikeAFollowerThatCannotCall(t *testing.T) {
 }
 
 func TestALeaderWhoseCommitsAllComeTooLateSaysSo(t *testing.T) {
-	for cure, apply := range map[string]func(leader *node){
-		"the disk recovers": func(leader *node) { leader.Disk.SetSyncTime(0) },
-		"a transfer":        func(leader *node) { leader.Must("RAFT", "TRANSFER") },
+	for cure, apply := range map[string]func(leader, follower *node){
+		"the leader's disk recovers":   func(leader, _ *node) { leader.Disk.SetSyncTime(0) },
+		"the follower's disk recovers": func(_, follower *node) { follower.Disk.SetSyncTime(0) },
 	} {
 		t.Run(cure, func(t *testing.T) {
 			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
@@ -131,7 +131,9 @@ func TestALeaderWhoseCommitsAllComeTooLateSaysSo(t *testing.T) {
 					}
 				}
 				c.Eventually("all are ready", allRespond(200))
-				leader.Disk.SetSyncTime(700 * time.Millisecond)
+				follower := g.Without(leader)[0]
+				leader.Disk.SetSyncTime(slowSync)
+				follower.Disk.SetSyncTime(slowSync) // or the leader would hand over
 				for i := range 3 {
 					if !allRespond(200)() {
 						t.Errorf("a node is unready after %d late commits", i)
@@ -149,8 +151,8 @@ func TestALeaderWhoseCommitsAllComeTooLateSaysSo(t *testing.T) {
 						t.Errorf("%s: %q", n.Name, text)
 					}
 				}
-				apply(leader)
-				if !within(5*time.Second, allRespond(200)) {
+				apply(leader, follower)
+				if !within(6*time.Second, allRespond(200)) {
 					t.Errorf("a node is still unready: %s", statusText(leader))
 				}
 			})

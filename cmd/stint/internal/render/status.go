@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/health"
 )
 
@@ -204,7 +205,9 @@ func (r *Status) clusterRows() (rows []string) {
 		r.Info["raft_node_id"], r.Info["raft_state"], r.Info["raft_term"], cmp.Or(r.Info["raft_leader_id"], "not known"), r.Info["raft_last_log_index"], r.Info["raft_applied_index"]))
 	for _, n := range nodes {
 		line := fmt.Sprintf("%s: %s, Raft %s, clients %s", n["node"], n["role"], n["raft"], cmp.Or(n["clients"], "not known"))
-		if n["alive"] == "0" {
+		if wait := store.Wait(n["waits_for"]).Describe(); wait != "" {
+			line += ", " + wait
+		} else if n["alive"] == "0" {
 			line += ", NOT ALIVE" // no lag is shown, because a new leader does not know a dead node's lag
 		} else if n["alive"] != "unknown" {
 			entries := "entries"
