@@ -46,7 +46,7 @@ func watchStopSignals(p *cli.Process, log *slog.Logger, delay time.Duration) (st
 		case <-over:
 		}
 		<-time.After(shutdownTimeout)
-		os.Exit(p.Fail(cli.ExitFailure, errors.New("shutdown timed out, exiting now: changes since the last flush may be lost")))
+		os.Exit(p.Fail(cli.ExitFailure, errors.New("shutdown timed out, exiting now: with --durability interval, changes since the last flush may be lost")))
 	})
 	return stopRequested, skipDelay
 }

@@ -87,13 +87,21 @@ func (s *Server) stop(ctx context.Context, startErr error) {
 	select {
 	case err = <-result:
 	case <-time.After(stopLimit):
-		err = errors.New("the shutdown is blocked by the disk, and continues in the background: decisions since the last flush may be lost")
+		err = errors.New("the shutdown is blocked by the disk, and continues in the background: " + s.describeLossAtExit())
 	}
 	if failure := s.failure.Load(); failure != nil {
 		err = errors.Join(*failure, err)
 	}
 	s.err = s.cfg.rewordError(errors.Join(startErr, err))
 	s.flushLog(min(logFlushTimeoutAtExit, stopLog-time.Since(begun)))
+}
+
+// describeLossAtExit says what is lost if the process exits before the shutdown ends.
+func (s *Server) describeLossAtExit() string {
+	if s.cfg.Durability == DurabilityStrict {
+		return "no acknowledged decision is lost"
+	}
+	return "decisions since the last flush may be lost"
 }
 
 // tearDown stops every component that was started. The order matters:
