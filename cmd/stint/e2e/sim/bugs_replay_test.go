@@ -36,9 +36,10 @@ var seededBugs = []seededBug{
 	{"nogap", invoiceRuns, 2, "lose usage", []invariant{wrongInvoice}},
 	{"nocommitbound", electionRuns, 101, string(atFirstEntry), []invariant{uncommitted}},
 	{"nocallcheck", electionRuns, 6, "for good: drop the packets", []invariant{unexplained}},
-	{"snapshotdeadline", electionRuns, 66, "for good: silence the transfer", []invariant{quorumStuck}},
+	{"snapshotdeadline", electionRuns, 82, "for good: silence the transfer", []invariant{quorumStuck}},
 	{"appenddeadline", electionRuns, 8, "for good: write", []invariant{quorumStuck}},
-	{"fixedelection", electionRuns, 1, "for good: a sync takes", []invariant{unexplained, quorumStuck}},
+	{"fixedelection", electionRuns, 8, "for good: a sync takes", []invariant{unexplained, quorumStuck}},
+	{"nohandover", electionRuns, 12, "for good: a sync takes", []invariant{quorumStuck}},
 }
 
 // TestSeededBugsAreFound shows that the invariants find what they are there for. Each seed passes without its bug.

@@ -69,10 +69,12 @@
 //
 // The last phase of TestElections adds crashes, one-way cuts, blocked dials, silent connections, slow links and slow
 // disks. It then repairs only a quorum: those nodes run and reach each other. Every other fault stays, as do slow links
-// and disks. Within 30 seconds, plus the time to transfer a bulk load, these must hold for ten election timeouts:
+// and disks. A disk outside the quorum may have any speed. Within 30 seconds, plus the time to transfer a bulk load,
+// these must hold for ten election timeouts:
 //
 //   - Each node decides, or does not serve and names a cause. That is what /readyz and stint status show.
-//   - Each node of the quorum decides, is ready and applies new writes, unless a node outside it keeps leading.
+//   - Each node of the quorum decides, is ready and applies new writes, unless a node keeps leading that lacks a link to
+//     one of them.
 //
 // # Seeded bugs
 //

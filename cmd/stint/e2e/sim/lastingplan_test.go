@@ -44,10 +44,11 @@ func (p *plan) addLastingFaults() {
 	p.quorum = order[:size/2+1]
 	if d.oneIn(4) {
 		p.addSlowDisks(d)
-	} else if d.oneIn(8) && p.raftLog == "wal" {
-		// The disk of a node outside the quorum is too slow to serve, but does not hang.
-		sync := d.between(p.electionTimeout*3/5, p.electionTimeout)
-		p.addSlowDisk(order[size-1], sync)
+	}
+	if d.oneIn(3) {
+		for _, places := range order[len(p.quorum):] {
+			p.addBadDisk(d, places)
+		}
 	}
 	catchUpAt := d.IntN(12) // most plans do without, because a bulk load costs more than all other faults
 	for i := range 1 + d.IntN(4) {
@@ -81,6 +82,13 @@ func (p *plan) addSlowDisks(d dice) {
 			p.addSlowDisk(places, sync)
 		}
 	}
+}
+
+// addBadDisk gives the disk of a node outside the quorum any speed at which the node keeps running. Most speeds are near
+// the decision timeout and the election timeout, where the node's behaviour changes.
+func (p *plan) addBadDisk(d dice, places int) {
+	const slowest = 9 * time.Second // a node stops after a write of 20 s, and a write takes up to two syncs
+	p.addSlowDisk(places, d.between(p.electionTimeout/8, pick(d, p.electionTimeout, p.electionTimeout, 2*p.electionTimeout, slowest)))
 }
 
 func (p *plan) addSlowDisk(places int, sync time.Duration) {

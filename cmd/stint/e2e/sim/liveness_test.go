@@ -88,7 +88,7 @@ func (g *raftGroup) awaitLiveness(quorum []*raftNode, bound time.Duration) {
 	var earlier []survey
 	for time.Since(wellSince) < steadyTimeouts*g.plan.electionTimeout {
 		current := g.surveyNodes()
-		broken, why := current.judge(quorum, earlier)
+		broken, why := current.judge(quorum, earlier, g.isCutOff)
 		if broken != "" {
 			wellSince = time.Now()
 		}
@@ -107,6 +107,15 @@ func (g *raftGroup) awaitLiveness(quorum []*raftNode, bound time.Duration) {
 			g.aimedAt = append(g.aimedAt, nodeUnready)
 		}
 	}
+}
+
+// isCutOff reports whether a link between a node and any of the others has a fault. A slow link is no fault.
+func (g *raftGroup) isCutOff(n *raftNode, others []*raftNode) bool {
+	isBroken := func(from, to *raftNode) bool {
+		f := g.links[[2]*raftNode{from, to}]
+		return f != testnet.Fault{Bandwidth: f.Bandwidth}
+	}
+	return slices.ContainsFunc(others, func(other *raftNode) bool { return isBroken(n, other) || isBroken(other, n) })
 }
 
 // probe is what a write through a node, /readyz and stint status show.
@@ -147,15 +156,16 @@ func (g *raftGroup) surveyNodes() survey {
 	return s
 }
 
-// judge returns an invariant that does not hold yet, or "".
-func (s survey) judge(quorum []*raftNode, earlier []survey) (broken invariant, why string) {
+// judge returns an invariant that does not hold yet, or "". A leader outside the quorum excuses the quorum only if the
+// leader is cut off from a part of it. A bad disk alone is no excuse.
+func (s survey) judge(quorum []*raftNode, earlier []survey, isCutOff func(*raftNode, []*raftNode) bool) (broken invariant, why string) {
 	var outsiderKeepsLeading bool
 	var written int64
 	if len(earlier) >= lagSurveys {
 		for n, before := range earlier[len(earlier)-lagSurveys] {
 			written = max(written, before.written)
 			keepsLeading := before.leaderTerm != 0 && s[n].leaderTerm == before.leaderTerm
-			outsiderKeepsLeading = outsiderKeepsLeading || (keepsLeading && !slices.Contains(quorum, n))
+			outsiderKeepsLeading = outsiderKeepsLeading || (keepsLeading && isCutOff(n, quorum))
 		}
 	}
 	for n, p := range s {
