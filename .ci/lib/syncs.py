@@ -3,4 +3,13 @@
 
 def delay_syncs(ms: int) -> tuple[str, ...]:
     """Returns a wrapper for a server's command. With -D the server stays our child, and strace ends with it."""
-    return "strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", f"inject=fsync,fdatasync:delay_exit={ms}ms"
+    return *build_strace_command(ms), "-D", "--seccomp-bpf"
+
+
+def delay_running_syncs(pid: int, ms: int) -> tuple[str, ...]:
+    """Returns a command that delays the syncs of a running process until the command ends."""
+    return *build_strace_command(ms), "-qq", "-p", str(pid)
+
+
+def build_strace_command(ms: int) -> tuple[str, ...]:
+    return "strace", "-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", f"inject=fsync,fdatasync:delay_exit={ms}ms"

@@ -6,8 +6,10 @@ A method named expect_… looks once, and raises a Failure that says what it saw
 import contextlib
 import socket
 import subprocess
+import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from lib.script import DEADLINE, Failure, run
@@ -61,6 +63,12 @@ class Node:
     def raft_address(self) -> str:
         return f"{self.host.ip}:{RAFT_PORT}"
 
+    @property
+    def pid(self) -> int:
+        if not self.process:
+            raise Failure(f"{self.name} has not started")
+        return self.process.pid
+
     def start(self, wrapper: Sequence[str] = ()) -> None:
         """Issues a new certificate each time, because it must name the host's current address."""
         run(self.directory, *NEW_CERTIFICATE, "-CA", "ca.crt", "-CAkey", "ca.key", "-subj", f"/CN={self.name}",
@@ -96,6 +104,13 @@ class Node:
             raise Failure(f"{self.name} does not reply to {args[0]}: {error}") from None
         return [line.strip("+:\n") for line in lines if line[0] not in "*$"]
 
+    def read_log(self) -> str:
+        return (self.directory / f"{self.name}.log").read_text()
+
+    def expect_logged(self, text: str) -> None:
+        if text not in self.read_log():
+            raise Failure(f"{self.name} has not logged {text!r}")
+
     def read_raft_info(self, field: str) -> str:
         return next(line.partition(":")[2] for line in self.call("INFO", "cluster") if line.startswith(f"raft_{field}:"))
 
@@ -115,12 +130,14 @@ class Node:
         if status != "503" or cause not in reason:
             raise Failure(f"/readyz of {self.name} responds with {status} {reason!r}, want 503 with {cause}")
 
-    def expect_problem(self, *words: str) -> None:
+    def expect_problem(self, *words: str) -> str:
+        """Returns the whole report."""
         done = subprocess.run([*self.host.wrapper, self.binary, "status", "--addr", f"unix:{self.socket_path}"], capture_output=True, text=True, check=False)
         # The other lines name every node and its address, also in a healthy cluster.
         problems = "\n".join(line for line in done.stdout.splitlines() if line.startswith("PROBLEM"))
         if done.returncode != 1 or not all(word in problems for word in words):
             raise Failure(f"stint status on {self.name} exits with {done.returncode}, want 1 and a problem with {', '.join(words)}:\n{done.stdout}{done.stderr}")
+        return done.stdout
 
     def expect_reason(self, want: str, policy: str, key: str) -> None:
         reason = self.call("LIMIT", policy, key)[5]
@@ -150,6 +167,36 @@ class Cluster:
             cleanup.callback(node.kill)
             node.start()
         self.elect_first_node()
+
+    def restart_all(self, *options: str) -> None:
+        for node in self.nodes:
+            node.kill()
+            node.options += options
+            node.start()
+        self.elect_first_node()
+
+    def spawn(self, *command: str) -> None:
+        """Starts a process that runs until the end of the case."""
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
+        self.cleanup.callback(process.wait)
+        self.cleanup.callback(process.kill)
+
+    @contextlib.contextmanager
+    def send_checks(self) -> Iterator[None]:
+        """Sends one check after the other to each node, whatever the replies."""
+        def send(node: Node) -> None:
+            while not ended.wait(POLL_INTERVAL):
+                with contextlib.suppress(Failure):
+                    node.expect_decision()
+
+        ended = threading.Event()
+        with ThreadPoolExecutor(len(self.nodes)) as pool:
+            senders = pool.map(send, self.nodes)
+            try:
+                yield
+            finally:
+                ended.set()
+        list(senders)  # raises a sender's error
 
     def elect_first_node(self) -> None:
         """Returns once the first node leads, and every node is ready and has decided."""
