@@ -28,7 +28,8 @@ type keyInspector struct {
 	stored      fields   // the unmodified INSPECT reply
 	outerLayers []fields // overrides of the networks that enclose overrideKey, smallest first; loaded only for a denied key
 
-	confirmReset func() error // see Key.ConfirmQuotaReset
+	confirmReset   func() error // see Key.ConfirmQuotaReset
+	confirmRelease func() error // see Key.ConfirmLeaseRelease
 
 	byAddress bool       // the effective override is on the caller's address, so the counter's INSPECT reply lacks it
 	verdict   peekResult // how a request would be decided now

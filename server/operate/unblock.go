@@ -36,14 +36,28 @@ func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err
 	return k.Forgot, err
 }
 
-// ConfirmQuotaReset makes Lift call confirm before resetting the usage of a calendar quota, or releasing the leases
-// of a concurrency limit. If confirm returns an error, Lift keeps the usage and returns that error.
+// ConfirmQuotaReset makes Lift call confirm before resetting the usage of a calendar quota. If confirm returns an
+// error, Lift keeps the usage and returns that error.
 func (k *Key) ConfirmQuotaReset(confirm func() error) { k.inspector.confirmReset = confirm }
+
+// ConfirmLeaseRelease is like ConfirmQuotaReset, for the leases of a concurrency limit.
+func (k *Key) ConfirmLeaseRelease(confirm func() error) { k.inspector.confirmRelease = confirm }
 
 // hasCalendarQuota reports whether a reset would discard a calendar quota's count, including a count that was saved
 // when an edit changed the limit.
 func (k *keyInspector) hasCalendarQuota() bool {
 	return k.Algorithm == "calendar-window" || k.stored.number("saved") > 0
+}
+
+// resetConfirmation returns the function that must confirm a reset of the key, or nil.
+func (k *keyInspector) resetConfirmation() func() error {
+	switch {
+	case k.holdsLeases() && k.confirmRelease != nil:
+		return k.confirmRelease
+	case k.hasCalendarQuota():
+		return k.confirmReset
+	}
+	return nil
 }
 
 // holdsLeases reports whether a reset would release leases, and so let more jobs run than the limit allows.
@@ -194,9 +208,8 @@ func (k *keyInspector) resetExhaustedCounters(ctx context.Context, s Server, key
 
 // resetCounters deletes the counters, and adds their usage to k.Forgot.
 func (k *keyInspector) resetCounters(ctx context.Context, s Server, keys []string) error {
-	costly := k.hasCalendarQuota() || k.holdsLeases()
-	if len(keys) > 0 && k.confirmReset != nil && costly {
-		if err := k.confirmReset(); err != nil {
+	if confirm := k.resetConfirmation(); len(keys) > 0 && confirm != nil {
+		if err := confirm(); err != nil {
 			return err
 		}
 	}

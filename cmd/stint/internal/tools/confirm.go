@@ -30,11 +30,7 @@ const allLeases = "all leases, including those of jobs that are still running"
 
 // confirmReset asks for confirmation before unblock resets a calendar quota or releases leases. The reset may be
 // unintended: the operator may not know that someone else has already lifted the key's block.
-func (c *unblockCommand) confirmReset(o *operation, k *operate.Key) error {
-	action := "Reset its calendar quota?"
-	if k.Algorithm == "concurrency" {
-		action = "Release " + allLeases + "?"
-	}
+func (c *unblockCommand) confirmReset(o *operation, k *operate.Key, action string) error {
 	question := k.Key + " is not blocked or banned now, but it has reached the limit of its last check. " + action
 	return o.promptAndReconnect(&c.Remote, question, errors.New("any ban is lifted, but the usage stays: to reset it, type yes, or give --reset"))
 }

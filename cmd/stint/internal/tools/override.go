@@ -51,7 +51,8 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	}
 	before := change.before
 	if o.process.Attended && !c.Reset {
-		before.ConfirmQuotaReset(func() error { return c.confirmReset(o, before) })
+		before.ConfirmQuotaReset(func() error { return c.confirmReset(o, before, "Reset its calendar quota?") })
+		before.ConfirmLeaseRelease(func() error { return c.confirmReset(o, before, "Release "+allLeases+"?") })
 	}
 	_, err = before.Lift(context.Background(), change.server, c.Reset)
 	if err != nil && !before.Known() {
