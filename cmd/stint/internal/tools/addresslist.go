@@ -24,6 +24,19 @@ func (r *Remote) connectToResponding(stderr io.Writer) (q *respClient, err error
 	return q, err
 }
 
+// extendTLSToList gives TLS to each bare host:port if the first address has it, so that moving on from the first
+// address never sends the password in the clear.
+func extendTLSToList(addrs []string) (extended []string) {
+	for _, addr := range addrs {
+		bare := !strings.Contains(addr, "://") && !strings.HasPrefix(addr, tlsPrefix) && !strings.HasPrefix(addr, "unix:")
+		if bare && strings.HasPrefix(addrs[0], tlsPrefix) {
+			addr = tlsPrefix + addr
+		}
+		extended = append(extended, addr)
+	}
+	return extended
+}
+
 // connectAndPing is like connect, but also fails for a frozen server, whose kernel still accepts connections.
 func (r *Remote) connectAndPing() (*respClient, error) {
 	q, err := r.connect()

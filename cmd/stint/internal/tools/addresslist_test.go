@@ -167,9 +167,13 @@ func TestAURLGivesItsLoginToTheWholeList(t *testing.T) {
 		t.Errorf("%+v", run)
 	}
 	d.wantAs("admin", "why api:k --db 3", "blocked", "exit 1")
+}
 
-	r := Remote{Addr: []string{"rediss://:s3cret@a:1", "b:1", "tls:c:1", "unix:/d"}, Timeout: time.Second}
-	if err := r.Validate(); err != nil || !slices.Equal(r.Addr, []string{"tls:a:1", "tls:b:1", "tls:c:1", "unix:/d"}) {
-		t.Errorf("%q, %v", r.Addr, err)
+func TestTLSOfTheFirstAddressAppliesToTheWholeList(t *testing.T) {
+	for _, first := range []string{"rediss://:s3cret@a:1", "tls:a:1"} {
+		r := Remote{Addr: []string{first, "b:1", "tls:c:1", "unix:/d"}, Timeout: time.Second}
+		if err := r.Validate(); err != nil || !slices.Equal(r.Addr, []string{"tls:a:1", "tls:b:1", "tls:c:1", "unix:/d"}) {
+			t.Errorf("%q, %v", r.Addr, err)
+		}
 	}
 }

@@ -61,6 +61,7 @@ func (r *Remote) Validate() error {
 	if err := r.expandURLIntoOptions(); err != nil {
 		return bad("addr", "%v", err)
 	}
+	r.Addr = extendTLSToList(r.Addr)
 	if err := transport.CheckAddr(r.Addr[0]); err != nil {
 		return bad("addr", "%v", err)
 	}

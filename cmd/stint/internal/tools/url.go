@@ -14,8 +14,7 @@ var errURL = errors.New("the URL is not redis://[[user]:password@]host[:port][/d
 	"percent-encode special characters of the password, such as , / ? # and %")
 
 // expandURLIntoOptions splits a URL in the first address into the address, user, password and database options.
-// Explicit options take precedence over the URL. Its login and database apply to the other addresses too. After
-// rediss://, a bare host:port also gets TLS, so that the URL's password is not sent in the clear.
+// Explicit options take precedence over the URL. Its login and database apply to the other addresses too.
 func (r *Remote) expandURLIntoOptions() error {
 	if !strings.Contains(r.Addr[0], "://") {
 		return nil
@@ -33,13 +32,10 @@ func (r *Remote) expandURLIntoOptions() error {
 		return errURL
 	}
 	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")) // the default port of redis:// URLs, as in every Redis client
-	r.Addr = append([]string{addr}, r.Addr[1:]...)
-	for i, addr := range r.Addr {
-		bare := !strings.Contains(addr, "://") && !strings.HasPrefix(addr, tlsPrefix) && !strings.HasPrefix(addr, "unix:")
-		if bare && u.Scheme == "rediss" {
-			r.Addr[i] = tlsPrefix + addr
-		}
+	if u.Scheme == "rediss" {
+		addr = tlsPrefix + addr
 	}
+	r.Addr = append([]string{addr}, r.Addr[1:]...)
 	password, both := u.User.Password()
 	user := u.User.Username()
 	if !both { // as in redis-cli, a single word before the @ is the password
