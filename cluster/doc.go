@@ -105,7 +105,7 @@
 //
 //	watchLeader               tracks the leader, and starts and stops leading
 //	runReportLoop             reports to the leader, or looks for peers
-//	waits.run                 asks members in trouble whether they wait for a disk or a snapshot
+//	waits.run                 asks the members whether they wait for a disk or a snapshot
 //	clock.watchWallClocks     compares the voters' wall clocks
 //	failover.Run              probes the leader and polls the voters
 //	removalWatch.watch        finds out whether this node was removed
@@ -134,7 +134,7 @@
 //	state          the state, while entries or batches run   state.Applied, the engine's stripes, peers.mu
 //	state.Applied  the state, against stale denials          the engine's stripes, peers.mu
 //	peers.mu       the coordinator's polls and routing map   its spawnMu
-//	mu             the known leader and the queued batches   waits.mu, writeTimer.mu
+//	mu             the known leader and the queued batches   memberWait.mu, writeTimer.mu
 //	failover.mu    this node's ballot in a poll              elections.mu
 //	elections.mu   the times of this node's votes            reloading
 //	reloading      Raft's reloadable settings                nothing

@@ -116,8 +116,9 @@ func (g *Group) leaderStallReason(r leaderRoute) string {
 	}
 	switch {
 	case slow:
-		cause := cmp.Or(g.waits.describeWaits(), "a disk, a link or the leader's CPU is too slow")
-		return "commits take longer than --decision-timeout: " + cause + "; repair that, or raise the timeout"
+		// A leader before version 11 of the node protocol names no wait, and does not hand over by itself.
+		const advice = "if only the leader's disk is slow, send RAFT TRANSFER to the leader; otherwise raise that timeout"
+		return "commits take longer than --decision-timeout: " + cmp.Or(g.waits.describeWaits(), advice)
 	case stuck:
 		cause := cmp.Or(g.waits.describeWaits(), "a majority of the nodes is lagging or not receiving log entries")
 		return "the leader is reachable but cannot commit: " + cause

@@ -1,9 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -13,17 +13,20 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/engine/store"
 )
 
 // A sync or a snapshot blocks Raft's main loop, so to Raft a node that waits for either looks like a broken network.
-// Each node therefore asks the members that seem to be in trouble what they are waiting for. The question goes to the
-// waiting node, because that node cannot learn of a new leader to report to. The replies only choose the words of a
-// status, and change neither readiness nor elections.
+// Each node therefore asks the other members what they are waiting for. A waiting node could not report by itself,
+// because it cannot learn of a new leader. The replies only choose the words of a status, and change neither readiness
+// nor elections.
 
-// waitReplyTTL is how long a member's reply stays valid. A member is asked once per reportInterval.
-const waitReplyTTL = time.Second
+const (
+	waitInterval = 500 * time.Millisecond // between two questions to a member
+	waitReplyTTL = 3 * waitInterval       // a member without a reply for this long is silent
+)
 
 // waitReply is the reply to rpc.KindWait. The rejection by an older node decodes as no wait.
 type waitReply struct {
@@ -33,16 +36,16 @@ type waitReply struct {
 // waitTracker knows what this node and the other members are waiting for.
 type waitTracker struct {
 	g          *Group
-	installing atomic.Bool // this node is receiving or restoring the leader's snapshot
-
-	mu      sync.Mutex
-	replies map[raft.ServerID]reportedWait
-	asking  sync.Map // the raft.ServerID of each call in flight
+	installing atomic.Bool                                   // this node is receiving or restoring the leader's snapshot
+	members    atomic.Pointer[map[raft.ServerID]*memberWait] // the other members; run replaces the map
 }
 
-type reportedWait struct {
-	wait store.Wait
-	at   time.Time
+// memberWait is what one member has last replied.
+type memberWait struct {
+	mu     sync.Mutex
+	wait   store.Wait
+	heard  time.Time // when the member last replied, or was first asked
+	asking bool      // a call is in flight
 }
 
 // ownWait returns what this node is waiting for. It uses neither the disk nor Raft's main loop.
@@ -63,40 +66,56 @@ func (w *waitTracker) ownWait() store.Wait {
 	return ""
 }
 
-// waitOf returns what a member is known to be waiting for.
-func (w *waitTracker) waitOf(id raft.ServerID) store.Wait {
+// waitOf returns what a member is known to be waiting for, and whether the member has stopped replying.
+func (w *waitTracker) waitOf(id raft.ServerID) (wait store.Wait, silent bool) {
 	if id == w.g.id {
-		return w.ownWait()
+		return w.ownWait(), false
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if reply := w.replies[id]; time.Since(reply.at) < waitReplyTTL {
-		return reply.wait
+	m := w.findMember(id)
+	if m == nil {
+		return "", false
 	}
-	return ""
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.heard) >= waitReplyTTL {
+		return "", true
+	}
+	return m.wait, false
 }
 
-// describeWaits returns a clause for each member that waits, such as "n2 is waiting for its disk", or "".
-func (w *waitTracker) describeWaits() string {
-	w.mu.Lock()
-	others := slices.Sorted(maps.Keys(w.replies))
-	w.mu.Unlock()
-	var clauses []string
-	if wait := w.ownWait(); wait != "" {
-		clauses = append(clauses, "this node is "+wait.Describe())
+func (w *waitTracker) findMember(id raft.ServerID) *memberWait {
+	if members := w.members.Load(); members != nil {
+		return (*members)[id]
 	}
-	for _, id := range others {
-		if wait := w.waitOf(id); wait != "" {
-			clauses = append(clauses, identity.NodeName(string(id))+" is "+wait.Describe())
+	return nil
+}
+
+// describeWaits returns a clause for each voter that waits, such as "n2 is waiting for its disk", or "" if none waits.
+// Silent voters come first, because starting a stopped node may be the quicker cure. The clauses name this node too,
+// since other nodes pass the text on to their clients.
+func (w *waitTracker) describeWaits() string {
+	if !w.g.isReady() {
+		return ""
+	}
+	var missing, waiting []string
+	for _, id := range peer.Voters(w.g.latestConfiguration()) {
+		name := identity.NodeName(string(id))
+		if wait, silent := w.waitOf(id); silent {
+			missing = append(missing, name+" does not respond")
+		} else if wait != "" {
+			waiting = append(waiting, name+" is "+wait.Describe())
 		}
 	}
-	return strings.Join(clauses, ", ")
+	if len(waiting) == 0 {
+		return ""
+	}
+	return strings.Join(slices.Concat(missing, waiting), ", ")
 }
 
-// run is the goroutine that asks the members. A healthy cluster causes no calls.
+// run is the goroutine that asks the members.
 func (w *waitTracker) run(ctx context.Context) {
 	g := w.g
-	ticker := time.NewTicker(reportInterval)
+	ticker := time.NewTicker(waitInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -104,32 +123,39 @@ func (w *waitTracker) run(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		serving := g.Serving()
-		for _, n := range g.nodeStatuses(nil, g.latestConfiguration(), g.isElected()) {
-			// Ask well before a member counts as dead, so that no status blames the network meanwhile.
-			quiet := n.Contact >= max(g.cfg.ElectionTimeout, 2*reportInterval)
-			troubled := !serving || !n.Alive || n.CatchingUp || quiet
-			if troubled && n.ServerID != string(g.id) {
-				w.askMember(raft.ServerID(n.ServerID), n.Addr)
+		members := map[raft.ServerID]*memberWait{}
+		for _, s := range g.latestConfiguration().Servers {
+			if s.ID != g.id {
+				members[s.ID] = cmp.Or(w.findMember(s.ID), &memberWait{heard: time.Now()})
+				members[s.ID].ask(g.calls, g.addressOf(s), s.ID)
 			}
 		}
+		w.members.Store(&members)
 	}
 }
 
-func (w *waitTracker) askMember(id raft.ServerID, addr string) {
-	if _, inFlight := w.asking.LoadOrStore(id, true); inFlight {
+// ask sends the question, unless the last one is still in flight.
+func (m *memberWait) ask(calls Calls, addr string, id raft.ServerID) {
+	m.mu.Lock()
+	inFlight := m.asking
+	m.asking = true
+	m.mu.Unlock()
+	if !inFlight {
+		calls.Go(addr, string(id), rpc.KindWait, nil, m.recordReply)
+	}
+}
+
+func (m *memberWait) recordReply(payload []byte, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.asking = false
+	m.wait = ""
+	if err != nil {
 		return
 	}
-	w.g.calls.Go(addr, string(id), rpc.KindWait, nil, func(payload []byte, err error) {
-		defer w.asking.Delete(id)
-		var reply waitReply
-		waits := err == nil && json.Unmarshal(payload, &reply) == nil && reply.For.Describe() != ""
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if waits {
-			w.replies[id] = reportedWait{reply.For, time.Now()}
-		} else {
-			delete(w.replies, id)
-		}
-	})
+	m.heard = time.Now()
+	var reply waitReply
+	if json.Unmarshal(payload, &reply) == nil && reply.For.Describe() != "" {
+		m.wait = reply.For
+	}
 }

@@ -66,7 +66,7 @@ func Open(cfg Config) (g *Group, err error) {
 	}
 	// A write that outlasts the leader's lease, which is half of the election timeout, can end a leadership.
 	g.disk.writes.slowAfter = min(g.appendBudget(), cfg.ElectionTimeout/2)
-	g.waits = waitTracker{g: g, replies: map[raft.ServerID]reportedWait{}}
+	g.waits.g = g
 	g.divergence = divergenceGuard{disk: g.disk, snapshots: cfg.Snapshots}
 	g.snapshot.writing = make(chan struct{}, 1)
 	g.state = state.New(g.stateOptions())

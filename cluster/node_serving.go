@@ -13,7 +13,7 @@ func (g *Group) Serving() bool {
 // leaderProblem returns why the leader identified by r decides nothing for this node, or "".
 func (g *Group) leaderProblem(r leaderRoute) string {
 	if r.self && g.isLeaderBlockedByDisk() {
-		return "this node is " + store.WaitDisk.Describe() + ", and cannot lead"
+		return g.cfg.NodeID + " is " + store.WaitDisk.Describe() + ", and cannot lead"
 	}
 	if g.reachability.isUnreachable(r) {
 		return unreachableLeaderReason(r)

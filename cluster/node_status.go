@@ -139,8 +139,9 @@ func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Config
 			NodeID: identity.NodeName(string(c.ID)), ServerID: string(c.ID), Addr: g.addressOf(c), Clients: slices.Clone(member.Clients),
 			Voter: c.Suffrage == raft.Voter, Held: member.Hold, Leader: c.ID == leader, Contact: -1,
 			FormatLevel: member.MaxLevel, Version: member.Version, CertificateExpiry: member.CertificateExpiry,
-			ClusterAddr: member.ClusterAddr, WaitsFor: g.waits.waitOf(c.ID),
+			ClusterAddr: member.ClusterAddr,
 		}
+		v.WaitsFor, _ = g.waits.waitOf(c.ID)
 		switch k, ok := health[v.ServerID]; {
 		case c.ID == g.id:
 			v.Alive, v.Contact, v.CertificateExpiry = true, 0, g.certificateExpiry()

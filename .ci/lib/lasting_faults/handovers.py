@@ -61,7 +61,7 @@ def slow_down_leader_without_follower(cluster: Cluster) -> str:
     dead.kill()
     slow_down(cluster, leader, SLOW_SYNC_MS)
     figures = watch_leader_stay(cluster)
-    follower.expect_problem("--decision-timeout", f"{leader.name} is waiting for its disk")
+    follower.expect_problem("--decision-timeout", f"{leader.name} is waiting for its disk", f"{dead.name} does not respond")
     return figures
 
 

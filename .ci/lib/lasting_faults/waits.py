@@ -33,8 +33,7 @@ def read_diagnosis(node: Node, wait: str) -> str:
 def expect_diagnosis(nodes: list[Node], waiting: Node, wait: str) -> None:
     for node in nodes:
         text = read_diagnosis(node, wait)
-        names_node = node is waiting or f"{waiting.name} is {wait}" in text
-        if not names_node or any(words in text for words in WRONG_DIAGNOSES):
+        if f"{waiting.name} is {wait}" not in text or any(words in text for words in WRONG_DIAGNOSES):
             raise Failure(f"{waiting.name} is {wait}, but {node.name} says:\n{text}")
     waiting.expect_unready(wait)
 

@@ -206,7 +206,7 @@ func checkDiagnosis(t *testing.T, g harness.Group, waiting *node, wait string) {
 	for range 8 {
 		for _, n := range g {
 			text := statusText(n) + adminText(n, "/readyz")
-			named := strings.Contains(text, waiting.Name+" is "+wait) || (n == waiting && strings.Contains(text, "this node is "+wait))
+			named := strings.Contains(text, waiting.Name+" is "+wait)
 			for _, wrong := range []string{"cannot reach", "may not be alive", "unreachable", "--raft-advertise", "catching up"} {
 				if !named || strings.Contains(text, wrong) {
 					t.Fatalf("%s is %s, but %s says %q", waiting.Name, wait, n.Name, text)
@@ -262,13 +262,51 @@ func TestANodeThatDiesWhileItWaitsIsUnreachable(t *testing.T) {
 				g[2].Disk.SetSyncTime(15 * time.Second)
 				c.Eventually("the wait is named", func() bool { return strings.Contains(statusText(g[0]), "waiting for its disk") })
 				end(c, g)
-				during(1500 * time.Millisecond)
+				during(2 * time.Second)
 				if text := statusText(g[0]); !strings.Contains(text, "the leader cannot reach it") {
 					t.Errorf("the status is %q", text)
 				}
 			})
 		})
 	}
+}
+
+func TestAWaitDoesNotHideADeadNode(t *testing.T) {
+	withBusyGroup(t, 3, "wal", func(t *testing.T, _ *harness.Cluster, g harness.Group) {
+		g[1].Disk.SetSyncTime(slowSync)
+		g[2].Disk.SetSyncTime(slowSync)
+		during(time.Second)
+		g[0].Kill()
+		during(2 * time.Second)
+		named := 0
+		for range 40 {
+			text := raftInfo(g[1])["why_not_serving"]
+			if strings.Contains(text, "waiting for its disk") {
+				named++
+				if !strings.Contains(text, g[0].Name+" does not respond") {
+					t.Fatalf("the reason is %q", text)
+				}
+			}
+			during(500 * time.Millisecond)
+		}
+		if named == 0 {
+			t.Error("no reason names a wait")
+		}
+	})
+}
+
+func TestFollowersNameALeadersDiskThatIsOnlySometimesSlow(t *testing.T) {
+	withBusyGroup(t, 3, "wal", func(t *testing.T, _ *harness.Cluster, g harness.Group) {
+		for range 5 {
+			g[0].Disk.SetSyncTime(slowSync)
+			during(slowSync)
+			g[0].Disk.SetSyncTime(0)
+			during(slowSync)
+		}
+		if page := adminText(g[1], "/api/status"); !strings.Contains(page, `"wait":"waiting for its disk"`) || countHandovers(g) != 0 {
+			t.Errorf("after %d handovers, the admin UI gets %s", countHandovers(g), page)
+		}
+	})
 }
 
 func TestASlowSnapshotIsNamedOnEveryNode(t *testing.T) {
