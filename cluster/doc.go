@@ -86,6 +86,8 @@
 // the whole log (leader_transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have
 // all their replies. The peers resend any rejected batches to the new leader.
 //
+// A leader also hands over if only its own disk makes commits late (leader_slowdisk.go).
+//
 // A snapshot starts between two entries, when the log has grown by half the size of the last snapshot and by at
 // least Config.SnapshotBytes.
 //
@@ -120,7 +122,6 @@
 //	runLeaderLoop             runs the proposer
 //	maintainMembership        promotes non-voters and removes departed nodes
 //	progress.watchForStall    resigns if nothing is committed
-//	slowDiskHandover.run      hands over if only this node's disk makes commits late
 //
 // runJoinLoop runs until the node is a member, and splitBrain.Run checks for a split brain from the start. Slow
 // reads and slow responses to peers get a goroutine each. Raft, the transport and the shard coordinator have their

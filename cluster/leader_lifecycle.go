@@ -61,9 +61,6 @@ func (g *Group) runLeaderLoop(ctx context.Context) {
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
 	g.readers.Go(func() { g.progress.watchForStall(watching, g) })
-	if g.calls != nil && !g.bugs.Has(seeded.NoHandover) {
-		g.readers.Go(func() { slowDiskHandover{g, g.appendBudget()}.run(watching) })
-	}
 	for ctx.Err() == nil && g.raft.State() == raft.Leader {
 		err := g.serveAsLeader(ctx)
 		g.term.Store(0)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
 // A leader applies an entry only after its own sync, so its disk alone can make every commit late, although healthy
@@ -24,48 +25,48 @@ func (g *Group) appendBudget() time.Duration {
 	return g.cfg.DecisionTimeout / 2
 }
 
-// slowDiskHandover transfers the leadership away from a slow disk.
+// slowDiskHandover transfers the leadership away from a slow disk. It counts a streak of commits that only this node's
+// disk has made late. Only the proposer's goroutine uses it.
 type slowDiskHandover struct {
-	g      *Group
-	budget time.Duration // see appendBudget
+	lateCommits  int
+	tooSlowSince time.Time // when lateCommits exceeded maxLateCommits
+	lastLate     time.Time
+	successors   []raft.Server // as of the last late commit
 }
 
-// run hands over once findSuccessors has found some for livenessTimeout. It runs until ctx is canceled at the end of
-// the leadership.
-func (h slowDiskHandover) run(ctx context.Context) {
-	g := h.g
-	ticker := time.NewTicker(g.cfg.ElectionTimeout / 4)
-	defer ticker.Stop()
-	for since := time.Now(); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
+// recordCommit extends or ends the streak. A commit in time ends it only if no late one has come for livenessTimeout,
+// because a throttled disk is quick now and then.
+func (h *slowDiskHandover) recordCommit(g *Group, late bool) {
+	if !late {
+		if h.lateCommits > 0 && time.Since(h.lastLate) >= g.livenessTimeout() {
+			*h = slowDiskHandover{}
 		}
-		successors := h.findSuccessors()
-		if len(successors) == 0 {
-			since = time.Now()
-		} else if time.Since(since) >= g.livenessTimeout() {
-			h.handOver(ctx, successors)
-			since = time.Now()
-		}
+		return
+	}
+	h.successors = h.findSuccessors(g)
+	if len(h.successors) == 0 || g.bugs.Has(seeded.NoHandover) {
+		*h = slowDiskHandover{}
+		return
+	}
+	h.lateCommits++
+	h.lastLate = time.Now()
+	if h.lateCommits <= maxLateCommits+1 {
+		h.tooSlowSince = h.lastLate
 	}
 }
 
-// findSuccessors returns the followers that store this leader's entries in time, if the leader's own disk makes the
-// commits late, and those followers are a majority without the leader.
-func (h slowDiskHandover) findSuccessors() (successors []raft.Server) {
-	g := h.g
-	ownAppendIsLate := time.Duration(g.disk.lastAppend.Load()) > h.budget
-	leads := g.isElected() // ctx ends only after this node has stored its vote for a successor
-	if !leads || !g.progress.isTooSlow() || !ownAppendIsLate {
+// findSuccessors returns the followers that store this leader's entries in time, if the leader's own latest append was
+// late, and those followers are a majority without the leader.
+func (*slowDiskHandover) findSuccessors(g *Group) (successors []raft.Server) {
+	budget := g.appendBudget()
+	if time.Duration(g.disk.lastAppend.Load()) < budget {
 		return nil
 	}
 	config := g.latestConfiguration()
 	for _, s := range config.Servers {
 		a := g.acks.lastAck(s.ID)
 		keepsUp := a.match+1 >= g.state.Index() // the last commit may not have needed this follower
-		storesInTime := !a.unreachable && keepsUp && a.storeTime <= h.budget
+		storesInTime := !a.unreachable && keepsUp && a.storeTime < budget
 		if s.ID != g.id && s.Suffrage == raft.Voter && storesInTime {
 			successors = append(successors, s)
 		}
@@ -76,13 +77,17 @@ func (h slowDiskHandover) findSuccessors() (successors []raft.Server) {
 	return successors
 }
 
-func (h slowDiskHandover) handOver(ctx context.Context, successors []raft.Server) {
-	g := h.g
-	to, err := g.chooseBestSuccessor(successors)
+// handOverIfDue hands over once the leader has been too slow for livenessTimeout. The proposer calls it between two
+// entries. A failed handover is repeated after another streak.
+func (h *slowDiskHandover) handOverIfDue(ctx context.Context, g *Group) {
+	if h.lateCommits == 0 || h.lastLate.Sub(h.tooSlowSince) < g.livenessTimeout() {
+		return
+	}
+	to, err := g.chooseBestSuccessor(h.successors)
+	*h = slowDiskHandover{}
 	if err == nil {
-		took := time.Duration(g.disk.lastAppend.Load()).Round(time.Millisecond)
-		g.log.Warn("the disk of this leader is too slow: handing over the leadership", "to", identity.NodeName(string(to.ID)), "dir", g.cfg.Dir, "sync", took)
-		err = g.transferLeadership(ctx, string(to.ID))
+		g.log.Warn("the disk of this leader is too slow: handing over the leadership", "to", identity.NodeName(string(to.ID)), "dir", g.cfg.Dir)
+		err = g.transferWhilePaused(ctx, string(to.ID))
 	}
 	if err != nil && g.isElected() && ctx.Err() == nil {
 		g.log.Warn("the leadership could not be handed over: retrying while the disk is too slow", "error", err)

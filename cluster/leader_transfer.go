@@ -43,6 +43,11 @@ func (g *Group) transferLeadership(ctx context.Context, node string) error {
 	if err := g.pauseProposer(ctx, resume); err != nil {
 		return err
 	}
+	return g.transferWhilePaused(ctx, node)
+}
+
+// transferWhilePaused is the part of transferLeadership during which the proposer must not run.
+func (g *Group) transferWhilePaused(ctx context.Context, node string) error {
 	to, err := g.awaitSuccessor(ctx, node, func(a ack) bool { return a.match == g.raft.LastIndex() })
 	if err != nil {
 		return err
@@ -129,7 +134,7 @@ func (g *Group) chooseBestSuccessor(members []raft.Server) (best raft.Server, er
 	var bestCalls bool
 	for _, s := range members {
 		a, calls := g.acks.lastAck(s.ID), g.acks.timeWithoutReport(s.ID) < g.callSilenceTimeout()
-		slow, bestSlow := a.storeTime > g.appendBudget(), bestAck.storeTime > g.appendBudget()
+		slow, bestSlow := a.storeTime >= g.appendBudget(), bestAck.storeTime >= g.appendBudget()
 		better := cmp.Or(cmp.Compare(a.match, bestAck.match), a.caughtUp.Compare(bestAck.caughtUp)) > 0
 		if a.match == bestAck.match && slow != bestSlow {
 			better = bestSlow

@@ -33,6 +33,7 @@ type proposer struct {
 	ran         []*pendingBatch // batches that have run in this round and await their reply
 	fair        scheduler
 	targetBytes int // target size of the next entry; see adjustEntrySize
+	handover    slowDiskHandover
 
 	slots []uint16                   // scratch buffer for hash slots
 	track func(db uint8, key []byte) // called for each written key before and during a slot move; otherwise nil
@@ -52,6 +53,7 @@ func (p *proposer) serve(ctx context.Context) error {
 			}
 		default:
 		}
+		p.handover.handOverIfDue(ctx, g)
 		var recheck <-chan time.Time
 		if g.progress.isTooSlow() {
 			recheck = time.After(g.cfg.ElectionTimeout) // unready nodes may get no request that would show a recovery
@@ -333,7 +335,9 @@ func (p *proposer) commitEntry(data []byte, now int64) error {
 	} else if err != nil {
 		return err
 	}
-	g.progress.recordCommit(time.Since(begun) > g.cfg.DecisionTimeout)
+	late := time.Since(begun) >= g.cfg.DecisionTimeout
+	g.progress.recordCommit(late)
+	p.handover.recordCommit(g, late)
 	if _, refused := f.Response().(state.Fenced); refused {
 		return errNotApplied
 	}

@@ -6,10 +6,10 @@ def delay_syncs(ms: int) -> tuple[str, ...]:
     return *build_strace_command(ms), "-D", "--seccomp-bpf"
 
 
-def delay_running_syncs(pid: int, ms: int) -> tuple[str, ...]:
-    """Returns a command that delays the syncs of a running process until the command ends."""
-    return *build_strace_command(ms), "-qq", "-p", str(pid)
+def delay_running_syncs(pid: int, ms: int, every: int) -> tuple[str, ...]:
+    """Returns a command that delays one in so many syncs of a running process, until the command ends."""
+    return *build_strace_command(ms, every), "-qq", "-p", str(pid)
 
 
-def build_strace_command(ms: int) -> tuple[str, ...]:
-    return "strace", "-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", f"inject=fsync,fdatasync:delay_exit={ms}ms"
+def build_strace_command(ms: int, every: int = 1) -> tuple[str, ...]:
+    return "strace", "-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", f"inject=fsync,fdatasync:delay_exit={ms}ms:when=1+{every}"

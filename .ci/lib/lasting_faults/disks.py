@@ -12,13 +12,13 @@ from lib.syncs import delay_running_syncs
 from .cluster import Cluster, Node, wait_for
 
 
-def slow_down(cluster: Cluster, node: Node, sync_ms: int) -> None:
-    """Returns once every sync of the node is delayed."""
+def slow_down(cluster: Cluster, node: Node, sync_ms: int, every: int = 1) -> None:
+    """Returns once the syncs of the node are delayed."""
     def expect_traced() -> None:
         if any("TracerPid:\t0\n" in status.read_text() for status in Path(f"/proc/{node.pid}/task").glob("*/status")):
             raise Failure(f"strace has not attached to {node.name}")
 
-    cluster.spawn(*delay_running_syncs(node.pid, sync_ms))
+    cluster.spawn(*delay_running_syncs(node.pid, sync_ms, every))
     wait_for(expect_traced)
 
 

@@ -23,12 +23,12 @@ def expect_handovers(cluster: Cluster, want: int) -> None:
         raise Failure(f"the nodes have logged {handovers} handovers, want {want}")
 
 
-def slow_down_leader(cluster: Cluster, *, sync_ms: int = SLOW_SYNC_MS, options: tuple[str, ...] = ()) -> str:
+def slow_down_leader(cluster: Cluster, *, sync_ms: int = SLOW_SYNC_MS, every: int = 1, options: tuple[str, ...] = ()) -> str:
     """Only the leader's disk is slow. The slow node needs longer than the others, because it first stores its vote."""
     leader, *followers = cluster.nodes
     if options:
         cluster.restart_all(*options)
-    slow_down(cluster, leader, sync_ms)
+    slow_down(cluster, leader, sync_ms, every)
     gaps = measure_gaps(followers, time.monotonic())
     wait_for(leader.expect_decision, GAP_BOUND)
     expect_handovers(cluster, 1)

@@ -70,12 +70,16 @@ func adminText(n *node, path string) string {
 }
 
 func TestALeaderWithTheOnlySlowDiskHandsOver(t *testing.T) {
-	for _, ms := range []time.Duration{510, 700, 990, 1300} {
+	for _, ms := range []time.Duration{500, 700, 990, 1300} {
 		t.Run(fmt.Sprint(int(ms), "ms"), func(t *testing.T) {
 			eachLogStore(t, func(t *testing.T, store string) {
 				withBusyGroup(t, 3, store, func(t *testing.T, _ *harness.Cluster, g harness.Group) {
 					g[0].Disk.SetSyncTime(ms * time.Millisecond)
-					during(10 * time.Second)
+					// Three late commits, two election timeouts, the commit that ends after them, and pauses of the load.
+					during(4*ms*time.Millisecond + 2*time.Second + time.Second)
+					if raftInfo(g[0])["state"] == "leader" {
+						t.Fatal("the leader has not handed over yet")
+					}
 					g[1].Must("INCR", "k")
 					term := raftInfo(g[1])["term"]
 					during(20 * time.Second)
@@ -295,18 +299,21 @@ func TestAWaitDoesNotHideADeadNode(t *testing.T) {
 	})
 }
 
-func TestFollowersNameALeadersDiskThatIsOnlySometimesSlow(t *testing.T) {
-	withBusyGroup(t, 3, "wal", func(t *testing.T, _ *harness.Cluster, g harness.Group) {
-		for range 5 {
-			g[0].Disk.SetSyncTime(slowSync)
+func TestALeaderWhoseDiskIsSlowOnlyAtTimesHandsOverIfThatIsOften(t *testing.T) {
+	for quickTime, want := range map[time.Duration]int{slowSync: 1, 4 * time.Second: 0} {
+		withBusyGroup(t, 3, "wal", func(t *testing.T, _ *harness.Cluster, g harness.Group) {
+			for range 10 {
+				g[0].Disk.SetSyncTime(0)
+				during(quickTime)
+				g[0].Disk.SetSyncTime(slowSync)
+				during(slowSync)
+			}
 			during(slowSync)
-			g[0].Disk.SetSyncTime(0)
-			during(slowSync)
-		}
-		if page := adminText(g[1], "/api/status"); !strings.Contains(page, `"wait":"waiting for its disk"`) || countHandovers(g) != 0 {
-			t.Errorf("after %d handovers, the admin UI gets %s", countHandovers(g), page)
-		}
-	})
+			if page := adminText(g[1], "/api/status"); !strings.Contains(page, `"wait":"waiting for its disk"`) || countHandovers(g) != want {
+				t.Errorf("with quick syncs for %v: %d handovers, and the admin UI gets %s", quickTime, countHandovers(g), page)
+			}
+		})
+	}
 }
 
 func TestASlowSnapshotIsNamedOnEveryNode(t *testing.T) {

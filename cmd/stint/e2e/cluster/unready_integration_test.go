@@ -117,9 +117,12 @@ func TestNoRestartOrFailoverLooksLikeAFollowerThatCannotCall(t *testing.T) {
 }
 
 func TestALeaderWhoseCommitsAllComeTooLateSaysSo(t *testing.T) {
-	for cure, apply := range map[string]func(leader, follower *node){
-		"the leader's disk recovers":   func(leader, _ *node) { leader.Disk.SetSyncTime(0) },
-		"the follower's disk recovers": func(_, follower *node) { follower.Disk.SetSyncTime(0) },
+	for cure, x := range map[string]struct {
+		recovers int // 0 for the leader, 1 for the follower
+		within   time.Duration
+	}{
+		"the leader's disk recovers":                         {0, 5 * time.Second},
+		"the follower's recovers, and the leader hands over": {1, 10 * time.Second},
 	} {
 		t.Run(cure, func(t *testing.T) {
 			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
@@ -151,8 +154,8 @@ func TestALeaderWhoseCommitsAllComeTooLateSaysSo(t *testing.T) {
 						t.Errorf("%s: %q", n.Name, text)
 					}
 				}
-				apply(leader, follower)
-				if !within(6*time.Second, allRespond(200)) {
+				[]*node{leader, follower}[x.recovers].Disk.SetSyncTime(0)
+				if !within(x.within, allRespond(200)) {
 					t.Errorf("a node is still unready: %s", statusText(leader))
 				}
 			})

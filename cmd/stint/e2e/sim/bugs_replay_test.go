@@ -38,7 +38,7 @@ var seededBugs = []seededBug{
 	{"nocallcheck", electionRuns, 6, "for good: drop the packets", []invariant{unexplained}},
 	{"snapshotdeadline", electionRuns, 82, "for good: silence the transfer", []invariant{quorumStuck}},
 	{"appenddeadline", electionRuns, 8, "for good: write", []invariant{quorumStuck}},
-	{"fixedelection", electionRuns, 8, "for good: a sync takes", []invariant{unexplained, quorumStuck}},
+	{"fixedelection", electionRuns, 135, "for good: a sync takes", []invariant{unexplained, quorumStuck}},
 	{"nohandover", electionRuns, 12, "for good: a sync takes", []invariant{quorumStuck}},
 }
 

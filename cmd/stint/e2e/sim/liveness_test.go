@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/engine/store"
 )
 
 const (
@@ -126,6 +127,7 @@ type probe struct {
 	serving    bool
 	why        string
 	leaderTerm uint64 // 0 unless the node leads
+	slowLeader bool   // the node says that its leader is waiting for its disk
 }
 
 // survey has a probe of each running node.
@@ -148,6 +150,7 @@ func (g *raftGroup) surveyNodes() survey {
 			status := p.Status()
 			result.ready, result.why = status.Ready()
 			result.serving = status.Serving
+			result.slowLeader = status.Leader != nil && status.Leader.WaitsFor == store.WaitDisk
 			if status.State == "leader" {
 				result.leaderTerm = status.Term
 			}
@@ -170,7 +173,9 @@ func (s survey) judge(quorum []*raftNode, earlier []survey, isCutOff func(*raftN
 	}
 	for n, p := range s {
 		explained := !p.serving && p.why != "" && p.why != vagueReason
-		if p.written == 0 && !explained {
+		// A leader that cannot hand over may make only some commits late. Nodes then stay ready, but name that disk.
+		someCommitsLate := outsiderKeepsLeading && p.slowLeader
+		if p.written == 0 && !explained && !someCommitsLate {
 			return unexplained, fmt.Sprintf("%s has %+v", n.name, *p)
 		}
 	}
