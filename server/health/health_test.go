@@ -2,6 +2,7 @@ package health
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -97,6 +98,26 @@ func TestACountOfOneIsSingular(t *testing.T) {
 		problems := Judge(reported(change))
 		if len(problems) != 1 || !strings.Contains(problems[0].Text, want) {
 			t.Errorf("got %+v, want %q", problems, want)
+		}
+	}
+}
+
+func TestAWaitChangesTheWordsOfAProblemButAddsNone(t *testing.T) {
+	for _, fields := range []string{"alive=1,catching_up=0", "alive=1,catching_up=1", "alive=0", "alive=unknown"} {
+		judge := func(wait string) []Problem {
+			return Judge(reported(map[string]string{"raft_state": "leader", "raft_serving": "1", "raft_server0": "node=n2," + fields + ",waits_for=" + wait}))
+		}
+		plain := judge("")
+		for wait, words := range map[string]string{"disk": "waiting for its disk", "snapshot": "installing a snapshot"} {
+			want := func(got, without Problem) bool {
+				return got.Name == without.Name && got.Bad == without.Bad && got.Title == "Node n2 is "+words
+			}
+			if got := judge(wait); !slices.EqualFunc(got, plain, want) {
+				t.Errorf("%s: %v with a wait, and %v without", fields, got, plain)
+			}
+		}
+		if got := judge("something of a later release"); !slices.Equal(got, plain) {
+			t.Errorf("%s: %v with an unknown wait, and %v without", fields, got, plain)
 		}
 	}
 }
