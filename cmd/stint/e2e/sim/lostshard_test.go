@@ -36,6 +36,9 @@ func (s *system) loseShard() (resumed bool) {
 	if !s.plan.sharded() || s.plan.calm || s.plan.seed%2 == 1 || slices.Contains(s.moving, "REMOVE") {
 		return true
 	}
+	if s.plan.stepsClocks() && !s.plan.rebalance {
+		return true // the last shard has no slots yet, and may rightly get none; see stepClock
+	}
 	s.recovered = true
 	s.rebalance()
 	last, slots, d := s.shards[len(s.shards)-1], s.slotsOfShard(len(s.shards)), newDice(s.plan.seed, 4)
