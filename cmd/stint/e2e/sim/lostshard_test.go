@@ -41,7 +41,8 @@ func (s *system) loseShard() (resumed bool) {
 	}
 	s.recovered = true
 	s.rebalance()
-	last, slots, d := s.shards[len(s.shards)-1], s.slotsOfShard(len(s.shards)), newDice(s.plan.seed, 4)
+	last, d := s.shards[len(s.shards)-1], newDice(s.plan.seed, 4)
+	slots := s.slotsOfShard(int(last[0].Info("INFO").Int("shard_id"))) // an interrupted SHARDS ADD may have used up an ID
 	for _, n := range last {
 		n.Kill()
 	}
