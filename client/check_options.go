@@ -53,8 +53,8 @@ func ID(id string) Option {
 func TTL(d time.Duration) Option { return func(q *checkParams) { q.ttl = d } }
 
 // MaxWait makes a leaky bucket deny a request whose Delay would be longer than d, rounded down to milliseconds.
-// With 0 or less, a request is allowed only if it need not wait. Policies of other algorithms delay nothing, and
-// ignore it.
+// With 0 or less, a request is allowed only if it need not wait. Policies of other algorithms delay nothing. If d
+// is at least 1 ms, a denial by a concurrency policy does not count towards a ban.
 func MaxWait(d time.Duration) Option {
 	d = truncateToMs(min(d, limit.MaxPeriod))
 	if d <= 0 {

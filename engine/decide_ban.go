@@ -19,6 +19,10 @@ func mayLeadToBan(p *Policy, cost int64, m limit.Mode) bool {
 	return p.Ban.After > 0 && cost > 0 && m != limit.Peek
 }
 
+// waitsForSlot reports whether the caller waits for a slot of a concurrency limit. Such a caller checks when a slot
+// looks free, and a denial only means that another waiter was faster, so the denial does not count towards a ban.
+func (r *Request) waitsForSlot() bool { return r.MaxWait > 0 && r.Policy.Kind == limit.KindLeases }
+
 // countTowardsBan adds n strikes (denials) to the key. Once the key reaches p.Ban.After strikes, it is banned and d
 // is updated to report the ban. If there is no memory to store the ban, the key is not banned.
 func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision, n int64) {

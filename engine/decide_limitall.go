@@ -216,7 +216,7 @@ func (tx *Tx) finishDenied(r *Request) {
 	if !counted {
 		tx.b.countDecision(tx, r.Key, false)
 	}
-	if r.Cost > 0 && r.Reason < ReasonBanned && r.Policy.Ban.After > 0 {
+	if r.Reason < ReasonBanned && mayLeadToBan(r.Policy, r.Cost, limit.Consume) && !r.waitsForSlot() {
 		tx.countTowardsBan(r.Policy, r.Key, &r.Decision, 1)
 	}
 	tx.finishDecision(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)

@@ -24,7 +24,8 @@ type Request struct {
 	Caller []byte
 
 	// MaxWait is the longest delay, in ns, that a leaky bucket may impose; a request that would wait longer is
-	// denied. 0 means no limit. See also limit.NoWait.
+	// denied. 0 means no limit. See also limit.NoWait. Under a concurrency policy, a positive MaxWait keeps a
+	// denial from counting towards a ban.
 	MaxWait int64
 
 	Decision
@@ -149,7 +150,7 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 		tx.denyBanned(&r.Decision, r.Key, m)
 	} else if err != nil {
 		return err
-	} else if mayLeadToBan(p, r.Cost, m) {
+	} else if mayLeadToBan(p, r.Cost, m) && !r.waitsForSlot() {
 		tx.countTowardsBan(p, r.Key, &r.Decision, 1)
 	}
 	if !r.inline {

@@ -86,9 +86,10 @@ func (c *Ctx) applyLimitOptions(r *engine.Request, parsed *check.Check) bool {
 		c.scratch().copies = c.scratch().copies[:0]
 		p = c.withUnlessBlockedAddress(p, parsed)
 	}
-	// Only a leaky bucket delays requests, so other algorithms ignore MAXWAIT. If it were an error, changing a
-	// policy's algorithm would disable the limit for callers that fail open.
-	if p.Kind == limit.KindLeak {
+	// MAXWAIT bounds a leaky bucket's delay, and spares the waiters of a concurrency limit from bans. Other algorithms
+	// ignore MAXWAIT. If it were an error, changing a policy's algorithm would disable the limit for callers that fail open.
+	bansLeases := p.Kind == limit.KindLeases && p.Ban.After > 0
+	if p.Kind == limit.KindLeak || bansLeases {
 		r.MaxWait = parsed.MaxWait.Nanos
 	}
 	takesPartsOrDebt := parsed.Mode == limit.Force || parsed.Mode == limit.AtMost
