@@ -42,6 +42,7 @@ type Client struct {
 	noCheckUntil  atomic.Int64 // when to try CHECK again after it was unsupported or not permitted, in ns since Client.epoch
 	oldNodes      oldNodes
 	retriedLeases retriedLeases
+	slotQueues    slotQueues
 	closing       chan struct{} // closed when Close begins
 
 	queue        settlementQueue

@@ -45,7 +45,7 @@
 //
 //	client.go, options.go  New, Close and Options
 //	check*.go              Throttle, Limit and the other checks: their options, commands and results
-//	lease*.go              Acquire, Renew, Release and Hold
+//	lease*.go              Lease, Acquire, Renew, Release and Hold
 //	send*.go               sending a command: timeouts, retries, failover and the circuit breaker
 //	errors.go              the exported errors, and the classification of failures
 //	fallback*.go           the failure modes, and the policies and blocks that they remember

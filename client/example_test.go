@@ -54,6 +54,27 @@ func ExampleWait() {
 	// Output: true local <nil>
 }
 
+// An export waits for up to a minute for one of its customer's slots. The server has the policy:
+//
+//	POLICY SET exports concurrency 3 30s
+func ExampleClient_Lease() {
+	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:6390"}, Retry: 5 * time.Second})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer limits.Close()
+
+	err = limits.Lease(context.Background(), "exports", "acme", time.Minute, func(ctx context.Context) error {
+		fmt.Println("the export runs") // until ctx ends
+		return nil
+	})
+	if errors.Is(err, client.ErrNoSlot) {
+		fmt.Println("too many exports: try again later")
+	} else if err != nil {
+		log.Print(err)
+	}
+}
+
 // At most three reports are made at a time. With a server, that holds for all processes together.
 func ExampleClient_Hold() {
 	limits, err := client.New(client.Options{Mode: client.Local}) // with a server: Addrs and Retry

@@ -46,7 +46,8 @@ const (
 // Hold returns the error of work, joined with ErrLeaseLost if the lease was lost. If the lease ID is empty, as from
 // a check that failed open, Hold just calls work.
 //
-// For the leases of a reservation, use Reservation.Hold, which leaves their release to Settle.
+// Under a policy, Lease also takes the lease. For the leases of a reservation, use Reservation.Hold, which leaves
+// their release to Settle.
 func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration, work func(context.Context) error) (err error) {
 	if ttl < minHeldTTL {
 		return errors.New("client: the ttl of Hold must be at least 3 ms")

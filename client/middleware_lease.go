@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/client/internal/admit"
 )
 
-// leaseWindow is how long the middleware keeps trying to release a lease whose TTL it does not know.
+// leaseWindow is how long the client keeps trying to release a lease whose TTL it does not know.
 const leaseWindow = 10 * time.Minute
 
 // holdRequestLease renews the lease in r for package httplimit, until release is called. The handler keeps running if
@@ -32,7 +32,7 @@ func (c *Client) holdRequestLease(ctx context.Context, policy, key string, r *Re
 	}
 }
 
-// releaseOrQueue makes at most one attempt to release a request's lease, and otherwise queues the release. A late
+// releaseOrQueue makes at most one attempt to release a lease, and otherwise queues the release. A late
 // release is safe here, because no other request has the lease's random ID.
 //
 // The attempt does not count for the circuit breaker, which a few requests that end in a failover would open.
