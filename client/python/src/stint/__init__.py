@@ -1,4 +1,7 @@
-"""The client of the stint rate limit server. Middleware is in stint.asgi, stint.wsgi, stint.flask and stint.django."""
+"""The client of the stint rate limit server.
+
+Middleware and limits for routes are in stint.asgi, stint.wsgi, stint.fastapi, stint.flask and stint.django.
+"""
 
 from ._calls.arguments import Limit
 from ._errors import AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable, UnknownPolicy

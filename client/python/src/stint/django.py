@@ -1,4 +1,4 @@
-"""Rate limiting for Django, as an entry of MIDDLEWARE with its options in the setting STINT.
+"""Rate limiting for Django: an entry of MIDDLEWARE and a view decorator, which both read the setting STINT.
 
 The check always blocks. Under ASGI it runs in the request's thread, as Django's own middleware does, so that the
 application's functions can use `request.user` and the ORM.
@@ -7,45 +7,37 @@ application's functions can use `request.user` and the ORM.
 # mypy: disable-error-code="import-not-found, import-untyped"
 
 import asyncio
+import functools
 import inspect
 import weakref
-from collections.abc import AsyncIterator, Callable, Mapping
-from typing import Any
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Literal, TypeVar, cast
 
 from asgiref.sync import async_to_sync, iscoroutinefunction, markcoroutinefunction, sync_to_async
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
-from django.http import HttpResponse
-from django.urls import is_valid_path
 
 from ._connection.runtime import run_sync
 from ._limiter import AsyncLimiter, Limiter
-from ._web.environ import EnvironRequest, LeaseHoldingBody, wait_for_delay
-from ._web.layers import LISTS
-from ._web.middleware import EXPOSE, MiddlewareLayer, RequestCheck
-from ._web.preflight import PreflightResponse, Routing
-from ._web.refunding_body import RefundingBody
+from ._web.django_responses import end_after_error, finish_response, make_denial
+from ._web.environ import EnvironRequest, wait_for_delay
+from ._web.keys import RequestKey
+from ._web.middleware import MiddlewareLayer, RequestCheck, RequestLimits
+from ._web.options import validate_options, validate_view
 from ._web.request import SetupHints
 
-__all__ = ["RateLimitMiddleware", "Request"]
+__all__ = ["RateLimitMiddleware", "Request", "limit"]
+
+_T = TypeVar("_T")
+_View = TypeVar("_View", bound=Callable[..., Any])
 
 _EXAMPLE = 'STINT = {"limiter": stint.Limiter("redis://localhost:6390"), "policy": "api"}'
-_DEFAULTS = {
-    "policy": None,
-    "key": None,
-    "cost": 1,
-    "limits": None,
-    "skip": None,
-    "fail": None,
-    "on_error": None,
-    "refund": None,
-}
+_OPTIONS = ("policy", "key", "cost", "limits", "skip", "fail", "on_error", "refund")
 _PROXY_FIX = (
     "Have your proxy set X-Forwarded-For. Under WSGI, wrap the application in Werkzeug's ProxyFix; "
     "under uvicorn, name the proxy in --forwarded-allow-ips"
 )
 _CORS_FIRST = "Put corsheaders.middleware.CorsMiddleware before stint.django.RateLimitMiddleware in MIDDLEWARE"
-_NOT_FOUND = b"The requested resource was not found on this server."  # text of Django's default 404 page
 
 
 class Request(EnvironRequest):
@@ -66,6 +58,9 @@ class Request(EnvironRequest):
         self._store = getattr(request, "scope", request.META)
 
 
+_Function = Callable[[Request], _T | Awaitable[_T]]
+
+
 class RateLimitMiddleware:
     """Checks each request, and responds to a denied request without calling later middleware or the view.
 
@@ -77,42 +72,122 @@ class RateLimitMiddleware:
 
     def __init__(self, get_response: Callable[[Any], Any]) -> None:
         self.get_response = get_response
-        self._limiter, self._layer = _read_setting()
+        self._layer = _Layer(*_read_setting(getattr(settings, "STINT", None)))
         self._is_async = iscoroutinefunction(get_response)
         if self._is_async:
             markcoroutinefunction(self)
 
     def __call__(self, request: Any) -> Any:
         if self._is_async:
-            return self._call_async(request)
+            return self._layer.respond_async(request, self.get_response)
+        return self._layer.respond(request, self.get_response)
+
+
+def limit(
+    policy: str | _Function[str] | None = None,
+    *,
+    key: _Function[RequestKey] | None = None,
+    cost: int | _Function[int] = 1,
+    limits: _Function[RequestLimits] | None = None,
+    fail: Literal["open", "closed"] | None = None,
+    refund: Callable[[int], bool | Awaitable[bool]] | None = None,
+) -> Callable[[_View], _View]:
+    """Returns a decorator that limits a sync or async view. For a class-based view, use method_decorator.
+
+    The options are those of stint.wsgi.RateLimitMiddleware. From the setting STINT, the decorator takes only the
+    limiter, `on_error`, and the default for `fail`.
+    """
+    validate_options(policy, key, cost, limits, fail=fail, refund=refund)
+    return _ViewLimit({"policy": policy, "key": key, "cost": cost, "limits": limits, "refund": refund}, fail).decorate
+
+
+class _ViewLimit:
+    """The state of a decorator. The wrappers have none, because method_decorator makes a wrapper for each request."""
+
+    def __init__(self, options: dict[str, Any], fail: str | None) -> None:
+        self._options, self._fail = options, fail
+        self._cached: tuple[object, _Layer] | None = None  # a value of STINT, which tests override, and its layer
+        self._running: set[int] = set()  # IDs of the requests that are inside the decorator
+
+    def decorate(self, view: _View) -> _View:
+        validate_view(view, 'use @method_decorator(limit(...), name="dispatch")')
+
+        async def async_wrapper(request: Any, *args: Any, **kwargs: Any) -> Any:
+            return await self._respond_async(request, lambda _: view(request, *args, **kwargs))
+
+        def wrapper(request: Any, *args: Any, **kwargs: Any) -> Any:
+            return self._respond(request, lambda _: view(request, *args, **kwargs))
+
+        return cast(_View, functools.wraps(view)(async_wrapper if _is_async_view(view) else wrapper))
+
+    def _respond(self, request: Any, get_response: Callable[[Any], Any]) -> Any:
+        if id(request) in self._running:  # as when a class and its base class have the same decorator
+            return get_response(request)
+        self._running.add(id(request))
+        try:
+            return self._get_layer().respond(request, get_response)
+        finally:
+            self._running.discard(id(request))
+
+    async def _respond_async(self, request: Any, get_response: Callable[[Any], Any]) -> Any:
+        if id(request) in self._running:
+            return await get_response(request)
+        self._running.add(id(request))
+        try:
+            return await self._get_layer().respond_async(request, get_response)
+        finally:
+            self._running.discard(id(request))
+
+    def _get_layer(self) -> "_Layer":
+        setting = getattr(settings, "STINT", None)
+        cached = self._cached
+        if cached is None or cached[0] is not setting:
+            limiter, options = _read_setting(setting)
+            inherited = {"fail": self._fail or options.get("fail"), "on_error": options.get("on_error")}
+            cached = self._cached = setting, _Layer(limiter, {**self._options, **inherited})
+        return cached[1]
+
+
+class _Layer:
+    """Runs a check around the later middleware, or around a view."""
+
+    def __init__(self, limiter: Limiter | AsyncLimiter, options: dict[str, Any]) -> None:
+        blocking = {name: async_to_sync(value) for name, value in options.items() if inspect.iscoroutinefunction(value)}
+        try:
+            self._layer = MiddlewareLayer(limiter, **{**options, **blocking})
+        except (TypeError, ValueError) as error:
+            raise ImproperlyConfigured(f"the setting STINT is wrong: {error}") from None
+        self._limiter = limiter if isinstance(limiter, Limiter) else _get_blocking_limiter(limiter)
+
+    def respond(self, request: Any, get_response: Callable[[Any], Any]) -> Any:
         checks: list[RequestCheck] = []
         try:
             self._begin_check(request, checks)
             if not checks:
-                return self.get_response(request)
+                return get_response(request)
             wait_for_delay(checks[0])
-            response = _make_denial(checks[0]) or self.get_response(request)
-            return _finish_response(checks[0], request, response)
+            response = make_denial(checks[0]) or get_response(request)
+            return finish_response(checks[0], request, response)
         except BaseException as error:
-            _end_checks(checks, error)
+            _end_checks(checks, request, error)
             raise
 
-    async def _call_async(self, request: Any) -> Any:
+    async def respond_async(self, request: Any, get_response: Callable[[Any], Any]) -> Any:
         checks: list[RequestCheck] = []  # an output parameter, because a cancelled task would not get a return value
         try:
             await sync_to_async(self._begin_check)(request, checks)
             if not checks:
-                return await self.get_response(request)
+                return await get_response(request)
             check = checks[0]
             if check.result.delay:
                 await asyncio.sleep(check.result.delay)
-            response = _make_denial(check) or await self.get_response(request)
+            response = make_denial(check) or await get_response(request)
             if check.preflight_pending or check.refund_pending or check.hold is not None:
-                return await sync_to_async(_finish_response)(check, request, response)
-            return _finish_response(check, request, response)
+                return await sync_to_async(finish_response)(check, request, response)
+            return finish_response(check, request, response)
         except BaseException as error:
             # A disconnect cancels this task. The request's thread ends the check after finishing its current work.
-            await sync_to_async(_end_checks)(checks, error)
+            await sync_to_async(_end_checks)(checks, request, error)
             raise
 
     def _begin_check(self, request: Any, checks: list[RequestCheck]) -> None:
@@ -122,123 +197,45 @@ class RateLimitMiddleware:
             run_sync(check.begin())
 
 
-def _read_setting() -> tuple[Limiter, MiddlewareLayer]:
-    setting = getattr(settings, "STINT", None)
+def _is_async_view(view: Callable[..., Any]) -> bool:
+    """Also true for `dispatch` of an async class, which is a plain function that returns a coroutine."""
+    # method_decorator passes the bound method in a partial.
+    inner = inspect.unwrap(view, stop=lambda function: isinstance(function, functools.partial))
+    instance = getattr(inner.func, "__self__", None) if isinstance(inner, functools.partial) else None
+    return bool(iscoroutinefunction(view) or getattr(instance, "view_is_async", False))
+
+
+def _end_checks(checks: list[RequestCheck], request: Any, error: BaseException) -> None:
+    for check in checks:
+        end_after_error(check, request, error)
+
+
+def _read_setting(setting: object) -> tuple[Limiter | AsyncLimiter, dict[str, Any]]:
+    """Returns the limiter in the value of STINT, and the other options."""
     if not isinstance(setting, Mapping):
         found = "missing" if setting is None else f"of type {type(setting).__name__}"
         raise ImproperlyConfigured(f"the setting STINT is {found}: want {_EXAMPLE}")
-    options: dict[str, Any] = {**_DEFAULTS, **setting}
+    options = dict(setting)
     limiter = options.pop("limiter", None)
-    if unknown := [name for name in options if name not in _DEFAULTS]:
+    if unknown := [name for name in options if name not in _OPTIONS]:
         raise ImproperlyConfigured(
-            f"the setting STINT has the unknown key {unknown[0]!r}: want limiter, {', '.join(_DEFAULTS)}"
+            f"the setting STINT has the unknown key {unknown[0]!r}: want limiter, {', '.join(_OPTIONS)}"
         )
     if not isinstance(limiter, Limiter | AsyncLimiter):
         # Do not print the value, which may be a URL with a password.
         found = "missing" if limiter is None else f"of type {type(limiter).__name__}"
         raise ImproperlyConfigured(f"the limiter in the setting STINT is {found}: want {_EXAMPLE}")
-    for name, option in options.items():
-        if inspect.iscoroutinefunction(option):
-            options[name] = async_to_sync(option)
-    try:
-        layer = MiddlewareLayer(limiter, **options)
-    except (TypeError, ValueError) as error:
-        raise ImproperlyConfigured(f"the setting STINT is wrong: {error}") from None
-    return limiter if isinstance(limiter, Limiter) else _make_blocking(limiter), layer
+    return limiter, options
 
 
-def _make_blocking(limiter: AsyncLimiter) -> Limiter:
-    """Returns a Limiter that shares the settings and settlement queue of `limiter`. Either can flush the queue."""
+_blocking_limiters: "weakref.WeakKeyDictionary[AsyncLimiter, Limiter]" = weakref.WeakKeyDictionary()
+
+
+def _get_blocking_limiter(limiter: AsyncLimiter) -> Limiter:
+    """Returns a Limiter that shares the settings and settlement queue of `limiter`. Either can flush the queue.
+
+    All layers get the same Limiter, and so share a connection.
+    """
     blocking = Limiter.__new__(Limiter)
     vars(blocking).update(vars(limiter), _drivers={})
-    return blocking
-
-
-class _Denial(HttpResponse):  # type: ignore[misc, unused-ignore]
-    """A denial that merges its Access-Control-Expose-Headers with the value that django-cors-headers sets."""
-
-    def __setitem__(self, name: str, value: Any) -> None:
-        if name.lower() == EXPOSE.lower() and name in self:
-            value = f"{value}, {self[name]}"
-        super().__setitem__(name, value)
-
-
-def _make_denial(check: RequestCheck) -> Any:
-    result = check.result
-    if result.allowed:
-        return None
-    response = _Denial(result._body, status=result.status, headers=check.denial_headers())
-    # Suppress Django's error log for a 503, which by default emails the admins. This package already logs the outage.
-    response._has_been_logged = result.status == 503
-    return response
-
-
-def _read_routing(request: Any, response: Any) -> Routing:
-    has_view = request.resolver_match is not None
-    status, body = response.status_code, b"" if response.streaming else response.content
-    if status == 404 or status == 301:  # 301 appends a slash
-        is_plain = _NOT_FOUND in body if status == 404 else not body
-        is_own = is_plain and not is_valid_path(request.path_info, getattr(request, "urlconf", None))
-    else:  # django-cors-headers responds to a disallowed origin without any CORS header
-        is_own = status == 200 and not body and not has_view and getattr(request, "_cors_enabled", False)
-    return Routing(has_handler=request.method != "OPTIONS", has_view=has_view, own_bodies=[body] if is_own else ())
-
-
-def _finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
-    """Adds the headers, and arranges for any refund and for the leases to end.
-
-    Blocks only if `check.preflight_pending`, `check.refund_pending` or `check.hold` is set.
-    """
-    if check.preflight_pending:
-        preflight = PreflightResponse(response.status_code, response.items(), _read_routing(request, response))
-        if not response.streaming:
-            preflight.inspect_body(response.content, complete=True)
-        run_sync(check.finish_preflight(preflight))
-    if check.result.allowed:
-        for name, value in check.response_headers(response.items()):
-            is_list = name.lower() in LISTS and name in response
-            response[name] = f"{response[name]}, {value}" if is_list else value
-    if check.refund_pending:
-        _report_status(check, request, response)
-    if check.hold is not None and response.streaming:
-        body_class = _LeaseHoldingAsyncBody if response.is_async else LeaseHoldingBody
-        response.streaming_content = body_class(response.streaming_content, check)
-    elif check.hold is not None:
-        run_sync(check.end())
-    return response
-
-
-def _report_status(check: RequestCheck, request: Any, response: Any) -> None:
-    status = response.status_code
-    is_wsgi = not hasattr(request, "scope")  # under ASGI, Django sends the status before it reads the body
-    is_file = getattr(response, "file_to_stream", None) is not None  # a file stays unwrapped, for sendfile
-    if response.streaming and is_wsgi and not response.is_async and not is_file:
-        response.streaming_content = RefundingBody(response.streaming_content, check, lambda: status)
-    else:
-        run_sync(check.refund_by_status(status))
-
-
-def _end_checks(checks: list[RequestCheck], error: BaseException) -> None:
-    for check in checks:
-        run_sync(check.end(raised=isinstance(error, Exception)))
-
-
-class _LeaseHoldingAsyncBody:
-    """An async LeaseHoldingBody. Django calls `close` in the request's thread, but not after an exception."""
-
-    def __init__(self, body: AsyncIterator[bytes], check: RequestCheck) -> None:
-        self._body, self._check = body, check
-        weakref.finalize(self, check.release_in_background)
-
-    def __aiter__(self) -> "_LeaseHoldingAsyncBody":
-        return self
-
-    async def __anext__(self) -> bytes:
-        try:
-            return await anext(self._body)
-        except Exception:  # includes StopAsyncIteration
-            await sync_to_async(self.close)()
-            raise
-
-    def close(self) -> None:
-        run_sync(self._check.end())
+    return _blocking_limiters.setdefault(limiter, blocking)

@@ -2,9 +2,10 @@
 
 # mypy: disable-error-code="import-not-found"
 
+import functools
 import threading
 from collections.abc import Callable
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar, cast
 
 import flask
 
@@ -13,12 +14,18 @@ from ._errors import StintError
 from ._limiter import Limiter
 from ._web import middleware as _middleware
 from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, read_routing, wait_for_delay
+from ._web.flask_routes import record_limited_view
 from ._web.keys import RequestKey
+from ._web.options import validate_view
 from ._web.preflight import PreflightResponse, is_preflight
 from ._web.refunding_body import RefundingBody
 from ._web.request import SetupHints
 
 __all__ = ["RateLimit", "Request"]
+
+_View = TypeVar("_View", bound=Callable[..., Any])
+
+_OMITTED: Any = object()  # unlike None, which may be a policy that the application's configuration lacks
 
 _PROXY_FIX = "Add app.wsgi_app = ProxyFix(app.wsgi_app, x_for=1), and have your proxy set X-Forwarded-For"
 
@@ -48,7 +55,8 @@ class _RequestChecks(list[_middleware.RequestCheck]):
 class RateLimit:
     """Checks each request of an application or a blueprint, as a before_request function.
 
-    The options are those of stint.wsgi.RateLimitMiddleware.
+    The options are those of stint.wsgi.RateLimitMiddleware. With only `limiter`, `fail` and `on_error`, it limits
+    nothing but the views that it decorates.
     """
 
     def __init__(
@@ -56,64 +64,92 @@ class RateLimit:
         app: "flask.Flask | flask.Blueprint | None" = None,
         *,
         limiter: Limiter,
-        policy: str | Callable[[Request], str] | None = None,
-        key: Callable[[Request], RequestKey] | None = None,
-        cost: int | Callable[[Request], int] = 1,
-        limits: Callable[[Request], _middleware.RequestLimits] | None = None,
-        skip: Callable[[Request], bool] | None = None,
+        policy: str | Callable[[Request], str] | None = _OMITTED,
+        key: Callable[[Request], RequestKey] | None = _OMITTED,
+        cost: int | Callable[[Request], int] = _OMITTED,
+        limits: Callable[[Request], _middleware.RequestLimits] | None = _OMITTED,
+        skip: Callable[[Request], bool] | None = _OMITTED,
         fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
-        refund: Callable[[int], bool] | None = None,
+        refund: Callable[[int], bool] | None = _OMITTED,
     ) -> None:
         if not isinstance(limiter, Limiter):
             raise TypeError("the Flask extension needs a stint.Limiter")
-        self._limiter = limiter
-        self._layer = _middleware.MiddlewareLayer(
-            limiter,
-            policy=policy,
-            key=key,
-            cost=cost,
-            limits=limits,
-            skip=skip,
-            fail=fail,
-            on_error=on_error,
-            refund=refund,
-        )
+        self._limiter, self._fail, self._on_error = limiter, fail, on_error
+        options = {"policy": policy, "key": key, "cost": cost, "limits": limits, "skip": skip, "refund": refund}
+        given = {name: option for name, option in options.items() if option is not _OMITTED}
+        self._layer = self._make_layer(fail, **given) if given else None
         if app is not None:
             self.init_app(app)
 
     def init_app(self, app: "flask.Flask | flask.Blueprint") -> None:
-        app.before_request(self._check_request)
+        if self._layer is not None:
+            app.before_request(self._check_before_request)
+
+    def __call__(
+        self,
+        policy: str | Callable[[Request], str] | None = None,
+        *,
+        key: Callable[[Request], RequestKey] | None = None,
+        cost: int | Callable[[Request], int] = 1,
+        limits: Callable[[Request], _middleware.RequestLimits] | None = None,
+        fail: Literal["open", "closed"] | None = None,
+        refund: Callable[[int], bool] | None = None,
+    ) -> Callable[[_View], _View]:
+        """Returns a decorator that limits a view. It inherits only the limiter, `on_error`, and the default `fail`."""
+        layer = self._make_layer(fail or self._fail, policy=policy, key=key, cost=cost, limits=limits, refund=refund)
+
+        def decorate(view: _View) -> _View:
+            validate_view(view, "add the decorator to the attribute `decorators` of the class")
+
+            @functools.wraps(view)
+            def limited_view(*args: Any, **kwargs: Any) -> Any:
+                denial = _check_request(self._limiter, layer)
+                return flask.current_app.ensure_sync(view)(*args, **kwargs) if denial is None else denial
+
+            record_limited_view(limited_view)
+            return cast(_View, limited_view)
+
+        return decorate
+
+    def _check_before_request(self) -> Any:
+        assert self._layer is not None
+        return _check_request(self._limiter, self._layer)
+
+    def _make_layer(self, fail: str | None, **options: Any) -> _middleware.MiddlewareLayer:
         # Unlike an after_request function, a signal gets the final response, whatever the order of the extensions.
         flask.request_finished.connect(_finish_response)
         flask.request_tearing_down.connect(_end_checks)
+        return _middleware.MiddlewareLayer(self._limiter, fail=fail, on_error=self._on_error, **options)
 
-    def _check_request(self) -> Any:
-        request = _get_request()
-        checks = vars(request).setdefault(_CHECKS_ATTRIBUTE, _RequestChecks())
-        # Check only once if this extension is registered on both the application and a blueprint.
-        if checks and any(check.layer is self._layer for check in checks):
+
+def _check_request(limiter: Limiter, layer: _middleware.MiddlewareLayer) -> Any:
+    """Returns the response to a denied request, or None. _finish_response or _end_checks ends the check."""
+    request = _get_request()
+    checks = vars(request).setdefault(_CHECKS_ATTRIBUTE, _RequestChecks())
+    # Check only once if a layer is on both the application and a blueprint, or on nested functions.
+    if checks and any(check.layer is layer for check in checks):
+        return None
+    check = run_sync(layer.new_check(limiter._driver(), Request(request.environ)))
+    if check is None:
+        return None
+    checks.append(check)
+    is_automatic = is_preflight(check.request) and _has_automatic_options(request)
+    try:
+        run_sync(check.begin())
+    except Exception:  # an application callback may raise because it expects data that preflights lack
+        if not is_automatic:
+            raise
+    else:
+        if check.result.allowed:
+            wait_for_delay(check)
             return None
-        check = run_sync(self._layer.new_check(self._limiter._driver(), Request(request.environ)))
-        if check is None:
-            return None
-        checks.append(check)
-        is_automatic = is_preflight(check.request) and _has_automatic_options(request)
-        try:
-            run_sync(check.begin())
-        except Exception:  # an application callback may raise because it expects data that preflights lack
-            if not is_automatic:
-                raise
-        else:
-            if check.result.allowed:
-                wait_for_delay(check)
-                return None
-        # This preflight got no turn to run unchecked (see PreflightTurns), and its check denied it or raised. It would
-        # not reach a view, so Flask's default response is safe to send although the remaining hooks are skipped.
-        if is_automatic:
-            return flask.current_app.make_default_options_response()
-        status = format_status(check.result.status)
-        return flask.current_app.response_class(check.result._body, status, check.denial_headers())
+    # This preflight got no turn to run unchecked (see PreflightTurns), and its check denied it or raised. It would
+    # not reach a view, so Flask's default response is safe to send although the remaining hooks are skipped.
+    if is_automatic:
+        return flask.current_app.make_default_options_response()
+    status = format_status(check.result.status)
+    return flask.current_app.response_class(check.result._body, status, check.denial_headers())
 
 
 def _get_request() -> Any:

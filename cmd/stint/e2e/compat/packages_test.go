@@ -34,10 +34,18 @@ var languages = map[string]language{
 	"Node":   {"client/node", []string{"package.json", "package-lock.json", "tsconfig.json"}, ".mjs", installNode, prepareNode},
 }
 
-// formerDefaults let requests pass under a policy with FAIL closed, which was a wrong result. The value still works.
+// formerDefaults are values that still work if a program passes them.
 var formerDefaults = []string{
+	// These let requests pass under a policy with FAIL closed, which was a wrong result.
 	"stint.asgi.RateLimitMiddleware.__init__(fail is 'open' by default)",
 	"stint.wsgi.RateLimitMiddleware.__init__(fail is 'open' by default)",
+	// Omitting one of these means the same as before. Omitting all was an error, and now limits only decorated views.
+	"stint.flask.RateLimit.__init__(policy is None by default)",
+	"stint.flask.RateLimit.__init__(key is None by default)",
+	"stint.flask.RateLimit.__init__(cost is 1 by default)",
+	"stint.flask.RateLimit.__init__(limits is None by default)",
+	"stint.flask.RateLimit.__init__(skip is None by default)",
+	"stint.flask.RateLimit.__init__(refund is None by default)",
 }
 
 // TestPackages runs each language's program with the release's package and the current one, each against both servers,
@@ -211,8 +219,8 @@ func installPython(dir string) error {
 		python = filepath.Join(dir, "venv", "bin", "python")
 	}
 	args := []string{"-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--target", "lib"}
-	// The script names imports every module, and two of them import their framework.
-	args = append(args, matches(`"((?:django|flask)==[^"]+)"`, string(manifest))...)
+	// The script names imports every module, and three of them import their framework.
+	args = append(args, matches(`"((?:django|fastapi|flask)==[^"]+)"`, string(manifest))...)
 	_, err = tool(dir, nil, python, append(args, matches(`"([^"]+)"`, list)...)...)
 	return err
 }

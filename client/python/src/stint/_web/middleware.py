@@ -21,6 +21,7 @@ from .._result import Result
 from .admission import Hold, admit
 from .keys import RequestKey, make_key
 from .layers import Field, RequestCharges, drop_superseded_fields
+from .options import validate_options
 from .preflight import PreflightResponse, is_preflight
 from .refundable import LimitCharge, RefundableCharges
 from .request import Request
@@ -54,33 +55,24 @@ NOT_EXPOSED = ("cache-control", "content-type")  # CORS-safelisted, so browsers 
 
 
 class MiddlewareLayer:
-    """One layer of middleware."""
+    """One layer of middleware, or the limit of a route."""
 
     def __init__(
         self,
         limiter: object,
         *,
-        policy: object,
-        key: object,
-        cost: object,
-        limits: object,
-        skip: object,
-        fail: str | None,
-        on_error: Callable[..., object] | None,
+        policy: object = None,
+        key: object = None,
+        cost: object = 1,
+        limits: object = None,
+        skip: object = None,
+        fail: str | None = None,
+        on_error: Callable[..., object] | None = None,
         refund: object = None,
         awaits: bool = False,
     ) -> None:
-        if (policy is None) == (limits is None) or (limits is not None and (key is not None or cost != 1)):
-            raise TypeError("the middleware needs either policy, with an optional key and cost, or limits")
-        if fail not in (None, "open", "closed"):
-            raise ValueError(f'fail is {fail!r}: want "open", "closed", or None to follow the policies')
-        functions = {"key": key, "limits": limits, "skip": skip, "on_error": on_error}
-        for name, function in functions.items():
-            if function is not None and not callable(function):
-                raise TypeError(f"{name} must be a function of the request")
-        if refund is not None and not callable(refund):
-            raise TypeError("refund must be a function of the response's status")
-        if not awaits and any(map(inspect.iscoroutinefunction, (policy, cost, refund, *functions.values()))):
+        validate_options(policy, key, cost, limits, skip, fail, on_error, refund)
+        if not awaits and any(map(inspect.iscoroutinefunction, (policy, key, cost, limits, skip, on_error, refund))):
             raise TypeError("the callbacks of WSGI middleware cannot be async")
         self._policy, self._key, self._cost, self._limits, self._skip = policy, key, cost, limits, skip
         self._fail, self._on_error = fail, on_error

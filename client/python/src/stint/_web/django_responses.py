@@ -1,0 +1,173 @@
+"""Applies a check to a Django response or exception: the denial, the headers, refunds, and the end of the leases."""
+
+# mypy: disable-error-code="import-not-found, import-untyped"
+
+import sys
+import weakref
+from collections.abc import AsyncIterator
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.core.exceptions import BadRequest, PermissionDenied, SuspiciousOperation
+from django.core.signals import got_request_exception
+from django.http import Http404, HttpResponse
+from django.http.multipartparser import MultiPartParserError
+from django.urls import is_valid_path
+
+from .._connection.runtime import run_sync
+from .environ import LeaseHoldingBody
+from .layers import LISTS
+from .middleware import EXCEPTION_STATUS, EXPOSE, RequestCheck
+from .preflight import PreflightResponse, Routing
+from .refunding_body import RefundingBody
+
+_NOT_FOUND = b"The requested resource was not found on this server."  # text of Django's default 404 page
+_RAISED_KEY = "stint.raised"  # in request.META: the checks whose view has raised, until the status is known
+_ERROR_STATUSES = {
+    Http404: 404,
+    PermissionDenied: 403,
+    BadRequest: 400,
+    MultiPartParserError: 400,
+    SuspiciousOperation: 400,
+}
+
+
+class _Denial(HttpResponse):  # type: ignore[misc, unused-ignore]
+    """A denial that merges its Access-Control-Expose-Headers with the value that django-cors-headers sets."""
+
+    def __setitem__(self, name: str, value: Any) -> None:
+        if name.lower() == EXPOSE.lower() and name in self:
+            value = f"{value}, {self[name]}"
+        super().__setitem__(name, value)
+
+
+def make_denial(check: RequestCheck) -> Any:
+    result = check.result
+    if result.allowed:
+        return None
+    response = _Denial(result._body, status=result.status, headers=check.denial_headers())
+    # Suppress Django's error log for a 503, which by default emails the admins. This package already logs the outage.
+    response._has_been_logged = result.status == 503
+    return response
+
+
+def _read_routing(request: Any, response: Any) -> Routing:
+    has_view = request.resolver_match is not None
+    status, body = response.status_code, b"" if response.streaming else response.content
+    if status == 404 or status == 301:  # 301 appends a slash
+        is_plain = _NOT_FOUND in body if status == 404 else not body
+        is_own = is_plain and not is_valid_path(request.path_info, getattr(request, "urlconf", None))
+    else:  # django-cors-headers responds to a disallowed origin without any CORS header
+        is_own = status == 200 and not body and not has_view and getattr(request, "_cors_enabled", False)
+    return Routing(has_handler=request.method != "OPTIONS", has_view=has_view, own_bodies=[body] if is_own else ())
+
+
+def finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
+    """Adds the headers, and arranges for any refund and for the leases to end.
+
+    Blocks only if `check.preflight_pending`, `check.refund_pending` or `check.hold` is set.
+    """
+    if not getattr(response, "is_rendered", True):
+        return _finish_after_rendering(check, request, response)
+    if check.preflight_pending:
+        preflight = PreflightResponse(response.status_code, response.items(), _read_routing(request, response))
+        if not response.streaming:
+            preflight.inspect_body(response.content, complete=True)
+        run_sync(check.finish_preflight(preflight))
+    if check.result.allowed:
+        for name, value in check.response_headers(response.items()):
+            is_list = name.lower() in LISTS and name in response
+            response[name] = f"{response[name]}, {value}" if is_list else value
+    if check.refund_pending:
+        _report_status(check, request, response)
+    if check.hold is not None and response.streaming:
+        body_class = _LeaseHoldingAsyncBody if response.is_async else LeaseHoldingBody
+        response.streaming_content = body_class(response.streaming_content, check)
+    elif check.hold is not None:
+        run_sync(check.end())
+    return response
+
+
+def _finish_after_rendering(check: RequestCheck, request: Any, response: Any) -> Any:
+    """Defers finish_response for a template, which Django renders after the view's decorators have returned.
+
+    This wraps `render`, because a post-render callback does not run if the template raises.
+    """
+    render = response.render
+    # Other code may replace the response without rendering it.
+    finalizer = weakref.finalize(response, check.release_in_background)
+
+    def render_and_finish() -> Any:
+        finalizer.detach()
+        vars(response).pop("render", None)  # a cache may pickle the response
+        try:
+            return finish_response(check, request, render())
+        except BaseException as error:
+            end_after_error(check, request, error)
+            raise
+
+    response.render = render_and_finish
+    return response
+
+
+def _report_status(check: RequestCheck, request: Any, response: Any) -> None:
+    status = response.status_code
+    is_wsgi = not hasattr(request, "scope")  # under ASGI, Django sends the status before it reads the body
+    is_file = getattr(response, "file_to_stream", None) is not None  # a file stays unwrapped, for sendfile
+    if response.streaming and is_wsgi and not response.is_async and not is_file:
+        response.streaming_content = RefundingBody(response.streaming_content, check, lambda: status)
+    else:
+        run_sync(check.refund_by_status(status))
+
+
+def end_after_error(check: RequestCheck, request: Any, error: BaseException) -> None:
+    """Releases the leases, and gives the option `refund` the status that `error` becomes.
+
+    Any other exception than a known 4xx counts as 500 only once Django reports it as unhandled. The application may
+    still turn that exception into a 401, and a refund would then make wrong passwords free.
+    """
+    run_sync(check.end())
+    if not check.refund_pending:
+        return
+    status = _find_error_status(error)
+    if status is None:
+        request.META.setdefault(_RAISED_KEY, []).append(check)
+    else:
+        run_sync(check.refund_by_status(status))
+
+
+def _find_error_status(error: BaseException) -> int | None:
+    rest_framework = sys.modules.get("rest_framework.exceptions")
+    if rest_framework is not None and isinstance(error, rest_framework.APIException):
+        return int(error.status_code)
+    return next((status for kind, status in _ERROR_STATUSES.items() if isinstance(error, kind)), None)
+
+
+def _report_unhandled_error(request: Any = None, **_: object) -> None:
+    for check in getattr(request, "META", {}).pop(_RAISED_KEY, ()):
+        run_sync(check.refund_by_status(EXCEPTION_STATUS))
+
+
+got_request_exception.connect(_report_unhandled_error)
+
+
+class _LeaseHoldingAsyncBody:
+    """An async LeaseHoldingBody. Django calls `close` in the request's thread, but not after an exception."""
+
+    def __init__(self, body: AsyncIterator[bytes], check: RequestCheck) -> None:
+        self._body, self._check = body, check
+        self._finalizer = weakref.finalize(self, check.release_in_background)
+
+    def __aiter__(self) -> "_LeaseHoldingAsyncBody":
+        return self
+
+    async def __anext__(self) -> bytes:
+        try:
+            return await anext(self._body)
+        except Exception:  # includes StopAsyncIteration
+            await sync_to_async(self.close)()
+            raise
+
+    def close(self) -> None:
+        self._finalizer.detach()
+        run_sync(self._check.end())

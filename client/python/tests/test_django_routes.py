@@ -1,0 +1,216 @@
+"""Django's view decorator, where the table of middleware cases does not go."""
+
+import asyncio
+import contextlib
+import gc
+import pickle
+import weakref
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from django.core.exceptions import BadRequest, DisallowedHost, ImproperlyConfigured, PermissionDenied
+from django.http import Http404, HttpResponse, StreamingHttpResponse
+from django.http.multipartparser import MultiPartParserError
+from django.template.response import SimpleTemplateResponse
+from django.test import Client, RequestFactory, override_settings
+from django.urls import path
+from django.utils.asyncio import async_unsafe
+from django.utils.decorators import method_decorator
+from django.utils.deprecation import MiddlewareMixin
+from django.views import View
+from django.views.decorators.csrf import csrf_exempt
+from harness import Server
+from test_django import LEASE, Handler, get, hang
+
+import stint
+from stint.django import limit
+
+TWO = "calendar-window:2:month"
+
+
+@pytest.fixture
+def limiter(server: Server) -> Iterator[stint.Limiter]:
+    with stint.Limiter(server.url) as limiter:
+        yield limiter
+
+
+@contextlib.contextmanager
+def serve(view: Any, limiter: Any, middleware: tuple[str, ...] = (), **options: Any) -> Iterator[Client]:
+    urls = type("urls", (), {"urlpatterns": [path("", view)]})
+    rest = {"DEFAULT_AUTHENTICATION_CLASSES": [], "UNAUTHENTICATED_USER": None}
+    setting = {"limiter": limiter, **options}
+    with override_settings(ROOT_URLCONF=urls, MIDDLEWARE=middleware, STINT=setting, REST_FRAMEWORK=rest):
+        yield Client(raise_request_exception=False, headers={"Accept": "application/json"})
+
+
+def respond(*_: Any) -> Any:
+    return HttpResponse()
+
+
+async def respond_async(*_: Any) -> Any:
+    return HttpResponse()
+
+
+def make_class(method: Any, decorator: Any, name: str) -> Any:
+    return method_decorator(decorator, name=name)(type("Page", (View,), {"get": method}))
+
+
+VIEWS = {
+    "function": lambda decorator: decorator(respond),
+    "async function": lambda decorator: decorator(respond_async),
+    "twice": lambda decorator: decorator(decorator(respond)),
+    "async twice": lambda decorator: decorator(decorator(respond_async)),
+    "method": lambda decorator: make_class(respond, decorator, "get").as_view(),
+    "async method": lambda decorator: make_class(respond_async, decorator, "get").as_view(),
+    "dispatch": lambda decorator: make_class(respond, decorator, "dispatch").as_view(),
+    "async dispatch": lambda decorator: make_class(respond_async, decorator, "dispatch").as_view(),
+    "async list": lambda limited: make_class(respond_async, [limited, csrf_exempt], "dispatch").as_view(),
+    "async as_view": lambda decorator: decorator(type("Page", (View,), {"get": respond_async}).as_view()),
+}
+
+
+@pytest.mark.parametrize("kind", VIEWS)
+def test_each_kind_of_view_is_limited_under_wsgi_and_asgi(kind: str, limiter: stint.Limiter) -> None:
+    @async_unsafe  # as the ORM is
+    def key(request: Any) -> str:
+        return request.django.method
+
+    with serve(VIEWS[kind](limit(TWO, key=key)), limiter) as client:
+        first = client.get("/")
+        assert (first.status_code, "r=1" in first["RateLimit"]) == (200, True)
+        assert [asyncio.run(get(Handler(), "/")) for _ in range(2)] == [200, 429]
+        assert client.get("/")["Content-Type"] == "application/problem+json"
+
+
+def test_mistakes_are_errors() -> None:
+    for options in {}, {"policy": None}, {"key": str}, {"cost": 2}:
+        with pytest.raises(TypeError, match="needs either policy"):
+            limit(**options)
+    with pytest.raises(TypeError, match="method_decorator"):
+        limit("api")(View)
+    with pytest.raises(TypeError, match="needs its arguments"):
+        limit(respond)(RequestFactory().get("/"))
+    with pytest.raises(ImproperlyConfigured, match="STINT is missing"):
+        limit("api")(respond)(RequestFactory().get("/"))
+
+
+def test_a_decorator_inherits_only_fail_and_on_error(limiter: stint.Limiter, server: Server) -> None:
+    errors, statuses = [], []
+    others = {"policy": "one", "key": lambda _: "app", "cost": 5, "skip": lambda _: True, "refund": lambda _: True}
+    for decorator in limit("api"), limit("absent"), limit("absent", fail="open"):
+        with serve(decorator(respond), limiter, fail="closed", on_error=lambda e, _: errors.append(e), **others) as c:
+            statuses.append(c.get("/").status_code)
+    limiter.close()
+    assert (statuses, server.used("api:127.0.0.1"), len(errors)) == ([200, 503, 200], 1, 2)
+
+
+def test_a_decorator_follows_an_overridden_setting(limiter: stint.Limiter) -> None:
+    view = limit("absent")(respond)
+    for fail, status in ("closed", 503), ("open", 200):
+        with serve(view, limiter, fail=fail) as client:
+            assert client.get("/").status_code == status
+
+
+def test_each_subrequest_is_charged(limiter: stint.Limiter) -> None:
+    item = limit(TWO)(respond)
+    with serve(lambda request: HttpResponse(str([item(request).status_code for _ in range(3)])), limiter) as client:
+        assert client.get("/").content == b"[200, 200, 429]"
+
+
+class WrongPassword(Exception):
+    pass
+
+
+class Unauthorized(MiddlewareMixin):
+    def process_exception(self, request: Any, error: Exception) -> Any:
+        return HttpResponse(status=401) if isinstance(error, WrongPassword) else None
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize(
+    ("error", "status"),
+    [
+        (Http404, 404),
+        (PermissionDenied, 403),
+        (BadRequest, 400),
+        (DisallowedHost, 400),
+        (MultiPartParserError, 400),
+        (ZeroDivisionError, 500),
+        (WrongPassword, 401),
+    ],
+)
+def test_refund_gets_the_status_that_an_exception_becomes(
+    error: type[Exception], status: int, is_async: bool, limiter: stint.Limiter, server: Server
+) -> None:
+    def view(request: Any) -> None:
+        raise error
+
+    async def async_view(request: Any) -> None:
+        raise error
+
+    seen: list[int] = []
+    decorator = limit("one", refund=seen.append)
+    with serve(decorator(async_view if is_async else view), limiter, (f"{__name__}.Unauthorized",)) as client:
+        assert (client.get("/").status_code, asyncio.run(get(Handler(), "/"))) == (status, status)
+    # The decorator cannot learn what other middleware makes of an exception, so the request stays charged.
+    assert (seen, server.used(LEASE)) == ([] if error is WrongPassword else [status, status], 0)
+
+
+def test_views_of_rest_framework(limiter: stint.Limiter, server: Server) -> None:
+    seen: list[int] = []
+    responses = []
+    with serve(respond, limiter):  # the framework reads its settings when it is imported
+        from rest_framework.exceptions import ValidationError
+        from rest_framework.response import Response
+        from rest_framework.views import APIView
+
+    class Page(APIView):
+        @method_decorator(limit("one", refund=seen.append))
+        def get(self, request: Any) -> Any:
+            if "wrong" in request.GET:
+                raise ValidationError
+            response = StreamingHttpResponse(["chunk"]) if "stream" in request.GET else Response({}, 201)
+            responses.append(weakref.ref(response))
+            return response
+
+    with serve(Page.as_view(), limiter) as client:
+        assert ("RateLimit" in client.get("/"), client.get("/?wrong").status_code) == (True, 400)
+        assert list(client.get("/?stream").streaming_content) == [b"chunk"]
+    gc.collect()
+    assert (seen, server.used(LEASE), [ref() for ref in responses]) == ([201, 400, 200], 0, [None, None])
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_template_is_rendered_under_the_lease(fails: bool, limiter: stint.Limiter, server: Server) -> None:
+    held, seen = [], []
+
+    class Template:
+        def render(self, *_: Any) -> str:
+            held.append(server.used(LEASE))
+            return str(1 / (not fails))
+
+    @limit("api")
+    @limit("one", refund=seen.append)
+    def view(request: Any) -> Any:
+        response = SimpleTemplateResponse(Template())
+        response.add_post_render_callback(lambda rendered: pickle.dumps(rendered) and None)  # as cache_page does
+        return response
+
+    with serve(view, limiter) as client:
+        response = client.get("/")
+    assert (held, seen, server.used(LEASE)) == ([1], [500 if fails else 200], 0)
+    assert response.get("RateLimit", "").count(";r=") == (0 if fails else 2)
+
+
+async def test_a_hang_up_ends_the_lease_and_refunds_nothing(limiter: stint.Limiter, server: Server) -> None:
+    seen: list[int] = []
+    with serve(limit("one", refund=seen.append)(hang), limiter):
+        assert (await get(Handler(), "/"), server.used(LEASE), seen) == (None, 0, [])
+
+
+def test_a_request_waits_for_its_turn(limiter: stint.Limiter, monkeypatch: pytest.MonkeyPatch) -> None:
+    slept: list[float] = []
+    with serve(limit("leaky-bucket:3:1/h")(respond), limiter) as client, monkeypatch.context() as patch:
+        patch.setattr("time.sleep", slept.append)
+        assert ([client.get("/").status_code for _ in range(2)], slept) == ([200, 200], [3600])

@@ -1,0 +1,159 @@
+"""Flask's view decorator, where the table of middleware cases does not go."""
+
+import functools
+from collections.abc import Iterator
+from typing import Any
+
+import flask
+import flask.views
+import pytest
+from flask_cors import cross_origin
+from harness import Server
+
+import stint
+from stint.flask import RateLimit
+
+TWO = "calendar-window:2:month"
+
+
+@pytest.fixture
+def limiter(server: Server) -> Iterator[stint.Limiter]:
+    with stint.Limiter(server.url) as limiter:
+        yield limiter
+
+
+@pytest.fixture
+def app() -> flask.Flask:
+    return flask.Flask(__name__)
+
+
+def get_statuses(app: flask.Flask, *paths: str) -> list[int]:
+    return [app.test_client().get(path).status_code for path in paths]
+
+
+def login_required(view: Any) -> Any:
+    @functools.wraps(view)
+    def guarded(**arguments: Any) -> Any:
+        flask.g.user = flask.request.args.get("user") or flask.abort(401)
+        return view(**arguments)
+
+    return guarded
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"policy": None}, {"limits": None}, {"key": str}, {"cost": 1}, {"skip": bool}, {"refund": bool}],
+    ids=lambda options: next(iter(options)),
+)
+def test_a_forgotten_policy_is_an_error(options: Any, app: flask.Flask, limiter: stint.Limiter) -> None:
+    with pytest.raises(TypeError, match="needs either policy"):
+        RateLimit(app, limiter=limiter, **options)
+    with pytest.raises(TypeError):
+        RateLimit(app, limiter=limiter)(**options)
+
+
+def test_only_decorated_views_are_limited(app: flask.Flask, limiter: stint.Limiter) -> None:
+    limit = RateLimit(app, limiter=limiter)
+
+    @app.get("/sync/<name>")
+    @limit(TWO)
+    def sync(name: str) -> str:
+        return name
+
+    @app.get("/async")
+    @limit(TWO, key=lambda _: "other")
+    async def not_sync() -> str:
+        return ""
+
+    class Form(flask.views.MethodView):
+        decorators = (limit(TWO, key=lambda _: "form"),)
+
+        def get(self) -> str:
+            return ""
+
+    app.add_url_rule("/form", view_func=Form.as_view("form"))
+    app.add_url_rule("/free", "free", lambda: "")
+    for path in "/sync/a", "/async", "/form":
+        assert get_statuses(app, path, path, path, "/free") == [200, 200, 429, 200]
+    with pytest.raises(TypeError, match="cannot decorate the class Form"):
+        limit(TWO)(Form)
+
+
+@pytest.mark.parametrize("on_blueprint", [False, True])
+def test_a_decorator_above_the_route_works(on_blueprint: bool, limiter: stint.Limiter, server: Server) -> None:
+    def create_app() -> flask.Flask:
+        app, limit = flask.Flask(__name__), RateLimit(limiter=limiter)
+        routes = flask.Blueprint("routes", __name__) if on_blueprint else app
+
+        @limit("api")
+        @limit(TWO)
+        @routes.get("/a")
+        @routes.get("/b", endpoint="b")
+        @limit("api", key=lambda _: "below")
+        def view() -> str:
+            return ""
+
+        if on_blueprint:
+            app.register_blueprint(routes)
+        return app
+
+    assert get_statuses(create_app(), "/a", "/b", "/a", "/b") == [200, 200, 429, 429]
+    assert (server.used("api:127.0.0.1"), server.used("api:below")) == (4, 2)
+
+
+def test_a_function_may_have_a_limited_and_a_free_route(app: flask.Flask, limiter: stint.Limiter) -> None:
+    def view() -> str:
+        return ""
+
+    app.add_url_rule("/free", "free", view)
+    app.add_url_rule("/limited", "limited", login_required(RateLimit(app, limiter=limiter)(TWO)(view)))
+    assert get_statuses(app, *["/free", "/limited?user=a"] * 3) == [200, 200, 200, 200, 200, 429]
+
+
+def test_below_a_login_the_key_can_be_the_user(app: flask.Flask, limiter: stint.Limiter) -> None:
+    @app.get("/")
+    @login_required
+    @RateLimit(app, limiter=limiter)(TWO, key=lambda _: flask.g.user)
+    def view() -> str:
+        return ""
+
+    assert get_statuses(app, "/", "/?user=a", "/?user=a", "/?user=a", "/?user=b") == [401, 200, 200, 429, 200]
+
+
+def test_a_decorator_inherits_only_fail_and_on_error(app: flask.Flask, limiter: stint.Limiter, server: Server) -> None:
+    errors = []
+    others = {"policy": "one", "key": lambda _: "app", "cost": 5, "skip": lambda _: True, "refund": lambda _: True}
+    limit = RateLimit(app, limiter=limiter, fail="closed", on_error=lambda error, _: errors.append(error), **others)
+    app.add_url_rule("/api", "api", limit("api")(lambda: ""))
+    app.add_url_rule("/closed", "closed", limit("absent")(lambda: ""))
+    app.add_url_rule("/open", "open", limit("absent", fail="open")(lambda: ""))
+    assert get_statuses(app, "/api", "/closed", "/open") == [200, 503, 200]
+    limiter.close()
+    assert (server.used("api:127.0.0.1"), [type(error) for error in errors]) == (1, [stint.UnknownPolicy] * 2)
+
+
+def test_an_abort_has_its_status_and_the_headers(app: flask.Flask, limiter: stint.Limiter) -> None:
+    statuses = []
+    limit = RateLimit(app, limiter=limiter)
+    app.add_url_rule("/", "view", limit("api", refund=statuses.append)(lambda: flask.abort(401)))
+    assert ("RateLimit" in app.test_client().get("/").headers, statuses) == (True, [401])
+
+
+def test_a_request_waits_for_its_turn(app: flask.Flask, limiter: stint.Limiter, monkeypatch: Any) -> None:
+    slept: list[float] = []
+    app.add_url_rule("/", "view", RateLimit(app, limiter=limiter)("leaky-bucket:3:1/h")(lambda: ""))
+    with monkeypatch.context() as patch:
+        patch.setattr("time.sleep", slept.append)
+        assert (get_statuses(app, "/", "/"), slept) == ([200, 200], [3600])
+
+
+def test_preflights_that_an_inner_decorator_answers_are_free(app: flask.Flask, limiter: stint.Limiter) -> None:
+    @app.get("/")
+    @RateLimit(app, limiter=limiter)(TWO)
+    @cross_origin()
+    def view() -> str:
+        return ""
+
+    preflight = {"Origin": "https://page.example", "Access-Control-Request-Method": "GET"}
+    assert [app.test_client().options("/", headers=preflight).status_code for _ in range(3)] == [200] * 3
+    assert get_statuses(app, "/", "/", "/") == [200, 200, 429]
