@@ -1,6 +1,7 @@
 """What the Python apps of client/testdata/middleware.toml share. .ci/lib/packages/web_app.py describes an app."""
 
 import asyncio
+import functools
 import json
 import logging
 import queue
@@ -27,13 +28,30 @@ def options(layer, limiter):
     if "own_key" in layer:
         chosen["key"] = lambda request: request.headers[layer["own_key"]]
     if "skip" in layer:
-        chosen["skip"] = lambda request: request.path == layer["skip"]
+        chosen["skip"] = lambda request: request.path.endswith(layer["skip"])
     if "refund" in layer:
         chosen["refund"] = lambda status: status in layer["refund"]
     if "also" in layer:
         policy, key = chosen.pop("policy"), chosen.pop("key", lambda request: None)
         chosen["limits"] = lambda request: [(policy, key(request)), (layer["also"], None)]
     return {"limiter": limiter, **chosen}
+
+
+def middleware_layers(spec):
+    if not spec["routes"]:
+        return spec["layers"]
+    return spec["layers"][:1] if spec["mount"] and len(spec["layers"]) > 1 else []
+
+
+def route_limits(spec, limit, path):
+    """The decorators or dependencies of a route, outermost first."""
+    layers = [layer for layer in spec["layers"][len(middleware_layers(spec)):] if layer.get("skip") != path]
+    return [limit(**{name: value for name, value in options(layer, None).items() if name not in ("limiter", "skip")}) for layer in layers]
+
+
+def decorate(spec, limit, path):
+    decorators = route_limits(spec, limit, path)
+    return lambda view: functools.reduce(lambda inner, decorator: decorator(inner), reversed(decorators), view)
 
 
 def reserved(spec):
@@ -101,6 +119,7 @@ def follow_cases(build, close):
 
 def serve_wsgi(build):
     """Returns the application for gunicorn."""
+    from werkzeug.middleware.dispatcher import DispatcherMiddleware
     from werkzeug.middleware.proxy_fix import ProxyFix
     from werkzeug.wsgi import ClosingIterator
 
@@ -110,6 +129,8 @@ def serve_wsgi(build):
         nonlocal app, limiter
         limiter = stint.Limiter(spec["stint"], spec["timeout"], flush_timeout=spec["timeout"] / 10)
         app = build(spec, limiter)
+        if spec["mount"]:
+            app = DispatcherMiddleware(None, {spec["mount"]: app})
         if spec["proxy"]:
             app = ProxyFix(app, x_for=1 if spec["proxy"] == "one" else 2)
 
@@ -136,6 +157,7 @@ def serve_asgi(build):
         nonlocal app, limiter
         limiter = stint.AsyncLimiter(spec["stint"], spec["timeout"], flush_timeout=spec["timeout"] / 10)
         app = build(spec, limiter)
+        config.root_path = "/api" if spec["mount"] else ""  # as --root-path does; each connection reads the value
         if spec["proxy"]:  # as --forwarded-allow-ips does, which cannot name the peer of a Unix socket
             app = ProxyHeadersMiddleware(app, "127.0.0.1" if spec["proxy"] == "one" and not spec["unix"] else "*")
 
@@ -147,6 +169,7 @@ def serve_asgi(build):
             REQUESTS.task_done()
 
     sockets = [socket.create_server(("127.0.0.1", int(sys.argv[1]))), socket.create_server("app.sock", family=socket.AF_UNIX)]
+    config = uvicorn.Config(dispatch, lifespan="off", proxy_headers=False, log_level="warning", timeout_graceful_shutdown=1)
     follow_cases(begin, lambda: asyncio.run_coroutine_threadsafe(limiter.aclose(), loop).result())
-    server = uvicorn.Server(uvicorn.Config(dispatch, lifespan="off", proxy_headers=False, log_level="warning", timeout_graceful_shutdown=1))
+    server = uvicorn.Server(config)
     loop.run_until_complete(server.serve(sockets))

@@ -5,12 +5,15 @@ import logging
 import django
 import stint
 import stint.asgi
+import stint.django
 import stint.wsgi
 from common import (
     CORS_FIELDS,
     async_model,
     call_model,
     count_tokens,
+    decorate,
+    middleware_layers,
     model,
     options,
     reserved,
@@ -22,7 +25,8 @@ from django.conf import settings
 from django.core.handlers.asgi import ASGIHandler
 from django.core.handlers.wsgi import WSGIHandler
 from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
-from django.urls import path
+from django.urls import clear_url_caches, include, path
+from django.utils.decorators import method_decorator
 from django.utils.deprecation import MiddlewareMixin
 from django.views import View
 
@@ -36,11 +40,6 @@ logging.getLogger("django.request").setLevel(logging.ERROR)  # it warns of each 
 def handle(request):
     body, status = work(settings.SPEC)
     return HttpResponse(body, status=status)
-
-
-class Index(View):
-    def get(self, request):
-        return handle(request)
 
 
 class CorsFields(MiddlewareMixin):
@@ -93,25 +92,40 @@ async def async_settle(request):
     return JsonResponse(await settings.LIMITER.settle("tokens", "acme", request.GET["id"], int(request.GET["cost"])), safe=False)
 
 
-urlpatterns = [
-    path("", Index.as_view()),
-    path("any", handle),
-    path("stream", async_stream if ASGI else stream),
-    path("settle", async_settle if ASGI else settle),
-]
+urlpatterns = []
+
+
+def set_routes(spec):
+    @method_decorator(decorate(spec, stint.django.limit, "/"), name="dispatch")
+    class Index(View):
+        def get(self, request):
+            return handle(request)
+
+    routes = [
+        path("", Index.as_view()),
+        path("any", decorate(spec, stint.django.limit, "/any")(handle)),
+        path("stream", decorate(spec, stint.django.limit, "/stream")(async_stream if ASGI else stream)),
+        path("settle", async_settle if ASGI else settle),
+    ]
+    is_included = ASGI and spec["mount"]  # under WSGI, serve_wsgi mounts the application
+    urlpatterns[:] = [path(spec["mount"][1:] + "/", include(routes))] if is_included else routes
+    clear_url_caches()
 
 
 def build(spec, limiter):
     """A project has one STINT setting, so the other layers wrap the application, as they did before the MIDDLEWARE entry."""
     settings.SPEC, settings.LIMITER, settings.MIDDLEWARE = spec, limiter, []
-    if spec["layers"]:
-        settings.MIDDLEWARE, settings.STINT = ["stint.django.RateLimitMiddleware"], options(spec["layers"][-1], limiter)
+    settings.STINT = {"limiter": limiter}
+    set_routes(spec)
+    layers = middleware_layers(spec)
+    if layers:
+        settings.MIDDLEWARE, settings.STINT = ["stint.django.RateLimitMiddleware"], options(layers[-1], limiter)
     if spec["cors"] == "fields":
         settings.MIDDLEWARE.append(f"{__name__}.CorsFields")
     elif spec["cors"]:
         settings.MIDDLEWARE.insert(0 if spec["cors"] == "outside" else 1, "corsheaders.middleware.CorsMiddleware")
     app = ASGIHandler() if ASGI else WSGIHandler()
-    for layer in reversed(spec["layers"][:-1]):
+    for layer in reversed(layers[:-1]):
         app = (stint.asgi if ASGI else stint.wsgi).RateLimitMiddleware(app, **options(layer, limiter))
     return app
 

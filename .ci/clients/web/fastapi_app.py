@@ -7,9 +7,11 @@ from common import (
     async_model,
     call_model,
     count_tokens,
+    middleware_layers,
     model,
     options,
     reserved,
+    route_limits,
     serve_asgi,
     work,
 )
@@ -17,6 +19,7 @@ from fastapi import FastAPI, Response, WebSocket, WebSocketDisconnect
 from fastapi.middleware.cors import CORSMiddleware
 from fastapi.responses import StreamingResponse
 from stint.asgi import RateLimitMiddleware
+from stint.fastapi import RateLimit
 
 
 async def add_cors_fields(request, call_next):
@@ -26,24 +29,28 @@ async def add_cors_fields(request, call_next):
 
 
 def build(spec, limiter):
-    app = FastAPI()
+    outer = app = FastAPI()
     cors = {"allow_origins": ["*"], "allow_headers": ["X-Api-Key"], "expose_headers": ["X-Trace"]}
     # What is added last runs first.
     if spec["cors"] == "inside":
         app.add_middleware(CORSMiddleware, **cors)
     if spec["cors"] == "fields":
         app.middleware("http")(add_cors_fields)
-    for layer in reversed(spec["layers"]):
+    for layer in reversed(middleware_layers(spec)):
         app.add_middleware(RateLimitMiddleware, **options(layer, limiter))
     if spec["cors"] == "outside":
         app.add_middleware(CORSMiddleware, **cors)
+    limit = RateLimit(app, limiter=limiter) if spec["routes"] else None
+    if spec["mount"]:
+        app = FastAPI()
+        outer.mount(spec["mount"], app)
 
-    @app.get("/")
-    @app.api_route("/any", methods=METHODS)
+    @app.get("/", dependencies=route_limits(spec, limit, "/"))
+    @app.api_route("/any", methods=METHODS, dependencies=route_limits(spec, limit, "/any"))
     def handle():
         return Response(*work(spec))
 
-    @app.get("/stream")
+    @app.get("/stream", dependencies=route_limits(spec, limit, "/stream"))
     async def stream(id: str | None = None, unread: str = "", sync: bool = False, awaited: bool = False):
         r = await limiter.open(*reserved(spec), id=id)
         source = call_model if awaited else async_model
@@ -70,7 +77,7 @@ def build(spec, limiter):
 
     app.add_exception_handler(stint.Denied, lambda _, error: Response(error.result.body, error.result.status, error.result.headers))
     app.add_exception_handler(stint.InvalidRequest, lambda _, error: Response(str(error), 409))
-    return app
+    return outer
 
 
 serve_asgi(build)

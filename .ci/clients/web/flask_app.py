@@ -3,6 +3,8 @@ from common import (
     CORS_FIELDS,
     METHODS,
     count_tokens,
+    decorate,
+    middleware_layers,
     model,
     options,
     reserved,
@@ -28,22 +30,27 @@ def build(spec, limiter):
         for layer in reversed(spec["layers"]):
             app.wsgi_app = RateLimitMiddleware(app.wsgi_app, **options(layer, limiter))
     else:
-        for i, layer in enumerate(spec["layers"]):
+        for i, layer in enumerate(middleware_layers(spec)):
             RateLimit(routes if i else app, **options(layer, limiter))
     if spec["cors"] == "inside":
         CORS(app, expose_headers=["X-Trace"])
     if spec["cors"] == "fields":
         app.after_request(add_cors_fields)
 
+    limit = RateLimit(app, limiter=limiter)
+
     @routes.get("/")
+    @decorate(spec, limit, "/")
     def index():
         return work(spec)
 
     @routes.route("/any", methods=METHODS)
+    @decorate(spec, limit, "/any")
     def handle():
         return work(spec)
 
     @routes.get("/stream")
+    @decorate(spec, limit, "/stream")
     def stream():
         r = limiter.open(*reserved(spec), id=request.args.get("id"))
         chunks = r.meter(model(spec, r), cost=count_tokens, base=spec["base"])

@@ -96,10 +96,10 @@ def run_node_test(workspace: Workspace, scene: Scene) -> None:
     skips.report_node_test(directory / "results.tap")
 
 
-def failure_rule(workspace: Workspace, scene: Scene) -> None:
+def failure_rule(test: str, workspace: Workspace, scene: Scene) -> None:
     """The table, its model and its faults are those of the other front ends, so the test is in Go."""
-    for program in "failures.py", "failures.mjs":
+    for program in "failures.py", "failures_routes.py", "failures.mjs":
         scene.copy(PROGRAMS / program)
     settings = f"STINT_TEST_PROGRAM={STINT}", f"STINT_TEST_PYTHON={workspace.bin / 'python'}", f"STINT_TEST_APPS={scene.directory}"
-    output = run(ROOT, "env", *settings, "go", "test", "-v", "-vet=off", "-count=1", "-tags=packages", "-run=OfThePackages", "./cmd/stint/e2e/conformance")
+    output = run(ROOT, "env", *settings, "go", "test", "-v", "-vet=off", "-count=1", "-tags=packages", f"-run={test}", "./cmd/stint/e2e/conformance")
     print(output, end="", flush=True)  # for .ci/count

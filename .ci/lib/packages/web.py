@@ -17,7 +17,7 @@ from lib.script import ROOT, STINT, Failure
 
 from .install import Workspace
 from .scene import Scene
-from .web_app import TARGETS, App
+from .web_app import ROUTES, TARGETS, App
 from .web_wire import PATIENCE, Caller, Relay, Response, Server, select_readable
 
 TABLE = ROOT / "client/testdata/middleware.toml"
@@ -110,7 +110,7 @@ class Play(contextlib.ExitStack):
             connection.connect(str(self.app.directory / "app.sock"))
         else:
             connection = self.enter_context(socket.create_connection(("127.0.0.1", self.app.port), PATIENCE, (step.source, 0)))
-        return Caller(connection, f"{method} {path} HTTP/1.1\r\n{head}\r\n{step.content}".encode())
+        return Caller(connection, f"{method} {self.app.target.mount}{path} HTTP/1.1\r\n{head}\r\n{step.content}".encode())
 
     def hold_handlers(self, callers: list[Caller]) -> list[socket.socket]:
         """Waits until each request has ended or is in its handler, and returns the connections of those handlers."""
@@ -220,7 +220,7 @@ def check_log(case: Case, app: App, log: str, phrases: list[str]) -> None:
     lines = log.splitlines()
     for phrase in {*phrases, *case.warns}:
         found = [line for line in lines if phrase in line]
-        excused = not found and app.name in case.may_not_warn
+        excused = not found and app.is_among(case.may_not_warn)
         if len(found) != case.warns.count(phrase) and not excused:
             raise Failure(f"{len(found)} lines of the log have {phrase!r}, want {case.warns.count(phrase)}")
         for line in found:
@@ -275,15 +275,15 @@ def run_table(target: str, python: Path, stint: Path, scene: Scene, words: Seque
     """Runs the cases whose names have one of the words, or all, and reports each as it ends."""
     table = tomllib.loads(TABLE.read_text())
     for name, exception in table["unless"].items():
-        if not exception["why"] or set(exception["targets"]) - TARGETS.keys():
-            raise Failure(f"unless.{name} needs a reason, and targets among {', '.join(TARGETS)}")
+        if not exception["why"] or set(exception["targets"]) - {*TARGETS, ROUTES}:
+            raise Failure(f"unless.{name} needs a reason, and targets among {', '.join(TARGETS)} and {ROUTES}")
     cases = [Case(**case) for case in table["case"] if not words or any(word in case["name"] for word in words)]
     if not cases:
         raise Failure(f"no case of {TABLE.name} has {' or '.join(words)} in its name")
     app, server, relay_port = App(target, python, scene), start_server(scene, stint), free_port()
     faults = []
     for case in cases:
-        if reasons := [table["unless"][name]["why"] for name in case.unless if target in table["unless"][name]["targets"]]:
+        if reasons := [table["unless"][name]["why"] for name in case.unless if app.is_among(table["unless"][name]["targets"])]:
             report(f"n/a  {case.name}: {reasons[0]}\n")
             continue
         started = time.monotonic()

@@ -27,6 +27,8 @@ class Target(NamedTuple):
     runtime: str
     program: str
     warning: str  # how a warning of the package begins in the app's log
+    routes: bool = False  # the layers are the decorators or dependencies of each route, instead of middleware
+    mount: str = ""  # the path at which the routes are mounted, under a root path; the first of several layers is middleware
 
 
 TARGETS = {
@@ -40,6 +42,10 @@ TARGETS = {
     "WSGI": Target("gunicorn", "flask_app", "WARNING stint "),  # stint.wsgi around Flask
 }
 FRAMEWORKS = list(TARGETS)[:6]
+ROUTES = "routes"  # in the table, all targets whose limits are on their routes
+WITH_ROUTE_LIMITS = "FastAPI", "Flask", "Django", "Django-ASGI"
+TARGETS |= {f"{name}-routes": TARGETS[name]._replace(routes=True) for name in WITH_ROUTE_LIMITS}
+TARGETS |= {f"{name}-mounted": TARGETS[name]._replace(routes=True, mount="/v1") for name in WITH_ROUTE_LIMITS}
 
 
 def prepare(target: Target, python: Path, scene: Scene, port: int) -> Command:
@@ -61,7 +67,8 @@ def prepare(target: Target, python: Path, scene: Scene, port: int) -> Command:
 
 class App:
     def __init__(self, name: str, python: Path, scene: Scene) -> None:
-        self.name, self.target, self.port = name, TARGETS[name], free_port()
+        self.target, self.port = TARGETS[name], free_port()
+        self.name = name.removesuffix("-routes").removesuffix("-mounted")  # as the table calls the framework
         self.directory = scene.directory / str(self.port)
         self.directory.mkdir()
         command = prepare(self.target, python, scene, self.port)
@@ -72,11 +79,15 @@ class App:
         scene.enter_context(self.process)
         scene.callback(stop, self.process)
 
+    def is_among(self, names: list[str]) -> bool:
+        return self.name in names or (self.target.routes and ROUTES in names)
+
     def begin(self, stint: int, backend: int, settings: dict[str, Any]) -> None:
         defaults = {"layers": [{"policy": "api"}], "cors": "", "proxy": "", "unix": False, "timeout": 10, "reserve": [], "base": 0}
         if unknown := settings.keys() - defaults.keys():
             raise Failure(f"an app has no setting {unknown.pop()}: want {', '.join(defaults)}")
-        self.ask(json.dumps({"target": self.name, "stint": f"127.0.0.1:{stint}", "backend": backend, **defaults, **settings}))
+        target = {"target": self.name, "routes": self.target.routes, "mount": self.target.mount}
+        self.ask(json.dumps({**target, "stint": f"127.0.0.1:{stint}", "backend": backend, **defaults, **settings}))
 
     def end(self) -> None:
         self.ask("")

@@ -30,20 +30,10 @@ var byPolicyPairs = []pair{{"open", ""}, {"closed", ""}, {"", "local"}}
 
 // TestFailureRuleOfThePackages runs the failure table on the Python and Node packages, with their defaults.
 func TestFailureRuleOfThePackages(t *testing.T) {
-	python, dir := os.Getenv("STINT_TEST_PYTHON"), os.Getenv("STINT_TEST_APPS")
-	if python == "" || dir == "" {
-		t.Fatal("the packages must be installed: run .ci/packages failure-rule")
-	}
+	apps := findApplications(t, "WSGI", "ASGI", "Express")
 	var frontEnds []pairFrontEnd
-	apps := []*application{
-		{kind: "WSGI", interpreter: python, program: filepath.Join(dir, "failures.py")},
-		{kind: "ASGI", interpreter: python, program: filepath.Join(dir, "failures.py")},
-		{kind: "Express", interpreter: "node", program: filepath.Join(dir, "failures.mjs")},
-	}
 	for _, app := range apps {
-		frontEnds = append(frontEnds,
-			pairFrontEnd{name: app.kind + " middleware that fails open", behaviour: ofFailOpen, send: app.send("/open"), prepare: app.start},
-			pairFrontEnd{name: app.kind + " middleware", behaviour: ofByPolicy, send: sendToInstance, prepareCell: app.requirePair, pairs: byPolicyPairs})
+		frontEnds = append(frontEnds, app.middlewareFrontEnds()...)
 		// These raise the error, so their request does not run.
 		for _, call := range []string{"limit", "reserve"} {
 			frontEnds = append(frontEnds, pairFrontEnd{
@@ -52,6 +42,43 @@ func TestFailureRuleOfThePackages(t *testing.T) {
 			})
 		}
 	}
+	runFailureTable(t, apps, frontEnds)
+}
+
+// TestFailureRuleOfTheRoutes runs the middleware's part of the table on Python's decorators and dependency.
+func TestFailureRuleOfTheRoutes(t *testing.T) {
+	apps := findApplications(t, "Flask", "Django", "FastAPI")
+	var frontEnds []pairFrontEnd
+	for _, app := range apps {
+		frontEnds = append(frontEnds, app.middlewareFrontEnds()...)
+	}
+	runFailureTable(t, apps, frontEnds)
+}
+
+func findApplications(t *testing.T, kinds ...string) []*application {
+	python, dir := os.Getenv("STINT_TEST_PYTHON"), os.Getenv("STINT_TEST_APPS")
+	if python == "" || dir == "" {
+		t.Fatal("the packages must be installed: run .ci/packages failure-rule")
+	}
+	var apps []*application
+	for _, kind := range kinds {
+		interpreter, program := python, "failures.py"
+		if kind == "Express" {
+			interpreter, program = "node", "failures.mjs"
+		}
+		apps = append(apps, &application{kind: kind, interpreter: interpreter, program: filepath.Join(dir, program)})
+	}
+	return apps
+}
+
+func (a *application) middlewareFrontEnds() []pairFrontEnd {
+	return []pairFrontEnd{
+		{name: a.kind + " middleware that fails open", behaviour: ofFailOpen, send: a.send("/open"), prepare: a.start},
+		{name: a.kind + " middleware", behaviour: ofByPolicy, send: sendToInstance, prepareCell: a.requirePair, pairs: byPolicyPairs},
+	}
+}
+
+func runFailureTable(t *testing.T, apps []*application, frontEnds []pairFrontEnd) {
 	var beside sync.WaitGroup // it mostly waits, so it takes none of the places of -parallel
 	defer beside.Wait()
 	beside.Go(func() { t.Run("require", func(t *testing.T) { runRequireInPackages(t, apps) }) })
