@@ -230,7 +230,7 @@ async def work_in_open_reservation(limiter: Scripted, seconds: float) -> None:
 async def test_the_ttl_of_a_lease_is_confirmed_within_a_second(
     work: Callable[[Scripted, float], Awaitable[None]], seconds: float, outage: tuple[float, float], want: list[float]
 ) -> None:
-    """The reply's 10 minutes may be those of another holder's lease, as after the policy's TTL was lowered."""
+    """From a server before 0.9, the reply's 10 minutes may be those of another holder's lease."""
     renewed_at: list[float] = []
 
     def renew(call: Call) -> object:

@@ -21,6 +21,7 @@ from ._reservations import reuse
 from ._reservations.open import OpenReservation, open_reservation
 from ._reservations.reservation import Lease, Reservation, reserve, take_lease
 from ._reservations.scheduler import AccountScheduler
+from ._reservations.waiting import wait_for_lease
 from ._result import Override, Period, Result
 from ._unsettled import Unsettled
 
@@ -169,9 +170,13 @@ class Limiter(_LimiterBase):
         return run_sync(reuse.settle(self._driver(), policy, key, id, cost))
 
     @contextmanager
-    def lease(self, policy: str, key: Key) -> Iterator[Lease]:
-        """Holds a slot of a concurrency policy during the `with` block, or raises Denied."""
-        lease = run_sync(take_lease(self._driver(), parse_limits(policy, key, 1)))
+    def lease(self, policy: str, key: Key, timeout: float | None = None) -> Iterator[Lease]:
+        """Holds a slot of a concurrency policy during the `with` block, or raises Denied.
+
+        With a `timeout`, waits up to that many seconds for a slot, in order of arrival. math.inf waits without a limit.
+        """
+        driver, entries = self._driver(), parse_limits(policy, key, 1)
+        lease = run_sync(take_lease(driver, entries) if timeout is None else wait_for_lease(driver, entries, timeout))
         try:
             yield lease
         except BaseException as error:
@@ -333,9 +338,13 @@ class AsyncLimiter(_LimiterBase):
         return await reuse.settle(self._driver(), policy, key, id, cost)
 
     @asynccontextmanager
-    async def lease(self, policy: str, key: Key) -> AsyncIterator[Lease]:
-        """Holds a slot of a concurrency policy during the `with` block, or raises Denied."""
-        lease = await take_lease(self._driver(), parse_limits(policy, key, 1))
+    async def lease(self, policy: str, key: Key, timeout: float | None = None) -> AsyncIterator[Lease]:
+        """Holds a slot of a concurrency policy during the `with` block, or raises Denied.
+
+        With a `timeout`, waits up to that many seconds for a slot, in order of arrival. math.inf waits without a limit.
+        """
+        driver, entries = self._driver(), parse_limits(policy, key, 1)
+        lease = await (take_lease(driver, entries) if timeout is None else wait_for_lease(driver, entries, timeout))
         try:
             yield lease
         except BaseException as error:

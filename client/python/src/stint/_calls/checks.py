@@ -1,22 +1,20 @@
 """The calls that leave no lease or reservation open: limit, peek, throttle, usage and wait."""
 
 import math
+from functools import partial
 from typing import Any
 
 from .._clock import format_duration
 from .._connection.call import Call
 from .._connection.endpoint import Command
 from .._connection.runtime import Runtime
-from .._connection.session import STALL_TIMEOUT
 from .._connection.settings import RECEIPT_MARGIN
-from .._errors import Denied, InvalidRequest, Overloaded, Unavailable
+from .._errors import Denied
 from .._result import ALLOWED, REASON, WAIT_MS, Period, Result, decode_period
 from .arguments import Entry, Key, encode_text, validate_units
 from .cancel import cancel_check
 from .driver import Driver
-from .waiters import WaitQueue
-
-MAX_PERIOD = 365 * 86400.0  # a longer timeout is treated as no timeout
+from .waiters import WaitQueue, parse_deadline, run_as_head, send_as_head
 
 
 def make_check_call(entries: list[Entry], options: Command, window: float, ttl: float, id: bytes | None) -> Call:
@@ -67,9 +65,16 @@ async def limit(driver: Driver, entries: list[Entry]) -> Result:
 
 
 async def peek(driver: Driver, policy: str, key: Key, cost: int) -> Result:
-    names = encode_text("policy", policy), encode_text("key", key)
-    call = Call((b"LIMIT", *names, validate_units("cost", cost), b"PEEK"), sum(map(len, names)), math.inf)
-    row = [names[0], *await send_and_wait(driver, call)]
+    entry = encode_text("policy", policy), encode_text("key", key), validate_units("cost", cost)
+    return decode_peek(entry, await send_and_wait(driver, make_peek_call(entry)))
+
+
+def make_peek_call(entry: Entry) -> Call:
+    return Call((b"LIMIT", *entry, b"PEEK"), len(entry[0]) + len(entry[1]), math.inf)
+
+
+def decode_peek(entry: Entry, reply: list[Any]) -> Result:
+    row = [entry[0], *reply]
     denial = 503 if row[REASON] == b"closed" else 429
     return Result([200 if row[ALLOWED] else denial, [], b"", row[WAIT_MS], [row]])
 
@@ -104,61 +109,22 @@ async def usage(driver: Driver, policy: str, key: Key) -> list[Period]:
 
 
 async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
-    if timeout is not None and not timeout >= 0:
-        raise InvalidRequest(f"the timeout is {timeout!r}: want seconds, or None")
-    deadline = math.inf if timeout is None or timeout > MAX_PERIOD else driver.clock() + timeout
-    name, turn = entry[:2], driver.new_event()
-    with driver.lock:
-        queue = driver.wait_queues.setdefault(name, WaitQueue())
-        if queue.denial is not None and deadline < queue.until:
-            raise Denied(queue.denial)
-        queue.deadlines[turn], queue.earliest = deadline, min(queue.earliest, deadline)
-        first = queue.first() is turn
-    try:
-        while not first:
-            if await turn.wait(None if deadline == math.inf else max(deadline - driver.clock(), STALL_TIMEOUT)):
-                break
-            with driver.lock:
-                _raise_if_stalled(driver, queue.call)
-        if queue.denial is not None and turn not in queue.deadlines:
-            raise Denied(queue.denial)
-        result = await _check_until_allowed(driver, entry, queue, deadline)
-    finally:
-        with driver.lock:
-            if turn in queue.deadlines:
-                first = queue.first() is turn
-                del queue.deadlines[turn]
-                if not queue.deadlines:
-                    del driver.wait_queues[name]
-                elif first:
-                    queue.until = -math.inf
-                    queue.first().set()
+    deadline = parse_deadline(driver, timeout)
+    check = partial(_check_until_allowed, driver, entry, deadline)
+    result = await run_as_head(driver, driver.wait_queues, entry[:2], WaitQueue, deadline, check)
     if result.delay:  # the server has reserved this caller's slot, so the next waiter can go ahead during the delay
         await driver.sleep(result.delay)
     return result
 
 
-def _raise_if_stalled(driver: Driver, call: Call | None) -> None:
-    """Raises if `call`, the check at the head of the queue, is stalled or overdue. For waiters past their deadline."""
-    if call is None or call.waiter.done():
-        return
-    if driver.session.is_stalled(call):
-        raise Unavailable(f"stint is unavailable: {call.failure_reason}")
-    if driver.session.is_past_timeout(call):
-        raise Overloaded("stint is overloaded: calls arrive faster than they are decided")
-
-
-async def _check_until_allowed(driver: Driver, entry: Entry, queue: WaitQueue, deadline: float) -> Result:
+async def _check_until_allowed(driver: Driver, entry: Entry, deadline: float, queue: WaitQueue) -> Result:
     while True:
         left = max(deadline - driver.clock(), 0.0)
         options, window, ttl, id = new_request_id_options(driver)
         if left != math.inf:
             options = (b"MAXWAIT", format_duration(left), *options)
         call = make_check_call([entry], options, window, ttl, id)
-        call.deadline = deadline
-        call.has_timeout = deadline < math.inf
-        driver.send(call)
-        queue.call = call
+        send_as_head(driver, queue, call, deadline)
         result = await await_decision(driver, call, [entry])
         if result.allowed:
             return result
@@ -173,4 +139,8 @@ async def _check_until_allowed(driver: Driver, entry: Entry, queue: WaitQueue, d
             raise Denied(result)
         with driver.lock:
             queue.record_denial(result, until)
-        await driver.sleep(pause)
+        try:
+            await driver.sleep(pause)
+        finally:
+            with driver.lock:
+                queue.forget_denial()

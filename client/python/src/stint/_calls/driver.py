@@ -10,7 +10,9 @@ from .._connection.settings import Settings
 from .._connection.threads import ThreadRuntime
 from .._log import ErrorLog
 from .backlog import Backlog
-from .waiters import WaitQueue
+from .slots import SlotQueue
+from .streaks import Streaks
+from .waiters import QueueName, WaitQueue
 
 
 class Driver(Runtime):
@@ -22,7 +24,10 @@ class Driver(Runtime):
         super().__init__(settings)
         self.backlog = backlog
         self.log = ErrorLog(clock)
-        self.wait_queues: dict[tuple[bytes, bytes], WaitQueue] = {}
+        self.wait_queues: dict[QueueName, WaitQueue] = {}
+        # Separate from `wait_queues`, whose heads sleep until a lease expires, and so would miss a release.
+        self.slot_queues: dict[QueueName, SlotQueue] = {}
+        self.streaks = Streaks()
         # Names, without tiers, of the concurrency policies that the middleware has seen.
         self.lease_policies: set[bytes] = set()
         # All policies for which the middleware has seen a result, and so knows whether they take leases.

@@ -32,7 +32,7 @@ class Event(Protocol):
 class Runtime(ABC):
     """Runs the session of one process, or of one event loop."""
 
-    lock: AbstractContextManager[Any]  # guards the session and Driver.wait_queues
+    lock: AbstractContextManager[Any]  # guards the session, and a Driver's queues and streaks
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings

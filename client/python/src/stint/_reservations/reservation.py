@@ -3,7 +3,7 @@
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from .._calls.arguments import Entry, validate_units
 from .._calls.checks import await_decision, make_check_call, resend_window
@@ -23,9 +23,8 @@ C = TypeVar("C", bound=int | None)
 
 FIRST_ATTEMPT_TIMEOUT = 1.0  # seconds for which a caller waits for a settlement during an outage
 
-# Max seconds until a lease's first renewal. A reply gives only the time until the key's last lease expires, which
-# exceeds the new lease's TTL if an older lease lasts longer, as after the policy's TTL was lowered. RENEW then sets
-# the assumed TTL.
+# Max seconds until a lease's first renewal. Before stint 0.9, a reply gives only the time until the key's last lease
+# expires, which exceeds the new lease's TTL after the policy's TTL was lowered. RENEW then sets the assumed TTL.
 MAX_UNCONFIRMED_INTERVAL = 1.0
 
 ADVICE = {"expired": "raise the ttl", "unknown": "it was evicted or lost, so check the server's memory"}
@@ -61,12 +60,13 @@ class CounterState:
 class TrackedCheck:
     """A check with a request ID, and the receipts and leases that it holds on the server."""
 
-    def __init__(self, driver: Driver, entries: list[Entry], ttl: float, id: bytes | None = None) -> None:
+    def __init__(
+        self, driver: Driver, entries: list[Entry], ttl: float, id: bytes | None = None, options: Command = ()
+    ) -> None:
         self.driver, self.entries, self.id = driver, entries, id or driver.new_id()
         self._id_given = id is not None
-        self.call = make_check_call(
-            entries, (b"ID", self.id, b"TTL", format_duration(ttl)), resend_window(ttl), ttl, self.id
-        )
+        options += (b"ID", self.id, b"TTL", format_duration(ttl))
+        self.call = make_check_call(entries, options, resend_window(ttl), ttl, self.id)
         self.items: dict[bytes, CounterState] = {}  # by counter name
         self.renews = True  # whether record_result starts renewing the leases on the driver
         self._lost = False
@@ -78,6 +78,10 @@ class TrackedCheck:
         if not 0 < ttl <= 86400:
             raise InvalidRequest(f"the ttl is {ttl!r}: want seconds, above 0 and up to a day")
         return cls(driver, entries, ttl, None if id is None else encode_id(id))
+
+    @classmethod
+    def for_lease(cls, driver: Driver, entries: list[Entry], options: Command = ()) -> "TrackedCheck":
+        return cls(driver, entries, max(driver.settings.timeout * 2, SETTLED_TTL), None, options)
 
     async def send(self) -> Result:
         """Sends the check. After a denial or an error, cancels any charges in the background."""
@@ -371,13 +375,23 @@ async def reserve(
 
 
 async def take_lease(driver: Driver, entries: list[Entry]) -> Lease:
-    tracked = TrackedCheck(driver, entries, max(driver.settings.timeout * 2, SETTLED_TTL))
+    tracked = TrackedCheck.for_lease(driver, entries)
     result = await tracked.send()
-    row = result._rows[0]
-    if len(row) <= LEASE and row[REASON] not in FAILURE_MODES:
-        if result.allowed:
-            await tracked.settle([0])
-        raise InvalidRequest(f"policy {entries[0][0].decode()!r} is not a concurrency policy: use limit or reserve")
+    if has_other_algorithm(result):
+        await reject_policy(tracked, result)
     if not result.allowed:
         raise Denied(result)
     return Lease(tracked, result)
+
+
+def has_other_algorithm(result: Result) -> bool:
+    """Whether a lease's check has shown that its policy does not limit concurrency."""
+    row = result._rows[0]
+    return len(row) <= LEASE and row[REASON] not in FAILURE_MODES
+
+
+async def reject_policy(tracked: TrackedCheck, result: Result) -> NoReturn:
+    if result.allowed:
+        await tracked.settle([0])
+    policy = tracked.entries[0][0].decode()
+    raise InvalidRequest(f"policy {policy!r} is not a concurrency policy: use limit or reserve")
