@@ -15,9 +15,10 @@ import { Log } from "./log.js";
 import { counterName } from "./names.js";
 import { OpenAccounts } from "./reservations/account.js";
 import { ReservationHandle, type OpenReservation } from "./reservations/open.js";
-import { TrackedCheck, checkCost, type Reservation } from "./reservations/reservation.js";
+import { TrackedCheck, checkCost, hasOtherAlgorithm, rejectPolicy, type Reservation } from "./reservations/reservation.js";
 import { checkId, checkWithGivenId } from "./reservations/reuse.js";
-import { isFailureModeReason, type Limit, type Limits, type Override, parseCheck, parseOverrides, parsePeek, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
+import { SlotWaiters } from "./reservations/waiting.js";
+import { type Limit, type Limits, type Override, parseCheck, parseOverrides, parsePeek, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
 import { isAbort, MAX_TIMER_MS, sleep } from "./timers.js";
 
 const MAX_LIMITS = 64;
@@ -82,7 +83,15 @@ export interface WaitOptions {
   signal?: AbortSignal;
 }
 
+export interface LeaseOptions {
+  /** The max time to wait for a slot, even during an outage. It may be Infinity. By default the call does not wait. */
+  timeoutMs?: number;
+  /** Aborting ends the wait. It does not affect a callback that has started. */
+  signal?: AbortSignal;
+}
+
 type Block<T> = (reservation: Reservation) => T | PromiseLike<T>;
+type LeaseBlock<T> = (signal: AbortSignal) => T | PromiseLike<T>;
 
 /** A client of stint. Make one for the process and share it. It connects at the first call. */
 export class Limiter {
@@ -96,6 +105,7 @@ export class Limiter {
   readonly #ttlMs: number;
   readonly #log = new Log();
   readonly #waiters: Waiters;
+  readonly #slotWaiters: SlotWaiters;
   readonly #backlog: Backlog;
   readonly #accounts: OpenAccounts;
   readonly #policies = new PolicyCache();
@@ -118,6 +128,7 @@ export class Limiter {
     this.#grants = new Transport(endpoints, options.timeoutMs, this.#log);
     this.#waiters = new Waiters(this.#transport);
     this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
+    this.#slotWaiters = new SlotWaiters(this.#transport, this.#backlog);
     this.#accounts = new OpenAccounts(this.#backlog, this.#log);
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
@@ -150,9 +161,7 @@ export class Limiter {
   async peek(policy: string, key: string, options: PeekOptions = {}): Promise<Result> {
     checkOptions(options, ["cost"]);
     const { cost = 1 } = options;
-    this.#throwIfClosed();
-    const args = [checkName("policy", policy), checkName("key", key), String(checkCost(cost)), "PEEK"];
-    return parsePeek(policy, await this.#transport.send(new Call("limit", args, Infinity)));
+    return parsePeek(policy, await this.#transport.send(this.#makePeekCall(policy, key, cost)));
   }
 
   /** Checks a request against a token bucket without a policy, as in `throttle("alice", 20, "100/m")`. The result has no headers. */
@@ -248,18 +257,24 @@ export class Limiter {
   }
 
   /**
-   * Runs the callback `block` while holding and renewing a lease of a concurrency policy. Throws Denied if no slot is free. If
-   * the lease is lost, the signal is aborted, and LeaseLost is thrown when the callback ends.
+   * Runs the callback `block` while holding and renewing a lease of a concurrency policy. Throws Denied if no slot is free, or
+   * with `timeoutMs` waits for a slot in order of arrival. If the lease is lost, the callback's signal is aborted, and LeaseLost
+   * is thrown when the callback ends.
    */
-  async lease<T>(policy: string, key: string, block: (signal: AbortSignal) => T | PromiseLike<T>): Promise<T> {
-    checkCallback(block);
-    const { result, tracked } = await this.#sendTrackedCheck(parseLimits(policy, key), this.#ttlMs);
-    if (result.limits[0]!.lease === undefined && !isFailureModeReason(result.reason)) {
-      if (result.allowed) await tracked.end();
-      throw new InvalidRequest(`policy "${policy}" does not limit concurrency: use limit or reserve`);
-    }
+  lease<T>(policy: string, key: string, options: LeaseOptions, block: LeaseBlock<T>): Promise<T>;
+  lease<T>(policy: string, key: string, block: LeaseBlock<T>): Promise<T>;
+  async lease<T>(policy: string, key: string, ...rest: unknown[]): Promise<T> {
+    const block = checkCallback(rest.pop() as LeaseBlock<T>);
+    const options = rest[0] as LeaseOptions | undefined;
+    if (options !== undefined) checkOptions(options, ["timeoutMs", "signal"]);
+    const limits = parseLimits(policy, key);
+    const signal = options?.signal;
+    signal?.throwIfAborted();
+    if (options?.timeoutMs !== undefined) return this.#waitForLease(limits, options.timeoutMs, signal, block);
+    const { result, tracked } = await this.#sendTrackedCheck(limits, this.#ttlMs, undefined, signal);
+    if (hasOtherAlgorithm(result)) return rejectPolicy(tracked, result);
     if (!result.allowed) throw new Denied(result);
-    return this.#runAndSettle(result, tracked, undefined, () => block(tracked.signal));
+    return this.#runAndSettle(result, tracked, signal, () => block(tracked.signal));
   }
 
   /**
@@ -347,6 +362,17 @@ export class Limiter {
     return { result, tracked };
   }
 
+  #waitForLease<T>(limits: Limits, timeoutMs: number, signal: AbortSignal | undefined, block: LeaseBlock<T>): Promise<T> {
+    checkMs("timeoutMs", timeoutMs, 0, Infinity);
+    if (limits.length > 1) throw new InvalidRequest("a lease with a timeout takes one policy and key: use reserve for an array of limits");
+    const limit = limits[0]!;
+    const makeCheck = () => this.#makeCheckCall(limits, this.#newId());
+    const makePeek = () => this.#makePeekCall(limit.policy, limit.key, limit.cost);
+    return this.#slotWaiters.runWithSlot({ limit, timeoutMs, signal, makeCheck, makePeek }, ({ result, tracked }) =>
+      this.#runAndSettle(result, tracked, signal, () => block(tracked.signal)),
+    );
+  }
+
   async #runAndSettle<T>(result: Result, tracked: TrackedCheck, signal: AbortSignal | undefined, block: () => T | PromiseLike<T>, onFailure?: number[]): Promise<T> {
     let started = false;
     let value: T;
@@ -377,6 +403,11 @@ export class Limiter {
     const args: string[] = [];
     for (const { policy, key, cost } of limits) args.push(policy, key, String(cost));
     return this.#makeCall("check", args, id, ttlMs);
+  }
+
+  #makePeekCall(policy: string, key: string, cost: number): Call {
+    this.#throwIfClosed();
+    return new Call("limit", [checkName("policy", policy), checkName("key", key), String(checkCost(cost)), "PEEK"], Infinity);
   }
 
   #makeCall(name: string, args: string[], id: string | undefined, ttlMs = this.#ttlMs): Call {

@@ -296,7 +296,7 @@ test("a lease is renewed at a third of its TTL, and is lost a TTL after the last
   assert.equal(call.error?.name, "LeaseLost");
 });
 
-// The reply's minute may be that of another holder's lease, as after the policy's TTL was lowered.
+// From a server before 0.9, the reply's minute may be that of another holder's lease.
 for (const [name, workMs, [downFrom, downUntil], want] of [
   ["short work", 900, [0, 0], []],
   ["long work", 30_000, [0, 0], [1000, 21_000]],

@@ -50,6 +50,12 @@ test("a stream and its lease keep no process alive, and are settled or reported 
   assert.equal(exit.stdout, "closed 3\n");
 });
 
+test("a script lives for as long as it waits for a slot, and no longer", async () => {
+  await server.send("POLICY SET slots concurrency 1 1m");
+  await server.send("LIMIT slots held ID other");
+  assert.equal(await run("slots", server.url), "Denied ran ran\n");
+});
+
 test("cluster workers share a limit, and no IDs", async () => {
   assert.equal(await run("cluster", server.url), "20\n");
 });

@@ -18,6 +18,10 @@ if (mode === "once") {
     globalThis.meter.next();
     if (mode === "stream exit") process.exit();
   });
+} else if (mode === "slots") {
+  const limiter = new Limiter(urls[0]);
+  const job = (key, timeoutMs) => limiter.lease("slots", key, { timeoutMs }, () => "ran").catch((error) => error.name);
+  Promise.all([job("held", 200), job("free", 600_000), job("free", 600_000)]).then((outcomes) => console.log(...outcomes));
 } else {
   const limiter = new Limiter(urls);
   const burst = async () => (await Promise.all(Array.from({ length: 8 }, () => limiter.limit("api", "all")))).filter((r) => r.allowed).length;

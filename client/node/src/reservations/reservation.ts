@@ -10,8 +10,8 @@ import { MAX_TIMER_MS } from "../timers.js";
 
 /**
  * Until a renewal has succeeded, renewals are timed as if a lease's TTL were at most this, so the first is due within a second.
- * A reply gives only the time until the key's last lease expires, which exceeds the new lease's TTL if an older lease lasts
- * longer, as after the policy's TTL was lowered. RENEW then sets the assumed TTL.
+ * Before stint 0.9, a reply gives only the time until the key's last lease expires, which exceeds the new lease's TTL after the
+ * policy's TTL was lowered. RENEW then sets the assumed TTL.
  */
 const MAX_UNCONFIRMED_TTL_MS = 3000;
 
@@ -279,6 +279,16 @@ export class TrackedCheck {
 /** Reports whether a node's failure mode `local` has decided a concurrency limit. */
 export function isLocalLease(row: LimitResult): boolean {
   return row.reason === "local" && row.lease !== undefined;
+}
+
+/** Reports whether a lease's check has shown that its policy does not limit concurrency. */
+export function hasOtherAlgorithm(result: Result): boolean {
+  return result.limits[0]!.lease === undefined && !isFailureModeReason(result.reason);
+}
+
+export async function rejectPolicy(tracked: TrackedCheck, result: Result): Promise<never> {
+  if (result.allowed) await tracked.end();
+  throw new InvalidRequest(`policy "${tracked.policies[0]}" does not limit concurrency: use limit or reserve`);
 }
 
 function holdsLease({ state, concurrency }: CounterState): boolean {

@@ -1,0 +1,115 @@
+import type { Backlog } from "../calls/backlog.js";
+import { cancelCheck } from "../calls/cancel.js";
+import { SlotQueue } from "../calls/slots.js";
+import { Streaks } from "../calls/streaks.js";
+import type { Waiter } from "../calls/waiters.js";
+import { clock } from "../clock.js";
+import type { Call } from "../connection/call.js";
+import type { Transport } from "../connection/transport.js";
+import { type Limit, parseCheck, parsePeek, type Result } from "../result.js";
+import { MAX_TIMER_MS } from "../timers.js";
+import { hasOtherAlgorithm, rejectPolicy, TrackedCheck } from "./reservation.js";
+
+/** A call of `lease` with a timeout. */
+export interface SlotRequest {
+  limit: Required<Limit>;
+  timeoutMs: number;
+  signal: AbortSignal | undefined;
+  /** Makes a check with a new ID. */
+  makeCheck(): Call;
+  makePeek(): Call;
+}
+
+interface Slot {
+  result: Result;
+  tracked: TrackedCheck;
+}
+
+/**
+ * The callers of `lease` with a timeout, in one FIFO queue per policy, tier and key. The queues are separate from those of
+ * `wait`, whose heads sleep until a lease expires, and so would miss a release.
+ */
+export class SlotWaiters {
+  readonly #queues = new Map<string, SlotQueue>();
+  readonly #streaks = new Streaks();
+  readonly #transport: Transport;
+  readonly #backlog: Backlog;
+
+  constructor(transport: Transport, backlog: Backlog) {
+    this.#transport = transport;
+    this.#backlog = backlog;
+  }
+
+  /** Waits for a slot, and then runs `hold`, which must release the slot. */
+  async runWithSlot<T>(request: SlotRequest, hold: (slot: Slot) => Promise<T>): Promise<T> {
+    const name = `${request.limit.policy}:${request.limit.key}`;
+    const slot = await this.#waitForSlot(name, request);
+    try {
+      return await hold(slot);
+    } finally {
+      if (tookLastSlot(slot.result)) this.#streaks.recordLastSlotReleased(name, clock.readMonotonic());
+      this.#queues.get(name)?.pollNow();
+    }
+  }
+
+  async #waitForSlot(name: string, request: SlotRequest): Promise<Slot> {
+    const queue = this.#queues.get(name) ?? new SlotQueue(this.#transport);
+    const waiter = queue.join(request.timeoutMs);
+    this.#queues.set(name, queue);
+    try {
+      await queue.awaitTurn(waiter, request.signal);
+      for (;;) {
+        await queue.sleepUntilDue(waiter, () => this.#streaks.pausedUntil(name), request.signal);
+        const slot = await this.#trySlot(queue, waiter, request);
+        if (!slot) continue;
+        const isLast = tookLastSlot(slot.result);
+        queue.recordAllowedCheck(isLast);
+        if (isLast) this.#streaks.recordLastSlotTaken(name, clock.readMonotonic());
+        return slot;
+      }
+    } finally {
+      queue.leave(waiter);
+      if (queue.isEmpty) this.#queues.delete(name);
+    }
+  }
+
+  async #trySlot(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Slot | undefined> {
+    request.signal?.throwIfAborted();
+    try {
+      if (queue.denial && queue.isDenialConfirmed(await this.#peek(queue, head, request))) return undefined;
+      return await this.#check(queue, head, request);
+    } catch (error) {
+      if (!request.signal?.aborted) queue.denial = undefined; // so that the next waiter meets the error too, instead of timing out
+      throw error;
+    }
+  }
+
+  #peek(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Result> {
+    const parse = (reply: unknown) => parsePeek(request.limit.policy, reply);
+    return queue.sendAsHead(head, { call: request.makePeek(), parse }, request.signal);
+  }
+
+  async #check(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Slot | undefined> {
+    const call = request.makeCheck();
+    // MAXWAIT tells the server that the caller waits, so that a denial does not count towards a ban.
+    const leftMs = Math.max(1, Math.floor(head.deadline - clock.readWall()));
+    if (request.timeoutMs > 0) call.args.push("MAXWAIT", `${Math.min(leftMs, MAX_TIMER_MS)}ms`);
+    const tracked = new TrackedCheck(this.#transport, this.#backlog, call.id!, call, [request.limit]);
+    const cancel = (outcome: Result | Error) => {
+      if (outcome instanceof Error || !outcome.allowed) return cancelCheck(this.#backlog, call, [request.limit], outcome);
+      tracked.recordResult(outcome); // unlike cancelCheck, `end` also releases a lease of the failure mode `local`
+      void tracked.end();
+    };
+    const result = await queue.sendAsHead(head, { call, parse: parseCheck, cancel }, request.signal);
+    if (!call.ended) call.markUncertain(); // the deadline has chosen a failure mode's reply, but a retry may still get a lease
+    if (result.allowed) tracked.recordResult(result);
+    if (hasOtherAlgorithm(result)) return rejectPolicy(tracked, result);
+    if (result.allowed) return { result, tracked };
+    queue.recordDeniedCheck(result);
+    return undefined;
+  }
+}
+
+function tookLastSlot({ limits, remaining }: Result): boolean {
+  return Boolean(limits[0]!.lease) && remaining <= 0;
+}
