@@ -321,7 +321,7 @@ components:
         max_wait:
           type: [string, "null"]
           examples: [500ms, "0"]
-          description: Denies a request that a leaky bucket would delay for longer than this, such as `500ms` or `0`. Other algorithms ignore it.
+          description: Denies a request that a leaky bucket would delay for longer than this, such as `500ms` or `0`. If positive, a denial by a concurrency limit does not count towards a ban.
         checks:
           type: array
           minItems: 1
