@@ -32,7 +32,8 @@ type Result struct {
 	// constant rate. Only leaky buckets have it.
 	Delay time.Duration
 	// ResetAfter is how long until the limit is fully replenished, if no other request comes. It is Never for a
-	// lifetime quota that has been used, and for a key that is blocked indefinitely.
+	// lifetime quota that has been used, and for a key that is blocked indefinitely. If a policy has granted a
+	// lease, it is the TTL of that lease.
 	ResetAfter time.Duration
 	// Reason explains the decision:
 	//

@@ -65,9 +65,7 @@ func (r *Reservation) Hold(ctx context.Context, work func(context.Context) error
 }
 
 // recordLeases notes the leases of an allowed reservation for Hold.
-//
-// A reply does not give a lease's TTL, so ResetAfter stands in: the time until the key's last lease expires. That is
-// the TTL, unless another holder's lease lasts longer, as after the policy's TTL was lowered.
+// ResetAfter is a lease's TTL. For older servers, see maxUnconfirmedInterval.
 func (r *Reservation) recordLeases() {
 	for i := range r.Each {
 		result, key := &r.Each[i], r.bill.settlements[i].name

@@ -168,6 +168,13 @@ func shadow(p *policy.Policy, d *Decision, cost int64, m limit.Mode) {
 	}
 }
 
+// reportOwnLease makes the reset of a charged request the end of its lease, if the policy grants leases.
+func (o *oracle) reportOwnLease(p *policy.Policy, d *Decision) {
+	if p.Kind == limit.KindLeases && d.Reason == ReasonOK {
+		d.ResetMs = soonest(o.now, func(at int64) bool { return at >= o.now+limit.LeaseLimitOf(p.Limit).TTL })
+	}
+}
+
 // overridesOf are those of a key that last beyond a time. One whose limit is none of the policy's algorithm does not count for now.
 func (o *oracle) overridesOf(key string, t int64) (all []Override) {
 	name, _, _ := strings.Cut(key, ":")
@@ -280,6 +287,7 @@ func (o *oracle) limit(p *policy.Policy, key string, cost int64, m limit.Mode, i
 	}
 	if cost > 0 && m != limit.Peek {
 		o.refuse(p, key, cost, m, id, &d)
+		o.reportOwnLease(p, &d)
 	}
 	shadow(p, &d, cost, m)
 	return d, nil
@@ -323,6 +331,7 @@ func (o *oracle) limitAll(all []ask) (first int, out []Decision, err error) {
 			o.refuse(a.p, a.key, a.cost, limit.Consume, a.id, d)
 		case d.Reason == ReasonOK && first < 0:
 			*d, _ = o.decide(a.p, a.key, a.cost, limit.Consume, a.id)
+			o.reportOwnLease(a.p, d)
 		}
 		shadow(a.p, d, a.cost, limit.Consume)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // Finish applies the policy's shadow mode and jitter to d. In shadow mode, no request is denied, delayed or granted
-// less than its cost.
+// less than its cost. If d grants a lease, Finish sets ResetMs to the TTL of that lease.
 func (p *Policy) Finish(d *Decision, cost int64, m limit.Mode) {
 	switch {
 	case !p.Shadow:
@@ -20,6 +20,11 @@ func (p *Policy) Finish(d *Decision, cost int64, m limit.Mode) {
 	}
 	denied := d.Reason.Refuses()
 	holdsLease := p.Kind == limit.KindLeases && !denied // holders time their renewals by ResetMs
+	if holdsLease && d.Reason == ReasonOK && cost > 0 && m != limit.Peek {
+		// Another lease of the key may last longer, as after the TTL was lowered.
+		const millisecond = 1_000_000
+		d.ResetMs = (limit.LeaseLimitOf(p.Limit).TTL + millisecond - 1) / millisecond
+	}
 	if p.Jitter == 0 || holdsLease || m == limit.Peek { // a peek is a query, from which operators get dates
 		return
 	}

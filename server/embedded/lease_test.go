@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/client/httplimit"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
@@ -219,6 +221,43 @@ func TestLeaseReleasesHoweverTheWorkEnds(t *testing.T) {
 		})
 		if !errors.Is(err, client.ErrLeaseLost) || !errors.Is(err, failed) {
 			t.Errorf("after a loss: %v", err)
+		}
+	})
+}
+
+// The new TTL ends before a client's early first renewal, so only the TTL in the reply can keep the lease.
+func TestNoThirdJobRunsAfterALoweredTTL(t *testing.T) {
+	withLeaseClients(t, func(t *testing.T, s *Server, c *client.Client) {
+		do(t, redisOf(t, s), "POLICY", "SET", "jobs", "concurrency", 2, "10m")
+		do(t, redisOf(t, s), "LIMIT", "jobs", "k")
+		do(t, redisOf(t, s), "POLICY", "SET", "jobs", "concurrency", 2, "600ms")
+		limited := httplimit.New(c, "jobs", func(*http.Request) string { return "k" })
+		third := limited(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a third job runs") }))
+		second := limited(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			for range 30 {
+				<-time.After(100 * time.Millisecond)
+				get(third, "/")
+			}
+		}))
+		if w := get(second, "/"); w.Code != http.StatusOK {
+			t.Errorf("the second job got %d %s", w.Code, w.Body)
+		}
+	})
+}
+
+func TestCheckAndHTTPReportTheTTLOfTheirOwnLease(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
+		s := start(t, Config{})
+		r := redisOf(t, s)
+		do(t, r, "POLICY", "SET", "jobs", "concurrency", 5, "10m")
+		do(t, r, "LIMIT", "jobs", "k")
+		do(t, r, "POLICY", "SET", "jobs", "concurrency", 5, "7s")
+		if got := do(t, r, "CHECK", "jobs", "k", 1, "ID", "a"); !strings.Contains(got, "[jobs 1 5 3 0 7000 ok a]") {
+			t.Errorf("CHECK: %s", got)
+		}
+		w := slowPost(s.Handler(), "/v1/check", `{"checks": [{"policy": "jobs", "key": "k"}], "id": "b"}`)()
+		if !strings.Contains(w.Body.String(), `"reset_ms":7000`) || w.Header().Get("RateLimit") != `"jobs";r=2;t=7` {
+			t.Errorf("HTTP: %v %s", w.Header(), w.Body)
 		}
 	})
 }

@@ -367,7 +367,7 @@ components:
         policy: {type: string, description: "The policy without its tier, or the algorithm of an inline limit."}
         limit: {<<: *int, description: The burst or the quota.}
         remaining: {<<: *int, description: The units that are left. It is negative for a key in debt.}
-        reset_ms: {<<: *int, description: "The time until the whole limit is back, or -1 for never."}
+        reset_ms: {<<: *int, description: "The time until the whole limit is back, or -1 for never. For a granted lease, its TTL."}
         granted: {<<: *units, description: "The units that the request may use, which is 0 for a denial or a peek."}
         reason:
           type: string

@@ -329,7 +329,7 @@ func TestRunningForLong(t *testing.T) {
 	})
 }
 
-// An older lease outlasts the policy's TTL, as after the TTL was lowered, so ResetAfter overstates a new lease's TTL.
+// An older lease outlasts the policy's TTL, as after the TTL was lowered.
 func TestRunningBesideALongerLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, client.Options{Mode: client.Local, Policies: map[string]string{"pair": "concurrency 2 30s"}})
