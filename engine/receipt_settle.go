@@ -24,6 +24,8 @@ import (
 // limit.Force. If the request's window has ended, only the history changes, except that a lower cost returns kept
 // units. The receipt holds all the data needed, so Settle works even if the policy was edited or deleted.
 //
+// A cost of 0 shortens a leaky bucket's queue only for the last request in the queue.
+//
 // Errors: ErrFinalCost, ErrOOM, ErrKey, ErrLevel, ErrTooLarge, ErrWrongType. After an error nothing has changed.
 func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 	if len(key) < 1 || len(key) > MaxKey {
@@ -247,6 +249,8 @@ func (tx *Tx) refundReceiptUnits(key []byte, r *receipt.Receipt, units int64) er
 	switch {
 	case tx.v.Kind.Algorithm() != r.Kind:
 		return nil
+	case r.Kind == limit.KindLeak && units == r.Taken && !isLastInQueue(&tx.v, r):
+		return nil // later requests keep their turns, so a shorter queue would give one of those turns away again
 	case r.Kind <= limit.KindLeak && is != r.Limit:
 		// Changing a bucket's limit preserves its used fraction, so the request's units have shrunk with the
 		// capacity. The old limit gives an upper bound on how fast that fraction has refilled.
@@ -260,6 +264,24 @@ func (tx *Tx) refundReceiptUnits(key []byte, r *receipt.Receipt, units int64) er
 	}
 	_, err := tx.refundCounter(key, units, of)
 	return err
+}
+
+// isLastInQueue reports whether no request is queued behind r in the leaky bucket v. After a change of the limit, the
+// receipt no longer locates r's turn, and the result is false.
+//
+// The receipt has the start of the turn rounded up to a millisecond. So above 1,000 units a second, later requests
+// that together drain within that rounding go unnoticed.
+func isLastInQueue(v *limit.Value, r *receipt.Receipt) bool {
+	if v.Limit != r.Limit {
+		return false
+	}
+	l := limit.BucketLimitOf(r.Limit)
+	queuedAt := func(at int64) int64 { return l.Capacity - l.Look(v.Bucket(), at).Remaining }
+	start := r.At + r.DelayMs*millisecondNs
+	endsWithTurn := queuedAt(start) <= r.Taken
+	// A cancelled request can leave a fraction of a unit behind r, but a live request has at least one unit.
+	lessThanAUnitBehind := queuedAt(start-millisecondNs) <= r.Taken+1
+	return endsWithTurn || lessThanAUnitBehind
 }
 
 // scaleDown returns units*to/from, rounded down, but never more than units.

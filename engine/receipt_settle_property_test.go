@@ -107,6 +107,15 @@ func (e *exact) settle(r taking, cost, now int64) {
 	}
 }
 
+// hasLaterTurn reports whether a leaky bucket's queue outlasts the turn of r by a unit, less the rounding of r's delay.
+func (e *exact) hasLaterTurn(r taking, delayMs, now int64) bool {
+	unitNs := big.NewRat(e.period, e.count)
+	behindNs := e.used(now)
+	behindNs.Mul(behindNs.Sub(behindNs, rat(r.units)), unitNs)
+	behindNs.Add(behindNs, rat(now-r.at-delayMs*millisecondNs))
+	return behindNs.Cmp(notBelowZero(unitNs.Sub(unitNs, rat(millisecondNs)))) > 0
+}
+
 // drainMs is how long a bucket takes to be empty.
 func (e *exact) drainMs(now int64) int64 {
 	x := e.used(now)
@@ -188,7 +197,8 @@ func settleOneRun(s *site, algorithm string, rng *rand.Rand) {
 			s.settle("k", strconv.Itoa(i), cost, r.until > s.now)
 			if r.until > s.now && !r.settled {
 				r.settled, r.cost, r.until = true, cost, s.now+30*second
-				if !r.counterReset || cost > r.units {
+				keepsTurn := algorithm == "leaky-bucket" && cost == 0 && e.hasLaterTurn(r.taking, r.first.WaitMs, s.now)
+				if (!r.counterReset && !keepsTurn) || cost > r.units {
 					e.settle(r.taking, cost, s.now)
 				}
 			}

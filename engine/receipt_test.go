@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"strconv"
@@ -302,6 +303,57 @@ func TestMaxWait(t *testing.T) {
 		if denied.WaitMs != 2000 || allowed.WaitMs != 3000 || repeat.WaitMs != 2000 {
 			s.t.Fatalf("denied %+v, allowed %+v, repeated %+v", denied, allowed, repeat)
 		}
+	})
+}
+
+func TestOnlyTheLastRequestGivesItsTurnBack(t *testing.T) {
+	for name, x := range map[string]struct {
+		spec   string
+		edit   string // of the policy, before c is queued
+		cancel []string
+		ageMs  int64 // of the requests at the cancellations
+		wantMs int64 // the delay of the next request
+	}{
+		"the first":         {cancel: []string{"a"}, wantMs: 3000},
+		"the middle":        {cancel: []string{"b"}, wantMs: 3000},
+		"the last":          {cancel: []string{"c"}, wantMs: 2000},
+		"in order":          {cancel: []string{"a", "b", "c"}, wantMs: 2000},
+		"in reverse":        {cancel: []string{"c", "b", "a"}, wantMs: 0},
+		"in reverse, later": {cancel: []string{"c", "b"}, ageMs: 10, wantMs: 1010},
+		"a rounded delay":   {spec: "100 3/s", cancel: []string{"b", "c"}, wantMs: 667},
+		"a unit in 1 ms":    {spec: "100 1000/s", cancel: []string{"b", "c"}, wantMs: 2},
+		"scaled":            {spec: "100 1/s SCALE 50", cancel: []string{"b", "c"}, wantMs: 4000},
+		"a lowered rate":    {edit: "100 1/2s", cancel: []string{"b"}, wantMs: 6000},
+		"after an edit":     {edit: "100 1/2s", cancel: []string{"c"}, wantMs: 4000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSite(t, 0, func(s *site) {
+				s.setPolicy("leaky-bucket " + cmp.Or(x.spec, "100 1/s"))
+				s.take("k", "a", 1, ReasonOK)
+				s.take("k", "b", 1, ReasonOK)
+				if x.edit != "" {
+					s.setPolicy("leaky-bucket " + x.edit)
+				}
+				s.take("k", "c", 1, ReasonOK)
+				s.now += x.ageMs * millisecondNs
+				for _, id := range x.cancel {
+					s.settle("k", id, 0, true)
+				}
+				if d := s.take("k", "d", 1, ReasonOK); d.WaitMs != x.wantMs {
+					s.t.Fatalf("the next request is delayed by %d ms, want %d", d.WaitMs, x.wantMs)
+				}
+			})
+		})
+	}
+}
+
+func TestALowerCostShortensTheQueueFromAnyPlace(t *testing.T) {
+	eachSite(t, 0, func(s *site) {
+		s.setPolicy("leaky-bucket 100 1/s")
+		s.take("k", "a", 5, ReasonOK)
+		s.take("k", "b", 5, ReasonOK)
+		s.settle("k", "a", 1, true)
+		s.wantUsed("k", 6)
 	})
 }
 

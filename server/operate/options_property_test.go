@@ -46,7 +46,7 @@ var optionCombinations = len(algorithmPaces) * optionCount * (optionCount - 1) /
 //
 //   - a caller who waits as told is allowed, unless an override ends during the wait, or a banned bucket's limit has
 //     changed;
-//   - requests that keep a leaky bucket's delays leave in order, and never above its rate;
+//   - requests that keep a leaky bucket's delays leave in order, and never above its rate, also if others cancel;
 //   - the key is denied until the date that Look gives, and allowed from then on;
 //   - JITTER changes nothing but the waits of denials and the resets, by its percentage and an hour at most.
 func TestOptionsKeepTimesTrue(t *testing.T) { checkOptionSeeds(t, optionCombinations) }
@@ -61,13 +61,13 @@ func checkOptionSeeds(t *testing.T, seeds int) {
 			}
 		})
 	}
-	if min(total.waits, total.delays, total.dates) < seeds/2 && !t.Failed() {
+	if min(total.waits, total.delays, total.dates, total.cancellations) < seeds/2 && !t.Failed() {
 		t.Errorf("%d seeds checked too little: %+v", seeds, total)
 	}
 }
 
 // optionCoverage counts the checks of each kind, so that the property cannot pass by never making one.
-type optionCoverage struct{ waits, delays, dates int }
+type optionCoverage struct{ waits, delays, dates, cancellations int }
 
 // optionHistory is one seed's run. Two servers get the same commands at the same times.
 type optionHistory struct {
@@ -98,7 +98,10 @@ type optionHistory struct {
 }
 
 // departure is a request that a leaky bucket has allowed.
-type departure struct{ atMs, cost int64 }
+type departure struct {
+	atMs, cost int64
+	id         string
+}
 
 // checkReply is the reply of LIMIT.
 type checkReply struct {
@@ -261,6 +264,9 @@ func (h *optionHistory) runStep() {
 func (h *optionHistory) sendUntilDenied(maxWaitMs int64) (cost int64, reply checkReply) {
 	denials := 1 + h.random.IntN(3)
 	for sent := 0; sent < 16 && denials > 0; sent++ {
+		for len(h.schedule) > 0 && h.random.IntN(4) == 0 {
+			h.cancelRequest()
+		}
 		cost = 1 + h.random.Int64N(1+max(reply.remaining, 0)/2)
 		reply = h.sendRequest(cost, maxWaitMs)
 		if reply.allowed == 0 {
@@ -270,14 +276,25 @@ func (h *optionHistory) sendUntilDenied(maxWaitMs int64) (cost int64, reply chec
 	return cost, reply
 }
 
+// cancelRequest settles one of the last three requests of the schedule at 0.
+func (h *optionHistory) cancelRequest() {
+	i := max(len(h.schedule)-1-h.random.IntN(3), 0)
+	line := "SETTLE p:k " + h.schedule[i].id + " 0"
+	h.record("%s", line)
+	h.coverage.cancellations += int(replyInt(h.exact.do(line)))
+	h.jittered.do(line)
+	h.schedule = slices.Delete(h.schedule, i, i+1)
+}
+
 // sendRequest charges cost, and checks the delay of an allowed request. A negative maxWaitMs leaves out MAXWAIT.
 func (h *optionHistory) sendRequest(cost, maxWaitMs int64) checkReply {
 	line := fmt.Sprintf("LIMIT p%s k %d", h.tier, cost)
 	if maxWaitMs >= 0 {
 		line += fmt.Sprintf(" MAXWAIT %dms", maxWaitMs)
 	}
-	if h.algorithm == "concurrency" {
-		line += fmt.Sprintf(" ID lease-%d", len(h.log))
+	id := fmt.Sprint("request-", len(h.log))
+	if h.algorithm == "concurrency" || h.algorithm == "leaky-bucket" {
+		line += " ID " + id
 	}
 	reply := h.sendCheck(line)
 	if slices.Contains([]string{"ok", "quota", "reduced"}, reply.reason) {
@@ -288,7 +305,7 @@ func (h *optionHistory) sendRequest(cost, maxWaitMs int64) checkReply {
 	case maxWaitMs >= 0 && reply.waitMs > maxWaitMs:
 		h.failf("the delay exceeds MAXWAIT")
 	case h.algorithm == "leaky-bucket" && reply.reason == "ok":
-		h.checkSchedule(departure{h.nowMs + reply.waitMs, cost})
+		h.checkSchedule(departure{h.nowMs + reply.waitMs, cost, id})
 	case reply.waitMs != 0:
 		h.failf("only a leaky bucket may delay a request")
 	}
