@@ -96,7 +96,9 @@ type growthSample struct {
 func (t *growthSample) expectedGrowth() int64 {
 	share := float64(t.returned) / float64(max(t.older, 1))
 	proven := min(float64(t.older)/float64(max(t.newcomers, 1)), 1)
-	return t.regular + int64(proven*share*float64(t.lasting)+(1-proven)*float64(t.unproven))
+	lasting := float64(proven * share * float64(t.lasting)) // the conversions prevent a fused multiply-add
+	unproven := float64((1 - proven) * float64(t.unproven))
+	return t.regular + int64(lasting+unproven)
 }
 
 // addKey adds a key's future growth to its policy's sample, assuming that the key will be active in the same

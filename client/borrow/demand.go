@@ -39,7 +39,8 @@ func (u *demandEstimator) recordDeniedByOtherLimit(cost int64) {
 func (u *demandEstimator) updateEstimate(now, horizon, loanSize int64) {
 	elapsed, h := float64(max(now-u.since, 1)), float64(horizon)
 	observed := float64(u.tokens) / elapsed
-	u.rate += (observed - u.rate) * (1 - math.Exp(-elapsed/max(float64(250*time.Millisecond), 4*h)))
+	weight := 1 - math.Exp(-elapsed/max(float64(250*time.Millisecond), 4*h))
+	u.rate += float64((observed - u.rate) * weight) // the conversion prevents a fused multiply-add
 	if u.early && horizon > 0 && (loanSize == 0 || elapsed < h/2) {
 		// The higher demand may be a lasting surge or only a burst, so grow in steps: the loan triples with each
 		// renewal until it is large enough.
@@ -70,7 +71,7 @@ func (u *demandEstimator) isHot(horizon int64, open bool) bool {
 // is capped at a quarter of the capacity, because tokens that sit unused in a loan cause denials in other
 // processes.
 func (u *demandEstimator) targetLoanSize(horizon, capacity int64) int64 {
-	n := 1.5*u.rate*float64(horizon) + 2*float64(u.recentMaxCost)
+	n := float64(1.5*u.rate*float64(horizon)) + float64(2*u.recentMaxCost) // converted to prevent a fused multiply-add
 	n = max(n, min(u.rate*float64(time.Second), float64(capacity/1000)))
 	return max(1, int64(min(math.Ceil(n), float64(capacity/4))))
 }

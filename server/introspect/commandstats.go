@@ -128,7 +128,7 @@ func (t *Times) Quantile(q float64) int64 {
 	for _, n := range t {
 		calls += n
 	}
-	rank := max(int64(q*float64(calls)+0.999999), 1)
+	rank := max(int64(float64(q*float64(calls))+0.999999), 1) // the conversion prevents a fused multiply-add
 	for b, n := range t {
 		rank -= n
 		if n > 0 && rank <= 0 {

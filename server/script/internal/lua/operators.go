@@ -168,6 +168,9 @@ func (m *Machine) arithmeticSlowPath(op syntax.Token, x, y Value, px, py *errorS
 
 // power returns x raised to y. For integer exponents up to ±1024 it uses double-double arithmetic, so that the
 // result is rounded only once. math.Pow is sometimes off in the last digit.
+//
+// Here and in multiplyDoubleDouble, the float64 conversions prevent fused multiply-adds, which would round differently
+// on arm64.
 func power(x, y float64) float64 {
 	if y != math.Trunc(y) || math.Abs(y) > 1024 || x == 0 || math.IsInf(x, 0) || math.IsNaN(x) {
 		return math.Pow(x, y)
@@ -185,15 +188,15 @@ func power(x, y float64) float64 {
 	}
 	if y < 0 {
 		q := 1 / high
-		return q + q*(math.FMA(-q, high, 1)-q*low)
+		return q + float64(q*(math.FMA(-q, high, 1)-float64(q*low)))
 	}
 	return high + low
 }
 
 // multiplyDoubleDouble returns (a+a2) × (b+b2). Each operand and the result are the sum of a high and a low part.
 func multiplyDoubleDouble(a, a2, b, b2 float64) (high, low float64) {
-	p := a * b
-	e := math.FMA(a, b, -p) + (a*b2 + a2*b)
+	p := float64(a * b)
+	e := math.FMA(a, b, -p) + (float64(a*b2) + float64(a2*b))
 	high = p + e
 	return high, e - (high - p)
 }
