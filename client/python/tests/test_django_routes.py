@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import pickle
+import threading
 import weakref
 from collections.abc import Iterator
 from typing import Any
@@ -89,7 +90,7 @@ def test_mistakes_are_errors() -> None:
             limit(**options)
     with pytest.raises(TypeError, match="method_decorator"):
         limit("api")(View)
-    with pytest.raises(TypeError, match="needs its arguments"):
+    with pytest.raises(TypeError, match="want a view function"):
         limit(respond)(RequestFactory().get("/"))
     with pytest.raises(ImproperlyConfigured, match="STINT is missing"):
         limit("api")(respond)(RequestFactory().get("/"))
@@ -165,8 +166,10 @@ def test_views_of_rest_framework(limiter: stint.Limiter, server: Server) -> None
         from rest_framework.response import Response
         from rest_framework.views import APIView
 
+    decorator = limit("one", refund=seen.append)
+
     class Page(APIView):
-        @method_decorator(limit("one", refund=seen.append))
+        @method_decorator(decorator)
         def get(self, request: Any) -> Any:
             if "wrong" in request.GET:
                 raise ValidationError
@@ -177,8 +180,53 @@ def test_views_of_rest_framework(limiter: stint.Limiter, server: Server) -> None
     with serve(Page.as_view(), limiter) as client:
         assert ("RateLimit" in client.get("/"), client.get("/?wrong").status_code) == (True, 400)
         assert list(client.get("/?stream").streaming_content) == [b"chunk"]
+    with serve(decorator(Page.as_view()), limiter) as client:
+        assert client.get("/").status_code == 201
     gc.collect()
-    assert (seen, server.used(LEASE), [ref() for ref in responses]) == ([201, 400, 200], 0, [None, None])
+    assert (seen, server.used(LEASE), [ref() for ref in responses]) == ([201, 400, 200, 201], 0, [None] * 3)
+
+
+@pytest.mark.parametrize("streams", [False, True])
+@pytest.mark.parametrize("end", ["hang-up", "error"])
+def test_a_response_that_is_dropped_leaves_no_lease(
+    end: str, streams: bool, limiter: stint.Limiter, server: Server
+) -> None:
+    kept, cancelled = [], threading.Event()
+
+    @limit("one")
+    def view(request: Any) -> Any:
+        # REST framework's request also keeps its response alive.
+        kept.append(StreamingHttpResponse([]) if streams else SimpleTemplateResponse("unused"))
+        if end == "hang-up":
+            loop.call_soon_threadsafe(request.scope["hang_up"].set)
+            assert cancelled.wait(30)
+        return kept[-1]
+
+    def fail_to_commit(request: Any) -> None:
+        view(request)
+        raise ConnectionError
+
+    class NotingHandler(Handler):
+        async def listen_for_disconnect(self, receive: Any) -> None:
+            try:
+                await super().listen_for_disconnect(receive)
+            finally:  # Django cancels the view one turn of the loop after this task has ended
+                asyncio.current_task().add_done_callback(lambda _: loop.call_soon(loop.call_soon, cancelled.set))
+
+    with serve(view if end == "hang-up" else fail_to_commit, limiter) as client:
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            assert loop.run_until_complete(get(NotingHandler(), "/")) == (None if end == "hang-up" else 500)
+        assert (len(kept), server.used(LEASE)) == (1, 0)
+        if end == "error":
+            assert (client.get("/").status_code, server.used(LEASE)) == (500, 0)
+
+
+def test_a_stream_keeps_its_lease_through_other_requests(limiter: stint.Limiter, server: Server) -> None:
+    with serve(limit("one")(lambda _: StreamingHttpResponse(["chunk"])), limiter) as client:
+        stream = client.get("/")
+        assert [client.get("/").status_code for _ in range(2)] == [429, 429]
+        stream.close()
+    assert server.used(LEASE) == 0
 
 
 @pytest.mark.parametrize("fails", [False, True])

@@ -107,10 +107,11 @@ class _ViewLimit:
     def __init__(self, options: dict[str, Any], fail: str | None) -> None:
         self._options, self._fail = options, fail
         self._cached: tuple[object, _Layer] | None = None  # a value of STINT, which tests override, and its layer
-        self._running: set[int] = set()  # IDs of the requests that are inside the decorator
+        # The requests that are inside the decorator, by the ID of META, which survives REST framework's wrapping.
+        self._running: set[int] = set()
 
     def decorate(self, view: _View) -> _View:
-        validate_view(view, 'use @method_decorator(limit(...), name="dispatch")')
+        validate_view(view, "use method_decorator on its methods")
 
         async def async_wrapper(request: Any, *args: Any, **kwargs: Any) -> Any:
             return await self._respond_async(request, lambda _: view(request, *args, **kwargs))
@@ -121,22 +122,22 @@ class _ViewLimit:
         return cast(_View, functools.wraps(view)(async_wrapper if _is_async_view(view) else wrapper))
 
     def _respond(self, request: Any, get_response: Callable[[Any], Any]) -> Any:
-        if id(request) in self._running:  # as when a class and its base class have the same decorator
+        if id(request.META) in self._running:  # as when a class and its base class have the same decorator
             return get_response(request)
-        self._running.add(id(request))
+        self._running.add(id(request.META))
         try:
             return self._get_layer().respond(request, get_response)
         finally:
-            self._running.discard(id(request))
+            self._running.discard(id(request.META))
 
     async def _respond_async(self, request: Any, get_response: Callable[[Any], Any]) -> Any:
-        if id(request) in self._running:
+        if id(request.META) in self._running:
             return await get_response(request)
-        self._running.add(id(request))
+        self._running.add(id(request.META))
         try:
             return await self._get_layer().respond_async(request, get_response)
         finally:
-            self._running.discard(id(request))
+            self._running.discard(id(request.META))
 
     def _get_layer(self) -> "_Layer":
         setting = getattr(settings, "STINT", None)

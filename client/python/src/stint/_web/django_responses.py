@@ -3,13 +3,14 @@
 # mypy: disable-error-code="import-not-found, import-untyped"
 
 import sys
+import threading
 import weakref
 from collections.abc import AsyncIterator
 from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.core.exceptions import BadRequest, PermissionDenied, SuspiciousOperation
-from django.core.signals import got_request_exception
+from django.core.signals import got_request_exception, request_finished, request_started
 from django.http import Http404, HttpResponse
 from django.http.multipartparser import MultiPartParserError
 from django.urls import is_valid_path
@@ -30,6 +31,20 @@ _ERROR_STATUSES = {
     MultiPartParserError: 400,
     SuspiciousOperation: 400,
 }
+
+
+class _OpenChecks(threading.local):
+    """The checks of this thread's request that wait for its response to be rendered or streamed, with any finalizer.
+
+    After a disconnect or an error, Django may drop that response. A finalizer is not enough, because REST framework's
+    request refers to its response. Under ASGI too, each request has a thread, in which Django sends the signals.
+    """
+
+    def __init__(self) -> None:
+        self.checks: list[tuple[RequestCheck, weakref.finalize[Any, Any] | None]] = []
+
+
+_open = _OpenChecks()
 
 
 class _Denial(HttpResponse):  # type: ignore[misc, unused-ignore]
@@ -82,7 +97,9 @@ def finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
         _report_status(check, request, response)
     if check.hold is not None and response.streaming:
         body_class = _LeaseHoldingAsyncBody if response.is_async else LeaseHoldingBody
-        response.streaming_content = body_class(response.streaming_content, check)
+        body = body_class(response.streaming_content, check)
+        response.streaming_content = body
+        _open.checks.append((check, body.finalizer))
     elif check.hold is not None:
         run_sync(check.end())
     return response
@@ -94,11 +111,10 @@ def _finish_after_rendering(check: RequestCheck, request: Any, response: Any) ->
     This wraps `render`, because a post-render callback does not run if the template raises.
     """
     render = response.render
-    # Other code may replace the response without rendering it.
-    finalizer = weakref.finalize(response, check.release_in_background)
+    if check.hold is not None or check.preflight_pending:
+        _open.checks.append((check, None))
 
     def render_and_finish() -> Any:
-        finalizer.detach()
         vars(response).pop("render", None)  # a cache may pickle the response
         try:
             return finish_response(check, request, render())
@@ -148,7 +164,22 @@ def _report_unhandled_error(request: Any = None, **_: object) -> None:
         run_sync(check.refund_by_status(EXCEPTION_STATUS))
 
 
+def _forget_open_checks(**_: object) -> None:
+    """A test client can start a request in the thread of a stream that is still open."""
+    _open.checks = []
+
+
+def _end_open_checks(**_: object) -> None:
+    checks, _open.checks = _open.checks, []
+    for check, finalizer in checks:
+        if finalizer is not None:
+            finalizer.detach()
+        run_sync(check.end())
+
+
 got_request_exception.connect(_report_unhandled_error)
+request_started.connect(_forget_open_checks)
+request_finished.connect(_end_open_checks)
 
 
 class _LeaseHoldingAsyncBody:
@@ -156,7 +187,7 @@ class _LeaseHoldingAsyncBody:
 
     def __init__(self, body: AsyncIterator[bytes], check: RequestCheck) -> None:
         self._body, self._check = body, check
-        self._finalizer = weakref.finalize(self, check.release_in_background)
+        self.finalizer = weakref.finalize(self, check.release_in_background)
 
     def __aiter__(self) -> "_LeaseHoldingAsyncBody":
         return self
@@ -169,5 +200,5 @@ class _LeaseHoldingAsyncBody:
             raise
 
     def close(self) -> None:
-        self._finalizer.detach()
+        self.finalizer.detach()
         run_sync(self._check.end())

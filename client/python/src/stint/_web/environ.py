@@ -65,7 +65,7 @@ class LeaseHoldingBody:
     ) -> None:
         self._body, self._check, self._parts = body, check, (head, body if rest is None else rest)
         # Other middleware may drop a response without closing it.
-        self._finalizer = weakref.finalize(self, check.release_in_background)
+        self.finalizer = weakref.finalize(self, check.release_in_background)
 
     def __iter__(self) -> Iterator[Any]:
         try:
@@ -78,7 +78,7 @@ class LeaseHoldingBody:
         run_sync(self._check.end())  # test clients do not always close a body that they have read
 
     def close(self) -> None:
-        self._finalizer.detach()  # the finalizer keeps the request alive, and a request may refer to its response
+        self.finalizer.detach()  # the finalizer keeps the request alive, and a request may refer to its response
         try:
             if hasattr(self._body, "close"):
                 self._body.close()
