@@ -60,10 +60,13 @@ def test_only_decorated_views_are_limited(app: flask.Flask, limiter: stint.Limit
     def sync(name: str) -> str:
         return name
 
-    @app.get("/async")
     @limit(TWO, key=lambda _: "other")
     async def not_sync() -> str:
         return ""
+
+    @app.get("/async")
+    async def async_decorator() -> Any:
+        return await not_sync()
 
     class Form(flask.views.MethodView):
         decorators = (limit(TWO, key=lambda _: "form"),)
@@ -101,13 +104,33 @@ def test_a_decorator_above_the_route_works(on_blueprint: bool, limiter: stint.Li
     assert (server.used("api:127.0.0.1"), server.used("api:below")) == (4, 2)
 
 
-def test_a_function_may_have_a_limited_and_a_free_route(app: flask.Flask, limiter: stint.Limiter) -> None:
+def test_a_limit_belongs_to_its_function(app: flask.Flask, limiter: stint.Limiter) -> None:
+    limit = RateLimit(app, limiter=limiter)
+
+    @limit(TWO)
+    @app.get("/first")
     def view() -> str:
         return ""
 
-    app.add_url_rule("/free", "free", view)
-    app.add_url_rule("/limited", "limited", login_required(RateLimit(app, limiter=limiter)(TWO)(view)))
-    assert get_statuses(app, *["/free", "/limited?user=a"] * 3) == [200, 200, 200, 200, 200, 429]
+    app.add_url_rule("/alias", "alias", view)
+    app.view_functions["view"] = login_required(app.view_functions["view"])  # as extensions for metrics wrap all views
+    assert get_statuses(app, "/first?user=a", "/alias", "/first?user=a", "/alias") == [200, 200, 429, 429]
+
+
+def test_a_function_may_have_another_limit_on_each_route(app: flask.Flask, limiter: stint.Limiter) -> None:
+    def view() -> str:
+        return ""
+
+    limit = RateLimit(app, limiter=limiter)
+    app.add_url_rule("/wide", "wide", limit("api")(view))
+    app.add_url_rule("/narrow", "narrow", limit(TWO)(view))
+    assert get_statuses(app, *["/wide", "/narrow"] * 3) == [200, 200, 200, 200, 200, 429]
+
+
+def test_a_registered_method_can_be_limited_afterwards(app: flask.Flask, limiter: stint.Limiter) -> None:
+    app.add_url_rule("/", "view", flask.Response("a bound method").get_data)
+    RateLimit(app, limiter=limiter)(TWO)(app.view_functions["view"])
+    assert get_statuses(app, "/", "/", "/") == [200, 200, 429]
 
 
 def test_below_a_login_the_key_can_be_the_user(app: flask.Flask, limiter: stint.Limiter) -> None:

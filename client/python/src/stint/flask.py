@@ -3,6 +3,7 @@
 # mypy: disable-error-code="import-not-found"
 
 import functools
+import inspect
 import threading
 from collections.abc import Callable
 from typing import Any, Literal, TypeVar, cast
@@ -14,7 +15,7 @@ from ._errors import StintError
 from ._limiter import Limiter
 from ._web import middleware as _middleware
 from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, read_routing, wait_for_delay
-from ._web.flask_routes import record_limited_view
+from ._web.flask_routes import record_limit
 from ._web.keys import RequestKey
 from ._web.options import validate_view
 from ._web.preflight import PreflightResponse, is_preflight
@@ -102,13 +103,19 @@ class RateLimit:
         def decorate(view: _View) -> _View:
             validate_view(view, "add the decorator to the attribute `decorators` of the class")
 
-            @functools.wraps(view)
-            def limited_view(*args: Any, **kwargs: Any) -> Any:
+            def sync_wrapper(*args: Any, **kwargs: Any) -> Any:
                 denial = _check_request(self._limiter, layer)
-                return flask.current_app.ensure_sync(view)(*args, **kwargs) if denial is None else denial
+                return view(*args, **kwargs) if denial is None else denial
 
-            record_limited_view(limited_view)
-            return cast(_View, limited_view)
+            async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
+                from asgiref.sync import sync_to_async  # Flask needs asgiref only for async views
+
+                denial = await sync_to_async(_check_request)(self._limiter, layer)  # in the request's thread
+                return await view(*args, **kwargs) if denial is None else denial
+
+            wrapper = functools.wraps(view)(async_wrapper if inspect.iscoroutinefunction(view) else sync_wrapper)
+            record_limit(decorate, view, wrapper)
+            return cast(_View, wrapper)
 
         return decorate
 

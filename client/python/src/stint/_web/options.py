@@ -28,4 +28,4 @@ def validate_view(view: object, advice_for_class: str) -> None:
     if inspect.isclass(view):
         raise TypeError(f"limit cannot decorate the class {view.__name__}: {advice_for_class}")
     if not callable(view):
-        raise TypeError('limit needs its arguments before the view, as in @limit("login")')
+        raise TypeError(f'limit has got a {type(view).__name__}: want a view function, below @limit("policy")')
