@@ -162,6 +162,19 @@ async def test_a_websocket_holds_its_lease_and_is_denied_at_the_handshake(server
         assert (denials[0]["code"], denials[1]["status"], server.used(LEASE)) == (1013, 429, 0)
 
 
+async def test_a_websocket_that_a_dependency_has_accepted_is_closed(server: Server) -> None:
+    async def accept(socket: WebSocket) -> str:
+        await socket.accept()
+        return "alice"
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        app = FastAPI()
+        too_costly = RateLimit(app, limiter=limiter)(TWO, key=Depends(accept), cost=3)
+        app.websocket("/", dependencies=[too_costly])(lambda: None)
+        sent = await messages(app, make_scope("/", "websocket", extensions={"websocket.http.response": {}}))
+    assert (sent[0]["type"], sent[1:]) == ("websocket.accept", [{"type": "websocket.close", "code": 1013}])
+
+
 async def test_the_shutdown_flushes_the_refunds(server: Server) -> None:
     server.send("POLICY", "SET", "api", "calendar-window", 20, "month")
     events, used = [{"type": "lifespan.shutdown"}, {"type": "lifespan.startup"}], []

@@ -11,7 +11,17 @@ from fastapi.requests import HTTPConnection
 
 from ._errors import StintError
 from ._limiter import AsyncLimiter
-from ._web.asgi_messages import App, Message, Receive, Send, end_check, run_lifespan, send_denial, wrap_send
+from ._web.asgi_messages import (
+    App,
+    Message,
+    Receive,
+    Send,
+    close_socket,
+    end_check,
+    run_lifespan,
+    send_denial,
+    wrap_send,
+)
 from ._web.keys import RequestKey
 from ._web.middleware import MiddlewareLayer, RequestCheck, RequestLimits
 from .asgi import Request
@@ -116,11 +126,19 @@ class _Response:
         self.send = send  # wrapped by each check that allows the request
         self.checks: list[RequestCheck] = []
         self.denied: RequestCheck | None = None
+        self._accepted = False  # a dependency may accept a WebSocket, to read credentials from its first message
 
     async def send_unless_denied(self, message: Message) -> None:
         """Drops the response to a denial's HTTPException, which each application renders in its own way."""
         if self.denied is None:
+            self._accepted |= message["type"] == "websocket.accept"
             await self.send(message)
+
+    async def send_denial(self, check: RequestCheck, scope: Message, receive: Receive) -> None:
+        if self._accepted:
+            await close_socket(self.send)
+        else:
+            await send_denial(check, scope, receive, self.send)
 
     async def end_checks(self, scope: Message, raised: bool) -> None:
         """Ends the checks from the innermost on, and ends all even if the task is cancelled meanwhile."""
@@ -145,7 +163,7 @@ class _ResponseMiddleware:
         try:
             await self.app(scope, receive, response.send_unless_denied)
             if response.denied is not None:
-                await send_denial(response.denied, scope, receive, response.send)
+                await response.send_denial(response.denied, scope, receive)
         except Exception:
             raised = True
             raise

@@ -58,10 +58,13 @@ async def send_denial(check: RequestCheck, scope: Message, receive: Receive, sen
             return
         # Without this extension, the server can only respond with 403.
         if response not in (scope.get("extensions") or ()):
-            await send({"type": "websocket.close", "code": 1013})
-            return
+            return await close_socket(send)
     await send({"type": response + ".start", "status": check.result.status, "headers": _denial_headers(check, scope)})
     await send({"type": response + ".body", "body": check.result._body})
+
+
+async def close_socket(send: Send) -> None:
+    await send({"type": "websocket.close", "code": 1013})  # Try Again Later
 
 
 async def end_check(check: RequestCheck, scope: Message, raised: bool) -> None:
