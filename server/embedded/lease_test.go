@@ -262,6 +262,18 @@ func TestCheckAndHTTPReportTheTTLOfTheirOwnLease(t *testing.T) {
 	})
 }
 
+func TestACheckThatWaitsForASlotIsNotBanned(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
+		s := start(t, Config{})
+		wantReplies(t, s, "POLICY SET jobs concurrency 1 30s BAN 1 1m 1h", "OK")
+		r := redisOf(t, s)
+		do(t, r, "LIMIT", "jobs", "k")
+		if got := do(t, r, "CHECK", "jobs", "k", 1, "ID", "b", "MAXWAIT", "1s"); !strings.Contains(got, "[jobs 0 1 0 30000 30000 quota") {
+			t.Error(got)
+		}
+	})
+}
+
 func TestAnHTTPCallerThatWaitsForASlotIsNotBanned(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		s := start(t, Config{})
