@@ -1,8 +1,9 @@
 // `lease` with a timeout: in virtual time against a model of one key, and against a real server.
 import assert from "node:assert/strict";
+import net from "node:net";
 import { after, beforeEach, test } from "node:test";
 import { Denied, InvalidRequest, Limiter, Unavailable } from "stint";
-import { newLimiter, startProxy, startServer, until } from "./helpers.mjs";
+import { listen, newLimiter, startProxy, startServer, until } from "./helpers.mjs";
 import { assertOutcome, countCommands, setUp, startNode, watch } from "./scripted.mjs";
 
 const TTL_MS = 600_000;
@@ -203,6 +204,20 @@ test("a lost reply leaks no slot", async (t) => {
   proxy.loseReply("MAXWAIT");
   assert.equal(await newLimiter(t, proxy.url).lease("one", "a", { timeoutMs: 10_000 }, () => server.used("one:a")), 1);
   assert.equal(await server.used("one:a"), 0);
+});
+
+test("after a lowered TTL, a lease is renewed with its own", async (t) => {
+  await server.send("LIMIT one a ID older");
+  await server.send("POLICY SET one concurrency 2 10s");
+  let sent = "";
+  const proxy = await listen(t, (client) => {
+    const upstream = net.connect(server.port, "127.0.0.1").on("error", () => {});
+    client.on("data", (data) => (sent += data)).on("close", () => upstream.destroy());
+    client.pipe(upstream).pipe(client);
+  });
+  const renewedTtl = () => /renew\r\n.*?\r\n(\d+ms)\r\n/s.exec(sent)?.[1];
+  await newLimiter(t, proxy.url).lease("one", "a", () => until(renewedTtl));
+  assert.equal(renewedTtl(), "10000ms");
 });
 
 test("close ends the waiters", async (t) => {

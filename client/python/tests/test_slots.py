@@ -9,6 +9,7 @@ import threading
 from typing import Any
 
 import pytest
+from conftest import NOW
 from harness import Proxy, Server
 from test_timing import Scripted, now
 
@@ -324,6 +325,18 @@ def test_an_interrupted_thread_leaks_no_slot(server: Server, proxy: Proxy) -> No
             limiter.lease("one", "a", timeout=10).__enter__()
         interrupter.join()
     assert server.used("one:a") == 0
+
+
+async def test_after_a_lowered_ttl_a_lease_is_renewed_with_its_own(server: Server, proxy: Proxy) -> None:
+    server.send("LIMIT", "one", "a", "ID", "older")
+    server.send("POLICY", "SET", "one", "concurrency", 2, "10s")
+    proxy.word, proxy.faults = b"RENEW", ["close"]  # the fault tells when the server has applied a renewal
+    async with stint.AsyncLimiter(proxy.url) as limiter:
+        with pytest.raises(stint.LeaseLost):
+            async with limiter.lease("one", "a"):
+                assert await asyncio.to_thread(proxy.faulted.wait, 30)
+                server.send("DEBUG", "CLOCK", int(NOW) + 11 * 10**9)
+                assert server.used("one:a") == 1
 
 
 async def test_close_ends_the_waiters(server: Server) -> None:
