@@ -42,7 +42,7 @@ export class SlotWaiters {
 
   /** Waits for a slot, and then runs `hold`, which must release the slot. */
   async runWithSlot<T>(request: SlotRequest, hold: (slot: Slot) => Promise<T>): Promise<T> {
-    const name = `${request.limit.policy}:${request.limit.key}`;
+    const name = queueName(request);
     const slot = await this.#waitForSlot(name, request);
     try {
       return await hold(slot);
@@ -76,7 +76,7 @@ export class SlotWaiters {
   async #trySlot(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Slot | undefined> {
     request.signal?.throwIfAborted();
     try {
-      if (queue.denial && queue.isDenialConfirmed(await this.#peek(queue, head, request))) return undefined;
+      if (queue.denial && !(await this.#poll(queue, head, request))) return undefined;
       return await this.#check(queue, head, request);
     } catch (error) {
       if (!request.signal?.aborted) queue.denial = undefined; // so that the next waiter meets the error too, instead of timing out
@@ -84,9 +84,12 @@ export class SlotWaiters {
     }
   }
 
-  #peek(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Result> {
+  /** Peeks, and reports whether to send a check. */
+  async #poll(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<boolean> {
     const parse = (reply: unknown) => parsePeek(request.limit.policy, reply);
-    return queue.sendAsHead(head, { call: request.makePeek(), parse }, request.signal);
+    const peek = await queue.sendAsHead(head, { call: request.makePeek(), parse }, request.signal);
+    const paused = clock.readMonotonic() < this.#streaks.pausedUntil(queueName(request)); // by a release just before the peek
+    return !paused && !queue.isDenialConfirmed(peek);
   }
 
   async #check(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Slot | undefined> {
@@ -108,6 +111,10 @@ export class SlotWaiters {
     queue.recordDeniedCheck(result);
     return undefined;
   }
+}
+
+function queueName({ limit }: SlotRequest): string {
+  return `${limit.policy}:${limit.key}`;
 }
 
 function tookLastSlot({ limits, remaining }: Result): boolean {

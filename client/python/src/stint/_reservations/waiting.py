@@ -46,7 +46,7 @@ class _SlotWaiter:
         while True:
             await self._sleep_until_due(queue)
             try:
-                if queue.denial is not None and queue.is_denial_confirmed(await self._peek(queue)):
+                if queue.denial is not None and not await self._poll(queue):
                     continue
                 lease = await self._check(queue)
             except StintError:
@@ -87,10 +87,15 @@ class _SlotWaiter:
                 wakeup = queue.wakeup = driver.new_event()
             await wakeup.wait(max(due - now, MIN_WAIT))
 
-    async def _peek(self, queue: SlotQueue) -> Result:
+    async def _poll(self, queue: SlotQueue) -> bool:
+        """Peeks, and returns whether to send a check."""
+        driver = self._driver
         call = make_peek_call(self._entry)
-        send_as_head(self._driver, queue, call, self.deadline)
-        return decode_peek(self._entry, await self._driver.await_reply(call))
+        send_as_head(driver, queue, call, self.deadline)
+        peek = decode_peek(self._entry, await driver.await_reply(call))
+        with driver.lock:
+            paused = driver.clock() < driver.streaks.paused_until(self.name)  # by a release just before the peek
+            return not paused and not queue.is_denial_confirmed(peek)
 
     async def _check(self, queue: SlotQueue) -> Lease | None:
         driver = self._driver
