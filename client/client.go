@@ -43,6 +43,7 @@ type Client struct {
 	oldNodes      oldNodes
 	retriedLeases retriedLeases
 	slotQueues    slotQueues
+	streaks       streaks
 	closing       chan struct{} // closed when Close begins
 
 	queue        settlementQueue

@@ -8,7 +8,8 @@ import (
 )
 
 // slotPollInterval is the longest pause between two peeks for a free slot. Jitter shortens each pause by up to half.
-const slotPollInterval = 150 * time.Millisecond
+// It is below streakPause, so that a peek falls into the pause of another process.
+const slotPollInterval = 100 * time.Millisecond
 
 // slotName identifies the slots that callers of Lease wait for. The policy includes the tier, because a slot can be
 // free under one tier and not under another.
@@ -70,12 +71,8 @@ func (s *slotQueues) leave(name slotName, queue *slotQueue) {
 	}
 }
 
-// noteRelease makes the queue peek at once after a short job, whose slot would otherwise be idle most of the time.
-// After a longer job the queue keeps its pace, which gives the waiters of other processes an equal chance.
-func (s *slotQueues) noteRelease(name slotName, heldFor time.Duration) {
-	if heldFor >= slotPollInterval {
-		return
-	}
+// noteRelease makes the queue peek at once, because the slots of short jobs would otherwise be idle most of the time.
+func (s *slotQueues) noteRelease(name slotName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if queue := s.byName[name]; queue != nil {
@@ -143,7 +140,7 @@ func (w *slotWaiter) awaitFreeSlot(ctx context.Context) error {
 		var released <-chan struct{}
 		if w.hasTurn {
 			turn = nil
-			peekDue = time.After(time.Until(queue.nextPeek))
+			peekDue = time.After(max(time.Until(queue.nextPeek), w.client.streaks.pauseLeft(w.name)))
 			released = queue.released
 		}
 		select {
@@ -156,8 +153,10 @@ func (w *slotWaiter) awaitFreeSlot(ctx context.Context) error {
 		case turn <- struct{}{}:
 			w.hasTurn = true
 			continue
-		case <-peekDue:
 		case <-released:
+			queue.nextPeek = time.Time{}
+			continue
+		case <-peekDue:
 		}
 		if err := w.pollServer(ctx); err != nil {
 			return err
@@ -176,6 +175,9 @@ func (w *slotWaiter) pollServer(ctx context.Context) error {
 		err = slotDenial{reason: "quota"} // for the waiters that get none of the free slots
 	case !w.client.mayEndByWaiting(err):
 		return err
+	}
+	if w.client.streaks.pauseLeft(w.name) > 0 { // a release has begun the pause since the peek was due
+		free = 0
 	}
 	w.queue.free = min(free, w.queue.waiters.Load())
 	w.queue.lastErr.Store(&err)

@@ -21,7 +21,9 @@ var ErrNoSlot = errors.New("client: no slot is free")
 //
 // If no slot is free, Lease waits for up to wait, and takes a freed slot within 300 ms. A wait of 0 or less tries once.
 // Waiting never causes a ban. The callers of one Client that wait for the same key form a queue, of which only the
-// first polls the server, about ten times a second. There is no order between processes.
+// first polls the server, at most 20 times a second. There is no order between processes, but a process that keeps a
+// key full for a second pauses for 150 ms. A command in flight is not interrupted, so if the server is silent, the call
+// can outlast wait or a cancellation by Options.Timeout.
 //
 // Lease returns the error of work, joined with ErrLeaseLost if the lease was lost. If work has not run, the error is:
 //
@@ -80,6 +82,7 @@ type slotCheck struct {
 	leaseName
 	sentAt    time.Time  // the start of the last attempt
 	lease     *heldLease // nil unless the reply granted a lease
+	tookLast  bool       // the lease has filled the key
 	uncertain bool       // an attempt with an unknown outcome may take a lease
 	local     bool       // a node's failure mode local has decided
 }
@@ -100,6 +103,9 @@ func (r *slotRequest) acquireSlot(ctx context.Context) (*slotCheck, error) {
 	}
 	queue := r.client.slotQueues.joinIfPresent(r.name) // a caller that overtook the queue could starve the waiters
 	if queue == nil {
+		if err := r.sleepThroughPause(ctx); err != nil {
+			return nil, err
+		}
 		grant, err := r.checkOnce(ctx)
 		if ctx.Err() != nil || !r.client.mayEndByWaiting(err) {
 			return grant, err
@@ -108,6 +114,20 @@ func (r *slotRequest) acquireSlot(ctx context.Context) (*slotCheck, error) {
 	}
 	defer r.client.slotQueues.leave(r.name, queue)
 	return r.waitInQueue(ctx, queue)
+}
+
+// sleepThroughPause waits until the pause after a streak has ended, or the caller's wait.
+func (r *slotRequest) sleepThroughPause(ctx context.Context) error {
+	pause := min(r.client.streaks.pauseLeft(r.name), time.Until(r.deadline))
+	if pause <= 0 {
+		return nil
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(pause):
+		return nil
+	}
 }
 
 // mayEndByWaiting reports whether err is a denial or an outage that may be over at a later check.
@@ -165,6 +185,10 @@ func (r *slotRequest) applyCheckReply(ctx context.Context, check *slotCheck, q *
 	case result.Lease != "":
 		check.lease = newHeldLease(check.key, check.id, max(result.ResetAfter, minHeldTTL), check.sentAt)
 		check.uncertain = false
+		check.tookLast = result.Remaining <= 0
+		if check.tookLast {
+			c.streaks.recordLastSlotTaken(r.name)
+		}
 		c.retriedLeases.addIfRetried(o, q, &result)
 	case result.Allowed && !isLeaseReply(o.reply):
 		// Cancel the charge before returning, because a program may exit on this error.
@@ -212,9 +236,12 @@ func (r *slotRequest) errorOfResult(result *Result, reply any) error {
 // releaseSlot ends whatever a check holds or may hold, even if ctx has ended.
 func (r *slotRequest) releaseSlot(ctx context.Context, check *slotCheck) {
 	c := r.client
+	if check.tookLast {
+		c.streaks.recordLastSlotReleased(r.name)
+	}
 	if check.lease != nil { // also after a loss, because the server may still have the lease
 		c.releaseOrQueue(context.WithoutCancel(ctx), r.name.policy, check.lease)
-		c.slotQueues.noteRelease(r.name, time.Since(check.sentAt))
+		c.slotQueues.noteRelease(r.name)
 	}
 	if check.local {
 		c.releaseLocalLeases([]leaseName{check.leaseName})

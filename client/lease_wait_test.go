@@ -261,3 +261,51 @@ func TestWhatEndsEveryWaitEarly(t *testing.T) {
 		})
 	}
 }
+
+// The other process is a poller in the test, which takes the slot if it finds the slot free.
+func TestABusyProcessLeavesTheSlotToOthers(t *testing.T) {
+	for _, workers := range []int{1, 3} {
+		for _, length := range []time.Duration{20 * time.Millisecond, 400 * time.Millisecond} {
+			var taken atomic.Bool
+			oneSlot := func(args []string) any {
+				switch {
+				case args[0] == "RELEASE":
+					taken.Store(false)
+				case args[0] == "LIMIT" && taken.Load():
+					return slotServer(0)(args)
+				case args[0] == "LIMIT" && !slices.Contains(args, "PEEK"):
+					taken.Store(true)
+				}
+				return slotServer(1)(args)
+			}
+			bubble(t, Options{}, oneSlot, func(t *testing.T, f *fake, c *Client) {
+				ctx, cancel := context.WithCancel(t.Context())
+				var callers sync.WaitGroup
+				var jobs atomic.Int64
+				for range workers {
+					callers.Go(func() {
+						for c.Lease(ctx, "p", "k", time.Hour, work(length)) == nil {
+							jobs.Add(1)
+						}
+					})
+				}
+				time.Sleep(time.Microsecond) // so that no poll coincides with a release
+				var longest time.Duration
+				lastFree := time.Now()
+				for range 100 {
+					time.Sleep(slotPollInterval)
+					longest = max(longest, time.Since(lastFree))
+					if !taken.Load() {
+						lastFree = time.Now()
+					}
+				}
+				cancel()
+				callers.Wait()
+				busy := time.Duration(jobs.Load()) * length
+				if longest > maxStreak+length+2*slotPollInterval || busy < 8*time.Second {
+					t.Errorf("%d workers, jobs of %v: another process waits %v, and jobs run for %v of 10 s", workers, length, longest, busy)
+				}
+			})
+		}
+	}
+}
