@@ -123,6 +123,21 @@ for (const [name, forced, want] of [
   });
 }
 
+test("waiters follow the length of a block", async (t) => {
+  const { key, run, job } = await setUpKey(t);
+  key.forced = [0, 10_000, "blocked"];
+  const jobs = [job(20_000)];
+  await run(500);
+  key.forced = [0, 1000, "blocked"];
+  await run(500);
+  jobs.push(job(5000));
+  await run(500);
+  assert.deepEqual(jobs.map(({ error }) => error), [undefined, undefined]);
+  key.forced = [0, 3_600_000, "blocked"];
+  await run(200);
+  assert.deepEqual(jobs.map(({ error }) => error?.result.reason), ["blocked", "blocked"]);
+});
+
 test("an outage ends each waiter at its own timeout", async (t) => {
   const { node, run, job } = await setUpKey(t);
   const timeouts = [2000, 1200, 2000];

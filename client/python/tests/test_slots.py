@@ -170,6 +170,22 @@ async def test_waiters_follow_a_new_reason(forced: tuple[int, int, bytes], want:
 
 
 @virtual
+async def test_waiters_follow_the_length_of_a_block() -> None:
+    key = Key()
+    limiter = key.connect()
+    key.forced = 0, 10_000, b"blocked"
+    first = asyncio.create_task(job(limiter, 20))
+    await asyncio.sleep(1)
+    key.forced = 0, 1000, b"blocked"
+    await asyncio.sleep(1)
+    second = asyncio.create_task(job(limiter, 5))
+    await asyncio.sleep(1)
+    key.forced = 0, 3_600_000, b"blocked"
+    assert await asyncio.gather(first, second) == [("blocked", pytest.approx(3, abs=0.2))] * 2
+    await finish(limiter)
+
+
+@virtual
 async def test_an_outage_ends_each_waiter_at_its_own_timeout() -> None:
     limiter = Key().connect()
     driver: Any = limiter.driver

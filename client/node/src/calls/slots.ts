@@ -74,9 +74,12 @@ export class SlotQueue extends WaitQueue {
     if (!stillDenied) this.denial = undefined;
   }
 
-  /** Reports whether a check would only repeat the queue's denial. */
-  isDenialConfirmed(peek: Result): boolean {
-    return !peek.allowed && peek.retryAfterMs !== null && peek.reason === this.denial?.result.reason;
+  /** Reports whether a check would only repeat the queue's denial, and follows an edit of a block's length. */
+  confirmDenial(peek: Result): boolean {
+    const denial = this.denial?.result;
+    if (peek.allowed || peek.retryAfterMs === null || peek.reason !== denial?.reason) return false;
+    if (peek.reason === "blocked") this.recordDenial(denial, clock.readWall() + peek.retryAfterMs);
+    return true;
   }
 
   async #sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {

@@ -89,7 +89,7 @@ export class SlotWaiters {
     const parse = (reply: unknown) => parsePeek(request.limit.policy, reply);
     const peek = await queue.sendAsHead(head, { call: request.makePeek(), parse }, request.signal);
     const paused = clock.readMonotonic() < this.#streaks.pausedUntil(queueName(request)); // by a release just before the peek
-    return !paused && !queue.isDenialConfirmed(peek);
+    return !paused && !queue.confirmDenial(peek);
   }
 
   async #check(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Slot | undefined> {

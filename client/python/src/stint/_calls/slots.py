@@ -50,8 +50,10 @@ class SlotQueue(WaitQueue):
         if not still_denied:
             self.forget_denial()
 
-    def is_denial_confirmed(self, peek: Result) -> bool:
-        """Whether a check would only repeat the queue's denial."""
-        if peek.allowed or peek.retry_after is None:
+    def confirm_denial(self, peek: Result, now: float) -> bool:
+        """Returns whether a check would only repeat the queue's denial, and follows an edit of a block's length."""
+        if peek.allowed or peek.retry_after is None or self.denial is None or self.denial.reason != peek.reason:
             return False
-        return self.denial is not None and self.denial.reason == peek.reason
+        if peek.reason == "blocked":
+            self.record_denial(self.denial, now + peek.retry_after)
+        return True

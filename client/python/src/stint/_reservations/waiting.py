@@ -95,7 +95,7 @@ class _SlotWaiter:
         peek = decode_peek(self._entry, await driver.await_reply(call))
         with driver.lock:
             paused = driver.clock() < driver.streaks.paused_until(self.name)  # by a release just before the peek
-            return not paused and not queue.is_denial_confirmed(peek)
+            return not paused and not queue.confirm_denial(peek, driver.clock())
 
     async def _check(self, queue: SlotQueue) -> Lease | None:
         driver = self._driver
