@@ -78,13 +78,13 @@ export interface OpenOptions {
 export interface WaitOptions {
   /** By default 1. */
   cost?: number;
-  /** The max time to wait, even during an outage. By default there is no limit. */
+  /** The max time to wait. An outage can end the wait sooner. By default there is no limit. */
   timeoutMs?: number;
   signal?: AbortSignal;
 }
 
 export interface LeaseOptions {
-  /** The max time to wait for a slot, even during an outage. It may be Infinity. By default the call does not wait. */
+  /** The max time to wait for a slot, which may be Infinity. An outage can end the wait sooner. By default the call does not wait. */
   timeoutMs?: number;
   /** Aborting ends the wait. It does not affect a callback that has started. */
   signal?: AbortSignal;
