@@ -81,7 +81,7 @@ build: ## Build ./bin/stint, without debug information
 run: build ## Build and run the server on port 6390, 6380 for HTTP and 6381 for the admin UI; ARGS='--addr …' for more
 	@echo "To try it, in a second terminal:"
 	@echo "  ./bin/stint call THROTTLE alice 20 100/m 1"
-	@echo "To limit an application, go on with docs/start/tutorial.md."
+	@echo "To limit an application, go on with docs/guides/api-limits.md."
 	@echo "To see who is denied, and why, open http://127.0.0.1:6381/ in a browser."
 	@echo "If a port is in use, choose others, here and in the commands above:"
 	@echo "  make run ARGS='--addr 127.0.0.1:7390 --http-addr 127.0.0.1:7380 --admin-addr 127.0.0.1:7381'"
