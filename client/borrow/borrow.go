@@ -1,8 +1,3 @@
-// Package borrow decides hot keys in the caller's process, from tokens that a stint server lends with BORROW. The
-// tokens count against the limit before they are used, so all borrowers together never exceed it.
-//
-// Applications should not import it unless they have their own transport to the server: set client.Options.Borrow
-// instead.
 package borrow
 
 import (
