@@ -86,7 +86,9 @@
 // an origin.
 //
 // A preflight that gets to the middleware is free if a CORS layer or a router answers it, and charged if a handler does.
-// docs/reference/preflights.md has the details.
+// A router's response is a status such as 405. A CORS layer, such as rs/cors or gorilla/handlers, responds with CORS
+// headers and no body. The middleware can mistake a handler that responds without a body for a CORS layer, and charge
+// nothing. That happens in frameworks such as Gin and Echo, or when a CORS layer inside the limiter passes preflights on.
 //
 // # Keys of earlier releases
 //

@@ -24,7 +24,8 @@ type Key func(*http.Request) string
 
 // Header returns a Key that uses the value of a header field, such as X-Api-Key. An authentication scheme is
 // case-insensitive, so "bearer t" counts as "Bearer t". If the field has a name like X-Real-Ip or CF-Connecting-IP,
-// its value is treated as an IP address, as in Address. Your proxy must set such a field.
+// its value is treated as an IP address, as in Address. Your proxy must set such a field. For X-Forwarded-For, use
+// Address instead: a caller can prepend to that list, and each spelling of the list would get a new counter.
 //
 // A caller who makes up a new value for each request is never denied. So authenticate the value before this
 // middleware runs, or use And to add a limit per address.

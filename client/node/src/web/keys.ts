@@ -41,6 +41,9 @@ const { headerAddresses, keyHeaders } = (Reflect.get(globalThis, RECORDS) ?? rec
  * with a name like X-Real-Ip or CF-Connecting-IP, which your proxy must set, an address is used as the key.
  *
  * A caller who makes up a new value for each request is never denied. So check the value first, or limit addresses too.
+ *
+ * Do not pass X-Forwarded-For: a caller can prepend to that list, and each spelling of the list would get a new counter. Omit the
+ * key instead, so that the middleware counts by the client's address.
  */
 export function header(name: string): (request: HasHeaders) => string | undefined {
   if (typeof name !== "string" || !/^[\w!#$%&'*+.^`|~-]+$/.test(name)) throw new TypeError(`want the name of a header, such as "X-Api-Key", not "${String(name)}"`);

@@ -46,6 +46,9 @@ def header(name: str) -> Callable[[Request], str | None]:
     A request is keyed by the client's address if the header is missing. The same applies if the value looks like an
     address, so that a caller cannot use up another address's limit. The authentication scheme, such as Bearer, is
     case-insensitive. In a header with a name like X-Real-Ip, which your proxy must set, an address is used as the key.
+
+    Do not pass X-Forwarded-For: a caller can prepend to that list, and each spelling of the list would get a new
+    counter. Omit the key instead, so that the middleware counts by the client's address.
     """
     if not isinstance(name, str) or not _FIELD_NAME.fullmatch(name):
         raise ValueError(f'the name of the header is {name!r}: want one like "X-Api-Key"')
