@@ -31,7 +31,7 @@ declare global {
   namespace Express {
     interface Request {
       user: User;
-      account: { user: string; org: string };
+      account: { user: string; org: string; plan: string };
     }
   }
 }

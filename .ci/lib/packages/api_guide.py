@@ -1,4 +1,4 @@
-"""Follows docs/guides/api-limits.md in one language: first its commands with one server, and then its cluster through a leader's crash.
+"""Follows docs/guides/api-limits.md in one language: first its commands with one server, then that server's crash, and then a leader's crash.
 
 Only this differs from what a reader does: the ports are free ones, the Python and Node packages are installed already, and the servers'
 clock stands still. For the cluster, the program also gets more users, and an export that fails on demand and otherwise never ends.
@@ -14,6 +14,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from typing import NamedTuple
+from urllib.request import Request, urlopen
 
 from lib.output import matches
 from lib.ports import free_port
@@ -25,21 +26,22 @@ from .scene import Scene, expect
 
 PAGE = "docs/guides/api-limits.md"
 STILL_CLOCK = "--debug-clock", "1893501059000000000"  # late in a minute, because a refund dates its charge by the real time that has passed
-USER_LIMIT, ORG_LIMIT, EXPORT_LIMIT = 100, 1000, 5
+USER_LIMIT, PRO_LIMIT, ORG_LIMIT, EXPORT_LIMIT = 100, 500, 1000, 5
+REQUESTS_SHOWN = 120  # that the page sends for each user
 COLLEAGUES = [f"colleague-{i}" for i in range(11)]  # each is its own API key; together they could exceed ORG_LIMIT
 CALLERS = 16  # requests in flight
 
 
 class Language(NamedTuple):
     fence: str
-    account: str  # the code for a user {0}, whose name is its API key, in the organisation {1}
+    account: str  # the code for a free user {0}, whose name is its API key, in the organisation {1}
     export: str  # the body of an export that fails if the request has a query, and otherwise never ends
 
 
 LANGUAGES = {
-    "Python": Language("python", '"{0}": ("{0}", "{1}")', "abort(500) if request.args else time.sleep(3600)"),
-    "Node": Language("js", '["{0}", {{ user: "{0}", org: "{1}" }}]', 'if (req.query.fail) throw new Error("failed"); await setTimeout(3_600_000);'),
-    "Go": Language("go", '"{0}": {{"{0}", "{1}"}}', 'if r.URL.RawQuery != "" { w.WriteHeader(500); return }; time.Sleep(time.Hour)'),
+    "Python": Language("python", '"{0}": ("{0}", "{1}", "free")', "abort(500) if request.args else time.sleep(3600)"),
+    "Node": Language("js", '["{0}", {{ user: "{0}", org: "{1}", plan: "free" }}]', 'if (req.query.fail) throw new Error("failed"); await setTimeout(3_600_000);'),
+    "Go": Language("go", '"{0}": {{"{0}", "{1}", "free"}}', 'if r.URL.RawQuery != "" { w.WriteHeader(500); return }; time.Sleep(time.Hour)'),
 }
 
 
@@ -75,7 +77,7 @@ class Reader:
 
     def __init__(self, language: Language, scene: Scene) -> None:
         self.language, self.scene = language, scene
-        self.ports = {documented: free_port() for documented in ("6390", "6391", "6392", "6393", "8000")}
+        self.ports = {documented: free_port() for documented in ("6380", "6381", "6390", "6391", "6392", "6393", "8000")}
         self.blocks = [block._replace(code=self.localize(block.code)) for block in read_blocks(PAGE)]
         self.program, self.cluster_line = (block for block in self.blocks if block.language == language.fence)
         for block in self.blocks:
@@ -94,6 +96,12 @@ class Reader:
     def await_remaining(self, port: int, policy: str, key: str, want: int) -> None:
         """Python and Node release leases and send refunds after the response."""
         next(True for _ in attempts(f"{want} to remain of {policy}:{key}") if self.scene.read_remaining(port, policy, key) == want)
+
+    def start_server(self) -> subprocess.Popen[bytes]:
+        name, *options = shlex.split(self.blocks[0].code)
+        expect("the page's first command", name, "stint")
+        port = self.ports["6390"]
+        return self.scene.serve(port, STINT, *options, "--addr", f"127.0.0.1:{port}", "--log-level", "warn", *STILL_CLOCK)
 
     def start_program(self) -> subprocess.Popen[bytes]:
         return self.scene.serve(self.ports["8000"], *shlex.split(build_program(self.scene, self.next_block(self.program).code)))
@@ -116,9 +124,9 @@ class Reader:
             return connection.getresponse().status
 
 
-def follow_commands(reader: Reader) -> None:
+def follow_commands(reader: Reader) -> subprocess.Popen[bytes]:
+    """Returns the program, which is still running."""
     port = reader.ports["6390"]
-    reader.scene.serve(port, STINT, "--addr", f"127.0.0.1:{port}", "--log-level", "warn", *STILL_CLOCK)
     apply, *commands = (block for block in reader.blocks if block.language == "sh" and reader.next_block(block).language == "text")
     reader.compare_output(apply)
     program = reader.start_program()
@@ -127,16 +135,33 @@ def follow_commands(reader: Reader) -> None:
     for command in commands:
         reader.compare_output(command)
     reader.await_remaining(port, "exports", "acme", EXPORT_LIMIT)
-    expect("what remains for bob after a denied export", reader.scene.read_remaining(port, "user", "bob"), USER_LIMIT - EXPORT_LIMIT)
+    left = PRO_LIMIT - (EXPORT_LIMIT + 1) - REQUESTS_SHOWN
+    expect("bob's further statuses", Counter(reader.fetch_status("key-2") for _ in range(left + 1)), {200: left, 429: 1})
+    visit = Request(f"http://127.0.0.1:{reader.ports['6381']}/", headers={"Accept": "text/html"})
+    with urlopen(visit, timeout=DEADLINE) as admin_ui:
+        expect("the type of the admin UI's page", admin_ui.headers.get_content_type(), "text/html")
+    return program
 
+
+def edit_limit(reader: Reader) -> None:
+    """alice has sent one request since she was unblocked."""
     policies = reader.scene.directory / "policies.yaml"
     original = policies.read_text()
-    policies.write_text(replace_once(f"limit: {USER_LIMIT},", f"limit: {USER_LIMIT + 2},", original))
-    reader.run_stint(port, "apply", "policies.yaml")
+    policies.write_text(replace_once(f"limit: {USER_LIMIT},", "limit: 3,", original))
+    reader.run_stint(reader.ports["6390"], "apply", "policies.yaml")
     expect("alice's statuses after an edit", [reader.fetch_status("key-1") for _ in range(3)], [200, 200, 429])
     policies.write_text(original)
-    program.kill()
-    program.wait()
+
+
+def crash_server(reader: Reader, server: subprocess.Popen[bytes]) -> None:
+    """alice and bob have spent their limits."""
+    server.kill()
+    server.wait()
+    statuses = [reader.fetch_status("key-1"), reader.fetch_status("key-2")]
+    expect("the statuses in an outage", statuses, [200, 200])
+    reader.start_server()
+    for key in "key-1", "key-2":
+        next(True for _ in attempts(f"{key} to be denied again") if reader.fetch_status(key) == 429)
 
 
 def start_cluster(reader: Reader) -> Callable[[], None]:
@@ -188,12 +213,17 @@ def crash_leader(reader: Reader) -> None:
         expect("alice's statuses through the crash", statuses, {200: USER_LIMIT, 429: USER_LIMIT})
         expect("the status of one export too many", reader.fetch_status("key-2", "POST", "/export"), 429)
         keys = COLLEAGUES * USER_LIMIT
-        left = ORG_LIMIT - USER_LIMIT - EXPORT_LIMIT
+        left = ORG_LIMIT - USER_LIMIT - (EXPORT_LIMIT + 1)
         expect("her colleagues' statuses", Counter(pool.map(reader.fetch_status, keys)), {200: left, 429: len(keys) - left})
 
 
 def check(name: str, workspace: Workspace, scene: Scene) -> None:
     (scene.directory / "venv").symlink_to(workspace.bin.parent)
     reader = Reader(LANGUAGES[name], scene)
-    follow_commands(reader)
+    server = reader.start_server()
+    program = follow_commands(reader)
+    edit_limit(reader)
+    crash_server(reader, server)
+    program.kill()
+    program.wait()
     crash_leader(reader)

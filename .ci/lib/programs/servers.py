@@ -44,7 +44,7 @@ class Node(failover.Node):
 
 
 class SingleServer(Node):
-    """A server without Raft, as in the tutorial."""
+    """A server without Raft."""
 
     def spawn(self, join: list[int], data: Path, log: IO[str]) -> None:
         self.process = subprocess.Popen([STINT, "--addr", f"127.0.0.1:{self.direct}", "--requirepass", PASSWORD, "--dir", data], stdout=log, stderr=log)

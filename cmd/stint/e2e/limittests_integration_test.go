@@ -44,7 +44,7 @@ func TestDocumentedLimitTests(t *testing.T) {
 // TestDocumentedDebugReset checks what docs/reference/commands.md#testing says of the clock and of DEBUG RESET.
 func TestDocumentedDebugReset(t *testing.T) {
 	t.Parallel()
-	policies := saveFirstYAML(t, "docs/start/tutorial.md", "policies.yaml")
+	policies := saveFirstYAML(t, "docs/reference/policies.md", "policies.yaml")
 	rules := saveFirstYAML(t, "docs/reference/rules.md", "rules.yaml")
 	c := start(t, "--durability", "none", "--enable-debug-command", "--debug-clock", "2000",
 		"--http-addr", "127.0.0.1:0", "--policies", policies, "--rules", rules).Dial()

@@ -45,7 +45,7 @@ func TestCountFailsOnUnlistedSkips(t *testing.T) {
 	writeFile(t, "count", read(t, ".ci/count"))
 	writeFile(t, "disk.log", parallelSkipLog)
 	writeFile(t, "namesake.log", "=== RUN   TestDisk/wal\n    --- SKIP: TestDisk/wal (0.00s)\n")
-	writeFile(t, "pass.log", "\xff\n--- PASS: Guide/tutorial")
+	writeFile(t, "pass.log", "\xff\n--- PASS: Guide/logins")
 	writeFile(t, "fail.log", "--- FAIL: TestA (0.00s)\n    --- FAIL: TestA/b (0.00s)\n")
 	writeFile(t, "script.log", "no newline--- SKIP: Packages/a test: needs Flask\n")
 	writeFile(t, "quiet.log", "ok  \tpersist\t0.1s\n")
