@@ -20,8 +20,11 @@ def log_in(address, name, password):
     return guide["app"].test_client().post("/login", data={"name": name, "password": password}, environ_base={"REMOTE_ADDR": address})
 
 
-def log_in_together(address, attempts, password):
-    """No password is verified until every attempt is either in flight or denied. Returns how many got each status."""
+def log_in_together(address, attempts, password, account=None):
+    """No password is verified until every attempt is either in flight or denied. Returns how many got each status.
+
+    Without an account, each attempt has its own.
+    """
     together = threading.Barrier(attempts, timeout=DEADLINE)
 
     def verify(_name, password):
@@ -29,7 +32,7 @@ def log_in_together(address, attempts, password):
         return password == "secret"
 
     def attempt(number):
-        response = log_in(address, f"{address} user {number}", password)
+        response = log_in(address, account or f"{address} user {number}", password)
         if response.status_code not in (200, 401):
             together.wait()
             expect("a denial has Retry-After", response.headers.get("Retry-After", "").isdigit(), True)
@@ -50,6 +53,12 @@ def check_office():
     expect("the office's failures", guide["limiter"].peek("login-address", office, 0).remaining, FAILURES)
 
 
+def check_shared_account():
+    address = "203.0.113.4"
+    expect("12 correct logins of one account at once", log_in_together(address, 12, "secret", "shared"), {200: 5, 429: 7})
+    expect("its next login", log_in(address, "shared", "secret").status_code, 200)
+
+
 def check_attacker():
     attacker = "203.0.113.2"
     expect("guesses at once", log_in_together(attacker, 130, "guess"), {401: PENDING, 429: 130 - PENDING})
@@ -65,5 +74,6 @@ def check_block():
 
 
 check_office()
+check_shared_account()
 check_attacker()
 check_block()
