@@ -16,21 +16,19 @@ func TestCLIDocumentIsCurrent(t *testing.T) {
 		commands[c.Name] = c
 	}
 	page := cliPage{t: t, parts: map[string]string{}}
-	var index, sections strings.Builder
+	var index strings.Builder
 	for _, group := range commandGroups {
 		fmt.Fprintf(&index, "\n- **%s:**", group.Title)
 		for _, name := range group.Commands {
-			fmt.Fprintf(&index, "\n  [`%s`](#stint-%[1]s)", name)
-			fmt.Fprintf(&sections, "\n### stint %s\n%s", name, page.renderCommand(commands[name]))
+			fmt.Fprintf(&index, "\n  - `%s`: %s", name, page.summarizeCommand(commands[name]))
 		}
 	}
 	page.setPart("index", index.String()+"\n")
-	page.setPart("commands", sections.String())
 	generate(t, "docs/reference/cli.md", page.parts)
 }
 
-// cliPage collects the generated parts of the page. The page is for finding a command and linking to it, and leaves
-// descriptions and options to the help. Text that several commands share appears once, as a part of its own.
+// cliPage collects the generated parts of the page. The page is for finding a command, and leaves arguments
+// and options to the help. Text that several commands share appears once, as a part of its own.
 type cliPage struct {
 	t     *testing.T
 	parts map[string]string
@@ -45,30 +43,20 @@ func (p cliPage) setPart(name, text string) {
 	p.parts[name] = text
 }
 
-var (
-	usageLine    = regexp.MustCompile(`(?m)^Usage: (.+)$`)
-	keyParagraph = regexp.MustCompile(`\nKEY can be NAME:CALLER\.(.+\n)+`)
-)
+var keyParagraph = regexp.MustCompile(`\nKEY can be NAME:CALLER\.(.+\n)+`)
 
-// renderCommand returns what stands below the heading of a command: its summary and synopsis.
-func (p cliPage) renderCommand(c *cli.Command) string {
+// summarizeCommand returns the first paragraph of a command's help, and sets the parts that the help shares.
+func (p cliPage) summarizeCommand(c *cli.Command) string {
 	var help strings.Builder
 	code := newProgram(new(serveOptions)).Run(&cli.Process{Args: []string{"help", c.Name}, Stdout: &help, Stderr: &help})
 	if code != cli.ExitOK {
 		p.t.Fatalf("stint help %s: exit code %d\n%s", c.Name, code, &help)
 	}
 	summary, _, _ := strings.Cut(help.String(), "\n\n")
-	if c.Name == "serve" {
-		return fmt.Sprintf("\n%s Its options are in [options.md](options.md).\n", markdown(summary))
-	}
-	usage := usageLine.FindStringSubmatch(help.String())
-	if usage == nil {
-		p.t.Fatalf("stint help %s has no usage line:\n%s", c.Name, &help)
-	}
 	if keys := keyParagraph.FindString(help.String()); keys != "" {
 		p.setPart("keys", markdown(keys))
 	}
-	return fmt.Sprintf("\n%s\n\n`%s`\n", markdown(summary), usage[1])
+	return markdown(summary)
 }
 
 // helpMarkup matches what Markdown must treat specially: code, an option, and its own signs.
