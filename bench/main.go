@@ -8,7 +8,7 @@
 //	go run ./bench profile           the PGO profile for releases
 //
 // It starts all servers itself, and stops them even on Ctrl-C. It fails if a load did not do the intended work, but
-// never because a machine is slow.
+// never because a machine is slow. README.md has the requirements and the method.
 package main
 
 import (

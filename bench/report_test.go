@@ -228,12 +228,14 @@ func TestFlagsChooseTheTables(t *testing.T) {
 	}
 }
 
-func TestThePageNamesEveryTableOnRequest(t *testing.T) {
-	t.Chdir("..")
-	page := read(t, pageName)
+func TestTheReadmeNamesEveryTableOnRequest(t *testing.T) {
+	readme, err := os.ReadFile("README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, name := range extraNames {
-		if !strings.Contains(page, "`"+name+"`") {
-			t.Errorf("%s does not name %s", pageName, name)
+		if !strings.Contains(string(readme), "`"+name+"`") {
+			t.Errorf("README.md does not name %s", name)
 		}
 	}
 }
