@@ -60,11 +60,9 @@ func (r *benchRun) planRequestTable(name string, rounds int, keys int64, duratio
 	return p
 }
 
-// measureSubject runs one round of a subject's jobs. The first round also calibrates the request count of each
-// redis-benchmark job.
-func (r *benchRun) measureSubject(ctx context.Context, t *table, s subject, on *server, jobs []job) error {
-	addr := on.nodes[0].addr
-	if _, err := load.Run(ctx, on.nodes[0].targetLoad(load.Config{Command: s.command, Trailer: s.trailer, Conns: 8, Pipeline: 256, Keys: jobs[0].keys})); err != nil {
+// prepareSubject creates the keys on a subject's fresh servers. The first round also records their command lines.
+func prepareSubject(ctx context.Context, t *table, s subject, on *server, keys int64) error {
+	if _, err := load.Run(ctx, on.nodes[0].targetLoad(load.Config{Command: s.command, Trailer: s.trailer, Conns: 8, Pipeline: 256, Keys: keys})); err != nil {
 		return fmt.Errorf("create the keys: %w", err)
 	}
 	if t.round == 0 {
@@ -79,6 +77,16 @@ func (r *benchRun) measureSubject(ctx context.Context, t *table, s subject, on *
 			t.commands = append(t.commands, "#   built-in generator: "+s.command)
 		}
 	}
+	return nil
+}
+
+// measureSubject runs one round of a subject's jobs. The first round also calibrates the request count of each
+// redis-benchmark job.
+func (r *benchRun) measureSubject(ctx context.Context, t *table, s subject, on *server, jobs []job) error {
+	if err := prepareSubject(ctx, t, s, on, jobs[0].keys); err != nil {
+		return err
+	}
+	addr := on.nodes[0].addr
 	for i := range jobs {
 		j := &jobs[i]
 		j.tls = on.nodes[0].usesTLS()
@@ -129,7 +137,11 @@ func (r *benchRun) runJob(ctx context.Context, on *server, j job) (o jobResult, 
 	if err != nil {
 		return o, 0, err
 	}
-	if err := j.verifyInfoCounters(before, after, o.requests); err != nil {
+	executed := o.requests
+	if j.rate > 0 {
+		executed += int64(j.conns * j.depth) // an open loop first warms up each connection
+	}
+	if err := j.verifyInfoCounters(before, after, executed); err != nil {
 		return o, 0, err
 	}
 	if cpuAfter <= cpuBefore {

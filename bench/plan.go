@@ -89,6 +89,7 @@ func (r *benchRun) planExtras(p program) []tablePlan {
 		r.planEventLoops(p),
 		floodRun{r, p}.plan(),
 		r.planPolls(p),
+		r.planTwoLimits(p),
 		r.planDenials(p),
 		r.planSnapshot(p),
 		shards.planShardLoads(),
@@ -126,11 +127,14 @@ func (r *benchRun) peerLimiterSubjects(label string, s deployment, versus string
 	return append(list, subject{name: r.peer.name + label + " Lua bucket", deployment: s, request: luaBucket, versus: versus})
 }
 
+// awaitReplica ends each pipeline to a primary. WAIT without a timeout replies only once a replica has the writes.
+const awaitReplica = "WAIT 1 0"
+
 // replicatedLimiterSubjects is like peerLimiterSubjects, for a primary with two replicas.
 func (r *benchRun) replicatedLimiterSubjects() []subject {
 	list := r.peerLimiterSubjects("", r.peer.newDeployment("always", 3), stintThrottle)
 	for i, s := range list {
-		list[i].request = s.forBuiltInGenerator("WAIT 1 0") // WAIT without a timeout replies only once a replica has the writes
+		list[i].request = s.forBuiltInGenerator(awaitReplica)
 	}
 	return list
 }

@@ -149,6 +149,54 @@ func TestScriptIsLimitAll(t *testing.T) {
 	}
 }
 
+// The script that the guide's CHECK is compared with must decide as stint does. The test replaces the script's clock, so
+// that both see the same times.
+func TestScriptChecksTwoLimits(t *testing.T) {
+	r := startRedis(t)
+	script := strings.Replace(twoLimitsScript, "redis.call('TIME')", "{ARGV[5], ARGV[6]}", 1)
+	ks, err := engine.New(engine.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const userLimit, orgLimit, minute, nsPerMs = 5, 12, 60_000, 1_000_000
+	user := engine.NewPolicy(policy.Policy{Kind: limit.KindLog, Limit: limit.Params{A: userLimit, C: minute * nsPerMs}, Scale: 100})
+	org := engine.NewPolicy(policy.Policy{Kind: limit.KindSliding, Limit: limit.Params{A: orgLimit, C: minute * nsPerMs}, Scale: 100})
+	random := rand.New(rand.NewPCG(1, 2))
+	now := int64(1_700_000_000_000) // ms
+	outcomes := map[int]int{}
+	for step := range 2000 {
+		now += 250 * random.Int64N(24) // coarse steps often land exactly on an expiry
+		if step%100 == 0 {
+			now += random.Int64N(4) * minute
+		}
+		key := fmt.Sprint("user:", random.IntN(3))
+		both := []engine.Request{{Policy: &user, Key: []byte(key), Cost: 1}, {Policy: &org, Key: []byte("org"), Cost: 1}}
+		first, err := ks.Begin(now * nsPerMs).LimitAll(both)
+		if err != nil {
+			t.Fatal(err)
+		}
+		outcomes[first]++
+		reply, err := redis.Int64s(r.sendCommand("EVAL", script, 2, key, "org", userLimit, minute, orgLimit, minute, now/1000, now%1000*1000))
+		if err != nil || len(reply) != 5 || (reply[0] == 1) != (first < 0) {
+			t.Fatalf("step %d: %v, %v; the first limit that denies is %d", step, reply, err, first)
+		}
+		for i, q := range both {
+			remaining, wait := reply[1+2*i], reply[2+2*i]
+			if remaining != q.Remaining || q.Allowed == 0 && wait != q.WaitMs {
+				t.Fatalf("step %d, %s: %d remain and the wait is %d ms, want %d and %d", step, q.Key, remaining, wait, q.Remaining, q.WaitMs)
+			}
+		}
+	}
+	if outcomes[-1] < 100 || outcomes[0] < 100 || outcomes[1] < 100 {
+		t.Errorf("requests by the limit that denies first: %v", outcomes)
+	}
+	for _, key := range []string{"user:0", "org"} {
+		if ttl, err := redis.Int64(r.sendCommand("PTTL", key)); err != nil || ttl <= 0 || ttl > 2*minute {
+			t.Errorf("%s is kept for %d ms, %v", key, ttl, err)
+		}
+	}
+}
+
 func TestSlidingLogsKeepTheirSize(t *testing.T) {
 	on := &server{nodes: []*process{startRedis(t)}}
 	on.nodes[0].loadScriptsAndPolicies()

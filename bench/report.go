@@ -19,7 +19,7 @@ var (
 	// "setup".
 	publishedNames = []string{"results", tlsTable, "durability", scaleTable, "cluster", lightLoadTable, ceilingTable, "cloud", "failover", "memory", checkCostTable, highlightsTable, patternsTable, "gateways", "middleware"}
 	// extraNames lists the tables that must be requested with -only. They are printed but not published.
-	extraNames = []string{"commands", "limiters", "zset", loopsTable, "flood", pollsTable, "denials", snapshotTable, "shards", "limitall", "move", historyTable,
+	extraNames = []string{"commands", "limiters", "zset", loopsTable, "flood", pollsTable, twoLimitsTable, "denials", snapshotTable, "shards", "limitall", "move", historyTable,
 		"receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "clients"}
 	// commitNames lists the tables that exist only with -ref.
 	commitNames = []string{"start", "engine", instructionsTable}

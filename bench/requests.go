@@ -167,9 +167,9 @@ func evalSHAPrefix(name string) string {
 	return fmt.Sprintf("EVALSHA %x 1 %s:# ", sha1.Sum([]byte(limiterScript(name))), name)
 }
 
-// setupCommands returns the commands that load the scripts and policies needed by the requests in this file.
+// setupCommands returns the commands that load the scripts and policies that the requests need.
 func setupCommands() [][]any {
-	list := [][]any{{"SCRIPT", "LOAD", bucketScript}, {"SCRIPT", "LOAD", bucketsScript}}
+	list := [][]any{{"SCRIPT", "LOAD", bucketScript}, {"SCRIPT", "LOAD", bucketsScript}, {"SCRIPT", "LOAD", twoLimitsScript}}
 	for _, name := range []string{"count", "express", "fastify", "flexible", "gcra", "sliding"} {
 		list = append(list, []any{"SCRIPT", "LOAD", limiterScript(name)})
 	}
@@ -177,6 +177,8 @@ func setupCommands() [][]any {
 		list = append(list, []any{"POLICY", "SET", name, "token-bucket", 1000000, "1/h"})
 	}
 	return append(list,
+		[]any{"POLICY", "SET", "user", "sliding-log", 100, "1m"},
+		[]any{"POLICY", "SET", "org", "sliding-window", 1000, "1m"},
 		[]any{"POLICY", "SET", "single", "token-bucket", 1, "1/h"},
 		[]any{"POLICY", "SET", "prepaid", "calendar-window", 1, "month"},
 		[]any{"POLICY", "SET", "metered", "calendar-window", 1000000, "month", "HISTORY", 12},
