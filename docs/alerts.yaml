@@ -1,4 +1,4 @@
-# Prometheus alert rules. make docs copies their summaries to reference/metrics.md.
+# Prometheus alert rules.
 # They assume one scrape job per cluster, with all its shards.
 # Its name begins with "stint", or its targets have the label container="stint", as the Prometheus Operator sets it.
 # Outside Kubernetes there is no label namespace, which does no harm. Severity is page (urgent) or ticket.

@@ -3,6 +3,7 @@ package admin
 import (
 	"bytes"
 	"context"
+	"io"
 	"log/slog"
 	"maps"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"text/template"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -81,6 +83,23 @@ func TestAlertsUseMetricsThatExist(t *testing.T) {
 	shown := labelsOf(all)
 	for _, r := range alerts(t) {
 		shown.check(t, r.Alert, r.Expr)
+	}
+}
+
+// TestAlertTemplatesRender fails for an annotation that Prometheus would replace with an error.
+func TestAlertTemplatesRender(t *testing.T) {
+	labels := map[string]string{"namespace": "", "instance": "", "job": "", "mode": "", "policy": "", "cause": "", "option": "", "shard": ""}
+	funcs := template.FuncMap{"humanize": strings.Clone, "humanizeDuration": strings.Clone}
+	for _, r := range alerts(t) {
+		for _, text := range r.Annotations {
+			annotation, err := template.New(r.Alert).Funcs(funcs).Option("missingkey=error").Parse(`{{ $labels := . }}{{ $value := "1" }}` + text)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := annotation.Execute(io.Discard, labels); err != nil {
+				t.Error(err)
+			}
+		}
 	}
 }
 

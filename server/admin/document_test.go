@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"text/template"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -38,11 +37,10 @@ var metricTables = []struct{ name, pattern string }{
 // diagnosticTables are mostly about the server's internals. They explain the metrics that an alert uses, and only name the others.
 var diagnosticTables = []string{"cluster", "shards", "flushes"}
 
-// TestMetricsDocumentIsCurrent holds docs/reference/metrics.md to the help texts of the metrics and the summaries of
-// the alerts. With -update it writes it.
+// TestMetricsDocumentIsCurrent holds docs/reference/metrics.md to the help texts of the metrics.
+// With -update it writes it.
 func TestMetricsDocumentIsCurrent(t *testing.T) {
 	parts := metricParts(t, sharded(3), sidecar(t))
-	maps.Copy(parts, alertParts(t))
 	doc, err := os.ReadFile(metricsDocument)
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +63,7 @@ func TestMetricsDocumentIsCurrent(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if string(doc) != want {
-		t.Error("docs/reference/metrics.md is not what the metrics and alerts are: run make docs")
+		t.Error("docs/reference/metrics.md is not what the metrics are: run make docs")
 	}
 }
 
@@ -125,32 +123,6 @@ func findAlertedMetrics(t *testing.T) (names []string) {
 		names = append(names, metric.FindAllString(r.Expr, -1)...)
 	}
 	return names
-}
-
-// alertParts returns a list of the alerts for each severity. Placeholders stand for the labels and the value.
-func alertParts(t *testing.T) map[string]string {
-	labels := map[string]string{"namespace": "", "instance": "*node*", "job": "*cluster*", "mode": "*mode*", "policy": "*policy*", "cause": "*cause*", "option": "*option*", "shard": "*ID*"}
-	funcs := template.FuncMap{"humanize": func(s string) string { return s }, "humanizeDuration": func(string) string { return "*duration*" }}
-	parts := map[string]string{}
-	for _, r := range alerts(t) {
-		text := `{{ $labels := . }}{{ $value := "*N*" }}` + r.Annotations["summary"] + ".\n" + r.Annotations["description"]
-		annotations, err := template.New(r.Alert).Funcs(funcs).Option("missingkey=error").Parse(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var b strings.Builder
-		if err := annotations.Execute(&b, labels); err != nil {
-			t.Fatal(err)
-		}
-		// The description is rendered only to check its template.
-		summary, _, _ := strings.Cut(b.String(), "\n")
-		after := ""
-		if r.For != "" {
-			after = " (after " + r.For + ")"
-		}
-		parts[r.Labels["severity"]] += fmt.Sprintf("- **`%s`**%s: %s\n", r.Alert, after, withCode(summary))
-	}
-	return parts
 }
 
 // codeWord matches command lines, options and the names of metrics.
