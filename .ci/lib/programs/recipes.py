@@ -1,4 +1,4 @@
-"""Makes applications of the recipes in docs/reference/frameworks.md. Their files have the manual's ports."""
+"""Makes applications of the recipes in docs/recipes, as docs/reference/frameworks.md says. Their files have the manual's ports."""
 
 import re
 import shlex
@@ -10,6 +10,7 @@ from lib.script import ROOT, Command, Failure
 from lib.sources import documented
 
 FRAMEWORKS = "docs/reference/frameworks.md"
+RECIPES = ROOT / "docs/recipes"
 SOURCES = ROOT / ".ci/clients/programs"
 THREADS = 32  # of puma; Tomcat has more
 
@@ -39,26 +40,27 @@ def replace_method(source: str, method: str) -> str:
     return text
 
 
-def read_class(name: str, cluster: bool) -> str:
-    """A recipe's class. For a cluster, the section's second program replaces one of its methods."""
-    return replace_method(program(name), program(name, nth=2)) if cluster else program(name)
+def read_class(file: str, section: str, cluster: bool) -> str:
+    """A recipe's class. For a cluster, the section's program replaces one of its methods."""
+    source = (RECIPES / file).read_text()
+    return replace_method(source, program(section)) if cluster else source
 
 
 def spring(jars: Path, cluster: bool = False) -> Recipe:
-    files = {"Limited.java": read_class("Spring", cluster), "App.java": (SOURCES / "App.java").read_text()}
+    files = {"Limited.java": read_class("Limited.java", "Spring", cluster), "App.java": (SOURCES / "App.java").read_text()}
     command: Command = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"classes:{jars}/*", "App", "--server.address=127.0.0.1"]
     return Recipe(files, lambda port: [*command, f"--server.port={port}"], build=["javac", "-cp", f"{jars}/*", "-d", "classes", *files])
 
 
 def rails(cluster: bool = False) -> Recipe:
-    files = {"limited.rb": read_class("Rails", cluster), "config.ru": (SOURCES / "config.ru").read_text()}
+    files = {"limited.rb": read_class("limited.rb", "Rails", cluster), "config.ru": (SOURCES / "config.ru").read_text()}
     return Recipe(files, lambda port: ["puma", "--quiet", "--threads", str(THREADS), "--bind", f"tcp://127.0.0.1:{port}"])
 
 
 def laravel(cluster: bool = False) -> Recipe:
-    files = {"Limited.php": program("Laravel", nth=2), "app.php": documented(SOURCES / "app.php", program("Laravel"))}
+    files = {"Limited.php": (RECIPES / "Limited.php").read_text(), "app.php": documented(SOURCES / "app.php", program("Laravel"))}
     files |= {name: (SOURCES / name).read_text() for name in ("index.php", "worker.php")}
-    sidecar = shlex.split(program("Laravel", nth=3).replace("\\\n", ""))[1:] if cluster else None
+    sidecar = shlex.split(program("Laravel", nth=2).replace("\\\n", ""))[1:] if cluster else None
     return Recipe(files, lambda port: ["php", "worker.php", str(port)], threads=1, sidecar=sidecar)
 
 
