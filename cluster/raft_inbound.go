@@ -11,7 +11,7 @@ import (
 )
 
 // inbox passes the requests of peers to Raft, one at a time. Where a handler of hashicorp/raft deviates from the Raft
-// paper, the inbox corrects the request. docs/internals/invariants.md lists the deviations.
+// paper, the inbox corrects the request. raft_deviations.md lists the deviations.
 type inbox struct {
 	g        *Group
 	requests chan raft.RPC // read by Raft's main loop

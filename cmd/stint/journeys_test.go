@@ -59,7 +59,7 @@ func TestGoFilesInTheDocumentsExist(t *testing.T) {
 	docs, _ := filepath.Glob(filepath.Join(root, "docs", "*.md"))
 	parts, _ := filepath.Glob(filepath.Join(root, "docs", "*", "*.md"))
 	named := 0
-	for _, doc := range slices.Concat(docs, parts, []string{filepath.Join(root, "CONTRIBUTING.md")}) {
+	for _, doc := range slices.Concat(docs, parts, []string{filepath.Join(root, "CONTRIBUTING.md"), filepath.Join(root, "cluster", "raft_deviations.md")}) {
 		for _, m := range regexp.MustCompile("`([a-z0-9_/]+\\.go)`").FindAllStringSubmatch(prose(t, doc), -1) {
 			named++
 			if !slices.ContainsFunc(files, func(file string) bool { return strings.HasSuffix(file, "/"+m[1]) }) {
