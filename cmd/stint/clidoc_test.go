@@ -11,23 +11,19 @@ import (
 
 // TestCLIDocumentIsCurrent holds docs/reference/cli.md to the help of the subcommands. With -update it writes it.
 func TestCLIDocumentIsCurrent(t *testing.T) {
-	commands := map[string]*cli.Command{}
-	for _, c := range newProgram(new(serveOptions)).Commands {
-		commands[c.Name] = c
-	}
 	page := cliPage{t: t, parts: map[string]string{}}
 	var index strings.Builder
 	for _, group := range commandGroups {
-		fmt.Fprintf(&index, "\n- **%s:**", group.Title)
+		fmt.Fprintf(&index, "\n- **%s:** `%s`", group.Title, strings.Join(group.Commands, "`, `"))
 		for _, name := range group.Commands {
-			fmt.Fprintf(&index, "\n  - `%s`: %s", name, page.summarizeCommand(commands[name]))
+			page.setSharedParts(name)
 		}
 	}
 	page.setPart("index", index.String()+"\n")
 	generate(t, "docs/reference/cli.md", page.parts)
 }
 
-// cliPage collects the generated parts of the page. The page is for finding a command, and leaves arguments
+// cliPage collects the generated parts of the page. The page is for finding a command, and leaves descriptions
 // and options to the help. Text that several commands share appears once, as a part of its own.
 type cliPage struct {
 	t     *testing.T
@@ -45,18 +41,16 @@ func (p cliPage) setPart(name, text string) {
 
 var keyParagraph = regexp.MustCompile(`\nKEY can be NAME:CALLER\.(.+\n)+`)
 
-// summarizeCommand returns the first paragraph of a command's help, and sets the parts that the help shares.
-func (p cliPage) summarizeCommand(c *cli.Command) string {
+// setSharedParts sets the parts that a command's help shares with other commands.
+func (p cliPage) setSharedParts(name string) {
 	var help strings.Builder
-	code := newProgram(new(serveOptions)).Run(&cli.Process{Args: []string{"help", c.Name}, Stdout: &help, Stderr: &help})
+	code := newProgram(new(serveOptions)).Run(&cli.Process{Args: []string{"help", name}, Stdout: &help, Stderr: &help})
 	if code != cli.ExitOK {
-		p.t.Fatalf("stint help %s: exit code %d\n%s", c.Name, code, &help)
+		p.t.Fatalf("stint help %s: exit code %d\n%s", name, code, &help)
 	}
-	summary, _, _ := strings.Cut(help.String(), "\n\n")
 	if keys := keyParagraph.FindString(help.String()); keys != "" {
 		p.setPart("keys", markdown(keys))
 	}
-	return markdown(summary)
 }
 
 // helpMarkup matches what Markdown must treat specially: code, an option, and its own signs.
