@@ -35,7 +35,7 @@ var metricTables = []struct{ name, pattern string }{
 }
 
 // diagnosticTables are mostly about the server's internals. They explain the metrics that an alert uses, and only name the others.
-var diagnosticTables = []string{"cluster", "shards", "flushes"}
+var diagnosticTables = []string{"cluster", "shards", "flushes", "sidecar", "loans", "connections"}
 
 // TestMetricsDocumentIsCurrent holds docs/reference/metrics.md to the help texts of the metrics.
 // With -update it writes it.
@@ -95,8 +95,8 @@ func metricParts(t *testing.T, nodes ...*introspect.Server) map[string]string {
 	alerted := findAlertedMetrics(t)
 	parts := map[string]string{}
 	for _, table := range metricTables {
-		parts[table.name] = "| metric | type | meaning |\n| --- | --- | --- |\n"
 		belongs := regexp.MustCompile("^stint_(" + table.pattern + ")")
+		var explained string
 		var others []string
 		for _, name := range slices.Sorted(maps.Keys(rows)) {
 			if !belongs.MatchString(name) {
@@ -105,12 +105,17 @@ func metricParts(t *testing.T, nodes ...*introspect.Server) map[string]string {
 			if slices.Contains(diagnosticTables, table.name) && !slices.Contains(alerted, name) {
 				others = append(others, "`"+name+"`")
 			} else {
-				parts[table.name] += rows[name]
+				explained += rows[name]
 			}
 			delete(rows, name)
 		}
+		introduction := ""
+		if explained != "" {
+			parts[table.name] = "| metric | type | meaning |\n| --- | --- | --- |\n" + explained
+			introduction = "\nFor diagnosis, there are also:\n"
+		}
 		if others != nil {
-			parts[table.name] += "\nFor diagnosis, there are also:\n" + strings.Join(others, ",\n") + ".\n"
+			parts[table.name] += introduction + strings.Join(others, ",\n") + ".\n"
 		}
 	}
 	return parts
