@@ -22,7 +22,6 @@ from lib.script import ROOT, STINT, Command, Failure, attempts, run
 from lib.venvs import create_venv
 
 SCRIPT = Path(sys.argv[0]).resolve()
-DOCUMENT = ROOT / "docs/reference/redis-clients.md"
 PASSWORD = "failover-test"
 BURST = 100
 
@@ -44,8 +43,8 @@ def build_go(directory: Path, package: str, source: str) -> Command:
     """go.mod pins the version."""
     (directory / "main.go").write_text(source)
     run(ROOT, "go", "mod", "download", package)
-    run(ROOT, "go", "vet", directory / "main.go")
-    run(ROOT, "go", "build", "-o", directory / "main", directory / "main.go")
+    run(ROOT, "go", "vet", *directory.glob("*.go"))
+    run(ROOT, "go", "build", "-o", directory / "main", *directory.glob("*.go"))
     return ["./main"]
 
 
@@ -65,14 +64,13 @@ def build_java(directory: Path, package: str, source: str) -> Command:
     return ["java", "-XX:TieredStopAtLevel=1", "-cp", ".:jars/*", "Main"]
 
 
-def settings(section: str, name: str, first: int, nodes: Sequence["Node"]) -> str:
-    """The code for a client in a section of the manual, with the ports of the nodes in place of first and the next two."""
-    found = re.search(rf"^## {section}\n.*?^### {name}\b.*?^```\w+\n(.*?)^```$", DOCUMENT.read_text(), re.MULTILINE | re.DOTALL)
-    ports = {str(first + i): str(node.port) for i, node in enumerate(nodes)}
-    text, count = re.subn(rf"\b({'|'.join(ports)})\b", lambda port: ports[port[1]], found[1] if found else "")
-    if count != 3:
-        raise Failure(f"{DOCUMENT} has no {section} settings for {name} with the ports {', '.join(ports)}")
-    return text
+def copy_settings(file: Path, directory: Path, first_port: int, nodes: Sequence["Node"]) -> None:
+    """Copies a file of docs/redis-clients into a program's directory, with the nodes' ports in place of first_port and the next two."""
+    ports = {str(first_port + i): str(node.port) for i, node in enumerate(nodes)}
+    text, count = re.subn(rf"\b({'|'.join(ports)})\b", lambda port: ports[port[1]], file.read_text())
+    if count != len(ports):
+        raise Failure(f"{file} must name each of the ports {', '.join(ports)} once")
+    (directory / file.name).write_text(text)
 
 
 def hang_up(*sockets: socket.socket) -> None:

@@ -1,12 +1,10 @@
 // The calls of Main.java, made with Jedis.
-import java.time.Duration;
 import java.util.*;
 import redis.clients.jedis.*;
 
 class Client {
     static RedisClusterClient documented(String password) {
-        RedisClusterClient stint = null; // DOCUMENTED
-        return stint;
+        return JedisSettings.connectToStint(password);
     }
 
     static RedisClusterClient patient(int port, String password) {

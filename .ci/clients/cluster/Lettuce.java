@@ -5,13 +5,10 @@ import io.lettuce.core.cluster.api.sync.*;
 import io.lettuce.core.codec.*;
 import io.lettuce.core.output.*;
 import io.lettuce.core.protocol.*;
-import java.time.Duration;
-import java.util.stream.Stream;
 
 class Client {
     static RedisAdvancedClusterCommands<String, String> documented(String password) {
-        RedisAdvancedClusterCommands<String, String> stint = null; // DOCUMENTED
-        return stint;
+        return LettuceSettings.connectToStint(password);
     }
 
     static RedisAdvancedClusterCommands<String, String> patient(int port, String password) {

@@ -3,12 +3,8 @@ const MANY = 10000; // the burst of the policy many
 const password = process.env.PASSWORD;
 const patient = () => new (require("ioredis").Cluster)([{ host: "127.0.0.1", port: Number(process.argv[2]) }], { redisOptions: { password } });
 
-function documented() {
-  const stint = patient(); // DOCUMENTED
-  return stint;
-}
 /** @type {any} */
-const stint = process.argv[2] ? patient() : documented();
+const stint = process.argv[2] ? patient() : require("./ioredis-settings").connectToStint(password);
 stint.defineCommand("increment", { numberOfKeys: 1, lua: "return redis.call('INCR', KEYS[1])" });
 
 /** @param {string[]} words */

@@ -4,17 +4,11 @@ import os
 import sys
 
 import redis
+from redis_py_settings import connect_to_stint
 
 MANY = 10000  # the burst of the policy many
 password = os.environ["PASSWORD"]
-
-
-def documented():
-    stint = redis.RedisCluster("127.0.0.1", 7391, password=password)  # DOCUMENTED
-    return stint
-
-
-stint = redis.RedisCluster("127.0.0.1", int(sys.argv[1]), password=password, socket_timeout=60) if sys.argv[1:] else documented()
+stint = redis.RedisCluster("127.0.0.1", int(sys.argv[1]), password=password, socket_timeout=60) if sys.argv[1:] else connect_to_stint(password)
 increment = stint.register_script("return redis.call('INCR', KEYS[1])")
 
 

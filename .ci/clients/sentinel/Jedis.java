@@ -8,8 +8,7 @@ class Main {
             error.printStackTrace();
             System.exit(1);
         });
-        String password = System.getenv("PASSWORD");
-        RedisSentinelClient stint = null; // DOCUMENTED
+        RedisSentinelClient stint = JedisSettings.connectToStint(System.getenv("PASSWORD"));
         for (Scanner keys = new Scanner(System.in); keys.hasNextLine();) {
             String key = keys.nextLine();
             try {

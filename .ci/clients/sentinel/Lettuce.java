@@ -1,12 +1,8 @@
 // Calls LIMIT through Lettuce for each key that it reads.
-import io.lettuce.core.*;
 import io.lettuce.core.api.sync.*;
 import io.lettuce.core.codec.*;
 import io.lettuce.core.output.*;
 import io.lettuce.core.protocol.*;
-import io.lettuce.core.resource.*;
-import io.netty.channel.*;
-import java.time.Duration;
 import java.util.*;
 
 class Main {
@@ -15,8 +11,7 @@ class Main {
             error.printStackTrace();
             System.exit(1);
         });
-        String password = System.getenv("PASSWORD");
-        RedisCommands<String, String> stint = null; // DOCUMENTED
+        RedisCommands<String, String> stint = LettuceSettings.connectToStint(System.getenv("PASSWORD"));
         for (Scanner keys = new Scanner(System.in); keys.hasNextLine();) {
             String key = keys.nextLine();
             try {

@@ -4,9 +4,9 @@ import os
 import sys
 
 import redis
+from redis_py_settings import connect_to_stint
 
-password = os.environ["PASSWORD"]
-stint = redis.Redis(password=password)  # DOCUMENTED
+stint = connect_to_stint(os.environ["PASSWORD"])
 for key in sys.stdin:
     try:
         stint.execute_command("LIMIT", "api", key.strip())

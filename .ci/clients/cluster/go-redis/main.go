@@ -1,4 +1,7 @@
+//go:build ignore
+
 // This program serves the lines of .ci/cluster-clients with go-redis.
+// It compiles only together with docs/redis-clients/cluster/go_redis_settings.go.
 package main
 
 import (
@@ -24,8 +27,7 @@ func connect() *redis.ClusterClient {
 	if len(os.Args) > 1 {
 		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:" + os.Args[1]}, Password: password, ReadTimeout: time.Minute})
 	}
-	stint := redis.NewClusterClient(&redis.ClusterOptions{Password: password}) // DOCUMENTED
-	return stint
+	return connectToStint(password)
 }
 
 func count(stint *redis.ClusterClient, kind, key string) (int64, error) {

@@ -1,4 +1,7 @@
+//go:build ignore
+
 // This program calls LIMIT through go-redis for each key that it reads.
+// It compiles only together with docs/redis-clients/sentinel/go_redis_settings.go.
 package main
 
 import (
@@ -6,14 +9,10 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 func main() {
-	password := os.Getenv("PASSWORD")
-	stint := redis.NewClient(&redis.Options{Password: password, ReadTimeout: time.Second}) // DOCUMENTED
+	stint := connectToStint(os.Getenv("PASSWORD"))
 	for keys := bufio.NewScanner(os.Stdin); keys.Scan(); {
 		if err := stint.Do(context.Background(), "LIMIT", "api", keys.Text()).Err(); err != nil {
 			fmt.Printf("%q\n", err)
