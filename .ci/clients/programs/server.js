@@ -1,9 +1,9 @@
-// A web server that calls ask, of an example in docs/reference/redis-clients.md, for each request.
-const ask = async (user) => ({ allowed: true, waitMs: 0 }); // DOCUMENTED
+// A web server that checks each request with a file of docs/redis-clients/single.
+const { check } = require("./node-redis-limiter.js");
 
 require("http").createServer(async (request, response) => {
   try {
-    const { allowed, waitMs } = await ask("alice");
+    const { allowed, waitMs } = await check("alice");
     if (!allowed) response.writeHead(429, { "Retry-After": Math.ceil(waitMs / 1000) });
   } catch (error) {
     console.warn("not limited:", error.message);

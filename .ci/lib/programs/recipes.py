@@ -23,11 +23,11 @@ class Recipe(NamedTuple):
     sidecar: list[str] | None = None  # the arguments of a stint that the application connects to
 
 
-def program(name: str, page: str = FRAMEWORKS, nth: int = 1) -> str:
+def program(name: str, nth: int = 1) -> str:
     """The nth program after the first heading with that name."""
-    found = re.search(rf"^###? {name}\b(?:.*?^```\w+\n(.*?)^```$){{{nth}}}", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
+    found = re.search(rf"^###? {name}\b(?:.*?^```\w+\n(.*?)^```$){{{nth}}}", (ROOT / FRAMEWORKS).read_text(), re.MULTILINE | re.DOTALL)
     if not found:
-        raise Failure(f"{page} has no program for {name}")
+        raise Failure(f"{FRAMEWORKS} has no program for {name}")
     return found[1]
 
 
