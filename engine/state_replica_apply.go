@@ -143,7 +143,8 @@ func applyChanges(t *table.Table, hash uint64, ref table.Ref, v *limit.Value, no
 			ref = t.Get(hash, e.Key, v)
 		}
 	}
-	if e.V.Ban == 0 && v.Object.Until(e.V.Limit) == 0 {
+	holdsBan := e.V.Ban != 0 && k != limit.KindData // an empty Redis value cannot be stored, because it has no type
+	if !holdsBan && v.Object.Until(e.V.Limit) == 0 {
 		t.Delete(hash, ref, true)
 	}
 	return nil

@@ -105,6 +105,9 @@ func DecodeEntry(b []byte, e *Entry) (rest []byte, err error) {
 	case EntryPatch, EntryCreate:
 		r.readEntryKey(e)
 		r.readEntryPatch(e)
+		// A Redis value without content has no type, and would make the next checkpoint unreadable.
+		lacksContent := e.Op == EntryCreate && e.Value.Kind == limit.KindData && len(e.Patch.Data) == 0
+		r.bad = r.bad || lacksContent
 	default:
 		return nil, fmt.Errorf("%w: unknown operation %d", ErrDamaged, e.Op)
 	}
