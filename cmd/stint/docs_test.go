@@ -189,7 +189,7 @@ func TestMakeTargetsInTheDocumentsExist(t *testing.T) {
 // not there.
 func TestLocalLinksInTheDocumentsLead(t *testing.T) {
 	var docs []string
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "cluster/*.md", "cmd/stint/package/*.md", "cmd/stint/e2e/*.md", ".ci/*.md", "client/*/README.md", ".github/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "bench/*.md", "cluster/*.md", "cmd/stint/package/*.md", "cmd/stint/e2e/*.md", ".ci/*.md", "client/*/README.md", ".github/*.md"} {
 		found, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil || len(found) == 0 {
 			t.Fatalf("%s: %d files, %v", pattern, len(found), err)
