@@ -35,7 +35,7 @@ var metricTables = []struct{ name, pattern string }{
 }
 
 // diagnosticTables are mostly about the server's internals. They explain the metrics that an alert uses, and only name the others.
-var diagnosticTables = []string{"cluster", "shards", "flushes", "sidecar", "loans", "connections"}
+var diagnosticTables = []string{"cluster", "shards", "flushes", "sidecar", "loans", "connections", "commands"}
 
 // TestMetricsDocumentIsCurrent holds docs/reference/metrics.md to the help texts of the metrics.
 // With -update it writes it.
