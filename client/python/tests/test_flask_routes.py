@@ -82,6 +82,41 @@ def test_only_decorated_views_are_limited(app: flask.Flask, limiter: stint.Limit
         limit(TWO)(Form)
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_denial_is_not_a_helpers_result(is_async: bool, app: flask.Flask, limiter: stint.Limiter) -> None:
+    def is_correct(password: str) -> bool:
+        return password == "right"
+
+    async def is_correct_async(password: str) -> bool:
+        return is_correct(password)
+
+    limited = RateLimit(app, limiter=limiter)(TWO)(is_correct_async if is_async else is_correct)
+
+    @app.get("/login")
+    def login() -> Any:
+        return ("", 200 if app.ensure_sync(limited)("wrong") else 401)
+
+    assert get_statuses(app, *["/login"] * 4) == [401, 401, 429, 429]
+
+
+def test_a_denial_passes_serializers_and_error_handlers(app: flask.Flask, limiter: stint.Limiter) -> None:
+    def marshal(view: Any) -> Any:
+        return functools.wraps(view)(lambda: {"name": getattr(view(), "name", None)})
+
+    app.register_error_handler(Exception, lambda _: ("", 500))
+
+    @app.get("/")
+    @marshal
+    @RateLimit(app, limiter=limiter)(TWO)
+    def user() -> object:
+        return object()
+
+    assert get_statuses(app, "/", "/") == [200, 200]
+    denial = app.test_client().get("/")
+    assert (denial.status_code, denial.content_type) == (429, "application/problem+json")
+    assert int(denial.headers["Retry-After"]) > 0
+
+
 @pytest.mark.parametrize("on_blueprint", [False, True])
 def test_a_decorator_above_the_route_works(on_blueprint: bool, limiter: stint.Limiter, server: Server) -> None:
     def create_app() -> flask.Flask:

@@ -97,7 +97,10 @@ class RateLimit:
         fail: Literal["open", "closed"] | None = None,
         refund: Callable[[int], bool] | None = None,
     ) -> Callable[[_View], _View]:
-        """Returns a decorator that limits a view. It inherits only the limiter, `on_error`, and the default `fail`."""
+        """Returns a decorator that limits a view. It inherits only the limiter, `on_error`, and the default `fail`.
+
+        A denial is raised as an HTTPException, so that a caller cannot take it for the function's result.
+        """
         layer = self._make_layer(fail or self._fail, policy=policy, key=key, cost=cost, limits=limits, refund=refund)
 
         def decorate(view: _View) -> _View:
@@ -105,13 +108,13 @@ class RateLimit:
 
             def sync_wrapper(*args: Any, **kwargs: Any) -> Any:
                 denial = _check_request(self._limiter, layer)
-                return view(*args, **kwargs) if denial is None else denial
+                return view(*args, **kwargs) if denial is None else flask.abort(denial)
 
             async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
                 from asgiref.sync import sync_to_async  # Flask needs asgiref only for async views
 
                 denial = await sync_to_async(_check_request)(self._limiter, layer)  # in the request's thread
-                return await view(*args, **kwargs) if denial is None else denial
+                return await view(*args, **kwargs) if denial is None else flask.abort(denial)
 
             wrapper = functools.wraps(view)(async_wrapper if inspect.iscoroutinefunction(view) else sync_wrapper)
             record_limit(decorate, view, wrapper)
