@@ -13,7 +13,7 @@ from ._unsettled import Unsettled
 from ._web.keys import header
 from ._web.request import Request
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 __all__ = [
     "AsyncLimiter",
