@@ -28,12 +28,12 @@ func (g *Group) sendBatch(pb *pendingBatch, to remoteNode, leader leaderRoute) {
 	if pb.firstOnly {
 		pb.batch.Requests = pb.batch.Requests[:1]
 	}
-	batch, payload := adaptBatchToPeerVersion(&g.cfg, pb, to.id)
+	var payload []byte
 	shard := pb.shard
 	if shard != 0 {
 		payload = appendRevision(payload, g.cfg.Peers.configRevision())
 	}
-	payload = appendBatch(payload, batch, g.FormatLevel())
+	payload = appendBatch(payload, pb.batch)
 	pb.setMonitor(d)
 	pb.mayHaveWritten = true // assume that the batch writes, until the leader replies
 	pb.state.Store(stateInFlight)
@@ -90,12 +90,6 @@ func (g *Group) handleRejectedBatch(pb *pendingBatch, leader leaderRoute, reason
 		}
 		if pb.resetToQueued() {
 			g.retryBatch(pb, leader)
-		}
-	case c == store.CauseUnknownCommand && pb.markedFor != "":
-		if pb.resetToQueued() {
-			pb.olderNode = pb.markedFor
-			g.warnOfOlderLeader(pb.olderNode)
-			resendBatch(g, pb)
 		}
 	case pb.firstOnly, pb.atomic, c != store.CauseUnknownCommand:
 		g.completeBatch(pb, stateInFlight, store.NotApplied, reason)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,14 +12,13 @@ import (
 
 // appendBatch encodes a batch for forwarding: the request count, then for each request the database, the protocol
 // version, the argument count and the length-prefixed arguments. An optional trailing byte marks the batch as
-// Atomic or Prepare, or introduces one Request.Atomic byte per request. A leader too old to know the trailing byte
-// rejects the batch. level is the cluster's format level.
-func appendBatch(dst []byte, b *store.Batch, level int) []byte {
+// Atomic or Prepare, or introduces one Request.Atomic byte per request.
+func appendBatch(dst []byte, b *store.Batch) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(b.Requests)))
 	for i := range b.Requests {
 		r := &b.Requests[i]
 		dst = append(dst, r.DB, r.Proto)
-		args := argsWithCaller(r, level)
+		args := argsWithCaller(r)
 		dst = binary.AppendUvarint(dst, uint64(len(args)))
 		for _, a := range args {
 			dst = binary.AppendUvarint(dst, uint64(len(a)))
@@ -42,13 +42,20 @@ func appendBatch(dst []byte, b *store.Batch, level int) []byte {
 
 // appendRevision appends the sender's configuration revision, as the prefix of a batch for another shard. It
 // appends nothing if revision is 0. The prefix starts with a zero byte, which distinguishes it from a request
-// count. Older nodes never see the prefix, because revisions exist only once all nodes support
-// policy.RevisionsLevel.
+// count.
 func appendRevision(dst []byte, revision uint64) []byte {
 	if revision == 0 {
 		return dst
 	}
 	return binary.AppendUvarint(append(dst, 0), revision)
+}
+
+// newArgsMarker is a prefix without meaning, which a node of 0.9 puts before a batch with UNLESSBLOCKED. It must be
+// accepted: after a rejection, that node sends the batch again without the option, and blocked addresses pass.
+const newArgsMarker = "\x01\x00\x00\x01\x02V9"
+
+func trimNewArgsMarker(payload []byte) []byte {
+	return bytes.TrimPrefix(payload, []byte(newArgsMarker))
 }
 
 // cutRevision decodes and strips the optional prefix written by appendRevision.
@@ -63,8 +70,8 @@ func cutRevision(payload []byte) (revision uint64, batch []byte) {
 
 const (
 	batchAtomic  = 1
-	batchShared  = 2 // per-request Atomic flags follow; requires store.ScriptsLevel
-	batchPrepare = 3 // a Prepare batch, which has no Atomic requests; requires store.ShardsLevel
+	batchShared  = 2 // per-request Atomic flags follow
+	batchPrepare = 3 // a Prepare batch, which has no Atomic requests
 )
 
 func appendBool(dst []byte, v bool) []byte {
@@ -145,21 +152,19 @@ func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 }
 
 // A store.Caller is forwarded as four extra arguments in front of the request: callerMarker, the user, the address,
-// and the ACL rules (empty if unrestricted). An older leader rejects this as an unknown command, so a request never
-// runs without its ACL.
+// and the ACL rules (empty if unrestricted).
 const (
 	callerMarker   = "ACL"
 	callerArgCount = 4
 )
 
-// argsWithCaller returns a request's arguments for forwarding, prefixed with its caller. An unrestricted caller
-// matters only to the audit log, so it is omitted until all nodes support store.CallersLevel.
-func argsWithCaller(r *store.Request, level int) [][]byte {
+// argsWithCaller returns a request's arguments for forwarding, prefixed with its caller.
+func argsWithCaller(r *store.Request) [][]byte {
 	c, rights := r.Caller, ""
-	switch {
-	case c == nil, c.Rights == nil && level < store.CallersLevel:
+	if c == nil {
 		return r.Args
-	case c.Rights != nil:
+	}
+	if c.Rights != nil {
 		rights = c.Rights.String()
 	}
 	args := make([][]byte, 0, callerArgCount+len(r.Args))

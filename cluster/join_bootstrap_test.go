@@ -57,7 +57,7 @@ func TestANodeThatIsNotReadyAnswersCalls(t *testing.T) {
 	for kind := range rpc.KindCounts + 2 { // an unknown one too
 		payload := []byte("{}")
 		if kind == rpc.KindForward {
-			payload = appendBatch(nil, batchOf("take k 1"), 0)
+			payload = appendBatch(nil, batchOf("take k 1"))
 		}
 		answered := make(chan struct{})
 		n.serveCall(kind, payload, func([]byte) { close(answered) })

@@ -38,11 +38,6 @@ type Config struct {
 	Lookup   func(args [][]byte) (cmd int32, ok bool)
 	SlowRead func(cmd int32) bool
 
-	// HasNewWords, if not nil, reports whether a request may contain arguments that require version 9 of the node
-	// protocol. WithoutNewWords returns the arguments to send to an older leader instead.
-	HasNewWords     func(r *store.Request) bool
-	WithoutNewWords func(r *store.Request) [][]byte
-
 	// StaleDenials, if not nil, lets the leader deny requests from its applied state without a quorum round trip.
 	// The function reports whether a command is a check that may be evaluated on an engine.Probe. With this option,
 	// a deposed leader may keep denying for a quarter of ElectionTimeout.

@@ -71,8 +71,7 @@ type Group struct {
 	deadlines       deadlines
 	denials         *staleDenials // nil unless Config.StaleDenials is set
 
-	warnedOfOlderLeader atomic.Bool
-	slowRead            chan struct{} // a semaphore that allows one slow read at a time
+	slowRead chan struct{} // a semaphore that allows one slow read at a time
 
 	clock clusterClock
 

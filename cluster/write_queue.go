@@ -32,10 +32,6 @@ type pendingBatch struct {
 
 	revision uint64 // the sender's configuration revision, if the batch came from another shard
 
-	// markedFor is the ID of the node that this batch was last sent to with newArgsMarker. olderNode is the ID of a
-	// node that has rejected the marker. See forward_olderleader.go.
-	markedFor, olderNode string
-
 	state atomic.Int32
 
 	// Timeout tracking; see write_deadline.go.
