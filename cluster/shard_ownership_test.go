@@ -35,10 +35,8 @@ func TestARefusalUpdatesTheRoutingMap(t *testing.T) {
 		if seen != 2 {
 			t.Errorf("the router retries on shard %d", seen)
 		}
-		if !g.Moved(movedTo2(8).String()) || g.Shards().Owner[8] != 2 || g.Moved(reasonStopping.String()) {
-			t.Errorf("after Moved, shard %d has the slot", g.Shards().Owner[8])
-		}
-		if !g.Moved(store.CauseMoved.Reason(": without a record").String()) || g.Shards().Owner[0] != store.FirstShard {
+		g.deliverOutcome(&pendingBatch{batch: b}, store.NotApplied, store.ParseReason(store.CauseMoved.Reason(": without a record").String()))
+		if g.Shards().Owner[0] != store.FirstShard {
 			t.Errorf("after a refusal without a record, shard %d has slot 0", g.Shards().Owner[0])
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/persist/internal/durable"
 	"github.com/stint-dev/stint/persist/internal/journal"
 )
 
@@ -18,6 +19,13 @@ func wantLoss(t *testing.T, when, dir string, want gap.Cause) {
 	if got := r.Loss(); got.Cause != want {
 		t.Errorf("%s: the loss is %+v, want %q", when, got, want)
 	}
+}
+
+// markAsRestored marks the state file in dir as a backup that this version has restored.
+func markAsRestored(t *testing.T, dir, version string) {
+	t.Helper()
+	path := filepath.Join(dir, FileName)
+	must(t, markRestored(path, path, version, &durable.Default))
 }
 
 func TestAKillLosesUsageOnlyWhileTheJournalIsStopped(t *testing.T) {
@@ -39,7 +47,7 @@ func TestALossOutlastsAKillBeforeItsFlush(t *testing.T) {
 	f, ks := begin(t, dir, o)
 	decide(t, ks, 12, 0)
 	closed(t, f)
-	must(t, MarkRestored(dir, ""))
+	markAsRestored(t, dir, "")
 	var images []string
 	o.commit = func(do func() error) error {
 		images = append(images, killedCopy(t, dir))
@@ -94,7 +102,7 @@ func TestOnlyARollbackThatLosesNothingLeavesNoGap(t *testing.T) {
 		closed(t, f)
 		_, err := Backup(dir, filepath.Join(restored, FileName))
 		must(t, err)
-		must(t, MarkRestored(restored, tool))
+		markAsRestored(t, restored, tool)
 		wantLoss(t, "without a rollback", restored, gap.Restore)
 		path := filepath.Join(restored, FileName+MarkerSuffix)
 		text, err := os.ReadFile(path)

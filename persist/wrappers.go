@@ -123,9 +123,6 @@ type SnapshotOptions struct {
 	Retain int          // number of snapshots to keep; 0 means 2
 	Logger *slog.Logger // logs unusable snapshots; may be nil
 
-	// Deprecated: ForceGC has no effect, because writing a snapshot leaves no garbage to collect.
-	ForceGC bool
-
 	_ [0]func() // makes the struct non-comparable, so that adding a field of any type stays backward compatible
 }
 

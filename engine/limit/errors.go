@@ -13,11 +13,6 @@ var (
 	ErrPeriod   = errors.New("period must be 1 ms to 2^61 ns (about 73 years)")
 )
 
-// ErrLogFull is the error for a sliding log that already holds MaxLogEntries entries.
-//
-// Deprecated: nothing returns it, because a full log adds further costs to its newest entry.
-var ErrLogFull = errors.New("the sliding log is full: it holds at most 2000000 entries")
-
 // Errors for stored state that cannot be read. ErrDamaged means that the state is corrupt.
 var (
 	ErrDamaged = errors.New("corrupt value")

@@ -7,13 +7,8 @@ import (
 // ErrTTL reports a lease TTL that is out of range.
 var ErrTTL = errors.New("ttl must be 1 ms to 2^61 ns (about 73 years)")
 
-// Errors from Acquire. No decision is made when it returns an error.
-var (
-	// Deprecated: nothing returns ErrLeasesFull, because a lease beyond MaxLeases is denied.
-	ErrLeasesFull = errors.New("a key holds at most 65536 leases")
-
-	ErrLeaseCost = errors.New("a lease with this ID already exists with a different cost")
-)
+// ErrLeaseCost is an error from Acquire. No decision is made when Acquire returns it.
+var ErrLeaseCost = errors.New("a lease with this ID already exists with a different cost")
 
 // LeaseLimit is a concurrency limit: leases may hold up to Limit units at a time. A lease expires after TTL (ns)
 // unless it is renewed, so the units of a crashed holder are freed.

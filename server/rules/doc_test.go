@@ -22,7 +22,7 @@ func exampleOf(t *testing.T, document string) []byte {
 }
 
 func TestTheDocumentedFilesAreAccepted(t *testing.T) {
-	f, err := parsePolicies("docs/reference/policies.md", exampleOf(t, "reference/policies.md"))
+	f, err := ParsePolicies("docs/reference/policies.md", exampleOf(t, "reference/policies.md"))
 	if err != nil || len(f.All) < 3 {
 		t.Errorf("%v, %+v", err, f)
 	}

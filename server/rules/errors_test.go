@@ -78,7 +78,7 @@ func TestErrors(t *testing.T) {
 		{"policies:\n  a:\n    shadow: maybe\n    " + tb, "f:3:13: invalid shadow 'maybe': want true or false"},
 		{"policies:\n  a:\n    ban: {for: 1y, after: 1, within: 1}\n    " + tb, "f:3:16: invalid ban duration '1y': want a time like 30s, 15m, 1h or 1d (a plain number is seconds), from 1ms to 73 years; months and years vary in length: write days (30d), or for a quota use calendar-window, like calendar-window 100 month"},
 	} {
-		f, err := parsePolicies("f", []byte(c.text))
+		f, err := ParsePolicies("f", []byte(c.text))
 		if f != nil || err == nil {
 			t.Errorf("%q: no error", c.text)
 		} else if err.Error() != c.want {
@@ -96,7 +96,7 @@ func TestManyErrors(t *testing.T) {
 			want += fmt.Sprintf("\nf:%d:%d: capacity must be a single value", i+2, 32+len(fmt.Sprint(i)))
 		}
 	}
-	if _, err := parsePolicies("f", []byte(text)); err == nil || err.Error() != want[1:] {
+	if _, err := ParsePolicies("f", []byte(text)); err == nil || err.Error() != want[1:] {
 		t.Errorf("got\n%v\nwant%s", err, want)
 	}
 }
@@ -111,7 +111,7 @@ func FuzzFile(f *testing.F) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		got, err := parsePolicies("f", data)
+		got, err := ParsePolicies("f", data)
 		if err == nil {
 			for i := range got.All {
 				if err := got.All[i].Check(); err != nil {

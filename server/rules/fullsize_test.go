@@ -33,11 +33,11 @@ func TestNumberOfPolicies(t *testing.T) {
 	for i := range maxPolicies {
 		fmt.Fprintf(&b, "  p%d: {token-bucket: {capacity: 1, rate: 1}}\n", i)
 	}
-	if f, err := parsePolicies("f", []byte(b.String())); err != nil || len(f.All) != maxPolicies {
+	if f, err := ParsePolicies("f", []byte(b.String())); err != nil || len(f.All) != maxPolicies {
 		t.Errorf("%d policies: %v", maxPolicies, err)
 	}
 	b.WriteString("  one-more: {token-bucket: {capacity: 1, rate: 1}}\n")
-	if _, err := parsePolicies("f", []byte(b.String())); err == nil || err.Error() != "f:10002:3: the file has 10001 policies: want at most 10000" {
+	if _, err := ParsePolicies("f", []byte(b.String())); err == nil || err.Error() != "f:10002:3: the file has 10001 policies: want at most 10000" {
 		t.Errorf("one more: %v", err)
 	}
 }

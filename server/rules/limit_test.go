@@ -69,7 +69,7 @@ func TestGroupedRateWarns(t *testing.T) {
 	if err != nil || fmt.Sprint(r.warnings) != "[f:2:10"+want {
 		t.Errorf("rules: %+v, %v", r, err)
 	}
-	p, err := parsePolicies("f", []byte("policies:\n a:\n  rate: 1.000/h\n  capacity: 2\n  shadow: True"))
+	p, err := ParsePolicies("f", []byte("policies:\n a:\n  rate: 1.000/h\n  capacity: 2\n  shadow: True"))
 	if err != nil || fmt.Sprint(p.Warnings) != "[f:3:9"+want || !p.All[0].Shadow {
 		t.Errorf("policies: %+v, %v", p, err)
 	}
@@ -77,7 +77,7 @@ func TestGroupedRateWarns(t *testing.T) {
 
 func TestMoreLeasesThanAKeyHoldsWarn(t *testing.T) {
 	for limit, want := range map[string]int{"65536": 0, "65537": 1} {
-		p, err := parsePolicies("f", []byte("policies:\n a:\n  concurrency: {limit: "+limit+", ttl: 1d}"))
+		p, err := ParsePolicies("f", []byte("policies:\n a:\n  concurrency: {limit: "+limit+", ttl: 1d}"))
 		if err != nil || len(p.Warnings) != want || (want > 0 && p.Warnings[0].Line != 3) {
 			t.Errorf("policies with %s: %+v, %v", limit, p, err)
 		}

@@ -53,10 +53,11 @@ func ReadPolicies(path string) (*Policies, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parsePolicies(path, data)
+	return ParsePolicies(path, data)
 }
 
-func parsePolicies(path string, data []byte) (*Policies, error) {
+// ParsePolicies is like [ReadPolicies], but takes the file's content. path is used in errors.
+func ParsePolicies(path string, data []byte) (*Policies, error) {
 	all, _, err := decodePolicies(path, data, nil)
 	return all, err
 }

@@ -51,7 +51,7 @@ func say(policies []policy.Policy) string {
 }
 
 func TestParse(t *testing.T) {
-	f, err := parsePolicies("f", []byte(example))
+	f, err := ParsePolicies("f", []byte(example))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestBorrow(t *testing.T) {
 		{window, "no", "only a token bucket lends tokens: leave out BORROW for fixed-window"},
 		{window, "true", "f:2:7: only a token bucket lends tokens: leave out borrow for fixed-window"},
 	} {
-		f, err := parsePolicies("f", fmt.Appendf(nil, "policies:\n  a: {borrow: %s, %s}", x.value, x.limit))
+		f, err := ParsePolicies("f", fmt.Appendf(nil, "policies:\n  a: {borrow: %s, %s}", x.value, x.limit))
 		if err != nil {
 			if x.want == "" || !strings.HasSuffix(err.Error(), x.want) {
 				t.Errorf("borrow: %s: %v, want %q", x.value, err, x.want)
@@ -102,7 +102,7 @@ func TestBorrow(t *testing.T) {
 
 func TestNoPoliciesMustBeSaid(t *testing.T) {
 	for _, text := range []string{"policies: {}", "---\r\npolicies: {} # none\r\n...\r\n"} {
-		if f, err := parsePolicies("f", []byte(text)); err != nil || len(f.All) != 0 || f.Hash == "" {
+		if f, err := ParsePolicies("f", []byte(text)); err != nil || len(f.All) != 0 || f.Hash == "" {
 			t.Errorf("%q: %+v, %v", text, f, err)
 		}
 	}
@@ -110,7 +110,7 @@ func TestNoPoliciesMustBeSaid(t *testing.T) {
 
 func TestHashIsOfTheMeaning(t *testing.T) {
 	hash := func(text string) string {
-		f, err := parsePolicies("f", []byte(text))
+		f, err := ParsePolicies("f", []byte(text))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -223,7 +223,7 @@ func TestFileSaysWhatCommandsSay(t *testing.T) {
 			want = append(want, p)
 			text += toYAML(t, &p)
 		}
-		got, err := parsePolicies("f", []byte(text))
+		got, err := ParsePolicies("f", []byte(text))
 		if err != nil {
 			t.Fatalf("%s\n%v", text, err)
 		}

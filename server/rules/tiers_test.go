@@ -52,7 +52,7 @@ func TestTiersInTheFile(t *testing.T) {
 		{quota, "", "want tiers by name"},
 		{quota, "\n      " + strings.Join(many, "\n      "), "f:37:7: a has 33 tiers: want at most 32"},
 	} {
-		f, err := parsePolicies("f", fmt.Appendf(nil, "policies:\n  a:\n    %s\n    tiers: %s\n", x.limit, x.tiers))
+		f, err := ParsePolicies("f", fmt.Appendf(nil, "policies:\n  a:\n    %s\n    tiers: %s\n", x.limit, x.tiers))
 		if err != nil {
 			if !strings.Contains(err.Error(), x.want) {
 				t.Errorf("tiers: %s: %v, want %q", x.tiers, err, x.want)
@@ -66,7 +66,7 @@ func TestTiersInTheFile(t *testing.T) {
 func TestTiersAreInTheHash(t *testing.T) {
 	seen := map[string]string{}
 	for _, tiers := range []string{"{}", "{pro: {}}", "{pro: {capacity: 20}}", "{pro: {capacity: 20, rate: 2/s}}", "{team: {capacity: 20}}"} {
-		f, err := parsePolicies("f", []byte("policies: {a: {capacity: 10, rate: 1/s, tiers: "+tiers+"}}"))
+		f, err := ParsePolicies("f", []byte("policies: {a: {capacity: 10, rate: 1/s, tiers: "+tiers+"}}"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +108,7 @@ func TestRulesCountUnderThePolicyOfATier(t *testing.T) {
 		t.Errorf("forms: %q", got)
 	}
 
-	f, err := parsePolicies("p", []byte("policies: {q: {capacity: 1, rate: 1/s, tiers: {free: {}, pro: {}}}}"))
+	f, err := ParsePolicies("p", []byte("policies: {q: {capacity: 1, rate: 1/s, tiers: {free: {}, pro: {}}}}"))
 	if err != nil {
 		t.Fatal(err)
 	}
