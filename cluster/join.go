@@ -94,9 +94,8 @@ func (g *Group) tryToJoin() (joined bool, reason string, err error) {
 type joinRequest struct {
 	ID, Node, Addr string
 	Level          int
-	Durability     string // always "strict"; older releases require the field
 }
 
 func (g *Group) askToJoin(ctx context.Context, addr, leader string) error {
-	return g.sendControlRPC(ctx, addr, leader, rpc.KindJoin, joinRequest{string(g.id), g.cfg.NodeID, g.addr(), formatLevel(), "strict"})
+	return g.sendControlRPC(ctx, addr, leader, rpc.KindJoin, joinRequest{string(g.id), g.cfg.NodeID, g.addr(), formatLevel()})
 }

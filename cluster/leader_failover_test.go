@@ -115,7 +115,7 @@ func TestATransferOnSlowDisksIsOneElection(t *testing.T) {
 			for range 2 * size {
 				leader := s.leader()
 				to, term := s.after(leader), s.node(leader).raft.CurrentTerm()
-				s.frozen.Store(to, true) // it abstains from polls, like an older release
+				s.frozen.Store(to, true) // it abstains from polls
 				if err := s.node(leader).Transfer(s.nodes[to].name); err != nil {
 					t.Fatal(err)
 				}

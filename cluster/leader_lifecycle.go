@@ -142,13 +142,13 @@ func (g *Group) onStateChanged() {
 	}
 }
 
-// proposeInitialEntries runs on a new leader. It commits the cluster's settings if they are missing, any pending
-// import, and this node's member record if it has changed.
+// proposeInitialEntries runs on a new leader. It commits the cluster's settings if they are missing or below
+// store.BaseLevel, any pending import, and this node's member record if it has changed.
 func (p *proposer) proposeInitialEntries() error {
 	g := p.g
 	v := g.state.View()
-	if v.Settings.ClusterID == "" {
-		if err := p.propose(state.SetSettings, state.Settings{ClusterID: g.currentClusterID(), Level: max(g.bootstrapLevel, 1)}); err != nil {
+	if v.Settings.Level < store.BaseLevel {
+		if err := p.proposeBaseLevel(v.Settings); err != nil {
 			return err
 		}
 	}

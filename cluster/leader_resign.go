@@ -116,7 +116,6 @@ func (g *Group) leaderStallReason(r leaderRoute) string {
 	}
 	switch {
 	case slow:
-		// A leader before version 11 of the node protocol names no wait, and does not hand over by itself.
 		const advice = "if only the leader's disk is slow, send RAFT TRANSFER to the leader; otherwise raise that timeout"
 		return "commits take longer than --decision-timeout: " + cmp.Or(g.waits.describeWaits(), advice)
 	case stuck:

@@ -155,5 +155,5 @@ func (g *Group) addNodeByName(ctx context.Context, node, addr string) error {
 	case n.Import:
 		return adminErrorf("node %s at %s already has data: check the address. Only a node without data can be added", node, addr)
 	}
-	return g.addNode(ctx, joinRequest{n.ID, n.Node, addr, n.Level, n.Durability})
+	return g.addNode(ctx, joinRequest{n.ID, n.Node, addr, n.Level})
 }

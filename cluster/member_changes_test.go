@@ -175,7 +175,7 @@ func TestTwoNewNodesWithOneNameAreNotBothTakenIn(t *testing.T) {
 		l := s.node(s.leader())
 		answers := make(chan error)
 		for _, id := range []string{"new.1", "new.2"} {
-			r := joinRequest{ID: id, Node: "new", Addr: "sim9" + id, Level: formatLevel(), Durability: "strict"}
+			r := joinRequest{ID: id, Node: "new", Addr: "sim9" + id, Level: formatLevel()}
 			go func() { answers <- l.addNode(t.Context(), r) }()
 		}
 		if a, b := <-answers, <-answers; (a == nil) == (b == nil) {

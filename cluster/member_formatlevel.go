@@ -13,6 +13,16 @@ import (
 // yet. It takes no lock.
 func (g *Group) FormatLevel() int { return g.state.Level() }
 
+// proposeBaseLevel commits the settings of a new cluster, or raises those of an old one to store.BaseLevel. It ignores the
+// members' records: that of a dead member would keep the level low for good.
+func (p *proposer) proposeBaseLevel(settings state.Settings) error {
+	if settings.ClusterID == "" {
+		settings.ClusterID = p.g.currentClusterID()
+	}
+	settings.Level = max(store.BaseLevel, p.g.bootstrapLevel)
+	return p.propose(state.SetSettings, settings)
+}
+
 // raiseFormatLevel raises the cluster's format level to the highest level that all members, including non-voters,
 // support.
 func (g *Group) raiseFormatLevel(ctx context.Context, config raft.Configuration, v state.View) {
@@ -47,5 +57,5 @@ func (g *Group) policyFormatLevel(s *state.Shard) (level int, unsure bool) {
 	if others >= level {
 		return level, false
 	}
-	return min(level, max(others, store.ShardsLevel, g.cfg.Keyspace.PolicyLevel())), others == 0
+	return min(level, max(others, store.BaseLevel, g.cfg.Keyspace.PolicyLevel())), others == 0
 }

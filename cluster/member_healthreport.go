@@ -29,16 +29,16 @@ type memberHealth struct {
 	Alive   bool          `json:"alive"`
 	Behind  uint64        `json:"behind"` // replication lag, in entries
 
-	CatchingUp *bool `json:"catching_up,omitempty"` // nil from a leader before version 3 of the node protocol
-	CannotCall bool  `json:"cannot_call,omitempty"` // the follower responds, but its reports do not arrive; since version 10
+	CatchingUp bool `json:"catching_up"`
+	CannotCall bool `json:"cannot_call,omitempty"` // the follower responds, but its reports do not arrive
 }
 
 // reportReply is the leader's reply to a follower's periodic report.
 type reportReply struct {
 	Refused *adminError             `json:"refused,omitempty"`
 	Members map[string]memberHealth `json:"members,omitempty"` // keyed by Raft ID
-	Hints   []port.Hint             `json:"hints,omitempty"`   // the peers' recent IP addresses; sent since version 7 of the node protocol
-	Slow    bool                    `json:"slow,omitempty"`    // the leader rejects the report because its commits come too late; since version 10
+	Hints   []port.Hint             `json:"hints,omitempty"`   // the peers' recent IP addresses
+	Slow    bool                    `json:"slow,omitempty"`    // the leader rejects the report because its commits come too late
 }
 
 // permanentProblem returns the leader's reason for rejecting the report, or "" if the report was accepted or the
@@ -175,7 +175,7 @@ func (g *Group) followerHealth() map[string]memberHealth {
 		// A single failed request marks a node as not alive, so that an operator doing a rolling replacement sees
 		// the loss immediately.
 		c.Alive = c.Silence >= 0 && c.Silence < g.livenessTimeout() && !a.unreachable
-		c.CatchingUp = new(g.isCatchingUp(a))
+		c.CatchingUp = g.isCatchingUp(a)
 		// A follower that has just found its leader may still be waiting for the probes of rediscoverPeers.
 		c.CannotCall = c.Alive && g.acks.timeWithoutReport(s.ID) >= g.callSilenceTimeout()+peer.ProbeTimeout
 		if !a.seen.IsZero() {
@@ -190,20 +190,11 @@ func (g *Group) followerHealth() map[string]memberHealth {
 // entries within the last livenessTimeout, and no request to it has failed since.
 func (g *Group) isCatchingUp(a ack) bool { return time.Since(a.caughtUp) >= g.livenessTimeout() }
 
-// isCatchingUp returns the CatchingUp flag. If the leader's release is too old to send the flag, it estimates from
-// the lag.
-func (c memberHealth) isCatchingUp() bool {
-	if c.CatchingUp != nil {
-		return *c.CatchingUp
-	}
-	return c.Behind > farBehind
-}
-
 // updateCaughtUp sets g.caughtUp from the leader's view of this node. If a new leader has no view of this node yet,
 // the value is kept. Otherwise an election would drop all followers from the load balancer at once. A commit index
 // of 0 means that this node has so far received only heartbeats, not replication.
 func (g *Group) updateCaughtUp(members map[string]memberHealth) {
 	if own, ok := members[string(g.id)]; ok && own.Silence >= 0 {
-		g.caughtUp.Store(!own.isCatchingUp() && g.raft.CommitIndex() > 0)
+		g.caughtUp.Store(!own.CatchingUp && g.raft.CommitIndex() > 0)
 	}
 }

@@ -11,15 +11,12 @@ func (g *Group) ownMemberRecord() state.Member {
 	return state.Member{
 		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Clients: g.cfg.Clients,
 		MaxLevel: formatLevel(), Version: g.cfg.Version, Hold: g.state.View().Members[string(g.id)].Hold,
-		CertificateExpiry: g.certExpiryToPublish(), ClusterAddr: g.clusterAddrToPublish(),
+		CertificateExpiry: g.certificateExpiry(), ClusterAddr: g.ownClusterAddr(),
 	}
 }
 
 // The address of a node's Redis Cluster port is part of the replicated membership, so that every node can send
 // Cluster clients to the others.
-
-// clusterAddrLevel is the format level from which members have a ClusterAddr.
-const clusterAddrLevel = 8
 
 // SetClusterAddr publishes where Redis Cluster clients reach this node: host:port or tls:host:port. Call it once
 // that port accepts connections.
@@ -32,28 +29,16 @@ func (g *Group) ownClusterAddr() string {
 	return ""
 }
 
-// clusterAddrToPublish returns this node's Redis Cluster address, or "" while the cluster's format level is below
-// clusterAddrLevel. Older nodes would drop the field, and their state would diverge.
-func (g *Group) clusterAddrToPublish() string {
-	if g.state.View().Settings.Level < clusterAddrLevel {
-		return ""
-	}
-	return g.ownClusterAddr()
-}
-
 // publishClusterAddr updates the leader's own member record if its Redis Cluster address has changed. Followers
 // send their address with each report.
 func (g *Group) publishClusterAddr(ctx context.Context) {
-	if g.clusterAddrToPublish() != g.state.View().Members[string(g.id)].ClusterAddr {
+	if g.ownClusterAddr() != g.state.View().Members[string(g.id)].ClusterAddr {
 		_ = g.updateMember(ctx, g.ownMemberRecord())
 	}
 }
 
 // Certificate expiry times are part of the replicated membership. Every node can therefore report an expired
 // certificate, even if the expiry has disconnected the affected node or left the cluster without a leader.
-
-// expiryLevel is the format level from which members have a CertificateExpiry.
-const expiryLevel = 5
 
 // certificateExpiry returns when this node's certificate expires, in Unix seconds, or 0 if there is none.
 func (g *Group) certificateExpiry() int64 {
@@ -63,19 +48,10 @@ func (g *Group) certificateExpiry() int64 {
 	return 0
 }
 
-// certExpiryToPublish returns this node's certificate expiry, or 0 while the cluster's format level is below
-// expiryLevel. Older nodes would drop the field, and their state would diverge.
-func (g *Group) certExpiryToPublish() int64 {
-	if g.state.View().Settings.Level < expiryLevel {
-		return 0
-	}
-	return g.certificateExpiry()
-}
-
 // publishCertExpiry updates the leader's own member record after a certificate reload. Followers send their expiry
 // with each report.
 func (g *Group) publishCertExpiry(ctx context.Context) {
-	if g.certExpiryToPublish() != g.state.View().Members[string(g.id)].CertificateExpiry {
+	if g.certificateExpiry() != g.state.View().Members[string(g.id)].CertificateExpiry {
 		_ = g.updateMember(ctx, g.ownMemberRecord())
 	}
 }

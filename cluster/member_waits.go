@@ -28,7 +28,7 @@ const (
 	waitReplyTTL = 3 * waitInterval       // a member without a reply for this long is silent
 )
 
-// waitReply is the reply to rpc.KindWait. The rejection by an older node decodes as no wait.
+// waitReply is the reply to rpc.KindWait.
 type waitReply struct {
 	For store.Wait `json:"for,omitempty"`
 }

@@ -21,7 +21,7 @@ const (
 	statsBackoff = 5 * time.Second
 )
 
-// statsReply is the reply to rpc.KindCounts. Older nodes reply with an adminError, which leaves Counts nil.
+// statsReply is the reply to rpc.KindCounts. A rejection leaves Counts nil.
 type statsReply struct{ Counts *store.NodeCounts }
 
 const reasonNoReply = "the node does not answer"
@@ -99,8 +99,6 @@ func (g *Group) fetchNodeStats(ctx context.Context, calls Calls, id, addr string
 	switch {
 	case err == nil && reply.Counts != nil:
 		return *reply.Counts
-	case err == nil:
-		return missing("the node runs an older version, which does not support stats queries")
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		g.statsTimedOut.Store(raft.ServerID(id), time.Now())
 		return missing(reasonNoReply)

@@ -17,18 +17,13 @@ import (
 // faultyCalls changes what happens to rpc.KindCounts on its way to node n1.
 type faultyCalls struct {
 	Calls
-	older, hangs *atomic.Bool // n1 runs a version that does not know the call; it never answers
+	hangs *atomic.Bool // n1 never answers
 }
 
 func (c faultyCalls) Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error) {
-	if kind == rpc.KindCounts && identity.NodeName(to) == "n1" {
-		if c.hangs.Load() {
-			<-ctx.Done()
-			return nil, port.ErrLost
-		}
-		if c.older.Load() {
-			kind = 200
-		}
+	if kind == rpc.KindCounts && identity.NodeName(to) == "n1" && c.hangs.Load() {
+		<-ctx.Done()
+		return nil, port.ErrLost
 	}
 	return c.Calls.Call(ctx, addr, to, kind, payload)
 }
@@ -52,8 +47,8 @@ func TestEveryNodeIsAskedWhatItHasCounted(t *testing.T) {
 		return fmt.Sprint(byName)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		var older, hangs atomic.Bool
-		s := newSim(t, 3, 0, func(_ int, c *Config) { c.calls = faultyCalls{c.calls, &older, &hangs} })
+		var hangs atomic.Bool
+		s := newSim(t, 3, 0, func(_ int, c *Config) { c.calls = faultyCalls{c.calls, &hangs} })
 		defer s.stop()
 		s.leader()
 		time.Sleep(time.Minute - time.Duration(time.Now().UnixNano())%time.Minute) // all is in one minute
@@ -73,11 +68,6 @@ func TestEveryNodeIsAskedWhatItHasCounted(t *testing.T) {
 			}
 		}
 
-		older.Store(true)
-		if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:the node runs an older version, which does not support stats queries n2:3 3 3]"; got != want {
-			t.Errorf("with an older node: %s, want %s", got, want)
-		}
-		older.Store(false)
 		hangs.Store(true)
 		begun := time.Now()
 		for range 100 {

@@ -158,7 +158,7 @@ func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Config
 			v.Alive = v.Contact < g.livenessTimeout()
 		case ok && k.Silence >= 0:
 			v.Alive, v.Contact, v.Behind = k.Alive, k.Silence+age, k.Behind
-			v.CatchingUp = k.Alive && k.isCatchingUp()
+			v.CatchingUp = k.Alive && k.CatchingUp
 			v.CannotCallLeader = k.CannotCall
 		}
 		present[v.ServerID], present[v.NodeID] = true, true

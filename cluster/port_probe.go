@@ -3,10 +3,14 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
@@ -15,7 +19,7 @@ import (
 func (g *Group) localPeerInfo() peer.Info {
 	n := peer.Info{
 		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Cluster: g.currentClusterID(), Level: formatLevel(),
-		Durability: "strict", Import: g.hasImport(), Stopping: g.stopping.Load(), Restoring: g.restoreWait.claimed.Load(),
+		Import: g.hasImport(), Stopping: g.stopping.Load(), Restoring: g.restoreWait.claimed.Load(),
 	}
 	if g.cfg.Port != nil {
 		join, expect := g.cfg.Port.seedAddrs()
@@ -65,4 +69,14 @@ func (g *Group) probeNode(ctx context.Context, addr string, id raft.ServerID) (n
 	err = g.callJSON(ctx, addr, string(id), rpc.KindProbe, nil, &n)
 	g.learnIPHints(n.Hints)
 	return n, err
+}
+
+// versionConflictReason returns upgrade advice if any probe failed because of a protocol version mismatch, or "".
+func versionConflictReason(failed map[string]error) string {
+	for _, addr := range slices.Sorted(maps.Keys(failed)) {
+		if refused := new(port.RefusedError); errors.As(failed[addr], &refused) && refused.Code == port.WrongVersion {
+			return refused.Text
+		}
+	}
+	return ""
 }

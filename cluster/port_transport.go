@@ -44,7 +44,6 @@ func (g *Group) openPort() {
 		Self:      func() port.Identity { return port.Identity{Cluster: g.currentClusterID(), ID: string(g.id)} },
 		Serve:     g.serveCall,
 		Lost:      g.failover.Suspect,
-		Version1:  port.Version1{Probe: rpc.KindProbe, Check: checkVersion1, Locate: g.lookupMemberAddr, Ambiguous: rpc.KindForward},
 		MaxFrame:  maxForwardBytes,
 		Log:       g.log,
 
@@ -71,8 +70,7 @@ func (g *Group) openPort() {
 	}
 }
 
-// streamTimeout is how long the receiver of a Raft request may be silent. For a receiver before version 10 of the node
-// protocol, it limits the whole request.
+// streamTimeout is how long the receiver of a Raft request may be silent.
 func (g *Group) streamTimeout() time.Duration { return max(2*g.cfg.ElectionTimeout, 2*time.Second) }
 
 // addressProvider resolves Raft IDs for Raft's transport. It returns host:port#ID, so that the handshake can verify
@@ -98,8 +96,7 @@ func (a addressProvider) ServerAddr(id raft.ServerID) (raft.ServerAddress, error
 func openOutboundPort(config *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) *port.Port {
 	return port.Open(port.Options{
 		Listener: make(noListener), ClientTLS: config, Dial: dial, MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),
-		Self:     func() port.Identity { return port.Identity{ID: "operator"} },
-		Version1: port.Version1{Probe: rpc.KindProbe, Check: checkVersion1},
+		Self: func() port.Identity { return port.Identity{ID: "operator"} },
 	})
 }
 

@@ -69,7 +69,6 @@ func TestLargeEntriesArriveInBoundedRequests(t *testing.T) {
 				defer s.stop()
 				leader := s.leader()
 				late := s.after(leader)
-				soon(t, 2*time.Second, "strings can be stored", func() bool { return s.node(leader).state.Level() > 1 })
 				s.halt(late)
 				conf := s.nodes[late].conf
 				s.nodes[late].conf = func(c *Config) { conf(c); c.Log = largestAppend{slowAppends{c.Log}, &largest} }

@@ -32,7 +32,6 @@ func TestTheLogKeptForFollowersCausesNoFurtherSnapshot(t *testing.T) {
 		s := newSim(t, 3, 0, func(_ int, c *Config) { c.SnapshotBytes = 32 << 10 })
 		defer s.stop()
 		g := s.node(s.leader())
-		soon(t, 2*time.Second, "strings can be stored", func() bool { return g.state.Level() > 1 })
 		do(g, "put k "+strings.Repeat("v", 48<<10))
 		for range 10 {
 			time.Sleep(time.Second)

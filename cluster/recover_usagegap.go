@@ -7,7 +7,6 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/gap"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -15,14 +14,13 @@ import (
 // the loss is saved in the replicated settings, where it survives a crash or failover. The next leader then turns
 // it into a usage gap.
 
-// recordUsageGap converts any data loss recorded in the settings into a usage gap. The conversion is postponed
-// until all nodes support policy.InvoiceLevel. On a recovered shard, it is also postponed until the shard has
-// verified its slots. An error stops the proposer.
+// recordUsageGap converts any data loss recorded in the settings into a usage gap. On a recovered shard, that is
+// postponed until the shard has verified its slots. An error stops the proposer.
 func (p *proposer) recordUsageGap(ctx context.Context) error {
 	g := p.g
 	settings, shard := g.state.View().Settings, g.state.Shard()
 	unverified := shard != nil && shard.Unverified
-	if settings.Loss == (gap.Loss{}) || settings.Level < policy.InvoiceLevel || unverified {
+	if settings.Loss == (gap.Loss{}) || unverified {
 		return nil
 	}
 	add := func(tx *engine.Tx) { _ = engine.GapsOf(tx).AddLoss(settings.Loss) } // the required format level was checked above

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
-	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/splitbrain"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
@@ -35,7 +34,7 @@ func OpenLookout(node string, p PortConfig, log *slog.Logger) *Lookout {
 	l.port = port.Open(port.Options{
 		Listener: p.Listener, ServerTLS: p.ServerTLS, ClientTLS: p.ClientTLS, GetClientTLS: p.GetClientTLS, Dial: p.Dial,
 		Self: func() port.Identity { return self }, Single: true, Misdirected: l.splitBrain.NoteCaller,
-		Version1: port.Version1{Probe: rpc.KindProbe, Check: checkVersion1}, MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),
+		MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel

@@ -16,13 +16,9 @@ const (
 	scriptCmd     = -1 // the Request.Cmd of a script operation
 )
 
-// Script runs op on the leader and waits for the outcome. If the format level is below store.ScriptsLevel, it does
-// nothing and returns Decided with an empty result. The scripts of a store.ScriptLoad are submitted concurrently,
-// so that they can share a group commit.
+// Script runs op on the leader and waits for the outcome. The scripts of a store.ScriptLoad are submitted
+// concurrently, so that they can share a group commit.
 func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o store.Outcome, why string) {
-	if level := g.FormatLevel(); level > 0 && level < store.ScriptsLevel {
-		return nil, store.Decided, ""
-	}
 	parts := [][][]byte{args}
 	if op == store.ScriptLoad { // the node protocol allows only one script per batch
 		parts = slices.Collect(slices.Chunk(args, 1))
@@ -43,14 +39,11 @@ func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o stor
 	}
 	running.Wait()
 	for i := range batches {
-		switch b := &batches[i]; {
-		case b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand:
-			return nil, store.Decided, ""
-		case b.Outcome != store.Decided:
+		b := &batches[i]
+		if b.Outcome != store.Decided {
 			return nil, b.Outcome, b.Why
-		default:
-			result = append(result, b.Out...)
 		}
+		result = append(result, b.Out...)
 	}
 	if shared {
 		if err := g.DeliverCatalog(g.ctx); err != nil {
@@ -71,9 +64,6 @@ func isScriptOp(args [][]byte) bool {
 
 // runScriptOp executes a request built by Group.Script, and appends the result to out.
 func (p *proposer) runScriptOp(args [][]byte, out []byte) []byte {
-	if p.overlay.Level < store.ScriptsLevel {
-		return out
-	}
 	switch store.ScriptOp(args[1]) {
 	case store.ScriptLoad:
 		fits := p.scripts.Load(args[2])

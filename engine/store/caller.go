@@ -1,8 +1,5 @@
 package store
 
-// CallersLevel is the engine.FormatLevel from which every node of a cluster understands a forwarded Caller.
-const CallersLevel = 6
-
 // Caller identifies the client that sent a request. It is set only for commands whose keys are not known until they
 // run, such as scripts and SCAN.
 type Caller struct {

@@ -182,3 +182,7 @@ func (s *ClusterStatus) Ready() (ok bool, why string) {
 	}
 	return true, ""
 }
+
+// BaseLevel is the engine.FormatLevel of the previous release. Nodes admit no peer that cannot read it, and a leader
+// commits it before it serves, so only the features of higher levels need a gate.
+const BaseLevel = 16

@@ -7,8 +7,7 @@ import (
 )
 
 // Ballot is both the request and the reply of a poll, in which voters agree that the leader is lost and pick a
-// candidate. Its JSON is part of the node protocol. The zero value is an abstention. Nodes older than protocol
-// version 3 reply with an error, which decodes to the zero value.
+// candidate. Its JSON is part of the node protocol. The zero value is an abstention.
 type Ballot struct {
 	ID        raft.ServerID `json:"id"`
 	Term      uint64        `json:"term"`

@@ -20,7 +20,7 @@ func TestWhoWinsAPoll(t *testing.T) {
 		"a tie, with the higher ID":     {false, false, func(b *Ballot) { b.ID = "a" }},
 		"the lower ID cannot stand":     {false, true, func(b *Ballot) { b.ID, b.Eligible = "a", false }},
 		"the other hears the leader":    {false, false, func(b *Ballot) { b.Misses = false }},
-		"an older release":              {false, false, func(b *Ballot) { *b = Ballot{} }},
+		"an abstention":                 {false, false, func(b *Ballot) { *b = Ballot{} }},
 		"a longer log":                  {false, false, func(b *Ballot) { b.LastIndex, b.Eligible = 11, false }},
 		"a longer log of an older term": {false, true, func(b *Ballot) { b.LastTerm, b.LastIndex = 4, 99 }},
 		"a newer term":                  {false, false, func(b *Ballot) { b.Term++ }},

@@ -16,14 +16,12 @@ type Info struct {
 	Member         bool     // the node has started Raft
 	Join           []string // the node's seed addresses, sorted
 	Expect         int
-	Level          int    // the newest format level that the node supports
-	Durability     string // always "strict"; older releases require the field
+	Level          int // the newest format level that the node supports
 	Servers        []state.Server
 	Leader         string // the leader's Raft ID; empty if unknown
 	LeaderAddr     string
 	Import         bool // the node has an import file to bootstrap a cluster from
 
-	// The following fields were added in protocol version 7.
 	Declared []string    `json:",omitempty"` // the sorted addresses in the node's members file
 	Demoted  bool        `json:",omitempty"` // the node has caught up, but stays a non-voter until it is explicitly promoted
 	Stopping bool        `json:",omitempty"` // the node is shutting down, so it must not be promoted

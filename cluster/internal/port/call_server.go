@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"log/slog"
 	"maps"
 	"net"
 )
@@ -35,12 +34,6 @@ func (p *Port) serveCalls(h hello, c *conn) {
 		if f.kind == 0 || f.kind >= reservedKinds {
 			continue
 		}
-		if !c.verified && f.kind == p.o.Version1.Ambiguous {
-			if err := p.verifyCallerVersion(c, h); err != nil {
-				p.logRateLimited(slog.LevelWarn, "unverified "+h.From, "dropping a call from a node that may run an incompatible release", "node", h.From, "error", err)
-				return
-			}
-		}
 		p.o.Serve(f.kind, f.payload, func(reply []byte) {
 			kind := uint8(kindReply)
 			if len(reply) > p.o.MaxFrame {
@@ -58,8 +51,6 @@ var errDraining = errors.New("the node is stopping")
 // Drain lets incoming calls finish, so that Close does not leave their outcome unknown. Drain asks the peers to
 // stop sending calls and to disconnect once they have all replies, and waits for them until ctx is done. New
 // connections are dropped.
-//
-// A peer older than protocol version 3 ignores the request, and is served until ctx is done.
 func (p *Port) Drain(ctx context.Context) {
 	p.mu.Lock()
 	p.draining = true

@@ -13,9 +13,6 @@ type conn struct {
 	p      *Port
 	socket net.Conn
 
-	version  uint8 // the negotiated protocol version
-	verified bool  // the peer of this incoming connection is known to be compatible; see Version1
-
 	// readTimeout is how long a read of an RPC connection may wait for data. Writes have no timeout: both sides send
 	// heartbeats, so a read notices a dead peer, however large a frame and however slow the link.
 	readTimeout time.Duration

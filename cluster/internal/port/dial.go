@@ -10,24 +10,8 @@ import (
 	"time"
 )
 
-// connect opens a connection to a compatible node, by the deadline of ctx.
+// connect dials a node and does the handshake, by the deadline of ctx.
 func (p *Port) connect(ctx context.Context, addr string, h hello) (*conn, error) {
-	c, err := p.dialAndHandshake(ctx, addr, h)
-	if err != nil || h.foreign {
-		return c, err
-	}
-	if err := p.verifyPeerVersion(ctx, c.version, addr, h.To); err != nil {
-		_ = c.Close()
-		if refused := new(RefusedError); errors.As(err, &refused) {
-			p.logRateLimited(slog.LevelWarn, "incompatible "+addr, "another node runs an incompatible release", "addr", addr, "why", refused.Text)
-		}
-		return nil, err
-	}
-	return c, nil
-}
-
-// dialAndHandshake dials a node and does the handshake, by the deadline of ctx.
-func (p *Port) dialAndHandshake(ctx context.Context, addr string, h hello) (*conn, error) {
 	var d dialResult
 	if hasHostname(addr) {
 		d = p.dialHostname(ctx, addr, h)
@@ -66,7 +50,7 @@ func (p *Port) dial(ctx context.Context, endpoint, addr string, h hello) (d dial
 		return d
 	}
 	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Now()) })
-	c.version, d.err = p.clientHandshake(ctx, c, addr, h)
+	d.err = p.clientHandshake(ctx, c, addr, h)
 	if !stop() && d.err == nil {
 		d.err = fmt.Errorf("handshake with %s: %w", addr, ctx.Err())
 	}

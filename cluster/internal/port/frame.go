@@ -22,8 +22,8 @@ const (
 	kindReply     = 0xff
 	kindTooLarge  = 0xfe // sent instead of a reply that exceeds the frame limit
 	kindHeartbeat = 0xfb // a keepalive without payload
-	kindDrain     = 0xfa // the sender is shutting down (see Drain); since protocol version 3
-	kindReceiving = 0xf9 // a heartbeat on a Raft stream, after bytes have arrived; since protocol version 10
+	kindDrain     = 0xfa // the sender is shutting down (see Drain)
+	kindReceiving = 0xf9 // a heartbeat on a Raft stream, after bytes have arrived
 )
 
 // HeartbeatInterval is how often each side of an idle RPC connection sends a heartbeat.

@@ -13,7 +13,7 @@ import (
 )
 
 // clientHandshake performs the TLS and protocol handshakes on an outgoing connection.
-func (p *Port) clientHandshake(ctx context.Context, c *conn, addr string, h hello) (version uint8, err error) {
+func (p *Port) clientHandshake(ctx context.Context, c *conn, addr string, h hello) error {
 	config := p.o.ClientTLS
 	if p.o.GetClientTLS != nil {
 		config = p.o.GetClientTLS()
@@ -22,14 +22,14 @@ func (p *Port) clientHandshake(ctx context.Context, c *conn, addr string, h hell
 		if config.ServerName == "" {
 			host, _, err := net.SplitHostPort(addr)
 			if err != nil {
-				return 0, fmt.Errorf("TLS with %s: %w", addr, err)
+				return fmt.Errorf("TLS with %s: %w", addr, err)
 			}
 			config = config.Clone()
 			config.ServerName = host
 		}
 		t := tls.Client(c.socket, config)
 		if err := t.HandshakeContext(ctx); err != nil {
-			return 0, fmt.Errorf("TLS with %s: %w", addr, err)
+			return fmt.Errorf("TLS with %s: %w", addr, err)
 		}
 		c.Conn = t
 	}
@@ -46,12 +46,12 @@ func (p *Port) clientHandshake(ctx context.Context, c *conn, addr string, h hell
 		_, err = c.Write(b)
 	}
 	if err == nil {
-		version, err = readHelloReply(c)
+		_, err = readHelloReply(c, addr)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("handshake with %s: %w", addr, err)
+		return fmt.Errorf("handshake with %s: %w", addr, err)
 	}
-	return version, nil
+	return nil
 }
 
 // serverHandshake performs the TLS and protocol handshakes on an incoming connection.
@@ -73,19 +73,12 @@ func (p *Port) serverHandshake(c *conn) (h hello, err error) {
 		err = p.checkHello(h)
 		p.reportMisdirected(h, err)
 	}
-	if err == nil {
-		// If the version check is inconclusive, accept the peer as unverified.
-		if verdict := p.verifyCallerVersion(c, h); errors.As(verdict, new(*RefusedError)) {
-			err = verdict
-		}
-	}
 	if err != nil {
 		if refused := new(RefusedError); errors.As(err, &refused) {
 			_, _ = c.Write(appendHelloReply(nil, 0, refused))
 		}
 		return h, err
 	}
-	c.version = h.Version
 	p.learnCallerIP(Hint{Addr: h.Addr, ID: h.From, IP: ipOf(c.RemoteAddr())})
 	if _, err := c.Write(appendHelloReply(nil, h.Version, nil)); err != nil {
 		return h, err

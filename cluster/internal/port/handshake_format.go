@@ -13,42 +13,31 @@ import (
 //	class (1 byte: 'R' a stream for Raft, 'C' calls), "stint",
 //	lowest and highest version of the protocol it speaks (1 byte each),
 //	length of what follows (2 bytes, little endian),
-//	cluster, own ID, ID of the node it means to reach: each a length (1 byte) and bytes,
-//	since version 7 its advertised address, in the same form
+//	cluster, own ID, ID of the node it means to reach, its advertised address: each a length (1 byte) and bytes
 //
 // and is answered with
 //
 //	"stint", code (1 byte, 0: accepted), version chosen (1 byte), length (1 byte)
 //	and text of the reason for a rejection
 //
+// With the code WrongVersion, the version is the receiver's highest, or 0 before version 12.
+//
 // Later versions may append fields to the dialing node's message. Older nodes skip them.
 //
-// The version covers the frames and the payloads of all calls. Any change that an older node would misread needs
-// a new version, and a line in docs/reference/compatibility.md. The type Version1 works around a change that was
-// made without a new version. The versions added:
+// The version covers the frames and the payloads of all calls. Any change of them needs a new version, and a line in
+// docs/reference/compatibility.md. A node speaks its own version and that of the previous release:
 //
-//	2  the encoding of forwarded replies used by release 0.2
-//	3  polls, draining, and the status of a catch-up
-//	4  calls between shards, and rejections for moved slots
-//	5  a call that sets maxmemory
-//	6  calls about revisions, the revision in batches for other shards, digests of users, counts of used policies
-//	7  the caller's address in the hello; the peers' IPs in replies to reports and probes; in replies to probes,
-//	   the members file and whether the node is demoted, stopping or waiting for a backup
-//	8  rejection by a single server, and asking whether a node has the memory to parse a revision
-//	9  the option UNLESSBLOCKED in forwarded batches, after a marker that makes older nodes reject them
-//	10 heartbeats and frames from the receiver of a Raft stream; in replies to reports, who cannot call the leader,
-//	   and whether its commits come too late
-//	11 a call that asks what a node is waiting for, and that wait in the nodes of a shard's report
+//	11 release 0.9
+//	12 no marker before a forwarded batch with UNLESSBLOCKED, and no durability in probes and join requests
 const (
 	classRaft  = 'R'
 	classCalls = 'C'
 
-	magic       = "stint"
-	minVersion  = 1
-	maxVersion  = 11
-	addrVersion = 7 // the first protocol version whose hello includes an address
+	magic      = "stint"
+	minVersion = 11
+	maxVersion = 12
 
-	streamHeartbeatVersion = 10 // see raft_stream.go
+	oldestRelease = "0.9" // the first release that speaks minVersion
 
 	helloHeaderSize = 1 + len(magic) + 2 + 2
 	maxHelloBody    = 1024 // maximum bytes after the header
@@ -67,7 +56,7 @@ type hello struct {
 	Cluster string // the sender's cluster ID; empty if it has none yet, or if foreign is set
 	From    string // the sender's Raft ID
 	To      string // the expected receiver's Raft ID; empty to accept any node
-	Addr    string // the sender's advertised address; empty before version 7
+	Addr    string // the sender's advertised address
 
 	foreign bool // omit the cluster ID, because the receiver may be in another cluster; not sent on the wire
 	probe   bool // the dial is for a probe; not sent on the wire
@@ -80,8 +69,8 @@ const (
 	WrongCluster  Code = 1 // the nodes belong to different clusters
 	WrongReceiver Code = 2 // the receiver's ID is not the one that the caller expected
 	NotServing    Code = 3 // the node does not accept such connections (yet)
-	WrongVersion  Code = 4 // the nodes have no protocol version in common, or run incompatible releases
-	SingleServer  Code = 5 // the receiver is a single server; nodes before version 8 treat this as a generic rejection
+	WrongVersion  Code = 4 // the nodes have no protocol version in common
+	SingleServer  Code = 5 // the receiver is a single server
 )
 
 // RefusedError reports that a handshake was rejected, with a human-readable reason.
@@ -91,6 +80,13 @@ type RefusedError struct {
 }
 
 func (e *RefusedError) Error() string { return "refused: " + e.Text }
+
+// tooOldError reports that a node speaks only versions below minVersion. A handshake reply holds 255 bytes of text,
+// of which the node's ID may take 81.
+func tooOldError(node string) *RefusedError {
+	return &RefusedError{WrongVersion, fmt.Sprintf(
+		"node %s runs a release older than %s: stop all nodes, replace the binary on each, then start them; their data is kept", node, oldestRelease)}
+}
 
 var (
 	errNotStint = errors.New("the peer is not a stint node")
@@ -146,7 +142,7 @@ func readHello(r io.Reader) (h hello, err error) {
 		return h, err
 	}
 	fields := []*string{&h.Cluster, &h.From, &h.To}
-	if peerMin <= maxVersion && peerMax >= addrVersion {
+	if peerMin <= maxVersion && peerMax >= minVersion { // the hello of another version may end here
 		fields = append(fields, &h.Addr)
 	}
 	for _, s := range fields {
@@ -159,7 +155,10 @@ func readHello(r io.Reader) (h hello, err error) {
 	if h.From == "" || peerMin > peerMax {
 		return h, errNotStint
 	}
-	if peerMin > maxVersion || peerMax < minVersion {
+	if peerMax < minVersion {
+		return h, tooOldError(h.From)
+	}
+	if peerMin > maxVersion {
 		return h, &RefusedError{WrongVersion, fmt.Sprintf("the receiver supports protocol versions %d to %d, but the caller supports %d to %d: upgrade one node at a time, without skipping releases",
 			minVersion, maxVersion, peerMin, peerMax)}
 	}
@@ -173,13 +172,16 @@ func appendHelloReply(dst []byte, version uint8, refused *RefusedError) []byte {
 	if refused == nil {
 		return append(dst, 0, version, 0)
 	}
+	if refused.Code == WrongVersion {
+		version = maxVersion
+	}
 	text := refused.Text[:min(len(refused.Text), 255)]
 	return append(append(dst, byte(refused.Code), version, byte(len(text))), text...)
 }
 
-// readHelloReply reads exactly one handshake reply, without reading ahead. If the peer rejected the connection, the
-// error is a *RefusedError.
-func readHelloReply(r io.Reader) (version uint8, err error) {
+// readHelloReply reads exactly one handshake reply from the node at addr, without reading ahead. If the node rejected
+// the connection, the error is a *RefusedError.
+func readHelloReply(r io.Reader, addr string) (version uint8, err error) {
 	var b [len(magic) + 3]byte
 	if _, err := io.ReadFull(r, b[:1]); err != nil {
 		return 0, err
@@ -197,6 +199,9 @@ func readHelloReply(r io.Reader) (version uint8, err error) {
 	text := make([]byte, b[len(magic)+2])
 	if _, err := io.ReadFull(r, text); err != nil {
 		return 0, err
+	}
+	if Code(code) == WrongVersion && version < minVersion {
+		return 0, tooOldError(addr)
 	}
 	if code != 0 {
 		return 0, &RefusedError{Code(code), string(text)}

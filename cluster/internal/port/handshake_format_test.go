@@ -55,7 +55,7 @@ func TestAVersionThatBothSpeakIsChosen(t *testing.T) {
 		if h, err := readHello(bytes.NewReader(versions(1, old, ""))); err != nil || h.Version != old {
 			t.Errorf("a node of version %d dials: %+v, %v", old, h, err)
 		}
-		if got, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, old, nil))); err != nil || got != old {
+		if got, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, old, nil)), ""); err != nil || got != old {
 			t.Errorf("a node of version %d answers: %d, %v", old, got, err)
 		}
 	}
@@ -69,13 +69,32 @@ func TestAVersionThatBothSpeakIsChosen(t *testing.T) {
 // helloOfVersion4 ends after the third name.
 const helloOfVersion4 = "Cstint\x01\x04\x0a\x00\x01c\x03b.1\x03a.1"
 
-func TestAHelloHasAnAddressFromVersion7(t *testing.T) {
-	h, err := readHello(strings.NewReader(helloOfVersion4))
-	if want := (hello{Version: 4, Cluster: "c", From: "b.1", To: "a.1"}); h != want || err != nil {
-		t.Errorf("read %+v, %v; want %+v", h, err, want)
+func TestANodeThatIsTooOldIsNamed(t *testing.T) {
+	wantTooOld := func(err error, node string) {
+		t.Helper()
+		refused, ok := errors.AsType[*RefusedError](err)
+		if !ok || refused.Code != WrongVersion || !strings.HasPrefix(refused.Text, "node "+node+" runs a release older than 0.9: stop all nodes") {
+			t.Errorf("%s: %v", node, err)
+		}
 	}
-	if h, err := readHello(strings.NewReader(strings.Replace(helloOfVersion4, "\x04", "\x07", 1))); !errors.Is(err, errNotStint) {
-		t.Errorf("version 7 without an address: %+v, %v", h, err)
+	_, err := readHello(strings.NewReader(helloOfVersion4))
+	wantTooOld(err, "b.1")
+	for old := byte(1); old < minVersion; old++ {
+		_, err := readHello(bytes.NewReader(versions(1, old, "")))
+		wantTooOld(err, "new.1")
+	}
+	_, err = readHelloReply(strings.NewReader("stint\x04\x00\x03old"), "b:7380")
+	wantTooOld(err, "b:7380")
+
+	if text := tooOldError(strings.Repeat("n", 81)).Text; len(text) > 255 {
+		t.Errorf("a handshake reply would cut %q", text)
+	}
+}
+
+func TestALaterReleaseIsNotCalledTooOld(t *testing.T) {
+	_, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, 0, &RefusedError{WrongVersion, "the caller is too old"})), "b:7380")
+	if err == nil || err.Error() != "refused: the caller is too old" {
+		t.Errorf("the refusal became %v", err)
 	}
 }
 
@@ -94,19 +113,19 @@ func TestWhatIsNoHelloIsSeenAtItsFirstByte(t *testing.T) {
 }
 
 func TestAnAnswerThatIsSentIsRead(t *testing.T) {
-	if v, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, 1, nil))); v != 1 || err != nil {
+	if v, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, minVersion, nil)), ""); v != minVersion || err != nil {
 		t.Errorf("a welcome became version %d, %v", v, err)
 	}
 	long := &RefusedError{WrongReceiver, strings.Repeat("x", 300)}
-	_, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, 0, long)))
+	_, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, 0, long)), "")
 	refused := new(RefusedError)
 	if !errors.As(err, &refused) || refused.Code != WrongReceiver || refused.Text != long.Text[:255] {
 		t.Errorf("a refusal became %v", err)
 	}
-	if _, err := readHelloReply(strings.NewReader("HTTP/1.1 400 Bad Request\r\n")); !errors.Is(err, errNotStint) {
+	if _, err := readHelloReply(strings.NewReader("HTTP/1.1 400 Bad Request\r\n"), ""); !errors.Is(err, errNotStint) {
 		t.Errorf("another protocol became %v", err)
 	}
-	if _, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, maxVersion+1, nil))); err == nil {
+	if _, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, maxVersion+1, nil)), ""); err == nil {
 		t.Error("a version that was not offered must not be accepted")
 	}
 }
@@ -142,10 +161,10 @@ func FuzzHello(f *testing.F) {
 }
 
 func FuzzAnswer(f *testing.F) {
-	f.Add(appendHelloReply(nil, 1, nil))
+	f.Add(appendHelloReply(nil, minVersion, nil))
 	f.Add(appendHelloReply(nil, 0, &RefusedError{NotServing, "not now"}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		v, err := readHelloReply(bytes.NewReader(b))
+		v, err := readHelloReply(bytes.NewReader(b), "")
 		if err == nil && (!bytes.HasPrefix(b, []byte(magic+"\x00")) || v != b[len(magic)+1]) {
 			t.Fatalf("%q was taken for a welcome", b)
 		}

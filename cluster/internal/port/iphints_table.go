@@ -29,8 +29,7 @@ const (
 	maxCheckPause   = time.Second
 )
 
-// Hint is a node's last known IP, a fallback for stale DNS. Its JSON is part of the protocol since version 7, and
-// is stored on disk.
+// Hint is a node's last known IP, a fallback for stale DNS. Its JSON is part of the protocol, and is stored on disk.
 type Hint struct {
 	Addr string     `json:"addr"` // the node's advertised hostname:port
 	ID   string     `json:"id"`

@@ -63,8 +63,6 @@ type Options struct {
 	// server.
 	Single bool
 
-	Version1 Version1
-
 	// StreamHeartbeat is the interval of heartbeats while a Raft request arrives or is handled. The default and the
 	// maximum is maxStreamHeartbeat.
 	StreamHeartbeat time.Duration
@@ -99,7 +97,7 @@ type Port struct {
 	conns        map[*conn]struct{}
 	unidentified []*conn // incoming connections with a pending handshake, oldest first
 	links        map[target]*link
-	openStreams  map[string]int       // outgoing Raft streams with heartbeats, by the peer's ID
+	openStreams  map[string]int       // outgoing Raft streams, by the peer's ID
 	logged       map[string]time.Time // when each logRateLimited key was last logged
 }
 

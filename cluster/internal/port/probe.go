@@ -8,12 +8,14 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
 // ErrDown means that a node is not running at its address, as opposed to being slow.
 var ErrDown = errors.New("the node is down")
 
-// Probe sends a probe RPC (Version1.Probe) on a new connection, so that an error never comes from a stale pooled
+// Probe sends rpc.KindProbe on a new connection, so that an error never comes from a stale pooled
 // connection.
 func (p *Port) Probe(ctx context.Context, addr, id string) ([]byte, error) {
 	reply, err := p.probeOnNewConn(ctx, addr, id)
@@ -41,13 +43,13 @@ func isPeerDownError(err error) bool {
 }
 
 func (p *Port) probeOnNewConn(ctx context.Context, addr, id string) (reply []byte, err error) {
-	c, err := p.dialAndHandshake(ctx, addr, hello{To: id, probe: true})
+	c, err := p.connect(ctx, addr, hello{To: id, probe: true})
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Now()) })()
-	if _, err := c.Write(appendFrame(nil, 1, p.o.Version1.Probe, nil)); err != nil {
+	if _, err := c.Write(appendFrame(nil, 1, rpc.KindProbe, nil)); err != nil {
 		return nil, err
 	}
 	for r := bufio.NewReader(c); ; {

@@ -8,7 +8,7 @@ import (
 func TestOnlyAMissingProcessIsDown(t *testing.T) {
 	ca, foreign := newAuthority(t), newAuthority(t)
 	options := func(id string, issuer *authority) Options {
-		o := Options{Self: self("c", id), Serve: echo, Version1: Version1{Probe: 2}}
+		o := Options{Self: self("c", id), Serve: echo}
 		o.ServerTLS, o.ClientTLS = issuer.configs(t, issuer)
 		return o
 	}

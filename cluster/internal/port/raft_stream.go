@@ -15,8 +15,7 @@ import (
 )
 
 // Raft's transport gives each request one deadline. That is too early for a large request on a slow link, or for a
-// vote on a slow disk, and too late for a snapshot whose connection has died. So on a stream between two nodes of
-// streamHeartbeatVersion, a request ends on silence instead.
+// vote on a slow disk, and too late for a snapshot whose connection has died. So a request ends on silence instead.
 //
 // The sender cannot tell silence by itself: its kernel accepts megabytes that have not arrived, and a receiver that
 // restores a snapshot reads nothing. So the receiver sends heartbeats for as long as a request is arriving or being
@@ -46,10 +45,6 @@ type incomingStream struct {
 
 // serveStream passes a connection to Accept, and then sends its heartbeats until it is closed.
 func (p *Port) serveStream(c *conn) {
-	if c.version < streamHeartbeatVersion {
-		p.offerStream(p.ctx, c)
-		return
-	}
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
 	s := &incomingStream{conn: c, stopHeartbeats: cancel}
@@ -110,9 +105,6 @@ type outgoingStream struct {
 }
 
 func (p *Port) newOutgoingStream(c *conn, id string, timeout time.Duration) (net.Conn, error) {
-	if c.version < streamHeartbeatVersion {
-		return c, nil
-	}
 	reader, writer := io.Pipe()
 	s := &outgoingStream{conn: c, responses: reader, timeout: timeout, maxSilence: timeout}
 	p.mu.Lock()

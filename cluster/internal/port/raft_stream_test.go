@@ -152,51 +152,6 @@ func TestAnIdleStreamCarriesNothingAndStaysUsable(t *testing.T) {
 	})
 }
 
-func TestAStreamWithAnOlderNodeHasNoFrames(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, n *pipes) {
-		const older = streamHeartbeatVersion - 1
-		wantPlain := func(from io.Writer, to io.Reader) {
-			time.Sleep(time.Minute) // no heartbeat may come first
-			go func() { _, _ = from.Write([]byte("x")) }()
-			b := make([]byte, frameHeaderSize)
-			if n, err := to.Read(b); err != nil || string(b[:n]) != "x" {
-				t.Errorf("read %q, %v", b[:n], err)
-			}
-		}
-		a := netPort(t, n, "a", Options{})
-		a.AcceptRaft()
-
-		old, err := n.dial(t.Context(), "tcp", "a")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer old.Close()
-		hello, _ := appendHello(nil, hello{Raft: true, Cluster: "c", From: "b.2"})
-		hello[1+len(magic)+1] = older
-		_, _ = old.Write(hello)
-		if version, err := readHelloReply(old); err != nil || version != older {
-			t.Fatalf("version %d, %v", version, err)
-		}
-		in, err := a.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
-		wantPlain(in, old)
-
-		b := n.listen("b")
-		go func() {
-			old, _ = b.Accept()
-			_, _ = readHello(old)
-			_, _ = old.Write(appendHelloReply(nil, older, nil))
-		}()
-		out, err := a.Dial("b#b.2", time.Second)
-		if err != nil {
-			t.Fatal(err)
-		}
-		wantPlain(old, out)
-	})
-}
-
 func TestALargeCallPassesASlowLink(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, n *testnet.Network) {
 		a, _ := openSimulated(t, n, "a")

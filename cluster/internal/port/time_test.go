@@ -66,7 +66,7 @@ func TestACallerThatFallsSilentIsForgotten(t *testing.T) {
 		}
 		hello, _ := appendHello(nil, hello{Cluster: "c", From: "a.1"})
 		_, _ = c.Write(hello)
-		if _, err := readHelloReply(c); err != nil {
+		if _, err := readHelloReply(c, ""); err != nil {
 			t.Fatal(err)
 		}
 		start := time.Now()

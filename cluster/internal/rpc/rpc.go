@@ -20,11 +20,11 @@ const (
 	KindIndex     = uint8(7)  // requests a read index from the leader, which covers all acknowledged writes
 	KindMessage   = uint8(8)  // a pub/sub message, broadcast to every node
 	KindCounts    = uint8(9)  // requests a node's statistics
-	KindPoll      = uint8(10) // exchanges a failover.Ballot; since version 3
-	KindShard     = uint8(11) // a request to the shard coordinator; since version 4
-	KindMaxMemory = uint8(12) // sets a node's memory limit; since version 5
-	KindPeer      = uint8(13) // a message about configuration revisions, for cluster.Peers.Serve; since version 6
-	KindWait      = uint8(14) // asks whether a node is waiting for its disk or a snapshot; since version 11
+	KindPoll      = uint8(10) // exchanges a failover.Ballot
+	KindShard     = uint8(11) // a request to the shard coordinator
+	KindMaxMemory = uint8(12) // sets a node's memory limit
+	KindPeer      = uint8(13) // a message about configuration revisions, for cluster.Peers.Serve
+	KindWait      = uint8(14) // asks whether a node is waiting for its disk or a snapshot
 )
 
 // Timeout is the time limit of a control-plane call. The caller and the serving node each apply it to their

@@ -2,7 +2,6 @@ package shard
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -59,9 +58,7 @@ func (co *Coordinator) serveAddShard(ctx context.Context, q addRequest) (id int,
 // election.
 func (co *Coordinator) findClusterLeader(ctx context.Context, addr string) (r report, leader state.Server, err error) {
 	c := request{Op: opReport}
-	if err = co.callNode(ctx, state.Server{Addr: addr}, c, reportRequest{}, &r); errors.Is(err, errOldRelease) {
-		return r, leader, rpc.Errorf("it is too old: %v; upgrade it first", err)
-	} else if err != nil {
+	if err := co.callNode(ctx, state.Server{Addr: addr}, c, reportRequest{}, &r); err != nil {
 		return r, leader, err
 	}
 	for end := time.Now().Add(rpc.Timeout / 2); ; {
@@ -165,7 +162,7 @@ func (co *Coordinator) initialSlots() *state.Table {
 
 // checkFormatLevel returns an error if the target's format level is too low to read the catalog.
 func (co *Coordinator) checkFormatLevel(target *report) error {
-	need := max(store.ShardsLevel, co.cfg.Keyspace.Begin(0).PolicySet().Level())
+	need := max(store.BaseLevel, co.cfg.Keyspace.Begin(0).PolicySet().Level())
 	if target.Level < need {
 		return rpc.Errorf("it is too old: it writes format level %d, and shards need %d; upgrade all its nodes first", target.Level, need)
 	}

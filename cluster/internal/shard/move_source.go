@@ -162,11 +162,11 @@ next:
 	return group, slots, bytes
 }
 
-// requiredFormatLevel returns the format level needed to store keys, or 0 if store.ShardsLevel is enough. It also
+// requiredFormatLevel returns the format level needed to store keys, or 0 if store.BaseLevel is enough. It also
 // returns 0, without reading the keys, if targetLevel is at least engine.FormatLevel.
 func (co *Coordinator) requiredFormatLevel(keys [][]byte, targetLevel int) (need int) {
 	for i := 0; i < len(keys) && targetLevel < engine.FormatLevel; i++ {
-		if level := co.cfg.Keyspace.LevelOf(keys[i][0], keys[i][1:]); level > store.ShardsLevel {
+		if level := co.cfg.Keyspace.LevelOf(keys[i][0], keys[i][1:]); level > store.BaseLevel {
 			need = max(need, level)
 		}
 	}
@@ -194,18 +194,9 @@ func (co *Coordinator) moveSlots(ctx context.Context, to int, slots []uint16, ke
 		for n, want := range s.Catalog.Plan.All {
 			if _, ok := slices.BinarySearch(slots, n); ok && int(want.Owner) == to && s.Slots[n].Hold == state.Owned {
 				// Check the target's format level in the same step as the seal. Until a slot is sealed, a request
-				// can still store a value that needs a higher level, such as the slot's first receipt.
+				// can still store a value that needs a higher level.
 				if need := co.requiredFormatLevel(keys.keysInSlot(n), level); need > level {
-					what := "tiers, grants or layers of overrides"
-					switch need {
-					case policy.ReceiptsLevel:
-						what = "receipts of request IDs"
-					case policy.OverageLevel:
-						what = "kept units, overage or a newer usage history"
-					case policy.SavedCountLevel, policy.UndoLevel:
-						what = "the saved count of an edited quota"
-					}
-					return nil, rpc.Errorf("slot %d has %s, and shard %d has not reported format level %d: upgrade all its nodes", n, what, to, need)
+					return nil, rpc.Errorf("slot %d has values of format level %d, and shard %d has not reported that level: upgrade all its nodes", n, need, to)
 				}
 				seal.Slots.Add(n, state.Slot{Epoch: s.Slots[n].Epoch + 1, Owner: want.Owner, Hold: state.Sealed})
 			}

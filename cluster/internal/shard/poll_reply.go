@@ -30,7 +30,7 @@ type report struct {
 	MaxMemory int64 `json:"max_memory"`
 	Keys      int64 `json:"keys"` // estimated number of keys, or -1 if they were not counted
 
-	HistoryGrowth int64 `json:"history_growth,omitempty"` // see engine.Stats; older versions leave it out
+	HistoryGrowth int64 `json:"history_growth,omitempty"` // see engine.Stats
 
 	Users []string `json:"users,omitempty"` // result of Config.Users, if requested
 }
@@ -38,7 +38,7 @@ type report struct {
 // reportRequest asks for a report. It identifies the caller, so that the caller's shard can be found again after
 // all its addresses have changed.
 type reportRequest struct {
-	Keys  bool         `json:"keys,omitempty"` // estimate the number of keys; releases up to 0.6 scan the whole keyspace
+	Keys  bool         `json:"keys,omitempty"` // estimate the number of keys
 	Users bool         `json:"users,omitempty"`
 	Set   string       `json:"set,omitempty"`
 	Shard int          `json:"shard,omitempty"`

@@ -15,8 +15,6 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-var errOldRelease = errors.New("it runs a release without shards")
-
 // callNode sends an RPC to a node of any cluster. If node has no address, the call is served locally.
 func (co *Coordinator) callNode(ctx context.Context, node state.Server, c request, req, resp any) (err error) {
 	c.Body, err = json.Marshal(req)
@@ -39,8 +37,6 @@ func (co *Coordinator) callNode(ctx context.Context, node state.Server, c reques
 	switch {
 	case r.Error != nil:
 		return r.Error
-	case r.Body == nil:
-		return errOldRelease
 	case resp == nil:
 		return nil
 	}
@@ -128,13 +124,11 @@ func (co *Coordinator) leaderOf(id int) Leader {
 
 // callFirstShard passes an operator's command to the leader of the first shard.
 func (co *Coordinator) callFirstShard(op string, req, resp any) error {
-	switch level := co.state.Level(); {
+	switch {
 	case co.host.Peers() == nil:
 		return rpc.Errorf("shards reach each other through their Raft ports, and this node has none: start it with --raft-addr")
 	case !co.host.Ready():
 		return rpc.ErrNotReady
-	case level > 0 && level < store.ShardsLevel:
-		return rpc.Errorf("this cluster writes format level %d, and shards need %d: upgrade all its nodes first; RAFT SERVER LIST shows their versions", level, store.ShardsLevel)
 	}
 	ctx, cancel := context.WithTimeout(co.ctx, rpc.Timeout)
 	defer cancel()

@@ -11,7 +11,6 @@ import (
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/engine/store"
 )
 
 // BackupInfo describes the contents of a backup.
@@ -204,9 +203,6 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 	h.Latest, h.Encoding = max(from.header.Latest, h.Latest), from.header.Encoding
 	h.Scripts, h.Shard = from.header.Scripts, from.header.Shard
 	h.Meta.Settings.Loss = info.loss
-	if level := h.Meta.Settings.Level; h.Shard != nil && level < store.ShardsLevel {
-		return nil, 0, fmt.Errorf("the backup holds shard %d, which needs format level %d, and the new cluster has level %d: upgrade all its nodes, and restore into an empty directory again", h.Shard.ID, store.ShardsLevel, level)
-	}
 	// Raise the cluster's format level to the backup's. The other initial nodes join later, and are rejected if
 	// they cannot read this level.
 	h.Meta.Settings.Level = max(h.Meta.Settings.Level, min(h.Encoding, s.o.Level))

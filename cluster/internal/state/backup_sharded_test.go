@@ -165,7 +165,7 @@ func TestRestoredShardsFormANewSet(t *testing.T) {
 		t.Error("the shards of two backups belong together")
 	}
 	for _, id := range setIDs {
-		s, file := restoredFrom(t, backup, id)
+		s, _ := restoredFrom(t, backup, id)
 		sh := s.Shard()
 		if c := sh.Catalog; sh.Set != first.Shard().Set || sh.ID != id || c.Plan != nil || c.Moves != 0 || c.LastID != 5 || c.ScriptFlushes != s.scriptFlushes ||
 			fmt.Sprint(c.Members) != fmt.Sprint([]ShardMember{{ID: 1}, {ID: 2}, {ID: 4}}) {
@@ -179,9 +179,6 @@ func TestRestoredShardsFormANewSet(t *testing.T) {
 		}
 		if copied := first.CatalogSince(sh.Catalog.Version); id != 1 && (!copied.Whole || copied.Catalog.Version <= 20) {
 			t.Errorf("shard %d at version %d would get version %d, whole: %t", id, sh.Catalog.Version, copied.Catalog.Version, copied.Whole)
-		}
-		if _, _, err := clusterAt(t, store.ShardsLevel-1).Adopt(bytes.NewReader(file)); !strings.Contains(fmt.Sprint(err), "upgrade all its nodes") {
-			t.Errorf("a cluster with old nodes as shard %d: %v", id, err)
 		}
 	}
 	if err := WriteRestored(io.Discard, bytes.NewReader(backup), 3); !strings.Contains(fmt.Sprint(err), "no shard 3") {

@@ -3,8 +3,6 @@
 package cluster
 
 import (
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -91,36 +89,4 @@ func TestAClusterIsUpgradedNodeByNode(t *testing.T) {
 		t.Error("the older program was taken in")
 	}
 	old.Kill()
-}
-
-// TestAPoliciesFileWaitsForTheLastNode gives two new nodes a file with a kind of limit that the third cannot read.
-func TestAPoliciesFileWaitsForTheLastNode(t *testing.T) {
-	t.Parallel()
-	file := filepath.Join(t.TempDir(), "policies.yaml")
-	if err := os.WriteFile(file, []byte("policies:\n  quota: {calendar-window: {limit: 5, period: month}}\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	c := processes(t).startCluster(3, func(i int, n *node) {
-		n.Program = harness.Binary(t, "stintbugs")
-		n.Config.PoliciesFile = file
-		if i == 2 {
-			n.Config.PoliciesFile, n.Env = "", []string{"STINT_TEST_LEVEL=2"}
-		}
-	})
-	ask := []string{"LIMIT", "quota", "k"}
-	c.must("RAFT", "TRANSFER", c.nodes[0].Name)
-	c.Eventually("the first node leads", func() bool { return c.nodes.Leader() == c.nodes[0] })
-	c.ready()
-	if _, err := c.nodes[0].Do(ask...); err == nil {
-		t.Errorf("the policy is in force beside an old node:\n%s", c.nodes[0].LogTail())
-	}
-	c.nodes[0].AwaitLog("as soon as all nodes run this version")
-	old := c.nodes[2]
-	old.Stop()
-	old.Env = nil
-	old.Start()
-	c.Eventually("the file is applied", func() bool {
-		_, err := old.Do(ask...)
-		return err == nil
-	})
 }
