@@ -17,9 +17,12 @@ import (
 	"testing"
 )
 
-const apiHead = `# The exported names of all packages that other modules can import. make docs writes this file.
-# Once released, each name is permanent: see compatibility.md. A package's comment says whether it is meant for applications.
+const apiHead = `# The Go API: the exported names of client, client/httplimit and server/embedded. make docs writes this file.
+# A released name must stay: see reference/compatibility.md.
 `
+
+// apiPackages are the packages of the Go API.
+var apiPackages = []string{"client", "client/httplimit", "server/embedded"}
 
 // TestAPIDocumentIsCurrent holds docs/api.txt to the exported names, so that each new one shows in a review. With
 // -update it writes the file.
@@ -55,7 +58,11 @@ func TestAPIDocumentIsCurrent(t *testing.T) {
 // exportedNames returns the sorted lines of docs/api.txt. It reads what the compiler has found, because fields and
 // methods also come from aliases and embedded types.
 func exportedNames(t *testing.T) []string {
-	packages, exports := listPackages(t, append([]string{"-export", "-deps"}, publicLayers...)...), map[string]string{}
+	args := []string{"-export", "-deps"}
+	for _, name := range apiPackages {
+		args = append(args, "./"+name)
+	}
+	packages, exports := listPackages(t, args...), map[string]string{}
 	for _, p := range packages {
 		exports[p.ImportPath] = p.Export
 	}
@@ -69,7 +76,7 @@ func exportedNames(t *testing.T) []string {
 		if _, err := os.ReadDir(p.Dir); err != nil {
 			t.Fatal(err)
 		}
-		if !isPublic(p) {
+		if !slices.Contains(apiPackages, strings.TrimPrefix(p.ImportPath, module+"/")) {
 			continue
 		}
 		pkg, err := compiled.Import(p.ImportPath)
