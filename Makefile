@@ -130,7 +130,7 @@ test-integration: ## Run the tests tagged integration: real processes, cluster s
 	.ci/tier integration $(TOOLEXEC) -timeout 1200s $(TESTFLAGS)
 
 # Most of these tests wait for elections, so more of them than cores run at once.
-compat: ## Check data, mixed clusters, the Go API and all names against the releases; needs the git history, Python and Node.js
+compat: ## Open the data of all releases, and check mixed clusters, clients, the Go API and all names against the previous one; needs the git history, Python and Node.js
 	go test -vet=off -tags compat -count 1 -timeout 1800s -parallel 6 $(TESTFLAGS) ./cmd/stint/e2e/compat
 
 gateways: ## Run five gateways with the files of docs/gateways, and the Helm chart; .ci/gateways --help says what it needs

@@ -3,6 +3,8 @@
 package compat
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -17,11 +19,10 @@ func exportAPI(source, to string, env []string) error {
 	return err
 }
 
-// newFormatLevel matches the constants that are defined as the newest format level, and so must follow it.
-var newFormatLevel = regexp.MustCompile(`^\./(engine|cluster)\.(FormatLevel|EncodingVersion): value changed `)
-
-// inCommand matches the names of the binary's package main, which Go lets no program import, and the packages of its tests.
-var inCommand = regexp.MustCompile(`^(\.|package ` + module + `)/cmd/stint[./]`)
+// inGoAPI matches apidiff's lines about the three packages of the API, and about the types of other packages whose
+// fields and methods a program uses through them.
+var inGoAPI = regexp.MustCompile(`^\./(client|client/httplimit|server/embedded)\.|` +
+	`^\./server/answer\.(\(\*)?(Decision|Limit|Fields)\b|^\./client/borrow\.Stats\b`)
 
 // TestGoAPI allows no break of the newest release's Go API.
 func TestGoAPI(t *testing.T) {
@@ -30,10 +31,73 @@ func TestGoAPI(t *testing.T) {
 	must(t, exportAPI(root, api, nil))
 	report, err := tool(root, nil, "go", "run", apidiff, "-m", "-incompatible", filepath.Join(newest.dir, "api"), api)
 	must(t, err)
-	breaks := slices.DeleteFunc(matches(`(?m)^- (.+)`, report), func(change string) bool {
-		return inCommand.MatchString(change) || newFormatLevel.MatchString(change)
-	})
+	breaks := slices.DeleteFunc(matches(`(?m)^- (.+)`, report), func(change string) bool { return !inGoAPI.MatchString(change) })
 	if len(breaks) > 0 {
 		t.Errorf("breaks of the Go API of %s:\n- %s", newest.name, strings.Join(breaks, "\n- "))
+	}
+}
+
+// importable are the packages whose comment says that applications may import them.
+var importable = []string{
+	"client", "client/httplimit", "server/embedded",
+	"engine", "engine/calendar", "engine/limit", "engine/policy", "engine/slot", "server/answer",
+}
+
+// TestGoExamples imports each importable package of the working tree into another module, and runs the newest
+// release's examples of them there.
+func TestGoExamples(t *testing.T) {
+	t.Parallel()
+	app := t.TempDir()
+	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(app, name), []byte(text), 0o600)) }
+	tree, err := filepath.Abs(root)
+	must(t, err)
+	goMod, err := os.ReadFile(filepath.Join(root, "go.mod"))
+	must(t, err)
+	goSum, err := os.ReadFile(filepath.Join(root, "go.sum"))
+	must(t, err)
+	write("go.mod", strings.Replace(string(goMod), module, "example.com/app", 1)+
+		fmt.Sprintf("require %s v0.0.0\nreplace %[1]s => %q\n", module, tree))
+	write("go.sum", string(goSum))
+
+	imports := "package app\n"
+	grep := []string{"grep", "-l", "^func Example", newest.commit, "--"}
+	for _, pkg := range importable {
+		imports += fmt.Sprintf("import _ %q\n", module+"/"+pkg)
+		grep = append(grep, ":(glob)"+pkg+"/*_test.go")
+	}
+	write("app.go", imports)
+	files, err := tool(root, nil, "git", grep...)
+	must(t, err)
+	withOutput := 0
+	for _, file := range strings.Fields(files) {
+		text, err := tool(root, nil, "git", "show", file)
+		must(t, err)
+		_, name, _ := strings.Cut(file, ":")
+		must(t, os.MkdirAll(filepath.Join(app, filepath.Dir(name)), 0o755))
+		write(name, text)
+		withOutput += strings.Count(text, "// Output:")
+	}
+	out, err := tool(app, nil, "go", "test", "-vet=off", "-count=1", "-v", "-ldflags=-s", "./...")
+	if passed := strings.Count(out, "--- PASS: Example"); err != nil || passed != withOutput {
+		t.Errorf("%d of the %d examples of %s pass: %v\n%s", passed, withOutput, newest.name, err, out)
+	}
+}
+
+// TestGoProgramsOfTheManual compiles the Go programs of the newest release's manual against the working tree: the
+// blocks that begin with a package clause. .ci/previous-manual runs the manual's code.
+func TestGoProgramsOfTheManual(t *testing.T) {
+	t.Parallel()
+	manual, err := tool(root, nil, "git", "grep", "-h", "", newest.commit, "--", "README.md", "docs/*.md")
+	must(t, err)
+	programs := matches("(?ms)^```go\n(package .*?)^```$", manual)
+	if len(programs) == 0 {
+		t.Fatal("the manual has no Go program")
+	}
+	for _, program := range programs {
+		file := filepath.Join(t.TempDir(), "main.go")
+		must(t, os.WriteFile(file, []byte(program), 0o600))
+		if _, err := tool(root, nil, "go", "list", "-export", file); err != nil { // compiles without linking
+			t.Errorf("%v\n%s", err, program)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/stint-dev/stint/client"
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
@@ -30,33 +31,32 @@ func (n *node) borrowFor(key string) (taken int) {
 	return taken
 }
 
-// TestBorrowers puts the sidecar and the Go client of a release before the current server, and the current ones before
+// TestBorrowers puts the sidecar and the Go client of the newest release before the current server, and the current ones before
 // the release. Once they have returned their loans, the server has counted exactly what they allowed.
 func TestBorrowers(t *testing.T) {
-	eachRelease(t, from(loansLevel), func(t *testing.T, old *build) {
-		for borrower, lender := range map[*build]*build{old: current, current: old} {
-			server := newNode(t, "single").start(lender)
-			server.do(hotPolicy + " BORROW 500ms; POLICY SET three 3 1/d")
-			counted := func(key string, taken int) {
-				t.Helper()
-				server.expect("LIMIT p "+key+" PEEK", fmt.Sprintf("[1 1000000 %d ", 1_000_000-taken))
-			}
+	t.Parallel()
+	for borrower, lender := range map[*build]*build{newest: current, current: newest} {
+		server := newNode(t, "single").start(lender)
+		server.do(hotPolicy + " BORROW 500ms; POLICY SET three 3 1/d")
+		counted := func(key string, taken int) {
+			t.Helper()
+			server.expect("LIMIT p "+key+" PEEK", fmt.Sprintf("[1 1000000 %d ", 1_000_000-taken))
+		}
 
-			sidecar := newSidecar(server, borrower)
-			for _, name := range []string{"/check, inline limit", "/check, policy", "Envoy", "/limit, policy"} {
-				for i, n := range []*node{sidecar, server, sidecar, server, sidecar} {
-					if got := frontEnds[name](n, "shared"); (got == http.StatusOK) != (i < 3) {
-						t.Errorf("%s: %s: %d for request %d under a limit of 3", n, name, got, i+1)
-					}
+		sidecar := newSidecar(server, borrower)
+		for _, name := range []string{"/check, inline limit", "/check, policy", "Envoy", "/limit, policy"} {
+			for i, n := range []*node{sidecar, server, sidecar, server, sidecar} {
+				if got := frontEnds[name](n, "shared"); (got == http.StatusOK) != (i < 3) {
+					t.Errorf("%s: %s: %d for request %d under a limit of 3", n, name, got, i+1)
 				}
 			}
-			taken := sidecar.borrowFor("sidecar")
-			sidecar.stop()
-			counted("sidecar", taken)
-
-			counted("client", borrower.borrowInGo(server, "client"))
 		}
-	})
+		taken := sidecar.borrowFor("sidecar")
+		sidecar.stop()
+		counted("sidecar", taken)
+
+		counted("client", borrower.borrowInGo(server, "client"))
+	}
 }
 
 // borrowInGo takes units of a key under policy p with the build's Go client, until it has decided from a loan. It
@@ -82,4 +82,46 @@ func (b *build) borrowInGo(n *node, key string) (taken int) {
 	})
 	must(n.t, c.Close())
 	return taken
+}
+
+// borrower returns a client that borrows from a node.
+func (n *node) borrower() *client.Client {
+	c, err := client.New(client.Options{Addrs: []string{n.addr}, Borrow: true, Timeout: testnet.Patience})
+	must(n.t, err)
+	n.t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+const hotPolicy = "POLICY SET p token-bucket 1000000 1000000/s"
+
+// TestSidecarTiers wants the sidecar of each build, before a server of the other, to pass a tier on, to borrow under one,
+// and to know the policy in an outage.
+func TestSidecarTiers(t *testing.T) {
+	t.Parallel()
+	for b, upstream := range map[*build]*build{newest: current, current: newest} {
+		server := newNode(t, "single").start(upstream)
+		server.do("POLICY SET three 3 1/d FAIL closed TIER pro 9 1/d; POLICY SET p 1000 1/h BORROW 500ms TIER pro 1000000 1/h")
+		sidecar := newSidecar(server, b)
+		sidecar.expect("LIMIT three@pro k 4", "[1 9 5 ")
+		sidecar.expect("CHECK three@pro k 4", " 9 1 ")
+		for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
+			if resp, body := sidecar.request(sidecar.http+"/limit/three@pro/k", ""); resp.StatusCode != want {
+				t.Errorf("%s: /limit responds %s %s, want %d", sidecar, resp.Status, body, want)
+			}
+		}
+		sidecar.expect("LIMIT three k", "[0 3 -6 ") // the same counter
+
+		const taken = 2000 // more than the policy's own limit, and enough for a loan
+		sidecar.expect("PING"+repeat(taken, "; LIMIT p@pro hot"), "[1 1000000 ")
+		sidecar.stop()
+		server.expect("LIMIT p@pro hot PEEK", fmt.Sprintf("[1 1000000 %d ", 1_000_000-taken))
+
+		sidecar = newSidecar(server, b)
+		testnet.Eventually(t, sidecar.String()+" has read the policies", func() bool {
+			read := sidecar.info()["upstream_policies_read_time"]
+			return read != "" && read != "0"
+		})
+		server.stop()
+		sidecar.expect("LIMIT three other", " closed]")
+	}
 }

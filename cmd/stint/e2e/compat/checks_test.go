@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// checkPipelines are pipelines for the releases that have CHECK. They also go through sidecars and across shards, so
+// checkPipelines are pipelines that also go through sidecars and across shards, so
 // they change no policy. Their policies are those of stateCases, but none by the month, whose length a sidecar takes
 // from the real clock.
 //
@@ -32,23 +32,15 @@ var checkPipelines = []string{
 	`ENFORCE closed force three @a 5 "" "" "" "" shadow exact @b 9 "" "" "" "" shadow-force smooth @c 9 "" "" "" ""; ` +
 		"LIMIT three @a PEEK; " + // shards run the neighbouring ENFORCEs of a sidecar in any order
 		`ENFORCE closed refund three @a 3 "" "" "" "" alone three @d 1 "" "" 192.0.2.7 ""; LIMIT three @a PEEK`,
-}
 
-// tierPipelines are checkPipelines for the releases that have tiers.
-var tierPipelines = []string{
+	// Tiers and blocked addresses.
 	"CHECK tiered^pro @a 5 WITH MODES; CHECK tiered @a 1; LIMIT tiered^pro @a 4; LIMIT tiered^pro @a",
 	"LIMITALL tiered^pro @a 5 ID x three @b 1 ID x; SETTLE tiered:@a x 2; LIMIT tiered^pro @a PEEK",
 	"CHECK three @a 1 UNLESSBLOCKED 192.0.2.7; LIMIT three @a UNLESSBLOCKED 203.0.113.9; CHECK credits acme 31",
-}
 
-// computedRatePipelines are checkPipelines for the releases that read computed rates, and whole numbers such as 5.0.
-var computedRatePipelines = []string{
+	// Computed rates, and whole numbers as Java and redigo write them.
 	"THROTTLE @a 2.0 1.6666666666666667 2.0; THROTTLE @a 2 100/m; LEAK @b 5 2.5e-05; WINDOW @c 5.0 60.0 2.0",
 	"CHECK computed @a 2.0; LIMIT computed @a; LIMIT token-bucket:2:33.333333333333336/m @b 2",
-}
-
-// exponentPipelines are checkPipelines for the releases that read whole numbers as Java and redigo write them.
-var exponentPipelines = []string{
 	"THROTTLE @a 1.0E7 1/s 1e+06; WINDOW @b 2.0E7 1h 1.5E7; CHECK fixed-window:20000000:1h @c 1.0E7",
 }
 
@@ -58,9 +50,6 @@ var receiptPolicies = []string{"three", "leaky", "smooth", "exact", "fixed", "pr
 // shareReceipts sends a check through one node and repeats it through the others. The next step of the upgrade settles
 // it, so one build settles the receipts that the other has written.
 func (tr *traffic) shareReceipts(d deployment) {
-	if tr.release.level < checkLevel {
-		return
-	}
 	for i, settle := range tr.unsettled {
 		settle(d[i%len(d)])
 	}
@@ -85,14 +74,11 @@ func (tr *traffic) shareReceipts(d deployment) {
 // startSidecars starts a sidecar of the release and a current one. They have no files, so their rules are those of the
 // upstream's revision.
 func (tr *traffic) startSidecars(upstream deployment) {
-	if tr.release.level < checkLevel {
-		return
-	}
 	var addrs []string
 	for _, n := range upstream {
 		addrs = append(addrs, n.addr)
 	}
-	for _, b := range []*build{tr.release, current} {
+	for _, b := range []*build{newest, current} {
 		n := newNode(upstream[0].t, "sidecar", "--upstream", strings.Join(addrs, ","), "--decision-timeout", "10s")
 		n.withoutRules = true
 		tr.sidecars = append(tr.sidecars, n.start(b))
@@ -101,16 +87,13 @@ func (tr *traffic) startSidecars(upstream deployment) {
 
 // throughSidecars wants the sidecars to reply to checks as the release's leader did, and to share limits with a node.
 func (tr *traffic) throughSidecars(upstream *node) {
-	if len(tr.sidecars) == 0 {
-		return
-	}
 	for _, n := range tr.sidecars {
 		testnet.Eventually(n.t, n.String()+" has its upstream's rules and decisions", func() bool {
 			reply, _ := n.try("LIMIT three " + tr.newKey())
 			return strings.HasSuffix(fmt.Sprint(reply), " ok]") && n.check("/key", tr.newKey()) == http.StatusOK
 		})
 	}
-	tr.compareReplies(tr.sidecars, tr.checks())
+	tr.compareReplies(tr.sidecars, checkPipelines)
 	all := append(deployment{upstream}, tr.sidecars...)
 	tr.shareLimits(all)
 }

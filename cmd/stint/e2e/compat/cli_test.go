@@ -57,32 +57,21 @@ func findRejected(names []string, accepts acceptsAll) []string {
 	return slices.Concat(findRejected(names[:half], accepts), findRejected(names[half:], accepts))
 }
 
-// noneRejected fails for each name that a release mentions and accepts, and the current build rejects. The help of
-// the newest release may hide an old alias, so all are read.
-func noneRejected(t *testing.T, what string, mentioned func(old *build) []string, accepts acceptsAll) {
+// noneRejected fails for each name that the newest release mentions and accepts, and the current build rejects.
+func noneRejected(t *testing.T, what string, mentioned []string, accepts acceptsAll) {
 	t.Helper()
-	var all []string
-	for _, old := range releases {
-		all = append(all, without(mentioned(old), all)...)
-	}
-	rejected := findRejected(all, accepts)
-	if len(rejected) == len(all) {
+	mentioned = without(mentioned, nil)
+	rejected := findRejected(mentioned, accepts)
+	if len(rejected) == len(mentioned) {
 		t.Errorf("found no %s", what)
 	}
-	for _, old := range releases {
-		var lost []string
-		for _, name := range rejected {
-			if slices.Contains(mentioned(old), name) && accepts(old, name) {
-				lost = append(lost, name)
-			}
-		}
-		if len(lost) > 0 {
-			t.Errorf("%s: lost %s: %s", old.name, what, strings.Join(lost, ", "))
-		}
+	lost := slices.DeleteFunc(rejected, func(name string) bool { return !accepts(newest, name) })
+	if len(lost) > 0 {
+		t.Errorf("lost %s: %s", what, strings.Join(lost, ", "))
 	}
 }
 
-// TestCLI tries the subcommands and flags that the help of a release mentions, aliases included.
+// TestCLI tries the subcommands and flags that the help of the newest release mentions, aliases included.
 func TestCLI(t *testing.T) {
 	t.Parallel()
 	if current.accepts(t, "serve", "--no-such-flag") || current.accepts(t, "serve", "--addr", "--no-such-flag", "--dir") {
@@ -91,29 +80,20 @@ func TestCLI(t *testing.T) {
 	if current.accepts(t, "version", "--requirepass") {
 		t.Fatal("an unknown password flag is not detected")
 	}
-	subcommands, all := map[*build][]string{}, []string(nil)
-	for _, old := range releases {
-		subcommands[old] = old.subcommands(t)
-		all = append(all, subcommands[old]...)
-	}
-	noneLost(t, "subcommands", all, current.subcommands(t))
-	for _, sub := range without(all, nil) {
-		mentioned := func(old *build) []string {
-			if !slices.Contains(subcommands[old], sub) {
-				return nil
-			}
-			return matches(`(--[a-z][a-z-]+)`, old.helpOf(t, sub)+" --help")
-		}
+	subcommands := newest.subcommands(t)
+	noneLost(t, "subcommands", subcommands, current.subcommands(t))
+	for _, sub := range subcommands {
+		mentioned := matches(`(--[a-z][a-z-]+)`, newest.helpOf(t, sub)+" --help")
 		noneRejected(t, "flags of "+sub, mentioned, func(b *build, flags ...string) bool { return b.accepts(t, sub, flags...) })
 	}
 }
 
-// TestConfigKeys puts the server flags of a release into a file, before an unknown key. The error must be
+// TestConfigKeys puts the server flags of the newest release into a file, before an unknown key. The error must be
 // about that one.
 func TestConfigKeys(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "stint.yaml")
-	mentioned := func(old *build) []string { return matches(`(?m)^  --([a-z-]+)`, old.helpOf(t, "serve")) }
+	mentioned := matches(`(?m)^  --([a-z-]+)`, newest.helpOf(t, "serve"))
 	accepts := func(b *build, keys ...string) bool {
 		must(t, os.WriteFile(path, []byte(strings.Join(keys, ": 1\n")+": 1\nno-such-key: 1\n"), 0o600))
 		_, err := b.try(t, "--config", path, "--addr", "127.0.0.1:0", "--dir", t.TempDir())

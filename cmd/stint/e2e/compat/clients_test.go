@@ -62,6 +62,22 @@ func (n *node) do(commands string) any {
 	return reply
 }
 
+// expect wants the last of some commands to have a reply that contains a text.
+func (n *node) expect(commands, want string) {
+	n.t.Helper()
+	if got := fmt.Sprint(n.do(commands)); !strings.Contains(got, want) {
+		n.t.Errorf("%s: %s replies %s, want %s", n, commands, got, want)
+	}
+}
+
+// fails wants a command to get an error that contains a text.
+func (n *node) fails(command, want string) {
+	n.t.Helper()
+	if got, err := n.try(command); !strings.Contains(fmt.Sprint(err), want) {
+		n.t.Errorf("%s: %s replies %v, %v; want an error with %q", n, command, got, err, want)
+	}
+}
+
 // pipeline sends inline commands in one write and returns the bytes of their replies.
 func (n *node) pipeline(proto int, commands string) string {
 	n.t.Helper()
@@ -120,7 +136,12 @@ func (n *node) check(path, caller string) int {
 	if net.ParseIP(caller) != nil {
 		header = "X-Forwarded-For"
 	}
-	resp, _ := n.request(n.http+"/check", "", "X-Forwarded-Method", "GET", "X-Forwarded-Host", "example.com", "X-Forwarded-Uri", path, header, caller)
+	return n.checkWithHeader(path, header, caller)
+}
+
+func (n *node) checkWithHeader(path, header, value string) int {
+	n.t.Helper()
+	resp, _ := n.request(n.http+"/check", "", "X-Forwarded-Method", "GET", "X-Forwarded-Host", "example.com", "X-Forwarded-Uri", path, header, value)
 	return resp.StatusCode
 }
 

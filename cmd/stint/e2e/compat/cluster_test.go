@@ -12,21 +12,16 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// TestUpgrade replaces the nodes of a release's cluster one by one.
+// TestUpgrade replaces the nodes of the newest release's cluster one by one.
 func TestUpgrade(t *testing.T) {
-	eachReleaseCostly(t, every, func(t *testing.T, old *build) {
-		if old.fullStop {
-			testRefused(t, old)
-			return
-		}
-		parallel(t, "rolling", func(t *testing.T) { testRolling(t, old) })
-		parallel(t, "failover", func(t *testing.T) { testFailover(t, old) })
-		parallel(t, "joining", func(t *testing.T) { testJoining(t, old) })
-	})
+	t.Parallel()
+	parallel(t, "rolling", testRolling)
+	parallel(t, "failover", testFailover)
+	parallel(t, "joining", testJoining)
 }
 
-func testRolling(t *testing.T, old *build) {
-	d := newCluster(t).start(old)
+func testRolling(t *testing.T) {
+	d := newCluster(t).start(newest)
 	d.lead(d[0])
 	verify, traffic := d.fill(), recordTraffic(d[0])
 	traffic.startSidecars(d)
@@ -48,7 +43,7 @@ func testRolling(t *testing.T, old *build) {
 
 	// A rollback: the release opens a log and a snapshot that the current build has written.
 	d[1].do("RAFT SNAPSHOT")
-	d.replace(d[1], old)
+	d.replace(d[1], newest)
 	under(d[1])
 
 	d.replace(d[1], current)
@@ -57,16 +52,15 @@ func testRolling(t *testing.T, old *build) {
 	d.awaitFormatLevel()
 	under(d[0], d[1])
 
-	if old.readsCurrent() {
-		d.replace(d[2], old) // a rollback after the upgrade has ended
+	if newest.readsCurrent() {
+		d.replace(d[2], newest) // a rollback after the upgrade has ended
 	}
 	under(d[2])
 }
 
-// testFailover kills the leader with each mix of survivors. f81e6cd abstains from polls, so there Raft's timers
-// elect the next leader until a quorum is upgraded.
-func testFailover(t *testing.T, old *build) {
-	d := newCluster(t).start(old)
+// testFailover kills the leader with each mix of survivors.
+func testFailover(t *testing.T) {
+	d := newCluster(t).start(newest)
 	d.lead(d[0])
 	verify := d.fill()
 	crash := func(leader *node, survivors deployment) {
@@ -89,13 +83,13 @@ func testFailover(t *testing.T, old *build) {
 
 // testJoining adds empty nodes to a release. Its state comes from a backup, so they need its snapshot.
 // Each build sends a snapshot of its own to the other.
-func testJoining(t *testing.T, old *build) {
-	source, backup := newStrict(t).start(old), filepath.Join(t.TempDir(), "backup")
+func testJoining(t *testing.T) {
+	source, backup := newStrict(t).start(newest), filepath.Join(t.TempDir(), "backup")
 	verify := source.fill()
-	old.run(t, "backup", backup, "--from", source[0].addr)
+	newest.run(t, "backup", backup, "--from", source[0].addr)
 	d := newCluster(t)
-	old.run(t, "restore", backup, "--dir", d[0].dir)
-	d[0].start(old)
+	newest.run(t, "restore", backup, "--dir", d[0].dir)
+	d[0].start(newest)
 	d[1:].start(current)
 	releaseIndex := d[1].awaitInstalledSnapshot()
 	d.lead(d[1])
@@ -107,7 +101,7 @@ func testJoining(t *testing.T, old *build) {
 		d.lead(d[1])
 		testnet.Eventually(t, "all nodes vote", func() bool { return d[1].info()["raft_voters"] == "3" })
 		d[2].dir = filepath.Join(t.TempDir(), "data")
-		d.replace(d[2], old)
+		d.replace(d[2], newest)
 		return d[2].awaitInstalledSnapshot() > releaseIndex // after an election on a busy machine, d[0] is the sender
 	})
 	d.lead(d[2])
@@ -125,35 +119,37 @@ func (n *node) awaitInstalledSnapshot() (index int) {
 	return index
 }
 
-// testRefused mixes in nodes that must refuse the release. The minority gives errors, never a wrong reply,
-// and both sides name the upgrade step.
-func testRefused(t *testing.T, old *build) {
-	const step = "stop all nodes, replace the binary on each, then start them"
-	d := newCluster(t).start(old)
-	d.lead(d[0])
-	verify := d.fill()
-	refused := func(minority *node, majority deployment) {
-		majority.awaitConvergence()
-		if got, err := minority.try("THROTTLE a 100 1/d"); !strings.Contains(fmt.Sprint(err), "CLUSTERDOWN") {
-			t.Fatalf("%s beside %v replies %v, %v; want CLUSTERDOWN", minority, majority, got, err)
+// TestTooOld mixes in nodes that must reject a release. The minority gives errors, never a wrong reply, and each
+// current node names the cause and the upgrade step.
+func TestTooOld(t *testing.T) {
+	eachReleaseCostly(t, tooOld, func(t *testing.T, old *build) {
+		namesStep := func(text string) bool {
+			return strings.Contains(text, "older than 0.9") && strings.Contains(text, "stop all nodes")
 		}
-		verify(majority)
-	}
-	d[2].stop()
-	refused(d[2].start(current), d[:2])
-	testnet.Eventually(t, "both logs and the error name the step", func() bool {
-		_, err := d[2].try("EXISTS a")
-		return strings.Contains(d[0].log(), step) && strings.Contains(d[2].log(), step) && strings.Contains(fmt.Sprint(err), step)
+		d := newCluster(t).start(old)
+		d.lead(d[0])
+		verify := d.fill()
+		expectRejected := func(minority *node, majority deployment) {
+			majority.awaitConvergence()
+			if got, err := minority.try("THROTTLE a 100 1/d"); !strings.Contains(fmt.Sprint(err), "CLUSTERDOWN") {
+				t.Fatalf("%s beside %v replies %v, %v; want CLUSTERDOWN", minority, majority, got, err)
+			}
+			verify(majority)
+		}
+		d[2].stop()
+		expectRejected(d[2].start(current), d[:2])
+		testnet.Eventually(t, "the log and the error of the upgraded node name the step", func() bool {
+			_, err := d[2].try("EXISTS a")
+			return namesStep(d[2].log()) && namesStep(fmt.Sprint(err))
+		})
+
+		d[0].stop()
+		expectRejected(d[1], deployment{d[0].start(current), d[2]})
+		testnet.Eventually(t, "the log of the next node names the step", func() bool { return namesStep(d[0].log()) })
+
+		verify(d.upgradeAtOnce())
+		d.awaitFormatLevel()
 	})
-
-	d[0].stop()
-	logged := len(d[1].log())
-	refused(d[1], deployment{d[0].start(current), d[2]})
-	testnet.Eventually(t, "the last old node logs the step", func() bool { return strings.Contains(d[1].log()[logged:], step) })
-
-	d.replace(d[1], current)
-	d.awaitFormatLevel()
-	verify(d)
 }
 
 // awaitFormatLevel waits until each node writes at the level of its build, which ends an upgrade.

@@ -9,21 +9,10 @@ import (
 	"path/filepath"
 	"runtime"
 	"syscall"
-
-	"github.com/stint-dev/stint/engine/policy"
 )
 
-// goPrograms are directories of testdata. Each is built with the Go client of the releases that it selects.
-var goPrograms = []struct {
-	name    string
-	selects func(*build) bool
-}{
-	{"borrower", from(loansLevel)},
-	{"plans", from(policy.PlansLevel)},
-	{"prepaid", hasOverage},
-	{"rates", hasComputedRates},
-	{"holder", hasHold},
-}
+// goPrograms are directories of testdata. Each is built with the Go client of the newest release.
+var goPrograms = []string{"borrower", "plans", "prepaid", "rates", "holder"}
 
 // releaseFlags leave out inlining and debug information, so a release's own packages compile in two thirds of the time.
 // Its dependencies keep the flags of GOFLAGS, and so share Go's cache with the working tree.
@@ -64,7 +53,7 @@ func buildReleases() error {
 
 // fromHistory builds a release into the cache, unless an earlier run has.
 func (b *build) fromHistory(cache string) error {
-	commit, err := tool(root, nil, "git", "rev-parse", "--verify", b.name+"^{commit}")
+	commit, err := tool(root, nil, "git", "rev-parse", "--verify", b.commit+"^{commit}")
 	if err != nil {
 		return fmt.Errorf("release %s is not in the git history. make compat needs a full clone; in a shallow one, run git fetch --unshallow\n%w", b.name, err)
 	}
@@ -72,7 +61,7 @@ func (b *build) fromHistory(cache string) error {
 	if err != nil {
 		return err
 	}
-	inputs := fmt.Append(nil, b.name, b == newest, runtime.GOARCH, releaseFlags, apidiff, programs)
+	inputs := fmt.Append(nil, b.commit, b == newest, runtime.GOARCH, releaseFlags, apidiff, programs)
 	b.dir = filepath.Join(cache, fmt.Sprintf("%.12s-%s-%.4x", commit, runtime.Version(), sha256.Sum256(inputs)))
 	if _, err := os.Stat(b.dir); err == nil {
 		return nil
@@ -86,7 +75,7 @@ func (b *build) fromHistory(cache string) error {
 		return err
 	}
 	defer os.RemoveAll(source)
-	if err := extract(b.name, source); err != nil {
+	if err := extract(b.commit, source); err != nil {
 		return err
 	}
 	// The directory gets its name last, so an interrupted build does not count as cached.
@@ -96,18 +85,18 @@ func (b *build) fromHistory(cache string) error {
 	return os.Rename(b.dir+".tmp", b.dir)
 }
 
-// readGoPrograms returns the sources of the goPrograms that a release can build, by name.
+// readGoPrograms returns the sources of the goPrograms that a release builds, by name.
 func (b *build) readGoPrograms() (map[string][]byte, error) {
+	if b != newest {
+		return nil, nil
+	}
 	sources := map[string][]byte{}
-	for _, program := range goPrograms {
-		if !program.selects(b) {
-			continue
-		}
-		text, err := os.ReadFile(filepath.Join("testdata", program.name, "main.go"))
+	for _, name := range goPrograms {
+		text, err := os.ReadFile(filepath.Join("testdata", name, "main.go"))
 		if err != nil {
 			return nil, err
 		}
-		sources[program.name] = text
+		sources[name] = text
 	}
 	return sources, nil
 }
@@ -126,7 +115,7 @@ func extract(tree, dir string) error {
 func (b *build) compile(source, to string, programs map[string][]byte) error {
 	// GOGC saves most of the compiler's garbage collection.
 	env := []string{"GOGC=400", "GOFLAGS=" + os.Getenv("GOFLAGS") + " " + releaseFlags}
-	args := []string{"build", "-ldflags=-s -X main.version=" + b.name, "-o", to + "/", "./cmd/stint"}
+	args := []string{"build", "-ldflags=-s -X main.version=" + b.commit, "-o", to + "/", "./cmd/stint"}
 	for name, text := range programs {
 		pkg := "./cmd/stint/internal/" + name // apidiff ignores internal packages
 		if err := os.Mkdir(filepath.Join(source, pkg), 0o755); err != nil {

@@ -3,28 +3,13 @@
 package compat
 
 import (
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
-	"github.com/stint-dev/stint/engine/policy"
 )
-
-const (
-	computedPolicy = "policies: {api: {capacity: 1, rate: 1.6666666666666667}}\n"
-	computedRule   = "rules: [{name: all, key: path, limit: token-bucket 1 1.6666666666666667}]\n"
-	routeRule      = "rules: [{name: all, key: all, limit: token-bucket 1 100/m}]\n"
-	exactRule      = "rules: [{name: all, key: path, limit: token-bucket 1 100/m}]\n"
-)
-
-// beforeComputedRates selects the releases that store rules, and cannot read a computed rate or the key all.
-func beforeComputedRates(old *build) bool {
-	return old.level >= policy.RevisionsLevel && old.level < computedRatesLevel
-}
 
 // hasComputedRates selects the releases that read computed rates and the key all.
 func hasComputedRates(b *build) bool { return b.level >= computedRatesLevel }
@@ -38,83 +23,6 @@ func (n *node) applyText(text string) error {
 
 func (n *node) awaitDenial() {
 	testnet.Eventually(n.t, n.String()+" denies", func() bool { return n.check("/a", "k") == http.StatusTooManyRequests })
-}
-
-// Counters and policies are replicated as numbers, so only the text of a rule waits for the last node. Until then, the
-// leader also stores no undo, which has the same level.
-func TestOlderClusterGainsComputedRates(t *testing.T) {
-	eachReleaseCostly(t, beforeComputedRates, func(t *testing.T, old *build) {
-		d := newCluster(t)
-		for _, n := range d {
-			n.withoutRules = true
-		}
-		d.start(old).awaitConvergence()
-		d.replace(d[0], current)
-		d.lead(d[0])
-		must(t, d[0].applyText(computedPolicy))
-		must(t, d[0].applyText(exactRule))
-		d[0].expect("THROTTLE k 1.0 1.6666666666666667", "[1 1 0 0 600]")
-		d[1].expect("LIMIT api k", "[1 1 0 0 600 ")
-		for _, rule := range []string{computedRule, routeRule} {
-			err := d[0].applyText(rule)
-			if !strings.Contains(fmt.Sprint(err), "upgrade them first") {
-				t.Errorf("%s beside %s: %v", rule, d[1], err)
-			}
-		}
-		d[0].do("POLICY SET plan calendar-window 9 month; " + undoneEdit + "; " + longerOverride)
-
-		d.lead(d[1])
-		d[1].expect("LIMIT plan k", "[1 50 47 ")
-		d[1].expect("THROTTLE k 1 100/m", "[0 1 0 600 600]")
-		d[1].expect("LIMIT api k", "[0 1 0 600 600 ")
-		d[1].awaitDenial()
-
-		d.replace(d[2], current)
-		d.replace(d[1], current)
-		d.awaitFormatLevel()
-		must(t, d[0].applyText(computedRule))
-		d.awaitConvergence()
-		for _, n := range d {
-			if status := n.check("/a", "k"); status != http.StatusTooManyRequests {
-				t.Errorf("%s responds with %d for a spent key", n, status)
-			}
-		}
-
-		must(t, d[0].applyText(routeRule))
-		d.awaitConvergence()
-		for i, want := range []int{http.StatusOK, http.StatusTooManyRequests, http.StatusTooManyRequests} {
-			if status := d[i].check(fmt.Sprint("/", i), fmt.Sprint(i)); status != want {
-				t.Errorf("%s responds with %d under the key all, want %d", d[i], status, want)
-			}
-		}
-	})
-}
-
-// A release must reject the data, and not start without its rules.
-func TestComputedRatesRollback(t *testing.T) {
-	eachRelease(t, beforeComputedRates, func(t *testing.T, old *build) {
-		n := newNode(t, "single")
-		n.withoutRules = true
-		must(t, n.start(current).applyText(computedPolicy))
-		n.do("LIMIT api k")
-		n.stop()
-		n.start(old).expect("LIMIT api k", "[0 1 0 600 600 ")
-		n.stop()
-
-		for _, rule := range []string{routeRule, computedRule} {
-			must(t, n.start(current).applyText(rule))
-			n.refusesRollback(old, computedRatesLevel)
-		}
-
-		n.start(current).awaitDenial()
-		must(t, n.applyText(exactRule))
-		backup := filepath.Join(t.TempDir(), "backup")
-		current.run(t, "backup", backup, "--from", n.addr)
-		restored := newNode(t, "restored")
-		restored.withoutRules = true
-		old.run(t, "restore", backup, "--dir", restored.dir)
-		restored.start(old).awaitDenial()
-	})
 }
 
 // keptComputedRates is a stateCase with a computed rate in a bucket, a policy and an override.
@@ -180,19 +88,18 @@ func TestComputedAndRouteRulesOfRelease(t *testing.T) {
 
 // The nodes of a mixed cluster must derive the same counters from the rules, whichever build leads.
 func TestClusterSharesComputedAndRouteRules(t *testing.T) {
-	eachReleaseCostly(t, hasComputedRates, func(t *testing.T, old *build) {
-		d := newCluster(t)
+	t.Parallel()
+	d := newCluster(t)
+	for _, n := range d {
+		n.withoutRules = true
+	}
+	d.start(newest).lead(d[0])
+	d[0].spendComputedAndRouteRules()
+	d.replace(d[2], current)
+	for _, leader := range []*node{d[0], d[2]} {
+		d.lead(leader)
 		for _, n := range d {
-			n.withoutRules = true
+			n.verifyComputedAndRouteRules(leader.name + n.name)
 		}
-		d.start(old).lead(d[0])
-		d[0].spendComputedAndRouteRules()
-		d.replace(d[2], current)
-		for _, leader := range []*node{d[0], d[2]} {
-			d.lead(leader)
-			for _, n := range d {
-				n.verifyComputedAndRouteRules(leader.name + n.name)
-			}
-		}
-	})
+	}
 }

@@ -50,16 +50,20 @@ func TestGapsOfRelease(t *testing.T) {
 				backup := filepath.Join(t.TempDir(), "backup")
 				old.run(t, "backup", backup, "--from", n.addr)
 
-				d.replace(n, current)
+				if old == newest {
+					d.replace(n, current)
+				} else {
+					d.upgradeAtOnce()
+				}
 				if len(d) > 1 {
 					d.lead(n) // replies come from the leader's copy
 				}
 				for _, n := range d {
 					n.verifyOpenGap()
 				}
-				old.run(t, "gaps", "accept", flushGapID, "--note", "ticket", "--addr", n.addr)
+				newest.run(t, "gaps", "accept", flushGapID, "--note", "ticket", "--addr", n.addr)
 				if len(d) > 1 {
-					d.lead(d[1]) // the release has applied what the current build has written
+					d.lead(d[1]) // it has applied what n has written
 				}
 				n.expect("GAP LIST", "["+acceptedFlushGap+"]")
 				current.run(t, "usage", "flushed", "--db", "11", "--addr", n.addr)

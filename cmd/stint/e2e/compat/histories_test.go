@@ -243,31 +243,6 @@ func (b *billing) compact() {
 	n.do("DEL ballast")
 }
 
-// TestOlderHistoriesRollback wants a release to read all of the histories or to refuse them, and no gap on the way forward.
-func TestOlderHistoriesRollback(t *testing.T) {
-	eachReleaseCostly(t, beforeGaps, func(t *testing.T, old *build) {
-		n := newNode(t, "single", "--interval", "1h")
-		b := billForAYear(t, old, deployment{n})
-		n.stop()
-
-		t.Log("an upgrade that has recorded nothing leaves the directory to the release")
-		n.start(current).stop()
-		n.start(old)
-		b.verify("after the rollback")
-		b.goOn(1)
-		n.stop()
-		n.start(current)
-		b.verify("after the second upgrade")
-
-		t.Log("a period that the current build has recorded has columns that the release cannot read")
-		b.goOn(2)
-		n.refusesRollback(old, policy.OverageLevel)
-		n.start(current)
-		b.goOn(1)
-		b.verify("after the refused rollback")
-	})
-}
-
 // TestHistoriesOfBackup restores a release's backup a day later. That day is its only gap.
 func TestHistoriesOfBackup(t *testing.T) {
 	eachReleaseCostly(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
@@ -311,27 +286,8 @@ func (n *node) awaitRestoreGap() string {
 	return gapField(gaps[0], "id").(string)
 }
 
-// TestGapsRollback wants a release to refuse a state with a gap, which its exports would not report. Without a quota
-// to export, a restore and a FLUSHDB leave none.
-func TestGapsRollback(t *testing.T) {
-	eachRelease(t, beforeGaps, func(t *testing.T, old *build) {
-		for spec, exportable := range map[string]bool{"fixed-window 100 30d": false, "calendar-window 100 month HISTORY 2": true} {
-			n, restored, backup := newNode(t, "single").start(old), newNode(t, "restored"), filepath.Join(t.TempDir(), "backup")
-			n.do("POLICY SET p " + spec + "; LIMIT p k 10")
-			old.run(t, "backup", backup, "--from", n.addr)
-			current.run(t, "restore", backup, "--dir", restored.dir)
-			restored.start(current).do("SELECT 1; LIMIT p k; FLUSHDB")
-			restored.stop()
-			if exportable {
-				restored.refusedBy(old, needsLevel(policy.InvoiceLevel))
-			} else {
-				restored.start(old).expect("LIMIT p k PEEK", "[1 100 90 ")
-			}
-		}
-	})
-}
-
-// TestHistoriesUpgrade replaces the nodes of a cluster one by one, and one of them back, while requests are settled.
+// TestHistoriesUpgrade upgrades a cluster with a year of histories: that of the newest release node by node, and the
+// others with a full stop.
 func TestHistoriesUpgrade(t *testing.T) {
 	eachReleaseCostly(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
 		b, d, backup := billForAYear(t, old, newStrict(t)), newCluster(t), filepath.Join(t.TempDir(), "backup")
@@ -345,22 +301,11 @@ func TestHistoriesUpgrade(t *testing.T) {
 			d[0].do("GAP ACCEPT " + d[0].awaitRestoreGap())
 		}
 		b.goOn(2) // these days are in the log, and the year is in a snapshot
-		for _, step := range []struct {
-			n  *node
-			to *build
-		}{{d[2], current}, {d[1], current}, {d[2], old}, {d[2], current}, {d[0], current}} {
-			b.duringTraffic(func() {
-				step.n.stop()
-				step.n.start(step.to)
-				testnet.Eventually(t, step.n.String()+" leads", func() bool { // replies come from the leader's copy
-					_, _ = step.n.try("RAFT TRANSFER " + step.n.name) // fails during an election
-					return step.n.leads()
-				})
-			})
-			d.lead(step.n)
-			b.goOn(1)
-			b.verify(fmt.Sprint("in ", d, ", led by ", step.n.name))
-			step.n.do("RAFT SNAPSHOT")
+		if old == newest {
+			b.upgradeNodeByNode()
+		} else {
+			d.upgradeAtOnce()
+			b.verify("after the upgrade")
 		}
 		d.awaitFormatLevel()
 		b.goOn(2)
@@ -375,6 +320,28 @@ func TestHistoriesUpgrade(t *testing.T) {
 			b.verify("after a crash of all nodes, led by " + n.name)
 		}
 	})
+}
+
+// upgradeNodeByNode replaces the nodes one by one, and one of them back, while requests are settled.
+func (b *billing) upgradeNodeByNode() {
+	d := b.d
+	for _, step := range []struct {
+		n  *node
+		to *build
+	}{{d[2], current}, {d[1], current}, {d[2], newest}, {d[2], current}, {d[0], current}} {
+		b.duringTraffic(func() {
+			step.n.stop()
+			step.n.start(step.to)
+			testnet.Eventually(b.t, step.n.String()+" leads", func() bool { // replies come from the leader's copy
+				_, _ = step.n.try("RAFT TRANSFER " + step.n.name) // fails during an election
+				return step.n.leads()
+			})
+		})
+		d.lead(step.n)
+		b.goOn(1)
+		b.verify(fmt.Sprint("in ", d, ", led by ", step.n.name))
+		step.n.do("RAFT SNAPSHOT")
+	}
 }
 
 // duringTraffic reserves and settles through all nodes while change runs. Then the twin gets the same requests.

@@ -11,33 +11,26 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/stint-dev/stint/engine/policy"
 )
 
-// TestOlderBatchJobStillRuns starts more calls at once than a distant server decides within the default timeout.
-// The packages of 0.5 complete that job. Those of 0.6 fail most of its calls as overloaded.
-func TestOlderBatchJobStillRuns(t *testing.T) {
+// TestBatchJob starts more calls at once than a distant server decides within the default timeout.
+// The packages must complete that job, and fail no call as overloaded.
+func TestBatchJob(t *testing.T) {
 	const calls = 20_000
-	is05 := func(old *build) bool { return old.level >= policy.PlansLevel && !hasOverage(old) }
-	eachReleaseCostly(t, is05, func(t *testing.T, old *build) {
-		for name, l := range languages {
-			parallel(t, name, func(t *testing.T) {
-				dependencies := l.installDependencies(t)
-				for _, client := range []*build{old, current} {
-					run := l.preparePackage(t, client, dependencies)
-					n := newNode(t, "single", noRules...).start(current)
-					n.do(fmt.Sprintf("POLICY SET batch calendar-window %d lifetime", 2*calls))
-					distant := startDelayProxy(t, n.addr, 50*time.Millisecond)
-					if _, err := run("job"+l.extension, distant, strconv.Itoa(calls)); err != nil {
-						t.Errorf("the package of %s: %v", client.name, err)
-					}
-					n.expect("LIMIT batch acme PEEK", fmt.Sprintf("[1 %d %d ", 2*calls, calls))
-					n.stop()
-				}
-			})
-		}
-	})
+	t.Parallel()
+	for name, l := range languages {
+		parallel(t, name, func(t *testing.T) {
+			dependencies := l.installDependencies(t)
+			run := l.preparePackage(t, current, dependencies)
+			n := newNode(t, "single", noRules...).start(current)
+			n.do(fmt.Sprintf("POLICY SET batch calendar-window %d lifetime", 2*calls))
+			distant := startDelayProxy(t, n.addr, 50*time.Millisecond)
+			if _, err := run("job"+l.extension, distant, strconv.Itoa(calls)); err != nil {
+				t.Error(err)
+			}
+			n.expect("LIMIT batch acme PEEK", fmt.Sprintf("[1 %d %d ", 2*calls, calls))
+		})
+	}
 }
 
 // startDelayProxy returns the address of a proxy that adds delay to each round trip to target.

@@ -109,14 +109,23 @@ func newLoad(n *node) *load {
 			setup = append(setup, "LIMIT guarded "+key+repeat(3, "; LIMIT guarded "+key))
 			*w = append(*w, &probe{command: "LIMIT guarded " + key, refused: "banned"})
 		case 3, 4:
-			if n.build.level >= loansLevel {
-				*w = append(*w, &probe{command: fmt.Sprintf("BORROW load-bucket %s id %d TTL 1h", key, loadLoan), borrows: true})
-			}
+			*w = append(*w, &probe{command: fmt.Sprintf("BORROW load-bucket %s id %d TTL 1h", key, loadLoan), borrows: true})
 		}
 	}
 	n.do(strings.Join(setup, "; "))
 	l.during("the first units", deployment{n}, mustAnswer, func() {})
 	return l
+}
+
+// clone returns a load for a copy of the state, such as a restored backup.
+func (l *load) clone() *load {
+	c := &load{t: l.t}
+	for i, probes := range l.probes {
+		for _, p := range probes {
+			c.probes[i] = append(c.probes[i], new(*p))
+		}
+	}
+	return c
 }
 
 // during runs the load through some nodes from before f until each probe has had a reply after it.

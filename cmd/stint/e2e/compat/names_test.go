@@ -218,13 +218,10 @@ func jsonNames(path string, v any) []string {
 }
 
 // routeNames returns the routes that answer on each port, with their status, headers and JSON fields. A server
-// cannot list its routes, so the candidates are the paths in those files of all releases that use net/http.
+// cannot list its routes, so the candidates are the paths in those files of the newest release that use net/http.
 func routeNames(n *node) (names []string) {
-	args := []string{"grep", "-h", "--all-match", "-e", `"net/http"`, "-e", `"/`}
-	for _, old := range releases {
-		args = append(args, old.name)
-	}
-	source, err := tool(root, nil, "git", append(args, "--", "server/*.go", "cmd/stint/*.go", ":!*_test.go")...)
+	source, err := tool(root, nil, "git", "grep", "-h", "--all-match", "-e", `"net/http"`, "-e", `"/`, newest.commit,
+		"--", "server/*.go", "cmd/stint/*.go", ":!*_test.go")
 	must(n.t, err)
 	ports := map[string]string{"admin": n.admin, "pprof": n.pprof, "http": n.http}
 	// Routes that need more than their path.

@@ -21,6 +21,9 @@ import (
 // frozenAt stops every server's clock (2020-06-15 12:00 UTC), so replies depend only on the requests.
 const frozenAt = "1592222400000000000"
 
+// noRules are flags that leave a node without the files of rules.
+var noRules = []string{"--rules=", "--envoy-rules="}
+
 // node is a data directory and addresses, which one build after another serves.
 type node struct {
 	t     *testing.T
@@ -55,9 +58,6 @@ func (n *node) String() string { return n.name + " (" + n.build.name + ")" }
 // start starts a build on the node's directory and waits until it answers PING.
 func (n *node) start(b *build) *node {
 	n.t.Helper()
-	if slices.Contains(n.flags, "--raft-addr") && !getsCostlyTests(b) {
-		n.t.Fatalf("-short starts no cluster with %s: use eachReleaseCostly", b.name)
-	}
 	args := []string{"--addr", n.addr, "--admin-addr", n.admin, "--pprof-addr", n.pprof}
 	if !slices.Contains(n.flags, "--upstream") { // a sidecar has neither state nor a clock of its own
 		args = append(args, "--dir", n.dir, "--enable-debug-command", "--debug-clock", cmp.Or(n.clock, frozenAt))
@@ -184,6 +184,12 @@ func (d deployment) awaitConvergence() {
 		}
 		return len(views) == 1
 	})
+}
+
+// upgradeAtOnce stops all nodes, and then starts them with the current build.
+func (d deployment) upgradeAtOnce() deployment {
+	d.stop()
+	return d.start(current)
 }
 
 // replace restarts one node with another build.

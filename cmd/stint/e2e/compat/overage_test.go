@@ -4,7 +4,6 @@ package compat
 
 import (
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -23,13 +22,7 @@ func hasOverage(b *build) bool { return b.level >= policy.OverageLevel }
 // Since 0.5, a row of USAGE has gained four fields at its end, and an export three columns.
 const releasedUsageFields = 7
 
-var (
-	longUsageRow = regexp.MustCompile(`\*11(\r\n\$\d+\r\n(?:lifetime|\d{4}-\d\d-\d\d)\r\n(?::-?\d+\r\n){6})(?:\S+\r\n){4}`)
-	addedColumns = regexp.MustCompile(`(?m)(,\w*){3}$`)
-)
-
-// withoutAddedUsage removes those fields from the bytes of replies.
-func withoutAddedUsage(replies string) string { return longUsageRow.ReplaceAllString(replies, "*7$1") }
+var addedColumns = regexp.MustCompile(`(?m)(,\w*){3}$`)
 
 // doReleased is do without those fields.
 func (n *node) doReleased(command string) any {
@@ -207,107 +200,5 @@ func TestKeptUnitsOfRelease(t *testing.T) {
 		if old.readsCurrent() {
 			crash(current, old)
 		}
-	})
-}
-
-// correctedResults are the deliberate differences from 0.5. # stands for a new key.
-var correctedResults = map[string]struct{ commands, was, is string }{
-	"downgrade": {
-		"LIMIT quota@pro # 41000; GRANT quota # 5000 ID order; LIMIT quota # 10",
-		"[0 6000 -35000 1339200000 1339200000 quota]", "[1 6000 4990 0 1339200000 ok]",
-	},
-	"reset": {
-		"GRANT quota # 500 ID order; LIMIT quota # 1200; DEL quota:#; LIMIT quota # 10",
-		"[1 1500 1490 0 1339200000 ok]", "[1 1300 1290 0 1339200000 ok]",
-	},
-	"edit": {
-		"POLICY SET edited calendar-window 1000 month; LIMIT edited # 900; POLICY SET edited 10 10/s; LIMIT edited #; " +
-			"POLICY SET edited calendar-window 1000 month; LIMIT edited #",
-		"[1 1000 989 0 1339200000 ok]", "[1 1000 99 0 1339200000 ok]",
-	},
-	"export": {
-		"LIMIT billed@pro # 41000; OVERRIDE SET billed # 2000 month; USAGE billed #",
-		"[" + juneRow + "41000 2000 -39000 0]]", "[" + juneRow + "41000 2000 0 0 0 0 0 0]]",
-	},
-}
-
-// TestOlderClusterGainsKeptUnits wants a mixed cluster to reply as the release does, and to refuse KEEP and a limit of 0,
-// whichever node leads or gets them.
-func TestOlderClusterGainsKeptUnits(t *testing.T) {
-	eachReleaseCostly(t, beforeOverage, func(t *testing.T, old *build) {
-		newForms := []string{"GRANT quota part 100 ID kept KEEP", "POLICY SET wallet calendar-window 0 month", "OVERRIDE SET quota unpaid 0 month"}
-		d := newCluster(t).start(old)
-		d.awaitFormatLevel()
-		d[0].do(sellerPolicies)
-		d.replace(d[0], current)
-		d.replace(d[1], current)
-		d.lead(d[0])
-		d[0].do(purchases + "; LIMIT billed mixed 9 ID a; SETTLE billed:mixed a 7")
-		for _, leader := range []*node{d[0], d[2]} {
-			d.lead(leader)
-			for _, n := range d {
-				for _, command := range newForms {
-					advice := "upgrade"
-					if leader.build == old || n.build == old {
-						advice = "ERR" // a node of the release cannot know of an upgrade
-					}
-					n.fails(command, advice)
-				}
-				for name, c := range correctedResults {
-					n.expect(strings.ReplaceAll(c.commands, "#", name+leader.name+n.name), c.was)
-				}
-				n.verifyPurchases()
-				n.expect("USAGE billed mixed", juneRow+"7 1000 993 0]")
-			}
-		}
-
-		d.replace(d[2], current)
-		d.awaitFormatLevel()
-		d.lead(d[2])
-		d[0].verifyPurchases()
-		for name, c := range correctedResults {
-			d[0].expect(strings.ReplaceAll(c.commands, "#", name), c.is)
-		}
-		d[0].do(strings.Join(newForms, "; ") + "; LIMIT quota part 330; LIMIT billed mixed 9 ID b; SETTLE billed:mixed b 7")
-		d[2].kill()
-		d[:2].awaitConvergence()
-		d[0].expect("USAGE quota part", juneRow+"1530 1600 70 0 600 530 <nil> 70]")
-		d[0].expect("USAGE billed mixed", juneRow+"14 1000 986 0 0 0 <nil> 0]")
-		d[0].expect("LIMIT wallet k", "[0 0 0 -1 ")
-	})
-}
-
-// TestOverageRollback wants a single server to need level 13 or 14 only for what a release would misread, each on its own.
-func TestOverageRollback(t *testing.T) {
-	eachRelease(t, beforeOverage, func(t *testing.T, old *build) {
-		for name, commands := range map[string]string{
-			"kept units":    "GRANT quota k 5 ID a KEEP",
-			"limit of 0":    "POLICY SET idle calendar-window 0 month",
-			"override of 0": "OVERRIDE SET quota k 0 month",
-			"downgrade":     correctedResults["downgrade"].commands,
-			"history":       "LIMIT billed k",
-		} {
-			parallel(t, name, func(t *testing.T) {
-				n := newNode(t, "single").start(current)
-				n.do(sellerPolicies + "; " + commands)
-				n.refusesRollback(old, policy.OverageLevel)
-			})
-		}
-		parallel(t, "saved count", func(t *testing.T) {
-			n := newNode(t, "single").start(current)
-			n.do(sellerPolicies + "; LIMIT quota k; OVERRIDE SET quota k 10 day; LIMIT quota k")
-			n.refusesRollback(old, policy.SavedCountLevel)
-		})
-		parallel(t, "plain grants", func(t *testing.T) {
-			n := newNode(t, "single").start(current)
-			n.do(sellerPolicies + "; " + purchases)
-			backup := filepath.Join(t.TempDir(), "backup")
-			current.run(t, "backup", backup, "--from", n.addr)
-			n.stop()
-			n.start(old).verifyPurchases()
-			restored := newNode(t, "restored")
-			old.run(t, "restore", backup, "--dir", restored.dir)
-			restored.start(old).verifyPurchases()
-		})
 	})
 }

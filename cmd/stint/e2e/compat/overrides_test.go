@@ -117,15 +117,15 @@ func TestOverridesOfRelease(t *testing.T) {
 	})
 }
 
-// twins are a server of a release and a current one, which get the same commands while their clocks stand still.
+// twins are a server of the newest release and a current one, which get the same commands while their clocks stand still.
 type twins struct {
 	old, next *node
 	sent      []string
 	conns     map[*node]redis.Conn // a connection for each command would take most of the time
 }
 
-func newTwins(t *testing.T, old *build, policies string) *twins {
-	w := &twins{old: newNode(t, "old", noRules...).start(old), next: newNode(t, "next", noRules...).start(current)}
+func newTwins(t *testing.T, policies string) *twins {
+	w := &twins{old: newNode(t, "old", noRules...).start(newest), next: newNode(t, "next", noRules...).start(current)}
 	w.conns = map[*node]redis.Conn{}
 	for _, n := range []*node{w.old, w.next} {
 		c, err := redis.Dial("tcp", n.addr, redis.DialReadTimeout(testnet.Patience))
@@ -137,22 +137,15 @@ func newTwins(t *testing.T, old *build, policies string) *twins {
 	return w
 }
 
-// addedFields are those that the maps of OVERRIDE and INSPECT have gained since 0.4.
-var addedFields = []string{"layers", "granted", "applies", "tier", "saved"}
-
-// releasedPart returns a reply without some fields, and with its maps sorted, because a walk has no fixed order.
-func releasedPart(reply any, ignored []string) string {
+// formatSorted formats a reply with its maps sorted, because a walk has no fixed order.
+func formatSorted(reply any) string {
 	list, isList := reply.([]any)
 	if !isList {
 		return fmt.Sprint(reply)
 	}
 	var parts []string
-	for i := 0; i < len(list); i++ {
-		if name, _ := list[i].(string); i%2 == 0 && slices.Contains(ignored, name) {
-			i++
-			continue
-		}
-		parts = append(parts, releasedPart(list[i], ignored))
+	for _, element := range list {
+		parts = append(parts, formatSorted(element))
 	}
 	if len(parts) > 0 && strings.HasPrefix(parts[0], "[key ") {
 		slices.Sort(parts)
@@ -160,16 +153,13 @@ func releasedPart(reply any, ignored []string) string {
 	return fmt.Sprint(parts)
 }
 
-// outcome returns the released part of a reply, or the code of an error, whose text may change.
+// outcome returns a reply, or the code of an error, whose text may change.
 func (w *twins) outcome(n *node, command string) string {
 	reply, err := n.tryOn(w.conns[n], command)
 	if code, _, _ := strings.Cut(fmt.Sprint(errors.Unwrap(err)), " "); err != nil {
 		return "error " + code
 	}
-	if beforePlans(w.old.build) {
-		return releasedPart(reply, addedFields)
-	}
-	return releasedPart(reply, []string{"saved"})
+	return formatSorted(reply)
 }
 
 // compare wants the same outcome from both, and returns it.
@@ -182,16 +172,13 @@ func (w *twins) compare(command string) string {
 	return want
 }
 
-// TestOverridesOfTheManual sends the OVERRIDE commands of a release's manual, and compares their replies and effects.
+// TestOverridesOfTheManual sends the OVERRIDE commands of the newest release's manual, and compares their replies and effects.
 func TestOverridesOfTheManual(t *testing.T) {
-	eachRelease(t, from(checkLevel), testOverridesOfTheManual)
-}
-
-func testOverridesOfTheManual(t *testing.T, old *build) {
+	t.Parallel()
 	const example = "OVERRIDE (SET|GET|DEL|LIST|FIND|SCAN) [a-z0-9*]([-A-Za-z0-9_*:./]| [-+A-Za-z0-9*])*"
-	found, err := tool(root, nil, "git", "grep", "-hoE", example, old.name, "--", "docs")
+	found, err := tool(root, nil, "git", "grep", "-hoE", example, newest.commit, "--", "docs")
 	must(t, err)
-	w := newTwins(t, old, "POLICY SET api 100 10/s; POLICY SET web 100 10/s; POLICY SET partner-rate leaky-bucket 20 5/s; "+
+	w := newTwins(t, "POLICY SET api 100 10/s; POLICY SET web 100 10/s; POLICY SET partner-rate leaky-bucket 20 5/s; "+
 		"POLICY SET quota calendar-window 1000 month HISTORY 2; POLICY SET plan calendar-window 1000 month")
 	for line := range strings.Lines(found) {
 		words := strings.Fields(line)
@@ -210,28 +197,19 @@ func testOverridesOfTheManual(t *testing.T, old *build) {
 			w.compare("INSPECT " + o.policy + ":" + o.key)
 		}
 	}
-	minExamples := 15
-	if since("4b2967a")(old) { // 0.8 has shortened the manual
-		minExamples = 11
-	}
-	if len(w.sent) < minExamples {
+	if len(w.sent) < 11 {
 		t.Errorf("the manual has only these commands: %q", w.sent)
 	}
 }
 
-// TestReleasedOverrideForms sends random commands in the forms of 0.4. Each has the same effect at once.
-// TestChangedOverrideReplies has the exceptions, which this test avoids.
-func TestReleasedOverrideForms(t *testing.T) {
-	eachReleaseCostly(t, from(checkLevel), testReleasedOverrideForms)
-}
-
-func testReleasedOverrideForms(t *testing.T, old *build) {
-	w := newTwins(t, old, overriddenPolicies)
+// TestRandomOverrides sends random commands. Each has the same effect at once.
+func TestRandomOverrides(t *testing.T) {
+	t.Parallel()
+	w := newTwins(t, overriddenPolicies)
 	limits := map[string][]string{
 		"api": {"5 1/h", "30 2/h"}, "fixed": {"5 1d", "30 1h"}, "exact": {"5 1d", "30 1h"},
 		"plan": {"5 month", "30 month", "20 day", "30 month TZ Asia/Tokyo", "40 month DAY 7", "DAY 20", "DAY 3 TZ Europe/Berlin"},
 	}
-	lifespans := []string{" FOR 1h", " FOR 2d", ""} // the shortest first
 	for seed := range 60 {
 		d := rand.New(rand.NewPCG(uint64(seed), 0))
 		pick := func(from ...string) string { return from[d.IntN(len(from))] }
@@ -240,7 +218,6 @@ func testReleasedOverrideForms(t *testing.T, old *build) {
 			keys = []string{fmt.Sprintf("10.0.%d.9", seed), fmt.Sprintf("10.0.%d.0/24", seed)}
 		}
 		w.sent = nil
-		longestBlock := map[string]int{} // of a key, as 1 + its index in lifespans
 		for range 25 {
 			key := pick(keys...)
 			target := policy + " " + key
@@ -250,20 +227,8 @@ func testReleasedOverrideForms(t *testing.T, old *build) {
 			if d.IntN(5) == 0 {
 				command = "OVERRIDE DEL " + target + pick("", " KEEPDAY")
 			}
-			blocks, timed := strings.Contains(command, key+" BLOCK"), strings.Contains(command, " FOR ")
-			length := 1 + slices.Index(lifespans, lifespan)
-			if blocks && length < longestBlock[key] {
-				continue
-			}
 			w.sent = append(w.sent, command)
-			failed := strings.HasPrefix(w.compare(command), "error")
-			switch {
-			case failed:
-			case blocks:
-				longestBlock[key] = length
-			case !timed && !strings.Contains(command, key+" DAY"):
-				delete(longestBlock, key)
-			}
+			w.compare(command)
 			check := fmt.Sprint("LIMIT ", policy, " ", keys[0], " ", pick("1", "2", "PEEK"))
 			w.sent = append(w.sent, check)
 			w.compare("OVERRIDE GET " + target)
@@ -273,32 +238,4 @@ func testReleasedOverrideForms(t *testing.T, old *build) {
 		w.compare("OVERRIDE LIST " + policy)
 	}
 	w.compare("OVERRIDE FIND * COUNT 1000")
-}
-
-// TestChangedOverrideReplies lists the deliberate differences from 0.4 that show without the passing of time, apart
-// from added fields and the texts of errors.
-func TestChangedOverrideReplies(t *testing.T) {
-	eachRelease(t, beforePlans, testChangedOverrideReplies)
-}
-
-func testChangedOverrideReplies(t *testing.T, old *build) {
-	w := newTwins(t, old, overriddenPolicies)
-	for why, c := range map[string]struct{ commands, was, is string }{
-		"a timed block does not end a standing one, so waiting does not help": {
-			"OVERRIDE SET api a BLOCK; OVERRIDE SET api a BLOCK FOR 1h; LIMIT api a",
-			"[0 10 0 3600000 3600000 blocked]", "[0 10 0 -1 -1 blocked]",
-		},
-		"a short block does not end a longer one, so the wait is the longer one's": {
-			"OVERRIDE SET api d BLOCK FOR 2d; OVERRIDE SET api d BLOCK FOR 1h; LIMIT api d",
-			"[0 10 0 3600000 3600000 blocked]", "[0 10 0 172800000 172800000 blocked]",
-		},
-		"a forced cost under a block counts against the limit beneath it": {
-			"OVERRIDE SET plan b 500 month; OVERRIDE SET plan b BLOCK; LIMIT plan b 7 FORCE; USAGE plan b",
-			"[[2020-06-01 1590969600000 1593561600000 7 10 3 0]]", "[[2020-06-01 1590969600000 1593561600000 7 500 493 0 0 0 <nil> 0]]",
-		},
-	} {
-		if was, is := w.outcome(w.old, c.commands), w.outcome(w.next, c.commands); was != c.was || is != c.is {
-			t.Errorf("%s: the reply was %s and is %s, want %s and %s", why, was, is, c.was, c.is)
-		}
-	}
 }

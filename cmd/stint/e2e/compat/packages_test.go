@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // A language has a client package, and these scripts in testdata/packages: program, which is written against the oldest
@@ -34,62 +32,37 @@ var languages = map[string]language{
 	"Node":   {"client/node", []string{"package.json", "package-lock.json", "tsconfig.json"}, ".mjs", installNode, prepareNode},
 }
 
-// formerDefaults are values that still work if a program passes them.
-var formerDefaults = []string{
-	// These let requests pass under a policy with FAIL closed, which was a wrong result.
-	"stint.asgi.RateLimitMiddleware.__init__(fail is 'open' by default)",
-	"stint.wsgi.RateLimitMiddleware.__init__(fail is 'open' by default)",
-	// Omitting one of these means the same as before. Omitting all was an error, and now limits only decorated views.
-	"stint.flask.RateLimit.__init__(policy is None by default)",
-	"stint.flask.RateLimit.__init__(key is None by default)",
-	"stint.flask.RateLimit.__init__(cost is 1 by default)",
-	"stint.flask.RateLimit.__init__(limits is None by default)",
-	"stint.flask.RateLimit.__init__(skip is None by default)",
-	"stint.flask.RateLimit.__init__(refund is None by default)",
-}
-
-// TestPackages runs each language's program with the release's package and the current one, each against both servers,
-// and allows no exported name to be lost. The release's own pair shows that the program needs nothing newer.
+// TestPackages runs each language's program with the newest release's package and the current one, each against both
+// servers, and allows no exported name to be lost. The release's own pair shows that the program needs nothing newer.
 func TestPackages(t *testing.T) {
-	eachReleaseCostly(t, from(packagesLevel), func(t *testing.T, old *build) {
-		for name, l := range languages {
-			parallel(t, name, func(t *testing.T) {
-				dependencies := l.installDependencies(t)
-				names := map[*build][]string{}
-				for _, client := range []*build{old, current} {
-					run := l.preparePackage(t, client, dependencies)
-					out, err := run("names" + l.extension)
-					must(t, err)
-					names[client] = strings.Split(strings.TrimSpace(out), "\n")
+	t.Parallel()
+	for name, l := range languages {
+		parallel(t, name, func(t *testing.T) {
+			dependencies := l.installDependencies(t)
+			names := map[*build][]string{}
+			for _, client := range []*build{newest, current} {
+				run := l.preparePackage(t, client, dependencies)
+				out, err := run("names" + l.extension)
+				must(t, err)
+				names[client] = strings.Split(strings.TrimSpace(out), "\n")
 
-					for _, server := range []*build{old, current} {
-						n := newNode(t, "single", noRules...).start(server)
-						n.do(programPolicies)
-						if _, err := run("program"+l.extension, n.addr); err != nil {
-							t.Errorf("the package of %s with %s: %v", client.name, n, err)
-						}
-						if server == current {
-							n.checkTierWith(run, "tier"+l.extension)
-						}
-						if old.level >= policy.PlansLevel {
-							n.runPlansProgram(client, func() (string, error) { return run("plans"+l.extension, n.addr) })
-						}
-						if hasOverage(old) {
-							n.runPrepaidProgram(client, func() (string, error) { return run("prepaid"+l.extension, n.addr) })
-						}
-						if hasComputedRates(old) {
-							n.runRatesProgram(client, func() (string, error) { return run("rates"+l.extension, n.addr) })
-						}
-						if hasRefunds(old) {
-							n.runRefundsProgram(client, func() (string, error) { return run("refunds"+l.extension, n.addr) })
-						}
-						n.stop()
+				for _, server := range []*build{newest, current} {
+					n := newNode(t, "single", noRules...).start(server)
+					n.do(programPolicies)
+					if _, err := run("program"+l.extension, n.addr); err != nil {
+						t.Errorf("the package of %s with %s: %v", client.name, n, err)
 					}
+					n.checkTierWith(run, "tier"+l.extension)
+					n.runPlansProgram(client, func() (string, error) { return run("plans"+l.extension, n.addr) })
+					n.runPrepaidProgram(client, func() (string, error) { return run("prepaid"+l.extension, n.addr) })
+					n.runRatesProgram(client, func() (string, error) { return run("rates"+l.extension, n.addr) })
+					n.runRefundsProgram(client, func() (string, error) { return run("refunds"+l.extension, n.addr) })
+					n.stop()
 				}
-				noneLost(t, "names of the "+name+" package", without(names[old], formerDefaults), names[current])
-			})
-		}
-	})
+			}
+			noneLost(t, "names of the "+name+" package", names[newest], names[current])
+		})
+	}
 }
 
 // checkTierWith wants a script to take 4 and 5 units under a tier of 9, and then to be denied.
@@ -156,7 +129,7 @@ const programPolicies = "POLICY SET api 3 1/h; POLICY SET tokens calendar-window
 	"POLICY SET paced leaky-bucket 5 100/s; POLICY SET jobs concurrency 1 1h; OVERRIDE SET api scraper BLOCK"
 
 // installDependencies installs the dependencies of the working tree's package into the cache, unless an earlier run has.
-// The releases' packages use them too.
+// The release's package uses them too.
 func (l language) installDependencies(t *testing.T) (dir string) {
 	digest := sha256.New()
 	for _, name := range l.manifests {
@@ -176,7 +149,7 @@ func (l language) installDependencies(t *testing.T) (dir string) {
 	defer os.RemoveAll(partial)
 	l.copyManifests(t, partial)
 	must(t, l.install(partial))
-	if err := os.Rename(partial, dir); !os.IsExist(err) { // the test of another release may have been first
+	if err := os.Rename(partial, dir); !os.IsExist(err) { // another test may have been first
 		must(t, err)
 	}
 	return dir
@@ -200,7 +173,7 @@ func (l language) preparePackage(t *testing.T, b *build, dependencies string) ru
 		l.copyManifests(t, source)
 		must(t, os.CopyFS(filepath.Join(source, "src"), os.DirFS(filepath.Join(root, l.source, "src"))))
 	} else {
-		must(t, extract(b.name+":"+l.source, source))
+		must(t, extract(b.commit+":"+l.source, source))
 	}
 	return l.prepare(t, dependencies, source, app)
 }

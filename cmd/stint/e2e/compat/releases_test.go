@@ -3,15 +3,17 @@
 // Package compat checks the working tree against the releases, which it builds from git history: make compat.
 // docs/reference/compatibility.md states what is promised.
 //
+// Data is opened from every release. All else runs with the newest release alone: mixed clusters and shards, sidecars,
+// clients, names and rollbacks.
+//
 // A new release gets a line in releases, with its format level. State that must survive every kind of upgrade goes into
 // stateCases, and a request to a mixed cluster into pipelines, checkPipelines or frontEnds.
 //
-// With -short, a costly test runs with one release at most: see eachReleaseCostly.
+// With -short, a costly test runs with one release: see eachReleaseCostly.
 package compat
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -23,88 +25,66 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // releases has one line for each release, oldest first.
 var releases = []*build{
-	{name: "2191c07", level: 1, fullStop: true},
-	{name: "f81e6cd", level: 3},
-	{name: "4ffeba1", level: 8},
-	{name: "b62fc2e", level: 10},
-	{name: "7dd59a9", level: 12},
-	{name: "6cda8a6", level: 14},
-	{name: "bf4c741", level: 15},
-	{name: "4b2967a", level: 15},
+	{name: "0.1", commit: "2191c07", level: 1},
+	{name: "0.2", commit: "f81e6cd", level: 3},
+	{name: "0.3", commit: "4ffeba1", level: 8},
+	{name: "0.4", commit: "b62fc2e", level: 10},
+	{name: "0.5", commit: "7dd59a9", level: 12},
+	{name: "0.6", commit: "6cda8a6", level: 14},
+	{name: "0.7", commit: "bf4c741", level: 15},
+	{name: "0.8", commit: "4b2967a", level: 15},
+	{name: "0.9", commit: "4627e1d", level: 16},
 }
 
-// newest has every name of the releases before it, because it passed these tests. So names are compared with it alone.
+// newest is the release that the working tree must work with, and whose names it must keep.
 var newest = releases[len(releases)-1]
 
 // current is the working tree.
 var current = &build{name: "current", level: engine.FormatLevel}
 
-// newestOfLowerLevel is the newest release from which an upgrade raises the format level.
-var newestOfLowerLevel = releases[len(releasesThat(below(current.level)))-1]
-
 // Format levels from which on a build has a feature.
 const (
-	patchesLevel = 5
-	billingLevel = 6
-	usersLevel   = 6
-	loansLevel   = policy.LoansLevel
-	shardsLevel  = 8
-
+	patchesLevel       = 5
+	billingLevel       = 6
+	shardsLevel        = 8
 	computedRatesLevel = 15
 	secretsLevel       = 16
-	// Overrides are no format level, but were released together with this one.
+	// Overrides and the journal are no format levels, but were released together with these.
 	overridesLevel = 3
-	// The WAL and the journal are no format levels, but were released together with this one.
-	walLevel, journalLevel = 8, 8
-	// Nor are CHECK and the Python and Node packages, which were released with receipts.
-	checkLevel, packagesLevel = policy.ReceiptsLevel, policy.ReceiptsLevel
+	journalLevel   = 8
 )
 
 // build is one version of stint.
 type build struct {
-	name     string // of a release: its commit or tag
-	level    int    // its highest format level
-	fullStop bool   // its nodes are refused at the handshake, so its clusters cannot roll
+	name   string
+	commit string // of a release; a tag will do
+	level  int    // its highest format level
 
 	dir  string   // of a release: holds its programs and its exported API
 	help sync.Map // the help of a subcommand, by its name
 }
 
 // Filters for eachRelease.
-func every(*build) bool     { return true }
-func rolls(old *build) bool { return !old.fullStop }
+func every(*build) bool { return true }
 
 func from(level int) func(*build) bool  { return func(old *build) bool { return old.level >= level } }
 func below(level int) func(*build) bool { return func(old *build) bool { return old.level < level } }
 
-// since selects a release and the later ones. It is for the features of a release that has not raised the format level.
-func since(name string) func(*build) bool {
-	first := slices.IndexFunc(releases, func(b *build) bool { return b.name == name })
-	return func(old *build) bool { return slices.Contains(releases[first:], old) }
-}
+// tooOld selects the releases whose nodes the working tree rejects at the handshake.
+var tooOld = below(secretsLevel)
 
-// These select the releases that have Reservation.Hold in Go, the middleware option refund in Python and Node, and
-// whole numbers with an exponent.
-var hasHold, hasRefunds, hasExponents = since("4b2967a"), since("4b2967a"), since("4b2967a")
-
-// mixesBelow selects the releases that can be in a mixed cluster, and lack a feature.
-func mixesBelow(level int) func(*build) bool {
-	return func(old *build) bool { return rolls(old) && old.level < level }
-}
-
-// readsCurrent reports whether a release opens all that the working tree writes, so that a rollback is always possible.
-func (b *build) readsCurrent() bool { return b.level == current.level }
+// readsCurrent reports whether a release must open all that the working tree writes, so that a rollback is always possible.
+func (b *build) readsCurrent() bool { return b == newest && b.level == current.level }
 
 // rollsBack reports whether a release opens what the working tree has left in a mode after an orderly stop, if that
 // has used only the release's features. A Raft group and a journal have the newest level, and a state file the one
 // that its data needs.
 func (b *build) rollsBack(mode string) bool {
-	return b.readsCurrent() || (b == newestOfLowerLevel && mode == "single")
+	return b.readsCurrent() || (b == newest && mode == "single")
 }
 
 func releasesThat(selects func(*build) bool) []*build {
@@ -123,6 +103,13 @@ func eachRelease(t *testing.T, selects func(*build) bool, f func(t *testing.T, o
 	}
 }
 
+// eachReleaseCostly is eachRelease for a test that starts a cluster, or takes seconds of CPU time. With -short, the test
+// runs only with the last release that the filter selects.
+func eachReleaseCostly(t *testing.T, selects func(*build) bool, f func(t *testing.T, old *build)) {
+	selected := releasesThat(selects)
+	eachRelease(t, func(old *build) bool { return selects(old) && (!testing.Short() || old == selected[len(selected)-1]) }, f)
+}
+
 func parallel(t *testing.T, name string, f func(t *testing.T)) {
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
@@ -137,8 +124,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := errors.Join(deselectOlderTests(), buildReleases()); err != nil {
+	if err := buildReleases(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

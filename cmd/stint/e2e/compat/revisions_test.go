@@ -15,9 +15,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// TestOlderShardsGainRevisions upgrades shards whose nodes have files of all three kinds. Shard 2 comes last, so shard 1 has the
-// new format level while an old node still copies its catalog.
-func TestOlderShardsGainRevisions(t *testing.T) {
+// TestShardsGainRevisions upgrades the shards of a release without revisions. Its nodes have files of all three kinds,
+// which become the first revision.
+func TestShardsGainRevisions(t *testing.T) {
 	eachReleaseCostly(t, func(old *build) bool { return old.level >= shardsLevel && old.level < policy.RevisionsLevel }, func(t *testing.T, old *build) {
 		const (
 			outdated = "policies: {filed: {capacity: 1000, rate: 1/d}}\n"
@@ -54,30 +54,9 @@ func TestOlderShardsGainRevisions(t *testing.T) {
 		}
 		d[0].mustShards("add", second.addr, "--force")
 		d[0].mustShards("rebalance")
-		upgrade := func(n *node, b *build) {
-			n.stop()
-			n.start(b)
-			all.awaitHealthy()
-			verify()
-		}
 
-		for _, n := range d {
-			upgrade(n, current)
-		}
-		d.awaitFormatLevel()
-		file := filepath.Join(dir, second.name+".yaml")
-		if _, err := current.try(t, "apply", file, "--addr", d[1].addr); !strings.Contains(fmt.Sprint(err), "every node of every shard") {
-			t.Errorf("an apply beside %s: %v", second, err)
-		}
-		d[1].do("POLICY SET later 1 1/h") // the old node gets the catalog
-		second.do("LIMIT later k")
-		for _, n := range all {
-			if strings.Contains(n.log(), inForce) {
-				t.Fatalf("%s has a revision beside %s", n, second)
-			}
-		}
-
-		upgrade(second, current)
+		all.stop()
+		all.startShards(current)
 		for _, n := range all {
 			n.awaitLog(inForce + `" revision=1 `)
 		}
@@ -85,7 +64,8 @@ func TestOlderShardsGainRevisions(t *testing.T) {
 
 		t.Log("a leader with an outdated file")
 		write(d[2], outdated)
-		upgrade(d[2], current)
+		d.replace(d[2], current)
+		all.awaitHealthy()
 		d.lead(d[2])
 		verify()
 
@@ -101,20 +81,19 @@ func TestOlderShardsGainRevisions(t *testing.T) {
 	})
 }
 
-func TestReleasesTakeJoinedPolicies(t *testing.T) {
-	eachRelease(t, from(policy.RevisionsLevel), func(t *testing.T, old *build) {
-		n := newNode(t, "single", noRules...).start(old)
-		args := []string{"apply", "--addr", n.addr}
-		for _, name := range []string{"a", "b"} {
-			path := filepath.Join(t.TempDir(), name+".yaml")
-			must(t, os.WriteFile(path, []byte("policies: {"+name+": {capacity: 1, rate: 1/d}}\n"), 0o644))
-			args = append(args, path)
-		}
-		current.run(t, args...)
-		old.run(t, "apply", "--yes", "--remove", "policies", "--addr", n.addr)
-		old.run(t, "config", "rollback", "--yes", "--addr", n.addr)
-		if n.do("POLICY GET a") == nil || n.do("POLICY GET b") == nil {
-			t.Errorf("%s has the policies %v", n, n.do("POLICY LIST"))
-		}
-	})
+func TestReleaseTakesJoinedPolicies(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "single", noRules...).start(newest)
+	args := []string{"apply", "--addr", n.addr}
+	for _, name := range []string{"a", "b"} {
+		path := filepath.Join(t.TempDir(), name+".yaml")
+		must(t, os.WriteFile(path, []byte("policies: {"+name+": {capacity: 1, rate: 1/d}}\n"), 0o644))
+		args = append(args, path)
+	}
+	current.run(t, args...)
+	newest.run(t, "apply", "--yes", "--remove", "policies", "--addr", n.addr)
+	newest.run(t, "config", "rollback", "--yes", "--addr", n.addr)
+	if n.do("POLICY GET a") == nil || n.do("POLICY GET b") == nil {
+		t.Errorf("%s has the policies %v", n, n.do("POLICY LIST"))
+	}
 }

@@ -14,13 +14,13 @@ import (
 // overlay, so the working tree is not touched.
 func TestSeededBreaks(t *testing.T) {
 	for _, b := range []struct{ name, file, from, to, test, want string }{
-		{"flag", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "CLI", "f81e6cd: lost flags of serve: --http-headers"},
-		{"config key", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "ConfigKeys", "f81e6cd: lost config keys: http-headers"},
-		{"forwarded reply", "cluster/forward_encoding.go", "DB: payload[0], Proto: payload[1]", "DB: payload[0], Proto: 2", "Upgrade/f81e6cd/rolling", "wrong reply from n1 (f81e6cd) in RESP3"},
+		{"flag", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "CLI", "lost flags of serve: --http-headers"},
+		{"config key", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "ConfigKeys", "lost config keys: http-headers"},
+		{"forwarded reply", "cluster/forward_encoding.go", "DB: payload[0], Proto: payload[1]", "DB: payload[0], Proto: 2", "Upgrade/rolling", "wrong reply from n1 (0.9) in RESP3"},
 		// Nodes of one build still understand each other, so no other test notices.
-		{"forwarded reply header", "cluster/forward.go", "const replyHeaderSize = 5", "const replyHeaderSize = 6", "Upgrade/f81e6cd/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},
+		{"forwarded reply header", "cluster/forward.go", "const replyHeaderSize = 5", "const replyHeaderSize = 6", "Upgrade/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},
 		{"handshake", "cluster/port_version.go", "n.Level >= 2", "n.Level >= 1", "Upgrade/2191c07", "want CLUSTERDOWN"},
-		{"stored value", "engine/limit/value_codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data/2191c07/single", "single (current) has exited"},
+		{"stored value", "engine/limit/value_codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data$/0.1/single", "single (current) has exited"},
 		{"metric", "server/admin/clustermetrics.go", `"raft_format_level"`, `"raft_level"`, "Names/cluster", "lost metrics of n1: stint_raft_format_level"},
 		{"route", "server/gateway/handler.go", `"/check403"`, `"/forbid"`, "Names/single", "lost routes of single: http /check403"},
 	} {

@@ -112,6 +112,13 @@ var stateCases = []stateCase{
 	{"--rules", usedUp("/check, inline limit by header", func(n *node) int { return n.check("/key", "used") })},
 	{"--rules", usedUp("/check, policy", func(n *node) int { return n.check("/policy", "used") })},
 	{"--envoy-rules", usedUp("Envoy", func(n *node) int { return n.envoy("user", "used") })},
+
+	// Releases up to 0.3 stored these callers under keys that are not canonical.
+	{"--rules", usedUp("a token, inline limit", func(n *node) int { return n.checkWithHeader("/token", "Authorization", "bearer used") })},
+	{"--rules", usedUp("a token, policy", func(n *node) int { return n.checkWithHeader("/token-policy", "Authorization", "bearer used") })},
+	{"--rules", usedUp("IPv6 in a header", func(n *node) int { return n.checkWithHeader("/real-ip", "X-Real-Ip", "2001:db8:1::7") })},
+	{"--envoy-rules", usedUp("IPv6 from Envoy", func(n *node) int { return n.envoy("remote_address", "2001:db8:1::7") })},
+	{"--rules", keptBlock("/real-ip", "X-Real-Ip", "2001:db8:2::7")},
 }
 
 // withoutNewFields removes the fields that replies have gained since 0.4, if they are empty.
@@ -203,6 +210,18 @@ func usedUp(what string, request func(*node) int) func(*node) func(*node) {
 		return func(n *node) {
 			if got := request(n); got != http.StatusTooManyRequests {
 				n.t.Errorf("%s: %s: %d for a limit that was used up", n, what, got)
+			}
+		}
+	}
+}
+
+// keptBlock is a case in which a header's value is blocked under the policy three, as the caller spells it.
+func keptBlock(path, header, value string) func(*node) func(*node) {
+	return func(old *node) func(*node) {
+		old.do("OVERRIDE SET three header:" + header + "=" + value + " BLOCK")
+		return func(n *node) {
+			if got := n.checkWithHeader(path, header, value); got != http.StatusTooManyRequests {
+				n.t.Errorf("%s: %d for the blocked %s %s", n, got, header, value)
 			}
 		}
 	}

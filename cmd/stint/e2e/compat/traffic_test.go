@@ -12,7 +12,6 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 const script = "return {redis.call('INCR',KEYS[1]),redis.call('THROTTLE',KEYS[2],5,'1/h'),ARGV[1]}"
@@ -35,23 +34,17 @@ var pipelines = []string{
 	"WATCH @n; MULTI; INCR @n; EXEC; WATCH @n; INCR @n; MULTI; INCR @n; EXEC",
 	"SETRANGE @s 2000 x; WATCH @s; MULTI; APPEND @s y; EXEC; WATCH @s; SETRANGE @s 5 z; MULTI; DEL @s; EXEC; GET @s; DEL @s",
 	fmt.Sprintf("EVAL %[1]q 2 @n @a x; SCRIPT LOAD %[1]q; EVALSHA %[2]x 2 @n @a y; MULTI; EVALSHA %[2]x 2 @n @a z; EXEC", script, sha1.Sum([]byte(script))),
-}
 
-// planPipelines are pipelines for the releases that have layers and grants.
-var planPipelines = []string{
+	// Grants and layers.
 	"LIMIT credits @a; GRANT credits @a 5 ID x; GRANT credits @a 5 ID x; LIMIT credits @a 3; GRANT credits @a -1 ID y; CHECK credits @a 2; USAGE credits @a",
 	"OVERRIDE SET plan @a BLOCK; OVERRIDE SET plan @a +50 KEEPBLOCK; OVERRIDE SET plan @a x2 FOR 1h KEEPBLOCK; OVERRIDE GET plan @a; LIMIT plan^pro @a; " +
 		"OVERRIDE DEL plan @a BLOCK; LIMIT plan^pro @a; OVERRIDE DEL plan @a TOP; LIMIT plan^team @a",
-}
 
-// overagePipelines are pipelines for the releases that have kept grants, overage and saved counts.
-var overagePipelines = []string{
+	// Kept grants, overage and saved counts.
 	"LIMIT wallet @a; GRANT wallet @a 9 ID x KEEP; LIMIT wallet @a 8 ID y; SETTLE wallet:@a y 3; USAGE wallet @a",
 	"LIMIT sold^pro @a 4000; GRANT sold @a 50 ID x; LIMIT sold @a 10; OVERRIDE SET sold @a 10 day; LIMIT sold @a; OVERRIDE DEL sold @a; LIMIT sold @a; USAGE sold @a",
-}
 
-// undoPipelines are pipelines for the releases that remember the undo of a calendar edit.
-var undoPipelines = []string{
+	// The undo of a calendar edit.
 	"POLICY SET @p calendar-window 9 month; LIMIT @p k 2; POLICY SET @p calendar-window 9 year; LIMIT @p k; " +
 		"POLICY SET @p calendar-window 9 month; LIMIT @p k; OVERRIDE SET @p k 50 year FOR 1d; LIMIT @p k; USAGE @p k; POLICY DEL @p",
 }
@@ -80,10 +73,9 @@ var frontEnds = map[string]func(n *node, key string) int{
 
 // traffic is what clients send at each step of a rolling upgrade.
 type traffic struct {
-	release *build
-	keys    int
-	want    map[pipelineIn]string
-	usedUp  []func(*node) // verify the limits that this and earlier steps have used up
+	keys   int
+	want   map[pipelineIn]string
+	usedUp []func(*node) // verify the limits that this and earlier steps have used up
 
 	unsettled []func(*node) // settle the receipts of the last step
 	sidecars  deployment
@@ -102,17 +94,13 @@ func (tr *traffic) newKey() string {
 func (tr *traffic) send(n *node, p pipelineIn) string {
 	key := tr.newKey()
 	commands := strings.NewReplacer("@", key, "^", "@").Replace(p.commands)
-	replies := n.pipeline(p.proto, commands)
-	if !hasOverage(tr.release) {
-		replies = withoutAddedUsage(replies)
-	}
-	return strings.ReplaceAll(replies, key, "@")
+	return strings.ReplaceAll(n.pipeline(p.proto, commands), key, "@")
 }
 
 // recordTraffic takes the expected replies from a leader, which forwards nothing.
 func recordTraffic(leader *node) *traffic {
-	tr := &traffic{release: leader.build, want: map[pipelineIn]string{}}
-	for _, commands := range slices.Concat(tr.pipelines(), tr.checks()) {
+	tr := &traffic{want: map[pipelineIn]string{}}
+	for _, commands := range slices.Concat(pipelines, checkPipelines) {
 		for _, p := range []pipelineIn{{2, commands}, {3, commands}} {
 			tr.want[p] = tr.send(leader, p)
 			if tr.want[p] == "" || strings.Contains(tr.want[p], "-ERR") {
@@ -123,39 +111,8 @@ func recordTraffic(leader *node) *traffic {
 	return tr
 }
 
-// checks returns the pipelines of checks that the release can run.
-func (tr *traffic) checks() []string {
-	if tr.release.level < checkLevel {
-		return nil
-	}
-	if tr.release.level < policy.PlansLevel {
-		return checkPipelines
-	}
-	if !hasComputedRates(tr.release) {
-		return slices.Concat(checkPipelines, tierPipelines)
-	}
-	if !hasExponents(tr.release) {
-		return slices.Concat(checkPipelines, tierPipelines, computedRatePipelines)
-	}
-	return slices.Concat(checkPipelines, tierPipelines, computedRatePipelines, exponentPipelines)
-}
-
-// pipelines returns the other pipelines that the release can run.
-func (tr *traffic) pipelines() []string {
-	if tr.release.level < policy.PlansLevel {
-		return pipelines
-	}
-	if !hasOverage(tr.release) {
-		return slices.Concat(pipelines, planPipelines)
-	}
-	if !hasUndo(tr.release) {
-		return slices.Concat(pipelines, planPipelines, overagePipelines)
-	}
-	return slices.Concat(pipelines, planPipelines, overagePipelines, undoPipelines)
-}
-
 func (tr *traffic) run(d deployment) {
-	tr.compareReplies(d, tr.pipelines())
+	tr.compareReplies(d, pipelines)
 	tr.acrossNodes(d)
 }
 
@@ -174,7 +131,7 @@ func (tr *traffic) compareReplies(d deployment, recorded []string) {
 
 // acrossNodes checks what three nodes must have in common, also if they are of different shards.
 func (tr *traffic) acrossNodes(d deployment) {
-	tr.compareReplies(d, tr.checks())
+	tr.compareReplies(d, checkPipelines)
 	tr.throughSidecars(d[0])
 	tr.shareLimits(d)
 	tr.shareReceipts(d)
@@ -186,7 +143,7 @@ func (tr *traffic) acrossNodes(d deployment) {
 // operate blocks and unblocks a key through every node, with the CLI of the release and the current one.
 func (tr *traffic) operate(d deployment) {
 	for _, n := range d {
-		for _, cli := range []*build{tr.release, current} {
+		for _, cli := range []*build{newest, current} {
 			key := tr.newKey()
 			stored := "three:header:X-Api-Key=" + key
 			cli.run(n.t, "block", stored, "--for", "1h", "--addr", n.addr)

@@ -3,3 +3,5 @@ domain: shop
 descriptors:
 - key: user
   rate_limit: {unit: day, requests_per_unit: 3}
+- key: remote_address
+  rate_limit: {unit: day, requests_per_unit: 3}
