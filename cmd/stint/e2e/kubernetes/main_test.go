@@ -42,8 +42,8 @@ const (
 	root      = "../../../.."
 	chartPath = "cmd/stint/package/helm"
 
-	// oldRelease is the release whose installations must upgrade: 0.8.
-	oldRelease = "4b2967a"
+	// oldRelease is the release whose installations must upgrade: 0.9.
+	oldRelease = "4627e1d"
 	oldImage   = "localhost/stint:" + oldRelease
 )
 
