@@ -122,22 +122,13 @@ const BackupMagic = state.StreamMagic
 // BackupInfo says what a backup contains.
 type BackupInfo = state.BackupInfo
 
-// SetInfo describes the backup of a sharded cluster.
-type SetInfo = state.SetInfo
-
 // CheckBackup reads a whole backup and verifies its integrity. For a sharded backup, it also checks that each hash
 // slot has exactly one owner.
 func CheckBackup(r io.Reader) (BackupInfo, error) { return state.CheckBackup(r) }
 
-// WriteImport writes an ImportFile, the initial state of a new cluster. The changes callback must call write once
+// WriteConverted writes an ImportFile, the initial state of a new cluster. The changes callback must call write once
 // per chunk of state, in package engine's encoding. If a key appears several times, the last change wins. latest is
-// the time of the newest decision in the chunks, in Unix nanoseconds.
-func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) error) error) error {
-	return state.WriteImport(w, latest, changes)
-}
-
-// WriteConverted is like WriteImport, but also records loss, which says exactly which usage history is missing.
-// Without that record, a cluster treats the import as a backup, with latest as the time of the backup.
+// the time of the newest decision in the chunks, in Unix nanoseconds. loss says which usage history is missing.
 func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
 	return state.WriteConverted(w, latest, loss, changes)
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // ImportFile is the name of the file that holds a new cluster's initial state, in the data directory of the node
-// that bootstraps the cluster. The file is either a backup, or a single node's state converted by WriteImport.
+// that bootstraps the cluster. The file is either a backup, or a single node's state converted by WriteConverted.
 const ImportFile = "import.stint"
 
 // hasImport reports whether this node's data directory contains an ImportFile.

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -49,7 +50,7 @@ func TestAStateIsTakenInOnce(t *testing.T) {
 	}
 	tx.End()
 	var state bytes.Buffer
-	if err := WriteImport(&state, now, func(write func([]byte) error) error {
+	if err := WriteConverted(&state, now, gap.Loss{}, func(write func([]byte) error) error {
 		chunk, _ := ks.Dump().Append(nil, 1<<20)
 		return write(chunk)
 	}); err != nil {

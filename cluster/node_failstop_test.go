@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -175,7 +176,7 @@ func (s hookedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, err
 
 func startImporting(t *testing.T, open func(io.Reader) (io.Reader, error)) *node {
 	var state bytes.Buffer
-	if err := WriteImport(&state, 1, func(func([]byte) error) error { return nil }); err != nil {
+	if err := WriteConverted(&state, 1, gap.Loss{}, func(func([]byte) error) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	n := newNode(t, SoloNode, func(c *Config) {

@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/recovery"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -96,7 +97,7 @@ func (l *cutLog) Set(key, value []byte) error {
 
 func emptyImport(t *testing.T) []byte {
 	var state bytes.Buffer
-	if err := WriteImport(&state, 1, func(func([]byte) error) error { return nil }); err != nil {
+	if err := WriteConverted(&state, 1, gap.Loss{}, func(func([]byte) error) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	return state.Bytes()

@@ -31,7 +31,7 @@ const (
 // been incurred. The denial that triggers a ban is reported as ReasonBanned. For a banned key, the returned wait
 // lasts until the ban is over and the limit allows the request.
 //
-// An override for the key takes precedence: see SetOverride.
+// An override for the key takes precedence: see LayersOf.
 //
 // Errors: ErrOOM, ErrKey, limit.ErrLeaseCost, and ErrWrongType if the key holds a Redis value. After an error
 // nothing has changed.

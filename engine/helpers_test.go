@@ -193,3 +193,9 @@ func checkSome(t rapid.TB, property func(*rapid.T)) {
 	}
 	rapid.Check(t, property)
 }
+
+// parseOverride parses the args of OVERRIDE SET that follow the key. length is the duration after FOR, in ns.
+func parseOverride(p *Policy, words string) (o Override, length int64, err *policy.Error) {
+	r, err := policy.ParseOverrideRequest(&p.Policy, bytes.Fields([]byte(words)))
+	return r.Override, r.Length, err
+}

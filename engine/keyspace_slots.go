@@ -26,7 +26,7 @@ func (tx *Tx) Confine(o *slot.Ownership) { tx.owns = o }
 func (tx *Tx) Ownership() *slot.Ownership { return tx.owns }
 
 // Prepare turns the prepare phase of a multi-shard request on or off. In this phase, LimitAll charges nothing but
-// counts denials as usual, and SetOverride only makes the policy changes that the override needs.
+// counts denials as usual, and Layers.Push only makes the policy changes that the override needs.
 func (tx *Tx) Prepare(on bool) { tx.preparing = on }
 
 // Preparing returns the value set by Prepare.

@@ -3,7 +3,6 @@
 package engine
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // spending is the model of what a customer has bought and used.
@@ -258,7 +256,7 @@ func (c *customer) moveBillingDay(t *rapid.T) asking {
 	c.allowanceIsKnown = c.allowanceIsKnown && c.tierIsKnown
 	return asking{what: "OVERRIDE SET " + words, reply: "<nil>", run: func(tx *Tx) string {
 		p := tx.Policy(planName)
-		o, _, wrong := policy.ParseOverride(&p.Policy, bytes.Fields([]byte(words)))
+		o, _, wrong := parseOverride(p, words)
 		if wrong != nil {
 			return wrong.Error()
 		}

@@ -271,7 +271,7 @@ func (c *customer) override(t *rapid.T) asking {
 	c.tierIsKnown = c.tierIsKnown && !c.hasWholeLimit()
 	return asking{what: fmt.Sprint("OVERRIDE SET ", words, " until ", m.until, keepBlock), reply: fmt.Sprint(accepted), run: func(tx *Tx) string {
 		p := tx.Policy(planName)
-		o, _, wrong := policy.ParseOverride(&p.Policy, bytes.Fields([]byte(words)))
+		o, _, wrong := parseOverride(p, words)
 		if wrong != nil {
 			return wrong.Error()
 		}

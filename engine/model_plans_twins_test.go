@@ -3,7 +3,6 @@
 package engine
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // twins runs one history of the model on two keyspaces, with a difference that must not matter. The runs are compared with
@@ -195,7 +193,7 @@ func (w *twins) wrongPlan(undoneAt int64) string {
 func overridePlan(words string, until int64) asking {
 	return asking{what: fmt.Sprint("OVERRIDE SET ", words, " until ", time.Unix(0, until).UTC()), run: func(tx *Tx) string {
 		p := tx.Policy(planName)
-		o, _, _ := policy.ParseOverride(&p.Policy, bytes.Fields([]byte(words)))
+		o, _, _ := parseOverride(p, words)
 		o.Until = until
 		return fmt.Sprint(tx.SetOverride(p, planKey, o))
 	}}

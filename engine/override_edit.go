@@ -252,20 +252,3 @@ func (l Layers) store(s *layers.Stack) error {
 		return tx.changeObject(l.key, limit.KindLayers, limit.Params{})
 	})
 }
-
-// SetOverride calls Layers.Push with keepBlock false, so the new override may take precedence over a block.
-func (tx *Tx) SetOverride(p *Policy, key []byte, o Override) error {
-	return LayersOf(tx, p, key).Push(o, false)
-}
-
-// DeleteOverride ends all overrides of a key of p, with its billing day, and reports whether there were any.
-func (tx *Tx) DeleteOverride(p *Policy, key []byte) bool {
-	found, _ := LayersOf(tx, p, key).End(Ending{}) // cannot fail, because nothing is left to store
-	return found
-}
-
-// EndOverride ends the limits, exemptions and blocks of a key of p, and reports whether there were any. A billing
-// day stays. It returns the same errors as SetOverride.
-func (tx *Tx) EndOverride(p *Policy, key []byte) (bool, error) {
-	return LayersOf(tx, p, key).End(Ending{KeepDay: true})
-}

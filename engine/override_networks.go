@@ -17,12 +17,6 @@ import (
 // prefix lengths are in use, so a decision needs one lookup per prefix length, regardless of the number of
 // networks.
 
-// SetNetworkOverride sets the override for all requests under p that come from a network or an address. It returns
-// the same errors as SetOverride.
-func (tx *Tx) SetNetworkOverride(p *Policy, n netip.Prefix, o Override) error {
-	return NetworkLayersOf(tx, p, n).Push(o, false)
-}
-
 // countAddressOverride adds n to the count of address and network overrides, if key names one. Counts are indexed
 // by a hash of the policy's name. They are needed because a policy does not track whether it has overrides for
 // single addresses.

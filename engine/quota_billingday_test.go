@@ -40,7 +40,7 @@ func setPro(t fataler, tx *Tx, spec string) {
 func overrideAcme(t fataler, tx *Tx, words string) {
 	t.Helper()
 	p := tx.Policy(proName)
-	o, length, wrong := policy.ParseOverride(&p.Policy, bytes.Fields([]byte(words)))
+	o, length, wrong := parseOverride(p, words)
 	if wrong != nil {
 		t.Fatalf("%s: %v", words, wrong)
 	}

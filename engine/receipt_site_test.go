@@ -1,12 +1,10 @@
 package engine
 
 import (
-	"bytes"
 	"net/netip"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // site is a keyspace with the policy api, and a copy of it that follows its journal or its effects.
@@ -106,7 +104,7 @@ func (s *site) override(key, words string) {
 	s.t.Helper()
 	s.must(func(tx *Tx) error {
 		p := s.policy(tx)
-		o, length, wrong := policy.ParseOverride(&p.Policy, bytes.Fields([]byte(words)))
+		o, length, wrong := parseOverride(p, words)
 		if wrong != nil {
 			return wrong
 		}

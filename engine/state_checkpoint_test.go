@@ -8,9 +8,11 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"pgregory.net/rapid"
+
+	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"pgregory.net/rapid"
 )
 
 func cost(t testing.TB, ks *Keyspace, now int64, key string) int64 {
@@ -258,7 +260,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add(bytes.Join(drain(ks.Cut(), 1<<20), nil))
 	f.Add([]byte{byte(OpFlushDB), 3, byte(OpDelete), 0, 1, 'k'})
 	f.Add([]byte{byte(OpPut), 0, 1, 'k'})
-	f.Add([]byte{byte(OpDeletePolicy), 0, 1, 'p', byte(OpClearPolicies), 0, 0})
+	f.Add([]byte{byte(codec.OpDeletePolicy), 0, 1, 'p', byte(OpClearPolicies), 0, 0})
 	f.Fuzz(func(t *testing.T, chunk []byte) {
 		ks := newKeyspace(t, Options{Track: true, Shards: 1})
 		err := ks.Load(chunk)

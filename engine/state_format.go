@@ -27,8 +27,6 @@ type (
 	Change = codec.Change
 	// Op says what a Change does.
 	Op = codec.Op
-	// Effect is one write in an Overlay's write set, as decoded by VisitEffects.
-	Effect = codec.Effect
 )
 
 // Values of Op.
@@ -37,21 +35,12 @@ const (
 	OpDelete        = codec.OpDelete
 	OpFlushDB       = codec.OpFlushDB
 	OpClearPolicies = codec.OpClearPolicies
-	OpPolicy        = codec.OpPolicy
-	OpDeletePolicy  = codec.OpDeletePolicy
-	OpPolicyFile    = codec.OpPolicyFile
 	OpPatch         = codec.OpPatch // see Keyspace.TrackPatches
 )
 
 // VisitChunk decodes the changes of a chunk that Cut or Dump has made. It calls f with them in order, until f
 // returns an error. Its own errors wrap ErrDamaged or ErrVersion.
 func VisitChunk(chunk []byte, f func(*Change) error) error { return codec.VisitChunk(chunk, f) }
-
-// VisitEffects decodes a write set that an Overlay encoded at time now, in unix ns. It calls f for each write in
-// order, until f returns an error. f must not retain the Effect or its Key.
-func VisitEffects(now int64, effects []byte, f func(*Effect) error) error {
-	return codec.VisitEffects(now, effects, f)
-}
 
 // FilterChunk appends to dst, byte for byte, the changes of a chunk for which keep returns true. It returns the
 // same errors as VisitChunk.

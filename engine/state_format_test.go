@@ -6,11 +6,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// TestVisitEffectsShowsEachKeyOnce pins which effects a batch has, and their order.
-func TestVisitEffectsShowsEachKeyOnce(t *testing.T) {
+// TestAWriteSetHasEachKeyOnce pins which effects a batch has, and their order.
+func TestAWriteSetHasEachKeyOnce(t *testing.T) {
 	ks := newKeyspace(t, Options{})
 	o := ks.NewOverlay()
 	const now = int64(1e18)
@@ -47,42 +48,43 @@ func TestVisitEffectsShowsEachKeyOnce(t *testing.T) {
 	do(tx.Window(limit.KindFixed, []byte("fixed"), w, 20, limit.Consume)) // refused
 
 	var got []string
-	show := func(e *Effect) error {
-		s := fmt.Sprintf("%d %d %q", e.Op, e.DB, e.Key)
-		if e.Op == OpPut {
-			s += fmt.Sprintf(" %s %v %v %d", e.Value.Kind, e.Value.W, e.Value.Limit, e.Added)
+	r := codec.EffectReader{B: o.Append(nil), Now: now}
+	for {
+		var e codec.RawEffect
+		ok, err := r.Next(&e)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !ok {
+			break
+		}
+		var s string
+		switch e.Op {
+		case codec.EffectFlush:
+			s = fmt.Sprintf("flush %d", e.Db)
+		case codec.EffectDelete:
+			s = fmt.Sprintf("delete %d %q", e.Db, e.Key)
+		default:
+			s = fmt.Sprintf("put %d %q %s %v %v %d", e.Db, e.Key, e.V.Kind, e.V.W, e.V.Limit, e.Count)
 		}
 		if e.Anew || e.Drop+e.Pop > 0 {
 			s += fmt.Sprint(" anew ", e.Anew, " drop ", e.Drop, " pop ", e.Pop)
 		}
 		got = append(got, s)
-		return nil
-	}
-	effects := o.Append(nil)
-	if err := VisitEffects(now, effects, show); err != nil {
-		t.Fatal(err)
 	}
 	want := []string{
-		`3 5 ""`,
-		`2 0 "lost"`,
-		fmt.Sprintf(`1 5 "hot" bucket [%d 0 0] {10 1 1000000000} 0`, now+10e9),
-		`1 0 "log" log [0 0 0] {10 0 1000000000} 2 anew false drop 1 pop 0`,
-		fmt.Sprintf(`1 0 "fixed" fixed [%d 2 0] {10 0 1000000000} 0`, now),
-		`1 0 "gone" log [0 0 0] {10 0 1000000000} 1 anew true drop 0 pop 0`,
+		`flush 5`,
+		`delete 0 "lost"`,
+		fmt.Sprintf(`put 5 "hot" bucket [%d 0 0] {10 1 1000000000} 0`, now+10e9),
+		`put 0 "log" log [0 0 0] {10 0 1000000000} 2 anew false drop 1 pop 0`,
+		fmt.Sprintf(`put 0 "fixed" fixed [%d 2 0] {10 0 1000000000} 0`, now),
+		`put 0 "gone" log [0 0 0] {10 0 1000000000} 1 anew true drop 0 pop 0`,
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("the effects are\n%q\nwant\n%q", got, want)
 	}
 
-	stop := errors.New("stop")
-	if err := VisitEffects(now, effects, func(*Effect) error { return stop }); err != stop {
-		t.Errorf("the visitor's error became %v", err)
-	}
-	nothing := func(*Effect) error { return nil }
 	for _, at := range []int64{-1, limit.MaxTime + 1} {
-		if err := VisitEffects(at, nil, nothing); !errors.Is(err, ErrDamaged) {
-			t.Errorf("time %d: visited, error %v", at, err)
-		}
 		if err := ks.Apply(at, nil); !errors.Is(err, ErrDamaged) || ks.Latest() != now-1000 {
 			t.Errorf("time %d: applied, error %v, latest %d", at, err, ks.Latest())
 		}

@@ -157,9 +157,8 @@ func TestTheKindOfALaterVersionIsRefused(t *testing.T) {
 	later := "\x10\x7f\x01\x02\x03"
 	ks := newKeyspace(t, Options{})
 	for what, err := range map[string]error{
-		"Load":         ks.Load(append(codec.AppendHead(nil, OpPut, 0, []byte("key")), later...)),
-		"Apply":        ks.Apply(1e18, append(raw(byte(codec.EffectValue), "key"), later...)),
-		"VisitEffects": VisitEffects(1e18, append(raw(byte(codec.EffectValue), "key"), later...), func(*Effect) error { return nil }),
+		"Load":  ks.Load(append(codec.AppendHead(nil, OpPut, 0, []byte("key")), later...)),
+		"Apply": ks.Apply(1e18, append(raw(byte(codec.EffectValue), "key"), later...)),
 	} {
 		if !errors.Is(err, ErrVersion) || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "a value of kind 127") {
 			t.Errorf("%s: %v", what, err)

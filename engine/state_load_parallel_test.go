@@ -64,7 +64,7 @@ func compareLoadAllWithLoad(t *testing.T, seeds ...uint64) {
 		latest, intact := randomFile(t, random)
 		ops := map[Op]bool{}
 		_ = VisitChunk(bytes.Join(intact, nil), func(c *Change) error { ops[c.Op] = true; return nil })
-		if !ops[OpPut] || !ops[OpDelete] || !ops[OpPatch] || !ops[OpFlushDB] || !ops[OpPolicy] {
+		if !ops[OpPut] || !ops[OpDelete] || !ops[OpPatch] || !ops[OpFlushDB] || !ops[codec.OpPolicy] {
 			t.Fatalf("seed %d: the file has only the operations %v", seed, ops)
 		}
 		truncated, bad := slices.Clone(intact), random.IntN(len(intact))

@@ -7,10 +7,11 @@ import (
 	"reflect"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"pgregory.net/rapid"
 )
 
 // raw makes effects by hand: a byte and a string as they are, an int64 as an
@@ -106,11 +107,11 @@ func TestApplyRefusesWhatNoOverlayWrites(t *testing.T) {
 		"leases of too many units":  after(newLeases, int64(2), "id", int64(limit.MaxUnits), second, "other", int64(1), second),
 
 		"an operation that is none of policies": raw(byte(codec.EffectPolicy), string([]byte{byte(OpPut), 'p'})),
-		"a policy to come":                      raw(byte(codec.EffectPolicy), string([]byte{byte(OpPolicyFile) + 1, 'p'})),
-		"a policy that is none":                 raw(byte(codec.EffectPolicy), string([]byte{byte(OpPolicy), 'p'})),
-		"a policy without a name":               raw(byte(codec.EffectPolicy), string(nameless.Append([]byte{byte(OpPolicy)}))),
+		"a policy to come":                      raw(byte(codec.EffectPolicy), string([]byte{byte(codec.OpPolicyFile) + 1, 'p'})),
+		"a policy that is none":                 raw(byte(codec.EffectPolicy), string([]byte{byte(codec.OpPolicy), 'p'})),
+		"a policy without a name":               raw(byte(codec.EffectPolicy), string(nameless.Append([]byte{byte(codec.OpPolicy)}))),
 		"a policy with a database's flag":       raw(byte(codec.EffectPolicy|codec.HeadAnew), string([]byte{byte(OpClearPolicies)})),
-		"a policies file of no time":            raw(byte(codec.EffectPolicy), string([]byte{byte(OpPolicyFile), 0x80})),
+		"a policies file of no time":            raw(byte(codec.EffectPolicy), string([]byte{byte(codec.OpPolicyFile), 0x80})),
 	}
 	for what, effects := range cases {
 		ks := newKeyspace(t, Options{Shards: 1})
@@ -133,11 +134,6 @@ func TestApplyRefusesWhatNoOverlayWrites(t *testing.T) {
 		tx.End()
 		if err := ks.Apply(now, effects); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: error %v", what, err)
-		}
-		// Who only looks at them may lack what they are about, but is not to panic.
-		err := VisitEffects(now, effects, func(*Effect) error { return nil })
-		if of := effects[0] & codec.HeadOp; (err != nil && !errors.Is(err, ErrDamaged)) || (err == nil && of == codec.EffectPolicy) {
-			t.Errorf("%s: looked at, error %v", what, err)
 		}
 		tx = ks.Begin(now)
 		if kind := tx.Kind([]byte("new")); kind != limit.None {

@@ -268,7 +268,6 @@ func FuzzApply(f *testing.F) {
 		_, _ = tx.Window(limit.KindLog, []byte("b"), limit.WindowLimit{Limit: 5, Period: 1e9}, 3, limit.Consume)
 		_, _ = tx.Acquire([]byte("l"), limit.LeaseLimit{Limit: 5, TTL: 1e9}, 2, limit.Consume, []byte("there"))
 		tx.End()
-		_ = VisitEffects(now, effects, func(*Effect) error { return nil })
 		if err := ks.Apply(now, effects); err != nil && !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrVersion) {
 			t.Fatal(err)
 		}

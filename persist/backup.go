@@ -115,13 +115,8 @@ func finishBackup(f *os.File, dest string, disk durable.Disk) (info BackupInfo, 
 }
 
 // BackupRunning takes a point-in-time copy of a keyspace while requests continue. The copy is a temporary state
-// file in dir, which Close removes.
-func BackupRunning(ks *engine.Keyspace, dir, version string) (io.ReadCloser, error) {
-	return BackupRunningWith(ks, dir, Options{Version: version})
-}
-
-// BackupRunningWith is like BackupRunning, but takes Options. It uses only o.Version, o.ForceGC and o.BackupClock.
-func BackupRunningWith(ks *engine.Keyspace, dir string, o Options) (io.ReadCloser, error) {
+// file in dir, which Close removes. It uses only o.Version, o.ForceGC and o.BackupClock.
+func BackupRunning(ks *engine.Keyspace, dir string, o Options) (io.ReadCloser, error) {
 	view, err := ks.Freeze()
 	if err != nil {
 		return nil, fmt.Errorf("another backup is being written, try again when it is done: %w", err)

@@ -39,7 +39,7 @@
 //   - backup*.go, inspect.go: backing up, restoring and describing a state file
 //   - dir_lock*.go: the lock of a data directory
 //   - options.go, keyspace.go: the options of a State, and the interface to the engine
-//   - wrappers.go, errors.go: the public names for internal/raftlog, snapshot, durable, datadir and fileerr
+//   - raft.go, dir_files.go, errors.go: the public names for internal/raftlog, snapshot, durable, datadir and fileerr
 //
 // Under internal, the stores are journal, raftlog and snapshot. Below them are durable (syncs and renames), datadir
 // (file names), fileerr (why a file is rejected), codec (checksums), boltdb (opening bbolt) and boltfile (bbolt's

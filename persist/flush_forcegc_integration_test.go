@@ -29,7 +29,7 @@ func TestCollectionsAreForcedOnlyOnRequest(t *testing.T) {
 		tx.End()
 		forces("a flush", func() { closed(t, f) })
 		forces("a backup", func() {
-			r, err := BackupRunningWith(ks, t.TempDir(), Options{ForceGC: force})
+			r, err := BackupRunning(ks, t.TempDir(), Options{ForceGC: force})
 			must(t, err)
 			must(t, r.Close())
 		})

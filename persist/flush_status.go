@@ -65,7 +65,7 @@ func (f *Flusher) publishStats() {
 	d, hdr, i := f.job, f.st.hdr, &f.info
 	i.Saving, i.Compacting, i.Compactions = false, d.dump != nil, d.compactions
 	i.LastDuration, i.LastKeys, i.LastBytes = d.took, d.keys, d.bytes
-	i.BaseBytes, i.DeltaBytes, i.FileBytes = int64(hdr.base.bytes), int64(hdr.deltaBytes()), size
+	i.DeltaBytes, i.FileBytes = int64(hdr.deltaBytes()), size
 }
 
 // Info returns the status of flushes, compaction and the journal.

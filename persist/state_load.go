@@ -11,7 +11,6 @@ import (
 type LoadInfo struct {
 	Created bool          // there was no file, so one was created
 	Saved   time.Time     // wall clock of the last flush
-	Latest  int64         // latest time of any decision, unix ns
 	Bytes   int64         // total size of the loaded chunks
 	Took    time.Duration // duration of the load
 
@@ -54,7 +53,6 @@ func (st *State) load(ks keyspace) (LoadInfo, error) {
 	return LoadInfo{
 		Created: st.created,
 		Saved:   time.Unix(0, r.hdr.saved),
-		Latest:  ks.Latest(),
 		Bytes:   int64(r.hdr.base.bytes + r.hdr.deltaBytes()),
 		Took:    st.o.now().Sub(begin),
 		Loss:    st.loss,

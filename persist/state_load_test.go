@@ -178,7 +178,7 @@ func TestEngineComesBackAsItWas(t *testing.T) {
 	if got := content(ks); got != want {
 		t.Fatalf("loaded\n%s\nwant\n%s", got, want)
 	}
-	if info.Created || info.Latest != t0+13e9 || info.Bytes == 0 {
+	if info.Created || ks.Latest() != t0+13e9 || info.Bytes == 0 {
 		t.Fatalf("%+v", info)
 	}
 	if n := ks.Changed(); n != 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/persist"
 )
 
@@ -133,7 +134,7 @@ func TestToolsSayWhatIsWrongAndLeaveNothing(t *testing.T) {
 	state, err := persist.OpenState(path("single", persist.FileName))
 	must(err)
 	var backup bytes.Buffer
-	must(cluster.WriteImport(&backup, state.Latest(), state.Each))
+	must(cluster.WriteConverted(&backup, state.Latest(), gap.Loss{}, state.Each))
 	state.Close()
 	whole := backup.Bytes()
 	must(os.WriteFile(restored, whole, 0o600))

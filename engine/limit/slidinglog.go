@@ -52,14 +52,6 @@ func (g *Log) At(i int) (at, cost int64) {
 	return e.At, int64(e.Sum - g.sumBefore(i))
 }
 
-// Total is the sum of all costs.
-func (g *Log) Total() int64 {
-	if g.Len() == 0 {
-		return 0
-	}
-	return int64(g.entry(g.n-1).Sum - g.base)
-}
-
 // Bytes returns the memory used by the log.
 func (g *Log) Bytes() int {
 	if g == nil {

@@ -133,3 +133,11 @@ func TestSearchIsShort(t *testing.T) {
 		}
 	}
 }
+
+// Total is the sum of all costs.
+func (g *Log) Total() int64 {
+	if g.Len() == 0 {
+		return 0
+	}
+	return int64(g.entry(g.n-1).Sum - g.base)
+}

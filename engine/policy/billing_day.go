@@ -2,7 +2,6 @@ package policy
 
 import (
 	"cmp"
-	"math"
 	"strconv"
 
 	"github.com/stint-dev/stint/engine/calendar"
@@ -73,11 +72,6 @@ func (s *Set) MarkDays(name string) bool {
 
 // HasDays reports whether the policy may have overrides with a billing day. See Set.MarkDays.
 func (p *Policy) HasDays() bool { return p.days }
-
-// OnlyDay returns an override with only the billing day and time zone of o. These remain after o.Rule expires.
-func (o *Override) OnlyDay() Override {
-	return Override{Rule: SameLimit, Day: o.Day, Zone: o.Zone, Until: math.MaxInt64}
-}
 
 // After merges the new override o with the key's current override old, which is zero if the key has none. The
 // billing day and the Rule are set independently. If o sets only a day, the old Rule and its expiry are kept, as is

@@ -70,8 +70,8 @@ func TestDayOfAnOverride(t *testing.T) {
 		{"20 1/s", "DAY 5", "DAY is for calendar-window with the period month only: token-bucket has no billing day"},
 	} {
 		p := mustParse(t, c[0])
-		o, _, err := ParseOverride(&p, bytes.Fields([]byte(c[1])))
-		got := strings.Join(o.Words(&p), " ")
+		o, err := ParseOverrideRequest(&p, bytes.Fields([]byte(c[1])))
+		got := strings.Join(o.Override.Words(&p), " ")
 		if err != nil {
 			got = err.Error()
 		}

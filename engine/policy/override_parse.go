@@ -17,12 +17,6 @@ type OverrideRequest struct {
 	KeepBlock bool  // keep an existing block on the key, and store the override beneath it
 }
 
-// ParseOverride is like ParseOverrideRequest, but does not report whether KEEPBLOCK was given.
-func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Error) {
-	r, err := ParseOverrideRequest(p, args)
-	return r.Override, r.Length, err
-}
-
 // overrideOptions lists the options of OVERRIDE SET that take a value. TZ and DAY are for calendar windows only.
 var overrideOptions = [...][]string{{"FOR", "period"}, {"NOTE", "text"}, {"TZ", "zone"}, {"DAY", "day"}}
 

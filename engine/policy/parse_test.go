@@ -233,7 +233,8 @@ func TestParseOverride(t *testing.T) {
 		{&bucket, "9 1/s TZ UTC", Override{}, 0, "invalid option 'TZ': want FOR, NOTE or KEEPBLOCK"},
 		{&bucket, "BLOCK FOR x", Override{}, 0, "invalid time after FOR 'x': want " + wantPeriod},
 	} {
-		got, length, err := ParseOverride(c.p, bytesOf(strings.Fields(c.args)))
+		r, err := ParseOverrideRequest(c.p, bytesOf(strings.Fields(c.args)))
+		got, length := r.Override, r.Length
 		switch {
 		case c.err != "" && (err == nil || err.Error() != c.err), c.err == "" && err != nil:
 			t.Errorf("%s: %v, want %s", c.args, err, c.err)

@@ -26,7 +26,7 @@ func TestBillingDaysHoldInAnOutage(t *testing.T) {
 	if err := tx.SetPolicy(pro); err != nil {
 		t.Fatal(err)
 	}
-	if err := tx.SetOverride(tx.Policy([]byte("pro")), []byte("pro:own"), engine.Override{Rule: policy.SameLimit, Day: 20, Until: engine.Forever}); err != nil {
+	if err := engine.LayersOf(tx, tx.Policy([]byte("pro")), []byte("pro:own")).Push(engine.Override{Rule: policy.SameLimit, Day: 20, Until: engine.Forever}, false); err != nil {
 		t.Fatal(err)
 	}
 	p, renews := tx.Policy([]byte("pro")), map[string]int64{"pro:usual": 10, "pro:own": 20}

@@ -67,7 +67,7 @@ func TestAShareHasNoKeptUnits(t *testing.T) {
 func TestALowerTierDoesNotRefillARaisedShare(t *testing.T) {
 	state, before := stateWith(t, "token-bucket 3 3/d TIER pro 30")
 	key, raise := []byte("p:k"), engine.Override{Rule: policy.Times, Limit: limit.Params{A: 10}, Until: engine.Forever}
-	if err := before.SetOverride(before.Policy([]byte("p")), key, raise); err != nil {
+	if err := engine.LayersOf(before, before.Policy([]byte("p")), key).Push(raise, false); err != nil {
 		t.Fatal(err)
 	}
 	free := before.Policy([]byte("p"))

@@ -79,7 +79,7 @@ func TestOverridesHoldInAnOutage(t *testing.T) {
 		"p:more": {Rule: policy.OtherLimit, Limit: limit.Params{A: 40, C: 3_600e9}},
 	} {
 		o.Until = engine.Forever
-		if err := before.SetOverride(before.Policy([]byte("p")), []byte(key), o); err != nil {
+		if err := engine.LayersOf(before, before.Policy([]byte("p")), []byte(key)).Push(o, false); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -17,8 +17,7 @@ type SaveStatus struct {
 	LastError    string        // error of the last failure
 	Compactions  int64         // completed compactions
 	Changed      int64         // approximate number of changes not yet on disk
-	BaseBytes    int64         // size of the base, the last full dump of the state
-	DeltaBytes   int64         // size of the chunks to replay on top of the base
+	DeltaBytes   int64         // size of the chunks to replay on top of the base, the last full dump of the state
 	FileBytes    int64         // size of the state file
 
 	Journal         bool   // the journal is switched on

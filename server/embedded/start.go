@@ -286,5 +286,5 @@ func (s *Server) stateFileOptions() persist.Options {
 
 // newBackupFunc returns a function that copies the state through a temporary file in tempDir.
 func (s *Server) newBackupFunc(tempDir string) func() (io.ReadCloser, error) {
-	return func() (io.ReadCloser, error) { return persist.BackupRunningWith(s.ks, tempDir, s.stateFileOptions()) }
+	return func() (io.ReadCloser, error) { return persist.BackupRunning(s.ks, tempDir, s.stateFileOptions()) }
 }

@@ -148,7 +148,7 @@ func TestEditsThatResetCountersAreLogged(t *testing.T) {
 		}
 		tx := s.ks.Begin(syncTime)
 		if p := tx.Policy([]byte("@b")); p != nil {
-			_ = tx.SetOverride(p, []byte("@b:192.0.2.1"), engine.Override{Rule: policy.Block, Until: engine.Forever})
+			_ = engine.LayersOf(tx, p, []byte("@b:192.0.2.1")).Push(engine.Override{Rule: policy.Block, Until: engine.Forever}, false)
 		}
 		tx.End()
 		if len(tx.Policies()) > 0 {

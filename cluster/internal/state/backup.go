@@ -136,21 +136,12 @@ func ImportedShard(r io.Reader) (int, error) {
 	return s.header.backupInfo().Shard, nil
 }
 
-// WriteImport writes an initial state for a new cluster. The changes function must call write with each chunk, in
+// WriteConverted writes an initial state for a new cluster. The changes function must call write with each chunk, in
 // the engine's encoding. If a key changes several times, the last change wins. latest is the time of the latest
-// decision, unix ns.
-func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) error) error) error {
-	return writeChanges(w, streamHeader{Latest: latest}, changes)
-}
-
-// WriteConverted is like WriteImport, but the import does not count as a restore from a backup. The new cluster
-// reports only the lost usage that the loss argument describes.
+// decision, unix ns. The import does not count as a restore from a backup: the new cluster reports only the lost
+// usage that the loss argument describes.
 func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
-	return writeChanges(w, streamHeader{Latest: latest, Meta: meta{Settings: Settings{Loss: loss}}, Converted: true}, changes)
-}
-
-func writeChanges(w io.Writer, h streamHeader, changes func(write func([]byte) error) error) error {
-	h.Encoding = engine.FormatLevel
+	h := streamHeader{Encoding: engine.FormatLevel, Latest: latest, Meta: meta{Settings: Settings{Loss: loss}}, Converted: true}
 	return writeStream(w, h, func(write func([]byte) error) (int, error) { return 0, changes(write) })
 }
 

@@ -53,7 +53,7 @@ func shardsToBackUp(t testing.TB) (all []*State) {
 				t.Fatal(err)
 			}
 		}
-		if err := tx.SetNetworkOverride(tx.Policy([]byte("all")), netip.MustParsePrefix(fmt.Sprintf("10.%d.0.0/16", id)), engine.Override{Rule: policy.Block, Until: engine.Forever}); err != nil {
+		if err := engine.NetworkLayersOf(tx, tx.Policy([]byte("all")), netip.MustParsePrefix(fmt.Sprintf("10.%d.0.0/16", id))).Push(engine.Override{Rule: policy.Block, Until: engine.Forever}, false); err != nil {
 			t.Fatal(err)
 		}
 		tx.End()

@@ -43,7 +43,7 @@ func TestACopyOfTheCatalogGetsOnlyWhatItLacks(t *testing.T) {
 	change(ShardEdit{Set: "s", ID: 1, Change: &CatalogChange{Policies: true}})
 	for i := range 3 {
 		key := fmt.Append(nil, "p:10.0.0.", i)
-		if err := tx.SetOverride(tx.Policy([]byte("p")), key, engine.Override{Rule: policy.Block, Until: engine.Forever}); err != nil {
+		if err := engine.LayersOf(tx, tx.Policy([]byte("p")), key).Push(engine.Override{Rule: policy.Block, Until: engine.Forever}, false); err != nil {
 			t.Fatal(err)
 		}
 		tx.End()

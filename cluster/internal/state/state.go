@@ -79,14 +79,13 @@ type View struct {
 	Members  map[string]Member // by ID
 	Config   raft.Configuration
 	Last     Fence // the last accepted entry
-	Clock    Clock
 }
 
 // View returns a copy of the cluster metadata.
 func (s *State) View() View {
 	s.Lock()
 	defer s.Unlock()
-	return View{s.meta.Settings, maps.Clone(s.meta.Members), s.config.Clone(), s.fence, s.clock}
+	return View{s.meta.Settings, maps.Clone(s.meta.Members), s.config.Clone(), s.fence}
 }
 
 // Index returns the Raft index of the last entry that was applied, ignored as stale, or restored from a snapshot.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // A write set encodes the changes of a batch of decisions as a sequence of effects. Each written key appears once,
@@ -418,50 +417,6 @@ func (r *EffectReader) readLeaseChange() limit.LeaseChange {
 		}
 	}
 	return c
-}
-
-// Effect is one entry of a write set, as passed to the callback of VisitEffects.
-type Effect struct {
-	// Change holds the operation and the key. For kinds with an object, Value has only Kind, Limit and Ban set, and
-	// the fields below describe the change to the object.
-	Change
-
-	Anew      bool // the old value is discarded first
-	Drop, Pop int  // how many of the oldest and newest entries of a log are removed
-	Added     int  // number of entries appended to a log, or of changes to another object
-}
-
-// VisitEffects decodes a write set that an Overlay encoded at time now (unix ns), for tools and tests. It calls f
-// for each effect in order, and stops at f's first error, which it returns. f must not retain the Effect or its
-// Key. Errors for corrupt input wrap ErrDamaged.
-func VisitEffects(now int64, effects []byte, f func(*Effect) error) error {
-	if now < 0 || now > limit.MaxTime {
-		return ErrApplied(now)
-	}
-	r := EffectReader{B: effects, Now: now}
-	var e RawEffect
-	for {
-		ok, err := r.Next(&e)
-		if !ok {
-			return err
-		}
-		effect := Effect{Anew: e.Anew, Drop: e.Drop, Pop: e.Pop, Added: e.Count}
-		effect.Change = Change{Op: OpPut, DB: e.Db, Key: e.Key, Value: e.V}
-		switch e.Op {
-		case EffectFlush:
-			effect.Op = OpFlushDB
-		case EffectDelete:
-			effect.Op = OpDelete
-		case EffectPolicy:
-			effect.Op, effect.Key = Op(e.Key[0]), e.Key[1:]
-			if err := ChangePolicies(new(policy.Set).Edit(), effect.Op, effect.Key); err != nil {
-				return err
-			}
-		}
-		if err := f(&effect); err != nil {
-			return err
-		}
-	}
 }
 
 // ErrApplied returns the error for a write set whose time is out of range.

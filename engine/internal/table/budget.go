@@ -68,10 +68,8 @@ func (b *Budget) Max() int64 { return b.max.Load() }
 // Used is how many bytes are reserved.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
-// Reserve takes n bytes. If that would exceed the limit, it takes none and returns false. Taking 0 always
-// succeeds.
-func (b *Budget) Reserve(n int64) bool { return b.reserve(n, 0) }
-
+// reserve takes n bytes. If that would exceed the limit by more than headroom, it takes none and returns false. Taking 0
+// always succeeds.
 func (b *Budget) reserve(n, headroom int64) bool {
 	if n == 0 {
 		return true

@@ -171,9 +171,6 @@ func (t *Table) Cut() {
 // records.
 func (t *Table) Dirty() int { return t.dirty.refs.n + t.dirty.dead.n }
 
-// Pending returns the number of entries that DrainSome has yet to process.
-func (t *Table) Pending() int { return t.dirty.pendingLen() }
-
 func (d *dirtyTracker) pendingLen() int {
 	return d.pending.refs.n + d.pending.dead.n + d.pending.saved.n
 }

@@ -297,7 +297,7 @@ func (m *model) drain(t *rapid.T) {
 			}
 			delete(m.file, string(key))
 		})
-	if more != (m.Pending() > 0) {
+	if more != (m.dirty.pendingLen() > 0) {
 		t.Fatal("more and Pending disagree")
 	}
 	if more {

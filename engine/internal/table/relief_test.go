@@ -21,7 +21,7 @@ func TestRefusedReserveIsInNobodysWay(t *testing.T) {
 					return
 				default:
 				}
-				if b.Reserve(1001) {
+				if b.reserve(1001, 0) {
 					t.Error("the bound is passed")
 				}
 			}
@@ -29,7 +29,7 @@ func TestRefusedReserveIsInNobodysWay(t *testing.T) {
 	}
 	refused := 0
 	for range 500_000 {
-		if !b.Reserve(1) {
+		if !b.reserve(1, 0) {
 			refused++
 			continue
 		}

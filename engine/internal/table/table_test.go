@@ -190,7 +190,7 @@ func TestBudgetBound(t *testing.T) {
 	}
 	mustCheck(t, tab)
 	b.SetMax(1)
-	if b.Reserve(1) || !b.Reserve(0) {
+	if b.reserve(1, 0) || !b.reserve(0, 0) {
 		t.Error("the budget is passed, or refuses nothing at all")
 	}
 	// What is there is decided on, also under another limit.
@@ -228,12 +228,12 @@ func TestBudgetBound(t *testing.T) {
 
 func TestBudgetIsExact(t *testing.T) {
 	b := NewBudget(100)
-	if !b.Reserve(100) || b.Reserve(1) || b.Used() != 100 {
+	if !b.reserve(100, 0) || b.reserve(1, 0) || b.Used() != 100 {
 		t.Errorf("%d of 100 bytes are reserved", b.Used())
 	}
 	b.Force(5)
 	b.Release(6)
-	if !b.Reserve(1) || b.Reserve(1) {
+	if !b.reserve(1, 0) || b.reserve(1, 0) {
 		t.Error("what is released cannot be reserved again")
 	}
 }
@@ -406,7 +406,12 @@ func TestLogGrowthIsBounded(t *testing.T) {
 	}
 	n--
 	tab.Get(h, key, &v)
-	if !errors.Is(err, ErrFull) || v.Log().Len() != int(n) || v.Log().Total() != 2*n || n > 40_000 {
+	var total int64
+	for i := range v.Log().Len() {
+		_, cost := v.Log().At(i)
+		total += cost
+	}
+	if !errors.Is(err, ErrFull) || v.Log().Len() != int(n) || total != 2*n || n > 40_000 {
 		t.Fatalf("%v at %d entries, should be %d", err, v.Log().Len(), n)
 	}
 	mustCheck(t, tab)

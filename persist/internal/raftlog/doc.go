@@ -1,5 +1,5 @@
 // Package raftlog stores Raft's entries and votes. Votes are in the bbolt file raft.db, and entries are there too
-// or in a write-ahead log (WAL). persist.Log is its public wrapper.
+// or in a write-ahead log (WAL). persist.Log is its public name.
 //
 //   - log.go: appending, reading and deleting entries, in either store
 //   - log_*.go: opening, verifying, votes (the stable store), checksums in raft.db, failed writes, and conversion between the stores

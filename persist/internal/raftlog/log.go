@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
+	"github.com/stint-dev/stint/persist/internal/durable"
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
@@ -312,6 +313,10 @@ func (l *Log) untrackEntries(from, to uint64) {
 		l.entries = slices.Delete(l.entries, a, b)
 	}
 }
+
+// RenameFile renames a file within its directory, and fsyncs the directory. It lets package cluster rename files
+// durably without importing package persist.
+func (*Log) RenameFile(source, dest string) error { return durable.Default.Rename(source, dest) }
 
 // Close closes the files. No method may be called after it.
 func (l *Log) Close() (err error) {

@@ -1,4 +1,4 @@
-// Package snapshot stores Raft's snapshots, one file each, as opaque data. persist.Snapshots is its public wrapper.
+// Package snapshot stores Raft's snapshots, one file each, as opaque data. persist.Snapshots is its public name.
 //
 //   - store.go: listing snapshots, and choosing those from which the log continues without a gap
 //   - format.go: the file's name, header and chunks

@@ -135,7 +135,7 @@ func TestShadowPassesBlockedKeys(t *testing.T) {
 	if err := tx.SetPolicy(parse("api", "1 1/h SHADOW")); err != nil {
 		t.Fatal(err)
 	}
-	if err := tx.SetOverride(tx.Policy([]byte("api")), []byte("api:a"), policy.Override{Rule: policy.Block, Until: 2e18}); err != nil {
+	if err := engine.LayersOf(tx, tx.Policy([]byte("api")), []byte("api:a")).Push(policy.Override{Rule: policy.Block, Until: 2e18}, false); err != nil {
 		t.Fatal(err)
 	}
 	if d := must(tx.Limit(tx.Policy([]byte("api")), []byte("api:a"), 1, limit.Consume, nil)); d.Reason != engine.ReasonShadow {

@@ -74,7 +74,7 @@ func buildState(customers, days int, now time.Time) (*engine.Keyspace, error) {
 }
 
 func writeBackup(ks *engine.Keyspace, path string) error {
-	backup, err := persist.BackupRunning(ks, filepath.Dir(path), "histories")
+	backup, err := persist.BackupRunning(ks, filepath.Dir(path), persist.Options{Version: "histories"})
 	if err != nil {
 		return err
 	}
