@@ -23,7 +23,7 @@ func (p *proposer) recordUsageGap(ctx context.Context) error {
 	if settings.Loss == (gap.Loss{}) || unverified {
 		return nil
 	}
-	add := func(tx *engine.Tx) { _ = engine.GapsOf(tx).AddLoss(settings.Loss) } // the required format level was checked above
+	add := func(tx *engine.Tx) { engine.GapsOf(tx).AddLoss(settings.Loss) }
 	pb := &pendingBatch{batch: &store.Batch{Done: func(*store.Batch) {}}, run: add, onAnyShard: true, arrived: time.Now()}
 	if _, err := p.runRound(ctx, []*pendingBatch{pb}); err != nil {
 		return err

@@ -48,7 +48,7 @@ func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision, n int64) {
 
 // Ban denies all requests for a key under p for the next length ns, which must be within limit.MinPeriod …
 // limit.MaxPeriod. The ban is enforced only if p has bans enabled. The ban is stored with the key, so deleting the
-// key ends the ban. Errors: ErrOOM, ErrKey, ErrLevel, ErrTooLarge.
+// key ends the ban. Errors: ErrOOM, ErrKey, ErrTooLarge.
 func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	tx.b.find(tx, key, false)
 	v := &tx.v

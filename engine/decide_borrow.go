@@ -61,11 +61,8 @@ type Grant struct {
 //
 // Nothing is lent under another algorithm, in SHADOW, or to a key that is exempt, blocked or banned.
 //
-// Errors: ErrOOM, ErrKey, ErrWrongType, ErrLevel, ErrLoansFull. After an error nothing has changed.
+// Errors: ErrOOM, ErrKey, ErrWrongType, ErrLoansFull. After an error nothing has changed.
 func (tx *Tx) Borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
-	if err := tx.checkKindSupported(limit.KindLoans); err != nil {
-		return g, err
-	}
 	if p.Kind != limit.KindBucket {
 		g.Limit, g.Lost = p.Admits(), q.Used+q.Back > 0
 		return g, nil

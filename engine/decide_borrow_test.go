@@ -46,21 +46,6 @@ func TestLoansWithFullMemory(t *testing.T) {
 	}
 }
 
-func TestLoansNeedTheirFormatLevel(t *testing.T) {
-	o := newKeyspace(t, Options{}).NewOverlay()
-	o.Level = policy.LoansLevel - 1
-	tx, p := o.Begin(1e18), NewPolicy(lendingPolicy(t, "1000 1/s"))
-	if _, err := tx.Borrow(&p, lentKey, &Borrowing{ID: []byte("a"), Want: 1}); err != ErrLevel {
-		t.Errorf("a loan: %v", err)
-	}
-	if err := tx.SetPolicy(lendingPolicy(t, "1000 1/s BORROW no")); err != ErrLevel || o.Writes() > 0 {
-		t.Errorf("a policy: %v, %d writes", err, o.Writes())
-	}
-	if limit.KindLoans.Level() != policy.LoansLevel {
-		t.Error("the kind has another level")
-	}
-}
-
 func TestReportsFeedTheStatisticsOnce(t *testing.T) {
 	ks, p := newKeyspace(t, Options{}), NewPolicy(lendingPolicy(t, "1000 1/s"))
 	tx := ks.Begin(1e18)

@@ -14,7 +14,7 @@ func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	defer tx.unlockTogether()
 	q := request{quota: &tx.scratch().quota}
 	q.quota.loadByKey(tx, key)
-	if p.Shadow && q.quota.head.Total() > 0 && supportsOverage(tx) {
+	if p.Shadow && q.quota.head.Total() > 0 {
 		return nil // requests that pass only because of shadow mode do not spend grants
 	}
 	tx.b.find(tx, key, true)

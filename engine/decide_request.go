@@ -66,7 +66,7 @@ func (r *Request) needsReceipt() bool {
 // Decide is like Limit, but supports all the options of Request. It sets r.Decision, and may replace r.Policy with
 // a copy that is valid until the next call.
 //
-// It returns the errors of Limit, and ErrLevel, ErrRepeatCost and ErrSettled. After an error nothing has changed.
+// It returns the errors of Limit, and ErrRepeatCost and ErrSettled. After an error nothing has changed.
 func (tx *Tx) Decide(r *Request, m limit.Mode) error {
 	tx.byPolicy, r.inline = !tx.ks.statsOff, false
 	err := tx.decideRequest(r, m)

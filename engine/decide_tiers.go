@@ -128,9 +128,9 @@ func (tx *Tx) setCounterLimit(p *Policy, key []byte) {
 		q.CostFollows = true
 		tx.keepRateForLongDebt(&q)
 		_ = tx.chargeCounter(key, &q)
-	case p.Kind == limit.KindCalendar && supportsOverage(tx):
+	case p.Kind == limit.KindCalendar:
 		k.setCounterLimit(view.Units(p.Limit))
-	case view.Units(p.Limit) > 0 || isLifetime(v): // older releases accept a limit of 0 only in lifetime counters
+	case view.Units(p.Limit) > 0:
 		view.SetUnits(&v.Limit, view.Units(p.Limit))
 		_ = tx.b.put(tx, key)
 	}

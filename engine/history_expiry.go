@@ -8,7 +8,6 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // An inactive key's usage history is deleted in two phases, so that a single clock jump cannot destroy it. When the
@@ -73,9 +72,7 @@ func (h Histories) Review(key []byte) {
 	if !found {
 		return
 	}
-	if tx.isExpiredOnOlderNodes(l) {
-		tx.removeHidden(codec.Ledgers, key)
-	} else if next := h.applyRetention(key, l.Head()); next != l.Head() {
+	if next := h.applyRetention(key, l.Head()); next != l.Head() {
 		tx.putHistory(key, &next)
 	}
 }
@@ -146,11 +143,4 @@ func (h Histories) retainedUntil(key []byte, head *usagehistory.Head) int64 {
 func (h Histories) isPastRetention(key []byte, head usagehistory.Head) bool {
 	head = h.applyRetention(key, head)
 	return head.Released()
-}
-
-// isExpiredOnOlderNodes reports whether nodes of an older release in this shard may have freed the history. They
-// free it at l.Expires, without a grace period. All nodes must then treat the history as missing, or a change to it
-// would make replicas diverge.
-func (tx *Tx) isExpiredOnOlderNodes(l *usagehistory.Stored) bool {
-	return l.Expires() <= tx.now && !tx.shardSupportsLevel(policy.InvoiceLevel)
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // review does what the server does each hour.
@@ -181,18 +180,6 @@ func TestTheHistoryOfAKeyThatHasLeftIsFreed(t *testing.T) {
 		s.passTo(month(22))
 		s.wantHistories(0)
 	})
-}
-
-// Release 0.4 frees a ledger at its Expires, so a change that builds on it would have another result there.
-func TestNothingBuildsOnAHistoryThatOlderNodesHaveFreed(t *testing.T) {
-	s := newSite(t, "replicated", 0)
-	s.o.Level = policy.InvoiceLevel - 1
-	s.bill()
-	s.goTo(month(12))
-	s.take("busy", "", 1, ReasonOK)
-	s.review()
-	s.wantPeriods("busy", "2040-12:1")
-	s.wantHistories(1)
 }
 
 func TestWhatHasNoEndSurvivesAStepOfTheClock(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // A gap records a time range with missing usage. It is stored as a string in a hidden database that FLUSHDB does
@@ -70,15 +69,12 @@ func (g Gaps) readAll() (all []storedGap) {
 }
 
 // Add stores a gap, replacing any gaps that it covers and that have the same cause and scope. A shard without slots
-// has no usage, and stores nothing. The only error is ErrLevel.
-func (g Gaps) Add(add gap.Gap) error {
+// has no usage, and stores nothing.
+func (g Gaps) Add(add gap.Gap) {
 	tx := g.tx
-	if !tx.shardSupportsLevel(policy.InvoiceLevel) {
-		return ErrLevel
-	}
 	prefix, owns := tx.ownedSlotPrefix()
 	if !owns || hasBug(bugNoGap) {
-		return nil
+		return
 	}
 	var kept, dropped []storedGap
 	for _, old := range g.readAll() {
@@ -101,7 +97,6 @@ func (g Gaps) Add(add gap.Gap) error {
 			g.remove(old.key)
 		}
 	}
-	return nil
 }
 
 // pickGapToDrop returns the oldest accepted gap. If no gap is accepted, it merges the oldest gap into the second

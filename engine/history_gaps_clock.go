@@ -68,6 +68,6 @@ func (h Histories) StoreMisdated(keys [][]byte) {
 				g = g.Widen(old)
 			}
 		}
-		_ = GapsOf(h.tx).Add(g) // fails while the cluster has an older node; a later review retries
+		GapsOf(h.tx).Add(g)
 	}
 }

@@ -11,14 +11,14 @@ import (
 
 // This file records lost data as gaps in the usage history.
 
-// AddLoss stores a gap that covers a data loss. The only error is ErrLevel.
-func (g Gaps) AddLoss(loss gap.Loss) error {
+// AddLoss stores a gap that covers a data loss.
+func (g Gaps) AddLoss(loss gap.Loss) {
 	now := g.tx.Wall(g.tx.now)
 	from, to := min(max(loss.From, 0), now), now
 	if loss.To > 0 {
 		to = min(max(loss.To, from), now)
 	}
-	return g.Add(gap.Gap{Cause: loss.Cause, From: from, To: to, Unsettled: min(loss.Unsettled, from), DB: gap.AllDatabases})
+	g.Add(gap.Gap{Cause: loss.Cause, From: from, To: to, Unsettled: min(loss.Unsettled, from), DB: gap.AllDatabases})
 }
 
 // NoteReceipts calls NoteReceipt for every stored receipt. It must run before Sweep removes the receipts that have
@@ -63,13 +63,12 @@ func (g Gaps) hasQuotaPolicy() bool {
 }
 
 // addFlushGaps stores a gap for each database from first to last whose usage or grants are about to be flushed.
-// Errors are ignored, because a cluster with an older node cannot store gaps but must still be able to flush.
 func (g Gaps) addFlushGaps(first, last int) {
 	countersMatter := g.hasQuotaPolicy() || g.tx.PolicySet().HasTombstones()
 	usesBillingDBs := g.tx.ks.usesReceiptsOrHistory.Load() || g.tx.ks.usesSavedCounts.Load()
 	for db := uint8(first); db <= uint8(last); db++ {
 		if (usesBillingDBs && g.mayHoldBillingRecords(db)) || (countersMatter && g.mayHoldUsage(db)) {
-			_ = g.Add(gap.Gap{Cause: gap.Flush, To: g.tx.Wall(g.tx.now), DB: int(db)})
+			g.Add(gap.Gap{Cause: gap.Flush, To: g.tx.Wall(g.tx.now), DB: int(db)})
 		}
 	}
 }

@@ -7,22 +7,6 @@ import (
 
 // This file handles policy edits that disable, shorten or restore the usage history: see policy.Policy.Records.
 
-// checkGracePeriodLevel returns an error if change would start a grace period for a usage history, but some shards
-// have not yet confirmed that they support policy.InvoiceLevel. Without the grace period, the edit would end the
-// history irreversibly.
-func (tx *Tx) checkGracePeriodLevel(s *policy.Set, change func(*policy.Set)) error {
-	if !tx.isLevelUnconfirmed(policy.InvoiceLevel) {
-		return nil
-	}
-	trial := s.Edit()
-	trial.SetLevel(policy.InvoiceLevel)
-	change(trial)
-	if trial.Level() >= policy.InvoiceLevel {
-		return errLevelUnconfirmed
-	}
-	return nil
-}
-
 // maxGapsOfEdit is the maximum number of per-policy gaps that one edit stores. Above it, they are merged into a
 // single gap.
 const maxGapsOfEdit = 10
@@ -43,7 +27,7 @@ func (tx *Tx) storePolicyEditGaps(s *policy.Set) {
 		all = []gap.Gap{shared}
 	}
 	for _, g := range all {
-		_ = GapsOf(tx).Add(g) // cannot fail, because edits report gaps only at a format level that can store them
+		GapsOf(tx).Add(g)
 		tx.End()
 	}
 }

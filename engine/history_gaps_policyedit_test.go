@@ -175,28 +175,6 @@ func TestNoEditOfAHistoryLosesUsageInSilence(t *testing.T) {
 	})
 }
 
-func TestAHistoryLapsesOnlyAtItsLevel(t *testing.T) {
-	b := newBooks(t, "2030-01-10", billedMonthly)
-	drops := map[string]func(*Tx) error{
-		"set": func(tx *Tx) error { return tx.SetPolicy(parsePro(t, "100 month")) },
-		"revise": func(tx *Tx) error {
-			return tx.EditPolicies(func(s *policy.Set) error { return s.Revise([]policy.Policy{parsePro(t, "100 month")}, "h", 1) })
-		},
-	}
-	for name, drop := range drops {
-		for _, unheardShard := range []bool{false, true} {
-			o := b.replicated.NewOverlay()
-			o.Level, o.KeyLevel, o.LevelUnsure = policy.ReceiptsLevel, policy.InvoiceLevel, unheardShard
-			tx := o.Begin(b.now.UnixNano())
-			err := drop(tx)
-			kept := tx.Policy(proName).History > 0
-			if (err != nil) != unheardShard || kept != unheardShard || tx.PolicySet().Level() > o.Level {
-				t.Errorf("%s, unheard shard %v: %v, kept %v, level %d", name, unheardShard, err, kept, tx.PolicySet().Level())
-			}
-		}
-	}
-}
-
 func TestManyHistoriesShareAGap(t *testing.T) {
 	b := newBooks(t, "2030-01-10", "100 month")
 	revise := func(spec string) {

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine/gap"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 func TestGapsAreBoundedAndLoseNoTime(t *testing.T) {
@@ -21,9 +20,7 @@ func TestGapsAreBoundedAndLoseNoTime(t *testing.T) {
 	}
 	const accepted = 50
 	for n := int64(1); n <= 3*maxGaps; n++ {
-		if err := gaps.Add(crash(n)); err != nil {
-			t.Fatal(err)
-		}
+		gaps.Add(crash(n))
 		if n == accepted && (!gaps.Accept(crash(n).ID(), "") || gaps.Accept(crash(n).ID(), "")) {
 			t.Error("only the first acceptance must count")
 		}
@@ -37,17 +34,5 @@ func TestGapsAreBoundedAndLoseNoTime(t *testing.T) {
 		if n != accepted && !slices.ContainsFunc(all, covers) {
 			t.Errorf("no gap covers crash %d", n)
 		}
-	}
-}
-
-func TestAClusterWithAnOlderNodeStoresNoGap(t *testing.T) {
-	ks, err := New(Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	o := ks.NewOverlay()
-	o.Level, o.KeyLevel = policy.InvoiceLevel-1, policy.InvoiceLevel-1
-	if err := GapsOf(o.Begin(secondNs)).AddLoss(gap.Loss{Cause: gap.Restore}); err != ErrLevel || o.Writes() > 0 {
-		t.Errorf("%v and %d writes, want ErrLevel and none", err, o.Writes())
 	}
 }

@@ -32,10 +32,7 @@ func (tx *Tx) readHistory(key []byte) (l usagehistory.Ledger) {
 // findHistory returns a key's usage history in its stored form, or nil.
 func (tx *Tx) findHistory(key []byte) *usagehistory.Stored {
 	tx.findHidden(codec.Ledgers, key)
-	l, ok := tx.v.Object.(*usagehistory.Stored)
-	if !ok || tx.isExpiredOnOlderNodes(l) {
-		return nil
-	}
+	l, _ := tx.v.Object.(*usagehistory.Stored)
 	return l
 }
 
@@ -118,23 +115,21 @@ func (tx *Tx) advanceHistory(p *Policy, key []byte, l *usagehistory.Ledger, take
 			h.Opened = max(h.Period.Start+shift, tx.now-MaxReceiptTTL) // earlier requests may still be settled
 		}
 	}
-	if supportsOverage(tx) {
-		switch {
-		case fresh && own.HasGrants(): // a policy edit may have started this period and ended the stored grants
-			GrantsOf(tx, own).loadQuota(key).setPeriodGrants(&h.Period, true, missed.Used > 0)
-		case own.HasGrants() || h.Period.Granted > 0:
-			var k quota
-			k.load(tx, own, key)
-			if k.head.Saved.HasEnded(tx.now) { // p's limit includes the saved grants if the key has returned to their period
-				k.moveToCurrentPeriod(own, false)
-			}
-			k.setPeriodGrants(&h.Period, false, missed.Used > 0)
+	switch {
+	case fresh && own.HasGrants(): // a policy edit may have started this period and ended the stored grants
+		GrantsOf(tx, own).loadQuota(key).setPeriodGrants(&h.Period, true, missed.Used > 0)
+	case own.HasGrants() || h.Period.Granted > 0:
+		var k quota
+		k.load(tx, own, key)
+		if k.head.Saved.HasEnded(tx.now) { // p's limit includes the saved grants if the key has returned to their period
+			k.moveToCurrentPeriod(own, false)
 		}
-		if !h.Period.Itemized && !fresh {
-			upgradeLegacyPeriod(&h.Period, l.Period.Limit, tx.currentCounterUsage(p, key).Minus(taken))
-		}
-		h.Period.Itemized = true
+		k.setPeriodGrants(&h.Period, false, missed.Used > 0)
 	}
+	if !h.Period.Itemized && !fresh {
+		upgradeLegacyPeriod(&h.Period, l.Period.Limit, tx.currentCounterUsage(p, key).Minus(taken))
+	}
+	h.Period.Itemized = true
 	if missed.Used > 0 {
 		addMissedUsage(&h.Period, missed)
 	}

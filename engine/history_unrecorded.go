@@ -8,7 +8,6 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/unrecorded"
 )
@@ -78,16 +77,12 @@ func (u Unrecorded) advanceDedupSeq(key, id []byte, seq int64, memo receipt.Rece
 }
 
 // Store adds the counts delivered by the node named source, and ignores a duplicate delivery. This shard must own
-// the hash slot of the policy's name. Counts for a policy that is not billed are dropped. The only error is
-// ErrLevel.
+// the hash slot of the policy's name. Counts for a policy that is not billed are dropped.
 func (u Unrecorded) Store(source []byte, d unrecorded.Delivery) error {
 	tx := u.tx
 	p := tx.Policy([]byte(d.Policy))
 	if p == nil || !tx.isBilled(p) {
 		return nil
-	}
-	if !tx.shardSupportsLevel(policy.InvoiceLevel) {
-		return ErrLevel
 	}
 	id := binary.BigEndian.AppendUint64(nil, uint64(d.At))
 	if !u.advanceDedupSeq([]byte(p.Name), append(id, source...), d.Seq, receipt.Cancel(tx.now, tx.now+MaxReceiptTTL, true)) {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/unrecorded"
 )
@@ -54,14 +53,11 @@ func TestADeliveryCountsOnceOnItsDay(t *testing.T) {
 	})
 }
 
-func TestUnrecordedUsageNeedsItsLevelAndAHistory(t *testing.T) {
+func TestUnrecordedUsageNeedsAHistory(t *testing.T) {
 	s := newSite(t, "replicated", 0)
-	s.o.Level = policy.InvoiceLevel - 1
 	s.setPolicy("calendar-window 100 day")
 	s.wantError(nil)(nil, s.deliver("a", 1, midnight, 1))
 	s.setPolicy("calendar-window 100 day HISTORY 2")
-	s.wantError(ErrLevel)(nil, s.deliver("a", 2, midnight, 10))
-	s.o.Level = policy.InvoiceLevel
 	s.wantError(nil)(nil, s.deliver("a", 2, midnight, 10))
 	if got := s.allowedOn(midnight); got[0] != 10 {
 		t.Errorf("got %v", got)

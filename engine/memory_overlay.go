@@ -14,8 +14,8 @@ func (o *Overlay) admitWrite(tx *Tx, key []byte, k limit.Kind, objectBytes, enco
 		o.size += receiptWriteBytes
 		return nil // receipts, histories and grants are checked before anything changes
 	}
-	if k.Level() > o.Level && k != limit.KindLayers { // Layers.Push checks the format level of overrides itself
-		return ErrLevel
+	if err := tx.checkKindSupported(k); err != nil {
+		return err
 	}
 	if len(key) < 1 || len(key) > MaxKey {
 		return ErrKey

@@ -46,14 +46,10 @@ func (l Layers) List() []Override {
 // With keepBlock the key's blocks stay above the new override. The billing day stays unless o has one. If o has
 // nothing but a day, all layers stay.
 //
-// While some nodes of a cluster cannot read layers, an override replaces all others, as on those nodes, unless it is
-// a raise or has keepBlock. Errors: ErrOOM, ErrKey, ErrLevel, ErrCatalog, and an error for a raise that would be too high
-// or have no effect. After an error nothing has changed.
+// Errors: ErrOOM, ErrKey, ErrCatalog, and an error for a raise that would be too high or have no effect. After an
+// error nothing has changed.
 func (l Layers) Push(o Override, keepBlock bool) error {
 	tx := l.tx
-	if err := tx.checkKindSupported(limit.KindData); err != nil {
-		return err
-	}
 	base, err := l.basePolicyForRaise(o)
 	if err != nil {
 		return err
@@ -112,23 +108,7 @@ func (l Layers) stacksForPush(base *policy.Policy, o Override, keepBlock bool) (
 	old = l.tx.copyOverrides(l.p, l.key, true)
 	next = old.Clone()
 	err = next.Push(base, o, keepBlock)
-	if err != nil || next.Single() || !old.Single() {
-		return old, next, err
-	}
-	err = l.checkFormatLevel()
-	if err == ErrLevel && !keepBlock && !o.Rule.Raises() {
-		next.Layers, err = next.Layers[len(next.Layers)-1:], nil
-	}
 	return old, next, err
-}
-
-// checkFormatLevel returns an error unless every node that stores the key can read a stack of several overrides.
-// Network overrides are stored on all shards.
-func (l Layers) checkFormatLevel() error {
-	if InCatalog(codec.Overrides, l.key) {
-		return l.tx.checkPlansLevel()
-	}
-	return l.tx.checkKindSupported(limit.KindLayers)
 }
 
 // preparePolicy sets the policy flags that lookups need in order to find the overrides in s. The policy is written
@@ -139,19 +119,14 @@ func (l Layers) preparePolicy(s *layers.Stack) (marked *Policy, edited bool, err
 	newNetwork := l.network.IsValid() && !p.HasNetworks(l.network)
 	newDay := s.Day != 0 && !p.HasDays()
 	newZero := s.HasZero() && !p.AllowsZeros()
-	switch {
-	case newZero && tx.Level() < policy.OverageLevel:
-		return nil, false, ErrLevel
-	case newNetwork && tx.Level() < policy.RulesLevel, s.Day != 0 && tx.Level() < policy.BillingLevel:
-		return nil, false, ErrLevel
-	case p.Overrides > 0 && !newNetwork && !newDay && !newZero:
+	if p.Overrides > 0 && !newNetwork && !newDay && !newZero {
 		return p, false, nil
 	}
 	marked, err = tx.enableOverrides(p, func(set *policy.Set) (changed bool) {
 		if newNetwork {
 			changed = set.MarkNetwork(p.Name, l.network)
 		}
-		if newDay { // raise the format level, so that older releases do not open a file with billing days
+		if newDay {
 			changed = set.MarkDays(p.Name) || changed
 		}
 		if newZero {

@@ -62,16 +62,11 @@ func compareNetworksWithModel(t *testing.T, steps int64) {
 	})
 }
 
-func TestNetworksNeedTheirLevelSurviveARestartAndDoNotAllocate(t *testing.T) {
+func TestNetworksSurviveARestartAndDoNotAllocate(t *testing.T) {
 	ks := newKeyspace(t, Options{Track: true})
 	at(ks, t0, func(tx *Tx) { _ = tx.SetPolicy(networkPolicy) })
 	block := func(tx *Tx) error {
 		return tx.SetNetworkOverride(tx.Policy([]byte("api")), netip.MustParsePrefix("198.51.100.0/24"), Override{Rule: policy.Block, Until: Forever})
-	}
-	o := ks.NewOverlay()
-	o.Level = 3
-	if err := block(o.Begin(t0)); err != ErrLevel || o.Size() > 0 {
-		t.Errorf("at level 3: %v, and %d bytes of effects", err, o.Size())
 	}
 	at(ks, t0, func(tx *Tx) { _ = block(tx) })
 	cut := ks.Cut()

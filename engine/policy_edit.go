@@ -2,7 +2,6 @@ package engine
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -81,14 +80,14 @@ func (tx *Tx) PolicyFile() PolicyFile { return tx.b.policies().File() }
 // takes effect at once. Keys are converted at their next decision. Errors: ErrPolicies, ErrLevel, ErrCatalog, and
 // any error from policy.CheckEdit.
 func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
-	if p.Level() > tx.Level() {
-		return ErrLevel
+	if err := tx.checkCatalogLevel(p.Level()); err != nil {
+		return err
 	}
 	if !tx.ownsCatalog() {
 		return ErrCatalog
 	}
 	tx.editPolicies(func(s *policy.Set) bool {
-		err = cmp.Or(checkPolicyEdits(s, p), tx.checkGracePeriodLevel(s, func(trial *policy.Set) { _ = trial.Put(p) }))
+		err = checkPolicyEdits(s, p)
 		if err == nil {
 			err = s.Put(p)
 		}
@@ -145,7 +144,6 @@ func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
 	tx.End() // release our locks first: replacing the policies locks all stripes, to update the per-policy counts
 	tx.b.editPolicies(func(s *policy.Set) bool {
 		s.SetNow(tx.CalendarNow())
-		s.SetLevel(tx.Level())
 		changed := change(s)
 		if changed {
 			tx.storePolicyEditGaps(s)

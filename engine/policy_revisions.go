@@ -14,20 +14,14 @@ func (ks *Keyspace) PolicyLevel() int { return ks.policies.Load().Level() }
 func (ks *Keyspace) PoliciesChanged() <-chan struct{} { return *ks.changed.Load() }
 
 // EditPolicies calls change on a copy of the policies, and installs the copy atomically unless change fails or
-// edits nothing. Besides the errors of change, it returns ErrCatalog, or ErrLevel if the format level is below
-// policy.RevisionsLevel or too low for a new policy.
+// edits nothing. Besides the errors of change, it returns ErrCatalog, or ErrLevel if the format level is too low
+// for the result.
 func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {
-	switch {
-	case tx.Level() < policy.RevisionsLevel:
-		return ErrLevel
-	case !tx.ownsCatalog():
+	if !tx.ownsCatalog() {
 		return ErrCatalog
 	}
 	tx.editPolicies(func(s *policy.Set) bool {
 		c := s.Edit() // copy, so that an error leaves the overlay's earlier edits in s intact
-		if tx.isLevelUnconfirmed(policy.InvoiceLevel) {
-			c.SetLevel(policy.InvoiceLevel) // so that an edit that needs this level fails with ErrLevel below: see checkGracePeriodLevel
-		}
 		if err = change(c); err != nil || !c.Edited() {
 			return false
 		}

@@ -128,10 +128,6 @@ func TestAFailedEditOfPoliciesChangesNothing(t *testing.T) {
 	if first, second := attach("kept", nil), attach("spoiled", refused); first != nil || second != refused {
 		t.Fatal(first, second)
 	}
-	o.Level = policy.RevisionsLevel - 1
-	if err := attach("early", nil); err != ErrLevel {
-		t.Errorf("below the level: %v", err)
-	}
 	changed := ks.PoliciesChanged()
 	if err := ks.Apply(1, o.Append(nil)); err != nil {
 		t.Fatal(err)

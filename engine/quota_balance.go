@@ -8,7 +8,6 @@ import (
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // The limit of a calendar quota is the allowance, set by the tier and the overrides, plus the grants. A charge uses
@@ -17,8 +16,7 @@ import (
 //	remaining = max(0, allowance − (used − overage)) + grants − overage
 //
 // A counter stores the limit and the count. While the allowance is unchanged, the overage is derived from the
-// limit, the count and the grants, so any change to these must go through the quota type. Below
-// policy.OverageLevel, grants only raise the limit.
+// limit, the count and the grants, so any change to these must go through the quota type.
 
 // quota is a handle for a calendar quota's counter and its grant account. It is valid while the key's stripe stays
 // locked.
@@ -31,9 +29,6 @@ type quota struct {
 	dirty     bool          // head differs from the stored account, as after its period has ended or moved
 	inCounter grants.Supply // the grants included in the counter's stored limit
 }
-
-// supportsOverage reports whether all nodes of the shard support overage accounting.
-func supportsOverage(tx *Tx) bool { return tx.isLevelActive(policy.OverageLevel) }
 
 // load initializes k from the grant account of a key of p. p may be nil.
 func (k *quota) load(tx *Tx, p *Policy, key []byte) {
@@ -214,9 +209,6 @@ func (k *quota) storeCounter(u grants.Usage, exists bool) error {
 	tx, v := k.tx, &k.tx.v
 	k.inCounter = k.head.Supply()
 	u.Store(v, k.inCounter.Allowance(&v.Limit))
-	if !supportsOverage(tx) {
-		view.Quota(v).DropOverage()
-	}
 	usual := tx.extra
 	if exists {
 		tx.extra.moved = unlimitedHeadroom
@@ -266,7 +258,7 @@ func (k *quota) changeGrantAccount(change []byte) {
 // The allowance and usage are unchanged.
 func (k *quota) storeGrantsAndLimit(added *grants.Entry) {
 	k.storeGrantAccount(added)
-	if supportsOverage(k.tx) && k.findCounter(true) {
+	if k.findCounter(true) {
 		window := &k.tx.v.Limit
 		k.setCounterLimit(unitsWithGrants(k.inCounter.Allowance(window), k.head.Supply().In(window)))
 	}

@@ -25,7 +25,7 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 	newDay := int(cmp.Or(oldDay, p.Day, 1)) != by.BillingDay()
 	var k quota
 	k.load(tx, p, key)
-	if k.hasActiveGrants() && supportsSavedCounts(tx) { // move the grants first, so that a restored count is matched with the same month's grants
+	if k.hasActiveGrants() { // move the grants first, so that a restored count is matched with the same month's grants
 		k.moveToCurrentPeriod(p, newDay)
 		k.storeGrantsAndLimit(nil)
 	}
@@ -35,7 +35,7 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 		restoreSavedCount(tx, key)
 		// Even without a counter, a grant may have created a history period. Move it, or the grant would appear in
 		// two periods.
-		if last, running := tx.lastCheckedLimit(p, key); running && supportsOverage(tx) {
+		if last, running := tx.lastCheckedLimit(p, key); running {
 			moveHistoryPeriod(tx, by, key, view.Units(last))
 		}
 		return
@@ -46,9 +46,8 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 		return
 	}
 	window := month.Params()
-	if supportsOverage(tx) { // grants may have been suspended in the old window: see Supply.PausesIn
-		view.SetUnits(&window, unitsWithGrants(k.inCounter.Allowance(&v.Limit), k.inCounter.In(&window)))
-	}
+	// Grants may have been suspended in the old window: see Supply.PausesIn.
+	view.SetUnits(&window, unitsWithGrants(k.inCounter.Allowance(&v.Limit), k.inCounter.In(&window)))
 	markerUntil := tx.resetMarkerExpiry(v.Kind, window, 0)
 	conversion := beginConversion(tx, v.Kind, &window)
 	var carried grants.Usage

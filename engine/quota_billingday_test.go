@@ -183,25 +183,9 @@ func TestABillingDayKeepsItsZone(t *testing.T) {
 	})
 }
 
-// Older nodes could not read a billing day, and an older program would ignore an override with one.
-func TestBillingDaysNeedTheirLevel(t *testing.T) {
+func TestTheLevelOfAFileWithBillingDays(t *testing.T) {
 	ks := newKeyspace(t, Options{})
 	at(ks, t0, func(tx *Tx) { setPro(t, tx, "100 month DAY 1") })
-	o := ks.NewOverlay()
-	o.Level = policy.BillingLevel - 1
-	tx, p := o.Begin(t0), parsePro(t, "100 month DAY 2")
-	if err := tx.SetPolicy(p); err != ErrLevel {
-		t.Errorf("POLICY SET: %v", err)
-	}
-	if _, err := tx.ApplyPolicies([]policy.Policy{p}, PolicyFile{Hash: "1", Read: 1}); err != ErrLevel {
-		t.Errorf("a policies file: %v", err)
-	}
-	if err := tx.SetOverride(tx.Policy(proName), acmeKey, Override{Rule: policy.SameLimit, Day: 1, Until: Forever}); err != ErrLevel {
-		t.Errorf("OVERRIDE SET: %v", err)
-	}
-	if o.Size() > 0 {
-		t.Errorf("%d bytes of effects", o.Size())
-	}
 	for _, c := range []struct {
 		what   string
 		change func(*Tx)

@@ -66,25 +66,8 @@ func TestAnUnknownZoneLosesNothing(t *testing.T) {
 	}
 }
 
-// Nodes of an older version could not read calendar windows.
-func TestCalendarWindowsNeedTheirLevel(t *testing.T) {
-	ks := newKeyspace(t, Options{Track: true})
-	o := ks.NewOverlay()
-	o.Level = limit.KindCalendar.Level() - 1
-	tx, p := o.Begin(t0), aDay(10)
-	inline := NewPolicy(p)
-	if err := tx.SetPolicy(p); err != ErrLevel {
-		t.Errorf("POLICY SET: %v", err)
-	}
-	if _, err := tx.ApplyPolicies([]policy.Policy{p}, PolicyFile{Hash: "1", Read: 1}); err != ErrLevel {
-		t.Errorf("a policies file: %v", err)
-	}
-	if _, err := tx.Limit(&inline, []byte("k"), 1, limit.Consume, nil); err != ErrLevel {
-		t.Errorf("LIMIT: %v", err)
-	}
-	if o.Size() > 0 {
-		t.Errorf("%d bytes of effects", o.Size())
-	}
+func TestTheLevelOfAFileWithACalendarWindow(t *testing.T) {
+	ks, p := newKeyspace(t, Options{Track: true}), aDay(10)
 	at(ks, t0, func(tx *Tx) {
 		if err := tx.SetPolicy(p); err != nil {
 			t.Fatal(err)

@@ -15,7 +15,7 @@ func needsOverageAccounting(tx *Tx, q *request) bool {
 	counter := view.Quota(v) // meaningless if v is of another algorithm, but then edited is true
 	edited := v.Limit != q.Limit && v.Kind != limit.None
 	forcedOver := q.Mode == limit.Force && (counter.Used()+q.Cost > view.Units(q.Limit) || v.Kind != limit.KindCalendar)
-	return (q.quota != nil || counter.StoresOverage() || edited || forcedOver || mayRestoreSavedCount(tx, &q.Limit)) && supportsOverage(tx)
+	return q.quota != nil || counter.StoresOverage() || edited || forcedOver || mayRestoreSavedCount(tx, &q.Limit)
 }
 
 // decideQuota decides a calendar request on the value in tx.v, stores the result, and sets q.overage.

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // The formulas are tested by TestPlansDoNotDestroyOneAnother. These tests have what its model lacks.
@@ -189,22 +188,6 @@ func TestARowKeepsTheGrantsThatItsDaysHaveSpent(t *testing.T) {
 	}
 }
 
-// Under tiers and a whole limit, version 0.5 has left a grant out of the counter until its next check.
-func TestACounterWithoutItsGrantsHasNoOverage(t *testing.T) {
-	o := newKeyspace(t, Options{}).NewOverlay()
-	o.Level = policy.OverageLevel - 1
-	tx := o.Begin(t0)
-	define(t, tx, "calendar-window 10 month TIER big 100")
-	overrideAcme(t, tx, "1000 month")
-	spend(t, tx, "", 900, limit.Consume)
-	mustGrant(t, tx, "order", 5000)
-	o.Level = policy.OverageLevel
-	tx.Delete(acmeKey)
-	if units := GrantsOf(tx, tx.Policy(proName)).Units(acmeKey); units != 5000 {
-		t.Errorf("a reset leaves %d", units)
-	}
-}
-
 func TestADenialSaysIfTheNextPeriodHelps(t *testing.T) {
 	for _, c := range []struct {
 		allowance, cost int64
@@ -335,32 +318,6 @@ func TestABalanceThatIsSpentIsFreed(t *testing.T) {
 	})
 	ks.Advance(dayIn2030(3, 1))
 	ks.Walk(func(db uint8, key []byte) { t.Errorf("database %d still has %s", db, key) })
-}
-
-func TestOverageWaitsForItsFormatLevel(t *testing.T) {
-	o := newKeyspace(t, Options{}).NewOverlay()
-	o.Level = policy.OverageLevel - 1
-	tx := o.Begin(t0)
-	define(t, tx, "calendar-window 10 month HISTORY 1 TIER big 100")
-	spend(t, tx, "big", 40, limit.Consume)
-	mustGrant(t, tx, "order", 5)
-	if d := spend(t, tx, "", 1, limit.Consume); d.Remaining != -25 {
-		t.Errorf("a downgrade: %+v, want the reply of the older nodes", d)
-	}
-	if _, err := GrantsOf(tx, tx.Policy(proName)).AddKept(acmeKey, []byte("kept"), 1); err != ErrLevel {
-		t.Errorf("KEEP: %v", err)
-	}
-	for _, h := range o.entries {
-		if h.v.Level() > o.Level {
-			t.Errorf("%+v is of level %d", h.v, h.v.Level())
-		}
-	}
-	o.Level = policy.OverageLevel
-	var u Usage
-	tx.Usage(tx.Policy(proName), acmeKey, &u)
-	if u.Current.Overage != 30 || u.Remaining != -25 || u.Current.Settled != unknownSettled {
-		t.Errorf("after the upgrade: %+v, want the usage above the last allowance as overage", u)
-	}
 }
 
 // A leader commits one more entry after a change of the policies.

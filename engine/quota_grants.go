@@ -59,10 +59,10 @@ func (g Grants) Kept(key []byte) (left int64, found bool) {
 }
 
 // Overage returns the units that a key with grants has used beyond its allowance in the current period. It is 0 for
-// other keys, and while some nodes of a cluster are below policy.OverageLevel.
+// other keys.
 func (g Grants) Overage(key []byte) int64 {
 	k := g.loadQuota(key)
-	if k.head.Total() == 0 || !supportsOverage(g.tx) {
+	if k.head.Total() == 0 {
 		return 0
 	}
 	return k.overage()
@@ -86,7 +86,7 @@ func (g Grants) HoldingWithoutKept(key []byte) *Policy {
 // revoke at most that period's grants. Add is idempotent: if the key has had a grant with this ID within 32 days,
 // it changes nothing and returns false.
 //
-// Errors: ErrGrantAmount, ErrOOM, ErrKey, ErrLevel, ErrCatalog and ErrTooLarge. Add also fails if the arguments are
+// Errors: ErrGrantAmount, ErrOOM, ErrKey, ErrCatalog and ErrTooLarge. Add also fails if the arguments are
 // invalid, the limit would be too high, or the key has too many IDs. After an error nothing has changed.
 func (g Grants) Add(key, id []byte, units int64) (added bool, err error) {
 	return g.add(key, id, units, false)
@@ -108,11 +108,6 @@ func (g Grants) add(key, id []byte, units int64, keep bool) (added bool, err err
 		return false, ErrKey
 	case len(id) < 1 || len(id) > MaxGrantID || units == 0 || units < -limit.MaxUnits || units > limit.MaxUnits:
 		return false, errGrantTerms
-	case keep && !supportsKeptGrants(tx):
-		return false, ErrLevel
-	}
-	if err := tx.checkPlansLevel(); err != nil {
-		return false, err
 	}
 	if !p.HasGrants() {
 		p, err = tx.enableOverrides(p, func(s *policy.Set) bool { return s.MarkGrants(g.p.Name) })
@@ -124,12 +119,6 @@ func (g Grants) add(key, id []byte, units int64, keep bool) (added bool, err err
 		return true, nil // the policy was deleted concurrently, which would have deleted the grant too
 	}
 	return GrantsOf(tx, p).addValidated(key, &grants.Entry{ID: string(id), Units: units, Keep: keep && !p.IsLifetime()})
-}
-
-// supportsKeptGrants returns true unless some node is known to be too old for AddKept. Kept units are stored only
-// on the key's shard, so another shard that is down must not block a payment.
-func supportsKeptGrants(tx *Tx) bool {
-	return tx.Level() >= policy.OverageLevel || tx.isLevelUnconfirmed(policy.OverageLevel)
 }
 
 // addValidated adds a grant that has passed validation. The policy must already have HasGrants set.
@@ -198,7 +187,7 @@ func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, er
 	if err := g.reserveMemory(key, e); err != nil {
 		return false, err
 	}
-	if tx.recordsHistory(p) && supportsOverage(tx) {
+	if tx.recordsHistory(p) {
 		tx.addUsage(last, key, usageDelta{}) // create the history period, so that the grant is reported even without usage
 	}
 	u, _ := k.usage(last)

@@ -66,7 +66,7 @@ func (k *quota) moveToCurrentPeriod(p *Policy, newDay bool) (length int64) {
 	carries := old.End == 0 || q.SameWindow || (newDay && permanent.BillingDay() > 0) || w.Convert(1, old, tx.now) > 0
 	next := grants.Window{Start: w.Start, End: w.End}
 	restores := !q.SameWindow && h.Saved.HasEnded(tx.now) && k.shouldRestoreGrants(p, next)
-	if !q.SameWindow && h.IsLeftFor(next, tx.now) && supportsSavedCounts(tx) {
+	if !q.SameWindow && h.IsLeftFor(next, tx.now) {
 		h.Save(old.End, k.overageState(k.overage()), tx.now)
 	}
 	if !carries {
@@ -95,10 +95,7 @@ func (k *quota) moveCounterToCurrentPeriod(p *Policy) {
 	if !k.findCounter(true) {
 		return
 	}
-	view.SetUnits(&by.Limit, view.Units(tx.v.Limit))
-	if supportsOverage(tx) {
-		view.SetUnits(&by.Limit, unitsWithGrants(k.inCounter.Allowance(&tx.v.Limit), k.head.Total()))
-	}
+	view.SetUnits(&by.Limit, unitsWithGrants(k.inCounter.Allowance(&tx.v.Limit), k.head.Total()))
 	q := request{quota: k}
 	tx.initRequest(&q, &by, 0, limit.Force, nil)
 	oldEnd := view.End(tx.v.Limit)

@@ -348,53 +348,6 @@ func TestDeletingAPolicyFreesItsGrants(t *testing.T) {
 	}
 }
 
-// A node of an older release must never be sent what it cannot read.
-func TestPlansWaitForTheirFormatLevel(t *testing.T) {
-	o := newKeyspace(t, Options{}).NewOverlay()
-	o.Level = policy.PlansLevel - 1
-	tx := o.Begin(t0)
-	define(t, tx, "calendar-window 10 month")
-	overrideAcme(t, tx, "500 month")
-	layers := LayersOf(tx, tx.Policy(proName), acmeKey)
-	_, errGrant := grantAcme(tx, "order", 1)
-	for what, err := range map[string]error{
-		"a tier":     tx.SetPolicy(parsePro(t, "10 month TIER a")),
-		"a lifetime": tx.SetPolicy(parsePro(t, "10 lifetime")),
-		"a grant":    errGrant,
-		"a raise":    layers.Push(Override{Rule: policy.Times, Limit: limit.Params{A: 2}, Until: t0 + second}, false),
-	} {
-		if err != ErrLevel {
-			t.Errorf("%s: %v", what, err)
-		}
-	}
-	overrideAcme(t, tx, "BLOCK")
-	if err := layers.Push(Override{Rule: policy.Open, Until: Forever}, true); err != ErrLevel {
-		t.Errorf("KEEPBLOCK: %v", err)
-	}
-	if all := layers.List(); len(all) != 1 || all[0].Rule != policy.Block {
-		t.Errorf("%+v, want the block alone, as on the older nodes", all)
-	}
-}
-
-// The first shard's leader has restarted, and not yet heard from the others. A block must not replace a plan meanwhile.
-func TestAnUnheardShardCostsNoLayer(t *testing.T) {
-	o := newKeyspace(t, Options{}).NewOverlay()
-	o.Level, o.KeyLevel, o.LevelUnsure = policy.RevisionsLevel, policy.PlansLevel, true
-	tx := o.Begin(t0)
-	define(t, tx, "calendar-window 10 month")
-	overrideAcme(t, tx, "500 month")
-	overrideAcme(t, tx, "BLOCK")
-	if all := LayersOf(tx, tx.Policy(proName), acmeKey).List(); len(all) != 2 {
-		t.Errorf("the key has %+v", all)
-	}
-	office, _ := policy.ParseNetwork([]byte("10.0.0.0/8"))
-	errOpen := tx.SetNetworkOverride(tx.Policy(proName), office, Override{Rule: policy.Open, Until: Forever})
-	errBlock := tx.SetNetworkOverride(tx.Policy(proName), office, Override{Rule: policy.Block, Until: Forever})
-	if errOpen != nil || errBlock != errLevelUnconfirmed {
-		t.Errorf("the overrides of a network, which go to all shards: %v and %v", errOpen, errBlock)
-	}
-}
-
 func TestAFileHasTheLowestLevelThatItsPlansNeed(t *testing.T) {
 	for _, c := range []struct {
 		what  string

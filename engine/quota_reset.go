@@ -15,7 +15,7 @@ func (k *quota) prepareReset() (changed bool) {
 		k.head.Count = 0
 	case k.head.Saved.HasEnded(k.tx.now):
 		k.head.Reset(k.head.Overage, k.stampAfterReset())
-	case k.head.Total() == 0 || !supportsOverage(k.tx):
+	case k.head.Total() == 0:
 	case k.head.Overage > 0 || k.findCounter(false):
 		k.head.Reset(k.overage(), k.stampAfterReset())
 	}

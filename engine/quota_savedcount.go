@@ -7,7 +7,6 @@ import (
 	"github.com/stint-dev/stint/engine/internal/savedcount"
 	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // A key has only one counter, and a policy edit or an override may convert it to a limit that resets sooner. When a
@@ -16,9 +15,6 @@ import (
 //
 // Saved counts are stored as a string in a hidden database, under the same key as the counter and so in the same
 // stripe. If the key has grants, the grant account tracks the overage of the saved counts: see grants.Saved.
-
-// supportsSavedCounts reports whether all nodes of the shard can read saved counts.
-func supportsSavedCounts(tx *Tx) bool { return tx.isLevelActive(policy.SavedCountLevel) }
 
 // counterConversion holds a copy of a calendar counter that is about to be converted to another window or
 // algorithm.
@@ -31,7 +27,7 @@ type counterConversion struct {
 // old count must be saved. The result is valid until the next call.
 func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *counterConversion {
 	v, next := &tx.v, grants.WindowOf(k, to)
-	if !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || view.Quota(v).Used() == 0 || !supportsSavedCounts(tx) {
+	if !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || view.Quota(v).Used() == 0 {
 		return nil
 	}
 	tx.endPrefetch() // if a later lookup ended the prefetch, the conversion and the saved count would be journaled separately
@@ -143,7 +139,7 @@ func (k *quota) trackSavedOverage(r grants.Running) grants.Running {
 	tx := k.tx
 	k.findCounter(false)
 	unconverted := grants.WindowOf(tx.v.Kind, &tx.v.Limit)
-	if unconverted.IsLeftFor(k.head.Window, tx.now) && supportsSavedCounts(tx) {
+	if unconverted.IsLeftFor(k.head.Window, tx.now) {
 		k.head.Save(unconverted.End, r, tx.now)
 	}
 	all := k.findSavedCounts()

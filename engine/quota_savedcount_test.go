@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // Random edits are in TestPlansDoNotDestroyOneAnother. These tests have the exact numbers, and what its model lacks.
@@ -308,23 +307,6 @@ func TestOnlyAConversionSavesACount(t *testing.T) {
 	})
 	if ks.usesSavedCounts.Load() {
 		t.Error("a count was saved")
-	}
-}
-
-func TestSavedCountsWaitForTheirFormatLevel(t *testing.T) {
-	for what, turn := range wrongTurns(t) {
-		o := newKeyspace(t, Options{}).NewOverlay()
-		o.Level = policy.SavedCountLevel - 1
-		tx := o.Begin(dayIn2030(1, 10))
-		define(t, tx, rightPlan)
-		mustGrant(t, tx, "plain", 500)
-		spend(t, tx, "", 1200, limit.Consume)
-		turn(tx)
-		for i, h := range o.entries {
-			if h.v.Level() > o.Level || isSavedCountDB(int(o.keys.db(i))) {
-				t.Errorf("%s writes %+v", what, h.v)
-			}
-		}
 	}
 }
 

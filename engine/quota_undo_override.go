@@ -16,7 +16,7 @@ import (
 // updateWindowAfterOverrideEdit runs after a key's overrides change. If an override with a longer window has ended, it moves
 // the quota back to the normal window. It also stores when any such temporary override will end.
 func updateWindowAfterOverrideEdit(tx *Tx, p *Policy, key []byte, old, next *layers.Stack) {
-	if p.Kind != limit.KindCalendar || !tx.shardSupportsLevel(policy.UndoLevel) {
+	if p.Kind != limit.KindCalendar {
 		return
 	}
 	k := quota{tx: tx, key: key}

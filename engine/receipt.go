@@ -45,7 +45,7 @@ func (tx *Tx) checkCanStoreReceipt() error {
 	case tx.inAtomic() && tx.pendingReceiptBytes() > tx.ks.maxReceiptMemory() && tx.ks.MaxMemory() > 0:
 		return errTooManyReceipts
 	}
-	return tx.checkKindSupported(limit.KindReceipt)
+	return nil
 }
 
 // findReceipt returns the receipt with that name, if there is one.
@@ -126,7 +126,7 @@ func (tx *Tx) createReceipt(r *Request, granted, taken int64) {
 		Cost: min(r.Cost, limit.MaxUnits), Taken: taken, DelayMs: r.WaitMs,
 	}
 	is.Limit = tx.chargedLimit(r, taken)
-	if r.quota != nil && supportsOverage(tx) {
+	if r.quota != nil {
 		view.SetUnits(&is.Limit, r.quota.head.Supply().Allowance(&is.Limit)) // exclude grants, which may change before settlement
 	}
 	if r.Reason == ReasonExempt {

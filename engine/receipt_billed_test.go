@@ -58,7 +58,7 @@ func TestALateCopyOfASettledRequestIsNotBilled(t *testing.T) {
 
 func TestLossesOfAnyBilledPolicyAreReported(t *testing.T) {
 	eachBilledSite(t, 0, func(s *site) {
-		s.must(func(tx *Tx) error { return GapsOf(tx).AddLoss(gap.Loss{Cause: gap.Restore}) })
+		s.do(func(tx *Tx) { GapsOf(tx).AddLoss(gap.Loss{Cause: gap.Restore}) })
 		s.wantOpenGaps(1)
 		s.wantError(nil)(nil, s.deliver("a", 1, s.now, 7))
 		if got := s.allowedOn(s.now); got[0] != 7 {

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 const billedSpec = "calendar-window 100000000 month HISTORY 2"
@@ -73,9 +72,8 @@ func TestAStoppedRequestChargesNoOtherLimit(t *testing.T) {
 	})
 }
 
-func TestACancelSurvivesARestartAndNeedsNoNewLevel(t *testing.T) {
+func TestACancelSurvivesARestart(t *testing.T) {
 	s := newSite(t, "replicated", 0)
-	s.o.Level = policy.ReceiptsLevel
 	s.setPolicy(billedSpec)
 	s.settle("k", "a", 0, false)
 	s.use(restore(t, s.now, dumped(s.ks, 50)), restore(t, s.now, dumped(s.ks, 50)))

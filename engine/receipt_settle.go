@@ -26,7 +26,7 @@ import (
 //
 // A cost of 0 shortens a leaky bucket's queue only for the last request in the queue.
 //
-// Errors: ErrFinalCost, ErrOOM, ErrKey, ErrLevel, ErrTooLarge, ErrWrongType. After an error nothing has changed.
+// Errors: ErrFinalCost, ErrOOM, ErrKey, ErrTooLarge, ErrWrongType. After an error nothing has changed.
 func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 	if len(key) < 1 || len(key) > MaxKey {
 		return false, ErrKey
@@ -82,9 +82,7 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 		if released, err := tx.releaseLease(r.Key, r.ID); err != nil {
 			return false, err
 		} else if released {
-			if tx.checkKindSupported(limit.KindReceipt) == nil {
-				tx.markSettled(r, &lease)
-			}
+			tx.markSettled(r, &lease)
 			return true, nil
 		}
 	}
@@ -143,7 +141,7 @@ func (tx *Tx) settleUnknownID(r *Request, hasLeases bool) error {
 	p := tx.policyOfCounter(r.Key)
 	isLease := hasLeases || (p != nil && p.Kind == limit.KindLeases)
 	if (r.Cost > 0 && !isLease) || hasBug(bugNoCancel) {
-		return tx.checkKindSupported(limit.KindReceipt)
+		return nil
 	}
 	if err := tx.checkCanStoreReceipt(); err != nil {
 		return err
@@ -215,9 +213,7 @@ func (tx *Tx) chargeExtraCost(key []byte, r *receipt.Receipt, units int64, count
 	}
 	q.quota = &tx.scratch().quota
 	q.quota.loadByKey(tx, key)
-	if supportsOverage(tx) {
-		view.SetUnits(&q.Limit, unitsWithGrants(q.quota.settlementAllowance(under), q.quota.head.Supply().In(&under)))
-	}
+	view.SetUnits(&q.Limit, unitsWithGrants(q.quota.settlementAllowance(under), q.quota.head.Supply().In(&under)))
 	q.quota.findCounter(true)
 	err := tx.chargeCounter(key, &q)
 	*counted = grants.Usage{Used: units, Overage: q.overage}

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 func (s *site) wantError(want error) func(any, error) {
@@ -261,31 +260,6 @@ func TestSettlingReleasesALease(t *testing.T) {
 		s.wantError(ErrSettled)(s.decide("k", "a", 2, limit.Consume)) // an attempt that was delayed
 		s.wantUsed("k", 1)
 	})
-}
-
-func TestBelowTheLevelOfReceipts(t *testing.T) {
-	s := newSite(t, "replicated", 0)
-	s.o.Level = policy.ReceiptsLevel - 1
-	s.setPolicy("100 100/1d")
-	s.wantError(ErrLevel)(s.decide("k", "a", 1, limit.Consume))
-	s.wantError(ErrLevel)(s.trySettle("k", "a", 1))
-	s.wantUsed("k", 0)
-	s.setPolicy("concurrency 3 1m")
-	s.take("k", "a", 2, ReasonOK)
-	s.settle("k", "a", 0, true)
-	s.wantUsed("k", 0)
-	s.do(func(tx *Tx) {
-		history := []policy.Policy{lendingPolicy(t, "calendar-window 5 day HISTORY 1")}
-		s.wantError(ErrLevel)(nil, tx.SetPolicy(history[0]))
-		s.wantError(ErrLevel)(tx.ApplyPolicies(history, PolicyFile{Hash: "h", Read: s.now}))
-		s.wantError(ErrLevel)(nil, tx.EditPolicies(func(set *policy.Set) error { set.Attach("revision", "1"); return set.Revise(history, "h", 1) }))
-	})
-	s.do((*Tx).FlushAll)
-	cut := s.copy.Cut()
-	drain(cut, 1<<20)
-	if cut.n.Level >= policy.ReceiptsLevel {
-		t.Fatalf("the changes need level %d", cut.n.Level)
-	}
 }
 
 func TestMaxWait(t *testing.T) {

@@ -91,14 +91,11 @@ func (tx *Tx) Save(key []byte) error {
 	return tx.storeData(key)
 }
 
-// writeLevel is the lowest FormatLevel that can encode a partial write to a long string.
-const writeLevel = 5
-
 // SaveRange writes part at offset into the string that Open returned last, and stores the result like Save. offset
 // must not be negative. A shorter string is padded with zeros.
 func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
 	s := tx.scratchMem
-	if o, ok := tx.v.Object.(*data.Object); ok && tx.Level() >= writeLevel {
+	if o, ok := tx.v.Object.(*data.Object); ok {
 		s.change, ok = o.AppendWrite(s.change[:0], offset, part)
 		if ok {
 			return tx.storeData(key)

@@ -5,20 +5,14 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// digestLevel is the FormatLevel from which Mark returns the digest of a large value. Below this level Mark hashes
-// the whole value, because after a failover an older leader may have to compare the result.
-const digestLevel = 5
-
 // Mark returns a hash of what key holds, for WATCH, or 0 if it holds nothing. It is the same on every node.
 func (tx *Tx) Mark(key []byte) uint64 {
 	tx.b.find(tx, key, false)
 	if tx.v.Kind == limit.None {
 		return 0
 	}
-	if tx.Level() >= digestLevel {
-		if digest, large := tx.v.Digest(); large {
-			return digest
-		}
+	if digest, large := tx.v.Digest(); large {
+		return digest
 	}
 	s := tx.scratch()
 	defer tx.trimScratch()

@@ -157,21 +157,18 @@ func TestDigestsNeverChange(t *testing.T) {
 	}
 }
 
-func TestOlderLevelsGetOlderMarksAndWholeStrings(t *testing.T) {
+func TestLargeValuesHaveDigestsAndSmallWriteSets(t *testing.T) {
 	ks := patching(t)
 	o := ks.NewOverlay()
 	for _, name := range largeKeys {
 		fillLarge(t, ks, name, 300)
-		for _, o.Level = range []int{4, 5} {
-			tx := o.Begin(t0)
-			m := marked(tx, name)
-			if old := m.mark == statehash.Of(0, nil, []byte(m.bytes)); old != (o.Level == 4) {
-				t.Errorf("%s at level %d: the mark of older nodes: %v", name, o.Level, old)
-			}
-			changeLarge(t, tx, name, 1, true)
-			if n := len(o.Append(nil)); (n > 200) != (name == "string" && o.Level == 4) {
-				t.Errorf("%s at level %d: a write set of %d bytes", name, o.Level, n)
-			}
+		tx := o.Begin(t0)
+		if m := marked(tx, name); m.mark == statehash.Of(0, nil, []byte(m.bytes)) {
+			t.Errorf("%s: the mark is a hash of the whole value", name)
+		}
+		changeLarge(t, tx, name, 1, true)
+		if n := len(o.Append(nil)); n > 200 {
+			t.Errorf("%s: a write set of %d bytes", name, n)
 		}
 	}
 }

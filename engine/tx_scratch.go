@@ -40,7 +40,6 @@ func (tx *Tx) scratch() *scratch {
 		tx.scratchMem = new(scratch)
 		tx.scratchMem.value.Record = true
 	}
-	tx.scratchMem.value.Runs = tx.Level() >= data.RunsLevel
 	return tx.scratchMem
 }
 

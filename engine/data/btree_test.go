@@ -38,7 +38,7 @@ func checkTree(t rapid.TB, r *rowTree) (levels int) {
 
 // edit changes an Object as a command does.
 func edit(o *Object, typ Type, f func(*Value)) {
-	v := Value{Record: true, Runs: true}
+	v := Value{Record: true}
 	if o.typ == 0 {
 		v.Open(typ, nil)
 	} else {

@@ -40,9 +40,6 @@ func (v *Value) applyToPages(s position, c change) {
 	}
 }
 
-// RunsLevel is the lowest engine.FormatLevel at which changes may be run-length encoded.
-const RunsLevel = 3
-
 // maxRunBytes is the maximum expanded size of a run of equal elements. Larger runs are written element by element.
 const maxRunBytes = 64 << 20
 

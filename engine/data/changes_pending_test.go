@@ -134,7 +134,7 @@ func (x *transactions) checkLookups(m *model, v *Value, rows ...Row) {
 func (x *transactions) runCommand(to *version) {
 	m, v := &model{x.typ, to.rows}, &x.scratch
 	to.object.Open(v)
-	eager := Value{Record: true, Runs: true}
+	eager := Value{Record: true}
 	eager.Open(x.typ, v.Append(nil))
 	for range 1 + x.random.IntN(2)*x.random.IntN(2)*x.random.IntN(12) {
 		before := []Row{m.rows[0], m.rows[x.random.IntN(len(m.rows))]}
@@ -195,7 +195,7 @@ func (x *transactions) runTransaction(committed version) version {
 // checkTransactions commits most transactions, while snapshots of earlier versions are still being read.
 func checkTransactions(t *testing.T, typ Type, members, rounds int) {
 	x := &transactions{t: t, random: rand.New(rand.NewPCG(uint64(members), uint64(typ))), typ: typ, members: members}
-	x.scratch.Record, x.scratch.Runs = true, true
+	x.scratch.Record = true
 	m, committed := &model{typ: typ}, version{object: new(Object)}
 	edit(committed.object, typ, func(v *Value) {
 		for len(m.rows) < members {

@@ -58,7 +58,6 @@ type Value struct {
 	pending  pendingChanges
 
 	Record  bool   // append each change to Changes
-	Runs    bool   // run-length encode equal elements; see RunsLevel
 	Changes []byte // the recorded changes, in the form that Apply takes
 }
 
@@ -243,7 +242,7 @@ func (v *Value) Push(left bool, texts ...[]byte) {
 		s = v.seek(v.Len())
 	}
 	v.rowBuf = v.rowBuf[:0]
-	if v.Runs && len(texts) > 1 && canEncodeAsRun(texts) {
+	if len(texts) > 1 && canEncodeAsRun(texts) {
 		v.rowBuf = appendText(v.rowBuf, texts[0])
 		v.spliceRows(s, change{b: v.rowBuf, n: 1, times: len(texts)})
 		return

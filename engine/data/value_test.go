@@ -94,7 +94,7 @@ func compareValueWithModel(t *testing.T, checkProperty func(rapid.TB, func(*rapi
 		var v, follower, earlier Value
 		v.Open(m.typ, nil)
 		follower.Open(m.typ, nil)
-		v.Record, v.Runs = true, rapid.Bool().Draw(t, "runs")
+		v.Record = true
 		var kept *Value
 		var keptRows []Row
 		for range rapid.IntRange(1, 300).Draw(t, "steps") {
@@ -338,7 +338,7 @@ func BenchmarkHash(b *testing.B) {
 func TestGrowBy(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var o Object
-		v := Value{Record: true, Runs: true}
+		v := Value{Record: true}
 		typ := rapid.SampledFrom([]Type{List, Set, SortedSet, Hash}).Draw(t, "type")
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
 			if o.typ == 0 {

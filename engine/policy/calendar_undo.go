@@ -47,7 +47,7 @@ func (s *Set) nextCalendarEdit(p *Policy, old *Named) calendarEdit {
 	}
 	last := old.calendarEdit
 	unchanged := p.calendarBit() == old.calendarBit() && p.Zone == old.Zone
-	if unchanged || max(s.writeLevel, old.Level()) < UndoLevel {
+	if unchanged || s.mirror {
 		return last
 	}
 	var flags int64

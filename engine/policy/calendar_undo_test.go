@@ -21,7 +21,6 @@ func editAt(t *testing.T, s *Set, day int64, spec string) Policy {
 
 func TestOnlyAReturnToARecentCalendarIsAnUndo(t *testing.T) {
 	s := new(Set).Edit()
-	s.SetLevel(UndoLevel)
 	for _, step := range []struct {
 		day    int64
 		spec   string
@@ -57,14 +56,18 @@ func TestOnlyAReturnToARecentCalendarIsAnUndo(t *testing.T) {
 	}
 }
 
-func TestACalendarEditWaitsForItsLevel(t *testing.T) {
+func TestAMirrorRecordsNoEdits(t *testing.T) {
 	s := new(Set).Edit()
-	s.SetLevel(UndoLevel - 1)
-	editAt(t, s, 0, "calendar-window 5 month")
-	if p := editAt(t, s, 0, "calendar-window 5 year"); p.Level() >= UndoLevel {
-		t.Errorf("level %d", p.Level())
+	s.MarkMirror()
+	editAt(t, s, 0, "calendar-window 5 month HISTORY 3")
+	if p := editAt(t, s, 0, "calendar-window 5 year"); p.calendarEdit.at != 0 || p.HasLapsed() {
+		t.Errorf("the policy is %+v", p)
 	}
-	s.SetLevel(UndoLevel)
+}
+
+func TestTheEncodingOfACalendarEdit(t *testing.T) {
+	s := new(Set).Edit()
+	editAt(t, s, 0, "calendar-window 5 year")
 	editAt(t, s, 0, "calendar-window 5 month")
 	p := editAt(t, s, 0, "calendar-window 5 year")
 	// Later versions must read these bytes.

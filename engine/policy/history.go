@@ -91,7 +91,7 @@ func (s *Set) SetNow(now int64) { s.now = now }
 // nextHistoryCoverage returns the coverage to store when p replaces old, which may be nil.
 func (s *Set) nextHistoryCoverage(p *Policy, old *Named) historyCoverage {
 	switch epoch := max(s.now, s.maxGeneration+1); {
-	case s.writeLevel >= InvoiceLevel && old != nil && (old.History > 0 || !old.coverage.former.isObsolete(s.now)):
+	case !s.mirror && old != nil && (old.History > 0 || !old.coverage.former.isObsolete(s.now)):
 		return s.continueHistoryCoverage(p, &old.Policy)
 	case p.History == 0:
 		return historyCoverage{}

@@ -69,9 +69,9 @@ func (p *Policy) RetentionAt(now int64) int64 {
 	return p.Retention()
 }
 
-// SetLevel sets the highest format level that subsequent edits may write. Below InvoiceLevel there is no grace
-// period, so a restored History starts empty.
-func (s *Set) SetLevel(level int) { s.writeLevel = level }
+// MarkMirror declares s a sidecar's copy of its upstream's policies. The upstream keeps the usage, so subsequent edits
+// record no grace period, gap or calendar edit.
+func (s *Set) MarkMirror() { s.mirror = true }
 
 // continueHistoryCoverage handles the case of nextHistoryCoverage in which old has a History or a formerHistory.
 func (s *Set) continueHistoryCoverage(p, old *Policy) historyCoverage {

@@ -10,7 +10,6 @@ import (
 func lapsedRecord(t testing.TB) []byte {
 	s := new(Set).Edit()
 	s.SetNow(1_900_000_000e9)
-	s.SetLevel(InvoiceLevel)
 	for _, options := range []string{" HISTORY 12", ""} {
 		p, wrong := Parse([]byte("plan"), bytes.Fields([]byte("calendar-window 9 month TZ Europe/Berlin"+options)))
 		if wrong != nil {

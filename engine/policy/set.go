@@ -88,9 +88,9 @@ type Set struct {
 	tierBytes int   // see TierBytes
 	now       int64 // wall-clock time of the edit, unix ns
 
-	writeLevel int            // highest format level that the edit may write
-	lost       []lostInterval // usage history gaps that TakeGaps has not reported yet
-	pruned     bool           // dropObsoleteTombstones has already run in this edit
+	mirror bool           // see MarkMirror
+	lost   []lostInterval // usage history gaps that TakeGaps has not reported yet
+	pruned bool           // dropObsoleteTombstones has already run in this edit
 
 	ownRetired bool // s.retired is a private copy, and may be modified
 }
@@ -98,7 +98,7 @@ type Set struct {
 // Edit returns a copy of s that may be modified.
 func (s *Set) Edit() *Set {
 	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, maxGeneration: s.maxGeneration, maxDeletedLifetimeStart: s.maxDeletedLifetimeStart, newSlots: slices.Clone(s.newSlots), retired: s.retired, attachments: s.attachments, now: s.now}
-	c.writeLevel = s.writeLevel
+	c.mirror = s.mirror
 	c.lost = slices.Clone(s.lost)
 	if c.byName == nil {
 		c.byName = make(map[string]*Named)

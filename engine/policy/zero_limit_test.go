@@ -9,7 +9,6 @@ import (
 func TestALimitOfZeroNeedsItsLevel(t *testing.T) {
 	s := new(Set).Edit()
 	s.SetNow(1_900_000_000e9)
-	s.SetLevel(OverageLevel)
 	put := func(spec string) {
 		t.Helper()
 		p, wrong := Parse([]byte("p"), bytes.Fields([]byte(spec)))

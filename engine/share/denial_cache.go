@@ -133,7 +133,7 @@ func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
 		}
 	case engine.ReasonOK.String(), engine.ReasonExempt.String(), engine.ReasonQuota.String(), engine.ReasonReduced.String():
 		// The caller is no longer blocked or banned. If the UnlessBlocked address is also cached as a blocked key,
-		// that entry stays, because a node older than 0.5 may have ignored UnlessBlocked.
+		// that entry stays until a check of that key passes.
 		d.remove(now, &ids)
 	}
 }

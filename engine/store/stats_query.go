@@ -19,7 +19,7 @@ type Query struct {
 	Key      []byte
 	Part     []byte
 
-	Used bool `json:",omitempty"` // omit policies whose counts are all zero; older nodes ignore this field
+	Used bool `json:",omitempty"` // omit policies whose counts are all zero
 }
 
 // NodeCounts holds one node's statistics, or the error that prevented its reply.

@@ -26,7 +26,7 @@ type Request struct {
 	Brief bool     // non-blocking mode: a command that would be slow is aborted, with no changes and no reply
 
 	// Atomic marks a single request, such as a script or a transaction, as atomic within a batch that is not Atomic
-	// as a whole. Only a cluster at ScriptsLevel or later accepts such batches.
+	// as a whole.
 	Atomic bool
 
 	Caller *Caller // nil if the command does not need to know its caller

@@ -273,7 +273,7 @@ func (s *Server) recordUsageGap(loss gap.Loss) {
 		return
 	}
 	gaps.NoteReceipts(&loss)
-	_ = gaps.AddLoss(loss) // cannot fail: a single server supports every format level
+	gaps.AddLoss(loss)
 	s.log.Warn("usage may be missing, so exports that cover the affected period fail until the gap is accepted: see stint gaps", "cause", string(loss.Cause))
 }
 

@@ -25,7 +25,7 @@ type Host interface {
 	// replaced. A nil f stops the tracking.
 	TrackWrites(ctx context.Context, f func(db uint8, key []byte)) error
 	// NoteLoss records lost usage as a gap in the usage history. It returns once the gap is committed. If the shard
-	// must first be upgraded or verify its slots, the loss is saved and becomes a gap later.
+	// must first verify its slots, the loss is saved and becomes a gap later.
 	NoteLoss(ctx context.Context, loss gap.Loss) error
 	// ConfirmLead confirms this node's leadership with a quorum. A nil result means that the node was the leader at
 	// some time during the call.

@@ -15,7 +15,7 @@ type request struct {
 	Body json.RawMessage `json:"body,omitempty"`
 }
 
-// Response is the envelope of the response to a call. It has neither field if the node is older than version 4 of the protocol.
+// Response is the envelope of the response to a call.
 type Response struct {
 	Error *rpc.Error      `json:"error,omitempty"`
 	Body  json.RawMessage `json:"body,omitempty"`

@@ -24,8 +24,8 @@ const (
 	SetSettings  Kind = 3 // JSON of the Settings
 	ResetAll     Kind = 4 // DEBUG RESET: clears the keyspace and its clock
 	ForgetMember Kind = 5 // the ID of a Member that has left
-	WithScripts  Kind = 6 // a ScriptEdit, then a write set; requires store.ScriptsLevel
-	WithShard    Kind = 7 // a ShardEdit, then a WithScripts payload; requires store.ShardsLevel
+	WithScripts  Kind = 6 // a ScriptEdit, then a write set
+	WithShard    Kind = 7 // a ShardEdit, then a WithScripts payload
 )
 
 // errEntry means that this program cannot read an entry. The node must stop, because its state would diverge from

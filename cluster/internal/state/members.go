@@ -14,7 +14,7 @@ type Settings struct {
 	Level     int    `json:"level"` // format level of entries and snapshots
 
 	// Loss describes usage lost in a restore, in a quorum recovery or with a lost shard. It is kept here until a
-	// leader has stored it as a gap in the usage history. Older versions ignore it.
+	// leader has stored it as a gap in the usage history.
 	Loss gap.Loss `json:"loss,omitzero"`
 }
 

@@ -12,7 +12,7 @@ import (
 // MaxShardID is the highest ID of a shard.
 const MaxShardID = 1<<16 - 1
 
-// Shard is the replicated sharding state of one Raft group, and requires store.ShardsLevel. It is immutable: an
+// Shard is the replicated sharding state of one Raft group. It is immutable: an
 // edit replaces the whole value.
 type Shard struct {
 	Set     string  `json:"set"` // ID shared by all shards of one deployment

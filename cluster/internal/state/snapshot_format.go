@@ -49,11 +49,10 @@ type streamHeader struct {
 	Servers  []Server `json:"servers"`
 	Encoding int      `json:"encoding"` // format level of the chunks
 
-	// These fields require store.ScriptsLevel.
 	Scripts       [][]byte `json:"scripts,omitempty"`
 	ScriptFlushes uint64   `json:"script_flushes,omitempty"`
 
-	Shard *Shard `json:"shard,omitempty"` // requires store.ShardsLevel
+	Shard *Shard `json:"shard,omitempty"`
 
 	Converted bool `json:"converted,omitempty"` // set by WriteConverted: importing the state loses no usage beyond Settings.Loss
 }

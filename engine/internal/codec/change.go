@@ -39,13 +39,13 @@ const MaxKey = 4096
 //
 //	1  values up to limit.KindLeases
 //	2  values up to limit.KindData
-//	3  values of any kind, policies with calendar windows, run-length encoding in lists (data.RunsLevel)
+//	3  values of any kind, policies with calendar windows, run-length encoding in lists
 //	4  rule records and network overrides (policy.RulesLevel)
 //	5  loaded scripts in Raft entries and snapshots, forwarded batches of several scripts;
 //	   patches in checkpoints, writes within long strings, digests by which WATCH detects changes
 //	6  billing days of policies and overrides (policy.BillingLevel)
 //	7  buckets with loans, horizons of policies (policy.LoansLevel)
-//	8  shards (store.ShardsLevel)
+//	8  shards
 //	9  attachments and retired policies (policy.RevisionsLevel)
 //	10 receipts, reset markers, usage histories and their databases; HISTORY in policies (policy.ReceiptsLevel)
 //	11 tiers, lifetime quotas, override layers, grants and their databases (policy.PlansLevel)

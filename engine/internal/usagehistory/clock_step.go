@@ -7,8 +7,7 @@ import (
 )
 
 // A usage history does not expire on its own, because a single forward clock jump would then delete all histories.
-// An explicit write must first release the history, which expires some time later. Older versions of stint ignore
-// this, and free a history at Expires whether or not it was released.
+// An explicit write must first release the history, which expires some time later.
 
 // releasedEpoch is the Head.Epoch that marks a history as released, that is, allowed to expire. Recording a request
 // overwrites Epoch with the policy's epoch, which never has this value, and so cancels the release.

@@ -28,9 +28,6 @@ func (c QuotaCounter) Overage() int64 { return c.v.W[1] - 1 }
 // SetOverage stores an explicit overage, which may be 0.
 func (c QuotaCounter) SetOverage(overage int64) { c.v.W[1] = overage + 1 }
 
-// DropOverage removes the explicit overage.
-func (c QuotaCounter) DropOverage() { c.v.W[1] = 0 }
-
 // ClearUsage resets the usage of a bucket or window to zero, and keeps its limit and ban. It does not clear state
 // in v.Object.
 func ClearUsage(v *limit.Value) { v.W = [3]int64{} }

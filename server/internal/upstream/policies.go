@@ -66,7 +66,7 @@ func (s *Store) installPolicies(p *pollResult) error {
 	tx := s.o.Keyspace.Begin(0)
 	defer tx.End()
 	err := tx.EditPolicies(func(set *policy.Set) error {
-		set.SetLevel(policy.ReceiptsLevel) // usage histories and their gaps are kept by the upstream
+		set.MarkMirror()
 		if p.revision != nil {
 			revision.Mirror(set, *p.revision, p.packed)
 		}

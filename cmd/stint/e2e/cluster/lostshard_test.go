@@ -3,8 +3,10 @@
 package cluster
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
@@ -59,6 +61,29 @@ func TestChecksBehindThoseOfALostShardAreAnswered(t *testing.T) {
 					}
 				}
 			}
+		}
+	})
+}
+
+// A leader that has restarted has no report from a shard that is down, and so does not know its format level.
+func TestAShardThatIsDownHoldsNoFeatureBack(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := b.startShards([]int{1, 1}, nil)
+		first, second := s.shard(1).nodes[0], s.shard(2).nodes[0]
+		second.Stop()
+		first.Stop()
+		first.Start()
+		s.shard(1).nodes.AwaitLeader()
+		_, err := first.Do("POLICY", "SET", "q", "calendar-window", "0", "month", "HISTORY", "3", "TIER", "pro", "100")
+		if !strings.Contains(fmt.Sprint(err), "the first shard has made the change") {
+			t.Fatalf("the reply is %v, want that of any edit that a shard has yet to get", err)
+		}
+
+		second.Start()
+		s.finish(first, rebalance)
+		key := s.tagOn(first, 2)
+		if reply := second.Must("LIMIT", "q@pro", key, "7").([]any); reply[0] != int64(1) || reply[2] != int64(93) {
+			t.Errorf("the shard decides %v", reply)
 		}
 	})
 }
