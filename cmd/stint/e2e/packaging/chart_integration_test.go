@@ -230,7 +230,8 @@ const reused = "options.max-memory=384MiB,resources.requests.memory=1Gi,rules=nu
 	"priorityClassName=null,serviceAccountName=null,extraVolumes=null,extraVolumeMounts=null,extraEnv=null,podLabels=null,podAnnotations=null,topologySpreadConstraints=null," +
 	reusedFrom04
 
-// "helm upgrade --reuse-values" gives the templates none of the values that the installed chart has not had.
+// "helm upgrade --reuse-values" gives the templates none of the values that the installed chart has not had, and
+// stores that chart's values again. So they outlast any number of such upgrades.
 func TestTheValuesOfTheFirstChartAreEnough(t *testing.T) {
 	needHelm(t)
 	first, now := render(t, reused, "existingSecret=mine"), render(t, "existingSecret=mine,resources.requests.memory=1Gi")

@@ -180,9 +180,8 @@ func TestTheChartAsksWhetherAnAliasIsNewOrRenamed(t *testing.T) {
 	wantOutcome(t, "two that are installed, one without its StatefulSet", out, err)
 }
 
-func TestTheChartUpgradesADependencyOf04OrSaysHow(t *testing.T) {
+func TestTheChartKeepsItsNameAndSelectorUnderANewParent(t *testing.T) {
 	needHelm(t)
-	// Chart 0.4.0 made the same objects with and without a parent, unless that defined "labels".
 	parent, live := parentChart(t, "stint"), install(t, "shop", chart, "--set=image=stint,existingSecret=mine")
 	out, err := upgradeRelease(t, live, "shop", parent)
 	wantOutcome(t, "in place", out, err)
@@ -193,5 +192,5 @@ func TestTheChartUpgradesADependencyOf04OrSaysHow(t *testing.T) {
 		live[path] = strings.ReplaceAll(text, `"app.kubernetes.io/instance":"shop","app.kubernetes.io/name":"stint"`, `"app":"shop"`)
 	}
 	out, err = upgradeRelease(t, live, "shop", parent)
-	wantOutcome(t, "with the parent's labels", out, err, `{"app":"shop"}`, "delete statefulset shop --cascade=orphan", "label pod shop-0 shop-1 shop-2 ")
+	wantOutcome(t, "with the parent's labels", out, err, `{"app":"shop"}`, "first upgrade to the chart and image of 0.9")
 }

@@ -89,19 +89,19 @@ func TestTheChartRefusesChangesThatWouldLoseKeysOrCrash(t *testing.T) {
 
 func TestTheChartKeepsFilesWhileOldPodsNeedThem(t *testing.T) {
 	needHelm(t)
-	const old = raftPort + `,"args":["--config=/etc/stint/stint.yaml","--rules=/etc/stint/rules.yaml","--envoy-rules=/etc/envoy-rules"]`
-	for set, want := range map[string]string{liveSet(3, "", old, "new"): "abc", liveSet(3, "", raftPort, "old"): "abc", liveSet(3, "", raftPort, "new"): ""} {
+	const old = raftPort + `,"env":[{"name":"STINT_RULES","value":"/etc/stint/rules.yaml"},{"name":"STINT_ENVOY_RULES","value":"/etc/envoy-rules"}]`
+	for set, want := range map[string]string{liveSet(3, "", old, "new"): "ab", liveSet(3, "", raftPort, "old"): "ab", liveSet(3, "", raftPort, "new"): ""} {
 		out, err := upgrade(t, map[string]string{
 			liveSets + "stint":             set,
-			liveMaps + "stint":             `{"apiVersion":"v1","kind":"ConfigMap","data":{"stint.yaml":"a","rules.yaml":"b"}}`,
-			liveMaps + "stint-envoy-rules": `{"apiVersion":"v1","kind":"ConfigMap","data":{"api.yaml":"c"}}`,
+			liveMaps + "stint":             `{"apiVersion":"v1","kind":"ConfigMap","data":{"rules.yaml":"a"}}`,
+			liveMaps + "stint-envoy-rules": `{"apiVersion":"v1","kind":"ConfigMap","data":{"api.yaml":"b"}}`,
 		}, "confirmRemoval={rules,envoyRules.api}")
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		objects := decode(t, out)
 		files := objects["ConfigMap/stint"].Data
-		if got := files["stint.yaml"] + files["rules.yaml"] + objects["ConfigMap/stint-envoy-rules"].Data["api.yaml"]; got != want {
+		if got := files["rules.yaml"] + objects["ConfigMap/stint-envoy-rules"].Data["api.yaml"]; got != want {
 			t.Errorf("over %s, the files are %q, want %q", set, got, want)
 		}
 		if args := objects["Job/stint-check"].pod().Spec.Containers[0].Args; len(args) != 3 {

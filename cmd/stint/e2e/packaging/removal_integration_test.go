@@ -115,7 +115,19 @@ func TestTheChartGuardsLimitsWithoutItsStatefulSet(t *testing.T) {
 	out, err := upgrade(t, live, "replicas=3")
 	wantOutcome(t, "no pods", out, err, "={policies,rules,envoyRules.api,envoyRules.web}")
 
-	live["/api/v1/namespaces/default/pods/stint-0"] = `{"apiVersion":"v1","kind":"Pod","spec":{"containers":[{"args":["--aclfile=/etc/users/users.acl"]}]}}`
+	live["/api/v1/namespaces/default/pods/stint-0"] = `{"apiVersion":"v1","kind":"Pod","spec":{"containers":[{"env":[{"name":"STINT_ACLFILE","value":"/etc/users/users.acl"}]}]}}`
 	out, err = upgrade(t, live, limits)
-	wantOutcome(t, "an orphaned pod of chart 0.3.0", out, err, "={users.existingSecret}")
+	wantOutcome(t, "an orphaned pod", out, err, "={users.existingSecret}")
+}
+
+func TestTheChartRejectsOptionsThatItCannotRead(t *testing.T) {
+	needHelm(t)
+	live := installWith(t, "replicas=3")
+	live[liveMaps+"stint"] = `{"apiVersion":"v1","kind":"ConfigMap","data":{"stint.yaml":"aclfile: /own/users.acl"}}`
+	out, err := upgrade(t, live, "replicas=3")
+	wantOutcome(t, "a file that the pods no longer read", out, err)
+
+	live[liveSets+"stint"] = strings.ReplaceAll(live[liveSets+"stint"], `"stint/stint.yaml":`, `"other":`)
+	out, err = upgrade(t, live, "replicas=3")
+	wantOutcome(t, "pods without options of their own", out, err, "first upgrade to the chart and image of 0.9")
 }

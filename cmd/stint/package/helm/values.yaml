@@ -6,7 +6,7 @@
 # you roll back to a good revision. Nothing checks a Secret when you edit it.
 
 # The image that you have built and pushed, such as registry.example.com/stint:0.10.0.
-# It must be of the same version as this chart: an older one fails the check with "unknown option".
+# It must be of the same version as this chart.
 image: ""
 imagePullPolicy: ""
 imagePullSecrets: []

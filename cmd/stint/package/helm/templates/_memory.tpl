@@ -12,7 +12,7 @@
 {{- $limits := include "stint.present" $resources.limits | fromJson }}
 {{- $limit := include "stint.bytes" $limits.memory | int64 }}
 
-{{- /* Values that are reused from a chart before 0.4.0 lack these keys, and have that chart's defaults. */}}
+{{- /* A release may still store the values.yaml of a chart before 0.4.0, which lacks these keys and has other defaults. */}}
 {{- if and $limit (not (and (hasKey .Values "restore") (hasKey .Values "networkPolicy") (hasKey .Values "extraEnv"))) }}
   {{- if eq (get $options "max-memory" | toString) "384MiB" }}
     {{- $_ := unset $options "max-memory" }}

@@ -53,7 +53,7 @@ Kubernetes rejects a new selector only after Helm has changed the Services. It t
 {{- $siblings := list }}
 {{- range (lookup "apps/v1" "StatefulSet" $root.Release.Namespace "").items }}
   {{- $annotations := .metadata.annotations | default dict }}
-  {{- /* A parent chart may have replaced the labels of a chart before 0.5.0, so they do not identify it. */}}
+  {{- /* Labels do not identify it, because a StatefulSet with other labels must be rejected too. */}}
   {{- $isStint := and (hasSuffix "-nodes" (.spec.serviceName | default "")) (toJson .spec.template.spec.containers | contains "\"mountPath\":\"/var/lib/stint\"") }}
   {{- $dependency := get $annotations "stint/dependency" }}
   {{- $isSibling := and $here $dependency (ne $here $dependency) }}
@@ -71,13 +71,7 @@ Kubernetes rejects a new selector only after Helm has changed the Services. It t
     {{- end }}
     {{- $selector := .spec.selector.matchLabels | default dict }}
     {{- if ne (omit $selector "app.kubernetes.io/component" | toJson) (include "stint.labels" $root | fromYaml | toJson) }}
-      {{- $pods := list }}
-      {{- $set := .metadata.name }}
-      {{- range until (int .spec.replicas) }}
-        {{- $pods = append $pods (printf "%s-%d" $set .) }}
-      {{- end }}
-      {{- $kubectl := print "kubectl -n " $root.Release.Namespace }}
-      {{- fail (printf "the StatefulSet %s has a parent chart's selector, %s, and a selector cannot change. Run these commands, which keep the pods and their volumes, and upgrade again at once:\n  %s delete statefulset %s --cascade=orphan\n  %s label pod %s --overwrite app.kubernetes.io/name=stint app.kubernetes.io/instance=%s" $set (toJson $selector) $kubectl $set $kubectl (join " " $pods) $name) }}
+      {{- fail (printf "the StatefulSet %s has the selector %s of a chart that is too old: first upgrade to the chart and image of 0.9" .metadata.name (toJson $selector)) }}
     {{- end }}
   {{- end }}
 {{- end }}

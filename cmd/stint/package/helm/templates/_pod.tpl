@@ -27,8 +27,8 @@ securityContext: {{ include "stint.pod.securityContext" (list . "securityContext
 
 {{- /*
 "stint.pod.securityContext" is a security context, as JSON, without its null and empty fields. It takes the
-root, the value's name, and the defaults of values.yaml. Values that are reused from a chart before 0.5.0
-lack those defaults. Helm removes a field that is set to null in the same way, so hasDefaults tells the two apart.
+root, the value's name, and the defaults of values.yaml. A release may still store the values.yaml of a chart before
+0.5.0, which lacks them. Helm removes a field that is set to null in the same way, so hasDefaults tells the two apart.
 */}}
 {{- define "stint.pod.securityContext" -}}
 {{- $values := (first .).Values }}

@@ -218,20 +218,18 @@ many files as it loses. It takes the installed revision, the new one, and the co
   {{- $pod = lookup "v1" "Pod" $namespace (print $name "-0") }}
 {{- end }}
 
-{{- /* Charts before 0.4.0 had stint.yaml in the ConfigMap, and most of their own options in arguments. */}}
-{{- $given := dig "metadata" "annotations" "stint/stint.yaml" (get $files "stint.yaml") $pod | fromYaml }}
+{{- $optionsFile := dig "metadata" "annotations" "stint/stint.yaml" "" $pod }}
+{{- /* The guards cannot read such a revision's options, and its pods could not restart without that file. */}}
+{{- if and (hasKey $files "stint.yaml") (not $optionsFile) }}
+  {{- fail (printf "the ConfigMap %s was installed by a chart that is too old: first upgrade to the chart and image of 0.9" $name) }}
+{{- end }}
+{{- $given := fromYaml $optionsFile }}
 {{- /* A mesh may have added containers to a pod. */}}
 {{- $variables := list }}
-{{- $arguments := list }}
 {{- range dig "spec" "containers" list $pod }}
   {{- $variables = concat $variables (.env | default list) }}
-  {{- $arguments = concat $arguments (.args | default list) }}
 {{- end }}
 {{- $options := include "stint.removal.options" (list $given $variables) | fromJson }}
-{{- range $arguments }}
-  {{- $parts := trimPrefix "--" . | splitn "=" 2 }}
-  {{- $_ := set $options $parts._0 $parts._1 }}
-{{- end }}
 {{- if not $pod }}
   {{- /* The ConfigMaps keep removed rules for a while, so their files alone count only if there is no pod to ask. */}}
   {{- $_ := merge $options (dict "rules" "/etc/stint/rules.yaml" "envoy-rules" "/etc/envoy-rules") }}

@@ -9,8 +9,8 @@
   secrets    by volume: the name of the Secret
   shards     how many there are
 
-Values that are newer than chart 0.1.0 have their defaults here too, because
-"helm upgrade --reuse-values" does not read the new values.yaml.
+Values have their defaults here too. "helm upgrade --reuse-values" stores the installed values.yaml in place of the
+new one, so a release that was always upgraded that way still has the values.yaml of its first chart.
 */}}
 {{- define "stint.settings" -}}
 {{- $name := include "stint.name" . }}

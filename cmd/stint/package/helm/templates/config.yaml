@@ -7,10 +7,10 @@ metadata:
   labels: {{- include "stint.labels" . | nindent 4 }}
 data:
   {{- include "stint.files" (list . $s) | nindent 2 }}
-  {{- /* What an upgrade removes stays until the next one. Charts before 0.4.0 had stint.yaml here. */}}
-  {{- range $file := empty .Values.rules | ternary (list "stint.yaml" "rules.yaml") (list "stint.yaml") }}
-  {{- with get (include "stint.live.data" (list $ $s $name (print "/etc/stint/" $file)) | fromJson) $file }}
-  {{ $file }}: {{ toJson . }}
+  {{- /* What an upgrade removes stays until the next one. */}}
+  {{- if not .Values.rules }}
+  {{- with get (include "stint.live.data" (list . $s $name "/etc/stint/rules.yaml") | fromJson) "rules.yaml" }}
+  rules.yaml: {{ toJson . }}
   {{- end }}
   {{- end }}
 {{- $envoy := include "stint.envoyFiles" . | fromYaml }}
