@@ -14,7 +14,7 @@ const (
 func (s *Server) logEngineEvents() {
 	ticker := time.NewTicker(bansEvery)
 	defer ticker.Stop()
-	var tooCostly, limitConflict, evicted, unknownTier, earlyTier, tierInKey time.Time // when each warning was last logged
+	var tooCostly, limitConflict, evicted, unknownTier, tierInKey time.Time // when each warning was last logged
 	var evictions int64
 	for stopped := false; !stopped; {
 		select {
@@ -31,9 +31,6 @@ func (s *Server) logEngineEvents() {
 		}
 		if time.Since(unknownTier) >= warningsEvery && s.logUnknownTier(unknownTier) {
 			unknownTier = time.Now()
-		}
-		if time.Since(earlyTier) >= warningsEvery && s.logTierBeforeUpgrade(earlyTier) {
-			earlyTier = time.Now()
 		}
 		if time.Since(tierInKey) >= warningsEvery && s.logTierInKey(tierInKey) {
 			tierInKey = time.Now()
@@ -77,18 +74,6 @@ func (s *Server) logUnknownTier(warned time.Time) bool {
 	return true
 }
 
-// logTierBeforeUpgrade warns that a check named a tier before all nodes were upgraded, if that has happened since
-// the last warning. It reports whether it logged.
-func (s *Server) logTierBeforeUpgrade(warned time.Time) bool {
-	t := s.info.Asker.UnknownTiers.Early.Recent()
-	if t == nil || !t.At.After(warned) {
-		return false
-	}
-	s.cfg.Log.Warn("a check names a tier before all nodes are upgraded, so the policy's base limit applies: finish the upgrade, and then add the tier to the policy",
-		"policy", t.Policy, "tier", t.Tier)
-	return true
-}
-
 // logTierInKey logs a warning if a command has found nothing under a key of the form policy@tier:key since the last
 // warning. It reports whether it logged.
 func (s *Server) logTierInKey(warned time.Time) bool {
@@ -96,8 +81,7 @@ func (s *Server) logTierInKey(warned time.Time) bool {
 	if t == nil || !t.At.After(warned) {
 		return false
 	}
-	s.cfg.Log.Warn("SETTLE, REFUND, RENEW or RELEASE has changed nothing, because its key contains a tier: use policy:key instead of policy@tier:key. "+
-		"A 0.4 client cannot reserve or lease under a tier, so upgrade it",
+	s.cfg.Log.Warn("SETTLE, REFUND, RENEW or RELEASE has changed nothing, because its key contains a tier: use policy:key instead of policy@tier:key",
 		"key", t.Policy+"@"+t.Tier+":KEY", "counter", t.Policy+":KEY")
 	return true
 }

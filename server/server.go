@@ -253,11 +253,6 @@ func New(cfg Config) (*Server, error) {
 		asker.Serving = func() bool {
 			return cfg.Cluster.Status().Serving && !s.info.Awaited() && (asker.Troubled == nil || !asker.Troubled())
 		}
-		if g, ok := cfg.Cluster.(interface{ FormatLevel() int }); ok {
-			asker.Older = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.RulesLevel } // level 0 means not known yet
-			asker.BeforePlans = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.PlansLevel }
-			asker.BeforeOverage = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.OverageLevel }
-		}
 		asker.Refused = func(db uint8, key []byte, mode policy.FailMode, waitMs int64) {
 			tx := cfg.Keyspace.Begin(cfg.Cluster.Now())
 			defer tx.End()
@@ -273,7 +268,7 @@ func New(cfg Config) (*Server, error) {
 		s.info.Sidecar = cfg.Upstream
 		asker.Store, asker.Partial, asker.Nodes, asker.Timeout = cfg.Upstream, true, cfg.Upstream.Sidecars, cfg.Upstream.Timeout()
 		asker.Troubled, asker.Now, asker.Told = cfg.Upstream.Troubled, s.clock.Now, new(share.Denials)
-		asker.BeforePlans, cfg.Upstream.Now = cfg.Upstream.LacksPlans, s.clock.Now
+		cfg.Upstream.Now = s.clock.Now
 		asker.Serving = func() bool { return cfg.Upstream.Down() == "" && cfg.Upstream.Degraded() == "" }
 	}
 	if cfg.Cluster != nil || cfg.Upstream != nil {

@@ -12,7 +12,7 @@ const (
 )
 
 // syncRules is the goroutine that keeps the store in sync with the rules. It polls, because a sync can become
-// necessary after a reload, a leader change or an upgrade.
+// necessary after a reload or a leader change.
 func (s *Server) syncRules() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stop; cancel() })

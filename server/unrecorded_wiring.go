@@ -9,10 +9,7 @@ func (s *Server) newUnrecordedUsageSender() *unbilled.Courier {
 	return &unbilled.Courier{
 		Tally: s.cfg.Keyspace.Unrecorded(), Store: asker.Store, Source: s.info.RunID, Log: s.cfg.Log,
 		Command: s.info.Commands.Named([]byte("unrecorded"), []byte("add")).Index(),
-		Ready: func() bool {
-			lacksCommand := asker.BeforePlans != nil && asker.BeforePlans()
-			return !lacksCommand && asker.Exclusion() == ""
-		},
+		Ready:   func() bool { return asker.Exclusion() == "" },
 	}
 }
 

@@ -79,15 +79,6 @@ type Asker struct {
 	Told *share.Denials
 	// Rules, if not nil, holds the rules from this node's files.
 	Rules command.Rules
-	// Older, if not nil, reports that the cluster's format level is below policy.RulesLevel.
-	Older func() bool
-
-	// BeforePlans, if not nil, reports whether the format level of the cluster or the upstream is below
-	// policy.PlansLevel, so that tiers are not supported yet. It may block.
-	BeforePlans func() bool
-
-	// BeforeOverage, if not nil, reports whether the cluster's format level is below policy.OverageLevel.
-	BeforeOverage func() bool
 
 	// File, if not nil, looks up a policy in this node's policies file. It is needed while the node has no
 	// replicated state yet.

@@ -14,7 +14,7 @@ func TestTheNextUnitOfALogIsItsOldestEntry(t *testing.T) {
 	n := newNode(t, policy.FailError, "POLICY SET log sliding-log 2 1h")
 	n.cut = false
 	for _, want := range []time.Duration{time.Hour, 10 * time.Minute} {
-		d, err := n.Limits([]Limit{{Policy: []byte("log"), Key: []byte("k"), Cost: 1}})
+		d, err := n.checkLimits([]Limit{{Policy: []byte("log"), Key: []byte("k"), Cost: 1}})
 		if err != nil || !d.Allowed || d.Limits[0].Next != want {
 			t.Errorf("%+v, %v, want the next unit in %v", d, err, want)
 		}
@@ -32,7 +32,7 @@ func TestASpentBalanceTellsNoTime(t *testing.T) {
 		{"plan", "paid", `"plan";r=1`, "Your balance"},
 		{"plan", "unpaid", `"plan";r=5`, "more than the whole limit"},
 	} {
-		d, err := n.Limits([]Limit{{Policy: []byte(c.policy), Key: []byte(c.key), Cost: 10}})
+		d, err := n.checkLimits([]Limit{{Policy: []byte(c.policy), Key: []byte(c.key), Cost: 10}})
 		h := http.Header{}
 		answer.RateLimit.Set(h, &d, time.Now())
 		if problem := string(d.Problem(d.Status())); err != nil || h.Get("RateLimit") != c.field || !strings.Contains(problem, c.detail) {
@@ -44,7 +44,7 @@ func TestASpentBalanceTellsNoTime(t *testing.T) {
 func TestALocalShareIsDescribedAtItsOwnRate(t *testing.T) {
 	n := newNode(t, policy.FailLocal, "POLICY SET api token-bucket 30 30/h")
 	n.cut = true
-	d, err := n.Limits([]Limit{{Policy: []byte("api"), Key: []byte("k"), Cost: 10}})
+	d, err := n.checkLimits([]Limit{{Policy: []byte("api"), Key: []byte("k"), Cost: 10}})
 	if err != nil {
 		t.Fatal(err)
 	}

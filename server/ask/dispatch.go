@@ -73,7 +73,7 @@ func (d dispatcher) prepareBatch(rejection string) bool {
 	b := d.batch
 	b.Outcome, b.Why, b.start, b.Batch.Modes, b.notes = store.Decided, "", len(b.Out), b.Modes, nil
 	if d.asker.Partial {
-		d.sampleAndStripTiers()
+		d.sampleUnknownTiers()
 	}
 	if reason := cmp.Or(d.asker.Exclusion(), rejection); reason != "" {
 		b.Outcome = store.NotApplied

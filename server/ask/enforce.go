@@ -27,11 +27,8 @@ func (q *query) enforceLimits(c *check.Check) result {
 	}
 	d := dispatcher{a, b}
 	d.submit(rejection)
-	if b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand {
-		return q.enforceWithLegacyCommands(c) // a leader from before format level 4 lacks ENFORCE
-	}
 	q.reportDuration(begun)
-	if b.Outcome == store.NotApplied {
+	if b.Outcome == store.NotApplied && b.Reason().Cause != store.CauseUnknownCommand {
 		r := q.fallBackForUnapplied(c, b.Why)
 		r.uncharged = !q.usedShare
 		return r
@@ -162,22 +159,4 @@ func effectiveFailure(a *Asker, failure check.Failure) check.Failure {
 		return check.Excluded
 	}
 	return failure
-}
-
-// enforceWithLegacyCommands replaces enforceLimits during a rolling upgrade, while the leader does not support
-// ENFORCE. In that phase, counters are still stored under their legacy keys.
-func (q *query) enforceWithLegacyCommands(c *check.Check) result {
-	r := q.decideWithLimitAll(c)
-	if r.cause != nil {
-		return q.fallBackAfterError(c, r.cause)
-	}
-	for i := range c.Limits {
-		if l := &r.Limits[i]; c.Limits[i].Handling == check.Force && l.Remaining < 0 {
-			l.Allowed, l.Wait, l.Reason = false, l.Reset, string(check.ReasonQuota)
-			if c.Limits[i].Cost > l.Quota {
-				l.Wait = answer.Never
-			}
-		}
-	}
-	return r
 }

@@ -60,7 +60,6 @@ var errorCodes = []struct {
 	{"ERR unknown command ", check.CodeNotUpgraded},
 	{"ERR wrong number of arguments ", check.CodeNotUpgraded},
 	{"ERR invalid option ", check.CodeNotUpgraded},
-	{"ERR option ID does not work ", check.CodeNotUpgraded},
 }
 
 // errCorruptReply reports an unparsable reply, which only a bug in a node can cause.
@@ -103,11 +102,4 @@ func (e *Error) orNil() error {
 		return nil
 	}
 	return e
-}
-
-// IsFull reports whether an error from Limits is an out-of-memory error. Nothing was charged in that case, so the
-// caller may retry with Enforce. The exception is a cross-shard request whose error ends in check.PartlyCharged.
-func IsFull(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && strings.HasPrefix(e.Text, "OOM ")
 }

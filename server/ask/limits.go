@@ -1,7 +1,6 @@
 package ask
 
 import (
-	"errors"
 	"net/netip"
 	"time"
 
@@ -60,23 +59,6 @@ type Terms struct {
 	Mode    limit.Mode // with any mode but Consume, each limit is decided separately
 }
 
-// Limits decides 1 to 64 limits like LIMITALL: either all of them allow the request, or none is charged. A non-nil
-// error is an *Error.
-//
-// Separate limits (see Apart) are decided in the same batch. Their results appear only in Decision.Limits.
-func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
-	if err := a.policies().checkLeasesSupported(limits); err != nil {
-		return answer.Decision{}, err
-	}
-	q := newQuery(a, 0)
-	defer q.free()
-	r := q.decideWithLimitAll(q.buildCheck(limits, Terms{}))
-	if err := checkLeasesNotRepeats(limits, &r.Decision); err != nil {
-		return answer.Decision{}, err
-	}
-	return r.Decision, r.cause.orNil()
-}
-
 // Check decides an application's request, whose limits must all be Together. cause is nil or an *Error. If the
 // error has Down set, failure modes were applied to some or all limits in d. Any other error means that the request
 // is invalid and there is no decision.
@@ -96,7 +78,7 @@ func (a *Asker) Check(limits []Limit, t Terms) (d answer.Decision, granted []int
 	return r.Decision, r.granted, r.cause.orNil()
 }
 
-// Enforce decides the limits that rules have selected for a gateway's request. Unlike Limits, it tolerates a limit
+// Enforce decides the limits that rules have selected for a gateway's request. Unlike Check, it tolerates a limit
 // that cannot be decided, for example because memory is full or the policy is missing. That limit follows its
 // failure mode, and the others are still enforced and charged.
 //
@@ -125,19 +107,6 @@ func (a *Asker) EnforceRetryable(limits []Limit) (d answer.Decision, ok, retryab
 func (a *Asker) canEnforce() bool {
 	provisional := a.Provisional != nil && a.Provisional() != ""
 	return !provisional && a.Exclusion() == "" && a.Serving != nil && a.Serving()
-}
-
-// Undecided applies failure modes after Limits has failed with err. Its results are as for Enforce. A request that
-// fails open is allowed even if it may have been charged. Blocks, bans and exemptions still apply.
-func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool, cause error) {
-	e, known := errors.AsType[*Error](err)
-	if !known {
-		e = errCorruptReply
-	}
-	q := newQuery(a, 0)
-	defer q.free()
-	r := q.fallBackAfterError(q.buildCheck(limits, Terms{}), e)
-	return r.Decision, !r.failed, err
 }
 
 // FailMode returns the strictest failure mode of these limits, in the order error, closed, local, open.

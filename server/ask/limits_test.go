@@ -12,12 +12,17 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 )
 
+func (n *node) checkLimits(limits []Limit) (answer.Decision, error) {
+	d, _, err := n.Check(limits, Terms{})
+	return d, err
+}
+
 func TestLimits(t *testing.T) {
 	n := newNode(t, policy.FailOpen, "POLICY SET api token-bucket 20 100/m", "POLICY SET day fixed-window 3 1d UNIT content-bytes")
 	n.cut = false
 	ask := func(cost int64) answer.Decision {
 		t.Helper()
-		d, err := n.Limits([]Limit{{Policy: []byte("api"), Key: []byte("a b"), Cost: cost}, {Policy: []byte("day"), Key: []byte("a b"), Cost: 1}})
+		d, err := n.checkLimits([]Limit{{Policy: []byte("api"), Key: []byte("a b"), Cost: cost}, {Policy: []byte("day"), Key: []byte("a b"), Cost: 1}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +48,7 @@ func TestLimits(t *testing.T) {
 		t.Errorf("never: %+v", got)
 	}
 
-	_, err := n.Limits([]Limit{{Policy: []byte("nobody"), Key: []byte("k"), Cost: 1}})
+	_, err := n.checkLimits([]Limit{{Policy: []byte("nobody"), Key: []byte("k"), Cost: 1}})
 	var wrong *Error
 	if !errors.As(err, &wrong) || wrong.Down || !strings.HasPrefix(wrong.Text, "unknown policy 'nobody'") {
 		t.Errorf("an unknown policy: %#v", err)
@@ -55,59 +60,16 @@ func TestLimits(t *testing.T) {
 		t.Errorf("answered by mode open: %+v", got)
 	}
 	n.Mode = policy.FailError
-	_, err = n.Limits([]Limit{{Policy: []byte("api"), Key: []byte("k"), Cost: 1}})
+	_, err = n.checkLimits([]Limit{{Policy: []byte("api"), Key: []byte("k"), Cost: 1}})
 	if !errors.As(err, &wrong) || !wrong.Down {
 		t.Errorf("not decided: %#v", err)
-	}
-}
-
-func TestLimitsApartDoNotDependOnTheOthers(t *testing.T) {
-	n := newNode(t, policy.FailError, "POLICY SET api token-bucket 10 10/m", "POLICY SET out fixed-window 100 1m", "POLICY SET trial token-bucket 1 1/m")
-	n.cut = false
-	key := []byte("k")
-	ask := func(api, out, back, trial int64) answer.Decision {
-		t.Helper()
-		d, err := n.Limits([]Limit{
-			{Policy: []byte("out"), Key: key, Cost: out, Apart: Force},
-			{Policy: []byte("api"), Key: key, Cost: api},
-			{Policy: []byte("out"), Key: key, Cost: back, Apart: Refund},
-			{Policy: []byte("trial"), Key: key, Cost: trial, Apart: Alone},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return d
-	}
-	remaining := func(d answer.Decision) (r [4]int64) {
-		for i, l := range d.Limits {
-			r[i] = l.Remaining
-		}
-		return r
-	}
-	if d := ask(4, 30, 10, 1); !d.Allowed || remaining(d) != [4]int64{70, 6, 80, 0} {
-		t.Errorf("all allowed: %+v", d)
-	}
-	d := ask(7, 150, 20, 1)
-	if d.Allowed || d.Wait != 6*time.Second || remaining(d) != [4]int64{-70, 6, -50, 0} {
-		t.Errorf("api refuses, out is charged all the same: %+v", d)
-	}
-	if d.Limits[3].Allowed || d.Limits[3].Reason != "quota" || d.Limits[3].Wait != time.Minute || !d.Limits[3].Shadow {
-		t.Errorf("trial refuses for itself: %+v", d.Limits[3])
-	}
-	d = ask(6, 0, 0, 1)
-	if !d.Allowed || d.Limits[3].Allowed {
-		t.Errorf("trial refuses, and api allows: %+v", d)
-	}
-	d, err := n.Limits([]Limit{{Policy: []byte("api"), Key: []byte("new"), Cost: 1, Apart: Refund}})
-	if err != nil || !d.Allowed || d.Limits[0].Quota != 0 {
-		t.Errorf("nothing to give back: %+v, %v", d, err)
 	}
 }
 
 func TestLimitsSayWhatCallersMayKnow(t *testing.T) {
 	n := newNode(t, policy.FailError, "POLICY SET trial token-bucket 1 1/m SHADOW", "POLICY SET jobs concurrency 2 30s")
 	n.cut = false
-	d, err := n.Limits([]Limit{
+	d, err := n.checkLimits([]Limit{
 		{Policy: []byte("trial"), Key: []byte("k"), Cost: 1},
 		{Policy: []byte("jobs"), Key: []byte("k"), Cost: 1, Lease: []byte("id")},
 	})
@@ -132,7 +94,7 @@ func TestALeaseIsNeverARequestID(t *testing.T) {
 	n := newNode(t, policy.FailError, "POLICY SET p fixed-window 1 1h")
 	n.cut = false
 	for range 2 {
-		if d, err := n.Limits([]Limit{{Policy: []byte("p"), Key: []byte("k"), Cost: 1, Lease: []byte("job")}}); err == nil {
+		if d, err := n.checkLimits([]Limit{{Policy: []byte("p"), Key: []byte("k"), Cost: 1, Lease: []byte("job")}}); err == nil {
 			t.Errorf("a lease under a window: %+v", d)
 		}
 	}

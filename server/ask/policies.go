@@ -17,13 +17,12 @@ import (
 type policyLookup struct {
 	state  *engine.Keyspace
 	rules  command.Rules
-	older  func() bool
 	file   func(name []byte) *engine.Policy
 	blocks *share.Denials
 }
 
 func (a *Asker) policies() policyLookup {
-	return policyLookup{state: a.State, rules: a.Rules, older: a.Older, file: a.File, blocks: a.Told}
+	return policyLookup{state: a.State, rules: a.Rules, file: a.File, blocks: a.Told}
 }
 
 // findPolicy looks up a policy name with an optional tier, or the name of a rule's policy record. It returns nil if
@@ -53,7 +52,7 @@ func (l policyLookup) findByName(name []byte) *engine.Policy {
 // findUnstoredRule builds a temporary policy for a rule whose record the leader has not stored yet. It returns nil
 // if this node has no such rule.
 func (l policyLookup) findUnstoredRule(name []byte) *engine.Policy {
-	if l.rules == nil || !l.usesRuleCounterKeys() {
+	if l.rules == nil {
 		return nil
 	}
 	p, ok := l.rules.Limit(name, nil)
@@ -64,17 +63,13 @@ func (l policyLookup) findUnstoredRule(name []byte) *engine.Policy {
 	return new(engine.NewPolicy(p))
 }
 
-// usesRuleCounterKeys reports whether counters are stored under their rules' names. It is false while older nodes
-// in the cluster still need the legacy keys.
-func (l policyLookup) usesRuleCounterKeys() bool { return l.older == nil || !l.older() }
-
 // findPolicyOrUnknown is like findPolicy, but returns share.Unknown for a valid name that is not found, because
 // other nodes may have that policy.
 func (l policyLookup) findPolicyOrUnknown(name []byte) *engine.Policy {
 	if p := l.findPolicy(name); p != nil {
 		return p
 	}
-	if policy.CheckName(name) == nil || (policy.IsRule(name) && l.usesRuleCounterKeys()) {
+	if policy.CheckName(name) == nil || policy.IsRule(name) {
 		return &share.Unknown
 	}
 	return nil

@@ -22,81 +22,32 @@ func (q *query) decideCheck(c *check.Check) result {
 	return q.fallBackAfterError(c, r.cause)
 }
 
-// decideWithLimitAll sends one LIMITALL for the all-or-nothing limits, and one command for each other limit. If the
-// result has a cause, it contains no decision.
+// decideWithLimitAll decides a check with one LIMITALL. If the result has a cause, it contains no decision.
 func (q *query) decideWithLimitAll(c *check.Check) result {
-	together, err := q.buildLimitAllBatch(c)
-	if err != nil {
-		return result{cause: err}
-	}
-	replies := q.sendTimedBatch()
-	d := answer.Decision{Allowed: true, Limits: make([]answer.Limit, len(c.Limits))}
-	q.describer.beginTx(q.asker, q.db, c.Limits)
-	defer q.describer.endTx()
-	if together > 0 {
-		rows, err := q.readRows(&replies, check.CmdLimitAll, together)
-		if err != nil {
-			if q.batch.notes[0] == noteShardLost {
-				err.partial = true
-			}
-			return result{cause: err}
-		}
-		d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
-		for i := range c.Limits {
-			if l := &c.Limits[i]; l.Handling == check.Together {
-				q.describer.describeRow(&d.Limits[i], l, &rows[0])
-				rows = rows[1:]
-			}
-		}
-	}
-	for i := range c.Limits {
-		l := &c.Limits[i]
-		if l.Handling == check.Together {
-			continue
-		}
-		switch rows, err := q.readRows(&replies, check.CmdLimit, 1); {
-		case err == nil:
-			q.describer.describeRow(&d.Limits[i], l, &rows[0])
-		case l.Handling.OnlyObserves():
-			d.Limits[i] = answer.Limit{Allowed: true, Shadow: true} // an observe-only limit must not deny, even on error
-		default:
-			return result{cause: err}
-		}
-	}
-	return result{Decision: d}
-}
-
-// buildLimitAllBatch fills the batch for decideWithLimitAll, and returns the number of limits in its LIMITALL.
-func (q *query) buildLimitAllBatch(c *check.Check) (together int, err *Error) {
 	q.resetBatch()
 	var buf [8]policy.FailMode
 	modes := buf[:0]
 	for i := range c.Limits {
-		if l := &c.Limits[i]; l.Handling == check.Together {
-			modes = append(modes, l.Fail)
+		modes = append(modes, c.Limits[i].Fail)
+	}
+	if err := q.addRequest(q.encoder.LimitAll(c), modes...); err != nil {
+		return result{cause: err}
+	}
+	replies := q.sendTimedBatch()
+	rows, err := q.readRows(&replies, check.CmdLimitAll, len(c.Limits))
+	if err != nil {
+		if q.batch.notes[0] == noteShardLost {
+			err.partial = true
 		}
+		return result{cause: err}
 	}
-	if len(modes) > 0 {
-		err = q.addRequest(q.encoder.LimitAll(c), modes...)
+	d := answer.Decision{Allowed: check.FirstDenied(rows) < 0, Wait: check.Duration(check.WaitMs(rows)), Limits: make([]answer.Limit, len(rows))}
+	q.describer.beginTx(q.asker, q.db, c.Limits)
+	defer q.describer.endTx()
+	for i := range rows {
+		q.describer.describeRow(&d.Limits[i], &c.Limits[i], &rows[i])
 	}
-	for i := 0; i < len(c.Limits) && err == nil; i++ {
-		if l := &c.Limits[i]; l.Handling != check.Together {
-			err = q.addRequest(q.encodeSeparateLimit(l), q.asker.policies().callerFailureMode(l))
-		}
-	}
-	return len(modes), err
-}
-
-// encodeSeparateLimit encodes the LIMIT or REFUND command that implements l.Handling.
-func (q *query) encodeSeparateLimit(l *check.Limit) [][]byte {
-	plain := check.Limit{Policy: l.Policy, Key: l.Key, Cost: l.Cost}
-	switch {
-	case l.Handling == check.Refund:
-		return [][]byte{q.encoder.Word("REFUND"), plain.AppendStoredKey(nil), q.encoder.Number(l.Cost)}
-	case l.Handling.Forces():
-		return q.encoder.Limit(&check.Check{Mode: limit.Force}, &plain)
-	}
-	return q.encoder.Limit(&check.Check{Shadow: l.Handling == check.Shadow}, &plain)
+	return result{Decision: d}
 }
 
 // decideAfterPartialFailure decides a check whose LIMITALL failed although some of its limits are healthy (see

@@ -162,9 +162,8 @@ func (t *Table) findQueuedCommand(head []byte, args [][]byte) (*Command, string)
 	return t.Find(args)
 }
 
-// EachQueued calls f for each valid command in exec, the arguments built by a Transaction. first is the index in
-// exec at which the command's args start.
-func (t *Table) EachQueued(exec [][]byte, f func(cmd *Command, first int, args [][]byte)) {
+// EachQueued calls f for each valid command in exec, the arguments built by a Transaction.
+func (t *Table) EachQueued(exec [][]byte, f func(cmd *Command, args [][]byte)) {
 	for at := 1; at < len(exec); {
 		switch head := exec[at]; head[0] {
 		case 'w':
@@ -175,7 +174,7 @@ func (t *Table) EachQueued(exec [][]byte, f func(cmd *Command, first int, args [
 			n, _ := binary.Uvarint(head[3:])
 			args := exec[at+1:][:n]
 			if cmd, _ := t.findQueuedCommand(head, args); cmd != nil {
-				f(cmd, at+1, args)
+				f(cmd, args)
 			}
 			at += 1 + len(args)
 		}

@@ -94,13 +94,12 @@ func (c *Ctx) resolveEnforcedLimit(l *enforcedLimit, parsed *check.Check, i int)
 	}
 }
 
-// useRuleCounter switches an inline limit to the counter and the overrides of its rule. The legacy counter key,
-// which contains the limit's numbers, stays in use until every node of the cluster supports keys that are named
-// after rules. The result is an error line, or "".
+// useRuleCounter switches an inline limit to the counter and the overrides of its rule. A counter under the legacy
+// key, which contains the limit's numbers, is moved there. The result is an error line, or "".
 func (c *Ctx) useRuleCounter(l *enforcedLimit, counter []byte) (errLine string) {
 	name, _, _ := bytes.Cut(counter, []byte(":"))
 	record := c.decider.Policy(name)
-	if record == nil && (c.Tx == nil || c.Tx.Level() < policy.RulesLevel) {
+	if record == nil && c.Tx == nil {
 		return ""
 	}
 	if c.Tx != nil && (record == nil || !record.Migrated) {

@@ -64,10 +64,6 @@ func (c *Ctx) resolvePolicy(arg, key []byte) (*engine.Policy, bool) {
 		return n.policy, true
 	}
 	if policy.IsRule(arg) { // not cached, because a rule's limit may depend on the key
-		if c.Tx != nil && c.Tx.Level() < policy.RulesLevel {
-			c.W.Error(ErrEngine(engine.ErrLevel))
-			return nil, false
-		}
 		p := c.findPolicyOrRule(arg, key)
 		if p == nil {
 			c.W.Error(errNoRule(arg))
@@ -136,8 +132,7 @@ func (c *Ctx) policyForTier(p *engine.Policy, name, tier []byte) *engine.Policy 
 	}
 	c.scratch().arg = nil // do not cache, so that the next check with this tier is counted too
 	if e := c.executor; e != nil && e.UnknownTiers != nil && !c.Tx.Preparing() {
-		early := c.Tx.Level() < policy.PlansLevel && !p.HasTiers() // also test for tiers, because the format level drops while a shard is down, not only in an upgrade
-		e.UnknownTiers.Report(name, tier, early)
+		e.UnknownTiers.Report(name, tier)
 	}
 	return p
 }

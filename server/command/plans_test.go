@@ -2,10 +2,6 @@ package command
 
 import (
 	"testing"
-
-	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // A customer with 60,000 of 100,000 used meets the routine actions of support and billing.
@@ -121,25 +117,5 @@ func TestInspectShowsTheBillingDayOverACoveredDailyLimit(t *testing.T) {
 			{"OVERRIDE SET b k " + top + " FOR 1h", "OK"},
 			{"INSPECT b:k", " day :15"},
 		})
-	}
-}
-
-// An older follower forwards a check with its tier.
-func TestATierIsNoProblemOfALeaderDuringAnUpgrade(t *testing.T) {
-	for _, x := range []struct {
-		level int
-		tiers string
-		early bool
-	}{{policy.PlansLevel - 1, "", true}, {policy.PlansLevel, "", false}, {policy.PlansLevel - 1, " TIER free", false}} {
-		r, tiers := newRoom(t), new(check.UnknownTiers)
-		r.exec.UnknownTiers = tiers
-		r.pipe(t, "POLICY SET q 5 1/s"+x.tiers)
-		overlay := r.ks.NewOverlay()
-		overlay.Level = x.level
-		request, _ := r.request(split("LIMIT q@pro k"))
-		r.exec.Execute(overlay.Begin(r.now), []store.Request{request}, nil)
-		if problem := tiers.Describe(r.ks); (problem == "") != x.early || (tiers.Early.Recent() != nil) != x.early {
-			t.Errorf("%+v: the problem is %q", x, problem)
-		}
 	}
 }

@@ -7,9 +7,8 @@ import (
 )
 
 // reportTierInKey is called when a command finds nothing under key. It records a warning if the key contains a
-// tier, like quota@pro:acme. A 0.4 client builds such keys after a check with a tier, so the real counter,
-// quota:acme, is never settled or released. The key cannot be treated as an alias, because it is also a valid key
-// in its own right.
+// tier, like quota@pro:acme. The real counter, quota:acme, is then never settled or released. The key cannot be
+// treated as an alias, because it is also a valid key in its own right.
 func (c *Ctx) reportTierInKey(key []byte) {
 	prefix, _, hasPrefix := bytes.Cut(key, []byte(":"))
 	name, tier, hasTier := policy.CutTier(prefix)

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -32,9 +31,6 @@ func (s *Server) rulesUnknownReason() string {
 // be decided under the cluster's revision, which may lack these rules and their policies.
 func (s *Server) rulesProvisionalReason() string {
 	if s.caughtUp.Load() || s.view.State().Current.Number > 0 {
-		return ""
-	}
-	if level := s.group.FormatLevel(); level > 0 && level < policy.RevisionsLevel { // until the cluster is upgraded to revisions, each node's own rules apply
 		return ""
 	}
 	return s.rulesUnknownReason()

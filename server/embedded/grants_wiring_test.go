@@ -203,7 +203,7 @@ func TestATierInAKeyIsReported(t *testing.T) {
 				warned++
 				time.Sleep(5 * time.Minute)
 			}
-			if n := strings.Count(log.String(), `upgrade it" key=q@pro:KEY counter=q:KEY`); n != warned {
+			if n := strings.Count(log.String(), `policy@tier:key" key=q@pro:KEY counter=q:KEY`); n != warned {
 				t.Errorf("after %s: %d warnings, want %d", x.line, n, warned)
 			}
 		}

@@ -98,7 +98,7 @@ func (s *Server) logConfigDrift() {
 		}
 	}
 	if m.overdue.Load() {
-		warn(string(revision.Policies), m.since, "the policies are not stored in a revision yet (for example during an upgrade), so a failover can change them: give all nodes the same file, and reload it")
+		warn(string(revision.Policies), m.since, "the policies are not stored in a revision yet, so a failover can change them: give all nodes the same file, and reload it")
 	}
 	for option := range m.logged {
 		if !differing[option] {

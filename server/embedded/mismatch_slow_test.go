@@ -59,7 +59,7 @@ func (w *watching) wantMismatch(want bool, warnings int) {
 	}
 }
 
-// Here no revision has the policies, as in a cluster with nodes of an earlier release.
+// Here no revision has the policies.
 func TestANodeWithoutThePoliciesFileIsReported(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		w := &watching{T: t}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
-	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/resp"
 	"github.com/stint-dev/stint/server/script"
 )
@@ -67,7 +66,7 @@ func scriptLeader(t *testing.T, nodes ...*Server) (leader *Server) {
 		id := leader.group.Status().ServerID
 		return !slices.ContainsFunc(nodes, func(s *Server) bool {
 			st := s.group.Status()
-			return !st.Serving || st.Leader == nil || st.Leader.ServerID != id || st.FormatLevel < store.ScriptsLevel
+			return !st.Serving || st.Leader == nil || st.Leader.ServerID != id || st.FormatLevel == 0
 		})
 	})
 	return leader

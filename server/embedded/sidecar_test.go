@@ -407,15 +407,13 @@ func (c misspelling) Write(b []byte) (int, error) {
 	return strings.NewReplacer("ENFORCE", "ENFORCX", "BORROW", "BORROX").WriteString(c.Conn, string(b))
 }
 
-func TestSidecarOfAReleaseWithoutEnforce(t *testing.T) {
+func TestACommandThatTheUpstreamLacksIsAnErrorAndNoOutage(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 		up := startUpstream(t, sim, Config{})
-		sidecar := readySidecar(t, sim, Config{Network: toOldRelease{sim.Host("sidecar")}, Fail: FailOpen}, addrOf(up))
-		for _, want := range []string{"200", "200", "200", "429"} {
-			wantIn(t, viaHTTP(sidecar, "/check/key", "k", "198.51.100.7")[:3], want)
-		}
-		if n := infoOf(up)["errorstat_ERR"]; n != "count=1" || infoOf(sidecar)["commands_not_decided"] != "0" {
-			t.Errorf("errors: %s; %v", n, infoOf(sidecar))
+		sidecar := readySidecar(t, sim, Config{Network: toOldRelease{sim.Host("sidecar")}, Fail: FailError}, addrOf(up))
+		wantIn(t, viaHTTP(sidecar, "/check/key", "k", "198.51.100.7")[:3], "503")
+		if info := infoOf(sidecar); info["commands_not_decided"] != "0" || info["upstream_up"] != "1" {
+			t.Errorf("there is an outage: %v", info)
 		}
 	})
 }

@@ -160,9 +160,6 @@ func (c *checker) checkReceipts() {
 	used := c.Number("used_memory_receipts") - c.Number("used_memory_receipts_settled")
 	capacity := c.Number("maxmemory_receipts")
 	last := c.Number("receipts_last_open_eviction_time")
-	if c.Info["receipts_last_open_eviction_time"] == "" { // releases up to 0.5 lack this field
-		last = c.Number("receipts_last_eviction_time")
-	}
 	switch {
 	case last > 0 && time.UnixMicro(c.Number("server_time_usec")).Sub(time.Unix(last, 0)) <= evictionNotice:
 		c.addWarning("receipts", "Receipts of request IDs were evicted", "%d open and %s so far, so "+effect,
@@ -185,7 +182,7 @@ func (c *checker) checkTiers() {
 	}
 	if text := c.Info["tier_in_key_recent"]; text != "" {
 		c.addWarning("tier_in_key", "Settlements, refunds or leases use the wrong key",
-			"they name %s, and so have no effect. A 0.4 client cannot reserve or lease under a tier: upgrade it, or leave the tier out of the key", text)
+			"they name %s, and so have no effect. Leave the tier out of the key", text)
 	}
 }
 
@@ -197,7 +194,7 @@ func (c *checker) checkConfigFiles() {
 	}
 	if c.Number("policies_mismatch") > 0 && !explained["mismatch"] {
 		c.addWarning("policies", "The policies file of this node differs from the one in force",
-			"the policies are not stored in a revision yet (for example during an upgrade), so a failover can change them. Give all nodes the same file. Then, unless --watch is set, "+reloadAdvice)
+			"the policies are not stored in a revision yet, so a failover can change them. Give all nodes the same file. Then, unless --watch is set, "+reloadAdvice)
 	}
 	for option := range strings.SplitSeq(c.Info["reload_failing"], ",") {
 		if option != "" && option != "policies" && !explained[option] {

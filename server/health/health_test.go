@@ -40,13 +40,12 @@ func TestProblemsAreFoundAtTheirBounds(t *testing.T) {
 		{map[string]string{"maxmemory": "1000", "used_memory": "840", "used_memory_forecast": "1000"}, ""},
 		{map[string]string{"maxmemory": "1000", "used_memory": "1100", "used_memory_forecast": "1100"}, "memory"},
 		{map[string]string{"maxmemory": "0", "used_memory_forecast": "1001"}, ""},
-		{map[string]string{"receipts_last_eviction_time": "1893498900"}, "receipts"}, // 5 minutes
-		{map[string]string{"receipts_last_eviction_time": "1893498899"}, ""},
+		{map[string]string{"receipts_last_open_eviction_time": "1893498900"}, "receipts"}, // 5 minutes
+		{map[string]string{"receipts_last_open_eviction_time": "1893498899"}, ""},
 		{map[string]string{"maxmemory_receipts": "100000", "used_memory_receipts": "90001"}, "receipts"},
 		{map[string]string{"maxmemory_receipts": "100000", "used_memory_receipts": "90000"}, ""},
 		{map[string]string{"maxmemory_receipts": "100000", "used_memory_receipts": "100000", "used_memory_receipts_settled": "10000"}, ""},
 		{map[string]string{"receipts_last_eviction_time": "1893498900", "receipts_last_open_eviction_time": "0"}, ""},
-		{map[string]string{"receipts_last_open_eviction_time": "1893498900"}, "receipts"},
 		{map[string]string{"connected_clients": "90"}, ""},
 		{map[string]string{"raft_second_limiter": ""}, ""},
 		{map[string]string{"raft_second_limiter": "node n1"}, "second_limiter"},

@@ -29,11 +29,6 @@ func (f *fileParser) checkPolicyRef(n *yaml.Node) {
 	}
 }
 
-// NamesTiers reports whether any rule refers to a tier. Releases before policy.PlansLevel cannot read such rules.
-func (p *Parsed) NamesTiers() bool {
-	return slices.ContainsFunc(p.file.origins, func(o *Origin) bool { return len(o.tiers) > 0 })
-}
-
 // PolicyWarnings returns a warning for each rule in use whose policy is missing, limits concurrency, or lacks the
 // named tier. find must return nil for a policy that does not exist, and a policy with an empty Name if it cannot
 // tell.

@@ -17,8 +17,8 @@ import (
 )
 
 // Source is the policies file of a running server. Normally its policies take effect through a revision. While no
-// revision manages the policies, as during an upgrade, the leader applies its local file directly, on each reload
-// and on becoming leader.
+// revision manages the policies, the leader applies its local file directly, on each reload and on
+// becoming leader.
 type Source struct {
 	path  string // "" if there is no policies file
 	alone bool

@@ -12,9 +12,8 @@ import (
 )
 
 // Sync updates the store's rule records to match the rules in use. It migrates the counters of rules that are new
-// to the store, and warns of edits that reset counters or leave overrides behind. It does nothing on a follower, or
-// while the cluster's format level is below policy.RulesLevel. Call it periodically, from one goroutine. state is
-// this node's copy of the store.
+// to the store, and warns of edits that reset counters or leave overrides behind. It does nothing on a follower.
+// Call it periodically, from one goroutine. state is this node's copy of the store.
 func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspace, log *slog.Logger) error {
 	m := migration{ruleSet: c.currentRules(), ctx: ctx, to: to, state: state}
 	want := m.desiredRuleRecords()
@@ -23,9 +22,6 @@ func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspa
 	}
 	var d recordDiff
 	err := m.runTransaction(func(tx *engine.Tx) error {
-		if tx.Level() < policy.RulesLevel {
-			return engine.ErrLevel
-		}
 		m.unmigrated = diffRuleRecords(want, tx).unmigrated
 		m.isFirst = !slices.ContainsFunc(tx.Rules(), func(p *engine.Policy) bool { return p.Migrated })
 		return nil

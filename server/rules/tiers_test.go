@@ -83,8 +83,8 @@ func TestRulesCountUnderThePolicyOfATier(t *testing.T) {
 	c.Envoy, _ = OpenEnvoy("", slog.New(slog.DiscardHandler))
 	parse := func(k revision.Kind, text string) *loadedFile {
 		p, err := Parse(k, []revision.File{{Name: "f", Text: []byte(text)}})
-		if err != nil || !p.NamesTiers() {
-			t.Fatalf("%s names no tiers: %v", text, err)
+		if err != nil {
+			t.Fatalf("%s: %v", text, err)
 		}
 		return &loadedFile{Parsed: p}
 	}

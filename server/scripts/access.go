@@ -41,7 +41,6 @@ func (r *runner) auditCall(c *command.Command, args [][]byte, reply []byte) {
 	if action == "" {
 		return
 	}
-	// A follower on an older release does not forward the caller's identity.
 	line := audit.Line{User: "(unknown)", Via: "script", Action: action}
 	line.SetResult(reply)
 	if by := r.ctx.Caller; by != nil {

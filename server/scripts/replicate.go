@@ -10,17 +10,13 @@ import (
 
 // Cluster replicates loaded scripts. *cluster.Group implements it, and documents the methods.
 type Cluster interface {
-	FormatLevel() int
 	Script(op store.ScriptOp, args ...[]byte) (result []byte, o store.Outcome, why string)
 }
 
 var _ store.ScriptCache = (*Library)(nil)
 
-// Replicated reports whether loaded scripts are replicated. That requires a cluster whose format level is at least
-// store.ScriptsLevel.
-func (l *Library) Replicated() bool {
-	return l.Cluster != nil && l.Cluster.FormatLevel() >= store.ScriptsLevel
-}
+// Replicated reports whether loaded scripts are replicated, as they are in a cluster.
+func (l *Library) Replicated() bool { return l.Cluster != nil }
 
 // Pin implements store.ScriptCache. The script is compiled when it first runs here.
 func (l *Library) Pin(sha, text string) {
@@ -82,7 +78,7 @@ func (l *Library) LoadTogether(texts [][]byte) func(*command.ConnCtx) {
 }
 
 // replicate loads scripts on all nodes. If that fails, the scripts still work for clients of this node. Rate
-// limiter libraries load their scripts at startup, and an outage or an upgrade must not prevent them from starting.
+// limiter libraries load their scripts at startup, and an outage must not prevent them from starting.
 func (l *Library) replicate(scripts ...*cachedScript) {
 	if l.Cluster == nil || len(scripts) == 0 {
 		return

@@ -52,7 +52,7 @@ func TestBatchesEndBetweenKeyRuns(t *testing.T) {
 	} {
 		s, f, server := newSession("")
 		if c.raft {
-			clusterAt{level: 5}.attach(server)
+			fullCluster{}.attach(server)
 		}
 		send(s, splitCommands(c.pipeline)...)
 		if !slices.Equal(f.batches, c.want) {

@@ -41,7 +41,7 @@ func (r *recorder) Run(b *store.Batch) bool {
 // onClusterPort returns a session on the shard that has the key b. The key a is on another.
 func onClusterPort(t testing.TB, leads bool) (*Session, *recorder, *introspect.Server) {
 	_, _, server := fated(t, policy.FailError)
-	clusterAt{level: 8}.attach(server)
+	fullCluster{}.attach(server)
 	r := new(recorder)
 	server.Asker.Store = r
 	m := &store.ShardMap{Self: 1, SlotOwners: new(store.SlotOwners), Shards: []store.Shard{

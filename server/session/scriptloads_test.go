@@ -12,7 +12,7 @@ import (
 
 // loadRecorder has room for scripts that end with 1.
 type loadRecorder struct {
-	clusterAt
+	fullCluster
 	calls []int
 }
 
@@ -45,7 +45,7 @@ func TestPipelinedLoadsAreReplicatedTogether(t *testing.T) {
 	} {
 		s, _, server := fated(t, policy.FailError)
 		alone, _, _ := fated(t, policy.FailError)
-		cluster := &loadRecorder{clusterAt: clusterAt{level: 5}}
+		cluster := &loadRecorder{}
 		server.Cluster, server.Scripts.Cluster = cluster, cluster
 		lines := strings.Split(strings.TrimSuffix(c.lines, ";"), ";")
 		got, _ := send(s, lines...)
@@ -53,7 +53,7 @@ func TestPipelinedLoadsAreReplicatedTogether(t *testing.T) {
 			t.Errorf("%.20q: calls of %v, want %v", lines, cluster.calls, c.calls)
 		}
 		// Each command on its own is the reference.
-		reference, want := &loadRecorder{clusterAt: clusterAt{level: 5}}, ""
+		reference, want := &loadRecorder{}, ""
 		alone.server.Cluster, alone.server.Scripts.Cluster = reference, reference
 		for _, line := range lines {
 			reply, _ := send(alone, line)

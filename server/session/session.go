@@ -237,14 +237,6 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 		return false
 	}
 	audits := cmd != nil && s.mayNeedAudit(cmd.Index())
-	// See whether the command needs a cluster upgrade. This is done only for auditable commands, to keep it off the
-	// hot path.
-	if audits {
-		line = s.upgradeRequiredError(cmd, args)
-		if line != "" {
-			cmd = nil
-		}
-	}
 	if !wait && cmd != nil && (audits || s.tx != nil) && s.waitsForAuditLog(cmd.Index(), args) {
 		s.holdBackKeyRun(cmd, args)
 		return false

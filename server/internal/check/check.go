@@ -3,7 +3,6 @@
 //
 //	parse.go, options.go    parsing a command's args into a Check
 //	encode.go               encoding a Check as a command's args
-//	older.go                adapting args for older releases
 //	rows.go, reader.go      writing and reading replies, which have one Row per limit
 //	tiers.go                policy@tier arguments, and tracking of unknown tiers
 //	failure.go              the failure rule for limits that the store did not decide

@@ -193,6 +193,8 @@ func (o *Options) CutTerms(rest, args [][]byte, known Option) ([][]byte, *Syntax
 	return rest, nil
 }
 
+func isUnlessBlocked(arg []byte) bool { return equalsKeyword(arg, "UNLESSBLOCKED") }
+
 // extractAddressOptions reads FROM and UNLESSBLOCKED with their addresses, and removes them from args.
 func (o *Options) extractAddressOptions(args [][]byte) ([][]byte, *SyntaxError) {
 	for i := 0; i < len(args); {
@@ -200,7 +202,7 @@ func (o *Options) extractAddressOptions(args [][]byte) ([][]byte, *SyntaxError) 
 		// A repeated FROM, or a FROM without an address, is left in args, so that it gets the same error as in
 		// earlier releases.
 		isFrom := equalsKeyword(args[i], "FROM") && o.Given&OptFrom == 0 && i+1 < len(args)
-		if IsUnlessBlocked(args[i]) {
+		if isUnlessBlocked(args[i]) {
 			opt, address = OptUnlessBlocked, &o.UnlessBlocked
 		} else if !isFrom {
 			i++

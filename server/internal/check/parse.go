@@ -137,7 +137,7 @@ func (c *Check) addLimitWithID(args [][]byte) {
 // options.
 func areTrailingOptions(args [][]byte) bool {
 	n := len(args)
-	allThree := n == 6 && slices.ContainsFunc(args, IsUnlessBlocked)
+	allThree := n == 6 && slices.ContainsFunc(args, isUnlessBlocked)
 	if n != 2 && n != 4 && !allThree {
 		return false
 	}
@@ -145,13 +145,13 @@ func areTrailingOptions(args [][]byte) bool {
 }
 
 func isTrailingOption(arg []byte) bool {
-	return equalsKeyword(arg, "TTL") || equalsKeyword(arg, "MAXWAIT") || IsUnlessBlocked(arg)
+	return equalsKeyword(arg, "TTL") || equalsKeyword(arg, "MAXWAIT") || isUnlessBlocked(arg)
 }
 
 // parseTrailingOptions reads the options at the end of LIMITALL.
 func (c *Check) parseTrailingOptions(args [][]byte, hasID bool) (err *SyntaxError) {
 	for ; len(args) > 0 && err == nil; args = args[2:] {
-		isTTL, isAddress := equalsKeyword(args[0], "TTL"), IsUnlessBlocked(args[0])
+		isTTL, isAddress := equalsKeyword(args[0], "TTL"), isUnlessBlocked(args[0])
 		switch {
 		case isAddress && c.UnlessBlocked != nil:
 			err = duplicateOptionError(OptUnlessBlocked)
@@ -237,7 +237,7 @@ func (c *Check) extractCheckOptions(args [][]byte) (limits [][]byte, ok bool) {
 			c.TTL.Word = value
 		case c.MaxWait.Word == nil && equalsKeyword(name, "MAXWAIT"):
 			c.MaxWait.Word = value
-		case c.UnlessBlocked == nil && IsUnlessBlocked(name):
+		case c.UnlessBlocked == nil && isUnlessBlocked(name):
 			c.UnlessBlocked = value
 		case !c.WithModes && equalsKeyword(name, "WITH") && equalsKeyword(value, "MODES"):
 			c.WithModes = true
@@ -283,7 +283,7 @@ func (c *Check) parseEnforce(args [][]byte) {
 	var ok bool
 	c.DefaultFail, c.Revision, ok = ParseDefaultFail(args[0])
 	args = args[1:]
-	if n := len(args); n%EnforceWords == 2 && IsUnlessBlocked(args[n-2]) {
+	if n := len(args); n%EnforceWords == 2 && isUnlessBlocked(args[n-2]) {
 		c.UnlessBlocked, args = emptyIfNil(args[n-1]), args[:n-2]
 		c.recordError(wholeCheck, validateAddress(c.UnlessBlocked))
 	}

@@ -2,7 +2,6 @@ package check
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -80,25 +79,6 @@ func TestAnInvalidCheckKeepsItsKeysAndNamesItsFirstMistake(t *testing.T) {
 	}
 }
 
-func TestOlderReleasesGetTheSameCommandWithoutUnlessBlocked(t *testing.T) {
-	for line, want := range map[string]string{
-		"limit # # # ::1 ID #":                  "limit # # ID #",
-		"LIMIT a k ID # FROM ::1":               "",
-		"LIMIT a k # nowhere":                   "",
-		"LIMITALL # ::1 1 # ::1 1":              "",
-		"LIMITALL # ::1 1 ID x # ::1 TTL 1s":    "LIMITALL # ::1 1 ID x TTL 1s",
-		"ENFORCE open together a k 1     # ::1": "ENFORCE open together a k 1    ",
-		"ENFORCE open together a k 1   # ::1":   "",
-		"BORROW # # # 1 COUNTER # # * USED 1":   "BORROW # # # 1 COUNTER # USED 1",
-		"SET # ::1":                             "",
-	} {
-		spell := strings.NewReplacer("#", "UNLESSBLOCKED").Replace
-		if got := string(bytes.Join(WithoutUnlessBlocked(words(spell(line))), []byte(" "))); got != spell(cmp.Or(want, line)) {
-			t.Errorf("%s becomes %s", spell(line), got)
-		}
-	}
-}
-
 var vocabulary = words("a k 1 1 2 0 x ID id TTL MAXWAIT 1s 25h PEEK FORCE ATMOST SHADOW FROM ::1 UNLESSBLOCKED UNLESSBLOCKED ::1 WITH MODES open open@3 closed together alone refund @r:k  ")
 
 // FuzzParse requires that a valid check means the same after it is encoded and parsed again, as it is on its way to a
@@ -138,9 +118,6 @@ func FuzzParse(f *testing.F) {
 			return
 		case c.Err != nil:
 			return
-		case cmd != CmdCheck && c.UnlessBlocked != nil && kind >= 128: // on its way to an older leader
-			again.Parse(cmd, WithoutUnlessBlocked(args))
-			c.UnlessBlocked = nil
 		case cmd == CmdLimit:
 			again.Parse(cmd, e.Limit(&c, &c.Limits[0]))
 		case cmd == CmdEnforce:

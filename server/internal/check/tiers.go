@@ -50,23 +50,20 @@ func IsLower(a, b *policy.Policy) bool {
 	return limit.BucketLimitOf(b.Limit).Faster(limit.BucketLimitOf(a.Limit))
 }
 
-// EachTier calls f with the index of each policy argument that names a tier. command is the lower-case command
+// EachTier calls f with each policy argument that names a tier. command is the lower-case command
 // name, and args must satisfy its arity.
-func EachTier(command string, args [][]byte, f func(at int)) {
+func EachTier(command string, args [][]byte, f func(arg []byte)) {
 	switch cmd := CommandNamed(command); {
 	case cmd == CmdLimit, command == "borrow", command == "usage":
 		if hasTier(args[1]) {
-			f(1)
+			f(args[1])
 		}
 	case cmd != NoCommand && slices.ContainsFunc(args[1:], hasTier): // the arg that looks like policy@tier may be a key, so parse to be sure
 		c := Parse(cmd, args)
 		defer c.Free()
-		at := 0
 		for i := range c.Limits {
 			if word := c.Limits[i].Policy; hasTier(word) {
-				at += slices.IndexFunc(args[at:], func(arg []byte) bool { return len(arg) == len(word) && &arg[0] == &word[0] })
-				f(at)
-				at += 2 // skip the key, which may alias the policy argument
+				f(word)
 			}
 		}
 	}
@@ -88,9 +85,6 @@ const (
 // arbitrary names, so it keeps only a count and one recent sample of each kind. The zero value is ready to use, and
 // safe for concurrent use.
 type UnknownTiers struct {
-	// Early holds a tier that a check used during an upgrade, before any policy could have tiers. It is not
-	// reported as a health problem, because the upgrade waits for nodes to be healthy.
-	Early TierSample
 	// InKey samples tiers that a command wrongly included in a stored key, such as api@pro:alice instead of
 	// api:alice. Such a command misses the counter.
 	InKey TierSample
@@ -124,20 +118,15 @@ func (s *TierSample) Recent() *UnknownTier {
 	return last
 }
 
-// Report counts and samples an unknown tier. The node that decides the check calls it. If early is set, the sample
-// goes to u.Early.
-func (u *UnknownTiers) Report(name, tier []byte, early bool) {
+// Report counts and samples an unknown tier. The node that decides the check calls it.
+func (u *UnknownTiers) Report(name, tier []byte) {
 	u.count.Add(1)
-	u.Sample(name, tier, early)
+	u.Sample(name, tier)
 }
 
 // Sample samples an unknown tier without counting it. Nodes that do not decide the check use it instead of Report.
-func (u *UnknownTiers) Sample(name, tier []byte, early bool) {
-	if early {
-		u.Early.Keep(name, tier)
-	} else {
-		u.last.Keep(name, tier)
-	}
+func (u *UnknownTiers) Sample(name, tier []byte) {
+	u.last.Keep(name, tier)
 }
 
 // Count returns the number of reports. u may be nil.

@@ -18,9 +18,6 @@ const (
 	errNoPort   = "ERR this server has no TCP address, which Sentinel clients need: add one to --addr"
 )
 
-// sentinelLevel is the first format level whose nodes answer SENTINEL.
-const sentinelLevel = 5
-
 // Commands returns the definition of the SENTINEL command.
 func (s *Sentinel) Commands() []command.Command {
 	named := func(name, summary string, run func(*command.ConnCtx)) command.Command {
@@ -137,7 +134,7 @@ func (s *Sentinel) describeMaster(v *clientView) any {
 func describeOtherSentinels(v *clientView) (others []any) {
 	for _, n := range v.Nodes {
 		e, ok := v.bestEndpoint(&n)
-		if !ok || n.ServerID == v.ServerID || n.FormatLevel < sentinelLevel {
+		if !ok || n.ServerID == v.ServerID {
 			continue
 		}
 		id, flags := runID(n.ServerID), "sentinel"

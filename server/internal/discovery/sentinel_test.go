@@ -43,7 +43,7 @@ func listening(addrs string) *Sentinel {
 func firstOfThree() (*Sentinel, *store.ClusterStatus) {
 	s, status := listening("0.0.0.0:1 tls:0.0.0.0:2"), &store.ClusterStatus{ServerID: "n1", Voters: 3, Term: 7, Why: "no leader"}
 	for _, id := range []string{"n1", "n2", "n3"} {
-		status.Nodes = append(status.Nodes, store.ClusterNode{ServerID: id, Addr: id + ":7", Clients: s.Addrs, Voter: true, Contact: -1, FormatLevel: sentinelLevel})
+		status.Nodes = append(status.Nodes, store.ClusterNode{ServerID: id, Addr: id + ":7", Clients: s.Addrs, Voter: true, Contact: -1})
 	}
 	s.Status = func() store.ClusterStatus { return *status }
 	s.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
@@ -130,6 +130,7 @@ func TestRepliesFollowTheCluster(t *testing.T) {
 			t.Errorf("%s:\n got %s\nwant %s", words, got, want)
 		}
 	}
+	const sentinels = "[{name %s ip n2 port 1 runid %[1]s flags sentinel} {name %s ip n3 port 1 runid %[2]s flags %s}]"
 	const master = "{name mymaster ip %s port 1 runid %s flags master role-reported master config-epoch 7 num-slaves 0 num-other-sentinels %d quorum 2}"
 	expect(getAddr, "-"+errNoLeader)
 	expect("MASTER mymaster", "-"+errNoLeader)
@@ -137,13 +138,11 @@ func TestRepliesFollowTheCluster(t *testing.T) {
 	expect("MYID", "%s", runID("n1"))
 	expect("CKQUORUM mymaster", "-NOQUORUM 1 usable Sentinels. no leader")
 
-	// An older node can be the master but no sentinel.
 	status.Leader, status.Serving = &status.Nodes[1], true
-	status.Leader.FormatLevel--
-	expect("MASTERS", "["+master+"]", "n2", runID("n2"), 1)
-	expect("SENTINELS mymaster", "[{name %s ip n3 port 1 runid %[1]s flags sentinel}]", runID("n3"))
+	expect("MASTERS", "["+master+"]", "n2", runID("n2"), 2)
+	expect("SENTINELS mymaster", sentinels, runID("n2"), runID("n3"), "sentinel")
 	status.Nodes[2].Contact = 1
-	expect("SENTINELS mymaster", "[{name %s ip n3 port 1 runid %[1]s flags s_down,sentinel,disconnected}]", runID("n3"))
+	expect("SENTINELS mymaster", sentinels, runID("n2"), runID("n3"), "s_down,sentinel,disconnected")
 	expect("CKQUORUM mymaster", "+OK 2 usable Sentinels. Quorum and failover authorization can be reached")
 	expect("FAILOVER mymaster", "-ERR 'sentinel|failover' is not supported: Raft elects the leader. RAFT TRANSFER changes it; see RAFT HELP")
 

@@ -22,8 +22,7 @@ func (c *batchRunner) countGrants(m *store.ShardMap, r *store.Request) result {
 	var failed partResults
 	var n int64
 	for _, p := range c.sendShardBatches(m, sendOptions{}) {
-		tooOldForGrants := p.Reason().Cause == store.CauseUnknownCommand
-		if part := p.result(); !tooOldForGrants && failed.record(part) {
+		if part := p.result(); failed.record(part) {
 			n += replyInt(part.reply)
 		}
 	}
@@ -45,7 +44,7 @@ func (c *batchRunner) deletePolicy(r *store.Request) result {
 		switch {
 		case counted.ok() && replyInt(counted.reply) > 0:
 			return errorResult(policylint.GrantsError(name, replyInt(counted.reply)))
-		case !counted.ok() && c.FormatLevel() >= policy.PlansLevel && revision.MayHaveGrants(known):
+		case !counted.ok() && revision.MayHaveGrants(known):
 			return counted
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // name, where necessary. This must happen in advance because, unlike a single GRANT, a transaction cannot be
 // retried. If the preparation fails, the GRANT itself replies with an error.
 func (r *Router) prepareQueuedGrants(exec *store.Request) {
-	r.Table.EachQueued(exec.Args, func(cmd *command.Command, _ int, args [][]byte) {
+	r.Table.EachQueued(exec.Args, func(cmd *command.Command, args [][]byte) {
 		if cmd.Name != "grant" {
 			return
 		}

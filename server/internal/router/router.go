@@ -31,7 +31,6 @@ type Group interface {
 	RunOn(shard int, b *store.Batch, since time.Time)
 	DeliverCatalog(context.Context) error
 	DecisionTimeout() time.Duration
-	FormatLevel() int
 }
 
 // Router is a store.Store that sends each request to the shards that own its keys. It is safe for concurrent use.

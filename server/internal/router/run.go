@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/resp"
@@ -17,12 +16,6 @@ import (
 // Run implements store.Store. In a sharded cluster, it blocks until the outcome is known, and may decide only some
 // requests of the batch: see ask.Asker.Partial. Requests for the same slot run in order.
 func (r *Router) Run(b *store.Batch) bool {
-	if r.isUnsupportedRevisionPoll(b) {
-		w := resp.Writer{B: b.Out, Proto: b.Requests[0].Proto}
-		w.Null()
-		b.Out = w.B
-		return true
-	}
 	if r.Shards() == nil {
 		return r.Group.Run(b)
 	}
@@ -30,16 +23,6 @@ func (r *Router) Run(b *store.Batch) bool {
 	c.run(b)
 	c.free()
 	return true
-}
-
-// isUnsupportedRevisionPoll reports whether b is a sidecar's POLICY LIST SINCE while the cluster is not yet
-// upgraded to support revisions. An older leader would reject each of these polls, once a second.
-func (r *Router) isUnsupportedRevisionPoll(b *store.Batch) bool {
-	if len(b.Requests) != 1 || !command.AsksSince(r.Table.All[b.Requests[0].Cmd], b.Requests[0].Args) {
-		return false
-	}
-	level := r.FormatLevel()
-	return level > 0 && level < policy.RevisionsLevel
 }
 
 // Update implements store.Store. It briefly waits for the other shards to receive the change. Shards that miss it

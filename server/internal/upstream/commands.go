@@ -33,8 +33,7 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 			}
 		}
 	case c.Name == "enforce":
-		// ENFORCE may carry oversized keys from gateways, which are left for the upstream to reject. maxArgument
-		// was the default --max-argument until 0.5.
+		// ENFORCE may carry oversized keys from gateways, which are left for the upstream to reject.
 		const maxArgument = 1 << 20
 		for _, arg := range args {
 			if len(arg) > maxArgument {
@@ -107,7 +106,7 @@ func (s *Store) encodeRequest(call *call, r *store.Request) (rejection string) {
 // the revision's policies then waits for the revision.
 func (s *Store) encodeEnforce(call *call, args [][]byte) {
 	number := s.following.Load().number
-	if number == 0 || s.lacksRevisions.Load() || bytes.IndexByte(args[1], '@') >= 0 {
+	if number == 0 || bytes.IndexByte(args[1], '@') >= 0 {
 		addCommand(call, args...)
 		return
 	}
@@ -119,6 +118,6 @@ func (s *Store) encodeEnforce(call *call, args [][]byte) {
 	for _, arg := range args[2:] {
 		w.Bulk(arg)
 	}
-	call.commands, call.mayHaveUnlessBlocked = w.B, call.mayHaveUnlessBlocked || check.IsUnlessBlocked(args[len(args)-2])
+	call.commands = w.B
 	call.count++
 }

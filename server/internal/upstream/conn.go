@@ -26,10 +26,9 @@ var errRetired = errors.New("the connection is no longer used")
 
 // call is a pipeline of commands and their replies. The connection owns it from conn.send until done is signalled.
 type call struct {
-	commands             []byte // RESP-encoded
-	count                int
-	mayHaveUnlessBlocked bool // see adaptCallToOlderRelease
-	hasGrant             bool // the call includes a GRANT; see node.grantConns
+	commands []byte // RESP-encoded
+	count    int
+	hasGrant bool // the call includes a GRANT; see node.grantConns
 
 	replies []byte
 	ends    []int // end offset in replies of each reply received so far
@@ -48,7 +47,6 @@ func addCommand[W string | []byte](c *call, args ...W) {
 	w.Array(len(args))
 	for _, arg := range args {
 		w.Bulk([]byte(arg))
-		c.mayHaveUnlessBlocked = c.mayHaveUnlessBlocked || check.IsUnlessBlocked(arg)
 	}
 	c.commands = w.B
 	c.count++
@@ -81,9 +79,8 @@ type conn struct {
 	wake   chan struct{} // signals writeLoop that there is output
 	closed chan struct{}
 
-	olderRelease atomic.Pointer[bool] // whether the peer predates 0.5; nil until probed
-	silent       atomic.Bool          // set by Store.detectSilence, and cleared by any input
-	receivedAt   time.Time            // when input last arrived; used only by readLoop
+	silent     atomic.Bool // set by Store.detectSilence, and cleared by any input
+	receivedAt time.Time   // when input last arrived; used only by readLoop
 
 	mu          sync.Mutex
 	out         []byte // commands not yet written
@@ -272,8 +269,8 @@ func (c *conn) readNextCallReplies(r *bufio.Reader) (err error) {
 }
 
 // closeWhenIdle closes the connection once no call has been pending for one timeout. Unlike a retired connection,
-// the connection accepts calls until then. A caller that got the connection before its replacement, and has waited
-// for a probe in Store.adaptCallToOlderRelease, would otherwise be past its deadline and get a failure mode.
+// the connection accepts calls until then. A caller that got the connection just before its replacement, after
+// waiting for a failed dial, would otherwise be past its deadline and get a failure mode.
 func (c *conn) closeWhenIdle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

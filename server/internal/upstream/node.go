@@ -32,9 +32,6 @@ type node struct {
 	// grantConns carry the calls with a GRANT, which may wait for the upstream's disk. Other clients must not wait behind them.
 	grantConns [engine.Databases][2]lazyConn
 
-	lacksEnforce atomic.Bool          // the node runs a release without ENFORCE
-	lacksPlans   atomic.Pointer[bool] // cached result of Store.LacksPlans; nil until probed
-
 	probing   atomic.Bool               // a liveness probe is in flight
 	prober    *conn                     // dedicated connection for probes; nil until needed; guarded by node.probing
 	lastAlive atomic.Pointer[time.Time] // when the node last replied to a probe
@@ -44,7 +41,6 @@ type node struct {
 	deniesInfo bool
 	listDue    time.Time // when to fetch the policy list next
 	keysDenied time.Time // when POLICY LIST SINCE last failed because the user's key access is restricted
-	lacksSince bool      // the node runs a release without revisions
 }
 
 // lazyConn holds the connection for one database and protocol version, which is dialed on demand.
@@ -153,7 +149,7 @@ func (s *Store) dialAndLogin(n *node, db, proto uint8, timeout time.Duration, on
 	if db != 0 {
 		addCommand(call, "SELECT", strconv.Itoa(int(db)))
 	}
-	addCommand(call, "HELLO", strconv.Itoa(int(proto)), "FALLBACK") // older releases reject FALLBACK; that error is ignored
+	addCommand(call, "HELLO", strconv.Itoa(int(proto)), "FALLBACK")
 	err = c.roundTrip(call)
 	if refused := cmp.Or(errorFromReply(call.reply(0)), errorFromReply(call.reply(call.count-2)), err); refused != nil {
 		if errorCode(refused) == "NOAUTH" {
@@ -210,9 +206,6 @@ func (s *Store) sendToCurrentNode(call *call, db, proto uint8) (n *node) {
 			return nil
 		}
 		c, err := s.getOrDialConn(n, db, proto, call.hasGrant)
-		if err == nil && call.mayHaveUnlessBlocked {
-			err = s.adaptCallToOlderRelease(c, call)
-		}
 		if err == nil {
 			err = c.roundTrip(call)
 		}

@@ -37,8 +37,7 @@ func (s *Store) applyPollResult(p *pollResult) {
 	if p.revision != nil {
 		s.preloadRulesAndLogRevision(p.revision)
 	}
-	if p.lacksRevisions || p.token != "" {
-		s.lacksRevisions.Store(p.lacksRevisions)
+	if p.token != "" {
 		s.rulesKnown.Store(true)
 	}
 	if p.lacksKeys && p.err == nil && s.following.Load().number > 0 {
@@ -177,7 +176,7 @@ func (s *Store) Uninformed() string {
 
 // NotReady returns the reason why the sidecar is not ready, or "": the upstream is down, a connection is silent, or
 // the sidecar lacks rules that it should follow. A missing permission to read the rules does not fail readiness,
-// because such a sidecar still serves its other checks, as in earlier releases.
+// because such a sidecar still serves its other checks.
 func (s *Store) NotReady() string {
 	if reason := cmp.Or(s.Down(), s.silenceReason()); reason != "" || len(s.o.Follows) == 0 || s.pollDenied.Load() {
 		return reason

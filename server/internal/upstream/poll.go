@@ -30,8 +30,7 @@ const (
 
 // pollResult is the configuration that a node returned to one poll.
 type pollResult struct {
-	err            error // a NOPERM or ERR reply, or a malformed reply; the node is still usable
-	lacksRevisions bool  // the node, or another in its cluster, does not support revisions
+	err error // a NOPERM or ERR reply, or a malformed reply; the node is still usable
 	// lacksKeys is set if the user may list the policies but not read the rules. That is enough for a sidecar
 	// without gateways.
 	lacksKeys bool
@@ -49,15 +48,10 @@ type pollResult struct {
 // first shard knows which, so it is queried if confirm is set.
 func (s *Store) pollConfig(n *node, confirm bool) (p *pollResult, err error) {
 	due := !time.Now().Before(n.listDue)
-	switch {
-	case n.lacksSince:
-		p = &pollResult{lacksRevisions: true}
-	case !n.keysDenied.IsZero() && (len(s.o.Follows) == 0 || time.Since(n.keysDenied) < recentWindow):
+	if !n.keysDenied.IsZero() && (len(s.o.Follows) == 0 || time.Since(n.keysDenied) < recentWindow) {
 		p = &pollResult{lacksKeys: true}
-	default:
-		if p, err = s.listPoliciesSince(n, "POLICIES", due); err != nil {
-			return nil, err
-		}
+	} else if p, err = s.listPoliciesSince(n, "POLICIES", due); err != nil {
+		return nil, err
 	}
 	switch {
 	case p.token == "" && due && !isPermissionError(p.err):
@@ -95,9 +89,6 @@ func (s *Store) listPoliciesSince(n *node, option string, withOption bool) (*pol
 	switch err := errorFromReply(call.replies); {
 	case err == nil:
 		return parseListSinceReply(call.replies, currentToken, s.o.Follows), nil
-	case strings.HasPrefix(err.Error(), "ERR wrong number of arguments"):
-		n.lacksSince = true // safe to cache: upgrading the node closes the connection
-		return &pollResult{lacksRevisions: true}, nil
 	case strings.HasPrefix(err.Error(), "NOPERM No permissions to access a key"):
 		n.keysDenied = time.Now()
 		return &pollResult{lacksKeys: true}, nil
@@ -131,9 +122,6 @@ func (n *node) listPolicies(p *pollResult) error {
 // parseListSinceReply parses the reply to "POLICY LIST SINCE currentToken". It ignores unknown fields.
 func parseListSinceReply(raw []byte, currentToken string, follows []revision.Kind) *pollResult {
 	reply := parseReply(raw)
-	if reply.Kind == '_' {
-		return &pollResult{lacksRevisions: true}
-	}
 	invalidField := func(field string) *pollResult {
 		return &pollResult{err: fmt.Errorf("the reply to POLICY LIST SINCE has no valid %s, so this sidecar keeps its rules", field)}
 	}

@@ -88,7 +88,7 @@ func TestBadRepliesKeepTheRules(t *testing.T) {
 		}
 		good := revisionReply("3-a", packedRule("bad"), 1)
 		for _, reply := range []string{
-			"+OK", "*0", "-ERR the stored configuration cannot be read", sinceReply(-1, "token", "3-a"), sinceReply(1, "token", "3-a"),
+			"+OK", "*0", "$-1", "-ERR wrong number of arguments", "-ERR the stored configuration cannot be read", sinceReply(-1, "token", "3-a"), sinceReply(1, "token", "3-a"),
 			revisionReply("three", "", 1), revisionReply("3-"+strings.Repeat("a", maxToken), "", 1), revisionReply("3-a", "", -1),
 			strings.Replace(good, "2030", "20x0", 1), strings.Replace(good, "\nrules\r", "\nrulez\r", 1),
 		} {
@@ -165,34 +165,33 @@ func TestALongListOfPoliciesDelaysNoRevision(t *testing.T) {
 	}, followsRules)
 }
 
-// An upstream that is replaced by an older one must not end the limits, nor get words that it refuses.
-func TestAnOlderUpstreamIsAskedOnce(t *testing.T) {
+func TestAPolicyOfALaterReleaseIsReported(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		m.always(revisionReply("1-a", packedRule("good"), 1))
+		m.always(strings.Replace(revisionReply("2-a", packedRule("good"), 1), "token-bucket", "later-bucket", 1))
+		m.wantRule(t, "good", 2)
+		if s := m.Status(); !strings.Contains(s.RecentError, "cannot read the policy 'p0', so upgrade the sidecar") || m.Down() != "" {
+			t.Errorf("%+v", s)
+		}
+		if m.o.Keyspace.Begin(0).RetiredPolicy([]byte("p0")) == nil {
+			t.Error("the earlier definition of the policy is gone")
+		}
+	}, followsRules)
+}
+
+func TestEnforceCarriesTheRevision(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *mock) {
 		m.always(revisionReply("7-a", packedRule("kept"), 1))
-		var asked atomic.Int64
-		serve := func(since string) {
-			m.replies(func(node string, words []string) string {
-				switch {
-				case words[0] == "ENFORCE":
-					return "+" + words[1]
-				case words[0] == "POLICY" && len(words) > 2:
-					asked.Add(1)
-					return since
-				}
-				return ""
-			})
-		}
-		const enforce = "ENFORCE open together p0 k 1 default c a i"
-		serve(sinceReply(1, "token", "7-a"))
-		m.want(t, enforce, store.Decided, "+open@7|", 0)
-		asked.Store(0)
-		serve("")
-		time.Sleep(time.Minute)
-		m.want(t, enforce, store.Decided, "+open|", 0)
-		m.wantRule(t, "kept", 7)
-		if asked.Load() != 1 || m.Status().Errors != 0 || time.Since(m.Status().PoliciesRead) > pollInterval {
-			t.Errorf("asked %d times; %+v", asked.Load(), m.Status())
-		}
+		m.replies(func(_ string, words []string) string {
+			switch words[0] {
+			case "ENFORCE":
+				return "+" + words[1]
+			case "POLICY":
+				return sinceReply(1, "token", "7-a")
+			}
+			return ""
+		})
+		m.want(t, "ENFORCE open together p0 k 1 default c a i", store.Decided, "+open@7|", 0)
 	}, followsRules)
 }
 

@@ -2,7 +2,6 @@ package upstream
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/client/borrow"
@@ -73,12 +72,7 @@ func (s *Store) Run(b *store.Batch) bool {
 		}
 		s.decideOrQueueRequest(w, b, i, start)
 	}
-	switch {
-	case len(w.forwarded) == 0:
-	case s.isEnforceBatch(b) && s.nodeLacksEnforce():
-		b.Outcome = store.NotApplied
-		b.SetReason(reasonLacksEnforce)
-	default:
+	if len(w.forwarded) > 0 {
 		sent := time.Now()
 		s.retryOnNextNode(w, b, s.sendToCurrentNode(w.call, head.DB, head.Proto))
 		s.markAddressesUnblocked(w, b, sent)
@@ -190,7 +184,7 @@ func (s *Store) classifyOutcome(f forwardedRequest, b *store.Batch) (store.Outco
 	if isUnavailableError(err) {
 		s.handleNodeUnavailable(n, err)
 	}
-	switch text := err.Error(); {
+	switch {
 	case ran:
 		return store.Unknown, reasonFromError(n.wrapError(errorFromReply(call.reply(f.first))))
 	case isIndeterminateError(err):
@@ -200,29 +194,11 @@ func (s *Store) classifyOutcome(f forwardedRequest, b *store.Batch) (store.Outco
 	case isPermissionError(err) && s.table.All[b.Requests[f.request].Cmd].Policies != nil:
 		s.deniedAt.Store(new(time.Now()))
 		return store.NotApplied, reasonFromError(n.wrapError(err))
-	case s.isEnforceBatch(b) && strings.HasPrefix(text, "ERR unknown command"):
-		n.lacksEnforce.Store(true)
-		return store.NotApplied, reasonLacksEnforce
-	case s.isEnforceBatch(b) && errorCause(err) == store.CauseUnknownCommand:
-		return store.NotApplied, reasonLacksEnforce // do not set n.lacksEnforce: the node may get a different leader
 	}
 	return store.Decided, store.Reason{}
 }
 
 func reasonFromError(err error) store.Reason { return store.CauseOther.Reason(err.Error()) }
-
-// reasonLacksEnforce makes ask.Asker fall back from ENFORCE to older commands.
-var reasonLacksEnforce = store.CauseUnknownCommand.Reason(" ENFORCE: the upstream runs an older release")
-
-// isEnforceBatch reports whether b is a single ENFORCE, as sent for a gateway's request.
-func (s *Store) isEnforceBatch(b *store.Batch) bool {
-	return len(b.Requests) == 1 && s.table.All[b.Requests[0].Cmd].Name == "enforce"
-}
-
-func (s *Store) nodeLacksEnforce() bool {
-	n := s.route.Load().node
-	return n != nil && n.lacksEnforce.Load()
-}
 
 func appendError(out []byte, line string) []byte {
 	w := resp.Writer{B: out}

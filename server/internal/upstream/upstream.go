@@ -68,13 +68,12 @@ type Store struct {
 
 	inFlightBytes atomic.Int64 // total size of the commands awaiting a reply from the upstream
 
-	listHash       [sha256.Size]byte // hash of the last policy list
-	listErr        error             // error from installing the last policy list
-	policiesRead   atomic.Pointer[time.Time]
-	following      atomic.Pointer[followedRevision]
-	rulesKnown     atomic.Bool // the upstream has said which rules it has, if any
-	lacksRevisions atomic.Bool // the upstream does not support revisions
-	pollDenied     atomic.Bool // the last poll lacked permissions
+	listHash     [sha256.Size]byte // hash of the last policy list
+	listErr      error             // error from installing the last policy list
+	policiesRead atomic.Pointer[time.Time]
+	following    atomic.Pointer[followedRevision]
+	rulesKnown   atomic.Bool // the upstream has said which rules it has, if any
+	pollDenied   atomic.Bool // the last poll lacked permissions
 
 	problem, degraded, full     atomic.Pointer[problem]
 	silence                     atomic.Pointer[problem]   // see detectSilence

@@ -63,7 +63,7 @@ func (m *mock) serve(node string, c net.Conn, end <-chan struct{}) {
 		case reply == "cut":
 			return
 		case reply == "" && words[0] == "POLICY" && len(words) > 2:
-			reply = "-ERR wrong number of arguments for 'policy|list' command"
+			reply = sinceReply(0, "token", words[3])
 		case reply == "" && words[0] == "POLICY":
 			reply = "*0"
 		case reply == "":
@@ -254,7 +254,7 @@ func TestALostShardDoesNotEndAPipeline(t *testing.T) {
 func TestAPolicyOfALaterReleaseDoesNotHideTheOthers(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *mock) {
 		m.replies(func(string, []string) string {
-			return "*2\r\n*4\r\n+name\r\n+new\r\n+spec\r\n+1 1/s NOVEL\r\n*4\r\n+name\r\n+old\r\n+spec\r\n+1 1/s"
+			return "*4\r\n+token\r\n+0\r\n+policies\r\n*2\r\n*4\r\n+name\r\n+new\r\n+spec\r\n+1 1/s NOVEL\r\n*4\r\n+name\r\n+old\r\n+spec\r\n+1 1/s"
 		})
 		time.Sleep(2 * time.Second)
 		if s := m.Status(); !strings.Contains(s.RecentError, "new") || s.Down != "" || m.o.Keyspace.Begin(0).Policy([]byte("old")) == nil {

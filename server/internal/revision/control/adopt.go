@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -132,7 +133,8 @@ func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentK
 	next.Refused = ""
 	made, err := next.commitFiles(pending, parsed, m, c.now())
 	if err != nil {
-		c.awaitedLevel.Store(requiredLevelForError(err))
+		needed, _ := errors.AsType[levelError](err)
+		c.awaitedLevel.Store(int32(needed))
 		e.Refused = "the files are not adopted, and the configuration stays as it was: " + err.Error()
 		e.Save(e.set)
 		return nil

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
@@ -22,11 +21,11 @@ type request struct {
 	// For any node.
 	Fetch *documentKey `json:"fetch,omitempty"`
 	Await uint64       `json:"await,omitempty"` // respond once this revision is enforced
-	Room  bool         `json:"room,omitempty"`  // asks for the available memory; releases before 0.5 respond with an error
+	Room  bool         `json:"room,omitempty"`  // asks for the available memory
 }
 
 type response struct {
-	Served bool   `json:"served"` // missing from the replies of releases without revisions
+	Served bool   `json:"served"` // always true; callers reject a reply without it
 	Error  *Error `json:"error,omitempty"`
 
 	Stored    *reportAck               `json:"stored,omitempty"`
@@ -107,9 +106,6 @@ func (c *Controller) callLeader(ctx context.Context, q *request) (r response, er
 	}
 	for end := time.Now().Add(electionWait); ; {
 		err = errNoLeader
-		if c.isUpgrading() {
-			return r, errUpgrading
-		}
 		if m := c.members(); m.leader != "" {
 			r, err = c.callNode(ctx, m, m.leader, q)
 		}
@@ -117,12 +113,6 @@ func (c *Controller) callLeader(ctx context.Context, q *request) (r response, er
 			return r, err
 		}
 	}
-}
-
-// isUpgrading reports whether this node's shard is known to have nodes whose release does not support revisions.
-func (c *Controller) isUpgrading() bool {
-	level := c.o.Cluster.Level()
-	return level > 0 && level < policy.RevisionsLevel
 }
 
 // sleep waits for d. It returns false if ctx ends first.

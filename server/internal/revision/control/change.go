@@ -71,10 +71,8 @@ func (c *Controller) Change(ctx context.Context, q Change) (*Result, error) {
 	defer release()
 	r, err := c.callLeader(ctx, &request{Change: &q})
 	switch {
-	case hasCode(err, Invalid) && c.secretsAwaitUpgrade(&q):
-		return nil, &Error{Upgrading, errSecretsLevel.Error()}
 	case err != nil:
-		return nil, err
+		return nil, c.explainRejection(&q, err)
 	case r.Result == nil:
 		return nil, errUpgrading
 	case r.Result.Revision != nil:

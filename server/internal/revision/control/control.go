@@ -98,8 +98,6 @@ const (
 	// retryEvery is the pause after a failure. It is also the interval at which the leader polls for new voters,
 	// for which there is no notification.
 	retryEvery = 250 * time.Millisecond
-	// upgradeEvery is the retry interval while some node runs a release without revisions, which may last for days.
-	upgradeEvery = time.Second
 	// stepTimeout bounds a report or an adoption.
 	stepTimeout = 10 * time.Second
 )
@@ -120,9 +118,7 @@ func (c *Controller) Run(ctx context.Context) {
 			delivering.Go(func() { _ = c.o.Cluster.DeliverCatalog(ctx) })
 		}
 		var retry <-chan time.Time
-		if hasCode(err, Upgrading) {
-			retry = time.After(upgradeEvery)
-		} else if err != nil || (!single && !c.State().Empty()) {
+		if err != nil || (!single && !c.State().Empty()) {
 			retry = time.After(retryEvery)
 		}
 		select {

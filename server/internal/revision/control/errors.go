@@ -9,7 +9,7 @@ const (
 	Invalid     Code = "invalid"     // a file or an argument is wrong
 	Conflict    Code = "conflict"    // the current revision does not match Change.If
 	Unconfirmed Code = "unconfirmed" // the change needs Change.Confirmed
-	Upgrading   Code = "upgrading"   // some node runs a release that is too old for revisions, or for this change
+	Upgrading   Code = "upgrading"   // some node runs a release that is too old for this change
 	Unavailable Code = "unavailable" // there is no leader, or the node cannot take the request now; a retry may succeed
 	Unclear     Code = "unclear"     // indeterminate: the change may have been committed, or may still be committed
 )
@@ -24,7 +24,7 @@ func (e *Error) Error() string { return e.Text }
 
 var (
 	errNoLeader  = &Error{Unavailable, "the configuration needs a leader (shard 1's, if sharded), but none is reachable: there is no quorum, or an election is in progress"}
-	errUpgrading = &Error{Upgrading, "revisions are unavailable until every node of every shard runs this version of stint: until then, nodes use their own files"}
+	errUpgrading = &Error{Upgrading, "some nodes of the cluster run a release that is too old for this request: upgrade them first"}
 )
 
 func invalidError(err error) *Error { return &Error{Invalid, err.Error()} }

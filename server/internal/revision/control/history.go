@@ -113,9 +113,6 @@ func (c *Controller) readCommittedState(ctx context.Context) (s *revision.State,
 	if err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = tx.Level() }); err != nil {
 		return nil, nil, 0, errNoLeader
 	}
-	if level < policy.RevisionsLevel {
-		return nil, nil, 0, errUpgrading
-	}
 	set = c.o.Keyspace.Begin(0).PolicySet()
 	s = revision.Decode(set.Attachments())
 	return s, set, level, s.Err

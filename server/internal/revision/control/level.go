@@ -2,8 +2,7 @@ package control
 
 import (
 	"context"
-	"errors"
-	"slices"
+	"fmt"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
@@ -15,62 +14,49 @@ import (
 // This file rejects policies and rules until all nodes of the cluster can read them. An older node would fail open
 // under a rule that it cannot read.
 
-var (
-	errPlansLevel   = errors.New("some nodes of the cluster cannot read tiers and lifetime quotas: upgrade them first")
-	errOverageLevel = errors.New("some nodes of the cluster cannot read a calendar quota with the limit 0: upgrade them first")
-	errSyntaxLevel  = errors.New("some nodes of the cluster cannot read a rule with the key all, or with a rate that has an exponent or many digits: upgrade them first")
-	errSecretsLevel = errors.New("some nodes of the cluster cannot read a rule with a secret: key, which needs stint 0.9: upgrade them first")
-)
+// levelError is the format level that rejected policies or rules need.
+type levelError int32
 
-// requiredLevelForError returns the format level that would resolve an error from checkFormatLevel, or 0 for any
-// other error.
-func requiredLevelForError(err error) int32 {
-	switch err {
-	case errPlansLevel:
-		return policy.PlansLevel
-	case errOverageLevel:
-		return policy.OverageLevel
-	case errSyntaxLevel:
-		return revision.SyntaxLevel
-	case errSecretsLevel:
-		return revision.SecretsLevel
-	}
-	return 0
+func (e levelError) Error() string {
+	return fmt.Sprintf("some nodes of the cluster cannot read these policies or rules, which need format level %d: upgrade them first", int32(e))
 }
 
-// checkFormatLevel returns an error if nodes at that level cannot read the policies or the rules.
+// checkFormatLevel returns a levelError if nodes at that level cannot read the policies or the rules.
 func checkFormatLevel(level int, policies []policy.Policy, documents []*rules.Parsed) error {
 	needed := 0
 	for i := range policies {
 		needed = max(needed, policies[i].Level())
 	}
-	neededByRules := 0
 	for _, d := range documents {
-		neededByRules = max(neededByRules, d.Level)
+		needed = max(needed, d.Level)
 	}
-	switch {
-	case level < neededByRules && neededByRules >= revision.SecretsLevel:
-		return errSecretsLevel
-	case level < neededByRules:
-		return errSyntaxLevel
-	case level < policy.OverageLevel && needed >= policy.OverageLevel:
-		return errOverageLevel
-	case level < policy.PlansLevel && (needed >= policy.PlansLevel || slices.ContainsFunc(documents, (*rules.Parsed).NamesTiers)):
-		return errPlansLevel
+	if level < needed {
+		return levelError(needed)
 	}
 	return nil
 }
 
-// secretsAwaitUpgrade reports whether a change has valid rules with a secret key, which some nodes cannot read. An
-// older leader takes that key for a mistake.
-func (c *Controller) secretsAwaitUpgrade(q *Change) bool {
-	files := q.Files[revision.Rules]
+// explainRejection returns an Upgrading error if the leader has rejected as Invalid a file that is valid, but needs
+// a higher format level. A leader of the previous release takes new syntax for a mistake. Otherwise it returns err.
+func (c *Controller) explainRejection(q *Change, err error) error {
 	level := c.o.Cluster.Level()
-	if files == nil || level == 0 || level >= revision.SecretsLevel {
-		return false
+	if !hasCode(err, Invalid) || level == 0 || level >= engine.FormatLevel {
+		return err
 	}
-	parsed, err := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Serving}, revision.Rules, files)
-	return err == nil && parsed.Level >= revision.SecretsLevel
+	for k, files := range q.Files {
+		parsed, invalid := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Serving}, k, files)
+		if invalid != nil {
+			continue
+		}
+		var policies []policy.Policy
+		if k == revision.Policies {
+			policies = parsed.Policies.All
+		}
+		if tooNew := checkFormatLevel(level, policies, []*rules.Parsed{parsed}); tooNew != nil {
+			return &Error{Upgrading, tooNew.Error()}
+		}
+	}
+	return err
 }
 
 // upgradeHasEnded reports whether the cluster has reached the format level needed by files that checkFormatLevel

@@ -2,11 +2,14 @@ package control
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -29,77 +32,79 @@ func (m *mixed) Update(_ context.Context, f func(*engine.Tx)) error {
 
 const withTier = "policies: {api: {capacity: 5, rate: 1/h, tiers: {pro: {capacity: 50}}}}"
 
-func TestTiersWaitForTheUpgrade(t *testing.T) {
-	s := newSingle(t)
-	cluster := &mixed{standalone{ks: s.o.Keyspace}, policy.PlansLevel - 1}
-	s.o.Cluster = cluster
-	s.makes(files(policies("api")), 1, "api")
-	for _, text := range []string{
-		withTier, "policies: {credit: {calendar-window: {limit: 0, period: lifetime}}}",
-		ruleOf("api@pro"), "domain: shop\ndescriptors: [{key: a, policy: api@pro}]\n",
-	} {
+const (
+	prepaid    = "policies: {credit: {calendar-window: {limit: 0, period: month}}}"
+	withSecret = "rules: [{key: secret:X-Api-Key, limit: 100 1/s}]"
+)
+
+var levelOf = map[string]int{prepaid: policy.OverageLevel, withSecret: revision.SecretsLevel}
+
+func TestAChangeWaitsForItsFormatLevel(t *testing.T) {
+	for text, level := range levelOf {
+		s := newSingle(t)
+		cluster := &mixed{standalone{ks: s.o.Keyspace}, level - 1}
+		s.o.Cluster = cluster
+		s.makes(files(policies("api")), 1, "api")
+		want := fmt.Sprintf("format level %d: upgrade them first", level)
 		q := files(text)
-		s.refuses(q, Upgrading, "upgrade them first")
+		s.refuses(q, Upgrading, want)
 		q.DryRun = true
-		s.refuses(q, Upgrading, "upgrade them first")
-	}
+		s.refuses(q, Upgrading, want)
 
-	s.withFiles(ruleOf("api@pro"))
-	if now := s.State(); now.Current.Number != 1 || !strings.Contains(now.Refused, "upgrade them first") {
-		t.Fatalf("revision %d, refused: %q", now.Current.Number, now.Refused)
-	}
-	s.withFiles(ruleOf("api@pro"))
-	cluster.level = policy.PlansLevel
-	s.withFiles(ruleOf("api@pro"))
-	if now := s.State(); now.Current.Number != 2 || now.Refused != "" {
-		t.Errorf("after the upgrade: revision %d, refused: %q", now.Current.Number, now.Refused)
+		for range 2 {
+			s.withFiles(text)
+			if now := s.State(); now.Current.Number != 1 || !strings.Contains(now.Refused, want) {
+				t.Fatalf("revision %d, refused: %q", now.Current.Number, now.Refused)
+			}
+		}
+		cluster.level = level
+		s.withFiles(text)
+		if now := s.State(); now.Current.Number != 2 || now.Refused != "" {
+			t.Errorf("after the upgrade: revision %d, refused: %q", now.Current.Number, now.Refused)
+		}
 	}
 }
 
-func TestALimitOfZeroWaitsForTheUpgrade(t *testing.T) {
-	const prepaid = "policies: {credit: {calendar-window: {limit: 0, period: month}}}"
-	s := newSingle(t)
-	cluster := &mixed{standalone{ks: s.o.Keyspace}, policy.OverageLevel - 1}
-	s.o.Cluster = cluster
-	s.makes(files(withTier), 1, "api")
-	s.refuses(files(prepaid), Upgrading, "the limit 0: upgrade them first")
-	for range 2 {
-		s.withFiles(prepaid)
-		if now := s.State(); now.Current.Number != 1 || !strings.Contains(now.Refused, "upgrade them first") {
-			t.Fatalf("revision %d, refused: %q", now.Current.Number, now.Refused)
-		}
-	}
-	cluster.level = policy.OverageLevel
-	s.withFiles(prepaid)
-	if now := s.State(); now.Current.Number != 2 || now.Refused != "" {
-		t.Errorf("after the upgrade: revision %d, refused: %q", now.Current.Number, now.Refused)
+// follower is a node whose leader replies to every call with an error.
+type follower struct {
+	mixed
+	reply *Error
+}
+
+func (*follower) Shards() ([]store.Shard, string) {
+	nodes := []store.ClusterNode{{ServerID: "self", Voter: true}, {ServerID: "leader", Voter: true, Leader: true}}
+	return []store.Shard{{ID: store.FirstShard, Nodes: nodes}}, "self"
+}
+
+func (f *follower) Call(context.Context, store.ClusterNode, []byte) ([]byte, bool, error) {
+	reply, err := json.Marshal(response{Served: true, Error: f.reply})
+	return reply, true, err
+}
+
+func TestAFollowerExplainsWhatItsLeaderCannotRead(t *testing.T) {
+	for text, level := range levelOf {
+		s := newSingle(t)
+		cluster := &follower{mixed{level: level - 1}, &Error{Invalid, "unknown syntax"}}
+		s.o.Cluster = cluster
+		s.refuses(files(text), Upgrading, "upgrade them first")
+		s.refuses(files(policies("api")), Invalid, "unknown syntax")
+		cluster.reply = &Error{Upgrading, "the level is too low"}
+		s.refuses(files(policies("api")), Upgrading, "the level is too low")
 	}
 }
 
-func TestARuleWithAComputedRateWaitsForTheUpgrade(t *testing.T) {
-	const computed = "rules: [{limit: 100 1.6666666666666667}]"
+func TestARevisionIsLabelledWithTheLevelOfItsRules(t *testing.T) {
 	s := newSingle(t)
-	cluster := &mixed{standalone{ks: s.o.Keyspace}, revision.SyntaxLevel - 1}
-	s.o.Cluster = cluster
-	s.makes(files("policies: {api: {capacity: 100, rate: 1.6666666666666667}}"), 1, "api")
-	s.refuses(files(computed), Upgrading, "upgrade them first")
-	for range 2 {
-		s.withFiles(computed)
-		if now := s.State(); now.Current.Number != 1 || !strings.Contains(now.Refused, "upgrade them first") {
-			t.Fatalf("revision %d, refused: %q", now.Current.Number, now.Refused)
-		}
+	s.makes(files(policies("api"), withSecret), 1, "api")
+	if got := s.o.Keyspace.PolicyLevel(); got != revision.SecretsLevel {
+		t.Errorf("a secret key is stored at level %d", got)
 	}
-	cluster.level = revision.SyntaxLevel
-	s.withFiles(computed)
-	if now := s.State(); now.Current.Number != 2 || now.Refused != "" {
-		t.Fatalf("after the upgrade: revision %d, refused: %q", now.Current.Number, now.Refused)
-	}
-
+	s.makes(files("rules: [{limit: 100 1.6666666666666667}]"), 2, "api")
 	for i, step := range []struct {
 		change Change
 		level  int
 	}{
-		{files(policies("api")), revision.SyntaxLevel},
+		{files("policies: {api: {capacity: 77, rate: 1/h}}"), revision.SyntaxLevel},
 		{files(ruleOf("api")), policy.RevisionsLevel},
 		{Change{Rollback: true, Confirmed: true}, revision.SyntaxLevel},
 		{Change{Remove: []revision.Kind{revision.Rules}, Confirmed: true}, policy.RevisionsLevel},
@@ -108,21 +113,6 @@ func TestARuleWithAComputedRateWaitsForTheUpgrade(t *testing.T) {
 		if got := s.o.Keyspace.PolicyLevel(); got != step.level {
 			t.Errorf("revision %d is stored at level %d, want %d", 3+i, got, step.level)
 		}
-	}
-}
-
-func TestARuleWithASecretWaitsForTheUpgrade(t *testing.T) {
-	const secret = "rules: [{key: secret:X-Api-Key, limit: 100 1.6666666666666667}]"
-	s := newSingle(t)
-	cluster := &mixed{standalone{ks: s.o.Keyspace}, revision.SecretsLevel - 1}
-	s.o.Cluster = cluster
-	s.makes(files(policies("api"), "rules: [{key: all, policy: api}]"), 1, "api")
-	s.refuses(files(secret), Upgrading, "a secret: key, which needs stint 0.9")
-	s.withFiles(secret)
-	cluster.level = revision.SecretsLevel
-	s.withFiles(secret)
-	if now := s.State(); now.Current.Number != 2 || s.o.Keyspace.PolicyLevel() != revision.SecretsLevel {
-		t.Errorf("after the upgrade: revision %d at level %d, refused: %q", now.Current.Number, s.o.Keyspace.PolicyLevel(), now.Refused)
 	}
 }
 

@@ -64,8 +64,8 @@ func unpackIfMemoryAllows(k revision.Kind, packed string, copies int64) ([]revis
 const freeMemoryTimeout = 3 * time.Second
 
 // checkPeerMemory returns an error if another node lacks the memory to load the rules, which every node must do
-// once they are stored. need is in bytes. Nodes that are down, or too old to report their memory, do not block the
-// change.
+// once they are stored. need is in bytes. Nodes that do not report their memory, as when they are down, do not block
+// the change.
 func (c *Controller) checkPeerMemory(ctx context.Context, need int64, rollback bool) error {
 	if need <= memlimit.Small {
 		return nil

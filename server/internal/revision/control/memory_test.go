@@ -99,7 +99,7 @@ func TestChangeMustFitEveryNode(t *testing.T) {
 	s.o.Cluster = withPeers{s.o.Cluster, map[string]response{
 		"large": own,
 		"small": {Served: true, Room: new(int64(16 << 20))},
-		"old":   {Served: true, Error: errUpgrading},
+		"busy":  {Served: true, Error: errNoLeader},
 	}}
 	_, err := s.Change(t.Context(), files(dense(notSmall)))
 	const want = "node small could not load the files: loading takes at least 17 MiB of memory, and there is room for 16 MiB: " +

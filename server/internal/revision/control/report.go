@@ -40,7 +40,7 @@ func (c *Controller) localReport(m members) *nodeReport {
 	self := m.byID[m.self]
 	r := revision.Report{Node: self.NodeID, Shard: self.shard, Users: c.o.Users(), Files: map[revision.Kind]revision.FileReport{}}
 	if _, single := c.o.Cluster.(standalone); single {
-		r.Users = "" // there are no peers to compare with, and storing a report would raise the format level
+		r.Users = "" // there are no peers to compare with
 	}
 	for _, f := range c.o.Files {
 		loaded, err := f.Loaded()
@@ -72,9 +72,6 @@ func (c *Controller) reportIfChanged(ctx context.Context) error {
 	}
 	if !m.has(m.self) || m.leader == "" {
 		return errNoLeader
-	}
-	if c.isUpgrading() {
-		return errUpgrading
 	}
 	changing := func(f File) bool { return f.Changing(ctx) }
 	for end := time.Now().Add(batchWait); slices.ContainsFunc(c.o.Files, changing) && time.Now().Before(end); {
@@ -139,8 +136,6 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 	stored, err := c.sendReport(ctx)
 	c.activateRevision()
 	switch {
-	case hasCode(err, Upgrading): // not an error: until the upgrade ends, each node uses its own files
-		return nil
 	case err != nil:
 		err = &Error{toError(err).Code, "the files were reloaded, but cannot take effect until they are reported to the leader; this node keeps retrying: " + err.Error()}
 		c.o.Log.Warn(err.Error())

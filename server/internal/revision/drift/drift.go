@@ -238,12 +238,11 @@ func (c *checker) checkStoredState() {
 			Text: "it uses its own rules files, and cannot make revisions. Upgrade it to the version of the other nodes, or restore a backup",
 		})
 	} else if c.Unstored {
-		// If no configuration is stored yet, this finding never becomes a problem. The cluster may be in a rolling
-		// upgrade, which has no time limit.
+		// If no configuration is stored yet, this finding never becomes a problem, because the node's own files apply.
 		f := Finding{Cause: Unreported, Self: true, Count: 1, Title: "The files of this node are not reported yet"}
 		f.Text = "the files cannot be adopted until the leader (shard 1's, if sharded) has stored this node's report. That needs a quorum, so start the nodes that are down; this node keeps trying"
 		if s.Empty() {
-			f.Text = "revisions begin when there is a quorum and every node runs this version of stint. Until then, nodes use their own files"
+			f.Text = "revisions begin when there is a quorum. Until then, nodes use their own files"
 		} else {
 			f.Since = c.differenceStart(self, "", "", time.Time{})
 			f.Problem = c.isPastGrace(f.Since)

@@ -127,7 +127,7 @@ func TestWhatKeepsARevisionFromWorkingIsAProblemAtOnce(t *testing.T) {
 	}
 }
 
-func TestALongUpgradeIsNoProblem(t *testing.T) {
+func TestALongWaitForTheFirstRevisionIsNoProblem(t *testing.T) {
 	var m Monitor
 	o := observe("", "", "a=F*/U")
 	o.State, o.Voters, o.Unstored = revision.Decode(nil), []string{"a", "b", "c"}, true
