@@ -332,13 +332,6 @@ func (s *Server) logOutage(active bool, reason string, answered int64) {
 // Info returns the server's runtime state and statistics.
 func (s *Server) Info() *introspect.Server { return s.info }
 
-// ReloadPolicies reads the policies file again, if there is one, and applies it.
-func (s *Server) ReloadPolicies() {
-	if s.cfg.Policies != nil {
-		s.cfg.Policies.Reload(s.info.Asker.Store)
-	}
-}
-
 func (s *Server) newSession(c transport.ConnInfo) transport.Session {
 	return session.New(s.info, session.Info{
 		ID: c.ID, Addr: clientAddrString(c.Remote, c.Local), LocalAddr: c.Local.String(), Unix: c.Unix,

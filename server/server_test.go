@@ -317,9 +317,10 @@ func TestSettingsThatChangeTakeEffect(t *testing.T) {
 // TestAFixedSettingNamesItsFlag fails when a refused CONFIG SET does not say
 // how the setting is changed.
 func TestAFixedSettingNamesItsFlag(t *testing.T) {
-	c := dial(t, start(t, nil).Addrs()[0])
-	for _, s := range Settings() {
-		if s.Changeable {
+	server := start(t, nil)
+	c := dial(t, server.Addrs()[0])
+	for _, s := range server.Info().Config {
+		if s.Set != nil {
 			continue
 		}
 		want := "-ERR CONFIG SET failed (possibly related to argument '" + s.Name + "') - can't set immutable config"
@@ -333,11 +334,11 @@ func TestAFixedSettingNamesItsFlag(t *testing.T) {
 // TestSettingsAreThoseOfConfig fails when documents are made from other
 // settings than CONFIG shows.
 func TestSettingsAreThoseOfConfig(t *testing.T) {
-	c := dial(t, start(t, nil).Addrs()[0])
-	all := Settings()
+	server := start(t, nil)
+	c, all := dial(t, server.Addrs()[0]), server.Info().Config
 	changeable := 0
 	for _, s := range all {
-		if s.Changeable {
+		if s.Set != nil {
 			changeable++
 		}
 		if got := c.do(1, "CONFIG GET "+s.Name); got != "*2" {

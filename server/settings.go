@@ -30,23 +30,6 @@ const (
 	maxIdleTimeout = (1<<31 - 1) * time.Second
 )
 
-// Setting describes one CONFIG setting, for the documentation.
-type Setting struct {
-	Name       string // the name in CONFIG GET and CONFIG SET
-	Flag       string // the command line flag, without dashes; empty if no flag sets it
-	Changeable bool   // CONFIG SET can change it, until the next restart
-}
-
-// Settings lists the settings of CONFIG, in the order of their declaration.
-func Settings() []Setting {
-	var all []Setting
-	// A nil Server is safe here, because the Get and Set functions are not called.
-	for _, p := range (*Server)(nil).configParams() {
-		all = append(all, Setting{p.Name, p.Flag, p.Set != nil})
-	}
-	return all
-}
-
 // initConfigParams fills the table for CONFIG GET and CONFIG SET.
 func (s *Server) initConfigParams() {
 	s.info.Config = s.configParams()

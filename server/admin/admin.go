@@ -47,14 +47,9 @@ type Server struct {
 	stopping atomic.Bool
 }
 
-// Serve serves a node's metrics, health probes and admin UI at addr, a host:port. Errors come from net.Listen.
-func Serve(ctx context.Context, addr string, node *introspect.Server, log *slog.Logger) (*Server, error) {
-	return ServeTLS(ctx, addr, nil, node, log)
-}
-
-// ServeTLS is like Serve, but addr may also be tls:host:port. On a TLS address, if certs has CAs, all paths but
-// /healthz and /readyz need a client certificate.
-func ServeTLS(ctx context.Context, addr string, certs *transport.Certificates, node *introspect.Server, log *slog.Logger) (*Server, error) {
+// Serve serves a node's metrics, health probes and admin UI at addr, which is host:port or tls:host:port. On a TLS
+// address, if certs has CAs, all paths but /healthz and /readyz need a client certificate.
+func Serve(ctx context.Context, addr string, certs *transport.Certificates, node *introspect.Server, log *slog.Logger) (*Server, error) {
 	// HTTP/2 gains nothing with one request per connection. It is offered only to detect an Envoy that calls the
 	// wrong port.
 	l, secure, err := port.Listen(ctx, addr, &port.TLS{Certificates: certs, Protocols: []string{"http/1.1", "h2"}, Optional: true})

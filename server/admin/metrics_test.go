@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
@@ -365,7 +366,7 @@ func TestLabelsNeverHaveWhatClientsSend(t *testing.T) {
 	}
 	requests := []store.Request{{Args: args, Cmd: cmd.Index(), Proto: 2}, {Args: args, Cmd: cmd.Index(), Proto: 2}}
 	const now = 1_700_000_000_000_000_000
-	clock := local.NewClock(0)
+	clock := local.NewClockFrom(nil, 0)
 	clock.Freeze(now)
 	local.New(ks, clock, &command.Executor{Table: table}).Run(&store.Batch{Requests: requests})
 

@@ -26,7 +26,7 @@ import (
 // start runs a server on loopback until the test ends.
 func start(t *testing.T, node *introspect.Server) *Server {
 	t.Helper()
-	s, err := Serve(t.Context(), "127.0.0.1:0", node, discard())
+	s, err := Serve(t.Context(), "127.0.0.1:0", nil, node, discard())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -274,7 +274,7 @@ func TestShutdownCutsOffWhenTimeIsUp(t *testing.T) {
 
 func TestServeSaysWhyItCannotListen(t *testing.T) {
 	first := start(t, full())
-	_, err := Serve(t.Context(), first.Addr.String(), full(), discard())
+	_, err := Serve(t.Context(), first.Addr.String(), nil, full(), discard())
 	var op *net.OpError
 	if !errors.Is(err, syscall.EADDRINUSE) || !errors.As(err, &op) || op.Op != "listen" {
 		t.Errorf("a port that is taken: %v", err)

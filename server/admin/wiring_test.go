@@ -11,7 +11,7 @@ import (
 func TestChecksOnTheAdminPortAreReported(t *testing.T) {
 	var log strings.Builder
 	node := empty()
-	s, err := Serve(t.Context(), "127.0.0.1:0", node, slog.New(slog.NewTextHandler(&log, nil)))
+	s, err := Serve(t.Context(), "127.0.0.1:0", nil, node, slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp/resptest"
 )
 
@@ -209,7 +210,7 @@ func TestEveryDecisionHasAnAnswerInEveryMode(t *testing.T) {
 		{"POLICY GET p", "error", "error"},
 		// Wrong arguments get the error that they deserve.
 		{"THROTTLE k 9 x", "-ERR invalid rate 'x': want N or N/P with P like 30s, m, 1h", "-ERR invalid rate 'x': want N or N/P with P like 30s, m, 1h"},
-		{"ACQUIRE k 9 30 ID", "-" + command.ErrIDMissing, "-" + command.ErrIDMissing},
+		{"ACQUIRE k 9 30 ID", "-" + check.ErrLeaseIDMissing, "-" + check.ErrLeaseIDMissing},
 		{"LIMIT nope k", "[:1 :0 :0 :0 :0 +open]", "[:0 :0 :0 :1000 :0 +closed]"},
 		{"LIMIT nope k 7 ATMOST", "[:7 :0 :0 :0 :0 +open]", "[:0 :0 :0 :1000 :0 +closed]"},
 		{"LIMIT nope k ID a", "[:1 :0 :0 :0 :0 +open nil]", "[:0 :0 :0 :1000 :0 +closed nil]"},

@@ -93,16 +93,6 @@ func readPeriod(reply *check.Reader) (p Period, ok bool) {
 	return p, unread >= 0 && reply.Err() == nil
 }
 
-// Usage calls f for each row that Periods returns. fields holds start_ms, end_ms, used, limit, remaining and
-// exempt.
-func (a *Asker) Usage(name, key string, f func(period string, fields [6]int64)) error {
-	periods, err := a.Periods(name, key)
-	for _, p := range periods {
-		f(p.Period, [6]int64{p.StartMs, p.EndMs, p.Used, p.Limit, p.Remaining, p.Exempt})
-	}
-	return err
-}
-
 // sendCommand sends one command as the first batch of the query, and returns a reader of its reply.
 func (q *query) sendCommand(args [][]byte) (check.Reader, *Error) {
 	if err := q.addRequest(args); err != nil {

@@ -25,13 +25,3 @@ func (a *Asker) AnswerLostShard(r *store.Request, modes []policy.FailMode, why s
 	}
 	return reply, verdict == check.Fail
 }
-
-// StandIn calls AnswerLostShard with denied set to false, and returns nil if the request failed. The server does
-// not use it; it is kept for API compatibility.
-func (a *Asker) StandIn(r *store.Request, modes []policy.FailMode, why string) []byte {
-	reply, failed := a.AnswerLostShard(r, modes, why, false)
-	if failed {
-		return nil
-	}
-	return reply
-}

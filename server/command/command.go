@@ -32,7 +32,7 @@ import (
 // Conn handles that call. Otherwise Conn handles unknown subcommands.
 type Command struct {
 	Name    string // lower case; for a subcommand only its own part, "setname"
-	Group   string // one of Groups
+	Group   string // its family in the documentation, such as "limits"
 	Syntax  string // the arguments after the name as in the documentation: key capacity [cost] [PEEK | FORCE]
 	Summary string // one sentence without a full stop
 	Since   string // first stint release that has the command; a subcommand inherits its container's if empty
@@ -132,9 +132,6 @@ func (c *Command) Takes(n int) bool {
 	}
 	return n >= -c.Arity
 }
-
-// Groups are the families of commands in the order of the documentation.
-var Groups = []string{"limits", "policies", "strings", "hashes", "lists", "sets", "sorted sets", "scripts", "transactions", "messages", "keys", "connection", "server", "cluster"}
 
 // Flags say what a command does, for the session and for COMMAND.
 type Flags uint16

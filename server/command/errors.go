@@ -25,7 +25,6 @@ const (
 	ErrNoRefund   = "WRONGTYPE the key holds leases, which REFUND cannot give back: use RELEASE"
 	ErrOOM        = "OOM the memory limit is reached: nothing new can be stored until keys expire or --max-memory is raised"
 	ErrLeaseCost  = "ERR the lease with this id has another cost: renew it with the same cost, or use a new id"
-	ErrIDMissing  = check.ErrLeaseIDMissing
 	ErrNoAuth     = "NOAUTH Authentication required."
 	ErrWrongPass  = "WRONGPASS invalid username-password pair or user is disabled."
 	ErrNoProto    = "NOPROTO unsupported protocol version"
@@ -128,14 +127,6 @@ func ErrPattern(arg []byte) string {
 
 // ErrOption is the error for an unknown option. want lists the valid ones, as in "PEEK, FORCE or ATMOST".
 func ErrOption(arg []byte, want string) string { return ErrInvalid("option", arg, want) }
-
-// ErrOptionTwice is the error for an option given more than once.
-func ErrOptionTwice(option string) string { return check.ErrOptionTwice(option) }
-
-// ErrOptionsExclude is the error for two options that exclude each other.
-func ErrOptionsExclude(a, b string) string {
-	return check.ErrOptionsExclude(a, b)
-}
 
 // ErrEngine converts an engine error to an error line.
 func ErrEngine(err error) string {

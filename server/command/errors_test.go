@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // The first word of an error is what programs match, and the rest is what
@@ -17,8 +18,8 @@ func TestErrorLines(t *testing.T) {
 	arg := []byte("5/x")
 	for _, c := range []struct{ got, want string }{
 		{ErrOption(arg, "PEEK or FORCE"), "ERR invalid option '5/x': want PEEK or FORCE"},
-		{ErrOptionTwice("PEEK"), "ERR option PEEK is given twice"},
-		{ErrOptionsExclude("PEEK", "FORCE"), "ERR options PEEK and FORCE cannot be used together"},
+		{check.ErrOptionTwice("PEEK"), "ERR option PEEK is given twice"},
+		{check.ErrOptionsExclude("PEEK", "FORCE"), "ERR options PEEK and FORCE cannot be used together"},
 		{ErrFill([]byte("9"), []byte("1/w")), "ERR capacity '9' at rate '1/w' takes more than 146 years to fill: want a lower capacity or a higher rate"},
 		{ErrArity(commands.Named([]byte("del"))), "ERR wrong number of arguments for 'del' command"},
 		{ErrArity(commands.Named([]byte("throttle"))), "ERR wrong number of arguments for 'throttle' command: THROTTLE key capacity rate [cost] [PEEK | FORCE | ATMOST] [ID id [TTL period]]"},

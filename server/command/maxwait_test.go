@@ -33,16 +33,3 @@ func TestTheTailOfLimitAll(t *testing.T) {
 		}
 	}
 }
-
-func TestAPartOfLimitAllIsValidIfTheWholeIs(t *testing.T) {
-	for rest, want := range map[string]string{
-		"b k 1 ID x MAXWAIT 1s TTL 1m": " MAXWAIT 1s", "b k 1 ID x TTL 1m": "", "b k 1 TTL 1m": " TTL 1m", "b k 1 ID x TTL 25h": " TTL 25h",
-	} {
-		const part = "LIMITALL a k 1"
-		args := split(part + " " + rest)
-		cmd, _ := commands.Find(args)
-		if got := string(bytes.Join(AppendLimitsTail(split(part), cmd, args), []byte(" "))); got != part+want {
-			t.Errorf("with %s: %s", rest, got)
-		}
-	}
-}

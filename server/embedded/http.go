@@ -45,7 +45,7 @@ func (s *Server) startHTTPServers(ctx context.Context) (err error) {
 	s.info.DescribeRules = s.catalog.Describe
 	service := rls.Service{Call: e.Call, HasRules: e.HasRules, Wiring: &h.Asker.Wiring, Log: s.log}
 	if s.cfg.HTTPAddr != "" {
-		s.http, err = gateway.ServeTLS(ctx, s.cfg.HTTPAddr, s.secrets.certs, h, s.log)
+		s.http, err = gateway.Serve(ctx, s.cfg.HTTPAddr, s.secrets.certs, h, s.log)
 		if err != nil {
 			return listenError(err, "http-addr")
 		}
@@ -58,7 +58,7 @@ func (s *Server) startHTTPServers(ctx context.Context) (err error) {
 		}
 	}
 	if s.cfg.AdminAddr != "" {
-		s.admin, err = admin.ServeTLS(ctx, s.cfg.AdminAddr, s.secrets.certs, s.info, s.log)
+		s.admin, err = admin.Serve(ctx, s.cfg.AdminAddr, s.secrets.certs, s.info, s.log)
 	}
 	return listenError(err, "admin-addr")
 }

@@ -3,6 +3,8 @@ package embedded
 import (
 	"bufio"
 	"context"
+	"crypto/sha1"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -10,7 +12,6 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/server/resp"
-	"github.com/stint-dev/stint/server/script"
 )
 
 // pipelined sends inline commands, separated by semicolons, in one write on a new connection. An error is
@@ -74,7 +75,7 @@ func scriptLeader(t *testing.T, nodes ...*Server) (leader *Server) {
 
 const incrScript = "return redis.call('incr','n')"
 
-var incrSHA = script.SHA([]byte(incrScript))
+var incrSHA = fmt.Sprintf("%x", sha1.Sum([]byte(incrScript)))
 
 const loadIncr = `SCRIPT LOAD "` + incrScript + `"`
 

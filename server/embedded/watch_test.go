@@ -157,7 +157,7 @@ func TestWithoutRevisionsALaterLeaderClearsAFailedReload(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err = source.TryReload(t.Context(), noQuorum{}); err == nil || ignoreUnappliedError(err) != nil || w.s.policiesAppliedSinceError(err) {
+		if err = source.Load(t.Context(), watch.Attempt{Trigger: watch.Signal}, noQuorum{}); err == nil || ignoreUnappliedError(err) != nil || w.s.policiesAppliedSinceError(err) {
 			t.Fatalf("without a quorum: %v", err)
 		}
 		w.replicate(policiesWith(7))

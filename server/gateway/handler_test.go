@@ -227,7 +227,7 @@ func TestEnvoyHasItsPaths(t *testing.T) {
 }
 
 func TestHTTP2WithoutTLS(t *testing.T) {
-	s, err := Serve(t.Context(), "127.0.0.1:0", newHandler(t, "api 3 1/s"), slog.New(slog.DiscardHandler))
+	s, err := Serve(t.Context(), "127.0.0.1:0", nil, newHandler(t, "api 3 1/s"), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -50,15 +50,9 @@ type Server struct {
 	ended chan struct{} // closed when the serving goroutine exits
 }
 
-// Serve serves h without TLS at addr, which has the form host:port. It accepts HTTP/1.1 and HTTP/2; Envoy uses the
-// latter.
-func Serve(ctx context.Context, addr string, h *Handler, log *slog.Logger) (*Server, error) {
-	return ServeTLS(ctx, addr, nil, h, log)
-}
-
-// ServeTLS is like Serve, but addr may also be tls:host:port. Each connection uses the certificates that are
-// current when it is accepted.
-func ServeTLS(ctx context.Context, addr string, certs *transport.Certificates, h *Handler, log *slog.Logger) (*Server, error) {
+// Serve serves h at addr, which is host:port or tls:host:port. It accepts HTTP/1.1 and HTTP/2; Envoy uses the latter.
+// Each TLS connection uses the certificates that are current when it is accepted.
+func Serve(ctx context.Context, addr string, certs *transport.Certificates, h *Handler, log *slog.Logger) (*Server, error) {
 	l, secure, err := port.Listen(ctx, addr, &port.TLS{Certificates: certs, Protocols: []string{"h2", "http/1.1"}})
 	if err != nil {
 		return nil, err

@@ -58,7 +58,7 @@ func TestResetsAreBounded(t *testing.T) {
 		<-release
 		now.Add(-1)
 	})
-	s, err := Serve(t.Context(), "127.0.0.1:0", h, slog.New(slog.DiscardHandler))
+	s, err := Serve(t.Context(), "127.0.0.1:0", nil, h, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

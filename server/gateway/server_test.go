@@ -116,7 +116,7 @@ func TestAPanicCutsOffOneRequest(t *testing.T) {
 }
 
 func TestLargeHeadersAreRefused(t *testing.T) {
-	s, err := Serve(t.Context(), "127.0.0.1:0", newHandler(t), slog.New(slog.DiscardHandler))
+	s, err := Serve(t.Context(), "127.0.0.1:0", nil, newHandler(t), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

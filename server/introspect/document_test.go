@@ -191,7 +191,7 @@ func wrapped(usage string) string {
 // redisNames returns a table of the commands that work as in Redis.
 func redisNames(t *command.Table) string {
 	rows := []string{"| group | commands |", "| --- | --- |"}
-	for _, group := range command.Groups {
+	for _, group := range commandGroups {
 		var names []string
 		for _, c := range callable(t) {
 			if c.Group == group && worksAsInRedis(c) {

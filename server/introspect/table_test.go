@@ -20,8 +20,8 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 		if c.FullName() == "" || c.Name != strings.ToLower(c.Name) {
 			t.Errorf("%q: the name must be in lower case", c.FullName())
 		}
-		if c.Summary == "" || strings.HasSuffix(c.Summary, ".") || c.Since == "" || !slices.Contains(command.Groups, c.Group) {
-			t.Errorf("%s: summary %q, since %q, group %q: want a text without a full stop, a version, and one of command.Groups", c.FullName(), c.Summary, c.Since, c.Group)
+		if c.Summary == "" || strings.HasSuffix(c.Summary, ".") || c.Since == "" || !slices.Contains(commandGroups, c.Group) {
+			t.Errorf("%s: summary %q, since %q, group %q: want a text without a full stop, a version, and one of commandGroups", c.FullName(), c.Summary, c.Since, c.Group)
 		}
 		n := 0
 		for _, has := range []bool{c.Run != nil, c.Conn != nil, c.Sub != nil} {
@@ -224,3 +224,6 @@ func syntaxParts(syntax string) (parts []string) {
 	}
 	return append(parts, syntax[start:])
 }
+
+// commandGroups are the families of commands in the order of the documentation.
+var commandGroups = []string{"limits", "policies", "strings", "hashes", "lists", "sets", "sorted sets", "scripts", "transactions", "messages", "keys", "connection", "server", "cluster"}

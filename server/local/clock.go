@@ -38,10 +38,8 @@ const wallOffsetTolerance = int64(100 * time.Millisecond)
 // running is the value of Clock.frozen while the clock runs.
 const running = -1
 
-// NewClock returns a running clock. latest is a lower bound for its start time, in Unix ns.
-func NewClock(latest int64) *Clock { return NewClockFrom(nil, latest) }
-
-// NewClockFrom is like NewClock, but calls the given function to read the time. A nil function means time.Now.
+// NewClockFrom returns a running clock that reads the time from now, or from time.Now if now is nil. latest is a lower
+// bound for its start time, in Unix ns.
 func NewClockFrom(now func() time.Time, latest int64) *Clock {
 	c := &Clock{read: now, replaced: now != nil}
 	if now == nil {

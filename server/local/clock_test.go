@@ -115,7 +115,7 @@ func TestAClockFrozenInTheFutureGoesOnFromThere(t *testing.T) {
 
 // TestTheClockIsMonotonicForManyReaders runs the real clock.
 func TestTheClockIsMonotonicForManyReaders(t *testing.T) {
-	c := NewClock(0)
+	c := NewClockFrom(nil, 0)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {

@@ -91,7 +91,7 @@ func (j *journaled) restart() {
 	j.ks = j.recovered(len(j.records))
 	j.ks.SetJournal(j)
 	j.ks.TrackPatches()
-	j.Store = local.New(j.ks, local.NewClock(0), &command.Executor{Table: j.table})
+	j.Store = local.New(j.ks, local.NewClockFrom(nil, 0), &command.Executor{Table: j.table})
 	j.FreezeClock(epoch)
 }
 

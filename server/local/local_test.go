@@ -38,7 +38,7 @@ func newStore(t testing.TB) (*engine.Keyspace, *local.Store) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ks, local.New(ks, local.NewClock(0), &command.Executor{Table: commands})
+	return ks, local.New(ks, local.NewClockFrom(nil, 0), &command.Executor{Table: commands})
 }
 
 // run decides one batch.
@@ -117,7 +117,7 @@ func TestAPanicLeavesNoLock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := local.New(ks, local.NewClock(0), &panicker{command.Executor{Table: commands}})
+	s := local.New(ks, local.NewClockFrom(nil, 0), &panicker{command.Executor{Table: commands}})
 	for i := range 6 {
 		b := store.Batch{Requests: []store.Request{request(t, "THROTTLE", "a", "9", "1/d"), request(t, "TYPE", "a")}, Atomic: i%2 == 0}
 		func() {

@@ -59,7 +59,7 @@ func TestActionsKeepABillingDay(t *testing.T) {
 			if got := parseFields(n.do("OVERRIDE GET p k")).text("override"); got != day {
 				t.Errorf("after %s the override is %q, want %q", actions, got, day)
 			}
-			if err := End(t.Context(), n, "p:k"); err != nil || n.look("p:k").BillingDay != 20 {
+			if err := endTop(t.Context(), n, "p:k"); err != nil || n.look("p:k").BillingDay != 20 {
 				t.Errorf("the day does not end: %v", err)
 			}
 		}
@@ -72,7 +72,7 @@ func TestABillingDayRefillsNothing(t *testing.T) {
 		n := newNode(t)
 		n.do("POLICY SET p calendar-window 9 month")
 		n.do("LIMIT p k 9")
-		if err := Except(t.Context(), n, "p:k", Rule{Words: strings.Fields(words)}); err != nil {
+		if err := except(t.Context(), n, "p:k", Rule{Words: strings.Fields(words)}); err != nil {
 			t.Fatal(err)
 		}
 		if k := n.look("p:k"); k.Allowed || k.UntilMs != start+untilThe15th {
@@ -90,7 +90,7 @@ func TestABillingDayKeepsTheException(t *testing.T) {
 			n.do("OVERRIDE SET p k " + rule + " NOTE unpaid" + length)
 			n.at(3_600_000)
 			n.do("OVERRIDE SET p k DAY 7")
-			if err := Except(t.Context(), n, "p:k", Rule{Words: []string{"day", "15"}}); err != nil {
+			if err := except(t.Context(), n, "p:k", Rule{Words: []string{"day", "15"}}); err != nil {
 				t.Fatal(err)
 			}
 			f := parseFields(n.do("OVERRIDE GET p k"))
@@ -99,7 +99,7 @@ func TestABillingDayKeepsTheException(t *testing.T) {
 			}
 			n.at(2 * 3_600_000)
 			if length == "" {
-				if err := End(t.Context(), n, "p:k"); err != nil {
+				if err := endTop(t.Context(), n, "p:k"); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -116,7 +116,7 @@ func TestABillingDayKeepsTheBlockOfAnAddress(t *testing.T) {
 		n.do("POLICY SET p calendar-window 9 month")
 		n.do("OVERRIDE SET p " + blocked + " BLOCK")
 		n.do("OVERRIDE SET p ip=10.0.0.1 DAY 7")
-		err := Except(t.Context(), n, "p:ip=10.0.0.1", Rule{Words: []string{"day", "15"}})
+		err := except(t.Context(), n, "p:ip=10.0.0.1", Rule{Words: []string{"day", "15"}})
 		if err == nil || !strings.Contains(err.Error(), "which has no billing day") {
 			t.Errorf("%s: %v", blocked, err)
 		}

@@ -32,7 +32,7 @@ func newNodeWith(t *testing.T, rules command.Rules) *node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{t: t, clock: local.NewClock(0)}
+	n := &node{t: t, clock: local.NewClockFrom(nil, 0)}
 	n.at(0)
 	info := &introspect.Server{Clock: n.clock.Now, Keyspace: func() engine.Stats { return ks.Stats(n.clock.Now()) }}
 	info.AskNodes = func(_ context.Context, q store.Query) []store.NodeCounts {
@@ -65,4 +65,22 @@ func (n *node) look(key string) *Key {
 		n.t.Fatalf("%s: %v", key, err)
 	}
 	return k
+}
+
+// except looks key up and sets an override on it, as the CLI does.
+func except(ctx context.Context, s Server, key string, r Rule) error {
+	k, err := Look(ctx, s, key)
+	if err != nil {
+		return err
+	}
+	return k.Except(ctx, s, r)
+}
+
+// endTop looks key up and removes its top override, as the CLI does.
+func endTop(ctx context.Context, s Server, key string) error {
+	k, err := Look(ctx, s, key)
+	if err != nil {
+		return err
+	}
+	return k.End(ctx, s, false)
 }

@@ -154,7 +154,7 @@ func TestAMistakeInALimitLeavesABan(t *testing.T) {
 		n.do("LIMIT p k")
 	}
 	for _, r := range []Rule{{Words: []string{"banana"}}, {Words: []string{""}}, {Words: []string{"x10"}, For: "12 moons"}} {
-		if err := Except(t.Context(), n, "p:k", r); err == nil || n.look("p:k").Reason != "banned" {
+		if err := except(t.Context(), n, "p:k", r); err == nil || n.look("p:k").Reason != "banned" {
 			t.Errorf("%v: %v, and then the key is %s", r, err, n.look("p:k").Reason)
 		}
 	}

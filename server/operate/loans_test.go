@@ -87,7 +87,7 @@ func TestChangesNameTheHorizon(t *testing.T) {
 func TestOverrideKeepsLoansAndHorizon(t *testing.T) {
 	for _, more := range []string{"", "; OVERRIDE SET p k BLOCK"} {
 		n := newNode(t).doAll("POLICY SET p 1000 100/s BORROW 5s; BORROW p k a 1000 TTL 1m" + more)
-		if err := Except(t.Context(), n, "p:k", Rule{Words: []string{"x2"}}); err != nil {
+		if err := except(t.Context(), n, "p:k", Rule{Words: []string{"x2"}}); err != nil {
 			t.Fatal(err)
 		}
 		n.do("OVERRIDE DEL p k BLOCK")

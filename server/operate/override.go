@@ -17,17 +17,8 @@ import (
 // ErrNoPolicy is returned for a key that belongs to no policy, and therefore cannot have overrides.
 var ErrNoPolicy = errors.New("the key belongs to no policy, so it cannot have overrides: callers send its limit inline with each request")
 
-// Except sets an override on a key, a caller, an address or a network, as OVERRIDE SET does. It returns an error if
-// the override could not affect any request.
-func Except(ctx context.Context, s Server, key string, r Rule) error {
-	k, err := Look(ctx, s, key)
-	if err != nil {
-		return err
-	}
-	return k.Except(ctx, s, r)
-}
-
-// Except sets an override like the function Except, on a Key that Look has just returned.
+// Except sets an override on a Key that Look has just returned, as OVERRIDE SET does. It returns an error if the
+// override could not affect any request.
 func (k *Key) Except(ctx context.Context, s Server, r Rule) error {
 	if k.Policy == "" {
 		return ErrNoPolicy
@@ -239,19 +230,9 @@ func (k *keyInspector) checkNoInheritedBlock(ctx context.Context, s Server) erro
 	return err
 }
 
-// End removes the top override of a key, a caller, an address or a network, so that the override or limit beneath
-// applies again. It returns an error if the only override is inherited, or if the key was blocked and an inherited
-// block still applies.
-func End(ctx context.Context, s Server, key string) error {
-	k, err := Look(ctx, s, key)
-	if err != nil {
-		return err
-	}
-	return k.End(ctx, s, false)
-}
-
-// End is like the function End, for a Key that Look has just returned. With keepBlock, it removes the highest
-// override that is not a block.
+// End removes the top override of a Key that Look has just returned, so that the override or limit beneath applies
+// again. With keepBlock, it removes the highest override that is not a block. It returns an error if the only
+// override is inherited, or if the key was blocked and an inherited block still applies.
 func (k *Key) End(ctx context.Context, s Server, keepBlock bool) error {
 	if k.Policy == "" {
 		return ErrNoPolicy

@@ -122,7 +122,7 @@ func TestActionsOnABlockedKeyKeepTheBlock(t *testing.T) {
 
 func TestABlockOfAnAddressKeepsTheLimitOfItsCounter(t *testing.T) {
 	n := newRulesNode(t).doAll("OVERRIDE SET @shop shop,remote_address=10.0.0.1 50 1h")
-	n.ok(Except(t.Context(), n, "shop:10.0.0.1", block))
+	n.ok(except(t.Context(), n, "shop:10.0.0.1", block))
 	n.has(n.request("@shop:shop,remote_address=10.0.0.1", "10.0.0.1"), "blocked")
 	n.ok(Unblock(t.Context(), n, "shop:10.0.0.1"))
 	n.has(n.look("shop:10.0.0.1").Why, "all 50 are left")
@@ -159,8 +159,8 @@ func TestAGrantGoesToTheKeyAsTyped(t *testing.T) {
 
 func TestExemptCountersAreListedWithTheirRaises(t *testing.T) {
 	n := newRulesNode(t).doAll("POLICY SET api calendar-window 10 month TIER pro 1000")
-	n.ok(Except(t.Context(), n, "api:ann", Rule{Words: []string{"+500"}}))
-	n.ok(Except(t.Context(), n, "api:ann", Rule{Words: []string{"open"}, For: "1h"}))
+	n.ok(except(t.Context(), n, "api:ann", Rule{Words: []string{"+500"}}))
+	n.ok(except(t.Context(), n, "api:ann", Rule{Words: []string{"open"}, For: "1h"}))
 	n.has(n.look("api:ann").Counters, "{api:ann true 510 510 0}")
 }
 
@@ -244,14 +244,14 @@ func TestAServerWithoutLayersGetsNumbers(t *testing.T) {
 	for _, reply := range []string{"", "ERR " + engine.ErrLevel.Error()} {
 		n, ctx := newNode(t).doAll("POLICY SET p calendar-window 100 month"), t.Context()
 		old := withoutLayers{n, reply}
-		n.ok(Except(ctx, old, "p:k", Rule{Words: []string{"x10"}, Note: "deal"}))
-		n.ok(Except(ctx, old, "p:k", Rule{Words: []string{"+5"}, KeepBlock: true}))
+		n.ok(except(ctx, old, "p:k", Rule{Words: []string{"x10"}, Note: "deal"}))
+		n.ok(except(ctx, old, "p:k", Rule{Words: []string{"+5"}, KeepBlock: true}))
 		n.has(n.look("p:k").Layers, "[{1005 month 1,005 a month deal 0}]")
-		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"+5"}, For: "1h"}), "would be lost when this temporary raise expires")
+		n.has(except(ctx, old, "p:k", Rule{Words: []string{"+5"}, For: "1h"}), "would be lost when this temporary raise expires")
 		n.has(fmt.Sprint(n.look("p:k").Grant(ctx, old, 5, "a")), "0.5 on all nodes")
-		n.ok(End(ctx, old, "p:k"))
-		n.ok(Except(ctx, old, "p:k", block))
-		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"open"}, KeepBlock: true}), "unblock the key first")
+		n.ok(endTop(ctx, old, "p:k"))
+		n.ok(except(ctx, old, "p:k", block))
+		n.has(except(ctx, old, "p:k", Rule{Words: []string{"open"}, KeepBlock: true}), "unblock the key first")
 		n.ok(Unblock(ctx, old, "p:k"))
 		n.has(n.look("p:k").Why, "all 100 are left")
 	}

@@ -62,11 +62,11 @@ func TestASecretReachesItsCompositeKeys(t *testing.T) {
 	n.has(n.searchNames("sk_1"), own)
 	hashed := n.hashSecret("files:sk_1")
 	n.has(n.look(hashed).Counters, own)
-	n.has(Except(t.Context(), n, hashed, block), "give a whole key", own)
+	n.has(except(t.Context(), n, hashed, block), "give a whole key", own)
 	n.ok(Unblock(t.Context(), n, hashed))
 	n.has(n.request(own, from), "ok")
 	n.has(n.request(other, from), "quota")
-	n.ok(Except(t.Context(), n, own, block))
+	n.ok(except(t.Context(), n, own, block))
 	n.has(n.request(own, from), "blocked")
 }
 

@@ -22,8 +22,8 @@ func TestOnlyTheNameAllReachesARoutesSharedCounter(t *testing.T) {
 	n := newNodeWith(t, &rules.Catalog{Requests: web})
 	ctx := t.Context()
 
-	n.has(Except(ctx, n, "route:alice", block), "the keys of @route have the form all")
-	n.ok(Except(ctx, n, "route:"+caller, block))
+	n.has(except(ctx, n, "route:alice", block), "the keys of @route have the form all")
+	n.ok(except(ctx, n, "route:"+caller, block))
 	n.has(n.request("@route:all", caller), "blocked")
 	n.has(n.request("@route:all", other), "ok")
 	n.ok(Unblock(ctx, n, "route:"+caller))
@@ -32,6 +32,6 @@ func TestOnlyTheNameAllReachesARoutesSharedCounter(t *testing.T) {
 	if k := n.look("route:all"); k.Allowed || len(k.Warnings) > 0 {
 		t.Errorf("the spent route: %s %v", k.Why, k.Warnings)
 	}
-	n.ok(Except(ctx, n, "route:all", raise))
+	n.ok(except(ctx, n, "route:all", raise))
 	n.has(n.request("@route:all", other), "ok")
 }

@@ -74,6 +74,6 @@ func strangeReplies(t *testing.T, rounds int) {
 		_, _ = Top(t.Context(), s)
 		_, _ = Named(t.Context(), s, "x")
 		_, _, _ = Exceptions(t.Context(), s, "x")
-		_ = Except(t.Context(), s, "api:x", Rule{Words: []string{"x10"}})
+		_ = except(t.Context(), s, "api:x", Rule{Words: []string{"x10"}})
 	}
 }

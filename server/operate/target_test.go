@@ -110,7 +110,7 @@ func TestChangesReachTheCounter(t *testing.T) {
 		t.Run(c.typed, func(t *testing.T) {
 			n, ctx := newRulesNode(t), t.Context()
 			next := func() string { return n.request(c.counter, c.from) }
-			n.ok(Except(ctx, n, c.typed, block))
+			n.ok(except(ctx, n, c.typed, block))
 			n.has(next(), "blocked")
 			n.has(n.look(c.typed).Reason, "blocked")
 			shown := c.counter
@@ -131,9 +131,9 @@ func TestChangesReachTheCounter(t *testing.T) {
 			n.ok(n.look(c.typed).Act(ctx, n, "raise"))
 			n.has(next(), "ok")
 			n.has(n.look(shown).Why, "8 of 10")
-			n.ok(Except(ctx, n, c.typed, exempt))
+			n.ok(except(ctx, n, c.typed, exempt))
 			n.has(next(), "exempt")
-			n.ok(End(ctx, n, c.typed))
+			n.ok(endTop(ctx, n, c.typed))
 			if left := n.do("OVERRIDE FIND *"); len(left.Items) > 0 {
 				t.Errorf("overrides are left: %v", left)
 			}
@@ -160,35 +160,35 @@ func TestInheritedBlock(t *testing.T) {
 	const net, address, counter = "@shop:198.51.100.0/24", "@shop:198.51.100.7", "@shop:shop,remote_address=198.51.100.7"
 	advice := []string{"stint unblock " + net, "stint override " + address + " open"}
 	n.request(counter, "198.51.100.7")
-	n.ok(Except(ctx, n, counter, raise))
-	n.ok(Except(ctx, n, net, block))
-	n.has(Except(ctx, n, counter, exempt), advice...)
+	n.ok(except(ctx, n, counter, raise))
+	n.ok(except(ctx, n, net, block))
+	n.has(except(ctx, n, counter, exempt), advice...)
 	for _, key := range []string{address, counter} {
 		if k := n.look(key); !k.Inherited || k.Exception.Key != net || !strings.Contains(k.Why, net) || k.Act(ctx, n, "reset") == nil {
 			t.Errorf("%s: %+v", key, k)
 		}
 		n.has(Unblock(ctx, n, key), advice...)
-		n.has(End(ctx, n, key), advice...)
+		n.has(endTop(ctx, n, key), advice...)
 	}
-	n.ok(Except(ctx, n, address, block))
+	n.ok(except(ctx, n, address, block))
 	n.has(Unblock(ctx, n, address), "the key's own override has ended", net)
-	n.ok(Except(ctx, n, address, exempt))
+	n.ok(except(ctx, n, address, exempt))
 	n.has(n.request(counter, "198.51.100.7"), "exempt")
-	n.ok(End(ctx, n, address))
+	n.ok(endTop(ctx, n, address))
 	n.ok(n.look(address).Act(ctx, n, "unblock:"+net))
 	n.has(n.request(counter, "198.51.100.7"), "quota") // its usage stays
-	n.ok(Except(ctx, n, net, exempt))
-	n.has(End(ctx, n, address), "stint override "+net+" --end")
+	n.ok(except(ctx, n, net, exempt))
+	n.has(endTop(ctx, n, address), "stint override "+net+" --end")
 }
 
 func TestSpellingsShareOneOverride(t *testing.T) {
 	for _, keys := range [][2]string{{"api:10.0.0.1", "api:ip=10.0.0.1"}, {"api:ip=10.0.0.1", "api:10.0.0.1"}} {
 		n := newRulesNode(t)
-		n.ok(Except(t.Context(), n, keys[0], block))
+		n.ok(except(t.Context(), n, keys[0], block))
 		n.ok(Unblock(t.Context(), n, keys[1]))
 		n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "ok")
-		n.ok(Except(t.Context(), n, keys[0], block))
-		n.ok(Except(t.Context(), n, keys[1], exempt))
+		n.ok(except(t.Context(), n, keys[0], block))
+		n.ok(except(t.Context(), n, keys[1], exempt))
 		n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "exempt")
 	}
 }
@@ -200,7 +200,7 @@ func TestOverridesThatMiss(t *testing.T) {
 		"login:alice": "have the form ip=*", "shop:user=7": "shop,user=*", "files:bob": "path=*", "files:ann": "'@files:header:X-Api-Key(3)=ann path=/'",
 		"api:198.51.100.*": "write 198.51.100.0/24",
 	} {
-		n.has(Except(ctx, n, key, block), want)
+		n.has(except(ctx, n, key, block), want)
 	}
 	if left := n.do("OVERRIDE FIND *"); len(left.Items) > 0 {
 		t.Errorf("overrides were set: %v", left)
@@ -210,10 +210,10 @@ func TestOverridesThatMiss(t *testing.T) {
 		"shop:10.0.0.1": "shop,user=* carry no address", "api:header:x-api-key=a": "header:X-Api-Key=*", "login:2001:db8::1": "block @login:2001:db8::/64",
 		"pages:10.0.0.1": "write @pages:10.0.0.1", "pages:10.0.0.2": "write @pages:10.0.0.2 pages is in shadow mode", "pages:x": "shadow mode", "login:10.0.0.1": "[]", "api:alice": "[]",
 	} {
-		n.ok(Except(ctx, n, key, block))
+		n.ok(except(ctx, n, key, block))
 		n.has(n.look(key).Warnings, want)
 	}
-	n.ok(Except(ctx, n, "shop:7", raise))
+	n.ok(except(ctx, n, "shop:7", raise))
 	n.has(n.look("shop:shop,team=7").LimitText(), "70 a day")
 	n.has(n.look("shop:shop,user=7").LimitText(), "10 an hour")
 }
@@ -240,9 +240,9 @@ func TestNamedAddresses(t *testing.T) {
 func TestSearchAddresses(t *testing.T) {
 	n := newRulesNode(t)
 	n.do("LIMIT @login ip=2001:db8::/64")
-	n.ok(Except(t.Context(), n, "shop:10.0.0.0/8", raise))
+	n.ok(except(t.Context(), n, "shop:10.0.0.0/8", raise))
 	n.request("@shop:shop,remote_address=10.0.0.1", "10.0.0.1")
-	n.ok(Except(t.Context(), n, "shop:10.0.0.0/8", block))
+	n.ok(except(t.Context(), n, "shop:10.0.0.0/8", block))
 	for text, want := range map[string]string{
 		"[2001:DB8::7]:80": "@login:2001:db8::7", "10.9.9.9": "@shop:10.9.9.9", "shop:10.1.1.1/8": "@shop:10.0.0.0/8",
 		"10.0.0.1": "@shop:shop,remote_address=10.0.0.1", "10.0.0.": "@shop:10.0.0.0/8 @shop:shop,remote_address=10.0.0.1",
@@ -281,11 +281,11 @@ func TestServerWithoutRules(t *testing.T) {
 	n.do("LIMIT api shop,remote_address=10.0.0.1")
 	n.has(fmt.Sprint(Search(ctx, old, "10.0.0.1", "")), "api:ip=10.0.0.1")
 	n.has(fmt.Sprint(Named(ctx, old, "alice")), "[api:alice]")
-	n.ok(Except(ctx, old, "api:10.0.0.1", block))
+	n.ok(except(ctx, old, "api:10.0.0.1", block))
 	n.has(n.do("OVERRIDE LIST api"), "ip=10.0.0.1")
 	n.ok(Unblock(ctx, old, "api:10.0.0.1"))
 	n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "quota") // its usage stays
-	n.has(Except(ctx, old, "api:10.0.0.0/8", block), "upgrade")
+	n.has(except(ctx, old, "api:10.0.0.0/8", block), "upgrade")
 }
 
 func TestAValueFromTheURIIsFoundAsCallersSpellIt(t *testing.T) {
@@ -295,5 +295,5 @@ func TestAValueFromTheURIIsFoundAsCallersSpellIt(t *testing.T) {
 	for _, typed := range []string{"users:007", "users:Alice"} {
 		n.has(n.look(typed).inspector.key, key)
 	}
-	n.has(Except(t.Context(), n, "find:query:k=Alice", block), "no request can match the key")
+	n.has(except(t.Context(), n, "find:query:k=Alice", block), "no request can match the key")
 }

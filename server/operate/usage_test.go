@@ -20,7 +20,7 @@ func TestRaisingALimitKeepsUsage(t *testing.T) {
 				n.do("LIMIT p " + key + " 100")
 				n.do("LIMIT p " + key)
 			}
-			if err := Except(t.Context(), n, "p:cli", Rule{Words: []string{"x2"}, For: "1h"}); err != nil {
+			if err := except(t.Context(), n, "p:cli", Rule{Words: []string{"x2"}, For: "1h"}); err != nil {
 				t.Fatal(err)
 			}
 			if err := n.look("p:ui").Act(t.Context(), n, "raise"); err != nil {
@@ -126,7 +126,7 @@ func TestAnOlderServerKeepsTheUsageOfABannedKey(t *testing.T) {
 				t.Errorf("%s, %s: forgot %d, allowed %v with %d left, %v", quota, key, forgot, k.Allowed, k.Remaining, err)
 			}
 		}
-		err := Except(t.Context(), withoutUnban{n}, "p:raised", Rule{Words: []string{"x2"}})
+		err := except(t.Context(), withoutUnban{n}, "p:raised", Rule{Words: []string{"x2"}})
 		if k := n.look("p:raised"); err != nil || !k.Allowed || k.Remaining != 100 {
 			t.Errorf("%s, raised: allowed %v with %d left, %v", quota, k.Allowed, k.Remaining, err)
 		}
@@ -135,7 +135,7 @@ func TestAnOlderServerKeepsTheUsageOfABannedKey(t *testing.T) {
 
 func TestOnlyUnblockFreesLeasesToEndABanOnAnOlderServer(t *testing.T) {
 	n := newNode(t).doAll("POLICY SET p concurrency 2 1h BAN 1 1m 1h; LIMIT p k; LIMIT p k; LIMIT p k")
-	err := Except(t.Context(), withoutUnban{n}, "p:k", Rule{Words: []string{"x2"}})
+	err := except(t.Context(), withoutUnban{n}, "p:k", Rule{Words: []string{"x2"}})
 	if k := n.look("p:k"); err != nil || k.Reason != "banned" || len(k.Holders) != 2 {
 		t.Errorf("after the raise: %s with %v, %v", k.Reason, k.Holders, err)
 	}
@@ -177,11 +177,11 @@ func TestTheEndOfARaiseGivesABucketNothing(t *testing.T) {
 	for _, taken := range []int64{0, 40, 100} {
 		n := newNode(t).doAll("POLICY SET p 100 100/d; LIMIT p k 100")
 		for range 3 {
-			n.ok(Except(t.Context(), n, "p:k", Rule{Words: []string{"x2"}}))
+			n.ok(except(t.Context(), n, "p:k", Rule{Words: []string{"x2"}}))
 			if n.look("p:k").Remaining == 100 {
 				n.do(fmt.Sprint("LIMIT p k ", taken))
 			}
-			n.ok(End(t.Context(), n, "p:k"))
+			n.ok(endTop(t.Context(), n, "p:k"))
 			if left := n.look("p:k").Remaining; left > 100-taken {
 				t.Errorf("%d of the added 100 were taken, and %d are left", taken, left)
 			}

@@ -39,7 +39,7 @@ func newTester(t *testing.T) *tester {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x := &tester{t: t, clock: local.NewClock(0), log: &bytes.Buffer{}}
+	x := &tester{t: t, clock: local.NewClockFrom(nil, 0), log: &bytes.Buffer{}}
 	x.at(0)
 	node := &introspect.Server{
 		Clock: x.clock.Now, Keyspace: func() engine.Stats { return ks.Stats(x.clock.Now()) },

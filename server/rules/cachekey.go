@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// ParseEnvoy is like ReadEnvoy, but takes the contents of the files, as returned by REVISION GET.
+// ParseEnvoy parses Envoy's rules from the contents of their files, as returned by REVISION GET.
 func ParseEnvoy(texts ...[]byte) (*Envoy, error) {
 	files := make([]revision.File, len(texts))
 	for i, text := range texts {

@@ -210,13 +210,8 @@ func (l *EnvoyLimit) FixedWindow(requests uint32, period time.Duration) {
 	l.Policy = []byte("fixed-window:" + strconv.FormatUint(uint64(max(1, requests)), 10) + ":" + limit.PeriodString(int64(period)))
 }
 
-// ReadEnvoy reads the file at path, or all files in a directory whose names end in .yaml or .yml. An error has one
+// loadEnvoy reads the file at path, or all files in a directory whose names end in .yaml or .yml. An error has one
 // to ten lines, as in ReadPolicies.
-func ReadEnvoy(path string) (*Envoy, error) {
-	e, _, err := loadEnvoy(path, nil)
-	return e, err
-}
-
 func loadEnvoy(path string, budget *memlimit.Budget) (*Envoy, *fileParser, error) {
 	files, skipped, err := readFilesWithin(budget, path, true)
 	if err != nil {

@@ -61,14 +61,14 @@ func TestEnvoyFolder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := ReadEnvoy(dir); err == nil || !strings.Contains(err.Error(), "no files whose names end in .yaml") {
+	if _, _, err := loadEnvoy(dir, nil); err == nil || !strings.Contains(err.Error(), "no files whose names end in .yaml") {
 		t.Errorf("an empty folder: %v", err)
 	}
 	write("a.yaml", "domain: a\n")
 	write("b.yml", "---\ndomain: b\ndescriptors:\n- key: user\n  policy: api\n")
 	write("README.md", "no rules")
 	write(".c.yaml", "hidden")
-	e, err := ReadEnvoy(dir)
+	e, _, err := loadEnvoy(dir, nil)
 	if err != nil || !e.Has([]byte("a")) || e.Has([]byte("c")) {
 		t.Fatalf("%+v, %v", e, err)
 	}
@@ -76,10 +76,10 @@ func TestEnvoyFolder(t *testing.T) {
 		t.Errorf("the limit of a user: %+v", l)
 	}
 	write("d.yaml", "domain: b\ndescriptors:\n- key: user\n")
-	if _, err := ReadEnvoy(dir); err == nil || err.Error() != filepath.Join(dir, "d.yaml")+":3:3: there is a descriptor with the same key and value on line 4 of "+filepath.Join(dir, "b.yml") {
+	if _, _, err := loadEnvoy(dir, nil); err == nil || err.Error() != filepath.Join(dir, "d.yaml")+":3:3: there is a descriptor with the same key and value on line 4 of "+filepath.Join(dir, "b.yml") {
 		t.Errorf("a descriptor in two files: %v", err)
 	}
-	if _, err := ReadEnvoy(filepath.Join(dir, "none")); err == nil || !strings.Contains(err.Error(), "no such file") {
+	if _, _, err := loadEnvoy(filepath.Join(dir, "none"), nil); err == nil || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("no file: %v", err)
 	}
 }

@@ -14,7 +14,7 @@ type activeRules[T any] struct {
 	counters countersByLabels
 
 	state   *revision.State
-	local   *loadedFile
+	local   *Parsed
 	id      string // ID of the revision's stored document, or "" if there is none
 	loadErr error  // why the stored document cannot be used
 }
@@ -124,11 +124,8 @@ func (l *Live[T]) rulesInUse() *activeRules[T] {
 // selectActiveRules returns u updated with the revision's rules if the revision manages this kind, or else with the
 // local file's rules.
 func (l *Live[T]) selectActiveRules(u activeRules[T]) activeRules[T] {
-	var own *Parsed
-	u.local = l.last.Load()
-	if u.local != nil {
-		own = u.local.Parsed
-	}
+	own := l.last.Load()
+	u.local = own
 	if l.view != nil {
 		u.state = l.view.State()
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/watch"
 )
 
 // largeFile writes a file with a head and n items, in which # is the item's number and forms take turns.
@@ -90,8 +92,8 @@ func BenchmarkStart(b *testing.B) {
 		run  func() error
 	}{
 		{"policies", func() error { _, err := ReadPolicies(policies); return err }},
-		{"rules", func() error { _, err := ReadRequests(requests); return err }},
-		{"envoy", func() error { _, err := ReadEnvoy(envoy); return err }},
+		{"rules", func() error { _, err := readOptionFile(revision.Rules, requests, watch.Attempt{}); return err }},
+		{"envoy", func() error { _, err := readOptionFile(revision.EnvoyRules, envoy, watch.Attempt{}); return err }},
 		{"store", func() error { begin(); sync(); return nil }},
 		{"idle", func() error { sync(); return nil }},
 	} {

@@ -53,7 +53,7 @@ func (s *synced) sync(requests, descriptors string) *Catalog {
 		return path
 	}
 	s.log.Reset()
-	c, quiet, clock := new(Catalog), slog.New(slog.DiscardHandler), local.NewClock(0)
+	c, quiet, clock := new(Catalog), slog.New(slog.DiscardHandler), local.NewClockFrom(nil, 0)
 	clock.Freeze(syncTime)
 	var err error
 	c.Requests, err = OpenRequests(write("rules: ["+requests+"]"), quiet)

@@ -87,7 +87,7 @@ func TestOnlyAnEditOrARequestMakesAFileTheNewest(t *testing.T) {
 						write(node.path, step.text)
 						var decides store.Store = refusing{err: step.refusal}
 						if step.refusal == nil {
-							decides = local.New(s.ks, local.NewClock(0), nil)
+							decides = local.New(s.ks, local.NewClockFrom(nil, 0), nil)
 						}
 						_ = node.Load(t.Context(), watch.Attempt{Trigger: step.trigger}, decides)
 					}

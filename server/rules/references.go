@@ -91,13 +91,8 @@ func (f *fileParser) policyWarnings(find func(name string) *policy.Policy, expla
 	return all
 }
 
-// LogPolicyWarnings logs the PolicyWarnings if they have changed, or the rules were reloaded, since the last call.
-func (l *Live[T]) LogPolicyWarnings(find func(name string) *policy.Policy) {
-	l.logPolicyWarnings(find, missingPolicyText)
-}
-
-// LogWarningsAgainst is like LogPolicyWarnings, but looks the policies up in set. A policy that a revision has
-// dropped gets a different warning, because it is still enforced.
+// LogWarningsAgainst logs the PolicyWarnings for set if they have changed, or the rules were reloaded, since the last
+// call. A policy that a revision has dropped gets a different warning, because it is still enforced.
 func (l *Live[T]) LogWarningsAgainst(set *policy.Set) {
 	find := func(name string) *policy.Policy {
 		if p := set.Get([]byte(name)); p != nil {
@@ -105,15 +100,12 @@ func (l *Live[T]) LogWarningsAgainst(set *policy.Set) {
 		}
 		return nil
 	}
-	l.logPolicyWarnings(find, func(name string) string {
+	explain := func(name string) string {
 		if p := set.Retired([]byte(name)); p == nil || p.Kind == limit.KindLeases {
 			return missingPolicyText(name)
 		}
 		return "a revision has dropped the policy " + quote(name) + ", whose last definition is enforced only while the revision history keeps it: put the policy back, or remove the rule"
-	})
-}
-
-func (l *Live[T]) logPolicyWarnings(find func(name string) *policy.Policy, explain func(name string) string) {
+	}
 	now := loggedWarnings{l.rulesInUse().parsed, l.activeParseResult().referenceWarnings(find, explain)}
 	if was := l.logged.Swap(&now); was == nil || was.document != now.document || !slices.Equal(was.all, now.all) {
 		logWarnings(l.log, now.all)

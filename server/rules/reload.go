@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
@@ -26,19 +25,13 @@ type Live[T any] struct {
 	// always complete.
 	unknownReason func() string
 
-	last    atomic.Pointer[loadedFile] // the last successful load of the local file, or nil
-	failing atomic.Bool                // the last load of the local file failed
+	last atomic.Pointer[Parsed] // the last successful load of the local file, or nil
 
 	used     atomic.Pointer[activeRules[T]]
 	choosing sync.Mutex
 	parsing  atomic.Bool                    // a goroutine is parsing a stored document while holding l.choosing
 	offered  atomic.Pointer[Parsed]         // see Catalog.Offer
-	logged   atomic.Pointer[loggedWarnings] // the warnings that LogPolicyWarnings last logged
-}
-
-type loadedFile struct {
-	*Parsed
-	at time.Time
+	logged   atomic.Pointer[loggedWarnings] // the warnings that LogWarningsAgainst last logged
 }
 
 // OpenRequests returns a Live for the --rules file at path, and loads the file. If path is empty or loading fails,
@@ -88,11 +81,10 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	if last := l.Loaded(); err == nil && a.Trigger == watch.Change && last != nil {
 		err = rejectDomainOnlyFile(last, p)
 	}
-	l.failing.Store(err != nil)
 	if err != nil {
 		return err
 	}
-	l.last.Store(&loadedFile{p, time.Now()})
+	l.last.Store(p)
 	logWarnings(l.log, p.Warnings())
 	return nil
 }
@@ -116,29 +108,9 @@ func (l *Live[T]) Rules() T { return l.rulesForRequest().rules }
 func (l *Live[T]) Exist() bool { return l != nil && l.rulesForRequest().parsed != nil }
 
 // Loaded returns the last valid content of the file, or nil.
-func (l *Live[T]) Loaded() *Parsed {
-	if r := l.last.Load(); r != nil {
-		return r.Parsed
-	}
-	return nil
-}
+func (l *Live[T]) Loaded() *Parsed { return l.last.Load() }
 
-// State returns the time of the last successful load, and whether the most recent load failed.
-func (l *Live[T]) State() (read time.Time, failing bool) {
-	if r := l.last.Load(); r != nil {
-		read = r.at
-	}
-	return read, l.failing.Load()
-}
-
-// Reload rereads the rules after a SIGHUP. On error, the old rules stay in use.
-func (l *Live[T]) Reload() { _ = l.TryReload() }
-
-// TryReload is like Reload, but also returns the error that it logs.
-func (l *Live[T]) TryReload() error { return l.Load(watch.Attempt{Trigger: watch.Signal}) }
-
-// Load is like TryReload, but uses the given attempt's trigger. Package embedded uses it for triggers other than
-// SIGHUP.
+// Load rereads the rules. On error, which it also logs, the old rules stay in use.
 func (l *Live[T]) Load(a watch.Attempt) error {
 	l.rulesInUse() // activate the old rules first, so that the log can name the rules that the reload removes
 	if err := l.loadLocalFile(a); err != nil {

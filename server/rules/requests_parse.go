@@ -68,9 +68,6 @@ type Request struct {
 	costHeader string          // CostFrom in canonical form; CostFrom stays as written, because Counter is derived from it
 }
 
-// CostIn returns the first value of the header named by r.CostFrom, or "".
-func (r *Request) CostIn(header http.Header) string { return header.Get(r.costHeader) }
-
 // CostsIn returns all values of the header named by r.CostFrom.
 func (r *Request) CostsIn(header http.Header) []string { return header[r.costHeader] }
 
@@ -86,20 +83,6 @@ func (p Part) String() string {
 		return p.From
 	}
 	return p.From + ":" + p.Name
-}
-
-// ReadRequests reads the file at path, of at most 4 MiB. Errors are like those of ReadPolicies.
-func ReadRequests(path string) ([]Request, error) {
-	all, _, err := loadRequests(path)
-	return all, err
-}
-
-func loadRequests(path string) ([]Request, *fileParser, error) {
-	data, err := readConfigFile(path)
-	if err != nil {
-		return nil, nil, err
-	}
-	return decodeRequests(path, data, nil)
 }
 
 func decodeRequests(path string, data []byte, budget *memlimit.Budget) ([]Request, *fileParser, error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/watch"
 )
 
 const requestsExample = `# Limits of the API.
@@ -128,8 +129,8 @@ func TestABadFileChangesNothing(t *testing.T) {
 		failing    bool
 	}{{"rules: [{polcy: two}]", "one", true}, {"rules: [{policy: two}]", "two", false}, {"", "two", true}} {
 		write(c.text)
-		r.Reload()
-		if _, failing := r.State(); r.Rules()[0].Name != c.want || failing != c.failing {
+		failing := r.Load(watch.Attempt{Trigger: watch.Signal}) != nil
+		if r.Rules()[0].Name != c.want || failing != c.failing {
 			t.Errorf("after %q: %+v, failing %v", c.text, r.Rules(), failing)
 		}
 	}

@@ -208,14 +208,6 @@ func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
 // updateTimeout limits the wait for a quorum.
 const updateTimeout = 10 * time.Second
 
-// Reload rereads the file after a SIGHUP and applies it. If the file is invalid, nothing changes.
-func (s *Source) Reload(decides store.Store) { _ = s.TryReload(context.Background(), decides) }
-
-// TryReload is like Reload, but also returns the error that it logs.
-func (s *Source) TryReload(ctx context.Context, decides store.Store) error {
-	return s.Load(ctx, watch.Attempt{Trigger: watch.Signal}, decides)
-}
-
 // unappliedError is returned for a valid file that could not be applied. A later leader may still apply the file
 // without a reload.
 type unappliedError struct {
@@ -228,8 +220,8 @@ func (u unappliedError) Unwrap() error { return u.error }
 // Applied reports whether the file has been applied since the error.
 func (u unappliedError) Applied(tx *engine.Tx) bool { return tx.PolicyFile().Hash == u.hash }
 
-// Load is like TryReload, but uses the given attempt's trigger. Package embedded uses it for triggers other than
-// SIGHUP. If the store is nil, Load only reads the file.
+// Load rereads the file and applies it. If the file is invalid, nothing changes. It logs the error that it returns.
+// If the store is nil, Load only reads the file.
 func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store) error {
 	if err := s.loadLocalFile(a); err != nil {
 		a.Failed("reloading the policies file failed; the previous policies stay in use", s.log, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/watch"
 	"github.com/stint-dev/stint/server/local"
 )
 
@@ -61,9 +62,9 @@ func TestTheFileThatWasReadLastCounts(t *testing.T) {
 	if limit() != 1 || !strings.Contains(log.String(), "another node loaded a different file more recently") {
 		t.Errorf("the limit is %d, the log\n%s", limit(), &log)
 	}
-	decides := local.New(ks, local.NewClock(0), nil)
+	decides := local.New(ks, local.NewClockFrom(nil, 0), nil)
 	writePolicies(t, path, "3")
-	other.Reload(decides)
+	_ = other.Load(t.Context(), watch.Attempt{Trigger: watch.Signal}, decides)
 	if limit() != 3 {
 		t.Errorf("after SIGHUP the limit is %d, the log\n%s", limit(), &log)
 	}
@@ -89,7 +90,7 @@ func TestTheFileThatWasReadLastCounts(t *testing.T) {
 	if err := os.WriteFile(path, []byte("policies:\n  api: {fixed-window: {limit: 5, period: 1h}}\n  more: {fixed-window: {limit: 5, period: 1h}}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	other.Reload(decides)
+	_ = other.Load(t.Context(), watch.Attempt{Trigger: watch.Signal}, decides)
 	if _, failing := other.State(); !failing || limit() != 4 || strings.Contains(log.String(), "in force") {
 		t.Errorf("failing %t, the limit is %d, the log\n%s", failing, limit(), &log)
 	}
@@ -107,7 +108,7 @@ func TestAnotherAlgorithmInTheFileIsLogged(t *testing.T) {
 	_ = s.ks.Begin(0).SetPolicy(p)
 	for _, limit := range []string{"2", "3"} {
 		writePolicies(t, path, limit)
-		source.Reload(local.New(s.ks, local.NewClock(0), nil))
+		_ = source.Load(t.Context(), watch.Attempt{Trigger: watch.Signal}, local.New(s.ks, local.NewClockFrom(nil, 0), nil))
 	}
 	if strings.Count(s.log.String(), "algorithm has changed") != 1 {
 		t.Errorf("want one warning:\n%s", &s.log)

@@ -81,12 +81,12 @@ func TestRulesCountUnderThePolicyOfATier(t *testing.T) {
 	var c Catalog
 	c.Requests, _ = OpenRequests("", slog.New(slog.DiscardHandler))
 	c.Envoy, _ = OpenEnvoy("", slog.New(slog.DiscardHandler))
-	parse := func(k revision.Kind, text string) *loadedFile {
+	parse := func(k revision.Kind, text string) *Parsed {
 		p, err := Parse(k, []revision.File{{Name: "f", Text: []byte(text)}})
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
-		return &loadedFile{Parsed: p}
+		return p
 	}
 	c.Requests.last.Store(parse(revision.Rules, "rules: [{key: header:X-User, no-key: pass, policy: {header: X-Plan, map: {a: q@pro, b: q@gold}, default: q@free}}]"))
 	c.Envoy.last.Store(parse(revision.EnvoyRules, "domain: shop\ndescriptors: [{key: user, policy: q@id}]"))

@@ -43,9 +43,6 @@ func Compile(source []byte, resolve func(name []byte) int32) (*Script, error) {
 // Stop aborts the running script, so that Machine.Run returns ErrStopped. It may be called from Host.Call.
 func Stop() { lua.Stop() }
 
-// SHA returns the hexadecimal SHA-1 digest of source, which identifies the script in EVALSHA.
-func SHA(source []byte) string { return lua.SHA(source) }
-
 func init() {
 	lua.SetUp(stringLibrary(), lua.TableLibrary(), lua.MathLibrary(), bitLibrary(), structLibrary(), msgpackLibrary(), jsonLibrary())
 }

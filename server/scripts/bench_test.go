@@ -21,7 +21,7 @@ func BenchmarkLimiters(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	s := local.New(ks, local.NewClock(0), &command.Executor{Table: table})
+	s := local.New(ks, local.NewClockFrom(nil, 0), &command.Executor{Table: table})
 	batch := store.Batch{Atomic: true}
 	ask := func(words ...[]byte) []byte {
 		cmd, wrong := table.Find(words)

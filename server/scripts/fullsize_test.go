@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/script"
 )
 
 func TestNoArgumentIsAPanicAtFullSize(t *testing.T) { callWithOddValues(t, len(oddValues)) }
@@ -22,11 +21,11 @@ func TestLoadedScriptsStay(t *testing.T) {
 	for i := range 20 {
 		n.do(2, "EVAL", fmt.Sprintf("return %d --%s", i, strings.Repeat("-", 1<<20)), "0")
 	}
-	if got := n.do(2, "EVALSHA", script.SHA([]byte("return 7")), "0"); got != ":7\r\n" {
+	if got := n.do(2, "EVALSHA", shaOf("return 7"), "0"); got != ":7\r\n" {
 		t.Errorf("a loaded script replies %q", got)
 	}
 	first := "return 0 --" + strings.Repeat("-", 1<<20)
-	if got := n.do(2, "EVALSHA", script.SHA([]byte(first)), "0"); !strings.HasPrefix(got, "-NOSCRIPT") {
+	if got := n.do(2, "EVALSHA", shaOf(first), "0"); !strings.HasPrefix(got, "-NOSCRIPT") {
 		t.Errorf("the first of 20 MB of scripts replies %q", got)
 	}
 }

@@ -2,6 +2,8 @@ package scripts_test
 
 import (
 	"context"
+	"crypto/sha1"
+	"fmt"
 	"log/slog"
 	"os"
 	"strconv"
@@ -14,7 +16,6 @@ import (
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/local"
-	"github.com/stint-dev/stint/server/script"
 )
 
 // node runs commands on a keyspace of its own.
@@ -32,12 +33,12 @@ func newNode(t testing.TB) *node {
 	}
 	table := introspect.NewTable(nil)
 	exec := &command.Executor{Table: table, Log: slog.New(slog.DiscardHandler)}
-	return &node{t, ks, table, local.New(ks, local.NewClock(1e18), exec)}
+	return &node{t, ks, table, local.New(ks, local.NewClockFrom(nil, 1e18), exec)}
 }
 
 // with is a node on the same keyspace with another executor.
 func (n *node) with(exec *command.Executor) *node {
-	return &node{n.t, n.ks, n.table, local.New(n.ks, local.NewClock(1e18), exec)}
+	return &node{n.t, n.ks, n.table, local.New(n.ks, local.NewClockFrom(nil, 1e18), exec)}
 }
 
 func (n *node) do(proto uint8, words ...string) string {
@@ -99,7 +100,7 @@ func TestRepliesOfRedis(t *testing.T) {
 		n.do(2, "SET", "str", "abc")
 		n.do(2, "HSET", "h", "a", "1", "b", "2")
 		got := n.do(proto, "EVAL", source, "1", "k", "7", "x")
-		got = strings.ReplaceAll(got, script.SHA([]byte(source)), "SHA")
+		got = strings.ReplaceAll(got, shaOf(source), "SHA")
 		want, err := strconv.Unquote(`"` + strings.ReplaceAll(want, `"`, `\"`) + `"`)
 		if err != nil {
 			t.Fatal(err, want)
@@ -207,3 +208,5 @@ func TestAHoleInAListAsksTheMetatable(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+func shaOf(source string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(source))) }

@@ -5,8 +5,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-
-	"github.com/stint-dev/stint/server/script"
 )
 
 // All lines run on one node, so a setting that outlives its script changes a later reply.
@@ -22,7 +20,7 @@ func TestFlagsAndJSONSettingsAreThoseOfRedis(t *testing.T) {
 		if _, err := fmt.Sscanf(line, "%s %q %q", &command, &source, &want); err != nil {
 			t.Fatal(line, err)
 		}
-		if got := strings.ReplaceAll(n.do(2, command, source, "0"), script.SHA([]byte(source)), "SHA"); got != want {
+		if got := strings.ReplaceAll(n.do(2, command, source, "0"), shaOf(source), "SHA"); got != want {
 			t.Errorf("%s %q\n got %q\nwant %q", command, source, got, want)
 		}
 	}

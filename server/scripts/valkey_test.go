@@ -3,8 +3,6 @@ package scripts_test
 import (
 	"strings"
 	"testing"
-
-	"github.com/stint-dev/stint/server/script"
 )
 
 func TestServerIsASecondNameOfRedis(t *testing.T) {
@@ -33,7 +31,7 @@ func TestServerIsASecondNameOfRedis(t *testing.T) {
 		run := func(name string) string {
 			source := strings.ReplaceAll(c.source, "LIB", name)
 			reply := newNode(t).do(2, "EVAL", source, "1", "k")
-			return strings.ReplaceAll(reply, script.SHA([]byte(source)), "SHA")
+			return strings.ReplaceAll(reply, shaOf(source), "SHA")
 		}
 		server, redis := run("server"), run("redis")
 		if server != redis || !strings.Contains(server, c.want) {

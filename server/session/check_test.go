@@ -31,7 +31,7 @@ func (r *recorded) Run(b *store.Batch) bool {
 // deciding returns a session on a real engine, whose clock stands still.
 func deciding(t testing.TB) *Session {
 	s, _, server := fated(t, policy.FailError)
-	a, clock := &server.Asker, local.NewClock(0)
+	a, clock := &server.Asker, local.NewClockFrom(nil, 0)
 	clock.Freeze(1e18)
 	a.Store, a.Fields = local.New(a.State, clock, &command.Executor{Table: server.Commands}), answer.RateLimit
 	send(s, "POLICY SET api 2 1/s", "POLICY SET ttl 2 1/s", "POLICY SET jobs concurrency 1 1m")

@@ -17,7 +17,7 @@ func newNode(t *testing.T) *Session {
 	if err != nil {
 		t.Fatal(err)
 	}
-	st := local.New(ks, local.NewClock(0), &command.Executor{Table: introspect.NewTable(nil)})
+	st := local.New(ks, local.NewClockFrom(nil, 0), &command.Executor{Table: introspect.NewTable(nil)})
 	server := &introspect.Server{Debug: st}
 	server.Init()
 	server.Asker.Store = st

@@ -1,13 +1,14 @@
 package session
 
 import (
+	"crypto/sha1"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/script"
 )
 
 // loadRecorder has room for scripts that end with 1.
@@ -63,7 +64,7 @@ func TestPipelinedLoadsAreReplicatedTogether(t *testing.T) {
 			t.Errorf("%.20q: %q, want %q", lines, got, want)
 		}
 		for _, text := range []string{"a=1", "a=0"} {
-			r := store.Request{Args: words("EVALSHA " + script.SHA([]byte(text)) + " 0"), Cmd: server.Commands.Named([]byte("evalsha")).Index()}
+			r := store.Request{Args: words(fmt.Sprintf("EVALSHA %x 0", sha1.Sum([]byte(text)))), Cmd: server.Commands.Named([]byte("evalsha")).Index()}
 			server.Scripts.WithText(&r)
 			if strings.Contains(c.lines, text) && (string(r.Args[1]) == text) != (text == "a=0") {
 				t.Errorf("after loading %s, the leader gets %q", text, r.Args)

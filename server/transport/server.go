@@ -187,7 +187,7 @@ func (s *Server) admitConn(nc net.Conn, l net.Listener) {
 	}
 	s.lastID++
 	c := &conn{s: s, nc: nc, records: records, roundsLeft: s.initialRounds}
-	c.info = ConnInfo{ID: s.lastID, Remote: nc.RemoteAddr(), Local: nc.LocalAddr(), Listener: l, Kill: c.kill}
+	c.info = ConnInfo{ID: s.lastID, Remote: nc.RemoteAddr(), Local: nc.LocalAddr(), Listener: l}
 	_, c.info.Unix = c.info.Local.(*net.UnixAddr)
 	_, c.info.TLS = nc.(*tls.Conn)
 	s.conns[c.info.ID] = c

@@ -84,8 +84,8 @@ func TestSessionsKnowTheirConnection(t *testing.T) {
 		t.Errorf("a killed connection gets %q", got)
 	}
 	d.ping()
-	second.Kill()
-	second.Kill()
+	s.Kill(second.ID)
+	s.Kill(second.ID)
 	d.end()
 }
 

@@ -87,10 +87,6 @@ type ConnInfo struct {
 	TLS    bool // over TLS; the handshake is done
 
 	Listener net.Listener // the listener that accepted the connection
-
-	// Kill closes the connection at once, even in the middle of a reply. Any goroutine may call it, any
-	// number of times.
-	Kill func()
 }
 
 // Options are the settings of a Server.

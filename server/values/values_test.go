@@ -56,7 +56,7 @@ func newNodeOf(t *testing.T, maxOutput int, proto uint8) func(args [][]byte) str
 		t.Fatal(err)
 	}
 	table := introspect.NewTable(nil)
-	s := local.New(ks, local.NewClock(1.7e18), &command.Executor{Table: table, MaxOutput: maxOutput})
+	s := local.New(ks, local.NewClockFrom(nil, 1.7e18), &command.Executor{Table: table, MaxOutput: maxOutput})
 	s.FreezeClock(1.7e18) // EXPIRE with GT compares times
 	return func(args [][]byte) string {
 		cmd, refusal := table.Find(args)

@@ -22,6 +22,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/gateway"
+	"github.com/stint-dev/stint/server/internal/watch"
 )
 
 const perUser = "domain: shop\ndescriptors:\n- key: user\n  rate_limit: {unit: minute, requests_per_unit: 2}\n- key: plan\n  policy: gold%\n"
@@ -203,7 +204,7 @@ func TestReload(t *testing.T) {
 	}
 	ask()
 	write("domain: shop\ndescriptors:\n- kee: user\n")
-	s.Rules.Reload()
+	_ = s.Rules.Load(watch.Attempt{Trigger: watch.Signal})
 	if !strings.Contains(s.log.String(), s.path+":3:3: unknown key 'kee'") {
 		t.Errorf("the log after a typo:\n%s", s.log)
 	}
@@ -211,7 +212,7 @@ func TestReload(t *testing.T) {
 		t.Errorf("after a typo: %s, want the rules from before", got)
 	}
 	write("domain: shop\n")
-	s.Rules.Reload()
+	_ = s.Rules.Load(watch.Attempt{Trigger: watch.Signal})
 	if ask() != "ok" {
 		t.Errorf("without rules: %s", ask())
 	}

@@ -54,7 +54,7 @@ func handler(t testing.TB, list string) *gateway.Handler {
 }
 
 func shop(t testing.TB, list string) *rules.Envoy {
-	return must(rules.ReadEnvoy(file(t, "domain: shop\ndescriptors: ["+list+"]")))
+	return must(rules.OpenEnvoy(file(t, "domain: shop\ndescriptors: ["+list+"]"), slog.New(slog.DiscardHandler))).Rules()
 }
 
 // summary is like "added, changed!", with ! for Confirm.
