@@ -6,6 +6,7 @@ SHELL := bash -eu -o pipefail
 
 VERSION     ?= $(shell cmd/stint/package/version.sh)
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+DEADCODE    := golang.org/x/tools/cmd/deadcode@v0.54.0
 FUZZTIME    ?= 30s
 SEEDS       ?= 2000
 TESTFLAGS   ?=
@@ -112,11 +113,12 @@ goflags:
 
 check: lint test race ## The linters, make test and make race; Go alone
 
-lint: ## Check format, go vet and staticcheck
+lint: ## Check format, go vet, staticcheck and dead code
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted by gofmt: $$unformatted"; exit 1; fi
 	go vet -tags integration,slow,compat,overload,kubernetes,packages,replay,stintbugs ./... ./.ci/clients/...
 	go run $(STATICCHECK) -tags integration,slow,compat,overload,kubernetes,packages,replay,stintbugs ./... ./.ci/clients/...
+	.ci/deadcode $(DEADCODE)
 
 # Package boltfile and those below engine are used by one goroutine at a time; the tests of their callers would find
 # their races. Of those below cmd/stint, these three run nodes within the test's process.
@@ -156,7 +158,7 @@ test-compile:
 # .ci/run lints and packages offline. With -n, go install downloads the modules and compiles nothing.
 download:
 	go mod download
-	commands=$$(go install -n $(STATICCHECK) 2>&1) || { echo "$$commands"; exit 1; }
+	for tool in $(STATICCHECK) $(DEADCODE); do commands=$$(go install -n $$tool 2>&1) || { echo "$$commands"; exit 1; }; done
 
 ##@ Rare: long proofs, measurements and releases
 
