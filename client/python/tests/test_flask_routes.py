@@ -7,7 +7,7 @@ from typing import Any
 import flask
 import flask.views
 import pytest
-from flask_cors import cross_origin
+from flask_cors import CORS, cross_origin
 from harness import Server
 
 import stint
@@ -215,3 +215,26 @@ def test_preflights_that_an_inner_decorator_answers_are_free(app: flask.Flask, l
     preflight = {"Origin": "https://page.example", "Access-Control-Request-Method": "GET"}
     assert [app.test_client().options("/", headers=preflight).status_code for _ in range(3)] == [200] * 3
     assert get_statuses(app, "/", "/", "/") == [200, 200, 429]
+
+
+@pytest.mark.parametrize("method", ["GET", "HEAD"])
+def test_a_denial_ends_the_limits_around_it(
+    method: str, app: flask.Flask, limiter: stint.Limiter, server: Server
+) -> None:
+    server.send("POLICY", "SET", "quota", "calendar-window", 10, "month")
+    CORS(app)
+    limit = RateLimit(app, limiter=limiter)
+
+    @app.get("/")
+    @limit("one")
+    @limit("quota", refund=lambda status: status == 429)
+    @limit(TWO)
+    def view() -> str:
+        return ""
+
+    assert get_statuses(app, "/", "/") == [200, 200]
+    denial = app.test_client().open("/", method=method, headers={"Origin": "https://page.example"}, buffered=True)
+    assert (denial.status_code, denial.headers["Access-Control-Allow-Origin"]) == (429, "https://page.example")
+    assert "Retry-After" in denial.headers["Access-Control-Expose-Headers"]
+    limiter.close()  # waits for the refund
+    assert (server.used("one:127.0.0.1"), server.used("quota:127.0.0.1")) == (0, 2)
