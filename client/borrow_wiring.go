@@ -62,14 +62,13 @@ func (c *Client) tryRefundToLoan(key string, q *checkParams) (r Result, ok bool)
 func (c *Client) tryLimitAllFromLoans(ctx context.Context, requests []Request) (Result, []Result) {
 	var few [4]borrow.Request
 	all := few[:0]
-	checksAddress := firstAddress(requests) != "" && (c.direct != nil || !c.nodeLacksUnlessBlocked(int(c.currentNode.Load())%len(c.nodes)))
 	for i := range requests {
 		q := &requests[i].q
 		if !q.hasOnlyCost() {
 			return Result{}, nil
 		}
 		all = append(all, borrow.Request{Key: borrow.Key{Policy: q.policy, Key: q.key}, Cost: q.cost})
-		if checksAddress && q.address != "" {
+		if q.address != "" {
 			all[i].From, all[i].OnlyBlocks = q.address, true
 		}
 	}

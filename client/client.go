@@ -38,9 +38,7 @@ type Client struct {
 	retry         time.Duration
 	outage        outageClock
 	shardOutage   outageClock  // for replies that only some keys are affected
-	noIDsUntil    atomic.Int64 // when to try request IDs again after an old server rejected them, in ns since Client.epoch
-	noCheckUntil  atomic.Int64 // when to try CHECK again after it was unsupported or not permitted, in ns since Client.epoch
-	oldNodes      oldNodes
+	noCheckUntil  atomic.Int64 // when to try CHECK again after it was not permitted, in ns since Client.epoch
 	retriedLeases retriedLeases
 	slotQueues    slotQueues
 	streaks       streaks
@@ -122,7 +120,6 @@ func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 	}
 	c.addNodes(&o, dial)
 	c.failedAt = make([]atomic.Int64, len(c.nodes))
-	c.oldNodes.rejections = make([]atomic.Pointer[rejection], len(c.nodes))
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
 		c.loans = borrow.New(c.sendBorrowCommands)
 	}

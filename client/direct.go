@@ -109,7 +109,7 @@ func (c *Client) runCheckDirect(ctx context.Context, command string, spec *check
 		x.finishArg(appendDuration(x.text, q.ttl))
 	}
 	if q.address != "" {
-		x.finishArg(append(x.text, unlessBlockedKeyword...))
+		x.addStringArg("UNLESSBLOCKED")
 		x.addStringArg(q.address)
 	}
 	trial, err := c.enterBreaker(ctx)

@@ -55,7 +55,8 @@ var (
 	// ErrConflict means that the ID was already used for a request, lease or grant with a different amount, or for
 	// a request that is already settled. Nothing was changed.
 	ErrConflict = errors.New("the ID is in use")
-	// ErrUnsupported: the server, a sidecar or a node of the cluster is too old for this call, such as one with an ID.
+	// ErrUnsupported: the server, a sidecar or a node of the cluster is too old for this call, or the server is
+	// not stint. No failure mode applies.
 	ErrUnsupported = errors.New("the server is too old")
 )
 
@@ -110,9 +111,6 @@ func (c *Client) classifyError(ctx context.Context, err error, took time.Duratio
 // classifyErrorReply implements classifyError for an error reply from the server.
 func (c *Client) classifyErrorReply(err error) (serverHealth, error) {
 	kind := reply.KindOf(err)
-	if kind == reply.TooOld || reply.IsOldLeader(err) { // not counted as an outage, so that an upgrade does not open the breaker
-		return healthOK, &replyError{ErrUnsupported, err}
-	}
 	if kind.IsOutage() {
 		c.counts.failed.Add(1)
 		if kind == reply.Indeterminate {
@@ -126,14 +124,13 @@ func (c *Client) classifyErrorReply(err error) (serverHealth, error) {
 	switch kind {
 	case reply.IDUsed, reply.IDSettled, reply.CostFinal, reply.LeaseCost:
 		return healthOK, &replyError{ErrConflict, err}
+	case reply.TooOld:
+		err = &replyError{ErrUnsupported, err}
 	case reply.OutOfMemory:
 		err = &replyError{ErrOOM, err}
 	case reply.NoPermission:
 		err = &replyError{ErrNoPermission, err}
 	case reply.UnknownPolicy:
-		if reply.NamesTier(err) { // do not return ErrUnsupported, which would make the client stop sending request IDs
-			err = fmt.Errorf("client: tiers need stint 0.5 on every node, so upgrade the server: %w", err)
-		}
 		err = &replyError{ErrUnknownPolicy, err}
 	}
 	c.counts.invalid.Add(1)

@@ -2,8 +2,10 @@ package client
 
 import (
 	"errors"
-	"strings"
 	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
 )
 
 // TestCallersFaultIsAnError in every mode, and says nothing against the server.
@@ -29,38 +31,24 @@ func TestCallersFaultIsAnError(t *testing.T) {
 	}
 }
 
-// TestOlderServerMustBeUpgraded has the replies of release 0.4.
-func TestOlderServerMustBeUpgraded(t *testing.T) {
-	bubble(t, Options{}, nil, func(t *testing.T, f *fake, c *Client) {
-		ctx := t.Context()
-		override := func(limit string) func() error {
-			return func() error { return c.Override(ctx, "q", "k", limit, 0, "") }
+// A server that rejects a check has decided nothing, so the check must not pass, or be repeated with less protection.
+func TestARejectedCheckNeverPasses(t *testing.T) {
+	for text, is := range map[string]error{
+		"ERR unknown command 'LIMIT', with args beginning with: ": ErrUnsupported,
+		`ERR the leader does not know the command "LIMIT"`:        ErrUnsupported,
+		"ERR " + engine.ErrLevel.Error():                          ErrUnsupported,
+		"ERR invalid option 'UNLESSBLOCKED': want PEEK or FORCE":  nil,
+	} {
+		for mode := Error; mode <= Policy; mode++ {
+			bubble(t, Options{Mode: mode, Retry: time.Second, Failures: 1}, always(failure(text)), func(t *testing.T, f *fake, c *Client) {
+				all, _, _, err := c.admit(t.Context(), keyFromAddress)
+				if all.Allowed || err == nil || err.Error() != text || (is != nil && !errors.Is(err, is)) {
+					t.Errorf("%s in mode %v: admit = %+v, %v", text, mode, all, err)
+				}
+				if sent, s := f.took(), c.Stats(); len(sent) != 1 || s.Invalid != 1 || s.Active {
+					t.Errorf("%s in mode %v: sent %q, and counted %+v", text, mode, sent, s)
+				}
+			})
 		}
-		check := func() error { return errorOf(c.Limit(ctx, "q@pro", "k")) }
-		const arity = "ERR wrong number of arguments for 'override|del' command: OVERRIDE DEL policy key [KEEPDAY]"
-		for _, test := range []struct {
-			call    func() error
-			reply   failure
-			is      error
-			upgrade bool
-		}{
-			{func() error { return errorOf(c.Grant(ctx, "q", "k", 5, "a")) }, "ERR unknown command 'GRANT', with args beginning with: 'q' ", ErrUnsupported, true},
-			{override("100 month"), "ERR invalid option 'KEEPBLOCK': want FOR, NOTE, TZ or DAY", ErrUnsupported, true},
-			{override("+500"), "ERR invalid limit '+500': want a whole number from 1 to 9007199254740991", ErrUnsupported, true},
-			{override("x5"), "ERR invalid override 'x5': want OPEN, BLOCK, DAY, or limit and period as for calendar-window", ErrUnsupported, true},
-			{func() error { return errorOf(c.Unblock(ctx, "q", "k")) }, arity, ErrUnsupported, true},
-			{func() error { return errorOf(c.EndOverride(ctx, "q", "k")) }, arity, ErrUnsupported, true},
-			{check, "ERR unknown policy 'q@pro': create it with POLICY SET", ErrUnknownPolicy, true},
-			// A new server rejects these:
-			{check, "ERR unknown policy 'q': create it with POLICY SET", ErrUnknownPolicy, false},
-			{override("x0"), "ERR invalid raise 'x0': want x or + and a whole number", nil, false},
-			{override("xl"), "ERR invalid override 'xl': want OPEN, BLOCK, xN, +N", nil, false},
-		} {
-			f.set(false, always(test.reply))
-			err := test.call()
-			if err == nil || (test.is != nil && !errors.Is(err, test.is)) || strings.Contains(err.Error(), "upgrade the server") != test.upgrade {
-				t.Errorf("after %q: %v", test.reply, err)
-			}
-		}
-	})
+	}
 }

@@ -68,7 +68,7 @@ func (m Mode) failsOpen() bool { return m == Open || m == Local || m == Policy }
 // the failure mode. Errors that do not wrap ErrUnavailable are returned unchanged.
 func (c *Client) applyFailureMode(q *checkParams, err error) (Result, error) {
 	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, c.counts.countIfInvalid(err)
+		return Result{}, c.counts.countIfConflict(err)
 	}
 	c.counts.undecided.Add(1)
 	if r, ok := c.findCachedBlock(q); ok {
@@ -120,7 +120,7 @@ func (q *checkParams) failOpenOrClosed(m Mode) Result {
 // applyFailureModeToAll is like applyFailureMode, for the requests of LimitAll.
 func (c *Client) applyFailureModeToAll(requests []Request, err error) (Result, []Result, error) {
 	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, nil, c.counts.countIfInvalid(err)
+		return Result{}, nil, c.counts.countIfConflict(err)
 	}
 	c.counts.undecided.Add(1)
 	if all, each := c.findCachedBlocks(requests); each != nil {

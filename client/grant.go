@@ -17,8 +17,7 @@ const grantTimeout = time.Second
 // same call. If err is nil, the key has the units either way.
 //
 // Grant retries for 10 s, or for Options.Retry if that is longer, or until ctx ends. No failure mode applies.
-// Errors include ErrUnavailable, ErrUnsupported, and ErrConflict if the ID was used for another amount or by
-// GrantKept.
+// Errors include ErrUnavailable, and ErrConflict if the ID was used for another amount or by GrantKept.
 func (c *Client) Grant(ctx context.Context, policy, key string, units int64, id string) (added bool, err error) {
 	return c.sendGrant(ctx, "GRANT", withoutTier(policy), key, units, "ID", id)
 }
@@ -26,8 +25,6 @@ func (c *Client) Grant(ctx context.Context, policy, key string, units int64, id 
 // GrantKept is like Grant, but its units are a prepaid balance that carries over to later periods. A key spends
 // them after its allowance and the period's own grants. Negative units can make this balance negative, so a refund
 // that arrives before its payment still cancels the payment.
-//
-// Until every node and sidecar runs stint 0.6, the error is ErrUnsupported, and nothing is granted.
 func (c *Client) GrantKept(ctx context.Context, policy, key string, units int64, id string) (added bool, err error) {
 	return c.sendGrant(ctx, "GRANT", withoutTier(policy), key, units, "ID", id, "KEEP")
 }

@@ -43,17 +43,11 @@ func TestGrantWaitsForASlowDisk(t *testing.T) {
 	})
 }
 
-func TestKeptGrantNeedsAnUpgrade(t *testing.T) {
-	for _, reply := range []failure{
-		"ERR unknown command 'GRANT', with args beginning with: 'q' ",
-		"ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once",
-		"ERR some nodes of the cluster cannot read this kind of value: upgrade them first",
-	} {
-		bubble(t, Options{}, always(reply), func(t *testing.T, f *fake, c *Client) {
-			if added, err := c.GrantKept(t.Context(), "q@pro", "k", 5, "a"); added || !errors.Is(err, ErrUnsupported) {
-				t.Errorf("after %q: %v, %v", reply, added, err)
-			}
-			wantCommands(t, f, "GRANT q k 5 ID a KEEP")
-		})
-	}
+func TestKeptGrant(t *testing.T) {
+	bubble(t, Options{}, always(1), func(t *testing.T, f *fake, c *Client) {
+		if added, err := c.GrantKept(t.Context(), "q@pro", "k", 5, "a"); !added || err != nil {
+			t.Errorf("got %v, %v", added, err)
+		}
+		wantCommands(t, f, "GRANT q k 5 ID a KEEP")
+	})
 }

@@ -37,8 +37,8 @@ func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration
 // has the same form as in Renew.
 //
 // If the lease was acquired by a retry (Options.Retry), an earlier attempt may still be in flight. Release then
-// sends SETTLE, which keeps that attempt from acquiring the lease again. It falls back to RELEASE if the server is
-// too old or the user lacks the +settle permission.
+// sends SETTLE, which keeps that attempt from acquiring the lease again. It falls back to RELEASE if the user lacks
+// the +settle permission.
 func (c *Client) Release(ctx context.Context, key, lease string) (bool, error) {
 	key = c.tiers.stripKnownTier(key)
 	if lease == "" || c.local.release(key, lease) {
@@ -129,8 +129,8 @@ func (c *Client) releaseOnServer(ctx context.Context, send leaseSender, key, lea
 			c.retriedLeases.add(name) // restore the entry, in case the caller retries Release
 			return false, err
 		}
-		// The server rejected SETTLE, for example because it is too old or out of memory, or the user lacks the
-		// permission. RELEASE may still work.
+		// The server rejected SETTLE, for example because it is out of memory or the user lacks the permission.
+		// RELEASE may still work.
 	}
 	return c.sendLeaseCommand(ctx, send, "RELEASE", key, lease)
 }

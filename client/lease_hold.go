@@ -16,8 +16,7 @@ var ErrLeaseLost = errors.New("client: the lease is lost")
 const minHeldTTL = 3 * time.Millisecond
 
 // maxUnconfirmedInterval bounds the time between renewals until one has succeeded. Until then, the lease may have a
-// much shorter TTL than the client assumes: the caller of Hold names the TTL, and an older server replies with the end
-// of the key's last lease, which is later after the policy's TTL was lowered. RENEW sets the assumed TTL.
+// much shorter TTL than the client assumes, because the caller of Hold names the TTL. RENEW sets the assumed TTL.
 const maxUnconfirmedInterval = time.Second
 
 // A renewal that fails in an outage is retried after the lease's TTL divided by renewalRetryDivisor, and at the latest

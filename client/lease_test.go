@@ -63,7 +63,7 @@ func TestReleaseWhenSettleFails(t *testing.T) {
 			ok, err := c.Release(t.Context(), "p:k", "x")
 			return strings.Join(slices.Compact(f.took()), "; "), ok, err
 		}
-		for _, text := range []string{"ERR unknown command 'SETTLE'", "NOPERM no permissions to run the 'settle' command", "OOM full"} {
+		for _, text := range []string{"NOPERM no permissions to run the 'settle' command", "OOM full"} {
 			take()
 			if sent, ok, err := release(inTurn(failure(text), 1)); !ok || err != nil || sent != "SETTLE p:k x 0; RELEASE p:k x" {
 				t.Errorf("%s: Release = %v, %v, and sent %s", text, ok, err, sent)

@@ -157,7 +157,7 @@ func (r *slotRequest) checkOnce(ctx context.Context) (*slotCheck, error) {
 	})
 
 	check := &slotCheck{leaseName: leaseName{string(q.counterKey()), q.id}, sentAt: q.sentAt, uncertain: o.unknown}
-	err := c.counts.countIfInvalid(o.err)
+	err := c.counts.countIfConflict(o.err)
 	if errors.Is(err, ErrUnavailable) {
 		c.counts.undecided.Add(1)
 	}

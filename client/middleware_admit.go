@@ -21,6 +21,9 @@ import (
 // cancellation.
 const admitMargin = 5 * time.Second
 
+// checkProbeInterval is how long the client stops sending CHECK after the server has denied the user that command.
+const checkProbeInterval = 10 * time.Second
+
 func init() {
 	admit.Func = (*Client).admit
 	admit.Hold = (*Client).holdRequestLease
@@ -185,7 +188,7 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 		id = rand.Text()
 	}
 	again := c.sendCHECK(ctx, withID(withTTL(o.sent, ttl), id))
-	if errors.Is(again.err, ErrUnsupported) {
+	if errors.Is(again.err, ErrNoPermission) {
 		return o
 	}
 	if o.unknown {
@@ -215,11 +218,10 @@ func spansSlots(requests []Request) bool {
 }
 
 // sendCHECK sends one CHECK for requests that share an ID, and converts the reply to LIMITALL's format. If the
-// server is too old or the user lacks the permission, the error is ErrUnsupported, and CHECK is not tried again for
-// featureProbeInterval.
+// user lacks the permission, the error is ErrNoPermission, and CHECK is not tried again for checkProbeInterval.
 func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
 	if time.Since(c.epoch) < time.Duration(c.noCheckUntil.Load()) {
-		return outcome{err: ErrUnsupported}
+		return outcome{err: ErrNoPermission}
 	}
 	args := []any{"CHECK"}
 	for i := range requests {
@@ -229,9 +231,9 @@ func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
 	ttl, sentAt := receiptTTL(requests), time.Now()
 	args = mergeSharedOptions(requests).appendSharedOptions(append(args, "ID", requests[0].q.id))
 	o := c.doWithRetries(ctx, 0, appendUnlessBlocked(args, firstAddress(requests))...)
-	if errors.Is(o.err, ErrUnsupported) || errors.Is(o.err, ErrNoPermission) {
-		c.noCheckUntil.Store(int64(time.Since(c.epoch) + featureProbeInterval))
-		return outcome{err: ErrUnsupported}
+	if errors.Is(o.err, ErrNoPermission) {
+		c.noCheckUntil.Store(int64(time.Since(c.epoch) + checkProbeInterval))
+		return outcome{err: ErrNoPermission}
 	}
 	o.sent, o.sentAt, o.expiry = requests, sentAt, expiryBounds{sentAt.Add(ttl), time.Now().Add(ttl)}
 	o.partial = errors.Is(o.err, ErrOOM) && len(requests) > 1
@@ -273,7 +275,7 @@ func rowDenies(row any) bool {
 }
 
 // withTTL returns a copy of requests with ttl set on each request that has no ID yet. Leases already have an ID,
-// and are skipped on purpose: they need no TTL option, and older servers reject it.
+// and are skipped on purpose: they need no TTL option.
 func withTTL(requests []Request, ttl time.Duration) []Request {
 	requests = slices.Clone(requests)
 	for i := range requests {

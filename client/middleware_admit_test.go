@@ -120,26 +120,14 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 }
 
 func TestAdmitDoesWithoutCheck(t *testing.T) {
-	for _, rejection := range []failure{"NOPERM no permission to run 'check'", "ERR unknown command 'CHECK', with args beginning with: "} {
-		bubble(t, Options{Mode: Open}, byCommand(map[string]any{"LIMIT": full, "CHECK": rejection}), func(t *testing.T, f *fake, c *Client) {
-			for _, want := range []int{2, 1, 2} { // CHECK is tried again after featureProbeInterval
-				all, _, _, err := c.admit(t.Context(), oneLimit)
-				if sent := f.took(); !all.Allowed || !errors.Is(err, ErrOOM) || len(sent) != want {
-					t.Errorf("%s: admit = %+v, %v, and sent %q", rejection, all, err, sent)
-				}
-				time.Sleep(featureProbeInterval / 2)
+	answer := byCommand(map[string]any{"LIMIT": full, "CHECK": failure("NOPERM no permission to run 'check'")})
+	bubble(t, Options{Mode: Open}, answer, func(t *testing.T, f *fake, c *Client) {
+		for _, want := range []int{2, 1, 2} { // CHECK is tried again after checkProbeInterval
+			all, _, _, err := c.admit(t.Context(), oneLimit)
+			if sent := f.took(); !all.Allowed || !errors.Is(err, ErrOOM) || len(sent) != want {
+				t.Errorf("admit = %+v, %v, and sent %q", all, err, sent)
 			}
-		})
-	}
-}
-
-func TestAdmitDoesWithoutIDs(t *testing.T) {
-	ok := limitRow(1, "ok")
-	replies := inTurn(failure("ERR option ID does not work with this policy"), []any{1, -1, 0, []any{ok, ok}})
-	bubble(t, Options{Mode: Open, Retry: time.Second}, replies, func(t *testing.T, f *fake, c *Client) {
-		all, _, _, err := c.admit(t.Context(), twoLimits)
-		if sent := f.took(); err != nil || all.Reason != "ok" || sent[1] != "LIMITALL ip k 1 key k 1" {
-			t.Errorf("admit = %+v, %v, and sent %q", all, err, sent)
+			time.Sleep(checkProbeInterval / 2)
 		}
 	})
 }

@@ -17,7 +17,7 @@ const leaseWindow = 10 * time.Minute
 // the lease is lost, because an outage should not abort long responses.
 func (c *Client) holdRequestLease(ctx context.Context, policy, key string, r *Result) (release func()) {
 	ctx = context.WithoutCancel(ctx)
-	// ResetAfter is the lease's TTL. For older servers, see maxUnconfirmedInterval.
+	// ResetAfter is the lease's TTL.
 	now := time.Now()
 	lease := newHeldLease(policy+":"+key, r.Lease, max(r.ResetAfter, minHeldTTL), now)
 	keeper := c.newLeaseKeeper(ctx, new(atomic.Bool))

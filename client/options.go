@@ -54,8 +54,7 @@ type Options struct {
 	//
 	// With Retry, each check without an ID gets a random one, so that the server charges it only once. The ID also
 	// names any lease, so a retry does not acquire a second lease. The server keeps a receipt for each such check
-	// that it allows. Checks that are decided from loans need no receipt. If the server is too old for IDs, checks
-	// are sent once, without an ID: see Stats.WithoutID.
+	// that it allows. Checks that are decided from loans need no receipt.
 	//
 	// Timeout bounds each attempt, and Mode applies after the last. Retries also end at the context's deadline, and
 	// after half of the receipt's TTL (15 s by default). A decision by the server's own failure mode is not

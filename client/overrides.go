@@ -2,12 +2,9 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
-
-	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // Override describes one override or block of a key, as returned by Client.Overrides.
@@ -35,7 +32,6 @@ type Override struct {
 // Client.Overrides to see whether it was applied. For units that a customer has bought, use Grant.
 //
 // Here and in the other calls for overrides and blocks, a tier in policy is ignored and no failure mode applies.
-// With a server older than 0.5, the error is ErrUnsupported, except in Overrides.
 func (c *Client) Override(ctx context.Context, policy, key, limit string, duration time.Duration, note string) error {
 	limitArgs := strings.Fields(limit)
 	if len(limitArgs) == 0 || strings.EqualFold(limitArgs[len(limitArgs)-1], "NOTE") { // a trailing NOTE would take the appended KEEPBLOCK as its text
@@ -58,7 +54,7 @@ func (c *Client) Override(ctx context.Context, policy, key, limit string, durati
 	if strings.ContainsAny(limitArgs[0][:1], "+xX") {
 		return c.sendRaiseOverride(ctx, limitArgs[0], args)
 	}
-	return c.addUpgradeHint(c.doIdempotent(ctx, args...).err)
+	return c.doIdempotent(ctx, args...).err
 }
 
 // sendRaiseOverride sends a raise, such as +500 or x10, without retries. Raises are not idempotent: even a factor
@@ -68,10 +64,7 @@ func (c *Client) sendRaiseOverride(ctx context.Context, raise string, args []any
 	if o.unknown {
 		return fmt.Errorf("client: the raise %s may have been applied, so call Overrides before you repeat it: %w", raise, o.err)
 	}
-	if reply.KindOf(o.err) == reply.OldRaise {
-		o.err = &replyError{ErrUnsupported, o.err}
-	}
-	return c.addUpgradeHint(o.err)
+	return o.err
 }
 
 // EndOverride ends the limits, raises and exemptions of a key, and reports whether it found any. Its blocks, billing day
@@ -123,23 +116,14 @@ func (c *Client) Overrides(ctx context.Context, policy, key string) ([]Override,
 	return all, nil
 }
 
-// parseBoolReply converts a reply of 1 or 0 to a bool, for a command that needs stint 0.5 or later.
+// parseBoolReply converts a reply of 1 or 0 to a bool.
 func (c *Client) parseBoolReply(o *outcome) (bool, error) {
 	if o.err != nil {
-		return false, c.addUpgradeHint(o.err)
+		return false, c.counts.countIfConflict(o.err)
 	}
 	n, ok := o.reply.(int64)
 	if !ok {
 		return false, errUnexpectedReply
 	}
 	return n == 1, nil
-}
-
-// addUpgradeHint wraps an ErrUnsupported with advice to upgrade, because an older server reports a newer command
-// only as a syntax error. It returns other errors unchanged.
-func (c *Client) addUpgradeHint(err error) error {
-	if errors.Is(c.counts.countIfInvalid(err), ErrUnsupported) {
-		return fmt.Errorf("client: this call needs a newer version of stint on every node, so upgrade the server: %w", err)
-	}
-	return err
 }

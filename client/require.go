@@ -24,8 +24,6 @@ import (
 //	}
 //
 // If a node is silent, Require tries the others, even without Options.Retry.
-//
-// With a server older than 0.5, the error is ErrUnsupported.
 func (c *Client) Require(ctx context.Context, policies ...string) error {
 	if len(policies) == 0 {
 		return errors.New("client: Require needs at least one policy")
@@ -74,8 +72,6 @@ func (c *Client) sendForRequire(ctx context.Context, args ...string) (any, error
 		return nil, asNoPermission(o.err)
 	case errors.Is(o.err, ErrOOM): // reported as an outage, so that a flood of keys cannot keep an application from starting
 		return nil, fmt.Errorf("%w: %w", ErrUnavailable, o.err)
-	case reply.KindOf(o.err) == reply.OldCheck:
-		return nil, fmt.Errorf("%w: Require needs stint 0.5", ErrUnsupported)
 	}
 	return o.reply, o.err
 }

@@ -14,10 +14,10 @@ import (
 
 func TestRequire(t *testing.T) {
 	modes := map[string]any{"login": "closed", "down": noQuorum, "full": full, "typo": failure("ERR unknown policy 'typo'"),
-		"forbidden": failure("NOPERM no"), "password": wrongPassword, "old": failure("ERR syntax error: want CHECK policy key cost")}
+		"forbidden": failure("NOPERM no"), "password": wrongPassword, "redis": failure("ERR unknown command 'CHECK'")}
 	for policies, want := range map[string]error{
 		"": nil, "down": ErrUnavailable, "full": ErrUnavailable, "down typo": ErrUnknownPolicy,
-		"forbidden": ErrNoPermission, "check-only": ErrNoPermission, "password": ErrNoPermission, "old": ErrUnsupported,
+		"forbidden": ErrNoPermission, "check-only": ErrNoPermission, "password": ErrNoPermission, "redis": ErrUnsupported,
 	} {
 		bubbleWithDefaults(t, Options{Mode: Policy}, withModes(modes), func(t *testing.T, f *fake, c *Client) {
 			err := c.Require(t.Context(), strings.Fields(policies+" login@pro")...)

@@ -60,8 +60,7 @@ type Reservation struct {
 // caller could retry failing work without limit.
 //
 // Options: ID, which is random by default; TTL, within which to settle, by default 10 minutes; and MaxWait. A
-// single request may have Force or AtMost. Reserve never uses loans, and is retried under Options.Retry. If the
-// server is too old for receipts, the error is ErrUnsupported in every mode.
+// single request may have Force or AtMost. Reserve never uses loans, and is retried under Options.Retry.
 //
 // An error or a denial can leave units charged, after a lost reply or a race between shards. Under a random ID, the
 // client cancels them in the background, as Cancel does. Under an ID that you supplied, the units stay charged, so

@@ -49,8 +49,8 @@ func (r *Reservation) Hold(ctx context.Context, work func(context.Context) error
 			err = errors.Join(err, ErrLeaseLost)
 		}
 	}()
-	// Renew first, because only the server knows how long a lease has left. Hold may be called late, a retry of
-	// Reserve may have taken the lease long after the first attempt, and recordLeases may have overestimated the TTL.
+	// Renew first, because only the server knows how long a lease has left. Hold may be called late, and a retry
+	// of Reserve may have taken the lease long after the first attempt.
 	errs := make([]error, len(r.leases))
 	runConcurrently(len(r.leases), func(i int) {
 		sentAt := time.Now()
@@ -64,8 +64,7 @@ func (r *Reservation) Hold(ctx context.Context, work func(context.Context) error
 	return work(keeper.ctx)
 }
 
-// recordLeases notes the leases of an allowed reservation for Hold.
-// ResetAfter is a lease's TTL. For older servers, see maxUnconfirmedInterval.
+// recordLeases notes the leases of an allowed reservation for Hold. ResetAfter is a lease's TTL.
 func (r *Reservation) recordLeases() {
 	for i := range r.Each {
 		result, key := &r.Each[i], r.bill.settlements[i].name

@@ -12,9 +12,8 @@ import (
 // calls try every node during a total outage, and short enough that a new leader is found quickly.
 const nodeCooldown = 100 * time.Millisecond
 
-// sendToNodeUnmodified sends a command to one node. Unlike sendToNode, it never removes UNLESSBLOCKED for an old
-// node.
-func (c *Client) sendToNodeUnmodified(ctx context.Context, node int, args []any) conn.Attempt {
+// sendToNode sends a command to one node.
+func (c *Client) sendToNode(ctx context.Context, node int, args []any) conn.Attempt {
 	a := c.nodes[node].Send(ctx, args)
 	a.Node = node
 	return a

@@ -21,10 +21,6 @@ const (
 	minBackoff = 4 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
 
-	// featureProbeInterval is how long the client stops using request IDs, or CHECK, after a server has rejected
-	// that feature.
-	featureProbeInterval = 10 * time.Second
-
 	// paymentWindow is how long Client.Settle and Grant retry: longer than a failover, and well within the 30 s for
 	// which the server remembers a SETTLE.
 	paymentWindow = 10 * time.Second
@@ -190,7 +186,7 @@ func receiptTTL(requests []Request) time.Duration {
 // gets the error.
 func extendTTLForResend(requests []Request) []Request {
 	keepsTTL := func(r Request) bool { return !r.q.randomID || !validTTL(r.q.ttl) }
-	leavesReceipt := func(r Request) bool { return !r.q.isLease } // leases need no TTL option, and older servers reject it
+	leavesReceipt := func(r Request) bool { return !r.q.isLease } // leases need no TTL option
 	if slices.ContainsFunc(requests, keepsTTL) || !slices.ContainsFunc(requests, leavesReceipt) {
 		return requests
 	}
@@ -201,35 +197,17 @@ func extendTTLForResend(requests []Request) []Request {
 	return requests
 }
 
-// checkWithIDs sends a check, and retries it under Options.Retry. If the server supports request IDs, requests that
-// lack one get the id argument. If that argument is empty, they get a random ID.
+// checkWithIDs sends a check, and retries it under Options.Retry. Requests that lack an ID get the id argument. If
+// that argument is empty, they get a random ID.
 func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Request, id string) outcome {
 	window := c.retryWindow(mergeSharedOptions(requests).ttl)
 	if !slices.ContainsFunc(requests, func(r Request) bool { return r.q.id == "" && r.q.mode != limit.Peek }) {
 		return c.sendCheck(ctx, window, command, requests)
 	}
-	if command == "ACQUIRE" || time.Since(c.epoch) >= time.Duration(c.noIDsUntil.Load()) { // all server versions support IDs in ACQUIRE
-		if id == "" {
-			id = rand.Text()
-		}
-		o := c.sendCheck(ctx, window, command, withID(requests, id))
-		if command == "ACQUIRE" || !errors.Is(o.err, ErrUnsupported) {
-			return o
-		}
-		// Resend without IDs. If a newer node has already charged an earlier attempt, the request is charged twice,
-		// which is better than letting it fail open.
-		c.noIDsUntil.Store(int64(time.Since(c.epoch) + featureProbeInterval))
+	if id == "" {
+		id = rand.Text()
 	}
-	if c.retry > 0 {
-		c.counts.withoutID.Add(1)
-	}
-	requests = slices.Clone(requests)
-	for i := range requests {
-		if q := &requests[i].q; q.id == "" {
-			q.ttl = 0
-		}
-	}
-	return c.sendCheck(ctx, 0, command, requests)
+	return c.sendCheck(ctx, window, command, withID(requests, id))
 }
 
 // withID returns a copy of requests in which each request without an ID is given the client-generated id.

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/client/internal/admit"
-	"github.com/stint-dev/stint/engine"
 )
 
 // inTurn answers with one reply after another, and then always with the last.
@@ -147,43 +146,6 @@ func TestATTLIsSentOnlyWithAnID(t *testing.T) {
 			t.Errorf("without Retry: sent %q", sent)
 		}
 	})
-}
-
-func TestIDsPauseForAnOldServer(t *testing.T) {
-	for _, text := range []string{
-		"ERR invalid option 'ID': want PEEK, FORCE or ATMOST", "ERR option ID does not work with token-bucket", "ERR " + engine.ErrLevel.Error(),
-	} {
-		old := func(args []string) any {
-			if slices.Contains(args, "ID") || slices.Contains(args, "TTL") {
-				return failure(text)
-			}
-			return []any{0, 10, 0, 600, 600}
-		}
-		bubble(t, Options{Retry: time.Second, Mode: Open, Failures: 2}, old, func(t *testing.T, f *fake, c *Client) {
-			for range 3 {
-				if r, err := c.Throttle(t.Context(), "k", 10, "1", TTL(time.Minute)); err != nil || r.Reason != "quota" {
-					t.Errorf("%s: Throttle = %+v, %v", text, r, err)
-				}
-			}
-			if sent := f.took(); len(sent) != 4 || c.Stats() != (Stats{Refused: 3, WithoutID: 3}) {
-				t.Errorf("%s: sent %q, %+v", text, sent, c.Stats())
-			}
-			f.set(false, always(hangUp{}))
-			_, _ = throttle(t, c)
-			if len(f.took()) != 1 {
-				t.Errorf("%s: a check without an ID was sent again", text)
-			}
-			f.set(false, old)
-			if _, err := c.Limit(t.Context(), "p", "k", ID("mine")); !errors.Is(err, ErrUnsupported) || len(f.took()) != 1 {
-				t.Errorf("%s: with the caller's ID: %v", text, err)
-			}
-			time.Sleep(featureProbeInterval)
-			f.set(false, inTurn(hangUp{}, yes))
-			if r, _ := throttle(t, c); r.Reason != "ok" || !strings.Contains(f.took()[1], " ID ") {
-				t.Errorf("%s: after the upgrade: %+v", text, r)
-			}
-		})
-	}
 }
 
 func TestRequestsMayBeShared(t *testing.T) {

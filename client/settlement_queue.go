@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -132,10 +131,6 @@ func (q *settlementQueue) sendUntilEmpty() {
 		// Send the largest corrections first, because Close may not leave time for all.
 		slices.SortFunc(round, func(a, b *queuedSettlement) int { return comparePriority(b, a) })
 		for items := range slices.Chunk(round, maxBatchSize) {
-			// Shuffle, so that settlements for an unavailable shard are not always first. An older sidecar skips
-			// the rest of a pipeline if it can decide none of the commands in its first network read. With long
-			// keys, that read holds only part of the pipeline.
-			rand.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
 			items = q.beginBatch(items)
 			advanced := q.sendBatch(node, items)
 			q.finishBatch(items)

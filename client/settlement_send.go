@@ -95,7 +95,7 @@ func (b *settlementSet) markReported(s *settlement) bool {
 // charged.
 //
 // No failure mode applies. After ErrUnavailable, Settle may be called again. If one limit fails with ErrNoReceipt
-// or ErrConflict, the others are still settled. A server that is too old gives ErrUnsupported.
+// or ErrConflict, the others are still settled.
 func (c *Client) Settle(ctx context.Context, id string, requests ...Request) error {
 	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.hasOnlyCost() || r.q.ttl != 0 }) {
 		return errors.New("client: Settle needs at least one request, and accepts only the option Cost")
@@ -114,7 +114,7 @@ func (c *Client) Settle(ctx context.Context, id string, requests ...Request) err
 		first = false
 		return outcome{err: joinErrors(pending)}
 	})
-	return c.counts.countIfInvalid(o.err)
+	return c.counts.countIfConflict(o.err)
 }
 
 // joinErrors returns the first error that wraps ErrUnavailable, so that the caller retries. If there is none, it
@@ -184,7 +184,7 @@ func (c *Client) settleOrQueue(ctx context.Context, b *settlementSet) error {
 		}
 		b.markFinal(s.name)
 	}
-	return c.counts.countIfInvalid(errors.Join(errs...))
+	return c.counts.countIfConflict(errors.Join(errs...))
 }
 
 // trySettle sends each settlement's commands until the settlement is finished or gets a recoverable error, such as

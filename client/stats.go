@@ -24,8 +24,7 @@ type Stats struct {
 	// Retried counts the attempts after the first of each call: see Options.Retry, Client.Settle and
 	// Reservation.Settle.
 	Retried int64
-	// WithoutID counts the checks that had no ID and no retries in spite of Options.Retry, because the server or a
-	// node of its cluster is too old. The client tries IDs again every 10 s.
+	// WithoutID is always 0, because every check under Options.Retry has an ID.
 	WithoutID int64
 	// Stranded counts the final costs and cancellations that the client has given up on: see Options.OnUnsettled.
 	// Leases that could not be released count too.
@@ -46,7 +45,7 @@ type Stats struct {
 type callCounts struct {
 	allowed, denied, invalid, late, failed, skipped, canceled, unknown, undecided atomic.Int64
 
-	retried, withoutID atomic.Int64
+	retried atomic.Int64
 }
 
 // countResult counts r as allowed or denied if err is nil, and returns both unchanged.
@@ -57,10 +56,10 @@ func (n *callCounts) countResult(r Result, err error) (Result, error) {
 	return r, err
 }
 
-// countIfInvalid counts an ErrConflict or ErrUnsupported that is about to reach the caller, and returns err
-// unchanged. classifyErrorReply does not count these errors, because the client also provokes them on purpose.
-func (n *callCounts) countIfInvalid(err error) error {
-	if errors.Is(err, ErrConflict) || errors.Is(err, ErrUnsupported) {
+// countIfConflict counts an ErrConflict that is about to reach the caller, and returns err unchanged.
+// classifyErrorReply does not count that error, because the client also provokes it on purpose.
+func (n *callCounts) countIfConflict(err error) error {
+	if errors.Is(err, ErrConflict) {
 		n.invalid.Add(1)
 	}
 	return err
@@ -85,7 +84,7 @@ func (c *Client) Stats() Stats {
 		Allowed: n.allowed.Load() + loans.Allowed, Refused: n.denied.Load() + loans.Refused, Loans: loans, Invalid: n.invalid.Load(),
 		Late: n.late.Load(), Failed: n.failed.Load(), Skipped: n.skipped.Load(),
 		Canceled: n.canceled.Load(), Unknown: n.unknown.Load(),
-		Retried: n.retried.Load(), WithoutID: n.withoutID.Load(),
+		Retried:  n.retried.Load(),
 		Stranded: c.reporter.reported.Load(), Queued: int64(c.queue.countSettlements()),
 		Undecided: n.undecided.Load(), Active: c.breaker.isOpen(),
 	}

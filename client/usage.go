@@ -20,9 +20,6 @@ type Period struct {
 	Limit, Remaining int64
 	// Exempt are the units that were used under an exemption.
 	Exempt int64
-
-	// The following fields are zero until every node runs stint 0.6.
-
 	// Granted is the part of Limit that comes from Grant and GrantKept.
 	Granted int64
 	// Overage is the part of Used that exceeded the period's allowance, which is the quota without grants. Overage
@@ -31,7 +28,7 @@ type Period struct {
 	// Settled is the part of Used that was reported as a final cost with Settle.
 	Settled int64
 	// SettledKnown reports whether Settled is valid. It is false without a usage history, and for a period that
-	// began before every node ran stint 0.6.
+	// a release before 0.6 began to record.
 	SettledKnown bool
 	// Kept is the current balance of units from GrantKept, and may be negative. It is 0 in past periods.
 	Kept int64

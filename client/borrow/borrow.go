@@ -16,8 +16,8 @@ import (
 // resend them.
 type Send func(ctx context.Context, commands [][]string) (replies []any)
 
-// Refusal is an error reply that does not indicate an outage. For example, an old server rejects BORROW as an
-// unknown command.
+// Refusal is an error reply that does not indicate an outage. For example, the user may lack the permission for
+// BORROW.
 type Refusal string
 
 // Key identifies a limit by the arguments of BORROW.

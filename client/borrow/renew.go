@@ -146,7 +146,7 @@ func parseBorrowReply(reply any) (g borrowReply, ok bool) {
 			return g, false
 		}
 	}
-	g.addressBlocks = len(list) > 7 && list[7] == int64(1) // servers before 0.5 omit this field, and do not check addresses
+	g.addressBlocks = len(list) > 7 && list[7] == int64(1) // the server may omit this field for a loan without UNLESSBLOCKED
 	return g, g.total >= 0 && g.total <= maxTotal && g.limit > 0 && g.limit <= maxTotal && g.horizonMs >= 0 && g.horizonMs*3 <= engine.MaxLoanTTL/ms
 }
 

@@ -53,8 +53,8 @@
 //
 //	key := httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))
 //
-// If the client's address or its network is blocked under a policy, the request is denied whatever its key. That needs
-// stint 0.5: an older server gets the check without the address. The address's other overrides do not apply to a key.
+// If the client's address or its network is blocked under a policy, the request is denied whatever its key.
+// The address's other overrides do not apply to a key.
 //
 // The client's address comes from the first of these sources that applies:
 //
@@ -119,8 +119,8 @@
 // While the server replies, its failure modes take precedence over the client's. A limit can still deny a request if
 // the server can decide it, or if its policy has FAIL closed or FAIL local. When the server reports full memory, a lost
 // shard or an unknown outcome, the middleware gets that decision with CHECK, in a second round trip with its own Timeout.
-// Only the client's mode applies if the user lacks +check, if the server is older than 0.4, or with
-// [client.Options.Direct]. If a request does not run, any charges made under its request ID are cancelled.
+// Only the client's mode applies if the user lacks +check, or with [client.Options.Direct]. If a request does not run,
+// any charges made under its request ID are cancelled.
 //
 // # Without a server
 //

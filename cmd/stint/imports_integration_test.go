@@ -139,7 +139,7 @@ var borders = map[string]string{
 	"cluster/internal/splitbrain": "peer port state",
 	"cluster/internal/recovery":   "failover identity peer port rpc",
 
-	"client/internal/reply": "engine/policy engine/store",
+	"client/internal/reply": "engine/store",
 	"client/internal/conn":  "reply",
 }
 

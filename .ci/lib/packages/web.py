@@ -156,10 +156,8 @@ class Play(contextlib.ExitStack):
             self.server.call(*step.stint.split())
         if step.server == "down":
             self.relay.cut()
-        elif step.server == "0.4":
-            self.relay.old = True
         elif step.server:
-            raise Failure(f'server is "{step.server}": want "down" or "0.4"')
+            raise Failure(f'server is "{step.server}": want "down"')
         responses: list[Response] = []
         if step.send and step.together:
             responses = sorted(self.exchange(step, len(expand(step.want))), key=lambda response: response.status)

@@ -14,14 +14,7 @@ from lib.failover import hang_up
 from lib.script import Failure
 
 PATIENCE = 10  # seconds for any one wait; only a failure takes it
-NEW_OPTIONS = {b"UNLESSBLOCKED", b"MODES"}
-# What stint 0.4 replies to those.
-REJECTIONS = {
-    b"CHECK": b"-ERR syntax error: want CHECK policy key cost [policy key cost ...] [ID id [TTL period]] [MAXWAIT period]\r\n",
-    b"LIMIT": b"-ERR invalid option 'UNLESSBLOCKED': want PEEK, FORCE, ATMOST, SHADOW, ID, TTL or MAXWAIT\r\n",
-    b"LIMITALL": b"-ERR wrong number of arguments for 'limitall' command: "
-    b"LIMITALL policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period]\r\n",
-}
+CHECK_COMMANDS = {b"CHECK", b"LIMIT", b"LIMITALL"}
 
 
 def select_readable(sockets: Sequence[socket.socket | IO[bytes]], seconds: float) -> list[socket.socket | IO[bytes]]:
@@ -72,10 +65,10 @@ class Server(contextlib.ExitStack):
 
 
 class Relay:
-    """Stands between the app and stint. It counts checks, and can be cut, or reject what stint 0.4 does not know."""
+    """Stands between the app and stint. It counts checks, and can be cut."""
 
     def __init__(self, port: int, server: int) -> None:
-        self.server, self.old = server, False
+        self.server = server
         self.checks: list[list[bytes]] = []
         self.sockets = [socket.create_server(("127.0.0.1", port))]
         self.acceptor = threading.Thread(target=self.accept)
@@ -93,11 +86,8 @@ class Relay:
             while True:
                 raw, words = read_resp(commands)
                 words = [word.upper() for word in words]
-                if words[0] in REJECTIONS and b"PEEK" not in words:
+                if words[0] in CHECK_COMMANDS and b"PEEK" not in words:
                     self.checks.append(words)
-                if self.old and NEW_OPTIONS.intersection(words):
-                    app.sendall(REJECTIONS[words[0]])
-                    continue
                 server.socket.sendall(raw)
                 app.sendall(read_resp(server.replies)[0])
 

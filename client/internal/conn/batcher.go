@@ -12,9 +12,8 @@ import (
 )
 
 const (
-	// PipelineSize is the maximum number of commands in one pipeline. A pipeline must fit in a sidecar's first
-	// socket read, which holds about 40 commands. If a sidecar before 0.6 can decide no command in that read, it
-	// skips the rest of the pipeline.
+	// PipelineSize is the maximum number of commands in one pipeline. A pipeline of this size usually fits in a
+	// server's first socket read, which holds about 40 commands, so the server decides it as one batch.
 	PipelineSize = 32
 
 	// EagerTrips is how many concurrent calls are sent individually before batching starts.

@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -51,8 +50,6 @@ type Config struct {
 type Dialer struct {
 	config Config
 	ctx    context.Context // cancelled when the client closes
-
-	connections atomic.Uint64 // number of connections opened so far
 
 	mu      sync.Mutex
 	closed  bool
@@ -124,7 +121,6 @@ func (d *Dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 	if err != nil {
 		return failedConn{wrappedError{err}}, nil
 	}
-	d.connections.Add(1)
 	resetOnClose(conn)
 	if d.config.TLS == nil {
 		return conn, nil
@@ -147,14 +143,6 @@ func resetOnClose(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0) // best effort
 	}
-}
-
-// CountConnections returns how many connections have been made, or 0 for a nil Dialer.
-func (d *Dialer) CountConnections() uint64 {
-	if d == nil {
-		return 0
-	}
-	return d.connections.Load()
 }
 
 // warmUpConnection prepares a connection in the background, to replace one that was closed after a timeout.

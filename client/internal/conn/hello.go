@@ -38,8 +38,8 @@ func (helloHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proce
 	return next
 }
 
-// enableFallbackMarks asks the server to mark the replies on this connection that come from a failure mode. If an
-// older server rejects the request, the connection is used without such marks.
+// enableFallbackMarks asks the server to mark the replies on this connection that come from a failure mode. A
+// rejection is ignored, because the first call reports more clearly that the server is not stint.
 func enableFallbackMarks(ctx context.Context, conn *redis.Conn) error {
 	err := conn.Process(ctx, redis.NewCmd(ctx, "HELLO", 3, "FALLBACK"))
 	if _, rejected := errors.AsType[redis.Error](err); rejected {

@@ -7,13 +7,11 @@ package reply
 
 import (
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -34,9 +32,7 @@ const (
 	CostFinal Kind = "cost_final" // SETTLE has named a request that is already settled at a different cost
 	LeaseCost Kind = "lease_cost"
 
-	TooOld   Kind = "too_old"
-	OldCheck Kind = "old_check" // the server runs 0.4, whose CHECK has neither UNLESSBLOCKED nor WITH MODES
-	OldRaise Kind = "old_raise" // a relative override such as x10 was rejected; for OVERRIDE SET, this means that the server runs 0.4
+	TooOld Kind = "too_old" // a node lacks the command or the format level, or the server is not stint
 
 	CannotForce   Kind = "cannot_force"
 	NeedsTLS      Kind = "needs_tls"
@@ -73,18 +69,11 @@ var kindsByPrefix = []struct {
 	{Protocol, []string{"ERR Protocol error"}},
 	{TooOld, []string{
 		"ERR some nodes of the cluster cannot read this kind of value",
-		// Sent by stint 0.5.
-		"ERR GRANT must end with ID",
-		// Sent by stint 0.4.
-		"ERR unknown command 'GRANT'", "ERR invalid option 'KEEPBLOCK'", "ERR wrong number of arguments for 'override|del'",
-		// Sent by stint 0.3.
-		"ERR unknown command 'SETTLE'", "ERR unknown command 'USAGE'", "ERR unknown command 'CHECK'",
-		"ERR option ID does not ", "ERR unknown policy 'MAXWAIT'",
+		"ERR the leader does not know the command",
+		"ERR unknown command",
 	}},
 	{UnknownPolicy, []string{"ERR unknown policy "}},
 }
-
-var raiseAsLimit = regexp.MustCompile(`^ERR invalid (override|limit|capacity) '[xX+]\d`)
 
 // KindOf returns the kind of the error reply that err is or wraps.
 func KindOf(err error) Kind {
@@ -98,25 +87,7 @@ func KindOf(err error) Kind {
 			return entry.kind
 		}
 	}
-	switch {
-	case isFromServerWithoutReceipts(text), IsOldLeader(err):
-		return TooOld
-	case hasAnyPrefix(text, "ERR syntax error: want CHECK") && !strings.Contains(text, "UNLESSBLOCKED"):
-		return OldCheck
-	case raiseAsLimit.MatchString(text):
-		return OldRaise
-	}
 	return Invalid
-}
-
-// isFromServerWithoutReceipts reports whether an error about an option comes from a server before 0.4, rather than
-// from a misplaced option. It distinguishes the two by the valid options that the reply lists.
-func isFromServerWithoutReceipts(text string) bool {
-	if !hasAnyPrefix(text, "ERR invalid option 'ID'", "ERR invalid option 'TTL'", "ERR invalid option 'MAXWAIT'", "ERR wrong number of arguments for 'limitall'") {
-		return false
-	}
-	_, valid, _ := strings.Cut(text, ": ")
-	return !strings.Contains(valid, "TTL") && valid != "want ID" // "want ID" comes from ACQUIRE, which has no TTL option in any release
 }
 
 // IsError reports whether err is or wraps an error reply, as opposed to a failure of the connection.
@@ -130,34 +101,8 @@ func IsLostShard(err error) bool {
 	return store.ParseReply(replyText(err)).Cause == store.CauseSomeKeys
 }
 
-// IsOldLeader reports whether an error reply says that the leader does not know the command. Such a reply may have
-// the error code of an outage.
-func IsOldLeader(err error) bool {
-	return store.ParseReply(replyText(err)).Cause == store.CauseUnknownCommand
-}
-
 // IsProtectedMode reports whether an Unauthorized reply is due to protected mode, and not to a rejected password.
 func IsProtectedMode(err error) bool { return hasAnyPrefix(replyText(err), "DENIED") }
-
-// NamesTier reports whether an "unknown policy" reply quotes a name of the form policy@tier. Only a server that is
-// too old for tiers does that.
-func NamesTier(err error) bool {
-	_, rest, _ := strings.Cut(replyText(err), "'")
-	policyRef, _, _ := strings.Cut(rest, "'")
-	name, _, _ := policy.CutTier([]byte(policyRef))
-	return len(name) != len(policyRef)
-}
-
-// MayRejectAddress reports whether err could be how a server before 0.5 rejects UNLESSBLOCKED. LIMITALL on such a
-// server parses the option, and a TTL before it, as one more limit. This is not a Kind, because only a second
-// attempt without the option can confirm the cause.
-func MayRejectAddress(err error) bool {
-	if err == nil {
-		return false
-	}
-	return KindOf(err) == OldCheck || hasAnyPrefix(replyText(err), "ERR invalid option 'UNLESSBLOCKED'",
-		"ERR wrong number of arguments for 'limit", "ERR unknown policy 'TTL'", "ERR invalid cost 'UNLESSBLOCKED'")
-}
 
 // IsFallbackMark reports whether the first element of a two-element reply marks the second as the result of a
 // failure mode.

@@ -24,7 +24,7 @@ type sharedError struct {
 	Name, Reply, Starts string
 	Kind                Kind
 	SomeKeys            bool `json:"some_keys"`
-	Clients, Send       []string
+	Clients             []string
 }
 
 func readSharedErrors(t *testing.T) []sharedError {
@@ -44,9 +44,6 @@ func TestKindsOfTheSharedErrors(t *testing.T) {
 		err := fmt.Errorf("wrapped: %w", serverError(e.Reply))
 		if KindOf(err) != e.Kind || IsLostShard(err) != e.SomeKeys {
 			t.Errorf("%s: kind %q and some keys %v, want %q and %v", e.Name, KindOf(err), IsLostShard(err), e.Kind, e.SomeKeys)
-		}
-		if strings.Contains(strings.Join(e.Send, " "), "UNLESSBLOCKED") && !MayRejectAddress(err) {
-			t.Errorf("%s: the check would not be repeated without UNLESSBLOCKED", e.Name)
 		}
 		if kind := KindOf(errors.New(e.Reply)); kind != None {
 			t.Errorf("%s: an error that is no reply has the kind %q", e.Name, kind)

@@ -1,7 +1,6 @@
 import type { Result } from "./result.js";
 
 export const MAX_KEY = 4096;
-export const TOO_OLD = "the server is too old for this: upgrade every node and sidecar to stint 0.5 or later";
 
 /** The base of all errors of this package. */
 export class StintError extends Error {

@@ -45,7 +45,7 @@ export interface Result extends Omit<LimitResult, "policy" | "lease"> {
   readonly limits: readonly LimitResult[];
 }
 
-/** What a key has used of a calendar quota in one period. The optional fields are absent until every node runs stint 0.6. */
+/** What a key has used of a calendar quota in one period. */
 export interface Period {
   /** The local date on which the period began, such as `2026-11-01`, or `lifetime`. */
   readonly period: string;
@@ -61,8 +61,8 @@ export interface Period {
   /** The part of `used` that the allowance did not cover. Grants pay for it. */
   readonly overage?: number;
   /**
-   * The part of `used` whose final cost was set by a settlement. Absent without a usage history, and for a period that began
-   * before the upgrade to 0.6.
+   * The part of `used` whose final cost was set by a settlement. Absent without a usage history, and for a period that a
+   * release before 0.6 began to record.
    */
   readonly settled?: number;
   /** The current balance of grants made with `keep`, which may be negative. It is 0 in past periods. */

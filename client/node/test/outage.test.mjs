@@ -166,34 +166,16 @@ test("a lost shard has its own clock, and other keys go on", async (t) => {
   assert.equal(a.connections, 1);
 });
 
-test("the errors of release 0.4 ask for an upgrade", async (t) => {
-  const a = await startNode(t);
-  const { limiter } = setUp(t, [a]);
-  for (const [call, reply] of [
-    [() => limiter.grant("q", "k", 1, { id: "a" }), "unknown command 'grant', with args beginning with: 'q'"],
-    [() => limiter.block("q", "k"), "invalid option 'KEEPBLOCK': want FOR or NOTE"],
-    [() => limiter.override("q", "k", "x10"), "invalid override 'x10': want OPEN, BLOCK, DAY, or limit"],
-    [() => limiter.override("q", "k", "+10"), "invalid capacity '+10': want a whole number"],
-    [() => limiter.unblock("q", "k"), "wrong number of arguments for 'override|del' command"],
-    [() => limiter.limit("q@pro", "k"), "unknown policy 'q@pro': create it with POLICY SET"],
-  ]) {
-    a.reply = () => new Error(`ERR ${reply}`);
-    await assert.rejects(call(), /upgrade every node and sidecar to stint 0\.5/);
-  }
-});
-
-test("before the upgrade to 0.6, keep is an error and a period has the fields of 0.5", async (t) => {
+test("a server that is too old asks for an upgrade", async (t) => {
   const a = await startNode(t);
   const { limiter } = setUp(t, [a]);
   for (const reply of [
-    "ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once",
+    "ERR unknown command 'grant', with args beginning with: 'q' 'secret'",
     "ERR some nodes of the cluster cannot read this kind of value: upgrade them first",
   ]) {
     a.reply = () => new Error(reply);
-    await assert.rejects(limiter.grant("q", "k", 1, { id: "a", keep: true }), { name: "InvalidRequest", message: /upgrade/ });
+    await assert.rejects(limiter.grant("q", "secret", 1, { id: "a" }), { name: "InvalidRequest", message: /^(?!.*secret).*upgrade/ });
   }
-  a.reply = () => [["lifetime", 0, -1, 2, 5, 3, 0]];
-  assert.deepEqual(await limiter.usage("q", "k"), [{ period: "lifetime", startMs: 0, endMs: Infinity, used: 2, limit: 5, remaining: 3, exempt: 0 }]);
 });
 
 test("errors that no retry helps against are thrown at once", async (t) => {
@@ -296,14 +278,12 @@ test("a lease is renewed at a third of its TTL, and is lost a TTL after the last
   assert.equal(call.error?.name, "LeaseLost");
 });
 
-// From a server before 0.9, the reply's minute may be that of another holder's lease.
 for (const [name, workMs, [downFrom, downUntil], want] of [
-  ["short work", 900, [0, 0], []],
-  ["long work", 30_000, [0, 0], [1000, 21_000]],
-  ["failures before the confirmation", 30_000, [0, 1500], [1000, 1300, 1600, 21_600]],
-  ["a failure after the confirmation", 30_000, [20_000, 22_000], [1000, 21_000, 27_000]],
+  ["short work", 19_000, [0, 0], []],
+  ["long work", 45_000, [0, 0], [20_000, 40_000]],
+  ["a failure", 50_000, [19_000, 22_000], [20_000, 26_000, 46_000]],
 ]) {
-  test(`the TTL of a lease is confirmed within a second: ${name}`, async (t) => {
+  test(`a lease is renewed after a third of its TTL: ${name}`, async (t) => {
     const renewedAt = [];
     const a = await startNode(t, ([command, , , , , id]) => {
       if (command === "check") return [200, [], "", 0, [["jobs", 1, 2, 0, 0, 60_000, "ok", id]]];
@@ -321,7 +301,7 @@ for (const [name, workMs, [downFrom, downUntil], want] of [
   });
 }
 
-for (const [workMs, error] of [[20_000, undefined], [22_000, "LeaseLost"]]) {
+for (const [workMs, error] of [[19_000, undefined], [21_000, "LeaseLost"]]) {
   test(`without the permission to renew, work of ${workMs} ms ${error ? "loses" : "keeps"} its lease of a minute`, async (t) => {
     const a = await startNode(t, ([command, , , , , id]) => {
       if (command === "check") return [200, [], "", 0, [["jobs", 1, 2, 1, 0, 60_000, "ok", id]]];

@@ -57,8 +57,3 @@ test("to require, a failure mode's answer is an outage that still shows the mode
   await pass(1100);
   assert.equal(response.statusCode, 503);
 });
-
-test("require asks for an upgrade of release 0.4", async (t) => {
-  const node = await startNode(t, (command) => (command.includes("MODES") ? new Error("ERR syntax error: want CHECK policy key cost") : decision()));
-  await assert.rejects(setUp(t, [node]).limiter.require("api"), { name: "InvalidRequest", message: /upgrade every node/ });
-});

@@ -155,32 +155,15 @@ for (const [name, hangUp] of Object.entries({
   });
 }
 
-const TOO_OLD = new Error("ERR syntax error: want CHECK policy key cost [policy key cost ...] [ID id [TTL period]] [MAXWAIT period]");
-const hasOptions = (command) => command.includes("UNLESSBLOCKED") || command.includes("WITH");
-const replyAsOld = (command) => (hasOptions(command) ? TOO_OLD : decision());
-
-test("a check that is resent to a 0.4 node loses its options, for a minute or until the connection changes", async (t) => {
-  const [a, b] = [await startNode(t, (_, socket) => void socket.end()), await startNode(t, replyAsOld)];
+test("a check keeps its options when it is resent with a longer TTL", async (t) => {
+  const [a, b] = [await startNode(t, (_, socket) => void socket.end()), await startNode(t, () => decision())];
   const { limiter, pass } = setUp(t, [a, b]);
-  const log = captureLog(t);
   const limited = rateLimit({ limiter, policy: "api", key: () => "k", onError: assert.fail });
-  const send = async () => {
-    await Promise.all([call(limited, { peer: "2001:DB8::7%eth0" }), pass(200)]);
-    return b.commands.splice(0).map((command) => command.slice(7).join(" "));
-  };
-  const options = "UNLESSBLOCKED 2001:db8::7 WITH MODES";
-  assert.deepEqual(await send(), [`600000ms ${options}`, "600000ms"]);
-  t.mock.timers.tick(59_000);
-  assert.deepEqual(await send(), ["7000ms"]);
-  t.mock.timers.tick(1000);
-  assert.deepEqual(await send(), [`7000ms ${options}`, "7000ms"]);
-  b.reply = () => decision();
-  b.hangUp();
-  await pass(0);
-  assert.deepEqual(await send(), [`7000ms ${options}`]);
-  assert.equal(log.length, 1);
-  assert.match(log[0], /IP address blocks need stint 0\.5.*upgrade/);
+  await Promise.all([call(limited, { peer: "2001:DB8::7%eth0" }), pass(200)]);
+  assert.deepEqual(b.commands.map((command) => command.slice(7).join(" ")), ["600000ms UNLESSBLOCKED 2001:db8::7 WITH MODES"]);
 });
+
+const hasOptions = (command) => command.includes("UNLESSBLOCKED") || command.includes("WITH");
 
 test("a closed policy is remembered through replies that do not tell its mode, by all layers", async (t) => {
   const replies = [[...decision(), ["closed"]], [...decision(), [null]], decision()];

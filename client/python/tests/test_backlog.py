@@ -192,19 +192,6 @@ async def test_retries_are_batched_and_a_lost_shard_starves_no_other() -> None:
     assert (queued(limiter), reports(limiter)) == (0, [])
 
 
-async def test_a_settlement_does_not_stay_behind_those_of_a_lost_shard() -> None:
-    def settle(call: Call) -> Any:
-        """The rest of a pipeline is not run if its first command cannot be."""
-        nonlocal pipelines
-        leads, pipelines = len(limiter.batches) > pipelines, len(limiter.batches)
-        return 1 if leads and call.command[1] == b"p:k" else DOWN
-
-    limiter, pipelines = Scripted(check=ALLOWED, settle=settle), 0
-    await asyncio.gather(bill(limiter, 499, "lost"), bill(limiter, 0))
-    await asyncio.sleep(60)
-    assert [settlement.key for settlement in limiter.driver.backlog._queue] == [b"lost"]
-
-
 @pytest.mark.parametrize(("back_at", "ends", "want"), [(3, 3.2, []), (99, 9.1, [("p:k", 70, "closed")])])
 async def test_a_flush_is_bounded_and_ends_when_the_queue_is_empty(back_at: float, ends: float, want: Any) -> None:
     limiter = Scripted(check=ALLOWED, settle=after(back_at, 1))

@@ -104,7 +104,7 @@ async def test_a_full_executor_is_no_outage(server: Server) -> None:
     ("replies", "error", "why"),
     [
         ([b"-DENIED protected mode\r\n"], stint.AuthError, "protected mode"),
-        ([b"-ERR syntax error\r\n", b"-ERR unknown command 'CHECK'\r\n"], stint.InvalidRequest, "0.4.0 or later"),
+        ([b"-ERR syntax error\r\n", b"-ERR unknown command 'CHECK'\r\n"], stint.InvalidRequest, "it is not stint"),
     ],
 )
 async def test_a_server_that_is_of_no_use_says_why(

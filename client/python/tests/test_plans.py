@@ -1,4 +1,4 @@
-"""Tiers, grants and overrides, where the table of cases cannot show them: faults and old servers."""
+"""Tiers, grants and overrides, where the table of cases cannot show them: faults and rejections."""
 
 import asyncio
 import math
@@ -103,33 +103,16 @@ async def test_a_peek_that_a_failure_mode_denies_has_status_503() -> None:
 
 @pytest.mark.virtual
 @pytest.mark.parametrize(
-    ("call", "reply"),
-    [
-        (lambda limiter: limiter.grant("q", "k", 1, id="a"), "unknown command 'GRANT', with args beginning with: 'q'"),
-        (lambda limiter: limiter.block("q", "k"), "invalid option 'KEEPBLOCK': want FOR or NOTE"),
-        (lambda limiter: limiter.override("q", "k", "x10"), "invalid override 'x10': want OPEN, BLOCK, DAY, or limit"),
-        (lambda limiter: limiter.override("q", "k", "+10"), "invalid capacity '+10': want a whole number"),
-        (lambda limiter: limiter.unblock("q", "k"), "wrong number of arguments for 'override|del' command"),
-        (lambda limiter: limiter.limit("q@pro", "k"), "unknown policy 'q@pro': create it with POLICY SET"),
-    ],
-)
-async def test_the_errors_of_release_0_4_ask_for_an_upgrade(call: Any, reply: str) -> None:
-    error = decode_error(f"ERR {reply}")
-    with pytest.raises(stint.StintError, match=r"upgrade every node and sidecar to stint 0\.5"):
-        await call(Scripted(grant=error, override=error, check=error))
-
-
-@pytest.mark.virtual
-@pytest.mark.parametrize(
     "reply",
     [
-        "ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once",
+        "ERR unknown command 'GRANT', with args beginning with: 'q' 'secret'",
         "ERR some nodes of the cluster cannot read this kind of value: upgrade them first",
     ],
 )
-async def test_keep_asks_for_an_upgrade(reply: str) -> None:
-    with pytest.raises(stint.InvalidRequest, match="upgrade"):
-        await Scripted(grant=decode_error(reply)).grant("q", "k", 1, id="a", keep=True)
+async def test_a_server_that_is_too_old_asks_for_an_upgrade(reply: str) -> None:
+    with pytest.raises(stint.InvalidRequest, match="upgrade") as raised:
+        await Scripted(grant=decode_error(reply)).grant("q", "secret", 1, id="a")
+    assert "secret" not in str(raised.value)
 
 
 async def test_a_wrong_keep_grants_nothing(server: Server, limiter_class: Any) -> None:
@@ -140,12 +123,11 @@ async def test_a_wrong_keep_grants_nothing(server: Server, limiter_class: Any) -
 
 
 @pytest.mark.virtual
-async def test_a_period_of_release_0_5_lacks_fields_and_stays_equal() -> None:
+async def test_a_period_ignores_later_fields_and_compares_the_first_seven() -> None:
     row = [b"lifetime", 0, -1, 2, 5, 3, 0]
-    old, new = await Scripted(usage=[row, [*row, 5, 2, None, 3, b"later"]]).usage("q", "k")
-    assert (old.granted, old.overage, old.settled, old.kept) == (None, None, None, None)
-    assert (new.granted, new.overage, new.settled, new.kept) == (5, 2, None, 3)
-    assert old == new
+    plain, granted = await Scripted(usage=[[*row, 0, 0, 0, 0], [*row, 5, 2, None, 3, b"later"]]).usage("q", "k")
+    assert (granted.granted, granted.overage, granted.settled, granted.kept) == (5, 2, None, 3)
+    assert plain == granted
 
 
 @pytest.mark.parametrize(

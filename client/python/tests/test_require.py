@@ -66,7 +66,6 @@ async def test_the_errors_of_require(server: Server, refusing: str, limiter_clas
         ([*decision(row()), [b"open"]], stint.Unavailable, "'login'.*failure mode"),
         (stint.AuthError("NOPERM"), stint.AuthError, "'api'.*NOPERM"),
         (stint.UnknownPolicy("unknown"), stint.UnknownPolicy, "'api'"),
-        (decision(row()), stint.InvalidRequest, "too old"),
     ],
 )
 async def test_a_failure_mode_is_an_outage_which_a_mistake_outranks(second: Any, error: Any, message: str) -> None:

@@ -220,17 +220,15 @@ async def work_in_open_reservation(limiter: Scripted, seconds: float) -> None:
 @pytest.mark.parametrize(
     ("seconds", "outage", "want"),
     [
-        (0.9, (0, 0), []),
-        (300, (0, 0), [1, 201]),
-        (300, (0, 1.4), [1, 1.25, 1.5, 201.5]),
-        (300, (200, 210), [1, 201, 251]),
+        (199, (0, 0), []),
+        (450, (0, 0), [200, 400]),
+        (500, (199, 210), [200, 250, 450]),
     ],
-    ids=["short work", "long work", "outage before the confirmation", "outage after the confirmation"],
+    ids=["short work", "long work", "outage"],
 )
-async def test_the_ttl_of_a_lease_is_confirmed_within_a_second(
+async def test_a_lease_is_renewed_after_a_third_of_its_ttl(
     work: Callable[[Scripted, float], Awaitable[None]], seconds: float, outage: tuple[float, float], want: list[float]
 ) -> None:
-    """From a server before 0.9, the reply's 10 minutes may be those of another holder's lease."""
     renewed_at: list[float] = []
 
     def renew(call: Call) -> object:
@@ -244,19 +242,9 @@ async def test_the_ttl_of_a_lease_is_confirmed_within_a_second(
     assert renewed_at == pytest.approx(want, abs=0.025)  # each failed renewal adds the 10 ms of its reply
 
 
-def without_permission_to_renew() -> Scripted:
-    return Scripted(check=decision([b"p", 1, 10, 9, 0, 600_000, b"ok", b"id"]), renew=stint.AuthError("no"), settle=1)
-
-
-@pytest.mark.parametrize("work", [work_in_lease, work_in_open_reservation])
-async def test_short_work_needs_no_permission_to_renew(work: Callable[[Scripted, float], Awaitable[None]]) -> None:
-    limiter = without_permission_to_renew()
-    await work(limiter, 200)
-    assert (await limiter.names()).count(b"RENEW") == 1
-
-
 async def test_long_work_loses_its_lease_without_the_permission_to_renew() -> None:
-    limiter = without_permission_to_renew()
+    granted = decision([b"p", 1, 10, 9, 0, 600_000, b"ok", b"id"])
+    limiter = Scripted(check=granted, renew=stint.AuthError("no"), settle=1)
     with pytest.raises(stint.LeaseLost):
         await work_in_lease(limiter, 202)
 

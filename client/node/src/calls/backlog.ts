@@ -5,10 +5,7 @@ import { type Log, LOG_INTERVAL_MS } from "../log.js";
 import { unwatchExit, watchExit } from "./exit.js";
 import type { Outcome, Settlement, UnsettledReason } from "./settlement.js";
 
-/**
- * Max retries in flight. A sidecar older than 0.6 skips the rest of a pipeline if it can decide none of the commands that it
- * reads first. Short, randomly rotated batches keep the keys of a lost shard from always blocking the others.
- */
+/** Max retries in flight. */
 const BATCH = 32;
 /** Retries back off after this many consecutive batches that finish no settlement. */
 const MAX_FAILED_BATCHES = 4;
@@ -201,7 +198,6 @@ export class Backlog {
       const next = this.#queue.slice(Math.max(0, end - BATCH), end);
       this.#cursor = next[0];
       const batch = next.filter(({ call }) => !call);
-      batch.push(...batch.splice(0, Math.floor(Math.random() * batch.length))); // see BATCH
       await Promise.all(batch.map((settlement) => this.#trySettle(settlement)));
       const progress = batch.some(({ outcome }) => outcome);
       failedBatches = progress ? 0 : failedBatches + 1;

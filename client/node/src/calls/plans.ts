@@ -1,6 +1,5 @@
 // The calls for billing code: grants, overrides and blocks, all of which apply to a key under every tier.
 import { Call } from "../connection/call.js";
-import { errorKind, NOTHING_CHANGED } from "../connection/replies.js";
 import type { Transport } from "../connection/transport.js";
 import { checkMs, checkName, checkOptions, InvalidRequest, Unavailable } from "../errors.js";
 import { stripTier } from "../names.js";
@@ -58,13 +57,12 @@ export function makeOverrideGet(policy: string, key: string): Call {
   return new Call("override", ["GET", ...policyAndKeyArgs(policy, key)], Infinity);
 }
 
-/** Sends a grant or an override. An error says whether the change may have been applied, or needs a newer server. */
+/** Sends a grant or an override. An error says whether the change may have been applied. */
 export async function sendChange(transport: Transport, call: Call): Promise<unknown> {
   call.lane = "urgent"; // a block must not queue behind the flood that it is meant to stop
   try {
     return await transport.send(call);
   } catch (error) {
-    if (errorKind(error) === "old_raise") throw new InvalidRequest(NOTHING_CHANGED);
     if (!(error instanceof Unavailable) || !call.uncertain) throw error;
     const advice = call.repeatMs === 0 ? "see overrides() before a retry" : "it is safe to repeat";
     throw new (error.constructor as typeof Unavailable)(`${error.message} (the change may have been applied: ${advice})`);

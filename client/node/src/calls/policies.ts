@@ -1,6 +1,6 @@
 import type { Call } from "../connection/call.js";
 import type { Transport } from "../connection/transport.js";
-import { AuthError, InvalidRequest, type StintError, TOO_OLD, Unavailable } from "../errors.js";
+import { AuthError, type StintError, Unavailable } from "../errors.js";
 import { stripTier } from "../names.js";
 import { isFailureModeReason, type Limits, parseCheck, type Result } from "../result.js";
 import { FailureModeCache } from "./modes.js";
@@ -24,11 +24,10 @@ export class PolicyCache {
   async requirePolicy(transport: Transport, makeCheck: MakeCheck, policy: string): Promise<void> {
     const limits = [{ policy, key: REQUIRE_KEY, cost: 0 }];
     const call = makeCheck(limits, true);
-    call.options = ["WITH", "MODES"];
+    call.args.push("WITH", "MODES");
     const reply = await transport.send(call).catch((error: StintError) => {
       throw error instanceof AuthError ? new AuthError(`policy "${policy}" cannot be checked: ${error.message}`, { cause: error }) : error;
     });
-    if (call.optionsLeftOut) throw new InvalidRequest(`require cannot learn failure modes, because ${TOO_OLD}`);
     const result = parseCheck(reply);
     this.learnFromReply(limits, result, reply);
     if (isFailureModeReason(result.reason)) throw new Unavailable(`stint is unavailable: the server could not check policy "${policy}" and applied its failure mode`);

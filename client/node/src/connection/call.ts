@@ -36,10 +36,6 @@ export class Call {
   expires = Infinity;
   /** The first reply from a server's failure mode, used if the retries fail. */
   fallback?: unknown;
-  /** Trailing options that need stint 0.5. They are omitted for an older node. */
-  options?: string[];
-  /** The last attempt was sent without `options`. */
-  optionsLeftOut = false;
 
   // Transport manages the remaining fields.
   order = 0;
@@ -64,7 +60,7 @@ export class Call {
 
   /** Returns the arguments of the attempt that is about to be sent. */
   buildArgs(): string[] {
-    return this.options && !this.optionsLeftOut ? this.args.concat(this.options) : this.args;
+    return this.args;
   }
 
   /** Notes that the last attempt may have been applied. */

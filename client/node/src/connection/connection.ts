@@ -149,7 +149,7 @@ export class Connection {
     const replies = Promise.all([
       auth.length > 0 && this.send("auth", auth),
       this.send("hello", fallback ? ["2", "FALLBACK"] : ["2"]).catch((error: Error) => {
-        // A server that does not know FALLBACK is used without it.
+        // Ignore a rejection of FALLBACK. The first call reports more clearly that the server is not stint.
         if (!isErrorReply(error) || !(makeError(decodeErrorReply(error.message)) instanceof InvalidRequest)) throw error;
       }),
       db !== "0" && this.send("select", [db]),

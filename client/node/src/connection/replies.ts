@@ -1,5 +1,5 @@
 // The only file that parses the text of error replies. client/testdata/errors.json lists the text that the server keeps stable.
-import { AuthError, InvalidRequest, OutOfMemory, type StintError, TOO_OLD, Unavailable, UnknownPolicy } from "../errors.js";
+import { AuthError, InvalidRequest, OutOfMemory, type StintError, Unavailable, UnknownPolicy } from "../errors.js";
 
 const CLASSES = {
   cluster_down: Unavailable,
@@ -16,17 +16,13 @@ const CLASSES = {
   cannot_force: InvalidRequest,
   needs_id: InvalidRequest,
   too_old: InvalidRequest,
-  old_check: InvalidRequest,
-  old_raise: InvalidRequest,
   invalid: InvalidRequest,
 };
 
 export type ErrorKind = keyof typeof CLASSES;
 
-export const NOTHING_CHANGED = `nothing was changed, because ${TOO_OLD}`;
-
-/** The first matching rule applies. Without `explain`, the reply itself is the error's message. */
-const RULES: [kind: ErrorKind, pattern: RegExp, explain?: (text: string) => string][] = [
+/** The first matching rule applies. Without `message`, the reply itself is the error's message. */
+const RULES: [kind: ErrorKind, pattern: RegExp, message?: string][] = [
   ["cluster_down", /^CLUSTERDOWN /],
   ["indeterminate", /^INDETERMINATE /],
   ["unavailable", /^(LOADING|TRYAGAIN|ERR max number of clients)/],
@@ -34,22 +30,14 @@ const RULES: [kind: ErrorKind, pattern: RegExp, explain?: (text: string) => stri
   ["unauthorized", /^(NOAUTH|WRONGPASS|DENIED|ERR AUTH)/],
   ["needs_tls", /^ERR this port speaks TLS/],
   ["no_permission", /^NOPERM/],
-  // A server that supports tiers omits the tier from this error, so "policy@tier" suggests an old server.
-  ["unknown_policy", /^ERR unknown policy '[^':@]+@/, (text) => `${text}. If the policy exists without the tier, ${TOO_OLD}`],
   ["unknown_policy", /^ERR unknown policy/],
   ["id_used", /^ERR this ID was used/],
   ["cost_final", /^ERR the request with this ID is settled at another cost/],
   ["id_settled", /^ERR the request with this ID is settled/],
   ["cannot_force", /^ERR option FORCE does not /],
   ["needs_id", /^ERR policy '(?<policy>.*)' limits concurrency/],
-  // The next two replies are not passed on, because they quote the arguments, and a key may be a secret.
-  ["too_old", /^ERR unknown command .check/i, () => "the server has no CHECK command: it is not stint, or is too old and needs an upgrade"],
-  ["too_old", /^ERR unknown command .grant/i, () => `nothing was granted, because ${TOO_OLD}`],
-  ["too_old", /^ERR GRANT must end with ID/, () => "nothing was granted: to use keep, upgrade every node and sidecar to stint 0.6 or later"],
-  ["too_old", /^ERR (invalid option 'KEEPBLOCK'|wrong number of arguments for 'override\|del')/, () => NOTHING_CHANGED],
-  ["old_check", /^ERR syntax error: want CHECK(?!.*UNLESSBLOCKED)/],
-  // This indicates an old server only in reply to OVERRIDE SET. A malformed inline limit gets the same text.
-  ["old_raise", /^ERR invalid (override|limit|capacity) '[xX+]\d+'/],
+  // This reply is not passed on, because it quotes the arguments, and a key may be a secret.
+  ["too_old", /^ERR unknown command/, "the server does not know the command: it is not stint, or is too old and needs an upgrade"],
 ];
 
 export interface ErrorReply {
@@ -64,9 +52,9 @@ export interface ErrorReply {
 const replies = new WeakMap<object, ErrorReply>();
 
 export function decodeErrorReply(text: string): ErrorReply {
-  for (const [kind, pattern, explain] of RULES) {
+  for (const [kind, pattern, message = text] of RULES) {
     const match = pattern.exec(text);
-    if (match) return { kind, message: explain?.(text) ?? text, someKeys: text.includes("only some keys are affected"), policy: match.groups?.policy };
+    if (match) return { kind, message, someKeys: text.includes("only some keys are affected"), policy: match.groups?.policy };
   }
   return { kind: "invalid", message: text };
 }

@@ -22,11 +22,6 @@ const MAX_SILENCE_MS = 1000;
 const STALLED_MS = 300;
 const REFUSED_MS = 1000;
 const MAX_BACKOFF_MS = 500;
-/**
- * How long a connection omits `Call.options` after the node rejects them. They are then tried again, because the server behind a
- * proxy may have been upgraded.
- */
-const OMIT_OPTIONS_MS = 60_000;
 
 /** The most releases of local leases that wait for one node. The oldest is dropped, and its lease is left to expire. */
 const MAX_LOCAL_RELEASES = 4096;
@@ -54,8 +49,6 @@ interface Link {
   /** The number of cancellations in `inFlight`. */
   cancellations: number;
   silentMs: number;
-  /** The monotonic time until which calls are sent without `Call.options`. */
-  omitOptionsUntil?: number;
 }
 
 /**
@@ -244,7 +237,6 @@ export class Transport {
       }
       call.sentAt = now;
       call.sentMonotonic = monotonic;
-      call.optionsLeftOut = call.options !== undefined && monotonic < (link.omitOptionsUntil ?? -Infinity);
       link.connection.send(call.name, call.buildArgs()).then(receive, receive);
       link.inFlight.push(call);
       if (call.lane === "cancellation") link.cancellations++;
@@ -267,9 +259,6 @@ export class Transport {
       this.#retry(call, this.#outage ?? new Unavailable(reply.message), true);
     } else if (rejection && isOutage(rejection)) {
       this.#handleUndecided(link, call, rejection);
-    } else if (rejection?.kind === "old_check" && call.options && !call.optionsLeftOut) {
-      link.omitOptionsUntil = call.sentMonotonic + OMIT_OPTIONS_MS;
-      this.#requeue(call);
     } else if (fallback) {
       call.fallback ??= fallback.answer;
       this.#handleUndecided(link, call, fallback.outage);

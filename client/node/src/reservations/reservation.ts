@@ -8,13 +8,6 @@ import { counterName, stripTier } from "../names.js";
 import { isFailureModeReason, type Limit, type LimitResult, type Result } from "../result.js";
 import { MAX_TIMER_MS } from "../timers.js";
 
-/**
- * Until a renewal has succeeded, renewals are timed as if a lease's TTL were at most this, so the first is due within a second.
- * Before stint 0.9, a reply gives only the time until the key's last lease expires, which exceeds the new lease's TTL after the
- * policy's TTL was lowered. RENEW then sets the assumed TTL.
- */
-const MAX_UNCONFIRMED_TTL_MS = 3000;
-
 /** Final costs: a number for a single limit, an array with one cost per limit, or costs by policy name (tier optional). */
 export type Costs = number | readonly number[] | Readonly<Record<string, number>>;
 
@@ -38,10 +31,8 @@ interface CounterState {
   positions: number[];
   state: State;
   concurrency: boolean;
-  /** When a lease ends at the earliest, by the monotonic clock, if the assumed TTL is right. */
+  /** When a lease ends at the earliest, by the monotonic clock. */
   endsAt?: number;
-  /** Whether a renewal has set the assumed TTL on the server, or is not permitted. Until then, the real TTL may be shorter. */
-  confirmed?: boolean;
   /** A lease's next renewal, and its expiry. */
   renewal?: Timer;
   expiry?: Timer;
@@ -203,13 +194,9 @@ export class TrackedCheck {
     return entry;
   }
 
-  /**
-   * Starts a lease's timers: renewal after a third of the TTL, or sooner if the TTL is unconfirmed, and expiry. The TTL began no
-   * earlier than `since`.
-   */
+  /** Starts a lease's timers: renewal after a third of the TTL, and expiry. The TTL began no earlier than `since`. */
   #scheduleRenewal(entry: CounterState, ttlMs: number, since: number): void {
     const timerMs = Math.min(ttlMs, MAX_TIMER_MS);
-    const trustedMs = entry.confirmed ? timerMs : Math.min(timerMs, MAX_UNCONFIRMED_TTL_MS);
     const renew = async () => {
       const call = new Call("renew", [counterName(entry.policy, entry.key), this.#id, `${ttlMs}ms`], Infinity);
       call.lane = "urgent";
@@ -217,13 +204,9 @@ export class TrackedCheck {
       const reply = await this.#transport.send(call).catch((error: StintError) => error);
       if (entry.ended || this.signal.aborted) return;
       if (Number(reply) === 1) {
-        entry.confirmed = true;
         this.#scheduleRenewal(entry, ttlMs, call.sentAt);
-      } else if (reply instanceof AuthError && !entry.confirmed) {
-        entry.confirmed = true; // the first renewal is early, and short work must not need the permission
-        entry.renewal = this.#startTimer(timerMs / 3, () => void renew());
       } else if (isTransient(reply)) {
-        entry.renewal = this.#startTimer(trustedMs / 10, () => void renew());
+        entry.renewal = this.#startTimer(timerMs / 10, () => void renew());
       } else {
         this.#markLeaseLost(entry, reply instanceof Error ? reply.message : "the server no longer has it");
       }
@@ -231,7 +214,7 @@ export class TrackedCheck {
     stopTimers(entry);
     const age = Math.max(0, clock.readWall() - since);
     entry.endsAt = clock.readMonotonic() + ttlMs - age;
-    entry.renewal = this.#startTimer(trustedMs / 3 - age, () => void renew());
+    entry.renewal = this.#startTimer(timerMs / 3 - age, () => void renew());
     entry.expiry = this.#startTimer(timerMs - age, () => this.#markLeaseLost(entry, "it was not renewed in time"));
   }
 

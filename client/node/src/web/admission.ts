@@ -74,9 +74,8 @@ export class Admitter {
     }
     call.hasTimeout = true;
     const { address, fail } = options;
-    const checksBlocks = address !== undefined && limits.some(({ key }) => key !== address);
-    if (checksBlocks) call.options = ["UNLESSBLOCKED", address];
-    if (fail === undefined) (call.options ??= []).push("WITH", "MODES");
+    if (address !== undefined && limits.some(({ key }) => key !== address)) call.args.push("UNLESSBLOCKED", address);
+    if (fail === undefined) call.args.push("WITH", "MODES");
     let reply: unknown;
     try {
       reply = await this.#transport.send(call);
@@ -84,7 +83,6 @@ export class Admitter {
       if (error instanceof StintError) return this.#admitAfterError(call, limits, error, options);
       throw error;
     }
-    if (checksBlocks && call.optionsLeftOut) this.warnings.warnOfOldServer();
     const result = parseCheck(reply);
     this.#policies.learnFromReply(limits, result, reply);
     if (!result.allowed) {

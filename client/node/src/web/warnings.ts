@@ -17,7 +17,7 @@ export interface SetupHints {
 
 type AddressFault = "no address" | "proxy's address" | "chosen address";
 type PreflightFault = CorsFault | "all marked";
-type Kind = AddressFault | PreflightFault | "address key" | "old server";
+type Kind = AddressFault | PreflightFault | "address key";
 
 /** Logs each kind of misconfiguration once, without quoting keys or other text from the caller. */
 export class Warnings {
@@ -67,10 +67,6 @@ export class Warnings {
       "all marked": `preflights from many addresses have reached a handler, so for an hour all preflights are checked first, and are denied if the caller has used up its limit. ${hint}`,
     };
     this.#warnOnce(fault, messages[fault]);
-  }
-
-  warnOfOldServer(): void {
-    this.#warnOnce("old server", "IP address blocks need stint 0.5, but a node runs an older version, so requests from a blocked address are not denied if they carry a key, such as an API key: upgrade the server and its sidecars");
   }
 
   #warnOnce(kind: Kind, message: string): void {

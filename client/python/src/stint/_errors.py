@@ -2,8 +2,6 @@
 
 from ._result import Result
 
-TOO_OLD = "the server is too old for this: upgrade every node and sidecar to stint 0.5 or later"
-
 
 class StintError(Exception):
     """The base of this package's exceptions."""

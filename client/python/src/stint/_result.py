@@ -149,8 +149,8 @@ class Period:
 
     `granted` is the part of `limit` that comes from grants. `overage` is the part of `used` that the allowance did not
     cover, and `settled` is the part whose final cost was set by a settlement. `kept` is the current balance of grants
-    made with `keep`, and 0 in past periods. These four are None until every node runs stint 0.6, and == ignores them.
-    `settled` is also None without a usage history, and for a period that began before that upgrade.
+    made with `keep`, and 0 in past periods. == ignores these four. `settled` is None without a usage history, and for
+    a period that a release before 0.6 began to record.
     """
 
     period: str
@@ -160,7 +160,7 @@ class Period:
     limit: int
     remaining: int
     exempt: int
-    # Excluded from ==, because programs written for 0.4 and 0.5 compare against a Period with only the fields above.
+    # Excluded from ==, because programs may compare against a Period with only the fields above.
     granted: int | None = field(default=None, compare=False)
     overage: int | None = field(default=None, compare=False)
     settled: int | None = field(default=None, compare=False)

@@ -32,10 +32,7 @@ from .unsettled import Reporter
 from .worker import Worker
 
 BATCH = 128  # max settlements per round of retries
-
-# Max commands per write. A sidecar older than 0.6 skips the rest of a pipeline if it can decide none of the commands
-# that it reads first. Short, shuffled pipelines keep the keys of a lost shard from always blocking the others.
-PIPELINE_SIZE = 32
+PIPELINE_SIZE = 32  # max commands per write; a read timeout discards all replies of its pipeline
 
 # In seconds:
 MIN_PAUSE, MAX_PAUSE = 0.05, 1.0  # backoff after a round of retries that finished no settlement
@@ -224,7 +221,6 @@ class Backlog:
             end = bisect.bisect_left(self._queue, self._cursor, key=_rank) or len(self._queue)
             batch = self._queue[max(end - BATCH, 0) : end]
             self._cursor = _rank(batch[0]) if batch else (0, 0)
-        random.shuffle(batch)  # see PIPELINE_SIZE
         self._send_batch(batch)
         now = self.clock()
         if any(settlement.outcome is not None for settlement in batch):

@@ -8,7 +8,6 @@ from typing import Any
 from .._clock import format_duration
 from .._connection.call import Call
 from .._connection.endpoint import Command
-from .._connection.replies import NOT_CHANGED, error_kind
 from .._connection.runtime import Runtime
 from .._errors import InvalidRequest
 from .._names import strip_tier
@@ -105,9 +104,4 @@ async def _send_change(
     call = Call(command, sum(len(arg) for arg in command if isinstance(arg, bytes)), window)
     call.uncertain_hint = uncertain_hint
     call.urgent = True
-    try:
-        return await send_and_wait(runtime, call)
-    except InvalidRequest as error:
-        if error_kind(error) == "old_raise":
-            raise InvalidRequest(NOT_CHANGED) from None
-        raise
+    return await send_and_wait(runtime, call)

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from .._connection.call import Call
-from .._errors import TOO_OLD, InvalidRequest, StintError, Unavailable
+from .._errors import InvalidRequest, StintError, Unavailable
 from .._result import FAILURE_MODES, REASON, Result
 from .arguments import Entry, encode_text
 from .checks import make_check_call
@@ -42,8 +42,6 @@ def _send_check(driver: Driver, entry: Entry) -> Call:
 
 
 def _learn_mode(modes: FailureModeCache, entry: Entry, result: Result) -> None:
-    if result._modes is None:
-        raise InvalidRequest(TOO_OLD)
     modes.learn_modes([entry], result)
     if result._rows[0][REASON] in FAILURE_MODES:
         raise Unavailable("stint is unavailable: the server could not check the policy and applied its failure mode")

@@ -41,8 +41,7 @@ class Call:
     uncertain_hint = "the request may have been charged"  # added to the error message if `uncertain` is set
     deadline = math.inf  # the caller's deadline in clock time, enforced only while the call is stalled
     fallback: Any = None  # the reply from a server's failure mode, used if the retries fail
-    options: Command = ()  # trailing CHECK options, omitted for a node that runs stint 0.4
-    options_left_out = False  # the last attempt was sent without `options`
+    options: Command = ()  # trailing CHECK options; apart from `command`, whose last argument a resend may change
 
     def __init__(self, command: Command, size: int, window: float) -> None:
         self.command = command

@@ -113,8 +113,7 @@ def close_connection(connection: Any, reset: bool) -> None:
 def check_handshake(command: Command, reply: object) -> None:
     if isinstance(reply, ResponseError):
         error = decode_error(str(reply))
-        # Ignore a server's rejection of HELLO FALLBACK. Such a server is too old, and the first call reports that more
-        # clearly.
+        # Ignore a server's rejection of HELLO FALLBACK. The first call reports more clearly that it is not stint.
         if command[0] != b"HELLO" or isinstance(error, AuthError | Unavailable):
             raise error
 

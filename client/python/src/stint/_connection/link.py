@@ -1,6 +1,5 @@
 """The session's state for a connection, and the interface through which the session does I/O."""
 
-import math
 from collections import deque
 from typing import Protocol
 
@@ -20,7 +19,6 @@ class Link:
         self.has_decided = False  # the node has decided a call on this connection
         self.failing = False  # the last reply said that the node cannot decide
         self.silent_ticks = 0  # ticks spent waiting for the next reply
-        self.omit_options_until = -math.inf  # clock time until which checks are sent without Call.options
         self.batch: deque[Call] = deque()  # calls in flight, in the order of their replies
         self.to_retry: list[Call] = []  # undecided calls, requeued when the batch is complete
 

@@ -3,7 +3,7 @@
 import re
 from typing import Literal
 
-from .._errors import TOO_OLD, AuthError, InvalidRequest, OutOfMemory, StintError, Unavailable, UnknownPolicy
+from .._errors import AuthError, InvalidRequest, OutOfMemory, StintError, Unavailable, UnknownPolicy
 
 ErrorKind = Literal[
     "cluster_down",
@@ -18,17 +18,14 @@ ErrorKind = Literal[
     "cost_final",  # the ID is already settled at a different cost
     "id_settled",
     "cannot_force",
-    "old_check",  # a stint 0.4 node cannot parse the options of a CHECK
-    "old_raise",  # in reply to OVERRIDE SET: a stint 0.4 node cannot parse a raise such as x10
-    "too_old",
+    "too_old",  # the server lacks the command, or is not stint
     "invalid",
 ]
 
-NOT_CHANGED = f"nothing was changed, because {TOO_OLD}"
+# The reply is not passed on, because it can quote keys.
+_UNKNOWN_COMMAND = "the server does not know the command: it is not stint, or is too old and needs an upgrade"
 
-_OLD_OVERRIDE = r"ERR (invalid option 'KEEPBLOCK'|wrong number of arguments for 'override\|del')"
-
-# In both tables, the first pattern that matches the start of the reply counts.
+# The first pattern that matches the start of the reply counts.
 _KINDS: list[tuple[str, ErrorKind, type[StintError]]] = [
     ("CLUSTERDOWN", "cluster_down", Unavailable),
     ("INDETERMINATE", "indeterminate", Unavailable),
@@ -42,27 +39,14 @@ _KINDS: list[tuple[str, ErrorKind, type[StintError]]] = [
     ("ERR the request with this ID is settled at another cost", "cost_final", InvalidRequest),
     ("ERR the request with this ID is settled", "id_settled", InvalidRequest),
     ("ERR option FORCE does not ", "cannot_force", InvalidRequest),
-    ("ERR syntax error: want CHECK(?!.*UNLESSBLOCKED)", "old_check", InvalidRequest),
-    (r"ERR invalid (override|limit|capacity) '[xX+]\d+'", "old_raise", InvalidRequest),
-    (f"ERR unknown command|ERR GRANT must end with ID|{_OLD_OVERRIDE}", "too_old", InvalidRequest),
+    ("ERR unknown command", "too_old", InvalidRequest),
 ]
-_MESSAGES = {
-    # A server that supports tiers omits the tier from this error, so "policy@tier" suggests an old server.
-    "ERR unknown policy '[^':@]+@": "{reply}. If the policy exists without the tier, " + TOO_OLD,
-    "ERR unknown command 'GRANT'": f"nothing was granted, because {TOO_OLD}",
-    "ERR GRANT must end with ID": (
-        "nothing was granted: to use keep, upgrade every node and sidecar to stint 0.6 or later"
-    ),
-    # The reply is not passed on, because it can quote keys.
-    "ERR unknown command": "the server does not know the command: this package needs stint 0.4.0 or later",
-    _OLD_OVERRIDE: NOT_CHANGED,
-}
 
 
 def decode_error(text: str) -> StintError:
     """Returns the exception for an error reply. A session retries after Unavailable, but not after a subclass."""
     kind, error_class = _classify_reply(text)
-    error = error_class(_choose_message(text) if kind in ("too_old", "unknown_policy") else text)
+    error = error_class(_UNKNOWN_COMMAND if kind == "too_old" else text)
     vars(error)["_kind"] = kind
     return error
 
@@ -89,10 +73,3 @@ def _classify_reply(text: str) -> tuple[ErrorKind, type[StintError]]:
         if re.match(pattern, text):
             return kind, error_class
     return "invalid", InvalidRequest
-
-
-def _choose_message(text: str) -> str:
-    for pattern, message in _MESSAGES.items():
-        if re.match(pattern, text):
-            return message.format(reply=text)
-    return text

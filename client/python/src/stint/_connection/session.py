@@ -14,7 +14,7 @@ from typing import Any
 
 from redis.exceptions import ResponseError
 
-from .._errors import InternalError, InvalidRequest, Overloaded, StintError, Unavailable
+from .._errors import InternalError, Overloaded, StintError, Unavailable
 from .._log import ErrorLog
 from .._nodes import Refused
 from .call import Call, is_failure_mode_reply, mark_uncertain, may_shed, needs_no_quorum
@@ -34,9 +34,6 @@ DIAL_TIMEOUT = 2.0  # includes the handshake
 REFUSED_TIMEOUT = 1.0  # the timeout if nothing listens at any address
 STALL_TIMEOUT = 0.3  # time without a decision after which a call is stalled, and its caller's deadline is enforced
 IDLE_TIMEOUT = 60.0  # time without calls after which the session closes its connection and stops its timer
-# How long checks omit their options after a node rejects them. The options are then tried again, because the
-# server behind a sidecar or proxy may have been upgraded.
-OMIT_OPTIONS_FOR = 60.0
 
 
 class Session:
@@ -145,9 +142,8 @@ class Session:
             elif not call.waiter.done():
                 bytes_left -= call.size + FRAMING_BYTES
                 call.sent_at = now
-                call.options_left_out = now < link.omit_options_until
                 link.batch.append(call)
-                commands.append(call.command if call.options_left_out else call.command + call.options)
+                commands.append(call.command + call.options)
         link.silent_ticks = 0
         load.sent_at = self._now
         load.was_full = bool(queue)
@@ -174,9 +170,6 @@ class Session:
             pass
         elif undecided is not None:
             self._handle_undecided(link, call, undecided)
-        elif type(reply) is InvalidRequest and _rejects_options(call, reply):
-            link.omit_options_until = self._clock() + OMIT_OPTIONS_FOR
-            link.to_retry.append(call)
         else:
             link.has_decided, link.failing = True, False
             # A reply that needs no quorum does not end an outage. Otherwise one blocked caller would make the next
@@ -464,8 +457,3 @@ class Session:
 def _is_fatal(error: StintError | None) -> bool:
     """Whether the error is a rejected handshake or an internal error. These must not count as an outage."""
     return error is not None and not isinstance(error, Unavailable)
-
-
-def _rejects_options(call: Call, error: InvalidRequest) -> bool:
-    """Whether a stint 0.4 node could not parse the check's options, and so applied nothing."""
-    return bool(call.options) and not call.options_left_out and error_kind(error) == "old_check"

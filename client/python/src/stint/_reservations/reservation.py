@@ -13,7 +13,7 @@ from .._clock import format_duration
 from .._connection.call import Call
 from .._connection.endpoint import Command
 from .._connection.runtime import Event
-from .._errors import AuthError, Denied, InternalError, InvalidRequest, LeaseLost, StintError, Unavailable
+from .._errors import Denied, InternalError, InvalidRequest, LeaseLost, StintError, Unavailable
 from .._log import log
 from .._names import counter_name, strip_tier
 from .._result import FAILURE_MODES, LEASE, REASON, RESET_MS, Result
@@ -22,10 +22,6 @@ from .reuse import check_with_given_id, encode_id
 C = TypeVar("C", bound=int | None)
 
 FIRST_ATTEMPT_TIMEOUT = 1.0  # seconds for which a caller waits for a settlement during an outage
-
-# Max seconds until a lease's first renewal. Before stint 0.9, a reply gives only the time until the key's last lease
-# expires, which exceeds the new lease's TTL after the policy's TTL was lowered. RENEW then sets the assumed TTL.
-MAX_UNCONFIRMED_INTERVAL = 1.0
 
 ADVICE = {"expired": "raise the ttl", "unknown": "it was evicted or lost, so check the server's memory"}
 
@@ -39,9 +35,8 @@ class CounterState:
     state: State
     concurrency: bool
     ttl: float = 0.0  # lease TTL in seconds
-    expires: float = math.inf  # earliest time at which the lease can expire, if `ttl` is right
+    expires: float = math.inf  # earliest time at which the lease can expire
     local: bool = False  # the lease is from a node's failure mode `local`, and needs no renewal
-    confirmed: bool = False  # a renewal has set `ttl`, or is not permitted; until then, the real TTL may be shorter
 
     @property
     def name(self) -> bytes:
@@ -50,11 +45,6 @@ class CounterState:
     @property
     def holds_lease(self) -> bool:
         return self.concurrency and self.state is State.CHARGED
-
-    @property
-    def renewal_interval(self) -> float:
-        interval = self.ttl / 3
-        return interval if self.confirmed else min(interval, MAX_UNCONFIRMED_INTERVAL)
 
 
 class TrackedCheck:
@@ -126,12 +116,12 @@ class TrackedCheck:
     @property
     def first_renewal_at(self) -> float:
         """When the leases' first renewal is due. Valid only before that renewal."""
-        return min(item.expires - item.ttl + item.renewal_interval for item in self.leases)
+        return min(item.expires - item.ttl + item.ttl / 3 for item in self.leases)
 
     @property
     def retry_delay(self) -> float:
         """The seconds from a failed renewal to the next attempt."""
-        return min(item.renewal_interval for item in self.leases) / 4
+        return min(item.ttl for item in self.leases) / 12
 
     def lifetime(self) -> ReceiptLifetime:
         return ReceiptLifetime.from_call(self.call, self.driver.clock(), self.call.uncertain)
@@ -167,9 +157,6 @@ class TrackedCheck:
         """Applies the reply or StintError of a RENEW, and returns whether to retry soon."""
         if reply == 1 and sent is not None:
             item.expires = sent + item.ttl
-            item.confirmed = True
-        elif isinstance(reply, AuthError) and not item.confirmed:
-            item.confirmed = True  # the first renewal is early, and short work must not need the permission
         elif isinstance(reply, Unavailable | InternalError):
             return True
         elif not self._ended:

@@ -91,7 +91,7 @@ Hold = Charge | PossibleLeases
 
 async def admit(
     driver: Driver, entries: list[Entry], options: Command, fails_open: Callable[[StintError], bool], refundable: bool
-) -> tuple[Call, Result | StintError, Hold | None]:
+) -> tuple[Result | StintError, Hold | None]:
     """Sends the middleware's check, without knowing in advance whether a policy takes a lease.
 
     A request that fails open after an error is not refunded. Otherwise the limits that can still be decided would stop
@@ -104,11 +104,11 @@ async def admit(
         call.has_timeout = True
         driver.send(call)
         try:
-            return call, await await_decision(driver, call, entries), None
+            return await await_decision(driver, call, entries), None
         except InvalidRequest:  # retry with an ID, which a concurrency policy needs. Any other error will recur
             pass
         except StintError as error:
-            return call, error, None
+            return error, None
     tracked = TrackedCheck(
         driver, entries, driver.settings.timeout + (REFUNDABLE_TTL if refundable else RECEIPT_MARGIN)
     )
@@ -123,8 +123,8 @@ async def admit(
             cancel_check(driver, call, entries, error)
         elif may_be_charged(call, entries, error):
             leases = PossibleLeases(tracked)
-            return call, error, leases if leases.releases else None
-        return call, error, None
+            return error, leases if leases.releases else None
+        return error, None
     except BaseException as error:  # a caller who disconnects is still charged
         if may_be_charged(call, entries, error):
             PossibleLeases(tracked).release_after_check(call)
@@ -135,5 +135,5 @@ async def admit(
     driver.lease_policies |= leasing
     if not result.allowed:
         cancel_check(driver, call, entries, result)
-        return call, result, None
-    return call, result, Charge(tracked, result, leasing) if leasing or refundable else None
+        return result, None
+    return result, Charge(tracked, result, leasing) if leasing or refundable else None

@@ -257,11 +257,9 @@ class RequestCheck:
                     self._record_refundable(entries, due, UNLIMITED, checked_at)
                 return UNLIMITED
             options = layer.check_command_options(due, request._client.text)
-            call, outcome, self.hold = await admit(
+            outcome, self.hold = await admit(
                 self._driver, due, options, lambda error: layer.fails_open(error, entries), refundable
             )
-            if call.options_left_out and b"UNLESSBLOCKED" in options:
-                shared.warnings.warn_of_old_server()
             if isinstance(outcome, Result):
                 layer.modes.learn_modes(due, outcome)
                 self._charged = self._record.record_charges(shared, due, outcome)

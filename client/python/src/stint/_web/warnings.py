@@ -63,13 +63,6 @@ class Warnings:
         )
         self._warn_once("all marked", f"{text}. {request._hints.preflights}")
 
-    def warn_of_old_server(self) -> None:
-        self._warn_once(
-            "old server",
-            "IP address blocks need stint 0.5, but a node runs an older version, so requests from a blocked address "
-            "are not denied if they carry a key, such as an API key: upgrade the server and its sidecars",
-        )
-
     def _warn_once(self, kind: str, text: str) -> None:
         mine = object()
         if self._logged.setdefault(kind, mine) is mine:  # atomic, without a lock that a fork could copy
