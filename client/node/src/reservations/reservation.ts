@@ -3,7 +3,7 @@ import { type ReceiptLifetime, receiptLifetime, Settlement, type State } from ".
 import { clock, type Timer } from "../clock.js";
 import { Call } from "../connection/call.js";
 import type { Transport } from "../connection/transport.js";
-import { AuthError, InvalidRequest, isTransient, LeaseLost, StintError } from "../errors.js";
+import { InvalidRequest, isTransient, LeaseLost, StintError } from "../errors.js";
 import { counterName, stripTier } from "../names.js";
 import { isFailureModeReason, type Limit, type LimitResult, type Result } from "../result.js";
 import { MAX_TIMER_MS } from "../timers.js";
