@@ -40,7 +40,7 @@ func TestBlockedAddress(t *testing.T) {
 	})
 	parallel(t, "shards", func(t *testing.T) {
 		d := deployment{newShard(t, "first", newest), newShard(t, "second", newest)}
-		d[0].do(blockedPolicy)
+		d[0].do(blockedPolicy + "; POLICY SET three 3 1/d") // without the policy of its rules, a node is unhealthy
 		d[0].mustShards("add", d[1].addr, "--force")
 		d[0].mustShards("rebalance")
 		d[:1].replace(d[0], current)

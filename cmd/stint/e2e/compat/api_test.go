@@ -3,7 +3,6 @@
 package compat
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -43,43 +42,28 @@ var importable = []string{
 	"engine", "engine/calendar", "engine/limit", "engine/policy", "engine/slot", "server/answer",
 }
 
-// TestGoExamples imports each importable package of the working tree into another module, and runs the newest
-// release's examples of them there.
+// TestGoExamples wants each importable package at its path, and runs the newest release's examples of them against
+// the working tree.
 func TestGoExamples(t *testing.T) {
 	t.Parallel()
-	app := t.TempDir()
-	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(app, name), []byte(text), 0o600)) }
-	tree, err := filepath.Abs(root)
-	must(t, err)
-	goMod, err := os.ReadFile(filepath.Join(root, "go.mod"))
-	must(t, err)
-	goSum, err := os.ReadFile(filepath.Join(root, "go.sum"))
-	must(t, err)
-	write("go.mod", strings.Replace(string(goMod), module, "example.com/app", 1)+
-		fmt.Sprintf("require %s v0.0.0\nreplace %[1]s => %q\n", module, tree))
-	write("go.sum", string(goSum))
-
-	imports := "package app\n"
 	grep := []string{"grep", "-l", "^func Example", newest.commit, "--"}
 	for _, pkg := range importable {
-		imports += fmt.Sprintf("import _ %q\n", module+"/"+pkg)
+		_, err := tool(root, nil, "go", "list", "-find", module+"/"+pkg)
+		must(t, err)
 		grep = append(grep, ":(glob)"+pkg+"/*_test.go")
 	}
-	write("app.go", imports)
 	files, err := tool(root, nil, "git", grep...)
 	must(t, err)
-	withOutput := 0
 	for _, file := range strings.Fields(files) {
 		text, err := tool(root, nil, "git", "show", file)
 		must(t, err)
-		_, name, _ := strings.Cut(file, ":")
-		must(t, os.MkdirAll(filepath.Join(app, filepath.Dir(name)), 0o755))
-		write(name, text)
-		withOutput += strings.Count(text, "// Output:")
-	}
-	out, err := tool(app, nil, "go", "test", "-vet=off", "-count=1", "-v", "-ldflags=-s", "./...")
-	if passed := strings.Count(out, "--- PASS: Example"); err != nil || passed != withOutput {
-		t.Errorf("%d of the %d examples of %s pass: %v\n%s", passed, withOutput, newest.name, err, out)
+		path := filepath.Join(t.TempDir(), "example_test.go")
+		must(t, os.WriteFile(path, []byte(text), 0o600))
+		out, err := tool(root, nil, "go", "test", "-vet=off", "-count=1", "-v", path)
+		passed, withOutput := strings.Count(out, "--- PASS: Example"), strings.Count(text, "// Output:")
+		if err != nil || passed != withOutput {
+			t.Errorf("%d of the %d examples in %s pass: %v\n%s", passed, withOutput, file, err, out)
+		}
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 // A language has a client package, and these scripts in testdata/packages: program, which is written against the oldest
 // release with that package, plans, prepaid, rates and refunds, which use what 0.5 to 0.8 have added, names, which prints what the
-// package exports, tier, which checks one, and job, a batch job.
+// package exports, and tier, which checks one.
 type language struct {
 	source    string   // the package's directory in the repository
 	manifests []string // its files beside src

@@ -48,6 +48,7 @@ var current = &build{name: "current", level: engine.FormatLevel}
 
 // Format levels from which on a build has a feature.
 const (
+	ruleCountersLevel  = 4
 	patchesLevel       = 5
 	billingLevel       = 6
 	shardsLevel        = 8

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // A stateCase is state that a release writes. It is verified on every node after each kind of upgrade: from a
@@ -114,10 +116,10 @@ var stateCases = []stateCase{
 	{"--envoy-rules", usedUp("Envoy", func(n *node) int { return n.envoy("user", "used") })},
 
 	// Releases up to 0.3 stored these callers under keys that are not canonical.
-	{"--rules", usedUp("a token, inline limit", func(n *node) int { return n.checkWithHeader("/token", "Authorization", "bearer used") })},
+	{"--rules", afterMigration(usedUp("a token, inline limit", func(n *node) int { return n.checkWithHeader("/token", "Authorization", "bearer used") }))},
 	{"--rules", usedUp("a token, policy", func(n *node) int { return n.checkWithHeader("/token-policy", "Authorization", "bearer used") })},
 	{"--rules", usedUp("IPv6 in a header", func(n *node) int { return n.checkWithHeader("/real-ip", "X-Real-Ip", "2001:db8:1::7") })},
-	{"--envoy-rules", usedUp("IPv6 from Envoy", func(n *node) int { return n.envoy("remote_address", "2001:db8:1::7") })},
+	{"--envoy-rules", afterMigration(usedUp("IPv6 from Envoy", func(n *node) int { return n.envoy("remote_address", "2001:db8:1::7") }))},
 	{"--rules", keptBlock("/real-ip", "X-Real-Ip", "2001:db8:2::7")},
 }
 
@@ -211,6 +213,20 @@ func usedUp(what string, request func(*node) int) func(*node) func(*node) {
 			if got := request(n); got != http.StatusTooManyRequests {
 				n.t.Errorf("%s: %s: %d for a limit that was used up", n, what, got)
 			}
+		}
+	}
+}
+
+// afterMigration verifies a case once the counters of inline limits have the names of their rules. Until then, a request
+// moves only the counter under its canonical key, and so misses one that 0.2 has stored under another spelling.
+func afterMigration(write func(*node) func(*node)) func(*node) func(*node) {
+	return func(writer *node) func(*node) {
+		old, verify := writer.build, write(writer)
+		return func(n *node) {
+			if old.level < ruleCountersLevel && n.build != old {
+				testnet.Eventually(n.t, n.String()+" has migrated its counters", func() bool { return len(n.do("KEYS @by-token:*").([]any)) > 0 })
+			}
+			verify(n)
 		}
 	}
 }

@@ -19,7 +19,8 @@ def print_parameters(path, function):
         if p.kind in (p.KEYWORD_ONLY, p.POSITIONAL_OR_KEYWORD):
             print(f"{path}({p.name}=)")
         if p.default is not p.empty:
-            print(f"{path}({p.name} is {p.default!r} by default)")
+            default = "omitted" if type(p.default) is object else repr(p.default)  # a sentinel's repr has its address
+            print(f"{path}({p.name} is {default} by default)")
 
 
 def print_class(path, cls, public):
