@@ -19,33 +19,28 @@ const maxPassword = 4096
 const byteOrderMark = "\xef\xbb\xbf"
 
 // ReadSecret reads the first line of a file, as the server and the command line tools do. secret is a label for
-// error messages, such as "password". Errors never contain the file's content. raw differs from line only for a
-// UTF-16 file: raw is the undecoded line, which earlier releases use as the secret.
-func ReadSecret(path, secret string) (line, raw string, err error) {
-	bad := func(format string, args ...any) (string, string, error) { return "", "", fmt.Errorf(format, args...) }
+// error messages, such as "password". Errors never contain the file's content.
+func ReadSecret(path, secret string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return bad("the %s cannot be read: %v", secret, err)
+		return "", fmt.Errorf("the %s cannot be read: %v", secret, err)
 	}
 	defer f.Close()
 	// Limit the read: only the first line matters, and the file may be endless. UTF-16 needs up to twice as many
 	// bytes.
 	data, err := io.ReadAll(io.LimitReader(f, 2*int64(len(byteOrderMark)+maxPassword+len("\r\n"))))
 	if err != nil {
-		return bad("the %s cannot be read: %v", secret, err)
+		return "", fmt.Errorf("the %s cannot be read: %v", secret, err)
 	}
-	first := func(text string) string {
-		text, _, _ = strings.Cut(text, "\n")
-		return strings.TrimSuffix(text, "\r")
-	}
-	line, raw = first(string(DecodeText(data))), first(strings.TrimPrefix(string(data), byteOrderMark))
+	line, _, _ := strings.Cut(string(DecodeText(data)), "\n")
+	line = strings.TrimSuffix(line, "\r")
 	switch {
 	case line == "":
-		return bad("the first line of %s is empty: it must hold the %s", path, secret)
+		return "", fmt.Errorf("the first line of %s is empty: it must hold the %s", path, secret)
 	case len(line) > maxPassword:
-		return bad("the first line of %s is longer than %d bytes: is it the right file?", path, maxPassword)
+		return "", fmt.Errorf("the first line of %s is longer than %d bytes: is it the right file?", path, maxPassword)
 	}
-	return line, raw, nil
+	return line, nil
 }
 
 // SecretWarning describes any invisible content in a secret, such as trailing whitespace, or returns "". The secret

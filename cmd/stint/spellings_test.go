@@ -14,7 +14,6 @@ import (
 	"unicode/utf16"
 
 	"github.com/stint-dev/stint/server"
-	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -41,17 +40,10 @@ func TestSpellingsInOptions(t *testing.T) {
 }
 
 func TestSecretFileEncodings(t *testing.T) {
-	var right, other introspect.Password
-	right.Set([]byte("secrät"))
-	other.Set([]byte("secrä"))
 	for _, end := range []string{"", "\n", "\r\nmore\r\n"} {
 		for _, text := range encodings("secrät" + end) {
-			got, raw, err := server.ReadSecret(file(t, "p", text), "password")
-			if got != "secrät" || err != nil || !strings.Contains(text, raw) {
-				t.Errorf("%q gives %q, %q, %v", text, got, raw, err)
-			}
-			if !right.Check([]byte(raw)) || other.Check([]byte(raw)) {
-				t.Errorf("%q from an older CLI is misjudged", raw)
+			if got, err := server.ReadSecret(file(t, "p", text), "password"); got != "secrät" || err != nil {
+				t.Errorf("%q gives %q, %v", text, got, err)
 			}
 		}
 	}

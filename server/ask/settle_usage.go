@@ -49,7 +49,7 @@ type Period struct {
 	StartMs, EndMs                 int64
 	Used, Limit, Remaining, Exempt int64
 
-	// These fields are nil until every node runs a release that reports them. Settled is also nil if it is unknown.
+	// These fields are nil if the reply lacks them. Settled is also nil if it is unknown.
 	Granted, Overage, Settled, Kept *int64
 }
 

@@ -74,11 +74,6 @@ const (
 
 // writeUsageRow writes a row of USAGE.
 func writeUsageRow(w *resp.Writer, r usagescan.Row, kept int64) {
-	if !r.Itemized {
-		w.Array(usageFields)
-		writeUsage(w, r)
-		return
-	}
 	w.Array(usageFields + usageItems + 1)
 	writeUsage(w, r)
 	writeUsageItems(w, r)
@@ -87,11 +82,7 @@ func writeUsageRow(w *resp.Writer, r usagescan.Row, kept int64) {
 
 // writeExportRow writes a row of USAGESCAN.
 func writeExportRow(w *resp.Writer, key []byte, r usagescan.Row) {
-	fields := usageFields + 2
-	if r.Itemized {
-		fields += usageItems
-	}
-	w.Array(fields)
+	w.Array(usageFields + 2 + usageItems)
 	w.Bulk(key)
 	writeUsage(w, r)
 	if r.Ended {
@@ -99,9 +90,7 @@ func writeExportRow(w *resp.Writer, key []byte, r usagescan.Row) {
 	} else {
 		w.Int(0)
 	}
-	if r.Itemized {
-		writeUsageItems(w, r)
-	}
+	writeUsageItems(w, r)
 }
 
 func writeUsageItems(w *resp.Writer, r usagescan.Row) {

@@ -98,7 +98,7 @@ var (
 	ErrInvalid       = errors.New("stint: a file or an argument is invalid, or the revision is not in the history")
 	ErrConflict      = errors.New("stint: the current revision does not match Change.IfRevision")
 	ErrUnconfirmed   = errors.New("stint: the change needs Change.Confirmed")
-	ErrUpgrading     = errors.New("stint: a node runs a release that does not support revisions")
+	ErrUpgrading     = errors.New("stint: a node runs a release that is too old for this change")
 	ErrUnavailable   = errors.New("stint: there is no leader; a retry may succeed")
 	ErrIndeterminate = errors.New("stint: the outcome is unknown: the change may have been applied, or may be applied later")
 )

@@ -69,7 +69,7 @@ func (c *Config) loadPassword() (string, error) {
 	if c.PasswordFile == "" {
 		return c.Password, nil
 	}
-	password, _, err := server.ReadSecret(c.PasswordFile, "password")
+	password, err := server.ReadSecret(c.PasswordFile, "password")
 	if err != nil {
 		return "", optionErrorf("requirepass-file", "%v", err)
 	}

@@ -68,7 +68,7 @@ func (c *Config) loadUpstreamPassword() (string, error) {
 	if c.Upstream.PasswordFile == "" {
 		return "", nil
 	}
-	password, _, err := server.ReadSecret(c.Upstream.PasswordFile, "password")
+	password, err := server.ReadSecret(c.Upstream.PasswordFile, "password")
 	if err != nil {
 		return "", optionErrorf("upstream-password-file", "%v", err)
 	}

@@ -31,7 +31,7 @@ func readToken(flag, path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	token, _, err := server.ReadSecret(path, "token")
+	token, err := server.ReadSecret(path, "token")
 	if err != nil {
 		return "", optionErrorf(flag, "%v", err)
 	}

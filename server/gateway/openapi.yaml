@@ -437,9 +437,9 @@ components:
         limit: {<<: *int, description: The quota.}
         remaining: {<<: *int, description: The units that are left.}
         exempt: {<<: *int, description: The part of `used` that passed under an `OPEN` override.}
-        granted: {<<: *int, description: "The grants of the period, with the kept units. This field and the next three are missing until every node is upgraded."}
+        granted: {<<: *int, description: "The grants of the period, with the kept units."}
         overage: {<<: *int, description: "The part of `used` that exceeded the allowance when it was charged. Grants pay for it."}
-        settled: {<<: *int, description: "The part of `used` whose final cost came by a settlement. It is missing without `HISTORY`, and for periods that began before every node was upgraded."}
+        settled: {<<: *int, description: "The part of `used` whose final cost came by a settlement. It is missing without `HISTORY`, and for periods that a release before 0.6 recorded."}
         kept: {<<: *int, description: "What is left of the units that were granted with `KEEP`. It is 0 in past periods."}
 
     EnvoyRequest:

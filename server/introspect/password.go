@@ -2,7 +2,6 @@ package introspect
 
 import (
 	"github.com/stint-dev/stint/server/internal/credential"
-	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // Password holds a server's password. The zero value means no password. It is safe for concurrent use.
@@ -21,13 +20,5 @@ func (p *Password) Set(plain []byte) { p.secrets().Replace(plain) }
 // Required reports whether there is a password.
 func (p *Password) Required() bool { return !p.secrets().Empty() }
 
-// Check reports whether plain is the password. If no password is set, it accepts any value. It also accepts the
-// password in UTF-16, because earlier releases of the CLI send the first line of a UTF-16 password file without
-// decoding it.
-func (p *Password) Check(plain []byte) bool {
-	if p.secrets().Accepts(plain) {
-		return true
-	}
-	decoded, ok := input.UTF16Line(plain)
-	return ok && p.secrets().Accepts(decoded)
-}
+// Check reports whether plain is the password. If no password is set, it accepts any value.
+func (p *Password) Check(plain []byte) bool { return p.secrets().Accepts(plain) }

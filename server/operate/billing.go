@@ -35,8 +35,7 @@ func isBillingDayOnly(f fields) bool { return strings.HasPrefix(f.text("override
 var dayOption = regexp.MustCompile(`(?i)(^| )day [0-9]`)
 
 // deleteOverrideCommand returns the command that deletes override f from a key. Deleting a limit, an exemption or a
-// block preserves the key's billing day. KEEPDAY is sent only when needed, because servers that predate billing
-// days reject it.
+// block preserves the key's billing day.
 func deleteOverrideCommand(name, key string, f fields) []string {
 	if f.number("override_day") == 0 || isBillingDayOnly(f) {
 		return []string{"OVERRIDE", "DEL", name, key}

@@ -83,7 +83,7 @@ func listPoliciesAndRules(ctx context.Context, s Server) (names []string, err er
 	if err != nil {
 		return nil, err
 	}
-	rules, _, err := sendRulesCommands(ctx, s, []string{"RULES", "LIST"})
+	rules, err := runCommands(ctx, s, []string{"RULES", "LIST"})
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func findCandidateKeys(ctx context.Context, s Server, caller string) (all, known
 	for _, name := range names {
 		commands = append(commands, []string{"RULES", "KEYS", name, caller})
 	}
-	replies, _, err := sendRulesCommands(ctx, s, commands...)
+	replies, err := runCommands(ctx, s, commands...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -173,8 +173,8 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 	}
 	for _, key := range keys[:min(len(keys), maxCounters)] {
 		k, err := Glance(ctx, s, Escape(key))
-		if replyErr := Error(""); (errors.As(err, &replyErr) && policy.IsRule(key) && t.name == "") || replyErr == errNoKeyPermission {
-			continue // during an upgrade, commands cannot name rules yet; and the ACL may hide some keys
+		if errors.Is(err, Error(errNoKeyPermission)) {
+			continue // the ACL may hide some keys
 		} else if err != nil {
 			return err
 		}
@@ -204,7 +204,7 @@ func (f *Found) markBlocked(ctx context.Context, s Server) error {
 			continue
 		}
 		if _, ok := byName[name]; !ok {
-			r, _, err := sendRulesCommands(ctx, s, []string{"RULES", "FORMS", name})
+			r, err := runCommands(ctx, s, []string{"RULES", "FORMS", name})
 			if err != nil {
 				return err
 			}

@@ -30,7 +30,7 @@ const (
 // needsCounterScan reports whether the target can have counters that only a scan finds.
 func (t *target) needsCounterScan() bool {
 	if t.network.IsValid() && !t.network.IsSingleIP() {
-		return !t.isFullKey && !t.legacy
+		return !t.isFullKey
 	}
 	return !t.isFullKey && slices.ContainsFunc(t.forms, func(f keyForm) bool {
 		return f.hasMultipleWildcards() && (!t.network.IsValid() || slices.ContainsFunc(f.parts, keyPart.isAddress))
@@ -173,8 +173,8 @@ func (k *keyInspector) selectMostRestrictiveCounter(ctx context.Context, s Serve
 			idle[c.Key] = 1
 		}
 		// If the key is not known to be a counter, list it only if it has usage, grants or an override.
-		maybe := (key == k.id) != k.legacy
-		if d.Kind != '-' && (!maybe || idle[c.Key] == 0 || (hasOwnOverride(state) && (k.legacy || !k.network.IsValid()))) {
+		maybe := key == k.id
+		if d.Kind != '-' && (!maybe || idle[c.Key] == 0 || (hasOwnOverride(state) && !k.network.IsValid())) {
 			k.Counters = append(k.Counters, c)
 		}
 	}

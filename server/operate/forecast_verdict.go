@@ -20,7 +20,6 @@ func (k *keyInspector) forecastLimit(ctx context.Context, s Server) ([]Point, er
 	if err != nil {
 		return nil, err
 	}
-	// Otherwise prefer the forecast's times, because a server before 0.8 adds jitter to the verdict's.
 	wronglyEndless := k.verdict.isOverLimit() && points[len(points)-1].Left == 0 && retryAfterMs(k.verdict.Reply) > 0
 	if points[0].Left != fromVerdict[0].Left || wronglyEndless {
 		return fromVerdict, nil

@@ -43,12 +43,6 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 		command = append(command, "KEEP")
 	}
 	replies, err := runCommands(ctx, s, command)
-	if keep && isUnsupportedByServer(err, "unknown command", "GRANT must end with ID") {
-		return "", false, fmt.Errorf("kept grants need stint 0.6 on all nodes; nothing was changed: %v", err)
-	}
-	if isUnsupportedByServer(err, "unknown command") {
-		return "", false, fmt.Errorf("grants need stint 0.5 on all nodes; nothing was changed: %v", err)
-	}
 	if err != nil {
 		return "", false, err
 	}

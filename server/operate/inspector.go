@@ -307,7 +307,7 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 // LIMIT reply.
 func (k *keyInspector) resolveInheritedOverride(ctx context.Context, s Server, reason string) error {
 	key := k.key
-	if address := k.name + ":" + formatNetwork(k.from); k.from.IsValid() && !k.legacy && address != key {
+	if address := k.name + ":" + formatNetwork(k.from); k.from.IsValid() && address != key {
 		states, err := inspectKeys(ctx, s, []string{address})
 		if err != nil {
 			return err

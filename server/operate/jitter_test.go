@@ -3,14 +3,11 @@
 package operate
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
-
-	"github.com/stint-dev/stint/server/resp"
 )
 
 // limitFamilies holds limits of every algorithm: a policy's limit, another limit for an edit, a tier and an override.
@@ -102,28 +99,5 @@ func TestMonthlyQuotaWithJitterRenewsOnTheFirst(t *testing.T) {
 		if k := n.look("p:k"); k.UntilMs != february {
 			t.Fatalf("denied until %d, want %d", k.UntilMs, february)
 		}
-	}
-}
-
-// olderServer lengthens the times in a LIMIT reply, as JITTER did for a PEEK before 0.8.
-type olderServer struct{ *node }
-
-func (s olderServer) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
-	replies, err := s.node.Do(ctx, commands...)
-	for i, r := range replies {
-		if commands[i][0] == "LIMIT" {
-			r.Items[3].Text += "0"
-			r.Items[4].Text += "0"
-		}
-	}
-	return replies, err
-}
-
-func TestBucketsDateHasNoJitterOnAnOlderServer(t *testing.T) {
-	n := newNode(t)
-	n.do("POLICY SET p 1 1/d JITTER 10")
-	n.do("LIMIT p k")
-	if k, err := Look(t.Context(), olderServer{n}, "p:k"); err != nil || k.UntilMs != start+dayMs {
-		t.Errorf("%+v, %v", k, err)
 	}
 }

@@ -2,8 +2,7 @@ package operate
 
 // Grants pay only for overage, so a key's remaining units can differ from its limit minus its usage.
 
-// grantsCoverOnlyOverage reports whether an INSPECT reply shows grants that pay only for overage. Servers before
-// 0.6 simply add grants to the limit.
+// grantsCoverOnlyOverage reports whether an INSPECT reply shows grants that pay only for overage.
 func grantsCoverOnlyOverage(f fields) bool {
 	return f.number("granted") > 0 && (f.number("overage") > 0 || f.number("used")+f.number("remaining") > f.number("limit"))
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -134,9 +135,6 @@ func (k *keyInspector) writeOverrides(ctx context.Context, s Server, r Rule) err
 func (k *keyInspector) writeOverride(ctx context.Context, s Server, key string, own limitSpec, r Rule) error {
 	r.Words = own.withBillingDay(k.override).expandOverrideArgs(r.Words)
 	_, err := runCommands(ctx, s, k.setOverrideCommand(key, r))
-	if errPrefixes := legacyErrorPrefixes(r); errPrefixes != nil && isUnsupportedByServer(err, errPrefixes...) {
-		return k.replaceOverride(ctx, s, key, own, r)
-	}
 	return err
 }
 
@@ -157,7 +155,7 @@ func (t *target) setOverrideCommand(key string, r Rule) []string {
 // findCompetingOverrides returns the overrides that would take precedence over r. It searches the other keys that
 // stand for the target's address.
 func (k *keyInspector) findCompetingOverrides(ctx context.Context, s Server, r Rule) ([]keyOverride, error) {
-	if !k.network.IsValid() || k.legacy || r.OnlyDay() {
+	if !k.network.IsValid() || r.OnlyDay() {
 		return nil, nil
 	}
 	address := k.name + ":" + formatNetwork(k.network)
@@ -194,16 +192,11 @@ func (t *target) readOverrides(ctx context.Context, s Server, pick func(key stri
 // deleteOverrideLayers sends OVERRIDE DEL with options for each of the keys.
 func (t *target) deleteOverrideLayers(ctx context.Context, s Server, all []keyOverride, options ...string) error {
 	for _, o := range all {
-		whole := deleteOverrideCommand(t.name, t.trimPolicy(o.key), o.fields)
 		command := append([]string{"OVERRIDE", "DEL", t.name, t.trimPolicy(o.key)}, options...)
 		if isBillingDayOnly(o.fields) { // a billing day is not a layer, so the options do not apply
-			command = whole
+			command = deleteOverrideCommand(t.name, t.trimPolicy(o.key), o.fields)
 		}
-		_, err := runCommands(ctx, s, command)
-		if isUnsupportedByServer(err, "wrong number of arguments") && len(overrideLayers(o.fields)) == 1 {
-			_, err = runCommands(ctx, s, whole)
-		}
-		if err != nil {
+		if _, err := runCommands(ctx, s, command); err != nil {
 			return err
 		}
 	}
@@ -287,4 +280,24 @@ func (k *keyInspector) addLimitLintWarning() {
 	if text := policylint.Warning(&p, k.TimeMs*1_000_000); text != "" {
 		k.warn("The key's limit may not work as intended: %s.", text)
 	}
+}
+
+// restoreOverrideCommand returns the shell command that would recreate the key's current override.
+func (k *keyInspector) restoreOverrideCommand() string {
+	command := "stint override " + shellQuoteKey(k.id) + " "
+	switch args := k.override.text("override"); {
+	case args == "BLOCK":
+		command = "stint block " + shellQuoteKey(k.id)
+	case isAbsoluteLimit(k.override):
+		command += strings.Join(k.policyLimit.withOverride(k.override).overrideArgs(), " ")
+	default:
+		command += lowerASCII(args)
+	}
+	if end := k.Exception.UntilMs; end > 0 { // end is slightly after the real expiry; the format corrects that by truncating to seconds
+		command += " --until " + time.UnixMilli(end).UTC().Format(time.RFC3339)
+	}
+	if note := k.Exception.Note; note != "" {
+		command += " --note=" + Quote(note)
+	}
+	return command
 }

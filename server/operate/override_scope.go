@@ -30,8 +30,6 @@ func (k *keyInspector) checkOverrideHasEffect() error {
 		return err
 	}
 	switch {
-	case k.legacy && k.network.IsValid() && !k.network.IsSingleIP() && k.network.Bits() != 64 && !k.hasActivity():
-		return fmt.Errorf("%s is a network, and this server is too old to match networks: upgrade it, or give single addresses", k.Key.Key)
 	case !k.matchesNoRule():
 	case len(k.Counters) > 0:
 		return fmt.Errorf("the rules use %s only as part of composite keys: give a whole key, such as %s", Escape(k.caller), shellQuoteKey(k.key))
@@ -86,11 +84,9 @@ func (k *keyInspector) warnOfOverrideScope() {
 		k.warn("An override has no effect here: %v.", err)
 	case k.matchesNoRule():
 		k.warn("An override of this key applies only to callers that send it to LIMIT or /limit. The rules count by %s.", k.forms)
-	case k.legacy && k.Exception != nil && !k.hasActivity():
-		k.warn("This server is too old to list the keys that its rules use. The override applies only to %s.", formatShortList(k.keysToOverride()))
 	case k.hasSecretHash() && !k.hasActivity(): // the hash hides a typo, and a value that was meant for another key
 		k.warn("No recent request has this hash. Check that the value is the whole secret header, with a scheme such as Bearer. Other keys of %s must be given whole.", k.Policy)
-	case k.legacy, k.isFullKey:
+	case k.isFullKey:
 	case len(k.forms) == 0 && policy.IsRule(k.name):
 		k.warn("The rules have no inline limit under %s, so an override applies only to limits that Envoy sends with a request. For a descriptor with a policy, give the policy's name.", k.Policy)
 	case isAddress && len(k.forms) == 0 && !k.hasActivity() && k.Exception != nil && !k.blocked: // blocks need no warning, because middleware sends the address for them

@@ -1,15 +1,10 @@
 package operate
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/server/resp"
 )
 
 const tieredQuota = "POLICY SET q calendar-window 1000 month TIER pro 100000 TIER max 5000000"
@@ -210,49 +205,5 @@ func TestActionsSayWhatTheyDoToLayers(t *testing.T) {
 			n := newNode(t).doAll(policy + "; LIMIT q k; OVERRIDE SET q k " + override)
 			n.has(n.look("q:k").Actions, want...)
 		}
-	}
-}
-
-// withoutLayers rejects the new words of OVERRIDE, with the errors of release 0.4 or, if it has one, with its own.
-type withoutLayers struct {
-	*node
-	reply string
-}
-
-func (s withoutLayers) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
-	c, text := commands[0], ""
-	switch {
-	case c[0] == "GRANT":
-		text = "ERR unknown command 'GRANT'"
-	case c[0] != "OVERRIDE" || len(c) < 5:
-	case c[1] == "DEL" && c[4] != "KEEPDAY" && s.reply == "":
-		text = "ERR wrong number of arguments for 'override|del' command: OVERRIDE DEL policy key [KEEPDAY]"
-	case c[4][0] == 'x':
-		text = "ERR invalid override '" + c[4] + "': want OPEN, BLOCK, DAY, or limit and period as for calendar-window"
-	case c[4][0] == '+':
-		text = "ERR limit must be followed by period"
-	case slices.Contains(c, "KEEPBLOCK"):
-		text = "ERR invalid option 'KEEPBLOCK': want FOR or NOTE"
-	}
-	if text == "" {
-		return s.node.Do(ctx, commands...)
-	}
-	return []resp.Reply{{Kind: '-', Text: cmp.Or(s.reply, text)}}, nil
-}
-
-func TestAServerWithoutLayersGetsNumbers(t *testing.T) {
-	for _, reply := range []string{"", "ERR " + engine.ErrLevel.Error()} {
-		n, ctx := newNode(t).doAll("POLICY SET p calendar-window 100 month"), t.Context()
-		old := withoutLayers{n, reply}
-		n.ok(except(ctx, old, "p:k", Rule{Words: []string{"x10"}, Note: "deal"}))
-		n.ok(except(ctx, old, "p:k", Rule{Words: []string{"+5"}, KeepBlock: true}))
-		n.has(n.look("p:k").Layers, "[{1005 month 1,005 a month deal 0}]")
-		n.has(except(ctx, old, "p:k", Rule{Words: []string{"+5"}, For: "1h"}), "would be lost when this temporary raise expires")
-		n.has(fmt.Sprint(n.look("p:k").Grant(ctx, old, 5, "a")), "0.5 on all nodes")
-		n.ok(endTop(ctx, old, "p:k"))
-		n.ok(except(ctx, old, "p:k", block))
-		n.has(except(ctx, old, "p:k", Rule{Words: []string{"open"}, KeepBlock: true}), "unblock the key first")
-		n.ok(Unblock(ctx, old, "p:k"))
-		n.has(n.look("p:k").Why, "all 100 are left")
 	}
 }

@@ -63,8 +63,6 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 func formatGrantCount(ctx context.Context, s Server, name string) string {
 	replies, err := s.Do(ctx, []string{"POLICY", "GRANTS", name})
 	switch {
-	case err == nil && strings.HasPrefix(replies[0].Text, "ERR unknown"): // a release without grants
-		return ""
 	case err != nil || replies[0].Kind == '-':
 		return "if it has any"
 	case replyInt(replies[0]) == 0:

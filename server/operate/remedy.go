@@ -52,7 +52,7 @@ func (k *keyInspector) stateAfterRaise(word string) predictedState {
 // readSupernetOverrides reads the overrides of the enclosing networks into k.outerLayers. INSPECT reports only the
 // effective override.
 func (k *keyInspector) readSupernetOverrides(ctx context.Context, s Server) error {
-	if k.Allowed || k.overrideKey == "" || !k.from.IsValid() || k.legacy {
+	if k.Allowed || k.overrideKey == "" || !k.from.IsValid() {
 		return nil
 	}
 	for inner := parseNetwork(k.trimPolicy(k.overrideKey)); inner.Bits() != 0; {

@@ -226,9 +226,9 @@ func Exceptions(ctx context.Context, s Server, part string) (all []Exception, no
 // to keep replies small and to avoid delaying checks.
 func scanOverrides(ctx context.Context, s Server, part string, maxCount int) (all resp.Reply, err error) {
 	for cursor := "0"; ; {
-		r, err := sendCommands(ctx, s, []string{"OVERRIDE", "SCAN", cursor, "MATCH", substringPattern(part), "COUNT", "2000"})
-		if denied := Error(""); (err == nil && r[0].Kind == '-') || (errors.As(err, &denied) && strings.HasPrefix(string(denied), "NOPERM")) {
-			// Older releases lack OVERRIDE SCAN, and an ACL written for such a release may not permit it.
+		r, err := runCommands(ctx, s, []string{"OVERRIDE", "SCAN", cursor, "MATCH", substringPattern(part), "COUNT", "2000"})
+		if denied := Error(""); errors.As(err, &denied) && strings.HasPrefix(string(denied), "NOPERM") {
+			// An ACL may permit OVERRIDE FIND but not OVERRIDE SCAN.
 			if r, err = runCommands(ctx, s, []string{"OVERRIDE", "FIND", substringPattern(part), "COUNT", strconv.Itoa(maxCount)}); err == nil {
 				return r[0], nil
 			}

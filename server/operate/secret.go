@@ -50,7 +50,7 @@ func findSecretHashes(ctx context.Context, s Server, value string) (hashes []str
 	if len(commands) == 0 {
 		return nil, ignorePermissionError(err)
 	}
-	replies, _, err := sendRulesCommands(ctx, s, commands...)
+	replies, err := runCommands(ctx, s, commands...)
 	for _, r := range replies {
 		if forms := parseKeyForms(r); forms.isSecretValue(value) {
 			hashes = append(hashes, forms.hashValue(value))

@@ -41,14 +41,6 @@ func findShadowModeKeys(ctx context.Context, s Server, keys []string) (map[strin
 			commands = append(commands, []string{"POLICY", "GET", name})
 		}
 	}
-	if slices.ContainsFunc(keys, policy.IsRule) {
-		// Probe with RULES LIST first, because an old leader rejects a whole batch that contains RULES GET. See
-		// sendRulesCommands.
-		probe, err := sendBestEffort(ctx, s, []string{"RULES", "LIST"})
-		if err != nil || probe[0].Kind == '-' {
-			return nil, err
-		}
-	}
 	replies, err := sendBestEffort(ctx, s, commands...)
 	if err != nil {
 		return nil, err

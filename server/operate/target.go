@@ -22,7 +22,6 @@ type target struct {
 	isFullKey    bool         // caller is a rule's complete key, so it is not expanded to other keys
 	forms        keyForms
 	ruleKeys     []string // the keys that rules build from this caller, excluding composite keys
-	legacy       bool     // the server is too old to support RULES, the FROM option and network overrides
 	sameNameRule string   // a rule that has the same name, but was not chosen
 
 	tiers       []tier // the policy's tiers; nil if it has none
@@ -83,7 +82,7 @@ func resolveName(ctx context.Context, s Server, name string) (target, error) {
 		return target{}, err
 	}
 	const anyKey = "-" // the key only chooses among a rule's limits
-	r, legacy, err := sendRulesCommands(ctx, s, []string{"RULES", "GET", rule, anyKey}, []string{"RULES", "FORMS", name}, []string{"RULES", "FORMS", rule})
+	r, err := runCommands(ctx, s, []string{"RULES", "GET", rule, anyKey}, []string{"RULES", "FORMS", name}, []string{"RULES", "FORMS", rule})
 	if err != nil {
 		return target{}, err
 	}
@@ -91,7 +90,7 @@ func resolveName(ctx context.Context, s Server, name string) (target, error) {
 	if !isPolicy && !isRule {
 		return target{}, nil
 	}
-	t, listed := target{name: name, legacy: legacy}, r[1]
+	t, listed := target{name: name}, r[1]
 	if !isPolicy {
 		t.name, listed = rule, r[2]
 	} else if isRule && rule != name {
@@ -105,7 +104,7 @@ func resolveName(ctx context.Context, s Server, name string) (target, error) {
 // canonicalizeAddress rewrites t.caller in canonical form if it is an address, and updates t.id.
 func (t *target) canonicalizeAddress() error {
 	n, err := parseAddress(t.caller)
-	if _, parts := t.forms.match(t.caller); n.IsValid() && parts == nil && !(t.legacy && t.caller == ipRuleKey(n)) {
+	if _, parts := t.forms.match(t.caller); n.IsValid() && parts == nil {
 		t.caller = formatNetwork(n)
 	}
 	t.id = t.name + ":" + t.caller
@@ -119,12 +118,7 @@ func ipRuleKey(n netip.Prefix) string { return "ip=" + rulekey.Address(n.Addr())
 func (t *target) resolveRuleKeys(ctx context.Context, s Server) error {
 	t.network, t.from = parseNetwork(t.caller), t.forms.extractAddress(t.caller)
 	t.isFullKey = t.forms.looksLikeFullKey(t.caller) && !rulekey.IsHash(t.caller)
-	switch {
-	case t.legacy:
-		if t.network.IsValid() && "ip="+t.caller == ipRuleKey(t.network) {
-			t.ruleKeys = []string{t.name + ":ip=" + t.caller}
-		}
-	case len(t.forms) > 0 && !t.isFullKey:
+	if len(t.forms) > 0 && !t.isFullKey {
 		r, err := runCommands(ctx, s, []string{"RULES", "KEYS", t.name, t.caller})
 		if err != nil {
 			return err
@@ -156,14 +150,14 @@ func (t *target) trimPolicy(key string) string { return strings.TrimPrefix(key, 
 
 // isMultiCallerNetwork reports whether the target is a network whose addresses are counted separately.
 func (t *target) isMultiCallerNetwork() bool {
-	return t.network.IsValid() && !t.network.IsSingleIP() && !t.isFullKey && len(t.ruleKeys) == 0 && !t.legacy
+	return t.network.IsValid() && !t.network.IsSingleIP() && !t.isFullKey && len(t.ruleKeys) == 0
 }
 
 // ownOverrideKeys returns the keys whose overrides belong to the target rather than being inherited. They exclude
 // the /64 in which an IPv6 address is counted.
 func (t *target) ownOverrideKeys() []string {
 	keys := []string{t.id}
-	if t.network.IsValid() && !t.legacy {
+	if t.network.IsValid() {
 		keys = append(keys, t.name+":"+formatNetwork(t.network), t.name+":ip="+formatNetwork(t.network))
 	}
 	for _, key := range t.ruleKeys {
@@ -176,7 +170,7 @@ func (t *target) ownOverrideKeys() []string {
 
 // keysToOverride returns the keys on which an override must be set to cover the target's requests.
 func (t *target) keysToOverride() []string {
-	if t.network.IsValid() && !t.legacy {
+	if t.network.IsValid() {
 		return []string{t.id} // the server matches addresses itself
 	}
 	return t.knownCounterKeys()
@@ -198,7 +192,7 @@ func (t *target) peekCommand(key, tier string) []string {
 	if tier != "" {
 		c[1] += "@" + tier
 	}
-	if t.from.IsValid() && !t.legacy {
+	if t.from.IsValid() {
 		c = append(c, "FROM", formatNetwork(t.from))
 	}
 	return c

@@ -260,32 +260,20 @@ func TestSearchAddresses(t *testing.T) {
 	n.has(fmt.Sprint(Search(t.Context(), n, "api:10.0.0.0/33", "")), "0 to 32")
 }
 
-// withoutRules is a follower whose leader is from before format level 4, and refuses a whole batch for RULES.
+// withoutRules is a server that is too old for RULES.
 type withoutRules struct{ Server }
 
 func (s withoutRules) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
-	for _, c := range commands {
-		if c[0] == "RULES" || slices.Contains(c, "FROM") {
-			refusal := resp.Reply{Kind: '-', Text: `CLUSTERDOWN no decision can be made: the leader does not know the command "RULES"`}
-			return slices.Repeat([]resp.Reply{refusal}, len(commands)), nil
-		}
+	if commands[0][0] == "RULES" {
+		return slices.Repeat([]resp.Reply{{Kind: '-', Text: "ERR unknown command 'RULES'"}}, len(commands)), nil
 	}
 	return s.Server.Do(ctx, commands...)
 }
 
-func TestServerWithoutRules(t *testing.T) {
-	n, ctx := newNode(t), t.Context()
-	old := withoutRules{n}
-	n.do("POLICY SET api 1 1/h")
-	n.do("LIMIT api ip=10.0.0.1")
-	n.do("LIMIT api shop,remote_address=10.0.0.1")
-	n.has(fmt.Sprint(Search(ctx, old, "10.0.0.1", "")), "api:ip=10.0.0.1")
-	n.has(fmt.Sprint(Named(ctx, old, "alice")), "[api:alice]")
-	n.ok(except(ctx, old, "api:10.0.0.1", block))
-	n.has(n.do("OVERRIDE LIST api"), "ip=10.0.0.1")
-	n.ok(Unblock(ctx, old, "api:10.0.0.1"))
-	n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "quota") // its usage stays
-	n.has(except(ctx, old, "api:10.0.0.0/8", block), "upgrade")
+func TestAKeyIsNotGuessedIfTheRulesCannotBeRead(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET api 1 1/h")
+	_, err := Look(t.Context(), withoutRules{n}, "api:10.0.0.1")
+	n.has(err, "unknown command")
 }
 
 func TestAValueFromTheURIIsFoundAsCallersSpellIt(t *testing.T) {

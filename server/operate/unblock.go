@@ -140,7 +140,7 @@ func (k *keyInspector) isResetIneffective() bool {
 	return k.policyLimit.isLifetime() || (k.isPrepaid() && len(k.Counters) <= 1)
 }
 
-// unban ends the bans of the given counters. If an older server or ACL rejects UNBAN, it deletes the key instead
+// unban ends the bans of the given counters. If the ACL forbids UNBAN, it deletes the key instead
 // and charges the usage again. Leases cannot be restored this way, so a concurrency limit stays banned unless
 // freeLeases is set. A lifetime balance stays banned too, because its grants cannot be restored.
 func (k *keyInspector) unban(ctx context.Context, s Server, banned []string, freeLeases bool) (err error) {
@@ -148,7 +148,7 @@ func (k *keyInspector) unban(ctx context.Context, s Server, banned []string, fre
 		_, err = runCommands(ctx, s, []string{"UNBAN", banned[i]})
 		var replyErr Error
 		switch {
-		case !errors.As(err, &replyErr) || (!strings.HasPrefix(string(replyErr), "ERR ") && !strings.HasPrefix(string(replyErr), "NOPERM")):
+		case !errors.As(err, &replyErr) || !strings.HasPrefix(string(replyErr), "NOPERM"):
 		case k.policyLimit.isLifetime():
 		case !k.holdsLeases():
 			err = k.recreateCounter(ctx, s, banned[i])

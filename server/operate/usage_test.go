@@ -107,17 +107,17 @@ func TestLiftSaysWhatItForgot(t *testing.T) {
 	}
 }
 
-// withoutUnban is a server of an older release.
+// withoutUnban is a server whose ACL forbids UNBAN.
 type withoutUnban struct{ *node }
 
 func (s withoutUnban) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
 	if len(commands) > 0 && commands[0][0] == "UNBAN" {
-		commands = [][]string{{"NO-SUCH-COMMAND"}}
+		return []resp.Reply{{Kind: '-', Text: "NOPERM User ann has no permissions to run the 'unban' command"}}, nil
 	}
 	return s.node.Do(ctx, commands...)
 }
 
-func TestAnOlderServerKeepsTheUsageOfABannedKey(t *testing.T) {
+func TestAUserWithoutUnbanKeepsTheUsageOfABannedKey(t *testing.T) {
 	for _, quota := range quotas {
 		n := newNode(t).doAll("POLICY SET p " + quota + " BAN 1 1m 1h; LIMIT p some 40; LIMIT p some 70; LIMIT p all 100; LIMIT p all; LIMIT p raised 100; LIMIT p raised")
 		for key, want := range map[string][2]int64{"p:some": {0, 60}, "p:all": {100, 100}} {
@@ -133,7 +133,7 @@ func TestAnOlderServerKeepsTheUsageOfABannedKey(t *testing.T) {
 	}
 }
 
-func TestOnlyUnblockFreesLeasesToEndABanOnAnOlderServer(t *testing.T) {
+func TestOnlyUnblockFreesLeasesToEndABanWithoutUnban(t *testing.T) {
 	n := newNode(t).doAll("POLICY SET p concurrency 2 1h BAN 1 1m 1h; LIMIT p k; LIMIT p k; LIMIT p k")
 	err := except(t.Context(), withoutUnban{n}, "p:k", Rule{Words: []string{"x2"}})
 	if k := n.look("p:k"); err != nil || k.Reason != "banned" || len(k.Holders) != 2 {

@@ -3,10 +3,8 @@
 package e2e
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -86,32 +84,6 @@ func (b runningTool) ends(code int, text string) string {
 	return b.Log()
 }
 
-// formerRelease answers as a cluster of a release before shards does, and returns its address.
-func formerRelease(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan struct{})
-	t.Cleanup(func() { l.Close(); <-done })
-	go func() {
-		defer close(done)
-		c, err := l.Accept()
-		if err != nil {
-			return
-		}
-		defer c.Close()
-		const info = "stint_version:old\r\nraft_state:leader\r\nraft_leader_raft_addr:127.0.0.1:0\r\nraft_format_level:7\r\n"
-		r := bufio.NewReader(c)
-		for _, reply := range []string{"+OK\r\n", fmt.Sprintf("$%d\r\n%s\r\n", len(info), info)} {
-			if _, err := readReply(r); err == nil {
-				fmt.Fprint(c, reply)
-			}
-		}
-	}()
-	return l.Addr().String()
-}
-
 func TestShardsAddRefusesBadTargets(t *testing.T) {
 	t.Parallel()
 	first := shardNodes(t, 1)[0]
@@ -129,7 +101,6 @@ func TestShardsAddRefusesBadTargets(t *testing.T) {
 		"with --raft-addr":     start(t, "--requirepass", shardPassword, "--durability", "strict").Addr,
 		"the same password":    start(t, "--requirepass", "another-password").Addr,
 		"is a sidecar":         sidecar,
-		"is too old":           formerRelease(t),
 		"it is this cluster":   first.Addr,
 		"it is not empty":      used.Addr,
 		"it is too small":      shardNodes(t, 1, maxMemory(1<<20))[0].Addr,

@@ -16,23 +16,6 @@ func Text(data []byte) []byte {
 	return bytes.TrimPrefix(data, []byte("\ufeff"))
 }
 
-// maxLine is the longest line that UTF16Line decodes, in bytes.
-const maxLine = 4096
-
-// UTF16Line decodes the first line of a UTF-16 file, without the line ending. raw holds the bytes before the first
-// '\n' byte.
-func UTF16Line(raw []byte) (line []byte, ok bool) {
-	if len(raw) > maxLine {
-		return nil, false
-	}
-	data := append(make([]byte, 0, len(raw)+1), raw...) // a copy, so that raw does not escape to the heap
-	if len(data)%2 != 0 {
-		data = append(data, '\n') // big endian: restore the second byte of the newline
-	}
-	line, ok = decodeUTF16(data)
-	return bytes.TrimRight(bytes.TrimPrefix(line, []byte("\ufeff")), "\r\n"), ok
-}
-
 func decodeUTF16(data []byte) ([]byte, bool) {
 	if text, ok := fromUTF16(data, binary.LittleEndian); ok {
 		return text, true

@@ -8,8 +8,7 @@ import (
 )
 
 // Row is a key's usage in one period, or the sum over several periods. In a sum, Limit and Remaining come from the
-// latest period. Itemized is set once every node of the shard is upgraded, even for periods from before the
-// upgrade.
+// latest period.
 type Row struct {
 	engine.Period
 	Remaining int64
@@ -20,22 +19,18 @@ type Row struct {
 
 // Current returns the row of a key's current period.
 func Current(u *engine.Usage) Row {
-	r := Row{Period: u.Current, Remaining: u.Remaining, counted: u.Counted}
-	if r.Itemized {
-		r.counted = r.Limit - r.Remaining - u.Withheld // u.Counted would include usage covered by an earlier, higher allowance
-	}
-	return r
+	counted := u.Current.Limit - u.Remaining - u.Withheld // u.Counted would include usage covered by an earlier, higher allowance
+	return Row{Period: u.Current, Remaining: u.Remaining, counted: counted}
 }
 
 // Past returns the row of u.Past[i].
 func Past(u *engine.Usage, i int) Row {
 	r := Row{Period: u.Past[i], Remaining: u.Past[i].Remaining(), Ended: true}
 	r.counted = r.Limit - r.Remaining
-	if !r.Itemized {
+	if !r.Itemized { // recorded by a release before 0.6
 		r.Overage = max(-r.Remaining, 0)
 		r.Settled = -1
 	}
-	r.Itemized = u.Current.Itemized
 	return r
 }
 
@@ -63,7 +58,7 @@ func addSaturating(a, b int64) int64 { return a + min(b, math.MaxInt64-a) }
 
 // hasUsedPercent reports whether at least the given percentage of the limit is used.
 func (r *Row) hasUsedPercent(percent int64) bool {
-	if r.Itemized && r.Limit == 0 && r.counted <= 0 {
+	if r.Limit == 0 && r.counted <= 0 {
 		// If a key has usage and its limit was lowered to 0, count it as 100% used, as for any other lowered limit.
 		return percent == 0 || (percent <= 100 && r.Used > r.Exempt)
 	}

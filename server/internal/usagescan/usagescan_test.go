@@ -49,11 +49,9 @@ func TestAScanEndsOnlyIfEachSlotWasReadOnce(t *testing.T) {
 }
 
 func TestAPeriodOfAnOlderReleaseHasTheOverageAboveItsLimit(t *testing.T) {
-	for _, upgraded := range []bool{false, true} {
-		u := engine.Usage{Current: engine.Period{Itemized: upgraded}, Past: []engine.Period{{Limit: 100, Used: 150, Exempt: 20}}}
-		if r := Past(&u, 0); r.Itemized != upgraded || r.Remaining != -30 || r.Granted != 0 || r.Overage != 30 || r.Settled >= 0 {
-			t.Errorf("upgraded %v: %+v", upgraded, r)
-		}
+	u := engine.Usage{Past: []engine.Period{{Limit: 100, Used: 150, Exempt: 20}}}
+	if r := Past(&u, 0); r.Remaining != -30 || r.Granted != 0 || r.Overage != 30 || r.Settled >= 0 {
+		t.Errorf("%+v", r)
 	}
 }
 

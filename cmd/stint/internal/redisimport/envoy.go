@@ -123,7 +123,7 @@ func (r *envoyResolver) loadClockAndRules(c *conn) (err error) {
 			files = append(files, []byte(mapValue(file, "text").Text))
 		}
 	}
-	noRevision := errorCode(revision) == "INVALID" || strings.HasPrefix(revision.Text, "ERR unknown command")
+	noRevision := errorCode(revision) == "INVALID"
 	switch {
 	case revision.Kind == '-' && !noRevision:
 		r.noRules, r.failure = envoyUnreadableRules, revision.Text

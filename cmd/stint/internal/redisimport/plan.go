@@ -26,13 +26,6 @@ type change struct {
 func (w *targetWriter) planChanges(b *batch, imported *fingerprintSet) ([]change, error) {
 	var entries []*entry
 	for _, e := range b.entries {
-		if e.outcome == pending && w.source.hasCell && e.looksLikeRedisCell() {
-			if takes, err := w.supportsRedisCellState(); err != nil {
-				return nil, err
-			} else if !takes {
-				e.outcome = unsupportedRedisCell
-			}
-		}
 		if e.outcome == pending {
 			entries = append(entries, e)
 		}

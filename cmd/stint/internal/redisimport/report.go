@@ -91,7 +91,6 @@ const (
 	keyLength
 	tooLarge
 	noDatabase
-	unsupportedRedisCell
 	unreadable
 	failed
 
@@ -116,21 +115,20 @@ const (
 )
 
 var reasons = map[outcome]Reason{
-	changedInTarget:      {Code: "changed", Kept: true, Text: "stint has changed them, or they are not from an import"},
-	nativeLimit:          {Code: "limit", Kept: true, Text: "stint has a native limit under the key"},
-	otherType:            {Code: "type", Text: "stint does not support their type"},
-	fieldTTLs:            {Code: "field-ttl", Text: "hashes whose fields expire, which stint does not support"},
-	keyLength:            {Code: "key-length", Text: "the key is empty, or longer than 4096 bytes"},
-	tooLarge:             {Code: "size", Text: "the value is too large for stint"},
-	noDatabase:           {Code: "database", Text: "their database does not exist in stint"},
-	unsupportedRedisCell: {Code: "redis-cell", Text: "state of redis-cell, which CL.THROTTLE cannot read in the target's release: upgrade stint"},
-	unreadable:           {Code: "read-error", Error: true, Text: "the source did not return them"},
-	failed:               {Code: "write-error", Error: true, Text: "stint did not accept them"},
+	changedInTarget: {Code: "changed", Kept: true, Text: "stint has changed them, or they are not from an import"},
+	nativeLimit:     {Code: "limit", Kept: true, Text: "stint has a native limit under the key"},
+	otherType:       {Code: "type", Text: "stint does not support their type"},
+	fieldTTLs:       {Code: "field-ttl", Text: "hashes whose fields expire, which stint does not support"},
+	keyLength:       {Code: "key-length", Text: "the key is empty, or longer than 4096 bytes"},
+	tooLarge:        {Code: "size", Text: "the value is too large for stint"},
+	noDatabase:      {Code: "database", Text: "their database does not exist in stint"},
+	unreadable:      {Code: "read-error", Error: true, Text: "the source did not return them"},
+	failed:          {Code: "write-error", Error: true, Text: "stint did not accept them"},
 
 	envoyAmbiguous: {Code: EnvoyAmbiguous, Text: "several descriptors have this key. They shared its count, so the count was added to each descriptor's counter"},
 	envoyOtherUnit: {Code: EnvoyOtherUnit, Text: "their time unit matches no rule, so they were converted for limits that Envoy sends in the request. " +
 		"If you have left out their rule or edited its unit instead, its quota starts again: load the old service's files and import again"},
-	envoyNoRules: {Code: "envoy-no-rules", Text: "stint has no Envoy rules, or is older than 0.4. If it replaces envoyproxy/ratelimit, and not only its Redis, " +
+	envoyNoRules: {Code: "envoy-no-rules", Text: "stint has no Envoy rules. If it replaces envoyproxy/ratelimit, and not only its Redis, " +
 		"their quotas start again: load the rules and import again"},
 	envoyUnreadableRules: {Code: "envoy-rules-error", Text: "stint's Envoy rules, if it has any, cannot be read with REVISION GET. " +
 		"If it replaces envoyproxy/ratelimit, their quotas start again: allow +revision|get and import again"},

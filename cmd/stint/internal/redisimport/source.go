@@ -20,7 +20,6 @@ type source struct {
 	*Options
 	runID    string
 	cluster  bool
-	hasCell  bool     // the source may have the redis-cell module
 	fieldTTL bool     // the source may support HPTTL
 	seeds    []string // addresses at which to ask for the topology
 
@@ -54,7 +53,6 @@ func probeSource(o *Options) (*source, error) {
 	if info["redis_mode"] == "sentinel" || info["server_mode"] == "sentinel" {
 		return nil, errors.New("the source is a Sentinel: give the address of its master or of a replica")
 	}
-	c.queue("COMMAND", "INFO", "cl.throttle")
 	c.queue("COMMAND", "INFO", "hpttl")
 	replies, err := c.flush()
 	if err != nil {
@@ -63,8 +61,8 @@ func probeSource(o *Options) (*source, error) {
 	if errorCode(replies[0]) == "NOAUTH" {
 		return nil, c.replyError(replies[0])
 	}
-	mayHave := func(i int) bool { return len(replies[i].Items) != 1 || replies[i].Items[0].Kind != '_' }
-	s.runID, s.hasCell, s.fieldTTL = info["run_id"], mayHave(0), mayHave(1)
+	s.runID = info["run_id"]
+	s.fieldTTL = len(replies[0].Items) != 1 || replies[0].Items[0].Kind != '_'
 	s.cluster, err = s.detectCluster(c, info["cluster_enabled"])
 	switch {
 	case err != nil:

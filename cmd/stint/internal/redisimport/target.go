@@ -86,26 +86,6 @@ func (t *target) checkFreeMemory(c *conn) error {
 	return err
 }
 
-// cellProbe tests whether CL.THROTTLE accepts a key in redis-cell's format. It deletes the test key afterwards.
-const cellProbe = `redis.call('SET', KEYS[1], '1000000000000000000', 'PX', 1000)
-local reply = redis.pcall('CL.THROTTLE', KEYS[1], 0, 1, 1, 0)
-redis.call('DEL', KEYS[1])
-if not reply.err then return 1 end
-return reply.err:find('^WRONGTYPE') and 0 or reply`
-
-// supportsRedisCellState reports whether the target's CL.THROTTLE can continue from a string that redis-cell wrote.
-// Older releases reply WRONGTYPE.
-func (w *targetWriter) supportsRedisCellState() (bool, error) {
-	if w.supportsCell == nil {
-		r, err := w.c.do("EVAL", cellProbe, "1", importKeyPrefix+"probe")
-		if err != nil {
-			return false, err
-		}
-		w.supportsCell = new(r.Text == "1")
-	}
-	return *w.supportsCell, nil
-}
-
 // targetClock converts this process's monotonic time to stint's time, so that the wall clocks of this machine and
 // of the source do not matter.
 type targetClock struct {

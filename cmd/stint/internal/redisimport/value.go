@@ -126,11 +126,6 @@ func (e *entry) estimateMemory() int64 {
 	return int64(bytes)
 }
 
-// looksLikeRedisCell reports whether the key looks like the state of redis-cell: a time in unix nanoseconds, with a TTL.
-func (e *entry) looksLikeRedisCell() bool {
-	return e.kind == stringKind && !e.expires.IsZero() && len(e.elements[0]) == 19 && parseIntOrZero(e.elements[0]) >= 1e18
-}
-
 // batch has keys of one database.
 type batch struct {
 	db      int

@@ -34,8 +34,7 @@ type targetWriter struct {
 	c            *conn
 	scriptLoaded bool // replaceScript has been loaded on this connection
 
-	chunk        fingerprintChunk
-	supportsCell *bool // cached result of supportsRedisCellState; nil until first needed
+	chunk fingerprintChunk
 }
 
 func (w *targetWriter) disconnect() {

@@ -12,7 +12,6 @@ func TestStatusShowsTheJournal(t *testing.T) {
 		{"1", "0", "since the start; journal on"},
 		{"1", "1", "since the start; journal stopped"},
 		{"0", "0", "since the start; journal off"},
-		{"", "", "since the start"}, // an older server
 	} {
 		got := describeDurability(health.Info{"durability": "interval", "flush_interval_ms": "1000", "journal_enabled": c.enabled, "journal_failing": c.failing})
 		if !strings.HasSuffix(got, c.want) {

@@ -414,10 +414,9 @@ func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 	p.writeColumns(names, texts)
 }
 
-// Changed writes a key's state after an override was set, and suggests a command to undo the change. The "restore"
-// command puts the replaced override back. If it is empty, the "end" command is suggested, which removes only the
-// new override. Both may be empty.
-func (p *Printer) Changed(k *operate.Key, end, restore string) {
+// Changed writes a key's state after an override was set, and suggests end, the command that removes only the new
+// override. end may be empty.
+func (p *Printer) Changed(k *operate.Key, end string) {
 	if x := k.Exception; x != nil && !k.Inherited && k.Allowed && end != "" {
 		until, note := "", ""
 		if x.UntilMs > 0 {
@@ -431,9 +430,7 @@ func (p *Printer) Changed(k *operate.Key, end, restore string) {
 		p.writeKeySummary(k)
 	}
 	p.writeOverrides(k)
-	if restore != "" {
-		p.printLine("To put the replaced override back: %s", p.withConnectionFlags(restore))
-	} else if end != "" {
+	if end != "" {
 		p.printLine("To end it: %s", p.withConnectionFlags(end))
 	}
 }

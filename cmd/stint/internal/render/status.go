@@ -182,12 +182,10 @@ func describeDurability(i health.Info) string {
 		i["durability"], i.Span("flush_interval_ms", time.Millisecond), i.Unsaved(), i.Number("rdb_changes_since_last_save"), i.Number("flush_failures"), describeJournal(i))
 }
 
-// describeJournal describes the journal's state. It returns "" for a server that predates the journal.
+// describeJournal describes the journal's state.
 func describeJournal(i health.Info) string {
 	switch {
-	case i["journal_enabled"] == "":
-		return ""
-	case i["journal_enabled"] == "0":
+	case i["journal_enabled"] != "1":
 		return "; journal off"
 	case i["journal_failing"] == "1":
 		return "; journal stopped"

@@ -38,7 +38,7 @@ up          25h1m1s, process 77
 clients     3 of at most 100
 keys        10: db0 7, db9 1, db10 2
 memory      1.0 MiB for keys, of at most 10.0 MiB, 10 %; 20.0 MiB resident
-durability  interval, every 1s; all up to 1m0s ago is on disk, about 5 changes since; 2 flushes failed since the start
+durability  interval, every 1s; all up to 1m0s ago is on disk, about 5 changes since; 2 flushes failed since the start; journal off
 decisions   10 allowed, 20 denied since the start
 a second    2.5 allowed, 50.0 denied, 100.0 commands, measured for 2.0 s
 TLS         certificate valid until 2033-05-18T03:33:19Z, 4 handshakes failed

@@ -24,7 +24,7 @@ type UsageRow struct {
 	Exempt    int64  `json:"exempt"`
 	Ended     bool   `json:"ended"`
 
-	// These fields are nil if unknown. All three are unknown until every node of the shard is upgraded.
+	// These fields are nil if unknown.
 	Granted *int64 `json:"granted"`
 	Overage *int64 `json:"overage"`
 	Settled *int64 `json:"settled"`

@@ -9,8 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// The CLI accepts amounts in the formats that it prints, such as 5,000. It sends them as plain digits, which
-// servers of every release understand.
+// The CLI accepts amounts in the formats that it prints, such as 5,000. It sends them as plain digits.
 
 const wantAmount = "a whole number like 5000 or 5k, or with groups of three digits like 5,000 or 5_000"
 

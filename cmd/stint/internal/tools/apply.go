@@ -166,8 +166,6 @@ func (o *operation) callRevision(args ...string) (resp.Reply, error) {
 	replyErr, ok := errors.AsType[replyError](err)
 	switch code, text, _ := strings.Cut(string(replyErr), " "); {
 	case !ok:
-	case strings.HasPrefix(string(replyErr), "ERR unknown command"):
-		return r, replyError("this server is too old for revisions, or is not stint: upgrade all its nodes first")
 	case slices.Contains([]string{"INVALID", "CONFLICT", "UNCONFIRMED", "UPGRADING"}, code):
 		return r, replyError(printAllButLastError(o.stderr, strings.Split(text, "\t")))
 	}

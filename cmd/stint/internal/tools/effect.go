@@ -101,21 +101,6 @@ func (e overrideEffect) replacedLayerWarnings() (warnings []string) {
 	return warnings
 }
 
-// restoreCommand returns a command that restores an override that was lost because the server does not support
-// layers. It returns "" if no override was lost in that way.
-func (e overrideEffect) restoreCommand() string {
-	replaced := e.findReplacedLayers()
-	if len(replaced) != 1 || len(e.before.Layers) != 1 || len(e.after.Layers) != 1 {
-		return ""
-	}
-	old := replaced[0]
-	cutShort := old.UntilMs > 0 && overrideWithoutBillingDay(old) == overrideWithoutBillingDay(e.after.Layers[0])
-	if e.isBlock() || (e.rule.For != "" && isBlock(old)) || (e.endsBefore(old) && !cutShort) {
-		return e.before.Restore
-	}
-	return ""
-}
-
 // endCommand returns the command that ends the new override and no other, or "" if there is none.
 func (e overrideEffect) endCommand() string {
 	key, layers := operate.Word(e.before.Key), ownLayers(e.after)

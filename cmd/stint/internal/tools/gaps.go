@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
@@ -89,9 +88,6 @@ func (c *gapsCommand) accept(o *operation) error {
 // accepted together.
 func listGaps(o *operation) ([]render.Gap, error) {
 	reply, err := o.callWithTimeout("GAP", "LIST")
-	if err != nil && strings.HasPrefix(err.Error(), "ERR unknown command") {
-		return nil, errors.New("a server is older than 0.5, and stores no gaps: upgrade all nodes first")
-	}
 	if err != nil {
 		return nil, err
 	}

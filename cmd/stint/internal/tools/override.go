@@ -218,7 +218,7 @@ func (o *operation) setOverride(name, until string, r operate.Rule) (int, error)
 	}
 	e := overrideEffect{c.before, after, r}
 	warnings := append(e.replacedLayerWarnings(), warning, e.warningForRaise())
-	return cli.ExitOK, c.printResult(after, func() { o.Changed(after, e.endCommand(), e.restoreCommand()) }, warnings...)
+	return cli.ExitOK, c.printResult(after, func() { o.Changed(after, e.endCommand()) }, warnings...)
 }
 
 // periodUntil returns the period from now to the time of --until.

@@ -11,9 +11,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
-	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/server/embedded"
-	"github.com/stint-dev/stint/server/operate"
 )
 
 // desk runs commands against a server whose clock stands at 10 January 2030.
@@ -145,21 +143,9 @@ func TestAChangeSaysWhatComesBackAndWhatIsGone(t *testing.T) {
 	d.want("override flat:k 70 --for 2h", "In 2 h the first ends, and this applies again: 5,000 a month, until Sat 19 Jan", "!Warning")
 	d.want("override flat:k 60 --for 1h", "!Warning")
 	d.want("override flat:k open --for 3h", "(60 a month, for another 1 h)", "(70 a month, for another 2 h)", "!(5,000", "To end it")
-	d.want("override flat:k 9000", "(always allowed, for another 3 h)", "(5,000 a month, for another 9 days)", "!put the replaced")
+	d.want("override flat:k 9000", "(always allowed, for another 3 h)", "(5,000 a month, for another 9 days)")
 	d.want("override flat:m open --for 1d", "!Warning")
-	d.want("override flat:m open --for 1h", "(always allowed, for another 1 day)", "!put the replaced")
-}
-
-func TestOnlyAServerWithoutLayersGetsARestoreCommand(t *testing.T) {
-	key := func(l operate.Layer) *operate.Key {
-		return &operate.Key{Exception: &operate.Exception{}, Layers: []operate.Layer{l}, Restore: "stint block api:k"}
-	}
-	e := overrideEffect{key(operate.Layer{Override: "BLOCK"}), key(operate.Layer{Override: "BLOCK", UntilMs: 60_000}), operate.Rule{Words: []string{"BLOCK"}, For: "1m"}}
-	var out strings.Builder
-	(&render.Printer{W: &out, Zone: time.UTC}).Changed(&operate.Key{Key: "api:k"}, e.endCommand(), e.restoreCommand())
-	if got := out.String(); !strings.HasSuffix(got, "\nTo put the replaced override back: stint block api:k\n") || len(e.replacedLayerWarnings()) != 1 {
-		t.Errorf("%s%q", got, e.replacedLayerWarnings())
-	}
+	d.want("override flat:m open --for 1h", "(always allowed, for another 1 day)")
 }
 
 func TestWhyShowsAMisspeltTier(t *testing.T) {

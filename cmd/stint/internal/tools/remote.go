@@ -83,7 +83,7 @@ func (r *Remote) Validate() error {
 // steps and the next command. The error is a cli.OptionError, a replyError, or a description of why the server is
 // unreachable.
 func (r *Remote) connect() (*respClient, error) {
-	password, raw, err := r.password()
+	password, err := r.password()
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (r *Remote) connect() (*respClient, error) {
 	_ = nc.SetDeadline(deadline)
 	q := newRESPClient(nc)
 	if password != "" || r.User != "" {
-		if err := authenticate(q, r.User, password, raw); err != nil {
+		if err := authenticate(q, r.User, password); err != nil {
 			_ = nc.Close()
 			return nil, err
 		}
@@ -126,31 +126,26 @@ func (r *Remote) connect() (*respClient, error) {
 	return q, nil
 }
 
-// password returns the password from --requirepass or --requirepass-file. raw is the password before text decoding:
-// see server.ReadSecret.
-func (r *Remote) password() (password, raw string, err error) {
+// password returns the password from --requirepass or --requirepass-file.
+func (r *Remote) password() (password string, err error) {
 	if r.RequirepassFile == "" {
-		return r.Requirepass, r.Requirepass, nil
+		return r.Requirepass, nil
 	}
-	if password, raw, err = server.ReadSecret(r.RequirepassFile, "password"); err != nil {
+	if password, err = server.ReadSecret(r.RequirepassFile, "password"); err != nil {
 		err = cli.Invalid("requirepass-file", err.Error())
 	}
-	return password, raw, err
+	return password, err
 }
 
-// authenticate sends AUTH. If the password is rejected, it retries with raw, the password before text decoding. An
-// older server expects that form if its password file is UTF-16.
-func authenticate(q *respClient, user, password, raw string) error {
+// authenticate sends AUTH.
+func authenticate(q *respClient, user, password string) error {
 	auth := []string{"AUTH"}
 	if user != "" {
 		auth = append(auth, user)
 	}
-	wrong := func(err error) bool { return err != nil && strings.HasPrefix(err.Error(), "WRONGPASS") }
 	_, err := q.call(append(auth, password)...)
-	if wrong(err) && raw != password {
-		_, err = q.call(append(auth, raw)...)
-	}
-	if cause := server.SecretWarning(password); wrong(err) && cause != "" {
+	wrong := err != nil && strings.HasPrefix(err.Error(), "WRONGPASS")
+	if cause := server.SecretWarning(password); wrong && cause != "" {
 		return replyError(err.Error() + " The password that was sent " + cause + ".")
 	}
 	return err

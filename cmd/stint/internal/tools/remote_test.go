@@ -13,28 +13,18 @@ import (
 	"github.com/stint-dev/stint/server/embedded"
 )
 
-// cannedServer returns a client that gets these replies, and what it sends.
-func cannedServer(replies string) (*respClient, *bytes.Buffer) {
-	c := &cannedConn{replies: strings.NewReader(replies)}
-	return newRESPClient(c), &c.sent
+// cannedServer returns a client that gets these replies.
+func cannedServer(replies string) *respClient {
+	return newRESPClient(&cannedConn{replies: strings.NewReader(replies)})
 }
 
 type cannedConn struct {
 	net.Conn
 	replies io.Reader
-	sent    bytes.Buffer
 }
 
 func (c *cannedConn) Read(b []byte) (int, error)  { return c.replies.Read(b) }
-func (c *cannedConn) Write(b []byte) (int, error) { return c.sent.Write(b) }
-
-func TestUTF16PasswordWithAnOlderServer(t *testing.T) {
-	const raw = "\xff\xfea\x00"
-	q, sent := cannedServer("-WRONGPASS\r\n+OK\r\n")
-	if err := authenticate(q, "", "a", raw); err != nil || !strings.Contains(sent.String(), raw) {
-		t.Errorf("sent %q: %v", sent, err)
-	}
-}
+func (c *cannedConn) Write(b []byte) (int, error) { return len(b), nil }
 
 func TestInvisibleCharactersAreNamed(t *testing.T) {
 	for secret, want := range map[string]string{
@@ -45,8 +35,8 @@ func TestInvisibleCharactersAreNamed(t *testing.T) {
 		if err := (embedded.Config{Password: secret, Logger: slog.New(slog.NewTextHandler(&log, nil))}).Validate(); err != nil {
 			t.Fatal(err)
 		}
-		q, _ := cannedServer("-WRONGPASS\r\n")
-		for _, got := range []string{log.String(), fmt.Sprint(authenticate(q, "", secret, secret))} {
+		q := cannedServer("-WRONGPASS\r\n")
+		for _, got := range []string{log.String(), fmt.Sprint(authenticate(q, "", secret))} {
 			if !strings.Contains(got, want) || strings.Contains(got, "secret") {
 				t.Errorf("%q: %q, want %q without the password", secret, got, want)
 			}

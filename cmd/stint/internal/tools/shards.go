@@ -178,9 +178,6 @@ func leaderRaftAddrFromInfo(i health.Info, addr string) (string, error) {
 		return "", fmt.Errorf("the server at %s is not a cluster node: %s", addr, start)
 	case leader == "":
 		return "", fmt.Errorf("the cluster at %s has no leader (%s): try again when stint status --addr %[1]s finds one", addr, i["raft_why_not_serving"])
-	case i.Number("raft_format_level") < store.ShardsLevel:
-		return "", fmt.Errorf("the cluster at %s is too old: it has format level %d, and a shard needs %d. Upgrade all its nodes; that node runs stint %s",
-			addr, i.Number("raft_format_level"), store.ShardsLevel, i["stint_version"])
 	default:
 		return leader, nil
 	}
@@ -215,8 +212,6 @@ func listShards(o *operation) (shards render.Shards, err error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case strings.HasPrefix(replies[0].Text, "ERR unknown command"):
-		return nil, errors.New("this server is too old for shards: upgrade all its nodes first")
 	case replies[0].Kind == '-':
 		return nil, replyError(replies[0].Text)
 	}

@@ -37,15 +37,14 @@ func TestShardsRefusesWrongArguments(t *testing.T) {
 
 func TestAddKnowsWhatCannotBeAShard(t *testing.T) {
 	for want, change := range map[string]health.Info{
-		"h:7390":             {},
-		"is not stint":       {"stint_version": ""},
-		"is a sidecar":       {"upstream": "u:1", "raft_state": ""},
-		"is not a cluster":   {"raft_state": ""},
-		"with --raft-addr":   {"raft_leader_raft_addr": "local"},
-		"no leader (alone)":  {"raft_leader_raft_addr": "", "raft_why_not_serving": "alone"},
-		"has format level 7": {"raft_format_level": "7"},
+		"h:7390":            {},
+		"is not stint":      {"stint_version": ""},
+		"is a sidecar":      {"upstream": "u:1", "raft_state": ""},
+		"is not a cluster":  {"raft_state": ""},
+		"with --raft-addr":  {"raft_leader_raft_addr": "local"},
+		"no leader (alone)": {"raft_leader_raft_addr": "", "raft_why_not_serving": "alone"},
 	} {
-		info := health.Info{"stint_version": "1", "raft_state": "follower", "raft_leader_raft_addr": "h:7390", "raft_format_level": "8"}
+		info := health.Info{"stint_version": "1", "raft_state": "follower", "raft_leader_raft_addr": "h:7390"}
 		maps.Copy(info, change)
 		if addr, err := leaderRaftAddrFromInfo(info, "h:6390"); !strings.Contains(fmt.Sprint(addr, err), want) || (err == nil) != (len(change) == 0) {
 			t.Errorf("%v: %q, %v, want %s", change, addr, err, want)

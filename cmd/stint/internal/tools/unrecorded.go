@@ -1,12 +1,9 @@
 package tools
 
 import (
-	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
-	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -29,8 +26,6 @@ func (u *usageCommand) reportUnrecorded(o *operation, progress *render.Progress)
 func describeUnrecorded(r resp.Reply, err error) (lines []string) {
 	const fields = 8
 	switch {
-	case isUnknownCommand(err):
-		return nil
 	case err != nil:
 		return []string{"cannot read the unrecorded usage (requests that a failure mode allowed, and late settlements): " + err.Error()}
 	case len(r.Items) < fields: // the policy has no history
@@ -53,10 +48,4 @@ func describeUnrecorded(r resp.Reply, err error) (lines []string) {
 		lines = append(lines, fmt.Sprintf("settlements that came too late on the day after %s: %d; their requests may belong to this export", f[1].Text, lateNextDay))
 	}
 	return lines
-}
-
-// isUnknownCommand reports whether err says that the server, or its leader, runs a release without the command.
-func isUnknownCommand(err error) bool {
-	reply, replied := errors.AsType[replyError](err)
-	return replied && (strings.HasPrefix(string(reply), "ERR unknown command") || errorCause(err) == store.CauseUnknownCommand)
 }

@@ -39,11 +39,8 @@ func (c *Controller) Begin(tx *engine.Tx) error {
 		refused = e.Refused
 		return nil
 	})
-	switch {
-	case refused != "":
+	if refused != "" {
 		return &Error{Invalid, refused}
-	case hasCode(err, Upgrading):
-		return nil
 	}
 	return err
 }
