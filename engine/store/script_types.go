@@ -1,8 +1,5 @@
 package store
 
-// ScriptsLevel is the engine.FormatLevel from which a cluster replicates loaded scripts and obeys Request.Atomic.
-const ScriptsLevel = 5
-
 // ScriptCache holds the scripts that one node of a cluster can run. A sha is the SHA-1 of a script's text, in
 // lower-case hex. The methods are called under the apply lock and must be quick.
 type ScriptCache interface {

@@ -34,9 +34,6 @@ func (s *Stored) Head() (h Head) {
 	return h
 }
 
-// Expires returns Head.Expires without unpacking the head.
-func (s *Stored) Expires() int64 { return s.expires }
-
 func (s *Stored) unpackHead(h *Head) {
 	h.Expires = s.expires
 	h.Epoch = s.epoch
