@@ -6,9 +6,6 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// ShardsLevel is the engine.FormatLevel from which a cluster can be a shard.
-const ShardsLevel = 8
-
 // FirstShard is the ID of the shard that has the catalog: the policies, the overrides of networks, the loaded scripts
 // and the list of shards. It is the cluster to which the others were added. IDs are not reused.
 const FirstShard = 1

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/engine/store"
 )
 
 // withAttachment returns a state at the level of revisions, with one attachment of that name.
@@ -54,7 +53,7 @@ func TestARestoreReplacesTheAttachmentsInOneStep(t *testing.T) {
 
 // Otherwise an older founder would be admitted, and snapshots with attachments would claim that it can read them.
 func TestAnImportRaisesTheLevelToThatOfItsValues(t *testing.T) {
-	s := clusterAt(t, store.ShardsLevel)
+	s := clusterAt(t, shardsLevel)
 	snapshot, _, err := s.Adopt(bytes.NewReader(streamOf(t, withAttachment(t, "head"))))
 	if err == nil {
 		err = s.Restore(io.NopCloser(snapshot))

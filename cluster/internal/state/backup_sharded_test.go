@@ -13,7 +13,6 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
-	"github.com/stint-dev/stint/engine/store"
 )
 
 const setKeys = 12
@@ -27,8 +26,8 @@ func ownerInSet(n uint16) int { return setIDs[int(n)*len(setIDs)/slot.Count] }
 func shardsToBackUp(t testing.TB) (all []*State) {
 	for _, id := range setIDs {
 		s := newState(t, false)
-		s.meta.Settings = Settings{ClusterID: fmt.Sprint("production-", id), Level: store.ShardsLevel}
-		s.level.Store(store.ShardsLevel)
+		s.meta.Settings = Settings{ClusterID: fmt.Sprint("production-", id), Level: shardsLevel}
+		s.level.Store(shardsLevel)
 		s.pinScript(fmt.Append(nil, "return ", id))
 		sh := &Shard{Set: "production", ID: id, Catalog: Catalog{
 			Version: uint64(10 * (id % 4)), LastID: 5, Plan: Runs{{0, 9, Slot{Owner: 2}}}, Moves: 10, ScriptFlushes: 3,
@@ -311,3 +310,6 @@ func framed(t *testing.T, list string, heads []string, chunk []byte) []byte {
 	}
 	return append(file.Bytes(), streams.Bytes()...)
 }
+
+// shardsLevel is the lowest format level in the stored data of a shard.
+const shardsLevel = 8
