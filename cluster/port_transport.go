@@ -44,6 +44,7 @@ func (g *Group) openPort() {
 		Self:      func() port.Identity { return port.Identity{Cluster: g.currentClusterID(), ID: string(g.id)} },
 		Serve:     g.serveCall,
 		Lost:      g.failover.Suspect,
+		ProbeKind: rpc.KindProbe,
 		MaxFrame:  maxForwardBytes,
 		Log:       g.log,
 
@@ -96,7 +97,8 @@ func (a addressProvider) ServerAddr(id raft.ServerID) (raft.ServerAddress, error
 func openOutboundPort(config *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) *port.Port {
 	return port.Open(port.Options{
 		Listener: make(noListener), ClientTLS: config, Dial: dial, MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),
-		Self: func() port.Identity { return port.Identity{ID: "operator"} },
+		Self:      func() port.Identity { return port.Identity{ID: "operator"} },
+		ProbeKind: rpc.KindProbe,
 	})
 }
 

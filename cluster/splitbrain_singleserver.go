@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/splitbrain"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
@@ -34,7 +35,7 @@ func OpenLookout(node string, p PortConfig, log *slog.Logger) *Lookout {
 	l.port = port.Open(port.Options{
 		Listener: p.Listener, ServerTLS: p.ServerTLS, ClientTLS: p.ClientTLS, GetClientTLS: p.GetClientTLS, Dial: p.Dial,
 		Self: func() port.Identity { return self }, Single: true, Misdirected: l.splitBrain.NoteCaller,
-		MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),
+		ProbeKind: rpc.KindProbe, MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel

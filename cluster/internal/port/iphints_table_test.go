@@ -46,7 +46,7 @@ func startPod(t *testing.T, n *testnet.Network, name string, at netip.Addr, o Op
 	if o.Self == nil {
 		o.Self = self("c", p.ID)
 	}
-	o.Listener, o.Advertise = l, p.Hint.Addr
+	o.Listener, o.Advertise, o.ProbeKind = l, p.Hint.Addr, 2
 	o.Serve = func(_ uint8, _ []byte, reply func([]byte)) { reply([]byte(name)) }
 	o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		p.dials.Add(1)

@@ -63,6 +63,8 @@ type Options struct {
 	// server.
 	Single bool
 
+	ProbeKind uint8 // the kind of the call that Probe sends
+
 	// StreamHeartbeat is the interval of heartbeats while a Raft request arrives or is handled. The default and the
 	// maximum is maxStreamHeartbeat.
 	StreamHeartbeat time.Duration

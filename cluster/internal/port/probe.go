@@ -8,14 +8,12 @@ import (
 	"io"
 	"os"
 	"time"
-
-	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
 // ErrDown means that a node is not running at its address, as opposed to being slow.
 var ErrDown = errors.New("the node is down")
 
-// Probe sends rpc.KindProbe on a new connection, so that an error never comes from a stale pooled
+// Probe sends a call of Options.ProbeKind on a new connection, so that an error never comes from a stale pooled
 // connection.
 func (p *Port) Probe(ctx context.Context, addr, id string) ([]byte, error) {
 	reply, err := p.probeOnNewConn(ctx, addr, id)
@@ -49,7 +47,7 @@ func (p *Port) probeOnNewConn(ctx context.Context, addr, id string) (reply []byt
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Now()) })()
-	if _, err := c.Write(appendFrame(nil, 1, rpc.KindProbe, nil)); err != nil {
+	if _, err := c.Write(appendFrame(nil, 1, p.o.ProbeKind, nil)); err != nil {
 		return nil, err
 	}
 	for r := bufio.NewReader(c); ; {

@@ -8,7 +8,7 @@ import (
 func TestOnlyAMissingProcessIsDown(t *testing.T) {
 	ca, foreign := newAuthority(t), newAuthority(t)
 	options := func(id string, issuer *authority) Options {
-		o := Options{Self: self("c", id), Serve: echo}
+		o := Options{Self: self("c", id), Serve: echo, ProbeKind: 2}
 		o.ServerTLS, o.ClientTLS = issuer.configs(t, issuer)
 		return o
 	}
