@@ -13,8 +13,8 @@ import (
 
 // Envoy can send a limit override with a descriptor. Such a limit usually has its own counter, but operators block
 // the key of the descriptor's rule. So the same command also checks the rule's key, at a cost of 0. To the store,
-// this "block check" is an ordinary limit: it is routed to the key's shard, a sidecar caches its result for
-// outages, and older nodes can decide it.
+// this "block check" is an ordinary limit: it is routed to the key's shard, and a sidecar caches its result for
+// outages.
 
 // findRuleIgnoringOverride looks up the rule that x would match without its limit override, and sets x.withoutOverride if x
 // needs a block check.

@@ -8,7 +8,7 @@ import (
 )
 
 // Files are adopted without an operator's confirmation, so the warnings that `stint apply` would have shown are
-// stored with the revision. Earlier releases ignore the stored warnings.
+// stored with the revision.
 
 // WarningNotice is how long the log and the status keep repeating the warnings about adopted files.
 const WarningNotice = 31 * 24 * time.Hour
