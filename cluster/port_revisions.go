@@ -91,7 +91,7 @@ func (p *Peers) Shards() (all []store.Shard, self string) {
 }
 
 // Call sends a request to another node's Serve function. sent is false if the node definitely did not receive the
-// request. A node whose release predates this RPC replies with a JSON error object.
+// request.
 func (p *Peers) Call(ctx context.Context, to store.ClusterNode, request []byte) (reply []byte, sent bool, err error) {
 	calls := p.g.calls
 	if _, lookupErr := p.g.findMember(to.ServerID); lookupErr != nil {

@@ -53,9 +53,6 @@ func (k *quota) fillUsage(p *Policy, u *Usage) {
 	u.Counted = counted.Used
 	u.Kept = k.head.KeptLeft()
 	u.Remaining = p.Admits() - counted.Used
-	if !u.Current.Itemized {
-		return
-	}
 	u.Remaining += counted.Excess(allowance)
 	if k.tx.recordsHistory(p) {
 		u.Remaining -= k.shadowOverage(&u.Current, counted)

@@ -17,6 +17,9 @@ func (o *Overlay) admitWrite(tx *Tx, key []byte, k limit.Kind, objectBytes, enco
 	if err := tx.checkKindSupported(k); err != nil {
 		return err
 	}
+	if k.Level() > o.Level && InCatalog(tx.db, key) { // all shards get the overrides of networks
+		return tx.checkCatalogLevel(k.Level())
+	}
 	if len(key) < 1 || len(key) > MaxKey {
 		return ErrKey
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -65,5 +66,23 @@ func TestAReadHasTheLevelOfItsShard(t *testing.T) {
 	defer tx.End()
 	if !tx.isLevelActive(FormatLevel-1) || tx.isLevelActive(FormatLevel) {
 		t.Error("the read does not run at the level that it was given")
+	}
+}
+
+func TestAnOverrideOfANetworkWaitsForAllShards(t *testing.T) {
+	o := newKeyspace(t, Options{}).NewOverlay()
+	tx := o.Begin(t0)
+	define(t, tx, "calendar-window 10 month")
+	o.Level, o.KeyLevel = limit.KindLayers.Level()-1, limit.KindLayers.Level()
+	stackTwo := func(of func() Layers) error {
+		errOpen := of().Push(Override{Rule: policy.Open, Until: Forever}, false)
+		return cmp.Or(errOpen, of().Push(Override{Rule: policy.Block, Until: Forever}, false))
+	}
+	if err := stackTwo(func() Layers { return LayersOf(tx, tx.Policy(proName), acmeKey) }); err != nil {
+		t.Errorf("a key: %v", err)
+	}
+	office, _ := policy.ParseNetwork([]byte("10.0.0.0/8"))
+	if err := stackTwo(func() Layers { return NetworkLayersOf(tx, tx.Policy(proName), office) }); err != ErrLevel {
+		t.Errorf("a network: %v", err)
 	}
 }

@@ -85,7 +85,8 @@ func (e *RefusedError) Error() string { return "refused: " + e.Text }
 // of which the node's ID may take 81.
 func tooOldError(node string) *RefusedError {
 	return &RefusedError{WrongVersion, fmt.Sprintf(
-		"node %s runs a release older than %s: stop all nodes, replace the binary on each, then start them; their data is kept", node, oldestRelease)}
+		"node %s runs a release older than %s: upgrade it. If most nodes are that old, stop all nodes, replace the binary on each, then start them; their data is kept",
+		node, oldestRelease)}
 }
 
 var (

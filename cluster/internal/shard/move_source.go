@@ -162,13 +162,12 @@ next:
 	return group, slots, bytes
 }
 
-// requiredFormatLevel returns the format level needed to store keys, or 0 if store.BaseLevel is enough. It also
-// returns 0, without reading the keys, if targetLevel is at least engine.FormatLevel.
+// requiredFormatLevel returns the format level needed to store keys. It returns 0, without reading the keys, if
+// targetLevel is at least engine.FormatLevel. Levels up to store.BaseLevel count too: a leader of the previous release
+// can run below it, and would then miscount such values.
 func (co *Coordinator) requiredFormatLevel(keys [][]byte, targetLevel int) (need int) {
 	for i := 0; i < len(keys) && targetLevel < engine.FormatLevel; i++ {
-		if level := co.cfg.Keyspace.LevelOf(keys[i][0], keys[i][1:]); level > store.BaseLevel {
-			need = max(need, level)
-		}
+		need = max(need, co.cfg.Keyspace.LevelOf(keys[i][0], keys[i][1:]))
 	}
 	return need
 }

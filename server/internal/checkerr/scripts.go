@@ -17,7 +17,7 @@ func unknownCommandName(line string) string {
 	if m := unknownScriptCommand.FindStringSubmatch(line); m != nil && redisnames.Has(m[1]) {
 		return m[1]
 	}
-	return redacted // not a Redis command, or the leader runs an earlier release
+	return redacted // not a Redis command
 }
 
 // loggableErrors matches stint's common errors for scripts and transactions. A match contains no client-supplied
