@@ -21,6 +21,10 @@ const OverageLevel = 13
 // when its counter is converted to a shorter period or another algorithm.
 const SavedCountLevel = 14
 
+// DefaultsLevel is the format level that introduced the defaults that nodes of the previous release cannot follow.
+// The comment on engine.FormatLevel lists them.
+const DefaultsLevel = 17
+
 // Level returns the format level required to read the policy.
 func (p *Policy) Level() int {
 	if p.calendarEdit.at != 0 {
