@@ -39,7 +39,7 @@ func serveAlone(t *testing.T, c embedded.Config) *embedded.Server {
 func TestBackupFindsTheServerOfItsEnvironment(t *testing.T) {
 	dir, secret := t.TempDir(), file(t, "password", "right\n")
 	server := serveAlone(t, embedded.Config{Dir: dir, PasswordFile: secret})
-	addr, open := server.Addrs().Redis[0].String(), serveAlone(t, embedded.Config{}).Addrs().Redis[0].String()
+	addr, open := server.Addrs().Redis[0].String(), serveAlone(t, embedded.Config{Durability: embedded.DurabilityNone}).Addrs().Redis[0].String()
 	image := []string{"STINT_DIR=" + dir, "STINT_ADDR=" + addr, "STINT_REQUIREPASS_FILE=" + secret}
 	config := file(t, "s.yaml", fmt.Sprintf("dir: %s\naddr: %s\nrequirepass: right\n", dir, addr))
 	check := func(want string, environ []string, args ...string) {
@@ -80,7 +80,7 @@ func TestBackupFindsTheServerOfItsEnvironment(t *testing.T) {
 
 func TestRestoreAndRecoverNameThePermissionsThatTheyNeed(t *testing.T) {
 	users := file(t, "users.acl", "user reader on >secret %R~* +@all\n")
-	url := "redis://reader:secret@" + serveAlone(t, embedded.Config{ACLFile: users}).Addrs().Redis[0].String()
+	url := "redis://reader:secret@" + serveAlone(t, embedded.Config{ACLFile: users, Durability: embedded.DurabilityNone}).Addrs().Redis[0].String()
 	wantTool(t, cli.ExitFailure, []string{"restore", "none", "--to", url, "--if-awaited"}, "NOPERM", "+raft|restore and write access to all keys")
 	wantTool(t, cli.ExitFailure, []string{"recover", "--yes", "--addr", url}, "NOPERM", "+raft|recover and write access to all keys")
 }

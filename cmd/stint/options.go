@@ -64,8 +64,6 @@ func (c *serveOptions) Validate() error {
 		return cli.Invalid("upstream", "at least one address is needed")
 	case len(c.Addrs) == 0:
 		return cli.Invalid("addr", "at least one address is needed")
-	case c.Dir == "" && c.Durability == "" && !c.isSidecar(): // an unset shell variable must not turn persistence off
-		return cli.Invalid("dir", "a directory is needed, or --durability none")
 	case c.Fail == "":
 		return cli.Invalid("fail", `"" is not one of error, open, closed, local`)
 	}

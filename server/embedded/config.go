@@ -37,7 +37,7 @@ type Config struct {
 	TLSKey       string `name:"tls-key" help:"PEM file of the private key of --tls-cert." placeholder:"FILE" group:"Security"`
 	TLSCA        string `name:"tls-ca" help:"PEM file of CAs for mutual TLS: clients must present a certificate that one of them has signed. Default: they need none." placeholder:"FILE" group:"Security"`
 
-	// State. Without Dir the state is kept in memory only, and a restart resets every limit.
+	// State. Dir is required, except with DurabilityNone and on a sidecar.
 	Dir        string        `name:"dir" cmd:"./stint-data" help:"Data directory. It is created if it does not exist." placeholder:"DIR" group:"State"`
 	Durability Durability    `name:"durability" help:"What a crash loses. strict: nothing, because each reply follows an fsync. interval: a process crash loses nothing (see --journal), and a host crash loses the last --interval plus the duration of one flush. none: everything. Default: interval, or strict with --raft-addr." placeholder:"none|interval|strict" group:"State"`
 	Interval   time.Duration `name:"interval" default:"1s" help:"How often changes are flushed to disk, 10ms to 1h." placeholder:"DURATION" group:"State"`
@@ -126,7 +126,7 @@ type Upstream struct {
 }
 
 // Durability selects how much data a crash can lose. The default is DurabilityStrict if Raft is configured,
-// DurabilityInterval if Dir is set, and DurabilityNone otherwise.
+// and otherwise DurabilityInterval.
 type Durability string
 
 // The levels of durability.

@@ -90,7 +90,7 @@ func TestWhatSkipsTheShutdownDelay(t *testing.T) {
 func TestAFailedStartHasNoShutdownDelay(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		begun := time.Now()
-		if _, err := Start(t.Context(), Config{ShutdownDelay: time.Minute, PoliciesFile: file(t, "p.yaml", "[")}); err == nil || time.Since(begun) > 0 {
+		if _, err := Start(t.Context(), Config{Durability: DurabilityNone, ShutdownDelay: time.Minute, PoliciesFile: file(t, "p.yaml", "[")}); err == nil || time.Since(begun) > 0 {
 			t.Errorf("%v after %v", err, time.Since(begun))
 		}
 	})

@@ -6,7 +6,8 @@
 //	c, err := client.New(client.Options{Direct: srv})
 //	r, err := c.Throttle(ctx, "alice", 20, "100/m")
 //
-// Without [Config.Dir] the state is in memory only. This process can reach the server without any port:
+// A server needs [Config.Dir] for its state, or [DurabilityNone] to keep it in memory only. This process can reach the
+// server without any port:
 //
 //   - client.Options{Direct: srv} calls it without a connection, which is the fastest way;
 //   - [Server.Dial] connects any Redis client;

@@ -16,7 +16,7 @@ import (
 
 func Example() {
 	ctx := context.Background()
-	srv, err := embedded.Start(ctx, embedded.Config{}) // add Dir to keep the limits over a restart
+	srv, err := embedded.Start(ctx, embedded.Config{Durability: embedded.DurabilityNone}) // with Dir instead, limits survive a restart
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func Example() {
 
 func Example_middleware() {
 	ctx := context.Background()
-	srv, err := embedded.Start(ctx, embedded.Config{})
+	srv, err := embedded.Start(ctx, embedded.Config{Durability: embedded.DurabilityNone})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func Example_cluster() {
 // Any limiter library that takes a go-redis client runs on the embedded server.
 func ExampleServer_Dial() {
 	ctx := context.Background()
-	srv, err := embedded.Start(ctx, embedded.Config{})
+	srv, err := embedded.Start(ctx, embedded.Config{Durability: embedded.DurabilityNone})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func ExampleServer_Dial() {
 
 func ExampleServer_AdminHandler() {
 	ctx := context.Background()
-	srv, err := embedded.Start(ctx, embedded.Config{})
+	srv, err := embedded.Start(ctx, embedded.Config{Durability: embedded.DurabilityNone})
 	if err != nil {
 		log.Fatal(err)
 	}

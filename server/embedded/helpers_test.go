@@ -81,6 +81,9 @@ func start(t testing.TB, cfg Config) *Server {
 	t.Helper()
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	cfg.DecisionTimeout = cmp.Or(cfg.DecisionTimeout, patience)
+	if cfg.Dir == "" {
+		cfg.Durability = cmp.Or(cfg.Durability, DurabilityNone)
+	}
 	s, err := Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)

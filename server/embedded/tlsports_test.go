@@ -189,6 +189,7 @@ func TestMutualTLSProtectsACheckPort(t *testing.T) {
 		{Config{GRPCAddr: "unix:/a"}, "want host:port or tls:host:port"},
 		{Config{GRPCAddr: "tls:1"}, "want tls:host:port"},
 	} {
+		c.Durability = DurabilityNone
 		if err := c.Validate(); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s %s: %v, want %s", c.HTTPAddr, c.GRPCAddr, err, cmp.Or(c.want, "no error"))
 		}

@@ -146,7 +146,7 @@ func TestAReloadReachesOpenConnections(t *testing.T) {
 func TestRequirepassIsTheDefaultUserBesideAFile(t *testing.T) {
 	s := start(t, Config{ACLFile: writeUsers(t, "", someUsers), Password: "old"})
 	loginAs(t, s, "").expect("PING\nAUTH old\nACL WHOAMI\nFLUSHALL", `NOAUTH .* \| OK \| default \| OK`)
-	_, err := Start(t.Context(), Config{ACLFile: writeUsers(t, "", "user default on nopass\n"), Password: "old"})
+	_, err := Start(t.Context(), Config{ACLFile: writeUsers(t, "", "user default on nopass\n"), Password: "old", Durability: DurabilityNone})
 	if err == nil || !strings.Contains(err.Error(), "remove one of them") {
 		t.Errorf("two passwords for default: %v", err)
 	}

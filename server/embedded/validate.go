@@ -59,10 +59,10 @@ func (c *Config) applyDefaultsAndValidate() error {
 	case c.Durability != "":
 	case c.isClustered():
 		c.Durability = DurabilityStrict
-	case c.Dir != "":
-		c.Durability = DurabilityInterval
-	default:
+	case c.isSidecar():
 		c.Durability = DurabilityNone
+	default: // also without a directory: a forgotten field or an unset variable must not turn persistence off
+		c.Durability = DurabilityInterval
 	}
 	if abs, err := filepath.Abs(c.Dir); c.Dir != "" && err == nil {
 		c.Dir = abs // the working directory may change
@@ -106,7 +106,7 @@ func (c *Config) checkRanges() error {
 	case c.Dir == "" && c.isClustered():
 		return optionErrorf("dir", "a directory is needed for the Raft log")
 	case c.Dir == "" && c.Durability != DurabilityNone:
-		return optionErrorf("dir", "a directory is needed with --durability %s", c.Durability)
+		return optionErrorf("dir", "a directory is needed, or --durability none")
 	case c.Raft.Log != "" && c.Raft.Log != persist.LogBolt && c.Raft.Log != persist.LogWAL:
 		return optionErrorf("raft-log", "%.80q is not a known log store: want bolt or wal", c.Raft.Log)
 	case c.Raft.Log != "" && c.Durability != DurabilityStrict:

@@ -20,7 +20,7 @@ func (discard) WriteHeader(int)             {}
 func (discard) Write(b []byte) (int, error) { return len(b), nil }
 
 func BenchmarkRequest(b *testing.B) {
-	s, err := embedded.Start(b.Context(), embedded.Config{Logger: slog.New(slog.DiscardHandler)})
+	s, err := embedded.Start(b.Context(), embedded.Config{Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		b.Fatal(err)
 	}

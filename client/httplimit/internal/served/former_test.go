@@ -39,7 +39,7 @@ func upgrade(t *testing.T, users string) *upgraded {
 	acl := filepath.Join(t.TempDir(), "acl")
 	err := os.WriteFile(acl, []byte("user default on nopass ~* +@all\n"+users), 0o600)
 	if err == nil {
-		u.server, err = embedded.Start(t.Context(), embedded.Config{ACLFile: acl, Logger: slog.New(slog.DiscardHandler)})
+		u.server, err = embedded.Start(t.Context(), embedded.Config{ACLFile: acl, Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler)})
 	}
 	if err != nil {
 		t.Fatal(err)

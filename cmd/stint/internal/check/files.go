@@ -108,7 +108,7 @@ func (c *checkCommand) loadFiles(p *cli.Process, r *checkReport) {
 		case kindConfig:
 			named(f.loadConfig(p, c.loader, c.AllowMissingSecrets))
 		case kindUsers:
-			if err = (embedded.Config{ACLFile: f.Path, Logger: quiet, Standalone: &embedded.Standalone{}}).Validate(); err != nil {
+			if err = (embedded.Config{ACLFile: f.Path, Durability: embedded.DurabilityNone, Logger: quiet, Standalone: &embedded.Standalone{}}).Validate(); err != nil {
 				err = errors.New(strings.TrimPrefix(err.Error(), "--aclfile: "))
 			}
 		case kindPolicies:

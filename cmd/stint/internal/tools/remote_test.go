@@ -32,7 +32,7 @@ func TestInvisibleCharactersAreNamed(t *testing.T) {
 		"secret\u200b": "invisible character", "secret\xe4": "not text in UTF-8",
 	} {
 		var log bytes.Buffer
-		if err := (embedded.Config{Password: secret, Logger: slog.New(slog.NewTextHandler(&log, nil))}).Validate(); err != nil {
+		if err := (embedded.Config{Password: secret, Durability: embedded.DurabilityNone, Logger: slog.New(slog.NewTextHandler(&log, nil))}).Validate(); err != nil {
 			t.Fatal(err)
 		}
 		q := cannedServer("-WRONGPASS\r\n")
