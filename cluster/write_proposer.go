@@ -295,8 +295,8 @@ func (g *Group) executeBatch(tx *engine.Tx, pb *pendingBatch, end time.Time, p *
 
 // runWithSavepoint runs a script or transaction that is not the first request of its batch. It rolls the request
 // back if sharing the log entry could change the result: either the writes do not fit into the entry, or the
-// request scanned the keyspace, as KEYS does, and so missed earlier writes in the overlay. After a rollback ran is
-// 0, and the request starts the connection's next batch.
+// request read only the committed state, as TOP does, and so missed earlier writes in the overlay. After a rollback
+// ran is 0, and the request starts the connection's next batch.
 func (p *proposer) runWithSavepoint(tx *engine.Tx, request []store.Request, out []byte) (reply []byte, ran int) {
 	o := p.overlay
 	maxSize, walks, clean := o.MaxSize, o.Walks(), o.Writes() == 0

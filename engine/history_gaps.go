@@ -30,7 +30,7 @@ type storedGap struct {
 	key []byte
 }
 
-// All returns the committed gaps, the oldest first.
+// All returns the stored gaps, the oldest first.
 func (g Gaps) All() (all []gap.Gap) {
 	for _, stored := range g.readAll() {
 		all = append(all, stored.Gap)

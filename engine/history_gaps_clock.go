@@ -42,8 +42,7 @@ func (h Histories) gapsIfClockShifted() []gap.Gap {
 	return GapsOf(h.tx).All()
 }
 
-// StoreMisdated stores the gaps that Misdated finds for keys, merged into one gap per policy. It takes all keys in
-// one call because a transaction may not see its own uncommitted gaps.
+// StoreMisdated stores the gaps that Misdated finds for keys, merged into one gap per policy.
 func (h Histories) StoreMisdated(keys [][]byte) {
 	stored := h.gapsIfClockShifted()
 	var found []gap.Gap

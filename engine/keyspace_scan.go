@@ -4,19 +4,24 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Count returns the number of unexpired keys in the selected database. It locks one stripe at a time, so the result
-// is approximate under concurrent writes.
+// Count returns the number of unexpired keys in the selected database. A direct transaction locks one stripe at a
+// time, so its result is approximate under concurrent writes.
 func (tx *Tx) Count() int64 {
 	n := int64(0)
-	if tx.scanIfSlotsMoving(func([]byte, string) { n++ }) {
+	view, ok := tx.beginScan()
+	if !ok || tx.scanIfSlotsMoving(func([]byte, string) { n++ }) {
 		return n
 	}
-	tx.eachStripe(func(st *stripe) {
-		if t := st.tables[tx.db]; t != nil {
-			n += int64(t.CountLive(tx.now))
+	view.eachTable(func(t *table.Table) { n += int64(t.CountLive(tx.now)) })
+	view.eachAddedOrRemoved(func(_ []byte, added *limit.Value) {
+		if added != nil {
+			n++
+		} else {
+			n--
 		}
 	})
 	return n
@@ -26,19 +31,17 @@ func (tx *Tx) Count() int64 {
 // return a random number from 0 to n-1.
 func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
 	total := 0
-	if tx.scanIfSlotsMoving(func(k []byte, _ string) {
+	sample := func(k []byte, _ string) {
 		total++
 		if intN(total) == 0 {
 			key = append(key[:0], k...)
 		}
-	}) {
+	}
+	view, ok := tx.beginScan()
+	if !ok || tx.scanIfSlotsMoving(sample) {
 		return key
 	}
-	tx.eachStripe(func(st *stripe) {
-		t := st.tables[tx.db]
-		if t == nil {
-			return
-		}
+	view.eachTable(func(t *table.Table) {
 		// Reservoir sampling, a stripe at a time.
 		if live := t.CountLive(tx.now); live > 0 {
 			total += live
@@ -47,7 +50,24 @@ func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
 			}
 		}
 	})
+	view.eachAddedOrRemoved(func(k []byte, added *limit.Value) {
+		if added != nil {
+			sample(k, "")
+		}
+	})
+	if v := view.pendingValue(key); v != nil && v.Expiry() <= tx.now {
+		// A pending write has deleted the chosen key, so choose again the slow way.
+		key, total = nil, 0
+		tx.scanAll(sample)
+	}
 	return key
+}
+
+// scanAll calls f for each key of the selected database, as Scan does.
+func (tx *Tx) scanAll(f func(key []byte, typeName string)) {
+	for cursor, more := uint64(0), true; more; more = cursor != 0 {
+		cursor = tx.Scan(cursor, scanStep, f)
+	}
 }
 
 // cursorBits is the number of low bits of a Scan cursor that hold the position in a table. The higher bits hold the
@@ -69,13 +89,35 @@ const (
 // its kind or gains a ban or a stored overage. Keys added or removed meanwhile may be missed too. ScanUsage iterates
 // in hash order, and is not affected by such moves.
 func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)) (next uint64) {
-	tx.End()
+	view, ok := tx.beginScan()
+	if !ok {
+		return 0
+	}
+	if cursor == 0 {
+		// Keys that pending writes create have no position yet. They come first, because the next call may follow
+		// their commit, which can put them behind the cursor.
+		view.eachAddedOrRemoved(func(key []byte, added *limit.Value) {
+			if added != nil && tx.ownsKey(key) {
+				f(key, typeName(added))
+			}
+		})
+	}
+	if view.flushed {
+		return 0
+	}
 	left := max(count, 1)
 	visit := func(key []byte, v *limit.Value) {
-		if v.Expiry() > tx.now && tx.ownsKey(key) {
-			f(key, typeName(v))
-			left--
+		if v.Expiry() <= tx.now || !tx.ownsKey(key) {
+			return
 		}
+		if pending := view.pendingValue(key); pending != nil {
+			if pending.Expiry() <= tx.now {
+				return
+			}
+			v = pending
+		}
+		f(key, typeName(v))
+		left--
 	}
 	// Bound the number of slots read, so that the call also returns promptly if most slots are empty.
 	places := max(scanSlots, 4*left)
@@ -93,9 +135,8 @@ func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)
 	return 0
 }
 
-// scanStripe reads a few slots of one stripe's table.
+// scanStripe reads a few slots of one stripe's committed table.
 func (tx *Tx) scanStripe(i int, at uint64, steps int, visit func([]byte, *limit.Value)) (next uint64, done bool) {
-	tx.shared.walks++
 	st := tx.b.lockStripe(i)
 	if st == nil {
 		return 0, true
@@ -137,6 +178,7 @@ func (tx *Tx) matchingKeys(db uint8, match func(key []byte) bool) (keys [][]byte
 // visitStored calls f with the committed values of a database, expired ones too, until it returns false.
 func visitStored(tx *Tx, db uint8, f func(v *limit.Value) bool) {
 	more := true
+	tx.shared.walks++
 	tx.End()
 	defer tx.Select(tx.db)
 	tx.Select(db)

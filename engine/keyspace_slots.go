@@ -75,8 +75,8 @@ func IsAccount(db uint8) bool { return db > codec.Overrides }
 // and it calls f for each key of the selected database that this shard owns.
 func (tx *Tx) scanIfSlotsMoving(f func(key []byte, typeName string)) bool {
 	moving := tx.owns != nil && tx.owns.Moving
-	for cursor, more := uint64(0), moving; more; more = cursor != 0 {
-		cursor = tx.Scan(cursor, scanStep, f)
+	if moving {
+		tx.scanAll(f)
 	}
 	return moving
 }

@@ -19,11 +19,12 @@ import (
 // have no side effects outside the transaction: only its last run counts, and earlier runs may see inconsistent
 // data.
 //
-// Scan, Count, Top and PolicyStats do not see f's writes, and take all locks. o is only reusable working memory. It
-// must not be in use, and the caller must not have another open transaction.
+// If f calls Scan, Count or RandomKey, it runs again with all stripes locked. Top, PolicyStats and ScanUsage are not
+// isolated, and do not see f's writes. o is only reusable working memory. It must not be in use, and the caller must
+// not have another open transaction.
 func (ks *Keyspace) Atomic(o *Overlay, now int64, f func(*Tx) bool) (kept bool) {
 	defer o.unlockStripes() // release the locks even if f panics
-	o.wanted, o.mustRetry = o.wanted[:0], false
+	o.wanted, o.mustRetry, o.scans = o.wanted[:0], false, false
 	for try := 1; ; try++ {
 		o.access = accessOptimistic
 		if try > optimisticTries+2 {
@@ -73,6 +74,7 @@ type isolation struct {
 	lockedStripes stripeSet // the stripes held in mode accessLocked
 	readSet       []readEntry
 	mustRetry     bool        // this attempt lacked a lock that it needed, so Atomic must retry
+	scans         bool        // an attempt has scanned the keys: see beginScan
 	base          *policy.Set // the committed policy set that the overlay's edits are based on
 
 	effect codec.RawEffect // reused memory

@@ -277,29 +277,6 @@ func TestAPanicInAtomicLeavesNoLock(t *testing.T) {
 	}
 }
 
-// TestAtomicCountsKeysOfOthers pins what the reads of whole databases show, with and without
-// locks: what is committed, without what the transaction has written.
-func TestAtomicCountsKeysOfOthers(t *testing.T) {
-	for _, kind := range []limit.Kind{limit.KindBucket, limit.KindLog} {
-		ks := newKeyspace(t, Options{})
-		at(ks, t0, func(tx *Tx) { _, _ = take(tx, kind, []byte("k"), 1) })
-		var counted int64
-		var scanned []string
-		ks.Atomic(ks.NewOverlay(), t0, func(tx *Tx) bool {
-			_, _ = take(tx, kind, []byte("k"), 1)
-			_, _ = take(tx, kind, []byte("new"), 1)
-			counted, scanned = tx.Count(), nil
-			tx.Scan(0, 100, func(key []byte, _ string) { scanned = append(scanned, string(key)) })
-			tx.Top(false, 10)
-			tx.PolicyStats()
-			return true
-		})
-		if counted != 1 || fmt.Sprint(scanned) != "[k]" || ks.Begin(t0).Count() != 2 {
-			t.Errorf("%v: it counts %d and scans %q", kind, counted, scanned)
-		}
-	}
-}
-
 // TestAtomicDoesNotAllocate fails when a transaction does, once the overlay and the keys are there.
 func TestAtomicDoesNotAllocate(t *testing.T) {
 	for _, kind := range []limit.Kind{limit.KindBucket, limit.KindFixed, limit.KindSliding} {

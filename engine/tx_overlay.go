@@ -114,7 +114,7 @@ func (ks *Keyspace) NewOverlay() *Overlay {
 
 // Begin empties the overlay and starts its transaction. The transaction's time is the later of now and
 // Keyspace.Latest, in unix ns, and stays fixed however long the transaction takes. Begin does not advance
-// Keyspace.Latest; Apply does. Tx.Scan and Tx.Count see only the committed state.
+// Keyspace.Latest; Apply does.
 func (o *Overlay) Begin(now int64) *Tx {
 	o.reset()
 	o.tx = Tx{b: o, overlay: o, ks: o.ks, now: min(max(now, o.ks.Latest(), 0), limit.MaxTime), clockOffset: o.ks.clockOffset.Load(), scratchMem: o.tx.scratchMem.resetForReuse()}
@@ -405,6 +405,6 @@ type sharedCounters struct {
 	firstUnique, lastUnique int64 // first and last result of UniqueNow under the real clock, in decision time, or 0
 }
 
-// Walks counts the steps taken since Begin by Scan, Count and similar calls. These calls do not see the overlay's
+// Walks counts the steps taken since Begin by Top, ScanUsage and similar calls, which do not see the overlay's
 // pending writes.
 func (o *Overlay) Walks() int { return o.tx.shared.walks }

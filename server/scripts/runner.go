@@ -95,6 +95,9 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 	default:
 		w.Max = script.DefaultMemory // a longer reply ends the script
 		w.B = r.ctx.Call(c, args, r.db, w)
+		if c.Flags&command.Slow != 0 && r.ctx.Tx.AwaitsAllLocks() {
+			script.Stop() // the reply is incomplete, and the script runs again from its start
+		}
 		if audit.May(c) {
 			r.auditCall(c, args, w.B[len(out):])
 		}

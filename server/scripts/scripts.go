@@ -275,7 +275,7 @@ func (l *Library) run(c *command.Ctx, k *cachedScript, readOnly bool) {
 		} else {
 			run()
 		}
-		if err != nil {
+		if err != nil && !c.Tx.AwaitsAllLocks() {
 			c.Tx.ForgetReads()
 		}
 		return err == nil

@@ -15,13 +15,18 @@ const nonBlockingSteps = 5_000
 const stepsPerClockCheck = 50_000
 
 // exclusiveTime is the CPU time that a script may use while it blocks other requests. In a cluster, every script
-// blocks other requests. On a single node, a script does so if it uses hashes, lists, sets, sorted sets or heavily
-// contended keys. Time spent waiting for a CPU does not count, so a busy machine does not stop short scripts.
+// blocks other requests. On a single node, a script does so if it lists or counts keys, or uses hashes, lists, sets,
+// sorted sets or heavily contended keys. Time spent waiting for a CPU does not count, so a busy machine does not stop
+// short scripts.
 //
 // The value is half the default decision timeout. That is short enough for commands queued behind an endless script
 // to be decided in time. It is long enough for a moving-window rate limit script to consume a million units in one
 // call, even on a slow machine.
 const exclusiveTime = 250 * time.Millisecond
+
+// timePerScannedKey extends exclusiveTime for a script that lists keys on a single node. Such a script takes time in
+// proportion to the keyspace, and must be able to list and delete every key.
+const timePerScannedKey = 4 * time.Microsecond
 
 func (r *runner) Continue() int {
 	if !r.started {
@@ -44,11 +49,12 @@ func (r *runner) Continue() int {
 		r.threadLocked, r.cpuAtStart = true, threadCPUTime()-min(now.Sub(r.begun), exclusiveTime/5)
 	}
 	maxTime := cmp.Or(r.ctx.ScriptTime, 5*time.Second)
+	maxExclusive := exclusiveTime + time.Duration(r.ctx.Tx.KeysLockedByScan())*timePerScannedKey
 	switch {
 	case now.Sub(r.begun) > maxTime:
 		r.stopReason = fmt.Sprintf("it ran for more than %v", maxTime)
-	case r.ctx.Tx.Exclusive() && threadCPUTime()-r.cpuAtStart > exclusiveTime:
-		r.stopReason = fmt.Sprintf("it worked for more than %v while others waited", exclusiveTime)
+	case r.ctx.Tx.Exclusive() && threadCPUTime()-r.cpuAtStart > maxExclusive:
+		r.stopReason = fmt.Sprintf("it worked for more than %v while others waited", maxExclusive.Round(time.Millisecond))
 	case r.number <= r.killedThrough.Load():
 		r.stopReason = "SCRIPT KILL came"
 	default:
