@@ -146,20 +146,20 @@ func TestARepeatedImportKeepsWhatStintHasCounted(t *testing.T) {
 		m.send(m.target, "SET window 1 EX 60", "DEL unblocked") // the same count, in the next window
 		m.send(m.source, "SET window 2 EX 60", "DEL retyped gone", "RPUSH retyped a", "EXPIRE renewed 500")
 		list := filepath.Join(m.dir, "list")
-		m.imports(0, "1 copied, 2 refreshed, 2 unchanged, 8 changed, 1 limit", "--list", list)
+		m.imports(0, "2 refreshed, 2 unchanged, 8 changed, 1 deleted, 1 limit", "--list", list)
 		for command, want := range map[string]string{
 			"GET count": "12", "LRANGE list 0 0": "[5]", "GET own": "4", "GET window": "1", "TYPE native": "bucket",
-			"GET unblocked": "9", "LRANGE retyped 0 -1": "[a]", "GET gone": "1", "TTL renewed": "500",
+			"EXISTS unblocked": "0", "LRANGE retyped 0 -1": "[a]", "GET gone": "1", "TTL renewed": "500",
 		} {
 			m.holds(command, want)
 		}
-		if text, _ := os.ReadFile(list); bytes.Count(text, []byte("\n")) != 9 || !bytes.Contains(text, []byte("kept\tlimit\t0\t\"native\"\n")) {
+		if text, _ := os.ReadFile(list); bytes.Count(text, []byte("\n")) != 10 || !bytes.Contains(text, []byte("kept\tlimit\t0\t\"native\"\n")) {
 			t.Errorf("--list has written:\n%s", text)
 		}
 
 		m.send(m.target, "DEL stint:import:last")
-		m.send(m.source, "INCR unblocked")
-		m.imports(0, "1 changed", "--match", "unblocked")
+		m.send(m.source, "INCR renewed")
+		m.imports(0, "1 changed", "--match", "renewed")
 	})
 }
 

@@ -11,6 +11,10 @@ import (
 // fingerprint, stint has not changed the key. Fingerprints are stored before their keys. Losing a fingerprint only
 // prevents the key from being refreshed.
 //
+// A fingerprint does not prove that its key was written, because the import may have ended in between. A second
+// fingerprint, the confirmation, is therefore stored after the key. If a key with a confirmation is missing, stint
+// has deleted it. Without a confirmation the key is copied again, so that no count is lost.
+//
 // The fingerprints are packed into lists in stint's database 0. List N has the key importKeyPrefix+N, and
 // lastChunkKey holds the highest N.
 type fingerprintSet struct {
@@ -20,6 +24,7 @@ type fingerprintSet struct {
 const (
 	importKeyPrefix        = "stint:import:"
 	lastChunkKey           = importKeyPrefix + "last"
+	fingerprintPattern     = importKeyPrefix + "[^{]*" // omits the receipts of Envoy counters
 	fingerprintTTL         = 7 * 24 * time.Hour
 	chunkBytes             = 512 << 10 // size of one list, far below the largest value that shards can move
 	fingerprintsPerElement = 128       // makes list elements of 1 KiB
@@ -38,11 +43,22 @@ func fingerprint(digest uint64, expiry int64) uint64 {
 	return digest + uint64(expiry/expiryStep)
 }
 
-// has reports whether an import wrote this value with this expiry.
+func confirmation(digest uint64, expiry int64) uint64 { return fingerprint(^digest, expiry) }
+
+// has reports whether an import has sent this value with this expiry.
 func (s *fingerprintSet) has(digest uint64, expiry int64) bool {
-	fp := fingerprint(digest, expiry)
-	i, _ := slices.BinarySearch(s.known, fp-1)
-	return i < len(s.known) && s.known[i] <= fp+1
+	return s.hasNear(fingerprint(digest, expiry), 1)
+}
+
+// confirms reports whether stint has held this value of the source. The expiry is a new measurement, so it may be
+// off by expiryToleranceMs.
+func (s *fingerprintSet) confirms(digest uint64, expiry int64) bool {
+	return s.hasNear(confirmation(digest, expiry), expiryToleranceMs/expiryStep+1)
+}
+
+func (s *fingerprintSet) hasNear(fp, steps uint64) bool {
+	i, _ := slices.BinarySearch(s.known, fp-steps)
+	return i < len(s.known) && s.known[i] <= fp+steps
 }
 
 func (s *fingerprintSet) load(c *conn) error {

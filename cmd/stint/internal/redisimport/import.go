@@ -2,9 +2,10 @@
 //
 // A pass scans every master and database of the source, and hands batches of keys to a few writers. A writer copies
 // the keys that stint lacks. It also refreshes keys that stint has not changed since an earlier import, which it
-// recognizes by stored fingerprints. Every step is idempotent, so failures are handled by retrying: a writer
-// repeats its batch, and a pass is repeated if the source's topology changed during it. After the last pass, the
-// counters of envoyproxy/ratelimit are also converted into counters of stint's Envoy rules.
+// recognizes by stored fingerprints. They also tell it which missing keys stint has deleted, and those stay deleted.
+// Every step is idempotent, so failures are handled by retrying: a writer repeats its batch, and a pass is repeated
+// if the source's topology changed during it. After the last pass, the counters of envoyproxy/ratelimit are also
+// converted into counters of stint's Envoy rules.
 package redisimport
 
 import (

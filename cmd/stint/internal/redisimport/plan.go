@@ -5,6 +5,9 @@ import "github.com/stint-dev/stint/server/resp"
 // expiryToleranceMs is how far two measurements of the same expiry may differ because of network round trips.
 const expiryToleranceMs = 250
 
+// aboutToExpireMs is the TTL below which a key that stint has held and now lacks counts as expired, not as deleted.
+const aboutToExpireMs = 1000
+
 // targetValue is the value that stint currently has under a key.
 type targetValue struct {
 	expiry int64      // unix ms, or the constant "never" (no TTL) or "absent" (no key)
@@ -19,6 +22,8 @@ type change struct {
 	current *targetValue
 	expiry  int64
 	planned outcome
+
+	sourceDigest uint64
 }
 
 // planChanges returns the writes needed for the pending keys of a batch, and sets the outcome of the keys that need
@@ -43,13 +48,17 @@ func (w *targetWriter) planChanges(b *batch, imported *fingerprintSet) ([]change
 	}
 	var changes []change
 	for i, e := range entries {
-		c := change{e, &all[i], clock.expiryMs(e), copied}
-		if c.current.expiry != absent {
+		c := change{entry: e, current: &all[i], expiry: clock.expiryMs(e), sourceDigest: e.digest(b.db, e.key)}
+		confirmed := imported.confirms(c.sourceDigest, c.expiry)
+		if c.current.expiry == absent {
+			c.planned = c.classifyMissingKey(confirmed, clock)
+		} else {
 			c.planned = c.classifyExistingKey(b.db, imported)
 		}
+		if !confirmed {
+			w.unconfirmed[e] = confirmation(c.sourceDigest, c.expiry)
+		}
 		switch {
-		case c.planned == copied && c.expiry != never && c.expiry < clock.ms:
-			e.outcome = expired
 		case c.planned == copied || c.planned == refreshed:
 			changes = append(changes, c)
 		case c.planned == unchanged && e.sent != pending:
@@ -59,6 +68,19 @@ func (w *targetWriter) planChanges(b *batch, imported *fingerprintSet) ([]change
 		}
 	}
 	return changes, nil
+}
+
+// classifyMissingKey returns the outcome for a key that stint lacks. confirmed says that stint has held the value that
+// the source has now.
+func (c *change) classifyMissingKey(confirmed bool, clock targetClock) outcome {
+	expiresWithin := func(ms int64) bool { return c.expiry != never && c.expiry < clock.ms+ms }
+	switch {
+	case expiresWithin(0), confirmed && expiresWithin(aboutToExpireMs):
+		return expired
+	case confirmed:
+		return deletedInTarget
+	}
+	return copied
 }
 
 // classifyExistingKey returns the outcome for a key that already exists in stint.

@@ -85,6 +85,7 @@ const (
 	expired
 
 	changedInTarget
+	deletedInTarget
 	nativeLimit
 	otherType
 	fieldTTLs
@@ -108,6 +109,9 @@ const (
 	envoyFailed
 )
 
+// isImported reports whether stint holds the key as the source does.
+func (o outcome) isImported() bool { return o == copied || o == refreshed || o == unchanged }
+
 // Values of Reason.Code in an EnvoyReport for keys that were converted.
 const (
 	EnvoyAmbiguous = "envoy-ambiguous"
@@ -124,6 +128,9 @@ var reasons = map[outcome]Reason{
 	noDatabase:      {Code: "database", Text: "their database does not exist in stint"},
 	unreadable:      {Code: "read-error", Error: true, Text: "the source did not return them"},
 	failed:          {Code: "write-error", Error: true, Text: "stint did not accept them"},
+
+	deletedInTarget: {Code: "deleted", Kept: true, Text: "stint has deleted them since their import, so they stay deleted. " +
+		"To copy them again, first delete the keys " + fingerprintPattern + " in stint's database 0"},
 
 	envoyAmbiguous: {Code: EnvoyAmbiguous, Text: "several descriptors have this key. They shared its count, so the count was added to each descriptor's counter"},
 	envoyOtherUnit: {Code: EnvoyOtherUnit, Text: "their time unit matches no rule, so they were converted for limits that Envoy sends in the request. " +
@@ -211,7 +218,7 @@ func (t *reportBuilder) recordBatch(b *batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range b.entries {
-		if e.outcome == copied || e.outcome == refreshed || e.outcome == unchanged {
+		if e.outcome.isImported() {
 			t.recordDatabaseAndNameClash(b.db, e.key)
 		}
 		switch e.outcome {

@@ -34,7 +34,8 @@ type targetWriter struct {
 	c            *conn
 	scriptLoaded bool // replaceScript has been loaded on this connection
 
-	chunk fingerprintChunk
+	chunk       fingerprintChunk
+	unconfirmed map[*entry]uint64 // the confirmations that keys of the current batch lack
 }
 
 func (w *targetWriter) disconnect() {
@@ -74,7 +75,8 @@ func (w *targetWriter) writeBatch(ctx context.Context, b *batch, imported *finge
 		}
 		return nil
 	}
-	return w.withReconnect(ctx, func(*conn) error {
+	w.unconfirmed = make(map[*entry]uint64, len(b.entries))
+	err := w.withReconnect(ctx, func(*conn) error {
 		changes, err := w.planChanges(b, imported)
 		if err != nil || len(changes) == 0 {
 			return err
@@ -87,6 +89,25 @@ func (w *targetWriter) writeBatch(ctx context.Context, b *batch, imported *finge
 		}
 		return w.applyChanges(b.db, changes)
 	})
+	if err != nil || w.DryRun {
+		return err
+	}
+	return w.confirmKeys(ctx, b)
+}
+
+// confirmKeys stores the confirmations of the keys of a batch that stint now holds as the source does. That includes
+// unchanged keys, which an import may have written without confirming them.
+func (w *targetWriter) confirmKeys(ctx context.Context, b *batch) error {
+	var confirmations []uint64
+	for _, e := range b.entries {
+		if fp, needed := w.unconfirmed[e]; needed && e.outcome.isImported() {
+			confirmations = append(confirmations, fp)
+		}
+	}
+	if len(confirmations) == 0 {
+		return nil
+	}
+	return w.withReconnect(ctx, func(c *conn) error { return w.chunk.add(c, confirmations) })
 }
 
 // applyChanges writes each key atomically, so that no failure leaves a partial value.
@@ -103,7 +124,7 @@ func (w *targetWriter) applyChanges(db int, changes []change) error {
 	}
 	fingerprints := make([]uint64, len(changes))
 	for i, c := range changes {
-		fingerprints[i] = fingerprint(c.digest(db, c.key), c.expiry)
+		fingerprints[i] = fingerprint(c.sourceDigest, c.expiry)
 	}
 	if err := w.chunk.add(w.c, fingerprints); err != nil {
 		return err
