@@ -12,6 +12,8 @@ import (
 // responses to requests sent before the call, and responses from non-voters. Neither proves that this node is still
 // the leader.
 type ackTracker struct {
+	appendBudget time.Duration // see Group.appendBudget
+
 	mu          sync.Mutex
 	last        map[raft.ServerID]ack
 	leaderSince time.Time     // when this node last became the leader
@@ -28,13 +30,13 @@ type ack struct {
 	reported    time.Time // when the follower's latest report arrived, or the follower came back
 	unreachable bool      // no request sent after the last failure has had a response
 
-	storeTime time.Duration // from sending the latest request with new entries to its response
+	store storeTimes
 
 	caughtUp time.Time // send time of the last request that brought the follower up to the commit index; zero after a failure
 }
 
-func newAckTracker() *ackTracker {
-	return &ackTracker{last: make(map[raft.ServerID]ack), changed: make(chan struct{})}
+func newAckTracker(appendBudget time.Duration) *ackTracker {
+	return &ackTracker{appendBudget: appendBudget, last: make(map[raft.ServerID]ack), changed: make(chan struct{})}
 }
 
 // recordResponse records a follower's response to AppendEntries.
@@ -56,7 +58,7 @@ func (a *ackTracker) recordResponse(id raft.ServerID, sent time.Time, req *raft.
 	if match := req.PrevLogEntry + uint64(len(req.Entries)); resp.Success && req.Term >= was.term && match > was.match {
 		was.match = match
 		if len(req.Entries) > 0 {
-			was.storeTime = time.Since(sent)
+			was.store.recordAppend(sent, a.appendBudget)
 		}
 	}
 	switch {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestOnlyAnswersToWhatWasSentAfterwardsCount(t *testing.T) {
-	a := newAckTracker()
+	a := newAckTracker(time.Second)
 	begun := time.Now()
 	ids := []raft.ServerID{"a", "b", "c"}
 	answer := func(id raft.ServerID, sent time.Time, term uint64, success bool) {
@@ -39,7 +39,7 @@ func TestOnlyAnswersToWhatWasSentAfterwardsCount(t *testing.T) {
 
 func TestSilenceExcludesTheTermsOfOtherLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAckTracker()
+		a := newAckTracker(time.Second)
 		a.recordLeadershipStart()
 		a.recordNewMember("peer")
 		time.Sleep(time.Hour) // the peer leads, and then dies

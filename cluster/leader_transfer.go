@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -26,7 +25,7 @@ func (g *Group) HandOver(ctx context.Context) {
 	}
 }
 
-// transferLeadership transfers leadership to the named node, or to the most up-to-date voter if node is empty. It
+// transferLeadership transfers leadership to the named node, or to the fastest voter if node is empty. It
 // pauses the proposer, because an entry in flight during the transfer would have an unknown outcome.
 //
 // The transfer starts only once the successor has every entry. Otherwise Raft would reject all writes while the
@@ -94,13 +93,19 @@ func (g *Group) pauseProposer(ctx context.Context, resume <-chan struct{}) error
 }
 
 // awaitSuccessor waits up to a quarter of an election timeout for the chosen successor to satisfy isCaughtUp.
+// After that, a transfer without a named target takes a slower voter that does.
 func (g *Group) awaitSuccessor(ctx context.Context, node string, isCaughtUp func(ack) bool) (raft.Server, error) {
 	for end := time.Now().Add(g.cfg.ElectionTimeout / 4); ; {
-		to, err := g.chooseSuccessor(node)
+		var preferred func(ack) bool
+		expired := !time.Now().Before(end)
+		if expired {
+			preferred = isCaughtUp
+		}
+		to, err := g.chooseSuccessor(node, preferred)
 		if err != nil || to.ID == g.id || isCaughtUp(g.acks.lastAck(to.ID)) {
 			return to, err
 		}
-		if !time.Now().Before(end) {
+		if expired {
 			return to, adminErrorf("the leadership was not handed over: %s is catching up; try again when stint status says healthy", identity.NodeName(string(to.ID)))
 		}
 		select {
@@ -112,9 +117,9 @@ func (g *Group) awaitSuccessor(ctx context.Context, node string, isCaughtUp func
 }
 
 // chooseSuccessor returns the named voter, or the best one if node is empty. Naming an unreachable node is an error.
-func (g *Group) chooseSuccessor(node string) (raft.Server, error) {
+func (g *Group) chooseSuccessor(node string, isCaughtUp func(ack) bool) (raft.Server, error) {
 	if node == "" {
-		return g.chooseBestSuccessor(g.latestConfiguration().Servers)
+		return g.chooseBestSuccessor(g.latestConfiguration().Servers, isCaughtUp)
 	}
 	named, err := g.findMember(node)
 	switch {
@@ -125,29 +130,4 @@ func (g *Group) chooseSuccessor(node string) (raft.Server, error) {
 		err = adminErrorf("the leadership was not handed over: %s is unreachable", node)
 	}
 	return named, err
-}
-
-// chooseBestSuccessor returns the reachable voter with the most entries, and of several one that stores them in time.
-// A voter that cannot call this node is the last choice, because it could not replicate to this node.
-func (g *Group) chooseBestSuccessor(members []raft.Server) (best raft.Server, err error) {
-	var bestAck ack
-	var bestCalls bool
-	for _, s := range members {
-		a, calls := g.acks.lastAck(s.ID), g.acks.timeWithoutReport(s.ID) < g.callSilenceTimeout()
-		slow, bestSlow := a.storeTime >= g.appendBudget(), bestAck.storeTime >= g.appendBudget()
-		better := cmp.Or(cmp.Compare(a.match, bestAck.match), a.caughtUp.Compare(bestAck.caughtUp)) > 0
-		if a.match == bestAck.match && slow != bestSlow {
-			better = bestSlow
-		}
-		if calls != bestCalls {
-			better = calls
-		}
-		if s.ID != g.id && s.Suffrage == raft.Voter && !a.unreachable && (better || best.ID == "") {
-			best, bestAck, bestCalls = s, a, calls
-		}
-	}
-	if best.ID == "" {
-		err = adminErrorf("the leadership was not handed over: no other voter is reachable")
-	}
-	return best, err
 }

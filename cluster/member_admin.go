@@ -64,7 +64,7 @@ func (g *Group) Promote(node string) error {
 // Demote makes a node a non-voter. The node keeps replicating, and stays a non-voter until Promote is called.
 func (g *Group) Demote(node string) error { return g.runAdminCommand(adminCommand{"demote", node, ""}) }
 
-// Transfer transfers leadership to the named node, or to the most up-to-date voter if node is empty.
+// Transfer transfers leadership to the named node, or to the fastest voter if node is empty.
 func (g *Group) Transfer(node string) error {
 	return g.runAdminCommand(adminCommand{"transfer", node, ""})
 }

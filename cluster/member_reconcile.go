@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -173,17 +174,20 @@ func (r *reconciler) membersWithSameList(list []string, config raft.Configuratio
 	return agreeing
 }
 
-// handOverLeadership transfers leadership to a listed member, which will then remove this node.
+// handOverLeadership transfers leadership to a listed member, which will then remove this node. It tries the fastest
+// member first.
 func (r *reconciler) handOverLeadership(ctx context.Context, config raft.Configuration, surplus []raft.Server) (err error) {
-	for _, s := range config.Servers {
-		if slices.Contains(surplus, s) {
-			continue
+	untried := slices.DeleteFunc(slices.Clone(config.Servers), func(s raft.Server) bool { return slices.Contains(surplus, s) })
+	for {
+		to, noSuccessor := r.g.chooseBestSuccessor(untried, nil)
+		if noSuccessor != nil {
+			return cmp.Or(err, noSuccessor)
 		}
-		if err = r.g.transferLeadership(ctx, string(s.ID)); err == nil {
-			break
+		if err = r.g.transferLeadership(ctx, string(to.ID)); err == nil {
+			return nil
 		}
+		untried = slices.DeleteFunc(untried, func(s raft.Server) bool { return s == to })
 	}
-	return err
 }
 
 func (r *reconciler) recordDrift(config raft.Configuration, absent []string, surplus []raft.Server) {

@@ -42,12 +42,13 @@ func Open(cfg Config) (g *Group, err error) {
 		cfg.Lookup = func([][]byte) (int32, bool) { return 0, false }
 	}
 	g = &Group{
-		cfg: cfg, log: cfg.Logger, bugs: newBugSwitch(cfg.bug), acks: newAckTracker(), leaderlessSince: time.Now(),
+		cfg: cfg, log: cfg.Logger, bugs: newBugSwitch(cfg.bug), leaderlessSince: time.Now(),
 		ready: make(chan struct{}), halted: make(chan struct{}), proposals: make(chan proposal),
 		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1), changes: make(chan struct{}, 1),
 		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), changing: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
 		steps: make(chan shardStep),
 	}
+	g.acks = newAckTracker(g.appendBudget())
 	if cfg.Peers != nil {
 		cfg.Peers.g = g
 	}

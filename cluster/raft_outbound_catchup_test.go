@@ -46,7 +46,7 @@ func TestTheLogKeptForFollowersCausesNoFurtherSnapshot(t *testing.T) {
 // A pipeline's answers are recorded on a goroutine of their own, which can run after the next request has failed.
 func TestALateAnswerDoesNotHideAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAckTracker()
+		a := newAckTracker(time.Second)
 		answer := func(sent time.Time) ack {
 			a.recordResponse("n", sent, &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 5, LeaderCommitIndex: 5},
 				&raft.AppendEntriesResponse{Term: 1, LastLog: 5, Success: true})

@@ -79,7 +79,7 @@ func (g *Group) raftConfig(notify chan<- bool) *raft.Config {
 	c.HeartbeatTimeout = g.cfg.ElectionTimeout
 	c.ElectionTimeout = g.cfg.ElectionTimeout
 	c.LeaderLeaseTimeout = g.cfg.ElectionTimeout / 2
-	c.CommitTimeout = min(50*time.Millisecond, g.cfg.ElectionTimeout/10)
+	c.CommitTimeout = g.commitTimeout()
 	c.MaxAppendEntries = maxAppendEntries
 	c.SnapshotInterval = 365 * 24 * time.Hour
 	c.SnapshotThreshold = 1 << 62
@@ -110,4 +110,9 @@ func (g *Group) reloadRaftConfig(change func(*raft.ReloadableConfig)) {
 	if err := g.raft.ReloadConfig(c); err != nil {
 		g.log.Error("Raft has rejected a setting: this is a bug in stint", "error", err)
 	}
+}
+
+// commitTimeout returns how long the leader waits at least before it sends its commit index to an idle follower.
+func (g *Group) commitTimeout() time.Duration {
+	return min(50*time.Millisecond, g.cfg.ElectionTimeout/10)
 }

@@ -175,11 +175,12 @@ class Cluster:
             node.start()
         self.elect_first_node()
 
-    def spawn(self, *command: str) -> None:
+    def spawn(self, *command: str) -> subprocess.Popen[bytes]:
         """Starts a process that runs until the end of the case."""
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
         self.cleanup.callback(process.wait)
         self.cleanup.callback(process.kill)
+        return process
 
     @contextlib.contextmanager
     def send_checks(self) -> Iterator[None]:

@@ -1,18 +1,24 @@
-"""The cases in which a leader must hand over because of its disk, and those in which it must not."""
+"""The cases in which a leader must hand over because of its disk, those in which it must not, and the choice of its successor."""
 
 import os
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from lib.script import Failure
 
-from .cases import GAP_BOUND, measure_gaps
-from .cluster import RAFT_PORT, Cluster, wait_for
+from .cases import GAP_BOUND, SYNC_MS, measure_gaps
+from .cluster import RAFT_PORT, Cluster, Node, wait_for
 from .disks import slow_down
 
 SLOW_SYNC_MS = 700
 WATCH_SECONDS = 20  # several times what a handover takes
+BURST_SECONDS = 3  # of slow syncs, and then as long of quick ones
+BURSTS = 5
+BURSTS_BOUND = 20  # seconds
+TRANSFERS = 12
 ROUND_TRIP_MS = 80
 BUSY_PROCESSES_PER_CORE = 20
 
@@ -33,6 +39,57 @@ def slow_down_leader(cluster: Cluster, *, sync_ms: int = SLOW_SYNC_MS, every: in
     wait_for(leader.expect_decision, GAP_BOUND)
     expect_handovers(cluster, 1)
     return gaps
+
+
+def slow_down_leader_in_bursts(cluster: Cluster) -> str:
+    """No burst is long enough for a handover by itself. The bursts go on after the handover."""
+    leader, follower, _ = cluster.nodes
+
+    def run_bursts() -> None:
+        for _ in range(BURSTS):
+            tracer = slow_down(cluster, leader, SLOW_SYNC_MS)
+            time.sleep(BURST_SECONDS)
+            tracer.terminate()
+            tracer.wait()
+            time.sleep(BURST_SECONDS)
+
+    with cluster.send_checks(), ThreadPoolExecutor(1) as pool:
+        bursts = pool.submit(run_bursts)
+        seconds = wait_for(partial(expect_new_leader, follower, leader), BURSTS_BOUND)
+        term = follower.read_raft_info("term")
+        bursts.result()
+    expect_handovers(cluster, 1)
+    if follower.read_raft_info("term") != term:
+        raise Failure(f"the successor no longer leads in term {term}")
+    return f"one handover, after {seconds:.1f} s"
+
+
+def expect_new_leader(observer: Node, former: Node) -> None:
+    if observer.call("RAFT", "LEADER")[:1] in ([], [former.name]):
+        raise Failure(f"{observer.name} knows of no successor of {former.name}")
+
+
+def transfer_beside_slow_follower(cluster: Cluster) -> str:
+    """The two healthy nodes must pass the leadership back and forth. Each transfer finds equal logs."""
+    leader, healthy, slow = cluster.nodes
+    slow_down(cluster, slow, SYNC_MS)
+
+    def expect_equal_logs() -> None:
+        if len({node.read_raft_info("commit_index") for node in cluster.nodes}) > 1:
+            raise Failure("the commit indexes differ")
+
+    for number in range(1, TRANSFERS + 1):
+        wait_for(leader.expect_decision)
+        wait_for(expect_equal_logs)
+        # A new leader's first entries wait behind the slow node's vote, so a later entry shows the time of one sync.
+        wait_for(leader.expect_decision)
+        wait_for(expect_equal_logs)
+        leader.call("RAFT", "TRANSFER")
+        wait_for(partial(expect_new_leader, healthy, leader))
+        if healthy.read_raft_info("state") != "leader":
+            raise Failure(f"transfer {number} has gone to {slow.name}, whose disk is slow")
+        leader, healthy = healthy, leader
+    return f"all {TRANSFERS} transfers have gone to the healthy follower"
 
 
 def watch_leader_stay(cluster: Cluster) -> str:

@@ -75,8 +75,8 @@ func TestALeaderWithTheOnlySlowDiskHandsOver(t *testing.T) {
 			eachLogStore(t, func(t *testing.T, store string) {
 				withBusyGroup(t, 3, store, func(t *testing.T, _ *harness.Cluster, g harness.Group) {
 					g[0].Disk.SetSyncTime(ms * time.Millisecond)
-					// Three late commits, two election timeouts, the commit that ends after them, and pauses of the load.
-					during(4*ms*time.Millisecond + 2*time.Second + time.Second)
+					// Four seconds of late commits, the commit that ends after them, and pauses of the load.
+					during(4*time.Second + ms*time.Millisecond + 500*time.Millisecond)
 					if raftInfo(g[0])["state"] == "leader" {
 						t.Fatal("the leader has not handed over yet")
 					}
@@ -300,7 +300,7 @@ func TestAWaitDoesNotHideADeadNode(t *testing.T) {
 }
 
 func TestALeaderWhoseDiskIsSlowOnlyAtTimesHandsOverIfThatIsOften(t *testing.T) {
-	for quickTime, want := range map[time.Duration]int{slowSync: 1, 4 * time.Second: 0} {
+	for quickTime, want := range map[time.Duration]int{slowSync: 1, 3 * time.Second: 1, 7 * time.Second: 0} {
 		withBusyGroup(t, 3, "wal", func(t *testing.T, _ *harness.Cluster, g harness.Group) {
 			for range 10 {
 				g[0].Disk.SetSyncTime(0)
