@@ -351,7 +351,8 @@ func clientAddrString(remote, local net.Addr) string {
 // errProtected is the reply to clients that protected mode rejects.
 const errProtected = "DENIED stint is in protected mode: it has no password and serves clients of its own machine only. " +
 	"To be reachable from elsewhere, start it with --requirepass-file FILE (or --requirepass), with --aclfile, with a tls: address and --tls-ca, " +
-	"or, where everyone who can reach it may use it, with --protected-mode no."
+	"or, where everyone who can reach it may use it, with --protected-mode no. " +
+	"A container is a machine of its own: set STINT_REQUIREPASS or STINT_PROTECTED_MODE=no."
 
 // checkProtectedMode returns the error for a connection that protected mode rejects, or "". It rejects remote
 // clients if neither a password nor a client certificate is required.

@@ -190,7 +190,6 @@ func TestAWrongOptionIsNamedWithItsSource(t *testing.T) {
 		{name: "no folder", args: "--dir=", want: "a directory is needed"},
 		{name: "clock", args: "--debug-clock=-1", want: `"-1" is not a whole number`},
 		{name: "clock too late", args: "--debug-clock 4611686018427387904", want: "is out of range"},
-		{name: "HTTP for all", args: "--http-addr 0.0.0.0:6380", want: "give --http-token-file too, or a loopback address"},
 		{name: "HTTP without a port", args: "--http-addr localhost", want: "--http-addr: \"localhost\" is not an address"},
 		{name: "no such header fields", args: "--http-headers x-limit", want: "--http-headers: unknown header fields \"x-limit\""},
 		{name: "only a previous token", args: "--http-addr :0 --http-previous-token-file x", want: "--http-previous-token-file: this option only adds a second token during a rotation: give --http-token-file too"},

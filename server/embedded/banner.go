@@ -65,15 +65,24 @@ func (s *Server) warnRiskyConfig() {
 		s.log.Warn("this server is for tests only: DEBUG is enabled or the clock is frozen", "enable-debug-command", s.cfg.EnableDebugCommand, "frozen", s.cfg.DebugClock != nil)
 	}
 	users := s.secrets.users.Current()
-	open := s.cfg.Unprotected && s.secrets.password == "" && (!users.FromFile() || users.Find("").NoPass())
+	lacksPassword := s.secrets.password == "" && (!users.FromFile() || users.Find("").NoPass())
+	open := s.cfg.Unprotected && lacksPassword
 	for _, a := range s.cfg.redisAddrs() {
-		if open && s.cfg.isExposedAddr(a) {
+		switch {
+		case !lacksPassword || !s.cfg.isExposedAddr(a):
+		case open:
 			s.log.Warn("everyone who can reach this address may use the server: there is no password and protected mode is off", "addr", a)
+		default:
+			s.log.Warn("protected mode rejects remote clients at this address, because there is no password: set --requirepass-file", "addr", a)
 		}
 	}
 	for _, p := range s.cfg.decisionPorts() {
-		if s.cfg.isExposedAddr(p.addr) && s.cfg.HTTPTokenFile == "" {
+		switch {
+		case !s.cfg.lacksToken(p.addr):
+		case s.cfg.Unprotected:
 			s.log.Warn("everyone who can reach this address may use up the limits of others: there is no --http-token-file and protected mode is off", "addr", p.addr)
+		default:
+			s.log.Warn("protected mode rejects remote checks at this address, because there is no token: set --http-token-file", "addr", p.addr)
 		}
 	}
 	if s.cfg.isExposedAddr(s.cfg.AdminAddr) {

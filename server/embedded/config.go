@@ -32,7 +32,7 @@ type Config struct {
 	Password     string `name:"requirepass" help:"Password for clients. Prefer --requirepass-file, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD" group:"Security"`
 	PasswordFile string `name:"requirepass-file" help:"File whose first line is the password. SIGHUP reloads it." placeholder:"FILE" group:"Security"`
 	ACLFile      string `name:"aclfile" help:"File of users and their permissions, in the ACL syntax of Redis. SIGHUP and ACL LOAD reload it; after an error the old users stay in use. Give every node of a cluster the same file." placeholder:"FILE" group:"Security"`
-	Unprotected  bool   `name:"protected-mode" negated:"" cmd:"yes" help:"yes: without a password, reject clients from other machines, unless they present a certificate that --tls-ca accepts. no: accept all." placeholder:"yes|no" group:"Security"`
+	Unprotected  bool   `name:"protected-mode" negated:"" cmd:"yes" help:"yes: clients from other machines need a password, or a token for HTTP and gRPC, unless they present a certificate that --tls-ca accepts. no: they need only the credentials that you have set." placeholder:"yes|no" group:"Security"`
 	TLSCert      string `name:"tls-cert" help:"PEM file of the certificate chain for tls: addresses. SIGHUP reloads it, with --tls-key and --tls-ca." placeholder:"FILE" group:"Security"`
 	TLSKey       string `name:"tls-key" help:"PEM file of the private key of --tls-cert." placeholder:"FILE" group:"Security"`
 	TLSCA        string `name:"tls-ca" help:"PEM file of CAs for mutual TLS: clients must present a certificate that one of them has signed. Default: they need none." placeholder:"FILE" group:"Security"`
@@ -48,7 +48,7 @@ type Config struct {
 	Watch        bool   `name:"watch" help:"Reload policies, rules, users, secrets and certificates within 3 s of a change to their files, without SIGHUP." group:"Policies"`
 
 	// HTTP. These options also apply to Server.Handler, except for HTTPAddr and GRPCAddr.
-	HTTPAddr              string   `name:"http-addr" help:"Serve rate limit checks over HTTP at this host:port or tls:host:port. Addresses other than loopback need --http-token-file, mutual TLS or --protected-mode no. At most 4096 connections. Default: off." placeholder:"ADDR" group:"HTTP"`
+	HTTPAddr              string   `name:"http-addr" help:"Serve rate limit checks over HTTP at this host:port or tls:host:port. Clients from other machines need --http-token-file, mutual TLS or --protected-mode no. At most 4096 connections. Default: off." placeholder:"ADDR" group:"HTTP"`
 	GRPCAddr              string   `name:"grpc-addr" help:"Serve Envoy's rate limit service, gRPC health checks and reflection at this host:port or tls:host:port. It takes less CPU than --http-addr, and is protected in the same way. Default: off." placeholder:"ADDR" group:"HTTP"`
 	HTTPTokenFile         string   `name:"http-token-file" help:"File whose first line HTTP requests must send in the header X-Stint-Token. SIGHUP reloads it." placeholder:"FILE" group:"HTTP"`
 	HTTPPreviousTokenFile string   `name:"http-previous-token-file" help:"File with a second token that is accepted too, to rotate --http-token-file without a gap. Both files reload together." placeholder:"FILE" group:"HTTP"`

@@ -24,11 +24,6 @@ func (c *Config) checkHTTP() error {
 	if c.HTTPPreviousTokenFile != "" && c.HTTPTokenFile == "" {
 		return optionErrorf("http-previous-token-file", "this option only adds a second token during a rotation: give --http-token-file too")
 	}
-	for _, p := range c.decisionPorts() {
-		if c.isExposedAddr(p.addr) && c.HTTPTokenFile == "" && !c.Unprotected {
-			return optionErrorf(p.flag, "%q can be reached by other machines, so anyone could use up the limits of others: give --http-token-file too, or a loopback address like 127.0.0.1:6380, or a tls: address and --tls-ca, or --protected-mode no to let everybody in", p.addr)
-		}
-	}
 	return nil
 }
 
@@ -38,6 +33,7 @@ func (s *Server) startHTTPServers(ctx context.Context) (err error) {
 	h := &gateway.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log, NotServing: s.notServingReason, Forwarded: s.cfg.ForwardedHeader == "forwarded"}
 	h.Fields = h.Asker.Fields
 	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies) // already validated by checkHTTP
+	h.IsStranger = s.protectedModeFilter(s.cfg.HTTPAddr)
 	s.secrets.tokens.applyTo(h)
 	e := &envoy.Handler{Asker: h.Asker, Fields: h.Fields, Rules: s.envoyRules, Log: s.log}
 	s.checks, h.Envoy = h, e
@@ -52,6 +48,7 @@ func (s *Server) startHTTPServers(ctx context.Context) (err error) {
 	}
 	if s.cfg.GRPCAddr != "" {
 		o := rls.Options{Service: service, Token: &h.Token, NotServing: s.notServingReason, Excluded: s.info.Asker.Excluded, Certificates: s.secrets.certs, MaxConns: gateway.MaxConns}
+		o.IsStranger = s.protectedModeFilter(s.cfg.GRPCAddr)
 		s.grpc, err = rls.Serve(ctx, s.cfg.GRPCAddr, o)
 		if err != nil {
 			return listenError(err, "grpc-addr")
@@ -85,8 +82,8 @@ func (s *Server) notServingReason() string {
 // To prevent DNS rebinding, the routes /limit/, /v1/ and /json reject a Host other than localhost or an IP address.
 // Setting Config.HTTPTokenFile lifts this restriction.
 //
-// Anyone who can reach the handler can use up the limits of others: set Config.HTTPTokenFile, or keep it off public
-// ports.
+// Protected mode applies only to the server's own ports, so anyone who can reach the handler can use up the limits of
+// others: set Config.HTTPTokenFile, or keep it off public ports.
 func (s *Server) Handler() http.Handler { return s.rejectAfterShutdown(s.checks) }
 
 // AdminHandler returns the routes of Config.AdminAddr for the program's own HTTP server: the admin UI, /metrics,

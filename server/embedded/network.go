@@ -11,9 +11,9 @@ import (
 // be an overlay network, a proxy, or a simulation. The server adds TLS itself; unix sockets and Server.Dial bypass
 // the Network.
 //
-// Protected mode treats a client as local only if its address is a loopback IP address with a port. The HTTP, gRPC
-// and pprof ports count as local if their configured address is loopback, so Listen must not expose such an address
-// to other machines.
+// Protected mode treats a client as local only if its address is a loopback IP address with a port. All clients of
+// the HTTP, gRPC and pprof ports count as local if the port's configured address is loopback, so Listen must not
+// expose such an address to other machines.
 //
 // A dial to a closed port should fail instead of hanging, because nodes use that failure to distinguish a crashed
 // leader from a slow one.

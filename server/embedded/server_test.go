@@ -100,7 +100,6 @@ func TestAFailedStartLeavesNothingOpen(t *testing.T) {
 			"Config.Interval: -1s is negative":     func(c *Config) { c.Interval = -time.Second },
 			"Config.SlowlogMaxLen: -1 is negative": func(c *Config) { c.SlowlogMaxLen = new(-1) },
 			"give Config.Raft.Addr too":            func(c *Config) { c.Raft.NodeID = "a" },
-			"or Config.Unprotected to let":         func(c *Config) { c.HTTPAddr = "192.0.2.1:80" },
 		} {
 			cfg, running := good, goleak.IgnoreCurrent()
 			spoil(&cfg)

@@ -37,6 +37,10 @@ type Handler struct {
 	// succeeds.
 	NotServing func() string
 
+	// IsStranger reports whether protected mode rejects the client at an address. It applies only to the port that
+	// Serve opens, and may be nil.
+	IsStranger func(client string) bool
+
 	// Forwarded says that gateways send Forwarded (RFC 7239) instead of X-Forwarded-For and X-Forwarded-Host.
 	Forwarded bool
 }
@@ -67,9 +71,22 @@ const index = `stint decides whether requests may pass:
 /openapi.json       all of these in OpenAPI 3.1
 `
 
-// ServeHTTP routes on the path exactly as sent. http.ServeMux would clean the path and redirect, and gateways would
+// protectedModeDetail explains a rejection by protected mode.
+const protectedModeDetail = "stint is in protected mode: it has no token, so it serves HTTP only to its own machine or container. " +
+	"Start it with --http-token-file FILE (STINT_HTTP_TOKEN_FILE), and send that token in " + tokenHeader + ". " +
+	"To admit everyone, use --protected-mode no (STINT_PROTECTED_MODE=no)."
+
+// ServeHTTP serves a request that has reached another program's HTTP server, where protected mode does not apply.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.route(w, r, false) }
+
+// serveOwnPort serves a request that has reached the port of Serve.
+func (h *Handler) serveOwnPort(w http.ResponseWriter, r *http.Request) {
+	h.route(w, r, h.IsStranger != nil && h.IsStranger(r.RemoteAddr))
+}
+
+// route dispatches on the path exactly as sent. http.ServeMux would clean the path and redirect, and gateways would
 // treat the redirect as a decision. A panic aborts only this request.
-func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) route(w http.ResponseWriter, r *http.Request, isStranger bool) {
 	defer func() {
 		if v := recover(); v != nil {
 			h.Log.Error("the HTTP handler panicked; the request is aborted", "panic", v, "stack", string(debug.Stack()))
@@ -81,8 +98,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		path = "/" + path
 	}
 	// Trim the token: a client may send whitespace from its token file, and HTTP/2, unlike HTTP/1.1, preserves it.
-	authorized := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenHeader))))
-	h.detectMisconfig(r, path, authorized)
+	passesToken := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenHeader))))
+	authorized := passesToken && !isStranger
+	h.detectMisconfig(r, path, passesToken, isStranger)
 	// Unauthenticated clients must not hold connections open. If this node is excluded from its deployment, its
 	// clients should reconnect to another node.
 	if !authorized || h.Asker.Exclusion() != "" {
@@ -92,8 +110,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/healthcheck":
 		h.serveHealthcheck(w)
 	case !authorized:
-		w.Header().Set("WWW-Authenticate", tokenHeader+` realm="stint"`)
-		reject(w, http.StatusUnauthorized, "The request needs the server's token in the header field "+tokenHeader+".")
+		rejectUnauthorized(w, isStranger)
 	case path == "/check":
 		h.serveGatewayCheck(w, r, "", false)
 	case strings.HasPrefix(path, "/check/"):
@@ -124,6 +141,17 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		reject(w, http.StatusNotFound, "There is no such path: GET / lists the available paths.")
 	}
+}
+
+// rejectUnauthorized responds with 401. Gateways pass that status on, whereas they fail open on a 5xx status or a
+// closed connection.
+func rejectUnauthorized(w http.ResponseWriter, isStranger bool) {
+	detail := "The request needs the server's token in the header field " + tokenHeader + "."
+	if isStranger {
+		detail = protectedModeDetail
+	}
+	w.Header().Set("WWW-Authenticate", tokenHeader+` realm="stint"`)
+	reject(w, http.StatusUnauthorized, detail)
 }
 
 // serveHealthcheck responds as envoyproxy/ratelimit does. The endpoint is unauthenticated, so it does not reveal

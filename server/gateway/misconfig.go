@@ -9,7 +9,7 @@ import (
 
 // detectMisconfig reports every sign of a misconfigured gateway in a request. It does not stop at the first, so
 // that the log shows all the necessary fixes at once.
-func (h *Handler) detectMisconfig(r *http.Request, path string, authorized bool) {
+func (h *Handler) detectMisconfig(r *http.Request, path string, passesToken, isStranger bool) {
 	noToken, wrongToken := check.WiringNoToken, check.WiringWrongToken
 	switch {
 	case path == "/check", path == "/check403":
@@ -30,7 +30,9 @@ func (h *Handler) detectMisconfig(r *http.Request, path string, authorized bool)
 		return
 	}
 	switch {
-	case authorized:
+	case isStranger:
+		h.reportMisconfig(r, check.WiringProtectedMode)
+	case passesToken:
 	case r.Header.Get(tokenHeader) == "":
 		h.reportMisconfig(r, noToken)
 	default:

@@ -2,9 +2,6 @@
 // applications without a Redis client.
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
-//
-// Anybody who can reach the address can use up the limits of others. Serve it on an internal network, and require a
-// token or mutual TLS if other machines can reach it.
 package gateway
 
 import (
@@ -97,7 +94,7 @@ func newHTTPServer(secure *port.TLS, h *Handler, log *slog.Logger) *http.Server 
 	both.SetHTTP1(true)
 	both.SetUnencryptedHTTP2(true)
 	s := &http.Server{
-		Handler:        h,
+		Handler:        http.HandlerFunc(h.serveOwnPort),
 		Protocols:      &both,
 		ReadTimeout:    readTimeout,
 		WriteTimeout:   writeTimeout,

@@ -24,6 +24,7 @@ const (
 	WiringEnvoyDroppedCost
 	WiringNoToken
 	WiringWrongToken
+	WiringProtectedMode
 	WiringNoRules
 	WiringNoForwardedURI
 	WiringNoForwardedMethod
@@ -62,6 +63,7 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringEnvoyDroppedCost:    {"envoy_dropped_cost", "Envoy checks a descriptor with hits_addend 0 and later reports a cost over the limit, which is not charged: add force: true to the descriptor; requests pass unlimited and unrecorded"},
 	WiringNoToken:             {"no_token", "an HTTP check has no token and gets 401: send the token of --http-token-file in X-Stint-Token"},
 	WiringWrongToken:          {"wrong_token", "an HTTP check has a wrong token and gets 401: X-Stint-Token must match --http-token-file"},
+	WiringProtectedMode:       {"protected_mode", "protected mode rejects a check from another machine, because the server has no token: set --http-token-file and make clients send it in X-Stint-Token, or set --protected-mode no; until then HTTP gets 401, and Envoy lets requests pass unlimited unless failure_mode_deny is set"},
 	WiringNoRules:             {"no_rules", "a gateway calls /check and gets 404, because no rules are loaded: start stint with --rules, or load them with stint apply"},
 	WiringNoForwardedURI:      {"no_forwarded_uri", "a rule needs the path of the original request, but the gateway did not forward it, so the path is taken to be /: make the gateway set X-Forwarded-Uri"},
 	WiringNoForwardedMethod:   {"no_forwarded_method", "a rule needs the method of the original request, but the gateway did not forward it: make the gateway set X-Forwarded-Method"},

@@ -27,6 +27,10 @@ const (
 var (
 	errToken           = status.Error(codes.Unauthenticated, "the call needs the server's token in the metadata "+tokenKey)
 	errTooManyAuxCalls = status.Errorf(codes.ResourceExhausted, "the connection has %d health checks and reflection calls open: end one, or open another connection", maxAuxCalls)
+
+	errProtectedMode = status.Error(codes.Unauthenticated, "stint is in protected mode: it has no token, so it serves gRPC only to its own machine or container. "+
+		"Start it with --http-token-file FILE (STINT_HTTP_TOKEN_FILE), and send that token in the metadata "+tokenKey+". "+
+		"To admit everyone, use --protected-mode no (STINT_PROTECTED_MODE=no).")
 )
 
 // admitCall is the gRPC tap handler. It runs on each call's headers, before a goroutine is started or the message
@@ -38,7 +42,8 @@ func (s *Server) admitCall(ctx context.Context, call *tap.Info) (context.Context
 	if values := call.Header[tokenKey]; len(values) > 0 {
 		token = textproto.TrimString(values[0]) // HTTP/2 does not trim whitespace that a client copied from the token file
 	}
-	authorized := !s.Token.Required() || s.Token.Check([]byte(token))
+	isStranger := s.IsStranger != nil && s.IsStranger(c.client)
+	authorized := !isStranger && (!s.Token.Required() || s.Token.Check([]byte(token)))
 	if authorized {
 		c.markAuthorized()
 	}
@@ -51,6 +56,8 @@ func (s *Server) admitCall(ctx context.Context, call *tap.Info) (context.Context
 	case !strings.HasPrefix(path, "/grpc."):
 	case authorized:
 		return s.admitAuxCall(ctx, c, reflectionTimeout)
+	case isStranger:
+		return ctx, errProtectedMode
 	default:
 		return ctx, errToken
 	}
@@ -68,6 +75,9 @@ func (s *Server) admitCall(ctx context.Context, call *tap.Info) (context.Context
 	}
 	switch {
 	case authorized:
+	case isStranger:
+		s.reportMisconfiguration(ctx, check.WiringProtectedMode)
+		err = errProtectedMode
 	case token == "":
 		s.reportMisconfiguration(ctx, check.WiringEnvoyNoToken)
 		err = errToken

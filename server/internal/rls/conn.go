@@ -51,7 +51,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: raw, l: l, accepted: time.Now()}
+	c := &conn{Conn: raw, l: l, client: raw.RemoteAddr().String(), accepted: time.Now()}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open[c] = struct{}{}
@@ -73,6 +73,7 @@ func (l *listener) closeConnsIf(chosen func(*conn) bool) {
 type conn struct {
 	net.Conn
 	l              *listener
+	client         string // the remote address
 	accepted       time.Time
 	handshakeDone  atomic.Bool  // the HTTP/2 preface has been received
 	lastAuthorized atomic.Int64 // time of the last authorized call, in ns since c.accepted; 0 if none
@@ -109,7 +110,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 	c.read += n
 	if c.read > anonymousBytes {
-		c.l.report(check.WiringAnonymous, "client", c.RemoteAddr().String())
+		c.l.report(check.WiringAnonymous, "client", c.client)
 		return 0, errAnonymous
 	}
 	return n, err

@@ -45,6 +45,9 @@ type Options struct {
 	Excluded     func() string        // why this node is not part of its deployment, or ""; see ask.Asker.Excluded
 	Certificates *transport.Certificates
 	MaxConns     int // at this limit, a new connection evicts idle connections
+
+	// IsStranger reports whether protected mode rejects the client at an address. It may be nil.
+	IsStranger func(client string) bool
 }
 
 // Server serves one address by gRPC until Shutdown. A nil Server serves nothing.
