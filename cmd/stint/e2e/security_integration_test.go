@@ -13,26 +13,9 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// outsideAddr is an address of this machine that is not loopback: a client that
-// connects to it comes from there. It skips the test if there is none.
-func outsideAddr(t *testing.T) string {
-	t.Helper()
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, a := range addrs {
-		if n, ok := a.(*net.IPNet); ok && n.IP.To4() != nil && !n.IP.IsLoopback() && !n.IP.IsLinkLocalUnicast() {
-			return n.IP.String()
-		}
-	}
-	t.Skip("needs an IPv4 address other than loopback")
-	return ""
-}
-
 func TestProtectedModeRefusesOtherMachines(t *testing.T) {
 	t.Parallel()
-	outside := outsideAddr(t)
+	outside := testnet.OutsideIP(t)
 	connect := func(s *Server) *Conn {
 		_, port, _ := net.SplitHostPort(s.Addr)
 		return dial(t, "tcp", net.JoinHostPort(outside, port))

@@ -146,7 +146,7 @@ func TestClientCertificates(t *testing.T) {
 // address than loopback.
 func TestACertificateIsAsGoodAsAPasswordForProtectedMode(t *testing.T) {
 	t.Parallel()
-	outside := outsideAddr(t)
+	outside := testnet.OutsideIP(t)
 	a, clients := newAuthority(t), newAuthority(t)
 	run := func(args ...string) (*Server, string) {
 		s := start(t, slices.Concat([]string{"--addr", "tls:0.0.0.0:0"}, a.serverFlags(), args)...)

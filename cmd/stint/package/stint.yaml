@@ -37,7 +37,7 @@ addr:
 # Users and their permissions: docs/reference/users.md. Mode 0400, owner stint.
 #aclfile: /etc/stint/users.acl
 
-# Without a password, reject clients from other machines.
+# Clients from other machines need a password, or a token for HTTP and gRPC.
 #protected-mode: yes
 
 # For addresses that begin with tls: the certificate and its key (mode 0400,

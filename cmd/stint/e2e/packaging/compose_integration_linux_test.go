@@ -113,8 +113,10 @@ func (c *container) call(t *testing.T, args ...string) string {
 	return out
 }
 
-// composed reads a compose file. Variables have the value that the file gives them if
-// they are not set.
+// composeSecret is the value of each variable that a compose file requires.
+const composeSecret = "a-long-secret"
+
+// composed reads a compose file.
 func composed(t *testing.T, path string) (containers []*container) {
 	t.Helper()
 	var file struct {
@@ -123,16 +125,28 @@ func composed(t *testing.T, path string) (containers []*container) {
 			Command     []string
 			Environment map[string]string
 			Ports       []string
+			Secrets     []string
 			Volumes     []string
 		}
+		Secrets map[string]struct{ Environment string }
 	}
-	text := regexp.MustCompile(`\$\{\w+:-(.*?)\}`).ReplaceAllString(read(t, path), `"$1"`)
+	text := regexp.MustCompile(`\$\{\w+:\?.*?\}`).ReplaceAllString(read(t, path), composeSecret)
 	if err := yaml.Unmarshal([]byte(text), &file); err != nil {
 		t.Fatal(err)
 	}
 	exposed := " " + strings.Join(instructions(t, "EXPOSE"), " ") + " "
 	for name, s := range file.Services {
-		containers = append(containers, &container{host: name, args: s.Command, env: s.Environment})
+		mounts := map[string]string{"/var/lib/stint": t.TempDir(), "/run/secrets": t.TempDir()}
+		for _, secret := range s.Secrets {
+			if file.Secrets[secret].Environment == "" {
+				t.Errorf("%s: no variable provides the secret %s", path, secret)
+			}
+			write(t, filepath.Join(mounts["/run/secrets"], secret), composeSecret)
+		}
+		if s.Environment["STINT_REQUIREPASS"] != composeSecret {
+			t.Errorf("%s: %s can start without a password, and would reject its host", path, name)
+		}
+		containers = append(containers, &container{host: name, args: s.Command, env: s.Environment, mounts: mounts})
 		if len(s.Volumes) != 1 || !strings.HasSuffix(s.Volumes[0], ":/var/lib/stint") {
 			t.Errorf("%s: the state of %s is not in a volume of its own: %q", path, name, s.Volumes)
 		}
@@ -146,23 +160,6 @@ func composed(t *testing.T, path string) (containers []*container) {
 	return containers
 }
 
-// TestTheImageServesOtherMachines starts the server with the variables of the image.
-func TestTheImageServesOtherMachines(t *testing.T) {
-	var args []string
-	for _, variable := range imageVariables(t) {
-		name, value, _ := strings.Cut(strings.TrimPrefix(variable, "STINT_"), "=")
-		value = regexp.MustCompile(`:\d+$`).ReplaceAllString(value, ":0")
-		if name == "DIR" {
-			value = filepath.Join(t.TempDir(), "state")
-		}
-		args = append(args, "--"+strings.ToLower(strings.ReplaceAll(name, "_", "-"))+"="+value)
-	}
-	log, ok := starts(t, args...)
-	if !ok || !strings.Contains(log, "everyone who can reach this address may use the server") {
-		t.Errorf("%q: clients from outside the container are not served:\n%s", args, log)
-	}
-}
-
 func TestComposeStartsAServer(t *testing.T) {
 	all := composed(t, "cmd/stint/package/compose.yaml")
 	run(t, all...)
@@ -170,13 +167,11 @@ func TestComposeStartsAServer(t *testing.T) {
 	if out := all[0].call(t, "LIMIT", limit, "alice"); !strings.Contains(out, "remaining  19") {
 		t.Errorf("a request is answered by\n%s", out)
 	}
-	for _, path := range []string{":6380/limit/" + strings.ReplaceAll(limit, "/", "%2F") + "/alice", ":6381/", ":6381/metrics"} {
-		r, err := http.Get("http://" + all[0].ip + path)
-		if err != nil || r.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %v, %v", path, r, err)
-		}
-		r.Body.Close()
-	}
+	check := ":6380/limit/" + strings.ReplaceAll(limit, "/", "%2F") + "/alice"
+	wantResponse(t, all[0].ip+check, "", "HTTP 401")
+	wantResponse(t, all[0].ip+check, composeSecret, "HTTP 200")
+	wantResponse(t, all[0].ip+":6381/", "", "HTTP 200")
+	wantResponse(t, all[0].ip+":6381/metrics", "", "HTTP 200")
 }
 
 func TestComposeStartsACluster(t *testing.T) {

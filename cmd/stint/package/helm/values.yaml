@@ -98,6 +98,7 @@ existingSecret: ""
 # The token that HTTP and gRPC checks must send.
 httpToken:
   # false lets in whoever reaches the ports: for mutual TLS, or a mesh that authorizes callers.
+  # Without mutual TLS it turns protected mode off. The password is still required.
   enabled: true
   # A Secret of its own, which a gateway may read without learning the password. Edits of it reload.
   existingSecret: ""

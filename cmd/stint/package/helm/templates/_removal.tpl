@@ -88,7 +88,7 @@ that provides it. It takes what "stint.removal.planned" and "stint.removal.insta
     {{- $_ := set $all (first $pair) (ternary (print "options." $option) (last $pair) (hasKey $given $option)) }}
   {{- end }}
 {{- end }}
-{{- /* A users file may define the password. Without one, the image lets everybody in. */}}
+{{- /* A users file may define the password. */}}
 {{- if or $options.requirepass (get $options "requirepass-file") $options.aclfile }}
   {{- $_ := set $all "the password" "password" }}
 {{- end }}

@@ -3,8 +3,9 @@
 
   given      the options of stint.yaml, from .Values.options
   own        the options that the chart sets, except for those. "stint.shard.variables" completes them
+  needsToken whether HTTP or gRPC can be reached from outside the pod without a client certificate
   options    all options in effect
-  ports      by name: the number in the pod, and whether it has TLS
+  ports      by name: the number in the pod, and whether it has TLS and mutual TLS
   resources  those of a pod
   secrets    by volume: the name of the Secret
   shards     how many there are
@@ -32,7 +33,8 @@ new one, so a release that was always upgraded that way still has the values.yam
 {{- if not (hasKey $given "requirepass") }}
   {{- $_ := set $own "requirepass-file" "/etc/secret/password" }}
 {{- end }}
-{{- if or (kindIs "invalid" $token.enabled) (include "stint.switch" (list "httpToken.enabled" $token.enabled)) }}
+{{- $hasToken := or (kindIs "invalid" $token.enabled) (include "stint.switch" (list "httpToken.enabled" $token.enabled)) }}
+{{- if $hasToken }}
   {{- $volume := ternary "secret" "token" (empty $token.existingSecret) }}
   {{- $_ := set $secrets $volume ($token.existingSecret | default $secrets.secret) }}
   {{- $_ := set $own "http-token-file" (printf "/etc/%s/%s" $volume ($token.key | default "http-token")) }}
@@ -100,10 +102,11 @@ new one, so a release that was always upgraded that way still has the values.yam
 
 {{- /* A port is the first address of its option that can be reached from outside the pod. */}}
 {{- $ports := dict }}
+{{- $hasCA := ternary $given $own (hasKey $given "tls-ca") | dig "tls-ca" "" | empty | not }}
 {{- range $port, $flag := $flags }}
   {{- range ternary (get $given $flag) (get $own $flag) (hasKey $given $flag) | join "," | splitList "," | reverse }}
     {{- if and (regexMatch ":[0-9]+$" .) (not (regexMatch "^(unix:|(tls:)?(127\\.|localhost:|\\[::1\\]))" .)) }}
-      {{- $_ := set $ports $port (dict "number" (regexFind "[0-9]+$" .) "tls" (hasPrefix "tls:" .)) }}
+      {{- $_ := set $ports $port (dict "number" (regexFind "[0-9]+$" .) "tls" (hasPrefix "tls:" .) "mutual" (and $hasCA (hasPrefix "tls:" .))) }}
     {{- end }}
   {{- end }}
 {{- end }}
@@ -112,6 +115,15 @@ new one, so a release that was always upgraded that way still has the values.yam
     {{- $flag := get $flags $port }}
     {{- fail (printf "options.%s: %q cannot be reached from outside the pod: want an address such as %s, or leave it out" $flag (get $given $flag | join ",") (get $own $flag)) }}
   {{- end }}
+{{- end }}
+
+{{- $needsToken := false }}
+{{- range pick $ports "http" "grpc" }}
+  {{- $needsToken = or $needsToken (not .mutual) }}
+{{- end }}
+{{- /* httpToken.enabled=false admits whoever reaches those ports, which protected mode would not. */}}
+{{- if and $needsToken (not $hasToken) (not (get $given "http-token-file")) }}
+  {{- $_ := set $own "protected-mode" "no" }}
 {{- end }}
 
 {{- if $raft }}
@@ -145,7 +157,7 @@ new one, so a release that was always upgraded that way still has the values.yam
   {{- $_ := unset $own $option }}
   {{- $_ := set $options $option $value }}
 {{- end }}
-{{- dict "given" $given "own" $own "options" $options "ports" $ports "resources" $memory.resources "secrets" $secrets "shards" $shards | toJson }}
+{{- dict "given" $given "own" $own "needsToken" $needsToken "options" $options "ports" $ports "resources" $memory.resources "secrets" $secrets "shards" $shards | toJson }}
 {{- end }}
 
 {{- /*

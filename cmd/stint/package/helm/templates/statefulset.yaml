@@ -6,6 +6,7 @@
 {{- include "stint.name.refuseChange" (list . $s) }}
 {{- include "stint.live.refuse" (list . $s) }}
 {{- include "stint.removal.refuse" (list . $s) }}
+{{- include "stint.protected.refuse" (list . $s) }}
 {{- $annotations := dict "stint/stint.yaml" (include "stint.optionsFile" (list . $s)) }}
 {{- if not (has (toString $s.options.watch | lower) (list "true" "yes" "on" "1")) }}
   {{- /* Only the members reload, so a change of the other files restarts the pods. */}}
