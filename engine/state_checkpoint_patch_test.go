@@ -16,9 +16,9 @@ import (
 )
 
 var (
-	largeKeys  = []string{"string", "list", "set", "zset", "hash", "log", "leases"}
+	largeKeys  = []string{"string", "list", "set", "zset", "hash", "log", "leases", "ordered set"}
 	largeLife  = 100 * second
-	largeTypes = map[string]data.Type{"string": data.String, "list": data.List, "set": data.Set, "zset": data.SortedSet, "hash": data.Hash}
+	largeTypes = map[string]data.Type{"string": data.String, "list": data.List, "set": data.Set, "zset": data.SortedSet, "hash": data.Hash, "ordered set": data.Set}
 )
 
 // changeLarge adds member i to one of largeKeys, or takes something away, and extends its life.
@@ -37,6 +37,7 @@ func changeLarge(t testing.TB, tx *Tx, name string, i int, add bool) {
 		_, err = tx.Release(key, member)
 	default:
 		v, _, _ := tx.Open(key, largeTypes[name])
+		v.KeepOrder = name == "ordered set"
 		save := tx.Save
 		switch {
 		case name == "string":
@@ -146,13 +147,13 @@ func TestPatchesAreCountedAndBounded(t *testing.T) {
 func TestDigestsNeverChange(t *testing.T) {
 	ks := patching(t)
 	for _, name := range largeKeys {
-		fillLarge(t, ks, name, map[string]int{"string": 93, "list": 74, "set": 74, "zset": 47, "hash": 37, "log": 257, "leases": 65}[name])
+		fillLarge(t, ks, name, map[string]int{"string": 93, "list": 74, "set": 74, "zset": 47, "hash": 37, "log": 257, "leases": 65, "ordered set": 74}[name])
 	}
 	var got []uint64
 	for _, m := range allMarked(ks) {
 		got = append(got, m.mark)
 	}
-	if want := []uint64{0x4303d28bc11f6aa8, 0x2ace4fb2bbc6ef17, 0xcfa245695f7117b4, 0x4bd458e085adf1bf, 0x29416b02a9e73b15, 0x9333b2282048cbd8, 0xf2291de843a32713}; !slices.Equal(got, want) {
+	if want := []uint64{0x4303d28bc11f6aa8, 0x2ace4fb2bbc6ef17, 0xcfa245695f7117b4, 0x4bd458e085adf1bf, 0x29416b02a9e73b15, 0x9333b2282048cbd8, 0xf2291de843a32713, 0xa6a7fe186ef30527}; !slices.Equal(got, want) {
 		t.Errorf("%x, want %x", got, want)
 	}
 }

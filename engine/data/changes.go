@@ -9,6 +9,9 @@ import (
 func (v *Value) spliceRows(s position, c change) {
 	c.rank = s.rank
 	v.recordChange(c)
+	if v.ordered {
+		v.updatePositions(&c)
+	}
 	if v.defersChanges() {
 		v.deferChange(c)
 	} else {

@@ -132,7 +132,7 @@ func (x *transactions) checkLookups(m *model, v *Value, rows ...Row) {
 
 // runCommand changes a copy. Its record must equal that of a value which changes its pages at once.
 func (x *transactions) runCommand(to *version) {
-	m, v := &model{x.typ, to.rows}, &x.scratch
+	m, v := &model{typ: x.typ, rows: to.rows}, &x.scratch
 	to.object.Open(v)
 	eager := Value{Record: true}
 	eager.Open(x.typ, v.Append(nil))

@@ -26,6 +26,9 @@ func (o *Object) Digest() (digest uint64, large bool) {
 		o.large.applyPending()
 		digest = o.large.rows.layout.subtreeDigest(o.large.rows.node)
 	}
+	if o.large.ordered {
+		digest = statehash.Words(digest, int64(statehash.Bytes(o.large.positions)))
+	}
 	return statehash.Words(digest, int64(o.typ), int64(o.large.Len()), o.until), true
 }
 

@@ -14,7 +14,7 @@ import (
 // slice, and a large one is a tree of pages. For long strings, see long_string.go.
 type Object struct {
 	until int64 // expiry time in unix ns, or Forever
-	typ   Type  // 0 until a value is set
+	typ   Type  // the stored type, which may have orderedFlag; 0 until a value is set
 
 	isCopy   bool // the Object was filled by CopyTo
 	diverged bool // for a copy: its large value is no longer shared with the original Object
@@ -41,7 +41,7 @@ const (
 // AppendWhole appends an encoded change that replaces an Object's whole value with v.
 func AppendWhole(dst []byte, v *Value, until int64) []byte {
 	dst = binary.AppendUvarint(append(dst, changeWhole), uint64(until))
-	return v.Append(append(dst, byte(v.Type)))
+	return v.Append(append(dst, byte(v.storedType())))
 }
 
 // AppendLife appends an encoded change that sets an Object's expiry time.
@@ -52,7 +52,7 @@ func AppendLife(dst []byte, until int64) []byte {
 // AppendChange appends an encoded change that writes v's modifications back to the Object that v was opened from.
 // It holds either the recorded row changes or the whole value.
 func AppendChange(dst []byte, v *Value, until int64) []byte {
-	if !v.paged || v.Size() <= pageBytes || len(v.Changes) >= v.Size() {
+	if !v.paged || v.becameOrdered || v.Size() <= pageBytes || len(v.Changes) >= v.Size() {
 		return AppendWhole(dst, v, until)
 	}
 	return append(append(dst, changeRows), v.Changes...)
@@ -62,7 +62,7 @@ func AppendChange(dst []byte, v *Value, until int64) []byte {
 func IsWhole(change []byte) bool { return change[0] == changeWhole }
 
 // Type returns the type of the stored value.
-func (o *Object) Type() Type { return o.typ }
+func (o *Object) Type() Type { return o.typ &^ orderedFlag }
 
 // Open initializes v as a copy-on-write view of o's value. Modifying v does not affect o, and o must not change
 // while v is in use.
@@ -182,6 +182,9 @@ func (o *Object) GrowBy(c *limit.Change) int {
 		for len(b) > 0 {
 			change, rest, _ := decodeChange(b)
 			n += len(change.b) * change.times
+			if o.large.ordered && len(change.b) > 0 {
+				n += positionBytes + 1 // the permutation's length may need another byte too
+			}
 			b = rest
 		}
 		after = pagedMemoryUsage(o.typ, n)
@@ -206,6 +209,7 @@ func (o *Object) Change(c *limit.Change) (ended int) {
 		o.until = int64(until)
 	case changeRows:
 		o.large.applyRowChanges(b)
+		o.typ = o.large.storedType()
 	case changeText:
 		offset, part, _ := uvarint(b)
 		o.large.writeText(int(offset), part)
@@ -240,8 +244,9 @@ func (o *Object) set(until int64, typ Type, b []byte) {
 		o.large.writeText(0, b)
 		return
 	}
-	o.large = &Value{Type: typ}
-	o.large.rows.copyFromBytes(layouts[typ], b)
+	o.large = new(Value)
+	b = o.large.openOrder(typ, b)
+	o.large.rows.copyFromBytes(layouts[o.large.Type], b)
 	o.large.buildIndex()
 }
 
@@ -285,7 +290,7 @@ func (o *Object) CopyTo(dst limit.Object) {
 	d := dst.(*Object)
 	if v := d.large; v != nil {
 		v.pending.reset()
-		*v = Value{Changes: v.Changes[:0], pending: v.pending}
+		*v = Value{Changes: v.Changes[:0], pending: v.pending, positions: v.positions}
 		spareValues.Put(v)
 	}
 	d.until, d.typ, d.small, d.large = o.until, o.typ, append(d.small[:0], o.small...), nil
@@ -325,6 +330,7 @@ func (v *Value) borrowFrom(from *Value) {
 	v.Type, v.text, v.textDigest = from.Type, from.text, from.textDigest
 	v.Changes, v.borrowed, v.paged = v.Changes[:0], true, true
 	v.pending.copyFrom(&from.pending)
+	v.copyOrderFrom(from)
 	v.rows.borrowFrom(&from.rows)
 	v.index.borrowFrom(&from.index)
 }

@@ -203,6 +203,9 @@ func Check(t Type, b []byte) error {
 	if t == String {
 		return nil
 	}
+	if t&orderedFlag != 0 {
+		return checkOrdered(t&^orderedFlag, b)
+	}
 	if t < String || t > Hash {
 		return fmt.Errorf("%w: unknown value type %d", ErrDamaged, t)
 	}
@@ -220,6 +223,9 @@ func Check(t Type, b []byte) error {
 func (v *Value) Append(dst []byte) []byte {
 	if v.Type == String {
 		return append(dst, v.text...)
+	}
+	if v.ordered {
+		dst = appendText(dst, v.positions)
 	}
 	v.applyPendingIfNeeded()
 	if len(v.pending.changes) == 0 {

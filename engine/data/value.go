@@ -57,6 +57,13 @@ type Value struct {
 	borrowed bool // the pages or the long string are still shared and unmodified
 	pending  pendingChanges
 
+	// The insertion order of a hash or set: see insertion_order.go.
+	positions     []byte // each row's position in a reply, by rank; valid only if ordered is set
+	orderBuf      []Row
+	ordered       bool
+	becameOrdered bool // since Open, which Changes does not record
+	KeepOrder     bool // the value may become ordered, which needs OrderLevel
+
 	Record  bool   // append each change to Changes
 	Changes []byte // the recorded changes, in the form that Apply takes
 }
@@ -64,7 +71,8 @@ type Value struct {
 // Open initializes v from b, which was encoded by Append. An empty b gives an empty value. v may alias b until v is
 // first modified.
 func (v *Value) Open(t Type, b []byte) {
-	v.Type, v.Changes, v.callbackRow = t, v.Changes[:0], Row{}
+	b = v.openOrder(t, b)
+	v.Changes, v.callbackRow = v.Changes[:0], Row{}
 	v.pending.reset()
 	if v.paged || v.index.node != nil {
 		v.rows.subtree, v.rows.size, v.index, v.paged, v.borrowed = subtree{}, 0, rowTree{}, false, false
@@ -74,7 +82,7 @@ func (v *Value) Open(t Type, b []byte) {
 		return
 	}
 	v.text = nil
-	v.rows.initFromBytes(layouts[t], b)
+	v.rows.initFromBytes(layouts[v.Type], b)
 	v.buildIndex()
 }
 
@@ -83,7 +91,7 @@ func (v *Value) Size() int {
 	if v.Type == String {
 		return len(v.text)
 	}
-	return v.rows.size + v.pending.size
+	return v.orderSize() + v.rows.size + v.pending.size
 }
 
 // Copy returns a copy of v that does not alias the bytes passed to Open. Large values are cheap to copy, because
@@ -93,7 +101,9 @@ func (v *Value) Copy() *Value {
 	if v.Type == String {
 		return &Value{Type: String, text: slices.Clone(v.text)}
 	}
-	return &Value{Type: v.Type, rows: v.rows.cloneShared(), index: v.index.cloneShared()}
+	c := &Value{Type: v.Type, rows: v.rows.cloneShared(), index: v.index.cloneShared()}
+	c.copyOrderFrom(v)
+	return c
 }
 
 // Len returns the number of rows, or of bytes in a string. When a value has no rows left, the caller must delete the
@@ -206,6 +216,8 @@ func (v *Value) Put(row *Row) (added bool) {
 	n := 0
 	if found {
 		n = 1
+	} else if v.needsOrder(row, s.rank) {
+		v.startOrder()
 	}
 	v.replaceRows(s, n, row)
 	return !found
@@ -282,10 +294,10 @@ func (v *Value) Remove(rank, n int) {
 }
 
 // RemoveAll removes the rows at the given ranks, which must be ascending. To remove more than an eighth of the rows
-// it rewrites the remaining ones, which is faster.
+// it rewrites the remaining ones, which is faster, but would lose an insertion order.
 func (v *Value) RemoveAll(ranks []int) {
 	v.applyPendingIfNeeded()
-	if len(ranks) <= v.Len()/8 {
+	if v.ordered || len(ranks) <= v.Len()/8 {
 		for _, rank := range slices.Backward(ranks) {
 			v.Remove(rank, 1)
 		}

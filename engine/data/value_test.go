@@ -21,6 +21,44 @@ import (
 type model struct {
 	typ  Type
 	rows []Row
+
+	inserted []string // the texts of a hash or set, as Redis lists them; valid if listpack is set
+	listpack bool     // Redis would still keep the value as a listpack or an intset
+	intset   bool
+}
+
+// newModel returns an empty model. If keepsOrder is set, it also follows the insertion order.
+func newModel(typ Type, keepsOrder bool) *model {
+	return &model{typ: typ, listpack: keepsOrder && (typ == Hash || typ == Set), intset: typ == Set}
+}
+
+// recordInsertion adds a new field or member to the insertion order.
+func (m *model) recordInsertion(text string) {
+	m.dropRemovedTexts()
+	m.inserted = append(m.inserted, text)
+	m.listpack = m.listpack && len(m.inserted) <= maxListpackRows
+	_, isInteger := ParseInt([]byte(text))
+	m.intset = m.intset && isInteger
+	if m.intset {
+		slices.SortFunc(m.inserted, func(a, b string) int {
+			x, _ := strconv.Atoi(a)
+			y, _ := strconv.Atoi(b)
+			return cmp.Compare(x, y)
+		})
+	}
+}
+
+func (m *model) dropRemovedTexts() {
+	m.inserted = slices.DeleteFunc(m.inserted, func(text string) bool { return m.find(text) < 0 })
+}
+
+func (m *model) checkOrder(t rapid.TB, v *Value) {
+	m.dropRemovedTexts()
+	var got []string
+	v.EachInOrder(func(r *Row) { got = append(got, string(r.Text)) })
+	if !slices.Equal(got, m.inserted) {
+		t.Fatalf("the order is %.20q, want %.20q", got, m.inserted)
+	}
 }
 
 func (m *model) find(text string) int {
@@ -34,6 +72,8 @@ func (m *model) put(r Row) (added bool) {
 			return false
 		}
 		m.rows = slices.Delete(m.rows, i, i+1)
+	} else if m.listpack {
+		m.recordInsertion(string(r.Text))
 	}
 	at, _ := slices.BinarySearchFunc(m.rows, r, func(a, b Row) int {
 		if m.typ == SortedSet && a.Score != b.Score {
@@ -76,6 +116,9 @@ func (m *model) check(t rapid.TB, v *Value) {
 	if i != 0 {
 		t.Fatalf("%d rows were not shown", i)
 	}
+	if m.listpack {
+		m.checkOrder(t, v)
+	}
 }
 
 // TestModel does the same to a value, to a copy that follows its changes, and to a plain
@@ -85,13 +128,16 @@ func TestModel(t *testing.T) { compareValueWithModel(t, checkSome) }
 func compareValueWithModel(t *testing.T, checkProperty func(rapid.TB, func(*rapid.T))) {
 	texts := rapid.OneOf(
 		rapid.Custom(func(t *rapid.T) string { return fmt.Sprint("member:", rapid.IntRange(0, 400).Draw(t, "i")) }),
+		rapid.Custom(func(t *rapid.T) string { return fmt.Sprint(rapid.IntRange(-20, 120).Draw(t, "integer")) }),
 		rapid.Custom(func(t *rapid.T) string { return strings.Repeat("x", rapid.IntRange(0, 300).Draw(t, "n")) }),
 	)
 	scores := rapid.OneOf(rapid.Float64Range(-3, 3), rapid.Custom(func(t *rapid.T) float64 { return float64(rapid.IntRange(0, 5).Draw(t, "s")) }),
 		rapid.SampledFrom([]float64{math.Inf(1), math.Inf(-1), math.MaxFloat64}))
 	checkProperty(t, func(t *rapid.T) {
-		m := &model{typ: rapid.SampledFrom([]Type{List, Set, SortedSet, Hash}).Draw(t, "type")}
+		keepsOrder := rapid.Bool().Draw(t, "keeps order")
+		m := newModel(rapid.SampledFrom([]Type{List, Set, SortedSet, Hash}).Draw(t, "type"), keepsOrder)
 		var v, follower, earlier Value
+		v.KeepOrder = keepsOrder
 		v.Open(m.typ, nil)
 		follower.Open(m.typ, nil)
 		v.Record = true
@@ -115,9 +161,9 @@ func compareValueWithModel(t *testing.T, checkProperty func(rapid.TB, func(*rapi
 				kept, keptRows = v.Copy(), slices.Clone(m.rows)
 			case what == 2:
 				// As a table does with what lies in a record.
-				b := v.Append(nil)
-				if len(b) > 0 {
-					if err := Check(m.typ, b); err != nil {
+				b, stored := v.Append(nil), v.storedType()
+				if v.Len() > 0 {
+					if err := Check(stored, b); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -125,13 +171,16 @@ func compareValueWithModel(t *testing.T, checkProperty func(rapid.TB, func(*rapi
 					t.Fatal(err)
 				}
 				follower.Apply(v.Changes)
+				if v.becameOrdered {
+					follower.Open(stored, b)
+				}
 				if !bytes.Equal(b, follower.Append(nil)) {
 					t.Fatal("the changes make another value")
 				}
-				v.Open(m.typ, b)
-				if len(b) > 0 && rapid.Bool().Draw(t, "kept by a table") {
+				v.Open(stored, b)
+				if v.Len() > 0 && rapid.Bool().Draw(t, "kept by a table") {
 					var o Object
-					o.set(math.MaxInt64, m.typ, b)
+					o.set(math.MaxInt64, stored, b)
 					o.Open(&v)
 				}
 			case what == 4:
@@ -214,10 +263,10 @@ func compareValueWithModel(t *testing.T, checkProperty func(rapid.TB, func(*rapi
 		}
 		m.check(t, &v)
 		if kept != nil {
-			(&model{m.typ, keptRows}).check(t, kept)
+			(&model{typ: m.typ, rows: keptRows}).check(t, kept)
 		}
 		b := v.Append(nil)
-		earlier.Open(m.typ, b)
+		earlier.Open(v.storedType(), b)
 		m.check(t, &earlier)
 		if v.Size() != len(b) {
 			t.Fatalf("Size() = %d of %d", v.Size(), len(b))
@@ -255,16 +304,18 @@ func TestOneChangeNeedsNoPages(t *testing.T) {
 
 // TestSmallAllocates nothing: a value in a record is changed in memory that is there.
 func TestSmallAllocates(t *testing.T) {
-	var v Value
+	v := Value{KeepOrder: true}
 	v.Open(Hash, nil)
 	v.Put(&Row{Text: []byte("tokens"), Value: []byte("10")})
 	v.Put(&Row{Text: []byte("last"), Value: []byte("1700000000")})
 	b, out := v.Append(nil), make([]byte, 0, 100)
 	row := Row{Text: []byte("tokens"), Value: []byte("9.5")}
 	if n := testing.AllocsPerRun(100, func() {
-		v.Open(Hash, b)
+		v.Open(Hash|orderedFlag, b)
 		v.Get(row.Text)
 		v.Put(&row)
+		v.Put(&Row{Text: []byte("new")})
+		v.EachInOrder(func(*Row) {})
 		out = v.Append(out[:0])
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
@@ -275,6 +326,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(uint8(Hash), []byte("\x01a\x01b"), []byte("\x00\x01\x00"))
 	f.Add(uint8(SortedSet), []byte("\x00\x00\x00\x00\x00\x00\x00\x00\x01b"), []byte("\x00\x01\x00"))
 	f.Add(uint8(List), []byte("\x01a"), []byte("\x01\x00\x00\x07\x02\x01b"))
+	f.Add(uint8(Set|orderedFlag), []byte("\x04\x01\x00\x00\x00\x01a\x01b"), []byte("\x00\x01\x04\x01A\x01B"))
 	f.Add(uint8(String), []byte("a"), []byte("\x00\x01\x00"))
 	f.Fuzz(func(t *testing.T, typ uint8, b, changes []byte) {
 		if Check(Type(typ), b) != nil {
@@ -289,6 +341,7 @@ func FuzzDecode(f *testing.F) {
 			v.Apply(changes)
 			if v.Size() < 1<<20 { // a run is a few bytes
 				v.Append(nil)
+				v.EachInOrder(func(*Row) {})
 			}
 		}
 	})
@@ -319,14 +372,14 @@ func BenchmarkSlidingLog(b *testing.B) {
 }
 
 func BenchmarkHash(b *testing.B) {
-	var v Value
+	v := Value{KeepOrder: true}
 	v.Open(Hash, nil)
 	v.Put(&Row{Text: []byte("tokens"), Value: []byte("10")})
 	v.Put(&Row{Text: []byte("last"), Value: []byte("1700000000")})
 	in, out := v.Append(nil), make([]byte, 0, 100)
 	row := Row{Text: []byte("tokens"), Value: []byte("9.5")}
 	for b.Loop() {
-		v.Open(Hash, in)
+		v.Open(Hash|orderedFlag, in)
 		v.Get(row.Text)
 		v.Put(&row)
 		out = v.Append(out[:0])
@@ -338,7 +391,7 @@ func BenchmarkHash(b *testing.B) {
 func TestGrowBy(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var o Object
-		v := Value{Record: true}
+		v := Value{Record: true, KeepOrder: rapid.Bool().Draw(t, "keeps order")}
 		typ := rapid.SampledFrom([]Type{List, Set, SortedSet, Hash}).Draw(t, "type")
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
 			if o.typ == 0 {

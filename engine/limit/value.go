@@ -13,7 +13,7 @@ type leveledObject interface {
 // Level returns the format level required to read the value. A limit of 0 needs a higher level, because older
 // releases reject it as corrupt.
 func (v *Value) Level() int {
-	if v.Kind < KindCalendar {
+	if v.Kind < KindData {
 		return v.Kind.Level()
 	}
 	zeroLimit := v.Limit.A == 0 && v.Kind.allowsZeroLimit()

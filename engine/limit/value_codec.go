@@ -43,7 +43,7 @@ func LevelOf(value []byte) int {
 	}
 	k, units := Kind(value[1]), d.readUvarint()
 	switch {
-	case k < KindCalendar:
+	case k < KindData:
 	case k == kindOverage:
 		return overageLevel
 	case units == 0 && k.allowsZeroLimit():

@@ -26,19 +26,13 @@ func TestMembersDifferBetweenRuns(t *testing.T) {
 }
 
 func TestUnpromisedReplies(t *testing.T) {
-	const hash = "redis.call('HSET', 'h', 'tokens', 5, 'last', 9) "
 	for _, c := range []struct{ name, source, want string }{
 		{"an address identifies a table", "local a, b = {}, {} return {tostring(tostring(a) == tostring(a)), tostring(tostring(a) == tostring(b)), #tostring(a)}", "true false 21"},
 		{"a seed repeats", "local function draw(s) math.randomseed(s) return math.random() end return {tostring(draw(1) == draw(1)), tostring(draw(1) == draw(2))}", "true false"},
 		{"TTL rounds to the nearest second", "local function ttl(ms) redis.call('SET', 'k', 1, 'PX', ms) return redis.call('TTL', 'k') end return {ttl(499), ttl(500), ttl(1499), ttl(1500)}", "0 1 1 2"},
 		{"ZSCAN is ordered by score", "redis.call('ZADD', 'z', 2, 'a', 1, 'b') return redis.call('ZSCAN', 'z', 0, 'COUNT', 1)[2]", "b 1 a 2"},
-
-		// Documented differences.
-		{"HGETALL is sorted", hash + "return redis.call('HGETALL', 'h')", "last 9 tokens 5"},
-		{"HKEYS is sorted", hash + "return redis.call('HKEYS', 'h')", "last tokens"},
-		{"HVALS is sorted by field", hash + "return redis.call('HVALS', 'h')", "9 5"},
-		{"HSCAN is sorted", hash + "return redis.call('HSCAN', 'h', 0, 'COUNT', 1)[2]", "last 9 tokens 5"},
-		{"SMEMBERS is sorted as text", "redis.call('SADD', 's', 9, 10) return redis.call('SMEMBERS', 's')", "10 9"},
+		{"a hash keeps the order written", "redis.call('HSET', 'h', 'tokens', 5, 'last', 9) return redis.call('HGETALL', 'h')", "tokens 5 last 9"},
+		{"a set of integers is ordered by value", "redis.call('SADD', 's', 10, 9) return redis.call('SMEMBERS', 's')", "9 10"},
 	} {
 		got := newNode(t).do(2, "EVAL", "return table.concat((function() "+c.source+" end)(), ' ')", "0")
 		if !strings.HasSuffix(got, "\n"+c.want+"\r\n") {

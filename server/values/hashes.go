@@ -25,7 +25,7 @@ var hashRows = []commandRow{
 	{"hincrby", "0.2.0", 4, write, "key field increment", "Adds to a number in a field and replies it", hincrby, first, readsAndWrites},
 	{"hincrbyfloat", "0.2.0", 4, write, "key field increment", "Adds to a number in a field that may have a fraction and replies it", hincrbyfloat, first, readsAndWrites},
 	{"hrandfield", "0.2.0", -2, command.ReadOnly | slow, "key [count [WITHVALUES]]", "Replies fields of a hash at random", func(c *command.Ctx) { runRandomMember(c, data.Hash, "WITHVALUES") }, first, readsValue},
-	{"hscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all fields of a hash with their values, in one step", func(c *command.Ctx) { runCollectionScan(c, data.Hash) }, first, readsValue},
+	{"hscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Replies all fields of a hash with their values, in one step", func(c *command.Ctx) { runCollectionScan(c, data.Hash) }, first, readsValue},
 }
 
 func hset(c *command.Ctx) {
@@ -102,7 +102,7 @@ func writeHashContents(c *command.Ctx, fields, values bool) {
 	} else {
 		c.W.Array(v.Len())
 	}
-	v.Each(0, v.Len(), false, func(row *data.Row) {
+	v.EachInOrder(func(row *data.Row) {
 		if fields {
 			c.W.Bulk(row.Text)
 		}
@@ -260,7 +260,16 @@ func runRandomMember(c *command.Ctx, t data.Type, withOption string) {
 	}
 	ranks := sampleDistinctIndexes(int(min(count, int64(v.Len()))), v.Len())
 	writeRowsHeader(c, t, len(ranks), withValues)
-	v.Pick(ranks, func(row *data.Row) { writeRow(c, t, row, withValues) })
+	pickRows(v, ranks, func(row *data.Row) { writeRow(c, t, row, withValues) })
+}
+
+// pickRows is like Value.Pick for distinct ranks. A sample of all rows comes in their usual order, as in Redis.
+func pickRows(v *data.Value, ranks []int, f func(*data.Row)) {
+	if len(ranks) == v.Len() {
+		v.EachInOrder(f)
+	} else {
+		v.Pick(ranks, f)
+	}
 }
 
 // sampleWithReplacement calls f with n rows, each chosen independently at random. Value.Pick needs sorted indexes,
@@ -337,7 +346,8 @@ func runCollectionScan(c *command.Ctx, t data.Type) {
 		return
 	}
 	var pattern []byte
-	for opts := c.Args[3:]; len(opts) > 0; opts = opts[2:] {
+	withValues := t != data.Set
+	for opts := c.Args[3:]; len(opts) > 0; {
 		switch {
 		case len(opts) > 1 && isOption(opts[0], "MATCH"):
 			pattern = opts[1]
@@ -345,6 +355,7 @@ func runCollectionScan(c *command.Ctx, t data.Type) {
 				c.W.Error(command.ErrPattern(pattern))
 				return
 			}
+			opts = opts[2:]
 		case len(opts) > 1 && isOption(opts[0], "COUNT"):
 			if n, ok := parseIntArg(c, opts[1]); !ok {
 				return
@@ -352,6 +363,14 @@ func runCollectionScan(c *command.Ctx, t data.Type) {
 				c.W.Error(command.ErrSyntax)
 				return
 			}
+			opts = opts[2:]
+		case isOption(opts[0], "NOVALUES"):
+			if t != data.Hash {
+				c.W.Error("ERR NOVALUES option can only be used in HSCAN")
+				return
+			}
+			withValues = false
+			opts = opts[1:]
 		default:
 			c.W.Error(command.ErrSyntax)
 			return
@@ -370,20 +389,19 @@ func runCollectionScan(c *command.Ctx, t data.Type) {
 	})
 	c.W.Array(2)
 	c.W.BulkString("0")
-	if t != data.Set {
+	if withValues {
 		n *= 2
 	}
 	c.W.Array(n)
-	v.Each(0, v.Len(), false, func(row *data.Row) {
+	v.EachInOrder(func(row *data.Row) {
 		if !matches(row) {
 			return
 		}
 		c.W.Bulk(row.Text)
-		switch t {
-		case data.Hash:
-			c.W.Bulk(row.Value)
-		case data.SortedSet:
+		if t == data.SortedSet {
 			c.W.BulkDouble(row.Score)
+		} else if withValues {
+			c.W.Bulk(row.Value)
 		}
 	})
 }

@@ -47,7 +47,7 @@ func smismember(c *command.Ctx) {
 func smembers(c *command.Ctx) {
 	if v, _, ok := openValue(c, c.Args[1], data.Set); ok {
 		c.W.Set(v.Len())
-		v.Each(0, v.Len(), false, func(row *data.Row) { c.W.Bulk(row.Text) })
+		v.EachInOrder(func(row *data.Row) { c.W.Bulk(row.Text) })
 	}
 }
 
@@ -72,7 +72,7 @@ func spop(c *command.Ctx) {
 		return
 	}
 	ranks := sampleDistinctIndexes(n, v.Len())
-	v.Pick(ranks, func(row *data.Row) { c.W.Bulk(row.Text) })
+	pickRows(v, ranks, func(row *data.Row) { c.W.Bulk(row.Text) })
 	v.RemoveAll(ranks)
 	saveAfterReply(c, v, before)
 }

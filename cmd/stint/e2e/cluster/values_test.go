@@ -76,6 +76,8 @@ var values = []value{
 	{name: "borrower", setup: "BORROW loans KEY me 7 TTL 1h", read: "BORROW loans KEY me 2 TTL 1h", number: at(0)},
 	{name: "text", setup: "SET KEY \x00é\xff", read: "GET KEY"},
 	{name: "fields", setup: "HSET KEY a 1 b two", read: "HMGET KEY a b c"},
+	{name: "field-order", setup: "HSET KEY b 1 c 2 a 3", read: "HGETALL KEY"},
+	{name: "member-order", setup: "SADD KEY b c a", read: "SMEMBERS KEY"},
 	{name: "items", setup: "DEL KEY; RPUSH KEY c a b a", read: "LRANGE KEY 0 -1"},
 	{name: "members", setup: "SADD KEY a 2", read: "SMISMEMBER KEY a 2 c"},
 	{name: "scores", setup: "ZADD KEY 1.5 a -inf b 1.5 c", read: "ZRANGE KEY 0 -1 WITHSCORES"},
