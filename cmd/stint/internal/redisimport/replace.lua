@@ -21,5 +21,17 @@ if write == 'SET' then
 end
 redis.call('DEL', key)
 redis.call(write, key, unpack(ARGV, 5))
+
+-- A set sorts its integers until it gets another member. If that has changed the order of a set that Redis can keep
+-- as a listpack, write it again behind a placeholder, which is longer than any member and no integer.
+if write == 'SADD' and #ARGV - 4 <= 128 then
+  local members = table.concat(ARGV, ' ', 5)
+  if #members <= 128 * 65 and table.concat(redis.call('SMEMBERS', key), ' ') ~= members then
+    local placeholder = members .. ' '
+    redis.call('DEL', key)
+    redis.call('SADD', key, placeholder, unpack(ARGV, 5))
+    redis.call('SREM', key, placeholder)
+  end
+end
 if expiry ~= '-1' then redis.call('PEXPIREAT', key, expiry) end
 return 1

@@ -31,21 +31,17 @@ var (
 	kinds = map[string]*kind{"string": stringKind, "hash": hashKind, "list": listKind, "set": setKind, "zset": zsetKind}
 )
 
-// value is a key's content in canonical form, so that values from different servers can be compared.
+// value is a key's content. A hash or set has the order in which its server listed it, so that the copy keeps that
+// order.
 type value struct {
 	kind     *kind
 	elements []string // the arguments of kind.write
 }
 
-// decodeValue converts the reply to the k.read command into a canonical value.
+// decodeValue converts the reply to the k.read command into a value.
 func decodeValue(k *kind, r resp.Reply) value {
 	elements := replyStrings(r)
-	switch k {
-	case setKind:
-		slices.Sort(elements)
-	case hashKind:
-		elements = slices.Concat(slices.SortedFunc(slices.Chunk(elements, 2), func(a, b []string) int { return strings.Compare(a[0], b[0]) })...)
-	case zsetKind:
+	if k == zsetKind {
 		for i := 0; i+1 < len(elements); i += 2 {
 			elements[i], elements[i+1] = canonicalizeScore(elements[i+1]), elements[i]
 		}
@@ -77,8 +73,21 @@ func canonicalizeScore(score string) string {
 	return strconv.FormatFloat(f, 'g', -1, 64)
 }
 
+// canonicalElements returns the elements in an order that is the same for all servers, which list large hashes and
+// sets differently.
+func (v value) canonicalElements() []string {
+	switch v.kind {
+	case setKind:
+		return slices.Sorted(slices.Values(v.elements))
+	case hashKind:
+		byField := func(a, b []string) int { return strings.Compare(a[0], b[0]) }
+		return slices.Concat(slices.SortedFunc(slices.Chunk(v.elements, 2), byField)...)
+	}
+	return v.elements
+}
+
 func (v value) equal(other value) bool {
-	return v.kind == other.kind && slices.Equal(v.elements, other.elements)
+	return v.kind == other.kind && slices.Equal(v.canonicalElements(), other.canonicalElements())
 }
 
 // size returns about how many bytes the value takes in a Raft entry, and the length of its longest element.
@@ -96,7 +105,7 @@ func (v value) digest(db int, key string) uint64 {
 	add := func(word string) { b = append(binary.AppendUvarint(b, uint64(len(word))), word...) }
 	add(key)
 	add(v.kind.name)
-	for _, word := range v.elements {
+	for _, word := range v.canonicalElements() {
 		add(word)
 	}
 	sum := sha256.Sum256(b)
