@@ -100,6 +100,11 @@ hstrlen H F
 hincrby H F I
 hincrbyfloat H F R
 hrandfield H 0
+hrandfield H 100000
+hscan H 0
+hscan H 0 MATCH f* COUNT 1
+hscan H 0 NOVALUES
+hscan H 0 novalues MATCH *a*
 lpush L {V}
 rpush L {V}
 lpushx L {V}
@@ -125,13 +130,18 @@ lmove L L LEFT RIGHT
 lmove L L right left
 rpoplpush L L
 sadd E {V}
+sadd E {X}
+sadd E I
 srem E {V}
+srem E {X}
+sscan E 0
 scard E
 sismember E V
 smismember E {V}
 smembers E
 spop E 100000
 srandmember E 0
+srandmember E 100000
 zadd Z {R V}
 zadd Z {I V}
 zadd Z {G V}
@@ -253,7 +263,7 @@ func (g *generator) timeless() []string {
 	for {
 		words := g.fill(g.pick(templates...))
 		name := strings.ToUpper(words[0])
-		if unordered[name] == 0 && !strings.HasSuffix(name, "TTL") && !strings.HasSuffix(name, "EXPIRETIME") {
+		if unordered[name] == 0 && !isScan(name) && !strings.HasSuffix(name, "TTL") && !strings.HasSuffix(name, "EXPIRETIME") {
 			return words
 		}
 	}

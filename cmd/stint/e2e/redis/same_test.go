@@ -49,7 +49,10 @@ func sameAsRedis(t *testing.T, length time.Duration) {
 	startStint(t, "--addr", "unix:"+stintSocket, "--durability", durability, "--dir", dir+"/state")
 	redis, stint := dial(t, redisSocket), dial(t, stintSocket)
 
-	began, commands, differ := time.Now(), 0, 0
+	redis.do("HSET", "probe", "field", "value")
+	hasNoValues := !strings.HasPrefix(redis.do("HSCAN", "probe", "0", "NOVALUES"), "-") // since Redis 7.4
+
+	began, commands, inOrder, differ := time.Now(), 0, 0, 0
 	for s := first; time.Since(began) < length && differ < 20; s++ {
 		g := &generator{Rand: rand.New(rand.NewPCG(s, 0))}
 		for _, c := range []*conn{redis, stint} {
@@ -62,11 +65,24 @@ func sameAsRedis(t *testing.T, length time.Duration) {
 	commands:
 		for range round {
 			for _, words := range g.next() {
+				name := strings.ToUpper(words[0])
+				group := unordered[name]
+				listsRows := isScan(name) || (group > 0 && name != "KEYS" && name != "SPOP")
+				noValues := isScan(name) && len(words) > 3 && strings.EqualFold(words[3], "NOVALUES")
+				switch {
+				case noValues && !hasNoValues:
+					continue
+				case listsRows && redis.keepsOrder(words[1]):
+					group = 0
+					inOrder++
+				case isScan(name): // Redis scans a hash table in several steps
+					continue
+				}
 				commands++
 				sent = append(sent, fmt.Sprintf("%q", words))
 				asked := time.Now()
-				want := redis.do(words...)
-				got := stint.do(words...)
+				want := redis.doSorted(group, words...)
+				got := stint.doSorted(group, words...)
 				if want != got && parted(words, want) {
 					break commands
 				}
@@ -83,7 +99,7 @@ func sameAsRedis(t *testing.T, length time.Duration) {
 			}
 		}
 	}
-	t.Logf("%d commands from seed %d on: %d answered otherwise", commands, first, differ)
+	t.Logf("%d commands from seed %d on, %d of them in the order of a hash or set: %d answered otherwise", commands, first, inOrder, differ)
 }
 
 // about are the last commands that had a word in common with one that differs.
@@ -125,21 +141,31 @@ func dial(t *testing.T, path string) *conn {
 	return &conn{c, bufio.NewReader(c)}
 }
 
-// do sends a command and returns its reply as it came, an unordered one sorted.
-func (c *conn) do(words ...string) string {
+// do sends a command and returns its reply as it came.
+func (c *conn) do(words ...string) string { return c.doSorted(0, words...) }
+
+// doSorted is like do, but sorts an array reply in groups of that many elements, unless group is 0.
+func (c *conn) doSorted(group int, words ...string) string {
 	fmt.Fprintf(c, "*%d\r\n", len(words))
 	for _, w := range words {
 		fmt.Fprintf(c, "$%d\r\n%s\r\n", len(w), w)
 	}
-	reply, err := c.read(unordered[strings.ToUpper(words[0])])
+	reply, err := c.read(group)
 	if err != nil {
 		return "no reply: " + err.Error()
 	}
 	return reply
 }
 
-// unordered replies are lists of single values or of pairs.
-var unordered = map[string]int{"HGETALL": 2, "HKEYS": 1, "HVALS": 1, "SMEMBERS": 1, "KEYS": 1, "SPOP": 1}
+// unordered has the commands whose replies may have no defined order, with the number of elements per row.
+var unordered = map[string]int{"HGETALL": 2, "HKEYS": 1, "HVALS": 1, "HRANDFIELD": 1, "SMEMBERS": 1, "SRANDMEMBER": 1, "KEYS": 1, "SPOP": 1}
+
+func isScan(name string) bool { return name == "HSCAN" || name == "SSCAN" }
+
+// keepsOrder reports whether Redis defines the order of a key's rows, which it does except in a hash table.
+func (c *conn) keepsOrder(key string) bool {
+	return !strings.Contains(c.do("OBJECT", "ENCODING", key), "hashtable")
+}
 
 func (c *conn) read(group int) (string, error) {
 	line, err := c.r.ReadString('\n')
