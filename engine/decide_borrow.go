@@ -38,7 +38,8 @@ type Borrowing struct {
 	// override.
 	AnyCaller bool
 	// AnyUnblocked means that the tokens will serve requests that set Policy.UnlessBlocked. It asks Borrow to fill
-	// in Grant.AddressBlocks.
+	// in Grant.AddressBlocks. Nothing is then lent to a key that is an address with an override, because the
+	// override does not apply to all of those requests.
 	AnyUnblocked bool
 }
 
@@ -78,6 +79,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	if (q.AnyCaller || q.AnyUnblocked) && p.Usual != nil {
 		n, _ := tx.ks.addressOverrideCounts(key)
 		lends = lends && (!q.AnyCaller || n.all.Load() == 0)
+		lends = lends && (!q.AnyUnblocked || !tx.limitDependsOnCaller(p, key))
 		g.AddressBlocks = q.AnyUnblocked && n.blocks.Load() > 0
 	}
 	overruled := false // whether an override or a ban has already set g.Decision

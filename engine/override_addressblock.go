@@ -23,7 +23,7 @@ func (tx *Tx) addressBlockedUntil(p *Policy, key []byte, decide bool) int64 {
 	if !p.UnlessBlocked.IsValid() || p.Overrides == 0 {
 		return 0
 	}
-	s, _, _ := tx.networkOverrides(p, key[:bytes.IndexByte(key, ':')+1], p.UnlessBlocked, nil, decide)
+	s, _, _ := tx.networkOverrides(p, key[:bytes.IndexByte(key, ':')+1], networkQuery{from: p.UnlessBlocked}, decide)
 	return s.BlockedUntil()
 }
 
@@ -40,6 +40,16 @@ func (tx *Tx) denyBlockedAddress(d *Decision, p *Policy, key []byte, s *layers.S
 	if v := &tx.v; v.Ban > 0 {
 		*d = Decision{Result: banResult(v.Ban, v.Expiry(), p.Admits(), tx.now), Reason: ReasonBanned}
 	}
+}
+
+// limitDependsOnCaller reports whether requests for key may get different limits, depending on their
+// Policy.UnlessBlocked address: see effectiveOverrides.
+func (tx *Tx) limitDependsOnCaller(p *Policy, key []byte) bool {
+	if _, isAddress := policy.ParseNetwork(key[bytes.IndexByte(key, ':')+1:]); !isAddress {
+		return false
+	}
+	s, _ := tx.effectiveOverrides(p, key, true)
+	return s.HasRule() && s.BlockedUntil() == 0
 }
 
 // countAddressBlock is like countAddressOverride, but counts only the records that contain a block. An expired

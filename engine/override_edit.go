@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"net/netip"
+	"slices"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/layers"
@@ -41,22 +42,19 @@ func (l Layers) List() []Override {
 //   - A permanent limit or exemption replaces all other overrides.
 //   - A temporary limit or exemption replaces temporary overrides that end no later or differ only in their end time.
 //   - A block replaces the blocks that end no later.
-//   - A raise replaces nothing, and lifts no block. Under a policy without tiers it is stored as the resulting limit.
+//   - A raise replaces nothing, and lifts no block. It stays relative, so it follows the limit beneath it.
 //
 // With keepBlock the key's blocks stay above the new override. The billing day stays unless o has one. If o has
 // nothing but a day, all layers stay.
 //
-// Errors: ErrOOM, ErrKey, ErrCatalog, and an error for a raise that would be too high or have no effect. After an
-// error nothing has changed.
+// Errors: ErrOOM, ErrKey, ErrCatalog, an error for a raise that would be too high or have no effect, and one for a
+// temporary limit whose shorter window would erase the key's count. After an error nothing has changed.
 func (l Layers) Push(o Override, keepBlock bool) error {
 	tx := l.tx
-	base, err := l.basePolicyForRaise(o)
-	if err != nil {
-		return err
-	}
+	inherited := l.inheritedOverrides()
 	applyCalendarUndo(tx, l.p, l.key)
 	tier := tx.tierBeforeOverrideEdit(l.p, l.key)
-	old, next, err := l.stacksForPush(base, o, keepBlock)
+	old, next, err := l.stacksForPush(&inherited, o, keepBlock)
 	if err != nil {
 		return err
 	}
@@ -69,7 +67,7 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 	}
 	if edited { // editing the policy unlocked the key's stripe, so read the stack again
 		l.p = marked
-		old, next, err = l.stacksForPush(base, o, keepBlock)
+		old, next, err = l.stacksForPush(&inherited, o, keepBlock)
 		if err != nil {
 			return err
 		}
@@ -79,36 +77,38 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 
 var errInheritedBlock = errors.New("the address is in a blocked network, so it has no limit to raise: unblock the network, or set an absolute limit for the address")
 
-// basePolicyForRaise returns a policy with the base limit for the raise o. That limit is used if the key has no
-// limit override. An address may inherit it from an enclosing network.
-func (l Layers) basePolicyForRaise(o Override) (*policy.Policy, error) {
+// inheritedOverrides returns a copy of the overrides that an address or a network inherits from enclosing networks.
+func (l Layers) inheritedOverrides() layers.Stack {
 	name := l.key[:bytes.IndexByte(l.key, ':')+1]
 	address, isAddress := policy.ParseNetwork(l.key[len(name):])
-	if !o.Rule.Raises() || !isAddress || l.p.HasTiers() {
-		return &l.p.Policy, nil
+	if !isAddress {
+		return layers.Stack{}
 	}
-	own := l.tx.copyOverrides(l.p, l.key, false)
-	if own.HasRule() && own.BlockedUntil() == 0 && own.Top().Until >= o.Until {
-		return &l.p.Policy, nil
-	}
-	around, _, _ := l.tx.networkOverrides(l.p, name, address, l.key, false)
-	base := *l.p
-	exempt := applyOverrides(&base, &around)
-	switch {
-	case around.BlockedUntil() > 0:
-		return nil, errInheritedBlock
-	case exempt:
-		return nil, layers.ErrExempt
-	}
-	return &base.Policy, nil
+	s, _, _ := l.tx.networkOverrides(l.p, name, networkQuery{from: address, except: l.key}, false)
+	return s.Clone()
 }
 
-// stacksForPush returns the stack of the key before and after o is set.
-func (l Layers) stacksForPush(base *policy.Policy, o Override, keepBlock bool) (old, next layers.Stack, err error) {
+// stacksForPush returns the stack of the key before and after o is set, or an error if o is rejected.
+func (l Layers) stacksForPush(inherited *layers.Stack, o Override, keepBlock bool) (old, next layers.Stack, err error) {
 	old = l.tx.copyOverrides(l.p, l.key, true)
+	base := *l.p
+	raisesInherited := o.Rule.Raises() && !l.p.HasTiers() && !old.HasLimitUntil(o.Until)
+	if raisesInherited {
+		exempt := applyOverrides(&base, inherited)
+		switch {
+		case inherited.BlockedUntil() > 0:
+			return old, next, errInheritedBlock
+		case exempt:
+			return old, next, layers.ErrExempt
+		}
+	}
 	next = old.Clone()
-	err = next.Push(base, o, keepBlock)
-	return old, next, err
+	err = next.Push(&base.Policy, o, keepBlock)
+	if err != nil || l.tx.preparing { // in the prepare phase, the key's overrides may be on another shard
+		return old, next, err
+	}
+	all := layers.Stack{Layers: slices.Concat(inherited.Layers, next.Layers)}
+	return old, next, all.CheckWindow(&l.p.Policy, o)
 }
 
 // preparePolicy sets the policy flags that lookups need in order to find the overrides in s. The policy is written

@@ -127,12 +127,13 @@ func networkCounterKey(key, network []byte) []byte {
 //   - The key's override wins over the address's. It does not lift a block, except for one address within a blocked network.
 //   - An override with only a billing day hides nothing. It sets the month in which the address's override counts.
 //   - A raise for an address or a network applies to the limit inherited from the enclosing networks.
+//   - A key that is an address, but does not contain p.UnlessBlocked, may be a name that the caller chose. Its
+//     blocks apply, but its limits and exemptions come only from networks that also contain p.UnlessBlocked.
 func (tx *Tx) effectiveOverrides(p *Policy, key []byte, decide bool) (s layers.Stack, sourceKey []byte) {
 	if p.Overrides == 0 {
 		return s, nil
 	}
-	name := key[:bytes.IndexByte(key, ':')+1]
-	address, isAddress := policy.ParseNetwork(key[len(name):])
+	address, _ := policy.ParseNetwork(key[bytes.IndexByte(key, ':')+1:])
 	from := address
 	if p.From.IsValid() {
 		from = p.From
@@ -144,10 +145,22 @@ func (tx *Tx) effectiveOverrides(p *Policy, key []byte, decide bool) (s layers.S
 		}
 		return s, key
 	}
-	s, sourceKey, decidedBy := tx.networkOverrides(p, name, from, key, decide)
+	s, sourceKey = tx.mergeKeyAndNetworkOverrides(p, key, address, from, decide)
+	isForeign := p.UnlessBlocked.IsValid() && !p.From.IsValid() && !covers(address, p.UnlessBlocked)
+	if isForeign && s.HasRule() && s.BlockedUntil() == 0 {
+		return tx.sharedNetworkOverrides(p, key, address, decide)
+	}
+	return s, sourceKey
+}
+
+// mergeKeyAndNetworkOverrides implements the precedence between the overrides of key and those of the address from.
+// address is the key as an address or a network, or the zero Prefix if it is neither.
+func (tx *Tx) mergeKeyAndNetworkOverrides(p *Policy, key []byte, address, from netip.Prefix, decide bool) (s layers.Stack, sourceKey []byte) {
+	name := key[:bytes.IndexByte(key, ':')+1]
+	s, sourceKey, decidedBy := tx.networkOverrides(p, name, networkQuery{from: from, except: key}, decide)
 	own, _ := tx.findOverrides(p, key, decide)
 	s.Prune(&p.Policy, tx.now) // the last lookup may have advanced the time
-	final := s.BlockedUntil() > 0 && (!isAddress || decidedBy.IsSingleIP() || decidedBy == from)
+	final := s.BlockedUntil() > 0 && (!address.IsValid() || decidedBy.IsSingleIP() || decidedBy == from)
 	switch {
 	case !s.HasRule() && own.Empty():
 		return s, nil
@@ -156,7 +169,7 @@ func (tx *Tx) effectiveOverrides(p *Policy, key []byte, decide bool) (s layers.S
 	case !own.HasRule():
 	case final:
 		s.Layers = slices.Insert(s.Layers, 0, own.Layers...)
-	case own.OnlyRaises() && address == from:
+	case own.OnlyRaises() && covers(address, from):
 		s.Layers = append(s.Layers, own.Layers...)
 		if !s.Top().Rule.Decides() {
 			sourceKey = key
@@ -169,16 +182,45 @@ func (tx *Tx) effectiveOverrides(p *Policy, key []byte, decide bool) (s layers.S
 	return s, sourceKey
 }
 
-// networkOverrides collects the overrides of the networks that contain the given address, narrowest first. It stops
-// at the first network that has an override other than a raise, and returns that network as decidedBy. The raises
-// of narrower networks are stacked on top. sourceKey is the key of the override in effect. A network whose key
-// equals the except argument is skipped.
-func (tx *Tx) networkOverrides(p *Policy, name []byte, from netip.Prefix, except []byte, decide bool) (s layers.Stack, sourceKey []byte, decidedBy netip.Prefix) {
+// sharedNetworkOverrides returns the limits and exemptions of the networks that contain both the key's address and
+// p.UnlessBlocked. It never returns a block: sidecars and clients cache a key's block for all of its callers, so the
+// block must not depend on p.UnlessBlocked.
+func (tx *Tx) sharedNetworkOverrides(p *Policy, key []byte, address netip.Prefix, decide bool) (s layers.Stack, sourceKey []byte) {
+	name := key[:bytes.IndexByte(key, ':')+1]
+	s, sourceKey, _ = tx.networkOverrides(p, name, networkQuery{from: address, alsoCovering: p.UnlessBlocked}, decide)
+	own, _ := tx.findOverrides(p, key, decide)
+	s.Prune(&p.Policy, tx.now) // the last lookup may have advanced the time
+	if !s.HasRule() || s.BlockedUntil() > 0 {
+		return layers.Stack{}, nil
+	}
+	s.Day, s.Zone = own.Day, own.Zone
+	return s, sourceKey
+}
+
+// covers reports whether network contains all of inner, or the IPv4 host that inner embeds.
+func covers(network, inner netip.Prefix) bool {
+	return network.Bits() <= inner.Bits() && caller.In(network, inner.Addr())
+}
+
+// networkQuery selects the networks whose overrides networkOverrides collects.
+type networkQuery struct {
+	from         netip.Prefix // the address or network that they contain
+	alsoCovering netip.Prefix // a second address that they must contain; may be zero
+	except       []byte       // the key of a network to skip; may be nil
+}
+
+// networkOverrides collects the overrides of the networks that q selects, narrowest first. It stops at the first
+// network that has an override other than a raise, and returns that network as decidedBy. The raises of narrower
+// networks are stacked on top. sourceKey is the key of the override in effect.
+func (tx *Tx) networkOverrides(p *Policy, name []byte, q networkQuery, decide bool) (s layers.Stack, sourceKey []byte, decidedBy netip.Prefix) {
 	buf := tx.scratch()
 	s.Layers = buf.applied[:0]
-	for n := range p.Networks(from) {
+	for n := range p.Networks(q.from) {
+		if q.alsoCovering.IsValid() && !covers(n, q.alsoCovering) {
+			continue
+		}
 		buf.lookup = policy.AppendNetwork(append(buf.lookup[:0], name...), n)
-		if bytes.Equal(buf.lookup, except) {
+		if bytes.Equal(buf.lookup, q.except) {
 			continue
 		}
 		found, _ := tx.findOverrides(p, buf.lookup, decide)

@@ -33,21 +33,26 @@ func compareNetworksWithModel(t *testing.T, steps int64) {
 			run(now, func(tx *Tx) {
 				n, e := netip.PrefixFrom(a, r.IntN(a.BitLen()+1)).Masked(), entry{step + 2, now + (1+r.Int64N(100))*second}
 				model[n] = append([]entry{e}, model[n]...)
-				o := Override{Rule: policy.OtherLimit, Limit: limit.Params{A: e.limit, C: second}, Until: e.until}
+				o := Override{Rule: policy.OtherLimit, Limit: limit.Params{A: e.limit, C: networkPolicy.Limit.C}, Until: e.until}
 				if err := tx.SetNetworkOverride(tx.Policy([]byte("api")), n, o); err != nil {
 					t.Fatal(err)
 				}
 				_ = tx.SetPolicy(networkPolicy) // an edit keeps the networks
 			})
 			a = address()
-			want, longest := int64(1), -1
-			for n, layers := range model {
-				for _, e := range layers {
-					if e.until > now && n.Contains(a) && n.Bits() > longest {
-						want, longest = e.limit, n.Bits()
+			other := address()
+			limitOf := func(a, b netip.Addr) int64 { // from the narrowest network that contains both
+				want, longest := int64(1), -1
+				for n, layers := range model {
+					for _, e := range layers {
+						if e.until > now && n.Contains(a) && n.Contains(b) && n.Bits() > longest {
+							want, longest = e.limit, n.Bits()
+						}
 					}
 				}
+				return want
 			}
+			want := limitOf(a, a)
 			run(now, func(tx *Tx) {
 				p := tx.Policy([]byte("api"))
 				from := *p
@@ -56,6 +61,14 @@ func compareNetworksWithModel(t *testing.T, steps int64) {
 				all := []Request{{Policy: p, Key: []byte("api:ip=" + a.String()), Cost: 1}, {Policy: &from, Key: []byte("api:alice"), Cost: 1}}
 				if _, other := tx.LimitAll(all); err != nil || other != nil || d.Limit != want || all[0].Limit != want || all[1].Limit != want {
 					t.Fatalf("%v: limits %d, %d and %d (%v, %v), want %d", a, d.Limit, all[0].Limit, all[1].Limit, err, other, want)
+				}
+				for _, sender := range []netip.Addr{a, other} {
+					unblocked := *p
+					unblocked.UnlessBlocked = netip.PrefixFrom(sender, sender.BitLen())
+					d, err := tx.Limit(&unblocked, []byte("api:"+a.String()), 1, limit.Peek, nil)
+					if want := limitOf(a, sender); err != nil || d.Limit != want {
+						t.Fatalf("%v from %v: limit %d (%v), want %d", a, sender, d.Limit, err, want)
+					}
 				}
 			})
 		}

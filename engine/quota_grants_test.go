@@ -355,11 +355,12 @@ func TestAFileHasTheLowestLevelThatItsPlansNeed(t *testing.T) {
 		do    func(tx *Tx)
 	}{
 		{"one override again", 3, func(tx *Tx) {
-			overrideAcme(t, tx, "x2")
+			overrideAcme(t, tx, "20 month")
 			overrideAcme(t, tx, "BLOCK")
 			_, _ = LayersOf(tx, tx.Policy(proName), acmeKey).End(Ending{OnlyBlocks: true})
 		}},
-		{"two overrides", 11, func(tx *Tx) { overrideAcme(t, tx, "x2"); overrideAcme(t, tx, "BLOCK") }},
+		{"a raise", 11, func(tx *Tx) { overrideAcme(t, tx, "x2") }},
+		{"two overrides", 11, func(tx *Tx) { overrideAcme(t, tx, "20 month"); overrideAcme(t, tx, "BLOCK") }},
 		{"a grant", 11, func(tx *Tx) { mustGrant(t, tx, "order", 1) }},
 		{"a grant that is being spent", 11, func(tx *Tx) { mustGrant(t, tx, "order", 5); spend(t, tx, "", 20, limit.Force) }},
 		{"a debt", 3, func(tx *Tx) { spend(t, tx, "", 20, limit.Force) }},

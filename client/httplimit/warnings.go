@@ -37,7 +37,7 @@ var warningTexts = [...]string{
 		`add .Or(httplimit.Address("10.0.0.0/8")) to the key of this policy, with the addresses of your proxies`,
 	chosenAddress: "stint: a public peer has sent the client address in a header, so the address may be chosen by the caller; a block of that address applies only to limits that use the header as their key: " +
 		"use httplimit.Address with the addresses of your proxies. If this peer is your own proxy and nobody else can connect, you can ignore this",
-	keyIsAddress: "stint: a key is an address, so a caller who chooses the key can use up the limit of someone else's IP address, or get that address's overrides: " +
+	keyIsAddress: "stint: a key is an address, so a caller who chooses the key can use up the limit of someone else's IP address: " +
 		`return "" from your key function for the client's address, or use httplimit.Header or httplimit.Address`,
 	corsInside: "stint: a CORS layer runs after the limiter, so 429 responses lack CORS headers and browsers hide them from the page. " +
 		"If the layer passes preflights on, a handler that replies to them without a body may not be charged: " + corsAdvice,

@@ -33,7 +33,8 @@ type Named struct {
 	From netip.Prefix
 	// UnlessBlocked is an address to check for blocks, set only in a per-request copy. If the address is blocked,
 	// the request is denied regardless of the key's overrides, unless it uses limit.Force. Unlike From, this
-	// address never exempts a request or selects a different limit or counter.
+	// address brings no exemption, limit or counter of its own. But a key that is an address gets the limit or
+	// exemption of a network only if that network also contains UnlessBlocked.
 	UnlessBlocked netip.Prefix
 
 	// Tier is the name of the selected tier, in a policy returned by InTier.

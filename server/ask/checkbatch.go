@@ -187,6 +187,7 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	}
 	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
 	c.describer.beginTx(c.asker, c.requests[i].DB, parsed.Limits)
+	c.describer.unlessBlocked = parsed.UnlessBlocked
 	for n := range rows {
 		c.describer.describeRow(&d.Limits[n], &parsed.Limits[n], &rows[n])
 	}

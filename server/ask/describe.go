@@ -21,8 +21,9 @@ type rowDescriber struct {
 	bare  engine.Policy // scratch: a policy without options
 	key   []byte
 
-	limits []check.Limit // all limits of the command being described
-	parser check.InlineParser
+	limits        []check.Limit // all limits of the command being described
+	unlessBlocked []byte        // the command's UNLESSBLOCKED address, or nil; set it after beginTx
+	parser        check.InlineParser
 }
 
 // beginTx opens a transaction to read database db while describing a command with the given limits. Call endTx
@@ -34,7 +35,7 @@ func (d *rowDescriber) beginTx(a *Asker, db uint8, limits []check.Limit) {
 }
 
 func (d *rowDescriber) endTx() {
-	d.limits = nil
+	d.limits, d.unlessBlocked = nil, nil
 	d.tx.End()
 }
 
@@ -65,6 +66,9 @@ func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
 	if p.Usual != nil {
 		d.own = *p
 		d.own.From = lim.From()
+		if _, isAddress := policy.ParseNetwork(lim.Key); isAddress { // the limit of other keys does not depend on it
+			d.own.UnlessBlocked, _ = policy.ParseNetwork(d.unlessBlocked)
+		}
 		p = d.tx.Holding(&d.own, d.storedKey(lim))
 	}
 	by, reason := &p.Policy, check.Reason(l.Reason)

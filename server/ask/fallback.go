@@ -76,7 +76,7 @@ func (f *fallback) resolveFailureModes(chosen []policy.FailMode, server policy.F
 		}
 		applied := f.policies.resolveFailureMode(l.Policy, own, server, failure)
 		f.modes = append(f.modes, applied.mode)
-		if f.policies.isExempt(now, f.request.DB, l) {
+		if f.policies.isExempt(now, f.request.DB, f.check, l) {
 			ofExempt = stricterMode(ofExempt, applied)
 			continue
 		}

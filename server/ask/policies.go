@@ -150,7 +150,10 @@ func (l policyLookup) decideByOverride(now int64, db uint8, p *engine.Policy, ke
 	tx := l.state.Begin(now)
 	defer tx.End()
 	tx.Select(db)
-	addressUntil := tx.AddressBlockedUntil(p, key)
+	var addressUntil int64
+	if m != limit.Force {
+		addressUntil = tx.AddressBlockedUntil(p, key)
+	}
 	switch o, under := tx.Applying(p, key); {
 	case under != nil && o.Rule == policy.Open:
 		if addressUntil == 0 {
@@ -187,8 +190,8 @@ func exemptDecision(p *engine.Policy, cost int64, m limit.Mode) engine.Decision 
 	return engine.Decision{Result: r, Reason: engine.ReasonExempt}
 }
 
-// isExempt reports whether an override exempts the key of a limit.
-func (l policyLookup) isExempt(now int64, db uint8, lim *check.Limit) bool {
+// isExempt reports whether an override exempts the key of lim, which is a limit of c.
+func (l policyLookup) isExempt(now int64, db uint8, c *check.Check, lim *check.Limit) bool {
 	name := lim.Policy
 	if lim.CountsUnderRule() {
 		name, _, _ = bytes.Cut(lim.Counter, []byte(":"))
@@ -198,7 +201,7 @@ func (l policyLookup) isExempt(now int64, db uint8, lim *check.Limit) bool {
 		return false
 	}
 	own := *p
-	own.From = lim.From()
-	d, _ := l.decideByOverride(now, db, &own, lim.AppendStoredKey(nil), lim.Cost, limit.Consume)
+	own.From, own.UnlessBlocked = lim.From(), c.Blockable()
+	d, _ := l.decideByOverride(now, db, &own, lim.AppendStoredKey(nil), lim.Cost, c.Mode)
 	return d.Reason == engine.ReasonExempt
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // withUnlessBlockedAddress returns a copy of p that carries the check's UNLESSBLOCKED address, or p itself if no
-// block can apply. The copy is valid until a later command empties policyScratch.copies.
+// override can apply. The copy is valid until a later command empties policyScratch.copies.
 func (c *Ctx) withUnlessBlockedAddress(p *engine.Policy, parsed *check.Check) *engine.Policy {
 	outage := c.fail != policy.FailDefault // in an outage, a sidecar may have cached blocks that its copy of p does not show
 	if p.Usual == nil && !outage {

@@ -2,7 +2,6 @@ package command
 
 import (
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -125,14 +124,4 @@ func TestScaleCostsNoQuota(t *testing.T) {
 	r.expect(t, "LIMIT p k", "0 10 0 1000 10000 reduced")
 	r.pipe(t, "POLICY SET p 100 10/s")
 	r.expect(t, "LIMIT p k", "1 100 89 0 1100")
-}
-
-func TestAnOverrideWithAShorterPeriodIsLoggedUnlessItsCountIsSaved(t *testing.T) {
-	r, log := newRoom(t), new(strings.Builder)
-	r.exec.Log = slog.New(slog.NewTextHandler(log, nil))
-	r.pipe(t, "POLICY SET p calendar-window 1000 month", "POLICY SET b 10 1/h", "OVERRIDE SET p a 10 month", "OVERRIDE SET p b BLOCK", "OVERRIDE SET b c 10 1/s")
-	r.pipe(t, "OVERRIDE SET p d 10 day FOR 1h", "POLICY SET w fixed-window 1000 7d", "OVERRIDE SET w d 10 1h FOR 1h")
-	if strings.Count(log.String(), "shorter period") != 1 || !strings.Contains(log.String(), "policy=w") {
-		t.Errorf("want one warning: %s", log)
-	}
 }

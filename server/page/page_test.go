@@ -363,8 +363,8 @@ func TestARaiseHasAnyAmountAndLength(t *testing.T) {
 		lasts         time.Duration
 	}{
 		{"x3", "30m", 200, 300, 30 * time.Minute},
-		{"+50", "7d", 200, 350, 30 * time.Minute}, // and 150 after that
-		{"+1", "", 200, 351, 30 * time.Minute},
+		{"+50", "7d", 200, 350, 7 * 24 * time.Hour},
+		{"+1", "", 200, 351, 0},
 		{"+1", "1m", 200, 352, time.Minute},
 		{"1234", "", 200, 1234, 0},
 		{"BLOCK", "1h", 400, 1234, 0},

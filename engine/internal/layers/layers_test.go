@@ -25,36 +25,6 @@ func raiseOf(rule policy.Rule, n, until int64) policy.Override {
 	return policy.Override{Rule: rule, Limit: limit.Params{A: n}, Until: until}
 }
 
-// Without tiers a raise is stored as numbers. They must give the limit that the raise itself would, now and after each end.
-func TestNumbersGiveWhatRaisesWould(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		spec := rapid.SampledFrom([]string{"20 3/s", "calendar-window 20 month"}).Draw(t, "policy")
-		plain, tiered := parse(spec), parse(spec+" TIER a")
-		var numbers, raises Stack
-		for i := range rapid.IntRange(1, 8).Draw(t, "steps") {
-			factor := []int64{2, 3, 5, 7, 11, 13, 17, 19}[i] // none is a repeat
-			o := raiseOf(policy.Times, factor, rapid.SampledFrom([]int64{1, 2, 3, 4, 5, 6, forever}).Draw(t, "end"))
-			switch rapid.IntRange(0, 4).Draw(t, "instead") {
-			case 0:
-				o = policy.Override{Rule: policy.Block, Until: o.Until}
-			case 1, 2:
-				o.Rule, o.Limit.A = policy.Plus, 1
-			}
-			if a, b := numbers.Push(plain, o, false), raises.Push(tiered, o, false); a != nil || b != nil || numbers.HasRaise() {
-				t.Fatalf("%+v: %v, %v, %+v", o, a, b, numbers)
-			}
-		}
-		for now := range int64(8) {
-			numbers.Prune(plain, now)
-			raises.Prune(tiered, now)
-			got, want := numbers.Effect(plain.Kind, plain.Limit).Limit, raises.Effect(plain.Kind, plain.Limit).Limit
-			if got != want || numbers.BlockedUntil() != raises.BlockedUntil() {
-				t.Fatalf("at %d, %+v gives %+v, but %+v gives %+v", now, numbers, got, raises, want)
-			}
-		}
-	})
-}
-
 // Whatever a key has, a raise that is accepted lowers none of its numbers, and leaves a limit that the engine can use.
 func TestARaiseNeverLowers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -15,16 +15,15 @@ var errOverflow = errors.New("the raised limit would be higher than its algorith
 
 var errZeroFactor = errors.New("the key's limit is 0, and a factor does not multiply grants: raise the limit with +N, or use GRANT")
 
-// pushRaise adds a factor or an addition to the stack. The raise stays relative if the policy has tiers or the
-// stack already has a relative raise. Otherwise it is converted to fixed limits. p.Limit is the limit that the key
-// would have without the stack.
+// pushRaise adds a factor or an addition to the stack. p.Limit is the limit that the key would have without the
+// stack. It serves only to validate the raise, which Effect applies to whatever limit the key has at the time.
 func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
 	lasting := s.layersLastingUntil(o.Until)
 	if lasting.Effect(p.Kind, p.Limit).Exempt {
 		return ErrExempt
 	}
-	if !p.HasTiers() && !s.HasRaise() {
-		return s.pushRaiseAsFixedLimits(p, o)
+	if o.Rule == policy.Times && s.hasOnlyGrants(p) && lasting.hasOnlyGrants(p) {
+		return errZeroFactor
 	}
 	if o.Rule == policy.Plus {
 		s.pushAddition(o)
@@ -42,6 +41,12 @@ func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
 		return errOverflow
 	}
 	return nil
+}
+
+// hasOnlyGrants reports whether the key's limit is 0, and no tier can give it another. Lifetime quotas are excluded,
+// because earlier releases allow xN on a lifetime limit of 0.
+func (s *Stack) hasOnlyGrants(p *policy.Policy) bool {
+	return !p.HasTiers() && !p.IsLifetime() && view.Units(s.Effect(p.Kind, p.Limit).Limit) == 0
 }
 
 // pushAddition adds a +N raise. Two permanent additions are merged into one layer if only blocks lie between them.
@@ -76,20 +81,6 @@ func (s *Stack) pushFactor(o policy.Override) {
 	}
 }
 
-// topLimitIncludesFactor reports whether o is a temporary xN raise that has already been applied. That is assumed
-// if the topmost limit is temporary and equals N times the limit beneath it.
-func (s *Stack) topLimitIncludesFactor(p *policy.Policy, o policy.Override) bool {
-	limits := s.Clone()
-	limits.EndBlocks()
-	top := len(limits.Layers) - 1
-	if o.Rule != policy.Times || isPermanent(o) || top < 0 || isPermanent(limits.Layers[top]) {
-		return false
-	}
-	shown := limits.Layers[top].Limit
-	limits.Layers[top] = o
-	return limits.Effect(p.Kind, p.Limit).Limit == shown
-}
-
 // layersLastingUntil returns the layers that do not end before t.
 func (s *Stack) layersLastingUntil(t int64) *Stack {
 	return &Stack{Layers: slices.DeleteFunc(slices.Clone(s.Layers), func(o policy.Override) bool { return o.Until < t })}
@@ -103,8 +94,8 @@ func inheritNote(o, old policy.Override) policy.Override {
 }
 
 // countRaises returns the number of layers that count towards MaxRaises: the raises, and all but one of the
-// temporary limits and exemptions. Temporary limits count because pushRaiseAsFixedLimits stores raises in that
-// form.
+// temporary limits and exemptions. Temporary limits count because earlier releases stored raises in that form, so
+// a key may have more than maxTemporary of them, and the stack must still fit maxLayers.
 func (s *Stack) countRaises() (n int) {
 	temporary := 0
 	for _, o := range s.Layers {
@@ -115,65 +106,4 @@ func (s *Stack) countRaises() (n int) {
 		}
 	}
 	return n + max(temporary-1, 0)
-}
-
-// pushRaiseAsFixedLimits stores a raise as absolute limits, which must stay correct as the existing layers expire.
-// It adds a layer that expires with the raise, and raises the limits of the layers that expire sooner.
-func (s *Stack) pushRaiseAsFixedLimits(p *policy.Policy, raise policy.Override) error {
-	// raisedAt applies the raise to the layers that last until at least t. clipped records whether any result was
-	// clamped.
-	clipped := false
-	old := s.layersLastingUntil(0)
-	raisedAt := func(t int64) Effect {
-		lasting := old.layersLastingUntil(t)
-		if !lasting.topLimitIncludesFactor(p, raise) {
-			lasting.Layers = append(lasting.Layers, raise)
-		}
-		e := lasting.Effect(p.Kind, p.Limit)
-		clipped = clipped || e.Clipped
-		return e
-	}
-	at := 0 // index for the new layer: above the limits that last at least as long
-	for i := range s.Layers {
-		switch o := &s.Layers[i]; {
-		case isBlock(*o):
-		case o.Until >= raise.Until:
-			at = i + 1
-		case o.Rule == policy.OtherLimit:
-			o.Limit = raisedAt(o.Until).Limit
-		}
-	}
-	e := raisedAt(raise.Until)
-	endsAtZero := view.Units(e.Limit) == 0 && !p.IsLifetime() // lifetime quotas are excluded, because earlier releases allow xN on a lifetime limit of 0
-	layer := policy.Override{Rule: policy.OtherLimit, Limit: e.Limit, Zone: e.Zone, Note: raise.Note, Until: raise.Until}
-	switch {
-	case endsAtZero && view.Units(raisedAt(0).Limit) == 0:
-		return errZeroFactor
-	case endsAtZero: // add no layer: only the layers that expire sooner have a nonzero limit to multiply
-	case at > 0 && s.Layers[at-1].Until == raise.Until:
-		s.Layers[at-1] = inheritNote(layer, s.Layers[at-1])
-	default:
-		s.Layers = slices.Insert(s.Layers, at, layer)
-	}
-	s.dropRepeatedLimits()
-	switch {
-	case clipped:
-		return errOverflow
-	case s.countRaises() > MaxRaises:
-		return ErrRaises
-	}
-	return nil
-}
-
-// dropRepeatedLimits removes redundant temporary limits. A layer is redundant if the layer directly beneath it is
-// temporary, has the same limit, and lasts at least as long.
-func (s *Stack) dropRepeatedLimits() {
-	for i := len(s.Layers) - 1; i > 0; i-- {
-		o, beneath := s.Layers[i], s.Layers[i-1]
-		equal := o.Rule == policy.OtherLimit && beneath.Rule == o.Rule && beneath.Limit == o.Limit && beneath.Zone == o.Zone
-		if equal && !isPermanent(beneath) && beneath.Until >= o.Until {
-			s.Layers[i-1] = inheritNote(beneath, o)
-			s.Layers = slices.Delete(s.Layers, i, i+1)
-		}
-	}
 }

@@ -77,8 +77,10 @@ func (s *Stack) HasRule() bool { return len(s.Layers) > 0 && s.Layers[0].Rule !=
 // OnlyRaises reports whether the stack has at least one layer, and all its layers are raises.
 func (s *Stack) OnlyRaises() bool { return s.HasRule() && s.topNonRaiseIndex(0) < 0 }
 
-// HasRaise reports whether any layer is a factor or an addition.
-func (s *Stack) HasRaise() bool { return slices.ContainsFunc(s.Layers, isRaise) }
+// HasLimitUntil reports whether a limit or an exemption lasts until at least t, in unix ns.
+func (s *Stack) HasLimitUntil(t int64) bool {
+	return slices.ContainsFunc(s.Layers, func(o policy.Override) bool { return isLimitOrExemption(o) && o.Until >= t })
+}
 
 // HasZero reports whether any layer has the limit 0.
 func (s *Stack) HasZero() bool {
@@ -87,7 +89,7 @@ func (s *Stack) HasZero() bool {
 
 // Single reports whether the stack has at most one layer and no raise, so that it fits the single-override record
 // format that predates policy.PlansLevel.
-func (s *Stack) Single() bool { return len(s.Layers) <= 1 && !s.HasRaise() }
+func (s *Stack) Single() bool { return len(s.Layers) <= 1 && !slices.ContainsFunc(s.Layers, isRaise) }
 
 // Top returns the override that is in force, with the key's billing day filled in. The stack must not be Empty.
 func (s *Stack) Top() policy.Override {

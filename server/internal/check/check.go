@@ -65,7 +65,7 @@ type Check struct {
 	TTL     Period // how long receipts live
 	MaxWait Period // the longest delay that a leaky bucket may impose
 
-	UnlessBlocked []byte // the caller's address, used only to look up blocks; nil if not given
+	UnlessBlocked []byte // the caller's address, which brings blocks but no limit or exemption; nil if not given
 	WithModes     bool   // include each limit's failure mode in the reply to CHECK
 
 	Mode   limit.Mode // always Consume, except for LIMIT
@@ -135,13 +135,8 @@ func (h Handling) OnlyObserves() bool { return h == Alone || h.InShadow() }
 func (l *Limit) From() netip.Prefix { return parseAddress(l.Address) }
 
 // Blockable returns the address given with UNLESSBLOCKED. It returns the zero value if the address is missing or
-// invalid, or if the check has FORCE, which bypasses all blocks.
-func (c *Check) Blockable() netip.Prefix {
-	if c.Mode == limit.Force {
-		return netip.Prefix{}
-	}
-	return parseAddress(c.UnlessBlocked)
-}
+// invalid.
+func (c *Check) Blockable() netip.Prefix { return parseAddress(c.UnlessBlocked) }
 
 func parseAddress(arg []byte) netip.Prefix {
 	if len(arg) == 0 {

@@ -79,7 +79,7 @@ function makeOverrideSet(policy: string, key: string, rule: string, options: Ove
   }
   // NOTE goes last, because the server would parse a note "IF" as an option if it were the second to last argument.
   if (note !== "") args.push("NOTE", checkName("note", note));
-  // A raise is not resent after a lost reply: additions accumulate, and without tiers a permanent factor compounds.
+  // A raise is not resent after a lost reply: additions accumulate, and on a server of 0.9 a permanent factor can compound.
   return new Call("override", args, RAISE.test(rule) ? 0 : Infinity);
 }
 

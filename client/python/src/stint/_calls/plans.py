@@ -87,8 +87,8 @@ async def _set_override(
     # argument.
     if note is not None and note != "":
         command += (b"NOTE", encode_text("note", note))
-    # A raise is not resent after a lost reply: additions accumulate, and without tiers a permanent factor
-    # compounds.
+    # A raise is not resent after a lost reply: additions accumulate, and on a server of 0.9 a permanent factor
+    # can compound.
     if RAISE.match(rule):
         await _send_change(driver, command, "the increase may have been applied: see overrides() before a retry", 0.0)
     else:

@@ -44,7 +44,7 @@ class Warnings:
         if "key" not in self._logged and is_network(key):
             self._warn_once(
                 "key",
-                "a request's key is an address, so it shares that address's limit, blocks and exemptions. "
+                "a request's key is an address, so it shares that address's limit and blocks. "
                 "Return None for the client's address, and use stint.header(name) for a key that the caller sends",
             )
 
