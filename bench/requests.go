@@ -84,7 +84,7 @@ var commands = []requestPair{
 	{"THROTTLE denied", deniedThrottle, request{command: bucket + "1 k:# 1 1 3600000000 1", wantDenied: true}},
 	{"LIMIT", request{command: "LIMIT p1 u:#"}, luaBucket.forBuiltInGenerator("")},
 	{"LIMITALL of 3", request{command: "LIMITALL p1 u:# 1 p2 u:# 1 p3 u:# 1"}, request{command: buckets + "3 p1:# p2:# p3:#" + strings.Repeat(largeBucketArgs, 3)}},
-	{name: "WINDOW", stint: request{command: "WINDOW w:# 1000000 1h"}},
+	{name: "WINDOW", stint: request{command: "WINDOW w:# 1000000 1h 1 SLIDING"}},
 	{name: "WINDOW LOG", stint: request{command: "WINDOW g:# 1000 1s 1 LOG"}},
 	// CL.THROTTLE's reply starts with 0 if the request is allowed, which package load counts as a denial.
 	{name: "CL.THROTTLE", stint: request{command: "CL.THROTTLE c:# 1000000 1 3600", wantDenied: true}},

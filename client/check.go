@@ -34,10 +34,10 @@ func (c *Client) Leak(ctx context.Context, key string, capacity int64, rate stri
 }
 
 // Window charges a request to a window that allows the given limit of units per period. The period must be whole
-// milliseconds. The default is a sliding window, approximated with two counters. Options: Cost, ID, TTL, either
-// Fixed or Log, and one of Peek, Force and AtMost.
+// milliseconds. The default is a sliding log for a limit of up to 1,000, and a sliding window above that. Options:
+// Cost, ID, TTL, one of Fixed, Sliding and Log, and one of Peek, Force and AtMost.
 func (c *Client) Window(ctx context.Context, key string, limit int64, per time.Duration, options ...Option) (Result, error) {
-	q := checkParams{algorithm: "sliding-window", size: limit, per: per, timed: true, key: key}
+	q := checkParams{size: limit, per: per, timed: true, key: key}
 	return c.runCheck(ctx, "WINDOW", &q, options)
 }
 

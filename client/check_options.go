@@ -63,8 +63,11 @@ func MaxWait(d time.Duration) Option {
 	return func(q *checkParams) { q.maxWait = d }
 }
 
-// Fixed makes Window use fixed windows instead of a sliding window.
+// Fixed makes Window use fixed windows.
 func Fixed() Option { return newWindowOption("fixed-window", "FIXED") }
+
+// Sliding makes Window use a sliding window, which estimates the usage from two counters in constant memory.
+func Sliding() Option { return newWindowOption("sliding-window", "SLIDING") }
 
 // Log makes Window use a sliding log, which enforces the limit exactly over every interval of the period's length.
 // The log takes 16 bytes of the server's memory for each counted request.

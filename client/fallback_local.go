@@ -82,6 +82,7 @@ func (l *localLimiter) beginTx() *share.Tx { return l.share.Begin(time.Now().Uni
 // decider is a share.Tx or an engine.Tx.
 type decider interface {
 	Decide(*engine.Request, limit.Mode) error
+	DecideInline(*engine.Request, limit.Mode) error
 	LimitAll([]engine.Request) (denied int, err error)
 }
 
@@ -105,7 +106,7 @@ func (l *localLimiter) resolvePolicy(q *checkParams) (*engine.Policy, error) {
 	}
 	policyRef := q.policy
 	if policyRef == "" {
-		policyRef = q.algorithm + ":" + strconv.FormatInt(q.size, 10) + ":" + string(q.appendRateOrPeriod(nil))
+		policyRef = q.algorithmOrDefault() + ":" + strconv.FormatInt(q.size, 10) + ":" + string(q.appendRateOrPeriod(nil))
 	}
 	name, tier, hasTier := policy.CutTier([]byte(policyRef))
 	p := l.beginTx().Policy(name)
@@ -133,6 +134,14 @@ func (l *localLimiter) resolvePolicy(q *checkParams) (*engine.Policy, error) {
 	return p, nil
 }
 
+// algorithmOrDefault returns the algorithm of a check without a policy. Only Window may leave it open.
+func (q *checkParams) algorithmOrDefault() string {
+	if q.algorithm != "" {
+		return q.algorithm
+	}
+	return policy.AlgorithmOf(limit.WindowLimit{Limit: q.size}.DefaultKind()).Word
+}
+
 // decide decides a check of a single limit in this process.
 func (l *localLimiter) decide(q *checkParams) (Result, error) {
 	p, err := l.resolvePolicy(q)
@@ -142,11 +151,26 @@ func (l *localLimiter) decide(q *checkParams) (Result, error) {
 	tx := l.beginTx()
 	defer tx.End()
 	r := engine.Request{Policy: p, Key: q.counterKey(), Cost: q.cost, ID: q.idOrRandom(), TTL: q.receiptTTL(q.ttl), MaxWait: int64(q.maxWait)}
-	err = l.deciderOf(tx).Decide(&r, q.mode)
+	if q.policy == "" && (p.Kind == limit.KindLog || p.Kind == limit.KindSliding) {
+		err = decideWindow(l.deciderOf(tx), q, &r)
+	} else {
+		err = l.deciderOf(tx).Decide(&r, q.mode)
+	}
 	if err != nil && !isOutOfMemory(err) {
 		return Result{}, wrapEngineError(err)
 	}
 	return l.newResult(q, &r, err), nil
+}
+
+// decideWindow decides a Window call for a sliding log or a sliding window, as the server's WINDOW does.
+func decideWindow(tx decider, q *checkParams, r *engine.Request) error {
+	err := tx.DecideInline(r, q.mode)
+	isDefaultLog := q.algorithm == "" && r.Policy.Kind == limit.KindLog
+	if isOutOfMemory(err) && isDefaultLog { // a sliding window needs no memory to grow, so the key stays limited
+		r.Policy = new(engine.NewPolicy(policy.Policy{Kind: limit.KindSliding, Limit: r.Policy.Limit, Scale: 100}))
+		err = tx.DecideInline(r, q.mode)
+	}
+	return err
 }
 
 // decideAll decides a LimitAll call in this process.

@@ -31,7 +31,10 @@ func TestLocalLimits(t *testing.T) {
 	}{
 		"token bucket": {func(ctx context.Context, c *Client) (Result, error) { return c.Throttle(ctx, "k", 12, "8/s") }, 3, 500 * time.Millisecond},
 		"leaky bucket": {func(ctx context.Context, c *Client) (Result, error) { return c.Leak(ctx, "k", 8, "4/s") }, 2, time.Second},
-		"window":       {func(ctx context.Context, c *Client) (Result, error) { return c.Window(ctx, "k", 7, time.Second) }, 1, 2 * time.Second},
+		"window":       {func(ctx context.Context, c *Client) (Result, error) { return c.Window(ctx, "k", 7, time.Second) }, 1, time.Second},
+		"sliding": {func(ctx context.Context, c *Client) (Result, error) {
+			return c.Window(ctx, "k", 7, time.Second, Sliding())
+		}, 1, 2 * time.Second},
 		"fixed": {func(ctx context.Context, c *Client) (Result, error) {
 			return c.Window(ctx, "k", 9, time.Second, Fixed())
 		}, 2, time.Second},

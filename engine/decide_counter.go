@@ -7,7 +7,7 @@ import (
 // request is a limit.Request with the engine's own options and outputs for one decision.
 type request struct {
 	limit.Request
-	replace bool // convert state of another kind, instead of returning ErrWrongType
+	replace bool // convert state of any other kind, instead of returning ErrWrongType
 	bans    bool // enforce bans: a banned key returns bannedError
 
 	quota   *quota // set if the calendar window's limit includes grants
@@ -104,6 +104,9 @@ func (tx *Tx) decideSlowPath(key []byte, q *request) (r limit.Result, err error)
 // convertAndDecide converts the counter in tx.v from another algorithm to the request's, and decides the request.
 func (tx *Tx) convertAndDecide(key []byte, q *request) (limit.Result, error) {
 	v := &tx.v
+	if !q.replace && limit.AreLogAndSliding(v.Kind, q.Kind) {
+		return tx.convertWindowAndDecide(key, q)
+	}
 	if !q.replace || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return limit.Result{}, ErrWrongType
 	}

@@ -29,7 +29,8 @@ func (tx *Tx) isStoredLimitPinned(key []byte, q *request) bool {
 	if ks.limitConflicts.Holding(tx.now) {
 		tx.refreshPinnedLimit(key, q.Limit, q.Mode)
 	}
-	if v.Limit == q.Limit || v.Kind != q.Kind || q.Kind == limit.KindLeases || tx.byPolicy || ks.statsOff ||
+	related := v.Kind == q.Kind || limit.AreLogAndSliding(v.Kind, q.Kind)
+	if v.Limit == q.Limit || !related || q.Kind == limit.KindLeases || tx.byPolicy || ks.statsOff ||
 		limitconflict.Window(q.Kind, q.Limit) >= limitconflict.Window(q.Kind, v.Limit) {
 		return false
 	}
@@ -49,7 +50,7 @@ func (tx *Tx) isStoredLimitPinned(key []byte, q *request) bool {
 // charges both limits or neither.
 func (tx *Tx) decideUnderBothLimits(key []byte, q *request) (limit.Result, error) {
 	id, longer, own := tx.limitConflictKey(key), *q, q.Request
-	longer.Limit = tx.v.Limit
+	longer.Kind, longer.Limit = tx.v.Kind, tx.v.Limit
 	longer.Admit = view.Units(tx.v.Limit)
 	if q.Mode != limit.Force {
 		own.Mode = limit.Peek

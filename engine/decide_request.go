@@ -75,8 +75,8 @@ func (tx *Tx) Decide(r *Request, m limit.Mode) error {
 }
 
 // DecideInline is like Decide, for an unnamed r.Policy made by NewPolicy. It behaves like Throttle, Leak and
-// Window: a counter of another algorithm returns ErrWrongType, and if callers send conflicting limits, the limit
-// with the longer window applies to all of them.
+// Window: a counter of an unrelated algorithm returns ErrWrongType, and if callers send conflicting limits, the
+// limit with the longer window applies to all of them.
 func (tx *Tx) DecideInline(r *Request, m limit.Mode) error {
 	r.inline = true
 	return tx.decideRequest(r, m)

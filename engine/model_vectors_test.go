@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/engine/testdata/vectors"
 )
 
 // vector is a sequence of commands with the replies of an oracle that
@@ -37,7 +39,7 @@ func readVectors(t *testing.T, visit func(vector)) {
 		lines.Buffer(nil, 1<<20)
 		for lines.Scan() {
 			var v vector
-			if err := json.Unmarshal(lines.Bytes(), &v); err != nil {
+			if err := json.Unmarshal(vectors.Adapt(t, lines.Bytes()), &v); err != nil {
 				t.Fatal(err)
 			}
 			sequences++

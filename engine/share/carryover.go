@@ -16,7 +16,9 @@ func (tx *Tx) carryOverUsage(key []byte, part policy.Policy, id []byte) {
 	// Charging once is enough. Usage and refill rate are divided by the same number, so the local charge expires
 	// when the original usage would have.
 	if _, known := tx.Inspect(key); !known {
-		if i := tx.stateBeforeOutage(key); i.Kind == part.Kind && i.Used > 0 {
+		i := tx.stateBeforeOutage(key)
+		related := i.Kind == part.Kind || limit.AreLogAndSliding(i.Kind, part.Kind)
+		if related && i.Used > 0 {
 			tx.chargeInitialUsage(key, part, (i.Used+tx.parts-1)/tx.parts)
 		}
 	}

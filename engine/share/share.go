@@ -105,7 +105,12 @@ func (tx *Tx) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode, id [
 
 // Decide is like engine.Tx.Decide, but uses the local share of the policy's limit. Receipts are stored only in this
 // Share.
-func (tx *Tx) Decide(r *engine.Request, m limit.Mode) error {
+func (tx *Tx) Decide(r *engine.Request, m limit.Mode) error { return tx.decideShare(r, m, false) }
+
+// DecideInline is to Decide what engine.Tx.DecideInline is to engine.Tx.Decide.
+func (tx *Tx) DecideInline(r *engine.Request, m limit.Mode) error { return tx.decideShare(r, m, true) }
+
+func (tx *Tx) decideShare(r *engine.Request, m limit.Mode, inline bool) (err error) {
 	if r.Policy.Kind == limit.None {
 		r.Decision = allowed
 		return nil
@@ -114,7 +119,11 @@ func (tx *Tx) Decide(r *engine.Request, m limit.Mode) error {
 	whole := tx.resolveFullLimit(r.Policy, r.Key)
 	part.Policy = tx.localPolicy(whole.policy, whole.key, r.ID)
 	part.Key = whole.key
-	err := tx.Tx.Decide(&part, m)
+	if inline {
+		err = tx.Tx.DecideInline(&part, m)
+	} else {
+		err = tx.Tx.Decide(&part, m)
+	}
 	r.Decision = whole.shortenRetryWait(part.Decision, r.Cost)
 	return err
 }

@@ -238,6 +238,8 @@ func TestEachOfThreeNodesHasAThirdOfALimit(t *testing.T) {
 		{"CL.THROTTLE %s 8 1 3600", "CL.THROTTLE %s 8 1 3600 6"},
 		{"WINDOW %s 9 1h FIXED", "WINDOW %s 9 1h 6 FIXED"},
 		{"WINDOW %s 9 1h", "WINDOW %s 9 1h 6"},
+		{"WINDOW %s 9 1h", "WINDOW %s 9 1h 6 SLIDING"},
+		{"WINDOW %s 9 1h SLIDING", "WINDOW %s 9 1h 6 LOG"},
 		{"WINDOW %s 9 1h LOG", "WINDOW %s 9 1h 6 LOG"},
 		{"ACQUIRE %s 9 1h", "ACQUIRE %s 9 1h 6"},
 		{"LIMIT token-bucket:9:1/h %s", "LIMIT token-bucket:9:1/h %s 6"},

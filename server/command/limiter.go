@@ -36,7 +36,7 @@ var limiterCommands = []Command{
 		Name: "window", Group: "limits", Since: "0.1.0", Arity: -4,
 		Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: 1, Step: 1,
 		Syntax:   "key limit period [cost] [FIXED | SLIDING | LOG] [PEEK | FORCE | ATMOST] [ID id [TTL period]]",
-		Summary:  "Checks a request against a sliding window (the default), a fixed window or a sliding log",
+		Summary:  "Checks a request against a sliding log, a sliding window or a fixed window",
 		Reply:    decisionReply,
 		Policies: noPolicies, Run: runWindow,
 		Traits: traits.Set{Access: traits.ReadWrite},
@@ -106,12 +106,32 @@ func runWindow(c *Ctx) {
 		c.W.Error(ErrInvalid("limit", c.Args[2], describeIntRange(1, limit.MaxLogLimit)+" for LOG"))
 		return
 	}
+	if kind == limit.None {
+		kind = c.defaultWindow(l)
+	}
 	if o.Mode() != limit.Peek { // no warning for PEEK, which `stint why` uses to read the counters of policies
 		c.warnOfLongInlineWindow(kind, l.Params())
 	}
-	if !c.runIfIDOrMaxWait(kind, l.Params(), &o) {
-		c.writeDecision(c.decider.Window(kind, c.Args[1], l, o.Cost, o.Mode()))
+	r, err := c.decideWindow(kind, l, &o)
+	if err == engine.ErrOOM && kind == limit.KindLog && o.Window() == limit.None {
+		r, err = c.decideWindow(limit.KindSliding, l, &o) // needs no memory to grow, so the key stays limited
 	}
+	c.writeDecision(r, err)
+}
+
+// defaultWindow returns the kind of a WINDOW without a mode.
+func (c *Ctx) defaultWindow(l limit.WindowLimit) limit.Kind {
+	if c.Tx == nil { // in an outage, no other node reads the counter
+		return l.DefaultKind()
+	}
+	return c.Tx.DefaultWindow(c.Args[1], l)
+}
+
+func (c *Ctx) decideWindow(kind limit.Kind, l limit.WindowLimit, o *check.Options) (limit.Result, error) {
+	if o.ID != nil && c.Tx != nil {
+		return c.decideInlineLimit(kind, l.Params(), o)
+	}
+	return c.decider.Window(kind, c.Args[1], l, o.Cost, o.Mode())
 }
 
 func runRefund(c *Ctx) {

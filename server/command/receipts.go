@@ -40,8 +40,8 @@ func (c *Ctx) decideWithoutReceipt(r *engine.Request, m limit.Mode) (err error) 
 	return err
 }
 
-// runIfIDOrMaxWait runs a THROTTLE, LEAK or WINDOW that has MAXWAIT, or that has an ID while the store is
-// available. It reports whether it ran the command.
+// runIfIDOrMaxWait runs a THROTTLE or LEAK that has MAXWAIT, or that has an ID while the store is available.
+// It reports whether it ran the command.
 func (c *Ctx) runIfIDOrMaxWait(kind limit.Kind, l limit.Params, o *check.Options) bool {
 	leavesReceipt := o.ID != nil && c.Tx != nil
 	if !leavesReceipt && o.MaxWait.Nanos == 0 {

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/engine/testdata/vectors"
 )
 
 // These tests are long and use one goroutine, so the race detector could only slow them down.
@@ -43,7 +45,7 @@ func runVectors(t *testing.T, stride int) {
 					Reply json.RawMessage
 				}
 			}
-			if err := json.Unmarshal(lines.Bytes(), &v); err != nil {
+			if err := json.Unmarshal(vectors.Adapt(t, lines.Bytes()), &v); err != nil {
 				t.Fatal(err)
 			}
 			s.Reset()

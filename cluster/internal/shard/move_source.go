@@ -167,7 +167,11 @@ next:
 // can run below it, and would then miscount such values.
 func (co *Coordinator) requiredFormatLevel(keys [][]byte, targetLevel int) (need int) {
 	for i := 0; i < len(keys) && targetLevel < engine.FormatLevel; i++ {
-		need = max(need, co.cfg.Keyspace.LevelOf(keys[i][0], keys[i][1:]))
+		db, key := keys[i][0], keys[i][1:]
+		need = max(need, co.cfg.Keyspace.LevelOf(db, key))
+		if co.state.Level() >= policy.DefaultsLevel && co.cfg.Keyspace.MayBeDefaultLog(db, key) {
+			need = max(need, policy.DefaultsLevel)
+		}
 	}
 	return need
 }

@@ -100,7 +100,8 @@ func testCalls(t *testing.T, protocol int) {
 		{func() (client.Result, error) { return c.Leak(ctx, "l", 3, "1") }, yes(3, 2, sec)},
 		{func() (client.Result, error) { return c.Leak(ctx, "l", 3, "1") },
 			with(yes(3, 1, 2*sec), func(r *client.Result) { r.Delay = sec })},
-		{func() (client.Result, error) { return c.Window(ctx, "sliding", 5, minute) }, yes(5, 4, 2*minute)},
+		{func() (client.Result, error) { return c.Window(ctx, "sliding", 5, minute, client.Sliding()) }, yes(5, 4, 2*minute)},
+		{func() (client.Result, error) { return c.Window(ctx, "sliding", 5, minute) }, yes(5, 3, minute)},
 		{func() (client.Result, error) { return c.Window(ctx, "fixed", 5, minute, client.Fixed()) }, yes(5, 4, minute)},
 		{func() (client.Result, error) {
 			return c.Window(ctx, "fixed", 5, minute, client.Fixed(), client.AtMost(), client.Cost(30))

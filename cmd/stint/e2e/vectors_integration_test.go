@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"math"
 	"os"
@@ -12,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/engine/testdata/vectors"
 )
 
 // sequence is one line of a file of vectors: commands at absolute times with
@@ -38,7 +41,7 @@ func sequences(t *testing.T, path string, most int) []sequence {
 	lines.Buffer(nil, 1<<20)
 	for len(all) < most && lines.Scan() {
 		var s sequence
-		dec := json.NewDecoder(strings.NewReader(lines.Text()))
+		dec := json.NewDecoder(bytes.NewReader(vectors.Adapt(t, lines.Bytes())))
 		dec.UseNumber() // a float64 does not hold every integer of a reply
 		if err := dec.Decode(&s); err != nil {
 			t.Fatal(err)

@@ -125,15 +125,17 @@ func (o *Options) Mode() limit.Mode {
 	return limit.Consume
 }
 
-// Window returns the kind of window that the options select.
+// Window returns the kind of window that the options select, or limit.None if they select none.
 func (o *Options) Window() limit.Kind {
 	switch o.Given & OptWindows {
 	case OptFixed:
 		return limit.KindFixed
+	case OptSliding:
+		return limit.KindSliding
 	case OptLog:
 		return limit.KindLog
 	}
-	return limit.KindSliding
+	return limit.None
 }
 
 // Parse reads an optional cost and options into o, which must be the zero value. The argument known is the set of

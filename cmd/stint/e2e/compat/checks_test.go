@@ -39,7 +39,7 @@ var checkPipelines = []string{
 	"CHECK three @a 1 UNLESSBLOCKED 192.0.2.7; LIMIT three @a UNLESSBLOCKED 203.0.113.9; CHECK credits acme 31",
 
 	// Computed rates, and whole numbers as Java and redigo write them.
-	"THROTTLE @a 2.0 1.6666666666666667 2.0; THROTTLE @a 2 100/m; LEAK @b 5 2.5e-05; WINDOW @c 5.0 60.0 2.0",
+	"THROTTLE @a 2.0 1.6666666666666667 2.0; THROTTLE @a 2 100/m; LEAK @b 5 2.5e-05; WINDOW @c 5.0 60.0 2.0 SLIDING",
 	"CHECK computed @a 2.0; LIMIT computed @a; LIMIT token-bucket:2:33.333333333333336/m @b 2",
 	"THROTTLE @a 1.0E7 1/s 1e+06; WINDOW @b 2.0E7 1h 1.5E7; CHECK fixed-window:20000000:1h @c 1.0E7",
 }

@@ -58,7 +58,7 @@ func randomCheck(random *rand.Rand) string {
 			}
 		}
 	default:
-		words = []string{pick([]string{"THROTTLE t 3 1/m", "THROTTLE t 3 1/m 2", "LEAK l 3 1/m", "WINDOW w 3 1m", "ACQUIRE c 3 1m"})}
+		words = []string{pick([]string{"THROTTLE t 3 1/m", "THROTTLE t 3 1/m 2", "LEAK l 3 1/m", "WINDOW w 3 1m SLIDING", "ACQUIRE c 3 1m"})}
 	}
 	for range random.IntN(3) {
 		words = append(words, pick(options))

@@ -19,7 +19,7 @@ func TestReceipts(t *testing.T) {
 		t.Run(store, func(t *testing.T) {
 			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
 				p := placeOn(store, c)
-				for _, s := range append([]contract.Scenario{contract.Usage}, contract.Receipts...) {
+				for _, s := range append([]contract.Scenario{contract.Usage, contract.DefaultWindow}, contract.Receipts...) {
 					t.Log(s.Name)
 					p.Run(t, s)
 				}
