@@ -33,7 +33,7 @@ type Change struct {
 	After  string `json:"after,omitempty"`
 
 	Consequence string `json:"consequence,omitempty"` // one sentence for an operator
-	Confirm     bool   `json:"confirm"`               // the change needs confirmation, for example because it drops a policy, ends a limit, or resets counters
+	Confirm     bool   `json:"confirm"`               // the change needs confirmation, for example because it drops a policy, lowers a calendar quota, or resets counters
 }
 
 const (

@@ -122,7 +122,7 @@ func TestPoliciesAgainstEngine(t *testing.T) {
 			if real := lost[[2]string{a, b}]; real != resets(got) && (real || old.Zone == p.Zone) {
 				t.Errorf("%s → %s: usage is lost: %v, but %+v", a, b, real, got)
 			}
-			if a != b && got[0].Confirm != (resets(got) || p.Shadow) {
+			if a != b && got[0].Confirm != (resets(got) || p.Shadow || says(got, "the lower quota")) {
 				t.Errorf("%s → %s: %+v", a, b, got)
 			}
 		}

@@ -93,6 +93,9 @@ func (e *consequenceList) addLimitChange(old, p *policy.Policy) {
 	const overrides = "blocks and exemptions stay, but an override's limit applies only if its numbers are valid for the new algorithm"
 	oldPeriod := limitview.Period(old.Limit)
 	period := limitview.Period(p.Limit)
+	if lowersQuota(old, p) {
+		e.requireConfirmation(describeLockout(p))
+	}
 	switch {
 	case old.Kind != p.Kind && (old.Kind == limit.KindLeases || p.Kind == limit.KindLeases):
 		e.requireConfirmation("counters start from zero, because nothing carries over from or to concurrency")

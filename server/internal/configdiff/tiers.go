@@ -35,8 +35,19 @@ func (e *consequenceList) addTierChanges(old, p *policy.Policy) {
 		delete(left, t.Name)
 		if was == nil {
 			e.addNote(fmt.Sprintf("the new tier %s has %s", t.Name, limitText(now)))
-		} else if limitInLowestTerms(was) != limitInLowestTerms(now) {
-			e.addNote(fmt.Sprintf("the tier %s goes from %s to %s", t.Name, limitText(was), limitText(now)))
+			continue
+		}
+		if limitInLowestTerms(was) == limitInLowestTerms(now) {
+			continue
+		}
+		clause := fmt.Sprintf("the tier %s goes from %s to %s", t.Name, limitText(was), limitText(now))
+		switch {
+		case !lowersQuota(was, now):
+			e.addNote(clause)
+		case lowersQuota(old, p): // addLimitChange describes the lockout
+			e.requireConfirmation(clause)
+		default:
+			e.requireConfirmation(clause + ", so " + describeLockout(now))
 		}
 	}
 	for _, t := range old.Tiers.All() {

@@ -30,7 +30,7 @@ type applyCommand struct {
 // Changing holds the options shared by the commands that create a revision.
 type Changing struct {
 	DryRun     bool   `help:"Show the difference and its consequences, and change nothing."`
-	Yes        bool   `help:"Skip the confirmation, although the change drops a policy, ends a limit or resets counters."`
+	Yes        bool   `help:"Skip the confirmation, although the change drops a policy, ends a limit, lowers a calendar quota or resets counters."`
 	IfRevision *int64 `help:"Fail unless this revision is in force; 0: unless there is none." placeholder:"N"`
 	Author     string `help:"Who makes the change. The history shows it after the ACL user. Default: user@host." placeholder:"NAME"`
 }
