@@ -62,7 +62,10 @@ func (f pemFiles) install(t *testing.T, r *Raft) {
 		r.TLSCert, r.TLSKey, r.TLSCA = filepath.Join(dir, "cert"), filepath.Join(dir, "key"), filepath.Join(dir, "ca")
 	}
 	for path, text := range map[string]string{r.TLSCert: f.cert, r.TLSKey: f.key, r.TLSCA: f.ca} {
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Rename(path+".new", path); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -133,7 +133,7 @@ func TestAFailedReloadIsReportedWithoutWatch(t *testing.T) {
 		w.wantFailing("http-token-file")
 		w.s.Reload(t.Context())
 		w.wantFailing("http-token-file", "requirepass-file")
-		w.edit(w.cfg.PasswordFile, "new")
+		w.edit(w.cfg.PasswordFile, "new\n")
 		w.s.Reload(t.Context())
 		w.wantFailing("http-token-file")
 		if err := w.s.reloadFile(t.Context(), "tls-cert", watch.Signal); err == nil {

@@ -78,7 +78,7 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}
-	if last := l.Loaded(); err == nil && a.Trigger == watch.Change && last != nil {
+	if last := l.Loaded(); err == nil && last != nil {
 		err = rejectDomainOnlyFile(last, p)
 	}
 	if err != nil {
@@ -100,6 +100,10 @@ func rejectDomainOnlyFile(before, now *Parsed) error {
 	}
 	return nil
 }
+
+// CheckLastLine returns an error if a file that becomes part of a longer document may be cut off in its last line.
+// Its own predecessor is unknown, so it is compared with a complete line.
+func CheckLastLine(name string, text []byte) error { return watch.CutOf([]byte("\n"), text).Err(name) }
 
 // Rules returns the rules in use.
 func (l *Live[T]) Rules() T { return l.rulesForRequest().rules }

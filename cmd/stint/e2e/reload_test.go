@@ -43,7 +43,7 @@ func TestThePasswordIsReadAgain(t *testing.T) {
 	expect(t, c.Do("AUTH", "second-word"), "OK")
 
 	// A file that is empty, while an editor writes it, opens nothing.
-	for _, text := range []string{"", "\n", strings.Repeat("x", 5000)} {
+	for _, text := range []string{"", "\n", strings.Repeat("x", 5000) + "\n"} {
 		set(text)
 		s.hangup("SIGHUP: the password file is rejected, the previous password stays in use")
 		c := s.Dial()

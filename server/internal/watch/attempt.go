@@ -25,9 +25,9 @@ type Attempt struct {
 	unchanged func() bool
 }
 
-// Confirm returns an error if the files have changed since the watcher found them stable and complete. Load must
-// call Confirm before it applies the files, and return Confirm's error. That error does not count as a failed
-// reload.
+// Confirm returns an error if the files have changed since they were found complete. Load must call Confirm before
+// it applies the files, and return Confirm's error. For the watcher, which tries again, that error does not count
+// as a failed reload.
 func (a Attempt) Confirm() error {
 	if a.unchanged != nil && !a.unchanged() {
 		return errChanged

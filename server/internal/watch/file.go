@@ -43,9 +43,9 @@ type File struct {
 	pollState
 }
 
-// New returns a File, and must be called before the file is first read. If watched is set, New records the content,
-// so that no change after that first read is missed. report is called with the result of every reload except failed
-// retries.
+// New returns a File, and must be called before the file is first read. It records the content, so that no change
+// after that first read is missed, and so that a reload can tell whether the file was cut short. report is called
+// with the result of every reload except failed retries.
 func New(s Source, watched bool, log *slog.Logger, report func(context.Context, Result)) *File {
 	if s.Paths == nil {
 		s.Paths = func() []string { return []string{s.Path} }
@@ -53,17 +53,18 @@ func New(s Source, watched bool, log *slog.Logger, report func(context.Context, 
 	f := &File{Source: s, log: log, report: report, busy: make(chan struct{}, 1)}
 	f.loaded.Store(time.Now().UnixNano())
 	f.failure.Store(new(error))
+	first := takeSnapshot(s.Paths(), nil)
+	f.pollState = pollState{seen: first, good: first, tried: first}
 	if !watched {
 		return f
 	}
-	first := takeSnapshot(s.Paths(), nil)
 	for _, e := range first {
 		if e.err == errNotRegular { // such as /dev/stdin: it can be read only once
 			log.Warn("an option's files are not watched for changes, because one of them is not a regular file", "option", s.Option, "file", e.path)
 			return f
 		}
 	}
-	f.pollState = pollState{watched: true, seen: first, good: first, tried: first}
+	f.watched = true
 	return f
 }
 
@@ -95,18 +96,24 @@ func (f *File) State() (loaded time.Time, failing bool) {
 	return time.Unix(0, f.loaded.Load()), f.Err() != nil
 }
 
-// Reload loads the file on request: changed or not, and even if it looks half-written. It waits for a reload of the
+// Reload loads the file on request: changed or not, unless it looks half-written. It waits for a reload of the
 // same file that is under way.
 func (f *File) Reload(ctx context.Context, trigger Trigger) error {
 	if err := f.lock(ctx); err != nil {
 		return err
 	}
 	defer f.unlock()
-	if f.watched {
-		f.refreshSnapshot()
-		f.reloadRequested = true
+	f.refreshSnapshot()
+	return f.loadIfComplete(ctx, Attempt{Trigger: trigger, unchanged: f.isUnchangedOnDisk})
+}
+
+// loadIfComplete loads the files in f.seen, unless one of them looks half-written. The caller holds the lock.
+func (f *File) loadIfComplete(ctx context.Context, a Attempt) error {
+	if err := f.seen.checkComplete(f.good); err != nil {
+		f.rejectChange(ctx, a, err)
+		return err
 	}
-	return f.attemptLoad(ctx, Attempt{Trigger: trigger}, f.Load)
+	return f.attemptLoad(ctx, a, f.Load)
 }
 
 // attemptLoad calls load, and records and reports the result. Every reload goes through it. The caller holds the
@@ -116,9 +123,7 @@ func (f *File) attemptLoad(ctx context.Context, a Attempt, load func(context.Con
 	if a.isAbandoned(err) {
 		return err
 	}
-	if f.watched {
-		f.recordAttempt(a, err)
-	}
+	f.recordAttempt(a, err)
 	if err == nil {
 		f.loaded.Store(time.Now().UnixNano())
 	}

@@ -16,14 +16,13 @@ const (
 	maxRetryDelay = 10 * time.Second
 )
 
-// pollState is the watcher's state for one File.
+// pollState is what one File has held, and the watcher's state for it.
 type pollState struct {
 	watched bool // never changes after New
 
-	seen            snapshot  // the most recent snapshot
-	since           time.Time // when the current content was first observed
-	unsettled       time.Time // when the content began to change; zero: it has settled
-	reloadRequested bool      // a reload of the current content was requested explicitly, so it is trusted to be complete
+	seen      snapshot  // the most recent snapshot
+	since     time.Time // when the current content was first observed
+	unsettled time.Time // when the content began to change; zero: it has settled
 
 	good  snapshot // the snapshot of the last successful load
 	tried snapshot // the snapshot of the last load attempt
@@ -74,10 +73,10 @@ func (f *File) poll(ctx context.Context) {
 	default:
 		a.Retry = true
 	}
-	if err := f.seen.checkSafeToLoad(f.good, f.reloadRequested); err != nil {
+	if err := f.seen.checkRegular(); err != nil {
 		f.rejectChange(ctx, a, err)
 	} else {
-		_ = f.attemptLoad(ctx, a, f.Load)
+		_ = f.loadIfComplete(ctx, a)
 	}
 }
 
@@ -93,7 +92,7 @@ func (f *File) rejectChange(ctx context.Context, a Attempt, reason error) {
 func (f *File) refreshSnapshot() {
 	now := takeSnapshot(f.Paths(), f.seen)
 	if !now.sameContent(f.seen) {
-		f.since, f.reloadRequested = time.Now(), false
+		f.since = time.Now()
 		if f.unsettled.IsZero() {
 			f.unsettled = f.since
 		}

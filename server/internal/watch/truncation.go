@@ -7,21 +7,27 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// checkSafeToLoad returns an error if the watcher must not load s. good is the last snapshot that loaded
-// successfully. Non-regular files are rejected, because they would block Load. Files that look half-written are
-// rejected unless reloadRequested is set, because the partial output of a stalled or dead writer may still parse.
-// Missing, empty and invalid files are left for Load to reject.
-func (s snapshot) checkSafeToLoad(good snapshot, reloadRequested bool) error {
-	before := good.byPath()
+// checkRegular returns an error if a file is not regular, because it would block the watcher's call of Load.
+func (s snapshot) checkRegular() error {
 	for _, e := range s {
 		if e.err == errNotRegular {
 			return fmt.Errorf("%s: %w", e.path, e.err)
 		}
-		if reloadRequested {
-			continue
-		}
-		if reason := describeTruncation(input.Text(before[e.path].data), input.Text(e.data), e.replaced); reason != "" {
-			return fmt.Errorf("%s looks half-written: %s", e.path, reason)
+	}
+	return nil
+}
+
+// checkComplete returns an error if a file looks half-written, compared with the last snapshot that loaded
+// successfully. The partial output of a stalled or dead writer may still parse. Rejecting a deliberate edit raises
+// an alert, while accepting a fragment would silently drop limits. Missing, empty and invalid files are left for
+// Load to reject.
+func (s snapshot) checkComplete(good snapshot) error {
+	before := good.byPath()
+	for _, e := range s {
+		cut := CutOf(input.Text(before[e.path].data), input.Text(e.data))
+		finished := e.replaced && cut != WithinLine // a writer renames a file only after it has written all of it
+		if cut != NotCut && !finished {
+			return cut.Err(e.path)
 		}
 	}
 	return nil
@@ -38,7 +44,8 @@ const (
 	NoNewline      // a different text that, unlike the old text, does not end with a newline
 )
 
-// CutOf reports how the new text appears to be truncated, compared with the old text.
+// CutOf reports how the new text appears to be truncated, compared with the old text. It is the one test for
+// half-written files, whatever their kind, and whether they are reloaded or applied.
 func CutOf(old, now []byte) Cut {
 	if len(old) == 0 || len(now) == 0 {
 		return NotCut
@@ -50,26 +57,25 @@ func CutOf(old, now []byte) Cut {
 		return WithinLine
 	case isPrefix && !hasOnlyComments(lost):
 		return LastLines
-	case !isPrefix && endsWithCompleteLine(old) && !endsWithCompleteLine(now):
+	case !isPrefix && endsWithCompleteLine(old) && !endsWithCompleteLine(now) && !endsWithBracket(now):
 		return NoNewline
 	}
 	return NotCut
 }
 
-// describeTruncation says why the new text looks half-written and how to fix that, or returns "". It errs on the
-// side of rejection: rejecting a deliberate edit raises an alert, while accepting a fragment would silently drop
-// limits.
-func describeTruncation(old, now []byte, replaced bool) string {
-	switch cut := CutOf(old, now); {
-	case cut == WithinLine:
-		return "it is the previous content, cut off within a line. If it is complete, end it with a newline"
-	case replaced:
-	case cut == LastLines:
-		return "it is the previous content without its last lines. If it is complete, rename a copy over it, or end it with a comment"
-	case cut == NoNewline:
-		return "it no longer ends with a newline. If it is complete, add one"
+// Err returns an error that says why the named file looks half-written, and how to show that it is complete. It
+// returns nil for NotCut.
+func (c Cut) Err(name string) error {
+	if c == NotCut {
+		return nil
 	}
-	return ""
+	return fmt.Errorf("%s looks half-written: %s", name, cutReasons[c])
+}
+
+var cutReasons = map[Cut]string{
+	WithinLine: "it is the previous content, cut off within a line. If it is complete, end it with a newline",
+	LastLines:  "it is the previous content without its last lines. If it is complete, rename a copy over it, or end it with a comment",
+	NoNewline:  "it does not end with a newline. If it is complete, add one",
 }
 
 // endsWithCompleteLine reports whether text ends with a line break or with the END line of a PEM block, which needs
@@ -77,6 +83,13 @@ func describeTruncation(old, now []byte, replaced bool) string {
 func endsWithCompleteLine(text []byte) bool {
 	last := text[bytes.LastIndexAny(text, "\r\n")+1:]
 	return len(last) == 0 || (bytes.HasPrefix(last, []byte("-----END ")) && bytes.HasSuffix(last, []byte("-----")))
+}
+
+// endsWithBracket reports whether text ends as JSON or a YAML flow collection does. Programs write those without a
+// final newline, and a text that is cut off inside one does not parse.
+func endsWithBracket(text []byte) bool {
+	text = bytes.TrimSpace(text)
+	return bytes.HasSuffix(text, []byte("}")) || bytes.HasSuffix(text, []byte("]"))
 }
 
 func hasOnlyComments(text []byte) bool {

@@ -235,8 +235,11 @@ func TestABadFileFailsOnceAndRecovers(t *testing.T) {
 
 func TestNoPrefixOfARewriteIsLoadedUnlessItIsComplete(t *testing.T) {
 	const old = "policies:\r\n  a: 100\n\n  b: 200\n"
+	check := func(old, now string, replaced bool) error {
+		return snapshot{{data: []byte(now), replaced: replaced}}.checkComplete(snapshot{{data: []byte(old)}})
+	}
 	for n := 1; n < len(old)-1; n++ {
-		if describeTruncation([]byte(old), []byte(old[:n]), false) == "" {
+		if check(old, old[:n], false) == nil {
 			t.Errorf("%q is accepted", old[:n])
 		}
 	}
@@ -245,10 +248,10 @@ func TestNoPrefixOfARewriteIsLoadedUnlessItIsComplete(t *testing.T) {
 		replaced bool
 	}{
 		{"a\n", "a", false}, {"a\n\n# note\n", "a\n", false}, {"a", "b", false}, {"a\nb\n", "b\n", false},
-		{"a\nb\n", "a\n", true}, {"a\nb", "a", true}, {"a\n", "b", true}, {"ab", "a\n", false},
+		{"a\nb\n", "a\n", true}, {"a\nb", "a", true}, {"a\n", "b", true}, {"ab", "a\n", false}, {"a\n", `{"b": 1}`, false},
 		{"x\n-----END CERTIFICATE-----\n", "y\n-----END CERTIFICATE-----", false},
 	} {
-		if why := describeTruncation([]byte(x.old), []byte(x.now), x.replaced); why != "" {
+		if why := check(x.old, x.now, x.replaced); why != nil {
 			t.Errorf("%+v: %s", x, why)
 		}
 	}
@@ -269,15 +272,15 @@ func TestAShorterFileCanBeConfirmed(t *testing.T) {
 	}
 }
 
-func TestARequestIsNotRepeatedOrDoubted(t *testing.T) {
+func TestARequestIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := watched(t, "a\nb\nc\n")
-		r.edit("a\nb\n")
+		r.rename("a\nb\n")
 		must(t, r.Reload(t.Context(), Signal))
 		r.after(time.Minute, "a\nb\n", false, 0)
 		r.wantLoads(1)
 
-		r.edit("a\n")
+		r.rename("a\n")
 		r.onLoad(func(context.Context) error { return errors.New("no quorum") })
 		if r.Reload(t.Context(), Signal) == nil {
 			t.Fatal("no error")
@@ -285,6 +288,29 @@ func TestARequestIsNotRepeatedOrDoubted(t *testing.T) {
 		r.onLoad(nil)
 		r.after(promise, "a\n", false, 1)
 	})
+}
+
+func TestARequestRejectsAHalfWrittenFile(t *testing.T) {
+	const old = "a: 100\nb: 200\n"
+	for _, isWatched := range []bool{false, true} {
+		r := &rig{T: t, inUse: old}
+		path := filepath.Join(t.TempDir(), "file")
+		write(t, path, old)
+		r.File = New(Source{Path: path, Load: r.load}, isWatched, slog.New(slog.DiscardHandler), func(context.Context, Result) {})
+		for _, cut := range []string{"a: 100\nb: 2", "a: 5", "a: 100\n", "a: 100\n"} {
+			r.edit(cut)
+			if err := r.Reload(t.Context(), Signal); err == nil || !strings.Contains(err.Error(), "If it is complete") || r.inUse != old {
+				t.Fatalf("%q: %v, and %q is in use", cut, err, r.inUse)
+			}
+		}
+		r.rename("a: 100\n")
+		must(t, r.Reload(t.Context(), Signal))
+
+		r.onLoad(func(context.Context) error { return os.WriteFile(path, []byte("a: 1"), 0o600) })
+		if err := r.Reload(t.Context(), Signal); err != errChanged {
+			t.Errorf("a write during the reload: %v", err)
+		}
+	}
 }
 
 func TestAPassingFailureIsRetriedQuietly(t *testing.T) {

@@ -77,23 +77,11 @@ func parsePart(f render.File) (p part, err error) {
 		return p, fmt.Errorf("%s: %w", f.Name, err)
 	}
 	// Check for truncation here, because the server cannot see where each part of a joined file ended.
-	if mayBeTruncated(text, p.document) {
-		return p, fmt.Errorf("%s looks half-written: it does not end with a newline. If it is complete, add one", f.Name)
+	if err := rules.CheckLastLine(f.Name, text); err != nil {
+		return p, err
 	}
 	visitNodes(p.document, makeNullExplicit)
 	return p, nil
-}
-
-// mayBeTruncated reports whether the file may have been cut off in its last line. For example, "limit: 10" without
-// a newline could be the start of "limit: 1000".
-func mayBeTruncated(text []byte, document *yaml.Node) bool {
-	lastLine := text[bytes.LastIndexAny(text, "\r\n")+1:]
-	n := document
-	for n.Style&yaml.FlowStyle == 0 && len(n.Content) > 0 {
-		n = n.Content[len(n.Content)-1]
-	}
-	closed := n.Style&yaml.FlowStyle != 0 && bytes.HasSuffix(bytes.TrimSpace(lastLine), []byte("}"))
-	return len(lastLine) > 0 && !closed
 }
 
 // checkPolicyNames enforces policy.MaxPolicies, and rejects a policy that two files define. Even identical

@@ -2,9 +2,6 @@ package control
 
 import (
 	"bytes"
-	"encoding/json"
-	"fmt"
-	"regexp"
 
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
@@ -16,24 +13,17 @@ import (
 // Truncation within a line is an error, because asking for confirmation would not stop a script. Missing last lines
 // can be a deliberate edit, so they only require confirmation.
 func (p *plan) checkNotTruncated(old, next *revision.Document) error {
-	var before []revision.File
-	if old != nil {
-		before = old.Files
-		if old.Digest == next.Digest {
-			return nil
-		}
+	if old == nil || old.Digest == next.Digest {
+		return nil
 	}
 	for _, f := range next.Files {
-		switch cut := detectTruncation(before, f.Text); {
-		case cut == watch.WithinLine:
-			return fmt.Errorf("%s looks half-written: it is the file in force, cut off within a line. If it is complete, end it with a newline", f.Name)
-		case cut == watch.NoNewline && mayEndMidLine(f.Text):
-			return fmt.Errorf("%s looks half-written: unlike the file in force, it does not end with a newline. If it is complete, add one", f.Name)
-		case cut == watch.LastLines:
+		switch cut := compareWithOldFiles(old.Files, f.Text); cut {
+		case watch.NotCut:
+		case watch.LastLines:
 			p.Cut = true
 			p.Warnings = append(p.Warnings, f.Name+" may be half-written: it is the file in force without its last lines")
-		case mayEndMidLine(f.Text):
-			p.Warnings = append(p.Warnings, f.Name+" may be half-written: it does not end with a newline")
+		default:
+			return cut.Err(f.Name)
 		}
 	}
 	return nil
@@ -54,10 +44,10 @@ func (c *Controller) activeDocument(k revision.Kind, s *revision.State) *revisio
 	return nil
 }
 
-// detectTruncation reports how text appears to be truncated, compared with the old files. If text is a prefix of an
-// old file, only that file is compared; otherwise all of them are. Files cannot be paired by name, because names
+// compareWithOldFiles returns watch.CutOf for text and its predecessor among the old files. If text is a prefix of
+// an old file, only that file is compared; otherwise all of them are. Files cannot be paired by name, because names
 // depend on the operator's working directory.
-func detectTruncation(before []revision.File, text []byte) (cut watch.Cut) {
+func compareWithOldFiles(before []revision.File, text []byte) (cut watch.Cut) {
 	for _, f := range before {
 		if bytes.Equal(bytes.TrimSpace(f.Text), bytes.TrimSpace(text)) {
 			return watch.NotCut
@@ -72,14 +62,4 @@ func detectTruncation(before []revision.File, text []byte) (cut watch.Cut) {
 		}
 	}
 	return cut
-}
-
-// flowCollectionEnd matches a line that closes a YAML flow collection ({...} or [...]). A file truncated inside
-// such a collection would not parse.
-var flowCollectionEnd = regexp.MustCompile(`^\s*(- +)*([^\s#]+: +)?[{\[][^#]*[}\]]\s*$|^[\s}\]]*[}\]]\s*$`)
-
-// mayEndMidLine reports whether the last line of a valid file could be the beginning of a longer line.
-func mayEndMidLine(text []byte) bool {
-	last := text[bytes.LastIndexAny(text, "\r\n")+1:]
-	return len(last) > 0 && !flowCollectionEnd.Match(last) && !json.Valid(text)
 }

@@ -27,8 +27,8 @@ func TestHalfWrittenFiles(t *testing.T) {
 		{head + "1000", head + "10", "error"},
 		{old, head + "1000\n", "confirm"},
 		{old, head + "1000", "confirm"},
-		{"", head + "10", "warning"},
-		{head + "1000", head + "2000", "warning"},
+		{"", head + "10", ""},
+		{head + "1000", head + "2000", ""},
 		{old, head + "10\n", ""},
 		{old, strings.TrimSpace(old), ""},
 		{old, "policies: {api: {token-bucket: {rate: 1/s, capacity: 5}}}", ""},
@@ -46,8 +46,5 @@ func TestHalfWrittenFiles(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%q after %q: %q, want %q", c.next, c.old, got, c.want)
 		}
-	}
-	if !mayEndMidLine([]byte("rules:\n- path: /users/{id}")) {
-		t.Error("a path that ends in a brace counts as complete")
 	}
 }
