@@ -71,7 +71,7 @@ var policyCommands = []Command{
 func runPolicySet(c *Ctx) {
 	old := c.Tx.Policy(c.Args[2])
 	var replaced *policy.Policy
-	if old != nil && !old.File {
+	if old != nil && !revision.IsLocked(c.Tx.PolicySet(), old) {
 		replaced = &old.Policy
 	}
 	p, err := policy.ParseEdit(c.Args[2], c.Args[3:], replaced)
@@ -143,10 +143,10 @@ func policySetArityHint(c *Command, args [][]byte) string {
 	return ""
 }
 
-// requireNotFilePolicy writes an error reply and returns false if the policy comes from the policies file, because
+// requireNotFilePolicy writes an error reply and returns false if the policy is in the policies file, because
 // commands may not change such a policy.
 func (c *Ctx) requireNotFilePolicy(name []byte) bool {
-	if p := c.Tx.Policy(name); p != nil && p.File {
+	if revision.IsLocked(c.Tx.PolicySet(), c.Tx.Policy(name)) {
 		c.W.Error("ERR policy " + policy.Quote(name) + " comes from the policies file: change it there, and reload the servers or use stint apply")
 		return false
 	}

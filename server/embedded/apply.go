@@ -41,14 +41,14 @@ type Change struct {
 	Remove []Kind
 
 	Rollback bool   // restore an earlier revision, as a new one
-	To       uint64 // the revision that Rollback restores; 0: the one before the current
+	To       uint64 // the revision that Rollback restores; 0: the previous one, which is an error after a rollback
 
 	// IfRevision, if not nil, makes the change fail with ErrConflict unless the current revision has this number.
 	// The value 0 requires that no revision exists yet. To make exactly the change that a dry run showed, point
 	// IfRevision at the dry run's ChangeResult.Base.
 	IfRevision *uint64
 	DryRun     bool   // only compute the result; it needs no confirmation
-	Confirmed  bool   // allow the change to drop policies, remove limits and reset counters
+	Confirmed  bool   // allow the change to drop policies, remove limits, lower calendar quotas and reset counters
 	Author     string // optional; the revision's author is "application (Author)"
 }
 

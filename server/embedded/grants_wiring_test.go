@@ -145,10 +145,9 @@ func TestAFileMakesALifetimeQuotaOnlyAsTheErrorSays(t *testing.T) {
 		runWithFile(t, cfg, prepaidFile, "LIMIT credit ann", "[1 12 11")
 		wantIn(t, log.String(), "the files are not adopted", "policy 'credit' renews")
 		runWithFile(t, cfg, strings.Replace(monthlyFile, "month", "day", 1), "POLICY GRANTS credit", "1")
-		wantIn(t, log.String(), "stint config rollback brings them back")
+		wantIn(t, log.String(), "the revision ends the grants of a policy", `policy=credit ends="its 1 grant"`)
 		runWithFile(t, cfg, "policies: {}", "POLICY GRANTS credit", "1")
 		runWithFile(t, cfg, prepaidFile, "POLICY DEL credit FORCE", "1")
-		wantIn(t, log.String(), "policy 'credit' was a renewing limit until")
 		runWithFile(t, cfg, prepaidFile, "GRANT credit ann 20 ID b", "1", "LIMIT credit ann", "[1 20 19")
 	})
 }
@@ -230,8 +229,8 @@ func TestFilesDoNotEndBalancesSilently(t *testing.T) {
 		const layer = "override credit \"bob\" %s note=%q\n"
 		wantIn(t, text.String(), "keys with grants: 1\n", fmt.Sprintf(layer+layer, "BLOCK", "fraud", "9 lifetime", "contract"))
 
-		run("policies: {}", "POLICY GRANTS credit", "1")
-		wantIn(t, log.String(), "the revision ends the grants of a policy", `policy=credit ends="its 1 grant"`)
+		run("policies: {}", "LIMIT credit ann 2", "[0 5 1 -1", "POLICY DEL credit", "error")
+		wantIn(t, log.String(), "the policies file omits policies", "policies=[credit]")
 	})
 }
 

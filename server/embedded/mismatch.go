@@ -28,11 +28,12 @@ func (s *Server) driftStatus() *drift.Status {
 		o = s.revisions.Observe()
 	}
 	inUse := drift.Rules{Requests: s.catalog.InUse(revision.Rules), Envoy: s.catalog.InUse(revision.EnvoyRules)}
-	needsPolicies := inUse.Requests != nil || inUse.Envoy != nil || len(o.State.Unbilled) > 0
+	tx := s.ks.Begin(0)
+	set := tx.PolicySet()
+	tx.End()
+	needsPolicies := inUse.Requests != nil || inUse.Envoy != nil || len(o.State.Unbilled) > 0 || len(revision.Omitted(set)) > 0
 	if needsPolicies && s.hasReceivedPolicies() {
-		tx := s.ks.Begin(0)
-		inUse.Policies = tx.PolicySet()
-		tx.End()
+		inUse.Policies = set
 	}
 	status := s.mismatch.monitor.Check(o, inUse)
 	if !o.State.Manages(revision.Policies) {

@@ -73,12 +73,16 @@ func TestARuleWithoutItsPolicyIsAProblemAtOnce(t *testing.T) {
 		do(t, r, "POLICY", "SET", "later", "5", "1/s")
 		want("0", "[]")
 		reload(w.cfg.PoliciesFile, strings.Replace(policiesWith(5), "api", "other", 1))
+		want("0", "[]")
+		w.wantDrift("omitted")
+		do(t, r, "REVISION", "APPLY", "CONFIRM", "FILE", "policies", "p", "policies: {}", "FILE", "rules", "r", "rules: []")
+		reload(w.cfg.RulesFile, "rules:\n- {match: {path: /b}, policy: api}\n- policy: later\n")
 		want("1", "last definition")
 		if log := w.log.String(); !strings.Contains(log, "a revision has dropped the policy 'api'") || strings.Contains(log, "there is no policy 'api'") {
 			t.Errorf("the log about a policy that still decides:\n%s", log)
 		}
 		do(t, r, "POLICY", "DEL", "later")
 		want("2", "does not exist")
-		w.wantDrift("no_policy!", "retired_policy!", "unconfirmed")
+		w.wantDrift("no_policy!", "retired_policy!", "applied")
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
 	"github.com/stint-dev/stint/server/local"
 )
@@ -79,7 +80,7 @@ func TestOnlyAnEditOrARequestMakesAFileTheNewest(t *testing.T) {
 					if err := node.Begin(tx); err != nil {
 						t.Fatal(err)
 					}
-					return tx.Policy([]byte("b")) != nil
+					return revision.IsLocked(tx.PolicySet(), tx.Policy([]byte("b")))
 				}
 				node := open(old)
 				run := func(steps []step) {
@@ -100,7 +101,7 @@ func TestOnlyAnEditOrARequestMakesAFileTheNewest(t *testing.T) {
 				lead(other)
 				run(c.after)
 				if hasB := lead(node); hasB == c.wins || (!c.wins && strings.Contains(s.log.String(), "and in force")) {
-					t.Errorf("policy b exists: %t\n%s", hasB, &s.log)
+					t.Errorf("the file in force has b: %t\n%s", hasB, &s.log)
 				}
 				if loaded, failing := node.State(); failing || !loaded.Equal(time.Now()) {
 					t.Errorf("loaded at %v, failing %t", loaded, failing)

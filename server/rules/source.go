@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -173,7 +174,7 @@ const (
 	awaitingUpgrade = "the policies file is applied as soon as all nodes run this version of stint; until then the policies stay as they were"
 )
 
-// applyPolicies replaces the policies of the previously applied file with the policies of the local file. If nodes
+// applyPolicies installs the policies of the local file, and keeps those of earlier files that it omits. If nodes
 // have different files, the most recently read file wins, according to the nodes' clocks. If force is set, the
 // local file always wins.
 func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
@@ -182,13 +183,19 @@ func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
 	if force {
 		from.Read = max(from.Read, used.Read+1)
 	}
-	before := tx.Policies()
-	applied, err := tx.ApplyPolicies(f.All, from)
+	before, omitted := tx.Policies(), revision.OmittedBy(tx.PolicySet(), f.All)
+	applied, err := tx.ApplyPolicies(slices.Concat(f.All, omitted), from)
+	if applied {
+		err = tx.EditPolicies(func(set *policy.Set) error {
+			revision.MarkOmitted(set, omitted)
+			return nil
+		})
+	}
+	if applied && len(omitted) > 0 {
+		s.log.Warn(revision.OmittedWarning, "count", len(omitted), "file", s.path)
+	}
 	for _, old := range before {
-		switch p := tx.Policy([]byte(old.Name)); {
-		case p == nil:
-			s.log.Warn("a policy is deleted with its overrides and blocks, because this node's policies file lacks it", "policy", old.Name, "file", s.path)
-		case p.Kind != old.Kind:
+		if p := tx.Policy([]byte(old.Name)); p != nil && p.Kind != old.Kind {
 			s.log.Warn("a policy's algorithm has changed: usage, blocks and exemptions are kept, but review the overrides that set a limit", "policy", old.Name)
 		}
 	}

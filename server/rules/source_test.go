@@ -13,6 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
 	"github.com/stint-dev/stint/server/local"
 )
@@ -116,7 +117,7 @@ func TestAnotherAlgorithmInTheFileIsLogged(t *testing.T) {
 }
 
 // In a cluster, the file may be that of a new leader which has missed an edit.
-func TestAPolicyThatTheFileDeletesIsLogged(t *testing.T) {
+func TestAPolicyThatTheFileOmitsStays(t *testing.T) {
 	s, path := newSynced(t), filepath.Join(t.TempDir(), "policies.yaml")
 	for _, name := range []string{"api", "web"} {
 		if err := os.WriteFile(path, []byte("policies:\n  "+name+": {fixed-window: {limit: 5, period: 1h}}\n"), 0o600); err != nil {
@@ -132,8 +133,11 @@ func TestAPolicyThatTheFileDeletesIsLogged(t *testing.T) {
 		}
 		tx.End()
 	}
-	if log := s.log.String(); strings.Count(log, "level=WARN") != 1 || !strings.Contains(log, `lacks it" policy=api`) {
-		t.Errorf("want one warning about api:\n%s", log)
+	if omitted := revision.Omitted(s.ks.Begin(0).PolicySet()); len(omitted) != 1 || omitted[0] != "api" {
+		t.Errorf("the omitted policies are %q, want api", omitted)
+	}
+	if log := s.log.String(); strings.Count(log, "level=WARN") != 1 || !strings.Contains(log, "omits policies") {
+		t.Errorf("want one warning:\n%s", log)
 	}
 }
 

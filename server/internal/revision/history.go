@@ -48,11 +48,29 @@ func (s *State) Find(number uint64) (Revision, error) {
 func (s *State) Replaced(after uint64) map[string]policy.Policy {
 	all := map[string]policy.Policy{}
 	for n := s.Current.Number; n > after; n-- {
-		for line := range bytes.Lines([]byte(s.attachments.Get(replacedAttachmentName(n)))) {
-			args := bytes.Fields(line)
-			if p, err := policy.Parse(args[0], args[1:]); err == nil { // stored as POLICY SET args, whose syntax stays valid
-				all[p.Name] = p
-			}
+		for _, p := range DecodePolicies(s.attachments.Get(replacedAttachmentName(n))) {
+			all[p.Name] = p
+		}
+	}
+	return all
+}
+
+// EncodePolicies returns a line for each policy, with its args for POLICY SET. That syntax stays valid in every
+// release.
+func EncodePolicies(all []policy.Policy) string {
+	var text strings.Builder
+	for i := range all {
+		fmt.Fprintln(&text, all[i].Name, strings.Join(all[i].Words(), " "))
+	}
+	return text.String()
+}
+
+// DecodePolicies is the inverse of EncodePolicies. It skips lines that it cannot parse.
+func DecodePolicies(text string) (all []policy.Policy) {
+	for line := range bytes.Lines([]byte(text)) {
+		name, args, _ := bytes.Cut(line, []byte(" "))
+		if p, err := policy.Parse(name, bytes.Fields(args)); err == nil {
+			all = append(all, p)
 		}
 	}
 	return all
@@ -68,6 +86,7 @@ type Draft struct {
 
 	Documents map[Kind]*Document // the documents that change; a nil value removes the document
 	Policies  []policy.Policy    // the policies in the new policies document
+	Omitted   []policy.Policy    // policies that stay in force although the new policies document lacks them, sorted by name
 	Restore   []policy.Policy    // policies to restore as if created by POLICY SET
 	// Release keeps the policies of a dropped policies document, as if POLICY SET had created them.
 	Release bool
@@ -80,6 +99,7 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 	next.Number, next.Documents = s.Current.Number+1, map[Kind]Ref{}
 	maps.Copy(next.Documents, s.Current.Documents)
 	before := set.List()
+	set.Attach(pastOmittedName(s.Current.Number), strings.Join(Omitted(set), " "))
 	if err := d.setPolicies(set, next.Number); err != nil {
 		return err
 	}
@@ -129,25 +149,27 @@ func (d *Draft) setPolicies(set *policy.Set, number uint64) error {
 		return nil
 	case d.Release:
 		set.Release()
+		MarkOmitted(set, nil)
 		return nil
 	}
 	if err := CheckEdits(set, slices.Concat(d.Policies, d.Restore)...); err != nil {
 		return err
 	}
-	var replaced strings.Builder
+	var replaced []policy.Policy
 	for _, p := range d.Policies {
 		if old := set.Get([]byte(p.Name)); old != nil && !old.File {
-			fmt.Fprintln(&replaced, old.Name, strings.Join(old.Words(), " "))
+			replaced = append(replaced, old.Policy)
 		}
 	}
-	set.Attach(replacedAttachmentName(number), replaced.String())
+	set.Attach(replacedAttachmentName(number), EncodePolicies(replaced))
 	hash := ""
 	if doc != nil {
 		hash = doc.Digest
 	}
-	if err := set.Revise(d.Policies, hash, number); err != nil {
-		return err
+	if err := set.Revise(slices.Concat(d.Policies, d.Omitted), hash, number); err != nil {
+		return explainTooMany(err, d.Omitted)
 	}
+	MarkOmitted(set, d.Omitted)
 	for _, p := range d.Restore {
 		if err := set.Put(p); err != nil {
 			return err
@@ -168,7 +190,10 @@ func storeHistory(set *policy.Set, all []Revision, packed map[string]string) {
 	}
 	past, size, kept := map[string]string{}, 0, 0
 	for _, r := range slices.Backward(all) {
-		needs := map[string]string{replacedAttachmentName(r.Number): set.Attachments().Get(replacedAttachmentName(r.Number))}
+		needs := map[string]string{}
+		for _, name := range []string{replacedAttachmentName(r.Number), pastOmittedName(r.Number)} {
+			needs[name] = set.Attachments().Get(name)
+		}
 		for _, ref := range r.Documents {
 			if name := pastDocPrefix + ref.ID; !inForce[ref.ID] && past[name] == "" {
 				needs[name] = packed[ref.ID]

@@ -14,7 +14,7 @@ func CheckEdits(set *policy.Set, all ...policy.Policy) error {
 		next, name := &all[i], []byte(all[i].Name)
 		if old := set.Get(name); old != nil {
 			switch err := policy.CheckEdit(&old.Policy, next); {
-			case err != nil && old.File: // POLICY DEL rejects a policy that comes from a file, so explain the extra step
+			case err != nil && IsLocked(set, old): // POLICY DEL rejects a policy that comes from a file, so explain the extra step
 				return fmt.Errorf("%w. To delete it, drop it in a revision of its own, and then run POLICY DEL %s FORCE", err, name)
 			case err != nil:
 				return err

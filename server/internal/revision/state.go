@@ -14,12 +14,14 @@ import (
 
 // Names of the attachments. Attachments under policy.PastPrefix are stored only on the first shard.
 const (
-	headName       = "head"                          // the head struct, as JSON
-	docPrefix      = "doc/"                          // followed by a Kind; holds the packed document in force
-	nodePrefix     = "node/"                         // followed by a node's Raft ID; holds the node's Report as JSON
-	historyName    = policy.PastPrefix + "revisions" // JSON of the earlier revisions, oldest first
-	pastDocPrefix  = policy.PastPrefix + "doc/"      // followed by a Ref.ID; holds a packed document that is not in force
-	replacedPrefix = policy.PastPrefix + "replaced/" // followed by a revision number; see State.Replaced
+	headName          = "head"                          // the head struct, as JSON
+	docPrefix         = "doc/"                          // followed by a Kind; holds the packed document in force
+	nodePrefix        = "node/"                         // followed by a node's Raft ID; holds the node's Report as JSON
+	omittedName       = "omitted"                       // the hash of the policies file and the names of the policies that it omits, separated by spaces
+	historyName       = policy.PastPrefix + "revisions" // JSON of the earlier revisions, oldest first
+	pastDocPrefix     = policy.PastPrefix + "doc/"      // followed by a Ref.ID; holds a packed document that is not in force
+	replacedPrefix    = policy.PastPrefix + "replaced/" // followed by a revision number; see State.Replaced
+	pastOmittedPrefix = policy.PastPrefix + "omitted/"  // followed by a revision number; holds the names for OmittedAt
 )
 
 // headFormat is the format version of all attachments except the documents.

@@ -37,7 +37,7 @@ func (c *batchRunner) deletePolicy(r *store.Request) result {
 	name := r.Args[2]
 	tx := c.Asker.State.Begin(0)
 	known := tx.Policy(name)
-	cannotBeDeleted := (known != nil && known.File) || tx.RetiredPolicy(name) != nil
+	cannotBeDeleted := revision.IsLocked(tx.PolicySet(), known) || tx.RetiredPolicy(name) != nil
 	if policy.CheckName(name) == nil && !cannotBeDeleted {
 		args := [][]byte{[]byte("POLICY"), []byte("GRANTS"), name}
 		counted := c.runOnAllShards(&store.Request{Args: args, Cmd: c.Table.Called(args).Index(), Proto: r.Proto}, false)

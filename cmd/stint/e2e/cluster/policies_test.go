@@ -116,7 +116,7 @@ func TestTheLeadersPoliciesFileCounts(t *testing.T) {
 		write("policies:\n  api: {fixed-window: {limit: 6, period: 1h}}\n")
 		hangUp()
 		c.Eventually("the new file counts", func() bool { return spec(c.nodes[0], "api") == "fixed-window 6 1h" })
-		everywhere("old", "")
+		everywhere("old", "fixed-window 5 1h")
 		everywhere("own", "fixed-window 7 1h")
 
 		write("policies:\n  api: {fixed-window: {limit: 0, period: 1h}}\n")

@@ -166,6 +166,8 @@ func (h *history) explainChange(r revision) (why string) {
 	}
 	c := h.changes[i]
 	switch {
+	case c.edition == nil && h.revisions[r.Number-2].Source == "rollback":
+		return "a rollback without a number has undone a rollback"
 	case slices.ContainsFunc(h.revisions[:r.Number-1], c.made):
 		return "it was made before"
 	case c.result.Revision != r.Number && !errors.Is(c.err, embedded.ErrIndeterminate):

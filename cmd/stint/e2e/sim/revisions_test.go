@@ -68,6 +68,7 @@ func (s *system) awaitAdoption(k embedded.Kind, text string) {
 // editLast rolls out an edition in a healthy system, against the clock. It has every policy that there ever was, so the
 // last reads find all counters and overrides.
 func (s *system) editLast() {
+	s.checkKeptPolicies()
 	e := edition{version: s.plan.versions + 1, keeps: s.plan.versions + 1, raise: overrideRaise - 1}
 	reload := func(nodes harness.Group) {
 		for _, n := range nodes {
@@ -98,6 +99,30 @@ func (s *system) editLast() {
 	enforce(s.members(), adoptionTime)
 	if followers := slices.DeleteFunc(slices.Clone(s.sidecars), func(n *harness.Node) bool { return s.disks[n] != nil }); len(followers) > 0 {
 		enforce(followers, sidecarTime)
+	}
+}
+
+// checkKeptPolicies checks that the site's policies exist that no apply or rollback has dropped since a revision had them.
+func (s *system) checkKeptPolicies() {
+	all, _ := s.revisions() // readRevisions reports a failure
+	for n := range maxVersions {
+		kept := make([]bool, len(all)+1) // by revision
+		for _, r := range all {
+			switch r.Source {
+			case "files":
+				kept[r.Number] = r.has(n) || kept[r.Number-1]
+			case "rollback":
+				kept[r.Number] = kept[r.Restores]
+			default:
+				kept[r.Number] = r.has(n)
+			}
+		}
+		if !kept[len(all)] {
+			continue
+		}
+		if got, err := s.voters()[0].Do("POLICY", "GET", version(n).name); got == nil && err == nil {
+			s.history.violate(unconfirmed, "%s is missing after %v", version(n).name, all[len(all)-1])
+		}
 	}
 }
 

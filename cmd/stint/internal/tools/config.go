@@ -31,7 +31,7 @@ type configCommand struct {
 // Help returns the long description for --help.
 func (*configCommand) Help() string {
 	return "Policies, request rules and Envoy rules form one numbered revision. A rollback makes a new revision with the documents of an earlier one, " +
-		"and takes --dry-run, --yes, --if-revision and --author as stint apply does." + `
+		"and takes --dry-run, --yes, --if-revision and --author as stint apply does. After a rollback, another one needs a revision's number." + `
 
 Exit code 0: done. 1: not done. 2: the options are wrong.
 

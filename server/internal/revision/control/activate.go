@@ -54,7 +54,7 @@ func (c *Controller) logWarnings(r *revision.Revision) {
 }
 
 // setLogBaseline records the policies of the previous run, so that the first activateRevision can log the policies
-// that a file drops at startup.
+// that a file changes or omits at startup.
 func (c *Controller) setLogBaseline(set *policy.Set) { c.logBaseline.CompareAndSwap(nil, set) }
 
 // maxNamed is the maximum number of policies, changes or warnings to list in a message or in the log.
@@ -71,6 +71,9 @@ func (c *Controller) logPolicyChanges(before, after *policy.Set) {
 		}
 	}
 	c.logDroppedTiers(before, after)
+	if omitted := revision.Omitted(after); len(omitted) > 0 && !slices.Equal(omitted, revision.Omitted(before)) {
+		c.o.Log.Warn(revision.OmittedWarning, "count", len(omitted), "policies", omitted[:min(len(omitted), maxNamed)])
+	}
 	if n := len(dropped); n > 0 {
 		c.o.Log.Warn("the revision drops policies; stint config rollback brings them back with their overrides and blocks", "count", n, "policies", dropped[:min(n, maxNamed)])
 	}

@@ -202,6 +202,7 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 			d.Documents[k], documents = p.Document, append(documents, p)
 			if k == revision.Policies {
 				d.Policies = p.Policies.All
+				d.Omitted = revision.OmittedBy(e.set, d.Policies)
 			}
 		}
 	}

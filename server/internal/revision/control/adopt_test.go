@@ -167,7 +167,7 @@ func TestAnApplyOutlastsFilesThatWereHeldBack(t *testing.T) {
 	if err := s.reportAndAdopt(t.Context()); err != nil || s.State().Current.Number != 1 || s.State().Refused != "" {
 		t.Fatalf("without an edit: %+v, %q, %v", s.State().Current, s.State().Refused, err)
 	}
-	s.withFiles(policies("a", "c"))
+	s.withFiles(policies("applied", "c"))
 	if s.State().Current.Number != 2 {
 		t.Errorf("after an edit: %+v", s.State().Current)
 	}

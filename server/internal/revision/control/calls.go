@@ -32,7 +32,8 @@ type response struct {
 	Result    *Result                  `json:"result,omitempty"`
 	Revisions []revision.Revision      `json:"revisions,omitempty"`
 	Packed    map[revision.Kind][]byte `json:"packed,omitempty"`
-	Room      *int64                   `json:"room,omitempty"` // bytes of memory available for parsing
+	Omitted   string                   `json:"omitted,omitempty"` // the omitted policies of the revision for Get: see revision.EncodePolicies
+	Room      *int64                   `json:"room,omitempty"`    // bytes of memory available for parsing
 }
 
 // Serve handles a call from another node, and returns the encoded response.

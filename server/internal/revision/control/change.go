@@ -19,14 +19,14 @@ type Change struct {
 	Files  map[revision.Kind][]revision.File `json:"files,omitempty"`
 	Remove []revision.Kind                   `json:"remove,omitempty"`
 
-	// Rollback restores the documents of revision To, or of the previous revision if To is 0. It cannot be combined
-	// with Files or Remove.
+	// Rollback restores the documents of revision To, or of the previous revision if To is 0. After a rollback, To
+	// is required. Rollback cannot be combined with Files or Remove.
 	Rollback bool   `json:"rollback,omitempty"`
 	To       uint64 `json:"to,omitempty"`
 
 	If        *uint64 `json:"if,omitempty"` // the expected current revision number (0 for no revision); nil skips the check
 	DryRun    bool    `json:"dry_run,omitempty"`
-	Confirmed bool    `json:"confirmed,omitempty"` // allows the change to drop policies, end limits and reset counters
+	Confirmed bool    `json:"confirmed,omitempty"` // allows the change to drop policies, end limits, lower calendar quotas and reset counters
 	Author    string  `json:"author"`
 }
 
@@ -187,5 +187,5 @@ func unconfirmedError(all []configdiff.Change) error {
 	if len(names) == 0 {
 		return &Error{Unconfirmed, "a file may be half-written (it equals the file in force without its last lines), so the change must be confirmed"}
 	}
-	return &Error{Unconfirmed, "the change drops a policy, ends a limit or resets counters, so it must be confirmed: " + strings.Join(names, "; ")}
+	return &Error{Unconfirmed, "the change drops a policy, ends a limit, lowers a quota or resets counters, so it must be confirmed: " + strings.Join(names, "; ")}
 }

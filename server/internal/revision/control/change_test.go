@@ -153,7 +153,8 @@ func TestARollbackGivesBackAPolicyOfPolicySet(t *testing.T) {
 		t.Errorf("warnings: %q", r.Warnings)
 	}
 	s.makes(Change{Rollback: true}, 3, "api own=7")
-	s.makes(Change{Rollback: true}, 4, "api own")
+	s.refuses(Change{Rollback: true, Confirmed: true}, Invalid, "revision 3 is already a rollback to revision 1")
+	s.makes(Change{Rollback: true, To: 2}, 4, "api own")
 	s.makes(files(policies("api")), 5, "api")
 }
 

@@ -110,7 +110,7 @@ type edit struct {
 // commit makes the draft the current revision. It fails if the usage histories of the draft's policies would not
 // fit in memory.
 func (e *edit) commit(d *revision.Draft) error {
-	if err := e.tx.HistoriesFit(slices.Concat(d.Policies, d.Restore)...); err != nil {
+	if err := e.tx.HistoriesFit(slices.Concat(d.Policies, d.Omitted, d.Restore)...); err != nil {
 		return err
 	}
 	return e.Commit(e.set, d)

@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
@@ -22,6 +23,8 @@ func (c *Controller) History(ctx context.Context) ([]revision.Revision, error) {
 type Content struct {
 	revision.Revision
 	Files map[revision.Kind][]revision.File
+
+	omitted string // as in response
 }
 
 // Get returns a revision from the history, or the current revision if number is 0.
@@ -33,7 +36,7 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 	if len(r.Revisions) != 1 {
 		return nil, errUpgrading
 	}
-	content := &Content{r.Revisions[0], map[revision.Kind][]revision.File{}}
+	content := &Content{Revision: r.Revisions[0], Files: map[revision.Kind][]revision.File{}, omitted: r.Omitted}
 	for k, packed := range r.Packed {
 		content.Files[k], err = unpackIfMemoryAllows(k, string(packed), 2) // needs memory for two copies: the unpacked files and the reply
 		if err != nil {
@@ -71,7 +74,8 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 	defer unlock()
 	var configs [2]configdiff.Config
 	for _, k := range revision.Kinds {
-		if before.Documents[k].Digest == after.Documents[k].Digest {
+		sameOmitted := k != revision.Policies || before.omitted == after.omitted
+		if before.Documents[k].Digest == after.Documents[k].Digest && sameOmitted {
 			continue
 		}
 		d.Changed = append(d.Changed, k)
@@ -86,6 +90,10 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 				addToConfig(&configs[i], p)
 			}
 		}
+	}
+	if slices.Contains(d.Changed, revision.Policies) {
+		configs[0].Policies = slices.Concat(configs[0].Policies, revision.DecodePolicies(before.omitted))
+		configs[1].Policies = slices.Concat(configs[1].Policies, revision.DecodePolicies(after.omitted))
 	}
 	d.Changes, err = compareConfigs(configs[0], configs[1])
 	if err != nil {
@@ -127,7 +135,7 @@ func (c *Controller) serveHistory(ctx context.Context) ([]revision.Revision, err
 }
 
 func (c *Controller) serveGet(ctx context.Context, number uint64) (r response, err error) {
-	s, _, _, err := c.readCommittedState(ctx)
+	s, set, _, err := c.readCommittedState(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -139,6 +147,7 @@ func (c *Controller) serveGet(ctx context.Context, number uint64) (r response, e
 		return r, invalidError(err)
 	}
 	r.Revisions, r.Packed = []revision.Revision{found}, map[revision.Kind][]byte{}
+	r.Omitted = revision.EncodePolicies(revision.OmittedAt(set, number, s.Current.Number))
 	for k, ref := range found.Documents {
 		r.Packed[k] = []byte(s.Packed(k, ref))
 	}

@@ -49,7 +49,7 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 				return nil, err
 			}
 		}
-		changes = changes && needsRevision(s.Current.Documents[k], next, q.Rollback)
+		changes = changes && (needsRevision(s.Current.Documents[k], next, q.Rollback) || p.changesOmitted(k))
 		if !changes {
 			next = old
 		} else {
@@ -183,18 +183,30 @@ func (p *plan) parseDocuments(q *Change, s *revision.State) (given map[revision.
 	return given, errors.Join(errs[:]...)
 }
 
-func (p *plan) loadRollbackTarget(number uint64, s *revision.State, into map[revision.Kind]*rules.Parsed) error {
+// defaultRollbackTarget returns the revision that a rollback without a number goes back to.
+func defaultRollbackTarget(current *revision.Revision) (uint64, error) {
+	switch {
+	case current.Number == 1:
+		return 0, errors.New("revision 1 is the first, so there is none to go back to")
+	case current.Source == revision.FromRollback: // the previous revision is the mistake
+		return 0, fmt.Errorf("revision %d is already a rollback to revision %d, and going back one would restore what it undid: give the number of a revision from stint config history", current.Number, current.Restores)
+	}
+	return current.Number - 1, nil
+}
+
+func (p *plan) loadRollbackTarget(number uint64, s *revision.State, into map[revision.Kind]*rules.Parsed) (err error) {
 	if number == 0 {
-		number = s.Current.Number - 1
-		if number == 0 {
-			return errors.New("revision 1 is the first, so there is none to go back to")
+		number, err = defaultRollbackTarget(&s.Current)
+		if err != nil {
+			return err
 		}
 	}
 	target, err := s.Find(number)
 	p.Restores, p.draft.Restores, p.draft.Source = number, number, revision.FromRollback
+	p.draft.Omitted = revision.OmittedAt(p.before, number, s.Current.Number)
 	for _, k := range revision.Kinds {
 		switch ref := target.Documents[k]; {
-		case err != nil, ref.Digest == s.Current.Documents[k].Digest:
+		case err != nil, ref.Digest == s.Current.Documents[k].Digest && !p.changesOmitted(k):
 		case ref.ID == "":
 			into[k] = nil
 		default:
@@ -202,6 +214,13 @@ func (p *plan) loadRollbackTarget(number uint64, s *revision.State, into map[rev
 		}
 	}
 	return err
+}
+
+// changesOmitted reports whether replacing the document of kind k drops or restores an omitted policy. That needs a
+// revision even if the document stays the same.
+func (p *plan) changesOmitted(k revision.Kind) bool {
+	isNamed := func(name string, omitted policy.Policy) bool { return name == omitted.Name }
+	return k == revision.Policies && !slices.EqualFunc(revision.Omitted(p.before), p.draft.Omitted, isNamed)
 }
 
 // parseStoredDocument parses a document from the history for a rollback. It may use all free memory, because a
@@ -235,7 +254,8 @@ func needsRevision(inForce revision.Ref, next *rules.Parsed, rollback bool) bool
 // target revision.
 func (p *plan) collectAffectedPolicies(s *revision.State, set *policy.Set) (before, after []policy.Policy) {
 	listed := map[string]bool{}
-	for _, next := range p.draft.Policies {
+	after = slices.Concat(p.draft.Policies, p.draft.Omitted)
+	for _, next := range after {
 		listed[next.Name] = true
 	}
 	if p.Restores > 0 {
@@ -259,7 +279,7 @@ func (p *plan) collectAffectedPolicies(s *revision.State, set *policy.Set) (befo
 			}
 		}
 	}
-	return before, slices.Concat(p.draft.Policies, p.draft.Restore)
+	return before, append(after, p.draft.Restore...)
 }
 
 func (p *plan) addWarnings(all []rules.Warning) {

@@ -42,6 +42,7 @@ const (
 	Applied Cause = "applied" // the document in force did not come from the files; never a problem
 
 	Unbilled    Cause = "unbilled"    // adopted files have dropped or shortened a usage history
+	Omitted     Cause = "omitted"     // policies stay in force although the policies file lacks them; never a problem
 	Unconfirmed Cause = "unconfirmed" // the current revision adopted files that have warnings; never a problem
 
 	NoPolicy      Cause = "no_policy"      // rules name a policy that does not exist, or that limits concurrency

@@ -18,6 +18,7 @@ const unbilledProblemPeriod = 24 * time.Hour
 func (c *checker) checkAdoptionWarnings(set *policy.Set) {
 	if set != nil {
 		c.checkLostUsageHistory(set)
+		c.checkOmittedPolicies(set)
 	}
 	r := &c.State.Current
 	if len(r.Warnings) == 0 || c.Now.Sub(r.Time) >= revision.WarningNotice {
@@ -27,6 +28,18 @@ func (c *checker) checkAdoptionWarnings(set *policy.Set) {
 		Cause: Unconfirmed, Self: true, Count: len(r.Warnings), Detail: Printable(r.Warnings[0]),
 		Title: fmt.Sprintf("The files of revision %d have warnings", r.Number),
 		Text:  "files are adopted without confirmation, so review the warnings with stint config show",
+	})
+}
+
+func (c *checker) checkOmittedPolicies(set *policy.Set) {
+	names := revision.Omitted(set)
+	if len(names) == 0 {
+		return
+	}
+	c.Findings = append(c.Findings, Finding{
+		Cause: Omitted, Option: string(revision.Policies), Self: true, Count: len(names),
+		Title: "The policies file omits policies that keep deciding",
+		Text:  "put " + formatNameList(names, len(names)) + " back into the file. To drop a policy instead, run POLICY DEL, or stint apply with the file",
 	})
 }
 

@@ -44,7 +44,7 @@ func Commands(controller func() *control.Controller) []command.Command {
 			},
 			{
 				Name: "rollback", Syntax: "[revision] " + options, Arity: -2, Flags: flags, Conn: serve(handleChange),
-				Summary: "Makes a revision with the documents of an earlier one, by default of the one before the current",
+				Summary: "Makes a revision with the documents of an earlier one, by default of the previous one; after a rollback, the number is required",
 				Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, DeniedWithWrite: true, Audit: traits.NotAudited},
 			},
 			{

@@ -1,0 +1,32 @@
+//go:build integration && unix
+
+package cluster
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
+
+func TestAnOmittedPolicyDecidesOnEveryShard(t *testing.T) {
+	for _, shards := range [][]int{nil, {1, 1}} {
+		inDeployment(t, shards, false, func(t *testing.T, d *deployment, g harness.Group) {
+			d.block(firstMap)
+			d.restart(renamedMap, d.Nodes...)
+			d.enforce(renamedMap, 2)
+			last := d.Nodes[len(d.Nodes)-1]
+			for _, user := range mallory {
+				if got := last.Must("LIMIT", firstMap.policy, "header:X-User="+user).([]any)[0]; got != int64(0) {
+					t.Errorf("%s is no longer blocked", user)
+				}
+			}
+			named := func() bool { return strings.Contains(last.Must("INFO", "revision").(string), "put api back") }
+			if !named() {
+				t.Error("the status does not name the policy")
+			}
+			last.Must("POLICY", "DEL", firstMap.policy)
+			d.Eventually("the status no longer names it", func() bool { return !named() })
+		})
+	}
+}
