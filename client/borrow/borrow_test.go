@@ -51,7 +51,7 @@ func TestChangesArriveWithinAHorizon(t *testing.T) {
 		local        bool
 		reason       policy.Reason
 	}{
-		{"OVERRIDE SET api k BLOCK", "OVERRIDE DEL api k", true, policy.ReasonBlocked},
+		{"OVERRIDE SET api k BLOCK", "OVERRIDE DEL api k BLOCK", true, policy.ReasonBlocked},
 		{"OVERRIDE SET api k OPEN", "OVERRIDE DEL api k", false, 0},
 		{"OVERRIDE SET api k 50 50/s", "OVERRIDE DEL api k", false, 0},
 		{"LIMIT api k 50000 FORCE", "DEL api:k", true, policy.ReasonQuota},

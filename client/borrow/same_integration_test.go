@@ -38,7 +38,7 @@ func TestAboutAsMuchPassesAsWithoutLoans(t *testing.T) {
 			load(w, b, hot, 500, time.Second)
 			w.must("OVERRIDE SET api k BLOCK")
 			load(w, b, hot, 500, time.Second)
-			w.must("OVERRIDE DEL api k")
+			w.must("OVERRIDE DEL api k BLOCK")
 			return load(w, b, hot, 500, 5*time.Second)
 		}},
 		"after DEL of a banned key": {"1000 1000/s BAN 20 1s 1h", func(w *world, b *Borrower) int {

@@ -103,6 +103,7 @@ func TestBorrow(t *testing.T) {
 			BORROW api k a 100 FROM * → [100 1000 900 0 4000 ok 1000]
 			OVERRIDE SET api k BLOCK → OK
 			BORROW api k a 200 USED 10 → [100 1000 0 -1 -1 blocked 1000]
+			OVERRIDE DEL api k BLOCK → 1
 			OVERRIDE SET api k OPEN → OK
 			BORROW api k a 200 USED 10 → [100 1000 1000 0 0 exempt 0]
 			OVERRIDE SET api k 2000 100/s → OK
@@ -110,7 +111,7 @@ func TestBorrow(t *testing.T) {
 			BORROW api k a 200 USED 10 FROM * → [210 2000 1780 0 5000 ok 1000]
 			OVERRIDE SET api ip=2001:db8::1 BLOCK → OK
 			BORROW api j a 100 FROM * → [0 1000 1000 0 0 ok 0]
-			OVERRIDE DEL api 2001:db8::1 → 1
+			OVERRIDE DEL api 2001:db8::1 BLOCK → 1
 			BORROW api j a 0 FROM * → [0 1000 1000 0 0 ok 1000]
 			OVERRIDE SET api 10.0.0.0/8 BLOCK → OK
 			BORROW api j a 100 FROM 10.1.1.1 → [0 1000 0 -1 -1 blocked 1000]

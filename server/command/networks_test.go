@@ -27,7 +27,7 @@ func TestOverridesOfAddresses(t *testing.T) {
 		{"OVERRIDE SET api 198.51.100.1 BLOCK", "OK"},
 		{"LIMIT api ip=198.51.100.1", "blocked"},
 		{"OVERRIDE GET api ip=198.51.100.0/24", "BLOCK"},
-		{"OVERRIDE DEL api 198.51.100.0/24", "1"},
+		{"OVERRIDE DEL api 198.51.100.0/24 BLOCK", "1"},
 		{"LIMIT api ip=198.51.100.9", "ok"},
 		{"OVERRIDE SET api [2001:DB8:0::1] OPEN", "OK"},
 		{"LIMIT api 2001:db8::1", "exempt"},

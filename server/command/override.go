@@ -39,7 +39,7 @@ var overrideCommands = []Command{
 			{
 				Name: "del", Arity: -4, Flags: Write,
 				Syntax:  "policy key [BLOCK | TOP] [KEEPDAY] [KEEPBLOCK]",
-				Summary: "Deletes all overrides of a key, only its blocks, or only the one that applies",
+				Summary: "Deletes the limits, raises and exemptions of a key, only the top one, or only its blocks",
 				Traits: traits.Set{
 					Access: traits.Write, Scope: traits.OverrideKey, Route: traits.ByOverride,
 					Categories: traits.Admin, Audit: traits.Audited,
@@ -126,7 +126,8 @@ func (t *overrideTarget) storageKey() []byte {
 	return policy.AppendNetwork(engine.NamedKey(nil, t.name, nil), t.network)
 }
 
-// setOverride stores an override. If the target is a rule without a stored record, it creates the record first.
+// setOverride stores an override beneath the target's blocks. If the target is a rule without a stored record, it
+// creates the record first.
 func (c *Ctx) setOverride(t *overrideTarget, r *policy.OverrideRequest) error {
 	p := t.policy
 	if policy.IsRule(t.name) {
@@ -140,11 +141,11 @@ func (c *Ctx) setOverride(t *overrideTarget, r *policy.OverrideRequest) error {
 		p = new(policy.ForRule(own, c.Tx.Policy(t.name)))
 	}
 	if !t.network.IsValid() {
-		return engine.LayersOf(c.Tx, p, t.key).Push(r.Override, r.KeepBlock)
+		return engine.LayersOf(c.Tx, p, t.key).Push(r.Override, true)
 	}
-	err := engine.NetworkLayersOf(c.Tx, p, t.network).Push(r.Override, r.KeepBlock)
+	err := engine.NetworkLayersOf(c.Tx, p, t.network).Push(r.Override, true)
 	if err == nil && !bytes.Equal(t.key, t.storageKey()) && !c.Tx.Preparing() {
-		_, err = engine.LayersOf(c.Tx, p, t.key).End(engine.Ending{KeepBlock: r.KeepBlock || r.Rule.Raises()})
+		_, err = engine.LayersOf(c.Tx, p, t.key).End(engine.Ending{KeepBlock: true})
 	}
 	return err
 }
@@ -286,5 +287,6 @@ func (c *Ctx) parseOverrideDelOptions() (e engine.Ending, ok bool) {
 		c.W.Error("ERR BLOCK ends all blocks of the key, so it cannot be combined with TOP or KEEPBLOCK")
 		return e, false
 	}
+	e.KeepBlock = !e.OnlyBlocks // KEEPBLOCK only names the default
 	return e, true
 }

@@ -52,7 +52,7 @@ func TestBillingOverHTTP(t *testing.T) {
 				post("/v1/check", `"id": "w", "mode": "force"`, 5, "409 map", "cost_mismatch")
 				wantIn(t, said(t, r, "OVERRIDE SET budget "+b+" BLOCK"), "OK")
 				post("/v1/check", `"id": "w", "mode": "force"`, 5, "409 map", "cost_mismatch")
-				wantIn(t, said(t, r, "OVERRIDE DEL budget "+b), "1")
+				wantIn(t, said(t, r, "OVERRIDE DEL budget "+b+" BLOCK"), "1")
 				for _, key := range []string{a, b} {
 					wantIn(t, viaHTTP(via, "/v1/usage?policy=budget&key="+key, "", ""), `"used":132,`)
 				}

@@ -13,8 +13,6 @@ type Rule struct {
 	Words []string // the args of OVERRIDE SET: OPEN, BLOCK, x10, +500 or a limit; or only a limit's first number
 	For   string   // the duration, such as 12h; empty for no expiry
 	Note  string
-
-	KeepBlock bool // put the override beneath the key's block, which stays in force; implied for a raise
 }
 
 // parseRaise parses r.Words as a raise, such as x10 or +500. sign is 0 for any other override.
@@ -34,7 +32,7 @@ func (k *keyInspector) offerActions() {
 		k.Actions = append(k.Actions, k.newGrantActions()...)
 	}
 	if !wrongTier {
-		k.offerReset()
+		k.offerUnblockOrReset()
 	}
 	k.offerEndOverride()
 	if k.Policy == "" || k.checkOverrideHasEffect() != nil {
@@ -48,24 +46,30 @@ func (k *keyInspector) offerActions() {
 		k.offerRaise()
 		k.offerExemption(who)
 	}
-	k.offerTemporaryUnblock(who)
 	if grantable && !grantFirst {
 		k.Actions = append(k.Actions, k.newGrantActions()...)
 	}
 	if wrongTier {
-		k.offerReset()
+		k.offerUnblockOrReset()
 	}
 	if k.Reason != "blocked" || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Allowed }) {
-		k.Actions = append(k.Actions, Action{
-			ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block.",
-			Command: "stint block " + shellQuoteKey(k.id), do: k.newOverrideAction("BLOCK", ""),
-		})
+		k.offerBlock(who)
 	}
+}
+
+func (k *keyInspector) offerBlock(who string) {
+	if counted, ok := k.countedNetwork(); ok {
+		who = counted.caller + ", which this address counts as,"
+	}
+	k.Actions = append(k.Actions, Action{
+		ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block.",
+		Command: "stint block " + shellQuoteKey(k.exactID()), do: k.newOverrideAction("BLOCK", ""),
+	})
 }
 
 func (k *keyInspector) newOverrideAction(word, length string) actionFunc {
 	return func(ctx context.Context, s Server) error {
-		return k.applyOverride(ctx, s, Rule{Words: []string{word}, For: length, KeepBlock: word != "BLOCK"})
+		return k.applyOverride(ctx, s, Rule{Words: []string{word}, For: length})
 	}
 }
 
@@ -81,14 +85,6 @@ func (k *keyInspector) blockRemainsNote() string {
 	return ""
 }
 
-// keepBlockFlag returns the flag to append to Action.Command if the key has its own block, or "".
-func (k *keyInspector) keepBlockFlag() string {
-	if k.hasOwnBlock() {
-		return " --keep-block"
-	}
-	return ""
-}
-
 const allLeases = "all leases, including those of jobs that are still running"
 
 // describeReset returns the effect of a reset, to continue a sentence.
@@ -99,84 +95,66 @@ func (k *keyInspector) describeReset() string {
 	return "resets this key's usage"
 }
 
-func (k *keyInspector) offerReset() {
-	reset := Action{ID: "reset", Label: "Reset", Effect: "Resets this key's usage.", Command: "stint unblock " + shellQuoteKey(k.id), do: k.runReset}
-	after := k.stateAfterUnblock(false)
+// offerUnblockOrReset offers what stint unblock can do for the key. Unblocking and resetting have different IDs, so
+// that a second click on Unblock cannot reset the usage.
+func (k *keyInspector) offerUnblockOrReset() {
 	switch {
 	case k.blocked && k.isOverrideInherited():
 		under := Escape(k.overrideKey)
-		reset = Action{
+		k.Actions = append(k.Actions, k.markIfRemedy(Action{
 			ID: "unblock:" + under, Label: "Unblock " + Escape(k.trimPolicy(k.overrideKey)), Command: "stint unblock " + Word(under),
 			Effect: "Ends the block of " + under + ". All usage stays.",
 			do:     func(ctx context.Context, s Server) error { return Unblock(ctx, s, under) },
-		}
+		}, k.stateAfterUnblock(false)))
 	case k.hasOwnBlock():
-		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. The key keeps its usage and its other overrides.", k.runUnblock
+		k.offerUnblock("block", "The key keeps its usage and its other overrides.")
 	case k.Reason == "banned":
-		usage := "If the limit is used up, the usage is reset too."
-		if k.isResetIneffective() {
-			usage = "The key's balance is unchanged."
-		}
-		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usage+" If the caller goes on like this, it is banned again.", k.runUnblock
-		after.reset = !k.isResetIneffective() && !k.wouldAllow(after, k.verdict.tier)
-		if after.reset && (k.hasCalendarQuota() || k.holdsLeases()) {
-			reset.Effect = "Ends the ban, and " + k.describeReset() + "."
-			reset.Command += " --reset"
-			reset.do = k.runReset
-		}
-	case k.isResetIneffective():
+		k.offerUnblock("ban", "The key keeps its usage. If the caller goes on like this, it is banned again.")
+	case !k.isResetIneffective():
+		k.offerReset()
+	}
+}
+
+func (k *keyInspector) offerReset() {
+	effect := "Resets this key's usage."
+	if k.holdsLeases() {
+		effect = "Releases " + allLeases + "."
+	}
+	if k.state.number("overage") > 0 {
+		effect = "Restores this key's allowance for the period. Spent grants stay spent."
+	}
+	k.Actions = append(k.Actions, k.markIfRemedy(Action{
+		ID: "reset", Label: "Reset", Effect: effect + k.savedUsageNote(), Command: k.resetCommand(), do: k.runReset,
+	}, k.stateAfterUnblock(true)))
+}
+
+// savedUsageNote returns the sentence to append to the effect of a reset if the key has a saved count, or "".
+func (k *keyInspector) savedUsageNote() string {
+	saved := k.stored.number("saved")
+	if saved <= 0 {
+		return ""
+	}
+	return " This also resets the saved usage of the key's previous calendar quota, which is " + formatNumber(saved) + "."
+}
+
+// offerUnblock offers to end the key's block or ban, which cause names. If the key is also over its limit, it
+// offers a reset along with that.
+func (k *keyInspector) offerUnblock(cause, note string) {
+	after := k.stateAfterUnblock(false)
+	k.Actions = append(k.Actions, k.markIfRemedy(Action{
+		ID: "unblock", Label: "Unblock", Effect: "Ends the " + cause + ". " + note, Command: k.unblockCommand(), do: k.runUnblock,
+	}, after))
+	mayStayDenied := len(k.findPassingTiers(after)) < len(after.tiers)
+	if !mayStayDenied || k.isResetIneffective() {
 		return
-	default:
-		if k.holdsLeases() {
-			reset.Effect = "Releases " + allLeases + "."
-		}
-		if k.state.number("overage") > 0 {
-			reset.Effect = "Restores this key's allowance for the period. Spent grants stay spent."
-		}
-		reset.Command += " --reset"
-		after.reset = true
 	}
-	if saved := k.stored.number("saved"); after.reset && saved > 0 {
-		reset.Effect += " This also resets the saved usage of the key's previous calendar quota, which is " + formatNumber(saved) + "."
-	}
-	k.Actions = append(k.Actions, k.markIfRemedy(reset, after))
-	if k.mayStayDeniedAfterUnblock() && !k.isResetIneffective() {
-		k.offerUnblockWithReset()
-	}
-}
-
-// mayStayDeniedAfterUnblock reports whether the key has its own block, and might still be denied once that block is
-// removed.
-func (k *keyInspector) mayStayDeniedAfterUnblock() bool {
-	p := k.stateAfterUnblock(false)
-	return !k.Allowed && k.hasOwnBlock() && len(k.findPassingTiers(p)) < len(p.tiers)
-}
-
-// offerUnblockWithReset offers to unblock the key and reset its usage, for a blocked key that is also over its
-// limit.
-func (k *keyInspector) offerUnblockWithReset() {
 	both := k.markIfRemedy(Action{
-		ID: "unblock-reset", Label: "Unblock and reset", Command: "stint unblock " + shellQuoteKey(k.id) + " --reset", do: k.runReset,
-		Effect: "Ends the block, and " + k.describeReset() + ". Without --reset, only the block ends, and its usage still counts against its limit.",
+		ID: "unblock-reset", Label: "Unblock and reset", Command: k.resetCommand(), do: k.runReset,
+		Effect: fmt.Sprintf("Ends the %s, and %s.%s Without --reset, only the %[1]s ends, and its usage still counts against its limit.", cause, k.describeReset(), k.savedUsageNote()),
 	}, k.stateAfterUnblock(true))
 	if both.Remedy {
 		k.Actions = append(k.Actions, both)
 	}
-}
-
-// offerTemporaryUnblock offers a one-hour exemption on top of the key's own block, if removing the block might
-// leave the key denied.
-func (k *keyInspector) offerTemporaryUnblock(who string) {
-	if !k.mayStayDeniedAfterUnblock() {
-		return
-	}
-	k.Actions = append(k.Actions, Action{
-		ID: "suspend", Label: "Unblock for 1 h", Command: "stint override " + shellQuoteKey(k.id) + " open --for 1h", Remedy: true,
-		Effect: "Lets every request of " + who + " pass for an hour, despite its block and its limit. stint unblock would end only its own block, which may not be enough.",
-		do: func(ctx context.Context, s Server) error {
-			return k.applyOverride(ctx, s, Rule{Words: []string{"OPEN"}, For: "1h"})
-		},
-	})
 }
 
 // offerEndOverride offers to end the highest override layer that is not a block.
@@ -189,9 +167,9 @@ func (k *keyInspector) offerEndOverride() {
 	after := k.currentState()
 	after.layers = slices.Delete(after.layers, i, i+1)
 	k.Actions = append(k.Actions, k.markIfRemedy(Action{
-		ID: "end", Label: "End the override", Command: "stint override " + shellQuoteKey(k.id) + " --end" + k.keepBlockFlag(),
+		ID: "end", Label: "End the override", Command: "stint override " + shellQuoteKey(k.id) + " --end",
 		Effect: "Ends the override (" + describeOverride(k.policyLimit, layers[i]) + "). Then " + k.describeRemainingLayers(layers[i+1:]) + "." + k.blockRemainsNote(),
-		do:     func(ctx context.Context, s Server) error { return k.endOverride(ctx, s, true) },
+		do:     func(ctx context.Context, s Server) error { return k.endOverride(ctx, s) },
 	}, after))
 }
 
@@ -215,7 +193,7 @@ func (k *keyInspector) offerRaise() {
 	}
 	raise := Action{
 		ID: "raise", Label: "Raise …", Limit: word, Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more, also),
-		Command: "stint override " + shellQuoteKey(k.id) + " " + word + " --for 12h" + k.keepBlockFlag(), do: k.newOverrideAction(word, "12h"),
+		Command: "stint override " + shellQuoteKey(k.id) + " " + word + " --for 12h", do: k.newOverrideAction(word, "12h"),
 	}
 	if suffices {
 		raise = k.markIfRemedy(raise, k.stateAfterRaise(word))
@@ -274,7 +252,7 @@ func (k *keyInspector) offerExemption(who string) {
 	}
 	k.Actions = append(k.Actions, Action{
 		ID: "exempt", Label: "Exempt for 1 h", Effect: effect, Remedy: !k.Allowed && !k.hasOwnBlock(),
-		Command: "stint override " + shellQuoteKey(k.id) + " open --for 1h" + k.keepBlockFlag(), do: k.newOverrideAction("OPEN", "1h"),
+		Command: "stint override " + shellQuoteKey(k.id) + " open --for 1h", do: k.newOverrideAction("OPEN", "1h"),
 	})
 }
 
@@ -287,7 +265,7 @@ func (k *Key) Raise(ctx context.Context, s Server, to, period string) error {
 	if strings.IndexAny(to, "0123456789xX+") != 0 { // rejects OPEN, BLOCK and DAY
 		return fmt.Errorf("invalid limit %.40q: want a factor like x3, an addition like +500, or the new limit", to)
 	}
-	return k.inspector.applyOverride(ctx, s, Rule{Words: []string{to}, For: period, KeepBlock: true})
+	return k.inspector.applyOverride(ctx, s, Rule{Words: []string{to}, For: period})
 }
 
 // overrideArgs returns the limit as args of OVERRIDE SET. It omits the billing day, and also the time zone if the

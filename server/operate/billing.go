@@ -34,13 +34,13 @@ func isBillingDayOnly(f fields) bool { return strings.HasPrefix(f.text("override
 // "day".
 var dayOption = regexp.MustCompile(`(?i)(^| )day [0-9]`)
 
-// deleteOverrideCommand returns the command that deletes override f from a key. Deleting a limit, an exemption or a
-// block preserves the key's billing day.
+// deleteOverrideCommand returns the command that deletes override f from a key, and keeps its blocks. Deleting a
+// limit or an exemption also preserves the key's billing day.
 func deleteOverrideCommand(name, key string, f fields) []string {
 	if f.number("override_day") == 0 || isBillingDayOnly(f) {
-		return []string{"OVERRIDE", "DEL", name, key}
+		return []string{"OVERRIDE", "DEL", name, key, keepBlock}
 	}
-	return []string{"OVERRIDE", "DEL", name, key, "KEEPDAY"}
+	return []string{"OVERRIDE", "DEL", name, key, "KEEPDAY", keepBlock}
 }
 
 // OnlyDay reports whether r sets only a billing day, which leaves the key's other overrides unchanged.

@@ -42,7 +42,7 @@ func TestABillingDayIsShown(t *testing.T) {
 // A block for an unpaid bill, or a raise for a launch, must not move the customer back to the 1st.
 func TestActionsKeepABillingDay(t *testing.T) {
 	for _, day := range []string{"DAY 15", "DAY 15 TZ Asia/Tokyo"} {
-		for _, actions := range []string{"block reset", "raise end", "raise raise wait", "exempt end", "exempt wait", "reset"} {
+		for _, actions := range []string{"block unblock", "raise end", "raise raise wait", "exempt end", "exempt wait", "reset"} {
 			n := newNode(t)
 			n.do("POLICY SET p calendar-window 9 month TZ Europe/Berlin DAY 20")
 			n.do("OVERRIDE SET p k " + day)
@@ -98,10 +98,12 @@ func TestABillingDayKeepsTheException(t *testing.T) {
 				t.Errorf("%s%s: %v", rule, length, f)
 			}
 			n.at(2 * 3_600_000)
-			if length == "" {
-				if err := endTop(t.Context(), n, "p:k"); err != nil {
-					t.Fatal(err)
-				}
+			switch {
+			case length != "":
+			case rule == "BLOCK":
+				n.ok(Unblock(t.Context(), n, "p:k"))
+			default:
+				n.ok(endTop(t.Context(), n, "p:k"))
 			}
 			if f := parseFields(n.do("OVERRIDE GET p k")); f.text("override") != "DAY 15" || f.text("note") != "" {
 				t.Errorf("after %s%s: %v", rule, length, f)

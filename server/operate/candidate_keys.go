@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -28,7 +29,7 @@ func Named(ctx context.Context, s Server, name string) ([]string, error) {
 		return nil, err
 	}
 	if t.name != "" || replies[0].Text != "none" {
-		return []string{Escape(t.id)}, nil
+		return []string{Escape(t.exactID())}, nil
 	}
 	all, known, err := findCandidateKeys(ctx, s, key)
 	if err == nil && len(known) == 0 {
@@ -64,7 +65,7 @@ func findCanonicalCandidateKeys(ctx context.Context, s Server, key string, liter
 	after, parseErrAfter := parseAddress(rest)
 	switch {
 	case isBareAddress(key):
-		return findCandidateKeys(ctx, s, formatNetwork(n))
+		return findAddressKeys(ctx, s, key, n)
 	case parseErr != nil:
 		return nil, nil, parseErr
 	case len(literal) > 0 && (after.IsValid() || parseErrAfter != nil || (policy.IsRule(name) && rest != "")):
@@ -128,6 +129,21 @@ func findCandidateKeys(ctx context.Context, s Server, caller string) (all, known
 	return all, distinct(known), err
 }
 
+// findAddressKeys is findCandidateKeys for the address or network n. The keys keep the suffix /128 if it was typed.
+func findAddressKeys(ctx context.Context, s Server, typed string, n netip.Prefix) (all, known []string, err error) {
+	all, known, err = findCandidateKeys(ctx, s, formatNetwork(n))
+	if !namesOneHost(typed, n) {
+		return all, known, err
+	}
+	for i := range all {
+		all[i] += hostSuffix
+	}
+	for i := range known {
+		known[i] += hostSuffix
+	}
+	return all, known, err
+}
+
 // Elsewhere returns a warning that lists an address's keys under other policies and rules, which a change to the
 // chosen key does not affect. It returns "" if name is not a bare address, or has no other keys.
 func Elsewhere(ctx context.Context, s Server, name, chosen string) (string, error) {
@@ -161,11 +177,11 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 			return err
 		}
 	case t.network.IsValid() || len(t.ruleKeys) > 0 || t.typedTier != "":
-		keys = []string{t.id}
+		keys = []string{t.exactID()}
 	case parseErr != nil:
 		return parseErr
 	case n.IsValid():
-		all, known, err := findCandidateKeys(ctx, s, formatNetwork(n))
+		all, known, err := findAddressKeys(ctx, s, text, n)
 		if err != nil {
 			return err
 		}

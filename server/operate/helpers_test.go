@@ -22,6 +22,7 @@ type node struct {
 	Node
 	t     *testing.T
 	clock *local.Clock
+	keys  *engine.Keyspace
 }
 
 func newNode(t *testing.T) *node { return newNodeWith(t, nil) }
@@ -32,7 +33,7 @@ func newNodeWith(t *testing.T, rules command.Rules) *node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{t: t, clock: local.NewClockFrom(nil, 0)}
+	n := &node{t: t, clock: local.NewClockFrom(nil, 0), keys: ks}
 	n.at(0)
 	info := &introspect.Server{Clock: n.clock.Now, Keyspace: func() engine.Stats { return ks.Stats(n.clock.Now()) }}
 	info.AskNodes = func(_ context.Context, q store.Query) []store.NodeCounts {
@@ -67,6 +68,12 @@ func (n *node) look(key string) *Key {
 	return k
 }
 
+// reset unblocks key and resets its usage.
+func (n *node) reset(key string) {
+	n.t.Helper()
+	n.ok(n.look(key).Lift(context.Background(), n, true))
+}
+
 // except looks key up and sets an override on it, as the CLI does.
 func except(ctx context.Context, s Server, key string, r Rule) error {
 	k, err := Look(ctx, s, key)
@@ -82,5 +89,15 @@ func endTop(ctx context.Context, s Server, key string) error {
 	if err != nil {
 		return err
 	}
-	return k.End(ctx, s, false)
+	return k.End(ctx, s)
+}
+
+// lift looks key up and unblocks it, as the CLI does. It returns the usage that was reset.
+func lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, err error) {
+	k, err := Look(ctx, s, key)
+	if err != nil {
+		return 0, err
+	}
+	err = k.Lift(ctx, s, reset)
+	return k.Forgot, err
 }

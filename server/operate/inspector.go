@@ -28,9 +28,6 @@ type keyInspector struct {
 	stored      fields   // the unmodified INSPECT reply
 	outerLayers []fields // overrides of the networks that enclose overrideKey, smallest first; loaded only for a denied key
 
-	confirmReset   func() error // see Key.ConfirmQuotaReset
-	confirmRelease func() error // see Key.ConfirmLeaseRelease
-
 	byAddress bool       // the effective override is on the caller's address, so the counter's INSPECT reply lacks it
 	verdict   peekResult // how a request would be decided now
 
@@ -74,7 +71,7 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	if err != nil {
 		return nil, err
 	}
-	k := &keyInspector{Key: &Key{Key: Escape(t.id), Events: []Event{}, Actions: []Action{}}, target: t, typed: Unescape(key)}
+	k := &keyInspector{Key: &Key{Key: Escape(t.exactID()), Events: []Event{}, Actions: []Action{}}, target: t, typed: Unescape(key)}
 	k.inspector = k
 	if err := k.selectMostRestrictiveCounter(ctx, s, withEvents); err != nil {
 		return nil, err
@@ -214,7 +211,7 @@ func (k *keyInspector) describeRedisValue(ctx context.Context, s Server, ttl int
 	}
 	k.Actions = []Action{{
 		ID: "reset", Label: "Delete", Effect: "Deletes the value, so that the application starts counting from zero.",
-		Command: "stint unblock " + shellQuoteKey(k.key), do: k.runReset,
+		Command: k.resetCommand(), do: k.runReset,
 	}}
 	return nil
 }

@@ -80,7 +80,7 @@ func TestWhy(t *testing.T) {
 
 // TestActions has a banned customer pass again by each of the ways, and a blocked one only by unblocking.
 func TestActions(t *testing.T) {
-	for _, id := range []string{"reset", "raise", "exempt"} {
+	for _, id := range []string{"unblock", "raise", "exempt"} {
 		for _, state := range []string{"LIMIT p k", "OVERRIDE SET p k BLOCK"} {
 			n := newNode(t)
 			n.do("POLICY SET p 1 1/m BAN 1 1m 10m")
@@ -90,21 +90,24 @@ func TestActions(t *testing.T) {
 			if n.look("p:k").Allowed {
 				t.Fatalf("%s: it passes", state)
 			}
+			if id == "unblock" {
+				n.at(60_000) // the bucket has refilled
+			}
 			if err := n.look("p:k").Act(t.Context(), n, id); err != nil {
 				t.Fatal(err)
 			}
 			k := n.look("p:k")
-			if strings.Contains(state, "BLOCK") && id != "reset" {
+			if strings.Contains(state, "BLOCK") && id != "unblock" {
 				if k.Reason != "blocked" {
 					t.Errorf("%s has lifted the block: %+v", id, k)
 				}
-				n.ok(k.Act(t.Context(), n, "reset"))
+				n.ok(k.Act(t.Context(), n, "unblock"))
 				k = n.look("p:k")
 			}
 			if !k.Allowed || (id == "raise") != (k.Limit == 10) {
 				t.Errorf("%s after %s: %+v", id, state, k)
 			}
-			if id == "reset" {
+			if id == "unblock" {
 				continue
 			}
 			if err := n.look("p:k").Act(t.Context(), n, "end"); err != nil {
@@ -197,7 +200,7 @@ func TestSearchAndTop(t *testing.T) {
 			t.Errorf("%s: found %s, want %s", part, got, want)
 		}
 	}
-	n.do("OVERRIDE DEL exports Globex:eu")
+	n.do("OVERRIDE DEL exports Globex:eu BLOCK")
 	n.do("SET counter 5")
 	for part, value := range map[string]bool{"counter": true, "partner": false} {
 		if found, err := Search(t.Context(), n, part, ""); err != nil || len(found.Keys) != 1 || found.Keys[0].Value != value {

@@ -84,7 +84,7 @@ func (k *keyInspector) addLoanNotes() {
 	for i := range k.Actions {
 		a := &k.Actions[i]
 		a.Effect += " Borrowers learn of the change within " + k.describeBorrowHorizon() + "."
-		if a.ID == "reset" || strings.HasPrefix(a.ID, "unblock:") {
+		if a.ID == "reset" || strings.HasPrefix(a.ID, "unblock") {
 			a.Effect += " Until then they can spend their loans on top of the limit."
 		}
 	}

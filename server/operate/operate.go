@@ -120,7 +120,7 @@ type Event struct {
 
 // Action is an operation that an operator can perform on a key. Key.Act runs it.
 type Action struct {
-	ID      string `json:"id"` // grant, reset, raise, exempt, block, end, unblock-reset, suspend, rollback (only a Command), grant:KEY for a rule's counter, or unblock:KEY for an inherited block
+	ID      string `json:"id"` // grant, reset, raise, exempt, block, end, unblock, unblock-reset, rollback (only a Command), grant:KEY for a rule's counter, or unblock:KEY for an inherited block
 	Label   string `json:"label"`
 	Effect  string `json:"effect"`
 	Command string `json:"command"` // the equivalent shell command

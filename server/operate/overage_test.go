@@ -56,10 +56,10 @@ func TestAResetPromisesNoSpentGrants(t *testing.T) {
 	n.has(actionIDs(k), "grant exempt block")
 	n.has(k.Actions[0], "to its balance", "--keep")
 	n.has(k.Events[0].Text, "more than the balance")
-	n.has(fmt.Sprint(Lift(t.Context(), n, "p:k", false)), "nothing was changed", "--keep")
+	n.has(fmt.Sprint(lift(t.Context(), n, "p:k", false)), "nothing was changed", "--keep")
 
 	n = newNode(t).doAll(dailyQuota + "GRANT p k 50 ID a KEEP; LIMIT p k 150")
 	n.has(n.look("p:k").Actions[1], "stay spent")
-	n.ok(Unblock(t.Context(), n, "p:k"))
+	n.reset("p:k")
 	n.has(n.look("p:k").Why, "All 100 are left")
 }

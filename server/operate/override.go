@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,8 +19,13 @@ import (
 // ErrNoPolicy is returned for a key that belongs to no policy, and therefore cannot have overrides.
 var ErrNoPolicy = errors.New("the key belongs to no policy, so it cannot have overrides: callers send its limit inline with each request")
 
-// Except sets an override on a Key that Look has just returned, as OVERRIDE SET does. It returns an error if the
-// override could not affect any request.
+// keepBlock names the default of OVERRIDE SET and OVERRIDE DEL. It is always sent, because servers before 0.10 lift
+// a block without it.
+const keepBlock = "KEEPBLOCK"
+
+// Except sets an override on a Key that Look has just returned, as OVERRIDE SET does. A block of a bare IPv6
+// address covers the network that the address counts as. It returns an error if the override could not affect any
+// request.
 func (k *Key) Except(ctx context.Context, s Server, r Rule) error {
 	if k.Policy == "" {
 		return ErrNoPolicy
@@ -32,11 +38,17 @@ func (k *keyInspector) applyOverride(ctx context.Context, s Server, r Rule) erro
 		return err
 	}
 	word := strings.ToUpper(strings.Join(k.policyLimit.expandOverrideArgs(r.Words), " "))
-	if word != "BLOCK" && !r.OnlyDay() && !k.canSupersedeOverride() {
+	switch {
+	case word == "BLOCK":
+		return k.block(ctx, s, r)
+	case r.OnlyDay():
+	case !k.canSupersedeOverride():
 		return k.inheritedOverrideError()
+	case word != "OPEN" && k.isBlockedByCountedNetwork():
+		return k.limitWouldLiftBlockError()
 	}
 	setsDay := k.policyLimit.algorithm == "calendar-window" && dayOption.MatchString(word)
-	if word == "OPEN" || word == "BLOCK" || setsDay {
+	if word == "OPEN" || setsDay {
 		return k.writeOverrides(ctx, s, r)
 	}
 	var banned []string
@@ -53,7 +65,10 @@ func (k *keyInspector) applyOverride(ctx context.Context, s Server, r Rule) erro
 		err = k.writeOverrides(ctx, s, r)
 	}
 	if err == nil {
-		err = k.unban(ctx, s, banned, false) // a ban would deny the key despite its new limit
+		err = k.unban(ctx, s, banned) // a ban would deny the key despite its new limit
+		if k.holdsLeases() {
+			err = ignorePermissionError(err) // the override is set, and the key's report shows that the ban stays
+		}
 	}
 	for key, before := range spent {
 		if err == nil {
@@ -105,7 +120,7 @@ func (k *keyInspector) writeOverrides(ctx context.Context, s Server, r Rule) err
 		return err
 	}
 	sign, _ := r.parseRaise()
-	replacesAll := sign == 0 && r.For == "" && !r.KeepBlock && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
+	replacesAll := sign == 0 && r.For == "" && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
 	var deletions [][]string
 	for _, other := range competing {
 		if replacesAll {
@@ -146,10 +161,7 @@ func (t *target) setOverrideCommand(key string, r Rule) []string {
 	if r.Note != "" {
 		set = append(set, "NOTE", r.Note)
 	}
-	if r.KeepBlock {
-		set = append(set, "KEEPBLOCK")
-	}
-	return set
+	return append(set, keepBlock)
 }
 
 // findCompetingOverrides returns the overrides that would take precedence over r. It searches the other keys that
@@ -158,11 +170,7 @@ func (k *keyInspector) findCompetingOverrides(ctx context.Context, s Server, r R
 	if !k.network.IsValid() || r.OnlyDay() {
 		return nil, nil
 	}
-	address := k.name + ":" + formatNetwork(k.network)
 	return k.readOverrides(ctx, s, func(key string, f fields) bool {
-		if key == address {
-			return k.caller == ipRuleKey(k.network) && isBlock(f) && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
-		}
 		return key != k.id && !isBillingDayOnly(f) && (!parseNetwork(k.trimPolicy(key)).IsValid() || k.trimPolicy(key) == ipRuleKey(k.network))
 	})
 }
@@ -223,19 +231,18 @@ func (k *keyInspector) checkNoInheritedBlock(ctx context.Context, s Server) erro
 	return err
 }
 
-// End removes the top override of a Key that Look has just returned, so that the override or limit beneath applies
-// again. With keepBlock, it removes the highest override that is not a block. It returns an error if the only
-// override is inherited, or if the key was blocked and an inherited block still applies.
-func (k *Key) End(ctx context.Context, s Server, keepBlock bool) error {
+// End removes the highest override that is not a block from a Key that Look has just returned, so that the override
+// or limit beneath applies again. It returns an error if the key has no such override of its own.
+func (k *Key) End(ctx context.Context, s Server) error {
 	if k.Policy == "" {
 		return ErrNoPolicy
 	}
-	return k.inspector.endOverride(ctx, s, keepBlock)
+	return k.inspector.endOverride(ctx, s)
 }
 
-func (k *keyInspector) endOverride(ctx context.Context, s Server, keepBlock bool) error {
+func (k *keyInspector) endOverride(ctx context.Context, s Server) error {
 	own, err := k.readOverrides(ctx, s, func(_ string, f fields) bool {
-		return !keepBlock || slices.ContainsFunc(overrideLayers(f), func(layer fields) bool { return !isBlock(layer) })
+		return slices.ContainsFunc(overrideLayers(f), func(layer fields) bool { return !isBlock(layer) })
 	})
 	switch {
 	case err != nil:
@@ -243,18 +250,20 @@ func (k *keyInspector) endOverride(ctx context.Context, s Server, keepBlock bool
 	case len(own) == 0 && k.isOverrideInherited():
 		return k.inheritedOverrideError()
 	case len(own) == 0 && k.blocked:
-		return fmt.Errorf("%s has no override other than a block. To end the block: stint unblock %s", k.Key.Key, shellQuoteKey(k.id))
-	case keepBlock:
-		return k.deleteOverrideLayers(ctx, s, own, "TOP", "KEEPBLOCK")
+		return fmt.Errorf("%s has no override other than a block. To end the block: %s", k.Key.Key, k.unblockCommand())
 	}
-	// When ending a block, skip the target's keys that are not blocked, so that they keep their limit overrides.
-	if k.blocked && !k.isOverrideInherited() {
-		own = slices.DeleteFunc(own, func(o keyOverride) bool { return !isBlock(o.fields) })
-	}
-	if err := k.deleteOverrideLayers(ctx, s, own, "TOP"); err != nil {
-		return err
-	}
-	return k.checkNoInheritedBlock(ctx, s)
+	return k.deleteOverrideLayers(ctx, s, k.oncePerRecord(own), "TOP", keepBlock)
+}
+
+// oncePerRecord drops all but the first spelling of a network, because they share one stack of overrides.
+func (t *target) oncePerRecord(all []keyOverride) []keyOverride {
+	seen := map[netip.Prefix]bool{}
+	return slices.DeleteFunc(all, func(o keyOverride) bool {
+		network := policy.SharedNetwork([]byte(t.trimPolicy(o.key)))
+		again := network.IsValid() && seen[network]
+		seen[network] = true
+		return again
+	})
 }
 
 // warnOfShorterPeriod warns that the key will lose its usage count if its override has a shorter window than its
@@ -288,6 +297,9 @@ func (k *keyInspector) restoreOverrideCommand() string {
 	switch args := k.override.text("override"); {
 	case args == "BLOCK":
 		command = "stint block " + shellQuoteKey(k.id)
+		if k.network.Bits() == 128 && !strings.Contains(k.caller, "/") {
+			command += hostSuffix
+		}
 	case isAbsoluteLimit(k.override):
 		command += strings.Join(k.policyLimit.withOverride(k.override).overrideArgs(), " ")
 	default:

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // hasActivity reports whether the target has stored state, grants, recorded events or recent checks.
@@ -21,7 +20,7 @@ func (k *keyInspector) matchesNoRule() bool {
 }
 
 func (k *keyInspector) isLiteralKeyUsed() bool {
-	return k.hasActivity() && (k.Counters == nil || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Key == k.Key.Key }))
+	return k.hasActivity() && (k.Counters == nil || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Key == Escape(k.id) }))
 }
 
 // checkOverrideHasEffect returns an error if an override on the target could not affect any request.
@@ -98,14 +97,6 @@ func (k *keyInspector) warnOfOverrideScope() {
 	}
 	if k.blocked && k.Reason == "shadow" {
 		k.warn("%s is in shadow mode, so the block denies nobody.", k.Policy)
-	}
-	if k.blocked && !k.isOverrideInherited() && k.network.Bits() == 128 {
-		switch counted := parseNetwork(rulekey.Address(k.network.Addr())); {
-		case counted.Addr().Is4():
-			k.warn("This IPv6 address embeds an IPv4 address. To block the host under all its addresses: stint block %s", shellQuoteKey(k.name+":"+formatNetwork(counted)))
-		case counted != k.network:
-			k.warn("An IPv6 caller can use any address of its /64. To block them all: stint block %s", shellQuoteKey(k.name+":"+formatNetwork(counted)))
-		}
 	}
 	if k.scanIncomplete {
 		k.warn("Not all keys were searched, so %s may have more counters.", caller)

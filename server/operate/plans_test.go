@@ -47,7 +47,7 @@ func TestAKeyIsJudgedByItsTier(t *testing.T) {
 func TestUnblockKeepsTheUsageOfAKeyWithinItsTier(t *testing.T) {
 	for _, edit := range []string{"PING", "POLICY SET q calendar-window 1000 month TIER pro 200000"} {
 		n := newNode(t).doAll(tieredQuota + "; LIMIT q@pro k 60000; " + edit)
-		if forgot, err := Lift(t.Context(), n, "q:k", false); forgot != 0 || err != nil {
+		if forgot, err := lift(t.Context(), n, "q:k", false); forgot != 0 || err != nil {
 			t.Errorf("after %s it forgot %d, %v", edit, forgot, err)
 		}
 	}
@@ -56,7 +56,7 @@ func TestUnblockKeepsTheUsageOfAKeyWithinItsTier(t *testing.T) {
 func TestForecastsFollowLayersAndGrants(t *testing.T) {
 	for commands, want := range map[string]string{
 		"OVERRIDE SET p k BLOCK; OVERRIDE SET p k BLOCK FOR 1h":                                "0 [{0 0 now}]",
-		"OVERRIDE SET p k BLOCK; OVERRIDE SET p k OPEN FOR 1h":                                 "0 [{0 100 now} {3600000 100 } {3600000 0 blocked again}]",
+		"OVERRIDE SET p k BLOCK; OVERRIDE SET p k OPEN FOR 1h":                                 "0 [{0 0 now}]",
 		"LIMIT p k 100; OVERRIDE SET p k +500 FOR 1h":                                          "0 [{0 500 now} {3600000 500 override ends}]",
 		"GRANT p k 50 ID a; LIMIT p k 150":                                                     "41400000 [{0 0 now} {41400000 0 } {41400000 100 full again}]",
 		"LIMIT p k 40; OVERRIDE SET p k x2; OVERRIDE SET p k BLOCK FOR 1h":                     "3600000 [{0 0 now} {3600000 0 } {3600000 160 override ends} {41400000 160 } {41400000 200 full again}]",
@@ -91,7 +91,7 @@ func TestABalanceIsNeverForgotten(t *testing.T) {
 	n := newNode(t).doAll("POLICY SET p calendar-window 0 lifetime; GRANT p k 50 ID a; LIMIT p k 50; LIMIT p k")
 	for _, key := range []string{"p:k", "p:unused"} {
 		for _, reset := range []bool{false, true} {
-			n.has(fmt.Sprint(Lift(t.Context(), n, key, reset)), "stint grant "+key)
+			n.has(fmt.Sprint(lift(t.Context(), n, key, reset)), "stint grant "+key)
 		}
 	}
 	n.do("OVERRIDE SET p k BLOCK")
@@ -107,7 +107,7 @@ func TestActionsOnABlockedKeyKeepTheBlock(t *testing.T) {
 	n := newNode(t).doAll(tieredQuota + "; OVERRIDE SET q k 5000 month; OVERRIDE SET q k BLOCK")
 	for _, id := range []string{"raise", "exempt", "end", "end", "end"} {
 		k := n.look("q:k")
-		n.has(k.Actions[slices.IndexFunc(k.Actions, func(a Action) bool { return a.ID == id })], "The block stays", "--keep-block")
+		n.has(k.Actions[slices.IndexFunc(k.Actions, func(a Action) bool { return a.ID == id })], "The block stays")
 		n.ok(k.Act(t.Context(), n, id))
 		n.has(n.look("q:k").Reason, "blocked")
 	}

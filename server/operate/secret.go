@@ -79,7 +79,7 @@ func (f *Found) addKeysOfSecret(ctx context.Context, s Server, value string) err
 // keys, because t.id would be hashed even if another rule has counted the caller.
 func (t *target) findKeysInUse(ctx context.Context, s Server) ([]string, error) {
 	if !t.forms.isSecretValue(t.caller) {
-		return []string{t.id}, nil
+		return []string{t.exactID()}, nil
 	}
 	keys, err := filterExistingKeys(ctx, s, t.ruleKeys)
 	if len(keys) == 0 {

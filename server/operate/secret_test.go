@@ -63,7 +63,7 @@ func TestASecretReachesItsCompositeKeys(t *testing.T) {
 	hashed := n.hashSecret("files:sk_1")
 	n.has(n.look(hashed).Counters, own)
 	n.has(except(t.Context(), n, hashed, block), "give a whole key", own)
-	n.ok(Unblock(t.Context(), n, hashed))
+	n.reset(hashed)
 	n.has(n.request(own, from), "ok")
 	n.has(n.request(other, from), "quota")
 	n.ok(except(t.Context(), n, own, block))

@@ -19,6 +19,7 @@ type target struct {
 
 	network      netip.Prefix // valid if the caller is an address or a network
 	from         netip.Prefix // the address to send with FROM: the caller itself, or the address inside a rule's key
+	isOneHost    bool         // the caller is an IPv6 address that was typed with /128
 	isFullKey    bool         // caller is a rule's complete key, so it is not expanded to other keys
 	forms        keyForms
 	ruleKeys     []string // the keys that rules build from this caller, excluding composite keys
@@ -105,6 +106,7 @@ func resolveName(ctx context.Context, s Server, name string) (target, error) {
 func (t *target) canonicalizeAddress() error {
 	n, err := parseAddress(t.caller)
 	if _, parts := t.forms.match(t.caller); n.IsValid() && parts == nil {
+		t.isOneHost = namesOneHost(t.caller, n)
 		t.caller = formatNetwork(n)
 	}
 	t.id = t.name + ":" + t.caller

@@ -115,12 +115,12 @@ func TestChangesReachTheCounter(t *testing.T) {
 			n.has(n.look(c.typed).Reason, "blocked")
 			shown := c.counter
 			if strings.Contains(c.counter, "/64") && !strings.Contains(c.typed, "/") {
-				n.has(n.look(c.counter).Reason, "ok") // for the other addresses of the /64
-				shown = c.typed
+				n.has(n.look(c.counter).Reason, "blocked")
+				shown = c.typed // only a block covers the other addresses of the /64
 			}
 			n.has(n.look(shown).Reason, "blocked")
-			for range 2 { // the block, then the counter and its ban
-				n.ok(Unblock(ctx, n, c.typed))
+			for _, reset := range []bool{false, true} { // the block, then the counter and its ban
+				n.ok(n.look(c.typed).Lift(ctx, n, reset))
 				n.has(next(), "ok")
 				next()
 				next()
@@ -141,14 +141,14 @@ func TestChangesReachTheCounter(t *testing.T) {
 	}
 }
 
-func TestUnblockSparesOthers(t *testing.T) {
+func TestAResetSparesOthers(t *testing.T) {
 	n := newRulesNode(t)
 	others := []string{"@pages:ip(9)=10.0.0.11 path=/", "@pages:ip(8)=10.0.1.1 path=/ ip=10.0.0.1", "@login:ip=10.0.0.1", "@files:header:X-Api-Key(4)=anne path=/ann"}
 	for _, key := range append(others, "@pages:ip(8)=10.0.0.1 path=/", "@pages:ip(8)=10.0.0.2 path=/", "@files:header:X-Api-Key(3)=ann path=/") {
 		n.request(key, "::1")
 	}
 	for _, key := range []string{"pages:10.0.0.1", "pages:10.0.0.0/29", "files:ann"} {
-		n.ok(Unblock(t.Context(), n, key))
+		n.reset(key)
 	}
 	if left := replyStrings(n.do("KEYS *")); !slices.Equal(slices.Sorted(slices.Values(left)), slices.Sorted(slices.Values(others))) {
 		t.Errorf("%q are left", left)
@@ -168,6 +168,9 @@ func TestInheritedBlock(t *testing.T) {
 			t.Errorf("%s: %+v", key, k)
 		}
 		n.has(Unblock(ctx, n, key), advice...)
+	}
+	n.ok(endTop(ctx, n, address)) // the raise of its counter
+	for _, key := range []string{address, counter} {
 		n.has(endTop(ctx, n, key), advice...)
 	}
 	n.ok(except(ctx, n, address, block))
@@ -189,6 +192,8 @@ func TestSpellingsShareOneOverride(t *testing.T) {
 		n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "ok")
 		n.ok(except(t.Context(), n, keys[0], block))
 		n.ok(except(t.Context(), n, keys[1], exempt))
+		n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "blocked")
+		n.ok(Unblock(t.Context(), n, keys[1]))
 		n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "exempt")
 	}
 }
@@ -207,7 +212,7 @@ func TestOverridesThatMiss(t *testing.T) {
 	}
 	n.do("POLICY SET pages 1 1/h SHADOW")
 	for key, want := range map[string]string{
-		"shop:10.0.0.1": "shop,user=* carry no address", "api:header:x-api-key=a": "header:X-Api-Key=*", "login:2001:db8::1": "block @login:2001:db8::/64",
+		"shop:10.0.0.1": "shop,user=* carry no address", "api:header:x-api-key=a": "header:X-Api-Key=*", "login:2001:db8::1": "[]",
 		"pages:10.0.0.1": "write @pages:10.0.0.1", "pages:10.0.0.2": "write @pages:10.0.0.2 pages is in shadow mode", "pages:x": "shadow mode", "login:10.0.0.1": "[]", "api:alice": "[]",
 	} {
 		n.ok(except(ctx, n, key, block))

@@ -9,59 +9,33 @@ import (
 	"strings"
 )
 
-// Unblock ends the blocks and bans of a key, a caller, an address or a network. If there was no block, it also
-// resets the counters that would still deny requests, but never a prepaid balance. It returns an error if the key
-// is unknown, or if an inherited block, such as a network's, still applies.
+// Unblock ends the blocks and bans of a key, a caller, an address or a network, and keeps its usage. For a bare IPv6
+// address, it also ends the blocks of the network that the address counts as. It returns an error if the key is
+// unknown, if it is denied only by its limit, or if an inherited block, such as a network's, still applies.
 func Unblock(ctx context.Context, s Server, key string) error {
-	_, err := Lift(ctx, s, key, false)
-	return err
-}
-
-// Lift is like Unblock, but also returns the units of usage that were reset. If reset is true, it resets all of the
-// key's counters.
-func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, err error) {
 	k, err := Look(ctx, s, key)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	return k.Lift(ctx, s, reset)
+	return k.Lift(ctx, s, false)
 }
 
-// Lift is like the package-level Lift, for a Key that Look has just returned.
-func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err error) {
+// Lift is like Unblock, for a Key that Look has just returned. If reset is true, it also resets all of the key's
+// counters, and adds their usage to k.Forgot.
+func (k *Key) Lift(ctx context.Context, s Server, reset bool) error {
 	found, err := k.inspector.unblock(ctx, s, reset)
 	if err == nil && !found && !k.Known() {
-		err = fmt.Errorf("%s is not denied, and has used nothing: is it the right key? Use stint why to search by part of a key", k.Key)
+		return fmt.Errorf("%s is not denied, and has used nothing: is it the right key? Use stint why to search by part of a key", k.Key)
 	}
-	return k.Forgot, err
-}
-
-// ConfirmQuotaReset makes Lift call confirm before resetting the usage of a calendar quota. If confirm returns an
-// error, Lift keeps the usage and returns that error.
-func (k *Key) ConfirmQuotaReset(confirm func() error) { k.inspector.confirmReset = confirm }
-
-// ConfirmLeaseRelease is like ConfirmQuotaReset, for the leases of a concurrency limit.
-func (k *Key) ConfirmLeaseRelease(confirm func() error) { k.inspector.confirmRelease = confirm }
-
-// hasCalendarQuota reports whether a reset would discard a calendar quota's count, including a count that was saved
-// when an edit changed the limit.
-func (k *keyInspector) hasCalendarQuota() bool {
-	return k.Algorithm == "calendar-window" || k.stored.number("saved") > 0
-}
-
-// resetConfirmation returns the function that must confirm a reset of the key, or nil.
-func (k *keyInspector) resetConfirmation() func() error {
-	switch {
-	case k.holdsLeases() && k.confirmRelease != nil:
-		return k.confirmRelease
-	case k.hasCalendarQuota():
-		return k.confirmReset
-	}
-	return nil
+	return err
 }
 
 // holdsLeases reports whether a reset would release leases, and so let more jobs run than the limit allows.
 func (k *keyInspector) holdsLeases() bool { return k.Algorithm == "concurrency" }
+
+func (t *target) unblockCommand() string { return "stint unblock " + shellQuoteKey(t.exactID()) }
+
+func (t *target) resetCommand() string { return t.unblockCommand() + " --reset" }
 
 // SayForgotten records in k.Forgot and k.Why that a change has just reset the given units of usage.
 func (k *Key) SayForgotten(units int64) {
@@ -81,22 +55,15 @@ func (k *keyInspector) runReset(ctx context.Context, s Server) error {
 	return err
 }
 
-// unblock implements Lift. It reports whether it found a block or a counter, and adds the usage that it resets to
-// k.Forgot.
+// unblock implements Lift. It reports whether it found a block or a counter.
 func (k *keyInspector) unblock(ctx context.Context, s Server, reset bool) (found bool, err error) {
-	if k.Algorithm == "" { // the limit on a Redis value is unknown, so unblock the key by deleting it
-		return false, runUntilError(ctx, s, deleteCommands([]string{k.key}))
-	}
 	if k.Policy == "" {
-		if reset || !k.Allowed {
-			err = k.resetCounters(ctx, s, []string{k.key})
-		}
-		return true, err
+		return k.Type != "", k.unblockWithoutPolicy(ctx, s, reset)
 	}
 	if reset && k.policyLimit.isLifetime() {
 		return false, k.balanceResetError()
 	}
-	blocks, err := k.readOverrides(ctx, s, func(_ string, f fields) bool { return hasBlock(f) })
+	blocks, err := k.readBlocks(ctx, s)
 	if err != nil {
 		return false, err
 	}
@@ -115,19 +82,16 @@ func (k *keyInspector) unblock(ctx context.Context, s Server, reset bool) (found
 		}
 	})
 	found = len(keys)+len(blocks) > 0
-	keepsUsage := !reset && (len(blocks) > 0 || k.isResetIneffective())
-	if err == nil {
-		err = k.unban(ctx, s, banned, !keepsUsage)
-	}
 	switch {
 	case err != nil:
-	case keepsUsage && len(blocks)+len(banned) == 0 && k.verdict.isOverLimit():
-		err = k.balanceResetError()
-	case keepsUsage:
 	case reset:
-		err = k.resetCounters(ctx, s, keys)
+		err = k.resetCounters(ctx, s, keys) // a ban is stored in the counter, so it ends too
+	case len(blocks)+len(banned) > 0:
+		err = k.unban(ctx, s, banned)
+	case k.isResetIneffective() && k.verdict.isOverLimit():
+		err = k.balanceResetError()
 	default:
-		err = k.resetExhaustedCounters(ctx, s, keys, states)
+		err = k.checkNoCounterIsSpent(ctx, s, keys, states)
 	}
 	if err != nil {
 		return found, err
@@ -135,30 +99,52 @@ func (k *keyInspector) unblock(ctx context.Context, s Server, reset bool) (found
 	return found, k.checkNoInheritedBlock(ctx, s)
 }
 
+// unblockWithoutPolicy implements Lift for a plain Redis value, or a key whose limit is sent inline. Neither can be
+// blocked or banned.
+func (k *keyInspector) unblockWithoutPolicy(ctx context.Context, s Server, reset bool) error {
+	isRedisValue := k.Type != "" && k.Algorithm == ""
+	switch {
+	case reset && k.Algorithm == "":
+		return runUntilError(ctx, s, deleteCommands([]string{k.key}))
+	case reset:
+		return k.resetCounters(ctx, s, []string{k.key})
+	case isRedisValue:
+		return fmt.Errorf("%s is a plain Redis value, which cannot be blocked; nothing was changed. To delete it: %s", k.Key.Key, k.resetCommand())
+	case k.Type != "" && !k.Allowed:
+		return k.spentError()
+	}
+	return nil
+}
+
+// spentError is the error for a key that only a reset would let pass.
+func (k *keyInspector) spentError() error {
+	effect := "reset its usage"
+	if k.holdsLeases() {
+		effect = "release " + allLeases
+	}
+	return fmt.Errorf("%s is not blocked or banned, but has reached its limit; nothing was changed. To %s: %s", k.Key.Key, effect, k.resetCommand())
+}
+
 // isResetIneffective reports whether the target has a prepaid balance, which a reset would not refill.
 func (k *keyInspector) isResetIneffective() bool {
 	return k.policyLimit.isLifetime() || (k.isPrepaid() && len(k.Counters) <= 1)
 }
 
-// unban ends the bans of the given counters. If the ACL forbids UNBAN, it deletes the key instead
-// and charges the usage again. Leases cannot be restored this way, so a concurrency limit stays banned unless
-// freeLeases is set. A lifetime balance stays banned too, because its grants cannot be restored.
-func (k *keyInspector) unban(ctx context.Context, s Server, banned []string, freeLeases bool) (err error) {
-	for i := 0; err == nil && i < len(banned); i++ {
-		_, err = runCommands(ctx, s, []string{"UNBAN", banned[i]})
-		var replyErr Error
-		switch {
-		case !errors.As(err, &replyErr) || !strings.HasPrefix(string(replyErr), "NOPERM"):
-		case k.policyLimit.isLifetime():
-		case !k.holdsLeases():
-			err = k.recreateCounter(ctx, s, banned[i])
-		case freeLeases:
-			err = k.resetCounters(ctx, s, banned[i:i+1])
-		default:
-			err = nil
+// unban ends the bans of the given counters. If the ACL forbids UNBAN, it deletes the key instead and charges the
+// usage again. That cannot restore leases or the grants of a lifetime balance, so those keys stay banned.
+func (k *keyInspector) unban(ctx context.Context, s Server, banned []string) error {
+	canRecreate := !k.holdsLeases() && !k.policyLimit.isLifetime()
+	for _, key := range banned {
+		_, err := runCommands(ctx, s, []string{"UNBAN", key})
+		reply, _ := errors.AsType[Error](err)
+		if canRecreate && strings.HasPrefix(string(reply), "NOPERM") {
+			err = k.recreateCounter(ctx, s, key)
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // recreateCounter deletes a counter, and then charges its previous usage again.
@@ -187,32 +173,24 @@ func (k *keyInspector) recreateCounter(ctx context.Context, s Server, key string
 	return runUntilError(ctx, s, [][]string{{"DEL", key}, charge})
 }
 
-// resetExhaustedCounters resets the counters whose limit would deny a request now. states holds their INSPECT
-// replies.
-func (k *keyInspector) resetExhaustedCounters(ctx context.Context, s Server, keys []string, states []fields) error {
-	var spent []string
+// checkNoCounterIsSpent returns an error if the limit of any counter would deny a request now. states holds their
+// INSPECT replies.
+func (k *keyInspector) checkNoCounterIsSpent(ctx context.Context, s Server, keys []string, states []fields) error {
 	for from := 0; from < len(keys); from += scanCount {
 		to := min(from+scanCount, len(keys))
 		verdicts, _, err := k.peekAll(ctx, s, keys[from:to], states[from:to])
 		if err != nil {
 			return err
 		}
-		for i, v := range verdicts {
-			if v.isOverLimit() {
-				spent = append(spent, keys[from+i])
-			}
+		if slices.ContainsFunc(verdicts, func(v peekResult) bool { return v.isOverLimit() }) {
+			return k.spentError()
 		}
 	}
-	return k.resetCounters(ctx, s, spent)
+	return nil
 }
 
 // resetCounters deletes the counters, and adds their usage to k.Forgot.
 func (k *keyInspector) resetCounters(ctx context.Context, s Server, keys []string) error {
-	if confirm := k.resetConfirmation(); len(keys) > 0 && confirm != nil {
-		if err := confirm(); err != nil {
-			return err
-		}
-	}
 	for keys := range slices.Chunk(keys, scanCount) {
 		var commands [][]string
 		for _, key := range keys {

@@ -39,7 +39,7 @@ func TestRaisingALimitKeepsUsage(t *testing.T) {
 	}
 }
 
-func TestUnblockForgetsOnlyWhatStandsInTheWay(t *testing.T) {
+func TestUnblockKeepsTheUsage(t *testing.T) {
 	for _, quota := range quotas {
 		n := newNode(t)
 		n.do("POLICY SET p " + quota + " BAN 1 1m 1h")
@@ -100,8 +100,8 @@ func TestLiftSaysWhatItForgot(t *testing.T) {
 		key    string
 		reset  bool
 		forgot int64
-	}{{"p:spent", false, 100}, {"p:fine", false, 0}, {"p:fine", true, 40}} {
-		if forgot, err := Lift(t.Context(), n, c.key, c.reset); err != nil || forgot != c.forgot {
+	}{{"p:spent", true, 100}, {"p:fine", false, 0}, {"p:fine", true, 40}} {
+		if forgot, err := lift(t.Context(), n, c.key, c.reset); err != nil || forgot != c.forgot {
 			t.Errorf("%+v: %d, %v", c, forgot, err)
 		}
 	}
@@ -120,9 +120,9 @@ func (s withoutUnban) Do(ctx context.Context, commands ...[]string) ([]resp.Repl
 func TestAUserWithoutUnbanKeepsTheUsageOfABannedKey(t *testing.T) {
 	for _, quota := range quotas {
 		n := newNode(t).doAll("POLICY SET p " + quota + " BAN 1 1m 1h; LIMIT p some 40; LIMIT p some 70; LIMIT p all 100; LIMIT p all; LIMIT p raised 100; LIMIT p raised")
-		for key, want := range map[string][2]int64{"p:some": {0, 60}, "p:all": {100, 100}} {
-			forgot, err := Lift(t.Context(), withoutUnban{n}, key, false)
-			if k := n.look(key); err != nil || !k.Allowed || want != [2]int64{forgot, k.Remaining} {
+		for key, want := range map[string]int64{"p:some": 60, "p:all": 0} {
+			forgot, err := lift(t.Context(), withoutUnban{n}, key, false)
+			if k := n.look(key); err != nil || k.Reason == "banned" || forgot != 0 || k.Remaining != want {
 				t.Errorf("%s, %s: forgot %d, allowed %v with %d left, %v", quota, key, forgot, k.Allowed, k.Remaining, err)
 			}
 		}
@@ -133,13 +133,14 @@ func TestAUserWithoutUnbanKeepsTheUsageOfABannedKey(t *testing.T) {
 	}
 }
 
-func TestOnlyUnblockFreesLeasesToEndABanWithoutUnban(t *testing.T) {
+func TestOnlyAResetFreesLeasesToEndABanWithoutUnban(t *testing.T) {
 	n := newNode(t).doAll("POLICY SET p concurrency 2 1h BAN 1 1m 1h; LIMIT p k; LIMIT p k; LIMIT p k")
 	err := except(t.Context(), withoutUnban{n}, "p:k", Rule{Words: []string{"x2"}})
 	if k := n.look("p:k"); err != nil || k.Reason != "banned" || len(k.Holders) != 2 {
 		t.Errorf("after the raise: %s with %v, %v", k.Reason, k.Holders, err)
 	}
-	if forgot, err := Lift(t.Context(), withoutUnban{n}, "p:k", false); err != nil || forgot != 2 || !n.look("p:k").Allowed {
+	n.has(Unblock(t.Context(), withoutUnban{n}, "p:k"), "NOPERM")
+	if forgot, err := lift(t.Context(), withoutUnban{n}, "p:k", true); err != nil || forgot != 2 || !n.look("p:k").Allowed {
 		t.Errorf("forgot %d, %v", forgot, err)
 	}
 }

@@ -182,7 +182,7 @@ def check_denials(app: Application) -> None:
     expect("a spent budget", (response.status, "Retry-After" in response.headers), (429, True))
     app.scene.call(app.stint_port, "OVERRIDE", "SET", "requests", "acme", "BLOCK")
     expect("a denied check", app.post().getresponse().status, 429)
-    app.scene.call(app.stint_port, "OVERRIDE", "DEL", "requests", "acme")
+    app.scene.call(app.stint_port, "OVERRIDE", "DEL", "requests", "acme", "BLOCK")
     app.expect_bill("denials", 0)
 
 

@@ -33,7 +33,7 @@ func TestOperatorCommandsReachAnotherDatabase(t *testing.T) {
 		t.Errorf("with the database in a URL: exit code %d: %s%s", code, out, problem)
 	}
 	spend("0")
-	n.says(0, "", "unblock", "alice", "--db", "3")
+	n.says(0, "", "unblock", "alice", "--reset", "--db", "3")
 	for db, allowed := range map[string]int64{"0": 0, "3": 1} {
 		n.Do("SELECT", db)
 		expect(t, n.Do("THROTTLE", "alice", "1", "1/d").([]any)[0], allowed)

@@ -85,7 +85,7 @@ Denials since 02:59 UTC, the latest first:
 
 What you can do:
   stint unblock api:acme-corp
-      Ends the ban. If the limit is used up, the usage is reset too. If the caller goes on like this, it is banned again.
+      Ends the ban. The key keeps its usage. If the caller goes on like this, it is banned again.
   stint override api:acme-corp x10 --for 12h
       Gives this key alone a burst of 200, then 1,000 a minute, for 12 hours. It keeps its usage, and may go on immediately.
 `, "why", "ACME")
@@ -126,7 +126,7 @@ func TestAHealthyCustomerIsChanged(t *testing.T) {
 	}
 	n.says(0, "api:fred now has an override: a burst of 200, then 1,000 a minute, until 15:00 UTC", "override", "fred", "200", "1000/m", "--for", "12h")
 	n.Do("LIMIT", "api", "fred", "200")
-	n.says(0, "api:fred passes now. All 200 are left: its earlier requests no longer count. An operator has given it a limit of its own. Its usage of 200 was forgotten.\nIts override stays. To end it: stint override api:fred --end\n", "unblock", "fred")
+	n.says(0, "api:fred passes now. All 200 are left: its earlier requests no longer count. An operator has given it a limit of its own. Its usage of 200 was forgotten.\nIts override stays. To end it: stint override api:fred --end\n", "unblock", "fred", "--reset")
 	n.says(0, "api:freddy is denied until", "block", "freddy")
 }
 
@@ -274,28 +274,6 @@ func (n *night) transcript(page, dir string, least int) {
 		}
 	} else if got != doc {
 		t.Errorf("%s is not current: run make docs. It should be\n%s", page, got)
-	}
-}
-
-func TestAnOverrideSaysThatItEndsABlock(t *testing.T) {
-	t.Parallel()
-	n := newNight(t, "2030-01-02 03:00:00")
-	expect(t, n.Do("POLICY", "SET", "api", "20", "100/m"), "OK")
-	const warning = "The new override has ended the key's block"
-	for _, c := range []struct {
-		args  []string
-		warns bool
-	}{
-		{[]string{"override", "api:acme", "200"}, true},
-		{[]string{"override", "api:acme", "200", "--keep-block"}, false},
-		{[]string{"override", "api:acme", "x10"}, false},
-		{[]string{"override", "api:acme", "open", "--for", "1h"}, false}, // the block comes back
-		{[]string{"block", "api:acme", "--for", "2h"}, false},
-	} {
-		n.says(0, "", "block", "api:acme", "--for", "1d")
-		if said := n.says(0, "", c.args...); strings.Contains(said, warning) != c.warns {
-			t.Errorf("stint %q says\n%s", c.args, said)
-		}
 	}
 }
 

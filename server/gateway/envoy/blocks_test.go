@@ -73,7 +73,7 @@ func TestASentLimitLeavesBlocksInForce(t *testing.T) {
 			if got != "over ok" || resp.Statuses[0].LimitRemaining != 0 || !strings.Contains(headers(resp), "retry-after: 300\n") {
 				t.Errorf("%s: %v", got, resp)
 			}
-			s.runCommand(t, "OVERRIDE DEL "+target)
+			s.runCommand(t, "OVERRIDE DEL "+target+" BLOCK")
 			s.wantRemaining(t, request, 9, 1) // the denied request has charged nothing
 		})
 	}
@@ -97,7 +97,7 @@ func TestASentLimitIsChargedTheHitsOfABlockedCaller(t *testing.T) {
 			t.Errorf("%d hits: %s", hits, got)
 		}
 	}
-	s.runCommand(t, "OVERRIDE DEL api shop,user=a")
+	s.runCommand(t, "OVERRIDE DEL api shop,user=a BLOCK")
 	s.wantRemaining(t, tenADay("user=a"), 5)
 	s.wantRemaining(t, descriptors("user=a"), 1)
 }

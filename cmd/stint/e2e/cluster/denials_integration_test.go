@@ -67,7 +67,7 @@ var denialSteps = []struct {
 	{"DEL {x}t; PING; THROTTLE {x}t 1 1/h; PING; THROTTLE {x}t 1 1/h", 1},
 	{"DEL {x}t", 0},
 	{"THROTTLE {x}t 1 1/h", 0},
-	{"OVERRIDE DEL p {x}bad", 0},
+	{"OVERRIDE DEL p {x}bad BLOCK", 0},
 	{"LIMIT p {x}bad", 0},
 	{"LIMIT q {x}k 5", 1},
 	{"POLICY SET q fixed-window 6 1d", 0},

@@ -144,7 +144,7 @@ func TestCallersUpholdTheBlocksThatTheyWereTold(t *testing.T) {
 		}
 		want("bad", "blocked")
 		want("pardoned", "blocked")
-		g[0].Must("OVERRIDE", "DEL", "api", "pardoned")
+		g[0].Must("OVERRIDE", "DEL", "api", "pardoned", "BLOCK")
 		want("pardoned", "ok")
 		for _, n := range g {
 			n.Kill()

@@ -41,7 +41,10 @@ func TestThePrintedCommandEndsOnlyTheChange(t *testing.T) {
 		get := func() string { return fmt.Sprint(s.node.Must("OVERRIDE", "GET", "plan", "k")) }
 		for _, old := range []string{"5000 month NOTE -contract", "5000 month TZ Asia/Tokyo DAY 15", "50 day", "BLOCK NOTE unpaid", "BLOCK FOR 3d", "600 month FOR 3d"} {
 			for _, change := range []string{"override plan:k x9 --for 1h", "override plan:k open --for 1h", "block plan:k --for 1h"} {
-				s.script("OVERRIDE DEL plan k", "OVERRIDE SET plan k "+old)
+				if strings.HasPrefix(old, "BLOCK") && strings.HasPrefix(change, "block") {
+					continue // no command ends only one of two blocks
+				}
+				s.script("OVERRIDE DEL plan k", "OVERRIDE DEL plan k BLOCK", "OVERRIDE SET plan k "+old)
 				want := get()
 				_, end, _ := strings.Cut(s.want(0, "To end it", strings.Fields(change)...), "To end it: stint ")
 				s.want(0, "", strings.Fields(end)...)

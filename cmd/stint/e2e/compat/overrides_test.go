@@ -92,10 +92,10 @@ func TestOverridesOfRelease(t *testing.T) {
 						d.awaitFormatLevel()
 					}
 				}
-				// An unblock ends all blocks of a key, so an exemption covers those.
+				// An unblock ends all blocks of a key, so those get an exemption beneath them instead.
 				cover := func(o storedOverride) (words, reason, ending string) {
 					if strings.HasPrefix(o.words, "BLOCK") {
-						return "OPEN FOR 1h", "exempt", "TOP"
+						return "OPEN FOR 1h", "blocked", "TOP"
 					}
 					return "BLOCK", "blocked", "BLOCK"
 				}
@@ -162,10 +162,23 @@ func (w *twins) outcome(n *node, command string) string {
 	return formatSorted(reply)
 }
 
+// withKeepBlock adds the option that has been the default of OVERRIDE SET and OVERRIDE DEL since 0.10.
+func withKeepBlock(command string) string {
+	isSet := strings.HasPrefix(command, "OVERRIDE SET ")
+	isDel := strings.HasPrefix(command, "OVERRIDE DEL ") && !strings.Contains(command, " BLOCK")
+	if (!isSet && !isDel) || strings.Contains(command, " KEEPBLOCK") {
+		return command
+	}
+	if before, expected, guarded := strings.Cut(command, " IF "); guarded {
+		return before + " KEEPBLOCK IF " + expected
+	}
+	return command + " KEEPBLOCK"
+}
+
 // compare wants the same outcome from both, and returns it.
 func (w *twins) compare(command string) string {
 	w.old.t.Helper()
-	want, got := w.outcome(w.old, command), w.outcome(w.next, command)
+	want, got := w.outcome(w.old, withKeepBlock(command)), w.outcome(w.next, command)
 	if got != want {
 		w.old.t.Fatalf("%s replies\n%s, want\n%s, after\n%s", command, got, want, strings.Join(w.sent, "\n"))
 	}
@@ -225,7 +238,7 @@ func TestRandomOverrides(t *testing.T) {
 			command := "OVERRIDE SET " + target + " " + pick(append(limits[policy], "OPEN", "BLOCK", "BLOCK")...) +
 				lifespan + pick("", "", " NOTE a", " NOTE b") + pick("", "", "", "", " IF BLOCK", " IF OPEN")
 			if d.IntN(5) == 0 {
-				command = "OVERRIDE DEL " + target + pick("", " KEEPDAY")
+				command = "OVERRIDE DEL " + target + pick("", " KEEPDAY", " BLOCK", " BLOCK")
 			}
 			w.sent = append(w.sent, command)
 			w.compare(command)

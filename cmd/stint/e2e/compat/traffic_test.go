@@ -24,7 +24,7 @@ var pipelines = []string{
 	"LEAK @a 5 1/m; LEAK @a 5 1/m; WINDOW @b 1 1h LOG; WINDOW @b 1 1h LOG; CL.THROTTLE @c 5 1 60",
 	"ACQUIRE @a 1 1m ID x; ACQUIRE @a 1 1m ID y; RENEW @a x 2m; RELEASE @a x",
 	"LIMIT three @a 3; LIMIT three @a; LIMITALL three @b 1 fixed-window:2:1h @b 2; LIMITALL three @a 1 three @b 1",
-	"POLICY SET @p 1 1/h; OVERRIDE SET @p k BLOCK; LIMIT @p k; OVERRIDE DEL @p k; LIMIT @p k; POLICY DEL @p",
+	"POLICY SET @p 1 1/h; OVERRIDE SET @p k BLOCK; LIMIT @p k; OVERRIDE DEL @p k BLOCK; LIMIT @p k; POLICY DEL @p",
 	"HSET @h f 1; HGETALL @h; ZADD @z 1.5 m; ZSCORE @z m; GET @none; GET @h",
 	"SELECT 3; INCR @n; SELECT 0; GET @n",
 	"SETRANGE @long 40000 x; GET @long; GET @long; GET @long; INCR @n; DEL @long", // the leader ends this batch early

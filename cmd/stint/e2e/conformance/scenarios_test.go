@@ -144,7 +144,7 @@ func hitsAfterTheResponse(t *testing.T, d *deployment) {
 	for key, policy := range map[string]string{"user": "@hits", "policy": "tokens"} {
 		d.run("OVERRIDE SET", policy, "hits,"+key+"=eve BLOCK")
 		expect(t, "hits of a blocked key of "+policy, overGRPC, "blocked", charge(key, "eve"))
-		d.run("OVERRIDE DEL", policy, "hits,"+key+"=eve")
+		d.run("OVERRIDE DEL", policy, "hits,"+key+"=eve BLOCK")
 		expect(t, "hits were charged during the block of "+policy, overGRPC, "quota", charge(key, "eve"))
 	}
 }

@@ -135,6 +135,10 @@ func override(caller string, to any) *step {
 	})
 }
 
+func unblock(caller string) *step {
+	return command(func(c *cell) []any { return []any{"OVERRIDE DEL", c.policy(), c.key(caller), "BLOCK"} })
+}
+
 func deleteOverride(caller string) *step {
 	return command(func(c *cell) []any { return []any{"OVERRIDE DEL", c.policy(), c.key(caller)} })
 }

@@ -70,13 +70,13 @@ var table = []section{
 		}, &stats{allowed: 3, refused: 2}},
 		{"OPEN and BLOCK of a key charge nothing", limit{n: 1}, steps{
 			override("ann", "OPEN"), gets("ann", "exempt exempt"), override("ann", "BLOCK"), gets("ann", "blocked"),
-			deleteOverride("ann"), gets("ann", "ok quota"),
-		}, &stats{allowed: 3, refused: 1, banned: 1}},
+			deleteOverride("ann"), gets("ann", "blocked"), unblock("ann"), gets("ann", "ok quota"),
+		}, &stats{allowed: 3, refused: 1, banned: 2}},
 		{"address", limit{n: 1}, steps{
 			override("203.0.113.9", "BLOCK"), gets("203.0.113.9", "blocked"), gets("::ffff:203.0.113.9", "blocked"), gets("203.0.113.90", "ok"),
-			override("203.0.113.9", 2), gets("203.0.113.9", "ok ok quota"),
+			override("203.0.113.9", 2), gets("203.0.113.9", "blocked"), unblock("203.0.113.9"), gets("203.0.113.9", "ok ok quota"),
 			override("203.0.113.9", "OPEN"), gets("203.0.113.9", "exempt"),
-		}, &stats{allowed: 4, refused: 1, banned: 2}},
+		}, &stats{allowed: 4, refused: 1, banned: 3}},
 		{"longest prefix", limit{n: 1}, steps{
 			override("198.51.100.0/24", "BLOCK"), override("198.51.100.16/28", "OPEN"), override("198.51.0.0/16", 2),
 			gets("198.51.100.15", "blocked"), gets("198.51.100.16", "exempt exempt"),

@@ -49,14 +49,14 @@ func (l layer) isBlock() bool { return l.kind == blocker }
 func (l layer) outlasts(next layer) bool { return l.lasts < next.lasts }
 
 // replaces is the manual's table of what a new override replaces.
-func (l layer) replaces(old layer, keepBlock bool) bool {
+func (l layer) replaces(old layer) bool {
 	switch {
 	case l.isBlock():
 		return old.isBlock() && !old.outlasts(l)
 	case l.kind != wholeLimit:
 		return false
 	case l.lasts == standingLayer:
-		return !keepBlock || !old.isBlock()
+		return !old.isBlock()
 	}
 	isTemporaryLimit := old.kind == wholeLimit && old.lasts != standingLayer
 	return isTemporaryLimit && (!old.outlasts(l) || old.units == l.units)
@@ -323,7 +323,7 @@ func grantKept(policy string, units int64, id string) operation {
 	}}
 }
 
-// setLayer is OVERRIDE SET. Raises must be temporary.
+// setLayer is OVERRIDE SET. Raises must be temporary. keepBlock adds that option, which only names the default.
 func setLayer(policy string, l layer, keepBlock bool) operation {
 	forms := [...]string{wholeLimit: "N month", addition: "+N", factor: "xN", blocker: "BLOCK"}
 	words := strings.Replace(forms[l.kind], "N", fmt.Sprint(l.units), 1)
@@ -335,9 +335,9 @@ func setLayer(policy string, l layer, keepBlock bool) operation {
 		if l.kind == factor && a.extendFactor(l) {
 			return "OK"
 		}
-		a.remove(func(old layer) bool { return l.replaces(old, keepBlock) })
+		a.remove(func(old layer) bool { return l.replaces(old) })
 		a.layers = append(a.layers, l)
-		if keepBlock && l.kind == wholeLimit { // a raise leaves the blocks where they are
+		if l.kind == wholeLimit || l.isBlock() { // a raise leaves the blocks where they are
 			blocks := slices.DeleteFunc(slices.Clone(a.layers), func(l layer) bool { return !l.isBlock() })
 			a.remove(layer.isBlock)
 			a.layers = append(a.layers, blocks...)
@@ -352,7 +352,7 @@ func endBlocks(policy string) operation {
 
 // endTop ends the highest layer that is no block.
 func endTop(policy string) operation {
-	return operation{"OVERRIDE DEL " + policy + " KEY TOP KEEPBLOCK", func(a *account) string {
+	return operation{"OVERRIDE DEL " + policy + " KEY TOP", func(a *account) string {
 		for i, l := range slices.Backward(a.layers) {
 			if !l.isBlock() {
 				a.layers = slices.Delete(a.layers, i, i+1)
@@ -365,7 +365,7 @@ func endTop(policy string) operation {
 
 func endAll(policy string) operation {
 	return operation{"OVERRIDE DEL " + policy + " KEY", func(a *account) string {
-		return replyOf(a.remove(func(layer) bool { return true }))
+		return replyOf(a.remove(func(l layer) bool { return !l.isBlock() }))
 	}}
 }
 

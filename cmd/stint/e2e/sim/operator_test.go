@@ -133,7 +133,7 @@ func (s *system) block(via *harness.Node, k key, lift time.Duration) {
 		if lift > 0 {
 			<-time.After(lift)
 			s.history.mark(&b.lifted)
-			s.insist(via, "OVERRIDE", "DEL", k.policy.name, name)
+			s.insist(via, "OVERRIDE", "DEL", k.policy.name, name, "BLOCK")
 		}
 	})
 }

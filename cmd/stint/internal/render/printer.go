@@ -122,7 +122,11 @@ func (p *Printer) Key(k *operate.Key) {
 	offered := slices.DeleteFunc(slices.Clone(k.Actions), func(a operate.Action) bool {
 		return (!k.Allowed && !a.Remedy) || (!k.Known() && a.ID == "reset")
 	})
+	unblock := slices.IndexFunc(k.Actions, func(a operate.Action) bool { return strings.HasPrefix(a.ID, "unblock") })
 	switch {
+	case len(offered) == 0 && unblock >= 0:
+		p.printLine("\nNo single command lets it pass. Start with this one, and then ask again:")
+		offered = k.Actions[unblock : unblock+1]
 	case len(offered) == 0:
 	case p.Password:
 		p.printLine("\nWhat you can do, with the password as before:")
@@ -449,13 +453,20 @@ func (p *Printer) writeOverrides(k *operate.Key) {
 
 // Unblocked writes a key's state after stint unblock, and which overrides it has kept.
 func (p *Printer) Unblocked(before, k *operate.Key) {
-	// Confirm that the block is gone. Otherwise the operator might think that the command failed and run it again,
-	// which would reset the key's usage.
-	if before.Reason == "blocked" && !k.Allowed {
+	switch {
+	case k.Allowed:
+	case before.Reason == "blocked":
 		p.printLine("The block is lifted, but the key is still over its limit.")
+	case before.Reason == "banned":
+		p.printLine("The ban is lifted, but the key is still over its limit.")
 	}
 	p.writeKeySummary(k)
 	p.writeOverrides(k)
+	for _, a := range k.Actions {
+		if a.ID == "reset" && a.Remedy {
+			p.printLine("To reset its usage: %s", p.withConnectionFlags(a.Command))
+		}
+	}
 	switch {
 	case k.Inherited:
 		p.printLine("The override of %s stays. To end it: %s", k.Exception.Key, p.withConnectionFlags("stint override "+operate.Word(k.Exception.Key)+" --end"))

@@ -141,7 +141,12 @@ func TestAnErrorReplyIsAResponse(t *testing.T) {
 
 func TestACommandStaysOnTheSelectedAddress(t *testing.T) {
 	d := newDesk(t, "POLICY SET q calendar-window 10 month", "LIMIT q k 10")
-	run := d.runOnList("dead:1,live:1,spare:1", "unblock q:k") // reconnects after the confirmation
+	for _, name := range []string{"a", "b"} {
+		if _, err := d.connect().call(applyCommandOf("policies: {" + name + ": {calendar-window: {limit: 1, period: day}}}")...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := d.runOnList("dead:1,live:1,spare:1", "config rollback") // reconnects after the confirmation
 	if run.code != 0 || !slices.Equal(run.dialed, []string{"dead:1", "live:1", "live:1"}) {
 		t.Errorf("%+v", run)
 	}

@@ -90,9 +90,7 @@ func TestAdviceUnderAWrongLimitKnowsTheSavedCount(t *testing.T) {
 		d.want("call LIMITALL q some 1 q all 1", "exit 3")
 		d.want("why q:some", "Revision 3 changed", "What you can do:\n  stint config ", " rollback 2 ", "previous calendar quota, which is 600")
 		d.want("why q:all", "Revision 3 changed", "!rollback")
-		if out := d.runAttended("unblock q:some", "no\n"); !strings.Contains(out, "[y/N]") {
-			t.Errorf("unblock does not ask:\n%s", out)
-		}
+		d.want("unblock q:some", "q:some --reset", "exit 1")
 		d.want("unblock q:all --reset", "usage of 1,000 was forgotten")
 		d.want("config rollback 2", "exit 0")
 		d.want("why q:some", "400 of 1,000", "exit 0")
@@ -125,32 +123,4 @@ func TestABlockOfANetworkCoversMiddleware(t *testing.T) {
 	d.want("why api:198.51.100.0/24", "exit 1", "!Warning")
 	d.want("call LIMIT api ann UNLESSBLOCKED 198.51.100.8", "exit 3")
 	d.want("override api:203.0.113.0/24 x2", "only where callers send the address as the key or with FROM")
-}
-
-func TestUnblockAsksBeforeItResetsACalendarQuota(t *testing.T) {
-	d := newDesk(t, "POLICY SET quota calendar-window 10 month", "POLICY SET api 10 1/d", "LIMIT api k 10", "LIMIT quota k 10", "LIMIT quota sure 10",
-		"LIMIT quota script 10", "LIMIT quota within 9", "LIMIT quota 10.0.0.1 10", "OVERRIDE SET quota k BLOCK")
-	d.want("why quota:sure", " quota:sure --reset\n")
-	d.want("unblock quota:script", "was forgotten", "![y/N]")
-	for _, c := range []struct {
-		args, input string
-		asks        bool
-		counter     string
-		exists      string
-	}{
-		{"quota:k", "", false, "quota:k", "1"},
-		{"quota:k", "\n", true, "quota:k", "1"},
-		{"quota:k", "yes\n", true, "quota:k", "0"},
-		{"quota:10.0.0.0/8", "no\n", true, "quota:10.0.0.1", "1"},
-		{"quota:sure --reset", "", false, "quota:sure", "0"},
-		{"quota:within", "", false, "quota:within", "1"},
-		{"api:k", "", false, "api:k", "0"},
-	} {
-		out := d.runAttended("unblock "+c.args, c.input)
-		declined := c.asks && c.exists == "1"
-		if strings.Contains(out, "[y/N]") != c.asks || strings.HasSuffix(out, "exit 1") != declined {
-			t.Errorf("%+v:\n%s", c, out)
-		}
-		d.want("call EXISTS "+c.counter, c.exists+"\n")
-	}
 }

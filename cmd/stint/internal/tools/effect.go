@@ -74,7 +74,7 @@ func (e overrideEffect) findReplacedLayers() []operate.Layer {
 	}
 	// The overrides before and after may be stored under different keys, such as a counter's key and its address.
 	// Their layers are then not comparable, so report none unless the new override replaces all layers.
-	replacesAll := e.rule.For == "" && !e.rule.KeepBlock && !e.isBlock() && !e.isRaise()
+	replacesAll := e.rule.For == "" && !e.isBlock() && !e.isRaise()
 	if e.before.Exception.Key != e.after.Exception.Key && !replacesAll {
 		return nil
 	}
@@ -92,26 +92,22 @@ func (e overrideEffect) replacedLayerWarnings() (warnings []string) {
 		if old.UntilMs > 0 {
 			text += ", for another " + operate.Span(old.UntilMs-e.before.TimeMs)
 		}
-		if isBlock(old) && e.rule.For == "" {
-			warnings = append(warnings, "The new override has ended the key's block, because --keep-block was not given. Use stint block to block the key again.")
-		} else {
-			warnings = append(warnings, "The new override has replaced an override of the key ("+text+"), which will not be restored automatically.")
-		}
+		warnings = append(warnings, "The new override has replaced an override of the key ("+text+"), which will not be restored automatically.")
 	}
 	return warnings
 }
 
 // endCommand returns the command that ends the new override and no other, or "" if there is none.
 func (e overrideEffect) endCommand() string {
-	key, layers := operate.Word(e.before.Key), ownLayers(e.after)
-	blocks := len(slices.DeleteFunc(slices.Clone(layers), isNotBlock))
+	key := operate.Word(e.before.Key)
+	blocks := len(slices.DeleteFunc(slices.Clone(e.after.Layers), isNotBlock))
 	switch {
 	case e.rule.OnlyDay(), e.isRaise() && !e.isRaiseTopLayer():
 		return ""
-	case e.isBlock() && blocks <= 1: // unblock ends all blocks, so suggest it only if there is no other block
+	case e.isBlock() && blocks > 1: // unblock would end them all
+		return ""
+	case e.isBlock():
 		return "stint unblock " + key
-	case !e.isBlock() && len(layers) > 0 && isBlock(layers[0]):
-		return "stint override " + key + " --end --keep-block"
 	}
 	return "stint override " + key + " --end"
 }
@@ -129,6 +125,26 @@ func (e overrideEffect) isRaiseTopLayer() bool {
 		was = was[1:]
 	}
 	return slices.EqualFunc(is[1:], was, func(a, b operate.Layer) bool { return isSameOrExtended(a, b) && isSameOrExtended(b, a) })
+}
+
+// warningForBlock returns a warning if the new override lies beneath a block, and otherwise "".
+func (e overrideEffect) warningForBlock() string {
+	if e.isBlock() {
+		return ""
+	}
+	return stillBlockedWarning(e.after)
+}
+
+// stillBlockedWarning says how to end the block that applies to k. It returns "" if none applies.
+func stillBlockedWarning(k *operate.Key) string {
+	if len(k.Layers) == 0 || !isBlock(k.Layers[0]) {
+		return ""
+	}
+	blocked := k.Key
+	if k.Inherited {
+		blocked = k.Exception.Key
+	}
+	return "The key is still blocked. To end the block: stint unblock " + operate.Word(blocked)
 }
 
 // warningForRaise returns a warning if a raise (xN or +N) may not have the intended effect, and otherwise "".

@@ -23,7 +23,7 @@ A tier in the name, as in quota@pro:acme, is ignored.
 
 // unblockCommand is `stint unblock KEY`.
 type unblockCommand struct {
-	Reset bool `help:"Reset the usage even if the key is blocked, or is within its limit, and skip the confirmation."`
+	Reset bool `help:"Also reset the key's usage."`
 
 	Name string `arg:"" name:"key" example:"api:acme" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 
@@ -32,15 +32,13 @@ type unblockCommand struct {
 
 // Help returns the long description for --help.
 func (*unblockCommand) Help() string {
-	return "It ends the key's blocks and bans, and leaves its other overrides. It fails for an address whose network stays blocked." + `
+	return "It ends the key's blocks and bans, and leaves its usage and its other overrides. " +
+		"For an IPv6 address without /128, it also ends the block of the network that the address counts as. " +
+		"It fails if another network's block still applies, or if the key has only reached its limit." + `
 
-If the key has used up its limit and is not blocked, the command also resets its usage, and
-prints how much that was. That gives the allowance back, but no spent grants. A lifetime quota is
-never reset, and a limit of 0 only with --reset: top them up with stint grant.
-
-The reset of a concurrency limit releases all leases, including those of jobs that are still
-running. On a terminal, such a reset and that of a calendar quota need a confirmation, unless
-you give --reset.
+--reset gives the allowance back, but no spent grants, and prints how much was used. For a
+concurrency limit it releases all leases, including those of jobs that are still running. A
+lifetime quota is never reset: top it up with stint grant.
 ` + keyHelp + exitCodesHelp
 }
 
@@ -50,11 +48,7 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 		return 0, err
 	}
 	before := change.before
-	if o.process.Attended && !c.Reset {
-		before.ConfirmQuotaReset(func() error { return c.confirmReset(o, before, "Reset its calendar quota?") })
-		before.ConfirmLeaseRelease(func() error { return c.confirmReset(o, before, "Release "+allLeases+"?") })
-	}
-	_, err = before.Lift(context.Background(), change.server, c.Reset)
+	err = before.Lift(context.Background(), change.server, c.Reset)
 	if err != nil && !before.Known() {
 		before.LookInOtherDatabases(context.Background(), change.server, o.db)
 		if others := before.OtherDatabases; others != nil {
@@ -69,7 +63,7 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 		return 0, err
 	}
 	if before.Algorithm == "concurrency" && before.Forgot > 0 {
-		addWarnings(after, "The reset has released "+allLeases+". Until those jobs end, more can run than the limit allows.")
+		addWarnings(after, "The reset has released all leases, including those of jobs that are still running. Until those jobs end, more can run than the limit allows.")
 	}
 	return cli.ExitOK, change.printResult(after, func() { o.Unblocked(before, after) }, before.LoansWarning()) // use the earlier state, because a reset drops the loans
 }
@@ -88,7 +82,11 @@ type blockCommand struct {
 // Help returns the long description for --help.
 func (*blockCommand) Help() string {
 	return "The block covers the key's other overrides, which apply again when it ends. " +
-		"A shorter block does not end a longer one: to shorten that, unblock the key first.\n" + keyHelp + exitCodesHelp + `
+		"A shorter block does not end a longer one: to shorten that, unblock the key first." + `
+
+The block of an IPv6 address covers the network that the address counts as, by default its /64.
+To block one host, add /128.
+` + keyHelp + exitCodesHelp + `
 Examples:
   stint block api:scraper --for 1d --note "reads the whole catalogue"
   stint block login:203.0.113.9
@@ -105,9 +103,9 @@ type overrideCommand struct {
 	For   string `help:"End the override by itself after this time: 12h, 7d. Default: --end ends it." placeholder:"PERIOD"`
 	Until string `help:"End it at this time instead: 2030-02-01, or '2030-02-01 09:00', in your time zone." placeholder:"TIME"`
 	Note  string `help:"Why, for whoever looks at the key next." placeholder:"TEXT"`
-	End   bool   `help:"End the override that applies now, so that the one beneath it applies again. A billing day is removed only when no other override is left."`
+	End   bool   `help:"End the top override other than a block, so that the one beneath it applies again. A billing day is removed only when no other override is left."`
 
-	KeepBlock bool `help:"Keep the key blocked, and change the limit beneath the block. Without this option, an absolute limit, open or --end lifts the block."`
+	KeepBlock bool `help:"Keep a blocked key blocked. This is the default: only stint unblock ends a block."`
 
 	Name  string   `arg:"" optional:"" name:"key" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 	Limit []string `arg:"" optional:"" name:"limit…" help:"A limit as in the policy: 200 1000/m. x10 and +500 raise what the key would otherwise get, open lets every request pass, day 15 is a billing day."`
@@ -122,15 +120,15 @@ func (*overrideCommand) Help() string {
 
 With --for or --until the override is temporary. When it ends, the key's earlier overrides apply
 again, including a temporary one that lasts longer. Without an end, an absolute limit such as
-200 1000/m replaces all other overrides.
+200 1000/m replaces all other overrides except blocks. A blocked key stays blocked.
 
-The raises x10 and +500 apply on top of the key's current limit, and never lower a limit or lift
-a block. To add to a quota once, use stint grant. Amounts can be written as 5k, 5,000 or 5_000.
+The raises x10 and +500 apply on top of the key's current limit, and never lower a limit. To add
+to a quota once, use stint grant. Amounts can be written as 5k, 5,000 or 5_000.
 ` + keyHelp + exitCodesHelp + `
 Examples:
   stint override acme 200 1000/m --for 12h --note "launch day"
   stint override acme x10 --for 12h
-  stint override quota:acme 250000 --keep-block
+  stint override quota:acme 250000
   stint override quota:acme day 15
   stint override api:10.0.0.0/8 open
   stint override acme --end
@@ -154,9 +152,9 @@ func (c *overrideCommand) run(o *operation) (int, error) {
 	case c.End:
 		return c.endOverride(o)
 	case len(c.Limit) > 0:
-		return o.setOverride(c.Name, c.Until, operate.Rule{Words: c.Limit, For: c.For, Note: c.Note, KeepBlock: c.KeepBlock})
+		return o.setOverride(c.Name, c.Until, operate.Rule{Words: c.Limit, For: c.For, Note: c.Note})
 	case c.KeepBlock:
-		return 0, cli.Invalid("keep-block", "a limit or --end is missing: stint override api:acme 200 1000/m --keep-block")
+		return 0, cli.Invalid("keep-block", "a limit or --end is missing: stint override api:acme 200 1000/m")
 	case c.For != "" || c.Until != "" || c.Note != "":
 		return 0, cli.Invalid("for", "a limit is missing: stint override api:acme 200 1000/m --for 12h")
 	}
@@ -179,14 +177,14 @@ func (c *overrideCommand) endOverride(o *operation) (int, error) {
 	case change.before.Exception == nil:
 		return 0, fmt.Errorf("%s has no override: stint override lists all overrides", change.before.Key)
 	}
-	if err := change.before.End(context.Background(), change.server, c.KeepBlock); err != nil {
+	if err := change.before.End(context.Background(), change.server); err != nil {
 		return 0, err
 	}
 	after, err := change.inspectAfterChange()
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, change.printResult(after, func() { o.Ended(after) })
+	return cli.ExitOK, change.printResult(after, func() { o.Ended(after) }, stillBlockedWarning(after))
 }
 
 // setOverride sets an override and prints the key's new state. until, if given, is an end time to use instead of
@@ -217,7 +215,7 @@ func (o *operation) setOverride(name, until string, r operate.Rule) (int, error)
 		return 0, err
 	}
 	e := overrideEffect{c.before, after, r}
-	warnings := append(e.replacedLayerWarnings(), warning, e.warningForRaise())
+	warnings := append(e.replacedLayerWarnings(), warning, e.warningForRaise(), e.warningForBlock())
 	return cli.ExitOK, c.printResult(after, func() { o.Changed(after, e.endCommand()) }, warnings...)
 }
 

@@ -103,7 +103,7 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 			d.want("grant quota:acme 5000 --id order-7", "Granted 5,000 to quota:acme for this month", "45,000 of 105,000")
 
 			d.want("block quota:acme --note fraud", "exit 0")
-			d.want("override quota:acme x2 --for 1h --note launch", "blocked this key", "--end --keep-block")
+			d.want("override quota:acme x2 --for 1h --note launch", "blocked this key", "quota:acme --end\n")
 			d.want("why quota:acme", "  blocked: fraud\n", "(in 1 h): launch\n", "plus 5,000 granted", "!--keep-block", "!come back", "!restored automatically", "exit 1")
 			d.want("why quota:acme --json", `"layers"`, `"granted": 5000`, `"restore"`)
 			d.want("override", "blocked: fraud", "over ")
@@ -114,8 +114,8 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 			d.want("call LIMIT quota@pro acme 60000")
 			d.want("why quota:acme", asBefore)
 			d.want("block quota:acme", "exit 0")
-			d.want("override quota:acme 200000 --keep-block", "blocked this key", "200,000 a month", "!ended the key's block")
-			d.want("override quota:acme 300000", "now has an override", "ended the key's block")
+			d.want("override quota:acme 200000 --keep-block", "blocked this key", "200,000 a month", "still blocked")
+			d.want("unblock quota:acme", "of 200,000")
 			d.want("override quota:acme +1", "applies again in every month")
 		})
 	}
@@ -136,8 +136,8 @@ func TestARaiseThatIsMergedOffersNoWayBack(t *testing.T) {
 func TestAChangeSaysWhatComesBackAndWhatIsGone(t *testing.T) {
 	d := newDesk(t, "POLICY SET flat calendar-window 1000 month")
 	d.want("block flat:j --for 30d", "To end it: stint unblock")
-	d.want("block flat:j --for 1m", "denied until Sat 9 Feb", "In 1 min the first ends, and this applies again: blocked, until Sat 9 Feb", " flat:j --end\n", "!Warning", "!stint block")
-	d.want("override flat:j --end", "denied until Sat 9 Feb")
+	d.want("block flat:j --for 1m", "denied until Sat 9 Feb", "In 1 min the first ends, and this applies again: blocked, until Sat 9 Feb", "!To end it", "!Warning", "!stint block")
+	d.want("override flat:j --end", "stint unblock flat:j", "exit 1")
 
 	d.want("override flat:k 5000 --for 9d", "!Warning")
 	d.want("override flat:k 70 --for 2h", "In 2 h the first ends, and this applies again: 5,000 a month, until Sat 19 Jan", "!Warning")
@@ -204,7 +204,7 @@ func TestAChangeTakesFewRoundTrips(t *testing.T) {
 		most int
 	}{
 		{"block quota:acme", 10}, {"unblock quota:acme", 12}, {"override quota:acme x10 --for 12h", 11}, {"override quota:acme --end", 11},
-		{"grant quota:acme 5 --id a", 10}, {"block acme", 15}, {"unblock acme", 17}, {"unblock api:bob", 16},
+		{"grant quota:acme 5 --id a", 10}, {"block acme", 15}, {"unblock acme", 17}, {"unblock api:bob --reset", 16},
 	} {
 		d.want(c.line, "exit 0")
 		if d.trips > c.most || d.trips == 0 {

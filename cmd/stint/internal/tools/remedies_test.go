@@ -126,6 +126,16 @@ func (in *incident) addPause() {
 	in.add("DEBUG CLOCK %d", in.now.UnixNano())
 }
 
+// addUnblock ends the block or ban that the output of stint why names as the first step.
+func (in *incident) addUnblock(t *testing.T, why string) {
+	step := firstStep.FindStringSubmatch(why)
+	if step == nil || len(in.commands) > 50 {
+		t.Fatalf("no way out after %q:\n%s", in.commands, why)
+	}
+	in.add("OVERRIDE DEL p %s BLOCK", step[1])
+	in.add("UNBAN p:%s", step[1])
+}
+
 // replay returns a new server with the history. It may reject some commands, such as a grant under a bucket.
 func (in *incident) replay(t *testing.T) *desk {
 	d := newDeskAt(t, beforeRevisions)
@@ -138,6 +148,7 @@ func (in *incident) replay(t *testing.T) *desk {
 
 var (
 	offeredCommand = regexp.MustCompile(`\n  stint (.*)\n      (.*)`)
+	firstStep      = regexp.MustCompile(`\n  stint unblock .* p:(\S+)\n`)
 	namedTiers     = regexp.MustCompile(`passes under tier (\w+)[^.]*`)
 	serverAddress  = regexp.MustCompile(`--addr \S+`)
 )
@@ -150,6 +161,10 @@ func checkRemedies(t *testing.T, seeds uint64) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			in := newIncident(seed)
 			why := in.replay(t).runAttended("why p:"+in.caller, "")
+			for strings.Contains(why, "No single command") {
+				in.addUnblock(t, why)
+				why = in.replay(t).runAttended("why p:"+in.caller, "")
+			}
 			if strings.HasSuffix(why, "exit 0") {
 				return
 			}

@@ -52,7 +52,7 @@ func Commands(program *cli.Program) []*cli.Command {
 		status.command,
 		newOperatorCommand("why", "Say whether a key is denied, why and until when.", &why, &why.Operator, whyUnknown, why.run),
 		newOperatorCommand("top", "Show the keys that are denied most, and the hot keys.", &top, &top.Operator, cli.ExitFailure, top.run),
-		newOperatorCommand("unblock", "Let a denied key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
+		newOperatorCommand("unblock", "End the block or ban of a key, or reset its usage.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
 		newOperatorCommand("block", "Deny every request of a key.", &block, &block.Operator, cli.ExitFailure, block.run),
 		newOperatorCommand("override", "Give one key another limit, or list such overrides.", &override, &override.Operator, cli.ExitFailure, override.run),
 		newOperatorCommand("grant", "Add units to the calendar quota of one key, once.", &grant, &grant.Operator, cli.ExitFailure, grant.run),
