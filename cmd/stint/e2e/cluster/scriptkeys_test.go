@@ -98,3 +98,18 @@ func TestATransactionListsItsOwnWrites(t *testing.T) {
 		}
 	})
 }
+
+// TestATransactionScansTheUsageOfItsPipeline fails if USAGESCAN, which reads only committed keys, shares a log entry
+// with an earlier check of its connection.
+func TestATransactionScansTheUsageOfItsPipeline(t *testing.T) {
+	onNodeAndFollower(t, func(t *testing.T, b *testbed, n *node) {
+		n.Must("POLICY", "SET", "quota", "calendar-window", "10", "month")
+		conn := b.connect(n)
+		defer conn.Close()
+		scan := []string{"USAGESCAN", "quota", "0", "COUNT", "1000"}
+		replies, _, err := exchange(conn, patience, []string{"LIMIT", "quota", "alice"}, []string{"MULTI"}, scan, []string{"EXEC"})
+		if err != nil || !strings.Contains(fmt.Sprint(replies), "alice") {
+			t.Errorf("%v, %v", replies, err)
+		}
+	})
+}
