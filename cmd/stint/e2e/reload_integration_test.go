@@ -123,8 +123,8 @@ func TestWhatIsWrongIsNotTakenOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, x := range []struct{ file, text, want string }{
-		{cert, "no certificate", "--tls-cert: " + cert + " holds no certificate"},
-		{cert, string(kept[:len(kept)-100]), "--tls-cert: " + cert},
+		{cert, "no certificate\n", "--tls-cert: " + cert + " holds no certificate"},
+		{cert, string(kept[:len(kept)-100]) + "\n", "--tls-cert: " + cert},
 		{clients.File, "", "--tls-ca: " + clients.File},
 	} {
 		was, err := os.ReadFile(x.file)

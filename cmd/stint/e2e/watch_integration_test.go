@@ -63,7 +63,7 @@ func TestWatchFollowsKubernetesVolumes(t *testing.T) {
 	files["policies"], files["token"] = api, "" // the last policy is removed, which a swap may do
 	project(t, config, files)
 	project(t, envoy, map[string]string{"a.yaml": domain + "a\n", "b.yaml": domain + "b\n"})
-	await("policies:1", "reload_failing:http-token-file")
+	await("drift0_title:The policies file omits policies that keep deciding", "reload_failing:http-token-file")
 	s.AwaitLog("watch: the rules are read again")
 	if !admits("one") || admits("") {
 		t.Error("an empty file has changed the token")

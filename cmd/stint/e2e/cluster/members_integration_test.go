@@ -35,7 +35,11 @@ func declaredGroup(c *harness.Cluster, size int, mode embedded.FailMode) (all ha
 // declare gives some nodes a members file.
 func declare(c *harness.Cluster, to harness.Group, addrs []string) {
 	for _, n := range to {
-		if err := os.WriteFile(n.Config.Raft.MembersFile, []byte(strings.Join(addrs, "\n")+"\n"), 0o600); err != nil {
+		path := n.Config.Raft.MembersFile
+		if err := os.WriteFile(path+".new", []byte(strings.Join(addrs, "\n")+"\n"), 0o600); err != nil {
+			c.T.Fatal(err)
+		}
+		if err := os.Rename(path+".new", path); err != nil {
 			c.T.Fatal(err)
 		}
 		n.Reload()

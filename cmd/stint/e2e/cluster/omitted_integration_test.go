@@ -16,9 +16,16 @@ func TestAnOmittedPolicyDecidesOnEveryShard(t *testing.T) {
 			d.restart(renamedMap, d.Nodes...)
 			d.enforce(renamedMap, 2)
 			last := d.Nodes[len(d.Nodes)-1]
-			for _, user := range mallory {
-				if got := last.Must("LIMIT", firstMap.policy, "header:X-User="+user).([]any)[0]; got != int64(0) {
-					t.Errorf("%s is no longer blocked", user)
+			sidecar := d.AddSidecar("s", g)
+			sidecar.Start()
+			d.Eventually("the sidecar has the policy", func() bool {
+				got, _ := sidecar.Do("POLICY", "GET", firstMap.policy)
+				return got != nil
+			})
+			for i, user := range mallory {
+				via := []*node{last, sidecar}[i%2]
+				if got := via.Must("LIMIT", firstMap.policy, "header:X-User="+user).([]any)[0]; got != int64(0) {
+					t.Errorf("%s is no longer blocked on %s", user, via.Name)
 				}
 			}
 			named := func() bool { return strings.Contains(last.Must("INFO", "revision").(string), "put api back") }

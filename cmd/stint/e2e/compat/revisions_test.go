@@ -69,14 +69,17 @@ func TestShardsGainRevisions(t *testing.T) {
 		d.lead(d[2])
 		verify()
 
-		t.Log("a majority drops a policy, and a rollback restores its blocks")
-		write(d[0], outdated)
+		t.Log("a majority omits a policy, an apply drops it, and a rollback restores its blocks")
+		path := write(d[0], outdated)
 		d[0].process().Signal(syscall.SIGHUP)
+		second.awaitLog(inForce + `" revision=2 `)
+		verify()
+		current.run(t, "apply", "--yes", path, "--addr", second.addr)
 		testnet.Eventually(t, "shard 2 lacks the policy", func() bool { return second.do("POLICY GET spare") == nil })
 		current.run(t, "config", "rollback", "--yes", "--addr", second.addr)
 		verify()
-		if history := current.run(t, "config", "history", "--json", "--addr", second.addr); strings.Count(history, `"author"`) != 3 {
-			t.Errorf("want three revisions: %s", history)
+		if history := current.run(t, "config", "history", "--json", "--addr", second.addr); strings.Count(history, `"author"`) != 4 {
+			t.Errorf("want four revisions: %s", history)
 		}
 	})
 }
