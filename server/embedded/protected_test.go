@@ -122,7 +122,9 @@ func TestOnlyMutualTLSReplacesTheTokenInProtectedMode(t *testing.T) {
 		p := newPKI(t)
 		c := p.mutual(Config{Network: sim.Host("server")})
 		startExposed(t, sim, tlsPrefix, c).wantAdmitted(t, remoteHost(sim), p.client(p.ca), true)
-		c.TLSCA = ""
+		c.AdminAddr = tlsPrefix + sim.Addr() // mutual TLS on another port does not count
+		startExposed(t, sim, "", c).wantAdmitted(t, remoteHost(sim), nil, false)
+		c.AdminAddr, c.TLSCA = "", ""
 		startExposed(t, sim, tlsPrefix, c).wantAdmitted(t, remoteHost(sim), p.client(p.ca), false)
 	})
 }

@@ -171,19 +171,14 @@ func TestOnlyProbesOfTheAdminPortNeedNoCertificate(t *testing.T) {
 	}
 }
 
-func TestMutualTLSProtectsACheckPort(t *testing.T) {
+func TestCheckPortsAreValidatedWithTheirTLS(t *testing.T) {
 	p := newPKI(t)
-	oneWay := p.mutual(Config{GRPCAddr: "tls:0.0.0.0:1"})
-	oneWay.TLSCA = ""
 	for _, c := range []struct {
 		Config
 		want string
 	}{
 		{p.mutual(Config{HTTPAddr: "tls:0.0.0.0:1"}), ""},
 		{p.mutual(Config{GRPCAddr: "tls::1"}), ""},
-		{p.mutual(Config{HTTPAddr: "tls:0.0.0.0:1", GRPCAddr: "0.0.0.0:2"}), `GRPCAddr: "0.0.0.0:2" can be reached`},
-		{p.mutual(Config{HTTPAddr: "0.0.0.0:1", AdminAddr: "tls:0.0.0.0:2"}), `HTTPAddr: "0.0.0.0:1" can be reached`},
-		{oneWay, "can be reached"},
 		{p.mutual(Config{HTTPAddr: "127.0.0.1:1"}), "no address has TLS"},
 		{Config{AdminAddr: "tls:127.0.0.1:1"}, "a certificate is needed for tls:127.0.0.1:1"},
 		{Config{GRPCAddr: "unix:/a"}, "want host:port or tls:host:port"},
