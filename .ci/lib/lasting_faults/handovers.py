@@ -19,6 +19,7 @@ BURST_SECONDS = 3  # of slow syncs, and then as long of quick ones
 BURSTS = 5
 BURSTS_BOUND = 20  # seconds
 TRANSFERS = 12
+IDLE_SECONDS = 0.5  # after which both followers have responded to several empty requests, equally fast
 ROUND_TRIP_MS = 80
 BUSY_PROCESSES_PER_CORE = 20
 
@@ -79,11 +80,10 @@ def transfer_beside_slow_follower(cluster: Cluster) -> str:
             raise Failure("the commit indexes differ")
 
     for number in range(1, TRANSFERS + 1):
-        wait_for(leader.expect_decision)
-        wait_for(expect_equal_logs)
-        # A new leader's first entries wait behind the slow node's vote, so a later entry shows the time of one sync.
-        wait_for(leader.expect_decision)
-        wait_for(expect_equal_logs)
+        for _ in range(2):  # the first entry waits behind the slow node's vote, so only the second takes one sync
+            wait_for(leader.expect_decision)
+            wait_for(expect_equal_logs)
+            time.sleep(IDLE_SECONDS)
         leader.call("RAFT", "TRANSFER")
         wait_for(partial(expect_new_leader, healthy, leader))
         if healthy.read_raft_info("state") != "leader":
