@@ -73,10 +73,12 @@ func TestShardsGainRevisions(t *testing.T) {
 		path := write(d[0], outdated)
 		d[0].process().Signal(syscall.SIGHUP)
 		second.awaitLog(inForce + `" revision=2 `)
-		verify()
+		if second.do("POLICY GET spare") == nil {
+			t.Error("the file has dropped the policy")
+		}
 		current.run(t, "apply", "--yes", path, "--addr", second.addr)
 		testnet.Eventually(t, "shard 2 lacks the policy", func() bool { return second.do("POLICY GET spare") == nil })
-		current.run(t, "config", "rollback", "--yes", "--addr", second.addr)
+		current.run(t, "config", "rollback", "1", "--yes", "--addr", second.addr)
 		verify()
 		if history := current.run(t, "config", "history", "--json", "--addr", second.addr); strings.Count(history, `"author"`) != 4 {
 			t.Errorf("want four revisions: %s", history)
