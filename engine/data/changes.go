@@ -9,7 +9,7 @@ import (
 func (v *Value) spliceRows(s position, c change) {
 	c.rank = s.rank
 	v.recordChange(c)
-	if v.ordered {
+	if v.ordered && c.remove != c.n {
 		v.updatePositions(&c)
 	}
 	if v.defersChanges() {

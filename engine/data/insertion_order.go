@@ -103,7 +103,8 @@ func (v *Value) needsOrder(row *Row, rank int) bool {
 // startOrder makes v ordered, without changing the order of its present rows.
 func (v *Value) startOrder() {
 	size := v.Len() * positionBytes
-	v.positions = slices.Grow(v.positions[:0], size)[:size]
+	v.positionBuf = slices.Grow(v.positionBuf[:0], size)
+	v.positions = v.positionBuf[:size]
 	position := uint16(0)
 	v.EachInOrder(func(row *Row) {
 		s, _ := v.find(row)
@@ -114,14 +115,15 @@ func (v *Value) startOrder() {
 	v.becameOrdered = true
 }
 
-// updatePositions adjusts the permutation of an ordered value to a change that is about to be made. A replaced row
-// keeps its position, and a new row goes last.
+// updatePositions adjusts the permutation of an ordered value to a change that is about to add or remove rows. A
+// replaced row keeps its position, and a new row goes last.
 func (v *Value) updatePositions(c *change) {
 	if v.Len()-c.remove+c.n > maxOrderedRows {
 		v.ordered = false
-		v.positions = nil
+		v.positions, v.positionBuf = nil, nil
 		return
 	}
+	v.copyPositions(v.positions) // they may alias the bytes passed to Open
 	for range c.remove - c.n {
 		v.removePosition(c.rank + c.n)
 	}
@@ -130,6 +132,13 @@ func (v *Value) updatePositions(c *change) {
 		binary.LittleEndian.PutUint16(last[:], uint16(len(v.positions)/positionBytes))
 		v.positions = slices.Insert(v.positions, (c.rank+i)*positionBytes, last[:]...)
 	}
+	v.positionBuf = v.positions
+}
+
+// copyPositions sets the permutation to a copy of positions.
+func (v *Value) copyPositions(positions []byte) {
+	v.positionBuf = append(v.positionBuf[:0], positions...)
+	v.positions = v.positionBuf
 }
 
 // removePosition removes the position of the row at rank, and closes the gap.
@@ -152,25 +161,23 @@ func (v *Value) storedType() Type {
 }
 
 // openOrder sets v's type and permutation from a stored type and an encoded value, and returns the rest of the
-// encoding.
+// encoding. The permutation aliases b.
 func (v *Value) openOrder(stored Type, b []byte) (rest []byte) {
 	v.Type = stored &^ orderedFlag
 	v.ordered = stored&orderedFlag != 0
 	v.becameOrdered = false
-	if !v.ordered {
-		return b
+	if v.ordered {
+		v.positions, b = decodeText(b)
 	}
-	positions, rest := decodeText(b)
-	v.positions = append(v.positions[:0], positions...)
-	return rest
+	return b
 }
 
-// copyOrderFrom gives v the order of another value. A permutation is small, so it is never shared.
+// copyOrderFrom gives v the order of another value. A permutation is small, so it is copied, unlike pages.
 func (v *Value) copyOrderFrom(from *Value) {
 	v.ordered = from.ordered
 	v.becameOrdered = false
 	if v.ordered {
-		v.positions = append(v.positions[:0], from.positions...)
+		v.copyPositions(from.positions)
 	}
 }
 

@@ -246,6 +246,7 @@ func (o *Object) set(until int64, typ Type, b []byte) {
 	}
 	o.large = new(Value)
 	b = o.large.openOrder(typ, b)
+	o.large.copyPositions(o.large.positions)
 	o.large.rows.copyFromBytes(layouts[o.large.Type], b)
 	o.large.buildIndex()
 }
@@ -290,7 +291,7 @@ func (o *Object) CopyTo(dst limit.Object) {
 	d := dst.(*Object)
 	if v := d.large; v != nil {
 		v.pending.reset()
-		*v = Value{Changes: v.Changes[:0], pending: v.pending, positions: v.positions}
+		*v = Value{Changes: v.Changes[:0], pending: v.pending, positionBuf: v.positionBuf}
 		spareValues.Put(v)
 	}
 	d.until, d.typ, d.small, d.large = o.until, o.typ, append(d.small[:0], o.small...), nil

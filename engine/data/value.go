@@ -59,6 +59,7 @@ type Value struct {
 
 	// The insertion order of a hash or set: see insertion_order.go.
 	positions     []byte // each row's position in a reply, by rank; valid only if ordered is set
+	positionBuf   []byte
 	orderBuf      []Row
 	ordered       bool
 	becameOrdered bool // since Open, which Changes does not record
