@@ -110,12 +110,13 @@ func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
 	}
 	key := address
 	switch {
-	case l.Header != "" && a.Proxy != "":
-		key = httplimit.Header(l.Header).Or(address)
 	case l.Header != "":
 		key = httplimit.Header(l.Header)
 	case l.OwnKey != "":
 		key = func(r *http.Request) string { return r.Header.Values(l.OwnKey)[0] }
+	}
+	if a.Proxy != "" && l.Header+l.OwnKey != "" {
+		key = key.Or(address)
 	}
 	var options []httplimit.Option
 	if l.Cost != 0 {
