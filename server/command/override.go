@@ -6,9 +6,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
@@ -197,7 +195,6 @@ func runOverrideSet(c *Ctx) {
 	c.scratch().reset()
 	if o.Rule == policy.OtherLimit {
 		c.warnOfSuspiciousLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, args[:min(len(args), 2)]) // pass only the limit's arguments, not the note
-		c.warnOfShorterPeriod(p, o)
 	}
 	c.W.OK()
 }
@@ -239,18 +236,6 @@ func (c *Ctx) checkExpectedOverride(t *overrideTarget, next *policy.OverrideRequ
 		return false
 	}
 	return true
-}
-
-// warnOfShorterPeriod logs a warning if an override has a shorter period than its policy, because the key's count
-// then expires early. Calendar quotas need no warning, because they save the count.
-func (c *Ctx) warnOfShorterPeriod(p *engine.Policy, o *engine.Override) {
-	window := p.Kind == limit.KindFixed || p.Kind == limit.KindSliding || p.Kind == limit.KindLog
-	if log := c.Log; log != nil && window && limitview.Period(o.Limit) < limitview.Period(p.Limit) && !c.Tx.Preparing() {
-		name := string(c.Args[2])
-		c.Tx.After(func() {
-			log.Warn("an override has a shorter period than its policy, so the key's usage is forgotten when that period ends: use the policy's period to keep it", "policy", name)
-		})
-	}
 }
 
 func runOverrideDel(c *Ctx) {

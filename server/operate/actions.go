@@ -219,17 +219,9 @@ func (k *keyInspector) chooseRaiseFactor() (factor int64, suffices bool) {
 }
 
 // hasTemporaryFactor reports whether the key already has a temporary raise by the factor n, so that repeating the
-// raise would only extend it. Under a policy without tiers, the server stores the multiplied limit instead of the
-// factor.
+// raise would only extend it.
 func (k *keyInspector) hasTemporaryFactor(n int64) bool {
-	layers := slices.DeleteFunc(overrideLayers(k.override), isBlock)
-	switch {
-	case len(layers) == 0 || k.isOverrideInherited():
-		return false
-	case k.tiers == nil:
-		return isTemporary(layers[0]) && k.policyLimit.withLayers(layers) == k.policyLimit.withBillingDay(k.override).withLayers(layers[1:]).multipliedBy(n)
-	}
-	return slices.ContainsFunc(limitingLayers(layers), func(layer fields) bool {
+	return !k.isOverrideInherited() && slices.ContainsFunc(limitingLayers(overrideLayers(k.override)), func(layer fields) bool {
 		return isTemporary(layer) && layer.text("override") == "x"+strconv.FormatInt(n, 10)
 	})
 }

@@ -145,7 +145,6 @@ func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*K
 	if k.Policy != "" {
 		k.warnOfUnknownTier()
 		k.warnOfOverrideScope()
-		k.warnOfShorterPeriod()
 		k.addLimitLintWarning()
 	}
 	return k.Key, nil

@@ -266,19 +266,6 @@ func (t *target) oncePerRecord(all []keyOverride) []keyOverride {
 	})
 }
 
-// warnOfShorterPeriod warns that the key will lose its usage count if its override has a shorter window than its
-// policy.
-func (k *keyInspector) warnOfShorterPeriod() {
-	if k.policyLimit.algorithm == "calendar-window" {
-		return // the server saves a calendar quota's count
-	}
-	own, overridden := k.policyLimit.windowNs(), k.spec.windowNs()
-	if used := k.state.number("used"); used > 0 && overridden < own {
-		k.warn("The override has a shorter period than the policy. Both share one counter, so the key's usage of %s is forgotten when the shorter period ends. "+
-			"To keep the usage, give the override the policy's period: %s.", formatNumber(used), k.policyLimit.second)
-	}
-}
-
 // addLimitLintWarning adds policylint's warning, if any, that the key's limit may not behave as its numbers
 // suggest.
 func (k *keyInspector) addLimitLintWarning() {

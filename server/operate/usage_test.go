@@ -145,25 +145,6 @@ func TestOnlyAResetFreesLeasesToEndABanWithoutUnban(t *testing.T) {
 	}
 }
 
-func TestAnOverrideWithAShorterPeriodSaysWhatItForgets(t *testing.T) {
-	for _, c := range []struct {
-		quota, override string
-		warns           bool
-	}{
-		{"calendar-window 1000 month", "10 day", false}, {"calendar-window 1000 month", "10 month", false}, {"calendar-window 1000 month", "10 year", false},
-		{"fixed-window 1000 1d", "10 1m", true}, {"sliding-window 1000 1d", "10 1m", true}, {"sliding-log 1000 1d", "10 1m", true},
-		{"fixed-window 1000 1d", "10 24h", false}, {"fixed-window 1000 1d", "BLOCK", false}, {"concurrency 1000 1d", "10 1m", false},
-	} {
-		n := newNode(t).doAll("POLICY SET p " + c.quota + "; LIMIT p k 900; OVERRIDE SET p k " + c.override + "; OVERRIDE SET p unused " + c.override)
-		if got := strings.Join(n.look("p:k").Warnings, ""); strings.Contains(got, "usage of 900 is forgotten") != c.warns {
-			t.Errorf("%+v: %q", c, got)
-		}
-		if got := n.look("p:unused").Warnings; got != nil {
-			t.Errorf("%+v, without usage: %q", c, got)
-		}
-	}
-}
-
 func TestALimitAboveTheLeasesOfAKeyIsWarnedOf(t *testing.T) {
 	n := newNode(t).doAll("POLICY SET p concurrency 10000 1d; OVERRIDE SET p above 65537 1d; OVERRIDE SET p at 65536 1d; POLICY SET w fixed-window 70000 1d")
 	for key, warns := range map[string]bool{"p:above": true, "p:at": false, "p:other": false, "w:k": false} {

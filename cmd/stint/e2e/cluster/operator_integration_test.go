@@ -27,7 +27,7 @@ func TestAnOperatorNeedsNotTheLeader(t *testing.T) {
 		sh.want(1, "Denied 3 times within a minute, so policy api banned it for 2 hours. It has sent at least ", "why", "cme")
 		sh.want(0, "api:acme-corp  ", "top")
 		sh.want(0, "api:acme-corp passes now. Nothing is used: all 5 are left.", "unblock", "acme-corp", "--reset")
-		sh.want(0, "api:acme-corp now has an override: a burst of 50, then 50 an hour, until ", "override", "acme-corp", "x10", "--for", "12h")
+		sh.want(0, "api:acme-corp now has an override: 10 times its limit, until ", "override", "acme-corp", "x10", "--for", "12h")
 
 		leader.Kill()
 		c.nodes.AwaitLeader(leader)

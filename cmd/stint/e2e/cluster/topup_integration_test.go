@@ -24,10 +24,12 @@ func TestATopUpTakesNothingAway(t *testing.T) {
 		for _, key := range []string{"big", "trial", "late", "new"} {
 			s.want(0, "", "override", "plan:"+key, "+1")
 		}
-		want("big", "5001 month override_ms -1 note contract")
-		want("trial", "201 month override_ms 3600000")
-		want("late", "101 month DAY 15")
-		want("new", "101 month override_ms -1")
+		want("big", "5000 month override_ms -1 note contract")
+		want("trial", "200 month override_ms 3600000")
+		want("late", "override_day 15")
+		for key, limit := range map[string]int64{"big": 5001, "trial": 201, "late": 101, "new": 101} {
+			wantInReply(t, s.node, "LIMIT plan "+key+" PEEK", fmt.Sprint("[1 ", limit, " "))
+		}
 		want("thief", "override BLOCK")
 		s.want(0, "5,501 a month", "override", "plan:big", "+500", "--for", "1h")
 	})
@@ -63,8 +65,8 @@ func TestThePrintedCommandEndsOnlyTheChange(t *testing.T) {
 		s.script("OVERRIDE SET plan long BLOCK FOR 1d", "OVERRIDE SET plan short 200 month FOR 1h")
 		s.want(0, "this applies again: blocked, until", "block", "plan:long", "--for", "1h")
 		out := s.want(0, "600 a month", "override", "plan:short", "x3", "--for", "2h")
-		if strings.Contains(out, "Warning") || strings.Contains(out, "--end") {
-			t.Errorf("a raise loses nothing, and --end would end the limit that it is merged with:\n%s", out)
+		if strings.Contains(out, "Warning") || !strings.Contains(out, "--end") {
+			t.Errorf("a raise loses nothing, and --end ends only the raise:\n%s", out)
 		}
 	})
 }

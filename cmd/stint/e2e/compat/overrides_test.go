@@ -203,6 +203,11 @@ func TestOverridesOfTheManual(t *testing.T) {
 			t.Errorf("%s: %s", command, got)
 		}
 		w.sent = append(w.sent, command)
+		if isRaise := words[1] == "SET" && strings.IndexAny(words[4], "x+") == 0; isRaise {
+			// Since 0.10 a raise is listed as itself and not as the resulting limit, so compare only its effect.
+			w.compare(storedOverride{policy: words[2], key: words[3]}.check("2"))
+			w.compare("OVERRIDE DEL " + words[2] + " " + words[3] + " TOP")
+		}
 		w.compare("OVERRIDE FIND *")
 		if words[1] == "SET" || words[1] == "DEL" {
 			o := storedOverride{policy: words[2], key: words[3]}
@@ -234,8 +239,11 @@ func TestRandomOverrides(t *testing.T) {
 		for range 25 {
 			key := pick(keys...)
 			target := policy + " " + key
-			lifespan := pick("", "", " FOR 1h", " FOR 2d")
-			command := "OVERRIDE SET " + target + " " + pick(append(limits[policy], "OPEN", "BLOCK", "BLOCK")...) +
+			rule, lifespan := pick(append(limits[policy], "OPEN", "BLOCK", "BLOCK")...), pick("", "", " FOR 1h", " FOR 2d")
+			if rule == "30 1h" { // since 0.10, a temporary override cannot shorten the window
+				lifespan = ""
+			}
+			command := "OVERRIDE SET " + target + " " + rule +
 				lifespan + pick("", "", " NOTE a", " NOTE b") + pick("", "", "", "", " IF BLOCK", " IF OPEN")
 			if d.IntN(5) == 0 {
 				command = "OVERRIDE DEL " + target + pick("", " KEEPDAY", " BLOCK", " BLOCK")

@@ -113,11 +113,13 @@ func (e overrideEffect) endCommand() string {
 }
 
 // isRaiseTopLayer reports whether the new raise (xN or +N) became the top layer, ignoring blocks. The server may
-// instead merge the raise into a permanent addition. Without tiers, it may also merge the raise into the key's
-// existing limits.
+// instead merge the raise into a permanent addition, or into an equal factor further down.
 func (e overrideEffect) isRaiseTopLayer() bool {
 	was, is := slices.DeleteFunc(ownLayers(e.before), isBlock), slices.DeleteFunc(ownLayers(e.after), isBlock)
 	if len(is) == 0 || e.endsBefore(is[0]) {
+		return false
+	}
+	if top := is[0].Override; strings.IndexAny(top, "x+") == 0 && !strings.EqualFold(top, e.rule.Words[0]) {
 		return false
 	}
 	extended := len(was) == len(is) && isSameOrExtended(is[0], was[0]) && is[0].Override != "OPEN"

@@ -124,10 +124,11 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 func TestARaiseThatIsMergedOffersNoWayBack(t *testing.T) {
 	d := newDesk(t, "POLICY SET quota calendar-window 100 month", "OVERRIDE SET quota trial 200 month FOR 3d", "OVERRIDE SET quota paid 600 month",
 		"POLICY SET tiered calendar-window 100 month TIER pro 500", "OVERRIDE SET tiered k +7")
+	d.want("override quota:trial x2 --for 1h", "400 a month", "\nTo end it", "!Warning")
+	d.want("override quota:trial x3 --for 1h", "1,200 a month", "\nTo end it", "!Warning")
 	d.want("override quota:trial x2 --for 1h", "The limit has not changed", "!--end")
-	d.want("override quota:trial x3 --for 1h", "600 a month", "\nTo end it", "!Warning")
-	d.want("override quota:paid x2", "1,200", "!--end", "!replaced")
-	d.want("override quota:paid +5000", "6,200", "!--end", "!replaced")
+	d.want("override quota:paid x2", "1,200", "\nTo end it", "!replaced")
+	d.want("override quota:paid +5000", "6,200", "\nTo end it", "!replaced")
 	d.want("override quota:paid day 15", "exit 0", "!--end", "!replaced")
 	d.want("override tiered:k +5", "12 on top", "!--end", "!replaced")
 	d.want("override quota:new x2", "200 a month", "\nTo end it")
