@@ -160,7 +160,7 @@ func (tx *Tx) mergeKeyAndNetworkOverrides(p *Policy, key []byte, address, from n
 	s, sourceKey, decidedBy := tx.networkOverrides(p, name, networkQuery{from: from, except: key}, decide)
 	own, _ := tx.findOverrides(p, key, decide)
 	s.Prune(&p.Policy, tx.now) // the last lookup may have advanced the time
-	final := s.BlockedUntil() > 0 && (!address.IsValid() || decidedBy.IsSingleIP() || decidedBy == from)
+	final := s.BlockedUntil() > 0 && (!address.IsValid() || decidedBy.IsSingleIP() || decidedBy == from || decidedBy == address)
 	switch {
 	case !s.HasRule() && own.Empty():
 		return s, nil

@@ -28,3 +28,13 @@ func TestOnlyDelBlockEndsABlock(t *testing.T) {
 		}
 	}
 }
+
+func TestARulesKeyDoesNotLiftTheBlockOfItsNetwork(t *testing.T) {
+	billingSteps(t, [][2]string{
+		{"OVERRIDE SET b 2001:db8::/64 BLOCK", "OK"},
+		{"OVERRIDE SET b ip=2001:db8::/64 5000 month", "OK"},
+		{"LIMIT b ip=2001:db8::/64 FROM 2001:db8::1", "blocked"},
+		{"OVERRIDE DEL b 2001:db8::/64 BLOCK", ":1"},
+		{"LIMIT b ip=2001:db8::/64 FROM 2001:db8::1", "[:1 :5000 "},
+	})
+}

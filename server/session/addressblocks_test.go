@@ -188,9 +188,10 @@ func TestALoanSaysWhetherItsPolicyHasABlockedAddress(t *testing.T) {
 		{"OVERRIDE DEL p 10.0.0.0/8 BLOCK", true},
 		{"OVERRIDE SET p ::1 BLOCK", false},
 		{"OVERRIDE SET p ::1 BLOCK NOTE again", false},
-		{"OVERRIDE SET p ::1 5 1/s", true},
+		{"OVERRIDE SET p ::1 5 1/s", false},
+		{"OVERRIDE DEL p ::1 BLOCK", true},
 		{"OVERRIDE SET p ::2 BLOCK", false},
-		{"OVERRIDE DEL p ::2", true},
+		{"OVERRIDE DEL p ::2 BLOCK", true},
 	} {
 		runSteps(t, s, step.command)
 		if got, _ := send(s, "BORROW p k - 0 UNLESSBLOCKED *"); !strings.HasPrefix(got, "*8") || strings.HasSuffix(got, ":100\r\n:0\r\n") != step.isFree {
