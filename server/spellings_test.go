@@ -1,20 +1,12 @@
 package server
 
 import (
-	"log/slog"
 	"strings"
-	"sync/atomic"
 	"testing"
 )
 
 func TestSpellingsInCommands(t *testing.T) {
-	var warnings atomic.Int64
-	s := start(t, func(c *Config) {
-		c.Log = slog.New(slog.NewTextHandler(writerFunc(func(b []byte) (int, error) {
-			warnings.Add(int64(strings.Count(string(b), "means 1/h, not 1000/h")))
-			return len(b), nil
-		}), nil))
-	})
+	s := start(t, nil)
 	c := dial(t, s.Addrs()[0])
 	for _, step := range [][2]string{
 		{"CONFIG SET protected-mode False maxmemory 512Mi timeout 1d slowlog-log-slower-than 5ms latency-monitor-threshold 2s", "+OK"},
@@ -28,9 +20,15 @@ func TestSpellingsInCommands(t *testing.T) {
 		{"THROTTLE a 20 100/month", "use calendar-window"},
 		{"WINDOW w 20 1h30m LOG", ":5400000\r"},
 		{"WINDOW w 20 month", "use calendar-window"},
+		{"POLICY SET api 20 1.000/h", "-ERR ambiguous rate '1.000/h': write 1000/h or 1/h"},
+		{"POLICY SET api 20 1/h TIER pro 30 2.000/h", "-ERR ambiguous rate '2.000/h'"},
+		{"POLICY SET api 20 0.125/s TIER 1.000 30 1.125", "+OK"},
+		{"POLICY SET api 20 1000/1000h TIERS none", "+OK"}, // how 1.000/h is stored and printed
 		{"POLICY SET api 20 1.000/h", "+OK"},
+		{"THROTTLE b 20 1.000/h", ":3600000\r"},
+		{"LIMIT token-bucket:20:1.000/h b", ":3600000\r"},
 		{"LIMIT api a", ":3600000\r"},
-		{"OVERRIDE SET api a 5 1.000/h", "+OK"},
+		{"OVERRIDE SET api a 5 1.000/h", "-ERR ambiguous rate '1.000/h': write 1000/h or 1/h"},
 		{"OVERRIDE SET api a BLOCK NOTE 1.000/h", "+OK"},
 		{"OVERRIDE SET api a 5 1k per hour FOR 1h30m NOTE 1.000/h", "+OK"},
 		{"OVERRIDE GET api a", "\n5 1000/h\r"},
@@ -39,8 +37,5 @@ func TestSpellingsInCommands(t *testing.T) {
 		if got := string(value(t, c.r)); !strings.Contains(got, step[1]) {
 			t.Errorf("%s: %q, want %q in it", step[0], got, step[1])
 		}
-	}
-	if n := warnings.Load(); n != 2 {
-		t.Errorf("%d warnings, want one for the policy and one for the override", n)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
@@ -170,6 +171,12 @@ func runOverrideSet(c *Ctx) {
 		return
 	}
 	o := &request.Override
+	if o.Rule == policy.OtherLimit && len(args) > 1 {
+		if err := input.CheckRate(string(args[1])); err != nil {
+			c.W.Error("ERR " + err.Error())
+			return
+		}
+	}
 	if o.Day != 0 && t.network.IsValid() {
 		c.W.Error("ERR " + policy.Quote(c.Args[3]) + " is an address or a network, which has no billing day: give DAY to a customer's key or to the policy")
 		return
@@ -194,7 +201,7 @@ func runOverrideSet(c *Ctx) {
 	}
 	c.scratch().reset()
 	if o.Rule == policy.OtherLimit {
-		c.warnOfSuspiciousLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, args[:min(len(args), 2)]) // pass only the limit's arguments, not the note
+		c.warnOfSuspiciousLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit})
 	}
 	c.W.OK()
 }

@@ -82,6 +82,10 @@ func runPolicySet(c *Ctx) {
 	if !c.requireNotFilePolicy(c.Args[2]) {
 		return
 	}
+	if err := policylint.CheckNewRates(replaced, c.Args[3:]); err != nil {
+		c.W.Error("ERR " + err.Error())
+		return
+	}
 	if err := revision.CheckEdits(c.Tx.PolicySet(), p); err != nil {
 		c.W.Error("ERR " + err.Error())
 		return
@@ -115,7 +119,7 @@ func runPolicySet(c *Ctx) {
 		c.warnOfDroppedTiers(&old.Policy, &p)
 		c.warnOfLostGrants(old, &p)
 	}
-	c.warnOfSuspiciousLimit(&p, c.Args[3:])
+	c.warnOfSuspiciousLimit(&p)
 	c.W.OK()
 }
 

@@ -18,13 +18,12 @@ import (
 // log one.
 const inlineWarningEvery = int64(time.Hour)
 
-// warnOfSuspiciousLimit logs a warning if a limit that was just stored may not do what its author meant. An example
-// is the rate 1.000/h, which is not a thousand per hour.
-func (c *Ctx) warnOfSuspiciousLimit(p *policy.Policy, args [][]byte) {
+// warnOfSuspiciousLimit logs a warning if a limit that was just stored may not do what its author meant.
+func (c *Ctx) warnOfSuspiciousLimit(p *policy.Policy) {
 	if c.Log == nil {
 		return
 	}
-	for _, text := range policylint.Warnings(p, args, c.Tx.Now()) {
+	for _, text := range policylint.Warnings(p, c.Tx.Now()) {
 		c.Log.Warn("a limit may not do what was meant", "policy", p.Name, "warning", text)
 	}
 }

@@ -231,10 +231,14 @@ func (s *Server) applyPolicies() error {
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
 	stored := (s.canStartFromStoredRevision(nil) || s.hasForbiddenPolicyEdit(tx)) && s.view.State().Manages(revision.Policies)
-	if err := s.adoptConfigFiles(tx); err != nil && !stored { // with a stored revision, the controller logs the error instead
-		return optionErrorf("policies", "%s: %v", s.cfg.PoliciesFile, err)
+	err := s.adoptConfigFiles(tx)
+	switch {
+	case err == nil || stored: // with a stored revision, the controller logs the error instead
+		return nil
+	case s.cfg.PoliciesFile == "":
+		return optionErrorf("rules", "%v", err)
 	}
-	return nil
+	return optionErrorf("policies", "%s: %v", s.cfg.PoliciesFile, err)
 }
 
 // openStateFile loads the state file, and returns a description of any usage that may have been lost.

@@ -31,7 +31,7 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 	if replies[0].Kind != '-' {
 		now = parseTimeMs(replies[0]) * int64(time.Millisecond)
 	}
-	warnings = policylint.Warnings(&next, args, now)
+	warnings = policylint.Warnings(&next, now)
 
 	described := parseFields(replies[1])
 	was := cmp.Or(described.text("full_spec"), described.text("spec"))

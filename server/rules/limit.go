@@ -10,7 +10,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/policylint"
 	"github.com/stint-dev/stint/server/internal/revision"
@@ -40,7 +39,7 @@ func (f *fileParser) parseInlineLimit(n *yaml.Node) string {
 		return ""
 	}
 	for _, arg := range args {
-		f.warnAmbiguousRate(n, string(arg))
+		f.recordAmbiguousRate(n, string(arg), "")
 	}
 	f.warnSurprisingLimit(n, &p)
 	if rateNeedsNewSyntax(&p, args) {
@@ -81,13 +80,6 @@ const verbatimPeriod = `[0-9]*(?:ms|s|sec|second|m|min|minute|h|hour|d|day|w|wee
 // warnSurprisingLimit warns if a valid limit may not do what its numbers suggest.
 func (f *fileParser) warnSurprisingLimit(n *yaml.Node, p *policy.Policy) {
 	if text := policylint.Warning(p, time.Now().UnixNano()); text != "" {
-		f.warnAt(n, "%s", text)
-	}
-}
-
-// warnAmbiguousRate warns if arg is a valid but easily misread rate, such as 1.000/h.
-func (f *fileParser) warnAmbiguousRate(n *yaml.Node, arg string) {
-	if text := input.RateWarning(arg); text != "" {
 		f.warnAt(n, "%s", text)
 	}
 }

@@ -226,7 +226,7 @@ func (f *policiesParser) parsePolicy(name, n *yaml.Node) {
 		return
 	}
 	for _, w := range algorithm {
-		f.warnAmbiguousRate(w, w.Value)
+		f.recordAmbiguousRate(w, w.Value, made.Name)
 	}
 	f.warnSurprisingLimit(algorithm[1], &made)
 	made.File = true

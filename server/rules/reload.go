@@ -84,6 +84,11 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	if err != nil {
 		return err
 	}
+	if last := l.Loaded(); last != nil && l.view == nil { // with revisions, the leader checks a file when it adopts it
+		if err := p.CheckNewRates(nil, last); err != nil {
+			return err
+		}
+	}
 	l.last.Store(p)
 	logWarnings(l.log, p.Warnings())
 	return nil

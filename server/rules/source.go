@@ -179,6 +179,10 @@ const (
 // local file always wins.
 func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
 	f, used := s.file.Load(), tx.PolicyFile()
+	if err := f.parsed.CheckNewRates(tx.PolicySet(), nil); err != nil {
+		s.failing.Store(true)
+		return err
+	}
 	from := engine.PolicyFile{Hash: f.Hash, Read: f.readTimeOnEngineClock(tx)}
 	if force {
 		from.Read = max(from.Read, used.Read+1)

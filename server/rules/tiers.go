@@ -48,7 +48,7 @@ func (f *policiesParser) tierLimitArgs(base *policy.Policy, tier pair) []*yaml.N
 	if !ok {
 		return nil
 	}
-	f.warnAmbiguousRate(args[2], args[2].Value)
+	f.recordAmbiguousRate(args[2], args[2].Value, base.Name)
 	if alone.Limit != base.Limit {
 		f.warnSurprisingLimit(args[1], &alone)
 	}

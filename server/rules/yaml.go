@@ -78,6 +78,8 @@ type fileParser struct {
 	warned   map[Warning]bool
 	origins  []*Origin
 
+	ambiguous []ambiguousRate
+
 	texts  []revision.File // the files parsed so far
 	digest [sha256.Size]byte
 	level  int // the required format level: see revision.Document.Level

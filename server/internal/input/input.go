@@ -3,6 +3,7 @@
 package input
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 )
@@ -20,16 +21,21 @@ func Bool(text string) (value, ok bool) {
 
 var groupedRate = regexp.MustCompile(`^([1-9][0-9]{0,2})\.([0-9]{3})(/[0-9a-z]{0,32})?$`)
 
-// RateWarning returns a warning for an ambiguous rate like 1.000/h, which means one per hour but reads as one
-// thousand in many countries. It returns "" for any other argument of a valid limit.
-func RateWarning(word string) string {
+// CheckRate returns an error for an ambiguous rate like 1.000/h, which parses as one per hour but reads as one
+// thousand in many countries. It returns nil for any other argument of a valid limit. A number like 1.125, with no
+// unit and no trailing zero, passes, because that is how programs print a computed rate.
+func CheckRate(word string) error {
 	m := groupedRate.FindStringSubmatch(word)
 	if m == nil {
-		return ""
+		return nil
 	}
-	decimal := strings.TrimSuffix(m[1]+"."+strings.TrimRight(m[2], "0"), ".")
-	if decimal+m[3] == word {
+	whole, decimals, unit := m[1], m[2], m[3]
+	decimal := strings.TrimSuffix(whole+"."+strings.TrimRight(decimals, "0"), ".")
+	if decimal == word {
+		return nil
+	}
+	if decimal+unit == word {
 		decimal += "0" // four decimals are unambiguous
 	}
-	return "rate '" + word + "' means " + decimal + m[3] + ", not " + m[1] + m[2] + m[3] + ": write one of these"
+	return fmt.Errorf("ambiguous rate '%s': write %s or %s", word, whole+decimals+unit, decimal+unit)
 }

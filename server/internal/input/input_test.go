@@ -21,15 +21,17 @@ func TestBool(t *testing.T) {
 	}
 }
 
-func TestRateWarning(t *testing.T) {
+func TestCheckRate(t *testing.T) {
 	for word, want := range map[string]string{
-		"1.000/h": "rate '1.000/h' means 1/h, not 1000/h: write one of these",
-		"10.500":  "rate '10.500' means 10.5, not 10500: write one of these",
-		"1.125/m": "rate '1.125/m' means 1.1250/m, not 1125/m: write one of these",
-		"0.125/h": "", "1.5/h": "", "1.1250/m": "", "1000.000/h": "", "1000/h": "",
+		"1.000/h": "1000/h or 1/h", "10.500": "10500 or 10.5", "1.125/m": "1125/m or 1.1250/m", "100.000/30d": "100000/30d or 100/30d",
 	} {
-		if got := RateWarning(word); got != want {
-			t.Errorf("%s: %q, want %q", word, got, want)
+		if err := CheckRate(word); err == nil || err.Error() != "ambiguous rate '"+word+"': write "+want {
+			t.Errorf("%s: %v, want the advice %s", word, err, want)
+		}
+	}
+	for _, word := range []string{"0.125/s", "1.125", "1.5/h", "1.1250/m", "1000.000/h", "1000/h", "1000/1000h"} {
+		if err := CheckRate(word); err != nil {
+			t.Error(err)
 		}
 	}
 }

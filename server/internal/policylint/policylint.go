@@ -45,8 +45,8 @@ func Warning(p *policy.Policy, now int64) string {
 		p.Algorithm(), length, refill, end.Format("2006-01-02 at 15:04"), perKey)
 }
 
-// Warnings returns all warnings for a policy: about its limit, its tiers, and the notation of the rates in args.
-func Warnings(p *policy.Policy, args [][]byte, now int64) []string {
+// Warnings returns all warnings for a policy: about its limit and its tiers.
+func Warnings(p *policy.Policy, now int64) []string {
 	all := []string{Warning(p, now)}
 	for _, t := range p.Tiers.All() {
 		in := *p
@@ -55,10 +55,29 @@ func Warnings(p *policy.Policy, args [][]byte, now int64) []string {
 			all = append(all, "tier "+t.Name+": "+text)
 		}
 	}
-	for _, word := range withoutTierNames(args) {
-		all = append(all, input.RateWarning(string(word)))
-	}
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
+}
+
+// CheckNewRates returns an error if the args of a valid POLICY SET have an ambiguous rate (see input.CheckRate) that
+// the old policy lacks. A program may thus keep setting the policy that it has stored. old may be nil.
+func CheckNewRates(old *policy.Policy, args [][]byte) error {
+	for _, word := range withoutTierNames(args) {
+		err := input.CheckRate(string(word))
+		if err == nil {
+			continue
+		}
+		if rate, _ := limit.ParseRate(word); old == nil || !HasRate(old, rate) {
+			return err
+		}
+	}
+	return nil
+}
+
+// HasRate reports whether a policy or one of its tiers has the rate, in the same terms: 1.000/h is stored as 1000 per
+// 1000 hours, and so differs from 1/h.
+func HasRate(p *policy.Policy, rate limit.Rate) bool {
+	inTier := func(t policy.Tier) bool { return limit.BucketLimitOf(p.LimitOf(t)).Rate == rate }
+	return limit.BucketLimitOf(p.Limit).Rate == rate || slices.ContainsFunc(p.Tiers.All(), inTier)
 }
 
 // DroppedOptions lists the options that the old policy loses because the args of a POLICY SET omit them. Each is

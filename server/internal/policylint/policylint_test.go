@@ -67,11 +67,11 @@ func TestDroppedOptions(t *testing.T) {
 
 func TestWarningsOfTiers(t *testing.T) {
 	old, _ := parse(t, "concurrency 5 1m TIER a TIER b TIER c")
-	next, words := parse(t, "concurrency 5 1m TIER b 1000000")
+	next, _ := parse(t, "concurrency 5 1m TIER b 1000000")
 	if got := DroppedTiers(old, next); got != "a, c" {
 		t.Errorf("dropped: %q", got)
 	}
-	if got := Warnings(next, words, 0); len(got) != 1 || !strings.HasPrefix(got[0], "tier b: a key holds at most") {
+	if got := Warnings(next, 0); len(got) != 1 || !strings.HasPrefix(got[0], "tier b: a key holds at most") {
 		t.Errorf("warnings: %q", got)
 	}
 }

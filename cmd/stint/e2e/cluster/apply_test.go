@@ -193,8 +193,8 @@ func TestApplyJoinsFilesOfPolicies(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		s := singleShell(b)
 		api := s.file("api.yaml", "# Owned by the API team.\n"+apiPolicy(10))
-		login := s.file("login.yaml", "policies:\n"+loginPolicy+"\n\n  slow:   {capacity: 1, rate: 1.000/h}\n")
-		out := s.want(0, login+":6:31: ", "apply", login, s.file("rules.yaml", loginRule), api)
+		login := s.file("login.yaml", "policies:\n"+loginPolicy+"\n\n  slow:   {fixed-window: {limit: 1, period: 90d}}\n")
+		out := s.want(0, login+":6:34: ", "apply", login, s.file("rules.yaml", loginRule), api)
 		if strings.Count(out, ".yaml:") != 1 {
 			t.Errorf("want one warning:\n%s", out)
 		}

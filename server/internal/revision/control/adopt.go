@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,7 +129,7 @@ func (c *Controller) adoptPendingFiles(e *edit, m members, fetched map[documentK
 	// Build the revision on a copy, so that the reports stay recorded if the revision fails.
 	next := edit{revision.Decode(e.set.Attachments()), e.set.Edit(), e.tx}
 	next.Refused = ""
-	made, err := next.commitFiles(pending, parsed, m, c.now())
+	made, err := c.commitFiles(&next, pending, parsed, m)
 	if err != nil {
 		needed, _ := errors.AsType[levelError](err)
 		c.awaitedLevel.Store(int32(needed))
@@ -186,7 +187,8 @@ func (e *edit) shouldWaitForPoliciesFile(p *rules.Parsed, m members) bool {
 
 // commitFiles adopts the pending files. parsed holds the documents that are not in force yet. made is the committed
 // draft, or nil if no new revision was needed.
-func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision.Kind]*rules.Parsed, m members, now time.Time) (made *revision.Draft, err error) {
+func (c *Controller) commitFiles(e *edit, pending map[revision.Kind]string, parsed map[revision.Kind]*rules.Parsed, m members) (made *revision.Draft, err error) {
+	now := c.now()
 	d := revision.Draft{
 		Revision:  revision.Revision{Time: now, Author: adoptionAuthor(e.State, m, pending), Source: revision.FromFiles},
 		Documents: map[revision.Kind]*revision.Document{},
@@ -209,6 +211,12 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 	if len(d.Documents) == 0 {
 		e.Save(e.set)
 		return nil, nil
+	}
+	slices.SortFunc(documents, func(a, b *rules.Parsed) int { return cmp.Compare(a.Kind, b.Kind) }) // so that each attempt gives the same error
+	for _, p := range documents {
+		if err := c.checkNewRates(p, e.State, e.set); err != nil {
+			return nil, err
+		}
 	}
 	if err := checkFormatLevel(e.tx.Level(), d.Policies, documents); err != nil {
 		return nil, err

@@ -45,6 +45,9 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 			return nil, fmt.Errorf("cannot remove %s, because they come from each node's own file and not from a revision: remove the option --%[1]s from the nodes", k)
 		}
 		if next != nil && !q.Rollback {
+			if err := c.checkNewRates(next, s, set); err != nil {
+				return nil, err
+			}
 			if err := p.checkNotTruncated(c.activeDocument(k, s), next.Document); err != nil {
 				return nil, err
 			}
@@ -87,6 +90,15 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 	}
 	p.reviewResultingPolicies(&trial)
 	return p, nil
+}
+
+// checkNewRates returns an error if a document has an ambiguous rate that the current revision and set lack.
+func (c *Controller) checkNewRates(next *rules.Parsed, s *revision.State, set *policy.Set) error {
+	var inForce *rules.Parsed
+	if s.Manages(next.Kind) {
+		inForce = c.o.Rules.InUse(next.Kind)
+	}
+	return next.CheckNewRates(set, inForce)
 }
 
 // addDocumentWarnings adds the warnings for the new document of kind k. next is nil if the change removes the
