@@ -10,7 +10,7 @@ import (
 
 func TestErrors(t *testing.T) {
 	const (
-		hint       = `which would delete all its policies: write "policies: {}" if that is meant`
+		hint       = `which would omit all its policies: write "policies: {}" if that is meant`
 		algorithms = "token-bucket, leaky-bucket, fixed-window, sliding-window, sliding-log, concurrency or calendar-window"
 		wantPolicy = `want an algorithm and options, like "{token-bucket: {capacity: 20, rate: 100/m}}"`
 		tb         = "token-bucket: {capacity: 1, rate: 1}"

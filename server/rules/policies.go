@@ -104,7 +104,7 @@ var parameters = func() map[string][]string {
 }()
 
 // ifEmpty ends the error messages about an empty policies file.
-const ifEmpty = "which would delete all its policies: write \"policies: {}\" if that is meant"
+const ifEmpty = "which would omit all its policies: write \"policies: {}\" if that is meant"
 
 var (
 	wantAlgorithm = strings.Join(algorithms[:len(algorithms)-1], ", ") + " or " + algorithms[len(algorithms)-1]

@@ -209,7 +209,7 @@ func TestDocumentedNight(t *testing.T) {
 	const quota = "policies:\n  quota:\n    calendar-window: {limit: %d, period: month}\n    fail: closed\n    history: 12\n"
 	n.says(0, "", "apply", n.writePolicies(dir, fmt.Sprintf(quota, 10000)))
 	n.Do("LIMIT", "quota", "initech", "4000")
-	n.says(0, "", "apply", n.writePolicies(dir, fmt.Sprintf(quota, 1000)))
+	n.says(0, "", "apply", "--yes", n.writePolicies(dir, fmt.Sprintf(quota, 1000)))
 	n.Do("LIMIT", "quota", "initech")
 	n.says(1, "quota:initech is denied", "why", "quota:initech")
 
@@ -218,7 +218,7 @@ func TestDocumentedNight(t *testing.T) {
 	// What the page says of the counter, the corrected file and a second rollback.
 	n.says(0, "quota:initech passes now. 6,000 of 10,000 are left.", "why", "quota:initech")
 	n.says(0, "Nothing changes", "config", "diff", n.writePolicies(dir, fmt.Sprintf(quota, 10000)))
-	n.says(0, "From revision 3 back to revision 2", "config", "rollback")
+	n.says(1, "already a rollback", "config", "rollback")
 }
 
 // writePolicies writes policies.yaml in dir, and returns its path.

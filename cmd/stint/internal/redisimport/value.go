@@ -124,9 +124,9 @@ type entry struct {
 	failure string  // a server's error reply for this key
 }
 
-// estimateMemory returns roughly how many bytes the key and its fingerprint take in stint.
+// estimateMemory returns roughly how many bytes the key and its fingerprints take in stint.
 func (e *entry) estimateMemory() int64 {
-	const perKey, perObject, perWord = 64, 96, 4
+	const perKey, perObject, perWord = 72, 96, 4
 	bytes := perKey + len(e.key)
 	if e.kind != stringKind || formatInt(parseIntOrZero(e.elements[0])) != e.elements[0] { // stint stores an integer inline, without a separate object
 		size, _ := e.size()
