@@ -28,7 +28,8 @@ import (
 // docs/reference/compatibility.md. A node speaks its own version and that of the previous release:
 //
 //	11 release 0.9
-//	12 no marker before a forwarded batch with UNLESSBLOCKED, and no durability in probes and join requests
+//	12 no marker before a forwarded batch with UNLESSBLOCKED, and no durability in probes and join requests;
+//	   the omitted policies in the reply with a revision's documents
 const (
 	classRaft  = 'R'
 	classCalls = 'C'
