@@ -218,7 +218,7 @@ func TestDocumentedNight(t *testing.T) {
 	// What the page says of the counter, the corrected file and a second rollback.
 	n.says(0, "quota:initech passes now. 6,000 of 10,000 are left.", "why", "quota:initech")
 	n.says(0, "Nothing changes", "config", "diff", n.writePolicies(dir, fmt.Sprintf(quota, 10000)))
-	n.says(1, "already a rollback", "config", "rollback")
+	n.says(1, "stint: revision 3 is already a rollback", "config", "rollback")
 }
 
 // writePolicies writes policies.yaml in dir, and returns its path.
