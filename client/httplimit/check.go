@@ -120,7 +120,7 @@ func (p *requestCheck) buildCharges(ctx context.Context) []limitCharge {
 		if s.isPeerAddress {
 			p.shared.warnings.warnIfProxyIsKey(p.r, p.from, l.base)
 		}
-		added := limitCharge{limit: l, layer: p.layer, id: p.legacy.chooseKey(ctx, l.base, s), cost: cost}
+		added := limitCharge{limit: l, layer: p.layer, id: p.legacy.chooseKey(ctx, l.base, s, p.from.addr), cost: cost}
 		if added.id != address {
 			added.address = address
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/maphash"
 	"log/slog"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -52,8 +53,8 @@ type legacyKeys struct {
 var seed = maphash.MakeSeed()
 
 // chooseKey returns the key under which a request is counted. If both keys have the same status, the canonical key
-// wins.
-func (f *legacyKeys) chooseKey(ctx context.Context, policy string, s keyForms) string {
+// wins. from is the caller's address.
+func (f *legacyKeys) chooseKey(ctx context.Context, policy string, s keyForms, from netip.Addr) string {
 	if s.key == s.legacy {
 		return s.key
 	}
@@ -67,6 +68,10 @@ func (f *legacyKeys) chooseKey(ctx context.Context, policy string, s keyForms) s
 		return s.key
 	}
 	if s.shared && legacyStatus == overridden {
+		// The server applies a proxy's limit or exemption to no other address, so the callers would share the policy's limit.
+		if network, err := parsePrefix(s.legacy); err == nil && !network.Contains(from) {
+			return s.key
+		}
 		f.warn(ctx, "several callers share a legacy key from an earlier release, because that key has an override: remove the override to count them separately", "policy", policy)
 	}
 	return s.legacy

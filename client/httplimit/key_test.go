@@ -3,6 +3,7 @@ package httplimit
 import (
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -122,7 +123,7 @@ func TestCombineNeverMixesParts(t *testing.T) {
 
 func TestAHeaderInItsUsualSpellingIsNotCopied(t *testing.T) {
 	key, r, f := Header("Authorization").unwrap().keyFormsFunc, from("10.0.0.1:80", "Authorization", "Bearer t"), new(legacyKeys)
-	if n := testing.AllocsPerRun(100, func() { f.chooseKey(r.Context(), "p", key.keysForRequest(r)) }); n > 1 { // that of emptyIfAddress
+	if n := testing.AllocsPerRun(100, func() { f.chooseKey(r.Context(), "p", key.keysForRequest(r), netip.Addr{}) }); n > 1 { // that of emptyIfAddress
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -60,7 +60,7 @@ func TestABlockIsRememberedForWhomItWasSet(t *testing.T) {
 		u.do("OVERRIDE|SET|p|mallory|BLOCK")
 		u.want("online", "ynnnn", keyed(good, "alice"), keyed(bad, "alice"), keyed(bad, "mallory"),
 			keyed(pardoned, "bob"), keyed(brief, "bob"))
-		u.do("OVERRIDE|DEL|p|" + pardoned)
+		u.do("OVERRIDE|DEL|p|" + pardoned + "|BLOCK")
 		u.want("after the block", "y", keyed(pardoned, "carol"))
 
 		_ = u.server.Shutdown(context.Background())

@@ -117,7 +117,9 @@ func TestOneCallerHasOneCounterAndKeepsWhatIsStored(t *testing.T) {
 		{"a network's block", Address(), "OVERRIDE|SET|p|2002:c000:221::/48|BLOCK", requests{sixToFour}, "n", ""},
 		{"a block of NAT64", Address(), "OVERRIDE|SET|p|64:ff9b::/64|BLOCK", requests{nat1}, "n", ""},
 		{"the exemption of a proxy's network", real, "OVERRIDE|SET|p|10.0.0.0/8|OPEN", requests{realIP("192.0.2.1"), realIP("192.0.2.1")}, "yn", ""},
-		{"the exemption of a proxy", real, "OVERRIDE|SET|p|10.0.0.1|OPEN", requests{realIP("192.0.2.1"), realIP("192.0.2.1")}, "yy", "several callers share a legacy key"},
+		{"the exemption of a proxy", real, "OVERRIDE|SET|p|10.0.0.1|OPEN", requests{realIP("192.0.2.1"), realIP("192.0.2.2"), realIP("192.0.2.1")}, "yyn", ""},
+		{"the exemption of NAT64", Address(), "OVERRIDE|SET|p|64:ff9b::/64|OPEN", requests{nat1, nat1, nat2}, "yyy", "several callers share a legacy key"},
+		{"the exemption of 6to4", Address(), "OVERRIDE|SET|p|2002:c000:221:7::/64|OPEN", requests{sixToFour, sixToFour}, "yy", ""},
 
 		{"inside another function", func(r *http.Request) string { return "x" + auth(r) }, "LIMIT|p|xbearer t", requests{token("bearer t"), token("bearer t")}, "nn", "is called by another function"},
 	} {
