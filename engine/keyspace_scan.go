@@ -107,6 +107,7 @@ func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)
 	}
 	left := max(count, 1)
 	visit := func(key []byte, v *limit.Value) {
+		tx.shared.scanned++
 		if v.Expiry() <= tx.now || !tx.ownsKey(key) {
 			return
 		}

@@ -24,7 +24,7 @@ import (
 // not have another open transaction.
 func (ks *Keyspace) Atomic(o *Overlay, now int64, f func(*Tx) bool) (kept bool) {
 	defer o.unlockStripes() // release the locks even if f panics
-	o.wanted, o.mustRetry, o.scans = o.wanted[:0], false, false
+	o.wanted, o.mustRetry = o.wanted[:0], false
 	for try := 1; ; try++ {
 		o.access = accessOptimistic
 		if try > optimisticTries+2 {
@@ -74,7 +74,6 @@ type isolation struct {
 	lockedStripes stripeSet // the stripes held in mode accessLocked
 	readSet       []readEntry
 	mustRetry     bool        // this attempt lacked a lock that it needed, so Atomic must retry
-	scans         bool        // an attempt has scanned the keys: see beginScan
 	base          *policy.Set // the committed policy set that the overlay's edits are based on
 
 	effect codec.RawEffect // reused memory

@@ -95,7 +95,8 @@ type overlayEntry struct {
 //   - entryBytes is the size of one encoded entry of a sliding log.
 //
 // writeBytes is normally enough for a sliding log too. An overlay has a single timestamp, so it adds one entry and
-// reduces at most one. The exception is a refund to an older entry, which rewrites all later entries.
+// reduces at most one. The exceptions are a conversion, which adds two, and a refund to an older entry, which rewrites
+// all later entries.
 const (
 	recordBytes = 64
 	writeBytes  = 64
@@ -399,8 +400,9 @@ func (o *Overlay) EditsPolicies() bool { return o.edited != nil }
 // sharedCounters helps to isolate the many scripts and transactions that share one Overlay transaction on a
 // cluster's leader. Overlay.Begin resets it.
 type sharedCounters struct {
-	walks int
-	ticks int64 // calls of UniqueNow under the debug clock
+	walks   int
+	scanned int   // keys that Scan has visited
+	ticks   int64 // calls of UniqueNow under the debug clock
 
 	firstUnique, lastUnique int64 // first and last result of UniqueNow under the real clock, in decision time, or 0
 }

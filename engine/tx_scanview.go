@@ -25,7 +25,6 @@ func (tx *Tx) beginScan() (view scanView, ok bool) {
 		return scanView{tx: tx}, true
 	}
 	if o.access != accessExclusive {
-		o.scans = true
 		if !o.holdsAllStripes() {
 			o.requireAllStripes()
 			o.mustRetry = true
@@ -46,10 +45,11 @@ func (tx *Tx) AwaitsAllLocks() bool {
 	return o != nil && o.mustRetry && len(o.wanted) == len(o.ks.stripes)
 }
 
-// KeysLockedByScan returns the number of keys in all databases if Atomic has locked them for a scan, and otherwise 0.
+// KeysLockedByScan returns how many keys this attempt has listed while Atomic holds all locks, or 0 if it does not
+// hold them. Listing keys again and again does not raise the result above the size of the keyspace.
 func (tx *Tx) KeysLockedByScan() (n int) {
 	o := tx.overlay
-	if o == nil || !o.scans || !o.holdsAllStripes() {
+	if o == nil || tx.shared.scanned == 0 || !o.holdsAllStripes() {
 		return 0
 	}
 	for i := range o.ks.stripes {
@@ -59,7 +59,7 @@ func (tx *Tx) KeysLockedByScan() (n int) {
 			}
 		}
 	}
-	return n
+	return min(n, tx.shared.scanned)
 }
 
 // pendingValue returns the pending value of a key, which has expired if the key is deleted. It returns nil if the

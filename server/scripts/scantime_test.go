@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// TestListingKeysExtendsTheBudget gives a script on 25,000 keys 100 ms more, but only if it lists or counts them.
+// TestListingKeysExtendsTheBudget gives a script on 25,000 keys 100 ms more, but only if it lists them all.
 func TestListingKeysExtendsTheBudget(t *testing.T) {
 	ks, err := engine.New(engine.Options{})
 	if err != nil {
@@ -23,7 +23,15 @@ func TestListingKeysExtendsTheBudget(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	count := func(tx *engine.Tx) { tx.Count() }
+	ignore := func([]byte, string) {}
+	listOne := func(tx *engine.Tx) { tx.Scan(0, 1, ignore) }
+	listAllTwice := func(tx *engine.Tx) {
+		for range 2 {
+			for cursor := tx.Scan(0, 1000, ignore); cursor != 0; {
+				cursor = tx.Scan(cursor, 1000, ignore)
+			}
+		}
+	}
 	useLog := func(tx *engine.Tx) { // an object, so Atomic locks its stripe
 		_, _ = tx.Window(limit.KindLog, []byte("log"), limit.WindowLimit{Limit: 9, Period: 1e9}, 1, limit.Consume)
 	}
@@ -36,8 +44,9 @@ func TestListingKeysExtendsTheBudget(t *testing.T) {
 		work   time.Duration
 		goesOn bool
 	}{
-		{"Count", count, 320 * time.Millisecond, true},
-		{"Count", count, 351 * time.Millisecond, false},
+		{"listing all keys", listAllTwice, 320 * time.Millisecond, true},
+		{"listing all keys", listAllTwice, 351 * time.Millisecond, false},
+		{"listing one key", listOne, 255 * time.Millisecond, false},
 		{"a log", useLog, 251 * time.Millisecond, false},
 	} {
 		var goesOn bool
