@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	_ "time/tzdata"
 
@@ -204,6 +205,12 @@ func (s *script) overrideStep(t *rapid.T, where string) (what string, run func(*
 		x.Until = s.now + length
 	}
 	x.Note = rapid.SampledFrom([]string{"", "42", "launch day"}).Draw(t, "note")
+	if s.shortensWindow(&p, key, x) {
+		return fmt.Sprintf("OVERRIDE SET %s %+v", key, x), func(tx *Tx) string {
+			err := tx.SetOverride(tx.Policy([]byte(name)), []byte(key), x)
+			return fmt.Sprint(strings.Contains(fmt.Sprint(err), "shorter window"))
+		}, "true"
+	}
 	s.setOverride(key, x)
 	return fmt.Sprintf("OVERRIDE SET %s %+v", key, x), func(tx *Tx) string {
 		return fmt.Sprint(tx.SetOverride(tx.Policy([]byte(name)), []byte(key), x))

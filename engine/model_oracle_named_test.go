@@ -206,6 +206,29 @@ func (o *oracle) setOverride(key string, x Override) {
 	o.overrides[key] = all
 }
 
+// shortensWindow tells whether x is a temporary limit with a shorter window than one that applies after it.
+func (o *oracle) shortensWindow(p *policy.Policy, key string, x Override) bool {
+	hasWindow := p.Kind == limit.KindFixed || p.Kind == limit.KindSliding || p.Kind == limit.KindLog
+	if !hasWindow || x.Rule != policy.OtherLimit || x.Until == Forever {
+		return false
+	}
+	before := o.overrides[key]
+	defer func() { o.overrides[key] = before }()
+	o.setOverride(key, x)
+	isLonger := func(l limit.Params) bool { return limit.WindowLimitOf(l).Period > limit.WindowLimitOf(x.Limit).Period }
+	for at := x.Until; at != Forever; {
+		later := slices.DeleteFunc(o.overridesOf(key, at), func(x Override) bool { return x.Rule == policy.Block })
+		if len(later) == 0 {
+			return isLonger(p.Limit)
+		}
+		if later[0].Rule == policy.OtherLimit && isLonger(later[0].Limit) {
+			return true
+		}
+		at = later[0].Until
+	}
+	return false
+}
+
 // beneathBlocks is the override of a key without its blocks.
 func (o *oracle) beneathBlocks(key string) Override {
 	for _, x := range o.overridesOf(key, o.now) {

@@ -211,7 +211,7 @@ func TestReload(t *testing.T) {
 	if got := ask(); got != "over" {
 		t.Errorf("after a typo: %s, want the rules from before", got)
 	}
-	write("domain: shop\n")
+	write("domain: shop\ndescriptors: []\n")
 	_ = s.Rules.Load(watch.Attempt{Trigger: watch.Signal})
 	if ask() != "ok" {
 		t.Errorf("without rules: %s", ask())
