@@ -62,7 +62,9 @@ func (tx *Tx) decideSlowPath(key []byte, q *request) (r limit.Result, err error)
 	var conversion *counterConversion
 	if v.Kind != limit.None && (v.Kind != q.Kind || v.Limit != q.Limit) && !q.SameWindow {
 		tx.keepRateForLongDebt(q)
-		markerUntil = tx.resetMarkerExpiry(q.Kind, q.Limit, q.Ceiling)
+		if !q.keepsWindowCount(v) {
+			markerUntil = tx.resetMarkerExpiry(q.Kind, q.Limit, q.Ceiling)
+		}
 		conversion = beginConversion(tx, q.Kind, &q.Limit)
 	}
 	if q.Kind == limit.KindCalendar && needsOverageAccounting(tx, q) {

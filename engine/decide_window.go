@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -45,6 +46,12 @@ func (tx *Tx) recordWindowConversion(key []byte, period int64) {
 
 // anyLimitPer stands for all sliding windows of one period in Keyspace.limitConflicts.
 func anyLimitPer(period int64) limit.Params { return limit.WindowLimit{Period: period}.Params() }
+
+// keepsWindowCount reports whether q converts v between a sliding log and a sliding window of one period. That frees
+// no unit early, so open receipts stay refundable, and no reset marker is needed.
+func (q *request) keepsWindowCount(v *limit.Value) bool {
+	return !q.replace && limit.AreLogAndSliding(v.Kind, q.Kind) && view.Period(v.Limit) == view.Period(q.Limit)
+}
 
 // convertWindowAndDecide converts the sliding log or sliding window in tx.v to the other kind, and decides the
 // request. A ban stays.

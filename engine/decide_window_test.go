@@ -210,3 +210,33 @@ func BenchmarkSmallWindow(b *testing.B) {
 		}
 	}
 }
+
+// In a limit conflict, a request for a log is charged to the other caller's sliding window.
+func TestAReceiptIsRefundedToThePinnedWindow(t *testing.T) {
+	ks := newKeyspace(t, Options{})
+	hourly := limit.WindowLimit{Limit: 5000, Period: int64(time.Hour)}
+	short := limit.WindowLimit{Limit: 500, Period: int64(2 * time.Second)}
+	tx := ks.Begin(windowEpoch)
+	for range 12 {
+		checkWindow(t, tx, limit.KindSliding, hourly, 1, limit.Consume)
+		checkWindow(t, tx, limit.KindLog, short, 1, limit.Consume)
+	}
+	tx.End()
+	tx = ks.Begin(windowEpoch + int64(2500*time.Millisecond))
+	defer tx.End()
+	before := checkWindow(t, tx, limit.KindSliding, hourly, 1, limit.Peek).Remaining
+	p := NewPolicy(policy.Policy{Kind: limit.KindLog, Limit: short.Params(), Scale: 100})
+	r := Request{Policy: &p, Key: []byte("k"), Cost: 300, ID: []byte("x"), TTL: int64(time.Minute)}
+	if err := tx.DecideInline(&r, limit.Consume); err != nil || r.Allowed != 1 {
+		t.Fatal(r.Result, err)
+	}
+	if charged := before - checkWindow(t, tx, limit.KindSliding, hourly, 1, limit.Peek).Remaining; charged != 300 {
+		t.Fatalf("the pinned window was charged %d, want 300", charged)
+	}
+	if known, err := tx.Settle(r.Key, r.ID, 0); !known || err != nil {
+		t.Fatal(known, err)
+	}
+	if after := checkWindow(t, tx, limit.KindSliding, hourly, 1, limit.Peek).Remaining; after != before {
+		t.Errorf("%d remain after the cancellation, want %d", after, before)
+	}
+}

@@ -122,10 +122,10 @@ func (tx *Tx) replyFromReceipt(r *Request, m limit.Mode) (bool, error) {
 func (tx *Tx) createReceipt(r *Request, granted, taken int64) {
 	p := r.Policy
 	is := receipt.Receipt{
-		At: tx.now, Until: tx.now + min(r.TTL, MaxReceiptTTL), Kind: p.Kind,
+		At: tx.now, Until: tx.now + min(r.TTL, MaxReceiptTTL),
 		Cost: min(r.Cost, limit.MaxUnits), Taken: taken, DelayMs: r.WaitMs,
 	}
-	is.Limit = tx.chargedLimit(r, taken)
+	is.Kind, is.Limit = tx.chargedLimit(r, taken)
 	if r.quota != nil {
 		view.SetUnits(&is.Limit, r.quota.head.Supply().Allowance(&is.Limit)) // exclude grants, which may change before settlement
 	}
@@ -148,18 +148,22 @@ func (tx *Tx) createReceipt(r *Request, granted, taken int64) {
 	tx.putReceipt(&r.receipt, &is)
 }
 
-// chargedLimit returns the limit under which a request has just taken units.
-func (tx *Tx) chargedLimit(r *Request, taken int64) limit.Params {
+// chargedLimit returns the algorithm and the limit under which a request has just taken units.
+func (tx *Tx) chargedLimit(r *Request, taken int64) (limit.Kind, limit.Params) {
+	kind := r.Policy.Kind
 	if taken > 0 && r.inPlace {
-		return r.Policy.Limit
+		return kind, r.Policy.Limit
 	}
 	tx.b.find(tx, r.Key, true)
-	if taken > 0 && tx.v.Kind != limit.None {
-		return tx.v.Limit // in a limit conflict, this may be another caller's limit
+	if taken > 0 && tx.v.Kind != limit.None { // in a limit conflict, the counter may have another caller's limit
+		if limit.AreLogAndSliding(tx.v.Kind, kind) {
+			kind = tx.v.Kind
+		}
+		return kind, tx.v.Limit
 	}
 	var q request
 	tx.initRequest(&q, r.Policy, 0, limit.Peek, nil)
-	return q.Limit
+	return kind, q.Limit
 }
 
 // dropReceipt removes an unsettled receipt, and reports whether there was one.

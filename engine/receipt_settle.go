@@ -243,6 +243,12 @@ func (tx *Tx) refundReceiptUnits(key []byte, r *receipt.Receipt, units int64) er
 	tx.b.find(tx, key, true)
 	is, of := tx.v.Limit, limit.Taken{Age: max(tx.now-r.At, 0), Units: r.Taken}
 	switch {
+	case r.Kind == limit.KindSliding && tx.v.Kind == limit.KindLog: // see keepsWindowCount
+		if of.Age >= view.Period(is) {
+			return nil
+		}
+		of.Age = tx.v.Log().AgeOfMerged(r.At, tx.now)
+	case r.Kind == limit.KindLog && tx.v.Kind == limit.KindSliding:
 	case tx.v.Kind.Algorithm() != r.Kind:
 		return nil
 	case r.Kind == limit.KindLeak && units == r.Taken && !isLastInQueue(&tx.v, r):

@@ -77,3 +77,12 @@ func (l WindowLimit) splitUsage(v *Value, now int64) (prev, cur int64) {
 	cur = min(cur, l.maxForcedCount())
 	return min(prev, l.maxForcedCount()-cur), cur
 }
+
+// AgeOfMerged returns the Taken.Age that refunds a request which a sliding window counted at time at, before
+// ReplaceWindow converted that window to g. The request's units are part of the first entry since then.
+func (g *Log) AgeOfMerged(at, now int64) int64 {
+	if i := g.search(0, func(e *LogEntry) bool { return e.At >= at }); i < g.Len() {
+		at = g.entry(i).At
+	}
+	return max(now-at, 1)
+}

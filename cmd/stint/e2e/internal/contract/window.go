@@ -22,4 +22,14 @@ var DefaultWindow = Scenario{"a small window is exact, and keeps its count under
 	{0, "WINDOW upgraded 10 1m 4", "[0 10 3 30000 60000]"},
 	{30 * time.Second, "WINDOW upgraded 10 1m 4", "[1 10 3 0 60000]"},
 	{0, "WINDOW upgraded 10 1m SLIDING ID b", "[1 10 2 0 120000]"},
+
+	// A receipt stays refundable across a conversion in either direction.
+	{0, "WINDOW grown 1000 1h 800 ID c", "[1 1000 200 0 3600000]"},
+	{2 * time.Second, "WINDOW grown 2000 1h", "[1 2000 1199 0 6658000]"},
+	{0, "SETTLE grown c 10", "1"},
+	{0, "WINDOW grown 2000 1h 800 ID d", "[1 2000 1189 0 6658000]"},
+	{5 * time.Second, "WINDOW grown 1000 1h", "[1 1000 188 0 3600000]"},
+	{time.Second, "WINDOW grown 1000 1h", "[1 1000 187 0 3600000]"},
+	{0, "SETTLE grown d 10", "1"},
+	{0, "WINDOW grown 1000 1h", "[1 1000 976 0 3600000]"},
 }}
