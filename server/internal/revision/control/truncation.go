@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
+	"github.com/stint-dev/stint/server/rules"
 )
 
 // checkNotTruncated looks for half-written files that happen to parse. For example, "limit: 10" may be the
@@ -13,7 +14,11 @@ import (
 // Truncation within a line is an error, because asking for confirmation would not stop a script. Missing last lines
 // can be a deliberate edit, so they only require confirmation.
 func (p *plan) checkNotTruncated(old, next *revision.Document) error {
-	if old == nil || old.Digest == next.Digest {
+	if old == nil {
+		p.warnOfCutLastLines(next.Files)
+		return nil
+	}
+	if old.Digest == next.Digest {
 		return nil
 	}
 	for _, f := range next.Files {
@@ -27,6 +32,15 @@ func (p *plan) checkNotTruncated(old, next *revision.Document) error {
 		}
 	}
 	return nil
+}
+
+// warnOfCutLastLines only warns, because files without a predecessor may never have had a final newline.
+func (p *plan) warnOfCutLastLines(files []revision.File) {
+	for _, f := range files {
+		if rules.CheckLastLine(f.Name, f.Text) != nil {
+			p.Warnings = append(p.Warnings, f.Name+" may be half-written: it does not end with a newline")
+		}
+	}
 }
 
 // activeDocument returns the unparsed document of kind k that is in force, or nil. If no revision manages the kind,
