@@ -31,7 +31,7 @@ func (s *Server) driftStatus() *drift.Status {
 	tx := s.ks.Begin(0)
 	set := tx.PolicySet()
 	tx.End()
-	needsPolicies := inUse.Requests != nil || inUse.Envoy != nil || len(o.State.Unbilled) > 0 || len(revision.Omitted(set)) > 0
+	needsPolicies := inUse.Requests != nil || inUse.Envoy != nil || len(o.State.Unbilled) > 0 || revision.HasOmitted(set)
 	if needsPolicies && s.hasReceivedPolicies() {
 		inUse.Policies = set
 	}

@@ -99,7 +99,7 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 	next.Number, next.Documents = s.Current.Number+1, map[Kind]Ref{}
 	maps.Copy(next.Documents, s.Current.Documents)
 	before := set.List()
-	set.Attach(pastOmittedName(s.Current.Number), strings.Join(Omitted(set), " "))
+	set.Attach(pastOmittedName(s.Current.Number), packOmitted(set))
 	if err := d.setPolicies(set, next.Number); err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (d *Draft) setPolicies(set *policy.Set, number uint64) error {
 		MarkOmitted(set, nil)
 		return nil
 	}
-	if err := CheckEdits(set, slices.Concat(d.Policies, d.Restore)...); err != nil {
+	if err := CheckEdits(set, slices.Concat(d.Policies, d.Omitted, d.Restore)...); err != nil {
 		return err
 	}
 	var replaced []policy.Policy

@@ -21,7 +21,7 @@ const (
 	historyName       = policy.PastPrefix + "revisions" // JSON of the earlier revisions, oldest first
 	pastDocPrefix     = policy.PastPrefix + "doc/"      // followed by a Ref.ID; holds a packed document that is not in force
 	replacedPrefix    = policy.PastPrefix + "replaced/" // followed by a revision number; see State.Replaced
-	pastOmittedPrefix = policy.PastPrefix + "omitted/"  // followed by a revision number; holds the names for OmittedAt
+	pastOmittedPrefix = policy.PastPrefix + "omitted/"  // followed by a revision number; holds the packed policies for OmittedAt
 )
 
 // headFormat is the format version of all attachments except the documents.

@@ -147,7 +147,11 @@ func (c *Controller) serveGet(ctx context.Context, number uint64) (r response, e
 		return r, invalidError(err)
 	}
 	r.Revisions, r.Packed = []revision.Revision{found}, map[revision.Kind][]byte{}
-	r.Omitted = revision.EncodePolicies(revision.OmittedAt(set, number, s.Current.Number))
+	omitted, err := revision.OmittedAt(set, number, s.Current.Number)
+	if err != nil {
+		return response{}, invalidError(err)
+	}
+	r.Omitted = revision.EncodePolicies(omitted)
 	for k, ref := range found.Documents {
 		r.Packed[k] = []byte(s.Packed(k, ref))
 	}

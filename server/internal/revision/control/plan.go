@@ -95,7 +95,7 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 // checkNewRates returns an error if a document has an ambiguous rate that the current revision and set lack.
 func (c *Controller) checkNewRates(next *rules.Parsed, s *revision.State, set *policy.Set) error {
 	var inForce *rules.Parsed
-	if s.Manages(next.Kind) {
+	if s.Current.Documents[next.Kind].ID != "" { // otherwise the rules in use are this node's file, which may be next itself
 		inForce = c.o.Rules.InUse(next.Kind)
 	}
 	return next.CheckNewRates(set, inForce)
@@ -214,8 +214,11 @@ func (p *plan) loadRollbackTarget(number uint64, s *revision.State, into map[rev
 		}
 	}
 	target, err := s.Find(number)
+	if err != nil {
+		return err
+	}
 	p.Restores, p.draft.Restores, p.draft.Source = number, number, revision.FromRollback
-	p.draft.Omitted = revision.OmittedAt(p.before, number, s.Current.Number)
+	p.draft.Omitted, err = revision.OmittedAt(p.before, number, s.Current.Number)
 	for _, k := range revision.Kinds {
 		switch ref := target.Documents[k]; {
 		case err != nil, ref.Digest == s.Current.Documents[k].Digest && !p.changesOmitted(k):
@@ -228,11 +231,10 @@ func (p *plan) loadRollbackTarget(number uint64, s *revision.State, into map[rev
 	return err
 }
 
-// changesOmitted reports whether replacing the document of kind k drops or restores an omitted policy. That needs a
-// revision even if the document stays the same.
+// changesOmitted reports whether replacing the document of kind k drops, changes or restores an omitted policy. That
+// needs a revision even if the document stays the same.
 func (p *plan) changesOmitted(k revision.Kind) bool {
-	isNamed := func(name string, omitted policy.Policy) bool { return name == omitted.Name }
-	return k == revision.Policies && !slices.EqualFunc(revision.Omitted(p.before), p.draft.Omitted, isNamed)
+	return k == revision.Policies && revision.EncodeOmitted(p.before) != revision.EncodePolicies(p.draft.Omitted)
 }
 
 // parseStoredDocument parses a document from the history for a rollback. It may use all free memory, because a
