@@ -9,8 +9,10 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/policylint"
+	"github.com/stint-dev/stint/server/internal/revision"
 )
 
 // policyList is the response of /api/policies.
@@ -30,7 +32,7 @@ type policyView struct {
 	PeriodMs  int64  `json:"period_ms"`      // the rate's period, the window's length or the lease's TTL
 	Unit      string `json:"unit"`
 	Shadow    bool   `json:"shadow,omitempty"`
-	Source    string `json:"source"`            // file:line, or POLICY SET
+	Source    string `json:"source"`            // file:line, a revision, POLICY SET, or that the file omits the policy
 	Warning   string `json:"warning,omitempty"` // why the limit may not do what was meant
 
 	Tiers []tierView `json:"tiers,omitempty"`
@@ -62,7 +64,7 @@ func (p *Page) listPolicies(query url.Values) *policyList {
 		return list
 	}
 	tx := p.node.Asker.State.Begin(0)
-	all := tx.Policies()
+	all, set := tx.Policies(), tx.PolicySet()
 	tx.End()
 	list.Total = len(all)
 	match, by, open := query.Get("match"), query.Get("sort"), query.Get("open")
@@ -101,19 +103,19 @@ func (p *Page) listPolicies(query url.Values) *policyList {
 	slices.SortStableFunc(found, func(a, b ranked) int { return int(min(1, max(-1, b.rank-a.rank))) })
 	list.Matched = len(found)
 	for _, one := range found[:min(len(found), count, maxPolicies)] {
-		list.Policies = append(list.Policies, p.newPolicyView(one.Policy))
+		list.Policies = append(list.Policies, p.newPolicyView(set, one.Policy))
 		if one.Policy == opened {
 			opened = nil
 		}
 	}
 	if opened != nil {
-		list.Policies = slices.Insert(list.Policies, 0, p.newPolicyView(opened))
+		list.Policies = slices.Insert(list.Policies, 0, p.newPolicyView(set, opened))
 	}
 	return list
 }
 
-// newPolicyView builds the view of a policy. The caller must hold p.mu.
-func (p *Page) newPolicyView(pol *engine.Policy) policyView {
+// newPolicyView builds the view of a policy of set. The caller must hold p.mu.
+func (p *Page) newPolicyView(set *policy.Set, pol *engine.Policy) policyView {
 	s := policyView{
 		Name: pol.Name, Algorithm: pol.Algorithm(), Spec: strings.Join(pol.Words(), " "),
 		Limit: limitview.Units(pol.Limit), PeriodMs: limitview.Period(pol.Limit) / int64(time.Millisecond),
@@ -134,11 +136,14 @@ func (p *Page) newPolicyView(pol *engine.Policy) policyView {
 	if pol.IsLifetime() {
 		s.PeriodMs = 0
 	}
-	if pol.File {
+	switch {
+	case !pol.File:
+	case !revision.IsLocked(set, pol):
+		s.Source = "omitted from the policies file"
+	case p.node.PolicyAt != nil:
+		s.Source = p.node.PolicyAt(pol.Name)
+	default:
 		s.Source = "the policies file"
-		if p.node.PolicyAt != nil {
-			s.Source = p.node.PolicyAt(pol.Name)
-		}
 	}
 	if counts := p.history.policies[pol.Name]; counts != nil {
 		first := p.history.minuteIndex() + 1 // in the ring buffer, the oldest minute follows the newest
