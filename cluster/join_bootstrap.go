@@ -41,6 +41,12 @@ func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason str
 			imports++
 		}
 	}
+	startsEmpty := imports == 0 && !anyAwaitsRestore(found)
+	if check := g.cfg.Port.CheckBootstrap; check != nil && startsEmpty {
+		if err := check(); err != nil {
+			return false, "", err
+		}
+	}
 	switch {
 	case imports > 1:
 		return false, "more than one node has data to import: choose the node whose data to keep, and move the other nodes' data directories away", nil

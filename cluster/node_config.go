@@ -113,6 +113,10 @@ type PortConfig struct {
 
 	// AwaitRestore delays bootstrapping a new cluster until a backup has been uploaded; see [Group.BeginRestore].
 	AwaitRestore bool
+
+	// CheckBootstrap, if set, is called before this node takes part in bootstrapping a cluster that imports no state.
+	// An error is fatal to the node.
+	CheckBootstrap func() error
 }
 
 // LogStore stores Raft's log, votes and terms. Every write must be durable when the method returns. Some writes

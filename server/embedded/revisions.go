@@ -62,7 +62,34 @@ func (s *Server) loadConfigFiles() error {
 		s.rejected[k] = errs[i]
 		s.fileForOption(string(k)).Rejected(errs[i])
 	}
+	if c.isClustered() || c.isSidecar() || c.hasStoredState() {
+		return nil
+	}
+	return s.checkFirstFiles() // before the data directory is created, or the next start would find stored state
+}
+
+// checkFirstFiles returns an error if the files cannot be the first configuration of a new server or cluster,
+// because they have an ambiguous rate. A cluster node learns only when it would bootstrap that no stored state exists.
+func (s *Server) checkFirstFiles() error {
+	for _, k := range revision.Kinds {
+		own := s.loadedFile(k)
+		if own == nil {
+			continue
+		}
+		if err := own.CheckNewRates(nil, nil); err != nil {
+			return optionErrorf(string(k), "%v", err)
+		}
+	}
 	return nil
+}
+
+// hasStoredState reports whether the server will load state from its data directory.
+func (c *Config) hasStoredState() bool {
+	if c.Durability == DurabilityNone {
+		return false
+	}
+	contents, _ := persist.ScanDir(c.Dir)
+	return contents.State || contents.RaftLog
 }
 
 // canStartFromStoredRevision reports whether the node may fall back to a stored revision after a file failed to
@@ -72,11 +99,7 @@ func (s *Server) loadConfigFiles() error {
 func (s *Server) canStartFromStoredRevision(err error) bool {
 	c := &s.cfg
 	_, tooLarge := errors.AsType[*memlimit.Error](err)
-	if (!c.isClustered() && !c.Watch && !tooLarge) || c.isSidecar() || c.Durability == DurabilityNone {
-		return false
-	}
-	contents, _ := persist.ScanDir(c.Dir)
-	return contents.State || contents.RaftLog
+	return (c.isClustered() || c.Watch || tooLarge) && !c.isSidecar() && c.hasStoredState()
 }
 
 // checkRejectedFiles runs after the state is loaded. It returns the error of an invalid file if no stored revision

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
 )
@@ -25,6 +26,9 @@ func TestOnlyANewAmbiguousRuleIsRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	ks, _ := engine.New(engine.Options{Shards: 1})
+	envoy, _ := OpenEnvoy("", live.log)
+	(&Catalog{Requests: live, Envoy: envoy}).Follow(revision.NewView(ks))
 	for _, c := range []struct{ added, want string }{
 		{"", ""},
 		{"- {name: b, limit: 5 0.125/s}\n", ""},

@@ -84,7 +84,8 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	if err != nil {
 		return err
 	}
-	if last := l.Loaded(); last != nil && l.view == nil { // with revisions, the leader checks a file when it adopts it
+	managed := l.view != nil && l.view.State().Manages(l.kind) // if so, the leader checks the file when it adopts it
+	if last := l.Loaded(); last != nil && !managed {
 		if err := p.CheckNewRates(nil, last); err != nil {
 			return err
 		}
@@ -106,8 +107,8 @@ func rejectDomainOnlyFile(before, now *Parsed) error {
 	return nil
 }
 
-// CheckLastLine returns an error if a file that becomes part of a longer document may be cut off in its last line.
-// Its own predecessor is unknown, so it is compared with a complete line.
+// CheckLastLine returns an error if a file whose predecessor is unknown may be cut off in its last line. The file is
+// compared with a complete line.
 func CheckLastLine(name string, text []byte) error { return watch.CutOf([]byte("\n"), text).Err(name) }
 
 // Rules returns the rules in use.

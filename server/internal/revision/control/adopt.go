@@ -214,6 +214,11 @@ func (c *Controller) commitFiles(e *edit, pending map[revision.Kind]string, pars
 	}
 	slices.SortFunc(documents, func(a, b *rules.Parsed) int { return cmp.Compare(a.Kind, b.Kind) }) // so that each attempt gives the same error
 	for _, p := range documents {
+		// An earlier release may have enforced these rules without storing them. A server without stored state
+		// has checked them at its start.
+		if e.Current.Number == 0 && p.Kind != revision.Policies {
+			continue
+		}
 		if err := c.checkNewRates(p, e.State, e.set); err != nil {
 			return nil, err
 		}
