@@ -56,7 +56,8 @@ func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
 	return o, bytes.Clone(under)
 }
 
-// CounterFor returns the counter key for a request from the address p.From. Usually this is key itself.
+// CounterFor returns the counter key for a request from the address p.From or p.UnlessBlocked. Usually this is key
+// itself.
 //
 // If a network override has a different period or time zone, the network gets a separate counter, such as
 // api:(10.0.0.0/8)alice. Otherwise the faster limit would refill the counter for callers outside the network who
@@ -66,7 +67,7 @@ func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
 // than its used fraction when the limit changes.
 func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 	if !p.From.IsValid() {
-		return key
+		return tx.foreignCounterFor(p, key)
 	}
 	s, under := tx.effectiveOverrides(p, key, false)
 	if under == nil || s.Top().Rule.Decides() || bytes.Equal(under, key) {
@@ -85,6 +86,39 @@ func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 		}
 	}
 	return slices.Concat(key[:name], []byte("("), under[name:], []byte(")"), key[name:])
+}
+
+// foreignNetwork marks the counter of a key's foreign requests. It has the form of an address, so that slot.Of puts
+// the counter in the key's slot.
+var foreignNetwork = []byte("(0.0.0.0)")
+
+// foreignCounterFor implements CounterFor for a request without p.From. A foreign request does not get all of its
+// key's overrides. If its limit would convert the counter to another period, and so erase the count of the real
+// address, it uses a separate counter, such as api:(0.0.0.0)10.0.0.1.
+//
+// That counter's key is not an address, so the policy's own limit always decides it. Its callers can therefore
+// neither erase each other's count, nor gain counters by changing their address.
+func (tx *Tx) foreignCounterFor(p *Policy, key []byte) []byte {
+	if p.Overrides == 0 || !p.UnlessBlocked.IsValid() {
+		return key
+	}
+	address, isAddress := policy.ParseNetwork(key[bytes.IndexByte(key, ':')+1:])
+	if !isAddress || covers(address, p.UnlessBlocked) {
+		return key
+	}
+	s, _ := tx.mergeKeyAndNetworkOverrides(p, key, address, address, false)
+	if !s.HasRule() || s.BlockedUntil() > 0 {
+		return key
+	}
+	own, foreign := *p, *p
+	applyOverrides(&own, &s)
+	s, _ = tx.sharedNetworkOverrides(p, key, address, false)
+	exempt := applyOverrides(&foreign, &s)
+	samePeriod := own.Window(tx.now) == foreign.Window(tx.now) && own.Zone == foreign.Zone && own.Day == foreign.Day
+	if exempt || (samePeriod && (p.Ceiling == 0 || own.Limit == foreign.Limit)) {
+		return key
+	}
+	return networkCounterKey(key, foreignNetwork)
 }
 
 // mayHaveNetworkLimit reports whether a network override with a different period may govern the counter under key:
@@ -127,8 +161,9 @@ func networkCounterKey(key, network []byte) []byte {
 //   - The key's override wins over the address's. It does not lift a block, except for one address within a blocked network.
 //   - An override with only a billing day hides nothing. It sets the month in which the address's override counts.
 //   - A raise for an address or a network applies to the limit inherited from the enclosing networks.
-//   - A key that is an address, but does not contain p.UnlessBlocked, may be a name that the caller chose. Its
-//     blocks apply, but its limits and exemptions come only from networks that also contain p.UnlessBlocked.
+//   - A request is foreign if its key is an address that does not contain p.UnlessBlocked. The key may then be a
+//     name that the caller chose. Its blocks apply, but its limits and exemptions come only from networks that also
+//     contain p.UnlessBlocked.
 func (tx *Tx) effectiveOverrides(p *Policy, key []byte, decide bool) (s layers.Stack, sourceKey []byte) {
 	if p.Overrides == 0 {
 		return s, nil

@@ -63,13 +63,16 @@ func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
 		p = d.lowestTier(p, lim)
 	}
 	prepaid := limitview.Units(p.Limit) == 0
+	var counter []byte
 	if p.Usual != nil {
 		d.own = *p
 		d.own.From = lim.From()
+		counter = d.storedKey(lim)
 		if _, isAddress := policy.ParseNetwork(lim.Key); isAddress { // the limit of other keys does not depend on it
 			d.own.UnlessBlocked, _ = policy.ParseNetwork(d.unlessBlocked)
+			counter = d.tx.CounterFor(&d.own, counter)
 		}
-		p = d.tx.Holding(&d.own, d.storedKey(lim))
+		p = d.tx.Holding(&d.own, counter)
 	}
 	by, reason := &p.Policy, check.Reason(l.Reason)
 	if reason == check.ReasonLocal && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // report this node's share of the rate
@@ -85,7 +88,10 @@ func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
 		l.Lifetime = l.Lifetime || l.Quota == 0 || spent
 	}
 	if reason == check.ReasonOK && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
-		l.Next = d.timeUntilNextUnit(l, by, d.storedKey(lim))
+		if counter == nil {
+			counter = d.storedKey(lim)
+		}
+		l.Next = d.timeUntilNextUnit(l, by, counter)
 	}
 }
 

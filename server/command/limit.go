@@ -74,18 +74,12 @@ func (c *Ctx) applyLimitOptions(r *engine.Request, parsed *check.Check) bool {
 		own := &c.scratch().policyCopy
 		*own = *p
 		own.From, p = l.From(), own
-		if c.Tx != nil && r.Key != nil {
-			counter := c.Tx.CounterFor(p, r.Key)
-			if len(counter) != len(r.Key) {
-				r.Caller = r.Key
-			}
-			r.Key = counter
-		}
 	}
 	if parsed.UnlessBlocked != nil {
 		c.scratch().copies = c.scratch().copies[:0]
 		p = c.withUnlessBlockedAddress(p, parsed)
 	}
+	r.Key, r.Caller = c.resolveCounter(p, r.Key)
 	// MAXWAIT bounds a leaky bucket's delay, and spares the waiters of a concurrency limit from bans. Other algorithms
 	// ignore MAXWAIT. If it were an error, changing a policy's algorithm would disable the limit for callers that fail open.
 	bansLeases := p.Kind == limit.KindLeases && p.Ban.After > 0
@@ -102,6 +96,19 @@ func (c *Ctx) applyLimitOptions(r *engine.Request, parsed *check.Check) bool {
 	}
 	r.Policy = p
 	return true
+}
+
+// resolveCounter returns the Key and the Caller of an engine.Request for key, which may be nil. In an outage, the
+// failure mode finds the counter itself.
+func (c *Ctx) resolveCounter(p *engine.Policy, key []byte) (counter, caller []byte) {
+	if p.Usual == nil || c.Tx == nil || key == nil {
+		return key, nil
+	}
+	counter = c.Tx.CounterFor(p, key)
+	if len(counter) == len(key) {
+		return key, nil
+	}
+	return counter, key
 }
 
 // hasLeaseField reports whether the reply includes the lease field. In an outage the policy's algorithm may be

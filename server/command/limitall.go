@@ -66,6 +66,7 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 		if p == nil {
 			return i
 		}
+		key, caller := c.resolveCounter(p, key)
 		if policy.IsRule(l.Policy) {
 			p = c.resolveLimitConflict(p, key)
 		}
@@ -78,6 +79,7 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 			scratch.requests = append(scratch.requests, engine.Request{})
 			r := &scratch.requests[at]
 			r.Policy, r.Key, r.ID, r.MaxWait = c.withFailureMode(p, i), key, l.ID, parsed.MaxWait.Nanos
+			r.Caller = caller
 			if c.Tx != nil { // a decision by a failure mode stores no receipt
 				r.TTL = parsed.TTL.Nanos
 			}

@@ -73,3 +73,45 @@ func TestALoanDoesNotCarryANetworksLimitToOtherSenders(t *testing.T) {
 		wantInReply(t, sidecar, "LIMIT p 10.0.0.1 UNLESSBLOCKED 203.0.113.9", "[1 10000 ")
 	})
 }
+
+func TestAForeignRequestErasesNoCountOnShards(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := b.startShards([]int{1, 1}, nil)
+		n := s.nodes[1]
+		s.finish(n, rebalance)
+		n.Must("POLICY", "SET", "p", "sliding-log", "5", "1s")
+		n.Must("OVERRIDE", "SET", "p", "10.0.0.0/8", "2", "1d")
+		during(time.Second)
+		for i := range 4 {
+			key := fmt.Sprint("10.0.0.", i)
+			wantInReply(t, n, "LIMIT p "+key+" 2", " ok]")
+			wantVerdict(t, n, "CHECK p "+key+" 5 ID x TTL 1m UNLESSBLOCKED 203.0.113.9", "allowed ok")
+			wantInReply(t, n, "SETTLE p:"+key+" x 1", "1")
+			wantInReply(t, n, "LIMIT p "+key+" UNLESSBLOCKED 203.0.113.9", "[1 5 3 ")
+			during(2 * time.Second)
+			wantInReply(t, n, "LIMIT p "+key, " quota]")
+		}
+	})
+}
+
+func TestAForeignRequestErasesNoCountThroughAFollowerOrWithoutAQuorum(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		c := b.startCluster(3, nil)
+		follower := c.nodes.Without(c.nodes.Leader())[0]
+		follower.Must("POLICY", "SET", "p", "sliding-log", "30", "1s", "FAIL", "local")
+		follower.Must("OVERRIDE", "SET", "p", "10.0.0.0/8", "6", "1d")
+		check := func(key string, cost int, allowed, denied string) {
+			t.Helper()
+			wantInReply(t, follower, fmt.Sprint("LIMIT p ", key, " ", cost), allowed)
+			wantInReply(t, follower, "LIMIT p "+key+" UNLESSBLOCKED 203.0.113.9", allowed)
+			during(2 * time.Second)
+			wantInReply(t, follower, "LIMIT p "+key, denied)
+		}
+		check("10.0.0.1", 6, "[1 ", "[0 6 0 ")
+		for _, n := range c.nodes.Without(follower) {
+			n.Kill()
+		}
+		during(2 * time.Second)
+		check("10.0.0.2", 2, "[1 ", "[0 2 0 ")
+	})
+}
