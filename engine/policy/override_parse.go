@@ -12,9 +12,8 @@ import (
 
 // OverrideRequest holds the parsed arguments of OVERRIDE SET.
 type OverrideRequest struct {
-	Override        // Override.Until is left unset; Length gives the duration instead
-	Length    int64 // duration in ns; 0 means until the override is deleted
-	KeepBlock bool  // keep an existing block on the key, and store the override beneath it
+	Override       // Override.Until is left unset; Length gives the duration instead
+	Length   int64 // duration in ns; 0 means until the override is deleted
 }
 
 // overrideOptions lists the options of OVERRIDE SET that take a value. TZ and DAY are for calendar windows only.
@@ -34,8 +33,7 @@ func ParseOverrideRequest(p *Policy, args [][]byte) (r OverrideRequest, err *Err
 	}
 	var seen [len(overrideOptions)]bool
 	for at < len(args) {
-		if matchesKeyword(args[at], "keepblock") {
-			r.KeepBlock = true
+		if matchesKeyword(args[at], "keepblock") { // only names the default
 			at++
 			continue
 		}
