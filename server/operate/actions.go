@@ -99,6 +99,8 @@ func (k *keyInspector) describeReset() string {
 // that a second click on Unblock cannot reset the usage.
 func (k *keyInspector) offerUnblockOrReset() {
 	switch {
+	case k.networkBlocks.count > 0:
+		k.offerUnblock("block of this address and of "+Escape(k.networkBlocks.key), "The key keeps its usage and its other overrides.")
 	case k.blocked && k.isOverrideInherited():
 		under := Escape(k.overrideKey)
 		k.Actions = append(k.Actions, k.markIfRemedy(Action{

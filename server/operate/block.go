@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/netip"
 	"strings"
 
@@ -61,22 +62,17 @@ func (all keyForms) widestCountedNetwork(a netip.Addr) netip.Prefix {
 	return widest.Of(a)
 }
 
-// block sets the block r on the target, or on the network that it counts as.
+// block sets the block r on the target, and on the network that it counts as. The host needs its own block, because
+// the longest prefix wins: any override of the host would take precedence over the network's block.
 func (k *keyInspector) block(ctx context.Context, s Server, r Rule) error {
-	counted, ok := k.countedNetwork()
-	if !ok {
-		return k.writeOverrides(ctx, s, r)
+	if counted, ok := k.countedNetwork(); ok {
+		network := *k
+		network.target = counted
+		if err := network.writeOverrides(ctx, s, r); err != nil {
+			return err
+		}
 	}
-	network := *k
-	network.target = counted
-	if err := network.writeOverrides(ctx, s, r); err != nil {
-		return err
-	}
-	states, err := inspectKeys(ctx, s, []string{k.id})
-	if err != nil || states[0].text("override_key") == counted.id {
-		return err
-	}
-	return k.writeOverrides(ctx, s, r) // an override with a longer prefix takes precedence over the network's block
+	return k.writeOverrides(ctx, s, r)
 }
 
 // readBlocks returns the blocks that unblock ends: the target's own, and those of the network that it counts as.
@@ -91,16 +87,70 @@ func (t *target) readBlocks(ctx context.Context, s Server) ([]keyOverride, error
 	return append(blocks, wider...), err
 }
 
-// isBlockedByCountedNetwork reports whether the effective override is the block that stint block sets for this
-// bare IPv6 address.
-func (k *keyInspector) isBlockedByCountedNetwork() bool {
+// readNetworkBlocks sets k.networkBlocks, if the target is a bare IPv6 address that has its own block.
+func (k *keyInspector) readNetworkBlocks(ctx context.Context, s Server) error {
 	counted, ok := k.countedNetwork()
-	return ok && k.blocked && k.overrideKey == counted.id
+	if !ok || !k.blocked {
+		return nil
+	}
+	r, err := runCommands(ctx, s, []string{"OVERRIDE", "GET", k.name, k.caller}, []string{"OVERRIDE", "GET", k.name, counted.caller})
+	if err != nil || !hasBlock(parseFields(r[0])) {
+		return ignorePermissionError(err)
+	}
+	for _, layer := range overrideLayers(parseFields(r[1])) {
+		if isBlock(layer) {
+			k.networkBlocks.key = counted.id
+			k.networkBlocks.count++
+		}
+	}
+	return nil
 }
 
-// limitWouldLiftBlockError rejects a limit for an address whose counted network is blocked. The longest prefix
-// wins, so the limit would let the blocked caller back in.
-func (k *keyInspector) limitWouldLiftBlockError() error {
-	return fmt.Errorf("%s is still blocked, by the block of %s; nothing was changed. To end that block: %s. To let only this host pass with a limit, write %s",
-		k.Key.Key, Escape(k.overrideKey), k.unblockCommand(), shellQuoteKey(k.id+hostSuffix))
+// networkBlocks describes the blocks of the network that a blocked address counts as. stint unblock ends them along
+// with the address's own. The zero value means that there are none.
+type networkBlocks struct {
+	key   string
+	count int
+}
+
+// HasSeveralBlocks reports whether the key has several blocks, or is a blocked IPv6 address that counts as a network
+// with several. stint unblock would end them all.
+func (k *Key) HasSeveralBlocks() bool {
+	own := 0
+	for _, l := range k.Layers {
+		if l.Override == "BLOCK" {
+			own++
+		}
+	}
+	return own > 1 || k.inspector.networkBlocks.count > 1
+}
+
+// BlockedHostsWarning names the hosts that are still blocked in the IPv6 network that k is, or counts as. Call it
+// after Lift, which leaves their blocks: it cannot tell those that were set along with the network's from the others.
+func (k *Key) BlockedHostsWarning(ctx context.Context, s Server) (string, error) {
+	t := k.inspector.target
+	if counted, ok := t.countedNetwork(); ok {
+		t = counted
+	}
+	if !k.inspector.blocked || !t.network.Addr().Is6() || t.network.IsSingleIP() {
+		return "", nil
+	}
+	firstGroup, _, _ := strings.Cut(t.network.Addr().String(), ":")
+	found, err := scanOverrides(ctx, s, t.name+":"+firstGroup+":", math.MaxInt32)
+	var hosts []string
+	for _, item := range found.Items {
+		f := parseFields(item)
+		host := parseNetwork(t.trimPolicy(f.text("key")))
+		if isBlock(f) && host.IsSingleIP() && isSubnet(host, t.network) {
+			hosts = append(hosts, f.text("key"))
+		}
+	}
+	if len(hosts) == 0 {
+		return "", ignorePermissionError(err)
+	}
+	warning := fmt.Sprintf("%s keeps its own block. To end it: stint unblock %s", Escape(hosts[0]), shellQuoteKey(hosts[0]))
+	if len(hosts) > 1 {
+		warning = fmt.Sprintf("%d hosts of the network are still blocked, and stint override lists them. %s", len(hosts), warning)
+	}
+	return warning, nil
 }

@@ -2,6 +2,7 @@ package operate
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -30,24 +31,29 @@ func (r formsOnly) Forms([]byte) []string { return r.forms }
 
 func TestABlockCoversTheNetworkThatAnAddressCountsAs(t *testing.T) {
 	for _, c := range []struct{ forms, typed, stored, blocked, spared string }{
-		{"", "2001:db8::1", "2001:db8::/64", "2001:db8::2", "2001:db8:0:1::1"},
-		{"", "[2001:DB8::1]:443", "2001:db8::/64", "2001:db8::2", "2001:db8:0:1::1"},
+		{"", "2001:db8::1", "2001:db8::/64 2001:db8::1", "2001:db8::2", "2001:db8:0:1::1"},
+		{"", "[2001:DB8::1]:443", "2001:db8::/64 2001:db8::1", "2001:db8::2", "2001:db8:0:1::1"},
 		{"", "2001:db8::1/128", "2001:db8::1", "2001:db8::1", "2001:db8::2"},
-		{"ip=*/24/56", "2001:db8::1", "2001:db8::/56", "2001:db8:0:ff::1", "2001:db8:0:100::1"},
-		{"ip=*/32/112 header:X-Real-Ip=*", "2001:db8::1", "2001:db8::/64", "2001:db8::1:0:1", "2001:db8:0:1::1"},
+		{"ip=*/24/56", "2001:db8::1", "2001:db8::/56 2001:db8::1", "2001:db8:0:ff::1", "2001:db8:0:100::1"},
+		{"ip=*/32/112 header:X-Real-Ip=*", "2001:db8::1", "2001:db8::/64 2001:db8::1", "2001:db8::1:0:1", "2001:db8:0:1::1"},
 		{"ip=*/32/128", "2001:db8::1", "2001:db8::1", "2001:db8::1", "2001:db8::2"},
 		{"ip=*/24/56", "203.0.113.9", "203.0.113.9", "203.0.113.9", "203.0.113.10"},
 		{"", "::ffff:203.0.113.9", "203.0.113.9", "203.0.113.9", "203.0.113.10"},
-		{"", "64:ff9b::203.0.113.9", "203.0.113.9", "64:ff9b::203.0.113.9", "64:ff9b::203.0.113.10"},
+		{"", "64:ff9b::203.0.113.9", "203.0.113.9 64:ff9b::cb00:7109", "64:ff9b::203.0.113.9", "64:ff9b::203.0.113.10"},
 		{"", "64:ff9b::10.0.0.1", "64:ff9b::a00:1", "64:ff9b::10.0.0.1", "64:ff9b::10.0.0.2"},
-		{"", "2002:cb00:7109::1", "203.0.113.9", "2002:cb00:7109:1::1", "2002:cb00:710a::1"},
-		{"", "2001:0:1:2:3:4:34ff:8ef6", "203.0.113.9", "2001:0:5:6:7:8:34ff:8ef6", "2001:0:1:2:3:4:34ff:8ef5"},
+		{"", "2002:cb00:7109::1", "2002:cb00:7109::1 203.0.113.9", "2002:cb00:7109:1::1", "2002:cb00:710a::1"},
+		{"", "2001:0:1:2:3:4:34ff:8ef6", "2001:0:1:2:3:4:34ff:8ef6 203.0.113.9", "2001:0:5:6:7:8:34ff:8ef6", "2001:0:1:2:3:4:34ff:8ef5"},
 	} {
 		t.Run(c.forms+" "+c.typed, func(t *testing.T) {
 			n := newNodeWith(t, formsOnly{&rules.Catalog{}, strings.Fields(c.forms)}).doAll("POLICY SET api 9 1/h")
 			n.ok(except(t.Context(), n, "api:"+c.typed, block))
-			n.has("["+n.overriddenKeys()+"]", "[api:"+c.stored+"]")
-			n.has(n.look("api:"+c.typed).Reason, "blocked")
+			n.has("["+n.overriddenKeys()+"]", "[api:"+strings.ReplaceAll(c.stored, " ", " api:")+"]")
+			n.do("OVERRIDE SET api " + n.look("api:"+c.typed).inspector.caller + " 50 1/m KEEPBLOCK")
+			k := n.look("api:" + c.typed)
+			n.has(k.Reason, "blocked")
+			if !slices.ContainsFunc(k.Actions, func(a Action) bool { return a.ID == "unblock" && a.Remedy }) {
+				t.Errorf("unblock is no remedy: %+v", k.Actions)
+			}
 			n.has(n.request("api:ann", c.blocked), "blocked")
 			n.has(n.request("api:ann", c.spared), "ok")
 			n.ok(Unblock(t.Context(), n, "api:"+c.typed))
@@ -81,11 +87,10 @@ func TestOnlyABlockIsWidened(t *testing.T) {
 	n.ok(endTop(ctx, n, "api:"+host))
 
 	n.ok(except(ctx, n, "api:"+host, block))
-	n.has(except(ctx, n, "api:"+host, limit), "is still blocked", "write api:"+host+"/128")
 	n.has(Unblock(ctx, n, "api:"+host+"/128"), "stint unblock api:2001:db8::/64")
 	n.has(n.request("api:ann", host), "blocked")
 	for want, change := range map[string]func() error{
-		"ok":     func() error { return except(ctx, n, "api:"+host+"/128", limit) },
+		"ok":     func() error { return except(ctx, n, "api:"+host, limit) },
 		"exempt": func() error { return except(ctx, n, "api:"+host, exempt) },
 	} {
 		n.ok(change())

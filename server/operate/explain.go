@@ -70,6 +70,8 @@ func (k *keyInspector) explainDecision() {
 		who, whom = Escape(k.overrideKey), Escape(k.overrideKey)
 	} else if k.isMultiCallerNetwork() {
 		who = "this network"
+	} else if k.networkBlocks.count > 0 {
+		who = Escape(k.networkBlocks.key) + ", which this address counts as, and the address itself"
 	}
 	switch k.Reason {
 	case "exempt":

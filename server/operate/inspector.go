@@ -28,6 +28,8 @@ type keyInspector struct {
 	stored      fields   // the unmodified INSPECT reply
 	outerLayers []fields // overrides of the networks that enclose overrideKey, smallest first; loaded only for a denied key
 
+	networkBlocks networkBlocks
+
 	byAddress bool       // the effective override is on the caller's address, so the counter's INSPECT reply lacks it
 	verdict   peekResult // how a request would be decided now
 
@@ -234,6 +236,9 @@ func (k *keyInspector) evaluateLimit(ctx context.Context, s Server, state resp.R
 	}
 	decision := k.verdict.Reply
 	if err := k.resolveInheritedOverride(ctx, s, k.verdict.reason()); err != nil {
+		return err
+	}
+	if err := k.readNetworkBlocks(ctx, s); err != nil {
 		return err
 	}
 	inspected := k.state

@@ -44,8 +44,6 @@ func (k *keyInspector) applyOverride(ctx context.Context, s Server, r Rule) erro
 	case r.OnlyDay():
 	case !k.canSupersedeOverride():
 		return k.inheritedOverrideError()
-	case word != "OPEN" && k.isBlockedByCountedNetwork():
-		return k.limitWouldLiftBlockError()
 	}
 	setsDay := k.policyLimit.algorithm == "calendar-window" && dayOption.MatchString(word)
 	if word == "OPEN" || setsDay {
@@ -284,7 +282,7 @@ func (k *keyInspector) restoreOverrideCommand() string {
 	switch args := k.override.text("override"); {
 	case args == "BLOCK":
 		command = "stint block " + shellQuoteKey(k.id)
-		if k.network.Bits() == 128 && !strings.Contains(k.caller, "/") {
+		if k.network.Bits() == 128 && !strings.Contains(k.caller, "/") && k.networkBlocks.count == 0 {
 			command += hostSuffix
 		}
 	case isAbsoluteLimit(k.override):

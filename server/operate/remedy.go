@@ -64,8 +64,12 @@ func (k *keyInspector) readSupernetOverrides(ctx context.Context, s Server) erro
 		if err != nil || states[0].text("override") == "" {
 			return err
 		}
-		k.outerLayers = append(k.outerLayers, overrideLayers(states[0])...)
 		inner = cmp.Or(parseNetwork(k.trimPolicy(states[0].text("override_key"))), outer)
+		layers := overrideLayers(states[0])
+		if inner == parseNetwork(k.trimPolicy(k.networkBlocks.key)) { // these blocks end with the address's own
+			layers = slices.DeleteFunc(layers, isBlock)
+		}
+		k.outerLayers = append(k.outerLayers, layers...)
 		if !isSubnet(outer, inner) { // the override is on an IPv4 network, which can also cover an IPv6 address
 			return nil
 		}

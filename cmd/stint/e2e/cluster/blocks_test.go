@@ -29,6 +29,8 @@ func TestBlocksThroughAFollower(t *testing.T) {
 
 		sh.want(0, "is denied", "block", "q:2001:db8::1")
 		sh.want(1, "has blocked q:2001:db8::/64", "why", "q:2001:db8::2")
+		follower.Must("OVERRIDE", "SET", "q", "2001:db8::1", "50", "month", "KEEPBLOCK")
+		sh.want(1, "is denied", "why", "q:2001:db8::1")
 		sh.want(0, "passes now", "unblock", "q:2001:db8::1")
 		sh.want(0, "passes now", "why", "q:2001:db8::2")
 	})

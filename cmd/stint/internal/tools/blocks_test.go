@@ -61,3 +61,28 @@ func TestBlockAndUnblockAnIPv6Address(t *testing.T) {
 		d.want("unblock "+prefix+"2001:db8::1", "passes now")
 	}
 }
+
+func TestAnOverrideKeepsTheBlockOfAnIPv6Address(t *testing.T) {
+	const host, network = "login:2001:db8::1", "login:2001:db8::/64"
+	d := newDesk(t, "POLICY SET login fixed-window 9 1m")
+	d.want("block "+host, "exit 0")
+	for _, args := range []string{"open --for 1h", "50", "x2"} {
+		d.want("override "+host+" "+args, "The key is still blocked. To end the block: stint unblock "+host+"\n", "exit 0")
+	}
+	d.want("call OVERRIDE SET login 2001:db8::1 50 1m KEEPBLOCK", "OK")
+	d.want("call LIMIT login 2001:db8::1", "blocked")
+	d.want("why "+host, "has blocked "+network, "Ends the block of this address and of "+network, "!No single command")
+	d.want("why "+host+" --json", `"stint block `+host+`"`)
+	d.want("override", network, host)
+
+	for _, key := range []string{network, "login:2001:db8::2"} {
+		d.want("block "+host, "exit 0")
+		d.want("unblock "+key, host+" keeps its own block. To end it: stint unblock "+host+"\n", "exit 0")
+		d.want("call LIMIT login 2001:db8::1", "blocked")
+	}
+	d.want("why "+host, "has blocked this key")
+	d.want("unblock "+host, "passes now", "!Warning")
+
+	d.want("block "+network, "exit 0")
+	d.want("block "+host+" --for 1h", "!To end it", "exit 0") // that command would also end the longer block
+}

@@ -32,8 +32,6 @@ func layerExpiryMs(l operate.Layer) int64 {
 
 func isBlock(l operate.Layer) bool { return l.Override == "BLOCK" }
 
-func isNotBlock(l operate.Layer) bool { return !isBlock(l) }
-
 // overrideWithoutBillingDay returns a layer's override without the billing day and time zone, which all layers of a
 // key share.
 func overrideWithoutBillingDay(l operate.Layer) string {
@@ -100,11 +98,10 @@ func (e overrideEffect) replacedLayerWarnings() (warnings []string) {
 // endCommand returns the command that ends the new override and no other, or "" if there is none.
 func (e overrideEffect) endCommand() string {
 	key := operate.Word(e.before.Key)
-	blocks := len(slices.DeleteFunc(slices.Clone(e.after.Layers), isNotBlock))
 	switch {
 	case e.rule.OnlyDay(), e.isRaise() && !e.isRaiseTopLayer():
 		return ""
-	case e.isBlock() && blocks > 1: // unblock would end them all
+	case e.isBlock() && e.after.HasSeveralBlocks(): // unblock would end them all
 		return ""
 	case e.isBlock():
 		return "stint unblock " + key

@@ -62,6 +62,11 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	blockedHosts, err := before.BlockedHostsWarning(context.Background(), change.server)
+	if err != nil {
+		return 0, err
+	}
+	addWarnings(after, blockedHosts)
 	if before.Algorithm == "concurrency" && before.Forgot > 0 {
 		addWarnings(after, "The reset has released all leases, including those of jobs that are still running. Until those jobs end, more can run than the limit allows.")
 	}
