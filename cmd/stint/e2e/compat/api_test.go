@@ -57,6 +57,7 @@ func TestGoExamples(t *testing.T) {
 	for _, file := range strings.Fields(files) {
 		text, err := tool(root, nil, "git", "show", file)
 		must(t, err)
+		text = strings.ReplaceAll(text, "embedded.Config{}", "embedded.Config{Durability: embedded.DurabilityNone}") // the changelog's upgrade step
 		path := filepath.Join(t.TempDir(), "example_test.go")
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		out, err := tool(root, nil, "go", "test", "-vet=off", "-count=1", "-v", path)

@@ -155,7 +155,7 @@ var jsonArguments = map[string][]string{
 	"grant":    {"credits:ann 5 --id order-1"},
 	"usage":    {"pro"},
 	"apply":    {"testdata/policies.yaml --dry-run"},
-	"config":   {"history", "show", "diff", "rollback --dry-run"},
+	"config":   {"history", "show", "diff", "rollback 3 --dry-run"},
 }
 
 // cliJSONNames returns the fields of every subcommand that has --json in the newest release.

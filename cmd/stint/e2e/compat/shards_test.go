@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
@@ -90,31 +91,48 @@ func TestShardsUpgrade(t *testing.T) {
 		})
 		verify(all)
 	}
-	// mixed moves a third of the slots to a new shard and back, with a leader for shard 1.
+	// add moves a third of the slots to a new shard, and remove moves them back. leader leads shard 1.
 	shards := 2
-	mixed := func(leader *node, added *build) {
+	add := func(leader *node, b *build) *node {
 		d.lead(leader)
 		shards++
-		n := newShard(t, fmt.Sprint("shard", shards), added)
-		load.during(fmt.Sprintf("moves to %s and back, led by %s, beside %s", n, leader, second), all, mustAnswer, func() {
+		n := newShard(t, fmt.Sprint("shard", shards), b)
+		load.during(fmt.Sprintf("a move to %s, led by %s, beside %s", n, leader, second), all, mustAnswer, func() {
 			leader.mustShards("add", n.addr, "--force")
 			second.mustShards("rebalance")
 			if keys := n.ownKeys(); keys < loadKeys/5 {
 				t.Errorf("%s stores %d keys, want about a third of some more than %d", n, keys, loadKeys)
 			}
+		})
+		verify(all)
+		return n
+	}
+	remove := func(leader, n *node) {
+		load.during(fmt.Sprintf("a move from %s, led by %s, beside %s", n, leader, second), all, mustAnswer, func() {
 			leader.mustShards("remove", fmt.Sprint(shards))
 		})
 		n.stop()
 		verify(all)
-		traffic.acrossNodes(deployment{d[0], d[2], second})
 	}
 
 	roll(current, d[2])
-	mixed(d[2], newest)
+	remove(d[2], add(d[2], newest))
+	traffic.acrossNodes(deployment{d[0], d[2], second})
 	roll(current, second)
-	mixed(d[0], current)
+	added := add(d[0], current)
+	traffic.acrossNodes(deployment{d[0], d[2], second})
+	// The new shard has written values of the current level, so its slots wait for shard 1, and keep deciding.
+	load.during("a move to a shard of a lower level", all, mustAnswer, func() {
+		testnet.Eventually(t, added.String()+" holds its slots back", func() bool {
+			d[0].do(fmt.Sprint("SHARDS REMOVE ", shards, " TOKEN test"))
+			return strings.Contains(added.log(), "shard 1 has not reported that level")
+		})
+		d[0].do("SHARDS STOP")
+	})
 	roll(current, d[0], d[1])
 	d.awaitFormatLevel()
+	d.lead(d[0])
+	remove(d[0], added)
 
 	restore := func(b *build, backup string) {
 		merged := newStrict(t)
