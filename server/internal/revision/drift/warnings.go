@@ -39,7 +39,7 @@ func (c *checker) checkOmittedPolicies(set *policy.Set) {
 	c.Findings = append(c.Findings, Finding{
 		Cause: Omitted, Option: string(revision.Policies), Self: true, Count: len(names),
 		Title: "The policies file omits policies that keep deciding",
-		Text:  "put " + formatNameList(names, len(names)) + " back into the file. To drop a policy instead, run POLICY DEL, or stint apply with the file",
+		Text:  "put " + formatNameList(names, len(names)) + " back into the file. To drop a policy instead, run stint apply with the file. POLICY DEL also deletes its overrides and blocks for good",
 	})
 }
 
