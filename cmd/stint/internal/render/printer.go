@@ -453,6 +453,9 @@ func (p *Printer) writeOverrides(k *operate.Key) {
 
 // Unblocked writes a key's state after stint unblock, and which overrides it has kept.
 func (p *Printer) Unblocked(before, k *operate.Key) {
+	if before.Reason == "blocked" && before.Inherited {
+		p.printLine("The block of %s is lifted, for all of its addresses.", before.Exception.Key)
+	}
 	switch {
 	case k.Allowed:
 	case before.Reason == "blocked":

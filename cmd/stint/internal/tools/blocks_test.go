@@ -58,8 +58,10 @@ func TestBlockAndUnblockAnIPv6Address(t *testing.T) {
 		d.want("block "+prefix+"2001:db8::1/128", " login:2001:db8::1/128\n", "!Warning")
 		d.want("call LIMIT login ann UNLESSBLOCKED 2001:db8::1", "exit 3")
 		d.want("call LIMIT login ann UNLESSBLOCKED 2001:db8::2", "exit 0")
-		d.want("unblock "+prefix+"2001:db8::1", "passes now")
+		d.want("unblock "+prefix+"2001:db8::1", "passes now", "!is lifted")
 	}
+	d.want("block login:2001:db8::/64", "exit 0")
+	d.want("unblock login:2001:db8::9", "The block of login:2001:db8::/64 is lifted", "passes now")
 }
 
 func TestAnOverrideKeepsTheBlockOfAnIPv6Address(t *testing.T) {
