@@ -24,9 +24,10 @@ import (
 // OrderLevel is the format level that introduced ordered values.
 const OrderLevel = policy.DefaultsLevel
 
+const orderedFlag Type = 0x80
+
 const (
-	orderedFlag   Type = 0x80
-	positionBytes      = 2 // a position is a little-endian uint16
+	positionBytes = 2 // a position is a little-endian uint16
 
 	// Redis's default limits for a listpack or an intset. Beyond them its order is arbitrary, so a larger value does
 	// not become ordered.

@@ -102,7 +102,7 @@ func TestToolsAndAdminUICoverAllShards(t *testing.T) {
 	}
 	first.tool("block acme1", "blocked", "exit 0")
 	second.tool("override acme2 x10", "exit 0")
-	second.tool("override", "api:acme1  blocked", "api:acme2  a burst of 10")
+	second.tool("override", "api:acme1  blocked", "api:acme2  10 times its limit")
 	first.tool("call LIMIT api acme2", "allowed    1")
 
 	if err := second.Shutdown(t.Context()); err != nil {
