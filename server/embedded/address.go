@@ -35,7 +35,7 @@ func (c *Config) webPorts() []webPort {
 func (c *Config) isExposedAddr(addr string) bool {
 	bare, secure := strings.CutPrefix(addr, tlsPrefix)
 	host, _, err := net.SplitHostPort(bare)
-	return err == nil && !isLoopback(host) && (!secure || c.TLSCA == "")
+	return err == nil && !transport.IsUnix(addr) && !isLoopback(host) && (!secure || c.TLSCA == "")
 }
 
 func (c *Config) checkAddrs() error {

@@ -21,8 +21,8 @@ import (
 func randomCommand(r *rand.Rand) string {
 	all := []string{
 		"POLICY SET <p> token-bucket <n>0 1/h BAN 40 1h 1h", "POLICY SET <p> sliding-log <n>0 1h", "POLICY GET <p>", "POLICY LIST",
-		"OVERRIDE SET <p> <k> BLOCK", "OVERRIDE SET <p> <k> OPEN FOR 1h", "OVERRIDE SET month <k> DAY <n>", "OVERRIDE DEL <p> <k>", "OVERRIDE GET <p> <k>",
-		"OVERRIDE SET <p> 10.<n>.0.0/16 BLOCK", "OVERRIDE DEL <p> 10.<n>.0.0/16", "OVERRIDE SET fixed 10.<n>.0.0/16 3 1d", "OVERRIDE GET <p> 10.<n>.0.0/16",
+		"OVERRIDE SET <p> <k> BLOCK", "OVERRIDE SET <p> <k> OPEN FOR 1h", "OVERRIDE SET month <k> DAY <n>", "OVERRIDE DEL <p> <k>", "OVERRIDE DEL <p> <k> BLOCK", "OVERRIDE GET <p> <k>",
+		"OVERRIDE SET <p> 10.<n>.0.0/16 BLOCK", "OVERRIDE DEL <p> 10.<n>.0.0/16", "OVERRIDE DEL <p> 10.<n>.0.0/16 BLOCK", "OVERRIDE SET fixed 10.<n>.0.0/16 3 1d", "OVERRIDE GET <p> 10.<n>.0.0/16",
 		"OVERRIDE SET <p> ip=10.<n>.0.1 BLOCK", "LIMIT <p> ip=10.<n>.0.1", "OVERRIDE LIST <p>", "OVERRIDE FIND * COUNT <n>",
 		"LIMIT <p> <k> <n>", "LIMIT <p> <k> 1 FROM 10.<n>.0.1", "LIMIT fixed <k> 1 FROM 10.<n>.0.1", "LIMIT month <k>", "INSPECT <p>:<k>", "INSPECT month:<k>",
 		"LIMITALL <p> <k> <n> <p> <k> <n> fixed <k> 1", "LIMITALL <p> <k> 1 jobs <k> 1 ID id<n> month <k> 2", "LIMITALL <p> <k> 1 none <k> 1", "LIMITALL <p> <k> 1 <p> <k>",
@@ -142,7 +142,7 @@ func TestALostShardAffectsOnlyItsLimitsAndCatchesUp(t *testing.T) {
 			{"FLUSHALL", `^error CLUSTERDOWN`},
 			{"EXISTS live:" + live, `^1$`},
 			{"POLICY SET live 9 1/h", `^error INDETERMINATE .*shard 2`},
-			{"OVERRIDE DEL live 10.1.0.0/16", `^error INDETERMINATE`},
+			{"OVERRIDE DEL live 10.1.0.0/16 BLOCK", `^error INDETERMINATE`},
 			{"OVERRIDE SET live 10.2.0.0/16 BLOCK", `^error INDETERMINATE`},
 		} {
 			if got := said(t, r, c[0]); !regexp.MustCompile(c[1]).MatchString(got) {

@@ -107,7 +107,7 @@ var everyType = []struct{ key, write, read, want string }{
 	{"long", "SETRANGE long 299 x", "STRLEN long", "300"},
 	{"hash", "HSET hash tokens 1.5 at 100", "HGETALL hash", "[tokens 1.5 at 100]"},
 	{"list", "RPUSH list 3 1 2 1", "LRANGE list 0 -1", "[3 1 2 1]"},
-	{"set", "SADD set 9 10 x", "SMEMBERS set", "[9 10 x]"},
+	{"set", "SADD set 10 9 -1", "SMEMBERS set", "[-1 9 10]"}, // before 7.2, Redis has no order for other sets
 	{"zset", "ZADD zset 0.1 a -inf b 1798538709.732531 c", "ZRANGE zset 0 -1 WITHSCORES", "[b -inf a 0.1 c 1798538709.732531]"},
 }
 
