@@ -70,8 +70,8 @@ func TestOneCallerHasOneCounter(t *testing.T) {
 }
 
 func TestAHeaderThatIsRepeatedUnchangedCounts(t *testing.T) {
-	h := withRules(t, newHandler(t), "rules: [{key: 'header:X-Api-Key', no-key: pass, policy: api}]")
-	if got := h.outcome("/", "X-Api-Key", "alice", "X-Api-Key", "alice"); got != "api:header:X-Api-Key=alice" {
+	h := withRules(t, newHandler(t), "rules: [{key: 'header:X-User', no-key: pass, policy: api}]")
+	if got := h.outcome("/", "X-User", "alice", "X-User", "alice"); got != "api:header:X-User=alice" {
 		t.Errorf("the request is %s", got)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/stint-dev/stint/server/ask"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
@@ -117,15 +116,11 @@ func (h *Handler) collectLimits(c *checkScratch, r *http.Request, subpath string
 
 // denialDetail explains to the caller which part of the rule's key is missing or ambiguous.
 func (m *Match) denialDetail() string {
-	part := m.Missing.String()
-	isHeader := rulekey.FromHeader(m.Missing.From)
-	if isHeader {
-		part = "header:" + m.Missing.Name
-	}
+	part := m.Missing.Source()
 	switch {
 	case !m.Ambiguous:
 		return "This request has no " + part + ", which the rate limit uses as its key."
-	case isHeader:
+	case m.Missing.From == "header":
 		return "This request's " + part + ", which the rate limit uses as its key, is ambiguous: send the header once."
 	case m.Missing.From == "query":
 		return "This request's " + part + ", which the rate limit uses as its key, is ambiguous: send it once, under exactly that name, separated by &, without NUL, and with ; and # percent-encoded."

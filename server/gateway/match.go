@@ -70,7 +70,8 @@ func (q *originalRequest) appendMatches(to []Match, all []rules.Request) []Match
 func (q *originalRequest) chooseLimit(m *Match) {
 	rule, l := m.Rule, &m.Limit
 	var s keyFormat
-	parts := rule.Key
+	spec, name := rule.PolicyFor(q.Header)
+	parts := rule.KeyFor(spec)
 	l.Key, l.Counter, m.Missing, m.Ambiguous = q.buildKeyAndCounter(rule, parts, &s)
 	if m.Missing != nil {
 		if rule.Pass || rule.Refuse || m.Ambiguous {
@@ -84,7 +85,6 @@ func (q *originalRequest) chooseLimit(m *Match) {
 		m.legacyKey.Key, m.legacyKey.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
 	m.byAddress = slices.Contains(parts, rules.Part{From: "ip"})
-	spec, name := rule.PolicyFor(q.Header)
 	cost, cause, known := q.cost(rule)
 	m.costUnknown, m.costCause, m.BadCost = !known, cause, !known && cause == check.WiringBadCost
 	l.Policy, l.Cost, l.Fail, l.From = q.copyToKeyBuf(spec), cost, rule.Fail, q.addressForOverrides(rule)

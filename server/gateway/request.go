@@ -113,20 +113,20 @@ func (q *originalRequest) appendKey(rule *rules.Request, parts []rules.Part, s *
 		if p.Name != "" && value == "" && missing == nil {
 			missing = p
 		}
-		if p.From == rulekey.Secret { // a secret has no legacy form, which would contain the value
+		if p.From == "header" && (p.Hashed || !s.asSent) { // a hashed part has no legacy form
 			q.value = rule.Prefix.AppendValue(q.value[:0], p.Name, value)
-			q.keyBuf = rulekey.AppendSecret(q.keyBuf, p.Name, q.valueString(), last)
-			continue
-		}
-		if p.From == "header" && !s.asSent {
-			q.value = rule.Prefix.AppendValue(q.value[:0], p.Name, value)
-			value, s.changed = q.valueString(), s.changed || q.valueString() != value
+			s.changed = s.changed || (!p.Hashed && q.valueString() != value)
+			value = q.valueString()
 		}
 		q.keyBuf = append(q.keyBuf, p.From...)
 		if p.Name != "" {
 			q.keyBuf = append(q.keyBuf, ':')
 		}
-		q.keyBuf = rulekey.AppendPart(q.keyBuf, p.Name, value, last)
+		if p.Hashed {
+			q.keyBuf = rulekey.AppendSecret(q.keyBuf, p.Name, value, last)
+		} else {
+			q.keyBuf = rulekey.AppendPart(q.keyBuf, p.Name, value, last)
+		}
 	}
 	if missing != nil {
 		q.keyBuf = q.keyBuf[:begin]
@@ -162,7 +162,7 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 		return q.Method, true
 	case "path":
 		return rule.Selector.Path(&q.Request), true
-	case "header", rulekey.Secret:
+	case "header":
 		value, ok = q.HeaderValue(p.Name)
 		return value, ok || rulekey.NamesAddress(p.Name) // each proxy of an honest request may add an address header
 	case "cookie":
@@ -177,7 +177,7 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 // header such as X-Real-Ip, that header is used, and otherwise the client address.
 func (q *originalRequest) addressForOverrides(r *rules.Request) netip.Prefix {
 	for i := range r.Key {
-		if p := &r.Key[i]; rulekey.FromHeader(p.From) && rulekey.NamesAddress(p.Name) {
+		if p := &r.Key[i]; p.From == "header" && rulekey.NamesAddress(p.Name) {
 			value, _ := q.HeaderValue(p.Name)
 			if a, ok := caller.ParseAddress(value); ok {
 				return netip.PrefixFrom(a, a.BitLen())

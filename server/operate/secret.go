@@ -106,11 +106,11 @@ func (t *target) hasSecretHash() bool {
 	return form.hasSecret() || rulekey.IsHash(t.caller)
 }
 
-// secretHeaders returns the names of the form's secret headers.
+// secretHeaders returns the form's hashed parts.
 func (f keyForm) secretHeaders() (headers []string) {
 	for _, p := range f.parts {
-		if header, ok := rulekey.SecretHeader(string(p.Key)); ok && f.domain == "" {
-			headers = append(headers, header)
+		if part, ok := rulekey.CutSecret(string(p.Key)); ok && f.domain == "" {
+			headers = append(headers, part)
 		}
 	}
 	return headers
@@ -157,5 +157,5 @@ func (all keyForms) completeHash(hash string) string {
 	if len(secret) != 1 || len(secret[0].parts) != 1 {
 		return hash
 	}
-	return "header:" + secret[0].secretHeaders()[0] + hash
+	return secret[0].secretHeaders()[0] + hash
 }

@@ -17,10 +17,10 @@ import (
 const (
 	webRules = `rules:
 - {key: ip, policy: api}
-- {key: header:X-Api-Key, policy: api}
+- {key: header:X-Customer, policy: api}
 - {name: login, key: ip, limit: fixed-window 1 1h}
 - {name: pages, key: [ip, path], limit: fixed-window 1 1h}
-- {name: files, key: [header:X-Api-Key, path], no-key: pass, limit: fixed-window 1 1h}
+- {name: files, key: [header:X-Customer, path], no-key: pass, limit: fixed-window 1 1h}
 - {name: find, key: query:k, limit: fixed-window 1 1h}
 - {name: users, match: {path: '/u/{id}'}, key: [param:id, query:k], limit: fixed-window 1 1h}
 `
@@ -104,7 +104,7 @@ func TestChangesReachTheCounter(t *testing.T) {
 		{"shop:shop,user=ann", "@shop:shop,user=ann", v4},
 		{"find:Alice", "@find:query:k=alice", v4},
 		{"api:alice", "api:alice", v4},
-		{"api:alice", "api:header:X-Api-Key=alice", v4},
+		{"api:alice", "api:header:X-Customer=alice", v4},
 		{"api:YQ==", "api:shop,api_key=YQ%3D%3D", v4},
 	} {
 		t.Run(c.typed, func(t *testing.T) {
@@ -143,8 +143,8 @@ func TestChangesReachTheCounter(t *testing.T) {
 
 func TestAResetSparesOthers(t *testing.T) {
 	n := newRulesNode(t)
-	others := []string{"@pages:ip(9)=10.0.0.11 path=/", "@pages:ip(8)=10.0.1.1 path=/ ip=10.0.0.1", "@login:ip=10.0.0.1", "@files:header:X-Api-Key(4)=anne path=/ann"}
-	for _, key := range append(others, "@pages:ip(8)=10.0.0.1 path=/", "@pages:ip(8)=10.0.0.2 path=/", "@files:header:X-Api-Key(3)=ann path=/") {
+	others := []string{"@pages:ip(9)=10.0.0.11 path=/", "@pages:ip(8)=10.0.1.1 path=/ ip=10.0.0.1", "@login:ip=10.0.0.1", "@files:header:X-Customer(4)=anne path=/ann"}
+	for _, key := range append(others, "@pages:ip(8)=10.0.0.1 path=/", "@pages:ip(8)=10.0.0.2 path=/", "@files:header:X-Customer(3)=ann path=/") {
 		n.request(key, "::1")
 	}
 	for _, key := range []string{"pages:10.0.0.1", "pages:10.0.0.0/29", "files:ann"} {
@@ -200,9 +200,9 @@ func TestSpellingsShareOneOverride(t *testing.T) {
 
 func TestOverridesThatMiss(t *testing.T) {
 	n, ctx := newRulesNode(t), t.Context()
-	n.request("@files:header:X-Api-Key(3)=ann path=/", "::1")
+	n.request("@files:header:X-Customer(3)=ann path=/", "::1")
 	for key, want := range map[string]string{
-		"login:alice": "have the form ip=*", "shop:user=7": "shop,user=*", "files:bob": "path=*", "files:ann": "'@files:header:X-Api-Key(3)=ann path=/'",
+		"login:alice": "have the form ip=*", "shop:user=7": "shop,user=*", "files:bob": "path=*", "files:ann": "'@files:header:X-Customer(3)=ann path=/'",
 		"api:198.51.100.*": "write 198.51.100.0/24",
 	} {
 		n.has(except(ctx, n, key, block), want)
@@ -212,7 +212,7 @@ func TestOverridesThatMiss(t *testing.T) {
 	}
 	n.do("POLICY SET pages 1 1/h SHADOW")
 	for key, want := range map[string]string{
-		"shop:10.0.0.1": "shop,user=* carry no address", "api:header:x-api-key=a": "header:X-Api-Key=*", "login:2001:db8::1": "[]",
+		"shop:10.0.0.1": "shop,user=* carry no address", "api:header:x-customer=a": "header:X-Customer=*", "login:2001:db8::1": "[]",
 		"pages:10.0.0.1": "write @pages:10.0.0.1", "pages:10.0.0.2": "write @pages:10.0.0.2 pages is in shadow mode", "pages:x": "shadow mode", "login:10.0.0.1": "[]", "api:alice": "[]",
 	} {
 		n.ok(except(ctx, n, key, block))
@@ -227,7 +227,7 @@ func TestNamedAddresses(t *testing.T) {
 	n := newRulesNode(t)
 	for _, line := range []string{
 		"POLICY SET 2001 1 1/h", "POLICY SET db 1 1/h", "LIMIT api 10.0.0.1:80", "LIMIT api 010.0.0.1", "THROTTLE login:10.0.0.2 1 1/h",
-		"LIMIT @login ip=2001:db8::/64", "LIMIT api header:X-Api-Key=alice",
+		"LIMIT @login ip=2001:db8::/64", "LIMIT api header:X-Customer=alice",
 	} {
 		n.do(line)
 	}

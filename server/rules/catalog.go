@@ -134,7 +134,7 @@ func (d *descriptorList) eachLimit(path []*descriptor, f func(path []*descriptor
 const maxKeys = 1000
 
 // Keys returns the stored keys under which rules count a caller, for the policy or inline limit called name. caller
-// is an address, or the value of a header, cookie, parameter or descriptor. The value of a secret header may be
+// is an address, or the value of a header, cookie, parameter or descriptor. The value of a hashed part may be
 // given as "(sha256)=" and its hash. Keys with more than one variable part are not returned.
 func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 	s := c.currentRules()
@@ -149,16 +149,20 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		if !r.usesCounterName(string(name)) {
 			continue
 		}
-		for _, parts := range r.keyLayouts() {
+		for _, parts := range r.keyLayouts(string(name)) {
 			switch p := parts[0]; {
 			case len(parts) > 1:
 			case isHash:
-				if p.From == rulekey.Secret {
-					add(append([]byte("header:"+p.Name), caller...))
+				if p.Hashed {
+					add(append([]byte(p.Source()), caller...))
 				}
-			case p.From == rulekey.Secret:
+			case p.Hashed && p.From == "header":
 				if values := rulekey.Spellings(r.Prefix, p.Name, string(caller)); len(values) > 0 {
-					add(rulekey.AppendSecret(nil, p.Name, values[0], true))
+					add(rulekey.AppendSecret(nil, p.Source(), values[0], true))
+				}
+			case p.Hashed:
+				if !isAddress {
+					add([]byte(p.Source() + rulekey.Hash(p.Source(), string(caller))))
 				}
 			case p.From == rulekey.All: // return the shared key only if it is named explicitly, so that blocking one caller does not deny everybody
 				if string(caller) == rulekey.All {
@@ -201,12 +205,12 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 
 // Forms returns the key patterns of the rules that use the policy or inline limit called name: "ip=* path=*" for
 // /check, or "shop,plan=gold,user=*" for Envoy. An address with prefix lengths appears as "ip=*/24/56", and a
-// secret header as "header:X-Api-Key(sha256)=*".
+// hashed part as "header:X-Api-Key(sha256)=*".
 func (c *Catalog) Forms(name []byte) (forms []string) {
 	s := c.currentRules()
 	for i := range s.requests {
 		if r := &s.requests[i]; r.usesCounterName(string(name)) {
-			for _, parts := range r.keyLayouts() {
+			for _, parts := range r.keyLayouts(string(name)) {
 				var texts []string
 				for _, p := range parts {
 					texts = append(texts, r.formatKeyPart(p))
@@ -231,8 +235,8 @@ func (r *Request) formatKeyPart(p Part) string {
 	switch {
 	case p.From == rulekey.All:
 		return rulekey.All
-	case p.From == rulekey.Secret:
-		return rulekey.SecretPart(p.Name) + "=*"
+	case p.Hashed:
+		return rulekey.SecretPart(p.Source()) + "=*"
 	case p.isAddress():
 		return p.String() + "=*" + rulekey.FormatPrefix(r.Prefix)
 	}
@@ -257,12 +261,13 @@ func (r *Request) usesCounterName(name string) bool {
 	return (r.Counter == name && name != "") || slices.Contains(r.Origin.policies, name)
 }
 
-// keyLayouts returns r.Key, followed by r.NoKey if requests can fall back to that key.
-func (r *Request) keyLayouts() [][]Part {
+// keyLayouts returns the rule's key under a policy or counter name, followed by r.NoKey if requests can fall back to
+// that key.
+func (r *Request) keyLayouts(name string) [][]Part {
 	if r.Pass || r.Refuse || !r.mayLackKey() {
-		return [][]Part{r.Key}
+		return [][]Part{r.KeyFor(name)}
 	}
-	return [][]Part{r.Key, r.NoKey}
+	return [][]Part{r.KeyFor(name), r.NoKey}
 }
 
 // mayLackKey reports whether a request can lack a part of the rule's key.

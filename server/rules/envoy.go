@@ -35,6 +35,8 @@ type Envoy struct {
 	representative map[string][]byte // each domain's representative inline limit, keyed by counter name, such as @shop
 
 	pathsByName map[string][]limitPath // paths to limits, by policy or counter name; precomputed because `stint why` queries every policy
+
+	keying keying
 }
 
 // EnvoyLimit is the limit of a descriptor.

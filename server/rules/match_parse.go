@@ -122,7 +122,7 @@ func (f *requestsParser) parseHeaders(p pair, caseSensitive bool) (all []httpmat
 		case slices.ContainsFunc(all, func(other httpmatch.Header) bool { return other.Name == h.Name }):
 			f.errorAt(p.key, "%s is given twice: write its values as one list", quote(h.Name))
 		case h.Name != "Host":
-			f.warnUnmatchableName(p.key, Part{"header", p.key.Value})
+			f.warnUnmatchableName(p.key, Part{From: "header", Name: p.key.Value})
 		case p.value != nil || caseSensitive:
 			f.errorAt(p.key, "Host cannot be matched as a header: write \"host: NAME\"")
 		}

@@ -190,7 +190,7 @@ func (r *Request) cutScope(key []byte) (rest []byte, ok bool) {
 			return nil, false
 		}
 	}
-	return key, slices.ContainsFunc(r.keyLayouts(), func(parts []Part) bool {
+	return key, slices.ContainsFunc(r.keyLayouts(r.Policy), func(parts []Part) bool {
 		rest, ok := key, true
 		for i := 0; ok && i < len(parts); i++ {
 			rest, ok = rulekey.CutPart(rest, parts[i].String(), i == len(parts)-1)

@@ -183,11 +183,11 @@ func TestIdentityOfRules(t *testing.T) {
 }
 
 func TestCatalogKnowsKeysAndLimits(t *testing.T) {
-	c := newSynced(t).sync("{key: header:X-Api-Key, policy: api}, {name: a, limit: fixed-window 3 1d}", `
+	c := newSynced(t).sync("{key: header:X-User, policy: api}, {name: a, limit: fixed-window 3 1d}", `
 {key: plan, value: gold, descriptors: [{key: user, policy: api}]}, {key: user, rate_limit: {unit: day, requests_per_unit: 5}},
 {key: remote_address, rate_limit: {unit: day, requests_per_unit: 7}}`)
 	for ask, want := range map[[2]string][]string{
-		{"api", "alice"}:      {"api:d,plan=gold,user=alice", "api:header:X-Api-Key=alice"},
+		{"api", "alice"}:      {"api:d,plan=gold,user=alice", "api:header:X-User=alice"},
 		{"api", "192.0.2.1"}:  {"api:ip=192.0.2.1"},
 		{"@a", "2001:DB8::1"}: {"@a:ip=2001:db8::/64"},
 		{"@d", "192.0.2.1"}:   {"@d:d,remote_address=192.0.2.1"},

@@ -16,7 +16,8 @@ type Parsed struct {
 	Requests []Request
 	Envoy    *Envoy
 
-	file *fileParser
+	file   *fileParser
+	keying keying
 }
 
 // Parse parses the files of a stored document, without a memory limit. Errors have the same format as in

@@ -58,7 +58,7 @@ func (f *requestsParser) parsePolicySelector(r *Request, n *yaml.Node) {
 			if !isHTTPToken(r.plans.header) {
 				f.errorAt(p.value, "invalid header %s: want a header name, like X-Plan", quote(p.value.Value))
 			}
-			f.warnUnmatchableName(p.value, Part{"header", p.value.Value})
+			f.warnUnmatchableName(p.value, Part{From: "header", Name: p.value.Value})
 		case "map":
 			for _, plan := range f.mappingPairs(p.value, `the header's values with their policies, like "{pro: api@pro}"`) {
 				f.warnUnmatchableHeaderValue(plan.key)

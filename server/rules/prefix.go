@@ -39,11 +39,11 @@ func (f *requestsParser) parseIPPrefix(n *yaml.Node) (prefix caller.Prefix) {
 
 // warnUnusedIPPrefix warns about a prefix that applies to nothing.
 func (f *requestsParser) warnUnusedIPPrefix(r *Request, n *yaml.Node) {
-	if n != nil && !slices.ContainsFunc(slices.Concat(r.keyLayouts()...), Part.isAddress) {
+	if n != nil && !slices.ContainsFunc(slices.Concat(r.keyLayouts(r.Policy)...), Part.isAddress) {
 		f.warnAt(n, "prefix has no effect, because the rule's key has no IP address: add ip to its key, or a header with a name like X-Real-Ip")
 	}
 }
 
 func (p Part) isAddress() bool {
-	return p.From == "ip" || (rulekey.FromHeader(p.From) && rulekey.NamesAddress(p.Name))
+	return p.From == "ip" || (p.From == "header" && rulekey.NamesAddress(p.Name))
 }

@@ -13,8 +13,6 @@ import (
 	"github.com/stint-dev/stint/server/internal/httpmatch"
 	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/memlimit"
-	"github.com/stint-dev/stint/server/internal/revision"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // maxRules is the largest number of rules in a file.
@@ -64,26 +62,13 @@ type Request struct {
 	Fail     policy.FailMode
 	Shadow   bool // count requests, but never deny them
 
-	plans      *policySelector // nil: Policy applies to all requests
-	costHeader string          // CostFrom in canonical form; CostFrom stays as written, because Counter is derived from it
+	keysByPolicy map[string][]Part // see KeyFor
+	plans        *policySelector   // nil: Policy applies to all requests
+	costHeader   string            // CostFrom in canonical form; CostFrom stays as written, because Counter is derived from it
 }
 
 // CostsIn returns all values of the header named by r.CostFrom.
 func (r *Request) CostsIn(header http.Header) []string { return header[r.costHeader] }
-
-// Part is a part of a key.
-type Part struct {
-	From string // all, ip, host, method, path, header, secret, cookie, query or param
-	Name string // the name of the header, cookie or parameter
-}
-
-// String returns the part in the syntax of the rules file, such as "header:X-Api-Key".
-func (p Part) String() string {
-	if p.Name == "" {
-		return p.From
-	}
-	return p.From + ":" + p.Name
-}
 
 func decodeRequests(path string, data []byte, budget *memlimit.Budget) ([]Request, *fileParser, error) {
 	f := requestsParser{fileParser: fileParser{name: path, budget: budget}}
@@ -150,7 +135,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 	var match matchText
 	var key, except []*yaml.Node
 	var prefix *yaml.Node
-	for _, p := range f.mappingPairs(n, "a rule, like \"{key: secret:X-Api-Key, policy: api}\"") {
+	for _, p := range f.mappingPairs(n, "a rule, like \"{key: header:X-Api-Key, policy: api}\"") {
 		switch p.key.Value {
 		case "match":
 			match = f.parseMatch(&r, p.value)
@@ -202,7 +187,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 			if ok && isHTTPToken(r.CostFrom) {
 				r.costHeader = http.CanonicalHeaderKey(r.CostFrom)
 				if r.costHeader != "Content-Length" { // Content-Length works as a cost, because X-Forwarded-Content-Length is read too
-					f.warnUnmatchableName(p.value, Part{"header", r.CostFrom})
+					f.warnUnmatchableName(p.value, Part{From: "header", Name: r.CostFrom})
 				}
 				continue
 			}
@@ -280,52 +265,6 @@ func (f *requestsParser) parseNoKey(r *Request, p pair) {
 	if i := slices.IndexFunc(r.NoKey, func(p Part) bool { return p.Name != "" }); i >= 0 {
 		f.errorAt(p.value, "no-key cannot use %s, which a request may also lack: want %s", quote(r.NoKey[i].String()), want)
 	}
-}
-
-// parseKeyParts reads a key: one part or a list of them.
-func (f *requestsParser) parseKeyParts(key *yaml.Node, values []*yaml.Node, want string) (all []Part) {
-	for _, v := range values {
-		from, name, named := strings.Cut(v.Value, ":")
-		switch from {
-		case "ip", "host", "method", "path", rulekey.All:
-			named = !named
-		case "header", rulekey.Secret, "cookie":
-			named = named && isHTTPToken(name)
-		case "query", "param":
-			named = named && parameterName.MatchString(name)
-		default:
-			named = false
-		}
-		if !named {
-			f.errorAt(v, "unknown %s %s: want %s", key.Value, quote(v.Value), want)
-		}
-		if from == rulekey.All {
-			f.level = max(f.level, revision.SyntaxLevel)
-			if len(values) > 1 {
-				f.errorAt(v, "the key 'all' counts every request together, so it cannot be combined with other parts: remove it, or write \"%s: all\"", key.Value)
-			}
-		}
-		if from == rulekey.Secret {
-			f.level = max(f.level, revision.SecretsLevel)
-		}
-		if rulekey.FromHeader(from) {
-			name = f.parseKeyHeader(v, name)
-		} else {
-			f.warnUnmatchableName(v, Part{from, name})
-		}
-		all = append(all, Part{from, name})
-	}
-	return all
-}
-
-// parseKeyHeader returns the canonical name of a header in a key, and warns if the header is unsuitable.
-func (f *requestsParser) parseKeyHeader(n *yaml.Node, written string) string {
-	f.warnUnmatchableName(n, Part{"header", written})
-	name := http.CanonicalHeaderKey(written)
-	if name == "X-Forwarded-For" || name == "Forwarded" {
-		f.warnAt(n, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
-	}
-	return name
 }
 
 // scalarList returns the elements of a list, or a single value.

@@ -43,11 +43,11 @@ func TestParseRequests(t *testing.T) {
 	want := []Request{
 		{
 			Name: "writes", Host: "api.example.com", Path: "/v1/*", Methods: []string{"POST", "PUT"}, Header: "X-Beta",
-			Key: []Part{{"header", "X-Api-Key"}, {"path", ""}}, NoKey: []Part{{"ip", ""}, {"host", ""}},
+			Key: []Part{{From: "header", Name: "X-Api-Key", Hashed: true}, {From: "path"}}, NoKey: []Part{{From: "ip"}, {From: "host"}},
 			Policy: "api", Cost: 1, CostFrom: "X-Cost", costHeader: "X-Cost", Fail: policy.FailOpen,
 		},
 		{Name: "token-bucket", Key: ip, NoKey: ip, Policy: "token-bucket:3:3/m", Counter: "@token-bucket-75868861", Cost: 2, Shadow: true},
-		{Name: "day", Path: "/a", Methods: []string{"GET"}, Key: []Part{{"cookie", "sid"}}, NoKey: ip, Refuse: true, Policy: "day", Cost: 1},
+		{Name: "day", Path: "/a", Methods: []string{"GET"}, Key: []Part{{From: "cookie", Name: "sid", Hashed: true}}, NoKey: ip, Refuse: true, Policy: "day", Cost: 1},
 		{Name: "day", Key: ip, NoKey: ip, Pass: true, Policy: "day", Cost: 1},
 	}
 	for i, line := range []int{3, 10, 13, 14} {
@@ -74,7 +74,7 @@ func TestRequestErrors(t *testing.T) {
 		{"rule: []", "f:1:1: unknown key 'rule': want rules"},
 		{"rules: {policy: a}", `f:1:8: want a list of rules, like "- policy: api"`},
 		{"rules: &a []", "f:1:8: anchors are not supported: remove '&a'"},
-		{"rules:\n- api", `f:2:3: want a rule, like "{key: secret:X-Api-Key, policy: api}"`},
+		{"rules:\n- api", `f:2:3: want a rule, like "{key: header:X-Api-Key, policy: api}"`},
 		{"rules:\n- {key: ip}", `f:2:3: the rule has no limit: want "policy: NAME", or a limit like "limit: token-bucket 20 100/m"`},
 		{"rules:\n- {policy: a, polcy: b}", "f:2:15: unknown key 'polcy': want name, match, except, key, no-key, prefix, policy, limit, cost, fail or shadow"},
 		{"rules:\n- {policy: a, limit: token-bucket 1 1}", "f:2:15: a rule cannot have both policy and limit"},

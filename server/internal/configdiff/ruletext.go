@@ -84,6 +84,7 @@ func describeRule(q *rules.Request) *rule {
 	r.canonical = r.display
 	r.canonical[partMatch] = "match " + formatCondition(&q.Selector.Match, false, canonicalPatternText)
 	r.canonical[partExcept] = "except " + formatExclusions(q, canonicalPatternText)
+	r.canonical[partKey] = "key " + canonicalKeyText(q.Key)
 	r.canonical[partLimit] = cmp.Or(canonicalLimit, limit)
 	return r
 }
@@ -143,7 +144,7 @@ func (r *rule) effectiveIPPrefix() caller.Prefix {
 
 func hasAddress(key []rules.Part) bool {
 	return slices.ContainsFunc(key, func(p rules.Part) bool {
-		return p.From == "ip" || (rulekey.FromHeader(p.From) && rulekey.NamesAddress(p.Name))
+		return p.From == "ip" || (p.From == "header" && rulekey.NamesAddress(p.Name))
 	})
 }
 
@@ -153,6 +154,15 @@ func keyText(key []rules.Part) string {
 		all[i] = p.String()
 	}
 	return strings.Join(all, ",")
+}
+
+// canonicalKeyText formats a key with "secret:" before every hashed part, whether or not the file says so.
+func canonicalKeyText(key []rules.Part) string {
+	key = slices.Clone(key)
+	for i := range key {
+		key[i].Secret = key[i].Hashed
+	}
+	return keyText(key)
 }
 
 // globText formats a pattern as it was written, except for letter case.

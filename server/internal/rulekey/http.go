@@ -45,9 +45,6 @@ func appendHash(key []byte, value string) []byte {
 	return hex.AppendEncode(append(key, hashMarker+"="...), sum[:])
 }
 
-// FromHeader reports whether a kind of part, such as "header" or "cookie", has the value of a whole header.
-func FromHeader(kind string) bool { return kind == "header" || kind == Secret }
-
 // FromURI reports whether a part, such as query:user, is a parameter of the query or the path.
 func FromURI(part string) bool {
 	return strings.HasPrefix(part, "query:") || strings.HasPrefix(part, "param:")

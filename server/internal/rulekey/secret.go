@@ -2,41 +2,55 @@ package rulekey
 
 import (
 	"crypto/sha256"
+	"slices"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// Secret is the kind of a part such as secret:X-Api-Key. Its key is the one that AppendPart writes for a long value
-// of that header, whatever the value's length.
-const Secret = "secret"
+// credentialWords mark the name of a credential. Which keys are hashed depends on them, so a new word would need a
+// format level.
+var credentialWords = []string{"authorization", "apikey", "token", "secret", "password", "session"}
 
-// AppendSecret is like AppendPart for the canonical value of a header, but always hashes the value.
-func AppendSecret(key []byte, header, value string, last bool) []byte {
-	key = append(append(key, "header:"...), header...)
-	key = appendHash(key, value)
+// NamesCredential reports whether the name of a header, parameter or descriptor entry contains one of
+// credentialWords. It ignores case and punctuation, so X-Api-Key and accessToken both match.
+func NamesCredential(name string) bool {
+	letters := strings.Map(func(c rune) rune {
+		if c < 'a' || c > 'z' {
+			return -1
+		}
+		return c
+	}, strings.ToLower(name))
+	return slices.ContainsFunc(credentialWords, func(word string) bool { return strings.Contains(letters, word) })
+}
+
+// AppendSecret is like AppendPart, but hashes the value whatever its length. value must be in canonical form.
+func AppendSecret(key []byte, part, value string, last bool) []byte {
+	key = appendHash(append(key, part...), value)
 	if !last {
 		key = append(key, ' ')
 	}
 	return key
 }
 
-// SecretPart returns the text before the "=" of a secret header in keys and in RULES FORMS, such as
-// "header:X-Api-Key(sha256)".
-func SecretPart(header string) string { return "header:" + header + hashMarker }
+// SecretPart returns the text before the "=" of a hashed part in keys and in RULES FORMS, such as
+// "header:X-Api-Key(sha256)" for "header:X-Api-Key".
+func SecretPart(part string) string { return part + hashMarker }
 
-// SecretHeader returns the header's name in a result of SecretPart. ok is false for any other part.
-func SecretHeader(part string) (header string, ok bool) {
-	header, isHeader := strings.CutPrefix(part, "header:")
-	header, isHashed := strings.CutSuffix(header, hashMarker)
-	return header, isHeader && isHashed
-}
+// CutSecret is the inverse of SecretPart. isHashed is false for any other text, which is returned unchanged.
+func CutSecret(text string) (part string, isHashed bool) { return strings.CutSuffix(text, hashMarker) }
 
-// Hash returns the text that stands for a secret value of a header in keys: "(sha256)=" and 64 digits. Operators'
-// commands send that text in place of the value.
-func Hash(header, value string) string {
-	canonical := caller.Prefix{}.AppendValue(nil, header, value)
-	return string(appendHash(nil, string(canonical)))
+// Hash returns the text that follows a hashed part in keys: "(sha256)=" and 64 digits. part is like "header:X-Api-Key"
+// or "query:token", or is the key of a descriptor entry. value is as a caller sends it. Operators' commands send the
+// result in place of the value.
+func Hash(part, value string) string {
+	switch {
+	case FromURI(part):
+		value = Value(part, value)
+	case !strings.HasPrefix(part, "cookie:"):
+		value = string(caller.Prefix{}.AppendValue(nil, strings.TrimPrefix(part, "header:"), value))
+	}
+	return string(appendHash(nil, value))
 }
 
 // IsHash reports whether text is a result of Hash.
