@@ -58,7 +58,7 @@ descriptors:
 		{"names|policies", 1, "names:2:3: there is no policy 'apo'"},
 		{"names|policies", 1, "names:3:3: the policy 'jobs' limits concurrency"},
 		{"envoy|thousand", 1, "a.yaml:3:3: there is no policy 'api'"},
-		{"thousand", 1, "warning: thousand:1:"},
+		{"thousand", 1, "error: thousand:1:"},
 		{"decade", 1, "warning: decade:1:38: a fixed-window of 3650d is aligned to 1970"},
 		{"quarter", 1, "a sliding-window of 90d is aligned to 1970"},
 		{"year", 0, "ok: year"}, // a unit of envoyproxy/ratelimit, with its meaning
@@ -108,7 +108,7 @@ descriptors:
 func TestCheckAsAHook(t *testing.T) {
 	t.Chdir(t.TempDir())
 	files := map[string]string{
-		"policies": "policies: {api: {capacity: 1, rate: 1.000/h}}", "rules": "rules: [{policy: api}]", "envoy": "domain: d\ndescriptors: [{key: a, policy: api}]",
+		"policies": "policies: {api: {fixed-window: {limit: 1, period: 90d}}}", "rules": "rules: [{policy: api}]", "envoy": "domain: d\ndescriptors: [{key: a, policy: api}]",
 		"junk": "[", "blank": "\n", "default-user": "user default on nopass ~* +@all", "config": "",
 	}
 	for name, text := range files {

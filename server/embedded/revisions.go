@@ -69,14 +69,15 @@ func (s *Server) loadConfigFiles() error {
 }
 
 // checkFirstFiles returns an error if the files cannot be the first configuration of a new server or cluster,
-// because they have an ambiguous rate. A cluster node learns only when it would bootstrap that no stored state exists.
+// because they have a rules.Defect. A cluster node learns only when it would bootstrap that no stored state exists.
 func (s *Server) checkFirstFiles() error {
+	find := rules.FindPolicies(s.loadedFile(revision.Policies), nil)
 	for _, k := range revision.Kinds {
 		own := s.loadedFile(k)
 		if own == nil {
 			continue
 		}
-		if err := own.CheckNewRates(nil, nil); err != nil {
+		if err := own.CheckNew(rules.InForce{}, find); err != nil {
 			return optionErrorf(string(k), "%v", err)
 		}
 	}

@@ -64,7 +64,7 @@ func TestOnlyComputedRatesNeedTheSyntaxLevel(t *testing.T) {
 }
 
 func TestGroupedRateWarns(t *testing.T) {
-	const want = ": ambiguous rate '1.000/h': write 1000/h or 1/h; a server rejects it, unless it is already in force as the latter]"
+	const want = ": ambiguous rate '1.000/h': write 1000/h or 1/h]"
 	_, r, err := decodeRequests("f", []byte("rules:\n- limit: 20 1.000/h"), nil)
 	if err != nil || fmt.Sprint(r.warnings) != "[f:2:10"+want {
 		t.Errorf("rules: %+v, %v", r, err)

@@ -86,7 +86,7 @@ func (l *Live[T]) loadLocalFile(a watch.Attempt) error {
 	}
 	managed := l.view != nil && l.view.State().Manages(l.kind) // if so, the leader checks the file when it adopts it
 	if last := l.Loaded(); last != nil && !managed {
-		if err := p.CheckNewRates(nil, last); err != nil {
+		if err := p.CheckNew(InForce{Rules: last}, nil); err != nil {
 			return err
 		}
 	}

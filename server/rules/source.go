@@ -179,7 +179,7 @@ const (
 // local file always wins.
 func (s *Source) applyPolicies(tx *engine.Tx, force bool) error {
 	f, used := s.file.Load(), tx.PolicyFile()
-	if err := f.parsed.CheckNewRates(tx.PolicySet(), nil); err != nil {
+	if err := f.parsed.CheckNew(InForce{Policies: tx.PolicySet()}, nil); err != nil {
 		s.failing.Store(true)
 		return err
 	}

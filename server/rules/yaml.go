@@ -76,9 +76,8 @@ type fileParser struct {
 
 	warnings []Warning
 	warned   map[Warning]bool
+	defects  []Defect
 	origins  []*Origin
-
-	ambiguous []ambiguousRate
 
 	texts  []revision.File // the files parsed so far
 	digest [sha256.Size]byte

@@ -46,7 +46,7 @@ type checkCommand struct {
 	ForwardedHeader string   `name:"forwarded-header" help:"As for the server. Default: that in the config file, or x-forwarded." placeholder:"x-forwarded|forwarded"`
 	Descriptor      []string `whole:"" help:"Show the limit and key for this Envoy descriptor. Repeat it for several in one request. Write a comma in a value as %2C, and % as %25." placeholder:"DOMAIN,KEY=VALUE,…"`
 
-	AllowWarnings       bool `help:"Show warnings, but exit with 0 if a server would start."`
+	AllowWarnings       bool `help:"Show warnings, but exit with 0 if a new server would start."`
 	AllowMissingSecrets bool `help:"Skip the password, token, ACL, certificate and key files that the options name, if they do not exist."`
 
 	JSON bool `name:"json" help:"Write one JSON object."`
@@ -115,6 +115,7 @@ func (c *checkCommand) run(p *cli.Process) (int, error) {
 		}
 	}
 	for _, f := range r.Files {
+		f.reportDefects(func(name string) *policy.Policy { return r.policies[name] })
 		r.OK = r.OK && len(f.Errors)+len(r.Unmatched) == 0 && (c.AllowWarnings || len(f.Warnings) == 0)
 	}
 	if c.JSON {

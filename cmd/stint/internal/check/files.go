@@ -43,6 +43,7 @@ type checkedFile struct {
 	Unverified []string       `json:"unverified_policies,omitempty"` // policies that the rules refer to, if no policies file is given
 	Missing    []string       `json:"missing_secrets,omitempty"`     // paths that --allow-missing-secrets has skipped
 
+	document *rules.Parsed // nil for other kinds than policies and rules, and after an error
 	policies *rules.Policies
 	requests *rules.Live[[]rules.Request]
 	envoy    *rules.Live[*rules.Envoy]
@@ -67,6 +68,21 @@ func (f *checkedFile) addWarnings(all ...rules.Warning) {
 	}
 }
 
+// reportDefects turns the file's defects from warnings into errors. Without a server, every rule counts as new.
+func (f *checkedFile) reportDefects(find rules.PolicyFinder) {
+	if f.document == nil {
+		return
+	}
+	reported := map[checkWarning]bool{}
+	for _, d := range f.document.Defects(find) {
+		if !reported[checkWarning(d.Warning)] {
+			reported[checkWarning(d.Warning)] = true
+			f.Errors = append(f.Errors, d.String())
+		}
+	}
+	f.Warnings = slices.DeleteFunc(f.Warnings, func(w checkWarning) bool { return reported[w] })
+}
+
 // addFile adds a file to the report, unless it is already there.
 func (r *checkReport) addFile(kind, path string, err error) {
 	same := func(f *checkedFile) bool { return f.Kind == kind && filepath.Clean(f.Path) == filepath.Clean(path) }
@@ -77,7 +93,7 @@ func (r *checkReport) addFile(kind, path string, err error) {
 	}
 }
 
-// allFilesValid reports whether a server would start with the files.
+// allFilesValid reports whether all files have loaded.
 func (r *checkReport) allFilesValid() bool {
 	return !slices.ContainsFunc(r.Files, func(f *checkedFile) bool { return len(f.Errors) > 0 })
 }
@@ -112,20 +128,25 @@ func (c *checkCommand) loadFiles(p *cli.Process, r *checkReport) {
 				err = errors.New(strings.TrimPrefix(err.Error(), "--aclfile: "))
 			}
 		case kindPolicies:
-			f.policies, err = rules.ReadPolicies(f.Path)
+			var source *rules.Source
+			source, err = rules.Open(f.Path, true, quiet)
 			if err == nil {
+				f.document = source.Loaded()
+				f.policies = f.document.Policies
 				f.Count = len(f.policies.All)
 				f.addWarnings(f.policies.Warnings...)
 			}
 		case kindRules:
 			f.requests, err = rules.OpenRequests(f.Path, quiet)
 			if err == nil {
+				f.document = f.requests.Loaded()
 				f.Count = len(f.requests.Origins())
 				f.addWarnings(f.requests.Warnings()...)
 			}
 		case kindEnvoy:
 			f.envoy, err = rules.OpenEnvoy(f.Path, quiet)
 			if err == nil {
+				f.document = f.envoy.Loaded()
 				f.Count = len(f.envoy.Origins())
 				f.addWarnings(f.envoy.Warnings()...)
 			}

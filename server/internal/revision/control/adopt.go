@@ -219,7 +219,7 @@ func (c *Controller) commitFiles(e *edit, pending map[revision.Kind]string, pars
 		if e.Current.Number == 0 && p.Kind != revision.Policies {
 			continue
 		}
-		if err := c.checkNewRates(p, e.State, e.set); err != nil {
+		if err := c.checkNewDefects(p, parsed[revision.Policies], e.State, e.set); err != nil {
 			return nil, err
 		}
 	}

@@ -45,7 +45,7 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 			return nil, fmt.Errorf("cannot remove %s, because they come from each node's own file and not from a revision: remove the option --%[1]s from the nodes", k)
 		}
 		if next != nil && !q.Rollback {
-			if err := c.checkNewRates(next, s, set); err != nil {
+			if err := c.checkNewDefects(next, given[revision.Policies], s, set); err != nil {
 				return nil, err
 			}
 			if err := p.checkNotTruncated(c.activeDocument(k, s), next.Document); err != nil {
@@ -92,13 +92,14 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 	return p, nil
 }
 
-// checkNewRates returns an error if a document has an ambiguous rate that the current revision and set lack.
-func (c *Controller) checkNewRates(next *rules.Parsed, s *revision.State, set *policy.Set) error {
-	var inForce *rules.Parsed
+// checkNewDefects returns an error if next has a defect that the current revision and set lack. policies is the
+// policies document of the same change, or nil.
+func (c *Controller) checkNewDefects(next, policies *rules.Parsed, s *revision.State, set *policy.Set) error {
+	old := rules.InForce{Policies: set}
 	if s.Current.Documents[next.Kind].ID != "" { // otherwise the rules in use are this node's file, which may be next itself
-		inForce = c.o.Rules.InUse(next.Kind)
+		old.Rules = c.o.Rules.InUse(next.Kind)
 	}
-	return next.CheckNewRates(set, inForce)
+	return next.CheckNew(old, rules.FindPolicies(policies, set))
 }
 
 // addDocumentWarnings adds the warnings for the new document of kind k. next is nil if the change removes the
