@@ -70,10 +70,10 @@ func TestHandlerOnAnotherServer(t *testing.T) {
 			}
 
 			// These come from loopback without a forwarding header, as they do through a sidecar.
-			for _, link := range []string{"api/top", "api/keys", "api/key?key=k"} {
-				visit(link, "", "", 403)
+			visit("api/top", "", "", 403)
+			for _, link := range []string{"api/keys", "api/inspect", "api/key"} {
+				visit(link, "", `{"key":"k","part":"k","action":"reset"}`, 403)
 			}
-			visit("api/key", "", `{"key":"k","action":"reset"}`, 403)
 			node.Password.Set([]byte("secret"))
 			visit("api/top", "", "", 401)
 			visit("api/top", "secret", "", 200)

@@ -154,9 +154,9 @@ func TestUsersAreLimitedOnEveryRoute(t *testing.T) {
 	before := root.send(state)
 	for _, route := range routes {
 		for _, user := range []string{"", "stranger", "guest", "nobody", "app", "narrow", "tenant"} {
-			for _, query := range []string{"", "?part=ann", "?part=bob", "?key=ann", "?key=hidden:bob"} {
-				if _, body := visit(s, user, route+query, ""); strings.Contains(body, "hidden:") {
-					t.Errorf("%s sees in %s: %.300s", user, route+query, body)
+			for _, request := range []string{"", `{"part":"ann"}`, `{"part":"bob"}`, `{"key":"ann"}`, `{"key":"hidden:bob"}`} {
+				if _, body := visit(s, user, route, request); strings.Contains(body, "hidden:") {
+					t.Errorf("%s sees in %s %s: %.300s", user, route, request, body)
 				}
 			}
 			visit(s, user, route, `{"key":"hidden:ann","action":"reset"}`)
@@ -170,12 +170,16 @@ func TestUsersAreLimitedOnEveryRoute(t *testing.T) {
 	if after := root.send(state); after != before {
 		t.Errorf("the state was %s, and is %s", before, after)
 	}
-	for _, tc := range []struct{ user, path, want string }{
-		{"viewer", "/api/key?key=hidden:ann", `"read_only":true`}, {"viewer", "/api/top", "hidden:ann"}, {"viewer", "/api/keys?part=ann", "hidden:ann"},
-		{"narrow", "/api/key?key=api:ann", `"allowed":false`}, {"narrow", "/api/top", "api:ann"}, {"narrow", "/api/keys?part=ann", "api:ann"},
-		{"", "/api/status", `"password":true,"users":true`},
+	for _, tc := range []struct{ user, path, request, want string }{
+		{"viewer", "/api/inspect", `{"key":"hidden:ann"}`, `"read_only":true`},
+		{"viewer", "/api/top", "", "hidden:ann"},
+		{"viewer", "/api/keys", `{"part":"ann"}`, "hidden:ann"},
+		{"narrow", "/api/inspect", `{"key":"api:ann"}`, `"allowed":false`},
+		{"narrow", "/api/top", "", "api:ann"},
+		{"narrow", "/api/keys", `{"part":"ann"}`, "api:ann"},
+		{"", "/api/status", "", `"password":true,"users":true`},
 	} {
-		if code, body := visit(s, tc.user, tc.path, ""); code != 200 || !strings.Contains(body, tc.want) {
+		if code, body := visit(s, tc.user, tc.path, tc.request); code != 200 || !strings.Contains(body, tc.want) {
 			t.Errorf("%s, %s: %d %.300s", tc.user, tc.path, code, body)
 		}
 	}

@@ -24,20 +24,26 @@ type visitor struct {
 	password string
 }
 
-// authenticate identifies the user behind r, and applies CSRF checks to a POST. The ACL still checks each of the
-// user's commands. If ok is false, an error response has been written.
-func (a *accessControl) authenticate(w http.ResponseWriter, r *http.Request, mounted bool) (v visitor, ok bool) {
-	if r.Method == http.MethodPost {
-		// CSRF protection: a cross-site page can send neither this content type nor our origin.
-		if kind, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";"); strings.TrimSpace(kind) != "application/json" {
-			writeError(w, http.StatusUnsupportedMediaType, "A change needs the header Content-Type: application/json.")
-			return v, false
-		}
-		if a.origin.Check(r) != nil {
-			writeError(w, http.StatusForbidden, "Cross-origin requests may not change keys.")
-			return v, false
-		}
+// allowPost applies CSRF checks to a POST. If they fail, it writes an error response.
+func (a *accessControl) allowPost(w http.ResponseWriter, r *http.Request) bool {
+	// A cross-site page cannot send this content type without a CORS preflight, which always fails.
+	if kind, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";"); strings.TrimSpace(kind) != "application/json" {
+		writeError(w, http.StatusUnsupportedMediaType, "A POST needs the header Content-Type: application/json.")
+		return false
 	}
+	// Over plain HTTP, browsers omit Sec-Fetch-Site, and the check compares Origin with Host. That fails behind a proxy
+	// that rewrites Host, so only a change has to pass it.
+	checksOrigin := r.URL.Path == "/api/key" || r.Header.Get("Sec-Fetch-Site") != ""
+	if checksOrigin && a.origin.Check(r) != nil {
+		writeError(w, http.StatusForbidden, "Cross-origin requests may not view or change keys.")
+		return false
+	}
+	return true
+}
+
+// authenticate identifies the user behind r. The ACL still checks each of the user's commands. If ok is false, an
+// error response has been written.
+func (a *accessControl) authenticate(w http.ResponseWriter, r *http.Request, mounted bool) (v visitor, ok bool) {
 	users := a.node.Users
 	name, password, given := parseCredentials(r)
 	switch set := users.Current(); {

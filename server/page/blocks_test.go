@@ -14,12 +14,12 @@ func (x *tester) click(key, action string) int {
 func TestOnlyUnblockEndsABlock(t *testing.T) {
 	x := newTester(t)
 	x.do("POLICY SET q calendar-window 10 month\nLIMIT q acme 10\nOVERRIDE SET q acme BLOCK")
-	for _, a := range get[keyView](x, "/api/key?key=q:acme").Actions {
+	for _, a := range x.inspect("q:acme").Actions {
 		if a.Label == "Unblock" || a.Label == "Unblock and reset" {
 			continue
 		}
 		x.click("q:acme", a.ID)
-		if k := get[keyView](x, "/api/key?key=q:acme"); k.Reason != "blocked" {
+		if k := x.inspect("q:acme"); k.Reason != "blocked" {
 			t.Fatalf("%s has lifted the block", a.Label)
 		}
 	}
@@ -30,7 +30,7 @@ func TestASecondClickOnUnblockResetsNothing(t *testing.T) {
 	x.do("POLICY SET api fixed-window 10 1d BAN 1 1m 1h\nLIMIT api acme 10\nLIMIT api acme")
 	for _, want := range []int{http.StatusOK, http.StatusBadRequest} {
 		code := x.click("api:acme", "unblock")
-		if k := get[keyView](x, "/api/key?key=api:acme"); code != want || k.Reason != "quota" {
+		if k := x.inspect("api:acme"); code != want || k.Reason != "quota" {
 			t.Errorf("status %d, want %d: %s", code, want, k.Why)
 		}
 	}
@@ -40,9 +40,9 @@ func TestTheBlockOfAnIPv6Address(t *testing.T) {
 	for key, neighbour := range map[string]string{"login:2001:db8::1": "blocked", "login:2001:db8::1/128": "ok"} {
 		x := newTester(t)
 		x.do("POLICY SET login 9 1/h")
-		x.click(get[keyView](x, "/api/key?key="+key).Key.Key, "block")
+		x.click(x.inspect(key).Key.Key, "block")
 		for address, want := range map[string]string{"2001:db8::1": "blocked", "2001:db8::2": neighbour} {
-			if k := get[keyView](x, "/api/key?key=login:"+address); k.Reason != want {
+			if k := x.inspect("login:" + address); k.Reason != want {
 				t.Errorf("after a block of %s: %s is %s, want %s", key, address, k.Reason, want)
 			}
 		}

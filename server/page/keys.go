@@ -15,20 +15,15 @@ import (
 	"github.com/stint-dev/stint/server/operate"
 )
 
-// maxBody is the maximum size of a request body, in bytes. A key has up to 4 KiB, and escaping expands each byte to
-// at most four characters.
-const maxBody = 32 << 10
-
-// serveKeys serves /api/top, /api/keys and /api/key to an authenticated visitor.
+// serveKeys serves /api/top, /api/keys, /api/inspect and /api/key to an authenticated visitor.
 func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 	server := operate.Node{Server: p.node, Addr: r.RemoteAddr, Password: who.password}
 	if who.Name != acl.Default {
 		server.User = who.Name
 	}
-	query := r.URL.Query()
 	var v any
 	var err error
-	server.DB, err = strconv.Atoi(cmp.Or(query.Get("db"), "0"))
+	server.DB, err = strconv.Atoi(cmp.Or(r.URL.Query().Get("db"), "0"))
 	if err != nil {
 		writeError(w, http.StatusBadRequest, "The database must be a number.")
 		return
@@ -42,19 +37,11 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 		p.top.serve(w, func() (any, error) { return operate.TopWithCounts(r.Context(), server) })
 		return
 	case r.URL.Path == "/api/keys":
-		if !p.work.runExclusive(r, func() { v, err = operate.Search(r.Context(), server, query.Get("part"), query.Get("from")) }) {
-			return
-		}
-	case r.Method == http.MethodPost:
-		v, err = p.handleKeyAction(w, r, server, who)
+		v, err = p.handleSearch(w, r, server)
+	case r.URL.Path == "/api/inspect":
+		v, err = p.handleInspect(w, r, server, who)
 	default:
-		var k *operate.Key
-		if k, err = operate.Look(r.Context(), server, query.Get("key")); err == nil {
-			p.setKeyShard(k)
-			addDBFlagToActions(k, server.DB)
-			p.addKeyDiagnostics(r.Context(), k, server, who)
-			v = p.newKeyView(k, who)
-		}
+		v, err = p.handleKeyAction(w, r, server, who)
 	}
 	if replyErr := operate.Error(""); errors.As(err, &replyErr) && strings.HasPrefix(string(replyErr), "NOPERM") {
 		body, _ := json.Marshal(map[string]any{"error": err.Error(), "denied": true})
@@ -82,6 +69,27 @@ type keyView struct {
 	*operate.Key
 	ReadOnly bool   `json:"read_only,omitempty"`
 	Said     string `json:"said,omitempty"` // the result message of a grant
+}
+
+// handleInspect returns the key that the request body names.
+func (p *Page) handleInspect(w http.ResponseWriter, r *http.Request, server operate.Node, who visitor) (*keyView, error) {
+	var request struct{ Key string }
+	if err := readJSON(w, r, &request); err != nil {
+		return nil, err
+	}
+	k, err := lookUpCaller(r.Context(), server, request.Key)
+	if err != nil {
+		return nil, err
+	}
+	p.setKeyShard(k)
+	addDBFlagToActions(k, server.DB)
+	p.addKeyDiagnostics(r.Context(), k, server, who)
+	return p.newKeyView(k, who), nil
+}
+
+// lookUpCaller resolves a name as the CLI does, and returns the report on its key.
+func lookUpCaller(ctx context.Context, server operate.Node, name string) (*operate.Key, error) {
+	return operate.Look(ctx, server, name)
 }
 
 // addKeyDiagnostics adds hints about unknown tiers, recent revisions and usage in other databases. It skips any
@@ -134,10 +142,10 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 		Keep        bool    // for a grant: keep the units until they are spent
 		Exception   *string // the overrides that the user saw, one per line, to detect concurrent changes
 	}
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&change); err != nil {
-		return nil, errors.New(`the body must be {"key": …, "action": …}`)
+	if err := readJSON(w, r, &change); err != nil {
+		return nil, err
 	}
-	attrs := []any{"key", change.Key, "action", change.Action, "from", r.RemoteAddr}
+	attrs := []any{"from", r.RemoteAddr}
 	if change.Limit != "" {
 		attrs = append(attrs, "limit", change.Limit, "for", change.For)
 	}
@@ -148,7 +156,7 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 		attrs = append(attrs, "forwarded_for", via) // untrusted: any client can set this header
 	}
 	ctx := context.WithoutCancel(r.Context()) // a change has several steps, and must finish even if the client disconnects
-	k, err := operate.Look(ctx, server, change.Key)
+	k, err := lookUpCaller(ctx, server, change.Key)
 	message := ""
 	switch {
 	case err != nil:
@@ -162,10 +170,13 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 		err = k.Act(ctx, server, change.Action)
 	}
 	if err != nil {
-		p.log.Warn("failed to change a key from the admin UI", append(attrs, "error", err)...)
+		if k != nil && k.Known() { // any other key is only what the operator has typed, and errors repeat it
+			attrs = append(attrs, "key", k.Key, "action", change.Action, "error", err)
+		}
+		p.log.Warn("failed to change a key from the admin UI", attrs...)
 		return nil, err
 	}
-	p.log.Info("a key was changed from the admin UI", attrs...)
+	p.log.Info("a key was changed from the admin UI", append([]any{"key", k.Key, "action", change.Action}, attrs...)...)
 	p.top.invalidate()
 	forgot := k.Forgot
 	k, err = operate.Look(ctx, server, change.Key)

@@ -26,7 +26,7 @@ func TestARaiseFollowsAnEdit(t *testing.T) {
 		limit   int64
 		preview string
 	}{"api:acme": {2000, "20,000"}, "api:10.0.0.1": {600, "6,000"}} {
-		k := get[operate.Key](x, "/api/key?key="+key)
+		k := x.inspect(key)
 		raise := k.Actions[slices.IndexFunc(k.Actions, func(a operate.Action) bool { return a.ID == "raise" })]
 		if k.Limit != want.limit || !strings.Contains(raise.Effect, want.preview) {
 			t.Errorf("%s has the limit %d and the preview %q, want %+v", key, k.Limit, raise.Effect, want)

@@ -6,14 +6,19 @@
 //
 // The package keeps 15 minutes of stats, and queries the server for everything else. It reads and changes keys
 // through package operate.
+//
+// What an operator types may be a credential, and proxies log URLs. So a search text or a key travels only in the
+// body of a POST, even for a read.
 package page
 
 import (
 	"embed"
 	"encoding/json"
+	"errors"
 	"io/fs"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -124,10 +129,13 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for name, value := range securityHeaders {
 		w.Header().Set(name, value)
 	}
-	get := r.Method == http.MethodGet || r.Method == http.MethodHead
-	if !get && (r.URL.Path != "/api/key" || r.Method != http.MethodPost) {
-		w.Header().Set("Allow", "GET, HEAD")
-		writeError(w, http.StatusMethodNotAllowed, "Only GET and HEAD are served here.")
+	if methods := allowedMethods(r.URL.Path); !slices.Contains(methods, r.Method) {
+		allow := strings.Join(methods, ", ")
+		w.Header().Set("Allow", allow)
+		writeError(w, http.StatusMethodNotAllowed, "This path takes only "+allow+". If the admin UI shows this message, reload it.")
+		return
+	}
+	if r.Method == http.MethodPost && !p.access.allowPost(w, r) {
 		return
 	}
 	switch r.URL.Path {
@@ -138,10 +146,7 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "/api/status":
 		p.status.serve(w, func() (any, error) { return p.currentStatus(), nil })
 	case "/api/policies":
-		var body []byte
-		if p.work.runExclusive(r, func() { body, _ = json.Marshal(p.listPolicies(r.URL.Query())) }) {
-			writeJSONBody(w, http.StatusOK, body)
-		}
+		p.servePolicies(w, r)
 	case "/api/rules":
 		var list *ruleList
 		if p.work.runExclusive(r, func() { list = p.listRules(r.URL.Query()) }) {
@@ -151,13 +156,39 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if who, ok := p.access.authenticate(w, r, p.Mounted); ok {
 			writeJSON(w, p.readRevisionDetails(who))
 		}
-	case "/api/top", "/api/keys", "/api/key":
+	case "/api/top", "/api/keys", "/api/inspect", "/api/key":
 		if who, ok := p.access.authenticate(w, r, p.Mounted); ok {
 			p.serveKeys(w, r, who)
 		}
 	default:
 		writeError(w, http.StatusNotFound, "There is no such path.")
 	}
+}
+
+// allowedMethods returns the HTTP methods that a path takes.
+func allowedMethods(path string) []string {
+	switch path {
+	case "/api/keys", "/api/inspect", "/api/key":
+		return []string{http.MethodPost}
+	case "/api/policies":
+		return []string{http.MethodGet, http.MethodHead, http.MethodPost}
+	}
+	return []string{http.MethodGet, http.MethodHead}
+}
+
+// maxBody is the maximum size of a request body, in bytes. A key has up to 4 KiB, and escaping expands each byte to
+// at most four characters.
+const maxBody = 32 << 10
+
+// errBody replaces the errors of the JSON decoder, which can quote the body.
+var errBody = errors.New("the body must be a JSON object of at most 32 KiB, with the fields that this path takes")
+
+// readJSON decodes the request's body into v.
+func readJSON(w http.ResponseWriter, r *http.Request, v any) error {
+	if json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(v) != nil {
+		return errBody
+	}
+	return nil
 }
 
 // writeJSON writes v as JSON.

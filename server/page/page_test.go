@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"regexp"
 	"strings"
 	"sync"
@@ -88,11 +87,33 @@ func (x *tester) ask(r *http.Request) *httptest.ResponseRecorder {
 }
 
 // get reads what a path answers.
-func get[T any](x *tester, path string) (v T) {
+func get[T any](x *tester, path string) T {
 	x.t.Helper()
-	w := x.ask(request("GET", path, ""))
+	return decode[T](x, request("GET", path, ""))
+}
+
+// post reads what a path answers to a body with one field.
+func post[T any](x *tester, path, field, value string) T {
+	x.t.Helper()
+	body, _ := json.Marshal(map[string]string{field: value})
+	return decode[T](x, request("POST", path, string(body)))
+}
+
+func (x *tester) inspect(key string) keyView {
+	x.t.Helper()
+	return post[keyView](x, "/api/inspect", "key", key)
+}
+
+func (x *tester) search(text string) []foundKeyView {
+	x.t.Helper()
+	return post[searchView](x, "/api/keys", "part", text).Keys
+}
+
+func decode[T any](x *tester, r *http.Request) (v T) {
+	x.t.Helper()
+	w := x.ask(r)
 	if w.Code != http.StatusOK {
-		x.t.Fatalf("%s: %d %s", path, w.Code, w.Body)
+		x.t.Fatalf("%s: %d %s", r.URL, w.Code, w.Body)
 	}
 	if err := json.Unmarshal(w.Body.Bytes(), &v); err != nil {
 		x.t.Fatal(err)
@@ -153,11 +174,11 @@ func TestHistory(t *testing.T) {
 		t.Errorf("half a minute later: %+v", h)
 	}
 	x.at(14 * time.Minute)
-	list := get[policyList](x, "/api/policies?sort=refused&match=a&open=api&count=1")
+	list := post[policyList](x, "/api/policies?sort=refused&open=api&count=1", "match", "a")
 	if p := list.Policies[0]; list.Total != 2 || list.Matched != 2 || p.Name != "api" || p.Allowed[0] != 2 || p.Refused[0] != 1 || p.Allowed[1] != 0 || p.NearLimit != 1 {
 		t.Errorf("%+v", list)
 	}
-	if p := get[policyList](x, "/api/policies?match=trial").Policies[0]; p.Allowed[0] != 1 || p.Refused[0] != 1 || !p.Shadow {
+	if p := post[policyList](x, "/api/policies", "match", "trial").Policies[0]; p.Allowed[0] != 1 || p.Refused[0] != 1 || !p.Shadow {
 		t.Errorf("a policy that only watches: %+v", p)
 	}
 	x.at(15 * time.Minute)
@@ -172,11 +193,11 @@ func TestHistory(t *testing.T) {
 
 // TestWhoMaySeeKeys sends each request to a server without a password and to one with.
 func TestWhoMaySeeKeys(t *testing.T) {
-	const look, change = "GET", "POST"
+	const look, search, change = "/api/inspect", "/api/keys", "/api/key"
 	right := []string{"Authorization", "Bearer geheim é"}
 	for _, c := range []struct {
 		name       string
-		method     string
+		path       string
 		from, host string
 		headers    []string
 		open       int // without a password
@@ -194,12 +215,19 @@ func TestWhoMaySeeKeys(t *testing.T) {
 		{"a page of another site", change, "", "", append(right, "Origin", "https://evil.example"), 403, 403},
 		{"the same, as new browsers say it", change, "", "", append(right, "Sec-Fetch-Site", "cross-site"), 403, 403},
 		{"a form", change, "", "", append(right, "Content-Type", "text/plain"), 415, 415},
+		{"searching", search, "", "", nil, 200, 401},
+		{"searching from elsewhere", search, "192.0.2.7:99", "192.0.2.1:6381", nil, 403, 401},
+		{"another site, searching", search, "", "", append(right, "Sec-Fetch-Site", "cross-site"), 403, 403},
+		{"another site, looking", look, "", "", append(right, "Sec-Fetch-Site", "cross-site"), 403, 403},
+		{"a form, searching", search, "", "", append(right, "Content-Type", "text/plain"), 415, 415},
+		{"a form, looking", look, "", "", append(right, "Content-Type", "text/plain"), 415, 415},
+		{"through a proxy that rewrites Host", look, "192.0.2.7:99", "192.0.2.1:6381", append(right, "Origin", "http://stint.example"), 403, 200},
 	} {
 		for password, want := range map[string]int{"": c.open, "geheim é": c.secret} {
 			x := newTester(t)
 			x.do("POLICY SET api 1 1/h\nLIMIT api a")
 			x.node.Password.Set([]byte(password))
-			r := request(c.method, "/api/key?key=api:a", `{"key": "api:a", "action": "reset"}`, c.headers...)
+			r := request("POST", c.path, `{"key": "api:a", "part": "a", "action": "reset"}`, c.headers...)
 			if c.host != "" {
 				r.Host = c.host
 			}
@@ -210,8 +238,8 @@ func TestWhoMaySeeKeys(t *testing.T) {
 				t.Errorf("%s, password %q: %d %s, want %d", c.name, password, w.Code, w.Body, want)
 			}
 			x.node.Password.Set(nil)
-			changed := get[operate.Key](x, "/api/key?key=api:a").Remaining == 1
-			if want := want == 200 && c.method == change; changed != want || strings.Contains(x.log.String(), "was changed") != want {
+			changed := x.inspect("api:a").Remaining == 1
+			if want := want == 200 && c.path == change; changed != want || strings.Contains(x.log.String(), "was changed") != want {
 				t.Errorf("%s, password %q: the key was changed: %v; the log: %s", c.name, password, changed, x.log)
 			}
 		}
@@ -224,7 +252,7 @@ func TestWithoutProtectedModeOthersSeeKeys(t *testing.T) {
 	x.do("POLICY SET api 1 1/h\nLIMIT api a")
 	x.node.Unprotected.Store(true)
 	for host, want := range map[string]int{"localhost:6381": 200, "192.0.2.1:6381": 200, "evil.example:6381": 403} {
-		r := request("GET", "/api/key?key=api:a", "")
+		r := request("POST", "/api/inspect", `{"key": "api:a"}`)
 		r.RemoteAddr, r.Host = "172.17.0.1:4711", host
 		if w := x.ask(r); w.Code != want {
 			t.Errorf("%s: %d %s, want %d", host, w.Code, w.Body, want)
@@ -274,13 +302,14 @@ func TestSearchesTakeTurns(t *testing.T) {
 		x := newTester(t)
 		x.work <- struct{}{} // somebody searches
 		answers := make(chan *httptest.ResponseRecorder, 2)
-		for _, path := range []string{"/api/keys?part=a", "/api/policies"} {
-			go func() { answers <- x.ask(request("GET", path, "")) }()
+		for _, path := range []string{"/api/keys", "/api/policies"} {
+			go func() { answers <- x.ask(request("POST", path, `{"part": "a"}`)) }()
 		}
 		gone, leave := context.WithCancel(t.Context())
 		leave()
-		x.ask(request("GET", "/api/keys?part=a", "").WithContext(gone))
-		for _, path := range []string{"/api/status", "/api/key?key=a", "/api/top"} {
+		x.ask(request("POST", "/api/keys", `{"part": "a"}`).WithContext(gone))
+		x.inspect("a")
+		for _, path := range []string{"/api/status", "/api/top"} {
 			if w := x.ask(request("GET", path, "")); w.Code != http.StatusOK {
 				t.Errorf("%s: %d %s", path, w.Code, w.Body)
 			}
@@ -319,11 +348,11 @@ func TestKeysOfStrangers(t *testing.T) {
 			t.Fatalf("%q: %v %v", key, r, err)
 		}
 		shown := operate.Escape("api:" + key)
-		k := get[operate.Key](x, "/api/key?key="+url.QueryEscape(shown))
-		if k.Key != shown || k.Remaining != 0 || k.Policy != "api" {
+		k := x.inspect(shown)
+		if k.Key.Key != shown || k.Remaining != 0 || k.Policy != "api" {
 			t.Errorf("%q is shown as %+v", key, k)
 		}
-		if found := get[operate.Found](x, "/api/keys?part="+url.QueryEscape(operate.Escape(key[:min(len(key), 512)]))); len(found.Keys) != 1 || found.Keys[0].Key != shown {
+		if found := x.search(operate.Escape(key[:min(len(key), 512)])); len(found) != 1 || found[0].Key != shown {
 			t.Errorf("%q is found as %+v", key, found)
 		}
 		change, _ := json.Marshal(map[string]string{"key": shown, "action": "reset"})
@@ -373,7 +402,7 @@ func TestARaiseHasAnyAmountAndLength(t *testing.T) {
 		{"x2", "soon", 400, 1234, 0},
 	} {
 		w := x.ask(request("POST", "/api/key", `{"key": "plan:a", "action": "raise", "limit": "`+c.limit+`", "for": "`+c.period+`"}`))
-		k := get[operate.Key](x, "/api/key?key=plan:a")
+		k := x.inspect("plan:a")
 		if w.Code != c.status || k.Limit != c.want || max(k.Exception.UntilMs-k.TimeMs, 0) != c.lasts.Milliseconds() {
 			t.Errorf("%+v: %d %s", c, w.Code, w.Body)
 		}

@@ -10,7 +10,7 @@ import (
 func TestTheFormOfAGrantCountsOnce(t *testing.T) {
 	x := newTester(t)
 	x.do("POLICY SET q calendar-window 10 month TIER pro 100\nLIMIT q@pro acme 100")
-	if k := get[keyView](x, "/api/key?key=q:acme"); k.Actions[0].ID != "grant" || k.Tier != "pro" {
+	if k := x.inspect("q:acme"); k.Actions[0].ID != "grant" || k.Tier != "pro" {
 		t.Fatalf("%+v", k.Key)
 	}
 	for _, c := range []struct{ fields, want string }{
@@ -24,7 +24,7 @@ func TestTheFormOfAGrantCountsOnce(t *testing.T) {
 			t.Errorf("%s: %s", c.fields, w.Body)
 		}
 	}
-	if k := get[keyView](x, "/api/key?key=q:acme"); k.Remaining != 50 || !strings.Contains(x.log.String(), "units=50 id=a") {
+	if k := x.inspect("q:acme"); k.Remaining != 50 || !strings.Contains(x.log.String(), "units=50 id=a") {
 		t.Errorf("%d are left, and the log has %s", k.Remaining, x.log)
 	}
 }
@@ -40,7 +40,7 @@ func TestAChangeBeneathABlockIsNoticed(t *testing.T) {
 			t.Errorf("%s: %s", c.seen, w.Body)
 		}
 	}
-	if k := get[keyView](x, "/api/key?key=q:acme"); joinOverrideTexts(k.Key) != "blocked" {
+	if k := x.inspect("q:acme"); joinOverrideTexts(k.Key) != "blocked" {
 		t.Errorf("%+v", k.Layers)
 	}
 }

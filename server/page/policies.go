@@ -1,6 +1,8 @@
 package page
 
 import (
+	"encoding/json"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -55,9 +57,24 @@ type tierView struct {
 // maxPolicies caps the "count" parameter of /api/policies.
 const maxPolicies = 1000
 
-// listPolicies returns the policies that the query parameters select. "match" filters by a substring of the name,
-// "sort" is refused, near or name, and "count" caps the list. The policy named by "open" is always included.
-func (p *Page) listPolicies(query url.Values) *policyList {
+// servePolicies serves /api/policies. A POST has the text that the operator has typed into the filter.
+func (p *Page) servePolicies(w http.ResponseWriter, r *http.Request) {
+	var filter struct{ Match string }
+	if r.Method == http.MethodPost {
+		if err := readJSON(w, r, &filter); err != nil {
+			writeError(w, http.StatusBadRequest, err.Error())
+			return
+		}
+	}
+	var body []byte
+	if p.work.runExclusive(r, func() { body, _ = json.Marshal(p.listPolicies(r.URL.Query(), filter.Match)) }) {
+		writeJSONBody(w, http.StatusOK, body)
+	}
+}
+
+// listPolicies returns the policies whose names contain match. The query parameter "sort" is refused, near or name,
+// and "count" caps the list. The policy named by "open" is always included.
+func (p *Page) listPolicies(query url.Values, match string) *policyList {
 	p.sampleStats()
 	list := &policyList{Policies: []policyView{}}
 	if p.node.Asker.State == nil {
@@ -67,7 +84,7 @@ func (p *Page) listPolicies(query url.Values) *policyList {
 	all, set := tx.Policies(), tx.PolicySet()
 	tx.End()
 	list.Total = len(all)
-	match, by, open := query.Get("match"), query.Get("sort"), query.Get("open")
+	by, open := query.Get("sort"), query.Get("open")
 	count, err := strconv.Atoi(query.Get("count"))
 	if err != nil || count < 1 {
 		count = 50

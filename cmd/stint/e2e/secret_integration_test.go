@@ -5,8 +5,9 @@ package e2e
 import (
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"io/fs"
-	"net/url"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -91,14 +92,24 @@ func useAPIKey(t *testing.T, durability, name, rules string) map[string]string {
 		}
 		return bodies
 	}
+	post := func(path, field, text string) string {
+		response, err := http.Post(admin+path, "application/json", strings.NewReader(fmt.Sprintf("{%q: %q}", field, text)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		expect(t, response.StatusCode, 200)
+		body, _ := io.ReadAll(response.Body)
+		return string(body)
+	}
 	places := map[string]string{
 		"the CLI's output":          output,
 		"the export":                n.says(0, "", "usage", "quota", "--csv"),
 		"the backup":                readFiles(t, backup),
 		"the slow log":              slowLog,
 		"the admin UI's top keys":   get("/api/top"),
-		"the admin UI's search":     get("/api/keys?part=header"),
-		"the admin UI's key":        get("/api/key?key=" + url.QueryEscape(strings.Fields(output)[0])),
+		"the admin UI's search":     post("/api/keys", "part", "header") + post("/api/keys", "part", secretAPIKey),
+		"the admin UI's key":        post("/api/inspect", "key", strings.Fields(output)[0]),
 		"the other admin responses": get("/metrics", "/api/status", "/api/rules", "/api/policies", "/api/revision"),
 		"the running server's data": readFiles(t, dir),
 	}

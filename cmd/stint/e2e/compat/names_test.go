@@ -225,10 +225,11 @@ func routeNames(n *node) (names []string) {
 	must(n.t, err)
 	ports := map[string]string{"admin": n.admin, "pprof": n.pprof, "http": n.http}
 	// Routes that need more than their path.
-	suffix := map[string]string{"/limit/": "three/route", "/check/": "key", "/api/key": "?key=three:acme", "/api/keys": "?part=acme", "/debug/pprof/profile": "?seconds=1"}
+	suffix := map[string]string{"/limit/": "three/route", "/check/": "key", "/debug/pprof/profile": "?seconds=1"}
 	bodies := map[string]string{"/v1/check": `{"checks":[{"policy":"three","key":"route","cost":3}]}`}
+	postOnly := []string{"/api/key", "/api/keys"} // the admin UI no longer puts keys into URLs
 	for port, addr := range ports {
-		for _, path := range without(matches(`"(/[\w./]*)"`, source), nil) {
+		for _, path := range without(matches(`"(/[\w./]*)"`, source), postOnly) {
 			resp, body := n.request(addr+path+suffix[path], bodies[path], "X-Forwarded-Method", "GET", "X-Forwarded-Host", "example.com", "X-Forwarded-Uri", "/policy", "X-Api-Key", "used")
 			if resp.StatusCode == http.StatusNotFound {
 				continue

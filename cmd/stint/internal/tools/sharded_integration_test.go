@@ -67,8 +67,16 @@ func (n node) tool(line string, want ...string) string {
 // page awaits the body of a path of the admin port.
 func (n node) page(path string, want ...string) string {
 	n.t.Helper()
+	return n.askPage(http.MethodGet, path, "", want...)
+}
+
+// askPage is like page, for any method and body.
+func (n node) askPage(method, path, request string, want ...string) string {
+	n.t.Helper()
 	return n.await(func() string {
-		r, err := http.Get("http://" + n.Addrs().Admin.String() + path)
+		ask, _ := http.NewRequest(method, "http://"+n.Addrs().Admin.String()+path, strings.NewReader(request))
+		ask.Header.Set("Content-Type", "application/json")
+		r, err := http.DefaultClient.Do(ask)
 		if err != nil {
 			return err.Error()
 		}
@@ -98,7 +106,7 @@ func TestToolsAndAdminUICoverAllShards(t *testing.T) {
 		n.tool("why api:acme1", "is denied", "The key is on shard 2", "exit 1")
 		n.tool("why acme --json", `"shard": 1`, `"shard": 2`)
 		n.tool("top", "api:acme1", "api:acme2")
-		n.page("/api/key?key=api:acme1", `"shard":2`)
+		n.askPage(http.MethodPost, "/api/inspect", `{"key":"api:acme1"}`, `"shard":2`)
 	}
 	first.tool("block acme1", "blocked", "exit 0")
 	second.tool("override acme2 x10", "exit 0")
@@ -116,7 +124,7 @@ func TestToolsAndAdminUICoverAllShards(t *testing.T) {
 	first.page("/readyz", "ok\n")
 	first.page("/metrics", `stint_shard_up{shard="2"} 0`)
 	first.page("/api/status", `"deciding":true`, `"title":"Shard 2 is down"`, `"id":2,"self":false,"state":"down"`)
-	if found := first.page("/api/keys?part=acme", "api:acme2", "shard 2 is down"); strings.Contains(found, "acme1") {
+	if found := first.askPage(http.MethodPost, "/api/keys", `{"part":"acme"}`, "api:acme2", "shard 2 is down"); strings.Contains(found, "acme1") {
 		t.Errorf("a key of the lost shard is shown as unused: %s", found)
 	}
 
