@@ -46,7 +46,7 @@ func (in *keyInputs) resolveClientAddress(r *http.Request) clientAddress {
 		if !ok {
 			continue
 		}
-		if !isProxy(peer, in.proxies) && !isInternal(peer) {
+		if !isProxy(peer, in.proxies) && !caller.IsInternal(peer) {
 			from.untrusted = name
 		} else if len(in.proxies) == 0 {
 			from.addr = named

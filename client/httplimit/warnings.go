@@ -64,7 +64,7 @@ func (w *warnings) warnIfAddressSuspect(r *http.Request, from clientAddress) {
 		w.warnOnce(r, noAddress)
 		return
 	}
-	if !w[proxyAddress].Load() && isInternal(from.addr) && (proxyHeadersOmitAddress(r.Header, from.addr) || followsPublicHop(r.Header, from.addr)) {
+	if !w[proxyAddress].Load() && caller.IsInternal(from.addr) && (proxyHeadersOmitAddress(r.Header, from.addr) || followsPublicHop(r.Header, from.addr)) {
 		w.warnOnce(r, proxyAddress, "address", from.addr)
 	}
 	if from.untrusted != "" && !w[chosenAddress].Load() {
@@ -89,14 +89,6 @@ func (w *warnings) warnIfKeyIsAddress(r *http.Request, key, policyName string) {
 	if _, ok := policy.ParseNetwork([]byte(key)); ok {
 		w.warnOnce(r, keyIsAddress, "policy", policyName)
 	}
-}
-
-// sharedAddressSpace is the address range of carrier-grade NAT (RFC 6598), which some clouds use for their load
-// balancers.
-var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
-
-func isInternal(a netip.Addr) bool {
-	return a.IsPrivate() || a.IsLoopback() || a.IsLinkLocalUnicast() || sharedAddressSpace.Contains(a)
 }
 
 // proxyHeadersOmitAddress reports whether a request has proxy headers such as X-Forwarded-For, but none of them lists the
@@ -125,7 +117,7 @@ func followsPublicHop(h http.Header, a netip.Addr) bool {
 			if public && hop == a {
 				return true
 			}
-			public = public || (ok && !isInternal(hop))
+			public = public || (ok && !caller.IsInternal(hop))
 		}
 	}
 	return false

@@ -23,6 +23,16 @@ func ParseAddress(text string) (a netip.Addr, ok bool) {
 	return a.Unmap().WithZone(""), a.IsValid()
 }
 
+// sharedAddressSpace is the address range of carrier-grade NAT (RFC 6598), which some clouds use for their load
+// balancers.
+var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
+
+// IsInternal reports whether a is in a network in which a load balancer is likely, and a caller from the internet
+// impossible.
+func IsInternal(a netip.Addr) bool {
+	return a.IsPrivate() || a.IsLoopback() || a.IsLinkLocalUnicast() || sharedAddressSpace.Contains(a)
+}
+
 // IPv6 ranges whose addresses embed an IPv4 address.
 var (
 	nat64     = netip.MustParsePrefix("64:ff9b::/32") // covers the well-known prefix (RFC 6052) and the local-use prefixes (RFC 8215)

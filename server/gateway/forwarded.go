@@ -9,14 +9,14 @@ import (
 // readForwarded parses the Forwarded header (RFC 7239). The host is taken from the outermost trusted proxy that
 // recorded one.
 //
-// It parses from right to left, and stops after the elements written by trusted proxies. If it parsed from the
-// left, an unbalanced quote sent by the caller would swallow the element that the gateway appended.
+// It parses from right to left. If it parsed from the left, an unbalanced quote sent by the caller would swallow
+// the element that the gateway appended.
 func readForwarded(lines []string, proxies []netip.Prefix) (o origin) {
 	for _, line := range slices.Backward(lines) {
 		for more := true; more; {
 			var e forwardedElement
 			e, line, more = cutLastElement(line)
-			if e.host != "" {
+			if e.host != "" && !o.privateClient {
 				o.host = e.host
 			}
 			if !o.visitForwardedHop(withoutObfuscatedPort(e.node), proxies) {

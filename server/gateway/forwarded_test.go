@@ -67,7 +67,7 @@ func FuzzForwarded(f *testing.F) {
 		if o := readForwarded([]string{sent}, ourProxies); o.isCaller && !o.client.IsValid() {
 			t.Errorf("%q: %+v", sent, o)
 		}
-		node, want := "192.0.2.1", origin{netip.MustParseAddr("192.0.2.1"), true, host}
+		node, want := "192.0.2.1", origin{client: netip.MustParseAddr("192.0.2.1"), isCaller: true, host: host}
 		if form&1 != 0 {
 			node, want.client = `"[2001:db8::1]:443"`, netip.MustParseAddr("2001:db8::1")
 		}

@@ -13,6 +13,7 @@ const proxyWarning = "add it to --trusted-proxies"
 
 func TestAnUntrustedProxyIsLoggedButNotCounted(t *testing.T) {
 	const byAddress, hidden = "key: ip", "203.0.113.9, 10.0.0.7"
+	const exclusion = "key: path, except: {ip: 10.0.0.0/8}"
 	for _, c := range []struct {
 		rule, header, value, trusted string
 		warns                        bool
@@ -24,6 +25,8 @@ func TestAnUntrustedProxyIsLoggedButNotCounted(t *testing.T) {
 		{byAddress, "Forwarded", "for=203.0.113.9, for=10.0.0.7", "", true},
 		{"key: [path, ip]", "X-Forwarded-For", hidden, "", true},
 		{"key: 'header:X-Api-Key'", "X-Forwarded-For", hidden, "", true},
+		{exclusion, "X-Forwarded-For", hidden, "", true},
+		{exclusion, "Forwarded", "for=203.0.113.9, for=10.0.0.7", "", true},
 
 		{byAddress, "X-Forwarded-For", hidden, "10.0.0.0/8", false},
 		{byAddress, "X-Forwarded-For", "10.0.0.7", "", false},
@@ -34,7 +37,9 @@ func TestAnUntrustedProxyIsLoggedButNotCounted(t *testing.T) {
 		{"key: path", "X-Forwarded-For", hidden, "", false},
 		{"key: 'header:X-Api-Key', no-key: pass", "X-Forwarded-For", hidden, "", false},
 		{"match: {path: /login}", "X-Forwarded-For", hidden, "", false},
-		{"except: {ip: 10.0.0.0/8}", "X-Forwarded-For", hidden, "", false},
+		{exclusion, "X-Forwarded-For", "10.0.0.7", "", false},
+		{exclusion, "X-Forwarded-For", hidden, "10.0.0.7/32", false},
+		{exclusion, "X-Forwarded-For", "203.0.113.9, 192.168.0.1", "", false},
 	} {
 		h := withRules(t, newHandler(t, "api 9 9/h"), "rules: [{policy: api, "+c.rule+"}]")
 		h.Forwarded = c.header == "Forwarded"

@@ -159,7 +159,7 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 	case "host":
 		return q.Host(), true
 	case "method":
-		return q.Method, true
+		return rule.Selector.Method(&q.Request), true
 	case "path":
 		return rule.Selector.Path(&q.Request), true
 	case "header":

@@ -123,12 +123,12 @@ func (e *WiringErrors) Report(log *slog.Logger, c WiringCause, args ...any) {
 	}
 }
 
-// WarnOfUntrustedProxy logs that a rule counts by the address of what seems to be a proxy. It counts no error,
+// WarnOfUntrustedProxy logs that a rule uses the address of what seems to be a proxy. It counts no error,
 // because a caller on a private network can provoke the warning, and alerts fire on every counted cause.
 func (e *WiringErrors) WarnOfUntrustedProxy(log *slog.Logger, rule string, proxy netip.Addr) {
 	if e.warnedProxy.claim() {
-		log.Warn("a rule counts by a private address that has forwarded a public one; if that address is your load balancer's, "+
-			"all callers behind it share one limit: add it to --trusted-proxies", "rule", rule, "address", proxy)
+		log.Warn("a rule counts by a private address that has forwarded a public one, or ignores its exclusion; "+
+			"if that address is your load balancer's, all callers behind it share one limit or lose the exclusion: add it to --trusted-proxies", "rule", rule, "address", proxy)
 	}
 }
 

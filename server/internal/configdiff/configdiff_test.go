@@ -203,6 +203,8 @@ func TestRulesAgainstGateway(t *testing.T) {
 		{"{" + log + ", cost: 'header:x-cost'}", "{" + log + ", cost: 'header:X-Cost'}", "changed!"},
 		{"{" + log + "}", "{" + log + ", match: {method: GET}}", "changed!"},
 		{"{" + log + "}", "{" + log + ", except: {method: PUT}}", "changed"},
+		{"{policy: a, match: {method: [GET, HEAD]}}", "{policy: a, match: {method: GET}}", ""},
+		{"{" + log + ", match: {method: [GET, HEAD]}}", "{" + log + ", match: {method: GET}}", "changed!"},
 		{"{" + log + "}", "{" + log + ", name: a}", "changed!"},
 		{"{" + log + "}", "{" + log + ", name: " + handler(t, "{"+log+"}").Rules.Rules()[0].Counter[1:] + "}", "changed"},
 		{"{" + log + "}", "{" + log + "}, {limit: sliding-log 50 1h}", "changed!, added"},

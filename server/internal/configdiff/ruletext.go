@@ -190,7 +190,7 @@ func formatCondition(c *httpmatch.Condition, caseSensitive bool, format func(htt
 			all = append(all, word+"="+list)
 		}
 	}
-	add("method", formatSet(c.Methods, ",", quoteIfUnprintable))
+	add("method", formatSet(withoutImpliedHead(c.Methods), ",", quoteIfUnprintable))
 	add("host", formatSet(c.Hosts, ",", format))
 	if len(c.Paths) > 0 && c.Paths[0].Params != nil { // order matters, because the first matching path supplies the key's value
 		var paths []string
@@ -215,6 +215,14 @@ func formatCondition(c *httpmatch.Condition, caseSensitive bool, format func(htt
 	}))
 	add("ip", formatSet(c.Networks, ",", func(n netip.Prefix) string { return string(policy.AppendNetwork(nil, n)) }))
 	return cmp.Or(strings.Join(all, " "), "everything")
+}
+
+// withoutImpliedHead drops HEAD from a list that has GET, which includes it.
+func withoutImpliedHead(methods []string) []string {
+	if !slices.Contains(methods, http.MethodGet) {
+		return methods
+	}
+	return slices.DeleteFunc(slices.Clone(methods), func(method string) bool { return method == http.MethodHead })
 }
 
 // formatSet formats a list as a set: sorted and without duplicates.

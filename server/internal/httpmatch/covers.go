@@ -22,7 +22,7 @@ func (c *Condition) Covers(m *Condition) bool {
 			return false
 		}
 	}
-	return coversAll(c.Methods, m.Methods, strings.EqualFold) &&
+	return coversAll(c.Methods, m.Methods, includesMethod) &&
 		coversAll(c.Networks, networks, func(e, n netip.Prefix) bool { return e.Bits() <= n.Bits() && e.Contains(n.Addr()) }) &&
 		patternsCover(c.Hosts, m.Hosts, false) && patternsCover(pathPatterns(c.Paths), pathPatterns(m.Paths), true)
 }

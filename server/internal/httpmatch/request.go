@@ -44,6 +44,7 @@ type Request struct {
 
 	// The methods compute these on first use, so that the work is done once per request instead of once per rule.
 	host, path string
+	method     string    // of upperMethod
 	altPaths   [3]string // of alternativePaths
 	barePath   string    // of plainPath
 	plainHost  bool      // of hasPlainHost

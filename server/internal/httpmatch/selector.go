@@ -19,7 +19,7 @@ type Selector struct {
 // Condition is a test on a request. The request must match all of Headers, and at least one element of every other
 // non-empty list.
 type Condition struct {
-	Methods  []string
+	Methods  []string // in upper case; GET includes HEAD
 	Hosts    []Pattern
 	Paths    []Path
 	Headers  []Header
@@ -50,7 +50,7 @@ type Header struct {
 // Matches reports whether the request satisfies Match under any interpretation that a backend might use.
 func (s *Selector) Matches(r *Request) bool {
 	c := &s.Match
-	if (c.Methods != nil && !slices.ContainsFunc(c.Methods, func(m string) bool { return strings.EqualFold(m, r.Method) })) ||
+	if (c.Methods != nil && !c.hasMethod(r.upperMethod())) ||
 		(c.Hosts != nil && !c.hasHost(r)) || (c.Networks != nil && !slices.ContainsFunc(c.Networks, func(n netip.Prefix) bool { return caller.In(n, r.Client) })) {
 		return false
 	}
@@ -89,8 +89,18 @@ func (s *Selector) Excludes(r *Request) bool {
 	return false
 }
 
+// NamesInExclusion reports whether one of the exclusions lists a network that contains a.
+func (s *Selector) NamesInExclusion(a netip.Addr) bool {
+	for i := range s.Except {
+		if s.Except[i].hasAddress(a) {
+			return true
+		}
+	}
+	return false
+}
+
 func (c *Condition) excludes(r *Request) bool {
-	if c.requiredFacts()&^r.Known != 0 || (c.Methods != nil && !slices.Contains(c.Methods, r.Method)) ||
+	if c.requiredFacts()&^r.Known != 0 || !c.hasMethod(r.Method) ||
 		(c.Hosts != nil && !(r.hasPlainHost() && c.hasHost(r))) || (c.Networks != nil && !c.hasAddress(r.Client)) {
 		return false
 	}
