@@ -124,7 +124,7 @@ func TestABlockOfAnAddressKeepsTheLimitOfItsCounter(t *testing.T) {
 }
 
 func TestAGrantGoesToTheKeyAsTyped(t *testing.T) {
-	const own, header, envoy = "api:ann", "api:header:X-Customer=ann", "api:shop,api_key=ann"
+	const own, header, envoy = "api:ann", "api:header:X-Customer=ann", "api:shop,customer=ann"
 	for _, used := range [][]string{{}, {own}, {header}, {own, header, envoy}} {
 		n := newRulesNode(t).doAll("POLICY SET api calendar-window 10 month")
 		grant := func(key string) string { return fmt.Sprint(n.look(key).Grant(t.Context(), n, 5, "a")) }

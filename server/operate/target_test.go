@@ -27,7 +27,7 @@ const (
 	shopRules = `domain: shop
 descriptors:
 - {key: remote_address, rate_limit: {unit: hour, requests_per_unit: 1}}
-- {key: api_key, policy: api}
+- {key: customer, policy: api}
 - {key: user, rate_limit: {unit: hour, requests_per_unit: 1}}
 - {key: team, rate_limit: {unit: day, requests_per_unit: 7}}
 `
@@ -105,7 +105,7 @@ func TestChangesReachTheCounter(t *testing.T) {
 		{"find:Alice", "@find:query:k=alice", v4},
 		{"api:alice", "api:alice", v4},
 		{"api:alice", "api:header:X-Customer=alice", v4},
-		{"api:YQ==", "api:shop,api_key=YQ%3D%3D", v4},
+		{"api:YQ==", "api:shop,customer=YQ%3D%3D", v4},
 	} {
 		t.Run(c.typed, func(t *testing.T) {
 			n, ctx := newRulesNode(t), t.Context()

@@ -2,7 +2,6 @@ package rules
 
 import (
 	"bytes"
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -62,7 +61,7 @@ func (c *Catalog) Limit(name, key []byte) (policy.Policy, bool) {
 
 func (s ruleSet) findInlineLimit(name, key []byte) (policy.Policy, bool) {
 	if domain, entries, _ := rulekey.ParseDescriptor[EnvoyEntry](key); bytes.Equal(rulekey.AppendDomain(nil, domain), name) {
-		if l := s.envoy.Find(domain, entries); l != nil && policy.IsInline(l.Policy) {
+		if l := s.envoy.domains[string(domain)].findInlineLimit(entries); l != nil {
 			p, ok := parseInlinePolicy(l.Policy)
 			p.Shadow = l.Shadow
 			return p, ok
@@ -142,7 +141,7 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 	if isAddress {
 		caller = policy.AppendNetwork(nil, from)
 	}
-	isHash := rulekey.IsHash(string(caller))
+	digits, isHash := rulekey.HashDigits(string(caller))
 	add := func(key []byte) { keys = append(keys, string(name)+":"+string(key)) }
 	for i := range s.requests {
 		r := &s.requests[i]
@@ -188,14 +187,14 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		}
 	}
 	s.eachDescriptor(name, func(domain []byte, path []*descriptor) {
-		if entries := entriesForCaller(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() && !isHash {
-			add(rulekey.Descriptor(domain, entries))
-			for i, e := range entries {
-				if string(e.Value) != path[i].valueInStoredKey() {
-					entries[i].Value = rulekey.Respell(string(e.Key), string(e.Value))
-				}
+		if isHash {
+			if key := s.envoy.keyOfHash(domain, path, digits); key != nil {
+				add(key)
 			}
-			add(rulekey.Descriptor(domain, entries))
+		} else if isAddress == from.IsSingleIP() {
+			for _, key := range s.envoy.keysOfValue(domain, path, caller, isAddress) {
+				add(key)
+			}
 		}
 	})
 	slices.Sort(keys)
@@ -220,11 +219,7 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 		}
 	}
 	s.eachDescriptor(name, func(domain []byte, path []*descriptor) {
-		entries := make([]EnvoyEntry, len(path))
-		for i, d := range path {
-			entries[i] = EnvoyEntry{[]byte(d.key), []byte(cmp.Or(d.valueInStoredKey(), "*"))}
-		}
-		forms = append(forms, string(rulekey.Descriptor(domain, entries)))
+		forms = append(forms, string(rulekey.Descriptor(domain, s.envoy.formEntries(path))))
 	})
 	slices.Sort(forms)
 	return slices.Compact(forms)

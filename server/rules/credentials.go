@@ -68,7 +68,7 @@ func (p *Parsed) WithHashed(credentials []string) *Parsed {
 	}
 	if p.Envoy != nil {
 		keyed.Envoy = new(*p.Envoy)
-		keyed.Envoy.keying = keyed.keying
+		keyed.Envoy.applyKeying(keyed.keying)
 	}
 	return &keyed
 }

@@ -21,7 +21,7 @@ func (c *Catalog) Describe() []rulestats.Rule {
 		requests = append(requests, s.requests[i].describe())
 	}
 	for _, domain := range slices.Sorted(maps.Keys(s.envoy.domains)) {
-		limits = s.envoy.domains[domain].appendDescriptions(limits, limitPath{domain: []byte(domain)})
+		limits = s.envoy.appendDescriptions(limits, s.envoy.domains[domain], limitPath{domain: []byte(domain)})
 	}
 	return append(requests, limits...)
 }
@@ -75,7 +75,7 @@ func describeLimit(spec, keyPrefix string) rulestats.Limit {
 
 // appendDescriptions appends a description of each limit, in file order. Limits beyond maxSeries share their stats
 // counters, and get one combined entry.
-func (list *descriptorList) appendDescriptions(to []rulestats.Rule, above limitPath) []rulestats.Rule {
+func (e *Envoy) appendDescriptions(to []rulestats.Rule, list *descriptorList, above limitPath) []rulestats.Rule {
 	if list == nil {
 		return to
 	}
@@ -88,21 +88,21 @@ func (list *descriptorList) appendDescriptions(to []rulestats.Rule, above limitP
 		case len(to) == maxSeries:
 			to = append(to, rulestats.Rule{Counters: d.origin.counters.Load(), Kind: revision.EnvoyRules})
 		default:
-			to = append(to, at.describe(d.limit))
+			to = append(to, at.describe(d.limit, e.hashedOn(at.path)))
 		}
-		to = d.below.appendDescriptions(to, at)
+		to = e.appendDescriptions(to, d.below, at)
 	}
 	return to
 }
 
-func (p limitPath) describe(l *EnvoyLimit) rulestats.Rule {
+func (p limitPath) describe(l *EnvoyLimit, hashed rulekey.EntrySet) rulestats.Rule {
 	var keys []string
 	for _, d := range p.path {
 		if d.countsEachValue() {
 			keys = append(keys, d.key)
 		}
 	}
-	limit := describeLimit(string(l.Policy), p.keyPrefix(l))
+	limit := describeLimit(string(l.Policy), p.keyPrefix(l, hashed))
 	if l.Unlimited {
 		limit = rulestats.Limit{Text: "unlimited"}
 	} else if l.Blocked {
@@ -118,23 +118,26 @@ func (p limitPath) describe(l *EnvoyLimit) rulestats.Rule {
 	}
 }
 
-// keyPrefix returns the common prefix of a limit's stored keys, which ends at the first value that varies by
-// request.
-func (p limitPath) keyPrefix(l *EnvoyLimit) string {
+// keyPrefix returns the common prefix of a limit's stored keys. It ends at the first value that varies by request
+// or is a credential. Of a fixed credential, it shows at most the short hash.
+func (p limitPath) keyPrefix(l *EnvoyLimit, hashed rulekey.EntrySet) string {
 	var entries []EnvoyEntry
-	for _, d := range p.path {
+	end := ""
+	for i, d := range p.path {
 		if d.wildKey {
 			break
 		}
-		if d.countsEachValue() {
-			entries = append(entries, EnvoyEntry{Key: []byte(d.key)})
-			break
+		stored := entry{d.key, d.valueInStoredKey()}
+		if !d.countsEachValue() && !stored.hidesValue(d.credential) {
+			entries = append(entries, EnvoyEntry{[]byte(stored.key), []byte(stored.value)})
+			continue
 		}
-		entries = append(entries, EnvoyEntry{[]byte(d.key), []byte(d.valueInStoredKey())})
+		if hashed.Has(i) {
+			stored.key = rulekey.SecretPart(d.key)
+			end = d.hash[:min(len(d.hash), rulekey.ShortHashDigits)]
+		}
+		entries = append(entries, EnvoyEntry{Key: []byte(stored.key)})
+		break
 	}
-	name := withoutTier(string(l.Policy))
-	if policy.IsInline(l.Policy) {
-		name = string(rulekey.AppendDomain(nil, p.domain))
-	}
-	return truncateLabel(name + ":" + string(rulekey.Descriptor(p.domain, entries)))
+	return truncateLabel(counterName(p.domain, l) + ":" + string(rulekey.Descriptor(p.domain, entries)) + end)
 }

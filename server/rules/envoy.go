@@ -11,9 +11,11 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // Envoy holds the parsed files of --envoy-rules, which use the format of envoyproxy/ratelimit:
@@ -36,7 +38,7 @@ type Envoy struct {
 
 	pathsByName map[string][]limitPath // paths to limits, by policy or counter name; precomputed because `stint why` queries every policy
 
-	keying keying
+	keying envoyKeying
 }
 
 // EnvoyLimit is the limit of a descriptor.
@@ -62,6 +64,7 @@ type descriptorList struct {
 	patterns []*descriptor          // descriptors with a wildcard, in file order
 	all      []*descriptor          // in file order
 	joined   map[string]*descriptor // keyed by "key_value"
+	byHash   map[entry]*descriptor  // descriptors whose fixed value is a credential, keyed by descriptor.hash
 	longest  int                    // length of the longest key in joined
 }
 
@@ -74,6 +77,10 @@ type descriptor struct {
 	shared bool     // share_threshold: one counter for all wildcard matches, or for all values that select a tier
 	limit  *EnvoyLimit
 	below  *descriptorList
+
+	secret     bool   // "secret: true", here or in a sibling with the same key
+	credential bool   // secret is set, or the key names a credential
+	hash       string // the hash of a credential's fixed value, as in keys
 
 	wildKey       bool // the key contains a *, so parts is split from "key_value"
 	shadow, quota bool // shadow_mode and quota_mode as written, even if there is no limit
@@ -248,11 +255,15 @@ func decodeEnvoyInChunks(files []revision.File, skipped []Warning, budget *memli
 	if err := f.err(); err != nil {
 		return nil, nil, err
 	}
+	for _, top := range f.rules.domains {
+		top.markCredentials()
+	}
 	f.lint()
 	if f.tooLarge { // the lint warnings have exceeded the memory budget
 		return nil, nil, f.memoryError()
 	}
 	f.rules.buildIndexes()
+	f.rules.applyKeying(keying{})
 	return &f.rules, &f.fileParser, nil
 }
 
@@ -337,7 +348,7 @@ func (f *envoyParser) parseDescriptors(list *descriptorList, n *yaml.Node, paren
 	}
 }
 
-const wantDescriptor = "key, value, rate_limit, policy, force, replaces, shadow_mode, share_threshold, quota_mode, detailed_metric, value_to_metric, metadata or descriptors"
+const wantDescriptor = "key, value, secret, rate_limit, policy, force, replaces, shadow_mode, share_threshold, quota_mode, detailed_metric, value_to_metric, metadata or descriptors"
 
 func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 	d := &descriptor{origin: f.newOrigin(n)}
@@ -358,6 +369,7 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 	if !f.chargeMemory(descriptorBytes + textCopies*int64(len(parent)+len(d.key))) {
 		return nil
 	}
+	d.credential = rulekey.NamesCredential(d.key)
 	title := strings.TrimPrefix(parent+"."+d.key, ".")
 	l := &EnvoyLimit{Title: title, Origin: d.origin}
 	var rateLimitKey, policyKey *yaml.Node
@@ -366,7 +378,12 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 		switch p.key.Value {
 		case "key":
 		case "value":
-			d.value = f.parseString(p)
+			if f.requireScalar(p) {
+				d.value = p.value.Value
+				f.warnLookalikeCharsIn(p.value, "the value") // not quoted, because it may be a credential
+			}
+		case "secret":
+			d.secret = f.parseSecret(p, d)
 		case "rate_limit":
 			rateLimitKey = p.key
 			f.parseRateLimit(p.value, l)
@@ -404,6 +421,9 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 	if !f.chargeMemory(textCopies*int64(len(d.value)+len(l.Name)) + partBytes*int64(stars)) {
 		return nil
 	}
+	if (d.credential || d.secret) && !f.chargeMemory(credentialBytes) {
+		return nil
+	}
 	d.shadow, d.quota = l.Shadow, l.Quota
 	d.wildKey = strings.Contains(d.key, "*")
 	if d.wildKey {
@@ -426,6 +446,17 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 		f.errorAt(n, "the descriptor replaces itself: give its limit a name other than %s", quote(l.Name))
 	}
 	return d
+}
+
+// parseSecret reads the value of "secret" in d.
+func (f *envoyParser) parseSecret(p pair, d *descriptor) bool {
+	f.level = max(f.level, policy.DefaultsLevel)
+	before := len(f.errs)
+	secret := f.parseBool(p)
+	if !secret && d.credential && len(f.errs) == before {
+		f.errorAt(p.value, "%s names a credential, which \"secret: false\" cannot change: remove it, or rename the key here and in Envoy", quote(d.key))
+	}
+	return secret
 }
 
 // parseRateLimit reads the value of rate_limit.

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // maxCompared is the maximum number of sibling patterns that lint compares each descriptor with. The cap keeps
@@ -44,15 +46,32 @@ func (list *descriptorList) walk(above string, visit func(*descriptorList, *desc
 		return
 	}
 	for _, d := range list.all {
-		d.origin.Match = d.matchLabel(above)
+		d.origin.Match = d.matchLabel(above, d.credential)
 		visit(list, d)
 		d.below.walk(d.origin.Match, visit)
 	}
 }
 
-// matchLabel returns the Origin.Match of a descriptor. above is the parent's Origin.Match.
-func (e entry) matchLabel(above string) string {
+// matchLabel returns the Origin.Match of a descriptor. above is the parent's Origin.Match. Labels are public, so a
+// credential appears as a short hash, even if its keys are not hashed.
+func (e entry) matchLabel(above string, isCredential bool) string {
+	if e.hidesValue(isCredential) {
+		return truncateLabel(above + "," + e.key + rulekey.ShortHash(e.value))
+	}
 	return truncateLabel(above + "," + strings.TrimSuffix(e.key+"="+e.value, "="))
+}
+
+// hidesValue reports whether the value must not appear in labels and logs. A pattern can contain a credential too.
+func (e entry) hidesValue(isCredential bool) bool {
+	return isCredential && strings.Trim(e.value, "*") != ""
+}
+
+// quoteValue returns the value of d for a warning.
+func (d *descriptor) quoteValue() string {
+	if d.hidesValue(d.credential) {
+		return d.key + rulekey.ShortHash(d.value)
+	}
+	return quote(d.value)
 }
 
 // lintAgainstNeighbours checks a descriptor against its siblings and children.
@@ -65,7 +84,7 @@ func (f *envoyParser) lintAgainstNeighbours(list *descriptorList, d *descriptor)
 			earlier = false
 		case !p.matches(&own):
 		case d.parts != nil && earlier, d.parts == nil && d.value == "":
-			f.addWarning(d.origin.newWarning("the descriptor never matches, because %s on %s matches first: put the narrower pattern first, or remove one", quote(p.value), p.origin.locationRelativeTo(d.origin)))
+			f.addWarning(d.origin.newWarning("the descriptor never matches, because %s on %s matches first: put the narrower pattern first, or remove one", p.quoteValue(), p.origin.locationRelativeTo(d.origin)))
 			return
 		default:
 			exempts = true
@@ -96,9 +115,9 @@ func (f *envoyParser) lintValue(d *descriptor) {
 		f.addWarning(d.origin.newWarning("remote_address is never a network: use the key masked_remote_address, and the Envoy action of the same name"))
 	case d.key == "masked_remote_address" && d.parts == nil && !strings.Contains(d.value, "/"):
 		f.addWarning(d.origin.newWarning("masked_remote_address always has a prefix length: write a value like 192.0.2.0/24"))
-	case d.key == "masked_remote_address" && err == nil && network.Masked().String() != d.value:
+	case d.key == "masked_remote_address" && err == nil && network.Masked().String() != d.value && !d.credential:
 		f.addWarning(d.origin.newWarning("Envoy never sends %s: write %s", quote(d.value), network.Masked()))
 	case foreignPattern.MatchString(d.value):
-		f.addWarning(d.origin.newWarning("%s is compared literally, except for *: write * for any text, like /users/*, and one descriptor for each alternative", quote(d.value)))
+		f.addWarning(d.origin.newWarning("%s is compared literally, except for *: write * for any text, like /users/*, and one descriptor for each alternative", d.quoteValue()))
 	}
 }

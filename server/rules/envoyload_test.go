@@ -71,7 +71,7 @@ func TestUpstreamFilesLoad(t *testing.T) {
 		{limitedA + "- {key: a, value: x}", "none", ""},
 		{d + "- {key: generic_key, value: '/u/{id}', " + two + "}\n- {key: a, value: 10.0.*, " + two + "}", "none", ""},
 
-		{d + "- {key: a, value: cafe\u0301, policy: p}", "none", `3: 'cafe\xcc\x81' contains the invisible or lookalike character U+0301`},
+		{d + "- {key: a, value: cafe\u0301, policy: p}", "none", `3: the value contains the invisible or lookalike character U+0301`},
 		{"domain: d", "none", "1: the file has no descriptors"},
 		{d + "- {key: a, rate_limit: null}", "none", "3: the descriptor limits nothing"},
 		{d + "- {key: a, rate_limit: {unit: day}}", "blocked", "3: without requests_per_unit"},

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // Plans returns the header that selects the rule's policy, and a map from header value to policy. Both are empty if
@@ -16,29 +18,48 @@ func (r *Request) Plans() (header string, policies map[string]string) {
 	return r.plans.header, r.plans.policies
 }
 
+// Class is a class of Envoy requests that Samples visits.
+type Class struct {
+	Label        string // in the format of Origin.Match
+	InOld, InNew bool   // the old or new rules have a descriptor for exactly this class, not just a more general one
+	IsLeaf       bool   // neither rule set has descriptors for a further entry
+}
+
 // Samples generates sample requests for comparing the rules e and next. It calls visit once for each class of
 // requests that either rule set distinguishes. Comparing e.Find and next.Find on the samples shows what changes,
 // even for requests that move between a general and a more specific descriptor.
 //
-// class has the format of Origin.Match. Each domain is first visited without entries. visit must not retain or
-// modify entries.
-func (e *Envoy) Samples(next *Envoy, visit func(class, domain string, entries []EnvoyEntry)) {
+// Each domain is first visited without entries. visit must not retain or modify entries.
+func (e *Envoy) Samples(next *Envoy, visit func(class Class, domain string, entries []EnvoyEntry)) {
 	domains := slices.AppendSeq(slices.Collect(maps.Keys(e.domains)), maps.Keys(next.domains))
 	slices.Sort(domains)
 	for _, domain := range slices.Compact(domains) {
-		var walk func(class string, entries []EnvoyEntry, a, b *descriptorList)
-		walk = func(class string, entries []EnvoyEntry, a, b *descriptorList) {
+		var walk func(class Class, entries []EnvoyEntry, a, b *descriptorList)
+		walk = func(class Class, entries []EnvoyEntry, a, b *descriptorList) {
+			class.IsLeaf = a == nil && b == nil
 			visit(class, domain, entries)
-			if a == nil && b == nil {
+			if class.IsLeaf {
 				return
 			}
 			a, b = cmp.Or(a, new(descriptorList)), cmp.Or(b, new(descriptorList))
 			for _, c := range distinctEntriesToCompare(a, b) {
 				sample := c.sampleRequestEntry()
-				walk(c.matchLabel(class), append(entries, sample), a.find(&sample).children(), b.find(&sample).children())
+				old, now := a.find(&sample), b.find(&sample)
+				walk(class.narrow(c, old, now), append(entries, sample), old.children(), now.children())
 			}
 		}
-		walk(domain, nil, e.domains[domain], next.domains[domain])
+		walk(Class{Label: domain, InOld: true, InNew: true}, nil, e.domains[domain], next.domains[domain])
+	}
+}
+
+// narrow returns the class of the requests of c whose next entry is e. old and now are the descriptors that such an
+// entry matches, or nil.
+func (c Class) narrow(e entry, old, now *descriptor) Class {
+	isCredential := (old != nil && old.secret) || (now != nil && now.secret) || rulekey.NamesCredential(e.key)
+	return Class{
+		Label: e.matchLabel(c.Label, isCredential),
+		InOld: c.InOld && old != nil && old.entry == e,
+		InNew: c.InNew && now != nil && now.entry == e,
 	}
 }
 

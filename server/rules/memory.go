@@ -20,6 +20,7 @@ const (
 	textCopies      = 4    // copies of each input byte: the scanner's buffers, the values and the stored document
 	keptCopies      = 2    // copies that outlive the parser: the stored document, and one more when the next revision reads it
 	descriptorBytes = 800  // a descriptor with its limit, its index entries, and its share of a comparison of rule sets
+	credentialBytes = 250  // the hash of a descriptor's credential, and its index entries
 	listBytes       = 700  // the maps of a list of descriptors
 	warningBytes    = 300  // a warning, excluding its text
 	errorBytes      = 40   // an error beyond maxErrors, which has no text

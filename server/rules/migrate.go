@@ -141,8 +141,15 @@ func (m *migration) envoyTargetKeys(spec, key []byte, exact bool) [][]byte {
 		return nil
 	}
 	var inFile []byte
+	hashed := m.envoy.HashedEntriesOfSentLimit(domain, entries)
 	if l := m.envoy.Find(domain, entries); l != nil {
 		inFile = l.Policy
+		if bytes.Equal(spec, inFile) {
+			hashed = m.envoy.HashedEntries(l, entries)
+		}
+	}
+	if whole && hashed != 0 {
+		key = m.envoy.canonicalKey(domain, entries, hashed)
 	}
 	if exact && !bytes.Equal(spec, inFile) {
 		return nil

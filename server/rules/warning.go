@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"regexp"
@@ -52,8 +53,11 @@ func logWarnings(log *slog.Logger, all []Warning) {
 var lookalike = regexp.MustCompile(`[\p{Cc}\p{Cf}\x{A0}\x{2000}-\x{200A}\x{202F}\x{FF01}-\x{FF5E}\x{300}-\x{36F}]`)
 
 // warnLookalikeChars warns about invisible or lookalike characters in a value that is compared byte for byte.
-func (f *fileParser) warnLookalikeChars(n *yaml.Node) {
+func (f *fileParser) warnLookalikeChars(n *yaml.Node) { f.warnLookalikeCharsIn(n, "") }
+
+// warnLookalikeCharsIn is like warnLookalikeChars, but names the value as subject, unless that is empty.
+func (f *fileParser) warnLookalikeCharsIn(n *yaml.Node, subject string) {
 	if found := lookalike.FindString(n.Value); found != "" && n.Style&yaml.DoubleQuotedStyle == 0 {
-		f.warnAt(n, "%s contains the invisible or lookalike character %U, which requests must match: type the value again, or put it into double quotes if that is meant", quote(n.Value), []rune(found)[0])
+		f.warnAt(n, "%s contains the invisible or lookalike character %U, which requests must match: type the value again, or put it into double quotes if that is meant", cmp.Or(subject, quote(n.Value)), []rune(found)[0])
 	}
 }

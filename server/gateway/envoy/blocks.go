@@ -23,7 +23,9 @@ func (r *request) findRuleIgnoringOverride(x *descriptor, all *rules.Envoy) {
 	plain.limit = all.Find(r.domain, plain.entries)
 	if plain.isLimited() {
 		x.rulePolicy = plain.limit.Policy
+		plain.hashed = all.HashedEntries(plain.limit, plain.entries)
 	} else {
+		plain.hashed = x.hashed
 		plain.entries = x.entries
 		plain.limit = x.limit // no rule limits x, so the block check uses the override's key without its time unit
 	}

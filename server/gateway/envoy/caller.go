@@ -32,11 +32,11 @@ func (r *request) canonicalizeEntries(x *descriptor, all *rules.Envoy) {
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // useCanonicalKey switches l from the key as sent to the canonical key. If the Asker is not nil, legacykey.Choose
-// may keep the key as sent, to preserve its existing usage or overrides.
+// may keep the key as sent, to preserve its existing usage or overrides. No release stored a hashed key as sent.
 func (r *request) useCanonicalKey(a *ask.Asker, x *descriptor, l *ask.Limit) {
 	old := legacykey.Key{Key: l.Key, Counter: l.Counter}
-	r.setKeyAndCounter(l, x.canonical, x.rulePolicy)
-	if a != nil {
+	r.setKeyAndCounter(l, x, x.canonical)
+	if a != nil && x.hashed == 0 {
 		legacykey.Choose(a, l, old)
 	}
 }

@@ -103,11 +103,13 @@ func (r *request) matchRules(all *rules.Envoy) (err error) {
 		x := &r.descriptors[i]
 		if x.override == nil {
 			x.limit = all.Find(r.domain, x.entries)
+			x.hashed = all.HashedEntries(x.limit, x.entries)
 		} else {
 			x.limit, err = x.override.toEnvoyLimit(x.entries)
 			if err != nil {
 				return err
 			}
+			x.hashed = all.HashedEntriesOfSentLimit(r.domain, x.entries)
 			r.findRuleIgnoringOverride(x, all)
 		}
 		if x.limit != nil {
@@ -158,7 +160,7 @@ func (r *request) buildLimit(x *descriptor, client netip.Prefix) ask.Limit {
 	if x.override == nil {
 		x.rulePolicy = l.Policy
 	}
-	r.setKeyAndCounter(&l, x.entries, x.rulePolicy)
+	r.setKeyAndCounter(&l, x, x.entries)
 	for _, e := range x.entries {
 		if n, ok := policy.ParseNetwork(e.Value); ok && (n.IsSingleIP() || !l.From.IsValid()) && rulekey.NamesAddress(unsafeString(e.Key)) {
 			l.From = n
@@ -167,15 +169,15 @@ func (r *request) buildLimit(x *descriptor, client netip.Prefix) ask.Limit {
 	return l
 }
 
-// setKeyAndCounter sets the key of l from a descriptor's entries, and its counter if l is an inline limit. Both
+// setKeyAndCounter sets the key of l from a spelling of x's entries, and its counter if l is an inline limit. Both
 // point into r.keyBuf, and stay valid even if later appends reallocate the buffer.
-func (r *request) setKeyAndCounter(l *ask.Limit, entries []rules.EnvoyEntry, rulePolicy []byte) {
+func (r *request) setKeyAndCounter(l *ask.Limit, x *descriptor, entries []rules.EnvoyEntry) {
 	begin := len(r.keyBuf)
-	r.keyBuf = rulekey.AppendDescriptor(r.keyBuf, r.domain, entries)
+	r.keyBuf = rulekey.AppendDescriptor(r.keyBuf, r.domain, entries, x.hashed)
 	l.Key = slices.Clip(r.keyBuf[begin:])
 	if policy.IsInline(l.Policy) {
 		begin = len(r.keyBuf)
-		r.keyBuf = rulekey.AppendEnvoyCounter(r.keyBuf, r.domain, l.Key, l.Policy, rulePolicy)
+		r.keyBuf = rulekey.AppendEnvoyCounter(r.keyBuf, r.domain, l.Key, l.Policy, x.rulePolicy)
 		l.Counter = slices.Clip(r.keyBuf[begin:])
 	}
 }

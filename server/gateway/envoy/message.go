@@ -15,6 +15,7 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -70,6 +71,7 @@ type descriptor struct {
 	// The fields below are set while the descriptor is matched and decided.
 	limit           *rules.EnvoyLimit  // nil if no limit applies
 	canonical       []rules.EnvoyEntry // the entries in canonical form; nil if they are used as sent
+	hashed          rulekey.EntrySet   // the entries that are hashed in the key
 	rulePolicy      []byte             // the policy of the matching rule, even if a limit override replaces it
 	withoutOverride *descriptor        // this descriptor without its limit override, for the block check; nil if none is needed
 	cost            int64

@@ -19,9 +19,9 @@ func (l *changeList) compareEnvoy(before, after *rules.Envoy) {
 		return
 	}
 	before, after = cmp.Or(before, new(rules.Envoy)), cmp.Or(after, new(rules.Envoy))
-	before.Samples(after, func(class, domain string, entries []rules.EnvoyEntry) {
+	before.Samples(after, func(class rules.Class, domain string, entries []rules.EnvoyEntry) {
 		var e consequenceList
-		c := Change{Kind: "envoy-rules", Name: quoteIfUnprintable(class)}
+		c := Change{Kind: "envoy-rules", Name: quoteIfUnprintable(class.Label)}
 		if len(entries) == 0 {
 			switch had, has := before.Has([]byte(domain)), after.Has([]byte(domain)); {
 			case had == has:
@@ -35,12 +35,20 @@ func (l *changeList) compareEnvoy(before, after *rules.Envoy) {
 			l.add(e.attachTo(c))
 			return
 		}
-		old, now := findEnvoyMatch(before, class, domain, entries), findEnvoyMatch(after, class, domain, entries)
-		if old.canonicalText() == now.canonicalText() && bytes.Equal(old.key, now.key) {
+		old, now := findEnvoyMatch(before, class.InOld, domain, entries), findEnvoyMatch(after, class.InNew, domain, entries)
+		onlySent := class.IsLeaf && !old.isLimited() && !now.isLimited()
+		if onlySent && rekeysSentLimits(before, after, []byte(domain), entries) {
+			e.requireConfirmation("limits that Envoy sends start from zero under another key, and overrides and blocks of the old keys no longer apply")
+		} else if old.canonicalText() == now.canonicalText() && bytes.Equal(old.key, now.key) {
 			return
+		}
+		if old.isLimited() && now.isLimited() {
+			old.showsHashed, now.showsHashed = old.hashed&^now.hashed != 0, now.hashed&^old.hashed != 0
 		}
 		c.Before, c.After = old.limitTextWithOrigin(), now.limitTextWithOrigin()
 		switch {
+		case old.EnvoyLimit == nil && now.EnvoyLimit == nil:
+			c.Action = changed
 		case now.EnvoyLimit == nil || (old.exact && !now.exact):
 			c.Action = removed
 		case old.EnvoyLimit == nil || (now.exact && !old.exact):
@@ -60,25 +68,30 @@ type envoyMatch struct {
 	exact  bool   // the matched descriptor is specific to this class, not a more general descriptor
 	shared bool   // all values that match a pattern share one counter
 	key    []byte // the sample request's descriptor, encoded as in counter keys
+
+	hashed      rulekey.EntrySet
+	showsHashed bool // an entry is hashed only on this side of the change
 }
 
-func findEnvoyMatch(all *rules.Envoy, class, domain string, sample []rules.EnvoyEntry) (f envoyMatch) {
+func findEnvoyMatch(all *rules.Envoy, exact bool, domain string, sample []rules.EnvoyEntry) (f envoyMatch) {
 	entries := slices.Clone(sample)
 	f.EnvoyLimit = all.Find([]byte(domain), entries)
 	if f.EnvoyLimit == nil {
 		return f
 	}
-	f.exact = f.Origin.Match == class
-	canonical := slices.Clone(entries)
+	f.exact = exact
 	for i, e := range entries {
 		f.shared = f.shared || !bytes.Equal(e.Value, sample[i].Value)
-		canonical[i].Value = rulekey.Respell(string(e.Key), string(e.Value))
 	}
-	if all.Find([]byte(domain), slices.Clone(canonical)) == f.EnvoyLimit { // use the canonical values only if they match the same rule
-		entries = canonical
-	}
-	f.key = rulekey.Descriptor([]byte(domain), entries)
+	f.hashed = all.HashedEntries(f.EnvoyLimit, entries)
+	f.key = all.Key([]byte(domain), sample)
 	return f
+}
+
+// rekeysSentLimits reports whether an edit changes the keys of limits that Envoy sends with a descriptor.
+func rekeysSentLimits(before, after *rules.Envoy, domain []byte, sample []rules.EnvoyEntry) bool {
+	return before.Has(domain) && after.Has(domain) &&
+		before.HashedEntriesOfSentLimit(domain, sample) != after.HashedEntriesOfSentLimit(domain, sample)
 }
 
 func (f *envoyMatch) isLimited() bool { return f.EnvoyLimit != nil && !f.Unlimited }
@@ -127,6 +140,7 @@ func (f *envoyMatch) limitText() string {
 	add(f.Shadow && f.isLimited(), "shadow_mode")
 	add(f.Quota && f.isLimited(), "quota_mode")
 	add(f.shared && f.isLimited(), "share_threshold")
+	add(f.showsHashed, "hashed")
 	return strings.Join(all, "; ")
 }
 

@@ -16,19 +16,23 @@ type entry interface{ ~struct{ Key, Value []byte } }
 const maxDescriptor = 256
 
 // Descriptor encodes an Envoy descriptor as a key, such as "shop,plan=gold,user=7". A long key is truncated, and a
-// hash of the full key is appended. Hashed keys are longer than all unhashed keys, so the two kinds cannot collide.
+// hash of the full key is appended. Truncated keys are longer than all other keys, so the two kinds cannot collide.
 func Descriptor[E entry](domain []byte, entries []E) []byte {
-	return AppendDescriptor(make([]byte, 0, 64), domain, entries)
+	return AppendDescriptor(make([]byte, 0, 64), domain, entries, 0)
 }
 
-// AppendDescriptor appends the result of Descriptor to b.
-func AppendDescriptor[E entry](b, domain []byte, entries []E) []byte {
+// AppendDescriptor appends the result of Descriptor to b, but writes the hashed entries like "api_key(sha256)=HEX".
+func AppendDescriptor[E entry](b, domain []byte, entries []E, hashed EntrySet) []byte {
 	begin := len(b)
 	b = appendEscaped(b, domain)
 	for i := range entries {
 		e := struct{ Key, Value []byte }(entries[i])
 		b = appendEscaped(append(b, ','), e.Key)
-		b = appendEscaped(append(b, '='), e.Value)
+		if hashed.Has(i) {
+			b = appendEntryHash(b, e.Value)
+		} else {
+			b = appendEscaped(append(b, '='), e.Value)
+		}
 	}
 	if len(b)-begin > maxDescriptor {
 		hash := sha256.Sum256(b[begin:])

@@ -49,7 +49,7 @@ func TestAppendDescriptorIgnoresEarlierBytes(t *testing.T) {
 	for size := range 2 * maxDescriptor {
 		entries := []pair{{[]byte("k"), []byte(strings.Repeat("v", size))}}
 		want := earlier + string(Descriptor([]byte("shop"), entries))
-		if got := AppendDescriptor([]byte(earlier), []byte("shop"), entries); string(got) != want {
+		if got := AppendDescriptor([]byte(earlier), []byte("shop"), entries, 0); string(got) != want {
 			t.Fatalf("got %s, want %s", got, want)
 		}
 	}

@@ -1,8 +1,8 @@
 package rulekey
 
 import (
+	"bytes"
 	"crypto/sha256"
-	"slices"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/caller"
@@ -15,13 +15,18 @@ var credentialWords = []string{"authorization", "apikey", "token", "secret", "pa
 // NamesCredential reports whether the name of a header, parameter or descriptor entry contains one of
 // credentialWords. It ignores case and punctuation, so X-Api-Key and accessToken both match.
 func NamesCredential(name string) bool {
-	letters := strings.Map(func(c rune) rune {
-		if c < 'a' || c > 'z' {
-			return -1
+	letters := make([]byte, 0, 64) // on the stack, because Envoy's requests can bring names that no file has
+	for i := range len(name) {
+		if c := name[i] | 0x20; 'a' <= c && c <= 'z' {
+			letters = append(letters, c)
 		}
-		return c
-	}, strings.ToLower(name))
-	return slices.ContainsFunc(credentialWords, func(word string) bool { return strings.Contains(letters, word) })
+	}
+	for _, word := range credentialWords {
+		if bytes.Contains(letters, []byte(word)) {
+			return true
+		}
+	}
+	return false
 }
 
 // AppendSecret is like AppendPart, but hashes the value whatever its length. value must be in canonical form.
