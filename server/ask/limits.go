@@ -120,6 +120,9 @@ func (a *Asker) FailMode(limits []Limit) policy.FailMode {
 	return strictest.mode
 }
 
+// InShadow reports whether a policy is in shadow mode, according to this node's copy of the policies.
+func (a *Asker) InShadow(name []byte) bool { return a.policies().resolvePolicy(name).Shadow }
+
 // WithoutRules decides a gateway's request by the server's failure mode, on a node that does not know the rules.
 // The argument says why they are unknown. The results are as for Enforce.
 func (a *Asker) WithoutRules(why string) (d answer.Decision, ok bool, cause error) {

@@ -51,6 +51,10 @@ func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, subp
 	defer checkScratchPool.Put(c)
 	defer c.reset()
 	if m := h.collectLimits(c, r, subpath); m != nil {
+		if m.Unsized {
+			rejectUnsized(w, use403)
+			return
+		}
 		if use403 {
 			w.Header().Set("X-Error-Status", "403")
 		}
@@ -90,7 +94,7 @@ func (h *Handler) serveWithoutRules(w http.ResponseWriter, r *http.Request, reas
 }
 
 // collectLimits fills c with the limits of all matching rules, and updates the rules' stats. It returns the first
-// rule that denies the request because its key is missing or ambiguous, or nil.
+// rule that denies the request without a check, or nil.
 func (h *Handler) collectLimits(c *checkScratch, r *http.Request, subpath string) (denying *Match) {
 	h.readOriginalRequest(&c.originalRequest, r, subpath)
 	c.matches = c.appendMatches(c.matches, h.Rules.Rules())
@@ -107,7 +111,7 @@ func (h *Handler) collectLimits(c *checkScratch, r *http.Request, subpath string
 		case m.Refuses():
 			m.Rule.Origin.CountDecision(rulestats.Denied)
 			denying = cmp.Or(denying, m)
-		case m.lacksRequiredKey():
+		case m.lacksRequiredKey(), m.Unsized:
 			m.Rule.Origin.CountDecision(rulestats.Shadow)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // forwardedLength is the header in which a gateway passes on the Content-Length of its caller's request. A check
-// usually has no body, so its own Content-Length cannot carry the value.
+// usually has no body, so its own Content-Length cannot carry the value. For an unsized body, the value is "chunked".
 const forwardedLength = "X-Forwarded-Content-Length"
 
 // cost returns what the request costs under a rule: at least 1, because no request is free. ok is false if the header
@@ -26,7 +26,7 @@ func (q *originalRequest) cost(r *rules.Request) (cost int64, cause check.Wiring
 	switch {
 	case !readable:
 		return max(cost, 1), check.WiringBadCost, false
-	case strings.EqualFold(r.CostFrom, "Content-Length"):
+	case chargesByLength(r):
 		cost, ok = q.contentLength(cost)
 		return max(cost, 1), check.WiringNoContentLength, ok
 	}

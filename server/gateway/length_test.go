@@ -27,7 +27,7 @@ func TestACostFromAHeaderIsChargedOrReported(t *testing.T) {
 		{"Content-Length", "", nil, 1, "no_content_length"},
 		{"Content-Length", "PATCH", []string{length, ""}, 1, "no_content_length"},
 		{"Content-Length", "POST", []string{"Content-Length", "0"}, 1, "no_content_length"},
-		{"Content-Length", "GET", []string{length, "chunked"}, 1, "no_content_length"},
+		{"Content-Length", "GET", []string{length, "-"}, 1, "no_content_length"},
 		{"X-Cost", "POST", []string{"X-Cost", "7", length, "700"}, 7, ""},
 		{"X-Cost", "POST", nil, 1, "no_cost"},
 		{"X-Cost", "POST", []string{"X-Cost", ""}, 1, "no_cost"},

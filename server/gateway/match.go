@@ -21,16 +21,21 @@ type Match struct {
 	Ambiguous bool        // the part in Missing is present, but backends could parse its value differently
 	Limit     ask.Limit   // the limit to check; Policy is nil if the rule passes or denies the request without a check
 	BadCost   bool        // the cost header is not a number
+	Unsized   bool        // the rule charges by length, and the gateway reports a body without one
 
-	legacyKey   legacykey.Key
-	byAddress   bool              // the limit's key contains the client's address
-	costUnknown bool              // the cost header is missing or unusable
-	costCause   check.WiringCause // the reason for costUnknown
+	legacyKey    legacykey.Key
+	byAddress    bool              // the limit's key contains the client's address
+	costUnknown  bool              // the cost header is missing or unusable
+	costCause    check.WiringCause // the reason for costUnknown
+	shadowPolicy bool              // the policy is in shadow mode; looked up only if Unsized is set
 }
 
-// Refuses reports whether the rule denies the request because its key is missing or ambiguous. No limit is checked
-// in that case.
-func (m *Match) Refuses() bool { return m.lacksRequiredKey() && !m.Rule.Shadow }
+// Refuses reports whether the rule denies the request because its key is missing or ambiguous, or its body is
+// unsized. No limit is checked in that case.
+func (m *Match) Refuses() bool {
+	inShadow := m.Rule.Shadow || m.shadowPolicy
+	return (m.lacksRequiredKey() || m.Unsized) && !inShadow
+}
 
 func (m *Match) lacksRequiredKey() bool { return m.Missing != nil && (m.Rule.Refuse || m.Ambiguous) }
 
@@ -85,6 +90,12 @@ func (q *originalRequest) chooseLimit(m *Match) {
 		m.legacyKey.Key, m.legacyKey.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
 	m.byAddress = slices.Contains(parts, rules.Part{From: "ip"})
+	if chargesByLength(rule) && q.isUnsized() {
+		m.Unsized = true
+		m.shadowPolicy = q.checker != nil && q.checker.Asker.InShadow(q.copyToKeyBuf(spec))
+		m.legacyKey = legacykey.Key{}
+		return
+	}
 	cost, cause, known := q.cost(rule)
 	m.costUnknown, m.costCause, m.BadCost = !known, cause, !known && cause == check.WiringBadCost
 	l.Policy, l.Cost, l.Fail, l.From = q.copyToKeyBuf(spec), cost, rule.Fail, q.addressForOverrides(rule)

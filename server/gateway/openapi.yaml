@@ -134,7 +134,11 @@ paths:
       - {name: X-Forwarded-Method, in: header, schema: {type: string}}
       - {name: X-Forwarded-Host, in: header, schema: {type: string}}
       - {name: X-Forwarded-Uri, in: header, schema: {type: string}}
-      - {name: X-Forwarded-Content-Length, in: header, schema: {type: string}, description: "For rules with `cost: header:Content-Length`."}
+      - &length
+        name: X-Forwarded-Content-Length
+        in: header
+        schema: {type: string}
+        description: "For rules with `cost: header:Content-Length`: the length of the body, 0 if there is none, or `chunked` if it has no length."
       responses: &byRules
         "200": *passed
         "401": *unauthorized
@@ -144,6 +148,7 @@ paths:
             application/problem+json:
               schema: {$ref: "#/components/schemas/Problem"}
         "404": &noRules {$ref: "#/components/responses/NoRules"}
+        "411": {description: "A rule charges by length, and the body has none.", content: *problem}
         "429": *denied
         "503": *undecided
 
@@ -158,6 +163,7 @@ paths:
       - {name: path, in: path, required: true, schema: {type: string}, description: "The original path, which may have slashes."}
       - *for
       - *rfc7239
+      - *length
       responses: *byRules
 
   /check403:
@@ -170,7 +176,7 @@ paths:
         "200": *passed
         "401": *unauthorized
         "403":
-          description: Denied, or the key of a rule is missing or ambiguous.
+          description: Denied, or the key of a rule is missing or ambiguous, or the body lacks a length that a rule needs.
           headers:
             <<: *deniedHeaders
             X-Error-Status: {description: The status for the caller., required: true, schema: {type: integer}}

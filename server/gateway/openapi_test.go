@@ -134,7 +134,9 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 
 // withAllRoutes gives /check and Envoy's service the policy tokens.
 func withAllRoutes(t *testing.T) *Handler {
-	h := withRules(t, newHandler(t, billingPolicies...), "rules: [{policy: tokens, cost: 50, key: 'header:X-Key', no-key: refuse}]")
+	h := withRules(t, newHandler(t, billingPolicies...), `rules:
+- {policy: tokens, cost: 50, key: 'header:X-Key', no-key: refuse}
+- {limit: fixed-window 9 1h, cost: 'header:Content-Length', match: {header: X-Forwarded-Content-Length}}`)
 	path := filepath.Join(t.TempDir(), "envoy.yaml")
 	if err := os.WriteFile(path, []byte("{domain: shop, descriptors: [{key: user, rate_limit: {unit: day, requests_per_unit: 2}}]}"), 0o600); err != nil {
 		t.Fatal(err)
@@ -158,6 +160,7 @@ var situations = map[string]func(*Handler, *http.Request){
 	"web page":    func(_ *Handler, r *http.Request) { r.Header.Set("Sec-Fetch-Site", "cross-site") },
 	"method":      func(_ *Handler, r *http.Request) { r.Method = "DELETE" },
 	"invalid":     func(_ *Handler, r *http.Request) { r.URL.RawQuery, r.Body, r.Header = "x", http.NoBody, nil },
+	"unsized":     func(_ *Handler, r *http.Request) { r.Header.Set(forwardedLength, "chunked") },
 	"no rules":    func(h *Handler, _ *http.Request) { h.Rules, h.Envoy = nil, nil },
 	"not serving": func(h *Handler, _ *http.Request) { h.NotServing = func() string { return "a test" } },
 	"spent":       func(h *Handler, _ *http.Request) { h.ask("GET /limit/tokens/acme?cost=100") },

@@ -73,12 +73,20 @@ func reject(w http.ResponseWriter, status int, detail string) { writeProblem(w, 
 
 // writeProblem sends a problem document of RFC 9457.
 func writeProblem(w http.ResponseWriter, status int, code check.Code, detail string) {
+	sendProblem(w, status, encodeProblem(status, code, detail))
+}
+
+func encodeProblem(status int, code check.Code, detail string) []byte {
 	text, _ := json.Marshal(struct { // cannot fail: only strings and a number
 		Title  string     `json:"title"`
 		Status int        `json:"status"`
 		Detail string     `json:"detail"`
 		Code   check.Code `json:"code,omitempty"`
 	}{http.StatusText(status), status, detail, code})
+	return text
+}
+
+func sendProblem(w http.ResponseWriter, status int, text []byte) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
