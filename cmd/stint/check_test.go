@@ -36,6 +36,7 @@ descriptors:
 		"quarter":    "rules:\n- limit: sliding-window 1000 90d",
 		"year":       "domain: d\ndescriptors:\n- {key: a, rate_limit: {unit: year, requests_per_unit: 9}}",
 		"month":      "rules:\n- {limit: fixed-window 1000 31d, cost: 'header:Content-Length'}",
+		"trial-size": "rules:\n- {policy: trial, cost: 'header:Content-Length'}",
 		"by-length":  "rules:\n- {limit: fixed-window 1000 1d, match: {header: Content-Length}}",
 		"bad-option": "interval: soon",
 		"bad-proxy":  "trusted-proxies: x",
@@ -63,6 +64,8 @@ descriptors:
 		{"quarter", 1, "a sliding-window of 90d is aligned to 1970"},
 		{"year", 0, "ok: year"}, // a unit of envoyproxy/ratelimit, with its meaning
 		{"month|--request|POST /|--header|Content-Length: 700", 0, "cost 700"},
+		{"month|--request|POST /|--header|Transfer-Encoding: chunked", 0, "action refuse reason the rule charges by length"},
+		{"trial-size|policies|--request|POST /|--header|Transfer-Encoding: chunked", 0, "action shadow reason the rule charges by length"},
 		{"by-length", 1, "write X-Forwarded-Content-Length"},
 		{"star|--request|/", 1, "into quotes"},
 		{"braces", 1, "into quotes"},

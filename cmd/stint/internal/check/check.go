@@ -164,6 +164,9 @@ func (r *checkReport) write(w io.Writer) {
 		if m.Ambiguous != "" {
 			fmt.Fprintf(w, "  reason   %s is ambiguous\n", m.Ambiguous)
 		}
+		if m.Unsized {
+			fmt.Fprintln(w, "  reason   the rule charges by length, and the body has none (411)")
+		}
 		if m.Key != "" {
 			fmt.Fprintf(w, "  limit    %s\n  key      %s\n  cost     %d\n", m.Limit, quoteIfUnprintable(m.Key), m.Cost)
 		}

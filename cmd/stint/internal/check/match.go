@@ -27,6 +27,7 @@ type checkMatch struct {
 	Action    string `json:"action"`              // limit, shadow, pass, refuse, excluded or replaced
 	Missing   string `json:"missing,omitempty"`   // the part of the rule's key that the request lacks
 	Ambiguous string `json:"ambiguous,omitempty"` // the part of the rule's key that backends could read differently
+	Unsized   bool   `json:"unsized,omitempty"`   // the rule charges by length, and the body has none
 	Limit     string `json:"limit,omitempty"`
 	Key       string `json:"key,omitempty"` // the counter's key as the server stores it
 	Cost      int64  `json:"cost,omitempty"`
@@ -38,14 +39,19 @@ func (r *checkReport) addMatch(input string, o *rules.Origin, l *ask.Limit) *che
 	m := checkMatch{Input: input, Rule: o.Name, File: o.File, Line: o.Line, Action: "pass"}
 	if l.Policy != nil {
 		m.Action, m.Limit, m.Key, m.Cost = "limit", string(l.Policy), string(l.Stored()), l.Cost
-		name, _, _ := policy.CutTier(l.Policy)
-		named := r.policies[string(name)]
-		if l.Apart == ask.Shadow || (named != nil && named.Shadow) {
+		if l.Apart == ask.Shadow || r.isShadowPolicy(l.Policy) {
 			m.Action = "shadow"
 		}
 	}
 	r.Matches = append(r.Matches, m)
 	return &r.Matches[len(r.Matches)-1]
+}
+
+// isShadowPolicy reports whether the checked files put a policy, which may name a tier, into shadow mode.
+func (r *checkReport) isShadowPolicy(spec []byte) bool {
+	name, _, _ := policy.CutTier(spec)
+	named := r.policies[string(name)]
+	return named != nil && named.Shadow
 }
 
 // buildRequest converts --request into the HTTP request that a gateway would send to /check. It returns nil if
@@ -83,6 +89,9 @@ func (c *checkCommand) buildRequest() (*http.Request, error) {
 	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
 	r.Header.Del("Host") // net/http also moves this header into r.Host
 	r.Header.Set("X-Forwarded-Uri", target)
+	if codings := r.Header["Transfer-Encoding"]; codings != nil {
+		r.Header["X-Forwarded-Content-Length"] = codings
+	}
 	for name, value := range map[string]string{"X-Forwarded-For": client.String(), "X-Forwarded-Host": r.Host, "X-Forwarded-Method": r.Method} {
 		if r.Header[name] == nil {
 			r.Header.Set(name, value)
@@ -120,6 +129,13 @@ func (r *checkReport) matchRequest(input string, request *http.Request, h *gatew
 		}
 		if found.Refuses() {
 			m.Action = "refuse"
+		}
+		if found.Unsized {
+			m.Unsized = true
+			spec, _ := found.Rule.PolicyFor(request.Header)
+			if found.Rule.Shadow || r.isShadowPolicy([]byte(spec)) {
+				m.Action = "shadow"
+			}
 		}
 	}
 	if len(all) == 0 {
