@@ -2,7 +2,7 @@
 # A request is allowed only if every limit that matches it allows it.
 domain: api
 descriptors:
-- key: api_key
+- key: api_key # named like a credential, so stint stores only its hash
   rate_limit: {unit: minute, requests_per_unit: 100}
 - key: remote_address # also limits callers that invent API keys
   rate_limit: {unit: minute, requests_per_unit: 1000}

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import hashlib
 import itertools
 import pathlib
 import signal
@@ -130,8 +131,8 @@ def check_fault(caller: Caller, nodes: list[Node], fault: Callable[[Caller, list
         await_denials(caller, "spent")
     new = [result for result in results if result.key.startswith("new-")]
     passed = [result for result in results if result.status == 200]
-    prefix = "api,api_key=" if caller.name == "Envoy" else "header:X-Api-Key="
-    usage = [leader.read_usage(prefix + result.key) for result in new]
+    part = "api,api_key" if caller.name == "Envoy" else "header:X-Api-Key"
+    usage = [leader.read_usage(f"{part}(sha256)={hashlib.sha256(result.key.encode()).hexdigest()}") for result in new]
     counts = {"spent logins pass": sum(result.key == "login" for result in passed),
               "requests within their limit fail": sum(result.status != 200 for result in new),
               "requests are charged twice": sum(used > 1 for used in usage)}

@@ -1,5 +1,6 @@
 """The token budget of the guide, in Envoy."""
 
+import hashlib
 import json
 import subprocess
 
@@ -17,6 +18,7 @@ from .servers import (
 )
 
 TOKENS = 300_000  # of each completion; the budget of the guide is 1,000,000
+KEY = "ai,api_key(sha256)=" + hashlib.sha256(b"key-1").hexdigest()
 
 
 class Budget:
@@ -43,7 +45,7 @@ class Budget:
         answer = self.caller.ask(method="POST", headers=self.caller.key | {"X-Tokens-Used": "1"})
         if answer.status != status:
             raise Failure(f"status {answer.status}, want {status}")
-        eventually(f"{used} tokens are recorded", lambda: self.read_usage() == {"ai,api_key=key-1": used})
+        eventually(f"{used} tokens are recorded", lambda: self.read_usage() == {KEY: used})
 
 
 def check_limits(budget):
