@@ -54,7 +54,7 @@ descriptors:
 		want string
 	}{
 		{"config|./rules", 0, "ok: config (config) ok: ./rules (rules: 3) ok: policies (policies: 3) ok: envoy (envoy-rules: 3)"},
-		{"--config|config|--rules|never", 1, "warning: never:2:33: 'PSOT'"},
+		{"--config|config|--rules|never", 1, "error: never:2:33: 'PSOT'"},
 		{"names", 0, "that these exist: apo, jobs"},
 		{"names|policies", 1, "names:2:3: there is no policy 'apo'"},
 		{"names|policies", 1, "names:3:3: the policy 'jobs' limits concurrency"},

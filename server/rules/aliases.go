@@ -2,6 +2,7 @@ package rules
 
 import (
 	"encoding/base64"
+	"fmt"
 	"slices"
 
 	"go.yaml.in/yaml/v3"
@@ -82,6 +83,18 @@ func (r *aliasResolver) chargeExpansion(n *yaml.Node, nodes int) bool {
 	return r.expanded <= maxExpansion && r.chargeMemory(expansionBytes*int64(nodes))
 }
 
+// reportRepeatedKey reports a key that overrides the same key on an earlier line. That is a defect if it discards
+// a descriptor, as happens when a dash is missing.
+func (r *aliasResolver) reportRepeatedKey(key, value *yaml.Node, line int) {
+	text := fmt.Sprintf("%s overrides the same key on line %d: remove one, or begin a new list item with -", quote(key.Value), line)
+	w := Warning{r.name, key.Line, key.Column, text}
+	if key.Value == "key" || key.Value == "descriptors" {
+		r.addDefect(Defect{Warning: w, subject: "repeated " + key.Value + ": " + value.Value})
+	} else {
+		r.addWarning(w)
+	}
+}
+
 // expandMergeKeys replaces each << key with the pairs that it refers to, ordered so that the last duplicate key
 // wins. Unlike the YAML specification, the parser of envoyproxy/ratelimit lets a << override the keys above it.
 func (r *aliasResolver) expandMergeKeys(n *yaml.Node) {
@@ -91,7 +104,7 @@ func (r *aliasResolver) expandMergeKeys(n *yaml.Node) {
 		key, value := n.Content[i], n.Content[i+1]
 		if key.Tag != "!!merge" {
 			if line := own[key.Value]; line > 0 {
-				r.warnAt(key, "%s overrides the same key on line %d: remove one, or begin a new list item with -", quote(key.Value), line)
+				r.reportRepeatedKey(key, value, line)
 			}
 			content, own[key.Value] = append(content, key, value), key.Line
 			continue

@@ -45,6 +45,9 @@ func (f *fileParser) addDefect(d Defect) {
 	}
 }
 
+// demoteDefects turns the defects from the given index on into mere warnings.
+func (f *fileParser) demoteDefects(first int) { f.defects = f.defects[:first] }
+
 // PolicyFinder returns the policy with a name, or nil.
 type PolicyFinder func(name string) *policy.Policy
 

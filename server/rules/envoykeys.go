@@ -59,12 +59,17 @@ var keyPlaces = map[string]string{
 	"name": "", "metadata": "", "detailed_metric": "", "value_to_metric": "",
 }
 
-// reportUnexpectedKey records an error for an unknown key, or a warning for a known key in the wrong place.
+// reportUnexpectedKey records an error for an unknown key, or a warning for a known key in the wrong place. The
+// latter is a defect if the key holds limits.
 func (f *envoyParser) reportUnexpectedKey(key *yaml.Node, want string) {
-	if place, known := keyPlaces[key.Value]; !known {
+	const ignored = "%s is ignored here: put it %s"
+	switch place, known := keyPlaces[key.Value]; {
+	case !known:
 		f.errorAt(key, "unknown key %s: want %s", quote(key.Value), want)
-	} else if place != "" {
-		f.warnAt(key, "%s is ignored here: put it %s", key.Value, place)
+	case key.Value == "rate_limit", key.Value == "descriptors":
+		f.defectAt(key, ignored, key.Value, place)
+	case place != "":
+		f.warnAt(key, ignored, key.Value, place)
 	}
 }
 

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 
 // parseExclusions reads one exclusion or a list of them, and returns their nodes.
 func (f *requestsParser) parseExclusions(r *Request, p pair) []*yaml.Node {
+	defer f.demoteDefects(len(f.defects)) // a rule still limits if one of its exclusions never matches
 	nodes := []*yaml.Node{p.value}
 	if p.value.Kind == yaml.SequenceNode {
 		nodes = p.value.Content
@@ -29,8 +31,8 @@ func (f *requestsParser) parseExclusions(r *Request, p pair) []*yaml.Node {
 	return nodes
 }
 
-// warnUnsafeExclusions warns about exclusions that disable the rule entirely, or that any caller can use to bypass it.
-func (f *requestsParser) warnUnsafeExclusions(r *Request, nodes []*yaml.Node) {
+// lintExclusions reports exclusions that disable the rule entirely, or that any caller can use to bypass it.
+func (f *requestsParser) lintExclusions(r *Request, nodes []*yaml.Node) {
 	var byPath httpmatch.Condition // the union of the path-only exclusions
 	var last *yaml.Node
 	for i, n := range nodes {
@@ -38,7 +40,11 @@ func (f *requestsParser) warnUnsafeExclusions(r *Request, nodes []*yaml.Node) {
 		where := httpmatch.Condition{Paths: c.Paths, Networks: c.Networks}
 		switch {
 		case c.Covers(&r.Selector.Match):
-			f.warnAt(n, "the except condition excludes all that the rule matches, so the rule limits nothing: narrow the exclusion, or remove the rule")
+			report := f.defectAt
+			if r.Selector.Match.Networks == nil && !coversIPv6(c) { // the rule may be meant for IPv6 callers
+				report = f.warnAt
+			}
+			report(n, "the except condition excludes all that the rule matches, so the rule limits nothing: narrow the exclusion, or remove the rule")
 		case c.Headers != nil && !slices.ContainsFunc(c.Headers, mayBeTrusted) && where.Covers(&r.Selector.Match):
 			f.warnAt(n, "any caller can send %s and so avoid the limit: narrow this exclusion by ip or path, or use a header that the gateway sets", c.Headers[0].Name)
 		case c.Methods == nil && c.Hosts == nil && c.Headers == nil && c.Networks == nil:
@@ -46,8 +52,13 @@ func (f *requestsParser) warnUnsafeExclusions(r *Request, nodes []*yaml.Node) {
 		}
 	}
 	if last != nil && byPath.Covers(&r.Selector.Match) {
-		f.warnAt(last, "together, the exclusions cover every path that the rule matches, so the rule limits nothing: narrow them, or remove the rule")
+		f.defectAt(last, "together, the exclusions cover every path that the rule matches, so the rule limits nothing: narrow them, or remove the rule")
 	}
+}
+
+// coversIPv6 reports whether c has no networks, or lists ::/0.
+func coversIPv6(c *httpmatch.Condition) bool {
+	return c.Networks == nil || slices.Contains(c.Networks, netip.PrefixFrom(netip.IPv6Unspecified(), 0))
 }
 
 // callerControlledHeaders are headers whose value comes wholly or partly from the caller, not from the gateway.

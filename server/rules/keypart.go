@@ -56,7 +56,7 @@ func (f *requestsParser) parseKeyParts(key *yaml.Node, values []*yaml.Node, want
 		if p.From == "header" {
 			p.Name = f.parseKeyHeader(v, p.Name)
 		} else {
-			f.warnUnmatchableName(v, p)
+			f.lintName(v, p)
 		}
 		p.Hashed = p.Secret || p.isImplicitCredential()
 		all = append(all, p)
@@ -87,12 +87,12 @@ func (f *requestsParser) parseKeyPart(text string) (p Part, ok bool) {
 	return p, false
 }
 
-// parseKeyHeader returns the canonical name of a header in a key, and warns if the header is unsuitable.
+// parseKeyHeader returns the canonical name of a header in a key, and reports a header that cannot tell callers apart.
 func (f *requestsParser) parseKeyHeader(n *yaml.Node, written string) string {
-	f.warnUnmatchableName(n, Part{From: "header", Name: written})
+	f.lintName(n, Part{From: "header", Name: written})
 	name := http.CanonicalHeaderKey(written)
 	if name == "X-Forwarded-For" || name == "Forwarded" {
-		f.warnAt(n, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
+		f.defectAt(n, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
 	}
 	return name
 }

@@ -122,7 +122,7 @@ func (f *requestsParser) parseHeaders(p pair, caseSensitive bool) (all []httpmat
 		case slices.ContainsFunc(all, func(other httpmatch.Header) bool { return other.Name == h.Name }):
 			f.errorAt(p.key, "%s is given twice: write its values as one list", quote(h.Name))
 		case h.Name != "Host":
-			f.warnUnmatchableName(p.key, Part{From: "header", Name: p.key.Value})
+			f.lintName(p.key, Part{From: "header", Name: p.key.Value})
 		case p.value != nil || caseSensitive:
 			f.errorAt(p.key, "Host cannot be matched as a header: write \"host: NAME\"")
 		}
@@ -141,9 +141,13 @@ func (f *requestsParser) parseHeaderValue(n *yaml.Node, caseSensitive bool) http
 	p := httpmatch.Pattern{Glob: n.Value}
 	expr, marked := cutRegexpMarker(n.Value)
 	if !marked {
-		f.warnUnmatchableHeaderValue(n)
-		if strings.Contains(n.Value, "|") || (strings.Contains(n.Value, ".*") && !strings.Contains(n.Value, "/")) || strings.HasPrefix(n.Value, "!") {
-			f.warnAt(n, "%s is not read as a regular expression: write a list like [a, b], * for any text, or an expression that begins with ^", quote(n.Value))
+		f.lintHeaderValue(n)
+		const notRegexp = "%s is not read as a regular expression: write a list like [a, b], * for any text, or an expression that begins with ^"
+		switch {
+		case strings.HasPrefix(n.Value, ".*"):
+			f.defectAt(n, notRegexp, quote(n.Value))
+		case strings.Contains(n.Value, "|"), strings.Contains(n.Value, ".*") && !strings.Contains(n.Value, "/"), strings.HasPrefix(n.Value, "!"):
+			f.warnAt(n, notRegexp, quote(n.Value)) // may be meant literally, as in auth0|7 or 1.*
 		}
 		if !strings.Contains(n.Value, "*") {
 			return p
@@ -158,13 +162,17 @@ func (f *requestsParser) parseHeaderValue(n *yaml.Node, caseSensitive bool) http
 	return p
 }
 
-// warnUnmatchableHeaderValue warns about a literal value that no request will have.
-func (f *requestsParser) warnUnmatchableHeaderValue(n *yaml.Node) {
+// shellVariable matches a variable that a deployment tool should have expanded. Other text with ${ may be meant
+// literally, as in a rule against probes for ${jndi:.
+var shellVariable = regexp.MustCompile(`\$\{\w+(:?-[^}]*)?\}`)
+
+// lintHeaderValue reports a literal value that requests are unlikely to have.
+func (f *requestsParser) lintHeaderValue(n *yaml.Node) {
 	switch {
 	case strings.Trim(n.Value, " \t\r\n") != n.Value:
-		f.warnAt(n, "the header value %s can never match: remove the white space around it", quote(n.Value))
-	case strings.Contains(n.Value, "${"):
-		f.warnAt(n, "variables in %s are not expanded: write the value", quote(n.Value))
+		f.defectAt(n, "the header value %s can never match: remove the white space around it", quote(n.Value))
+	case shellVariable.MatchString(n.Value):
+		f.defectAt(n, "variables in %s are not expanded: write the value", quote(n.Value))
 	default:
 		f.warnLookalikeChars(n)
 	}
@@ -193,12 +201,6 @@ func (f *requestsParser) parseNetworks(c *httpmatch.Condition, p pair) {
 	}
 }
 
-// knownMethods are the methods of HTTP, WebDAV and its extensions, UPnP and caches.
-var knownMethods = strings.Fields(`GET HEAD POST PUT PATCH DELETE OPTIONS CONNECT TRACE QUERY
-	ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT COPY LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR MKCOL MKREDIRECTREF
-	MKWORKSPACE MOVE ORDERPATCH PROPFIND PROPPATCH REBIND REPORT SEARCH UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE
-	UPDATEREDIRECTREF VERSION-CONTROL M-SEARCH NOTIFY SUBSCRIBE UNSUBSCRIBE PURGE BAN LIST`)
-
 // parseMethods parses a method or a list of methods. Accepted forms include GET, get, GET|POST, "GET, POST",
 // ^(GET|POST)$ and ANY. asWritten keeps the original notation, from which Request.Scope is built.
 func (f *requestsParser) parseMethods(p pair) (methods, asWritten []string) {
@@ -215,8 +217,8 @@ func (f *requestsParser) parseMethods(p pair) (methods, asWritten []string) {
 				all = true
 			case !isHTTPToken(name):
 				f.errorAt(v, "invalid method %s: want one like GET, or a list like [GET, POST]", quote(v.Value))
-			case !slices.Contains(knownMethods, name):
-				f.warnAt(v, "%s is not a known HTTP method: write one like GET, a list like [GET, POST], or ANY", quote(name))
+			default:
+				f.lintMethod(v, name)
 			}
 		}
 		methods = append(methods, names...)
@@ -241,7 +243,7 @@ var (
 // parseHost reads names like *.example.com, .example.com and {tenant}.example.com, or a regular expression.
 func (f *requestsParser) parseHost(n *yaml.Node) (p httpmatch.Pattern) {
 	p.Glob = strings.ToLower(n.Value)
-	report := f.warnAt // only warn about most invalid hosts, because earlier releases accepted them
+	report := f.defectAt // earlier releases accepted most invalid hosts
 	if p.Glob == "" || strings.ContainsAny(p.Glob, ":/ ") {
 		report = f.errorAt
 	}
@@ -299,24 +301,30 @@ func hostToRegexp(name string) string {
 	return strings.Join(parts, `[^.]+`)
 }
 
-// warnUnmatchableName warns about a header, cookie or parameter that no request will have.
-func (f *requestsParser) warnUnmatchableName(n *yaml.Node, p Part) {
+// lintName reports a header, cookie or parameter that no request will have.
+func (f *requestsParser) lintName(n *yaml.Node, p Part) {
 	name := strings.ToLower(p.Name)
 	header, variable := strings.CutPrefix(strings.TrimPrefix(name, "$"), "http_") // the prefix of an nginx or CGI variable
 	switch {
 	case p.From == "header" && variable:
-		f.warnAt(n, "%s is a variable, not a header: write %s", quote(p.Name), http.CanonicalHeaderKey(strings.ReplaceAll(header, "_", "-")))
+		f.defectAt(n, "%s is a variable, not a header: write %s", quote(p.Name), http.CanonicalHeaderKey(strings.ReplaceAll(header, "_", "-")))
 	case p.From == "query" && strings.HasPrefix(name, "$arg_"):
-		f.warnAt(n, "%s is a variable, not a parameter: write query:%s", quote(p.Name), p.Name[len("$arg_"):])
+		f.defectAt(n, "%s is a variable, not a parameter: write query:%s", quote(p.Name), p.Name[len("$arg_"):])
 	case p.From == "query": // special characters are legitimate here, as in OData's $filter
+	case p.From == "cookie" && strings.HasPrefix(name, "$cookie_"):
+		f.defectAt(n, "%s is a variable, not a cookie: write cookie:%s", quote(p.Name), p.Name[len("$cookie_"):])
 	case strings.ContainsAny(name, "*|^") || strings.IndexAny(name, "!$~") == 0:
-		f.warnAt(n, "the %s name %s is compared literally: write one exact name, and one rule for each", p.From, quote(p.Name))
+		report := f.defectAt
+		if p.From != "header" && !strings.Contains(name, "*") && name[0] != '^' { // some applications have such names
+			report = f.warnAt
+		}
+		report(n, "the %s name %s is compared literally: write one exact name, and one rule for each", p.From, quote(p.Name))
 	case p.From != "header":
 	case name == "host":
-		f.warnAt(n, "header:Host always counts as missing: write \"key: host\"")
+		f.defectAt(n, "header:Host always counts as missing: write \"key: host\"")
 	case name == "content-length":
-		f.warnAt(n, "a gateway's check has no body, so rules do not see the caller's Content-Length: write X-Forwarded-Content-Length")
+		f.defectAt(n, "a gateway's check has no body, so rules do not see the caller's Content-Length: write X-Forwarded-Content-Length")
 	case name == "transfer-encoding":
-		f.warnAt(n, "Transfer-Encoding is a hop-by-hop header, which rules never see: have the gateway copy it to another header")
+		f.defectAt(n, "Transfer-Encoding is a hop-by-hop header, which rules never see: have the gateway copy it to another header")
 	}
 }

@@ -19,14 +19,19 @@ const maxPattern = 4096
 var (
 	// strayPatternSyntax finds regexp or template syntax in a path that will be compared literally.
 	strayPatternSyntax = regexp.MustCompile(`[|\\\[\]{}<>^]|\.[*+]|\$$|\([./]`)
+	// certainPatternSyntax is the part of strayPatternSyntax that is not also common in literal paths, as the syntax
+	// in /login.*, /users/auth0|7 and /items[0] is. A regular expression can match such text literally.
+	certainPatternSyntax = regexp.MustCompile(`[\\{}<>^]|/\.\*|\.\+|\$$|\([./]|\|/|\(.*\|.*\)|\[\^|\[[^\]]*\w-\w[^\]]*\]|\]\+`)
 	// namedStar matches a trailing /*name, which captures the rest of the path in Gin, Rails and Express, but is a
 	// suffix match in stint.
 	namedStar = regexp.MustCompile(`/\*([A-Za-z]\w*)$`)
 	// severalPaths detects a value that looks like several paths, such as "/a, /b", or that ends in white space.
 	severalPaths = regexp.MustCompile(`[,\s]/|\s$`)
-	// unmatchablePathRegexp detects a regular expression that expects a path without a leading slash, with a query,
-	// or with percent-encoding.
-	unmatchablePathRegexp = regexp.MustCompile(`^\^\w|^[^(\[|]*(\\\?[^?*]|%[[:xdigit:]]{2})`)
+	// slashlessRegexp detects a regular expression that expects a path without a leading slash.
+	slashlessRegexp = regexp.MustCompile(`^\^\w($|[^?*{])`)
+	// undecodedRegexp detects a regular expression that expects a query or percent-encoding. Paths are also compared
+	// with %2F left as it is.
+	undecodedRegexp = regexp.MustCompile(`^[^(\[|]*(\\\?[^?*]|%([013-9a-fA-F][[:xdigit:]]|2[0-9a-eA-E]))`)
 )
 
 // parsePath parses a path with wildcards, a route template or a regular expression.
@@ -41,7 +46,7 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 	}
 	report := f.errorAt
 	if canMatchCleanPath(text) {
-		report = f.warnAt // only warn, because earlier releases accepted such a path
+		report = f.defectAt // earlier releases accepted such a path
 	}
 	if len(text) > maxPattern {
 		report(n, "the path is too long for a pattern: want at most %d bytes", maxPattern)
@@ -55,13 +60,13 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 			report(n, "the path %s can never match: want a percent-decoded path without . or .. or // or ;, like /v1/users or /v1/*", quote(text))
 			return p
 		}
-		f.warnMisleadingPath(n, sample)
+		f.lintPathTemplate(n, sample)
 		f.warnLookalikeChars(n)
 		if sample == text {
 			return p // the path has no parameters, so the glob is enough
 		}
-	} else if unmatchablePathRegexp.MatchString(expr) {
-		f.warnAt(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(text))
+	} else {
+		f.lintPathRegexp(n, expr)
 	}
 	compiled, err := f.compileRegexpWithinBudget(expr, caseSensitive)
 	p.SetRegexp(compiled)
@@ -71,20 +76,32 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 	return p
 }
 
-// warnMisleadingPath warns about path syntax that stint interprets differently from common routers. sample is the path with
+// lintPathRegexp reports a regular expression that no path matches.
+func (f *requestsParser) lintPathRegexp(n *yaml.Node, expr string) {
+	switch {
+	case undecodedRegexp.MatchString(expr):
+		f.defectAt(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(n.Value))
+	case slashlessRegexp.MatchString(expr):
+		f.defectAt(n, "%s can never match, because a path begins with /: write %s", quote(n.Value), quote("^/"+expr[1:]))
+	}
+}
+
+// lintPathTemplate reports path syntax that stint interprets differently from common routers. sample is the path with
 // an x in place of each parameter.
-func (f *requestsParser) warnMisleadingPath(n *yaml.Node, sample string) {
+func (f *requestsParser) lintPathTemplate(n *yaml.Node, sample string) {
+	const notPattern = "%s in a path is not read as a pattern: write {name} for a segment, * for any text, or a regular expression that begins with ^, like %s"
 	switch text := n.Value; {
-	case strings.Contains(text, "${"):
-		f.warnAt(n, "variables in %s are not expanded: write the value, or {name} for any segment", quote(text))
+	case shellVariable.MatchString(text):
+		f.defectAt(n, "variables in %s are not expanded: write the value, or {name} for any segment", quote(text))
+	case certainPatternSyntax.MatchString(sample):
+		f.defectAt(n, notPattern, quote(strayPatternSyntax.FindString(sample)), quote(suggestRegexp(text)))
+	case severalPaths.MatchString(sample):
+		f.defectAt(n, "%s is read as one path, with its commas and spaces: write a list, like [/a, /b]", quote(text))
 	case strayPatternSyntax.MatchString(sample):
-		f.warnAt(n, "%s in a path is not read as a pattern: write {name} for a segment, * for any text, or a regular expression that begins with ^, like %s",
-			quote(strayPatternSyntax.FindString(sample)), quote(suggestRegexp(text)))
+		f.warnAt(n, notPattern, quote(strayPatternSyntax.FindString(sample)), quote(suggestRegexp(text)))
 	case namedStar.MatchString(text):
 		f.warnAt(n, "%s matches only paths that end in that word: write %s for the rest of the path, or %s for the suffix",
 			quote(text), quote(namedStar.ReplaceAllString(text, "/*")), quote(namedStar.ReplaceAllString(text, "/**$1")))
-	case severalPaths.MatchString(sample):
-		f.warnAt(n, "%s is read as one path, with its commas and spaces: write a list, like [/a, /b]", quote(text))
 	case text == "/":
 		f.warnAt(n, "'/' is not a prefix: write '/*' for every path, or '/{$}' for the root alone")
 	case sample == text && strings.HasSuffix(text, "/") && !strings.HasSuffix(text, "*/"):

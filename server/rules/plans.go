@@ -47,6 +47,7 @@ func (r *Request) policyRefs() []string {
 func (f *requestsParser) parsePolicySelector(r *Request, n *yaml.Node) {
 	const example = `"{header: X-Plan, map: {pro: api@pro}, default: api}"`
 	r.plans = &policySelector{policies: map[string]string{}}
+	defer f.demoteDefects(len(f.defects)) // the default policy limits the requests that select no other
 	before := len(f.errs)
 	for _, p := range f.mappingPairs(n, example) {
 		switch p.key.Value {
@@ -58,10 +59,10 @@ func (f *requestsParser) parsePolicySelector(r *Request, n *yaml.Node) {
 			if !isHTTPToken(r.plans.header) {
 				f.errorAt(p.value, "invalid header %s: want a header name, like X-Plan", quote(p.value.Value))
 			}
-			f.warnUnmatchableName(p.value, Part{From: "header", Name: p.value.Value})
+			f.lintName(p.value, Part{From: "header", Name: p.value.Value})
 		case "map":
 			for _, plan := range f.mappingPairs(p.value, `the header's values with their policies, like "{pro: api@pro}"`) {
-				f.warnUnmatchableHeaderValue(plan.key)
+				f.lintHeaderValue(plan.key)
 				if strings.ContainsAny(plan.key.Value, "*|") || strings.HasPrefix(plan.key.Value, "^") {
 					f.warnAt(plan.key, "%s is compared literally: write each value, and default for all others", quote(plan.key.Value))
 				}

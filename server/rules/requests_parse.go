@@ -132,6 +132,7 @@ func (f *requestsParser) parseRoot(n *yaml.Node) {
 func (f *requestsParser) parseRule(n *yaml.Node) {
 	r := Request{Key: []Part{{From: "ip"}}, NoKey: []Part{{From: "ip"}}, Cost: 1}
 	before, limited := len(f.errs), false
+	firstDefect := len(f.defects)
 	var match matchText
 	var key, except []*yaml.Node
 	var prefix *yaml.Node
@@ -187,7 +188,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 			if ok && isHTTPToken(r.CostFrom) {
 				r.costHeader = http.CanonicalHeaderKey(r.CostFrom)
 				if r.costHeader != "Content-Length" { // Content-Length works as a cost, because X-Forwarded-Content-Length is read too
-					f.warnUnmatchableName(p.value, Part{From: "header", Name: r.CostFrom})
+					f.lintName(p.value, Part{From: "header", Name: r.CostFrom})
 				}
 				continue
 			}
@@ -215,7 +216,7 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 	}
 	if len(f.errs) == before {
 		f.resolvePathParams(&r, key, match.paths)
-		f.warnUnsafeExclusions(&r, except)
+		f.lintExclusions(&r, except)
 		f.warnUnusedIPPrefix(&r, prefix)
 	}
 	kind, _, written := strings.Cut(r.Policy, ":")
@@ -224,6 +225,9 @@ func (f *requestsParser) parseRule(n *yaml.Node) {
 		if r.plans != nil {
 			r.plans.unnamed = true
 		}
+	}
+	for i := firstDefect; i < len(f.defects); i++ {
+		f.defects[i].Rule = r.Name
 	}
 	r.Origin = f.newOrigin(n)
 	r.Origin.Match = truncateLabel(match.label)

@@ -58,8 +58,8 @@ func TestRulesAreAccountedFor(t *testing.T) {
 		expect(t, s.Dial().Do("EXISTS", m.Key), int64(1))
 	}
 
-	write("web.yaml", "rules:\n- {name: typo, match: {method: PSOT}, limit: sliding-log 1 1h}\n"+strings.Replace(users, "5", "9", 1))
-	s.hangup(`web.yaml line=2 warning="'PSOT'`)
+	write("web.yaml", "rules:\n- {name: typo, match: {method: FROB}, limit: sliding-log 1 1h}\n"+strings.Replace(users, "5", "9", 1))
+	s.hangup(`web.yaml line=2 warning="'FROB'`)
 	url := regexp.MustCompile(`metrics and health" url=(\S+)`).FindStringSubmatch(s.Log())[1] + "metrics"
 	testnet.Eventually(t, "the file that was read is a revision, and in force", func() bool {
 		_, _, metrics := askHTTP(t, url)
@@ -69,7 +69,7 @@ func TestRulesAreAccountedFor(t *testing.T) {
 	_, _, metrics := askHTTP(t, url)
 	got := strings.Join(regexp.MustCompile(`(?m)^stint_rule_matches_total.*`).FindAllString(metrics, -1), "\n")
 	const want = `stint_rule_matches_total{match="/users/{id}",option="rules",rule="users"} 2
-stint_rule_matches_total{match="PSOT",option="rules",rule="typo"} 0
+stint_rule_matches_total{match="FROB",option="rules",rule="typo"} 0
 stint_rule_matches_total{match="shop,idle",option="envoy-rules",rule="gone"} 0
 stint_rule_matches_total{match="shop,user",option="envoy-rules",rule="user"} 1`
 	if got != want {
