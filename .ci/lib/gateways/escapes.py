@@ -9,7 +9,7 @@ import subprocess
 import urllib.request
 
 from . import jwt
-from .checks import BALANCER, Caller, Report, check_causes, check_login, check_refusal
+from .checks import BALANCER, Caller, Report, check_causes, check_login
 from .recipes import GATEWAYS, start_gateway
 from .servers import CLOCK, DEADLINE, FILES, STINT, Failure, start_api, start_stint
 from .spellings import check_rule, check_same_logins
@@ -17,7 +17,9 @@ from .uploads import HTTP2
 
 # These rules come on top of limits.yaml.
 RULES = """- {name: get, match: {method: GET, path: /get}, key: ip, limit: sliding-log 1 1h}
-- {name: get-head, match: {method: [GET, HEAD], path: /get-head}, key: ip, limit: sliding-log 1 1h}
+- {name: methods, match: {path: /methods}, key: [ip, method], limit: sliding-log 1 1h}
+- {name: writes, match: {path: /writes}, except: {method: GET}, key: ip, limit: sliding-log 1 1h}
+- {name: outside, match: {path: /outside}, except: {ip: 127.0.0.0/8}, key: all, limit: sliding-log 1 1h}
 """
 HTTP1_OPTION = "--http1.1"
 HTTP2_OPTION = "--http2-prior-knowledge"
@@ -30,8 +32,6 @@ AMBIGUOUS = [
 ]
 EQUAL = ["X-Api-Key: {key}", "X-Api-Key: {key}"]
 WARNING = re.compile(r"WARN.*(?=.*--trusted-proxies)(?=.*all callers behind it share one limit)")
-# Caddy drops the X-Forwarded-For of a load balancer that it does not trust. So does Traefik, which always trusts BALANCER here.
-TRUST_BALANCER = {"Caddy": [("uri /check", f"uri /check\ntrusted_proxies {BALANCER}")]}
 
 
 class Setup:
@@ -49,7 +49,7 @@ class Setup:
         _, self.ports = start_stint(stack, folder, rules, FILES / "envoy-limits.yaml", "--enable-debug-command", "--debug-clock", CLOCK)
         self.ports["8000"] = self.api.server_port
 
-        changes = jwt.list_changes(name, issuer) if issuer else TRUST_BALANCER.get(name, [])
+        changes = jwt.list_changes(name, issuer) if issuer else []
         http1_port = start_gateway(stack, name, changes, self.ports, folder)
         http2_port = start_gateway(stack, name, HTTP2[name], self.ports, folder) if name in HTTP2 else http1_port
         self.protocol_ports = {HTTP1_OPTION: http1_port, HTTP2_OPTION: http2_port}
@@ -129,13 +129,36 @@ def check_logins(setup: Setup) -> None:
 
 
 def check_head(caller: Caller) -> None:
-    """A rule for GET covers HEAD only if the rule names HEAD too."""
-    for path, wanted in ("/get", 200), ("/get-head", 429):
-        caller.ask(path)
-        check_refusal(caller.ask(path))
-        status = caller.ask(path, "HEAD").status
+    """GET includes HEAD in a match, in a key and in an exclusion."""
+    for path, methods, wanted in [
+        ("/get", ["GET", "HEAD"], [200, 429]),
+        ("/methods", ["HEAD", "GET", "HEAD", "POST"], [200, 429, 429, 200]),
+        ("/writes", ["POST", "POST", "HEAD"], [200, 429, 200]),
+    ]:
+        statuses = [caller.ask(path, method).status for method in methods]
+        if statuses != wanted:
+            raise Failure(f"{methods} of {path} get {statuses}, want {wanted}")
+
+
+def check_excluded_balancer(caller: Caller) -> None:
+    """An exclusion of the balancer's network covers callers on that network, but not the balancer's visitors.
+
+    Traefik drops the X-Forwarded-For of a balancer that it does not trust itself, so it always trusts BALANCER here.
+    """
+    for forwarded, wanted in [
+        ("203.0.113.1", 200),
+        ("203.0.113.2", 429),
+        ("127.0.0.9, 203.0.113.3", 429),
+        ("2001:db8::1, 10.0.0.1", 429),
+        ("unknown", 429),
+        ("127.0.0.9", 200),
+    ]:
+        status = caller.ask("/outside", headers={"X-Forwarded-For": forwarded}, source=BALANCER).status
         if status != wanted:
-            raise Failure(f"HEAD {path} gets {status}, want {wanted}")
+            raise Failure(f"a request that is forwarded for {forwarded} gets {status}, want {wanted}")
+    status = caller.ask("/outside").status
+    if status != 200:
+        raise Failure(f"a caller on the excluded network gets {status}")
 
 
 def check_untrusted_balancer(setup: Setup) -> None:
@@ -179,7 +202,8 @@ def check_gateway(report: Report, title: str, setup: Setup) -> None:
         report(f"{title} sends the first line of a repeated header", check_first_line, setup)
     else:
         report(f"{title} counts an API key by its hash", check_hashed_counter, setup)
-        report(f"{title} limits HEAD only by a rule that names HEAD", check_head, setup.caller)
+        report(f"{title} takes HEAD for GET", check_head, setup.caller)
+        report(f"{title} does not exclude the visitors of an untrusted load balancer", check_excluded_balancer, setup.caller)
 
 
 def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> None:

@@ -52,9 +52,12 @@ def test(stack, folder, report):
     add("Traefik", "Traefik", [], True)
     for title in "Traefik behind a load balancer", "Traefik behind it, for another caller,":
         callers.append(Balanced(title, callers[-1].port, callers[-1].burst, len(callers) + 1, True))
+    caddy = next(caller for caller in callers if caller.name == "Caddy")
+    for title in "Caddy behind a load balancer", "Caddy behind it, for another caller,":
+        callers.append(Balanced(title, caddy.port, caddy.burst, len(callers) + 1))
 
     check_limits(report, api, callers)
-    report("the guide's example ends in a 429", check_guide, next(caller.port for caller in callers if caller.name == "Caddy"))
+    report("the guide's example ends in a 429", check_guide, caddy.port)
     report("HAProxy rejects headers that it cannot check", check_large_headers, next(caller for caller in callers if caller.name == "HAProxy"))
     report("no file causes a warning", check_causes, folder / "log", [])
     http1 = start_gateway(stack, "Envoy", [*ENVOY_ON_HTTP, ("http2_protocol_options", "http_protocol_options")], ports, folder)
