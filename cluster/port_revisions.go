@@ -104,8 +104,13 @@ func (p *Peers) Call(ctx context.Context, to store.ClusterNode, request []byte) 
 	return reply, !errors.Is(err, port.ErrNotSent), err
 }
 
-// Level is the format level of this node's shard.
-func (p *Peers) Level() int { return p.g.FormatLevel() }
+// Level is the format level of this node's shard, or 0 if it is not known yet.
+func (p *Peers) Level() int {
+	if p.g == nil {
+		return 0
+	}
+	return p.g.FormatLevel()
+}
 
 // Update calls [Group.Update].
 func (p *Peers) Update(ctx context.Context, f func(*engine.Tx)) error { return p.g.Update(ctx, f) }

@@ -58,6 +58,9 @@ func runPolicyListSince(c *Ctx) {
 			fields = append(fields, "time", r.Time.UTC().Format(time.RFC3339Nano), "author", r.Author, "source", string(r.Source))
 			for _, k := range revision.RuleKinds {
 				fields = append(fields, string(k), state.Packed(k, r.Documents[k]))
+				if packed := state.PackedCredentials(k); packed != "" {
+					fields = append(fields, revision.CredentialsName(k), packed)
+				}
 			}
 		}
 	}

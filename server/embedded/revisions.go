@@ -138,6 +138,7 @@ func (s *Server) awaitStoredRevision() {
 func (s *Server) initRevisions() {
 	s.view = revision.NewView(s.ks)
 	s.catalog.Follow(s.view)
+	s.catalog.HashOwnFilesIf(s.hashesOwnFiles)
 	if s.cfg.isSidecar() {
 		return
 	}
@@ -163,6 +164,20 @@ func (s *Server) initRevisions() {
 	if s.peers != nil {
 		s.peers.Serve = s.revisions.Serve
 	}
+}
+
+// hashesOwnFiles reports whether rules that no revision manages hash all their credentials. They do not while nodes of
+// 0.9 may count under the plain keys. Nor do they in a sidecar, which stores nothing, and so cannot tell whether its
+// file is new.
+func (s *Server) hashesOwnFiles() bool {
+	if s.cfg.isSidecar() {
+		return false
+	}
+	if s.peers == nil {
+		return true
+	}
+	level := s.peers.Level()
+	return level == 0 || level >= policy.DefaultsLevel
 }
 
 // loadedFile returns the last valid content of this node's file of kind k, or nil.

@@ -10,18 +10,28 @@ import (
 // activeRules holds the rules that a Live enforces, and the inputs from which they were selected.
 type activeRules[T any] struct {
 	rules    T
-	parsed   *Parsed // nil: no rules
+	parsed   *Parsed // document, with the credentials hashed as the revision says; nil: no rules
 	counters countersByLabels
 
-	state   *revision.State
-	local   *Parsed
-	id      string // ID of the revision's stored document, or "" if there is none
-	loadErr error  // why the stored document cannot be used
+	usesOwnFile bool // document is the local file, because no revision manages its kind
+	document    *Parsed
+	credentials string // the packed revision.Credentials from which parsed was made
+	state       *revision.State
+	local       *Parsed
+	id          string // ID of the revision's stored document, or "" if there is none
+	loadErr     error  // why the stored document cannot be used
 }
 
 // Follow makes the Catalog take its rules from the current revision, for each kind that the revision manages. Call
 // it before the first use.
 func (c *Catalog) Follow(v *revision.View) { c.Requests.view, c.Envoy.view = v, v }
+
+// HashOwnFilesIf registers a callback that reports whether a file that no revision manages hashes all its
+// credentials. If not, it hashes those that the revision does. Call it after Follow, before the first use.
+func (c *Catalog) HashOwnFilesIf(hashes func() bool) {
+	c.Requests.hashesOwnFile = hashes
+	c.Envoy.hashesOwnFile = hashes
+}
 
 // FollowUnless registers a callback that reports whether this node's view of the revision may be incomplete. The
 // callback returns the reason, or "" if the view is complete. Call FollowUnless before the first request.
@@ -98,7 +108,7 @@ func (l *Live[T]) rulesForRequest() *activeRules[T] {
 // rulesInUse returns the active rules. It checks the stored state on every call. A revision's rules thus take
 // effect together with its policies, and a restarted node uses them as soon as it is ready.
 func (l *Live[T]) rulesInUse() *activeRules[T] {
-	if u := l.used.Load(); u != nil && u.local == l.last.Load() && (l.view == nil || u.state == l.view.State()) {
+	if u := l.used.Load(); u != nil && l.isCurrent(u) {
 		return u
 	}
 	l.choosing.Lock()
@@ -108,18 +118,28 @@ func (l *Live[T]) rulesInUse() *activeRules[T] {
 		old = *u
 	}
 	next := l.selectActiveRules(old)
-	if next.parsed != old.parsed {
+	l.applyCredentials(&next, &old)
+	if next.document != old.document {
 		l.logRemovedRules(old.parsed, next.parsed)
 	}
 	next.rules = l.extractRules(next.parsed)
 	if next.parsed == nil {
 		next.counters = nil
-	} else if next.parsed != old.parsed {
+	} else if next.document != old.document {
 		next.counters = old.counters.reassignAfterReload(next.parsed.file.origins)
 	}
 	l.used.Store(&next)
 	return &next
 }
+
+// isCurrent reports whether the inputs from which u was selected are unchanged.
+func (l *Live[T]) isCurrent(u *activeRules[T]) bool {
+	sameDocument := u.local == l.last.Load() && (l.view == nil || u.state == l.view.State())
+	return sameDocument && (!u.usesOwnFile || u.hashesAll() == l.hashesOwnFile())
+}
+
+// hashesAll reports whether u has the document as it was parsed, with all its credentials hashed.
+func (u *activeRules[T]) hashesAll() bool { return u.parsed == u.document }
 
 // selectActiveRules returns u updated with the revision's rules if the revision manages this kind, or else with the
 // local file's rules.
@@ -130,18 +150,18 @@ func (l *Live[T]) selectActiveRules(u activeRules[T]) activeRules[T] {
 		u.state = l.view.State()
 	}
 	if u.state == nil || !u.state.Manages(l.kind) {
-		u.parsed, u.id, u.loadErr = own, "", nil
+		u.document, u.id, u.loadErr = own, "", nil
 		return u
 	}
 	was, ref, offered := u.id, u.state.Current.Documents[l.kind], l.offered.Load()
 	u.id = ref.ID
 	switch {
 	case ref.ID == "":
-		u.parsed, u.loadErr = nil, nil
+		u.document, u.loadErr = nil, nil
 	case own != nil && own.Digest == ref.Digest: // prefer the local copy, so that messages show this node's path and line numbers
-		u.parsed, u.loadErr = own, nil
+		u.document, u.loadErr = own, nil
 	case ref.ID != was && offered != nil && offered.Digest == ref.Digest && offered.Packed() == u.state.Packed(l.kind, ref):
-		u.parsed, u.loadErr = offered, nil
+		u.document, u.loadErr = offered, nil
 	case ref.ID != was:
 		l.parsing.Store(true)
 		defer l.parsing.Store(false)
@@ -152,11 +172,35 @@ func (l *Live[T]) selectActiveRules(u activeRules[T]) activeRules[T] {
 		}
 		u.loadErr = nil
 		if err == nil {
-			u.parsed = stored
+			u.document = stored
 			break
 		}
-		u.loadErr = fmt.Errorf("the %s of revision %d cannot be read, so earlier ones stay in use; upgrade this node: %w", l.kind, u.state.Current.Number, err)
-		l.log.Error(u.loadErr.Error())
+		l.reportUnreadable(&u, err)
 	}
 	return u
+}
+
+// applyCredentials sets next.parsed from next.document.
+func (l *Live[T]) applyCredentials(next, old *activeRules[T]) {
+	next.usesOwnFile = next.document != nil && (next.state == nil || !next.state.Manages(l.kind))
+	if next.document == nil || (next.usesOwnFile && l.hashesOwnFile()) {
+		next.parsed = next.document
+		return
+	}
+	next.credentials = next.state.PackedCredentials(l.kind)
+	if !old.hashesAll() && next.document == old.document && next.credentials == old.credentials {
+		return
+	}
+	known, err := revision.UnpackCredentials(next.credentials)
+	if err != nil {
+		next.document, next.credentials = old.document, old.credentials
+		l.reportUnreadable(next, err)
+		return
+	}
+	next.parsed = next.document.WithHashed(known.Hashed)
+}
+
+func (l *Live[T]) reportUnreadable(u *activeRules[T], err error) {
+	u.loadErr = fmt.Errorf("the %s of revision %d cannot be read, so earlier ones stay in use; upgrade this node: %w", l.kind, u.state.Current.Number, err)
+	l.log.Error(u.loadErr.Error())
 }

@@ -51,17 +51,24 @@ func DecodeHead(a *policy.Attachments) *State {
 
 // Mirror stores an upstream revision in a sidecar's policy set, without a history. packed holds the documents that
 // the sidecar follows, which need not be valid. State.Manages is then true only for the kinds in packed.
-func Mirror(set *policy.Set, r Revision, packed map[Kind]string) {
+// credentials holds the packed Credentials of each kind, which also apply to the sidecar's own files.
+func Mirror(set *policy.Set, r Revision, packed, credentials map[Kind]string) {
 	r.Documents = map[Kind]Ref{}
 	for _, k := range RuleKinds {
-		doc := packed[k]
-		if len(doc) > maxPacked { // an oversized document may not fit in an attachment; Unpack rejects it and this placeholder alike
-			doc = "\x00"
-		}
+		doc := fitAttachment(packed[k])
+		set.Attach(CredentialsName(k), fitAttachment(credentials[k]))
 		set.Attach(docPrefix+string(k), doc)
 		if doc != "" {
 			r.Documents[k] = Ref{ID: packedContentID(doc), Source: r.Source}
 		}
 	}
 	set.Attach(headName, encodeJSON(head{Format: headFormat, Current: r}))
+}
+
+// fitAttachment replaces an oversized document, which may not fit in an attachment. Unpack rejects both alike.
+func fitAttachment(packed string) string {
+	if len(packed) > maxPacked {
+		return "\x00"
+	}
+	return packed
 }

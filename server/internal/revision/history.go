@@ -84,10 +84,11 @@ func replacedAttachmentName(revision uint64) string {
 type Draft struct {
 	Revision // the caller sets Time, Author, Source and Restores
 
-	Documents map[Kind]*Document // the documents that change; a nil value removes the document
-	Policies  []policy.Policy    // the policies in the new policies document
-	Omitted   []policy.Policy    // policies that stay in force although the new policies document lacks them, sorted by name
-	Restore   []policy.Policy    // policies to restore as if created by POLICY SET
+	Documents   map[Kind]*Document   // the documents that change; a nil value removes the document
+	Credentials map[Kind]Credentials // for each document of rules that changes
+	Policies    []policy.Policy      // the policies in the new policies document
+	Omitted     []policy.Policy      // policies that stay in force although the new policies document lacks them, sorted by name
+	Restore     []policy.Policy      // policies to restore as if created by POLICY SET
 	// Release keeps the policies of a dropped policies document, as if POLICY SET had created them.
 	Release bool
 }
@@ -124,6 +125,9 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 			id := doc.contentID()
 			next.Documents[k], packed[id] = Ref{doc.Digest, id, d.Source}, doc.Packed()
 		}
+	}
+	for k, c := range d.Credentials {
+		storeCredentials(set, k, c)
 	}
 	storeHistory(set, append(all, next), packed)
 	injectDeletionBug(set, next.Number)

@@ -18,6 +18,7 @@ const (
 	docPrefix         = "doc/"                          // followed by a Kind; holds the packed document in force
 	nodePrefix        = "node/"                         // followed by a node's Raft ID; holds the node's Report as JSON
 	omittedName       = "omitted"                       // the hash of the policies file and the names of the policies that it omits, separated by spaces
+	credentialsPrefix = "credentials/"                  // followed by a Kind; holds the packed Credentials of those rules
 	historyName       = policy.PastPrefix + "revisions" // JSON of the earlier revisions, oldest first
 	pastDocPrefix     = policy.PastPrefix + "doc/"      // followed by a Ref.ID; holds a packed document that is not in force
 	replacedPrefix    = policy.PastPrefix + "replaced/" // followed by a revision number; see State.Replaced

@@ -67,7 +67,7 @@ func (s *Store) installPolicies(p *pollResult) error {
 	err := tx.EditPolicies(func(set *policy.Set) error {
 		set.MarkMirror()
 		if p.revision != nil {
-			revision.Mirror(set, *p.revision, p.packed)
+			revision.Mirror(set, *p.revision, p.packed, p.credentials)
 		}
 		return replacePolicies(set, fromFile, others, number)
 	})

@@ -36,10 +36,11 @@ type pollResult struct {
 	lacksKeys bool
 	token     string // the node's revision token; empty if none was returned
 
-	revision *revision.Revision       // the new revision; nil to keep the current one
-	packed   map[revision.Kind]string // the revision's packed documents, for the rule kinds followed
-	list     *resp.Reply              // the policies; nil if not fetched
-	raw      []byte                   // the encoded reply that contains list
+	revision    *revision.Revision       // the new revision; nil to keep the current one
+	packed      map[revision.Kind]string // the revision's packed documents, for the rule kinds followed
+	credentials map[revision.Kind]string // the revision's packed revision.Credentials, for all rule kinds
+	list        *resp.Reply              // the policies; nil if not fetched
+	raw         []byte                   // the encoded reply that contains list
 }
 
 // pollConfig asks a node for configuration changes. An error means that the node is unusable.
@@ -149,6 +150,10 @@ func parseListSinceReply(raw []byte, currentToken string, follows []revision.Kin
 		return invalidField("time")
 	}
 	p.revision = &revision.Revision{Number: number, Time: at, Author: sanitizeText(fields["author"].Text), Source: revision.Source(sanitizeText(fields["source"].Text))}
+	p.credentials = map[revision.Kind]string{}
+	for _, k := range revision.RuleKinds {
+		p.credentials[k] = fields[revision.CredentialsName(k)].Text
+	}
 	p.packed = map[revision.Kind]string{}
 	for _, k := range follows {
 		doc := fields[string(k)]

@@ -185,8 +185,8 @@ func (e *edit) shouldWaitForPoliciesFile(p *rules.Parsed, m members) bool {
 	return slices.ContainsFunc(m.voters, hasBoth) && len(p.PolicyWarnings(e.lookupPolicy)) > 0
 }
 
-// commitFiles adopts the pending files. parsed holds the documents that are not in force yet. made is the committed
-// draft, or nil if no new revision was needed.
+// commitFiles adopts the pending files. parsed holds the documents that are not in force yet, and gets the rules as
+// they will be enforced. made is the committed draft, or nil if no new revision was needed.
 func (c *Controller) commitFiles(e *edit, pending map[revision.Kind]string, parsed map[revision.Kind]*rules.Parsed, m members) (made *revision.Draft, err error) {
 	now := c.now()
 	d := revision.Draft{
@@ -223,7 +223,14 @@ func (c *Controller) commitFiles(e *edit, pending map[revision.Kind]string, pars
 			return nil, err
 		}
 	}
-	if err := checkFormatLevel(e.tx.Level(), d.Policies, documents); err != nil {
+	for _, k := range revision.RuleKinds {
+		if d.Documents[k] == nil {
+			continue
+		}
+		isNew := e.Current.Documents[k].ID != "" || !hasPlainKeys(e.tx, parsed[k])
+		parsed[k] = c.recordCredentials(&d, e.State, k, parsed[k], c.canHash(e.tx.Level()) && isNew)
+	}
+	if err := checkFormatLevel(e.tx.Level(), &d); err != nil {
 		return nil, err
 	}
 	if err := e.commit(&d); err != nil {

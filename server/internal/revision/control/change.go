@@ -133,14 +133,14 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 		if now := s.Current; q.If != nil && *q.If != now.Number {
 			return nil, conflictError(*q.If, now)
 		}
-		p, err := c.planChange(q, s, set)
+		p, err := c.planChange(q, s, set, level)
 		if err == nil {
 			err = c.checkPeerMemory(ctx, p.parseBytes, q.Rollback)
 		}
 		if err != nil {
 			return nil, invalidError(err)
 		}
-		if err := checkFormatLevel(level, p.draft.Policies, p.changedRules()); err != nil {
+		if err := checkFormatLevel(level, &p.draft); err != nil {
 			return nil, &Error{Upgrading, err.Error()}
 		}
 		c.addEndedGrantCounts(ctx, p)

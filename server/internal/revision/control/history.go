@@ -87,7 +87,7 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 				if err != nil {
 					return d, invalidError(err)
 				}
-				addToConfig(&configs[i], p)
+				addToConfig(&configs[i], p.WithHashed(storedCredentials(c.State(), k).Hashed))
 			}
 		}
 	}

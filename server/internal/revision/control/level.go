@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
@@ -21,14 +20,16 @@ func (e levelError) Error() string {
 	return fmt.Sprintf("some nodes of the cluster cannot read these policies or rules, which need format level %d: upgrade them first", int32(e))
 }
 
-// checkFormatLevel returns a levelError if nodes at that level cannot read the policies or the rules.
-func checkFormatLevel(level int, policies []policy.Policy, documents []*rules.Parsed) error {
+// checkFormatLevel returns a levelError if nodes at that level cannot read the draft's policies or rules.
+func checkFormatLevel(level int, d *revision.Draft) error {
 	needed := 0
-	for i := range policies {
-		needed = max(needed, policies[i].Level())
+	for i := range d.Policies {
+		needed = max(needed, d.Policies[i].Level())
 	}
-	for _, d := range documents {
-		needed = max(needed, d.Level)
+	for k, document := range d.Documents {
+		if document != nil {
+			needed = max(needed, document.Level, d.Credentials[k].Level())
+		}
 	}
 	if level < needed {
 		return levelError(needed)
@@ -48,11 +49,11 @@ func (c *Controller) explainRejection(q *Change, err error) error {
 		if invalid != nil {
 			continue
 		}
-		var policies []policy.Policy
+		d := revision.Draft{Documents: map[revision.Kind]*revision.Document{k: parsed.Document}}
 		if k == revision.Policies {
-			policies = parsed.Policies.All
+			d.Policies = parsed.Policies.All
 		}
-		if tooNew := checkFormatLevel(level, policies, []*rules.Parsed{parsed}); tooNew != nil {
+		if tooNew := checkFormatLevel(level, &d); tooNew != nil {
 			return &Error{Upgrading, tooNew.Error()}
 		}
 	}

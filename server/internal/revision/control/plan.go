@@ -30,7 +30,7 @@ type plan struct {
 // written.
 func (p *plan) result() *Result { return new(p.Result) }
 
-func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (*plan, error) {
+func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set, level int) (*plan, error) {
 	p := &plan{Result: Result{Base: s.Current.Number}, before: set}
 	given, err := p.parseDocuments(q, s)
 	if err != nil {
@@ -53,6 +53,11 @@ func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set) (
 			}
 		}
 		changes = changes && (needsRevision(s.Current.Documents[k], next, q.Rollback) || p.changesOmitted(k))
+		if changes && k != revision.Policies {
+			// A credential without a record in the target of a rollback comes from an earlier release.
+			next = c.recordCredentials(&p.draft, s, k, next, c.canHash(level) && !q.Rollback)
+			p.warnOfPlainCredentials(old, next)
+		}
 		if !changes {
 			next = old
 		} else {
@@ -119,11 +124,6 @@ func (p *plan) reviewResultingPolicies(after *edit) {
 	for _, r := range p.rules {
 		p.addWarnings(r.TierWarnings(after.lookupPolicy))
 	}
-}
-
-// changedRules returns the documents of rules that the plan changes.
-func (p *plan) changedRules() []*rules.Parsed {
-	return slices.DeleteFunc(slices.Clone(p.rules), func(r *rules.Parsed) bool { return p.draft.Documents[r.Kind] == nil })
 }
 
 const volatileWarning = "this server stores nothing on disk, so a restart forgets the revision and its limits: start it with --dir and a --durability other than none, or apply again after each start"

@@ -45,6 +45,8 @@ const (
 	Omitted     Cause = "omitted"     // policies stay in force although the policies file lacks them; never a problem
 	Unconfirmed Cause = "unconfirmed" // the current revision adopted files that have warnings; never a problem
 
+	PlainCredentials Cause = "plain_credentials" // rules keep the unhashed keys of an earlier release; never a problem
+
 	NoPolicy      Cause = "no_policy"      // rules name a policy that does not exist, or that limits concurrency
 	RetiredPolicy Cause = "retired_policy" // rules name a policy that a revision has dropped
 )
