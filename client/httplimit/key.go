@@ -53,10 +53,25 @@ func Header(name string) Key {
 	}).asKey(in)
 }
 
-// Cookie returns a Key that uses the value of a cookie. As with Header, a caller can make up values.
+// Cookie returns a Key that uses the value of a cookie. If the cookie is repeated, that is the value that
+// http.Request.Cookie returns. As with Header, a caller can make up values.
 func Cookie(name string) Key {
 	return func(r *http.Request) string {
-		value, _ := caller.Cookie(r.Header["Cookie"], name)
+		value, count := "", 0
+		for got, sent := range caller.Cookies(r.Header["Cookie"]) {
+			if got != name {
+				continue
+			}
+			if count == 0 {
+				value, _ = caller.Unquote(sent)
+			}
+			count++
+		}
+		if count > 1 { // net/http skips an invalid value, so the handler may read a later one
+			if c, err := r.Cookie(name); err == nil {
+				value = c.Value
+			}
+		}
 		return emptyIfAddress(value)
 	}
 }

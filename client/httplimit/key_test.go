@@ -84,6 +84,7 @@ func TestKeys(t *testing.T) {
 		{"another's network", Header("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "2001:db8::/64"), "192.0.2.1"},
 		{"a scheme", Header("Authorization"), from("192.0.2.1:80", "Authorization", "bearer  t1"), "Bearer t1"},
 		{"an address in a header", Header("CF-Connecting-IP"), from("192.0.2.1:80", "CF-Connecting-IP", "2001:db8::7"), "2001:db8::/64"},
+		{"a cookie after an invalid one", Cookie("sid"), from("192.0.2.1:80", "Cookie", `sid=\x; sid=s1; sid=s2`), "s1"},
 		{"a JSON cookie", Cookie("sid"), from("192.0.2.1:80", "Cookie", `sid={"id":7}`), `{"id":7}`},
 		{"6to4", Address(), from("[2002:c000:221:7::1]:80"), "192.0.2.33"},
 		{"NAT64", Network(32, 64), from("[64:ff9b::198.51.100.2]:80"), "198.51.100.2"},

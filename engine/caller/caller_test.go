@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -39,7 +40,7 @@ func FuzzAppendValue(f *testing.F) {
 	})
 }
 
-// Cookie finds every cookie that net/http does.
+// Cookies finds every cookie that net/http does.
 func FuzzCookie(f *testing.F) {
 	for _, line := range []string{"sid=a", ` x=1;sid ="a b" ;`, `sid=a\; sid=b`, "sid", "sid=a;sid=b", "sid=ü", `sid="`, "SID=a; sid= a"} {
 		f.Add(line, "")
@@ -47,9 +48,14 @@ func FuzzCookie(f *testing.F) {
 	f.Add("sid=a", "sid=b")
 	f.Fuzz(func(t *testing.T, first, second string) {
 		lines := []string{first, second}
-		got, differs := Cookie(lines, "sid")
+		var got []string
+		for name, sent := range Cookies(lines) {
+			if value, _ := Unquote(sent); name == "sid" {
+				got = append(got, strings.TrimSpace(value))
+			}
+		}
 		cookies := (&http.Request{Header: http.Header{"Cookie": lines}}).CookiesNamed("sid")
-		if !differs && slices.ContainsFunc(cookies, func(c *http.Cookie) bool { return c.Value != got }) {
+		if slices.ContainsFunc(cookies, func(c *http.Cookie) bool { return !slices.Contains(got, strings.TrimSpace(c.Value)) }) {
 			t.Errorf("%q: %q, but net/http reads %q", lines, got, cookies)
 		}
 	})

@@ -41,27 +41,3 @@ func appendAuthScheme(dst []byte, scheme string) []byte {
 	}
 	return dst
 }
-
-// Cookie returns the value of the first cookie called name in the Cookie header lines, and whether a later cookie
-// with that name has a different value. Unlike net/http it accepts any bytes in a value, because browsers send JSON
-// and UTF-8, and backends accept them.
-func Cookie(lines []string, name string) (value string, differs bool) {
-	const space = " \t\r\n"
-	found := false
-	for _, line := range lines {
-		for pair := range strings.SplitSeq(line, ";") {
-			n, v, _ := strings.Cut(strings.Trim(pair, space), "=")
-			if strings.TrimRight(n, space) != name {
-				continue
-			}
-			if len(v) > 1 && v[0] == '"' && v[len(v)-1] == '"' {
-				v = v[1 : len(v)-1]
-			}
-			if found && v != value {
-				return value, true
-			}
-			value, found = v, true
-		}
-	}
-	return value, false
-}

@@ -98,18 +98,6 @@ func TestAHeaderWithDifferentValuesIsAmbiguous(t *testing.T) {
 	}
 }
 
-func TestARepeatedCookieOrAddressHeaderCountsAsMissing(t *testing.T) {
-	for key, fields := range map[string][]string{
-		"header:X-Real-Ip": {"X-Real-Ip", "198.51.100.1", "X-Real-Ip", "198.51.100.2"},
-		"cookie:sid":       {"Cookie", "sid=1", "Cookie", "sid=2"},
-	} {
-		h := withRules(t, newHandler(t), "rules: [{key: '"+key+"', policy: api}]")
-		if got := h.outcome("/", append(fields, "X-Forwarded-For", "203.0.113.9")...); got != "api:ip=203.0.113.9" {
-			t.Errorf("under %s, the request is %s", key, got)
-		}
-	}
-}
-
 func TestNetworksCoverTranslatedAddresses(t *testing.T) {
 	const translated = "64:ff9b::198.51.100.2"
 	for overrides, want := range map[string]int{

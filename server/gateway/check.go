@@ -66,7 +66,11 @@ func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, subp
 	}
 	d, ok, retryable, cause := h.Asker.EnforceRetryable(c.limits)
 	h.Asker.Audit(h.Log, c.limits, &d)
+	mergeRepeats(d.Limits, c.owners)
 	for i, m := range c.owners {
+		if m.isRepeat() {
+			break
+		}
 		result := rulestats.Undecided
 		if i < len(d.Limits) { // d.Limits may be empty if the check failed
 			d.Limits[i].Name = m.Name
@@ -101,7 +105,7 @@ func (h *Handler) collectLimits(c *checkScratch, r *http.Request, subpath string
 	h.detectUntrustedProxy(r, c.Client, c.matches)
 	for i := range c.matches {
 		m := &c.matches[i]
-		if !m.Excluded {
+		if !m.Excluded && !m.isRepeat() {
 			m.Rule.Origin.Count()
 		}
 		switch {
@@ -124,6 +128,8 @@ func (m *Match) denialDetail() string {
 	switch {
 	case !m.Ambiguous:
 		return "This request has no " + part + ", which the rate limit uses as its key."
+	case m.HasTooManyValues():
+		return "This request has too many different values of " + part + ", which the rate limit uses as its key: send only one."
 	case m.Missing.From == "header":
 		return "This request's " + part + ", which the rate limit uses as its key, is ambiguous: send the header once."
 	case m.Missing.From == "query":

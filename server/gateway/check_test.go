@@ -243,7 +243,7 @@ func TestNoKey(t *testing.T) {
 		{"refuse", nil, [2]int{403, 403}},
 		{"ip", nil, [2]int{200, 429}},
 		{"pass", []string{"Cookie", "sid=a"}, [2]int{200, 429}},
-		{"pass", []string{"Cookie", "sid=a; sid=b"}, [2]int{200, 200}},
+		{"pass", []string{"Cookie", "sid=a; sid=b"}, [2]int{200, 429}},
 		{"refuse", []string{"Cookie", "sid="}, [2]int{403, 403}},
 		{"refuse, shadow: true", nil, [2]int{200, 200}},
 	} {
@@ -381,7 +381,11 @@ func FuzzCheck(f *testing.F) {
 	f.Add("http://%zz", "[::1]:80", "", "::ffff:1.2.3.4%x,[", "\x00\xff", "=;", "-9223372036854775809")
 	f.Fuzz(func(t *testing.T, uri, host, method, forwarded, key, cookie, cost string) {
 		fields := []string{"X-Forwarded-Uri", uri, "X-Forwarded-Host", host, "X-Forwarded-Method", method, "X-Forwarded-For", forwarded, "X-Api-Key", key, "Cookie", cookie, "X-Cost", cost}
-		if w := h.ask("GET /check", fields...); (w.Code != 200 && w.Code != 429) || len(w.Header()["Ratelimit"]) != 1 {
+		w := h.ask("GET /check", fields...)
+		if w.Code == 403 && strings.Count(cookie, ";") >= maxKeysPerRule {
+			return
+		}
+		if (w.Code != 200 && w.Code != 429) || len(w.Header()["Ratelimit"]) != 1 {
 			t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
 		}
 	})

@@ -12,22 +12,23 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// Match is a rule that matches a request.
+// Match is a rule that matches a request. A rule has a Match for each of the request's keys.
 type Match struct {
 	Rule      *rules.Request
 	Name      string      // the limit's name in the response
 	Excluded  bool        // the request also matches the rule's "except" clause
 	Missing   *rules.Part // the part of the rule's key that the request lacks, or nil
-	Ambiguous bool        // the part in Missing is present, but backends could parse its value differently
+	Ambiguous bool        // the part in Missing is present, but backends could parse its value differently, or it has too many values
 	Limit     ask.Limit   // the limit to check; Policy is nil if the rule passes or denies the request without a check
 	BadCost   bool        // the cost header is not a number
 	Unsized   bool        // the rule charges by length, and the gateway reports a body without one
 
+	choice       keyChoice
 	legacyKey    legacykey.Key
 	byAddress    bool              // the limit's key contains the client's address
 	costUnknown  bool              // the cost header is missing or unusable
 	costCause    check.WiringCause // the reason for costUnknown
-	shadowPolicy bool              // the policy is in shadow mode; looked up only if Unsized is set
+	shadowPolicy bool              // the policy is in shadow mode; looked up only if Ambiguous or Unsized is set
 }
 
 // Refuses reports whether the rule denies the request because its key is missing or ambiguous, or its body is
@@ -37,6 +38,9 @@ func (m *Match) Refuses() bool {
 	return (m.lacksRequiredKey() || m.Unsized) && !inShadow
 }
 
+// HasTooManyValues reports whether the part in Missing is ambiguous because the request repeats it too often.
+func (m *Match) HasTooManyValues() bool { return m.Ambiguous && mayRepeat(m.Missing) }
+
 func (m *Match) lacksRequiredKey() bool { return m.Missing != nil && (m.Rule.Refuse || m.Ambiguous) }
 
 // Matches returns the rules that match a request to /check, in the order of the file. It charges nothing, so only
@@ -45,12 +49,19 @@ func (h *Handler) Matches(r *http.Request) []Match {
 	q := new(originalRequest)
 	h.readOriginalRequest(q, r, "")
 	q.checker = nil
-	return q.appendMatches(nil, h.Rules.Rules())
+	all := q.appendMatches(nil, h.Rules.Rules())
+	position := map[*rules.Request]int{}
+	for i, m := range slices.Backward(all) {
+		position[m.Rule] = i
+	}
+	slices.SortStableFunc(all, func(a, b Match) int { return position[a.Rule] - position[b.Rule] })
+	return all
 }
 
-// appendMatches appends a Match for each matching rule. The limits point into q.keyBuf, and are valid until it is
-// reused.
+// appendMatches appends a Match for each matching rule, and then those for the rules' further keys. The limits point
+// into q.keyBuf, and are valid until it is reused.
 func (q *originalRequest) appendMatches(to []Match, all []rules.Request) []Match {
+	repeats := false
 	for i := range all {
 		rule := &all[i]
 		if !rule.Selector.Matches(&q.Request) {
@@ -58,25 +69,43 @@ func (q *originalRequest) appendMatches(to []Match, all []rules.Request) []Match
 		}
 		to = append(to, Match{Rule: rule, Excluded: rule.Selector.Excludes(&q.Request)})
 		if m := &to[len(to)-1]; !m.Excluded {
-			q.chooseLimit(m)
-			if h := q.checker; h != nil {
-				legacykey.Choose(h.Asker, &m.Limit, m.legacyKey)
-				if m.costUnknown {
-					h.Asker.Wiring.Report(h.Log, m.costCause, "rule", rule.Name, "header", rule.CostFrom)
-				}
-			}
-			zeroDuplicateCost(to[:len(to)-1], m)
+			q.fillMatch(to)
+			repeats = repeats || m.choice.others > 0
 		}
 	}
+	if repeats {
+		return q.appendRepeats(to)
+	}
 	return to
+}
+
+// fillMatch fills in the last of the matches, which has only its rule and the index of its key.
+func (q *originalRequest) fillMatch(matches []Match) {
+	m := &matches[len(matches)-1]
+	q.chooseLimit(m)
+	if h := q.checker; h != nil {
+		legacykey.Choose(h.Asker, &m.Limit, m.legacyKey)
+		m.shadowPolicy = (m.Ambiguous || m.Unsized) && q.hasShadowPolicy(m.Rule)
+		if m.costUnknown && !m.isRepeat() {
+			h.Asker.Wiring.Report(h.Log, m.costCause, "rule", m.Rule.Name, "header", m.Rule.CostFrom)
+		}
+	}
+	zeroDuplicateCost(matches[:len(matches)-1], m)
+}
+
+// hasShadowPolicy reports whether the rule's policy is in shadow mode. It is false if there is no store to ask.
+func (q *originalRequest) hasShadowPolicy(rule *rules.Request) bool {
+	spec, _ := rule.PolicyFor(q.Header)
+	return q.checker != nil && q.checker.Asker.InShadow(q.copyToKeyBuf(spec))
 }
 
 // chooseLimit fills in the limit of a rule that applies.
 func (q *originalRequest) chooseLimit(m *Match) {
 	rule, l := m.Rule, &m.Limit
-	var s keyFormat
+	s := keyFormat{choice: m.choice}
 	spec, name := rule.PolicyFor(q.Header)
-	parts := rule.KeyFor(spec)
+	key := rule.KeyFor(spec)
+	parts := key
 	l.Key, l.Counter, m.Missing, m.Ambiguous = q.buildKeyAndCounter(rule, parts, &s)
 	if m.Missing != nil {
 		if rule.Pass || rule.Refuse || m.Ambiguous {
@@ -85,20 +114,22 @@ func (q *originalRequest) chooseLimit(m *Match) {
 		parts, s = rule.NoKey, keyFormat{}
 		l.Key, l.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
+	m.choice = s.choice
 	if s.changed && rule.Prefix == (caller.Prefix{}) { // a rule with a network prefix needs no legacy key, because setting the prefix changed its keys anyway
-		s.asSent, m.legacyKey.Shared = true, s.shared
+		m.legacyKey.Shared = s.shared
+		s = keyFormat{choice: keyChoice{index: m.choice.index}, asSent: true}
 		m.legacyKey.Key, m.legacyKey.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
 	m.byAddress = slices.Contains(parts, rules.Part{From: "ip"})
 	if chargesByLength(rule) && q.isUnsized() {
 		m.Unsized = true
-		m.shadowPolicy = q.checker != nil && q.checker.Asker.InShadow(q.copyToKeyBuf(spec))
+		m.choice = keyChoice{}
 		m.legacyKey = legacykey.Key{}
 		return
 	}
 	cost, cause, known := q.cost(rule)
 	m.costUnknown, m.costCause, m.BadCost = !known, cause, !known && cause == check.WiringBadCost
-	l.Policy, l.Cost, l.Fail, l.From = q.copyToKeyBuf(spec), cost, rule.Fail, q.addressForOverrides(rule)
+	l.Policy, l.Cost, l.Fail, l.From = q.copyToKeyBuf(spec), cost, rule.Fail, q.addressForOverrides(rule, key, m.choice.index)
 	m.Name = check.TitleOf(name, l.Policy)
 	if rule.Shadow {
 		l.Apart = ask.Shadow

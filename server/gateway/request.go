@@ -22,7 +22,8 @@ type originalRequest struct {
 	body       io.Reader // the check's body, if it has no Content-Length and is still unread
 	bodyLength int64     // number of bytes read from body
 
-	checker *Handler // nil if the request is only matched against rules, without a store
+	proxies []netip.Prefix // the trusted proxies
+	checker *Handler       // nil if the request is only matched against rules, without a store
 }
 
 // readOriginalRequest fills q with the request that a gateway asks about. If subpath is empty, the forwarding
@@ -31,6 +32,7 @@ type originalRequest struct {
 func (h *Handler) readOriginalRequest(q *originalRequest, r *http.Request, subpath string) {
 	o := h.readOrigin(r)
 	q.checker, q.body, q.bodyLength = h, nil, 0
+	q.proxies = h.Proxies
 	if r.ContentLength < 0 {
 		q.body = r.Body
 	}
@@ -85,6 +87,8 @@ func firstOrEmpty(lines []string) string {
 // keyFormat tells appendKey whether to build the canonical key or the legacy key of older releases. appendKey also
 // records in it how the two keys differ.
 type keyFormat struct {
+	choice keyChoice
+
 	asSent bool // input: build the legacy key, without canonicalizing values, as releases up to 4ffeba1 did
 
 	changed bool // output: the legacy key differs from the canonical key
@@ -105,7 +109,7 @@ func (q *originalRequest) appendKey(rule *rules.Request, parts []rules.Part, s *
 			q.keyBuf = append(q.keyBuf, rulekey.All...)
 			continue
 		}
-		value, ok := q.keyPartValue(rule, p)
+		value, ok := q.keyPartValue(rule, p, &s.choice)
 		if !ok {
 			q.keyBuf = q.keyBuf[:begin]
 			return p, true
@@ -153,8 +157,8 @@ func (q *originalRequest) valueString() string {
 }
 
 // keyPartValue returns the request's value for a key part other than the client address. ok is false if the value
-// is ambiguous.
-func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (value string, ok bool) {
+// is ambiguous, or if the request has too many keys.
+func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part, c *keyChoice) (value string, ok bool) {
 	switch p.From {
 	case "host":
 		return q.Host(), true
@@ -164,9 +168,12 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 		return rule.Selector.Path(&q.Request), true
 	case "header":
 		value, ok = q.HeaderValue(p.Name)
-		return value, ok || rulekey.NamesAddress(p.Name) // each proxy of an honest request may add an address header
+		if (!ok || strings.IndexByte(value, ',') >= 0) && mayRepeat(p) {
+			return q.pickAddress(rule, p, c)
+		}
+		return value, ok
 	case "cookie":
-		return q.Cookie(p.Name), true
+		return q.pickCookie(p, c)
 	case "query":
 		return q.QueryValue(p.Name)
 	}
@@ -174,11 +181,16 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 }
 
 // addressForOverrides returns the address that overrides are matched against. If the rule's key includes an address
-// header such as X-Real-Ip, that header is used, and otherwise the client address.
-func (q *originalRequest) addressForOverrides(r *rules.Request) netip.Prefix {
-	for i := range r.Key {
-		if p := &r.Key[i]; p.From == "header" && rulekey.NamesAddress(p.Name) {
-			value, _ := q.HeaderValue(p.Name)
+// header such as X-Real-Ip, that header's value in the key with this index is used, and otherwise the client address.
+func (q *originalRequest) addressForOverrides(rule *rules.Request, parts []rules.Part, index int) netip.Prefix {
+	c := keyChoice{index: index}
+	for i := range parts {
+		p := &parts[i]
+		if p.From == "cookie" && index > 0 {
+			q.pickCookie(p, &c) // skips the cookie's digit of the index
+		}
+		if p.From == "header" && rulekey.NamesAddress(p.Name) {
+			value, _ := q.keyPartValue(rule, p, &c)
 			if a, ok := caller.ParseAddress(value); ok {
 				return netip.PrefixFrom(a, a.BitLen())
 			}

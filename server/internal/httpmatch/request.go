@@ -15,8 +15,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 	"unsafe"
-
-	"github.com/stint-dev/stint/engine/caller"
 )
 
 // Facts is a bit set of request attributes.
@@ -281,13 +279,4 @@ func (r *Request) HeaderValue(name string) (value string, ok bool) {
 		return "", false
 	}
 	return values[0], true
-}
-
-// Cookie returns the value of a cookie. A cookie that is repeated with different values counts as missing, not as
-// ambiguous, because browsers send one name several times if it is set for several paths or domains.
-func (r *Request) Cookie(name string) string {
-	if value, differs := caller.Cookie(r.Header["Cookie"], name); !differs {
-		return value
-	}
-	return ""
 }

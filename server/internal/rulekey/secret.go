@@ -52,7 +52,10 @@ func Hash(part, value string) string {
 	switch {
 	case FromURI(part):
 		value = Value(part, value)
-	case !strings.HasPrefix(part, "cookie:"):
+	case strings.HasPrefix(part, "cookie:"):
+		value, _ = caller.Unquote(value)
+		value = string(AppendCookie(nil, value))
+	default:
 		value = string(caller.Prefix{}.AppendValue(nil, strings.TrimPrefix(part, "header:"), value))
 	}
 	return string(appendHash(nil, value))

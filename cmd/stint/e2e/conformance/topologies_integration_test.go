@@ -17,6 +17,7 @@ func TestPlansWithStaleDenials(t *testing.T) { runPlans(t, topology{size: 3, sta
 func runAll(t *testing.T, on topology) {
 	runTable(t, on)
 	t.Run("scenarios", func(t *testing.T) { runScenarios(t, on) })
+	t.Run("repeated values", func(t *testing.T) { runRepeatedValues(t, on) })
 	t.Run("plans", func(t *testing.T) { runPlans(t, on) })
 	if !on.process { // it takes minutes
 		t.Run("unknown policies", func(t *testing.T) { runUnknownPolicies(t, on) })

@@ -161,7 +161,9 @@ func (r *checkReport) write(w io.Writer) {
 		if m.Missing != "" {
 			fmt.Fprintf(w, "  missing  %s\n", m.Missing)
 		}
-		if m.Ambiguous != "" {
+		if m.TooMany {
+			fmt.Fprintf(w, "  reason   %s has too many different values\n", m.Ambiguous)
+		} else if m.Ambiguous != "" {
 			fmt.Fprintf(w, "  reason   %s is ambiguous\n", m.Ambiguous)
 		}
 		if m.Unsized {

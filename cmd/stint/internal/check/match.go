@@ -27,6 +27,7 @@ type checkMatch struct {
 	Action    string `json:"action"`              // limit, shadow, pass, refuse, excluded or replaced
 	Missing   string `json:"missing,omitempty"`   // the part of the rule's key that the request lacks
 	Ambiguous string `json:"ambiguous,omitempty"` // the part of the rule's key that backends could read differently
+	TooMany   bool   `json:"too_many,omitempty"`  // the ambiguous part is repeated with too many values
 	Unsized   bool   `json:"unsized,omitempty"`   // the rule charges by length, and the body has none
 	Limit     string `json:"limit,omitempty"`
 	Key       string `json:"key,omitempty"` // the counter's key as the server stores it
@@ -121,19 +122,22 @@ func (r *checkReport) matchRequest(input string, request *http.Request, h *gatew
 			m.Action = "excluded"
 		case found.Ambiguous:
 			m.Ambiguous = found.Missing.String()
+			m.TooMany = found.HasTooManyValues()
 		case found.Missing != nil:
 			m.Missing = found.Missing.String()
 		}
 		if found.BadCost {
 			m.BadCost = found.Rule.CostFrom
 		}
-		if found.Refuses() {
+		spec, _ := found.Rule.PolicyFor(request.Header)
+		shadowPolicy := r.isShadowPolicy([]byte(spec))
+		excused := found.Ambiguous && shadowPolicy
+		if found.Refuses() && !excused {
 			m.Action = "refuse"
 		}
 		if found.Unsized {
 			m.Unsized = true
-			spec, _ := found.Rule.PolicyFor(request.Header)
-			if found.Rule.Shadow || r.isShadowPolicy([]byte(spec)) {
+			if found.Rule.Shadow || shadowPolicy {
 				m.Action = "shadow"
 			}
 		}
