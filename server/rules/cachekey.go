@@ -8,8 +8,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// ParseEnvoy parses Envoy's rules from the contents of their files, as returned by REVISION GET.
-func ParseEnvoy(texts ...[]byte) (*Envoy, error) {
+// ParseEnvoy parses Envoy's rules from the contents of their files and their sorted hashed credentials, as returned by
+// REVISION GET.
+func ParseEnvoy(hashed []string, texts ...[]byte) (*Envoy, error) {
 	files := make([]revision.File, len(texts))
 	for i, text := range texts {
 		files[i] = revision.File{Name: "file " + strconv.Itoa(i+1), Text: text}
@@ -18,7 +19,7 @@ func ParseEnvoy(texts ...[]byte) (*Envoy, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parsed.Envoy, nil
+	return parsed.WithHashed(hashed).Envoy, nil
 }
 
 // Limits on the work of SplitCacheKey. Untrusted callers choose the descriptor values, and so the number of

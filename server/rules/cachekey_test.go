@@ -10,7 +10,7 @@ import (
 
 func parseCacheKeyRules(t testing.TB) *Envoy {
 	const limit = "rate_limit: {unit: day, requests_per_unit: 1}"
-	e, err := ParseEnvoy([]byte(strings.ReplaceAll(`
+	e, err := ParseEnvoy(nil, []byte(strings.ReplaceAll(`
 domain: a
 descriptors:
 - {key: b_user, LIMIT}

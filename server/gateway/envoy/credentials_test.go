@@ -86,7 +86,7 @@ func TestCredentialsAreCountedByTheirHash(t *testing.T) {
 
 // The block check of a limit that Envoy sends must use the hashed key too.
 func TestSentLimitsCheckTheHashedKeyForBlocks(t *testing.T) {
-	all := must(rules.ParseEnvoy([]byte(credentialRules)))
+	all := must(rules.ParseEnvoy([]string{"@shop:shop,*", "api:shop,api_key"}, []byte(credentialRules)))
 	for key, want := range map[string]string{"api_key": "api:shop,api_key#{free-1}", "password": "@shop:shop,password#{free-1}"} {
 		sent := descriptor{entries: []rules.EnvoyEntry{{Key: []byte(key), Value: []byte("free-1")}}, override: &limitOverride{requests: 1, unit: 1}}
 		r := request{domain: []byte("shop"), descriptors: []descriptor{sent}}

@@ -206,7 +206,7 @@ func TestAnEnvoyCounterThatIsNotConvertedFailsTheImport(t *testing.T) {
 		m.send(m.source, "SELECT 1")
 		m.hit("my_shop_api_key_twice", envoyMonth, 50)
 		m.want(1, "several databases have this counter", "import", m.url, "--match", key)
-		m.send(m.target, "SET @my_shop:my_shop,api_key=twice text")
+		m.send(m.target, "SET @my_shop:my_shop,api_key"+sha256Text("twice")+" text")
 		m.want(1, "WRONGTYPE", "import", m.url+"/1")
 	})
 }

@@ -123,6 +123,10 @@ func (r *envoyResolver) loadClockAndRules(c *conn) (err error) {
 			files = append(files, []byte(mapValue(file, "text").Text))
 		}
 	}
+	var hashed []string
+	for _, credential := range mapValue(revision, "hashed_descriptors").Items {
+		hashed = append(hashed, credential.Text)
+	}
 	noRevision := errorCode(revision) == "INVALID"
 	switch {
 	case revision.Kind == '-' && !noRevision:
@@ -130,7 +134,7 @@ func (r *envoyResolver) loadClockAndRules(c *conn) (err error) {
 	case len(files) == 0:
 		r.noRules = envoyNoRules
 	default:
-		r.rules, err = rules.ParseEnvoy(files...)
+		r.rules, err = rules.ParseEnvoy(hashed, files...)
 		if err != nil { // the server runs a later release, whose rules this release cannot parse
 			r.noRules, r.failure = envoyUnreadableRules, err.Error()
 		}

@@ -33,6 +33,7 @@ type response struct {
 	Revisions []revision.Revision      `json:"revisions,omitempty"`
 	Packed    map[revision.Kind][]byte `json:"packed,omitempty"`
 	Omitted   string                   `json:"omitted,omitempty"` // the omitted policies of the revision for Get: see revision.EncodePolicies
+	Hashed    []string                 `json:"hashed,omitempty"`  // for Get: see Content
 	Room      *int64                   `json:"room,omitempty"`    // bytes of memory available for parsing
 }
 

@@ -24,6 +24,8 @@ type Content struct {
 	revision.Revision
 	Files map[revision.Kind][]revision.File
 
+	Hashed []string // the credentials that the current Envoy rules hash: see revision.Credentials
+
 	omitted string // as in response
 }
 
@@ -36,7 +38,7 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 	if len(r.Revisions) != 1 {
 		return nil, errUpgrading
 	}
-	content := &Content{Revision: r.Revisions[0], Files: map[revision.Kind][]revision.File{}, omitted: r.Omitted}
+	content := &Content{Revision: r.Revisions[0], Files: map[revision.Kind][]revision.File{}, Hashed: r.Hashed, omitted: r.Omitted}
 	for k, packed := range r.Packed {
 		content.Files[k], err = unpackIfMemoryAllows(k, string(packed), 2) // needs memory for two copies: the unpacked files and the reply
 		if err != nil {
@@ -152,6 +154,7 @@ func (c *Controller) serveGet(ctx context.Context, number uint64) (r response, e
 		return response{}, invalidError(err)
 	}
 	r.Omitted = revision.EncodePolicies(omitted)
+	r.Hashed = storedCredentials(s, revision.EnvoyRules).Hashed
 	for k, ref := range found.Documents {
 		r.Packed[k] = []byte(s.Packed(k, ref))
 	}

@@ -130,7 +130,11 @@ func handleGet(ctx context.Context, ctl *control.Controller, c *command.ConnCtx)
 	if err != nil {
 		return nil, err
 	}
-	return append(revisionReply(content.Revision), "files", filesReply(content.Files)), nil
+	reply := append(revisionReply(content.Revision), "files", filesReply(content.Files))
+	if len(content.Hashed) > 0 { // `stint import` needs them to write the keys that the rules use
+		reply = append(reply, "hashed_descriptors", stringArrayReply(content.Hashed))
+	}
+	return reply, nil
 }
 
 func handleDiff(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
