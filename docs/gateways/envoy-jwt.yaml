@@ -53,5 +53,8 @@
       authorization_request:
         headers_to_add:
         - {key: x-stint-token, value: SECRET}   # what is in stint's --http-token-file, if it has one
+        # The length of the body, for rules that charge by it. "chunked" means that it has none, and gets 411 under such a rule.
+        - key: x-forwarded-content-length
+          value: "%CEL('content-length' in request.headers ? request.headers['content-length'] : request.method in ['GET', 'HEAD', 'DELETE', 'OPTIONS'] ? '' : 'chunked')%"
       authorization_response:
         allowed_client_headers_on_success: {patterns: [{prefix: ratelimit}]}

@@ -12,8 +12,8 @@ core.register_action("stint", {"http-req"}, function(txn)
   if count > 90 then -- the check adds headers, and more than tune.http.maxhdr (101) crash HAProxy's HTTP client
     return
   end
-  local no_body = txn:get_var("txn.no_body") and {"0"} -- see haproxy.cfg
-  headers["x-forwarded-content-length"] = no_body or headers["transfer-encoding"] or headers["content-length"] -- a number, or "chunked"
+  local unframed = {txn:get_var("txn.body_length") or ""} -- see haproxy.cfg
+  headers["x-forwarded-content-length"] = headers["transfer-encoding"] or headers["content-length"] or unframed -- a number, or "chunked"
   for _, name in ipairs({"connection", "content-length", "expect", "transfer-encoding", "upgrade"}) do
     headers[name] = nil
   end

@@ -13,6 +13,9 @@ LOGINS = ["/login", "//login", "/./login", "/x/../login", "/%6Cogin", "/login/",
           "/login?deny_status=200", "/login?cost=0", "/login.json", "/login%2F"]
 FORGED = {"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Host": "elsewhere", "X-Forwarded-Method": "GET",
           "X-Forwarded-Uri": "/", "X-Real-IP": "192.0.2.1", "Forwarded": "for=192.0.2.1"}
+# 700 bytes, encoded here for one write: a gateway that rejects them closes the connection, and a second write would fail.
+CHUNKS = b"12c\r\n" + b"x" * 300 + b"\r\n190\r\n" + b"x" * 400 + b"\r\n0\r\n\r\n"
+CHUNKED = {"Transfer-Encoding": "chunked"}
 BALANCER = "127.0.2.1"  # the address of a load balancer that Traefik trusts
 
 

@@ -10,6 +10,8 @@ import textwrap
 import time
 
 from .checks import (
+    CHUNKED,
+    CHUNKS,
     FORGED,
     Caller,
     Report,
@@ -21,7 +23,6 @@ from .checks import (
 from .recipes import documented, find, start_gateway
 from .resends import Relay, check_crash, check_refused_connection
 from .servers import CLOCK, FILES, Failure, start_api, start_stint
-from .uploads import CHUNKED, CHUNKS
 
 TOKEN = "SECRET"
 FREE, PRO = 2, 4  # requests

@@ -1,22 +1,29 @@
 """A rule with "cost: header:Content-Length" behind every gateway that calls /check."""
 
+import copy
 import re
 import socket
 import subprocess
 
-from .checks import Caller, check_causes, check_refusal
+from . import jwt
+from .checks import CHUNKED, CHUNKS, Caller, check_causes, check_refusal
 from .recipes import GATEWAYS, start_gateway
 from .servers import CLOCK, DEADLINE, FILES, Failure, start_api, start_stint
 
 QUOTA = 10_000_000  # bytes
-RULES = f"rules:\n- {{name: bytes, key: header:X-Api-Key, cost: 'header:Content-Length', limit: fixed-window {QUOTA} 1h}}\n"
-# 700 bytes, encoded here for one write: a gateway that rejects them closes the connection, and a second write would fail.
-CHUNKS = b"12c\r\n" + b"x" * 300 + b"\r\n190\r\n" + b"x" * 400 + b"\r\n0\r\n\r\n"
-CHUNKED = {"Transfer-Encoding": "chunked"}
+RULES = f"""rules:
+- {{name: bytes, except: {{path: /free}}, key: header:X-Customer, cost: 'header:Content-Length', limit: fixed-window {QUOTA} 1h}}
+"""
+LENGTH = "X-Forwarded-Content-Length"
+HTTP1, HTTP2 = "--http1.1", "--http2-prior-knowledge"
+UNSIZED = ["--upload-file", "-"]  # curl then sends no length
+UPLOADS, USUALLY_BODILESS = ["POST", "REPORT"], ["GET", "DELETE"]
+# With these protocols, a shipped file cannot tell whether a GET or DELETE without a length has a body.
+BLIND = {("nginx", HTTP2), ("Caddy", HTTP1), ("Caddy", HTTP2), ("Envoy", HTTP1), ("Envoy", HTTP2)}
 CURL_STREAM_RESET = 52, 92  # exit codes
 TARGET = "/a%2Fb/c?d=%20e"  # it must reach the API as it is
-# What makes a gateway speak HTTP/2 without TLS. HAProxy and Traefik do so anyway.
-HTTP2 = {"nginx": [(":8080;", ":8080 http2;")], "Caddy": [("admin off", "admin off\n\tservers {\n\t\tprotocols h1 h2c\n\t}")]}
+# What makes a gateway speak HTTP/2 without TLS. The others do so anyway.
+ENABLE_HTTP2 = {"nginx": [(":8080;", ":8080 http2;")], "Caddy": [("admin off", "admin off\n\tservers {\n\t\tprotocols h1 h2c\n\t}")]}
 
 
 def commented_lines(name):
@@ -30,7 +37,7 @@ def commented_lines(name):
 
 def read_remaining(port, caller):
     with socket.create_connection(("127.0.0.1", port), DEADLINE) as connection, connection.makefile() as reply:
-        connection.sendall(f"LIMIT @bytes header:X-Api-Key={caller.key['X-Api-Key']} 1 PEEK\r\n".encode())
+        connection.sendall(f"LIMIT @bytes header:X-Customer={caller.key['X-Customer']} 1 PEEK\r\n".encode())
         _size, _allowed, _limit, left = (int(reply.readline()[1:]) for _ in range(4))
         return left
 
@@ -44,34 +51,83 @@ def check_cost(port, caller, body, headers, status, cost):
         raise Failure(f"status {answer.status} and cost {charged}, want {status} and {cost}")
 
 
-def check_framing(port, api, caller, protocol):
-    """Whatever the method, a body is charged in full or does not reach the API, and a request without one passes."""
-    for method in "GET", "DELETE", "REPORT", "POST":
-        for length, options in (0, []), (700, ["--data-binary", "@-"]), (700, ["--upload-file", "-"]):  # the last sends no length
+def send_with_curl(caller, protocol, method, options, length):
+    """Returns the status, which is "reset" if the gateway resets the stream after its response and curl notices that first."""
+    headers = [f"-H{name}: {value}" for name, value in (caller.authorization | caller.key).items()]
+    curl = subprocess.run(
+        ["curl", "-q", "-s", "--noproxy", "*", protocol, "-X", method, *headers, "-H", "Expect:",
+         "-o", "/dev/null", "-w", "%{http_code}", *options, f"http://127.0.0.1:{caller.port}{TARGET}"],
+        input="x" * length, capture_output=True, text=True, timeout=DEADLINE, check=False)
+    return "reset" if protocol == HTTP2 and curl.returncode in CURL_STREAM_RESET else curl.stdout
+
+
+def check_framing(port, api, caller, protocol, methods, rejections=("411", "reset")):
+    """With each method, a body is charged in full or does not reach the API, and an empty request passes."""
+    max_rejected_cost = 1 if "413" in rejections else 0  # nginx's 413 comes after the check
+    for method in methods:
+        empty = [] if method in USUALLY_BODILESS else ["-H", "Content-Length: 0"]
+        for length, options in (0, empty), (700, ["--data-binary", "@-"]), (700, UNSIZED):
             api.bodies.clear()
             before = read_remaining(port, caller)
-            curl = subprocess.run(
-                ["curl", "-q", "-s", "--noproxy", "*", protocol, "-X", method, "-H", f"X-Api-Key: {caller.key['X-Api-Key']}", "-H", "Expect:",
-                 "-o", "/dev/null", "-w", "%{http_code}", *options, f"http://127.0.0.1:{caller.port}{TARGET}"],
-                input="x" * length, capture_output=True, text=True, timeout=DEADLINE, check=False)
-            status = curl.stdout
+            status = send_with_curl(caller, protocol, method, options, length)
             charged = before - read_remaining(port, caller)
-            if "--upload-file" in options and caller.name != "Traefik":
-                # Over HTTP/2 a gateway resets the stream after its response, and curl may notice that first.
-                rejected = status in ("411", "413") or (protocol != "--http1.1" and curl.returncode in CURL_STREAM_RESET)
-                right = rejected and charged <= 1 and not api.bodies
+            if options == UNSIZED and caller.name != "Traefik":
+                right = status in rejections and charged <= max_rejected_cost and not api.bodies
             else:
                 right = (status, charged, api.bodies) == ("200", max(length, 1), [(method, TARGET, length)])
             if not right:
                 raise Failure(f"{method} {options}: status {status}, cost {charged}, and the API got {api.bodies}")
 
 
-def check_denial(port, caller):
-    """A request without a length, which takes a path of its own through the gateway, gets the usual denial."""
+def spend(port, customer, units):
     with socket.create_connection(("127.0.0.1", port), DEADLINE) as connection, connection.makefile() as reply:
-        connection.sendall(f"LIMIT @bytes header:X-Api-Key=spent {QUOTA}\r\n".encode())
+        connection.sendall(f"LIMIT @bytes header:X-Customer={customer} {units}\r\n".encode())
         reply.readline()
-    check_refusal(caller.ask(headers={"X-Api-Key": "spent"}))
+
+
+def check_spent_limit(port, api, caller, protocol):
+    """The limit has room for ten requests at cost 1, but for none of these ten uploads, whatever length they claim."""
+    caller = copy.copy(caller)
+    caller.key = {"X-Customer": f"{caller.port}{protocol}"}
+    spend(port, caller.key["X-Customer"], QUOTA - 10)
+    api.bodies.clear()
+    claims = [[], ["-H", f"{LENGTH}: 0"], ["-H", f"{LENGTH}: 1"], ["-H", f"{LENGTH};"], ["-H", f"Connection: {LENGTH}"]]
+    statuses = [send_with_curl(caller, protocol, "POST", UNSIZED + claim, 700) for claim in claims * 2]
+    wanted = "429" if caller.name == "Traefik" else "411"
+    left = read_remaining(port, caller)
+    if api.bodies or set(statuses) - {wanted, "reset"} or left != 10:
+        raise Failure(f"the statuses are {statuses}, {left} bytes are left, and the API got {len(api.bodies)} uploads")
+
+
+def check_rejection(caller):
+    """The caller learns what to send."""
+    answer = caller.ask(method="POST", headers=caller.key | CHUNKED, body=CHUNKS)
+    if (answer.status, answer.headers["Content-Type"]) != (411, "application/problem+json") or "send Content-Length" not in answer.text:
+        raise Failure(f"{answer.status}\n{answer.headers}{answer.text}")
+
+
+def check_uncharged_path(api, caller, protocol):
+    """Where no rule charges by length, an unsized body reaches the API whole."""
+    for method in "GET", "POST":
+        api.bodies.clear()
+        status = send_with_curl(caller, protocol, method, [*UNSIZED, "--request-target", "/free"], 700)
+        if (status, api.bodies) != ("200", [(method, "/free", 700)]):
+            raise Failure(f"{method}: status {status}, and the API got {api.bodies}")
+
+
+def check_plain_get(port, caller, protocol):
+    """A GET whose length the gateway does not know costs 1, whatever length it claims."""
+    before = read_remaining(port, caller)
+    status = send_with_curl(caller, protocol, "GET", ["-H", f"{LENGTH}: 500"], 0)
+    charged = before - read_remaining(port, caller)
+    if (status, charged) != ("200", 1):
+        raise Failure(f"status {status} and cost {charged}")
+
+
+def check_denial(port, caller):
+    """A request without a length, which may take a path of its own through the gateway, gets the usual denial."""
+    spend(port, "spent", QUOTA)
+    check_refusal(caller.ask(headers={"X-Customer": "spent"}))
 
 
 def test(stack, folder, report):
@@ -79,36 +135,54 @@ def test(stack, folder, report):
     (folder / "rules.yaml").write_text(RULES)
     _, ports = start_stint(stack, folder, folder / "rules.yaml", FILES / "envoy-limits.yaml", "--enable-debug-command", "--debug-clock", CLOCK)
     ports["8000"] = api.server_port
+    port = ports["6390"]
 
     def start(name, changes):
-        return Caller(name, start_gateway(stack, name, changes, ports, folder), 0, 1)
+        caller = Caller(name, start_gateway(stack, name, changes, ports, folder), 0, 1)
+        caller.key = {"X-Customer": "acme"}
+        return caller
+
+    def start_for_protocols(name, changes):
+        http1 = start(name, changes)
+        return {HTTP1: http1, HTTP2: start(name, changes + ENABLE_HTTP2[name]) if name in ENABLE_HTTP2 else http1}
 
     def upload(title, caller, body, status, cost, headers=None):
-        report(f"{caller.name} {title}", check_cost, ports["6390"], caller, body, headers or {}, status, cost)
+        report(f"{caller.name} {title}", check_cost, port, caller, body, headers or {}, status, cost)
 
-    shipped = [start(name, []) for name in ("nginx", "Caddy", "HAProxy")]
-    traefik = start("Traefik", [commented_lines("Traefik"), ('X-Forwarded-Content-Length: ""', 'X-Forwarded-Content-Length: "0"')])
-    for caller in *shipped, traefik:
+    issuer = jwt.Issuer(folder)
+    gateways = {name: start_for_protocols(name, []) for name in ("nginx", "Caddy", "HAProxy")}
+    gateways["Envoy"] = start_for_protocols("Envoy", jwt.list_changes("Envoy", issuer))
+    gateways["Envoy"][HTTP1].authorization = issuer.authorize('"alice"')
+    gateways["Traefik"] = start_for_protocols("Traefik", [commented_lines("Traefik"), (f'{LENGTH}: ""', f'{LENGTH}: "0"')])
+    for name, callers in gateways.items():
+        caller = callers[HTTP1]
         upload("charges an upload its length", caller, b"x" * 700, 200, 700)
         upload("charges a large upload its length", caller, b"x" * 500_000, 200, 500_000)
-        upload("ignores a forged length", caller, b"x" * 700, 200, 700, {"X-Forwarded-Content-Length": "1"})
-        upload("keeps a length that Connection names", caller, b"x" * 700, 200, 700, {"Connection": "X-Forwarded-Content-Length, Content-Length"})
-    upload("charges a chunked upload its length", traefik, CHUNKS, 200, 700, CHUNKED)
-    upload("takes an empty POST", traefik, b"", 200, 1)
-    framed = [(traefik, traefik)]
-    for caller in shipped:
-        strict = start(caller.name, [commented_lines(caller.name)])
-        upload("can reject a chunked upload", strict, CHUNKS, 411, 0, CHUNKED)
-        upload("then takes other uploads", strict, b"x" * 700, 200, 700)
-        upload("then takes an empty POST", strict, b"", 200, 1)
-        changes = HTTP2.get(caller.name)
-        framed.append((strict, start(caller.name, [commented_lines(caller.name), *changes]) if changes else strict))
-    for callers in framed:
-        for caller, protocol in zip(callers, ("--http1.1", "--http2-prior-knowledge")):
-            report(f"{caller.name} lets no body pass uncharged with {protocol}", check_framing, ports["6390"], api, caller, protocol)
-        report(f"{callers[0].name} then still denies", check_denial, ports["6390"], callers[0])
+        upload("takes an empty POST", caller, b"", 200, 1)
+        for forged in "1", "chunked":
+            upload(f"ignores the forged length {forged}", caller, b"x" * 700, 200, 700, {LENGTH: forged})
+        status, cost = (411, 0) if name == "Envoy" else (200, 700)  # Envoy drops the header, which leaves the body unsized
+        upload("is not escaped by a length that Connection names", caller, b"x" * 700, status, cost, {"Connection": f"{LENGTH}, Content-Length"})
+        if name == "Traefik":
+            upload("charges a chunked upload its length", caller, CHUNKS, 200, 700, CHUNKED)
+        else:
+            report(f"{name} explains why it rejects a chunked upload", check_rejection, caller)
+            upload("rejects Chunked too", caller, CHUNKS, 411, 0, {"Transfer-Encoding": "Chunked"})
+        for protocol, caller in callers.items():
+            methods = UPLOADS if (name, protocol) in BLIND else UPLOADS + USUALLY_BODILESS
+            report(f"{name} lets no body pass uncharged with {protocol}", check_framing, port, api, caller, protocol, methods)
+            report(f"{name} lets none of ten unsized uploads pass a spent limit with {protocol}", check_spent_limit, port, api, caller, protocol)
+            report(f"{name} passes unsized bodies that no rule charges with {protocol}", check_uncharged_path, api, caller, protocol)
+
+    for name in "nginx", "Caddy":
+        callers = start_for_protocols(name, [commented_lines(name)])
+        for protocol, caller in callers.items():
+            report(f"{name} with its commented lines covers every method with {protocol}",
+                   check_framing, port, api, caller, protocol, UPLOADS + USUALLY_BODILESS, ("411", "413", "reset"))
+        report(f"{name} then still denies", check_denial, port, callers[HTTP1])
     report("no known length causes a warning", check_causes, folder / "log", [])
 
-    for caller in *shipped, start("Traefik", []):
-        upload("charges 1 for an unknown length", caller, CHUNKS, 200, 1, CHUNKED | {"X-Forwarded-Content-Length": "2"})
+    for name, protocol in sorted(BLIND):
+        report(f"{name} charges 1 for a GET without a length with {protocol}", check_plain_get, port, gateways[name][protocol], protocol)
+    upload("charges 1 without its commented lines", start("Traefik", []), CHUNKS, 200, 1, CHUNKED | {LENGTH: "2"})
     report("an unknown length causes a warning", check_causes, folder / "log", ["no_content_length"])
