@@ -83,7 +83,7 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringGRPCPort:            {"grpc_port", "a request to --grpc-addr is not HTTP/2: HTTP checks belong on --http-addr, Redis clients on --addr, and the PROXY protocol must be off"},
 	WiringBadCost:             {"bad_cost", "the header with a rule's cost is not a number, so the request costs 1: make the gateway send a number such as 900"},
 	WiringNoCost:              {"no_cost", "the header with a rule's cost is missing, so the request costs 1: make the gateway send it with every request, or restrict the rule to requests that have it"},
-	WiringNoContentLength:     {"no_content_length", "a rule's cost is Content-Length, but the length of a request is unknown, so it costs 1: make the gateway set X-Forwarded-Content-Length, to 0 if there is no body, and reject a body without a length; see the comments in the example configuration for your gateway"},
+	WiringNoContentLength:     {"no_content_length", "a rule's cost is Content-Length, but the length of a request is unknown, so it costs 1: make the gateway set X-Forwarded-Content-Length, to 0 if there is no body and to chunked if the body has no length; see the example configuration for your gateway"},
 }
 
 // warnInterval is the minimum time between two warnings for the same cause.
