@@ -230,15 +230,24 @@ func (s *Server) applyPolicies() error {
 	}
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
-	stored := (s.canStartFromStoredRevision(nil) || s.hasForbiddenPolicyEdit(tx)) && s.view.State().Manages(revision.Policies)
+	state := s.view.State()
+	hasFallback := state.Manages(revision.Policies) || (s.cfg.PoliciesFile == "" && state.Current.Number > 0)
+	stored := hasFallback && (s.canStartFromStoredRevision(nil) || s.hasForbiddenPolicyEdit(tx))
 	err := s.adoptConfigFiles(tx)
-	switch {
-	case err == nil || stored: // with a stored revision, the controller logs the error instead
+	if err == nil || stored { // with a stored revision, the controller logs the error instead
 		return nil
-	case s.cfg.PoliciesFile == "":
-		return optionErrorf("rules", "%v", err)
 	}
-	return optionErrorf("policies", "%s: %v", s.cfg.PoliciesFile, err)
+	for _, k := range revision.Kinds { // name the option of the first file that has changed
+		own := s.loadedFile(k)
+		switch {
+		case own == nil || own.Digest == state.Adopted[k].Digest:
+		case k == revision.Policies:
+			return optionErrorf("policies", "%s: %v", s.cfg.PoliciesFile, err)
+		default:
+			return optionErrorf(string(k), "%v", err)
+		}
+	}
+	return err
 }
 
 // openStateFile loads the state file, and returns a description of any usage that may have been lost.

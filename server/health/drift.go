@@ -31,7 +31,7 @@ func (i Info) Drift() (all []Drift) {
 		if since := f.Number("since"); since > 0 {
 			d.Since = time.Unix(since, 0)
 		}
-		if detail := i[name+"_detail"]; detail != "" && d.Cause == "unconfirmed" {
+		if detail := i[name+"_detail"]; detail != "" && (d.Cause == "unconfirmed" || d.Cause == "defective_rules") {
 			d.Text += ". The first: " + strings.TrimSuffix(detail, ".")
 		} else if detail != "" && d.Since.IsZero() && d.IsProblem {
 			d.Text += ". The error: " + detail

@@ -118,3 +118,37 @@ func TestADefectBelongsToItsRuleAcrossEdits(t *testing.T) {
 		wantNewDefect(t, revision.Rules, "rules:\n"+text, stored, want)
 	}
 }
+
+func TestDescriptorsThatCannotLimitAreDefects(t *testing.T) {
+	for descriptors, want := range map[string]string{
+		"- {key: remote_address, value: 10.0.0.0/8, policy: p}":                             "use the key masked_remote_address",
+		"- {key: masked_remote_address, value: 10.0.0.1, policy: p}":                        "like 192.0.2.0/24",
+		"- {key: masked_remote_address, value: 10.0.0.1/8, policy: p}":                      "write 10.0.0.0/8",
+		"- {key: a, value: x*}\n- {key: a, value: xy*, descriptors: [{key: b, policy: p}]}": "put the narrower pattern first",
+		"- key: a\n  rate_limit:\n  unit: day\n  requests_per_unit: 2":                      "has no rate_limit",
+		"- key: a\n  policy: p\n  key: b\n  policy: q":                                      "begin a new list item",
+		"- {key: a, rate_limit: {unlimited: true, descriptors: [{key: b, policy: p}]}}":     "descriptors is ignored here",
+		"- {key: a}\n" + twoADay: "rate_limit is ignored here",
+
+		"- {key: a}": "",
+		"- {key: remote_address, value: 10.0.0.0/8, rate_limit: {unlimited: true}}": "",
+		"- {key: route, value: '/users/{id}', policy: p}":                           "",
+		"- {key: a, requests_per_unit: 5, " + twoADay + "}":                         "",
+	} {
+		wantNewDefect(t, revision.EnvoyRules, domainD+descriptors, nil, want)
+		stored := mustParseDocument(t, revision.EnvoyRules, domainD+descriptors)
+		wantNewDefect(t, revision.EnvoyRules, domainD+"- {key: added, policy: p}\n"+descriptors, stored, "")
+	}
+}
+
+func TestADefectBelongsToItsDescriptor(t *testing.T) {
+	const first = "- {key: a, descriptors: &d [{key: remote_address, value: 10.0.0.0/8, policy: p}]}\n"
+	stored := mustParseDocument(t, revision.EnvoyRules, domainD+first)
+	for _, text := range []string{
+		domainD + first + "- {key: b, descriptors: *d}",
+		domainD + strings.Replace(first, "10.", "11.", 1),
+		"domain: other\ndescriptors:\n" + first,
+	} {
+		wantNewDefect(t, revision.EnvoyRules, text, stored, "never a network")
+	}
+}

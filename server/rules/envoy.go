@@ -83,6 +83,7 @@ type descriptor struct {
 	hash       string // the hash of a credential's fixed value, as in keys
 
 	wildKey       bool // the key contains a *, so parts is split from "key_value"
+	strayRate     bool // requests_per_unit is beside key, where it is ignored
 	shadow, quota bool // shadow_mode and quota_mode as written, even if there is no limit
 }
 
@@ -413,6 +414,7 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 			d.below = new(descriptorList)
 			f.parseDescriptors(d.below, p.value, title)
 		default:
+			d.strayRate = d.strayRate || p.key.Value == "requests_per_unit"
 			f.reportUnexpectedKey(p.key, wantDescriptor)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // loading time linear.
 const maxCompared = 256
 
-// lint warns about descriptors that never match or that limit nothing. It runs after all files are read, because
+// lint reports descriptors that never match or that limit nothing. It runs after all files are read, because
 // several files may share a domain.
 func (f *envoyParser) lint() {
 	for _, domain := range slices.Sorted(maps.Keys(f.rules.domains)) {
@@ -84,7 +84,7 @@ func (f *envoyParser) lintAgainstNeighbours(list *descriptorList, d *descriptor)
 			earlier = false
 		case !p.matches(&own):
 		case d.parts != nil && earlier, d.parts == nil && d.value == "":
-			f.addWarning(d.origin.newWarning("the descriptor never matches, because %s on %s matches first: put the narrower pattern first, or remove one", p.quoteValue(), p.origin.locationRelativeTo(d.origin)))
+			f.reportUnreachable(d, "the descriptor never matches, because %s on %s matches first: put the narrower pattern first, or remove one", p.quoteValue(), p.origin.locationRelativeTo(d.origin))
 			return
 		default:
 			exempts = true
@@ -92,8 +92,10 @@ func (f *envoyParser) lintAgainstNeighbours(list *descriptorList, d *descriptor)
 	}
 	switch {
 	case d.limit != nil:
+	case d.strayRate:
+		f.addDescriptorDefect(d, "the descriptor has no rate_limit, so it limits nothing: write \"rate_limit: {unit: minute, requests_per_unit: 100}\"")
 	case d.below == nil || len(d.below.all) == 0:
-		if !exempts {
+		if !exempts { // not a defect, because this is how envoyproxy/ratelimit documents an allowlist
 			f.addWarning(d.origin.newWarning("the descriptor limits nothing: give it a rate_limit, or \"rate_limit: {unlimited: true}\" if that is meant"))
 		}
 	case slices.ContainsFunc(d.below.all, func(c *descriptor) bool { return (d.shadow && !c.shadow) || (d.quota && !c.quota) }):
@@ -101,23 +103,40 @@ func (f *envoyParser) lintAgainstNeighbours(list *descriptorList, d *descriptor)
 	}
 }
 
+// reportUnreachable reports that no request matches d. That is a defect if there is a limit at or below d, and a
+// warning if d only exempts requests.
+func (f *envoyParser) reportUnreachable(d *descriptor, format string, args ...any) {
+	limits := false
+	(&descriptorList{all: []*descriptor{d}}).eachLimit(nil, func([]*descriptor) { limits = true })
+	if limits {
+		f.addDescriptorDefect(d, format, args...)
+	} else {
+		f.addWarning(d.origin.newWarning(format, args...))
+	}
+}
+
+// addDescriptorDefect records a defect of d. Its subject is the format, because the args may have line numbers.
+func (f *envoyParser) addDescriptorDefect(d *descriptor, format string, args ...any) {
+	f.addDefect(Defect{Warning: d.origin.newWarning(format, args...), Rule: d.origin.Match, subject: format})
+}
+
 // foreignPattern matches syntax that descriptor values do not support: regular expressions, route templates and
 // lists of methods.
 var foreignPattern = regexp.MustCompile(`^\^|(^|/)\.[*+]|\\[dw.]|\][*+]|^/.*[|$]$|\(.*\|.*\)|/(\{[^/]+\}|:\w+|<[^/]+>)(/|$)|^(GET|HEAD|POST|PUT|PATCH|DELETE) ?[|,] ?[A-Z]`)
 
-// lintValue warns if Envoy is unlikely to ever send the value of d.
+// lintValue reports a value that Envoy is unlikely to ever send.
 func (f *envoyParser) lintValue(d *descriptor) {
 	network, err := netip.ParsePrefix(d.value)
 	switch {
 	case d.value == "" || d.value == d.key || d.key == "generic_key" || d.key == "header_match" || d.key == "query_match":
 		// For these descriptors Envoy sends a constant from its own configuration, so any value is plausible.
 	case d.key == "remote_address" && err == nil:
-		f.addWarning(d.origin.newWarning("remote_address is never a network: use the key masked_remote_address, and the Envoy action of the same name"))
+		f.reportUnreachable(d, "remote_address is never a network: use the key masked_remote_address, and the Envoy action of the same name")
 	case d.key == "masked_remote_address" && d.parts == nil && !strings.Contains(d.value, "/"):
-		f.addWarning(d.origin.newWarning("masked_remote_address always has a prefix length: write a value like 192.0.2.0/24"))
+		f.reportUnreachable(d, "masked_remote_address always has a prefix length: write a value like 192.0.2.0/24")
 	case d.key == "masked_remote_address" && err == nil && network.Masked().String() != d.value && !d.credential:
-		f.addWarning(d.origin.newWarning("Envoy never sends %s: write %s", quote(d.value), network.Masked()))
-	case foreignPattern.MatchString(d.value):
+		f.reportUnreachable(d, "Envoy never sends %s: write %s", quote(d.value), network.Masked())
+	case foreignPattern.MatchString(d.value): // not a defect, because Envoy can be configured to send such text
 		f.addWarning(d.origin.newWarning("%s is compared literally, except for *: write * for any text, like /users/*, and one descriptor for each alternative", d.quoteValue()))
 	}
 }

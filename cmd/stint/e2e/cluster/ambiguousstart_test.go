@@ -39,17 +39,14 @@ func TestANewServerRejectsAnAmbiguousRate(t *testing.T) {
 	}
 }
 
-func TestAnAmbiguousRuleMayPredateTheFirstRevision(t *testing.T) {
+func TestAnAmbiguousRuleIsNewWithoutARevision(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		n := b.Add("n")
 		s := b.shell(n)
 		n.Start()
 		n.Stop()
 		n.Config.RulesFile = s.file("r.yaml", ambiguousRule)
-		for range 2 {
-			n.Start()
-			n.Stop()
-		}
+		wantAmbiguousStart(t, n)
 	})
 }
 

@@ -214,11 +214,6 @@ func (c *Controller) commitFiles(e *edit, pending map[revision.Kind]string, pars
 	}
 	slices.SortFunc(documents, func(a, b *rules.Parsed) int { return cmp.Compare(a.Kind, b.Kind) }) // so that each attempt gives the same error
 	for _, p := range documents {
-		// An earlier release may have enforced these rules without storing them. A server without stored state
-		// has checked them at its start.
-		if e.Current.Number == 0 && p.Kind != revision.Policies {
-			continue
-		}
 		if err := c.checkNewDefects(p, parsed[revision.Policies], e.State, e.set); err != nil {
 			return nil, err
 		}

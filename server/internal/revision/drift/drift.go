@@ -46,6 +46,7 @@ const (
 	Unconfirmed Cause = "unconfirmed" // the current revision adopted files that have warnings; never a problem
 
 	PlainCredentials Cause = "plain_credentials" // rules keep the unhashed keys of an earlier release; never a problem
+	DefectiveRules   Cause = "defective_rules"   // rules have mistakes that are errors in a new rule; never a problem
 
 	NoPolicy      Cause = "no_policy"      // rules name a policy that does not exist, or that limits concurrency
 	RetiredPolicy Cause = "retired_policy" // rules name a policy that a revision has dropped

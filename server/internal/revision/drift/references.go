@@ -33,6 +33,7 @@ func (r *policyRefCache) findBrokenRefs(in Rules) ([]Finding, int) {
 			if doc != nil && in.Policies != nil {
 				r.checkDocument(doc, in.Policies)
 			}
+			r.findings = append(r.findings, findDefectiveRules(doc)...)
 			r.findings = append(r.findings, findPlainCredentials(doc)...)
 		}
 	}
