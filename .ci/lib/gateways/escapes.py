@@ -3,6 +3,7 @@
 import contextlib
 import hashlib
 import http.server
+import itertools
 import pathlib
 import re
 import subprocess
@@ -13,14 +14,24 @@ from .checks import BALANCER, Caller, Report, check_causes, check_login
 from .recipes import GATEWAYS, start_gateway
 from .servers import CLOCK, DEADLINE, FILES, STINT, Failure, start_api, start_stint
 from .spellings import check_rule, check_same_logins
-from .uploads import HTTP2
+from .uploads import ENABLE_HTTP2
 
 # These rules come on top of limits.yaml.
 RULES = """- {name: get, match: {method: GET, path: /get}, key: ip, limit: sliding-log 1 1h}
 - {name: methods, match: {path: /methods}, key: [ip, method], limit: sliding-log 1 1h}
 - {name: writes, match: {path: /writes}, except: {method: GET}, key: ip, limit: sliding-log 1 1h}
 - {name: outside, match: {path: /outside}, except: {ip: 127.0.0.0/8}, key: all, limit: sliding-log 1 1h}
+- {name: cookie, match: {path: /cookie}, key: "cookie:sid", no-key: pass, limit: sliding-log 1 1h}
+- {name: client, match: {path: /client}, key: "header:X-Client-Ip", no-key: pass, limit: sliding-log 1 1h}
 """
+# Rules that cannot limit: the rule with a gap, what is wrongly written there, what the error recommends, and a path for a POST.
+USELESS = [
+    ("match: {path: '%s'}", "^api/users$", "^/api/users$", "/api/users"),
+    ("match: {path: '%s'}", "/v2/.*", "^/v2/.*$", "/v2/orders"),
+    ("match: {path: /method, method: %s}", "PSOT", "POST", "/method"),
+    ("match: {path: /variable}, no-key: pass, key: 'header:%s'", "http_x_api_key", "X-Api-Key", "/variable"),
+    ("match: {path: /forwarded}, key: '%s'", "header:X-Forwarded-For", "ip", "/forwarded"),
+]
 HTTP1_OPTION = "--http1.1"
 HTTP2_OPTION = "--http2-prior-knowledge"
 # curl sends "Name;" as an empty header.
@@ -51,22 +62,28 @@ class Setup:
 
         changes = jwt.list_changes(name, issuer) if issuer else []
         http1_port = start_gateway(stack, name, changes, self.ports, folder)
-        http2_port = start_gateway(stack, name, HTTP2[name], self.ports, folder) if name in HTTP2 else http1_port
+        http2_port = start_gateway(stack, name, ENABLE_HTTP2[name], self.ports, folder) if name in ENABLE_HTTP2 else http1_port
         self.protocol_ports = {HTTP1_OPTION: http1_port, HTTP2_OPTION: http2_port}
         self.caller = Caller(name, http1_port, 100 if self.uses_descriptors else 20, 1)
         if issuer:
             self.caller.authorization = issuer.authorize('"alice"')
 
-    def send_lines(self, protocol: str, lines: list[str], key: str) -> tuple[int, str]:
+    def send_lines(self, protocol: str, lines: list[str], key: str = "", path: str = "/") -> tuple[int, str]:
         """Sends a request with these header lines, and returns the status and the body."""
         command = ["curl", "-q", "-s", "--noproxy", "*", protocol, "-w", "%{http_code}"]
         for line in lines:
             command += ["-H", line.format(key=key)]
         for name, value in self.caller.authorization.items():
             command += ["-H", f"{name}: {value}"]
-        command.append(f"http://127.0.0.1:{self.protocol_ports[protocol]}/")
+        command.append(f"http://127.0.0.1:{self.protocol_ports[protocol]}{path}")
         output = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE, check=True).stdout
         return int(output[-3:]), output[:-3]
+
+    def apply_rules(self, rules: list[str]) -> subprocess.CompletedProcess[str]:
+        """Replaces the rules. Each of the new ones allows one request."""
+        text = "rules:\n" + "".join(f"- {{name: rule-{i}, {rule}, limit: sliding-log 1 1h}}\n" for i, rule in enumerate(rules))
+        command = [str(STINT), "apply", "--yes", "-", "--addr", f"127.0.0.1:{self.ports['6390']}"]
+        return subprocess.run(command, input=text, capture_output=True, text=True, timeout=DEADLINE, check=False)
 
 
 def check_repeated_lines(setup: Setup, key: str) -> None:
@@ -161,6 +178,46 @@ def check_excluded_balancer(caller: Caller) -> None:
         raise Failure(f"a caller on the excluded network gets {status}")
 
 
+def check_repeated_values(setup: Setup, path: str, line: str, value: str, separator: str) -> None:
+    """Each distinct value is charged, in one header line or in several, and more than four get 403.
+
+    line is the header with a gap for its values, and value has a gap for a number.
+    """
+    steps = [
+        ([1], 200),
+        ([1, 2], 429),
+        ([2, 1], 429),
+        ([3, 4, 5, 6, 7], 403),
+        ([2, 3, 4, 5, 2], 200),  # the denied requests have charged nothing
+        ([2], 429),
+        ([5], 429),
+    ]
+    for run, (protocol, joined) in enumerate(itertools.product(setup.protocol_ports, [True, False])):
+        for numbers, wanted in steps:
+            values = [value % (10 * run + number) for number in numbers]
+            lines = [line % text for text in ([separator.join(values)] if joined else values)]
+            status, _ = setup.send_lines(protocol, lines, path=path)
+            if status != wanted:
+                raise Failure(f"{lines} with {protocol} gets {status}, want {wanted}")
+
+
+def check_useless_rules(setup: Setup) -> None:
+    """A rule that cannot limit is rejected, and the spelling that the error recommends does limit."""
+    for rule, wrong, right, _ in USELESS:
+        result = setup.apply_rules([rule % wrong])
+        advice = result.stderr.partition(": write ")[2]
+        if result.returncode != 1 or right not in advice:
+            raise Failure(f"stint apply of {wrong} exits with {result.returncode}, and must recommend {right}: {result.stderr}")
+    result = setup.apply_rules([rule % right for rule, _, right, _ in USELESS])
+    if result.returncode != 0:
+        raise Failure(f"the recommended spellings are rejected: {result.stderr}")
+    for _, _, right, path in USELESS:
+        forged = [setup.caller.key | {"X-Forwarded-For": f"192.0.2.{i}"} for i in (1, 2)]
+        statuses = [setup.caller.ask(path, "POST", headers).status for headers in forged]
+        if statuses != [200, 429]:
+            raise Failure(f"under {right}, two requests get {statuses}")
+
+
 def check_untrusted_balancer(setup: Setup) -> None:
     """Visitors behind the balancer share five logins. stint warns once, and counts no misconfiguration."""
     setup.caller.ask(source=BALANCER)
@@ -192,7 +249,7 @@ def check_istio() -> None:
         raise Failure("the rate_limits of istio.yaml and envoy.yaml differ")
 
 
-def check_gateway(report: Report, title: str, setup: Setup) -> None:
+def check_gateway(report: Report, title: str, setup: Setup, thorough: bool) -> None:
     # This check comes first, because check_login forges public addresses, which also causes the warning.
     report(f"{title} behind an untrusted load balancer causes at most one warning, and no error", check_untrusted_balancer, setup)
     report(f"{title} keeps a key's limit if its header is repeated", check_spent_key, setup)
@@ -204,15 +261,21 @@ def check_gateway(report: Report, title: str, setup: Setup) -> None:
         report(f"{title} counts an API key by its hash", check_hashed_counter, setup)
         report(f"{title} takes HEAD for GET", check_head, setup.caller)
         report(f"{title} does not exclude the visitors of an untrusted load balancer", check_excluded_balancer, setup.caller)
+    if thorough and not setup.uses_descriptors:
+        report(f"{title} charges each value of a cookie", check_repeated_values, setup, "/cookie", "Cookie: %s", "sid=s%d", "; ")
+        report(f"{title} charges each address of a header", check_repeated_values, setup, "/client", "X-Client-Ip: %s", "192.0.2.%d", ", ")
+        # This check comes last, because it replaces the rules.
+        report(f"{title} limits by what the error of a useless rule recommends", check_useless_rules, setup)
 
 
-def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> None:
+def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report, every_gateway: bool) -> None:
+    """Unless every_gateway is set, the checks that start many processes run only through nginx."""
     _, ports = start_stint(stack, folder, FILES / "limits.yaml", FILES / "envoy-limits.yaml")
     report("the login rule matches a format suffix, and spares other paths", check_rule, ports["6380"])
     api = start_api(stack)
     for name in GATEWAYS:
-        check_gateway(report, name, Setup(stack, folder / name, api, name))
+        check_gateway(report, name, Setup(stack, folder / name, api, name), thorough=every_gateway or name == "nginx")
     issuer = jwt.Issuer(folder)
     for name in "HAProxy", "Envoy":
-        check_gateway(report, f"{name} with a JWT", Setup(stack, folder / f"{name}-jwt", api, name, issuer))
+        check_gateway(report, f"{name} with a JWT", Setup(stack, folder / f"{name}-jwt", api, name, issuer), thorough=every_gateway)
     report("Istio has the descriptors of Envoy", check_istio)

@@ -19,6 +19,7 @@ func runAll(t *testing.T, on topology) {
 	t.Run("scenarios", func(t *testing.T) { runScenarios(t, on) })
 	t.Run("repeated values", func(t *testing.T) { runRepeatedValues(t, on) })
 	t.Run("plans", func(t *testing.T) { runPlans(t, on) })
+	t.Run("HEAD and an untrusted proxy", func(t *testing.T) { runHeadAndUntrustedProxy(t, on) })
 	if !on.process { // it takes minutes
 		t.Run("unknown policies", func(t *testing.T) { runUnknownPolicies(t, on) })
 	}
