@@ -45,6 +45,7 @@ var (
 // shapes are the usual files and the worst ones.
 var shapes = []shape{
 	{"Envoy", revision.EnvoyRules, envoyHead, "  - key: user\n    value: u#\n    rate_limit:\n      unit: minute\n      requests_per_unit: 10\n", "", true},
+	{"API keys", revision.EnvoyRules, envoyHead, "- {key: api_key, value: k#, policy: p}\n", "", true},
 	{"Envoy in flow style", revision.EnvoyRules, envoyHead, "- {key: k#, rate_limit: {unit: day, requests_per_unit: 1}}\n", "", true},
 	{"Envoy in JSON", revision.EnvoyRules, `{"domain":"d","descriptors":[`, `{"key":"k#","policy":"p"},`, "]}", true},
 	{"a warning on each line", revision.EnvoyRules, envoyHead, "- key: k#\n", "", true},
