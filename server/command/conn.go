@@ -38,6 +38,10 @@ type Conn struct {
 	Inbox Inbox
 }
 
+// OperatorName is the client name of the operator commands and the admin UI. They must probe for whatever an operator
+// types, which may be a credential, so SLOWLOG and ACL LOG keep no args or keys of a connection with this name.
+const OperatorName = "stint-operator"
+
 // Inbox buffers the pub/sub messages for a subscribed connection.
 type Inbox interface {
 	Count() int             // returns the number of subscriptions

@@ -113,7 +113,7 @@ func (s *Server) recordSlowCommands(c *command.Conn, cmd int32, args [][]byte, n
 	if s.Slowlog.meetsThreshold(took) {
 		s.Slowlog.add(slowEntry{
 			unix: s.Now().Unix(), us: took / 1e3, addr: c.Addr, name: c.Name,
-			args: formatSlowlogArgs(s.Commands.All[cmd], args, n),
+			args: formatSlowlogArgs(c, s.Commands.All[cmd], args, n),
 		})
 	}
 	s.NoteEvent("command", time.Duration(took))

@@ -166,13 +166,13 @@ func TestSlowLogCutsWordsAsRedisDoes(t *testing.T) {
 		{31, 2, "30|... (the first of 2 commands of a pipeline; the duration is their total)", 32},
 		{32, 2, "... (2 more arguments)|... (the first of 2 commands of a pipeline; the duration is their total)", 32},
 	} {
-		got := formatSlowlogArgs(exists, many(c.args), c.n)
+		got := formatSlowlogArgs(new(command.Conn), exists, many(c.args), c.n)
 		if len(got) != c.len || strings.Join(got[len(got)-2:], "|") != c.want {
 			t.Errorf("%d words, %d commands: %d words, %q", c.args, c.n, len(got), got[len(got)-2:])
 		}
 	}
 	long := [][]byte{[]byte("EXISTS"), []byte(strings.Repeat("x", 128)), []byte(strings.Repeat("y", 131))}
-	if got := formatSlowlogArgs(exists, long, 1); got[1] != strings.Repeat("x", 128) || got[2] != strings.Repeat("y", 128)+"... (3 more bytes)" {
+	if got := formatSlowlogArgs(new(command.Conn), exists, long, 1); got[1] != strings.Repeat("x", 128) || got[2] != strings.Repeat("y", 128)+"... (3 more bytes)" {
 		t.Errorf("%q", got)
 	}
 }

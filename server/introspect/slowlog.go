@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -149,11 +150,12 @@ const (
 
 // formatSlowlogArgs returns a command's args for SLOWLOG, truncated and with secrets redacted. If n > 1, the
 // command was the first in a batch of n, and a final note says so.
-func formatSlowlogArgs(cmd *command.Command, args [][]byte, n int) []string {
+func formatSlowlogArgs(c *command.Conn, cmd *command.Command, args [][]byte, n int) []string {
 	maxArgs := maxSlowArgs
 	if n > 1 {
 		maxArgs--
 	}
+	nameWords := 1 + strings.Count(cmd.FullName(), "|")
 	out := make([]string, 0, min(len(args)+1, maxSlowArgs))
 	for i, arg := range args {
 		if i == maxArgs-1 && len(args) > maxArgs {
@@ -161,7 +163,7 @@ func formatSlowlogArgs(cmd *command.Command, args [][]byte, n int) []string {
 			break
 		}
 		switch {
-		case i > 0 && cmd.Secret != nil && cmd.Secret(args, i):
+		case i > 0 && cmd.Secret != nil && cmd.Secret(args, i), i >= nameWords && c.Name == command.OperatorName:
 			out = append(out, "(redacted)")
 		case len(arg) > maxSlowArg:
 			out = append(out, string(arg[:maxSlowArg])+"... ("+strconv.Itoa(len(arg)-maxSlowArg)+" more bytes)")

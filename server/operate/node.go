@@ -8,6 +8,7 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/resp"
 	"github.com/stint-dev/stint/server/session"
@@ -27,7 +28,7 @@ func (n Node) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error
 	if err := ctx.Err(); err != nil {
 		return nil, err // stop a search that was canceled
 	}
-	s := session.New(n.Server, session.Info{Addr: n.Addr, Via: "admin-ui"})
+	s := session.New(n.Server, session.Info{Addr: n.Addr, Via: "admin-ui", Name: command.OperatorName})
 	defer s.Closed()
 	skip := 0
 	if n.User != "" || !s.Authenticated() {

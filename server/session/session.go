@@ -39,7 +39,8 @@ type Info struct {
 
 	Cluster *discovery.Cluster // nil unless the client connected to the Redis Cluster port
 
-	Via string // the front end's name for the audit log; empty for the Redis protocol
+	Via  string // the front end's name for the audit log; empty for the Redis protocol
+	Name string // the client name that the session begins with
 
 	// MaxOutput limits one reply, in bytes. A larger one is not sent, the rest of the pipeline is not run,
 	// and the connection is closed. 0: no limit.
@@ -117,7 +118,7 @@ func New(server *introspect.Server, info Info) *Session {
 		via:       info.Via,
 	}
 	s.resolveUser(users)
-	s.conn.Unix = info.Unix
+	s.conn.Unix, s.conn.Name = info.Unix, info.Name
 	if info.Cluster != nil {
 		s.conn.Cluster, s.port = true, info.Cluster.NewClient()
 	}

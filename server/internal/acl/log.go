@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -54,7 +55,12 @@ const (
 )
 
 // Denied records in the ACL log that u was denied access.
-func (u *User) Denied(d *Denial, in Context, by Client) { u.users.Log.recordAndWarn(d, in, by, true) }
+func (u *User) Denied(d *Denial, in Context, by Client) {
+	if d.Reason == NoKey && by.Name == command.OperatorName {
+		d = &Denial{Reason: NoKey, Object: "(redacted)", User: d.User}
+	}
+	u.users.Log.recordAndWarn(d, in, by, true)
+}
 
 // recordAndWarn records a denial and logs a rate-limited warning. The user name is logged only if known is true,
 // because an unknown name may be a password.

@@ -12,6 +12,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/operate"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -35,6 +36,7 @@ type operation struct {
 	json    bool
 	stderr  io.Writer
 	process *cli.Process
+	named   bool // the connection has been given its client name
 }
 
 // Do runs commands on the server: see operate.Server.
@@ -42,7 +44,18 @@ func (o *operation) Do(ctx context.Context, commands ...[]string) ([]resp.Reply,
 	if err := o.nc.SetDeadline(time.Now().Add(o.timeout)); err != nil {
 		return nil, err
 	}
-	return o.respClient.Do(ctx, commands...)
+	if o.named {
+		return o.respClient.Do(ctx, commands...)
+	}
+	// The name keeps what the operator has typed out of the server's logs. Unlike CLIENT SETNAME, HELLO needs no
+	// permission. It fails only without a login, and then the other commands report that.
+	o.named = true
+	setName := []string{"HELLO", "2", "SETNAME", command.OperatorName}
+	replies, err := o.respClient.Do(ctx, append([][]string{setName}, commands...)...)
+	if err != nil {
+		return nil, err
+	}
+	return replies[1:], nil
 }
 
 // printJSONOrText prints v as JSON if --json was given, and otherwise calls text.
@@ -78,7 +91,7 @@ func newOperatorCommand(name, help string, fields any, o *Operator, failureCode 
 			defer q.nc.Close()
 			var code int
 			printer := render.Printer{W: p.Stdout, Zone: time.Local, Reach: formatConnectionFlags(c), Password: hasPasswordOnCommandLine(c)}
-			code, err = run(&operation{printer, q, o.DB, o.Timeout, o.JSON, p.Stderr, p})
+			code, err = run(&operation{Printer: printer, respClient: q, db: o.DB, timeout: o.Timeout, json: o.JSON, stderr: p.Stderr, process: p})
 			if err == nil {
 				return code, nil
 			}
