@@ -20,11 +20,13 @@ type Rules interface {
 	Keys(name, caller []byte) []string
 	// Forms returns the key patterns of the named policy or rule, with * for each part that comes from the request.
 	Forms(name []byte) []string
+	// Policies returns the policies that the named HTTP rule or Envoy domain uses.
+	Policies(name []byte) []string
 }
 
 var rulesCommands = []Command{{
 	Name: "rules", Group: "policies", Since: "0.3.0", Arity: -2,
-	Syntax:  "<LIST | GET | KEYS | FORMS> [argument ...]",
+	Syntax:  "<LIST | GET | KEYS | FORMS | POLICIES> [argument ...]",
 	Summary: "Shows the limits and keys of --rules and --envoy-rules",
 	Sub: []Command{
 		{
@@ -53,6 +55,13 @@ var rulesCommands = []Command{{
 			Summary: "Lists what the rules count by under a policy or an inline limit, such as ip=*",
 			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
 			Run:     func(c *Ctx) { c.writeRulesList(func(r Rules) []string { return r.Forms(c.Args[2]) }) },
+		},
+		{
+			Name: "policies", Since: "0.10.0", Arity: 3, Flags: ReadOnly | Slow,
+			Syntax:  "rule",
+			Summary: "Lists the policies that a rule or an Envoy domain uses",
+			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
+			Run:     func(c *Ctx) { c.writeRulesList(func(r Rules) []string { return r.Policies(c.Args[2]) }) },
 		},
 	},
 }}

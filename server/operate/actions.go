@@ -63,7 +63,7 @@ func (k *keyInspector) offerBlock(who string) {
 	}
 	k.Actions = append(k.Actions, Action{
 		ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block.",
-		Command: "stint block " + shellQuoteKey(k.exactID()), do: k.newOverrideAction("BLOCK", ""),
+		Command: "stint block " + Word(k.spelling()), do: k.newOverrideAction("BLOCK", ""),
 	})
 }
 
@@ -169,7 +169,7 @@ func (k *keyInspector) offerEndOverride() {
 	after := k.currentState()
 	after.layers = slices.Delete(after.layers, i, i+1)
 	k.Actions = append(k.Actions, k.markIfRemedy(Action{
-		ID: "end", Label: "End the override", Command: "stint override " + shellQuoteKey(k.id) + " --end",
+		ID: "end", Label: "End the override", Command: "stint override " + k.shellQuoteID() + " --end",
 		Effect: "Ends the override (" + describeOverride(k.policyLimit, layers[i]) + "). Then " + k.describeRemainingLayers(layers[i+1:]) + "." + k.blockRemainsNote(),
 		do:     func(ctx context.Context, s Server) error { return k.endOverride(ctx, s) },
 	}, after))
@@ -195,7 +195,7 @@ func (k *keyInspector) offerRaise() {
 	}
 	raise := Action{
 		ID: "raise", Label: "Raise …", Limit: word, Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more, also),
-		Command: "stint override " + shellQuoteKey(k.id) + " " + word + " --for 12h", do: k.newOverrideAction(word, "12h"),
+		Command: "stint override " + k.shellQuoteID() + " " + word + " --for 12h", do: k.newOverrideAction(word, "12h"),
 	}
 	if suffices {
 		raise = k.markIfRemedy(raise, k.stateAfterRaise(word))
@@ -246,7 +246,7 @@ func (k *keyInspector) offerExemption(who string) {
 	}
 	k.Actions = append(k.Actions, Action{
 		ID: "exempt", Label: "Exempt for 1 h", Effect: effect, Remedy: !k.Allowed && !k.hasOwnBlock(),
-		Command: "stint override " + shellQuoteKey(k.id) + " open --for 1h", do: k.newOverrideAction("OPEN", "1h"),
+		Command: "stint override " + k.shellQuoteID() + " open --for 1h", do: k.newOverrideAction("OPEN", "1h"),
 	})
 }
 

@@ -103,7 +103,7 @@ func TestTheSuffixOfOneHostIsKept(t *testing.T) {
 	const host = "api:2001:db8::1/128"
 	n := newNode(t).doAll("POLICY SET api 9 1/h")
 	for _, typed := range []string{host, "2001:DB8::1/128"} {
-		n.has(fmt.Sprint(Named(t.Context(), n, typed)), "["+host+"]")
+		n.has(fmt.Sprint(findNamedKeys(t.Context(), n, typed)), "["+host+"]")
 		found, err := Search(t.Context(), n, typed, "")
 		n.ok(err)
 		n.has(found.Keys, host)

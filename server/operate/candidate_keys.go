@@ -12,49 +12,51 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// Named resolves a name that an operator has typed into the keys that it may mean. It is for commands that change a
-// key, so it does not match substrings. Addresses are canonicalized.
+// findNamedKeys returns the escaped keys that a name may mean. It is for commands that change a key, so it does not
+// match substrings.
 //
-// If the name is an existing key, or starts with a policy or rule prefix, that key is the only result. Otherwise
-// the name is taken as a caller, and Named returns its key under each policy and rule that has seen it. If none
-// has, Named returns its key under each policy and rule that could count it.
-func Named(ctx context.Context, s Server, name string) ([]string, error) {
-	key := Unescape(name)
-	t, err := resolveTarget(ctx, s, key)
+// If the name is an existing key, or starts with a policy or rule prefix, it is the only result. Otherwise the name
+// is taken as a caller, and the result is its key under each policy and rule that has seen it. If none has, the
+// result is its key under each policy and rule that could count it.
+func findNamedKeys(ctx context.Context, s Server, name string) ([]string, error) {
+	t, err := resolveTarget(ctx, s, name)
 	if err != nil {
 		return nil, err
 	}
-	replies, err := runCommands(ctx, s, []string{"TYPE", key})
+	if t.wasBareValue || t.candidates != nil { // LookForChange needs the text to judge it
+		return []string{name}, nil
+	}
+	if t.name != "" {
+		return []string{t.spelling()}, nil
+	}
+	replies, err := runCommands(ctx, s, []string{"TYPE", t.id})
 	if err != nil {
 		return nil, err
 	}
-	if t.name != "" || replies[0].Text != "none" {
-		return []string{Escape(t.exactID())}, nil
+	if replies[0].Text != "none" {
+		return []string{t.spelling()}, nil
 	}
-	all, known, err := findCandidateKeys(ctx, s, key)
+	all, known, err := findCandidateKeys(ctx, s, t.id)
 	if err == nil && len(known) == 0 {
-		all, known, err = findCanonicalCandidateKeys(ctx, s, key, all)
+		all, known, err = findCanonicalCandidateKeys(ctx, s, t.id, all)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if len(known) > 0 {
-		all = nil
+	var keys []string
+	if len(known) == 0 {
+		for _, key := range all {
+			keys = append(keys, spellKey(key))
+		}
 	}
 	for _, key := range known {
-		if t, err = resolveTarget(ctx, s, key); err != nil {
+		if t, err = resolveKey(ctx, s, key); err != nil {
 			return nil, err
 		}
-		inUse, err := t.findKeysInUse(ctx, s)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, inUse...)
+		keys = append(keys, t.spelling())
+		keys = append(keys, t.candidates...)
 	}
-	for i := range all {
-		all[i] = Escape(all[i])
-	}
-	return all, nil
+	return distinct(keys), nil
 }
 
 // findCanonicalCandidateKeys retries findCandidateKeys with the canonical form of an address, for a key that is
@@ -147,7 +149,7 @@ func findAddressKeys(ctx context.Context, s Server, typed string, n netip.Prefix
 // Elsewhere returns a warning that lists an address's keys under other policies and rules, which a change to the
 // chosen key does not affect. It returns "" if name is not a bare address, or has no other keys.
 func Elsewhere(ctx context.Context, s Server, name, chosen string) (string, error) {
-	name = Unescape(name)
+	name = Unescape(trimTyped(name))
 	if !isBareAddress(name) {
 		return "", nil
 	}
@@ -164,20 +166,22 @@ func Elsewhere(ctx context.Context, s Server, name, chosen string) (string, erro
 // addResolvedKeys adds the keys that text refers to but that the substring search has missed: an address in another
 // spelling or inside a network, a caller under a rule's key, or a caller that has sent no request yet.
 func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) error {
-	t, err := resolveTarget(ctx, s, text)
+	t, err := resolveKey(ctx, s, text)
 	if err != nil {
 		return err
 	}
 	var keys []string
 	switch n, parseErr := parseAddress(text); {
-	case t.forms.isSecretValue(t.caller):
-		keys = []string{t.name + ":" + t.forms.hashCaller(t.caller)}
+	case t.candidates != nil:
+		for _, candidate := range t.candidates {
+			keys = append(keys, Unescape(candidate))
+		}
 	case rulekey.IsHash(text): // the scan may have ended before it reached the hash's keys
 		if _, keys, err = findCandidateKeys(ctx, s, text); err != nil {
 			return err
 		}
-	case t.network.IsValid() || len(t.ruleKeys) > 0 || t.typedTier != "":
-		keys = []string{t.exactID()}
+	case t.network.IsValid() || len(t.ruleKeys) > 0 || t.typedTier != "" || t.hasSecretHash() || t.isLiteral:
+		keys = []string{Unescape(t.spelling())}
 	case parseErr != nil:
 		return parseErr
 	case n.IsValid():
@@ -188,14 +192,14 @@ func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) erro
 		keys = distinct(append(known, all...))
 	}
 	for _, key := range keys[:min(len(keys), maxCounters)] {
-		k, err := Glance(ctx, s, Escape(key))
+		k, err := Glance(ctx, s, spellKey(key))
 		if errors.Is(err, Error(errNoKeyPermission)) {
 			continue // the ACL may hide some keys
 		} else if err != nil {
 			return err
 		}
 		same := func(found FoundKey) bool {
-			return found.Key == k.Key || (found.Key == Escape(k.inspector.key) && found.Refused != k.Allowed)
+			return found.Key == Escape(k.inspector.exactID()) || (found.Key == Escape(k.inspector.key) && found.Refused != k.Allowed)
 		}
 		if !slices.ContainsFunc(f.Keys, same) {
 			found := FoundKey{Key: k.Key, Refused: !k.Allowed, Unused: !k.Known()}

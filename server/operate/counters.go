@@ -40,8 +40,9 @@ func (t *target) needsCounterScan() bool {
 // counterKeySubstring returns a substring that all of the target's counter keys contain.
 func (t *target) counterKeySubstring() string {
 	switch a := t.network.Addr(); {
-	case rulekey.IsHash(t.caller):
-		return t.caller
+	case len(t.hashes) == 1:
+		return t.hashes[0]
+	case t.hashes != nil:
 	case !t.network.IsValid() && t.forms.canonicalizesValue(t.caller):
 	case !t.network.IsValid() && len(t.caller) <= 64 && !strings.ContainsAny(t.caller, ",=%"): // a value that fails this test may be stored hashed or escaped
 		return t.caller
@@ -67,8 +68,8 @@ func (t *target) isCounterKey(key string) bool {
 		counted, whole := rulekey.Network(prefix, t.network)
 		return isSubnet(a, t.network) || (whole && a == parseNetwork(counted))
 	}
-	if rulekey.IsHash(t.caller) {
-		return parts != nil && strings.Contains(rest, t.caller)
+	if t.hashes != nil {
+		return parts != nil && containsAny(rest, t.hashes)
 	}
 	for i, p := range parts {
 		value := rulekey.Value(string(p.Key), t.caller)

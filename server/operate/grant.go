@@ -6,19 +6,15 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // Grant adds units to the key's calendar quota for the current period. Negative units revoke earlier grants. It
 // returns a sentence that describes the result. repeat is true if the ID was used before, so that nothing changed.
 //
-// The grant always goes to the key that was passed to Look, without its tier. Choosing among the caller's existing
-// counters would be unsafe: IDs are deduplicated per counter (for 32 days), so a retry in the next period could
-// credit a second counter.
+// The grant goes to one counter: see chooseGrantCounter.
 func (k *Key) Grant(ctx context.Context, s Server, units int64, id string) (said string, repeat bool, err error) {
 	return k.sendGrant(ctx, s, units, id, false)
 }
@@ -32,13 +28,15 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 	if err := k.inspector.checkGrantable(); err != nil {
 		return "", false, err
 	}
-	_, caller, _ := strings.Cut(k.inspector.typed, ":")
-	key := k.Policy + ":" + caller
+	key, err := k.inspector.chooseGrantCounter(ctx, s)
+	if err != nil {
+		return "", false, err
+	}
 	states, err := inspectKeys(ctx, s, []string{key})
 	if err != nil {
 		return "", false, err
 	}
-	command := []string{"GRANT", k.Policy, caller, strconv.FormatInt(units, 10), "ID", id}
+	command := []string{"GRANT", k.Policy, k.inspector.trimPolicy(key), strconv.FormatInt(units, 10), "ID", id}
 	if keep {
 		command = append(command, "KEEP")
 	}
@@ -64,24 +62,53 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 	default:
 		message = fmt.Sprintf("Took back %s of the grants of %s.", formatNumber(min(-units, granted)), Escape(key))
 	}
-	return message + k.inspector.describeOtherCounters(key, units), false, nil
+	if !k.Known() {
+		message += " Nothing was stored under this key before: is it the right key?"
+	}
+	return message, false, nil
 }
 
-// describeOtherCounters returns a note, with a leading space, that lists the caller's counters which a grant to key
-// did not affect.
-func (k *keyInspector) describeOtherCounters(key string, units int64) string {
-	others := slices.DeleteFunc(distinct(append(k.knownCounterKeys(), k.counters...)), func(other string) bool { return other == key })
+// chooseGrantCounter returns the target's only counter that is in use, or else the only one that can come into use.
+// It never prefers one of several: IDs are deduplicated per counter, so a retry could then credit a second counter.
+// For the same reason, it never chooses a composite key.
+func (k *keyInspector) chooseGrantCounter(ctx context.Context, s Server) (string, error) {
+	known := k.knownCounterKeys()
+	if k.hashes == nil && len(known) == 1 && !k.needsCounterScan() {
+		return known[0], nil
+	}
+	keys, uses, err := k.readCounterUses(ctx, s)
+	if err != nil {
+		return "", err
+	}
+	if k.network.IsValid() && slices.Max(uses) == overridden { // an address's override covers all of its counters
+		clear(uses)
+	}
+	var candidates []string
+	strongest := slices.Max(uses)
+	for i, key := range keys {
+		if uses[i] == strongest && (key != k.id || k.hashes == nil) { // a hash is not a counter
+			candidates = append(candidates, key)
+		}
+	}
+	if strongest != counted && len(candidates) > 1 && slices.Contains(candidates, k.id) {
+		isShared, err := k.hasApplicationKeys(ctx, s)
+		if err != nil {
+			return "", err
+		}
+		if !isShared {
+			candidates = slices.DeleteFunc(candidates, func(key string) bool { return key == k.id })
+		}
+	}
 	switch {
-	case len(others) == 0 && !k.Known():
-		return " Nothing was stored under this key before: is it the right key?"
-	case len(others) == 0:
-		return ""
+	case len(candidates) == 0:
+		return "", fmt.Errorf("no request can match the key %s: the keys of %s have the form %s", k.Key.Key, k.Policy, k.forms)
+	case len(candidates) == 1 && slices.Contains(known, candidates[0]):
+		return candidates[0], nil
 	}
-	text := " This change applies only to callers that send this key to LIMIT or /limit. The caller is also counted at " + formatShortList(others) + ", where nothing was changed."
-	if units > 0 {
-		text += fmt.Sprintf(" If you meant such a counter, take this grant back with the amount %d and a new ID, and grant to that counter's full key.", -units)
+	for i, key := range candidates {
+		candidates[i] = k.spellCounter(key)
 	}
-	return text
+	return "", ambiguousKeyError(candidates)
 }
 
 // checkGrantable returns an error if a grant to the target is impossible.
@@ -114,9 +141,9 @@ func (k *keyInspector) newGrantActions() []Action {
 		return []Action{k.newGrantAction(k.id)}
 	}
 	counted, own := k.newGrantAction(k.key), k.newGrantAction(k.id)
-	counted.ID, counted.Label = "grant:"+counted.Key, "Grant to "+Escape(k.trimPolicy(k.key))+" …"
+	counted.ID, counted.Label = "grant:"+Escape(k.key), "Grant to "+Escape(k.trimPolicy(k.key))+" …"
 	counted.Effect += " The grant applies to the requests that rules count under this key."
-	if rulekey.IsHash(k.caller) { // a hash is not a counter
+	if k.hashes != nil { // a hash is not a counter
 		return []Action{counted}
 	}
 	own.Effect += " The grant applies only to callers that send this key to LIMIT or /limit."
@@ -133,7 +160,7 @@ func (k *keyInspector) newGrantAction(key string) Action {
 	}
 	id := time.UnixMilli(k.TimeMs).UTC().Format("support-20060102-150405")
 	effect := "Adds " + formatNumber(units) + " for this " + k.spec.second + " only."
-	command := fmt.Sprintf("stint grant %s %d --id %s", shellQuoteKey(key), units, id)
+	command := fmt.Sprintf("stint grant %s %d --id %s", Word(k.spellCounter(key)), units, id)
 	if k.isPrepaid() {
 		effect = "Adds " + formatNumber(units) + " to its balance."
 	}
@@ -141,7 +168,7 @@ func (k *keyInspector) newGrantAction(key string) Action {
 	// but an override on the key's network may do so even if it is permanent.
 	mayPause := k.grantsPaused || (k.from.IsValid() && k.spec.windowNs() < k.policyLimit.windowNs())
 	return Action{
-		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockRemainsNote(),
+		ID: "grant", Label: "Grant …", Key: k.spellCounter(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockRemainsNote(),
 		Command: command + k.keepGrantFlag(), Keep: k.keepGrantFlag() != "", Remedy: key == k.key && k.verdict.isOverLimit() && !mayPause,
 	}
 }

@@ -18,7 +18,6 @@ type keyInspector struct {
 	target
 	forecaster // forecasts the counter that the report describes
 
-	typed          string   // the key as the operator typed it, unescaped
 	counters       []string // the keys whose denials are reported for the target
 	scanIncomplete bool     // the scan for counters was cut short
 	overrideKey    string   // the key that holds the effective override; empty if there is none
@@ -69,12 +68,19 @@ func Glance(ctx context.Context, s Server, key string) (*Key, error) {
 }
 
 func describeKey(ctx context.Context, s Server, key string, withEvents bool) (*Key, error) {
-	t, err := resolveTarget(ctx, s, Unescape(key))
+	t, err := resolveTarget(ctx, s, key)
 	if err != nil {
 		return nil, err
 	}
-	k := &keyInspector{Key: &Key{Key: Escape(t.exactID()), Events: []Event{}, Actions: []Action{}}, target: t, typed: Unescape(key)}
+	return describeTarget(ctx, s, t, withEvents)
+}
+
+func describeTarget(ctx context.Context, s Server, t target, withEvents bool) (*Key, error) {
+	k := &keyInspector{Key: &Key{Key: t.spelling(), Events: []Event{}, Actions: []Action{}}, target: t}
 	k.inspector = k
+	if t.candidates != nil {
+		k.warn("The same text can also mean %s.", strings.Join(t.candidates[1:], ", "))
+	}
 	if err := k.selectMostRestrictiveCounter(ctx, s, withEvents); err != nil {
 		return nil, err
 	}

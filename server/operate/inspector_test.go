@@ -259,7 +259,7 @@ func TestNamed(t *testing.T) {
 		"api:acme": "api:acme", "api:new": "api:new", "acme": "api:acme", "bare": "bare", "other:bare": "other:bare", "both": "api:both exports:both",
 		"ac": "api:ac exports:ac", "new:1": "api:new:1 exports:new:1", `\x61cme`: "api:acme",
 	} {
-		keys, err := Named(t.Context(), n, name)
+		keys, err := findNamedKeys(t.Context(), n, name)
 		if got := strings.Join(keys, " "); err != nil || got != want {
 			t.Errorf("%s can be %s, want %s; %v", name, got, want, err)
 		}

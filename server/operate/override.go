@@ -278,10 +278,10 @@ func (k *keyInspector) addLimitLintWarning() {
 
 // restoreOverrideCommand returns the shell command that would recreate the key's current override.
 func (k *keyInspector) restoreOverrideCommand() string {
-	command := "stint override " + shellQuoteKey(k.id) + " "
+	command := "stint override " + k.shellQuoteID() + " "
 	switch args := k.override.text("override"); {
 	case args == "BLOCK":
-		command = "stint block " + shellQuoteKey(k.id)
+		command = "stint block " + k.shellQuoteID()
 		if k.network.Bits() == 128 && !strings.Contains(k.caller, "/") && k.networkBlocks.count == 0 {
 			command += hostSuffix
 		}

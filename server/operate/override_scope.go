@@ -15,8 +15,7 @@ func (k *keyInspector) hasActivity() bool {
 // matchesNoRule reports whether the target's policy is used by rules, none of which has a key for the target. It
 // returns false for an address or a network, and if the key as typed is in use.
 func (k *keyInspector) matchesNoRule() bool {
-	_, parts := k.forms.match(k.caller)
-	return len(k.forms) > 0 && parts == nil && !k.network.IsValid() && len(k.ruleKeys) == 0 && !k.isLiteralKeyUsed()
+	return len(k.forms) > 0 && !k.isBuiltByRule() && !k.network.IsValid() && !k.isLiteralKeyUsed()
 }
 
 func (k *keyInspector) isLiteralKeyUsed() bool {
@@ -32,7 +31,7 @@ func (k *keyInspector) checkOverrideHasEffect() error {
 	case !k.matchesNoRule():
 	case len(k.Counters) > 0:
 		return fmt.Errorf("the rules use %s only as part of composite keys: give a whole key, such as %s", Escape(k.caller), shellQuoteKey(k.key))
-	case policy.IsRule(k.name):
+	case policy.IsRule(k.name), k.hashes != nil:
 		return fmt.Errorf("no request can match the key %s: the keys of %s have the form %s", k.Key.Key, k.Policy, k.forms)
 	}
 	return nil
@@ -69,6 +68,14 @@ func (k *keyInspector) inheritedOverrideError() error {
 	return fmt.Errorf("%s is still blocked, by the block of %s.%s To end that block: stint unblock %s", k.Key.Key, Escape(k.overrideKey), exempt, shellQuoteKey(k.overrideKey))
 }
 
+// literalKeyHint returns a sentence that says how to name an application's key, if a value was taken for a credential.
+func (k *keyInspector) literalKeyHint() string {
+	if !k.wasBareValue || policy.IsRule(k.name) {
+		return ""
+	}
+	return " For a key that an application sends, write " + Quote(k.name+":"+literalMarker+valuePlaceholder) + "."
+}
+
 func (k *keyInspector) warn(format string, args ...any) {
 	k.Warnings = append(k.Warnings, fmt.Sprintf(format, args...))
 }
@@ -84,7 +91,7 @@ func (k *keyInspector) warnOfOverrideScope() {
 	case k.matchesNoRule():
 		k.warn("An override of this key applies only to callers that send it to LIMIT or /limit. The rules count by %s.", k.forms)
 	case k.hasSecretHash() && !k.hasActivity(): // the hash hides a typo, and a value that was meant for another key
-		k.warn("No recent request has this hash. Check that the value is the whole secret header, with a scheme such as Bearer. Other keys of %s must be given whole.", k.Policy)
+		k.warn("No recent request has this hash. Check that the value is whole, with a scheme such as Bearer.%s", k.literalKeyHint())
 	case k.isFullKey:
 	case len(k.forms) == 0 && policy.IsRule(k.name):
 		k.warn("The rules have no inline limit under %s, so an override applies only to limits that Envoy sends with a request. For a descriptor with a policy, give the policy's name.", k.Policy)

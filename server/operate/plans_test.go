@@ -123,32 +123,46 @@ func TestABlockOfAnAddressKeepsTheLimitOfItsCounter(t *testing.T) {
 	n.has(n.look("shop:10.0.0.1").Why, "all 50 are left")
 }
 
-func TestAGrantGoesToTheKeyAsTyped(t *testing.T) {
+func TestAGrantGoesToTheOnlyCounterInUse(t *testing.T) {
 	const own, header, envoy = "api:ann", "api:header:X-Customer=ann", "api:shop,customer=ann"
-	for _, used := range [][]string{{}, {own}, {header}, {own, header, envoy}} {
-		n := newRulesNode(t).doAll("POLICY SET api calendar-window 10 month")
-		grant := func(key string) string { return fmt.Sprint(n.look(key).Grant(t.Context(), n, 5, "a")) }
-		for _, key := range used {
+	const literal = "api:(plain)=ann"
+	for _, c := range []struct {
+		used    []string
+		said    string
+		granted [3]int64
+	}{
+		{nil, "Give one of " + header + ", " + envoy, [3]int64{}},
+		{[]string{"api:bob"}, "Give one of " + header + ", " + envoy + ", " + literal, [3]int64{}},
+		{[]string{own}, "Granted 5 to " + own, [3]int64{5, 0, 0}},
+		{[]string{header}, "Granted 5 to " + header, [3]int64{0, 5, 0}},
+		{[]string{own, envoy}, "Give one of " + envoy + ", " + literal, [3]int64{}},
+	} {
+		n := newRulesNode(t).doAll("POLICY SET api calendar-window 10 month HISTORY 2")
+		grant := func(key, id string) string { return fmt.Sprint(n.look(key).Grant(t.Context(), n, 5, id)) }
+		for _, key := range c.used {
 			n.request(key, "::1")
 		}
-		n.has(grant(own), "Granted 5 to api:ann ", "also counted at", header, envoy)
+		n.has(grant(own, "a"), c.said)
 		granted := func(key string) int64 { return parseFields(n.do("INSPECT", key)).number("granted") }
-		if got := [...]int64{granted(own), granted(header), granted(envoy)}; got != [...]int64{5, 0, 0} {
-			t.Errorf("with %q in use, granted: %v", used, got)
+		if got := [...]int64{granted(own), granted(header), granted(envoy)}; got != c.granted {
+			t.Errorf("with %q in use, granted: %v", c.used, got)
 		}
 		n.at(31 * 24 * hourMs)
+		if c.granted != [3]int64{} {
+			n.has(grant(own, "a"), "repeat")
+		}
 		n.request(header, "::1")
-		n.has(grant(own), "repeat")
 		offered := map[string]string{}
 		for _, a := range n.look(own).Actions {
 			offered[a.ID] = a.Key
 		}
-		if offered["grant"] != own || offered["grant:"+header] != header {
+		if offered["grant"] != literal || offered["grant:"+header] != header {
 			t.Errorf("offered: %v", offered)
 		}
-		n.has(grant(header), "Granted 5 to "+header+" for this month.false")
-		n.has(grant("api:2001:DB8::1"), "Granted 5 to api:2001:DB8::1 ")
-		n.has(grant("api:10.0.0.0/8"), "is a network")
+		n.has(grant(header, "b"), "Granted 5 to "+header+" for this month.false")
+		n.has(grant(literal, "b"), "Granted 5 to "+own+" ")
+		n.has(grant("api:2001:DB8::1", "b"), "Granted 5 to api:ip=2001:db8::/64 ")
+		n.has(grant("api:10.0.0.0/8", "b"), "is a network")
 	}
 }
 

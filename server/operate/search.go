@@ -202,25 +202,54 @@ func Exceptions(ctx context.Context, s Server, part string) (all []Exception, no
 	if err != nil {
 		return nil, 0, err
 	}
-	all, nowMs, part = []Exception{}, parseTimeMs(replies[0]), Unescape(part)
-	var hashes []string
-	if _, caller, _ := strings.Cut(part, ":"); rulekey.IsHash(caller) { // in a key, the header's name precedes the hash
-		part = caller
-	} else if part != "" {
-		hashes, err = findSecretHashes(ctx, s, part)
-	}
+	all, nowMs = []Exception{}, parseTimeMs(replies[0])
+	texts, err := findOverrideSearchTexts(ctx, s, part)
 	if err != nil {
 		return nil, 0, err
 	}
-	for _, text := range append(hashes, part) {
+	for _, text := range texts {
 		overrides, err := scanOverrides(ctx, s, text, math.MaxInt32)
 		if err != nil {
 			return nil, 0, err
 		}
 		all = append(all, parseOverrideList(overrides, nowMs)...)
 	}
-	return all, nowMs, nil
+	seen := map[string]bool{}
+	return slices.DeleteFunc(all, func(x Exception) bool {
+		again := seen[x.Key]
+		seen[x.Key] = true
+		return again
+	}), nowMs, nil
 }
+
+// findOverrideSearchTexts returns the substrings that the keys meant by an operator's text contain.
+func findOverrideSearchTexts(ctx context.Context, s Server, text string) (texts []string, err error) {
+	part := unescapeSearchText(text)
+	if part == "" {
+		return []string{part}, nil
+	}
+	t, err := resolveKey(ctx, s, part)
+	if err != nil { // the text may be a part of keys nevertheless, which the scan finds or fails on too
+		return []string{part}, nil
+	}
+	if t.name == "" {
+		texts, err = findSecretHashes(ctx, s, part)
+		return append(texts, part), err
+	}
+	texts = append(slices.Concat(t.hashes, t.ruleKeys), t.id, part)
+	for _, candidate := range t.candidates {
+		_, caller, _ := strings.Cut(candidate, ":")
+		if hashes := parseHashes(caller); hashes != nil {
+			texts = append(texts, hashes...)
+		} else {
+			texts = append(texts, Unescape(candidate))
+		}
+	}
+	return distinct(texts), nil
+}
+
+// unescapeSearchText trims and unescapes a search text. One that is only white space stays.
+func unescapeSearchText(text string) string { return Unescape(cmp.Or(trimTyped(text), text)) }
 
 // scanOverrides returns up to maxCount overrides of keys that contain part, sorted by key. It scans incrementally,
 // to keep replies small and to avoid delaying checks.
@@ -372,7 +401,7 @@ func Search(ctx context.Context, s Server, part, from string) (*Found, error) {
 }
 
 func searchKeys(ctx context.Context, s Server, part, from string) (*Found, error) {
-	part = Unescape(part)
+	part = unescapeSearchText(part)
 	if part == "" || len(part) > maxSearchLen {
 		return nil, ErrPart
 	}
@@ -517,9 +546,14 @@ func isAnyKeyInTopBusy(ctx context.Context, s Server, keys ...string) (bool, err
 	if err != nil {
 		return false, err
 	}
-	return slices.ContainsFunc(replies[0].Items, func(row resp.Reply) bool {
+	return listsAnyKey(replies[0], keys...), nil
+}
+
+// listsAnyKey reports whether a TOP reply has any of the keys.
+func listsAnyKey(top resp.Reply, keys ...string) bool {
+	return slices.ContainsFunc(top.Items, func(row resp.Reply) bool {
 		return replyInt(itemAt(row, 1)) > 0 && slices.ContainsFunc(keys, func(key string) bool { return itemAt(row, 0).Text == key[:min(len(key), maxTopKeyLen)] })
-	}), nil
+	})
 }
 
 // prefixWithEachPolicy returns "policy:rest" for each policy in a POLICY LIST reply.

@@ -7,27 +7,90 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
-// HashSecret replaces the value in an operator's NAME:VALUE with its hash, if a rule of that name or policy has a
-// "secret:" key. It returns any other text unchanged, and does not send the value to the server. Pass the result to
-// Look, Named, Search or Exceptions.
-//
-// A value without a name stays plain, because it may be any other key, and callers choose which hashes exist.
-func HashSecret(ctx context.Context, s Server, typed string) (string, error) {
-	key := Unescape(typed)
-	word, caller, _ := strings.Cut(key, ":")
-	if word == "" || caller == "" || isBareAddress(key) {
-		return typed, nil
+// hashSeparator joins the hashes of one value in a target's ID. A value has several if its parts canonicalize it
+// differently, as a header and a query parameter do.
+const hashSeparator = "+"
+
+// parseHashes returns the hashes in a caller that consists of nothing else, or nil.
+func parseHashes(caller string) []string {
+	hashes := strings.Split(caller, hashSeparator)
+	if slices.ContainsFunc(hashes, func(text string) bool { return !rulekey.IsHash(text) }) {
+		return nil
 	}
-	name, _, _ := policy.CutTier([]byte(word))
-	t, err := resolveName(ctx, s, string(name))
-	if err != nil || !t.forms.isSecretValue(caller) {
-		return typed, ignorePermissionError(err)
+	return hashes
+}
+
+func containsAny(key string, hashes []string) bool {
+	return slices.ContainsFunc(hashes, func(hash string) bool { return strings.Contains(key, hash) })
+}
+
+// resolveSecret decides whether the target's caller is a credential, under a name whose rules hash some. The plain
+// keys are chosen only if one of them is in use, so a change never stores a credential that was not stored before.
+// If a hashed key is in use too, the target is ambiguous: a gateway hashes any value that a caller invents, so
+// neither key may hide the other.
+func (t target) resolveSecret(ctx context.Context, s Server) (target, error) {
+	plain, hashed := t, t
+	plain.ruleKeys, hashed.ruleKeys = nil, nil
+	if key, ok := t.forms.hashWholeKey(t.caller); ok {
+		hashed.setWholeKey(key)
+	} else if t.forms.isSecretValue(t.caller) {
+		hashes := t.forms.hashValue(t.caller)
+		for _, key := range t.ruleKeys {
+			if containsAny(key, hashes) {
+				hashed.ruleKeys = append(hashed.ruleKeys, key)
+			} else {
+				plain.ruleKeys = append(plain.ruleKeys, key)
+			}
+		}
+		hashed.setHashes(hashes)
+		hashed.wasBareValue, hashed.plainForms = true, plain.formatRuleKeysWithoutValue()
+	} else {
+		return t, nil
 	}
-	return Escape(word + ":" + t.forms.hashCaller(caller)), nil
+	plainInUse, err := plain.findKeysInUse(ctx, s)
+	if err != nil || len(plainInUse) == 0 {
+		return hashed, err
+	}
+	hashedInUse, err := hashed.findKeysInUse(ctx, s)
+	if err != nil || len(hashedInUse) == 0 {
+		return plain, err
+	}
+	var candidates []string
+	for _, key := range plainInUse {
+		candidates = append(candidates, plain.spellCounter(key))
+	}
+	return resolveAmbiguous(ctx, s, append(candidates, hashed.spelling()))
+}
+
+// setHashes makes the target the caller that has these hashes. If only one key can contain them, the target is that
+// key. t.ruleKeys must be set.
+func (t *target) setHashes(hashes []string) {
+	isComposite := func(f keyForm) bool { return f.hasSecret() && f.hasMultipleWildcards() }
+	if len(t.ruleKeys) == 1 && !slices.ContainsFunc(t.forms, isComposite) {
+		t.setWholeKey(t.trimPolicy(t.ruleKeys[0]))
+		return
+	}
+	t.hashes, t.isFullKey = hashes, false
+	t.caller = strings.Join(hashes, hashSeparator)
+	t.id = t.name + ":" + t.caller
+}
+
+func (t *target) setWholeKey(key string) {
+	t.id, t.caller, t.from = t.name+":"+key, key, t.forms.extractAddress(key)
+	t.isFullKey, t.ruleKeys, t.hashes = true, nil, nil
+}
+
+// formatRuleKeysWithoutValue returns t.ruleKeys with a placeholder for the caller, for messages.
+func (t *target) formatRuleKeysWithoutValue() (keys []string) {
+	for _, key := range t.ruleKeys {
+		if form, parts := t.forms.match(t.trimPolicy(key)); parts != nil {
+			keys = append(keys, Escape(t.name+":"+strings.ReplaceAll(form.text, "*", valuePlaceholder)))
+		}
+	}
+	return distinct(keys)
 }
 
 // ignorePermissionError returns nil for NOPERM, so that a user may search keys and list overrides without the
@@ -39,8 +102,8 @@ func ignorePermissionError(err error) error {
 	return err
 }
 
-// findSecretHashes returns the hashes that the rules' secret headers would give a value. The result is empty if no
-// rule has one, or if the user may not read the rules.
+// findSecretHashes returns the hashes that the rules of all names would give a value. The result is empty if no rule
+// hashes, or if the user may not read the rules.
 func findSecretHashes(ctx context.Context, s Server, value string) (hashes []string, err error) {
 	names, err := listPoliciesAndRules(ctx, s)
 	var commands [][]string
@@ -53,13 +116,13 @@ func findSecretHashes(ctx context.Context, s Server, value string) (hashes []str
 	replies, err := runCommands(ctx, s, commands...)
 	for _, r := range replies {
 		if forms := parseKeyForms(r); forms.isSecretValue(value) {
-			hashes = append(hashes, forms.hashValue(value))
+			hashes = append(hashes, forms.hashValue(value)...)
 		}
 	}
 	return distinct(hashes), ignorePermissionError(err)
 }
 
-// addKeysOfSecret puts the keys that have the hash of value at the start of f.Keys, because they match exactly.
+// addKeysOfSecret puts the keys that have a hash of value at the start of f.Keys, because they match exactly.
 func (f *Found) addKeysOfSecret(ctx context.Context, s Server, value string) error {
 	hashes, err := findSecretHashes(ctx, s, value)
 	if err != nil {
@@ -75,52 +138,45 @@ func (f *Found) addKeysOfSecret(ctx context.Context, s Server, value string) err
 	return nil
 }
 
-// findKeysInUse returns the keys that name a caller whom the server has seen. Under a secret rule those are whole
-// keys, because t.id would be hashed even if another rule has counted the caller.
-func (t *target) findKeysInUse(ctx context.Context, s Server) ([]string, error) {
-	if !t.forms.isSecretValue(t.caller) {
-		return []string{t.exactID()}, nil
-	}
-	keys, err := filterExistingKeys(ctx, s, t.ruleKeys)
-	if len(keys) == 0 {
-		keys = []string{t.id}
-	}
-	return keys, err
-}
-
-// checkSecretIsHashed returns an error for a header's key that no rule builds, if a rule has a secret. Such a key
-// probably has the plain value, which an override or a grant would store without affecting any request.
+// checkSecretIsHashed returns an error for a key that looks like a rule's, but that no rule builds, if a rule hashes.
+// Such a key probably has the plain value, which an override or a grant would store without affecting any request.
 func (t *target) checkSecretIsHashed() error {
 	_, parts := t.forms.match(t.caller)
-	if !t.forms.hasSecret() || parts != nil || !beginsWithHeader(t.caller) {
+	if !t.forms.hasSecret() || parts != nil || t.isLiteral || !t.forms.beginsWithPart(t.caller) {
 		return nil
 	}
-	return fmt.Errorf("no request can match the key %s: the keys of %s have the form %s. To find the key of a secret: stint why %[2]s:VALUE", Escape(t.id), t.name, t.forms)
+	return fmt.Errorf("no request can match this key: the keys of %s have the form %s. To find the key of a secret: stint why %[1]s:%[3]s", t.name, t.forms, valuePlaceholder)
 }
 
-func beginsWithHeader(caller string) bool { return strings.HasPrefix(lowerASCII(caller), "header:") }
+// beginsWithPart reports whether caller begins like the key of an HTTP rule, or of one of the forms' Envoy domains.
+func (all keyForms) beginsWithPart(caller string) bool {
+	head, _, hasValue := strings.Cut(lowerASCII(caller), "=")
+	isHTTP := strings.HasPrefix(head, "header:") || strings.HasPrefix(head, "cookie:") || rulekey.FromURI(head)
+	inDomain := func(f keyForm) bool { return f.domain != "" && strings.HasPrefix(head, lowerASCII(f.domain)+",") }
+	return hasValue && (isHTTP || slices.ContainsFunc(all, inDomain))
+}
 
-// hasSecretHash reports whether the target is a hash, or a whole key of a secret rule.
+// hasSecretHash reports whether the target is a hash, or a whole key with one.
 func (t *target) hasSecretHash() bool {
 	form, _ := t.forms.match(t.caller)
-	return form.hasSecret() || rulekey.IsHash(t.caller)
+	return form.hasSecret() || t.hashes != nil
 }
 
-// secretHeaders returns the form's hashed parts.
-func (f keyForm) secretHeaders() (headers []string) {
+// secretParts returns the names of the form's hashed parts.
+func (f keyForm) secretParts() (names []string) {
 	for _, p := range f.parts {
-		if part, ok := rulekey.CutSecret(string(p.Key)); ok && f.domain == "" {
-			headers = append(headers, part)
+		if name, isHashed := rulekey.CutSecret(string(p.Key)); isHashed {
+			names = append(names, name)
 		}
 	}
-	return headers
+	return names
 }
 
-func (f keyForm) hasSecret() bool { return len(f.secretHeaders()) > 0 }
+func (f keyForm) hasSecret() bool { return len(f.secretParts()) > 0 }
 
 func (all keyForms) hasSecret() bool { return slices.ContainsFunc(all, keyForm.hasSecret) }
 
-// isSecretValue reports whether caller may be the value of a secret header, as opposed to an address, a hash or a
+// isSecretValue reports whether caller may be the value of a hashed part, as opposed to an address, a hash or a
 // whole key.
 func (all keyForms) isSecretValue(caller string) bool {
 	if !all.hasSecret() {
@@ -129,33 +185,71 @@ func (all keyForms) isSecretValue(caller string) bool {
 	address, err := parseAddress(caller)
 	isAddress := address.IsValid() || err != nil
 	_, parts := all.match(caller)
-	isWholeKey := parts != nil || beginsWithHeader(caller)
-	return !isAddress && !isWholeKey && !rulekey.IsHash(caller)
+	isWholeKey := parts != nil || all.beginsWithPart(caller)
+	return !isAddress && !isWholeKey && parseHashes(caller) == nil
 }
 
-// hashValue returns the hash of a secret value. Only some headers have an authentication scheme to normalize, and a
-// value that has one is meant for such a header.
-func (all keyForms) hashValue(value string) string {
-	asAnyHeader := rulekey.Hash("", value)
+// hashValue returns the distinct hashes that the forms' hashed parts give a value.
+func (all keyForms) hashValue(value string) (hashes []string) {
 	for _, f := range all {
-		for _, header := range f.secretHeaders() {
-			if hash := rulekey.Hash(header, value); hash != asAnyHeader {
-				return hash
-			}
+		for _, name := range f.secretParts() {
+			hashes = append(hashes, rulekey.Hash(name, value))
 		}
 	}
-	return asAnyHeader
+	return distinct(hashes)
 }
 
-// hashCaller returns the text that names a secret value after "NAME:".
-func (all keyForms) hashCaller(value string) string { return all.completeHash(all.hashValue(value)) }
-
-// completeHash returns the whole key for a hash, if only one key can contain the hash. Otherwise the hash stays, and
-// stands for the value in all keys, as a plain value does.
-func (all keyForms) completeHash(hash string) string {
-	secret := slices.DeleteFunc(slices.Clone(all), func(f keyForm) bool { return !f.hasSecret() })
-	if len(secret) != 1 || len(secret[0].parts) != 1 {
-		return hash
+// hashWholeKey rewrites a whole key that has the plain value of a hashed part, such as header:X-Api-Key=k1, to the
+// key that its rule builds. ok is false for any other text.
+func (all keyForms) hashWholeKey(key string) (hashed string, ok bool) {
+	if _, parts := all.match(key); parts != nil {
+		return "", false
 	}
-	return secret[0].secretHeaders()[0] + hash
+	for _, f := range all {
+		if f.domain != "" {
+			hashed = f.hashDescriptor(key)
+		} else {
+			hashed = f.hashRequestKey(key)
+		}
+		if f.match(hashed) != nil {
+			return hashed, true
+		}
+	}
+	return "", false
+}
+
+// hashRequestKey hashes the values in key that the form hashes. It returns "" if key has other parts.
+func (f keyForm) hashRequestKey(key string) (hashed string) {
+	for i, p := range f.parts {
+		last := i == len(f.parts)-1
+		name, isHashed := rulekey.CutSecret(string(p.Key))
+		rest, ok := rulekey.CutPart([]byte(key), name, last)
+		if !ok {
+			return ""
+		}
+		text, separator := key[:len(key)-len(rest)], ""
+		if !last {
+			text, separator = strings.TrimSuffix(text, " "), " "
+		}
+		if head, value, _ := strings.Cut(text, "="); isHashed && head != string(p.Key) {
+			text = name + rulekey.Hash(name, value)
+		}
+		hashed, key = hashed+text+separator, string(rest)
+	}
+	return hashed
+}
+
+// hashDescriptor is hashRequestKey for an Envoy form.
+func (f keyForm) hashDescriptor(key string) string {
+	domain, entries, _ := rulekey.ParseDescriptor[keyPart]([]byte(key))
+	if len(entries) != len(f.parts) {
+		return ""
+	}
+	for i, entry := range entries {
+		if name := string(entry.Key); rulekey.SecretPart(name) == string(f.parts[i].Key) {
+			_, digits, _ := strings.Cut(rulekey.Hash(name, string(entry.Value)), "=")
+			entries[i] = keyPart{Key: f.parts[i].Key, Value: []byte(digits)}
+		}
+	}
+	return string(rulekey.Descriptor(domain, entries))
 }

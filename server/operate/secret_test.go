@@ -31,23 +31,16 @@ func newSecretsNode(t *testing.T) *node {
 
 func hashOf(value string) string { return fmt.Sprintf("(sha256)=%x", sha256.Sum256([]byte(value))) }
 
-func (n *node) hashSecret(typed string) string {
-	n.t.Helper()
-	hashed, err := HashSecret(n.t.Context(), n, typed)
-	n.ok(err)
-	return hashed
-}
-
 func TestASecretIsNormalizedAsItsRuleDoes(t *testing.T) {
 	n := newSecretsNode(t)
 	for typed, want := range map[string]string{
-		"token:basic  dTpw": "token:header:Authorization" + hashOf("Basic dTpw"),
-		"key:basic  dTpw":   "key:header:X-Api-Key" + hashOf("basic  dTpw"),
-		`key:bearer\x09t1`:  "key:header:X-Api-Key" + hashOf("Bearer t1"),
+		"token:basic  dTpw": "@token:header:Authorization" + hashOf("Basic dTpw"),
+		"key:basic  dTpw":   "@key:header:X-Api-Key" + hashOf("basic  dTpw"),
+		`key:bearer\x09t1`:  "@key:header:X-Api-Key" + hashOf("Bearer t1"),
 		"unknown":           "unknown",
 		"2001:db8::1":       "2001:db8::1",
 	} {
-		if got := n.hashSecret(typed); got != want {
+		if got := n.look(typed).Key; got != want {
 			t.Errorf("%s becomes %s, want %s", typed, got, want)
 		}
 	}
@@ -60,7 +53,7 @@ func TestASecretReachesItsCompositeKeys(t *testing.T) {
 	n.request(own, from)
 	n.request(other, from)
 	n.has(n.searchNames("sk_1"), own)
-	hashed := n.hashSecret("files:sk_1")
+	hashed := "files:sk_1"
 	n.has(n.look(hashed).Counters, own)
 	n.has(except(t.Context(), n, hashed, block), "give a whole key", own)
 	n.reset(hashed)

@@ -72,7 +72,7 @@ func strangeReplies(t *testing.T, rounds int) {
 			_ = k.LimitText()
 		}
 		_, _ = Top(t.Context(), s)
-		_, _ = Named(t.Context(), s, "x")
+		_, _ = findNamedKeys(t.Context(), s, "x")
 		_, _, _ = Exceptions(t.Context(), s, "x")
 		_ = except(t.Context(), s, "api:x", Rule{Words: []string{"x10"}})
 	}

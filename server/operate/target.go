@@ -25,50 +25,17 @@ type target struct {
 	ruleKeys     []string // the keys that rules build from this caller, excluding composite keys
 	sameNameRule string   // a rule that has the same name, but was not chosen
 
+	isLiteral  bool     // the caller was typed after literalMarker
+	candidates []string // the spellings of all targets that the typed text can mean, if there are several
+
+	hashes       []string // the caller, if it is a credential that several keys can contain
+	wasBareValue bool     // the caller was typed as a plain value, and has been hashed
+	plainForms   []string // the keys of other rules that could count that value, with a placeholder for it
+
+	hasHistory  bool   // the policy keeps usage histories
 	tiers       []tier // the policy's tiers; nil if it has none
 	typedTier   string // "pro" in quota@pro:acme; used if the counter does not identify its tier
 	policyScale int64  // SCALE in percent; 0 if unscaled
-}
-
-// resolveTarget resolves a key that an operator has typed. If a key with exactly that spelling is in use, it is not
-// rewritten.
-func resolveTarget(ctx context.Context, s Server, typed string) (target, error) {
-	literal := target{id: typed}
-	name, caller, _ := strings.Cut(typed, ":")
-	if name == "" || caller == "" {
-		return literal, nil
-	}
-	if t, found, err := resolveTieredTarget(ctx, s, typed); found || err != nil {
-		return t, err
-	}
-	t, err := resolveName(ctx, s, name)
-	if err != nil || t.name == "" {
-		return literal, err
-	}
-	t.id, t.caller = typed, caller
-	if t.name == name {
-		literal = t
-	} else {
-		literal.sameNameRule = t.name
-	}
-	if rulekey.IsHash(caller) {
-		t.caller = t.forms.completeHash(caller)
-	}
-	parseErr := t.canonicalizeAddress()
-	if bare := isBareAddress(typed); t.id != typed || parseErr != nil || bare {
-		switch used, err := isKeyInUse(ctx, s, typed); {
-		case err != nil:
-			return t, err
-		case used:
-			t = literal
-		case bare:
-			return target{id: typed}, nil
-		case parseErr != nil:
-			return t, parseErr
-		}
-	}
-	err = t.resolveRuleKeys(ctx, s)
-	return t, err
 }
 
 // resolveName returns a target without a caller for the policy of that name, or else for the rule or Envoy domain.
@@ -99,6 +66,7 @@ func resolveName(ctx context.Context, s Server, name string) (target, error) {
 	}
 	t.forms, t.tiers = parseKeyForms(listed), parseTiers(parseFields(described[0]))
 	t.policyScale = parseFields(described[0]).number("scale") % 100
+	t.hasHistory = parseFields(described[0]).number("history") > 0
 	return t, nil
 }
 
@@ -119,32 +87,31 @@ func ipRuleKey(n netip.Prefix) string { return "ip=" + rulekey.Address(n.Addr())
 // resolveRuleKeys finds the caller's address and the keys that rules have for it.
 func (t *target) resolveRuleKeys(ctx context.Context, s Server) error {
 	t.network, t.from = parseNetwork(t.caller), t.forms.extractAddress(t.caller)
-	t.isFullKey = t.forms.looksLikeFullKey(t.caller) && !rulekey.IsHash(t.caller)
-	if len(t.forms) > 0 && !t.isFullKey {
-		r, err := runCommands(ctx, s, []string{"RULES", "KEYS", t.name, t.caller})
-		if err != nil {
-			return err
-		}
-		t.ruleKeys = replyStrings(r[0])
+	if t.isLiteral {
+		t.isFullKey = true
+		return nil
 	}
-	return nil
-}
-
-// isKeyInUse reports whether exactly this key has state, an override or grants, or has had requests lately.
-func isKeyInUse(ctx context.Context, s Server, key string) (bool, error) {
-	r, err := sendCommands(ctx, s, []string{"EXISTS", key}, []string{"INSPECT", key}, []string{"REFUSALS", key})
-	if err != nil {
-		return false, err
+	callers := parseHashes(t.caller)
+	isHashed := callers != nil
+	t.isFullKey = t.forms.looksLikeFullKey(t.caller) && !isHashed && !t.forms.isSecretValue(t.caller)
+	if len(t.forms) == 0 || t.isFullKey {
+		return nil
 	}
-	inspected := parseFields(r[1])
-	if replyInt(r[0]) > 0 || hasOwnOverride(inspected) || inspected.number("granted") > 0 || len(itemAt(r[2], 1).Items) > 0 {
-		return true, nil
+	if !isHashed {
+		callers = []string{t.caller}
 	}
-	return isAnyKeyInTopBusy(ctx, s, key)
-}
-
-func hasOwnOverride(inspected fields) bool {
-	return inspected.text("override") != "" && inspected.text("override_key") == ""
+	var commands [][]string
+	for _, caller := range callers {
+		commands = append(commands, []string{"RULES", "KEYS", t.name, caller})
+	}
+	replies, err := runCommands(ctx, s, commands...)
+	for _, r := range replies {
+		t.ruleKeys = append(t.ruleKeys, replyStrings(r)...)
+	}
+	if isHashed {
+		t.setHashes(callers)
+	}
+	return err
 }
 
 // trimPolicy returns key without the target's policy or rule prefix.
@@ -181,7 +148,7 @@ func (t *target) keysToOverride() []string {
 // knownCounterKeys returns the target's counters that are known without a scan. Under a policy, they include the
 // literal key, which callers of LIMIT use, unless the caller is a hash.
 func (t *target) knownCounterKeys() []string {
-	hasLiteralKey := !policy.IsRule(t.name) && !rulekey.IsHash(t.caller)
+	hasLiteralKey := !policy.IsRule(t.name) && t.hashes == nil
 	if !hasLiteralKey && len(t.ruleKeys) > 0 {
 		return slices.Clone(t.ruleKeys)
 	}

@@ -237,7 +237,7 @@ func TestNamedAddresses(t *testing.T) {
 		"2001:db8::1": "[@login:2001:db8::1]", "2001:DB8::1": "[@login:2001:db8::1]", "db:2001:db8::1": "[db:2001:db8::1]",
 		"10.0.0.4": "db:10.0.0.4 @files:10.0.0.4", "logn:10.0.0.1": "is named logn", "10.0.*": "write 10.0.0.0/16",
 	} {
-		n.has(fmt.Sprint(Named(t.Context(), n, typed)), want)
+		n.has(fmt.Sprint(findNamedKeys(t.Context(), n, typed)), want)
 	}
 	n.has(fmt.Sprint(Elsewhere(t.Context(), n, "2001:db8::1", "@login:2001:db8::1")), "api:2001:db8::1")
 }

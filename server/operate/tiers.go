@@ -48,10 +48,10 @@ func resolveTieredTarget(ctx context.Context, s Server, typed string) (t target,
 		return t, false, nil
 	}
 	used, err := isKeyInUse(ctx, s, typed)
-	if used || (err != nil && err != Error(errNoKeyPermission)) { // ignore a key permission error, because ACL key patterns do not include tiers
+	if used || err != nil {
 		return t, false, err
 	}
-	t, err = resolveTarget(ctx, s, string(name)+":"+caller)
+	t, err = resolveKey(ctx, s, string(name)+":"+caller)
 	t.typedTier = string(tier)
 	return t, t.name == string(name), err
 }

@@ -33,7 +33,7 @@ func (k *Key) Lift(ctx context.Context, s Server, reset bool) error {
 // holdsLeases reports whether a reset would release leases, and so let more jobs run than the limit allows.
 func (k *keyInspector) holdsLeases() bool { return k.Algorithm == "concurrency" }
 
-func (t *target) unblockCommand() string { return "stint unblock " + shellQuoteKey(t.exactID()) }
+func (t *target) unblockCommand() string { return "stint unblock " + Word(t.spelling()) }
 
 func (t *target) resetCommand() string { return t.unblockCommand() + " --reset" }
 

@@ -77,7 +77,7 @@ func (p *Page) handleInspect(w http.ResponseWriter, r *http.Request, server oper
 	if err := readJSON(w, r, &request); err != nil {
 		return nil, err
 	}
-	k, err := lookUpCaller(r.Context(), server, request.Key)
+	k, err := operate.Look(r.Context(), server, request.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -85,11 +85,6 @@ func (p *Page) handleInspect(w http.ResponseWriter, r *http.Request, server oper
 	addDBFlagToActions(k, server.DB)
 	p.addKeyDiagnostics(r.Context(), k, server, who)
 	return p.newKeyView(k, who), nil
-}
-
-// lookUpCaller resolves a name as the CLI does, and returns the report on its key.
-func lookUpCaller(ctx context.Context, server operate.Node, name string) (*operate.Key, error) {
-	return operate.Look(ctx, server, name)
 }
 
 // addKeyDiagnostics adds hints about unknown tiers, recent revisions and usage in other databases. It skips any
@@ -156,7 +151,7 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 		attrs = append(attrs, "forwarded_for", via) // untrusted: any client can set this header
 	}
 	ctx := context.WithoutCancel(r.Context()) // a change has several steps, and must finish even if the client disconnects
-	k, err := lookUpCaller(ctx, server, change.Key)
+	k, err := operate.LookForChange(ctx, server, change.Key)
 	message := ""
 	switch {
 	case err != nil:
@@ -179,7 +174,7 @@ func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server op
 	p.log.Info("a key was changed from the admin UI", append([]any{"key", k.Key, "action", change.Action}, attrs...)...)
 	p.top.invalidate()
 	forgot := k.Forgot
-	k, err = operate.Look(ctx, server, change.Key)
+	k, err = k.Reload(ctx, server)
 	if err != nil {
 		return nil, err
 	}

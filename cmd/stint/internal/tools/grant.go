@@ -13,7 +13,7 @@ type grantCommand struct {
 	ID   string `name:"id" help:"Names this grant, such as by its order. Required: a repeat within 32 days changes nothing." placeholder:"ID"`
 	Keep bool   `help:"Keep the units until they are spent, instead of ending them with the period."`
 
-	Name  string `arg:"" name:"key" example:"quota:acme 5000 --id order-7" help:"The whole key, with its calendar-window policy: quota:acme."`
+	Name  string `arg:"" name:"key" example:"quota:acme 5000 --id order-7" help:"The caller, with its calendar-window policy: quota:acme."`
 	Units string `arg:"" signed:"" name:"amount" example:"quota:acme 5000 --id order-7" help:"How many units to add: 5000, 5k, 5,000 or 5_000. A negative amount takes back at most the grants of this period. With --keep it lowers the kept units, even below 0."`
 
 	Operator
@@ -26,9 +26,8 @@ func (*grantCommand) Help() string {
 	return "It adds to the key's limit until its period ends, or with --keep until the units are spent. They are spent after " +
 		"the allowance that its tier and overrides give. Under a lifetime quota it adds to the balance. After an error, run it again with the same ID." + `
 
-KEY must be the full name of the counter, without a tier. If a gateway rule counts the caller,
-give the key that the rule uses, which stint why shows.
-` + exitCodesHelp + `
+A grant goes to one counter. If the caller has several, it fails and lists them.
+` + keyHelp + exitCodesHelp + `
 Examples:
   stint grant quota:acme 5000 --id order-7
   stint grant quota:acme -5000 --id refund-7
@@ -51,11 +50,10 @@ func (g *grantCommand) Validate() error {
 }
 
 func (g *grantCommand) run(o *operation) (int, error) {
-	// Take the name literally. beginKeyChange would complete it from the keys in use, but a retry must reach the
-	// same counter.
-	c := keyChange{operation: o, server: newConfigCachingServer(o), literal: g.Name}
+	// beginKeyChange would also choose a policy by the keys in use, but a retry must reach the same one.
+	c := keyChange{operation: o, server: newConfigCachingServer(o)}
 	var err error
-	c.before, err = operate.Look(context.Background(), c.server, g.Name)
+	c.before, err = operate.LookForChange(context.Background(), c.server, g.Name)
 	if err != nil {
 		return 0, err
 	}

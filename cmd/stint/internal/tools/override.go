@@ -14,10 +14,10 @@ const exitCodesHelp = "\nExit code 0: done. 1: not done, and the error says why.
 
 // keyHelp is part of the help of commands that take a KEY.
 const keyHelp = `
-KEY can be NAME:CALLER. NAME is a policy, a rule with an inline limit or an
-Envoy domain; write @login for a rule if a policy is named login too. CALLER is
-a key, an address, a network, or a value that rules count by, like an API key.
-If a rule of NAME has a secret: key, a value is hashed before it is sent.
+KEY can be NAME:CALLER. NAME is a policy, a rule or an Envoy domain; write
+@login for a rule if a policy is named login too. CALLER is a key, an address,
+a network, or a value that rules count by, like an API key, which is hashed as
+they hash it. NAME:(plain)=KEY is only the key that an application sends.
 A tier in the name, as in quota@pro:acme, is ignored.
 `
 
@@ -163,11 +163,7 @@ func (c *overrideCommand) run(o *operation) (int, error) {
 	case c.For != "" || c.Until != "" || c.Note != "":
 		return 0, cli.Invalid("for", "a limit is missing: stint override api:acme 200 1000/m --for 12h")
 	}
-	part, err := operate.HashSecret(context.Background(), o, c.Name)
-	if err != nil {
-		return 0, err
-	}
-	all, now, err := operate.Exceptions(context.Background(), o, part)
+	all, now, err := operate.Exceptions(context.Background(), o, c.Name)
 	if err != nil {
 		return 0, err
 	}

@@ -57,6 +57,12 @@ func (c countedConn) Write(b []byte) (int, error) {
 // want runs a command once, and checks its output, which ends with its exit code. A text after ! must not be there.
 func (d *desk) want(line string, texts ...string) (output string) {
 	d.t.Helper()
+	return d.wantArgs(strings.Fields(line), texts...)
+}
+
+// wantArgs is want for args that can contain white space.
+func (d *desk) wantArgs(args []string, texts ...string) (output string) {
+	d.t.Helper()
 	d.trips = 0
 	d.sent.Reset()
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -66,11 +72,11 @@ func (d *desk) want(line string, texts ...string) (output string) {
 	var out strings.Builder
 	g := &cli.Program{Ready: func() error { return nil }}
 	g.Add(Commands(g)...)
-	code := g.Run(&cli.Process{Args: slices.Insert(strings.Fields(line), 1, "--addr", d.addr, "--timeout", "20s"), Stdout: &out, Stderr: &out, Dial: dial})
+	code := g.Run(&cli.Process{Args: slices.Insert(slices.Clone(args), 1, "--addr", d.addr, "--timeout", "20s"), Stdout: &out, Stderr: &out, Dial: dial})
 	got := fmt.Sprint(&out, "exit ", code)
 	for _, text := range texts {
 		if text, absent := strings.CutPrefix(text, "!"); strings.Contains(got, text) == absent {
-			d.t.Errorf("stint %s: %q is %v, in\n%s", line, text, map[bool]string{true: "there", false: "missing"}[absent], got)
+			d.t.Errorf("stint %q: %q is %v, in\n%s", args, text, map[bool]string{true: "there", false: "missing"}[absent], got)
 		}
 	}
 	return got

@@ -27,33 +27,33 @@ func newDeskWithRules(t *testing.T, rules ...string) *desk {
 	return d
 }
 
-// wantUnsent is want for a command that must not send the API key to the server.
-func (d *desk) wantUnsent(line string, texts ...string) {
+// wantUnlogged is want for a command that must leave the API key neither in its output nor in the slow log.
+func (d *desk) wantUnlogged(line string, texts ...string) {
 	d.t.Helper()
+	d.want("call CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 1000", "exit 0")
+	d.want("call SLOWLOG RESET", "exit 0")
 	d.want(line, append(texts, "!"+apiKey)...)
-	if strings.Contains(d.sent.String(), apiKey) {
-		d.t.Errorf("stint %s sends the API key:\n%s", line, &d.sent)
-	}
+	d.want("call SLOWLOG GET -1", "stint-operator", "!"+apiKey)
 }
 
-func TestASecretIsHashedBeforeItIsSent(t *testing.T) {
+func TestASecretIsHashedAndNotLogged(t *testing.T) {
 	hashed := hashedKey("X-Api-Key", apiKey)
 	for _, c := range []struct{ typed, name string }{{"api", "api"}, {"api@pro", "api"}, {"key", "@key"}, {"@key", "@key"}} {
 		t.Run(c.typed, func(t *testing.T) {
 			d := newDeskWithRules(t, "{policy: api, key: secret:X-Api-Key}", "{name: key, key: secret:X-Api-Key, limit: fixed-window 1 1h}")
 			plain, whole, check := c.typed+":"+apiKey, c.name+":"+hashed, "call LIMIT "+c.name+" "+hashed
-			d.wantUnsent("why "+plain, whole+" passes now", "exit 0")
-			d.wantUnsent("block "+plain, whole+" is denied", "!An override", "exit 0")
+			d.wantUnlogged("why "+plain, whole+" passes now", "exit 0")
+			d.wantUnlogged("block "+plain, whole+" is denied", "!An override", "exit 0")
 			d.want(check, "blocked")
 			d.want("override --json", `"key": "`+whole, "!"+apiKey)
-			d.wantUnsent("override "+c.name+":"+apiKey, whole)
-			d.wantUnsent("why "+plain, whole+" is denied", " '"+whole+"'\n", "exit 1")
-			d.wantUnsent("unblock "+plain, whole+" passes now", "exit 0")
+			d.wantUnlogged("override "+c.name+":"+apiKey, whole)
+			d.wantUnlogged("why "+plain, whole+" is denied", " '"+whole+"'\n", "exit 1")
+			d.wantUnlogged("unblock "+plain, whole+" passes now", "exit 0")
 			d.want(check, "ok")
 			d.want(check, "quota")
-			d.wantUnsent("override "+plain+" x10", whole+" now has", "exit 0")
+			d.wantUnlogged("override "+plain+" x10", whole+" now has", "exit 0")
 			d.want(check, "ok")
-			d.wantUnsent("override "+plain+" --end", "exit 0")
+			d.wantUnlogged("override "+plain+" --end", "exit 0")
 			d.want("block "+whole, whole+" is denied", "exit 0")
 			d.want(check, "blocked")
 		})
@@ -88,27 +88,27 @@ func TestAHashDoesNotHideAnotherKey(t *testing.T) {
 	d.want("block acme", "ambiguous", "other:acme", hashedKey("X-Api-Key", "acme"), "exit 1")
 
 	d.want("call LIMIT api header:X-User=bob", "ok")
-	d.want("block api:bob --for 1h", "No recent request has this hash", "exit 0")
+	d.want("block api:bob --for 1h", "api:header:X-User=bob  denied", "exit 0")
 	d.want("unblock api:bob", "exit 0")
-	d.want("block bob", "api:header:X-User=bob is denied", "exit 0")
+	d.want("block bob", "api:header:X-User=bob  denied", "exit 0")
 }
 
 func TestOnlyValuesAreHashed(t *testing.T) {
-	d := newDeskWithRules(t, "{policy: api, key: secret:X-Api-Key}", "{policy: api, key: all}", "{policy: api, key: header:X-Customer}")
+	d := newDeskWithRules(t, "{policy: api, key: secret:X-Api-Key}", "{policy: api, key: all}")
 	digits := strings.Repeat("ab", 32)
 	for typed, want := range map[string]string{
-		"203.0.113.9":            "203.0.113.9",
-		"ip=203.0.113.9":         "ip=203.0.113.9",
-		"all":                    "all",
-		"header:X-Customer=acme": "header:X-Customer=acme",
-		digits:                   hashedKey("X-Api-Key", digits),
-		"id:c2VjcmV0==":          hashedKey("X-Api-Key", "id:c2VjcmV0=="),
-		"a,b=c":                  hashedKey("X-Api-Key", "a,b=c"),
+		"203.0.113.9":         "203.0.113.9",
+		"ip=203.0.113.9":      "ip=203.0.113.9",
+		"all":                 "all",
+		"header:X-Api-Key=k2": hashedKey("X-Api-Key", "k2"),
+		digits:                hashedKey("X-Api-Key", digits),
+		"id:c2VjcmV0==":       hashedKey("X-Api-Key", "id:c2VjcmV0=="),
+		"a,b=c":               hashedKey("X-Api-Key", "a,b=c"),
 	} {
 		d.want("block api:"+typed, "api:"+want+" is denied", "exit 0")
 	}
 	d.want("block api:198.51.100.*", "invalid address", "exit 1")
-	d.want("block api:header:X-Api-Key="+apiKey, "no request can match", "header:X-Api-Key(sha256)=*", "exit 1")
+	d.want("block api:header:X-Other="+apiKey, "no request can match", "header:X-Api-Key(sha256)=*", "!"+apiKey, "exit 1")
 	d.want("block api:header:X-Api-Key(sha256)="+strings.ToUpper(digits), "no request can match", "exit 1")
 	d.want("top", "!"+apiKey)
 }
@@ -118,26 +118,22 @@ func TestOldKeysGetNoNewOverridesOrGrants(t *testing.T) {
 	d := newDeskWithRules(t, "{policy: api, key: secret:X-Api-Key}")
 	old := "header:X-Api-Key=" + apiKey
 	d.want("call LIMIT api "+old, "ok")
-	d.want("call OVERRIDE SET api "+apiKey+" OPEN", "exit 0")
 	for _, line := range []string{"block api:" + old, "grant api:" + old + " 5 --id a"} {
 		d.want(line, "no request can match", "stint why api:VALUE", "exit 1")
 	}
-	d.want("block "+apiKey, "ambiguous", "exit 1")
 	d.want("block api:"+apiKey, "api:"+hashedKey("X-Api-Key", apiKey)+" is denied", "exit 0")
-	d.want("call OVERRIDE GET api "+apiKey, "OPEN", "!BLOCK")
-
-	d.want("grant api:"+hashedKey("X-Api-Key", apiKey)+" 5 --id a", "Granted 5", "exit 0")
-	d.want("grant api:acme 5 --id a", "Granted 5 to api:acme", "exit 0")
+	d.want("unblock api:"+old+" --reset", "ambiguous", "api:(plain)="+old, "exit 1")
+	d.want("unblock api:(plain)="+old+" --reset", "forgotten", "exit 0")
 }
 
 func TestASecretInSeveralKeys(t *testing.T) {
 	d := newDeskWithRules(t, "{policy: api, key: secret:X-Api-Key}", "{policy: api, key: secret:X-Token}")
-	d.wantUnsent("block api:"+apiKey, "exit 0")
+	d.wantUnlogged("block api:"+apiKey, "exit 0")
 	for _, header := range []string{"X-Api-Key", "X-Token"} {
 		d.want("call LIMIT api "+hashedKey(header, apiKey), "blocked")
-		d.wantUnsent("override api:"+apiKey, hashedKey(header, apiKey))
+		d.wantUnlogged("override api:"+apiKey, hashedKey(header, apiKey))
 	}
 	d.want("override", "!api:(sha256)")
-	d.wantUnsent("unblock api:"+apiKey, "exit 0")
+	d.wantUnlogged("unblock api:"+apiKey, "exit 0")
 	d.want("override", "!api:")
 }

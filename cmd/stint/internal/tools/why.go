@@ -88,10 +88,6 @@ func parseDateTime(text string, zone *time.Location) (time.Time, bool) {
 }
 
 func (w *whyCommand) run(o *operation) (code int, err error) {
-	w.Name, err = operate.HashSecret(context.Background(), o, w.Name)
-	if err != nil {
-		return 0, err
-	}
 	keys, all, err := w.findKeys(o)
 	if err != nil {
 		return 0, err
@@ -192,6 +188,8 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 		malformed = err
 	} else if operate.Undecided(err) && !strings.Contains(w.Name, ":") { // keys that contain the name may be on other shards
 		malformed = err
+	} else if err == nil && whole.Candidates() != nil {
+		return lookAtEach(o, whole.Candidates())
 	} else if err == nil && whole.Known() && whole.Policy == "" {
 		return w.findKeysWithSameName(o, whole)
 	} else if err != nil || whole.Known() {
@@ -252,6 +250,18 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 		text += "; " + note
 	}
 	return nil, false, errors.New(text)
+}
+
+// lookAtEach is findKeys for a name that can mean each of the candidates.
+func lookAtEach(o *operation, candidates []string) (keys []*operate.Key, all bool, err error) {
+	for _, candidate := range candidates[:min(len(candidates), maxListedKeys)] {
+		k, err := operate.Look(context.Background(), o, candidate)
+		if err != nil {
+			return nil, false, err
+		}
+		keys = append(keys, k)
+	}
+	return keys, len(candidates) <= maxListedKeys, nil
 }
 
 // findKeysWithSameName returns the key plain, which has no policy, followed by other keys of the same caller. For
