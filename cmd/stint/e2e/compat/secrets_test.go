@@ -24,3 +24,15 @@ func TestSidecarsOfASecretRule(t *testing.T) {
 		sidecar.expectStatus("/a", "other", http.StatusTooManyRequests)
 	}
 }
+
+// TestThisCLIResolvesCallersOnTheLastRelease wants the commands to need nothing that the last release lacks.
+func TestThisCLIResolvesCallersOnTheLastRelease(t *testing.T) {
+	t.Parallel()
+	server := newNode(t, "single")
+	server.withoutRules = true
+	must(t, server.start(newest).applyText(secretRule))
+	current.run(t, "block", "key:other\r", "--addr", server.addr)
+	server.expectStatus("/a", "other", http.StatusTooManyRequests)
+	current.run(t, "unblock", "other", "--addr", server.addr)
+	server.expectStatus("/a", "other", http.StatusOK)
+}
