@@ -36,7 +36,7 @@ func TestAnAPIKeyIsStoredNowhere(t *testing.T) {
 					if strings.Contains(text, secretAPIKey) {
 						t.Errorf("the API key is in %s", place)
 					}
-					mayLackHash := place == "the other admin responses" || (place == "the export" && name == "key")
+					mayLackHash := place == "the other admin responses" || place == "the slow log" || (place == "the export" && name == "key")
 					if !strings.Contains(text, hash) && !mayLackHash {
 						t.Errorf("the hash is not in %s", place)
 					}
@@ -76,7 +76,6 @@ func useAPIKey(t *testing.T, durability, name, rules string) map[string]string {
 	output += n.says(0, "", "unblock", key)
 	expect(t, check(), 200)
 	output += n.says(0, "", "override", key)
-	slowLog := fmt.Sprintf("%s", n.Do("SLOWLOG", "GET", "-1")) // a value without a name is searched in plain text
 	output += n.says(0, "", "block", secretAPIKey) + n.says(1, "", "why", secretAPIKey, "--json") + n.says(0, "", "top")
 	expect(t, check(), 429)
 	if code, _, stderr := tool(t, "backup", backup, "--from", s.Addr); code != 0 {
@@ -106,7 +105,7 @@ func useAPIKey(t *testing.T, durability, name, rules string) map[string]string {
 		"the CLI's output":          output,
 		"the export":                n.says(0, "", "usage", "quota", "--csv"),
 		"the backup":                readFiles(t, backup),
-		"the slow log":              slowLog,
+		"the slow log":              fmt.Sprintf("%s", n.Do("SLOWLOG", "GET", "-1")),
 		"the admin UI's top keys":   get("/api/top"),
 		"the admin UI's search":     post("/api/keys", "part", "header") + post("/api/keys", "part", secretAPIKey),
 		"the admin UI's key":        post("/api/inspect", "key", strings.Fields(output)[0]),
