@@ -56,6 +56,9 @@ func runPolicyListSince(c *Ctx) {
 		policies = first || r.Number >= revision.NumberOf(theirs)
 		if policies {
 			fields = append(fields, "time", r.Time.UTC().Format(time.RFC3339Nano), "author", r.Author, "source", string(r.Source))
+			if r.Unforced != nil {
+				fields = append(fields, "unforced", r.Unforced.String())
+			}
 			for _, k := range revision.RuleKinds {
 				fields = append(fields, string(k), state.Packed(k, r.Documents[k]))
 				if packed := state.PackedCredentials(k); packed != "" {

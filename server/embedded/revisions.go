@@ -72,6 +72,9 @@ func (s *Server) loadConfigFiles() error {
 // because they have a rules.Defect. A cluster node learns only when it would bootstrap that no stored state exists.
 func (s *Server) checkFirstFiles() error {
 	find := rules.FindPolicies(s.loadedFile(revision.Policies), nil)
+	if s.cfg.Durability == DurabilityNone {
+		find = nil // every start is the first, so a policy that became billed while the server ran would prevent the next
+	}
 	for _, k := range revision.Kinds {
 		own := s.loadedFile(k)
 		if own == nil {

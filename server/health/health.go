@@ -60,7 +60,6 @@ func Judge(i Info) []Problem {
 	c.checkUsageGaps()
 	c.checkUnknownPolicies()
 	c.checkTiers()
-	c.checkDroppedEnvoyCosts()
 	c.checkConfigFiles()
 	c.checkClocks()
 	c.checkTLSCertificate()

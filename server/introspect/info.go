@@ -323,7 +323,6 @@ func writeStatsInfo(w *infoWriter, s *Server) {
 	w.writeField("connection_panics", t.Panics)
 	w.writeField("disconnects", joinCounts(t.Disconnects.All()))
 	w.writeField("gateway_errors", joinCounts(s.Asker.Wiring.All()))
-	w.writeField("envoy_dropped_cost_recent", s.Asker.Wiring.DescribeDroppedCosts())
 	w.writeField("unknown_policy_recent", s.Asker.Errors.UnknownPolicies.Describe(s.Asker.State))
 	w.writeField("unknown_tiers", s.Asker.UnknownTiers.Count())
 	w.writeField("unknown_tier_recent", s.Asker.UnknownTiers.Describe(s.Asker.State))

@@ -75,7 +75,7 @@ func FindPolicies(document *Parsed, set *policy.Set) PolicyFinder {
 // Defects returns the defects of p, new or not. find looks up the policies that the rules name. If it is nil, the
 // result lacks the defects that depend on a policy.
 func (p *Parsed) Defects(find PolicyFinder) []Defect {
-	return slices.Clip(p.file.defects)
+	return slices.Concat(p.file.defects, p.forceDefects(find))
 }
 
 // InForce is the configuration that a document replaces. The zero value is that of a new server.

@@ -53,7 +53,7 @@ type EnvoyLimit struct {
 
 	Shadow bool // shadow mode: the limit denies nothing
 	Quota  bool // quota mode: the limit denies only if all of the request's other Quota limits deny too
-	Force  bool // an explicit hit count from Envoy is charged even if it exceeds the remaining limit
+	Force  bool // an explicit hit count from Envoy is charged even if it exceeds the remaining limit; see also OmitsForce
 
 	Origin *Origin // nil if the limit was sent in the request
 }
@@ -427,6 +427,7 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 		return nil
 	}
 	d.shadow, d.quota = l.Shadow, l.Quota
+	d.origin.omitsForce = policyKey != nil && forceKey == nil
 	d.wildKey = strings.Contains(d.key, "*")
 	if d.wildKey {
 		d.parts = strings.Split(d.joinKeyValue(), "*")

@@ -20,6 +20,8 @@ type Origin struct {
 	Name  string
 	Match string // what the rule matches, like "POST /login" or "shop,plan=gold,user"
 
+	omitsForce bool // an Envoy descriptor names a policy, and omits "force"
+
 	column   int
 	policies []string                           // the policies that the rule refers to, without tiers
 	tiers    []string                           // the references that include a tier, like quota@pro

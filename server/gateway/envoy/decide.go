@@ -27,7 +27,7 @@ import (
 //   - Refunds.
 //   - Limits in shadow mode, which never deny.
 //   - Limits in quota mode, which deny the request only if all of them are exhausted.
-//   - Explicit costs (hits_addend) for a limit with Force set. Envoy may report such a cost after the response, when
+//   - Explicit costs (hits_addend) of a forced descriptor. Envoy may report such a cost after the response, when
 //     it is too late to deny, and the report looks like any other request.
 func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, err error) {
 	if len(r.domain) == 0 || len(r.descriptors) == 0 {
@@ -36,6 +36,7 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 	if err := h.matchRules(r); err != nil {
 		return d, err
 	}
+	h.resolveForce(r)
 	limits := r.buildLimits(h.Asker)
 	if len(limits) > maxLimits {
 		return d, errTooManyLimits
@@ -53,7 +54,6 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 	}
 	r.combineDescriptorResults(&d) // sets d.Allowed, taking the limits in quota mode into account
 	r.countDecisions(d.Allowed)
-	h.detectDroppedCosts(r)
 	for i := range d.Limits {
 		if check.VerdictOf(!d.Allowed, check.Reason(d.Limits[i].Reason)) == check.Fail {
 			return d, toGRPCError(err)
@@ -206,7 +206,7 @@ func (x *descriptor) setCost(hits uint32) {
 	switch {
 	case x.refund:
 		x.apart = ask.Refund
-	case x.limit.Force && x.hasExplicitCost():
+	case x.force && x.hasExplicitCost():
 		x.apart = ask.Force
 		if x.limit.Shadow {
 			x.apart = ask.ShadowForce

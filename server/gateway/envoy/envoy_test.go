@@ -268,9 +268,9 @@ descriptors:
   rate_limit: {unit: minute, requests_per_unit: 100}
 - key: tokens
   policy: tokens
-  force: true
 - key: calls
   policy: tokens
+  force: false
 `, "tokens token-bucket 100 100/m")
 	hits := func(text string, n int64) *common.RateLimitDescriptor {
 		d := descriptors(text)[0]
@@ -295,7 +295,7 @@ descriptors:
 		{"tokens=a", 150, "over", 0},
 		{"tokens=a", -60, "ok", 10},
 		{"calls=a", 70, "ok", 30},
-		{"calls=a", 50, "over", 30}, // a policy charges what it allows, unless force is set
+		{"calls=a", 50, "over", 30}, // with "force: false", a policy charges only what it allows
 	} {
 		resp, codes := s.ask(t, "shop", hits(c.key, c.hits))
 		if codes != c.code || resp.Statuses[0].LimitRemaining != c.left {

@@ -74,6 +74,7 @@ type descriptor struct {
 	hashed          rulekey.EntrySet   // the entries that are hashed in the key
 	rulePolicy      []byte             // the policy of the matching rule, even if a limit override replaces it
 	withoutOverride *descriptor        // this descriptor without its limit override, for the block check; nil if none is needed
+	force           bool               // an explicit cost is charged even if it is denied
 	cost            int64
 	apart           ask.Apart
 	answer          *answer.Limit // the result for this descriptor; nil if it was not decided

@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// denyZeroQuotaChecks denies checks with 0 hits if the rule sets "force" and the caller's quota is 0. The store
+// denyZeroQuotaChecks denies checks with 0 hits if the descriptor is forced and the caller's quota is 0. The store
 // allows such a check, and the real cost is charged later. Every caller who has never paid would thus get one free
 // request. answers holds the results for r.limits.
 //
@@ -47,11 +47,11 @@ func (h *Handler) denyZeroQuotaChecks(r *request, answers []answer.Limit) {
 	}
 }
 
-// isAllowedWithZeroQuota reports whether the store allowed a check of 0 hits against a limit of 0, under an
-// enforced rule with "force". Only a calendar quota can be 0. The result is false for exempt keys. It is also false
+// isAllowedWithZeroQuota reports whether the store allowed a check of 0 hits against a limit of 0, for a
+// forced descriptor that is enforced. Only a calendar quota can be 0. The result is false for exempt keys. It is also false
 // if a failure mode decided, because failure modes do not know all grants.
 func (h *Handler) isAllowedWithZeroQuota(x *descriptor, l *answer.Limit) bool {
-	checks := x.limit.Force && x.cost == 0 && !x.refund && !x.limit.Shadow
+	checks := x.force && x.cost == 0 && !x.refund && !x.limit.Shadow
 	if !checks || l.Quota != 0 || check.Reason(l.Reason) != check.ReasonOK {
 		return false
 	}

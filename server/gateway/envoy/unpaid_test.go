@@ -17,7 +17,7 @@ descriptors:
 - {key: user, policy: credits, force: true}
 - {key: monthly, policy: monthly, force: true}
 - {key: quota, policy: credits, force: true, quota_mode: true}
-- {key: unforced, policy: credits}
+- {key: unforced, policy: credits, force: false}
 - {key: trial, policy: credits, force: true, shadow_mode: true}
 - {key: soft, policy: soft, force: true}
 - {key: softquota, policy: soft, force: true, quota_mode: true}

@@ -21,7 +21,6 @@ const (
 	WiringEnvoyUnknownService
 	WiringEnvoyMalformed
 	WiringEnvoyTooLarge
-	WiringEnvoyDroppedCost
 	WiringNoToken
 	WiringWrongToken
 	WiringProtectedMode
@@ -60,7 +59,6 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringEnvoyUnknownService: {"envoy_unknown_service", "a gRPC call is for a service or method that stint lacks: use Envoy's ratelimit filter with transport_api_version: V3" + failsOpen},
 	WiringEnvoyMalformed:      {"envoy_malformed", "a call of the rate limit service is invalid: send one message, uncompressed or in gzip, with a domain and descriptors" + failsOpen},
 	WiringEnvoyTooLarge:       {"envoy_too_large", "a call of the rate limit service is too large: give the route fewer rate_limits, or shorter values" + failsOpen},
-	WiringEnvoyDroppedCost:    {"envoy_dropped_cost", "Envoy checks a descriptor with hits_addend 0 and later reports a cost over the limit, which is not charged: add force: true to the descriptor; requests pass unlimited and unrecorded"},
 	WiringNoToken:             {"no_token", "an HTTP check has no token and gets 401: send the token of --http-token-file in X-Stint-Token"},
 	WiringWrongToken:          {"wrong_token", "an HTTP check has a wrong token and gets 401: X-Stint-Token must match --http-token-file"},
 	WiringProtectedMode:       {"protected_mode", "protected mode rejects a check from another machine, because the server has no token: set --http-token-file and make clients send it in X-Stint-Token, or set --protected-mode no; until then HTTP gets 401, and Envoy lets requests pass unlimited unless failure_mode_deny is set"},
@@ -97,7 +95,6 @@ type WiringErrors struct {
 		count  atomic.Int64
 		warned lastWarning
 	}
-	dropped     droppedCostDetector
 	warnedProxy lastWarning
 }
 

@@ -77,7 +77,7 @@ func hasTier(arg []byte) bool {
 const (
 	// sampleInterval is the minimum time between two updates of a TierSample.
 	sampleInterval = time.Second
-	// problemTTL is how long an unknown tier or a dropped cost is reported as a problem after it last occurred.
+	// problemTTL is how long an unknown tier is reported as a problem after it last occurred.
 	problemTTL = 5 * time.Minute
 )
 

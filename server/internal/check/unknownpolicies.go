@@ -14,6 +14,9 @@ import (
 // short because a single typo by an operator also triggers the report.
 const unknownPolicyTTL = time.Minute
 
+// maxListedNames is the maximum number of unknown policies listed in a diagnostic.
+const maxListedNames = 5
+
 // UnknownPolicies records the nonexistent policies that checks name. Callers can send arbitrary names, so only a
 // few are kept, and each expires once checks stop using it. The zero value is ready to use, and safe for concurrent
 // use.

@@ -96,6 +96,11 @@ func rekeysSentLimits(before, after *rules.Envoy, domain []byte, sample []rules.
 
 func (f *envoyMatch) isLimited() bool { return f.EnvoyLimit != nil && !f.Unlimited }
 
+// isUnforced reports whether the descriptor says "force: false".
+func (f *envoyMatch) isUnforced() bool {
+	return f.isLimited() && !policy.IsInline(f.Policy) && !f.Force && !f.OmitsForce()
+}
+
 // canonicalText returns a string that is equal for limits with the same decisions and responses.
 func (f *envoyMatch) canonicalText() string {
 	if f.EnvoyLimit == nil {
@@ -137,6 +142,7 @@ func (f *envoyMatch) limitText() string {
 	add(f.Name != "" && !named, "name "+quoteIfUnprintable(f.Name))
 	add(len(f.Replaces) > 0, "replaces "+formatSet(f.Replaces, ",", quoteIfUnprintable))
 	add(f.Force && named, "force")
+	add(f.isUnforced(), "force false")
 	add(f.Shadow && f.isLimited(), "shadow_mode")
 	add(f.Quota && f.isLimited(), "quota_mode")
 	add(f.shared && f.isLimited(), "share_threshold")
@@ -179,6 +185,9 @@ func (e *consequenceList) addEnvoyChange(old, now *envoyMatch, action string) {
 		e.addNote("counters, overrides and blocks stay")
 	}
 	e.addShadowChange(old.Shadow, now.Shadow)
+	if now.isUnforced() && !old.isUnforced() {
+		e.addNote("a denied hits_addend is not charged, so a cost that Envoy reports after the response is not limited")
+	}
 	if now.Quota && !old.Quota {
 		e.addNote("it denies only when all limits of a request with quota_mode are used up")
 	}

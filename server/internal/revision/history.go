@@ -99,6 +99,7 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 	next := d.Revision
 	next.Number, next.Documents = s.Current.Number+1, map[Kind]Ref{}
 	maps.Copy(next.Documents, s.Current.Documents)
+	next.Unforced = s.Current.Unforced
 	before := set.List()
 	set.Attach(pastOmittedName(s.Current.Number), packOmitted(set))
 	if err := d.setPolicies(set, next.Number); err != nil {

@@ -48,6 +48,7 @@ type Revision struct {
 	Changed   []Kind       `json:"changed"`
 	Documents map[Kind]Ref `json:"documents"`
 	Warnings  []string     `json:"warnings,omitempty"` // warnings about the files that this revision adopted
+	Unforced  Unforced     `json:"unforced,omitzero"`
 }
 
 // Ref names a document of a revision.

@@ -154,6 +154,12 @@ func parseListSinceReply(raw []byte, currentToken string, follows []revision.Kin
 	for _, k := range revision.RuleKinds {
 		p.credentials[k] = fields[revision.CredentialsName(k)].Text
 	}
+	if unforced, has := fields["unforced"]; has {
+		p.revision.Unforced = revision.ParseUnforced(unforced.Text)
+		if p.revision.Unforced == nil {
+			return invalidField("unforced")
+		}
+	}
 	p.packed = map[revision.Kind]string{}
 	for _, k := range follows {
 		doc := fields[string(k)]

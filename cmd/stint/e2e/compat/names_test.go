@@ -121,6 +121,9 @@ func infoNames(n *node) (names []string) {
 	// Which commands and errors have occurred depends on timing.
 	perEvent := regexp.MustCompile(`^(cmdstat|errorstat|latency_percentiles_usec)_.*`)
 	for name, value := range n.info() {
+		if name == "envoy_dropped_cost_recent" { // removed in 0.10, with a step in the changelog
+			continue
+		}
 		name = perEvent.ReplaceAllString(name, "$1")
 		names = append(names, name)
 		for _, part := range matches(`(?:^|,)([\w.]+)=`, value) {

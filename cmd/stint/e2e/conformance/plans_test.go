@@ -110,7 +110,7 @@ func planFiles() files {
 	var descriptors []string
 	for word := range strings.FieldsSeq("quota quota@free quota@pro quota@max quota@gold api@pro plain@pro credit credit@trial prepaid") {
 		f.rules = append(f.rules, fmt.Sprintf("{match: {host: %s}, key: 'header:X-User', policy: %s}", labelOf(word), word))
-		descriptors = append(descriptors, fmt.Sprintf("{key: %s, policy: %s}", labelOf(word), word))
+		descriptors = append(descriptors, fmt.Sprintf("{key: %s, policy: %s, force: false}", labelOf(word), word))
 	}
 	for _, word := range []string{"quota@max", "quota@pro"} {
 		f.rules = append(f.rules, fmt.Sprintf("{match: {host: both}, key: 'header:X-User', policy: %s}", word))

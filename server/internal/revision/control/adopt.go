@@ -214,6 +214,9 @@ func (c *Controller) commitFiles(e *edit, pending map[revision.Kind]string, pars
 	}
 	slices.SortFunc(documents, func(a, b *rules.Parsed) int { return cmp.Compare(a.Kind, b.Kind) }) // so that each attempt gives the same error
 	for _, p := range documents {
+		if c.o.Volatile && e.Current.Number == 0 {
+			continue // the server has checked the files at its start, where it tolerates a policy that became billed
+		}
 		if err := c.checkNewDefects(p, parsed[revision.Policies], e.State, e.set); err != nil {
 			return nil, err
 		}
@@ -228,8 +231,12 @@ func (c *Controller) commitFiles(e *edit, pending map[revision.Kind]string, pars
 	if err := checkFormatLevel(e.tx.Level(), &d); err != nil {
 		return nil, err
 	}
+	oldEnvoy := c.storedEnvoyRules(e.State)
 	if err := e.commit(&d); err != nil {
 		return nil, fmt.Errorf("%s: %w", d.Documents[revision.Policies].Files[0].Name, err) // only policies can be rejected here
+	}
+	if d.Documents[revision.EnvoyRules] != nil {
+		e.updateUnforced(oldEnvoy, parsed[revision.EnvoyRules])
 	}
 	return &d, nil
 }

@@ -70,6 +70,8 @@ type Controller struct {
 	lastTriedSet    *policy.Set
 	lastTriedVoters []string
 
+	statesForce string // digest of the last Envoy rules in which Run found no descriptor that omits "force"
+
 	logging     sync.Mutex
 	logged      loggedState
 	logBaseline atomic.Pointer[policy.Set] // see setLogBaseline
@@ -139,6 +141,9 @@ func (c *Controller) reportAndAdopt(ctx context.Context) error {
 	if !m.selfIsLeader() {
 		c.lastTriedSet = nil
 		return nil
+	}
+	if err := c.upgradeForce(ctx); err != nil {
+		return err
 	}
 	changed := c.fetchFailed.Swap(false) || set != c.lastTriedSet || !slices.Equal(m.voters, c.lastTriedVoters)
 	changed = changed || c.upgradeHasEnded(ctx)

@@ -23,6 +23,7 @@ type plan struct {
 	after      *policy.Set // nil: nothing changes
 	draft      revision.Draft
 	rules      []*rules.Parsed // the rules in force after the change
+	oldEnvoy   *rules.Parsed   // the Envoy rules of the revision before the change, or nil
 	parseBytes int64           // memory that another node needs to parse the new rules
 }
 
@@ -31,7 +32,7 @@ type plan struct {
 func (p *plan) result() *Result { return new(p.Result) }
 
 func (c *Controller) planChange(q *Change, s *revision.State, set *policy.Set, level int) (*plan, error) {
-	p := &plan{Result: Result{Base: s.Current.Number}, before: set}
+	p := &plan{Result: Result{Base: s.Current.Number}, before: set, oldEnvoy: c.storedEnvoyRules(s)}
 	given, err := p.parseDocuments(q, s)
 	if err != nil {
 		return nil, err
@@ -335,6 +336,9 @@ func (p *plan) commit(e *edit) error {
 	}
 	var unenforced []error
 	for _, r := range p.rules {
+		if r.Kind == revision.EnvoyRules && p.draft.Documents[r.Kind] != nil {
+			e.updateUnforced(p.oldEnvoy, r)
+		}
 		for _, w := range r.ExplainedPolicyWarnings(e.lookupPolicy, explain) {
 			if !known[w] && len(unenforced) < maxUnenforced {
 				unenforced = append(unenforced, errors.New(w.String()))

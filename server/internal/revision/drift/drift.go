@@ -47,6 +47,7 @@ const (
 
 	PlainCredentials Cause = "plain_credentials" // rules keep the unhashed keys of an earlier release; never a problem
 	DefectiveRules   Cause = "defective_rules"   // rules have mistakes that are errors in a new rule; never a problem
+	NoForce          Cause = "no_force"          // Envoy descriptors with a billed policy omit "force"; never a problem
 
 	NoPolicy      Cause = "no_policy"      // rules name a policy that does not exist, or that limits concurrency
 	RetiredPolicy Cause = "retired_policy" // rules name a policy that a revision has dropped

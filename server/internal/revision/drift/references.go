@@ -36,6 +36,9 @@ func (r *policyRefCache) findBrokenRefs(in Rules) ([]Finding, int) {
 			r.findings = append(r.findings, findDefectiveRules(doc)...)
 			r.findings = append(r.findings, findPlainCredentials(doc)...)
 		}
+		if in.Envoy != nil && in.Policies != nil {
+			r.findings = append(r.findings, findOmittedForce(in.Envoy, in.Policies)...)
+		}
 	}
 	return slices.Clone(r.findings), r.count
 }
