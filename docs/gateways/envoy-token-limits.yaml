@@ -4,4 +4,4 @@ domain: ai
 descriptors:
 - key: api_key
   policy: budget
-  force: true # Envoy reports tokens that are already spent, so charge them even if they do not fit
+  force: true # a billed policy must state it: Envoy reports tokens that are already spent
