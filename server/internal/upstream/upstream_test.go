@@ -92,6 +92,7 @@ func inBubble(t *testing.T, test func(*testing.T, *mock), options ...func(*Optio
 		m.Start(command.NewTable(command.StoreCommands()...), func(int32, []byte) {})
 		defer m.Close()
 		m.want(t, "LIMIT p k", store.Decided, "+a|", 0)
+		synctest.Wait() // the search's attempt at b may still be under way
 		m.sent.Store(0)
 		test(t, m)
 	})
