@@ -100,7 +100,7 @@ func TestAPolicyThatBecomesBilledPreventsNoStart(t *testing.T) {
 			n := s.node
 			n.Stop()
 			n.Config.HTTPAddr = b.Addr()
-			n.Config.EnvoyRules = s.file("ai.yaml", tokenBudget)
+			n.Config.EnvoyRulesPath = s.file("ai.yaml", tokenBudget)
 			n.Config.PoliciesFile = s.file("policies.yaml", unbilled)
 			n.Start()
 			n.Stop()
