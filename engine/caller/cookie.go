@@ -12,8 +12,10 @@ import (
 func Cookies(lines []string) iter.Seq2[string, string] {
 	return func(yield func(name, value string) bool) {
 		for _, line := range lines {
-			for pair := range strings.SplitSeq(line, ";") {
-				name, value, _ := strings.Cut(pair, "=")
+			for line != "" {
+				var pair string
+				pair, line = cutAtByte(line, ';')
+				name, value := cutAtByte(pair, '=')
 				if !yield(trimSpace(name), trimSpace(value)) {
 					return
 				}
@@ -22,9 +24,19 @@ func Cookies(lines []string) iter.Seq2[string, string] {
 	}
 }
 
+// cutAtByte is a faster strings.Cut for a separator of one byte.
+func cutAtByte(s string, separator byte) (before, after string) {
+	if i := strings.IndexByte(s, separator); i >= 0 {
+		return s[:i], s[i+1:]
+	}
+	return s, ""
+}
+
 // trimSpace removes white space in UTF-8 and in Latin-1, as backends in Python do.
 func trimSpace(s string) string {
-	s = strings.TrimPrefix(s, " ") // the usual separator is "; "
+	if s != "" && s[0] == ' ' { // the usual separator is "; "
+		s = s[1:]
+	}
 	if s == "" || (isVisibleASCII(s[0]) && isVisibleASCII(s[len(s)-1])) {
 		return s
 	}

@@ -23,8 +23,8 @@ type Match struct {
 	BadCost   bool        // the cost header is not a number
 	Unsized   bool        // the rule charges by length, and the gateway reports a body without one
 
-	choice       keyChoice
 	legacyKey    legacykey.Key
+	choice       keyChoice
 	byAddress    bool              // the limit's key contains the client's address
 	costUnknown  bool              // the cost header is missing or unusable
 	costCause    check.WiringCause // the reason for costUnknown
@@ -120,7 +120,7 @@ func (q *originalRequest) chooseLimit(m *Match) {
 		s = keyFormat{choice: keyChoice{index: m.choice.index}, asSent: true}
 		m.legacyKey.Key, m.legacyKey.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
-	m.byAddress = slices.Contains(parts, rules.Part{From: "ip"})
+	m.byAddress = slices.ContainsFunc(parts, func(p rules.Part) bool { return p.From == "ip" })
 	if chargesByLength(rule) && q.isUnsized() {
 		m.Unsized = true
 		m.choice = keyChoice{}

@@ -43,21 +43,19 @@ func (v *partValues) add(value string) bool {
 
 // keyChoice selects one of the keys of a request that repeats parts of its key. The zero value selects the first key.
 type keyChoice struct {
-	index    int         // input: the key's number; its digits, in mixed radix, are the indexes of the parts' values
-	others   int         // output: the number of keys besides the first, from the parts that were read so far
-	repeated *rules.Part // output: the last of those parts that has several values
+	index  uint8 // input: the key's number; its digits, in mixed radix, are the indexes of the parts' values
+	others uint8 // output: the number of keys besides the first, from the parts that were read so far
 }
 
-// pick returns the value of p for the selected key. It must be called once for each part, in order. ok is false if the
+// pick returns one of a part's values for the selected key. It must be called once for each part, in order. ok is false if the
 // request has too many keys.
-func (c *keyChoice) pick(p *rules.Part, v *partValues) (value string, ok bool) {
+func (c *keyChoice) pick(v *partValues) (value string, ok bool) {
 	if v.n <= 1 {
 		return v.all[0], true
 	}
-	keys := c.others + 1
-	value = v.all[c.index/keys%v.n]
-	c.others = keys*v.n - 1
-	c.repeated = p
+	keys, values := c.others+1, uint8(v.n)
+	value = v.all[c.index/keys%values]
+	c.others = keys*values - 1
 	return value, c.others < maxKeysPerRule
 }
 
@@ -65,7 +63,7 @@ func (c *keyChoice) pick(p *rules.Part, v *partValues) (value string, ok bool) {
 func (q *originalRequest) pickCookie(p *rules.Part, c *keyChoice) (value string, ok bool) {
 	var v partValues
 	q.EachCookie(p.Name, p.Hashed, v.add)
-	return c.pick(p, &v)
+	return c.pick(&v)
 }
 
 var addressSeed = maphash.MakeSeed()
@@ -103,7 +101,7 @@ func (q *originalRequest) pickAddress(rule *rules.Request, p *rules.Part, c *key
 	if v.n == 0 {
 		return proxy, true
 	}
-	return c.pick(p, &v)
+	return c.pick(&v)
 }
 
 // appendRepeats appends a Match for each further key of the matches in all.
@@ -127,14 +125,16 @@ func (q *originalRequest) appendRepeats(all []Match) []Match {
 			if inShadow != shadow {
 				continue
 			}
-			if first.choice.others > room {
+			if int(first.choice.others) > room {
 				if !shadow {
-					all[i] = Match{Rule: first.Rule, Missing: first.choice.repeated, Ambiguous: true}
+					key := first.Rule.Key
+					part := slices.IndexFunc(key, func(p rules.Part) bool { return mayRepeat(&p) })
+					all[i] = Match{Rule: first.Rule, Missing: &key[part], Ambiguous: true}
 				}
 				continue
 			}
-			room -= first.choice.others
-			for index := 1; index <= first.choice.others; index++ {
+			room -= int(first.choice.others)
+			for index := uint8(1); index <= first.choice.others; index++ {
 				all = append(all, Match{Rule: first.Rule, choice: keyChoice{index: index}})
 				q.fillMatch(all)
 			}

@@ -182,7 +182,7 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part, c *ke
 
 // addressForOverrides returns the address that overrides are matched against. If the rule's key includes an address
 // header such as X-Real-Ip, that header's value in the key with this index is used, and otherwise the client address.
-func (q *originalRequest) addressForOverrides(rule *rules.Request, parts []rules.Part, index int) netip.Prefix {
+func (q *originalRequest) addressForOverrides(rule *rules.Request, parts []rules.Part, index uint8) netip.Prefix {
 	c := keyChoice{index: index}
 	for i := range parts {
 		p := &parts[i]

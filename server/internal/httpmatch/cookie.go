@@ -8,14 +8,13 @@ import (
 )
 
 // EachCookie calls visit with each value that some backend may read for a cookie, in the form that keys use, until
-// visit returns false. Values may be empty, and may repeat. Backends treat cookie names like those of query
-// parameters: see mayAliasParam.
+// visit returns false. Values may be empty, and may repeat.
 //
 // A key that is not hashed has the value as it was sent, because applications and older nodes share its counter. A
 // value with needless escapes is then visited a second time without them, so that it cannot evade that counter.
 func (r *Request) EachCookie(name string, hashed bool, visit func(value string) bool) {
 	for got, sent := range caller.Cookies(r.Header["Cookie"]) {
-		if len(got) < len(name) || (got != name && !mayAliasParam(got, name)) {
+		if got != name && !mayAliasCookie(got, name) {
 			continue
 		}
 		value, quoted := caller.Unquote(sent)
@@ -35,4 +34,15 @@ func (r *Request) EachCookie(name string, hashed bool, visit func(value string) 
 			return
 		}
 	}
+}
+
+// mayAliasCookie reports whether some backends treat the cookie names got and name as the same, as they do with query
+// parameters. The first byte rules out most of a request's cookies cheaply.
+func mayAliasCookie(got, name string) bool {
+	if len(got) < len(name) {
+		return false
+	}
+	first := lowerByte(got[0])
+	isOtherLetter := first-'a' < 26 && first != lowerByte(name[0])
+	return !isOtherLetter && mayAliasParam(got, name)
 }

@@ -6,8 +6,9 @@ import "strings"
 // reads as equal have the same form: Express, PHP and Rack decode %xx, Rack reads "+" as a space, and Python decodes
 // backslash escapes. value must be without its surrounding quotes.
 func AppendCookie(dst []byte, value string) []byte {
+	onlyPercent := hasOnlyPercentEscapes(value)
 	for value != "" {
-		literal := indexEscape(value)
+		literal := indexEscape(value, onlyPercent)
 		dst, value = append(dst, value[:literal]...), value[literal:]
 		if value == "" {
 			break
@@ -25,8 +26,9 @@ func AppendCookie(dst []byte, value string) []byte {
 // "a". So it does not change the value that a backend has set, which a plain key holds. A backslash is an escape only
 // if the value was quoted.
 func AppendPlainCookie(dst []byte, value string, quoted bool) []byte {
+	onlyPercent := hasOnlyPercentEscapes(value)
 	for value != "" {
-		literal := indexEscape(value)
+		literal := indexEscape(value, onlyPercent)
 		dst, value = append(dst, value[:literal]...), value[literal:]
 		if value == "" {
 			break
@@ -43,17 +45,22 @@ func AppendPlainCookie(dst []byte, value string, quoted bool) []byte {
 	return dst
 }
 
-// indexEscape returns the index of the first percent sign, backslash or space, or len(value).
-func indexEscape(value string) int {
-	for i := range len(value) {
-		if isEscape[value[i]] {
-			return i
-		}
-	}
-	return len(value)
+func hasOnlyPercentEscapes(value string) bool {
+	return strings.IndexByte(value, '\\') < 0 && strings.IndexByte(value, ' ') < 0
 }
 
-var isEscape = [256]bool{'%': true, '\\': true, ' ': true}
+// indexEscape returns the index of the first percent sign, backslash or space, or len(value). The search for a percent
+// sign alone is several times as fast.
+func indexEscape(value string, onlyPercent bool) int {
+	if onlyPercent {
+		return int(min(uint(strings.IndexByte(value, '%')), uint(len(value)))) // as unsigned, −1 is the largest index
+	}
+	i := 0
+	for i < len(value) && value[i] != '%' && value[i] != '\\' && value[i] != ' ' {
+		i++
+	}
+	return i
+}
 
 // unescapeCookieByte decodes the first byte or escape of value, and returns the number of bytes that it has read.
 func unescapeCookieByte(value string) (c byte, size int) {

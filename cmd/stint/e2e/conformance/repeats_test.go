@@ -17,6 +17,7 @@ func runRepeatedValues(t *testing.T, on topology) {
 			"{name: session, key: 'cookie:sid', no-key: pass, policy: once}",
 			"{name: address, key: 'header:X-Real-Ip', no-key: pass, policy: once}",
 		},
+		domains: map[string]string{"pairs": "{key: k, policy: once}"}, // addSidecar waits for it
 	}
 	on.deploy(t, f, "open", func(t *testing.T, d *deployment) {
 		d.entry.Must("OVERRIDE", "SET", "once", "203.0.113.0/24", "BLOCK")
