@@ -241,6 +241,7 @@ func (f keyForm) hashRequestKey(key string) (hashed string) {
 
 // hashDescriptor is hashRequestKey for an Envoy form.
 func (f keyForm) hashDescriptor(key string) string {
+	key, period := cutSentPeriod(key)
 	domain, entries, _ := rulekey.ParseDescriptor[keyPart]([]byte(key))
 	if len(entries) != len(f.parts) {
 		return ""
@@ -251,5 +252,5 @@ func (f keyForm) hashDescriptor(key string) string {
 			entries[i] = keyPart{Key: f.parts[i].Key, Value: []byte(digits)}
 		}
 	}
-	return string(rulekey.Descriptor(domain, entries))
+	return string(rulekey.Descriptor(domain, entries)) + period
 }

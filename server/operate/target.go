@@ -91,6 +91,9 @@ func (t *target) resolveRuleKeys(ctx context.Context, s Server) error {
 		t.isFullKey = true
 		return nil
 	}
+	if err := t.addFormOfSentLimit(ctx, s); err != nil {
+		return err
+	}
 	callers := parseHashes(t.caller)
 	isHashed := callers != nil
 	t.isFullKey = t.forms.looksLikeFullKey(t.caller) && !isHashed && !t.forms.isSecretValue(t.caller)

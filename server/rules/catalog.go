@@ -134,7 +134,8 @@ const maxKeys = 1000
 
 // Keys returns the stored keys under which rules count a caller, for the policy or inline limit called name. caller
 // is an address, or the value of a header, cookie, parameter or descriptor. The value of a hashed part may be
-// given as "(sha256)=" and its hash. Keys with more than one variable part are not returned.
+// given as "(sha256)=" and its hash. Keys with more than one variable part are not returned. A whole
+// descriptor, such as "shop,token=t", gives the key of a limit that Envoy sends with it, if that key is hashed.
 func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 	s := c.currentRules()
 	from, isAddress := policy.ParseNetwork(caller)
@@ -197,6 +198,9 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 			}
 		}
 	})
+	if key := s.envoy.hashedKeyOfSentLimit(name, caller); key != nil {
+		add(key)
+	}
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
 	return keys[:min(len(keys), maxKeys)]

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 
@@ -89,6 +90,17 @@ func (e *Envoy) keyOfHash(domain []byte, path []*descriptor, digits string) []by
 		entries[at].Value = []byte(digits)
 	}
 	return rulekey.Descriptor(domain, entries)
+}
+
+// hashedKeyOfSentLimit returns the key, without a period, of a limit that Envoy sends with a descriptor that is written
+// like a plain key. It returns nil if no entry is hashed, or if the domain does not count under name.
+func (e *Envoy) hashedKeyOfSentLimit(name, text []byte) []byte {
+	domain, entries, _ := rulekey.ParseDescriptor[EnvoyEntry](text)
+	hashed := e.HashedEntriesOfSentLimit(domain, entries)
+	if hashed == 0 || !bytes.Equal(rulekey.AppendDomain(nil, domain), name) {
+		return nil
+	}
+	return e.canonicalKey(domain, entries, hashed)
 }
 
 // hasHash reports whether digits are the hash of d's fixed value, as the file spells it or in canonical form.

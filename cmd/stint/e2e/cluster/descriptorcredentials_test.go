@@ -86,3 +86,20 @@ func TestImportWritesTheKeysThatDescriptorsUse(t *testing.T) {
 		})
 	}
 }
+
+// No rule describes the key of such a limit, so the commands must ask whether it is hashed.
+func TestCommandsReachACredentialUnderALimitThatEnvoySends(t *testing.T) {
+	const sent, typed = `{"requestsPerUnit": 5, "unit": "DAY"}`, "@my_shop:my_shop,page=1,password=sk_live"
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := b.singleEnvoyMigration()
+		m.want(0, "password"+sha256Text("sk_live"), "block", typed)
+		m.leavesOf(sent, -1, "page", "1", "password", "sk_live")
+		m.leavesOf(sent, 4, "page", "1", "password", "other")
+		m.want(0, "password"+sha256Text("sk_live"), "unblock", typed)
+		m.want(0, "password"+sha256Text("sk_live")+",1d", "override", typed+",1d", "x2")
+		m.leavesOf(sent, 9, "page", "1", "password", "sk_live")
+		if strings.Contains(m.node.Log(), "sk_live") {
+			t.Errorf("the log has the credential:\n%s", m.node.Log())
+		}
+	})
+}
