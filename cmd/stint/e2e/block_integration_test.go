@@ -26,7 +26,7 @@ func TestBlockReachesGateways(t *testing.T) {
 	}
 	n := &night{t: t, Server: start(t, "--http-addr", "127.0.0.1:0", "--enable-debug-command", "--debug-clock", unixNano(t, "2030-01-02 03:00:00"),
 		"--rules", write("rules:\n- {key: ip, policy: api}\n"),
-		"--envoy-rules", write("domain: shop\ndescriptors:\n- {key: remote_address, rate_limit: {unit: hour, requests_per_unit: 1}}\n- {key: api_key, policy: api}\n"))}
+		"--envoy-rules", write("domain: shop\ndescriptors:\n- {key: remote_address, rate_limit: {unit: hour, requests_per_unit: 1}}\n- {key: customer, policy: api}\n"))}
 	expect(t, n.Dial().Do("POLICY", "SET", "api", "fixed-window", "1", "1h"), "OK")
 	conn, err := grpc.NewClient(strings.TrimPrefix(n.HTTP(), "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -55,7 +55,7 @@ func TestBlockReachesGateways(t *testing.T) {
 	}{
 		{"api:203.0.113.9", "api:203.0.113.9", "api:ip=203.0.113.9", "203.0.113.9", check},
 		{"shop:[2001:DB8::1]:443", "@shop:2001:db8::1", "@shop:shop,remote_address=2001:db8::/64", "2001:db8::1", envoy("remote_address")},
-		{"api:alice", "api:alice", "api:shop,api_key=alice", "alice", envoy("api_key")},
+		{"api:alice", "api:alice", "api:shop,customer=alice", "alice", envoy("customer")},
 	} {
 		n.says(0, c.key+" is denied", "block", c.typed)
 		expect(t, c.passes(c.caller), false)
