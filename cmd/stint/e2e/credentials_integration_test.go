@@ -69,7 +69,7 @@ func TestANewRuleStoresNoCredential(t *testing.T) {
 		"cookie":        {rules: rule("cookie:session"), name: "quota", value: key, hashed: key, passes: passesOverHTTP("", "Cookie", "session="+key)},
 		"query":         {rules: rule("query:api_key"), name: "quota", value: key, hashed: strings.ToLower(key), passes: passesOverHTTP("?api_key=" + key)},
 		"shipped Envoy": {rules: string(shipped), name: "api", value: key, hashed: key, noGrant: true, passes: passesOverEnvoy},
-		"Envoy policy":  {rules: "{domain: api, descriptors: [{key: api_key, policy: quota}]}", name: "api", value: key, hashed: key, passes: passesOverEnvoy},
+		"Envoy policy":  {rules: "{domain: api, descriptors: [{key: api_key, policy: quota, force: false}]}", name: "api", value: key, hashed: key, passes: passesOverEnvoy},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
