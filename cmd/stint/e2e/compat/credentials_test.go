@@ -93,7 +93,7 @@ func TestCredentialsKeepTheirKeys(t *testing.T) {
 	edit := func(comment string) {
 		current.run(t, "apply", "--yes", "--addr", second.addr,
 			write("rules2.yaml", credentialRules+"- {name: "+comment+", match: {path: /other}, policy: q}\n"),
-			write("envoy2.yaml", credentialDescriptors+"- {key: "+comment+", policy: q}\n"))
+			write("envoy2.yaml", credentialDescriptors+"- {key: "+comment+", policy: q, force: false}\n"))
 	}
 	replace := func(n *node) {
 		n.stop()

@@ -121,16 +121,13 @@ func infoNames(n *node) (names []string) {
 	// Which commands and errors have occurred depends on timing.
 	perEvent := regexp.MustCompile(`^(cmdstat|errorstat|latency_percentiles_usec)_.*`)
 	for name, value := range n.info() {
-		if name == "envoy_dropped_cost_recent" { // removed in 0.10, with a step in the changelog
-			continue
-		}
 		name = perEvent.ReplaceAllString(name, "$1")
 		names = append(names, name)
 		for _, part := range matches(`(?:^|,)([\w.]+)=`, value) {
 			names = append(names, name+":"+part)
 		}
 	}
-	return names
+	return without(names, []string{"envoy_dropped_cost_recent", "gateway_errors:envoy_dropped_cost"}) // the changelog of 0.10 has their step
 }
 
 // metricNames returns each metric with its type, and with each of its labels.
