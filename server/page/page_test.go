@@ -32,7 +32,9 @@ type tester struct {
 	log   *bytes.Buffer
 }
 
-func newTester(t *testing.T) *tester {
+func newTester(t *testing.T) *tester { return newTesterWith(t, nil) }
+
+func newTesterWith(t *testing.T, rules command.Rules) *tester {
 	t.Helper()
 	ks, err := engine.New(engine.Options{})
 	if err != nil {
@@ -47,7 +49,7 @@ func newTester(t *testing.T) *tester {
 		},
 	}
 	node.Init()
-	node.Asker.Store = local.New(ks, x.clock, &command.Executor{Table: node.Commands, Failed: node.Failed, Log: slog.New(slog.DiscardHandler)})
+	node.Asker.Store = local.New(ks, x.clock, &command.Executor{Table: node.Commands, Rules: rules, Failed: node.Failed, Log: slog.New(slog.DiscardHandler)})
 	node.Asker.State = ks
 	x.Page = New(node, slog.New(slog.NewTextHandler(x.log, nil)))
 	return x

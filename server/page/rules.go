@@ -25,6 +25,8 @@ type ruleView struct {
 	Match         string          `json:"match"`
 	HasExclusions bool            `json:"has_exclusions,omitempty"`
 	Key           string          `json:"key"`
+	Hashed        []string        `json:"hashed,omitempty"`
+	Plain         []string        `json:"plain,omitempty"`
 	NoKey         string          `json:"no_key,omitempty"`
 	Limits        []ruleLimitView `json:"limits"`
 	Shadow        bool            `json:"shadow,omitempty"`
@@ -69,6 +71,8 @@ func (p *Page) newRuleView(rule rulestats.Rule) ruleView {
 		Match:         rule.Match,
 		HasExclusions: rule.HasExclusions,
 		Key:           rule.Key,
+		Hashed:        rule.Hashed,
+		Plain:         rule.Plain,
 		NoKey:         rule.NoKey,
 		Limits:        make([]ruleLimitView, len(rule.Limits)),
 		Shadow:        rule.Shadow,

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/operate"
 )
 
@@ -13,7 +14,8 @@ type searchView struct {
 	Keys []foundKeyView `json:"keys"`
 }
 
-// foundKeyView is a search result. Private means that the UI must keep the key out of URLs.
+// foundKeyView is a search result. Private means that the UI must keep the key out of URLs, because it only repeats
+// the search text, or may contain a credential.
 type foundKeyView struct {
 	operate.FoundKey
 	Private bool `json:"private,omitempty"`
@@ -34,10 +36,27 @@ func (p *Page) handleSearch(w http.ResponseWriter, r *http.Request, server opera
 		return nil, err
 	}
 	view := &searchView{Found: found, Keys: make([]foundKeyView, len(found.Keys))}
+	plain := p.findNamesWithPlainCredentials()
 	for i, k := range found.Keys {
-		view.Keys[i] = foundKeyView{FoundKey: k, Private: k.Unused && !hasHash(k.Key)}
+		name, _, _ := strings.Cut(operate.Unescape(k.Key), ":")
+		repeatsText := k.Unused && !strings.Contains(k.Key, rulekey.SecretPart("")+"=")
+		view.Keys[i] = foundKeyView{FoundKey: k, Private: repeatsText || plain[name]}
 	}
 	return view, nil
 }
 
-func hasHash(key string) bool { return strings.Contains(key, "(sha256)=") }
+// findNamesWithPlainCredentials returns the policies and counter names under which a rule stores a credential
+// without hashing it.
+func (p *Page) findNamesWithPlainCredentials() map[string]bool {
+	if p.node.DescribeRules == nil {
+		return nil
+	}
+	names := map[string]bool{}
+	for _, rule := range p.node.DescribeRules() {
+		for _, limit := range rule.Limits {
+			name, _, _ := strings.Cut(limit.KeyPrefix, ":")
+			names[name] = names[name] || len(rule.Plain) > 0
+		}
+	}
+	return names
+}

@@ -36,6 +36,13 @@ func (r *Request) describe() rulestats.Rule {
 		Fail:          r.Fail,
 		Shadow:        r.Shadow,
 	}
+	for _, part := range r.Key {
+		if part.Hashed {
+			rule.Hashed = append(rule.Hashed, part.String())
+		} else if part.isImplicitCredential() {
+			rule.Plain = append(rule.Plain, part.String())
+		}
+	}
 	specs := r.policyRefs()
 	slices.Sort(specs)
 	for _, spec := range slices.Compact(specs) {
@@ -96,10 +103,16 @@ func (e *Envoy) appendDescriptions(to []rulestats.Rule, list *descriptorList, ab
 }
 
 func (p limitPath) describe(l *EnvoyLimit, hashed rulekey.EntrySet) rulestats.Rule {
-	var keys []string
-	for _, d := range p.path {
-		if d.countsEachValue() {
-			keys = append(keys, d.key)
+	var keys, hashedKeys, plainKeys []string
+	for i, d := range p.path {
+		if !d.countsEachValue() {
+			continue
+		}
+		keys = append(keys, d.key)
+		if hashed.Has(i) {
+			hashedKeys = append(hashedKeys, truncateLabel(d.key))
+		} else if d.credential && !l.Unlimited {
+			plainKeys = append(plainKeys, truncateLabel(d.key))
 		}
 	}
 	limit := describeLimit(string(l.Policy), p.keyPrefix(l, hashed))
@@ -112,6 +125,8 @@ func (p limitPath) describe(l *EnvoyLimit, hashed rulekey.EntrySet) rulestats.Ru
 		Counters:  l.Origin.counters.Load(),
 		Kind:      revision.EnvoyRules,
 		Key:       cmp.Or(truncateLabel(strings.Join(keys, ", ")), rulekey.All),
+		Hashed:    hashedKeys,
+		Plain:     plainKeys,
 		Limits:    []rulestats.Limit{limit},
 		Shadow:    l.Shadow,
 		QuotaMode: l.Quota,

@@ -13,6 +13,8 @@ type Rule struct {
 
 	HasExclusions bool
 	Key           string          // what the rule counts by, such as "header:X-Api-Key, path"
+	Hashed        []string        // the parts of Key whose values are stored as hashes
+	Plain         []string        // the parts of Key that are credentials, but are stored as they are
 	NoKey         string          // the rule's no-key setting; empty if every request has the key
 	Limits        []Limit         // several if a header selects the policy; empty in the entry that aggregates excess Envoy rules
 	Fail          policy.FailMode // the failure mode set on the rule itself

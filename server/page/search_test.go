@@ -1,0 +1,135 @@
+package page
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+const credential = "sk_live_4eC39HqLyjWD"
+
+var hashedKey = fmt.Sprintf("q:header:X-Api-Key(sha256)=%x", sha256.Sum256([]byte(credential)))
+
+// newCredentialTester has a rule that counts by an API key under the policy q, and rules that count by plain values.
+// If hashes is false, the rules keep the keys that release 0.9 has stored.
+func newCredentialTester(t *testing.T, hashes bool) *tester {
+	catalog := &rules.Catalog{
+		Requests: openRules(t, rules.OpenRequests, `rules:
+- {key: header:X-Api-Key, policy: q}
+- {key: header:X-User, policy: users}
+- {name: mixed, key: [path, cookie:id, secret:X-Sig], limit: fixed-window 1 1d}`),
+		Envoy: openRules(t, rules.OpenEnvoy, `domain: shop
+descriptors: [{key: user, descriptors: [{key: token, rate_limit: {unit: day, requests_per_unit: 1}}]}]`),
+	}
+	x := newTesterWith(t, catalog)
+	catalog.Follow(revision.NewView(x.node.Asker.State))
+	catalog.HashOwnFilesIf(func() bool { return hashes })
+	x.node.DescribeRules = catalog.Describe
+	x.do("POLICY SET q calendar-window 10 month\nPOLICY SET users calendar-window 10 month")
+	return x
+}
+
+func TestNoTextIsTakenFromAURL(t *testing.T) {
+	x := newTester(t)
+	x.do("POLICY SET api 1 1/h\nLIMIT api alice")
+	for _, path := range []string{"/api/keys?part=alice", "/api/key?key=api:alice", "/api/inspect?key=api:alice"} {
+		if w := x.ask(request("GET", path, "")); w.Code != http.StatusMethodNotAllowed || w.Header().Get("Allow") != "POST" {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
+	}
+	if list := get[policyList](x, "/api/policies?match=other"); list.Matched != 1 {
+		t.Errorf("the URL filters the policies: %+v", list)
+	}
+}
+
+func TestOnlyKeysWithoutTheTypedTextAreLinked(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		hashes        bool
+		stored, typed string
+		private       bool
+	}{
+		{"a hashed key", true, hashedKey, credential, false},
+		{"a hashed key without requests", true, "", "q:" + credential, false},
+		{"a stored key", true, "users:header:X-User=alice", "alice", false},
+		{"a plain key without requests", true, "", "users:" + credential, true},
+		{"an unhashed credential", false, "q:header:X-Api-Key=" + credential, credential, true},
+		{"an unhashed credential with its policy", false, "q:header:X-Api-Key=" + credential, "q:" + credential, true},
+	} {
+		x := newCredentialTester(t, c.hashes)
+		if c.stored != "" {
+			x.do("LIMIT " + strings.Replace(c.stored, ":", " ", 1))
+		}
+		found := x.search(c.typed)
+		if len(found) != 1 || found[0].Private != c.private || strings.Contains(found[0].Key, credential) != c.private {
+			t.Errorf("%s: %+v", c.name, found)
+		}
+	}
+}
+
+func TestATypedCredentialIsNeitherLoggedNorReturned(t *testing.T) {
+	x := newCredentialTester(t, true)
+	x.do("LIMIT " + strings.Replace(hashedKey, ":", " ", 1))
+	var responses string
+	send := func(path, body string, status int) {
+		t.Helper()
+		w := x.ask(request("POST", path, body))
+		if w.Code != status {
+			t.Errorf("%s %s: %d %s, want %d", path, body, w.Code, w.Body, status)
+		}
+		responses += w.Body.String()
+	}
+	for _, text := range []string{credential, "q:" + credential, credential + "_mistyped"} {
+		send("/api/keys", fmt.Sprintf(`{"part": %q}`, text), 200)
+	}
+	send("/api/keys", fmt.Sprintf(`{"part": %q}`, strings.Repeat(credential, 30)), 400)
+	send("/api/keys", `{"part": `+credential, 400)
+	send("/api/policies", `{"match": "`+credential+`"}`, 200)
+	send("/api/inspect", `{"key": "q:`+credential+`"}`, 200)
+	if x.log.Len() > 0 {
+		t.Errorf("a read is logged: %s", x.log)
+	}
+
+	change := func(fields string, status int) {
+		t.Helper()
+		send("/api/key", `{"key": "q:`+credential+` \r", `+fields+`}`, status)
+	}
+	change(`"action": "grant", "units": "5", "id": "a"`, 200)
+	change(`"action": "raise", "limit": "+1"`, 200)
+	change(`"action": "raise", "limit": "much"`, 400)
+	change(`"action": "block"`, 200)
+	if k := x.inspect(hashedKey); k.Reason != "blocked" || k.Granted != 5 || len(k.Layers) != 2 {
+		t.Errorf("the changes have missed the hashed key: %+v", k.Key)
+	}
+	if strings.Contains(responses, credential) {
+		t.Errorf("a response has the credential: %s", responses)
+	}
+
+	// No rule says that these are credentials, and the changes fail.
+	for _, key := range []string{credential, "typo:" + credential, "users:" + credential} {
+		send("/api/key", `{"key": "`+key+`", "action": "end"}`, 400)
+	}
+	if log := x.log.String(); strings.Contains(log, credential) || strings.Count(log, hashedKey) != 4 {
+		t.Errorf("the log: %s", log)
+	}
+}
+
+func TestRulesSayWhichKeysAreHashed(t *testing.T) {
+	for hashes, want := range map[bool]string{
+		true:  "[header:X-Api-Key] []|[] []|[cookie:id secret:X-Sig] []|[token] []|",
+		false: "[] [header:X-Api-Key]|[] []|[secret:X-Sig] [cookie:id]|[] [token]|",
+	} {
+		var got string
+		for _, rule := range get[ruleList](newCredentialTester(t, hashes), "/api/rules").Rules {
+			got += fmt.Sprintf("%v %v|", rule.Hashed, rule.Plain)
+		}
+		if got != want {
+			t.Errorf("hashed and plain: %s, want %s", got, want)
+		}
+	}
+}
