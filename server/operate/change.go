@@ -13,12 +13,14 @@ import (
 // valuePlaceholder stands for the typed value in a message, if the value may be a credential.
 const valuePlaceholder = "VALUE"
 
-// ambiguousKeyError returns the error for a text that can mean each of the candidates, which are escaped.
-func ambiguousKeyError(candidates []string) error {
+// AmbiguousKeyError is the error for a text that can mean each of these keys, which are escaped.
+type AmbiguousKeyError []string
+
+func (candidates AmbiguousKeyError) Error() string {
 	if len(candidates) > 5 {
 		candidates = append(candidates[:5:5], "…")
 	}
-	return errors.New("the key is ambiguous, so nothing was changed. Give one of " + strings.Join(candidates, ", "))
+	return "the key is ambiguous, so nothing was changed. Give one of " + strings.Join(candidates, ", ")
 }
 
 // Candidates returns the keys that the text given to Look can mean, if there are several. k describes the first.
@@ -35,7 +37,7 @@ func LookForChange(ctx context.Context, s Server, key string) (*Key, error) {
 	}
 	t := &k.inspector.target
 	if t.candidates != nil {
-		return nil, ambiguousKeyError(t.candidates)
+		return nil, AmbiguousKeyError(t.candidates)
 	}
 	if !t.wasBareValue || k.Known() || len(k.Periods) > 1 {
 		return k, nil
@@ -51,7 +53,7 @@ func LookForChange(ctx context.Context, s Server, key string) (*Key, error) {
 		}
 	}
 	if len(others) > 0 {
-		return nil, fmt.Errorf("no recent request has this value: %w", ambiguousKeyError(append([]string{k.Key}, others...)))
+		return nil, fmt.Errorf("no recent request has this value: %w", AmbiguousKeyError(append([]string{k.Key}, others...)))
 	}
 	return k, nil
 }
@@ -66,7 +68,7 @@ func FindForChange(ctx context.Context, s Server, name string) (*Key, error) {
 	case len(keys) == 0:
 		return nil, fmt.Errorf("there is no key %s, and no policy could count it: use stint why to search for a part of a key", Escape(Unescape(name)))
 	case len(keys) > 1:
-		return nil, ambiguousKeyError(listKeysInUseFirst(ctx, s, name, keys))
+		return nil, AmbiguousKeyError(listKeysInUseFirst(ctx, s, name, keys))
 	}
 	k, err := LookForChange(ctx, s, keys[0])
 	bare := Unescape(trimTyped(name))
@@ -83,7 +85,7 @@ func FindForChange(ctx context.Context, s Server, name string) (*Key, error) {
 	case slices.ContainsFunc(like.Keys, func(found FoundKey) bool { return found.Key == k.Key }): // the key is in use
 		return k, nil
 	case len(like.Keys) > 0:
-		return nil, ambiguousKeyError(append([]string{k.Key}, like.names()...))
+		return nil, AmbiguousKeyError(append([]string{k.Key}, like.names()...))
 	}
 	if prefix, _, ok := strings.Cut(strings.TrimPrefix(bare, "@"), ":"); ok && policy.CheckName([]byte(prefix)) == nil && !isBareAddress(bare) {
 		return nil, fmt.Errorf("no policy, inline limit or Envoy domain is named %s; nothing was changed. Give the name of a policy, as in %s:%s", prefix, k.Policy, valuePlaceholder)

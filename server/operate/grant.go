@@ -108,7 +108,7 @@ func (k *keyInspector) chooseGrantCounter(ctx context.Context, s Server) (string
 	for i, key := range candidates {
 		candidates[i] = k.spellCounter(key)
 	}
-	return "", ambiguousKeyError(candidates)
+	return "", AmbiguousKeyError(candidates)
 }
 
 // checkGrantable returns an error if a grant to the target is impossible.

@@ -69,6 +69,8 @@ type keyView struct {
 	*operate.Key
 	ReadOnly bool   `json:"read_only,omitempty"`
 	Said     string `json:"said,omitempty"` // the result message of a grant
+
+	Choices []foundKeyView `json:"choices,omitempty"` // the keys that the requested text can mean, if there are several
 }
 
 // handleInspect returns the key that the request body names.
@@ -84,7 +86,11 @@ func (p *Page) handleInspect(w http.ResponseWriter, r *http.Request, server oper
 	p.setKeyShard(k)
 	addDBFlagToActions(k, server.DB)
 	p.addKeyDiagnostics(r.Context(), k, server, who)
-	return p.newKeyView(k, who), nil
+	view := p.newKeyView(k, who)
+	for _, key := range k.Candidates() {
+		view.Choices = append(view.Choices, foundKeyView{FoundKey: operate.FoundKey{Key: key}, Private: !hasHash(key)})
+	}
+	return view, nil
 }
 
 // addKeyDiagnostics adds hints about unknown tiers, recent revisions and usage in other databases. It skips any

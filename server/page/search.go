@@ -1,6 +1,8 @@
 package page
 
 import (
+	"context"
+	"errors"
 	"net/http"
 	"strings"
 
@@ -12,6 +14,9 @@ import (
 type searchView struct {
 	*operate.Found
 	Keys []foundKeyView `json:"keys"`
+
+	// Meanings lists what the text can mean, if the CLI would reject it as ambiguous. Only the first page has it.
+	Meanings []string `json:"meanings,omitempty"`
 }
 
 // foundKeyView is a search result. Private means that the UI must keep the key out of URLs, because it only repeats
@@ -28,22 +33,33 @@ func (p *Page) handleSearch(w http.ResponseWriter, r *http.Request, server opera
 	if err != nil {
 		return nil, err
 	}
-	var found *operate.Found
-	if !p.work.runExclusive(r, func() { found, err = operate.Search(r.Context(), server, search.Part, search.From) }) {
+	var view *searchView
+	if !p.work.runExclusive(r, func() { view, err = p.searchKeys(r.Context(), server, search.Part, search.From) }) {
 		return nil, r.Context().Err()
 	}
+	return view, err
+}
+
+func (p *Page) searchKeys(ctx context.Context, server operate.Node, text, from string) (*searchView, error) {
+	found, err := operate.Search(ctx, server, text, from)
 	if err != nil {
 		return nil, err
 	}
 	view := &searchView{Found: found, Keys: make([]foundKeyView, len(found.Keys))}
+	if from == "" && strings.Contains(text, ":") && found.Missing == nil && found.MissingNodes == nil { // the lookup would wait for a missing node
+		_, err := operate.LookForChange(ctx, server, text) // other errors do not matter, because the text may be a part of keys
+		view.Meanings, _ = errors.AsType[operate.AmbiguousKeyError](err)
+	}
 	plain := p.findNamesWithPlainCredentials()
 	for i, k := range found.Keys {
 		name, _, _ := strings.Cut(operate.Unescape(k.Key), ":")
-		repeatsText := k.Unused && !strings.Contains(k.Key, rulekey.SecretPart("")+"=")
+		repeatsText := k.Unused && !hasHash(k.Key)
 		view.Keys[i] = foundKeyView{FoundKey: k, Private: repeatsText || plain[name]}
 	}
 	return view, nil
 }
+
+func hasHash(key string) bool { return strings.Contains(key, rulekey.SecretPart("")+"=") }
 
 // findNamesWithPlainCredentials returns the policies and counter names under which a rule stores a credential
 // without hashing it.

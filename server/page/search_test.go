@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -116,6 +117,31 @@ func TestATypedCredentialIsNeitherLoggedNorReturned(t *testing.T) {
 	}
 	if log := x.log.String(); strings.Contains(log, credential) || strings.Count(log, hashedKey) != 4 {
 		t.Errorf("the log: %s", log)
+	}
+}
+
+func TestAnAmbiguousCallerIsOfferedAsAChoice(t *testing.T) {
+	x := newCredentialTester(t, true)
+	hashed := fmt.Sprintf("q:header:X-Api-Key(sha256)=%x", sha256.Sum256([]byte("acme")))
+	x.do("LIMIT q acme\nLIMIT " + strings.Replace(hashed, ":", " ", 1))
+	choices := x.inspect("q:acme").Choices
+	if len(choices) != 2 || choices[0].Key != "q:(plain)=acme" || !choices[0].Private || choices[1].Key != hashed || choices[1].Private {
+		t.Fatalf("the choices are %+v", choices)
+	}
+	if code := x.click("q:acme", "block"); code != http.StatusBadRequest {
+		t.Errorf("blocking an ambiguous caller: %d", code)
+	}
+	x.click(choices[0].Key, "block")
+	for i, want := range []string{"blocked", "ok"} {
+		if k := x.inspect(choices[i].Key); k.Reason != want || k.Choices != nil {
+			t.Errorf("%s is %s, with the choices %v", choices[i].Key, k.Reason, k.Choices)
+		}
+	}
+
+	// A value without requests may be an API key, or a key that the application sends.
+	meanings := post[searchView](x, "/api/keys", "part", "q:"+credential).Meanings
+	if !slices.Equal(meanings, []string{hashedKey, "q:(plain)=VALUE"}) {
+		t.Errorf("a new value can mean %q", meanings)
 	}
 }
 
