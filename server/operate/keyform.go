@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"crypto/sha256"
 	"net/netip"
 	"slices"
 	"strings"
@@ -26,6 +27,12 @@ func (p keyPart) isCanonicalAddress(value string) bool {
 
 // isWildcard reports whether this part of a keyForm takes its value from the request.
 func (p keyPart) isWildcard() bool { return slices.Contains(p.Value, '*') }
+
+// isPartialHash reports whether the value is only the start of a hash, as in a metric's label. No key has such a part.
+func (p keyPart) isPartialHash() bool {
+	_, isHashed := rulekey.CutSecret(string(p.Key))
+	return isHashed && len(p.Value) < 2*sha256.Size && strings.Trim(string(p.Value), "0123456789abcdef") == ""
+}
 
 // keyForm is the pattern of a rule's counter keys. It is one element of a RULES FORMS reply.
 type keyForm struct {
@@ -70,7 +77,7 @@ func (f keyForm) match(key string) (parts []keyPart) {
 		same := func(want, got keyPart) bool {
 			return string(want.Key) == string(got.Key) && (want.isWildcard() || string(want.Value) == string(got.Value))
 		}
-		if string(domain) != f.domain || !slices.EqualFunc(f.parts, parts, same) {
+		if string(domain) != f.domain || !slices.EqualFunc(f.parts, parts, same) || slices.ContainsFunc(parts, keyPart.isPartialHash) {
 			return nil
 		}
 		return parts

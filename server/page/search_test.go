@@ -145,6 +145,22 @@ func TestAnAmbiguousCallerIsOfferedAsAChoice(t *testing.T) {
 	}
 }
 
+// The page of rules searches for such a prefix.
+func TestThePrefixOfAHashIsNoKey(t *testing.T) {
+	x := newCredentialTester(t, true)
+	const prefix = "@shop:shop,user=7,token(sha256)="
+	hash := fmt.Sprintf("%x", sha256.Sum256([]byte(credential)))
+	x.do("THROTTLE " + prefix + hash + " 1 1/h")
+	for _, text := range []string{prefix, prefix + hash[:8]} {
+		if found := x.search(text); len(found) != 1 || found[0].Key != prefix+hash {
+			t.Errorf("%s finds %+v", text, found)
+		}
+		if code := x.click(text, "block"); code != http.StatusBadRequest {
+			t.Errorf("blocking %s: %d", text, code)
+		}
+	}
+}
+
 func TestRulesSayWhichKeysAreHashed(t *testing.T) {
 	for hashes, want := range map[bool]string{
 		true:  "[header:X-Api-Key] []|[] []|[cookie:id secret:X-Sig] []|[token] []|",
