@@ -59,16 +59,9 @@ def check_limits(budget):
     check_causes(budget.log, [])
 
 
-def check_problem(budget):
-    for served in range(1, 6):
-        budget.complete(200, min(served, 3) * TOKENS)
-    eventually("stint status names force", lambda: "force: true" in budget.run("status").stdout)
-    eventually("the log names the cause", lambda: "cause=envoy_dropped_cost" in budget.log.read_text())
-
-
 def test(stack, folder, report):
     api = start_api(stack)
     api.response_headers["X-Tokens-Used"] = TOKENS
     limits = (FILES / "envoy-token-limits.yaml").read_text()
     report("Envoy enforces and records a token budget", check_limits, Budget(stack, folder / "forced", api, limits))
-    report("a token budget without force is a problem", check_problem, Budget(stack, folder / "unforced", api, replace(limits, "force: true", "")))
+    report("a token budget runs out without force too", check_limits, Budget(stack, folder / "unforced", api, replace(limits, "force: true", "")))

@@ -1,5 +1,6 @@
 """nginx, with the file of the gateway guide, in front of a cluster in the failure mode "error"."""
 
+import hashlib
 import itertools
 import subprocess
 import time
@@ -62,7 +63,8 @@ def serve_checks(cluster: Cluster) -> None:
 
 
 def read_usage(node: Node, key: str) -> int:
-    _allowed, limit, remaining, *_ = node.call("LIMIT", "@key", f"header:X-Api-Key={key}", "1", "PEEK")
+    digest = hashlib.sha256(key.encode()).hexdigest()
+    _allowed, limit, remaining, *_ = node.call("LIMIT", "@key", f"header:X-Api-Key(sha256)={digest}", "1", "PEEK")
     return int(limit) - int(remaining)
 
 
