@@ -2,7 +2,7 @@
 # A request is allowed only if every rule that matches it allows it.
 rules:
 - name: key
-  key: secret:X-Api-Key
+  key: header:X-Api-Key # stint stores only the hash of a credential
   no-key: pass
   limit: token-bucket 20 100/m
 - name: address # also limits callers that invent API keys

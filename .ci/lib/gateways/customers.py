@@ -28,7 +28,7 @@ def check_customers(caller: Caller, api_keys: list[str], http_port: int) -> None
 
 def test(stack: contextlib.ExitStack, folder: pathlib.Path, report: Report) -> None:
     rules = folder / "limits.yaml"
-    rules.write_text(replace((FILES / "limits.yaml").read_text(), "key: secret:X-Api-Key", documented(r"`(key: header:X-Customer)`")))
+    rules.write_text(replace((FILES / "limits.yaml").read_text(), "key: header:X-Api-Key", documented(r"`(key: header:X-Customer)`")))
     _, ports = start_stint(stack, folder, rules, FILES / "envoy-limits.yaml", "--enable-debug-command", "--debug-clock", CLOCK)
     ports["8000"] = start_api(stack).server_port
     mapping = documented(r"```nginx\n(map_hash_bucket_size.*?)```")
