@@ -67,6 +67,9 @@ func runPolicyListSince(c *Ctx) {
 			}
 		}
 	}
+	if policies && state.StartedEmpty() {
+		fields = append(fields, "started_empty", "1")
+	}
 	pairs := len(fields) / 2
 	if policies {
 		pairs++

@@ -169,18 +169,11 @@ func (s *Server) initRevisions() {
 	}
 }
 
-// hashesOwnFiles reports whether rules that no revision manages hash all their credentials. They do not while nodes of
-// 0.9 may count under the plain keys. Nor do they in a sidecar, which stores nothing, and so cannot tell whether its
-// file is new.
-func (s *Server) hashesOwnFiles() bool {
-	if s.cfg.isSidecar() {
-		return false
-	}
-	if s.peers == nil {
-		return true
-	}
-	level := s.peers.Level()
-	return level == 0 || level >= policy.DefaultsLevel
+// hashesOwnFiles reports whether rules that no revision manages hash the credentials without a record. They do not if
+// an earlier release may have counted under the plain keys. A node without any configuration state is about to mark
+// it, whereas a sidecar has one only if its upstream has a revision.
+func (s *Server) hashesOwnFiles(state *revision.State) bool {
+	return state.StartedEmpty() || (state.Empty() && !s.cfg.isSidecar())
 }
 
 // loadedFile returns the last valid content of this node's file of kind k, or nil.

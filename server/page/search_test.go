@@ -29,7 +29,7 @@ descriptors: [{key: user, descriptors: [{key: token, rate_limit: {unit: day, req
 	}
 	x := newTesterWith(t, catalog)
 	catalog.Follow(revision.NewView(x.node.Asker.State))
-	catalog.HashOwnFilesIf(func() bool { return hashes })
+	catalog.HashOwnFilesIf(func(*revision.State) bool { return hashes })
 	x.node.DescribeRules = catalog.Describe
 	x.do("POLICY SET q calendar-window 10 month\nPOLICY SET users calendar-window 10 month")
 	return x

@@ -46,6 +46,25 @@ func (p *Parsed) Credentials() (all []string) {
 	return slices.Compact(all)
 }
 
+// SecretParts returns the parts of HTTP rules that the document marks as secret, named like credentials. p may be nil.
+func (p *Parsed) SecretParts() map[string]bool {
+	all := map[string]bool{}
+	if p == nil {
+		return all
+	}
+	for i := range p.Requests {
+		r := &p.Requests[i]
+		for _, name := range r.counterNames() {
+			for _, part := range r.Key {
+				if part.Secret {
+					all[part.credentialUnder(name)] = true
+				}
+			}
+		}
+	}
+	return all
+}
+
 // PlainCredentials returns those of p.Credentials that are not hashed. p may be nil.
 func (p *Parsed) PlainCredentials() []string {
 	if p == nil || p.keying.only == nil {

@@ -59,13 +59,14 @@ const ForceAdvice = `write "force: true" if Envoy reports costs after the respon
 // even if it is denied. s may be nil.
 //
 // The revision records the answer, so that a budget keeps limiting when its policy becomes billed. Rules that no
-// revision manages, such as a sidecar's own file, have no such record and may predate the default.
+// revision manages, such as a sidecar's own file, have no such record. They may predate the default, unless the state
+// does not.
 func ForcesByDefault(s *revision.State, set *policy.Set, name []byte) bool {
 	if s != nil && s.Manages(revision.EnvoyRules) {
 		return s.Current.ForcesByDefault(name)
 	}
 	p := set.Get(name)
-	return p != nil && !p.IsBilled()
+	return p != nil && (!p.IsBilled() || (s != nil && s.StartedEmpty()))
 }
 
 // ForcesByDefault is like the function of that name, for the rules in use.

@@ -13,7 +13,8 @@ type activeRules[T any] struct {
 	parsed   *Parsed // document, with the credentials hashed as the revision says; nil: no rules
 	counters countersByLabels
 
-	usesOwnFile bool // document is the local file, because no revision manages its kind
+	hashesUnrecorded bool // document is the local file, and hashes the credentials that the revision has no record of
+
 	document    *Parsed
 	credentials string // the packed revision.Credentials from which parsed was made
 	state       *revision.State
@@ -26,9 +27,9 @@ type activeRules[T any] struct {
 // it before the first use.
 func (c *Catalog) Follow(v *revision.View) { c.Requests.view, c.Envoy.view = v, v }
 
-// HashOwnFilesIf registers a callback that reports whether a file that no revision manages hashes all its
-// credentials. If not, it hashes those that the revision does. Call it after Follow, before the first use.
-func (c *Catalog) HashOwnFilesIf(hashes func() bool) {
+// HashOwnFilesIf registers a callback that reports whether, in a state, a file that no revision manages hashes the
+// credentials that have no record. Call it after Follow, before the first use.
+func (c *Catalog) HashOwnFilesIf(hashes func(*revision.State) bool) {
 	c.Requests.hashesOwnFile = hashes
 	c.Envoy.hashesOwnFile = hashes
 }
@@ -134,12 +135,8 @@ func (l *Live[T]) rulesInUse() *activeRules[T] {
 
 // isCurrent reports whether the inputs from which u was selected are unchanged.
 func (l *Live[T]) isCurrent(u *activeRules[T]) bool {
-	sameDocument := u.local == l.last.Load() && (l.view == nil || u.state == l.view.State())
-	return sameDocument && (!u.usesOwnFile || u.hashesAll() == l.hashesOwnFile())
+	return u.local == l.last.Load() && (l.view == nil || u.state == l.view.State())
 }
-
-// hashesAll reports whether u has the document as it was parsed, with all its credentials hashed.
-func (u *activeRules[T]) hashesAll() bool { return u.parsed == u.document }
 
 // selectActiveRules returns u updated with the revision's rules if the revision manages this kind, or else with the
 // local file's rules.
@@ -182,13 +179,13 @@ func (l *Live[T]) selectActiveRules(u activeRules[T]) activeRules[T] {
 
 // applyCredentials sets next.parsed from next.document.
 func (l *Live[T]) applyCredentials(next, old *activeRules[T]) {
-	next.usesOwnFile = next.document != nil && (next.state == nil || !next.state.Manages(l.kind))
-	if next.document == nil || (next.usesOwnFile && l.hashesOwnFile()) {
+	if next.document == nil || next.state == nil {
 		next.parsed = next.document
 		return
 	}
 	next.credentials = next.state.PackedCredentials(l.kind)
-	if !old.hashesAll() && next.document == old.document && next.credentials == old.credentials {
+	next.hashesUnrecorded = !next.state.Manages(l.kind) && l.hashesOwnFile(next.state)
+	if next.document == old.document && next.credentials == old.credentials && next.hashesUnrecorded == old.hashesUnrecorded {
 		return
 	}
 	known, err := revision.UnpackCredentials(next.credentials)
@@ -196,6 +193,9 @@ func (l *Live[T]) applyCredentials(next, old *activeRules[T]) {
 		next.document, next.credentials = old.document, old.credentials
 		l.reportUnreadable(next, err)
 		return
+	}
+	if next.hashesUnrecorded {
+		known = known.WithHashed(next.document.Credentials())
 	}
 	next.parsed = next.document.WithHashed(known.Hashed)
 }

@@ -24,7 +24,7 @@ type Live[T any] struct {
 	// unknownReason returns the reason why l.view may be incomplete, or "". A nil function means that l.view is
 	// always complete.
 	unknownReason func() string
-	hashesOwnFile func() bool // see Catalog.HashOwnFilesIf
+	hashesOwnFile func(*revision.State) bool // see Catalog.HashOwnFilesIf
 
 	last atomic.Pointer[Parsed] // the last successful load of the local file, or nil
 
@@ -67,7 +67,7 @@ func EnvoyFiles(path string) []string {
 }
 
 func newLive[T any](kind revision.Kind, path string, log *slog.Logger, extractRules func(*Parsed) T) (*Live[T], error) {
-	l := &Live[T]{kind: kind, path: path, log: log, extractRules: extractRules, hashesOwnFile: func() bool { return true }}
+	l := &Live[T]{kind: kind, path: path, log: log, extractRules: extractRules, hashesOwnFile: func(*revision.State) bool { return true }}
 	if path == "" {
 		return l, nil
 	}

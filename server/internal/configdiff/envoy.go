@@ -36,8 +36,8 @@ func (l *changeList) compareEnvoy(before, after *rules.Envoy) {
 			return
 		}
 		old, now := findEnvoyMatch(before, class.InOld, domain, entries), findEnvoyMatch(after, class.InNew, domain, entries)
-		onlySent := class.IsLeaf && !old.isLimited() && !now.isLimited()
-		if onlySent && rekeysSentLimits(before, after, []byte(domain), entries) {
+		wasOnlySent := class.IsLeaf && !old.isLimited()
+		if wasOnlySent && rekeysSentLimits(before, after, []byte(domain), entries) {
 			e.requireConfirmation("limits that Envoy sends start from zero under another key, and overrides and blocks of the old keys no longer apply")
 		} else if old.canonicalText() == now.canonicalText() && bytes.Equal(old.key, now.key) {
 			return

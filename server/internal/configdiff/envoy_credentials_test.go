@@ -21,10 +21,11 @@ func TestHashingADescriptorNeedsConfirmation(t *testing.T) {
 		{"{key: tenant, value: sk_live, policy: api}", "{key: tenant, value: sk_live, policy: api, secret: true}", "changed!"},
 		{"{key: api_key, descriptors: [{key: path, policy: api}]}", "{key: api_key, secret: true, descriptors: [{key: path, policy: api}]}", "changed!"},
 		{"{key: api_key}", "{key: api_key, secret: true}", "changed!"}, // for limits that Envoy sends
+		{"{key: user}", "{key: user}, {key: api_key, policy: api, secret: true}", "added!"},
 		{"{key: api_key, value: sk_live, policy: api@a}", "{key: api_key, value: sk_live, policy: api@b}", "changed"},
 	} {
 		got := compare(plain(c.before), plain(c.after))
-		if summary(got) != c.want || resets(got) != (c.want == "changed!") || strings.Contains(fmt.Sprint(got), "sk_live") {
+		if summary(got) != c.want || resets(got) != strings.HasSuffix(c.want, "!") || strings.Contains(fmt.Sprint(got), "sk_live") {
 			t.Errorf("%s → %s: want %s and no credential, got %+v", c.before, c.after, c.want, got)
 		}
 	}

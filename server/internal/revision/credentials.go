@@ -27,6 +27,13 @@ const maxUnusedCredentials = 10_000
 // name.
 func IsUnnamedCredential(credential string) bool { return strings.HasSuffix(credential, ",*") }
 
+// Has reports whether c records a credential.
+func (c Credentials) Has(credential string) bool {
+	_, isHashed := slices.BinarySearch(c.Hashed, credential)
+	_, isPlain := slices.BinarySearch(c.Plain, credential)
+	return isHashed || isPlain
+}
+
 // WithPlain returns c with those of the credentials that it lacks recorded as plain.
 func (c Credentials) WithPlain(credentials []string) Credentials {
 	return Credentials{Hashed: c.Hashed, Plain: addMissing(c.Plain, credentials, c.Hashed)}
@@ -54,8 +61,7 @@ func addMissing(list, more, except []string) []string {
 
 // Level returns the format level that a node needs to count as c says, or 0 if any node does.
 func (c Credentials) Level() int {
-	isNamed := func(credential string) bool { return !IsUnnamedCredential(credential) }
-	if slices.ContainsFunc(c.Hashed, isNamed) {
+	if len(c.Hashed) > 0 {
 		return policy.DefaultsLevel
 	}
 	return 0
@@ -98,4 +104,17 @@ func storeCredentials(set *policy.Set, k Kind, c Credentials) {
 	}
 	set.Attach(CredentialsName(k), c.Packed())
 	set.Attach(policy.LevelPrefix+CredentialsName(k), level)
+}
+
+// StartedEmpty reports whether the state was empty when a release that hashes credentials first served it. No earlier
+// release has then counted under plain keys, so files that no revision manages can hash credentials without a record.
+func (s *State) StartedEmpty() bool { return s.attachments.Get(startedEmptyName) != "" }
+
+// SetStartedEmpty stores the result of State.StartedEmpty in set.
+func SetStartedEmpty(set *policy.Set, started bool) {
+	data := ""
+	if started {
+		data = "1"
+	}
+	set.Attach(startedEmptyName, data)
 }

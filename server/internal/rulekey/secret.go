@@ -45,6 +45,29 @@ func SecretPart(part string) string { return part + hashMarker }
 // CutSecret is the inverse of SecretPart. isHashed is false for any other text, which is returned unchanged.
 func CutSecret(text string) (part string, isHashed bool) { return strings.CutSuffix(text, hashMarker) }
 
+// HasPlainCredential reports whether a key, without its policy, has a part unhashed. part is like "header:X-Api-Key",
+// or is a result of EntryPart. AnyEntry stands for every entry that names a credential.
+func HasPlainCredential(key []byte, part string) bool {
+	domain, name, isEntry := strings.Cut(part, ",")
+	if !isEntry {
+		_, rest, _ := bytes.Cut(key, []byte(part))
+		hasLength := len(rest) > 1 && rest[0] == '(' && rest[1]-'0' <= 9
+		return hasLength || bytes.HasPrefix(rest, []byte("="))
+	}
+	entries, inDomain := strings.CutPrefix(string(key), domain+",")
+	if !inDomain {
+		return false
+	}
+	for entry := range strings.SplitSeq(entries, ",") {
+		got, _, _ := strings.Cut(entry, "=")
+		_, isHashed := CutSecret(got)
+		if got == name || (name == AnyEntry && !isHashed && NamesCredential(got)) {
+			return true
+		}
+	}
+	return false
+}
+
 // Hash returns the text that follows a hashed part in keys: "(sha256)=" and 64 digits. part is like "header:X-Api-Key"
 // or "query:token", or is the key of a descriptor entry. value is as a caller sends it. Operators' commands send the
 // result in place of the value.

@@ -66,6 +66,9 @@ func (s *Store) installPolicies(p *pollResult) error {
 	defer tx.End()
 	err := tx.EditPolicies(func(set *policy.Set) error {
 		set.MarkMirror()
+		if p.token != "" { // a plain POLICY LIST does not tell
+			revision.SetStartedEmpty(set, p.startedEmpty)
+		}
 		if p.revision != nil {
 			revision.Mirror(set, *p.revision, p.packed, p.credentials)
 		}

@@ -66,6 +66,19 @@ func TestNewRulesHashCredentialsOnEveryNode(t *testing.T) {
 	})
 }
 
+func TestASidecarsOwnFilesHashCredentialsOnANewCluster(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		nodes := b.AddGroup("a", 3)
+		d := &deployment{Cluster: b.Cluster, shards: []harness.Group{nodes}}
+		d.start()
+		if _, err := nodes[0].Do("POLICY", "SET", "token", "1", "1/d"); err != nil {
+			t.Fatal(err)
+		}
+		f := b.newFronts("token")
+		wantKeys(t, nodes[0], f.gatewaysOf(f.sidecar(nodes[1])), "sk_1", false)
+	})
+}
+
 func TestRulesWithPlainKeysKeepThemUntilMarkedSecret(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		n := b.Add("n")

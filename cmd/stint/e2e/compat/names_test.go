@@ -147,10 +147,10 @@ func metricNames(n *node) []string {
 var jsonArguments = map[string][]string{
 	"status":   {"", "--for 10ms"},
 	"why":      {"three:acme", "login:eve", "ann"},
-	"block":    {"three:scraper --for 1h --note abuse"},
+	"block":    {"three:192.0.2.77 --for 1h --note abuse"},
 	"shards":   {"list"},
 	"check":    {"--rules testdata/rules.yaml --envoy-rules testdata/envoy.yaml"},
-	"unblock":  {"three:scraper"},
+	"unblock":  {"three:192.0.2.77"},
 	"override": {"", "three:ann 9 9/h --for 1h --note trial", "three:ann --end"},
 	"grant":    {"credits:ann 5 --id order-1"},
 	"usage":    {"pro"},

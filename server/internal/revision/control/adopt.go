@@ -23,6 +23,7 @@ import (
 // therefore decided under the files of the previous run.
 func (c *Controller) Begin(tx *engine.Tx) error {
 	defer c.Wake()
+	markEmptyState(tx)
 	m := c.members()
 	if len(m.voters) != 1 || m.voters[0] != m.self {
 		return nil
@@ -225,8 +226,7 @@ func (c *Controller) commitFiles(e *edit, pending map[revision.Kind]string, pars
 		if d.Documents[k] == nil {
 			continue
 		}
-		isNew := e.Current.Documents[k].ID != "" || !hasPlainKeys(e.tx, parsed[k])
-		parsed[k] = c.recordCredentials(&d, e.State, k, parsed[k], c.canHash(e.tx.Level()) && isNew)
+		parsed[k] = c.recordCredentials(e.tx, &d, e.State, k, parsed[k], c.canHash(e.tx.Level()))
 	}
 	if err := checkFormatLevel(e.tx.Level(), &d); err != nil {
 		return nil, err

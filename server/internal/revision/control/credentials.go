@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -21,13 +22,38 @@ func (c *Controller) canHash(level int) bool {
 	return max(level, c.o.Cluster.Level()) >= policy.DefaultsLevel
 }
 
+// markEmptyState records that a state without any configuration or key has started empty: see
+// revision.State.StartedEmpty.
+func markEmptyState(tx *engine.Tx) {
+	if set := tx.PolicySet(); set.Attachments() != nil || len(set.List()) > 0 || hasKeys(tx) {
+		return
+	}
+	_ = tx.EditPolicies(func(set *policy.Set) error { // without the mark, only unmanaged files keep plain keys
+		revision.SetStartedEmpty(set, true)
+		return nil
+	})
+}
+
+// hasKeys stops at the first keys, whereas tx.Count would delay a new leader by reading all.
+func hasKeys(tx *engine.Tx) (found bool) {
+	for cursor := uint64(0); ; {
+		cursor = tx.Scan(cursor, 100, func([]byte, string) { found = true })
+		if found || cursor == 0 {
+			return found
+		}
+	}
+}
+
 // recordCredentials adds to d the Credentials that result from replacing the rules of kind k by next, which may be
-// nil. It returns next as the nodes will enforce it. Credentials without a record are hashed if hashNew is set.
-func (c *Controller) recordCredentials(d *revision.Draft, s *revision.State, k revision.Kind, next *rules.Parsed, hashNew bool) *rules.Parsed {
-	known := storedCredentials(s, k)
-	known = known.WithPlain(c.o.Rules.InUse(k).PlainCredentials())
+// nil. It returns next as the nodes will enforce it. Credentials without a record are hashed if hashNew is set, unless
+// tx has plain keys of them.
+func (c *Controller) recordCredentials(tx *engine.Tx, d *revision.Draft, s *revision.State, k revision.Kind, next *rules.Parsed, hashNew bool) *rules.Parsed {
+	inUse := c.o.Rules.InUse(k)
+	known := storedCredentials(s, k).WithPlain(inUse.PlainCredentials())
 	if hashNew {
-		known = known.WithHashed(next.Credentials())
+		secret := inUse.SecretParts() // any plain keys of these are left from before that mark
+		unknown := slices.DeleteFunc(next.Credentials(), func(credential string) bool { return known.Has(credential) || secret[credential] })
+		known = known.WithPlain(findCredentialsWithPlainKeys(tx, unknown)).WithHashed(next.Credentials())
 	} else {
 		known = known.WithPlain(next.Credentials())
 	}
@@ -36,6 +62,13 @@ func (c *Controller) recordCredentials(d *revision.Draft, s *revision.State, k r
 	}
 	d.Credentials[k] = known
 	return next.WithHashed(known.Hashed)
+}
+
+// planCredentials is recordCredentials outside of the leader's transaction.
+func (c *Controller) planCredentials(d *revision.Draft, s *revision.State, k revision.Kind, next *rules.Parsed, hashNew bool) *rules.Parsed {
+	tx := c.o.Keyspace.Begin(0)
+	defer tx.End()
+	return c.recordCredentials(tx, d, s, k, next, hashNew)
 }
 
 // storedCredentials returns the Credentials of the rules of kind k. A corrupt record counts as empty, so that it does
@@ -57,34 +90,30 @@ func (p *plan) warnOfPlainCredentials(old, next *rules.Parsed) {
 	}
 }
 
-// maxInspectedKeys bounds the search of hasPlainKeys, which blocks the leader's decisions.
+// maxInspectedKeys bounds the search of findCredentialsWithPlainKeys, which can block the leader's decisions.
 const maxInspectedKeys = 200_000
 
-// hasPlainKeys reports whether an override or a counter has a credential of next unhashed. Rules that no revision has
-// stored are then not new: an earlier release has enforced them from files.
-func hasPlainKeys(tx *engine.Tx, next *rules.Parsed) (found bool) {
-	var parts [][]byte
-	for _, credential := range slices.DeleteFunc(next.Credentials(), revision.IsUnnamedCredential) {
-		_, part, _ := strings.Cut(credential, ":")
-		parts = append(parts, []byte(part[max(0, strings.IndexByte(part, ',')):])) // an Envoy entry need not follow its domain
+// findCredentialsWithPlainKeys returns those of the credentials that an override or a counter has unhashed. They are
+// not new, although no revision has stored them: a sidecar or a node has counted them under the rules of its own file.
+func findCredentialsWithPlainKeys(tx *engine.Tx, credentials []string) (found []string) {
+	if len(credentials) == 0 {
+		return nil
 	}
-	slices.SortFunc(parts, bytes.Compare)
-	parts = slices.CompactFunc(parts, bytes.Equal)
-	if len(parts) == 0 {
-		return false
+	partsByName := map[string][]string{}
+	for _, credential := range credentials {
+		name, part, _ := strings.Cut(credential, ":")
+		partsByName[name] = append(partsByName[name], part)
 	}
 	inspect := func(key []byte) {
-		found = found || slices.ContainsFunc(parts, func(part []byte) bool { return hasPlainValue(key, part) })
+		name, rest, _ := bytes.Cut(key, []byte(":"))
+		for i, part := range partsByName[string(name)] {
+			if part != "" && rulekey.HasPlainCredential(rest, part) {
+				found = append(found, string(name)+":"+part)
+				partsByName[string(name)][i] = ""
+			}
+		}
 	}
-	count := maxInspectedKeys / len(parts)
-	tx.ScanOverrides(0, count, inspect)
-	tx.Scan(0, count, func(key []byte, _ string) { inspect(key) })
+	tx.ScanOverrides(0, maxInspectedKeys, inspect)
+	tx.Scan(0, maxInspectedKeys, func(key []byte, _ string) { inspect(key) })
 	return found
-}
-
-// hasPlainValue reports whether key has the part with a value that is not hashed: see rulekey.AppendPart.
-func hasPlainValue(key, part []byte) bool {
-	_, rest, _ := bytes.Cut(key, part)
-	hasLength := len(rest) > 1 && rest[0] == '(' && rest[1]-'0' <= 9
-	return hasLength || bytes.HasPrefix(rest, []byte("="))
 }
