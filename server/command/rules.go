@@ -20,7 +20,7 @@ type Rules interface {
 	Keys(name, caller []byte) []string
 	// Forms returns the key patterns of the named policy or rule, with * for each part that comes from the request.
 	Forms(name []byte) []string
-	// Policies returns the policies that the named HTTP rule or Envoy domain uses.
+	// Policies returns the policies that the named HTTP rule or Envoy domain uses, each with a key pattern: "api:ip=*".
 	Policies(name []byte) []string
 }
 
@@ -59,7 +59,7 @@ var rulesCommands = []Command{{
 		{
 			Name: "policies", Since: "0.10.0", Arity: 3, Flags: ReadOnly | Slow,
 			Syntax:  "rule",
-			Summary: "Lists the policies that a rule or an Envoy domain uses",
+			Summary: "Lists the policies that a rule or an Envoy domain uses, and what it counts by under each",
 			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
 			Run:     func(c *Ctx) { c.writeRulesList(func(r Rules) []string { return r.Policies(c.Args[2]) }) },
 		},

@@ -75,25 +75,21 @@ func findCanonicalCandidateKeys(ctx context.Context, s Server, key string, liter
 		if all, _, err = findCandidateKeys(ctx, s, rest); err != nil {
 			return nil, nil, err
 		}
-		return nil, nil, fmt.Errorf("no policy, inline limit or Envoy domain is named %s; nothing was changed. Possible keys: %s", Escape(name), formatShortList(append(all, literal...)))
+		return nil, nil, fmt.Errorf("no policy or rule is named %s; nothing was changed. Possible keys: %s", Escape(name), formatShortList(append(all, literal...)))
 	}
 	return literal, nil, nil
 }
 
 // listPoliciesAndRules returns the names of all policies and inline limits.
 func listPoliciesAndRules(ctx context.Context, s Server) (names []string, err error) {
-	policies, err := runCommands(ctx, s, []string{"POLICY", "LIST"})
+	lists, err := runCommands(ctx, s, []string{"POLICY", "LIST"}, []string{"RULES", "LIST"})
 	if err != nil {
 		return nil, err
 	}
-	rules, err := runCommands(ctx, s, []string{"RULES", "LIST"})
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range policies[0].Items {
+	for _, p := range lists[0].Items {
 		names = append(names, parseFields(p).text("name"))
 	}
-	return append(names, replyStrings(rules[0])...), nil
+	return append(names, replyStrings(lists[1])...), nil
 }
 
 // findCandidateKeys returns "name:caller" for each policy and rule that can count the caller. known is the subset

@@ -43,7 +43,7 @@ func LookForChange(ctx context.Context, s Server, key string) (*Key, error) {
 		return k, nil
 	}
 	others := t.plainForms
-	if !policy.IsRule(t.name) {
+	if !t.excludesApplications() {
 		isShared, err := t.hasApplicationKeys(ctx, s)
 		if err != nil {
 			return nil, err

@@ -73,7 +73,7 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 // For the same reason, it never chooses a composite key.
 func (k *keyInspector) chooseGrantCounter(ctx context.Context, s Server) (string, error) {
 	known := k.knownCounterKeys()
-	if k.hashes == nil && len(known) == 1 && !k.needsCounterScan() {
+	if len(known) == 1 && !k.isPlaceholder(known[0]) && !k.needsCounterScan() {
 		return known[0], nil
 	}
 	keys, uses, err := k.readCounterUses(ctx, s)
@@ -86,7 +86,7 @@ func (k *keyInspector) chooseGrantCounter(ctx context.Context, s Server) (string
 	var candidates []string
 	strongest := slices.Max(uses)
 	for i, key := range keys {
-		if uses[i] == strongest && (key != k.id || k.hashes == nil) { // a hash is not a counter
+		if uses[i] == strongest && !k.isPlaceholder(key) {
 			candidates = append(candidates, key)
 		}
 	}
@@ -143,7 +143,7 @@ func (k *keyInspector) newGrantActions() []Action {
 	counted, own := k.newGrantAction(k.key), k.newGrantAction(k.id)
 	counted.ID, counted.Label = "grant:"+Escape(k.key), "Grant to "+Escape(k.trimPolicy(k.key))+" …"
 	counted.Effect += " The grant applies to the requests that rules count under this key."
-	if k.hashes != nil { // a hash is not a counter
+	if k.isPlaceholder(k.id) {
 		return []Action{counted}
 	}
 	own.Effect += " The grant applies only to callers that send this key to LIMIT or /limit."

@@ -39,12 +39,14 @@ type keyForm struct {
 	text   string
 	domain string // the Envoy domain; empty for an HTTP /check rule
 	parts  []keyPart
+
+	isOfSentLimit bool // no rule has the form: see addFormOfSentLimit
 }
 
 func parseKeyForm(text string) keyForm {
 	if head, _, _ := strings.Cut(text, "="); strings.Contains(head, ",") {
 		domain, parts, _ := rulekey.ParseDescriptor[keyPart]([]byte(text))
-		return keyForm{text, string(domain), parts}
+		return keyForm{text: text, domain: string(domain), parts: parts}
 	}
 	f := keyForm{text: text}
 	for word := range strings.FieldsSeq(text) {

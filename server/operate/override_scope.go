@@ -31,10 +31,19 @@ func (k *keyInspector) checkOverrideHasEffect() error {
 	case !k.matchesNoRule():
 	case len(k.Counters) > 0:
 		return fmt.Errorf("the rules use %s only as part of composite keys: give a whole key, such as %s", Escape(k.caller), shellQuoteKey(k.key))
-	case policy.IsRule(k.name), k.hashes != nil:
+	case k.excludesApplications(), k.hashes != nil:
 		return fmt.Errorf("no request can match the key %s: the keys of %s have the form %s", k.Key.Key, k.Policy, k.forms)
 	}
 	return nil
+}
+
+// CheckPossible returns the error of an override if no request can have the key. The report on such a key describes
+// no caller. A value that may be a part of composite keys is possible.
+func (k *Key) CheckPossible() error {
+	if k.inspector.needsCounterScan() {
+		return nil
+	}
+	return k.inspector.checkOverrideHasEffect()
 }
 
 // isOverrideInherited reports whether the effective override belongs to another target, such as an enclosing
@@ -70,7 +79,7 @@ func (k *keyInspector) inheritedOverrideError() error {
 
 // literalKeyHint returns a sentence that says how to name an application's key, if a value was taken for a credential.
 func (k *keyInspector) literalKeyHint() string {
-	if !k.wasBareValue || policy.IsRule(k.name) {
+	if !k.wasBareValue || k.excludesApplications() {
 		return ""
 	}
 	return " For a key that an application sends, write " + Quote(k.name+":"+literalMarker+valuePlaceholder) + "."

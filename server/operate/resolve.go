@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -80,7 +81,10 @@ func resolveKey(ctx context.Context, s Server, typed string) (target, error) {
 	if err != nil {
 		return target{id: typed}, err
 	}
-	t, err := resolveCaller(ctx, s, named, typed)
+	if err := named.inferForms(ctx, s, typed); err != nil {
+		return target{id: typed}, err
+	}
+	t, err := resolveAsTypedOrDecoded(ctx, s, named, typed)
 	if err != nil || named.name == name || isBareAddress(typed) {
 		return t, err
 	}
@@ -119,15 +123,22 @@ func resolveCaller(ctx context.Context, s Server, t target, typed string) (targe
 		}
 	}
 	err := t.resolveRuleKeys(ctx, s)
-	if err != nil || t.isLiteral || !t.forms.hasSecret() {
+	if err != nil || t.isLiteral {
 		return t, err
 	}
-	return t.resolveSecret(ctx, s)
+	if t.isScopedValue() { // NAME:CALLER is an application's key, which must be neither shown nor changed
+		t.id = t.name + ":(" + t.scope + ")=" + t.caller
+	}
+	t, err = t.resolveStoredSpelling(ctx, s)
+	if t.isScopedValue() && len(t.ruleKeys) == 1 && !t.needsCounterScan() {
+		t.setWholeKey(t.trimPolicy(t.ruleKeys[0]))
+	}
+	return t, err
 }
 
-// resolveRuleName handles a NAME that is no policy, but a rule or Envoy domain that counts under policies. t is the
-// target without them. It stays if it is in use, or if the name's inline limits can count a caller who is in use
-// nowhere.
+// resolveRuleName handles a NAME that is no policy, but a rule or Envoy domain that counts under policies. Only its
+// own keys count, because other rules may share those policies. t is the target without the policies. It stays if it
+// is in use, or if the name's inline limits can count a caller who is in use nowhere.
 func (t target) resolveRuleName(ctx context.Context, s Server, typed string) (target, error) {
 	name, caller, _ := strings.Cut(typed, ":")
 	replies, err := sendBestEffort(ctx, s, []string{"RULES", "POLICIES", strings.TrimPrefix(name, "@")}) // servers before 0.10 lack it
@@ -138,16 +149,23 @@ func (t target) resolveRuleName(ctx context.Context, s Server, typed string) (ta
 	if err != nil || len(inUse) > 0 {
 		return t, err
 	}
+	formsByPolicy := map[string]keyForms{}
+	for _, item := range replyStrings(replies[0]) {
+		policyName, form, _ := strings.Cut(item, ":")
+		formsByPolicy[policyName] = append(formsByPolicy[policyName], parseKeyForm(form))
+	}
 	var all, used []target
-	for _, name := range replyStrings(replies[0]) {
-		named, err := resolveName(ctx, s, name)
+	isWholeKeyOfPolicy := false
+	for _, policyName := range slices.Sorted(maps.Keys(formsByPolicy)) {
+		named, err := resolveName(ctx, s, policyName)
 		if err != nil {
 			return t, err
 		}
 		if named.name == "" || policy.IsRule(named.name) { // the policy does not exist
 			continue
 		}
-		under, err := resolveCaller(ctx, s, named, name+":"+caller)
+		named.forms, named.scope = formsByPolicy[policyName], name
+		under, err := resolveAsTypedOrDecoded(ctx, s, named, policyName+":"+caller)
 		if err != nil {
 			return t, err
 		}
@@ -155,19 +173,21 @@ func (t target) resolveRuleName(ctx context.Context, s Server, typed string) (ta
 			return t, err
 		}
 		all = append(all, under)
+		isWholeKeyOfPolicy = isWholeKeyOfPolicy || (named.forms.looksLikeFullKey(caller) && under.isBuiltByRule())
 		if len(inUse) > 0 {
 			used = append(used, under)
 		}
 	}
+	form, _ := t.forms.match(t.caller)
 	switch {
 	case len(all) == 0, t.network.IsValid() && len(t.forms) > 0:
 		return t, nil
 	case len(used) > 0:
 		all = used
-	case t.isBuiltByRule(): // a credential for one of the policies must not be stored under an inline limit
+	case t.isBuiltByRule() && !form.isOfSentLimit: // a credential for one of the policies must not be stored under an inline limit
 		all = slices.DeleteFunc(all, func(under target) bool { return !under.wasBareValue })
 		all = append(all, t)
-	case t.isFullKey && !slices.ContainsFunc(all, func(under target) bool { return under.isFullKey }):
+	case t.isFullKey && !isWholeKeyOfPolicy:
 		return t, nil
 	}
 	if len(all) == 1 {
@@ -176,6 +196,7 @@ func (t target) resolveRuleName(ctx context.Context, s Server, typed string) (ta
 	first := all[0]
 	first.candidates = nil
 	for _, other := range all {
+		other.scope = other.name // the rule's name would be ambiguous again
 		first.candidates = append(first.candidates, other.spelling())
 	}
 	return first, nil
@@ -191,6 +212,9 @@ func (t *target) isBuiltByRule() bool {
 func (t *target) spelling() string {
 	if t.isLiteral {
 		return spellKey(t.name + ":" + literalMarker + t.caller)
+	}
+	if t.isScopedValue() {
+		return spellKey(t.scope + ":" + t.caller)
 	}
 	return spellKey(t.exactID())
 }

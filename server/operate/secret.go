@@ -27,14 +27,14 @@ func containsAny(key string, hashes []string) bool {
 	return slices.ContainsFunc(hashes, func(hash string) bool { return strings.Contains(key, hash) })
 }
 
-// resolveSecret decides whether the target's caller is a credential, under a name whose rules hash some. The plain
-// keys are chosen only if one of them is in use, so a change never stores a credential that was not stored before.
+// resolveStoredSpelling hashes a caller that may be a credential, and canonicalizes a whole key. The plain keys are
+// chosen only if one of them is in use, so a change never stores a credential that was not stored before.
 // If a hashed key is in use too, the target is ambiguous: a gateway hashes any value that a caller invents, so
 // neither key may hide the other.
-func (t target) resolveSecret(ctx context.Context, s Server) (target, error) {
+func (t target) resolveStoredSpelling(ctx context.Context, s Server) (target, error) {
 	plain, hashed := t, t
 	plain.ruleKeys, hashed.ruleKeys = nil, nil
-	if key, ok := t.forms.hashWholeKey(t.caller); ok {
+	if key, ok := t.forms.canonicalizeWholeKey(t.caller); ok {
 		hashed.setWholeKey(key)
 	} else if t.forms.isSecretValue(t.caller) {
 		hashes := t.forms.hashValue(t.caller)
@@ -117,6 +117,7 @@ func findSecretHashes(ctx context.Context, s Server, value string) (hashes []str
 	for _, r := range replies {
 		if forms := parseKeyForms(r); forms.isSecretValue(value) {
 			hashes = append(hashes, forms.hashValue(value)...)
+			hashes = append(hashes, forms.withURIParts().hashValue(decodePercent(value))...)
 		}
 	}
 	return distinct(hashes), ignorePermissionError(err)
@@ -151,9 +152,13 @@ func (t *target) checkSecretIsHashed() error {
 // beginsWithPart reports whether caller begins like the key of an HTTP rule, or of one of the forms' Envoy domains.
 func (all keyForms) beginsWithPart(caller string) bool {
 	head, _, hasValue := strings.Cut(lowerASCII(caller), "=")
-	isHTTP := strings.HasPrefix(head, "header:") || strings.HasPrefix(head, "cookie:") || rulekey.FromURI(head)
 	inDomain := func(f keyForm) bool { return f.domain != "" && strings.HasPrefix(head, lowerASCII(f.domain)+",") }
-	return hasValue && (isHTTP || slices.ContainsFunc(all, inDomain))
+	return hasValue && (isNamedPart(head) || slices.ContainsFunc(all, inDomain))
+}
+
+// isNamedPart reports whether a part of an HTTP rule's key is a header, a cookie or a parameter.
+func isNamedPart(part string) bool {
+	return strings.HasPrefix(part, "header:") || strings.HasPrefix(part, "cookie:") || rulekey.FromURI(part)
 }
 
 // hasSecretHash reports whether the target is a hash, or a whole key with one.
@@ -197,60 +202,4 @@ func (all keyForms) hashValue(value string) (hashes []string) {
 		}
 	}
 	return distinct(hashes)
-}
-
-// hashWholeKey rewrites a whole key that has the plain value of a hashed part, such as header:X-Api-Key=k1, to the
-// key that its rule builds. ok is false for any other text.
-func (all keyForms) hashWholeKey(key string) (hashed string, ok bool) {
-	if _, parts := all.match(key); parts != nil {
-		return "", false
-	}
-	for _, f := range all {
-		if f.domain != "" {
-			hashed = f.hashDescriptor(key)
-		} else {
-			hashed = f.hashRequestKey(key)
-		}
-		if f.match(hashed) != nil {
-			return hashed, true
-		}
-	}
-	return "", false
-}
-
-// hashRequestKey hashes the values in key that the form hashes. It returns "" if key has other parts.
-func (f keyForm) hashRequestKey(key string) (hashed string) {
-	for i, p := range f.parts {
-		last := i == len(f.parts)-1
-		name, isHashed := rulekey.CutSecret(string(p.Key))
-		rest, ok := rulekey.CutPart([]byte(key), name, last)
-		if !ok {
-			return ""
-		}
-		text, separator := key[:len(key)-len(rest)], ""
-		if !last {
-			text, separator = strings.TrimSuffix(text, " "), " "
-		}
-		if head, value, _ := strings.Cut(text, "="); isHashed && head != string(p.Key) {
-			text = name + rulekey.Hash(name, value)
-		}
-		hashed, key = hashed+text+separator, string(rest)
-	}
-	return hashed
-}
-
-// hashDescriptor is hashRequestKey for an Envoy form.
-func (f keyForm) hashDescriptor(key string) string {
-	key, period := cutSentPeriod(key)
-	domain, entries, _ := rulekey.ParseDescriptor[keyPart]([]byte(key))
-	if len(entries) != len(f.parts) {
-		return ""
-	}
-	for i, entry := range entries {
-		if name := string(entry.Key); rulekey.SecretPart(name) == string(f.parts[i].Key) {
-			_, digits, _ := strings.Cut(rulekey.Hash(name, string(entry.Value)), "=")
-			entries[i] = keyPart{Key: f.parts[i].Key, Value: []byte(digits)}
-		}
-	}
-	return string(rulekey.Descriptor(domain, entries)) + period
 }

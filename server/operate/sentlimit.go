@@ -25,7 +25,7 @@ func (t *target) addFormOfSentLimit(ctx context.Context, s Server) error {
 		return nil
 	}
 	_, parts := t.forms.match(t.caller)
-	_, hasHashedForm := t.forms.hashWholeKey(t.caller)
+	_, hasHashedForm := t.forms.canonicalizeWholeKey(t.caller)
 	if parts != nil || hasHashedForm {
 		return nil
 	}
@@ -49,7 +49,9 @@ func (t *target) addFormOfSentLimit(ctx context.Context, s Server) error {
 		for i := range stored.parts {
 			stored.parts[i].Value = []byte("*")
 		}
-		t.forms = append(t.forms, parseKeyForm(string(rulekey.Descriptor(domain, stored.parts))))
+		form := parseKeyForm(string(rulekey.Descriptor(domain, stored.parts)))
+		form.isOfSentLimit = true
+		t.forms = append(t.forms, form)
 	}
 	return nil
 }

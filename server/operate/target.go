@@ -25,6 +25,9 @@ type target struct {
 	ruleKeys     []string // the keys that rules build from this caller, excluding composite keys
 	sameNameRule string   // a rule that has the same name, but was not chosen
 
+	scope            string // if forms has only some of the name's forms: the name that selects them again
+	hasInferredForms bool   // forms come from stored keys, because the server has no rules for the policy
+
 	isLiteral  bool     // the caller was typed after literalMarker
 	candidates []string // the spellings of all targets that the typed text can mean, if there are several
 
@@ -103,18 +106,32 @@ func (t *target) resolveRuleKeys(ctx context.Context, s Server) error {
 	if !isHashed {
 		callers = []string{t.caller}
 	}
+	var err error
+	t.ruleKeys, err = t.listRuleKeys(ctx, s, callers)
+	if isHashed {
+		t.setHashes(callers)
+	}
+	return err
+}
+
+// listRuleKeys returns the keys that the target's forms give the callers, excluding composite keys.
+func (t *target) listRuleKeys(ctx context.Context, s Server, callers []string) (keys []string, err error) {
+	if t.hasInferredForms {
+		return t.buildRuleKeys(callers), nil
+	}
 	var commands [][]string
 	for _, caller := range callers {
 		commands = append(commands, []string{"RULES", "KEYS", t.name, caller})
 	}
 	replies, err := runCommands(ctx, s, commands...)
 	for _, r := range replies {
-		t.ruleKeys = append(t.ruleKeys, replyStrings(r)...)
+		keys = append(keys, replyStrings(r)...)
 	}
-	if isHashed {
-		t.setHashes(callers)
+	isOutOfScope := func(key string) bool {
+		_, parts := t.forms.match(t.trimPolicy(key))
+		return t.scope != "" && parts == nil
 	}
-	return err
+	return slices.DeleteFunc(keys, isOutOfScope), err
 }
 
 // trimPolicy returns key without the target's policy or rule prefix.
@@ -149,13 +166,24 @@ func (t *target) keysToOverride() []string {
 }
 
 // knownCounterKeys returns the target's counters that are known without a scan. Under a policy, they include the
-// literal key, which callers of LIMIT use, unless the caller is a hash.
+// literal key, which callers of LIMIT use, unless the caller is a hash or only some rules are meant.
 func (t *target) knownCounterKeys() []string {
-	hasLiteralKey := !policy.IsRule(t.name) && t.hashes == nil
+	hasLiteralKey := !t.excludesApplications() && t.hashes == nil
 	if !hasLiteralKey && len(t.ruleKeys) > 0 {
 		return slices.Clone(t.ruleKeys)
 	}
 	return append(slices.Clone(t.ruleKeys), t.id)
+}
+
+// excludesApplications reports whether the target stands only for keys that rules build.
+func (t *target) excludesApplications() bool { return policy.IsRule(t.name) || t.scope != "" }
+
+// isScopedValue reports whether the caller is a bare value that stands for the keys of only some forms.
+func (t *target) isScopedValue() bool { return t.scope != "" && !t.isFullKey && !t.network.IsValid() }
+
+// isPlaceholder reports whether key is the ID of a hash or of a scoped value, under which nothing is counted.
+func (t *target) isPlaceholder(key string) bool {
+	return key == t.id && (t.hashes != nil || t.isScopedValue())
 }
 
 // peekCommand returns the LIMIT … PEEK command that checks one of the target's counters without charging it.

@@ -212,7 +212,7 @@ func TestOverridesThatMiss(t *testing.T) {
 	}
 	n.do("POLICY SET pages 1 1/h SHADOW")
 	for key, want := range map[string]string{
-		"shop:10.0.0.1": "shop,user=* carry no address", "api:header:x-customer=a": "header:X-Customer=*", "login:2001:db8::1": "[]",
+		"shop:10.0.0.1": "shop,user=* carry no address", "api:header:X-Client=a": "header:X-Customer=*", "login:2001:db8::1": "[]",
 		"pages:10.0.0.1": "write @pages:10.0.0.1", "pages:10.0.0.2": "write @pages:10.0.0.2 pages is in shadow mode", "pages:x": "shadow mode", "login:10.0.0.1": "[]", "api:alice": "[]",
 	} {
 		n.ok(except(ctx, n, key, block))
@@ -288,5 +288,6 @@ func TestAValueFromTheURIIsFoundAsCallersSpellIt(t *testing.T) {
 	for _, typed := range []string{"users:007", "users:Alice"} {
 		n.has(n.look(typed).inspector.key, key)
 	}
-	n.has(except(t.Context(), n, "find:query:k=Alice", block), "no request can match the key")
+	n.ok(except(t.Context(), n, "find:query:k=Alice", block))
+	n.has(n.request("@find:query:k=alice", "203.0.113.9"), "blocked")
 }

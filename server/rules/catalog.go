@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/rulekey"
@@ -214,11 +213,7 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 	for i := range s.requests {
 		if r := &s.requests[i]; r.usesCounterName(string(name)) {
 			for _, parts := range r.keyLayouts(string(name)) {
-				var texts []string
-				for _, p := range parts {
-					texts = append(texts, r.formatKeyPart(p))
-				}
-				forms = append(forms, strings.Join(texts, " "))
+				forms = append(forms, r.formatKey(parts))
 			}
 		}
 	}
