@@ -229,7 +229,7 @@ func (w *whyCommand) findKeys(o *operation) (keys []*operate.Key, all bool, err 
 	case malformed != nil:
 		return nil, false, malformed
 	case whole.Policy != "":
-		return []*operate.Key{whole}, true, nil // the key belongs to a policy, but has had no requests
+		return []*operate.Key{whole}, true, whole.CheckPossible() // the key belongs to a policy, but has had no requests
 	case w.missing != nil:
 		return nil, false, fmt.Errorf("no key containing %s was found %s", whole.Key, strings.Join(slices.Concat(w.missing, w.missingNodes), " "))
 	case !all:

@@ -38,3 +38,12 @@ func TestWhyListsShadowDenialsAfterRealOnes(t *testing.T) {
 		}
 	}
 }
+
+func TestWhyRejectsAnImpossibleKey(t *testing.T) {
+	d := newDeskWithRules(t, "{policy: api, key: [header:X-Api-Key, path]}", "{name: login, key: ip, limit: fixed-window 1 1h}")
+	for _, typed := range []string{"api:header:X-Api-Key=" + apiKey, "api:header:X-Other=" + apiKey, "login:alice"} {
+		d.want("block "+typed, "no request can match", "exit 1")
+		d.want("why "+typed, "no request can match", "!passes", "!"+apiKey, "exit 2")
+	}
+	d.want("why api:"+apiKey, "passes", "exit 0")
+}
