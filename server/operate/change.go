@@ -67,12 +67,18 @@ func FindForChange(ctx context.Context, s Server, name string) (*Key, error) {
 		return nil, err
 	case len(keys) == 0:
 		return nil, fmt.Errorf("there is no key %s, and no policy could count it: use stint why to search for a part of a key", Escape(Unescape(name)))
-	case len(keys) > 1:
+	}
+	bare := Unescape(trimTyped(name))
+	completed := strings.HasSuffix(Unescape(keys[0]), ":"+bare) // whether findNamedKeys added a policy or rule prefix to name
+	if completed {
+		if err := checkNameIsNotMistyped(ctx, s, name, keys[0]); err != nil {
+			return nil, err
+		}
+	}
+	if len(keys) > 1 {
 		return nil, AmbiguousKeyError(listKeysInUseFirst(ctx, s, name, keys))
 	}
 	k, err := LookForChange(ctx, s, keys[0])
-	bare := Unescape(trimTyped(name))
-	completed := strings.HasSuffix(Unescape(keys[0]), ":"+bare) // whether findNamedKeys added a policy or rule prefix to name
 	if err != nil || !completed || k.Known() {
 		return k, err
 	}
@@ -87,10 +93,26 @@ func FindForChange(ctx context.Context, s Server, name string) (*Key, error) {
 	case len(like.Keys) > 0:
 		return nil, AmbiguousKeyError(append([]string{k.Key}, like.names()...))
 	}
-	if prefix, _, ok := strings.Cut(strings.TrimPrefix(bare, "@"), ":"); ok && policy.CheckName([]byte(prefix)) == nil && !isBareAddress(bare) {
-		return nil, fmt.Errorf("no policy, inline limit or Envoy domain is named %s; nothing was changed. Give the name of a policy, as in %s:%s", prefix, k.Policy, valuePlaceholder)
-	}
 	return k, nil
+}
+
+// checkNameIsNotMistyped returns an error if name looks like NAME:CALLER with an unknown NAME, and no key in use
+// contains it. firstKey is the first result of findNamedKeys, which is in use if any is.
+func checkNameIsNotMistyped(ctx context.Context, s Server, name, firstKey string) error {
+	bare := Unescape(trimTyped(name))
+	prefix, _, hasPrefix := strings.Cut(strings.TrimPrefix(bare, "@"), ":")
+	if !hasPrefix || policy.CheckName([]byte(prefix)) != nil || isBareAddress(bare) {
+		return nil
+	}
+	k, err := Look(ctx, s, firstKey)
+	if err != nil || k.Known() {
+		return err
+	}
+	like, err := Search(ctx, s, name, "")
+	if err != nil || like.Missing != nil || len(like.Keys) > 0 {
+		return err
+	}
+	return fmt.Errorf("no policy or rule is named %s; nothing was changed. Give the name of one, as in %s:%s", prefix, k.Policy, valuePlaceholder)
 }
 
 // listKeysInUseFirst puts the keys that contain name before the candidates, because they are more likely to be meant.

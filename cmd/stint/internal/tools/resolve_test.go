@@ -163,3 +163,15 @@ func TestASearchIsNotInTheACLLog(t *testing.T) {
 	d.wantAs("support", "call INSPECT api:k", "NOPERM")
 	d.wantAs("admin", "call ACL LOG", "stint-operator", "(redacted)", "api:k", "!"+apiKey)
 }
+
+func TestAMistypedName(t *testing.T) {
+	d := newDeskWithRules(t, keyRule, "{policy: api, key: header:X-User}")
+	d.want("block kye:"+apiKey, "no policy or rule is named kye", "!"+apiKey, "exit 1")
+	d.want("call POLICY SET other 1 1/h", "exit 0")
+	d.want("block kye:"+apiKey, "no policy or rule is named kye", "!"+apiKey, "exit 1")
+
+	d.want("call LIMIT other user:7", "ok")
+	d.want("block user:7", "other:user:7 is denied", "exit 0")
+	d.want("call LIMIT api header:X-User=user:7", "ok")
+	d.want("block user:7", "ambiguous", "other:user:7", "exit 1")
+}
