@@ -26,7 +26,7 @@ func (q *originalRequest) cost(r *rules.Request) (cost int64, cause check.Wiring
 	switch {
 	case !readable:
 		return max(cost, 1), check.WiringBadCost, false
-	case chargesByLength(r):
+	case strings.EqualFold(r.CostFrom, "Content-Length"):
 		cost, ok = q.contentLength(cost)
 		return max(cost, 1), check.WiringNoContentLength, ok
 	}

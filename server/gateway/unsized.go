@@ -15,7 +15,9 @@ import (
 const unsizedDetail = "The rate limit charges this request by the length of its body: send Content-Length."
 
 // chargesByLength reports whether a rule's cost is the length of the caller's body.
-func chargesByLength(r *rules.Request) bool { return strings.EqualFold(r.CostFrom, "Content-Length") }
+func chargesByLength(r *rules.Request) bool {
+	return strings.EqualFold(r.CostFrom, "Content-Length") || strings.EqualFold(r.CostFrom, forwardedLength)
+}
 
 // isUnsized reports whether the gateway has sent "chunked" in place of a length. A number beside it does not count,
 // because the caller may have forged that.

@@ -31,6 +31,11 @@ func TestAnUnsizedBodyGets411AndChargesNothing(t *testing.T) {
 	}
 }
 
+func TestACostFromTheForwardedLengthRejectsAnUnsizedBody(t *testing.T) {
+	h := withRules(t, newHandler(t), "rules: [{cost: 'header:x-forwarded-content-length', limit: fixed-window 1000 1h}]")
+	h.expectStatuses(t, forwardedLength, "411 chunked", "411 1|chunked", "200 700", "429 700")
+}
+
 func TestNginxGetsThe411InHeaders(t *testing.T) {
 	h := withRules(t, newHandler(t), "rules: [{cost: 'header:Content-Length', limit: fixed-window 1000 1h}]")
 	w := h.ask("GET /check403", forwardedLength, "chunked")
@@ -45,6 +50,7 @@ func TestOnlyAnEnforcedRuleThatChargesByLengthRejectsAnUnsizedBody(t *testing.T)
 	for _, c := range []struct{ rule, counts string }{
 		{"policy: enforced", "r:allowed=1"},
 		{"policy: enforced, cost: 'header:X-Cost'", "r:allowed=1"},
+		{"policy: enforced, cost: 'header:X-Forwarded-Content-Length', shadow: true", "r:shadow=1"},
 		{byLength + "policy: enforced, match: {path: /b}", ""},
 		{byLength + "policy: enforced, except: {path: /a}", ""},
 		{byLength + "policy: enforced, key: header:X-User, no-key: pass", ""},
