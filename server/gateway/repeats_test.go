@@ -62,6 +62,9 @@ func TestAPlainCookieKeepsItsKey(t *testing.T) {
 		"s%3Aa%2b":     "s%3Aa%2b",
 		`{"a":"\n"}`:   `{"a":"\n"}`,
 		`"\141\b\073"`: `\141\b\073 ab\073`,
+		"a%2Db%2e%5F":  "a%2Db%2e%5F",
+		"%61%2Db":      "%61%2Db a%2Db",
+		`"Ren\u00e9"`:  `Ren\u00e9`,
 		"s%3A%61":      "s%3A%61 s%3Aa",
 	} {
 		var got []string

@@ -24,7 +24,7 @@ func AppendCookie(dst []byte, value string) []byte {
 
 // AppendPlainCookie appends a cookie's value with only those escapes decoded that no encoder writes, such as %61 for
 // "a". So it does not change the value that a backend has set, which a plain key holds. A backslash is an escape only
-// if the value was quoted.
+// if the value was quoted. Some encoders do write %2D, %2E and %5F, and JSON has \u.
 func AppendPlainCookie(dst []byte, value string, quoted bool) []byte {
 	onlyPercent := hasOnlyPercentEscapes(value)
 	for value != "" {
@@ -34,8 +34,12 @@ func AppendPlainCookie(dst []byte, value string, quoted bool) []byte {
 			break
 		}
 		c, size := unescapeCookieByte(value)
-		needsNoEscape := c|0x20-'a' < 26 || c-'0' < 10 || c == '-' || c == '_' || c == '.'
-		if needsNoEscape && (quoted || value[0] == '%') {
+		needless := c|0x20-'a' < 26 || c-'0' < 10
+		if value[0] == '\\' {
+			isWordByte := needless || c == '-' || c == '_' || c == '.'
+			needless = quoted && isWordByte && !strings.HasPrefix(value, `\u`)
+		}
+		if needless {
 			dst = append(dst, c)
 		} else {
 			dst = append(dst, value[:size]...)

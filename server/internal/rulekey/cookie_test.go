@@ -9,7 +9,7 @@ import (
 
 // Each encoding of a value has the same canonical form, and what an encoder writes is its own plain form.
 func FuzzCookie(f *testing.F) {
-	for _, value := range []string{"s:a+b c", `{"id":7}`, "%", "%4", `\`, `\14`, `\777`, "ü\x00"} {
+	for _, value := range []string{"s:a+b c", "a-b.c_d", `{"id":7}`, "%", "%4", `\`, `\14`, `\777`, "ü\x00"} {
 		f.Add(value)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
@@ -30,6 +30,10 @@ func FuzzCookie(f *testing.F) {
 		}
 		if got := string(AppendPlainCookie(nil, encoded, true)); got != encoded {
 			t.Errorf("the plain form of %q is %q", encoded, got)
+		}
+		strict := strings.NewReplacer("-", "%2D", ".", "%2E", "_", "%5F").Replace(encoded)
+		if got := string(AppendPlainCookie(nil, strict, true)); got != strict {
+			t.Errorf("the plain form of %q is %q", strict, got)
 		}
 		if got := AppendCookie(nil, value); (len(got) == 0) != (value == "") {
 			t.Errorf("%q becomes %q", value, got)
