@@ -114,6 +114,16 @@ func NamesAddress(name string) bool {
 	return strings.EqualFold(name, "ip")
 }
 
+// ListsHops reports whether a header is X-Forwarded-For or a proxy's copy of it, in which the caller writes the first
+// element and each hop adds one. Other names with that ending, such as X-Vercel-Forwarded-For, hold one address.
+func ListsHops(name string) bool {
+	if !hasSuffixFold(name, "forwarded-for") {
+		return false
+	}
+	isCopy := hasSuffixFold(name, "original-forwarded-for") || isDestinationName(name)
+	return isCopy || strings.EqualFold(name, "X-Forwarded-For")
+}
+
 // isDestinationName reports whether name refers to a request's destination, as dest_ip does. If the destination
 // counted as the caller's address, exempting the internal network would exempt every request sent to that network.
 func isDestinationName(name string) bool {

@@ -73,12 +73,13 @@ var addressSeed = maphash.MakeSeed()
 // values that count as the same network.
 //
 // A trusted proxy is charged only if the header names nobody else, because all callers would share its counter. For
-// the same reason, a line of a header like X-Forwarded-For, which lists every hop, is one value.
+// the same reason, a line of a header like X-Forwarded-For, which lists every hop, is one value. Only a stored
+// rule can have such a key.
 func (q *originalRequest) pickAddress(rule *rules.Request, p *rules.Part, c *keyChoice) (value string, ok bool) {
 	var v partValues
 	var seen [len(v.all)]uint64 // hashes of the canonical values
 	var proxy string
-	listsHops := strings.EqualFold(p.Name[max(len(p.Name)-len("for"), 0):], "for")
+	listsHops := caller.ListsHops(p.Name)
 	for _, line := range slices.Backward(q.Header[p.Name]) {
 		for line != "" && v.n < len(v.all) {
 			comma := -1

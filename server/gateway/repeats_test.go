@@ -89,6 +89,14 @@ func TestEachValueOfAnAddressHeaderIsCharged(t *testing.T) {
 	}
 }
 
+// A platform overwrites such a header with one address, so a rule may use it.
+func TestTextBeforeAnAddressDoesNotReviveIt(t *testing.T) {
+	for _, name := range []string{"X-Vercel-Forwarded-For", "X_forwarded_for"} {
+		h := withRules(t, newHandler(t), "rules: [{limit: sliding-log 1 1h, key: 'header:"+name+"'}]")
+		h.expectStatuses(t, name, "200 192.0.2.1", "429 a, 192.0.2.1", "429 b, 192.0.2.1", "200 192.0.2.2")
+	}
+}
+
 func TestEachAddressHasItsOwnOverride(t *testing.T) {
 	for _, key := range []string{"'header:X-Real-Ip'", "[method, 'header:X-Real-Ip']"} {
 		h := withRules(t, newHandler(t, "api sliding-log 1 1h"), "rules: [{policy: api, key: "+key+"}]")

@@ -60,6 +60,8 @@ func TestRulesThatCannotLimitAreDefects(t *testing.T) {
 		`match: {header: {X-A: .*bot.*}}`:                                 "begins with ^",
 		`key: header:http_x_api_key`:                                      "write X-Api-Key",
 		`key: secret:$http_x_api_key`:                                     "write X-Api-Key",
+		`key: header:X-Original-Forwarded-For`:                            "write ip",
+		`key: header:X-Upstream-Forwarded-For`:                            "write ip",
 		`key: header:X-Forwarded-For`:                                     "write ip",
 		`key: [path, secret:forwarded]`:                                   "write ip",
 		`key: header:$remote_addr`:                                        "one exact name",

@@ -6,6 +6,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/rulekey"
@@ -91,7 +92,7 @@ func (f *requestsParser) parseKeyPart(text string) (p Part, ok bool) {
 func (f *requestsParser) parseKeyHeader(n *yaml.Node, written string) string {
 	f.lintName(n, Part{From: "header", Name: written})
 	name := http.CanonicalHeaderKey(written)
-	if name == "X-Forwarded-For" || name == "Forwarded" {
+	if caller.ListsHops(name) || name == "Forwarded" {
 		f.defectAt(n, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
 	}
 	return name
