@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"regexp/syntax"
 	"strconv"
 	"strings"
 	"testing"
@@ -81,6 +82,23 @@ func FuzzMatch(f *testing.F) {
 			} else if loads {
 				t.Errorf("%s %q: %v", field, text, err)
 			}
+		}
+	})
+}
+
+// FuzzPathLint checks that the lint finds a way through each regular expression that matches a path.
+func FuzzPathLint(f *testing.F) {
+	for _, expr := range []string{`^api|^/api`, `^(v1)?/a`, `^\w*/a`, `a$`, `^[^a]{1,2}`, `(^|x)+/`, `(?m)^/`, `^\B.`} {
+		f.Add(expr, "api")
+	}
+	f.Fuzz(func(t *testing.T, expr, path string) {
+		compiled, err := compileRegexp(expr, false)
+		if err != nil || !compiled.MatchString("/"+path) {
+			return
+		}
+		re, err := syntax.Parse(expr, syntax.Perl)
+		if err == nil && advanceInPath(re, anywhere, func(string) bool { return false }) == nowhere {
+			t.Errorf("%q matches /%s", expr, path)
 		}
 	})
 }

@@ -27,11 +27,10 @@ var (
 	namedStar = regexp.MustCompile(`/\*([A-Za-z]\w*)$`)
 	// severalPaths detects a value that looks like several paths, such as "/a, /b", or that ends in white space.
 	severalPaths = regexp.MustCompile(`[,\s]/|\s$`)
-	// slashlessRegexp detects a regular expression that expects a path without a leading slash.
-	slashlessRegexp = regexp.MustCompile(`^\^\w($|[^?*{])`)
-	// undecodedRegexp detects a regular expression that expects a query or percent-encoding. Paths are also compared
-	// with %2F left as it is.
-	undecodedRegexp = regexp.MustCompile(`^[^(\[|]*(\\\?[^?*]|%([013-9a-fA-F][[:xdigit:]]|2[0-9a-eA-E]))`)
+	// startAnchor matches a ^ that is neither escaped nor the negation of a class, and the character before it.
+	startAnchor = regexp.MustCompile(`(^|[^\\\[])\^`)
+	// undecodedEscape matches an escape that a decoded path lacks. Paths are also compared with %2F left as it is.
+	undecodedEscape = regexp.MustCompile(`%([013-9a-fA-F][[:xdigit:]]|2[0-9a-eA-E])`)
 )
 
 // parsePath parses a path with wildcards, a route template or a regular expression.
@@ -65,25 +64,83 @@ func (f *requestsParser) parsePath(n *yaml.Node, caseSensitive bool) (p httpmatc
 		if sample == text {
 			return p // the path has no parameters, so the glob is enough
 		}
-	} else {
-		f.lintPathRegexp(n, expr)
 	}
 	compiled, err := f.compileRegexpWithinBudget(expr, caseSensitive)
 	p.SetRegexp(compiled)
 	if err != nil {
 		report(n, "invalid path %s: %v", quote(text), err)
+	} else if marked {
+		f.lintPathRegexp(n, expr)
 	}
 	return p
 }
 
-// lintPathRegexp reports a regular expression that no path matches.
+// lintPathRegexp reports a regular expression in which no branch matches a path.
 func (f *requestsParser) lintPathRegexp(n *yaml.Node, expr string) {
-	switch {
-	case undecodedRegexp.MatchString(expr):
-		f.defectAt(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(n.Value))
-	case slashlessRegexp.MatchString(expr):
-		f.defectAt(n, "%s can never match, because a path begins with /: write %s", quote(n.Value), quote("^/"+expr[1:]))
+	re, err := syntax.Parse(expr, syntax.Perl)
+	if err != nil {
+		return
 	}
+	expectsQuery := strings.Contains(expr, `\?`) // [?] remains for a question mark that was sent as %3F
+	isUndecoded := func(literal string) bool {
+		return undecodedEscape.MatchString(literal) || (expectsQuery && strings.Contains(literal, "?"))
+	}
+	switch {
+	case advanceInPath(re, anywhere, func(string) bool { return false }) == nowhere:
+		suggestion := startAnchor.ReplaceAllString(expr, "$1^/")
+		f.defectAt(n, "%s can never match, because a path begins with /: write %s", quote(n.Value), quote(suggestion))
+	case advanceInPath(re, anywhere, isUndecoded) == nowhere:
+		f.defectAt(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(n.Value))
+	}
+}
+
+// pathPositions is a set of positions in a path, relative to its leading slash.
+type pathPositions uint8
+
+const (
+	nowhere     pathPositions = 0
+	beforeSlash pathPositions = 1
+	afterSlash  pathPositions = 2
+	anywhere                  = beforeSlash | afterSlash
+)
+
+// advanceInPath returns the positions at which a match of re may end if it begins at one of from. It errs towards a
+// match. isAbsent reports whether no path contains a literal.
+func advanceInPath(re *syntax.Regexp, from pathPositions, isAbsent func(literal string) bool) (to pathPositions) {
+	takesSlash := true
+	switch re.Op {
+	case syntax.OpBeginText:
+		return from & beforeSlash
+	case syntax.OpConcat, syntax.OpCapture, syntax.OpPlus:
+		for _, sub := range re.Sub {
+			from = advanceInPath(sub, from, isAbsent)
+		}
+		return from
+	case syntax.OpAlternate, syntax.OpQuest, syntax.OpStar, syntax.OpRepeat:
+		optional := re.Op == syntax.OpQuest || re.Op == syntax.OpStar || (re.Op == syntax.OpRepeat && re.Min == 0)
+		if optional {
+			to = from
+		}
+		for _, sub := range re.Sub {
+			to |= advanceInPath(sub, from, isAbsent)
+		}
+		return to
+	case syntax.OpLiteral:
+		if isAbsent(string(re.Rune)) {
+			return nowhere
+		}
+		takesSlash = re.Rune[0] == '/'
+	case syntax.OpCharClass:
+		class := syntax.Inst{Op: syntax.InstRune, Rune: re.Rune}
+		takesSlash = class.MatchRune('/')
+	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
+	default: // the other operators consume nothing
+		return from
+	}
+	if from == nowhere || (from == beforeSlash && !takesSlash) {
+		return nowhere
+	}
+	return afterSlash
 }
 
 // lintPathTemplate reports path syntax that stint interprets differently from common routers. sample is the path with
