@@ -55,6 +55,41 @@ func TestSpellingsOfACookieShareItsCounter(t *testing.T) {
 	}
 }
 
+func TestLenientParsersDoNotReviveACookie(t *testing.T) {
+	for _, hashed := range []bool{true, false} {
+		h := withRules(t, newHandler(t), "rules: [{limit: sliding-log 1 1h, key: 'cookie:sid', no-key: pass}]")
+		h.Rules.Rules()[0].Key[0].Hashed = hashed
+		h.expectStatuses(t, "Cookie", "200 sid=abc",
+			// Python's http.cookies
+			"429 sid=abc x=1", "429 sid=abc\tx=2", "429 x=1 sid=abc", "429 x=1, sid=abc", `429 sid="\141bc" x=1`, `429 sid=abc "1`,
+			"429 sid=abc Secure", "429 $x sid=abc", `429 x= sid="abc"`, `429 x="a;b" sid = abc`, "429 sid=new; x=1 sid=abc",
+			"429 x=Wed, 09 Jun 2021 10:18:14 GMT sid=abc", `429 x=1 sid=abc; y="; sid=new`,
+			`429 x="a|b" sid=abc`, "429 x=1|y sid=abc", "429 x=1 sid=abc|y",
+			// npm's cookie 0.6
+			`429 sid="abcX`, `429 sid="abcY`, "429 sid=\"abc\x85")
+	}
+}
+
+func TestAnHonestCookieHasOneKey(t *testing.T) {
+	for _, hashed := range []bool{true, false} {
+		h := withRules(t, newHandler(t), "rules: [{policy: api, key: 'cookie:sid'}]")
+		h.Rules.Rules()[0].Key[0].Hashed = hashed
+		for _, header := range []string{
+			`sid={"a": 1, "b": "c d=e"}`, `sid={ "a": 1 }`, "sid=[1, 2]", `sid="a b=c"`, "sid=Ann Lee", "sid=a, b", `sid="Ann" <a@b.example>`,
+			"sid=a; from=/b?c=d&sid=7", `sid=a; q="b sid=7"`, `sid=a; q={"b": "c sid=7 d"}`, "sid=a; q=what is sid=7", "q=see sid=7; sid=a",
+			"sid=a; q=b,sid=7", "sid=a; old_sid=7; q=sid=7", `sid=a|q={"b": "sid=7"}`,
+		} {
+			var fields []string
+			for line := range strings.SplitSeq(header, "|") {
+				fields = append(fields, "Cookie", line)
+			}
+			if all := h.Matches(checkOf("/", fields...)); len(all) != 1 || all[0].Missing != nil {
+				t.Errorf("%s has %d keys, and lacks %v", header, len(all), all[0].Missing)
+			}
+		}
+	}
+}
+
 func TestAPlainCookieKeepsItsKey(t *testing.T) {
 	h := withRules(t, newHandler(t), "rules: [{policy: api, key: 'cookie:sid'}]")
 	h.Rules.Rules()[0].Key[0].Hashed = false
@@ -223,6 +258,7 @@ func TestRepeatedCookiesFollowTheModel(t *testing.T) {
 
 var cookieRequests = map[string]string{
 	"plain":   "theme=dark; _ga=GA1.2.1234567890.1234567890; sid=0123456789abcdef0123456789abcdef; lang=en",
+	"json":    `prefs={"theme": "dark", "from": "a sid=7"}; sid={"id": 7, "name": "Ann Lee"}; lang=en`,
 	"encoded": "theme=dark; _ga=GA1.2.1234567890.1234567890; sid=s%3A0123456789abcdef0123456789abcdef.0123456789%2Babcdef0123456789abcdef0123456789; lang=en",
 }
 
