@@ -15,7 +15,7 @@ RULES = ("rules:\n- {match: {path: /private}, key: 'header:X-User', no-key: refu
          + "".join(f"- {{match: {{header: {{X-Api-Key: {name}}}}}, policy: {name}}}\n" for name in NAMES))
 ENVOY = "domain: api\ndescriptors:\n" + "".join(f"- {{key: api_key, value: {name}, policy: {name}}}\n" for name in NAMES)
 # The line before which each gateway gets that for CORS, and its indentation.
-CORS = {"nginx": ("        default_type", 8), "Caddy": ("\t\t\turi /check", 0), "HAProxy": ("    bind abns@stint", 4),
+CORS = {"nginx": ("        default_type", 8), "Caddy": ("\t\turi /check", 0), "HAProxy": ("    bind abns@stint", 4),
         "Envoy": ("              failure_mode_deny: false", 14), "Traefik": ("        customRequestHeaders:(?=\n +X-Stint-Token: SECRET)", 8)}
 
 

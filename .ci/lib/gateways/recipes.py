@@ -23,7 +23,7 @@ GATEWAYS = {
     "nginx": Gateway("nginx.conf", ("listen 8080", "listen 127.0.0.1:8080"),
                      ("default 0; #", "default 1; #"), 20,
                      "nginx -e stderr -p . -c main.conf"),
-    "Caddy": Gateway("Caddyfile", (r":8080 \{", "{\n\tadmin off\n}\n:8080 {\n\tbind 127.0.0.1"),
+    "Caddy": Gateway("Caddyfile", (r":8080 \{", ":8080 {\n\tbind 127.0.0.1"),
                      (r"\thandle_errors .*?\n\t\}", ""), 20,
                      "caddy run --config Caddyfile --adapter caddyfile"),
     "HAProxy": Gateway("haproxy.cfg", ("bind :8080", "bind 127.0.0.1:8080"),
@@ -76,6 +76,8 @@ def start_gateway(stack, name, changes, ports, folder, recipe=None, long_timeout
     port = free_port()
     text = (FILES / (recipe or gateway.file)).read_text()
     ports = ports | {"8080": port, "@stint": f"@stint{port}"}
+    if name == "Caddy":
+        text = "{\n\tadmin off\n}\n" + text
     if "6480" in ports:
         text = text.replace("#cluster ", "")
     for old, new in filter(None, [gateway.listen, *changes]):

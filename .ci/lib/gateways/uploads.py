@@ -124,6 +124,16 @@ def check_plain_get(port, caller, protocol):
         raise Failure(f"status {status} and cost {charged}")
 
 
+def check_bare_post(port, api, caller, protocol):
+    """A POST without a body and without a length costs 1."""
+    api.bodies.clear()
+    before = read_remaining(port, caller)
+    status = send_with_curl(caller, protocol, "POST", [], 0)
+    charged = before - read_remaining(port, caller)
+    if (status, charged, api.bodies) != ("200", 1, [("POST", TARGET, 0)]):
+        raise Failure(f"status {status}, cost {charged}, and the API got {api.bodies}")
+
+
 def check_denial(port, caller):
     """A request without a length, which may take a path of its own through the gateway, gets the usual denial."""
     spend(port, "spent", QUOTA)
@@ -172,6 +182,8 @@ def test(stack, folder, report):
             methods = UPLOADS if (name, protocol) in BLIND else UPLOADS + USUALLY_BODILESS
             report(f"{name} lets no body pass uncharged with {protocol}", check_framing, port, api, caller, protocol, methods)
             report(f"{name} lets none of ten unsized uploads pass a spent limit with {protocol}", check_spent_limit, port, api, caller, protocol)
+            if name == "Caddy" or (protocol == HTTP1 and name in ("nginx", "HAProxy")):
+                report(f"{name} takes a POST without a body or a length with {protocol}", check_bare_post, port, api, caller, protocol)
             report(f"{name} passes unsized bodies that no rule charges with {protocol}", check_uncharged_path, api, caller, protocol)
 
     for name in "nginx", "Caddy":
