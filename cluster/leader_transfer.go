@@ -51,8 +51,16 @@ func (g *Group) transferWhilePaused(ctx context.Context, node string) error {
 	if err != nil {
 		return err
 	}
+	select {
+	case g.transferring <- struct{}{}:
+	case <-g.ctx.Done():
+		return errAdminDeposed
+	case <-ctx.Done():
+		return errTransferTimeout
+	}
 	done := make(chan error, 1)
 	go func() {
+		defer func() { <-g.transferring }()
 		err := g.raft.LeadershipTransferToServer(to.ID, to.Address).Error()
 		switch {
 		case err == nil || isNotApplied(err):

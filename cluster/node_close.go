@@ -84,13 +84,14 @@ func (g *Group) shutDown(ctx context.Context) error {
 	return errors.Join(err, g.cfg.Log.Close())
 }
 
-// drainInFlightEntries waits for in-flight entries before Raft is shut down. A shutdown drops their futures, which
-// would leak the goroutines started by awaitRaftCall. Once ctx is done, it waits for another quarter of closeGrace,
-// or longer if a log write is hung.
+// drainInFlightEntries waits for in-flight entries and a transfer of leadership before Raft is shut down. A shutdown
+// drops their futures, which would leak the goroutines that wait for them. Once ctx is done, it waits for another
+// quarter of closeGrace, or longer if a log write is hung.
 func (g *Group) drainInFlightEntries(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {
 		g.leads.Wait()
+		g.transferring <- struct{}{}
 		close(done)
 	}()
 	select {

@@ -53,8 +53,9 @@ type Group struct {
 
 	// See node_failstop.go.
 	failStop
-	restoring chan struct{} // a lock, held while Raft restores an import
-	importing atomic.Bool   // true while Raft restores an import
+	restoring    chan struct{} // a lock, held while Raft restores an import
+	transferring chan struct{} // a lock, held while Raft has a transfer of leadership, and for good once the node stops
+	importing    atomic.Bool   // true while Raft restores an import
 
 	// The route to the leader, and the queue of pending batches.
 	term            atomic.Uint64 // the term in which this node is serving as leader, or 0

@@ -46,7 +46,8 @@ func Open(cfg Config) (g *Group, err error) {
 		ready: make(chan struct{}), halted: make(chan struct{}), proposals: make(chan proposal),
 		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1), changes: make(chan struct{}, 1),
 		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), changing: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
-		steps: make(chan shardStep),
+		transferring: make(chan struct{}, 1),
+		steps:        make(chan shardStep),
 	}
 	g.acks = newAckTracker(g.appendBudget())
 	if cfg.Peers != nil {
