@@ -19,7 +19,7 @@ func TestDifferencesThatCannotFitAreRejected(t *testing.T) {
 	var lists [2]string
 	for i := range 100 {
 		lists[0] += fmt.Sprintf("- {key: k, value: '%0500d*', rate_limit: {unit: day, requests_per_unit: 1}}\n", i)
-		lists[1] += fmt.Sprintf("- {key: k, value: '*%d', rate_limit: {unit: day, requests_per_unit: 2, name: n%0500d}}\n", i, i)
+		lists[1] += fmt.Sprintf("- {key: k, value: '*%02d', rate_limit: {unit: day, requests_per_unit: 2, name: n%0500d}}\n", i, i)
 	}
 	const head = "domain: d\ndescriptors:\n"
 	s.makes(files(head+lists[0]+lists[1]), 1, "")
