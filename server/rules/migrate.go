@@ -107,21 +107,28 @@ func (m *migration) moveCounters(moves [][][]byte) (n int, err error) {
 	return tried, nil
 }
 
-// targetKeys returns the new keys to which oldKey moves, or nil if oldKey is not to be migrated.
-func (m *migration) targetKeys(oldKey []byte, exact bool) (to [][]byte) {
+// CutOldKey splits a key from before format level 4 into its inline limit and the rest. ok is false for any other key.
+func CutOldKey(oldKey []byte) (spec, key []byte, ok bool) {
 	algorithm, _, _ := bytes.Cut(oldKey, []byte(":"))
 	if bytes.IndexByte(algorithm, '-') < 0 || policy.IsRule(algorithm) { // the key does not begin with an algorithm that rules can use
-		return nil
+		return nil, nil, false
 	}
 	parts := bytes.SplitN(oldKey, []byte(":"), 4)
 	if len(parts) < 4 {
-		return nil
+		return nil, nil, false
 	}
-	spec, key := oldKey[:len(oldKey)-len(parts[3])-1], parts[3]
-	p, ok := parseInlinePolicy(spec)
+	spec = oldKey[:len(oldKey)-len(parts[3])-1]
+	_, ok = parseInlinePolicy(spec)
+	return spec, parts[3], ok
+}
+
+// targetKeys returns the new keys to which oldKey moves, or nil if oldKey is not to be migrated.
+func (m *migration) targetKeys(oldKey []byte, exact bool) (to [][]byte) {
+	spec, key, ok := CutOldKey(oldKey)
 	if !ok {
 		return nil
 	}
+	p, _ := parseInlinePolicy(spec)
 	to = m.envoyTargetKeys(spec, key, exact)
 	if to == nil {
 		to = m.httpRuleTargetKeys(&p, spec, key, exact)

@@ -104,12 +104,24 @@ func findCredentialsWithPlainKeys(tx *engine.Tx, credentials []string) (found []
 		name, part, _ := strings.Cut(credential, ":")
 		partsByName[name] = append(partsByName[name], part)
 	}
+	inspectUnder := func(name string, key []byte) {
+		for i, part := range partsByName[name] {
+			if part != "" && rulekey.HasPlainCredential(key, part) {
+				found = append(found, name+":"+part)
+				partsByName[name][i] = ""
+			}
+		}
+	}
 	inspect := func(key []byte) {
-		name, rest, _ := bytes.Cut(key, []byte(":"))
-		for i, part := range partsByName[string(name)] {
-			if part != "" && rulekey.HasPlainCredential(rest, part) {
-				found = append(found, string(name)+":"+part)
-				partsByName[string(name)][i] = ""
+		_, rest, isOld := rules.CutOldKey(key)
+		if !isOld {
+			name, rest, _ := bytes.Cut(key, []byte(":"))
+			inspectUnder(string(name), rest)
+			return
+		}
+		for name := range partsByName { // an old key does not name its rule
+			if policy.IsRule(name) {
+				inspectUnder(name, rest)
 			}
 		}
 	}
