@@ -41,7 +41,7 @@ func TestLoansData(t *testing.T) {
 				d.start(current)[0].do(loanPolicies + firstReports + "; SAVE; " + laterReport)
 				d[0].kill()
 				current.run(t, "backup", backup, "--dir", d[0].dir)
-				inspected = []string{"format level:    7\n", "db0 loans:       2 on 1 keys, 500 tokens\n", " lent=500 loans=2\n",
+				inspected = []string{"format level:    9\n", "db0 loans:       2 on 1 keys, 500 tokens\n", " lent=500 loans=2\n",
 					`db0 "hot:k" loan "a" tokens=300 granted=450 used=100 back=50 until=2020-06-15T12:01:00Z`}
 			} else {
 				d.start(current).awaitFormatLevel()

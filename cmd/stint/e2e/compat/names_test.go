@@ -146,12 +146,12 @@ func metricNames(n *node) []string {
 // jsonArguments has calls of the subcommands that need arguments, or print more with them.
 var jsonArguments = map[string][]string{
 	"status":   {"", "--for 10ms"},
-	"why":      {"three:acme", "login:eve", "ann"},
-	"block":    {"three:192.0.2.77 --for 1h --note abuse"},
+	"why":      {"three:acme", "three:203.0.113.77", "login:eve", "ann"},
+	"block":    {"three:203.0.113.77 --for 1h --note abuse"},
 	"shards":   {"list"},
 	"check":    {"--rules testdata/rules.yaml --envoy-rules testdata/envoy.yaml"},
-	"unblock":  {"three:192.0.2.77"},
-	"override": {"", "three:ann 9 9/h --for 1h --note trial", "three:ann --end"},
+	"unblock":  {"three:203.0.113.77"},
+	"override": {"", "three:203.0.113.78 9 9/h --for 1h --note trial", "three:203.0.113.78 --end"},
 	"grant":    {"credits:ann 5 --id order-1"},
 	"usage":    {"pro"},
 	"apply":    {"testdata/policies.yaml --dry-run"},
@@ -160,6 +160,7 @@ var jsonArguments = map[string][]string{
 
 // cliJSONNames returns the fields of every subcommand that has --json in the newest release.
 func cliJSONNames(n *node, role string) (names []string) {
+	n.do("OVERRIDE SET three 203.0.113.77 BLOCK") // an address has the keys of rules in both builds, whereas a new rule hashes a value
 	for _, sub := range newest.subcommands(n.t) {
 		// Only nodes of clusters have shards, and check needs no server, so one role is enough for it.
 		if !strings.Contains(newest.helpOf(n.t, sub), "\n  --json") || (sub == "shards" && role == "single") || (sub == "check" && role != "single") {
