@@ -21,7 +21,7 @@ import (
 type BackupInfo struct {
 	Source  string    // the file that was copied
 	Bytes   int64     // size of the backup file
-	Changes int64     // number of records; a key may have several, from different flushes
+	Changes int64     // number of records other than attachments; a key may have several, from different flushes
 	Saved   time.Time // wall-clock time of the last included flush
 	Latest  int64     // time of the latest decision, unix ns
 	Warning string    // describes changes that a crash may have lost; see StateReader.Warning

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/persist/internal/boltdb"
 	"github.com/stint-dev/stint/persist/internal/boltfile"
 	"github.com/stint-dev/stint/persist/internal/datadir"
@@ -219,10 +220,16 @@ func (r *StateReader) load(ks keyspace) error {
 	return ks.LoadAll(helpers.Go, r.forEachChunk)
 }
 
-// verify decodes all committed chunks, as a restart would, and returns the number of changes.
+// verify decodes all committed chunks, as a restart would, and returns the number of changes other than
+// attachments.
 func (r *StateReader) verify() (changes int64, err error) {
 	err = r.forEachChunk(func(chunk []byte) error {
-		return engine.VisitChunk(chunk, func(*engine.Change) error { changes++; return nil })
+		return engine.VisitChunk(chunk, func(c *engine.Change) error {
+			if c.Op != policy.SetAttachment {
+				changes++
+			}
+			return nil
+		})
 	})
 	return changes, stateFileError(r.path, err)
 }

@@ -68,7 +68,7 @@ func (info *BackupInfo) countRecord(c *engine.Change) (isKey bool) {
 	case c.Value.Kind == limit.KindGrants:
 		info.Granted++
 	}
-	return !engine.IsAccount(c.DB)
+	return !engine.IsAccount(c.DB) && c.Op != policy.SetAttachment
 }
 
 // readAhead is the size of the buffer for reading a backup, in bytes.

@@ -44,7 +44,7 @@ func TestReceiptsData(t *testing.T) {
 				n.do(firstRequests + "; RAFT SNAPSHOT; " + laterRequests)
 				current.run(t, "backup", backup, "--from", n.addr)
 				n.kill()
-				inspected = "keys 3 receipts 3 usage histories 1" // the policy and the mark of a new state count as keys
+				inspected = "keys 2 receipts 3 usage histories 1" // the policy counts as a key
 			}
 			if out := current.run(t, "inspect", backup); !strings.Contains(strings.Join(strings.Fields(out), " "), inspected) {
 				t.Errorf("stint inspect lacks %q:\n%s", inspected, out)
