@@ -102,7 +102,9 @@ func (h *Handler) serveWithoutRules(w http.ResponseWriter, r *http.Request, reas
 func (h *Handler) collectLimits(c *checkScratch, r *http.Request, subpath string) (denying *Match) {
 	h.readOriginalRequest(&c.originalRequest, r, subpath)
 	c.matches = c.appendMatches(c.matches, h.Rules.Rules())
-	h.detectUntrustedProxy(r, c.Client, c.matches)
+	if c.forwardsPublic {
+		h.warnOfUntrustedProxy(c.Client, c.matches)
+	}
 	for i := range c.matches {
 		m := &c.matches[i]
 		if !m.Excluded && !m.isRepeat() {

@@ -121,7 +121,7 @@ func (q *originalRequest) chooseLimit(m *Match) {
 		m.legacyKey.Key, m.legacyKey.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
 	m.byAddress = slices.ContainsFunc(parts, func(p rules.Part) bool { return p.From == "ip" })
-	if chargesByLength(rule) && q.isUnsized() {
+	if rule.CostFrom != "" && chargesByLength(rule) && q.isUnsized() {
 		m.Unsized = true
 		m.choice = keyChoice{}
 		m.legacyKey = legacykey.Key{}

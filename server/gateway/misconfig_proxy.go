@@ -1,27 +1,16 @@
 package gateway
 
-import (
-	"net/http"
-	"net/netip"
+import "net/netip"
 
-	"github.com/stint-dev/stint/engine/caller"
-)
-
-// detectUntrustedProxy warns if the client is a private address that has forwarded a public one, and a rule counts
-// by that address or names it in an exclusion.
-func (h *Handler) detectUntrustedProxy(r *http.Request, client netip.Addr, matches []Match) {
-	if !caller.IsInternal(client) {
-		return
-	}
+// warnOfUntrustedProxy is called for a private client that has forwarded a public address. It warns if a rule counts
+// by the client's address, or names it in an exclusion.
+func (h *Handler) warnOfUntrustedProxy(client netip.Addr, matches []Match) {
 	for i := range matches {
 		m := &matches[i]
 		lostExclusion := !m.Excluded && m.Rule.Selector.NamesInExclusion(client)
-		if !m.byAddress && !lostExclusion {
-			continue
-		}
-		if h.readOrigin(r).forwardsPublic {
+		if m.byAddress || lostExclusion {
 			h.Asker.Wiring.WarnOfUntrustedProxy(h.Log, m.Rule.Name, client)
+			return
 		}
-		return
 	}
 }

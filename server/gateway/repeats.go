@@ -9,7 +9,6 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/internal/check"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/internal/rulestats"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -22,9 +21,7 @@ import (
 const maxKeysPerRule = 4
 
 // mayRepeat reports whether each value of a key part is charged.
-func mayRepeat(p *rules.Part) bool {
-	return p.From == "cookie" || (p.From == "header" && rulekey.NamesAddress(p.Name))
-}
+func mayRepeat(p *rules.Part) bool { return p.From == "cookie" || p.IsAddressHeader }
 
 // partValues holds the distinct values of a key part, without the empty one. It has room for one too many.
 type partValues struct {

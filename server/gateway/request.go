@@ -22,6 +22,8 @@ type originalRequest struct {
 	body       io.Reader // the check's body, if it has no Content-Length and is still unread
 	bodyLength int64     // number of bytes read from body
 
+	forwardsPublic bool // see origin
+
 	proxies []netip.Prefix // the trusted proxies
 	checker *Handler       // nil if the request is only matched against rules, without a store
 }
@@ -33,6 +35,7 @@ func (h *Handler) readOriginalRequest(q *originalRequest, r *http.Request, subpa
 	o := h.readOrigin(r)
 	q.checker, q.body, q.bodyLength = h, nil, 0
 	q.proxies = h.Proxies
+	q.forwardsPublic = o.forwardsPublic
 	if r.ContentLength < 0 {
 		q.body = r.Body
 	}
@@ -189,7 +192,7 @@ func (q *originalRequest) addressForOverrides(rule *rules.Request, parts []rules
 		if p.From == "cookie" && index > 0 {
 			q.pickCookie(p, &c) // skips the cookie's digit of the index
 		}
-		if p.From == "header" && rulekey.NamesAddress(p.Name) {
+		if p.IsAddressHeader {
 			value, _ := q.keyPartValue(rule, p, &c)
 			if a, ok := caller.ParseAddress(value); ok {
 				return netip.PrefixFrom(a, a.BitLen())

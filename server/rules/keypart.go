@@ -18,6 +18,8 @@ type Part struct {
 	Name   string // the name of the header, cookie or parameter
 	Secret bool   // the part is written with "secret:"
 	Hashed bool   // keys have the hash of the value, because of Secret or because the part is a credential
+
+	IsAddressHeader bool // the part is a header with a name like X-Real-Ip
 }
 
 const secretPrefix = "secret:"
@@ -56,6 +58,7 @@ func (f *requestsParser) parseKeyParts(key *yaml.Node, values []*yaml.Node, want
 		}
 		if p.From == "header" {
 			p.Name = f.parseKeyHeader(v, p.Name)
+			p.IsAddressHeader = rulekey.NamesAddress(p.Name)
 		} else {
 			f.lintName(v, p)
 		}

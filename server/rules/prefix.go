@@ -8,7 +8,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stint-dev/stint/engine/caller"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // parseIPPrefix parses {ipv4: 24, ipv6: 56}. A length equal to the default is stored as zero, so that writing the
@@ -44,6 +43,4 @@ func (f *requestsParser) warnUnusedIPPrefix(r *Request, n *yaml.Node) {
 	}
 }
 
-func (p Part) isAddress() bool {
-	return p.From == "ip" || (p.From == "header" && rulekey.NamesAddress(p.Name))
-}
+func (p Part) isAddress() bool { return p.From == "ip" || p.IsAddressHeader }

@@ -13,7 +13,6 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -144,7 +143,7 @@ func (r *rule) effectiveIPPrefix() caller.Prefix {
 
 func hasAddress(key []rules.Part) bool {
 	return slices.ContainsFunc(key, func(p rules.Part) bool {
-		return p.From == "ip" || (p.From == "header" && rulekey.NamesAddress(p.Name))
+		return p.From == "ip" || p.IsAddressHeader
 	})
 }
 
