@@ -34,12 +34,12 @@ func (c Credentials) Has(credential string) bool {
 	return isHashed || isPlain
 }
 
-// WithPlain returns c with those of the credentials that it lacks recorded as plain.
+// WithPlain returns a copy of c that records each unrecorded credential as plain.
 func (c Credentials) WithPlain(credentials []string) Credentials {
 	return Credentials{Hashed: c.Hashed, Plain: addMissing(c.Plain, credentials, c.Hashed)}
 }
 
-// WithHashed returns c with those of a document's credentials that it lacks recorded as hashed.
+// WithHashed returns a copy of c that records each unrecorded credential of a document as hashed.
 func (c Credentials) WithHashed(credentials []string) Credentials {
 	if len(c.Hashed) > len(credentials)+maxUnusedCredentials {
 		c.Hashed = nil
@@ -47,7 +47,7 @@ func (c Credentials) WithHashed(credentials []string) Credentials {
 	return Credentials{Hashed: addMissing(c.Hashed, credentials, c.Plain), Plain: c.Plain}
 }
 
-// addMissing returns the sorted union of list and those of more that are not in except, which must be sorted.
+// addMissing returns the sorted union of list and more, leaving out the additions in the sorted list except.
 func addMissing(list, more, except []string) []string {
 	all := slices.Clone(list)
 	for _, credential := range more {

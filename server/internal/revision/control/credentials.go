@@ -15,7 +15,7 @@ import (
 
 // This file decides which credentials of new rules are hashed: see revision.Credentials.
 
-// canHash reports whether all nodes of the first shard can hash credentials. level is that of all shards, which is
+// canHash reports whether all nodes of the first shard can hash credentials. level is the lowest of all shards, and is
 // also low while a shard is silent. checkFormatLevel then delays the rules, which is better than storing their
 // credentials as they are for good.
 func (c *Controller) canHash(level int) bool {
@@ -93,7 +93,7 @@ func (p *plan) warnOfPlainCredentials(old, next *rules.Parsed) {
 // maxInspectedKeys bounds the search of findCredentialsWithPlainKeys, which can block the leader's decisions.
 const maxInspectedKeys = 200_000
 
-// findCredentialsWithPlainKeys returns those of the credentials that an override or a counter has unhashed. They are
+// findCredentialsWithPlainKeys returns the credentials that an override or a counter has unhashed. They are
 // not new, although no revision has stored them: a sidecar or a node has counted them under the rules of its own file.
 func findCredentialsWithPlainKeys(tx *engine.Tx, credentials []string) (found []string) {
 	if len(credentials) == 0 {
