@@ -42,6 +42,7 @@ type settlement struct {
 	atMost      bool  // the request used AtMost, so the server may have charged less than the estimate
 	lease       bool  // the limit is known to be a concurrency limit or a leaky bucket, neither of which is billed
 	state       settlementState
+	refund      *refund // set only if the settlement began in stateRefunding
 
 	sent      settlementStep
 	lostReply bool            // the reply to a SETTLE was lost
@@ -62,6 +63,7 @@ const (
 	stateMaybeCharged                            // the server may have a receipt or a lease; it is no error if it has none
 	stateMaybeLeased                             // the server may have a lease, which must be released; any other charge stays
 	stateUnknownAlgorithm                        // the algorithm must be looked up; a concurrency limit leads to stateMaybeLeased
+	stateRefunding                               // the request has no receipt, so its units are given back with REFUND
 	stateFinal                                   // the final cost is confirmed or queued; do not settle again, as the server may forget the ID after 30 s
 )
 
@@ -84,6 +86,7 @@ const (
 	peekStep
 
 	releaseStep
+	refundStep
 )
 
 func (s *settlement) needsServer() bool {
@@ -142,6 +145,8 @@ func (s *settlement) nextStep() settlementStep {
 		return peekStep
 	case stateMaybeLeased:
 		return releaseStep
+	case stateRefunding:
+		return refundStep
 	case stateUncertain, stateUncharged:
 		if s.cost == 0 || !s.mayHaveExpired() { // once the original receipt may have expired, creating a new one could charge the request twice
 			return claimStep
@@ -159,6 +164,8 @@ func (s *settlement) nextCommand() []any {
 		return []any{"LIMIT", s.policy, s.key, 0, "PEEK"}
 	case releaseStep:
 		return []any{"RELEASE", s.name, s.id}
+	case refundStep:
+		return s.refund.nextCommand()
 	case claimStep:
 		// Make the new receipt last as long as the reservation, because this step is not repeated. The minimum TTL
 		// leaves time to settle a reservation that is about to expire.
@@ -172,6 +179,9 @@ func (s *settlement) nextCommand() []any {
 // applyOutcome advances the state machine with the outcome of nextCommand. It returns false if the command must be
 // resent.
 func (s *settlement) applyOutcome(o outcome) (advanced bool) {
+	if s.sent == refundStep {
+		return s.applyRefundOutcome(&o)
+	}
 	var result Result
 	if o.err == nil && s.sent != settleStep && s.sent != releaseStep {
 		result, o.err = (&checkParams{policy: s.policy}).parseReply(o.reply, 0)

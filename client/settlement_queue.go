@@ -176,6 +176,7 @@ func (q *settlementQueue) beginBatch(items []*queuedSettlement) []*queuedSettlem
 // sendBatch sends the next command of each item, and returns how many of those commands need no resend.
 func (q *settlementQueue) sendBatch(node uint32, items []*queuedSettlement) (advanced int) {
 	c := q.client
+	items = slices.DeleteFunc(slices.Clone(items), (*queuedSettlement).giveUpLateRefund)
 	if len(items) == 0 || c.running.Err() != nil {
 		return 0
 	}

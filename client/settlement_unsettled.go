@@ -58,6 +58,11 @@ type unsettledReporter struct {
 }
 
 func (r *unsettledReporter) report(s *settlement) {
+	if s.refund != nil {
+		r.reported.Add(1)
+		logFailedRefund(s)
+		return
+	}
 	// ErrNoReceipt means that the lease has already expired, which needs no warning.
 	if s.lease && !errors.Is(s.err, ErrNoReceipt) {
 		r.reported.Add(1)
