@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stint-dev/stint/server/internal/rulekey"
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // A cookie, and any other part of a key whose name suggests a credential, is hashed without the word "secret". But
@@ -94,7 +94,7 @@ func (p *Parsed) WithHashed(credentials []string) *Parsed {
 
 // isImplicitCredential reports whether the part is a credential without being marked as secret.
 func (p Part) isImplicitCredential() bool {
-	return !p.Secret && (p.From == "cookie" || rulekey.NamesCredential(p.Name))
+	return !p.Secret && (p.From == "cookie" || caller.NamesCredential(p.Name))
 }
 
 func (p Part) credentialUnder(counter string) string { return counter + ":" + p.Source() }

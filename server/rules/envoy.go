@@ -10,12 +10,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // Envoy holds the parsed files of --envoy-rules, which use the format of envoyproxy/ratelimit:
@@ -370,7 +370,7 @@ func (f *envoyParser) parseDescriptor(n *yaml.Node, parent string) *descriptor {
 	if !f.chargeMemory(descriptorBytes + textCopies*int64(len(parent)+len(d.key))) {
 		return nil
 	}
-	d.credential = rulekey.NamesCredential(d.key)
+	d.credential = caller.NamesCredential(d.key)
 	title := strings.TrimPrefix(parent+"."+d.key, ".")
 	l := &EnvoyLimit{Title: title, Origin: d.origin}
 	var rateLimitKey, policyKey *yaml.Node

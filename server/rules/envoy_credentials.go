@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
@@ -123,7 +124,7 @@ func (e *Envoy) HashedEntries(l *EnvoyLimit, entries []EnvoyEntry) rulekey.Entry
 	k := e.keying.limits[l]
 	hashed := k.always
 	for i := 0; k.byName != 0 && i < len(entries); i++ {
-		if k.byName.Has(i) && rulekey.NamesCredential(string(entries[i].Key)) {
+		if k.byName.Has(i) && caller.NamesCredential(string(entries[i].Key)) {
 			hashed = hashed.With(i)
 		}
 	}
@@ -158,7 +159,7 @@ func (e *Envoy) HashedEntriesOfSentLimit(domain []byte, entries []EnvoyEntry) ru
 		if rule != nil && !shared.Has(i) {
 			continue
 		}
-		if secret.Has(i) || (hashesUnnamed && rulekey.NamesCredential(string(entries[i].Key))) {
+		if secret.Has(i) || (hashesUnnamed && caller.NamesCredential(string(entries[i].Key))) {
 			hashed = hashed.With(i)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stint-dev/stint/server/internal/rulekey"
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // Plans returns the header that selects the rule's policy, and a map from header value to policy. Both are empty if
@@ -55,7 +55,7 @@ func (e *Envoy) Samples(next *Envoy, visit func(class Class, domain string, entr
 // narrow returns the class of the requests of c whose next entry is e. old and now are the descriptors that such an
 // entry matches, or nil.
 func (c Class) narrow(e entry, old, now *descriptor) Class {
-	isCredential := (old != nil && old.secret) || (now != nil && now.secret) || rulekey.NamesCredential(e.key)
+	isCredential := (old != nil && old.secret) || (now != nil && now.secret) || caller.NamesCredential(e.key)
 	return Class{
 		Label: e.matchLabel(c.Label, isCredential),
 		InOld: c.InOld && old != nil && old.entry == e,

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/caller"
-	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // EachCookie calls visit with each value that some backend may read for a cookie, in the form that keys use, until
@@ -64,13 +63,13 @@ func (r *Request) visitCookie(sent string, hashed bool, visit func(value string)
 	begin := len(r.buf)
 	switch {
 	case hashed:
-		r.buf = rulekey.AppendCookie(r.buf, value)
+		r.buf = caller.AppendCookie(r.buf, value)
 		value = r.bufStringFrom(begin)
 	case quoted || strings.Contains(value, "%"):
 		if !visit(value) {
 			return false
 		}
-		r.buf = rulekey.AppendPlainCookie(r.buf, value, quoted)
+		r.buf = caller.AppendPlainCookie(r.buf, value, quoted)
 		value = r.bufStringFrom(begin)
 	}
 	return visit(value)

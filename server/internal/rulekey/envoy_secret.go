@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"strings"
 	"unsafe"
+
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // EntrySet is a set of a descriptor's entries, by position. All entries from the 64th on count as one.
@@ -37,14 +39,14 @@ const ShortHashDigits = 8
 // ShortHash returns "(sha256)=" and the first digits of EntryHash. It names a credential in metrics and logs, and finds
 // its keys in a search.
 func ShortHash(value string) string {
-	return hashMarker + "=" + EntryHash(value)[:ShortHashDigits]
+	return caller.HashMarker + "=" + EntryHash(value)[:ShortHashDigits]
 }
 
 // HashDigits returns the digits of a result of Hash. ok is false for any other text.
 func HashDigits(text string) (digits string, ok bool) {
-	return strings.TrimPrefix(text, hashMarker+"="), IsHash(text)
+	return strings.TrimPrefix(text, caller.HashMarker+"="), IsHash(text)
 }
 
 func appendEntryHash(key, value []byte) []byte {
-	return appendHash(key, unsafe.String(unsafe.SliceData(value), len(value)))
+	return caller.AppendHash(key, unsafe.String(unsafe.SliceData(value), len(value)))
 }

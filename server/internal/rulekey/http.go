@@ -4,19 +4,17 @@ package rulekey
 import (
 	"bytes"
 	"crypto/sha256"
-	"encoding/hex"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
-	"unsafe"
+
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // maxPart is the maximum length in bytes of a value that appears verbatim in a key. Longer values, such as tokens,
 // are hashed.
 const maxPart = 64
-
-const hashMarker = "(sha256)"
 
 // All is the whole key of a rule that counts all its requests together. It has no value and no other parts.
 const All = "all"
@@ -26,7 +24,7 @@ const All = "all"
 func AppendPart(key []byte, part, value string, last bool) []byte {
 	key = append(key, part...)
 	if len(value) > maxPart {
-		key = appendHash(key, value)
+		key = caller.AppendHash(key, value)
 	} else {
 		if !last {
 			key = append(strconv.AppendInt(append(key, '('), int64(len(value)), 10), ')')
@@ -37,12 +35,6 @@ func AppendPart(key []byte, part, value string, last bool) []byte {
 		key = append(key, ' ')
 	}
 	return key
-}
-
-// appendHash appends "(sha256)=" and the hash of value in hexadecimal.
-func appendHash(key []byte, value string) []byte {
-	sum := sha256.Sum256(unsafe.Slice(unsafe.StringData(value), len(value))) // unsafe avoids the copy that []byte(value) would make
-	return hex.AppendEncode(append(key, hashMarker+"="...), sum[:])
 }
 
 // FromURI reports whether a part, such as query:user, is a parameter of the query or the path.
@@ -91,16 +83,16 @@ func CutPart(key []byte, part string, last bool) (rest []byte, ok bool) {
 		return nil, string(key) == All
 	}
 	head, rest, found := bytes.Cut(key, []byte("="))
-	part, secret := strings.CutSuffix(part, hashMarker)
+	part, secret := strings.CutSuffix(part, caller.HashMarker)
 	length, named := strings.CutPrefix(string(head), part)
 	if !found || !named || (secret && !IsHash(length+"="+string(rest[:min(len(rest), 2*sha256.Size)]))) {
 		return nil, false
 	}
 	if last {
-		return nil, length == "" || (length == hashMarker && len(rest) == 2*sha256.Size)
+		return nil, length == "" || (length == caller.HashMarker && len(rest) == 2*sha256.Size)
 	}
 	n, err := strconv.ParseUint(strings.Trim(length, "()"), 10, 8)
-	if length == hashMarker {
+	if length == caller.HashMarker {
 		n, err = 2*sha256.Size, nil
 	}
 	if err != nil || length[0] != '(' || int(n) >= len(rest) || rest[n] != ' ' {

@@ -8,30 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// credentialWords mark the name of a credential. Which keys are hashed depends on them, so a new word would need a
-// format level.
-var credentialWords = []string{"authorization", "apikey", "token", "secret", "password", "session"}
-
-// NamesCredential reports whether the name of a header, parameter or descriptor entry contains one of
-// credentialWords. It ignores case and punctuation, so X-Api-Key and accessToken both match.
-func NamesCredential(name string) bool {
-	letters := make([]byte, 0, 64) // on the stack, because Envoy's requests can bring names that no file has
-	for i := range len(name) {
-		if c := name[i] | 0x20; 'a' <= c && c <= 'z' {
-			letters = append(letters, c)
-		}
-	}
-	for _, word := range credentialWords {
-		if bytes.Contains(letters, []byte(word)) {
-			return true
-		}
-	}
-	return false
-}
-
 // AppendSecret is like AppendPart, but hashes the value whatever its length. value must be in canonical form.
 func AppendSecret(key []byte, part, value string, last bool) []byte {
-	key = appendHash(append(key, part...), value)
+	key = caller.AppendHash(append(key, part...), value)
 	if !last {
 		key = append(key, ' ')
 	}
@@ -40,10 +19,12 @@ func AppendSecret(key []byte, part, value string, last bool) []byte {
 
 // SecretPart returns the text before the "=" of a hashed part in keys and in RULES FORMS, such as
 // "header:X-Api-Key(sha256)" for "header:X-Api-Key".
-func SecretPart(part string) string { return part + hashMarker }
+func SecretPart(part string) string { return part + caller.HashMarker }
 
 // CutSecret is the inverse of SecretPart. isHashed is false for any other text, which is returned unchanged.
-func CutSecret(text string) (part string, isHashed bool) { return strings.CutSuffix(text, hashMarker) }
+func CutSecret(text string) (part string, isHashed bool) {
+	return strings.CutSuffix(text, caller.HashMarker)
+}
 
 // HasPlainCredential reports whether a key, without its policy, has a part unhashed. part is like "header:X-Api-Key",
 // or is a result of EntryPart. AnyEntry stands for every entry that names a credential.
@@ -61,7 +42,7 @@ func HasPlainCredential(key []byte, part string) bool {
 	for entry := range strings.SplitSeq(entries, ",") {
 		got, _, _ := strings.Cut(entry, "=")
 		_, isHashed := CutSecret(got)
-		if got == name || (name == AnyEntry && !isHashed && NamesCredential(got)) {
+		if got == name || (name == AnyEntry && !isHashed && caller.NamesCredential(got)) {
 			return true
 		}
 	}
@@ -77,15 +58,15 @@ func Hash(part, value string) string {
 		value = Value(part, value)
 	case strings.HasPrefix(part, "cookie:"):
 		value, _ = caller.Unquote(value)
-		value = string(AppendCookie(nil, value))
+		value = string(caller.AppendCookie(nil, value))
 	default:
 		value = string(caller.Prefix{}.AppendValue(nil, strings.TrimPrefix(part, "header:"), value))
 	}
-	return string(appendHash(nil, value))
+	return string(caller.AppendHash(nil, value))
 }
 
 // IsHash reports whether text is a result of Hash.
 func IsHash(text string) bool {
-	digits, ok := strings.CutPrefix(text, hashMarker+"=")
+	digits, ok := strings.CutPrefix(text, caller.HashMarker+"=")
 	return ok && len(digits) == 2*sha256.Size && strings.Trim(digits, "0123456789abcdef") == ""
 }

@@ -1,4 +1,4 @@
-package rulekey
+package caller
 
 import "strings"
 

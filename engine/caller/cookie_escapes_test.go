@@ -1,4 +1,4 @@
-package rulekey
+package caller
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 )
 
 // Each encoding of a value has the same canonical form, and what an encoder writes is its own plain form.
-func FuzzCookie(f *testing.F) {
+func FuzzCookieEscapes(f *testing.F) {
 	for _, value := range []string{"s:a+b c", "a-b.c_d", `{"id":7}`, "%", "%4", `\`, `\14`, `\777`, "ü\x00"} {
 		f.Add(value)
 	}
