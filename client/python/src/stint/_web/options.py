@@ -2,6 +2,8 @@
 
 import inspect
 
+from .policy_text import validate_policy
+
 
 def validate_options(
     policy: object,
@@ -15,6 +17,8 @@ def validate_options(
 ) -> None:
     if (policy is None) == (limits is None) or (limits is not None and (key is not None or cost != 1)):
         raise TypeError("a rate limit needs either policy, with an optional key and cost, or limits")
+    if isinstance(policy, str):
+        validate_policy(policy)
     if fail not in (None, "open", "closed"):
         raise ValueError(f'fail is {fail!r}: want "open", "closed", or None to follow the policies')
     for name, function in {"key": key, "limits": limits, "skip": skip, "on_error": on_error}.items():
