@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import functools
 import threading
 from collections.abc import AsyncIterator, Iterator
 from io import BytesIO
@@ -14,11 +13,10 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.handlers.asgi import ASGIHandler
 from django.core.handlers.wsgi import WSGIHandler
-from django.http import Http404, HttpResponse, StreamingHttpResponse
+from django.http import HttpResponse, StreamingHttpResponse
 from django.test import Client, override_settings
 from django.urls import path
 from django.utils.asyncio import async_unsafe
-from django.views import View
 from harness import Server
 
 import stint
@@ -57,30 +55,7 @@ async def hang(request: Any) -> Any:
     await asyncio.Event().wait()
 
 
-class Form(View):
-    def post(self, request: Any) -> Any:
-        return HttpResponse(headers={"Allow": "POST"})
-
-
-def guard(view: Any) -> Any:
-    return functools.wraps(view)(lambda request: HttpResponse(status=401))
-
-
-def later_middleware(get_response: Any) -> Any:
-    def respond(request: Any) -> Any:
-        request.method = request.GET.get("method", request.method)
-        if "hide" in request.GET:
-            raise Http404
-        if "serve" in request.GET:
-            return HttpResponse("result", status=int(request.GET["serve"]))
-        return get_response(request)
-
-    return respond
-
-
 urlpatterns = [
-    path("form/", Form.as_view()),
-    path("guarded", guard(Form.as_view())),
     path("", lambda request: HttpResponse()),
     path("error", lambda request: 1 / 0),
     path("stream", stream),
@@ -245,22 +220,9 @@ async def test_a_request_waits_for_its_turn(limiter: stint.Limiter, monkeypatch:
         assert (Client().get("/").status_code, slept) == (200, [3600, 7200])
 
 
-@pytest.mark.parametrize(
-    ("url", "statuses"),
-    [
-        ("/form/", [200, 200]),
-        ("/form", [301, 301]),
-        ("/absent", [404, 404]),
-        ("/guarded", [401, 429]),
-        ("/form/?method=POST", [200, 429]),
-        ("/form/?hide", [404, 429]),
-        ("/absent?serve=200", [200, 429]),
-        ("/absent?serve=404", [404, 429]),
-    ],
-)
-def test_only_the_answers_of_django_are_free(url: str, statuses: list[int], limiter: stint.Limiter) -> None:
+def test_a_preflight_is_charged(limiter: stint.Limiter, caplog: pytest.LogCaptureFixture) -> None:
     preflight = {"Origin": "https://page.example", "Access-Control-Request-Method": "POST"}
-    middleware = [*settings.MIDDLEWARE, "django.middleware.common.CommonMiddleware", f"{__name__}.later_middleware"]
-    with override_settings(STINT={"limiter": limiter, "policy": "api", "cost": 20}, MIDDLEWARE=middleware):
-        client = Client()
-        assert [client.options(url, headers=preflight).status_code for _ in statuses] == statuses
+    with override_settings(STINT={"limiter": limiter, "policy": "api", "cost": 20}):
+        assert [Client().options("/absent", headers=preflight).status_code for _ in range(2)] == [404, 429]
+    (warning,) = [record.getMessage() for record in caplog.records if record.name == "stint"]
+    assert "preflights are charged" in warning and "CorsMiddleware before" in warning

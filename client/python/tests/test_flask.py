@@ -3,7 +3,6 @@
 import threading
 from collections.abc import Iterator
 from io import BytesIO
-from typing import Any
 
 import flask
 import pytest
@@ -12,7 +11,6 @@ from harness import Server
 
 import stint
 from stint.flask import RateLimit
-from stint.wsgi import RateLimitMiddleware
 
 LEASE, USED = "one:127.0.0.1", "api:127.0.0.1"
 PREFLIGHT = {"Origin": "https://page.example", "Access-Control-Request-Method": "GET"}
@@ -147,57 +145,34 @@ def test_a_request_waits_for_its_turn(
         assert [app.test_client().get("/").json for _ in range(2)] == [[], [3600]]
 
 
-@pytest.mark.parametrize("has_extension", [False, True])
-def test_a_cors_decorator_is_free_but_cannot_add_to_a_denial(
-    has_extension: bool, app: flask.Flask, limiter: stint.Limiter, server: Server, caplog: pytest.LogCaptureFixture
-) -> None:
-    app.get("/")(cross_origin()(lambda: ""))
-    RateLimit(app, limiter=limiter, policy="api")
-    if has_extension:
-        CORS(app)
-    assert (app.test_client().options("/", headers=PREFLIGHT).status_code, server.used(USED)) == (200, 0)
-    assert ("CORS layer runs after" in caplog.text) != has_extension
-
-
-@pytest.mark.parametrize("wraps", [False, True])
-@pytest.mark.parametrize("path", ["/guarded", "/overridden", "/served", "/page", "/missing-page"])
-def test_preflights_do_not_run_hooks_without_end(
-    path: str, wraps: bool, app: flask.Flask, limiter: stint.Limiter
-) -> None:
-    runs = []
+def test_flask_answers_a_preflight_for_free(app: flask.Flask, limiter: stint.Limiter, server: Server) -> None:
+    app.get("/")(lambda: "")
+    RateLimit(app, limiter=limiter, policy="api", key=lambda request: request.headers["absent"])
     CORS(app)
-    if wraps:
-        app.wsgi_app = RateLimitMiddleware(app.wsgi_app, limiter, "api", cost=10)
-    else:
-        RateLimit(app, limiter=limiter, policy="api", cost=10)
-    app.post("/guarded")(app.post("/overridden")(lambda: ("", 204)))
-    app.register_error_handler(404, lambda _: ("page", 200 if path == "/page" else 404))
-
-    @app.before_request
-    def hook() -> object:
-        runs.append(path)
-        if path == "/overridden":
-            flask.request.method = "POST"
-        return {"/guarded": ("", 401), "/served": "result"}.get(path)
-
-    for _ in range(5):
-        app.test_client().options(path, headers=PREFLIGHT)
-    assert len(runs) == 2
+    response = app.test_client().options("/", headers=PREFLIGHT)
+    assert (response.status_code, "Access-Control-Allow-Methods" in response.headers) == (200, True)
+    assert server.send("DBSIZE") == 0
 
 
-@pytest.mark.parametrize("key", [None, lambda request: request.headers["absent"]], ids=["spent", "failing key"])
-def test_flask_cors_answers_a_marked_address(key: Any, app: flask.Flask, limiter: stint.Limiter) -> None:
-    CORS(app)
-    RateLimit(app, limiter=limiter, policy="api", cost=20, key=key)
-    app.get("/", endpoint="automatic")(lambda: "")
+@pytest.mark.parametrize("path", ["/view", "/decorated", "/absent", "/items"])
+def test_any_other_preflight_is_charged(
+    path: str, app: flask.Flask, limiter: stint.Limiter, caplog: pytest.LogCaptureFixture
+) -> None:
+    app.route("/view", endpoint="view", methods=["OPTIONS"])(lambda: ("", 204, {"Allow": "GET"}))
     app.get("/decorated", endpoint="decorated")(cross_origin()(lambda: ""))
-    app.route("/any", methods=["OPTIONS"])(lambda: "result")
-    responses = [app.test_client().options(path, headers=PREFLIGHT) for path in ("/any", "/any", "/", "/decorated")]
-    assert [response.status_code for response in responses] == [200, 500 if key else 429, 200, 200]
-    assert all("Access-Control-Allow-Methods" in response.headers for response in responses[2:])
-
-
-def test_the_redirect_of_a_preflight_is_free(app: flask.Flask, limiter: stint.Limiter, server: Server) -> None:
     app.get("/items/")(lambda: "")
-    RateLimit(app, limiter=limiter, policy="api")
-    assert (app.test_client().options("/items", headers=PREFLIGHT).status_code, server.used(USED)) == (308, 0)
+    RateLimit(app, limiter=limiter, policy="api", cost=20)
+    denied = [app.test_client().options(path, headers=PREFLIGHT).status_code == 429 for _ in range(2)]
+    assert denied == [False, True]
+    assert ["preflights are charged" in line and "CORS(app)" in line for line in caplog.messages] == [True]
+
+
+@pytest.mark.parametrize("credential", ["Authorization", "X-Api-Key", "Cookie"])
+def test_a_preflight_cannot_guess_credentials_for_free(
+    credential: str, app: flask.Flask, limiter: stint.Limiter
+) -> None:
+    app.get("/")(lambda: "")
+    RateLimit(app, limiter=limiter, policy="api", cost=20)
+    app.before_request(lambda: flask.abort(401))
+    client, headers = app.test_client(use_cookies=False), PREFLIGHT | {credential: "a=guess"}
+    assert [client.options("/", headers=headers).status_code for _ in range(2)] == [401, 429]

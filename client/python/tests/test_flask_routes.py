@@ -7,7 +7,7 @@ from typing import Any
 import flask
 import flask.views
 import pytest
-from flask_cors import CORS, cross_origin
+from flask_cors import CORS
 from harness import Server
 
 import stint
@@ -203,18 +203,6 @@ def test_a_request_waits_for_its_turn(app: flask.Flask, limiter: stint.Limiter, 
     with monkeypatch.context() as patch:
         patch.setattr("time.sleep", slept.append)
         assert (get_statuses(app, "/", "/"), slept) == ([200, 200], [3600])
-
-
-def test_preflights_that_an_inner_decorator_answers_are_free(app: flask.Flask, limiter: stint.Limiter) -> None:
-    @app.get("/")
-    @RateLimit(app, limiter=limiter)(TWO)
-    @cross_origin()
-    def view() -> str:
-        return ""
-
-    preflight = {"Origin": "https://page.example", "Access-Control-Request-Method": "GET"}
-    assert [app.test_client().options("/", headers=preflight).status_code for _ in range(3)] == [200] * 3
-    assert get_statuses(app, "/", "/", "/") == [200, 200, 429]
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD"])

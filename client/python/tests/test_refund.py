@@ -323,16 +323,3 @@ async def test_an_async_function_under_asgi(kind: str, message: Any, error: Any,
         with pytest.raises(error) if error else contextlib.nullcontext():
             await messages(asgi.RateLimitMiddleware(app, limiter, "quota", refund=refund), scope_of(kind))
     assert server.used(USED) == used
-
-
-async def test_a_preflight_that_raises_is_refunded(server: Server) -> None:
-    async def app(scope: Any, receive: Any, send: Any) -> None:
-        raise OSError
-
-    headers = [(b"origin", b"https://page.example"), (b"access-control-request-method", b"GET")]
-    statuses: list[int] = []
-    async with stint.AsyncLimiter(server.url) as limiter:
-        limited = asgi.RateLimitMiddleware(app, limiter, "quota", refund=lambda status: not statuses.append(status))
-        with pytest.raises(OSError):
-            await messages(limited, {**scope_of(), "method": "OPTIONS", "headers": headers})
-    assert (statuses, server.used(USED)) == ([500], 10)

@@ -8,7 +8,7 @@ from ._limiter import AsyncLimiter
 from ._result import Headers
 from ._web import middleware as _middleware
 from ._web.address import parse_address
-from ._web.asgi_messages import App, Message, Receive, Send, end_check, run_lifespan, send_denial, wrap_send
+from ._web.asgi_messages import App, Message, Receive, Send, run_lifespan, send_denial, wrap_send
 from ._web.keys import RequestKey
 from ._web.request import Forwarding, SetupHints
 from ._web.request import Request as _Request
@@ -27,9 +27,7 @@ class Request(_Request):
         no_address="Have your proxy replace X-Forwarded-For, and run uvicorn with --forwarded-allow-ips='*'",
         proxy="Have your proxy set X-Forwarded-For, and name all your proxies in uvicorn's --forwarded-allow-ips",
         spoofable="Name only your own proxies in uvicorn's --forwarded-allow-ips, or have them replace X-Forwarded-For",
-        cors="Add CORSMiddleware after RateLimitMiddleware, so that it runs first, or use stint.django. Until then, "
-        "a preflight that a handler answers without a body is not charged, except in Starlette and FastAPI",
-        preflights="Answer preflights before the limiter: add CORSMiddleware after RateLimitMiddleware",
+        cors="Add CORSMiddleware after RateLimitMiddleware, so that it runs first",
     )
 
     def __init__(self, scope: Message) -> None:
@@ -134,5 +132,5 @@ class RateLimitMiddleware:
             raised = True
             raise
         finally:
-            if check.preflight_pending or check.hold or raised:
-                await end_check(check, scope, raised)
+            if check.hold or raised:
+                await check.end(raised and scope["type"] == "http")  # a WebSocket is never refunded

@@ -37,7 +37,6 @@ _PROXY_FIX = (
     "Have your proxy set X-Forwarded-For. Under WSGI, wrap the application in Werkzeug's ProxyFix; "
     "under uvicorn, name the proxy in --forwarded-allow-ips"
 )
-_CORS_FIRST = "Put corsheaders.middleware.CorsMiddleware before stint.django.RateLimitMiddleware in MIDDLEWARE"
 
 
 class Request(EnvironRequest):
@@ -47,8 +46,7 @@ class Request(EnvironRequest):
         no_address=_PROXY_FIX,
         proxy=f"{_PROXY_FIX}. Trust all your proxies, and not only the last",
         spoofable="Trust only your own proxies, in x_for of ProxyFix or in uvicorn's --forwarded-allow-ips",
-        cors=_CORS_FIRST,
-        preflights=f"Answer preflights before the limiter. {_CORS_FIRST}",
+        cors="Put corsheaders.middleware.CorsMiddleware before stint.django.RateLimitMiddleware in MIDDLEWARE",
     )
 
     def __init__(self, request: Any) -> None:
@@ -183,7 +181,7 @@ class _Layer:
             if check.result.delay:
                 await asyncio.sleep(check.result.delay)
             response = make_denial(check) or await get_response(request)
-            if check.preflight_pending or check.refund_pending or check.hold is not None:
+            if check.refund_pending or check.hold is not None:
                 return await sync_to_async(finish_response)(check, request, response)
             return finish_response(check, request, response)
         except BaseException as error:

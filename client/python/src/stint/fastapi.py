@@ -11,17 +11,7 @@ from fastapi.requests import HTTPConnection
 
 from ._errors import StintError
 from ._limiter import AsyncLimiter
-from ._web.asgi_messages import (
-    App,
-    Message,
-    Receive,
-    Send,
-    close_socket,
-    end_check,
-    run_lifespan,
-    send_denial,
-    wrap_send,
-)
+from ._web.asgi_messages import App, Message, Receive, Send, close_socket, run_lifespan, send_denial, wrap_send
 from ._web.keys import RequestKey
 from ._web.middleware import MiddlewareLayer, RequestCheck, RequestLimits
 from .asgi import Request
@@ -144,7 +134,7 @@ class _Response:
         """Ends the checks from the innermost on, and ends all even if the task is cancelled meanwhile."""
         if self.checks:
             try:
-                await end_check(self.checks.pop(), scope, raised)
+                await self.checks.pop().end(raised and scope["type"] == "http")
             finally:
                 await self.end_checks(scope, raised)
 

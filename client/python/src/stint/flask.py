@@ -14,11 +14,10 @@ from ._connection.runtime import run_sync
 from ._errors import StintError
 from ._limiter import Limiter
 from ._web import middleware as _middleware
-from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, read_routing, wait_for_delay
+from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, wait_for_delay
 from ._web.flask_routes import record_limit
-from ._web.keys import RequestKey
+from ._web.keys import RequestKey, names_credential
 from ._web.options import validate_view
-from ._web.preflight import PreflightResponse, is_preflight
 from ._web.refunding_body import RefundingBody
 from ._web.request import SetupHints
 
@@ -41,8 +40,7 @@ class Request(EnvironRequest):
         no_address=_PROXY_FIX,
         proxy=f"{_PROXY_FIX}. x_for is the number of your proxies",
         spoofable="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
-        cors="Use flask-cors's CORS(app) instead of a view decorator, so that denials also get CORS headers",
-        preflights="Let CORS(app) of flask-cors answer preflights: take OPTIONS out of the methods of your routes",
+        cors="Use CORS(app) of flask-cors instead of a view decorator, and take OPTIONS out of your routes' methods",
     )
 
 
@@ -124,7 +122,7 @@ class RateLimit:
 
     def _check_before_request(self) -> Any:
         assert self._layer is not None
-        return _check_request(self._limiter, self._layer)
+        return None if _is_automatic_preflight() else _check_request(self._limiter, self._layer)
 
     def _make_layer(self, fail: str | None, **options: Any) -> _middleware.MiddlewareLayer:
         # Unlike an after_request function, a signal gets the final response, whatever the order of the extensions.
@@ -144,20 +142,10 @@ def _check_request(limiter: Limiter, layer: _middleware.MiddlewareLayer) -> Any:
     if check is None:
         return None
     checks.append(check)
-    is_automatic = is_preflight(check.request) and _has_automatic_options(request)
-    try:
-        run_sync(check.begin())
-    except Exception:  # an application callback may raise because it expects data that preflights lack
-        if not is_automatic:
-            raise
-    else:
-        if check.result.allowed:
-            wait_for_delay(check)
-            return None
-    # This preflight got no turn to run unchecked (see PreflightTurns), and its check denied it or raised. It would
-    # not reach a view, so Flask's default response is safe to send although the remaining hooks are skipped.
-    if is_automatic:
-        return flask.current_app.make_default_options_response()
+    run_sync(check.begin())
+    if check.result.allowed:
+        wait_for_delay(check)
+        return None
     status = format_status(check.result.status)
     return flask.current_app.response_class(check.result._body, status, check.denial_headers())
 
@@ -167,27 +155,18 @@ def _get_request() -> Any:
     return proxy._get_current_object()
 
 
-def _has_automatic_options(request: Any) -> bool:
-    """Whether OPTIONS is handled by Flask itself or by flask-cors's decorator, instead of by the view."""
-    view = flask.current_app.view_functions.get(request.endpoint)
-    has_decorator = "OPTIONS" in getattr(view, "required_methods", ())
-    return has_decorator or getattr(request.url_rule, "provide_automatic_options", False)
+def _is_automatic_preflight() -> bool:
+    """Whether the request is a preflight to which Flask responds by itself, without calling the view.
 
-
-def _finish_preflight(check: _middleware.RequestCheck, response: Any) -> None:
-    routing = read_routing(_get_request().environ, response.status_code)
-    preflight = PreflightResponse(response.status_code, response.headers, routing)
-    # The response of an HTTPException is an iterator, whose length is known.
-    is_short = response.is_sequence or (routing.own_bodies and response.content_length == len(routing.own_bodies[0]))
-    if is_short:
-        preflight.inspect_body(response.get_data(), complete=True)
-    run_sync(check.finish_preflight(preflight, adds_to_denials=not routing.has_view or _has_cors_extension()))
-
-
-def _has_cors_extension() -> bool:
-    functions = flask.current_app.after_request_funcs
-    hooks = [hook for scope in (None, *_get_request().blueprints) for hook in functions.get(scope, ())]
-    return any(getattr(hook, "__module__", None) == "flask_cors.extension" for hook in hooks)
+    A browser's preflight has no credentials. A request with some is checked, because a later before_request function
+    may verify them, and would let a caller guess for free.
+    """
+    request = _get_request()
+    if request.method != "OPTIONS" or not getattr(request.url_rule, "provide_automatic_options", False):
+        return False
+    ours = Request(request.environ)
+    has_credentials = bool(request.cookies) or any(map(names_credential, ours.headers))
+    return ours._is_preflight() and not has_credentials
 
 
 def _report_status(check: _middleware.RequestCheck, response: Any) -> None:
@@ -202,8 +181,6 @@ def _finish_response(app: object, response: Any, **_: object) -> None:
     checks = vars(_get_request()).get(_CHECKS_ATTRIBUTE)
     while checks:
         check = checks[-1]
-        if check.preflight_pending:
-            _finish_preflight(check, response)
         if check.result.allowed:
             response.headers.extend(check.response_headers(response.headers))
         if check.refund_pending:

@@ -7,10 +7,9 @@ from ._connection.runtime import run_sync
 from ._errors import StintError
 from ._limiter import Limiter
 from ._web import middleware as _middleware
-from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, read_routing, wait_for_delay
+from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, wait_for_delay
 from ._web.keys import RequestKey
 from ._web.layers import Field
-from ._web.preflight import PreflightResponse
 from ._web.refunding_body import RefundingBody
 from ._web.request import SetupHints
 
@@ -26,9 +25,7 @@ class Request(EnvironRequest):
         no_address=_PROXY_FIX,
         proxy=f"{_PROXY_FIX}. x_for is the number of your proxies",
         spoofable="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
-        cors="Use stint.flask or stint.django, or put the CORS layer around the middleware. Until then, "
-        "a preflight that a handler answers without a body is not charged, except in Flask",
-        preflights="Answer preflights in a CORS layer around the middleware, or in Flask take OPTIONS out of the route",
+        cors="Put the CORS layer around the middleware, or use stint.flask or stint.django",
     )
 
 
@@ -88,8 +85,6 @@ class RateLimitMiddleware:
             wait_for_delay(check)
             if self._layer.refund is not None:
                 return self._serve_refundable(check, environ, start_with_fields)
-            if check.preflight_pending:
-                return self._serve_preflight(check, environ, start_with_fields)
             body = self.app(environ, start_with_fields)
         except BaseException as error:
             run_sync(check.end(raised=isinstance(error, Exception)))
@@ -113,50 +108,12 @@ class RateLimitMiddleware:
 
             return report_and_write
 
-        if check.preflight_pending:
-            return RefundingBody(self._serve_preflight(check, environ, note_status), check, lambda: code)
         body = self.app(environ, note_status)
         if code is not None and _is_ready_made(body, environ):
             run_sync(check.refund_by_status(code))
         else:
             body = RefundingBody(body, check, lambda: code)
         return body if check.hold is None else LeaseHoldingBody(body, check)
-
-    def _serve_preflight(
-        self, check: _middleware.RequestCheck, environ: dict[str, Any], start_response: Callable[..., Any]
-    ) -> Iterable[bytes]:
-        """Runs the application, and buffers the response until it is clear whether a handler has run."""
-        head: tuple[str, list[Field]] = "", []
-        preflight: PreflightResponse | None = None
-        chunks: list[bytes] = []
-
-        def hold_head(status: str, headers: list[Field], exc_info: Any = None) -> Any:
-            nonlocal head, preflight
-            if not check.preflight_pending:
-                return start_response(status, headers, exc_info)
-            head, code = (status, headers), int(status[:3])
-            preflight = PreflightResponse(code, headers, read_routing(environ, code))
-            return chunks.append
-
-        body = self.app(environ, hold_head)
-        try:
-            rest, complete = iter(body), False
-            while True:
-                if preflight is not None:
-                    preflight.inspect_body(b"".join(chunks), complete)
-                    if preflight.is_free is not None:
-                        break
-                if complete:
-                    raise RuntimeError("the application has not called start_response")
-                chunk = next(rest, None)
-                complete = chunk is None
-                chunks += [chunk] if chunk else []
-            run_sync(check.finish_preflight(preflight))
-            start_response(*head)
-        except BaseException:
-            LeaseHoldingBody(body, check).close()
-            raise
-        return LeaseHoldingBody(body, check, chunks, rest)
 
 
 def _is_ready_made(body: Iterable[bytes], environ: dict[str, Any]) -> bool:

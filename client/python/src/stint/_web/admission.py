@@ -16,22 +16,21 @@ from .._reservations.reservation import FIRST_ATTEMPT_TIMEOUT, TrackedCheck
 from .._result import LEASE, Result
 
 MAX_SEEN = 4096  # bounds Driver.seen_policies, because a policy callback can return any number of distinct names
-REFUNDABLE_TTL = 60.0  # seconds for which a charge can be refunded
 
 
 class Charge:
-    """An allowed check that holds leases or may be refunded. The leases are renewed until they are released."""
+    """An allowed check that holds leases. The leases are renewed until they are released."""
 
     def __init__(self, tracked: TrackedCheck, result: Result, leasing: set[bytes]) -> None:
         tracked.record_result(result)
         self._tracked, self._leasing = tracked, leasing
 
-    async def refund(self) -> None:
-        await self._settle([0] * len(self._tracked.entries))
-
     async def release(self) -> None:
         self._settle_only_leases()
-        await self._settle([cost for _, _, cost in self._tracked.entries])
+        if not self._tracked.driver.is_forked_copy():
+            errors = await self._tracked.settle([cost for _, _, cost in self._tracked.entries])
+            if errors:
+                raise errors[0]
 
     def release_in_background(self) -> None:
         """Ends the leases in the background."""
@@ -43,12 +42,6 @@ class Charge:
         for item in self._tracked.items.values():
             if strip_tier(item.policy) not in self._leasing:
                 item.state = State.ABSENT
-
-    async def _settle(self, costs: list[int]) -> None:
-        if not self._tracked.driver.is_forked_copy():
-            errors = await self._tracked.settle(costs)
-            if errors:
-                raise errors[0]
 
 
 class PossibleLeases:
@@ -66,8 +59,6 @@ class PossibleLeases:
 
     async def release(self) -> None:
         self.release_in_background()
-
-    refund = release
 
     def release_in_background(self) -> None:
         if not self._driver.is_forked_copy():
@@ -90,7 +81,7 @@ Hold = Charge | PossibleLeases
 
 
 async def admit(
-    driver: Driver, entries: list[Entry], options: Command, fails_open: Callable[[StintError], bool], refundable: bool
+    driver: Driver, entries: list[Entry], options: Command, fails_open: Callable[[StintError], bool]
 ) -> tuple[Result | StintError, Hold | None]:
     """Sends the middleware's check, without knowing in advance whether a policy takes a lease.
 
@@ -98,7 +89,7 @@ async def admit(
     counting.
     """
     policies = [strip_tier(entry[0]) for entry in entries]
-    if not driver.settings.request_ids and not refundable and driver.lease_policies.isdisjoint(policies):
+    if not driver.settings.request_ids and driver.lease_policies.isdisjoint(policies):
         call = make_check_call(entries, *new_request_id_options(driver))
         call.options = options
         call.has_timeout = True
@@ -109,9 +100,7 @@ async def admit(
             pass
         except StintError as error:
             return error, None
-    tracked = TrackedCheck(
-        driver, entries, driver.settings.timeout + (REFUNDABLE_TTL if refundable else RECEIPT_MARGIN)
-    )
+    tracked = TrackedCheck(driver, entries, driver.settings.timeout + RECEIPT_MARGIN)
     call = tracked.call
     call.options = options
     call.has_timeout = True
@@ -136,4 +125,4 @@ async def admit(
     if not result.allowed:
         cancel_check(driver, call, entries, result)
         return result, None
-    return result, Charge(tracked, result, leasing) if leasing or refundable else None
+    return result, Charge(tracked, result, leasing) if leasing else None

@@ -1,15 +1,11 @@
 """Applies a check to the messages of an ASGI response, and flushes the limiter at the end of the lifespan."""
 
-import asyncio
-import inspect
-import itertools
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
 
 from .._limiter import AsyncLimiter
 from .layers import Field
 from .middleware import EXPOSE, RequestCheck
-from .preflight import PreflightResponse, Routing
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -19,18 +15,6 @@ Fields = list[tuple[bytes, bytes]]
 
 _STARTS = ("http.response.start", "websocket.accept", "websocket.http.response.start")
 _LIFESPAN_ENDS = ("lifespan.shutdown.complete", "lifespan.shutdown.failed")
-
-# Response bodies by status: first those that Starlette and FastAPI send if no route matches (307 adds or removes a
-# trailing slash), then those that their CORS middleware sends.
-_NO_MATCH_BODIES = {307: [b""], 404: [b"Not Found", b'{"detail":"Not Found"}']}
-_CORS_BODIES = {
-    200: [b"OK"],
-    400: [
-        b"Disallowed CORS " + b", ".join(failures)
-        for count in range(1, 5)
-        for failures in itertools.combinations((b"origin", b"method", b"headers", b"private-network"), count)
-    ],
-}
 
 
 def wrap_send(check: RequestCheck, scope: Message, send: Send) -> Send:
@@ -47,7 +31,7 @@ def wrap_send(check: RequestCheck, scope: Message, send: Send) -> Send:
         if check.hold and message["type"] == "http.response.body" and not message.get("more_body"):
             await check.end()
 
-    return _buffer_preflight_response(check, scope, send_with_fields) if check.preflight_pending else send_with_fields
+    return send_with_fields
 
 
 async def send_denial(check: RequestCheck, scope: Message, receive: Receive, send: Send) -> None:
@@ -65,15 +49,6 @@ async def send_denial(check: RequestCheck, scope: Message, receive: Receive, sen
 
 async def close_socket(send: Send) -> None:
     await send({"type": "websocket.close", "code": 1013})  # Try Again Later
-
-
-async def end_check(check: RequestCheck, scope: Message, raised: bool) -> None:
-    """Ends a check after the application has returned, or has raised an Exception."""
-    ending = check.end(raised and scope["type"] == "http")  # a WebSocket is never refunded
-    if check.preflight_pending:
-        await _run_shielded(check, ending)
-    else:
-        await ending
 
 
 async def run_lifespan(app: App, limiter: AsyncLimiter, scope: Message, receive: Receive, send: Send) -> None:
@@ -125,48 +100,3 @@ def _response_headers(check: RequestCheck, present: Fields) -> Fields:
         return _encode_headers(check.response_headers(_decode_headers(present)))
     fields = check.result._fields
     return [(fields[i].lower(), fields[i + 1]) for i in range(0, len(fields), 2)]
-
-
-async def _run_shielded(check: RequestCheck, job: Awaitable[None]) -> None:
-    """Finishes charging a preflight even if the caller disconnects, and in that case releases any lease taken."""
-    task = asyncio.ensure_future(job)
-    try:
-        await asyncio.shield(task)
-    except asyncio.CancelledError:
-        task.add_done_callback(lambda _: check.release_in_background())
-        raise
-
-
-def _buffer_preflight_response(check: RequestCheck, scope: Message, send: Send) -> Send:
-    """Returns a `send` that buffers the response until it is clear whether a handler has run."""
-    held: list[Message] = []
-
-    async def hold_message(message: Message) -> None:
-        if not check.preflight_pending or not (held or message["type"] == "http.response.start"):
-            return await send(message)
-        held.append(message if held else {**message, "headers": list(message.get("headers", ()))})
-        status = held[0]["status"]
-        preflight = PreflightResponse(status, _decode_headers(held[0]["headers"]), _read_routing(scope, status))
-        if message["type"] in ("http.response.start", "http.response.body"):
-            complete = len(held) > 1 and not message.get("more_body")
-            preflight.inspect_body(b"".join(part.get("body", b"") for part in held), complete)
-            if preflight.is_free is None:
-                return
-        await _run_shielded(check, check.finish_preflight(preflight))
-        for part in held:
-            await send(part)
-
-    return hold_message
-
-
-def _read_routing(scope: Message, status: int) -> Routing:
-    """Reads what Starlette's router has left in the scope."""
-    route, endpoint = scope.get("route"), scope.get("endpoint")
-    # An endpoint with `routes` is a mounted application.
-    has_no_match = "router" in scope and (endpoint is None or hasattr(endpoint, "routes"))
-    return Routing(
-        has_handler=scope["method"] != "OPTIONS" or "OPTIONS" in (getattr(route, "methods", None) or ()),
-        has_view=inspect.isfunction(endpoint) or inspect.isclass(endpoint),
-        own_bodies=_NO_MATCH_BODIES.get(status, ()) if has_no_match else (),
-        cors_bodies=_CORS_BODIES.get(status, ()),
-    )

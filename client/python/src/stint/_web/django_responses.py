@@ -13,16 +13,13 @@ from django.core.exceptions import BadRequest, PermissionDenied, SuspiciousOpera
 from django.core.signals import got_request_exception, request_finished, request_started
 from django.http import Http404, HttpResponse
 from django.http.multipartparser import MultiPartParserError
-from django.urls import is_valid_path
 
 from .._connection.runtime import run_sync
 from .environ import LeaseHoldingBody
 from .layers import LISTS
 from .middleware import EXCEPTION_STATUS, EXPOSE, RequestCheck
-from .preflight import PreflightResponse, Routing
 from .refunding_body import RefundingBody
 
-_NOT_FOUND = b"The requested resource was not found on this server."  # text of Django's default 404 page
 _RAISED_KEY = "stint.raised"  # in request.META: the checks whose view has raised, until the status is known
 _ERROR_STATUSES = {
     Http404: 404,
@@ -66,29 +63,13 @@ def make_denial(check: RequestCheck) -> Any:
     return response
 
 
-def _read_routing(request: Any, response: Any) -> Routing:
-    has_view = request.resolver_match is not None
-    status, body = response.status_code, b"" if response.streaming else response.content
-    if status == 404 or status == 301:  # 301 appends a slash
-        is_plain = _NOT_FOUND in body if status == 404 else not body
-        is_own = is_plain and not is_valid_path(request.path_info, getattr(request, "urlconf", None))
-    else:  # django-cors-headers responds to a disallowed origin without any CORS header
-        is_own = status == 200 and not body and not has_view and getattr(request, "_cors_enabled", False)
-    return Routing(has_handler=request.method != "OPTIONS", has_view=has_view, own_bodies=[body] if is_own else ())
-
-
 def finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
     """Adds the headers, and arranges for any refund and for the leases to end.
 
-    Blocks only if `check.preflight_pending`, `check.refund_pending` or `check.hold` is set.
+    Blocks only if `check.refund_pending` or `check.hold` is set.
     """
     if not getattr(response, "is_rendered", True):
         return _finish_after_rendering(check, request, response)
-    if check.preflight_pending:
-        preflight = PreflightResponse(response.status_code, response.items(), _read_routing(request, response))
-        if not response.streaming:
-            preflight.inspect_body(response.content, complete=True)
-        run_sync(check.finish_preflight(preflight))
     if check.result.allowed:
         for name, value in check.response_headers(response.items()):
             is_list = name.lower() in LISTS and name in response
@@ -111,7 +92,7 @@ def _finish_after_rendering(check: RequestCheck, request: Any, response: Any) ->
     This wraps `render`, because a post-render callback does not run if the template raises.
     """
     render = response.render
-    if check.hold is not None or check.preflight_pending:
+    if check.hold is not None:
         _open.checks.append((check, None))
 
     def render_and_finish() -> Any:

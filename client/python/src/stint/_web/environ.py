@@ -10,7 +10,6 @@ from .._connection.runtime import run_sync
 from .._result import Headers
 from .address import parse_address
 from .middleware import RequestCheck
-from .preflight import Routing
 from .request import Forwarding, Request
 
 UNPREFIXED = ("CONTENT_TYPE", "CONTENT_LENGTH")
@@ -56,22 +55,18 @@ def wait_for_delay(check: RequestCheck) -> None:
 class LeaseHoldingBody:
     """A response body that ends its RequestCheck, and so releases the leases, when it is exhausted or closed.
 
-    The server closes the body when the response has ended or the caller has disconnected. `head` has the chunks that
-    were already read from the iterator `rest`.
+    The server closes the body when the response has ended or the caller has disconnected.
     """
 
-    def __init__(
-        self, body: Iterable[Any], check: RequestCheck, head: Iterable[bytes] = (), rest: Iterator[bytes] | None = None
-    ) -> None:
-        self._body, self._check, self._parts = body, check, (head, body if rest is None else rest)
+    def __init__(self, body: Iterable[Any], check: RequestCheck) -> None:
+        self._body, self._check = body, check
         # Other middleware may drop a response without closing it.
         self.finalizer = weakref.finalize(self, check.release_in_background)
 
     def __iter__(self) -> Iterator[Any]:
         try:
-            for part in self._parts:
-                for chunk in part:  # noqa: UP028 (yield from would close the body a second time)
-                    yield chunk
+            for chunk in self._body:  # noqa: UP028 (yield from would close the body a second time)
+                yield chunk
         except Exception:  # Django under ASGI does not close the body after an exception
             run_sync(self._check.end())
             raise
@@ -84,14 +79,3 @@ class LeaseHoldingBody:
                 self._body.close()
         finally:
             run_sync(self._check.end())
-
-
-def read_routing(environ: dict[str, Any], status: int) -> Routing:
-    """Reads Flask's routing result. Flask's request stays in the environ only until the application returns."""
-    request = environ.get("werkzeug.request")
-    rule, error = getattr(request, "url_rule", None), getattr(request, "routing_exception", None)
-    return Routing(
-        has_handler=environ["REQUEST_METHOD"] != "OPTIONS" or getattr(request, "method", "OPTIONS") != "OPTIONS",
-        has_view=rule is not None and not getattr(rule, "provide_automatic_options", False),
-        own_bodies=[error.get_response(environ).get_data()] if error is not None and error.code == status else (),
-    )

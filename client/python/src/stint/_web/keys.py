@@ -19,13 +19,9 @@ SPACES = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map
 # These spellings are part of stored keys, so the list must not change.
 SCHEMES = ("Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth")
 
-# The headers that `header` reads keys from, except those that a real preflight also has. The set is process-wide,
-# because middleware cannot see which `header` functions an application's callback uses.
-KEY_HEADERS: set[str] = set()
-
-_IN_PREFLIGHTS = re.compile(r"host|origin|referer|user-agent|accept(-.*)?|sec-.*")
 _SCHEME_BY_FOLDED = {scheme.casefold(): scheme for scheme in SCHEMES}
 _FIELD_NAME = re.compile(r"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
+_CREDENTIAL_NAME = re.compile("authorization|apikey|token|secret|password|session")  # as in rulekey.NamesCredential
 _CREDENTIALS = re.compile(r"([^ \t]+)[ \t]+(.*)", re.DOTALL)
 _ADDRESS_NAME = re.compile(
     r"(^ip|[-_]ip|clientip|-ipv6|(remote[-_]|client-)addr(ess)?|forwarded[-_]for|external-address)$"
@@ -55,8 +51,6 @@ def header(name: str) -> Callable[[Request], str | None]:
     name = name.lower()
     names_address = bool(_ADDRESS_NAME.search(name)) and _DESTINATIONS.isdisjoint(re.split("[-_.]", name))
     has_scheme = name.endswith("authorization")
-    if not names_address and not _IN_PREFLIGHTS.fullmatch(name):
-        KEY_HEADERS.add(name)
 
     def read_key(request: Request) -> str | None:
         value = request._get_header(name) or ""
@@ -73,6 +67,11 @@ def header(name: str) -> Callable[[Request], str | None]:
         return HeaderKey(value)
 
     return read_key
+
+
+def names_credential(name: str) -> bool:
+    """Whether the server takes a header for a credential. Only the letters of its name count, in any case."""
+    return bool(_CREDENTIAL_NAME.search(re.sub("[^a-z]", "", name.lower())))
 
 
 def _canonicalize_address(value: str) -> str | None:

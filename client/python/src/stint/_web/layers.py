@@ -21,12 +21,10 @@ _ITEM = re.compile(r'("(?:[^"\\]|\\.)*")(?:[^,"]|"[^"]*")*')
 class RequestCharges:
     """The middleware layers that have seen one request, and their charges."""
 
-    free: bool | None = None  # whether the preflight is free of charge; None until a layer knows
     refundable: RefundableCharges | None = None  # None until a layer with the option `refund` allows the request
 
     def __init__(self, layer: object) -> None:
         self.layers = [layer]
-        self.unchecked: dict[object, bool] = {}  # by limiter: whether the preflight was let through unchecked
         self._charges: list[tuple[object, Sequence[Entry]]] = []  # (limiter, charged limits)
 
     @classmethod

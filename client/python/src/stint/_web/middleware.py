@@ -22,11 +22,9 @@ from .admission import Hold, admit
 from .keys import RequestKey, make_key
 from .layers import Field, RequestCharges, drop_superseded_fields
 from .options import validate_options
-from .preflight import PreflightResponse, is_preflight
 from .refundable import LimitCharge, RefundableCharges
 from .request import Request
 from .shared import shared_state_for
-from .turns import PreflightTurns
 
 RequestLimits = Sequence[tuple[str, RequestKey] | tuple[str, RequestKey, int]]
 
@@ -129,10 +127,7 @@ class RequestCheck:
 
     result = UNLIMITED
     hold: Hold | None = None
-    preflight_pending = False  # the request is a preflight whose response will show whether to charge it
     refund_pending = False  # the request is charged, and the option `refund` has not seen its status yet
-    _checked = False
-    _turns: PreflightTurns | None = None  # set if this preflight has taken its address's turn to run unchecked
     _charged: Sequence[Entry] = ()
     _limit_charges: Sequence[LimitCharge] = ()  # what a refund withdraws
 
@@ -140,43 +135,12 @@ class RequestCheck:
         self.layer, self.request, self._driver, self._record = layer, request, driver, record
 
     async def begin(self) -> None:
-        """Checks the request, unless it is a preflight that may run unchecked."""
-        if not is_preflight(self.request):
-            self.result = await self._check_limits(refundable=False)
-            return
-        shared, unchecked = self.layer.shared, self._record.unchecked
-        # An inner layer reuses the outer layer's choice, instead of waiting for the turn that the outer layer
-        # holds.
-        if shared not in unchecked:
-            turns = shared.preflight_turns()
-            unchecked[shared] = await turns.take(self.request.address, self._driver)
-            self._turns = turns if unchecked[shared] else None
-        if not unchecked[shared]:
-            self.result = await self._check_limits(refundable=True)
-        self.preflight_pending = self.result.allowed
-
-    async def finish_preflight(self, preflight: PreflightResponse | None, adds_to_denials: bool = False) -> None:
-        """Charges or refunds a pending preflight according to its response, which is None if there was none.
-
-        An inner layer's verdict takes precedence, as it is closer to the handler. `adds_to_denials` means that the
-        code that set the response's CORS headers would also add them to a denial.
-        """
-        self.preflight_pending = False
-        if self._record.free is None:
-            self._record.free = preflight is not None and bool(preflight.is_free)
+        """Checks the request, and sets `result`."""
         warnings = self.layer.shared.warnings
-        try:
-            if self._record.free:
-                if preflight is not None and preflight.has_cors and not adds_to_denials:
-                    warnings.warn_of_inner_cors(self.request)
-                await self._refund_free_preflight()
-            else:
-                if preflight is not None and preflight.looks_like_cors_response:
-                    warnings.warn_of_charged_preflight(self.request)
-                await self._charge_handled_preflight()
-        finally:
-            if self._turns is not None:
-                self._turns.release(self.request.address)
+        warnings.warn_if_address_is_suspect(self.request)
+        if self.request.method == "OPTIONS":
+            warnings.warn_if_preflight(self.request)
+        self.result = await self._check_limits()
 
     def response_headers(self, present: Iterable[Field] = ()) -> list[Field]:
         """Returns the headers to add to the application's response, which already has the headers in `present`."""
@@ -210,13 +174,11 @@ class RequestCheck:
                 self._driver.backlog.refunds.add(refund)
 
     async def end(self, raised: bool = False) -> None:
-        """Releases the leases. Idempotent. A preflight that is still pending is assumed to have reached a handler.
+        """Releases the leases. Idempotent.
 
         `raised` means that the application has raised an Exception. A cancellation is not one, because a caller could
         otherwise get a refund by disconnecting.
         """
-        if self.preflight_pending:
-            await self.finish_preflight(None)
         if raised:
             await self.refund_by_status(EXCEPTION_STATUS)
         hold = self._take_hold()
@@ -238,10 +200,8 @@ class RequestCheck:
             self._record.forget_leases(self.layer.shared, self._charged, self._driver.lease_policies)
         return hold
 
-    async def _check_limits(self, refundable: bool) -> Result:
+    async def _check_limits(self) -> Result:
         layer, request, shared = self.layer, self.request, self.layer.shared
-        self._checked = True
-        shared.warnings.warn_if_address_is_suspect(request)
         entries: list[Entry] = []
         outcome: Result | StintError
         try:
@@ -257,9 +217,7 @@ class RequestCheck:
                     self._record_refundable(entries, due, UNLIMITED, checked_at)
                 return UNLIMITED
             options = layer.check_command_options(due, request._client.text)
-            outcome, self.hold = await admit(
-                self._driver, due, options, lambda error: layer.fails_open(error, entries), refundable
-            )
+            outcome, self.hold = await admit(self._driver, due, options, lambda error: layer.fails_open(error, entries))
             if isinstance(outcome, Result):
                 layer.modes.learn_modes(due, outcome)
                 self._charged = self._record.record_charges(shared, due, outcome)
@@ -277,25 +235,6 @@ class RequestCheck:
             record.refundable = RefundableCharges()
         self._limit_charges = record.refundable.record_layer(self.layer.shared, entries, due, result, checked_at)
         self.refund_pending = self.layer.refund is not None
-
-    async def _refund_free_preflight(self) -> None:
-        self.refund_pending = False
-        hold, self.hold, self.result = self.hold, None, UNLIMITED
-        if hold is not None:
-            try:
-                await hold.refund()
-            except StintError as error:
-                await self.layer.report_error(error, self.request, "a preflight may stay charged")
-
-    async def _charge_handled_preflight(self) -> None:
-        marks_all = self.layer.shared.preflight_turns().mark_address(self.request.address)
-        if marks_all:
-            self.layer.shared.warnings.warn_of_all_marked(self.request)
-        if not self._checked:
-            try:
-                await self._check_limits(refundable=False)
-            except Exception as error:  # an application callback raised, but the finished response must still be sent
-                self.layer.log.write(error, "cannot charge a preflight that reached a handler")
 
 
 async def _call_option(option: Any, argument: Request | int) -> Any:

@@ -14,7 +14,6 @@ class SetupHints(NamedTuple):
     proxy: str
     spoofable: str
     cors: str
-    preflights: str
 
 
 class Forwarding(NamedTuple):
@@ -47,6 +46,11 @@ class Request(ABC):
     def _get_header(self, name: str) -> str | None:
         """Returns a header by its lowercase name. Adapters override this to avoid decoding all headers."""
         return self.headers.get(name)
+
+    def _is_preflight(self) -> bool:
+        """Whether the request has the shape of a CORS preflight, which any caller can give it."""
+        names = "origin", "access-control-request-method"
+        return self.method == "OPTIONS" and all(self._get_header(name) is not None for name in names)
 
     def _find_forwarding(self) -> Forwarding | None:
         return None

@@ -6,7 +6,6 @@ import re
 from .._log import log
 from .address import Address, is_network, parse_address
 from .request import Forwarding, Request
-from .turns import MAX_MARKS
 
 MAX_HOPS = 16  # only the last hops of each header are parsed, because a caller can send thousands
 
@@ -48,20 +47,10 @@ class Warnings:
                 "Return None for the client's address, and use stint.header(name) for a key that the caller sends",
             )
 
-    def warn_of_inner_cors(self, request: Request) -> None:
-        text = "a CORS layer runs after the limiter, so 429 responses lack CORS headers and browsers hide them"
-        self._warn_once("cors", f"{text}. {request._hints.cors}")
-
-    def warn_of_charged_preflight(self, request: Request) -> None:
-        text = "preflights are charged, because a handler answers them instead of a CORS layer"
-        self._warn_once("charged preflight", f"{text}. {request._hints.preflights}")
-
-    def warn_of_all_marked(self, request: Request) -> None:
-        text = (
-            f"CORS preflights from {MAX_MARKS} addresses have reached handlers, "
-            "so for the next hour all preflights are checked first and can be denied"
-        )
-        self._warn_once("all marked", f"{text}. {request._hints.preflights}")
+    def warn_if_preflight(self, request: Request) -> None:
+        if "preflight" not in self._logged and request._is_preflight():
+            text = "CORS preflights are charged, and can be denied, because they reach the limiter"
+            self._warn_once("preflight", f"{text}. {request._hints.cors}")
 
     def _warn_once(self, kind: str, text: str) -> None:
         mine = object()
