@@ -6,14 +6,13 @@ import { createInterface } from "node:readline";
 import { finished } from "node:stream";
 import * as stint from "stint";
 
-export const CORS_FIELDS = { "Access-Control-Allow-Origin": "*", "Access-Control-Allow-Methods": "GET" };
-
 /** The middleware's options for a layer of the table. */
 export function options(layer, limiter) {
   const limit = { policy: layer.policy_from ? (req) => req.headers[layer.policy_from.toLowerCase()] : layer.policy, cost: layer.cost };
-  if (layer.header) limit.key = stint.header(layer.header);
+  const helper = layer.secret ? stint.secretHeader(layer.secret) : layer.header && stint.plainHeader(layer.header);
+  limit.key = layer.wrapped ? (req) => helper(req) : helper;
   if (layer.own_key) limit.key = (req) => req.headers[layer.own_key.toLowerCase()].trim();
-  const skip = layer.skip && ((req) => req.url === layer.skip);
+  const skip = (layer.skip ?? layer.skip_method) && ((req) => req.url === layer.skip || req.method === layer.skip_method);
   const refund = layer.refund && ((status) => layer.refund.includes(status));
   return { limiter, skip, refund, fail: layer.fail, ...(layer.also ? { limits: [limit, { policy: layer.also }] } : limit) };
 }
@@ -69,7 +68,7 @@ export async function serve(build) {
     try {
       if (line) {
         const spec = JSON.parse(line);
-        limiter = new stint.Limiter(spec.stint, { timeoutMs: spec.timeout * 1000, flushTimeoutMs: spec.timeout * 100 });
+        limiter = new stint.Limiter(spec.stint, { timeoutMs: spec.timeout * 1000, flushTimeoutMs: spec.timeout * 100, requestIds: spec.request_ids });
         app = await build(spec, limiter);
       } else {
         await limiter.close();

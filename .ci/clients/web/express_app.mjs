@@ -3,19 +3,13 @@ import { pipeline } from "node:stream/promises";
 import cors from "cors";
 import express from "express";
 import { rateLimit } from "stint/express";
-import { CORS_FIELDS, meter, options, responseTo, serve, work } from "./common.mjs";
+import { meter, options, responseTo, serve, work } from "./common.mjs";
 
 await serve((spec, limiter) => {
   const app = express();
   const routes = express.Router();
   if (spec.proxy) app.set("trust proxy", spec.proxy === "one" ? 1 : true);
   if (spec.cors === "outside") app.use(cors({ exposedHeaders: "X-Trace" }));
-  if (spec.cors === "fields") {
-    app.use((req, res, next) => {
-      res.set(CORS_FIELDS);
-      next();
-    });
-  }
   spec.layers.forEach((layer, i) => (i ? routes : app).use(rateLimit(options(layer, limiter))));
   if (spec.cors === "inside") app.use(cors({ exposedHeaders: "X-Trace" }));
 

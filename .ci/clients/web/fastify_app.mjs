@@ -2,14 +2,13 @@ import { Readable } from "node:stream";
 import cors from "@fastify/cors";
 import Fastify from "fastify";
 import { rateLimit, rateLimitHook } from "stint/fastify";
-import { CORS_FIELDS, meter, options, responseTo, serve, work } from "./common.mjs";
+import { meter, options, responseTo, serve, work } from "./common.mjs";
 
 await serve(async (spec, limiter) => {
   const oneProxy = spec.unix ? (address, hop) => hop === 0 : "127.0.0.1";
   const app = Fastify({ trustProxy: spec.proxy === "one" ? oneProxy : spec.proxy === "all" });
   const [first, ...later] = spec.layers.map((layer) => options(layer, limiter));
   if (spec.cors === "outside") await app.register(cors, { exposedHeaders: "X-Trace" });
-  if (spec.cors === "fields") app.addHook("onRequest", async (request, reply) => void reply.headers(CORS_FIELDS));
   if (first) await app.register(rateLimit, first);
   if (spec.cors === "inside") await app.register(cors, { exposedHeaders: "X-Trace" });
   app.setErrorHandler((error, request, reply) => {

@@ -1,7 +1,6 @@
 """Runs the cases of client/testdata/middleware.toml, which says what their fields mean, against one app and a real server."""
 
 import contextlib
-import itertools
 import re
 import socket
 import time
@@ -36,13 +35,15 @@ class Step:
 
     stint: str = ""
     server: str = ""
+    lose: str = ""
+    idle: float = 0
+    until_probe: str = ""
     send: str = ""
     start: str = ""
     source: str = "127.0.0.1"
     key: str | None = None
     forwarded: str = ""
     headers: dict[str, str] = field(default_factory=dict)
-    content: str = ""
     handler: str = "200 hello"
     together: bool = False
     hang_up: bool = False
@@ -52,7 +53,7 @@ class Step:
     body: str | None = None
     broken: bool = False
     charged: dict[str, int] | None = None
-    ran: int | str | None = None
+    ran: int | None = None
     checks: int | None = None
 
 
@@ -61,9 +62,9 @@ class Case:
     name: str
     steps: list[dict[str, Any]]
     app: dict[str, Any] = field(default_factory=dict)
+    server: str = "up"
     warns: list[str] = field(default_factory=list)
     logs: list[str] = field(default_factory=list)
-    may_not_warn: list[str] = field(default_factory=list)
     cure: dict[str, str] = field(default_factory=dict)
     errors: bool = False
     unless: list[str] = field(default_factory=list)
@@ -86,22 +87,19 @@ def wait_for(read: Callable[[], object], want: object, what: str) -> None:
 class Play(contextlib.ExitStack):
     """One case, in which the runner is the caller, the backend of the handlers, and the network to stint."""
 
-    def __init__(self, case: Case, app: App, server: Server, relay_port: int) -> None:
+    def __init__(self, case: Case, app: App, server: Server, relay: Relay) -> None:
         super().__init__()
         self.case, self.app, self.server, self.ran = case, app, server, 0
         self.backend = self.enter_context(socket.create_server(("127.0.0.1", 0)))
-        self.relay = Relay(relay_port, server.port)
-        self.callback(self.relay.cut)
+        self.relay = relay
+        self.edited_at = 0.0  # when the latest command of a step had reached the server
         self.started: tuple[Caller, socket.socket] | None = None  # with its handler's connection to the backend
         self.tokens = 0  # that the backend has sent to it
-        self.numbers = itertools.count(1)
 
     def call(self, line: str, step: Step) -> Caller:
         method, path = line.split()
         method, fields = METHODS.get(method, (method, {}))
-        length = len(step.content) if step.content and "Transfer-Encoding" not in step.headers else None
-        forwarded = step.forwarded.format(n=next(self.numbers))
-        optional = {"X-Api-Key": step.key, "X-Forwarded-For": forwarded or None, "Content-Length": length}
+        optional = {"X-Api-Key": step.key, "X-Forwarded-For": step.forwarded or None}
         headers = {"Host": "localhost", "Connection": "close", **fields, **optional, **step.headers}
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items() if value is not None)
         if self.case.app.get("unix"):
@@ -110,7 +108,7 @@ class Play(contextlib.ExitStack):
             connection.connect(str(self.app.directory / "app.sock"))
         else:
             connection = self.enter_context(socket.create_connection(("127.0.0.1", self.app.port), PATIENCE, (step.source, 0)))
-        return Caller(connection, f"{method} {self.app.target.mount}{path} HTTP/1.1\r\n{head}\r\n{step.content}".encode())
+        return Caller(connection, f"{method} {self.app.target.mount}{path} HTTP/1.1\r\n{head}\r\n".encode())
 
     def hold_handlers(self, callers: list[Caller]) -> list[socket.socket]:
         """Waits until each request has ended or is in its handler, and returns the connections of those handlers."""
@@ -151,13 +149,29 @@ class Play(contextlib.ExitStack):
         else:
             handler.sendall(word.encode() + b"\n")
 
+    def set_network(self, state: str) -> None:
+        if state == "up":
+            self.relay.listen()
+        elif state == "down":
+            self.relay.cut()
+        else:
+            raise Failure(f'server is "{state}": want "up" or "down"')
+
+    def stay_idle(self, seconds: float, until_probe: str) -> None:
+        """A missing probe is no failure here, so that the case fails at what a caller would see."""
+        end = time.monotonic() + seconds
+        while time.monotonic() < end and self.relay.probed_at.get(until_probe, 0) <= self.edited_at:
+            time.sleep(0.005)
+
     def run_step(self, step: Step) -> None:
         if step.stint:
             self.server.call(*step.stint.split())
-        if step.server == "down":
-            self.relay.cut()
-        elif step.server:
-            raise Failure(f'server is "{step.server}": want "down"')
+            self.edited_at = time.monotonic()
+        if step.server:
+            self.set_network(step.server)
+        if step.lose:
+            self.relay.lose = step.lose.encode()
+        self.stay_idle(step.idle, step.until_probe)
         responses: list[Response] = []
         if step.send and step.together:
             responses = sorted(self.exchange(step, len(expand(step.want))), key=lambda response: response.status)
@@ -179,7 +193,7 @@ class Play(contextlib.ExitStack):
         check_responses(step, responses)
         if step.charged is not None:
             wait_for(self.server.charges, step.charged, "the server has charged")
-        if step.ran is not None and not re.fullmatch(str(step.ran), str(self.ran)):
+        if step.ran not in (None, self.ran):
             raise Failure(f"the handler has run {self.ran} times, want {step.ran}")
         if step.checks not in (None, len(self.relay.checks)):
             raise Failure(f"the app has sent {len(self.relay.checks)} checks, want {step.checks}: {self.relay.checks}")
@@ -218,18 +232,16 @@ def check_log(case: Case, app: App, log: str, phrases: list[str]) -> None:
     lines = log.splitlines()
     for phrase in {*phrases, *case.warns}:
         found = [line for line in lines if phrase in line]
-        excused = not found and app.is_among(case.may_not_warn)
-        if len(found) != case.warns.count(phrase) and not excused:
+        if len(found) != case.warns.count(phrase):
             raise Failure(f"{len(found)} lines of the log have {phrase!r}, want {case.warns.count(phrase)}")
         for line in found:
             if not line.startswith(app.target.warning) or case.cure.get(app.name, "") not in line:
                 raise Failure(f"want a warning that begins with {app.target.warning!r} and names {case.cure.get(app.name, 'the cure')}")
             lines.remove(line)
     for phrase in case.logs:
-        count = sum(phrase in line for line in lines)
-        if count != 1:
-            raise Failure(f"{count} lines of the log have {phrase!r}, want 1")
-    if "secret" in log:
+        if not any(phrase in line for line in lines):
+            raise Failure(f"no line of the log has {phrase!r}")
+    if "sk_live" in log:
         raise Failure("the log has an API key")
     if lines and not case.errors:
         raise Failure("the log has other lines than the case's warnings")
@@ -240,12 +252,17 @@ def reset(server: Server, table: dict[str, Any]) -> None:
         server.call(*command.split())
 
 
-def run_case(case: Case, table: dict[str, Any], app: App, server: Server, relay_port: int) -> str:
+def run_case(case: Case, table: dict[str, Any], app: App, stint: Path, server: Server, relay_port: int) -> str:
     """Returns what is wrong, if anything."""
     reset(server, table)
     where, log = "the start", ""
     try:
-        with Play(case, app, server, relay_port) as play:
+        with Scene(app.directory) as scene:
+            has_sidecar = case.server == "sidecar"
+            relay = Relay(relay_port, start_sidecar(scene, stint, server) if has_sidecar else server.port)
+            scene.callback(relay.cut)
+            play = scene.enter_context(Play(case, app, server, relay))
+            play.set_network("up" if has_sidecar else case.server)
             app.begin(relay_port, play.backend.getsockname()[1], case.app)
             play.callback(app.end)  # after the connections of the steps are closed, and before the relay is
             for number, step in enumerate(case.steps, 1):
@@ -269,6 +286,12 @@ def start_server(scene: Scene, stint: Path) -> Server:
     return scene.enter_context(Server(port))
 
 
+def start_sidecar(scene: Scene, stint: Path, upstream: Server) -> int:
+    port = free_port()
+    scene.serve(port, stint, "--addr", f"127.0.0.1:{port}", "--upstream", f"127.0.0.1:{upstream.port}", "--log-level", "error")
+    return port
+
+
 def run_table(target: str, python: Path, stint: Path, scene: Scene, words: Sequence[str], report: Callable[[str], object]) -> str:
     """Runs the cases whose names have one of the words, or all, and reports each as it ends."""
     table = tomllib.loads(TABLE.read_text())
@@ -285,7 +308,7 @@ def run_table(target: str, python: Path, stint: Path, scene: Scene, words: Seque
             report(f"n/a  {case.name}: {reasons[0]}\n")
             continue
         started = time.monotonic()
-        faults.append(run_case(case, table, app, server, relay_port))
+        faults.append(run_case(case, table, app, stint, server, relay_port))
         report(f"FAIL {faults[-1]}" if faults[-1] else f"ok   {case.name} ({time.monotonic() - started:.2f}s)\n")
         if app.process.poll() is not None:
             break

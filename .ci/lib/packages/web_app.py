@@ -83,7 +83,7 @@ class App:
         return self.name in names or (self.target.routes and ROUTES in names)
 
     def begin(self, stint: int, backend: int, settings: dict[str, Any]) -> None:
-        defaults = {"layers": [{"policy": "api"}], "cors": "", "proxy": "", "unix": False, "timeout": 10, "reserve": [], "base": 0}
+        defaults = {"layers": [{"policy": "api"}], "cors": "", "proxy": "", "unix": False, "timeout": 10, "request_ids": True, "reserve": [], "base": 0}
         if unknown := settings.keys() - defaults.keys():
             raise Failure(f"an app has no setting {unknown.pop()}: want {', '.join(defaults)}")
         target = {"target": self.name, "routes": self.target.routes, "mount": self.target.mount}

@@ -7,6 +7,7 @@ import select
 import socket
 import struct
 import threading
+import time
 from collections.abc import Sequence
 from typing import IO, Any, NamedTuple, cast
 
@@ -15,6 +16,7 @@ from lib.script import Failure
 
 PATIENCE = 10  # seconds for any one wait; only a failure takes it
 CHECK_COMMANDS = {b"CHECK", b"LIMIT", b"LIMITALL"}
+PROBE = [b"STINT-REQUIRE", b"0"]  # the key and the cost
 
 
 def select_readable(sockets: Sequence[socket.socket | IO[bytes]], seconds: float) -> list[socket.socket | IO[bytes]]:
@@ -65,12 +67,17 @@ class Server(contextlib.ExitStack):
 
 
 class Relay:
-    """Stands between the app and stint. It counts checks, and can be cut."""
+    """Stands between the app and stint. It counts checks, notes probes, can lose a reply, and can be cut."""
 
     def __init__(self, port: int, server: int) -> None:
-        self.server = server
+        self.port, self.server = port, server
         self.checks: list[list[bytes]] = []
-        self.sockets = [socket.create_server(("127.0.0.1", port))]
+        self.probed_at: dict[str, float] = {}  # for each policy, when the latest probe that has its reply was forwarded
+        self.lose = b""  # the name of the next command whose reply is lost
+        self.sockets: list[socket.socket] = []  # the listener comes first; empty while the relay is cut
+
+    def listen(self) -> None:
+        self.sockets = [socket.create_server(("127.0.0.1", self.port))]
         self.acceptor = threading.Thread(target=self.accept)
         self.acceptor.start()
 
@@ -86,15 +93,27 @@ class Relay:
             while True:
                 raw, words = read_resp(commands)
                 words = [word.upper() for word in words]
-                if words[0] in CHECK_COMMANDS and b"PEEK" not in words:
+                is_check = words[0] in CHECK_COMMANDS and b"PEEK" not in words
+                is_probe = is_check and words[2:4] == PROBE
+                if is_check and not is_probe:
                     self.checks.append(words)
+                forwarded_at = time.monotonic()
                 server.socket.sendall(raw)
-                app.sendall(read_resp(server.replies)[0])
+                reply = read_resp(server.replies)[0]
+                if words[0] == self.lose:
+                    self.lose = b""
+                    return
+                app.sendall(reply)
+                if is_probe:
+                    self.probed_at[words[1].decode().lower().partition("@")[0]] = forwarded_at
 
     def cut(self) -> None:
+        if not self.sockets:
+            return
         hang_up(self.sockets[0])
         self.acceptor.join()
         hang_up(*self.sockets)
+        self.sockets = []
 
 
 class Response(NamedTuple):
