@@ -12,6 +12,7 @@ from lib.venvs import create_venv
 UV = "uv==0.13.15"  # pip takes half a minute for what uv installs in three seconds
 NPM_FLAGS = "--no-audit", "--no-fund", "--prefer-offline"
 LIMITS, FLEXIBLE = "limits==5.8.0", "rate-limiter-flexible@11.7.1"
+REDIS_PY = "redis==8.2.1"  # for other libraries' Redis backends; our package does not install it
 
 
 class Workspace:

@@ -21,12 +21,12 @@ from lib.ports import free_port
 from lib.script import DEADLINE, ROOT, STINT, Failure, attempts, run
 
 from .bottleneck import Bottleneck
-from .install import Workspace
+from .install import REDIS_PY, Workspace
 from .readme import JAVASCRIPT, PYTHON, code
 from .scene import PROGRAMS, Scene
 
 REFERENCE = ROOT / "docs/reference/clients.md"
-CELERY = "celery==5.7.0", "packaging==26.4"  # kombu's Redis transport imports the second
+CELERY = "celery==5.7.0", "packaging==26.4", REDIS_PY  # kombu's Redis transport imports the last two
 PROMPT = "hi"
 ESTIMATE = 5000
 COST = 100  # the prompt, and what stop_model sends

@@ -44,22 +44,22 @@ def tests_alone(sources: Path, tests: str, scene: Scene) -> Path:
 
 
 def pytest_newest(workspace: Workspace, scene: Scene) -> str:
-    return run_pytest(workspace, scene, versions.read_pythons(workspace)[-1], versions.read_redis_py(workspace).newest)
+    return run_pytest(workspace, scene, versions.read_pythons(workspace)[-1], "hiredis")
 
 
 def pytest_oldest(workspace: Workspace, scene: Scene) -> str:
-    return run_pytest(workspace, scene, versions.read_pythons(workspace)[0], versions.read_redis_py(workspace).oldest)
+    return run_pytest(workspace, scene, versions.read_pythons(workspace)[0], f"hiredis=={versions.read_oldest_hiredis(workspace)}")
 
 
-def run_pytest(workspace: Workspace, scene: Scene, python: str, redis: str) -> str:
+def run_pytest(workspace: Workspace, scene: Scene, python: str, hiredis: str) -> str:
     interpreter, description = versions.find_python(python, scene.directory)
     venv = scene.directory / "venv"
-    workspace.venv(venv, f"{workspace.wheel}[dev]", f"redis=={redis}.*", python=interpreter)
+    workspace.venv(venv, f"{workspace.wheel}[dev]", hiredis, python=interpreter)
     directory = tests_alone(workspace.python_sources, "tests", scene)
     shutil.copy(workspace.python_sources / "pyproject.toml", directory)
     run(directory, "env", f"STINT_BIN={STINT}", venv / "bin/pytest", "--junit-xml=results.xml")
     skips.report_pytest(directory / "results.xml")
-    return f"redis-py {versions.check_redis_py(venv, redis)} on {description}"
+    return f"hiredis {versions.read_installed_hiredis(venv)} on {description}"
 
 
 def node_test_newest(workspace: Workspace, scene: Scene) -> str:

@@ -1,4 +1,4 @@
-"""Reads the versions of Python, redis-py and ioredis that the packages declare, and checks that the tests get those."""
+"""Reads the versions of Python, hiredis and ioredis that the packages declare, and checks that the tests get those."""
 
 import json
 import os
@@ -17,14 +17,14 @@ from .install import Workspace
 
 
 class Bounds(NamedTuple):
-    oldest: str  # a release, such as 5.0.1
-    newest: str  # a minor version, such as 8.2, which stands for its latest patch
+    oldest: str  # a release, such as 5.8.0
+    newest: str  # a minor version, such as 5.11, which stands for its latest patch
 
 
 def parse_bounds(library: str, text: str) -> Bounds:
-    found = re.fullmatch(r">=(\d+\.\d+\.\d+)[, ]<(\d+)\.([1-9]\d*)", text)
+    found = re.fullmatch(r">=(\d+\.\d+\.\d+) <(\d+)\.([1-9]\d*)", text)
     if not found:
-        raise Failure(f"{library} is declared as {text!r}: want an oldest release and the first untested minor version, like >=5.0.1 and <8.3")
+        raise Failure(f"{library} is declared as {text!r}: want an oldest release and the first untested minor version, like >=5.8.0 <5.12")
     return Bounds(found[1], f"{found[2]}.{int(found[3]) - 1}")
 
 
@@ -44,9 +44,10 @@ def read_pythons(workspace: Workspace) -> list[str]:
     return pythons
 
 
-def read_redis_py(workspace: Workspace) -> Bounds:
-    (text,) = read_pyproject(workspace, r'"redis\[hiredis\](.*?)"')
-    return parse_bounds("redis-py", text)
+def read_oldest_hiredis(workspace: Workspace) -> str:
+    """The package uses only the public API of hiredis, so a cap would block installs for no reason."""
+    (oldest,) = read_pyproject(workspace, r'(?m)^dependencies = \["hiredis>=([\d.]+)"\]$')
+    return oldest
 
 
 def read_ioredis(workspace: Workspace) -> list[Bounds]:
@@ -60,9 +61,9 @@ def check_version(library: str, installed: str, declared: str) -> str:
     return installed
 
 
-def check_redis_py(venv: Path, declared: str) -> str:
-    (metadata,) = venv.glob("lib/*/site-packages/redis-*.dist-info")
-    return check_version("redis-py", metadata.stem.removeprefix("redis-"), declared)
+def read_installed_hiredis(venv: Path) -> str:
+    (metadata,) = venv.glob("lib/*/site-packages/hiredis-*.dist-info")
+    return metadata.stem.removeprefix("hiredis-")
 
 
 def check_ioredis(project: Path, declared: str) -> str:

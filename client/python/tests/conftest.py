@@ -34,7 +34,7 @@ def process(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     with reserved_port() as port, serve(tmp_path_factory.mktemp("stint"), [f"127.0.0.1:{port}"], *options):
         server = Server(port)
         yield server
-        server.connection.disconnect()
+        server.close()
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
-import redis
+import hiredis
 
 import stint
 
@@ -47,12 +47,21 @@ def serve(directory: Path, addresses: list[str], *options: str) -> Iterator[None
 class Server:
     def __init__(self, port: int) -> None:
         self.port, self.url = port, f"redis://127.0.0.1:{port}"
-        connection: Any = redis.Connection
-        self.connection = connection(host="127.0.0.1", port=port, protocol=2, decode_responses=True)
+        self._socket = socket.create_connection(("127.0.0.1", port))
+        self._reader = hiredis.Reader(encoding="utf-8")
 
-    def send(self, *command: object) -> Any:
-        self.connection.send_command(*command)
-        return self.connection.read_response()
+    def send(self, *command: Any) -> Any:
+        self._socket.sendall(hiredis.pack_command(command))
+        while (reply := self._reader.gets()) is False:
+            data = self._socket.recv(65536)
+            assert data, "the server has closed the connection"
+            self._reader.feed(data)
+        if isinstance(reply, hiredis.ReplyError):
+            raise reply
+        return reply
+
+    def close(self) -> None:
+        self._socket.close()
 
     def inspect(self, key: str) -> dict[str, Any]:
         reply = self.send("INSPECT", key) or []

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import pickle
 import re
 import socket
@@ -12,10 +13,14 @@ from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import hiredis
 import pytest
 from harness import Proxy, Server
 
 import stint
+from stint._connection.blocking import BlockingConnection
+from stint._connection.endpoint import parse_urls
+from stint._connection.sockets import open_socket
 
 
 async def test_a_cold_burst_of_tasks_is_exact(proxy: Proxy) -> None:
@@ -122,6 +127,11 @@ async def test_a_server_that_is_of_no_use_says_why(
             await limiter.limit("api", "a")
 
 
+def test_a_peer_that_speaks_another_protocol_is_an_outage() -> None:
+    error = parse_urls("a")[0].classify_error(hiredis.ProtocolError("got H as the type"), connected=False)
+    assert type(error) is stint.Unavailable
+
+
 async def test_a_cancelled_call_does_not_disturb_the_others(server: Server) -> None:
     async with stint.AsyncLimiter(server.url) as limiter:
         for turns in range(12):
@@ -202,6 +212,23 @@ def test_a_child_has_its_own_connection_and_ids(server: Server, proxy: Proxy) ->
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     assert (server.used("api:a"), proxy.connections) == (5, 4)
+
+
+def test_a_child_takes_no_reply_of_its_parent(server: Server) -> None:
+    connection = BlockingConnection(parse_urls(server.url)[0], 10)
+    connection.write([(b"PING",)])
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(ConnectionError, match="parent process"):
+        patch.setattr(os, "getpid", lambda: 0)
+        connection.read_reply(10)
+    assert connection.read_reply(10) == b"PONG"
+    connection.close(reset=False)
+
+
+def test_a_socket_has_no_delay_and_keepalive(server: Server) -> None:
+    with open_socket(("127.0.0.1", server.port), 10) as sock:
+        assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+        assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL) == 5
 
 
 def test_a_closed_limiter_connects_again(server: Server) -> None:

@@ -6,42 +6,41 @@ import warnings
 from typing import Any
 
 import pytest
-import redis.asyncio.connection
-import redis.connection
 from harness import Server
 
 import stint
 from stint import asgi
+from stint._connection import blocking, stream
 
 
-def break_redis(patch: pytest.MonkeyPatch, method: str, once_for: bytes | None = None) -> list[bytes]:
-    """Makes a method of both kinds of connection warn, which pytest turns into an exception, as -W error does.
+def break_io(patch: pytest.MonkeyPatch, function: str, once_for: bytes | None = None) -> list[bytes]:
+    """Makes a function of both kinds of connection warn, which pytest turns into an exception, as -W error does.
 
     With `once_for`, only its first call with that command does. Returns the commands that have yet to fail.
     """
     pending = [once_for] if once_for else []
 
     def wrap(original: Any) -> Any:
-        def warn(self: Any, *args: Any, **options: Any) -> Any:
+        def warn(*args: Any, **options: Any) -> Any:
             due = bool(pending) and args[0][0][0] == once_for
             if due or once_for is None:
                 pending.clear()
                 warnings.warn("this is going away", DeprecationWarning, stacklevel=1)
-            return original(self, *args, **options)
+            return original(*args, **options)
 
         return warn
 
-    for kind in redis.connection.Connection, redis.asyncio.connection.Connection:
-        patch.setattr(kind, method, wrap(getattr(kind, method)))
+    for module in blocking, stream:
+        patch.setattr(module, function, wrap(getattr(module, function)))
     return pending
 
 
-@pytest.mark.parametrize("method", ["_connect", "pack_commands", "read_response"])
-async def test_a_call_raises_what_has_happened(method: str, server: Server, limiter_class: Any) -> None:
+@pytest.mark.parametrize("function", ["open_socket", "pack_commands", "feed_reader"])
+async def test_a_call_raises_what_has_happened(function: str, server: Server, limiter_class: Any) -> None:
     async with limiter_class(server.url) as limiter:
         why = r"in the client library: DeprecationWarning: this is going away \(.*test_internal_errors.py:\d+\)"
         with pytest.MonkeyPatch.context() as patch, pytest.raises(stint.StintError, match=why) as caught:
-            break_redis(patch, method)
+            break_io(patch, function)
             await limiter.limit("api", "a")
         assert not isinstance(caught.value, stint.Unavailable)
         assert (await limiter.limit("api", "a")).remaining == 19
@@ -59,14 +58,14 @@ async def test_middleware_does_not_fail_open(server: Server, caplog: pytest.LogC
     scope = {"type": "http", "method": "GET", "path": "/", "headers": [], "client": ("192.0.2.1", 1)}
     async with stint.AsyncLimiter(server.url) as limiter:
         with pytest.MonkeyPatch.context() as patch:
-            break_redis(patch, "_connect")
+            break_io(patch, "open_socket")
             await asgi.RateLimitMiddleware(app, limiter, "api", fail="open")(scope, asyncio.Queue().get, send)
     assert sent[0]["status"] == 503
     assert "DeprecationWarning: this is going away" in caplog.text
 
 
 async def test_a_settlement_is_tried_again(server: Server, limiter_class: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    pending = break_redis(monkeypatch, "pack_commands", once_for=b"SETTLE")
+    pending = break_io(monkeypatch, "pack_commands", once_for=b"SETTLE")
     async with limiter_class(server.url) as limiter, limiter.reserve("api", "a", 10) as reservation:
         reservation.settle(3)
     assert (pending, server.used("api:a")) == ([], 3)
@@ -91,7 +90,7 @@ def test_a_lack_of_threads_is_no_outage(server: Server, monkeypatch: pytest.Monk
 async def test_a_later_outage_is_one(refusing: str, limiter_class: Any) -> None:
     async with limiter_class(refusing, timeout=0.2) as limiter:
         with pytest.MonkeyPatch.context() as patch, pytest.raises(stint.StintError, match="in the client library"):
-            break_redis(patch, "__init__")
+            break_io(patch, "open_socket")
             await limiter.limit("api", "a")
         with pytest.raises(stint.Unavailable, match="refused"):
             await limiter.limit("api", "a")
@@ -114,5 +113,5 @@ async def test_a_reset_connection_is_not_written_to(server: Server) -> None:
         async with stint.AsyncLimiter(server.url) as limiter:
             await limiter.limit("api", "a")
             writers[0].transport.abort()
-            patch.setattr(writers[0], "writelines", refuse)
+            patch.setattr(writers[0], "write", refuse)
             assert (await limiter.limit("api", "a")).remaining == 18

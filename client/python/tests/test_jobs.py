@@ -6,7 +6,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from redis.exceptions import ResponseError
+from hiredis import ReplyError
 from test_middleware import messages, scope_of
 from test_overload import SlowWorld, find_outcomes
 from test_session import SOME_KEYS
@@ -124,11 +124,11 @@ def test_an_outage_fails_a_whole_job_in_time(fault: str) -> None:
     assert find_outcomes(waiting) == {"outage"}
 
 
-@pytest.mark.parametrize("reply", [ResponseError("CLUSTERDOWN no leader"), decision(row(reason=b"open"))])
+@pytest.mark.parametrize("reply", [ReplyError("CLUSTERDOWN no leader"), decision(row(reason=b"open"))])
 def test_the_replies_of_a_node_without_a_quorum_keep_no_job_waiting(reply: Any) -> None:
     world = SlowWorld(400, has_timeout=False)
     world.special[b"CHECK"] = reply
-    blocks = isinstance(reply, ResponseError)
+    blocks = isinstance(reply, ReplyError)
     job = [world.submit(b"blocked" if blocks and i % 5 == 0 else b"CHECK") for i in range(3000)]
     world.run(6)
     assert find_outcomes(job) == {"decided", "outage"}
@@ -149,7 +149,7 @@ def test_a_job_keeps_its_order_through_a_late_failover(fault: str) -> None:
 
 def test_a_lost_shard_fails_only_its_part_of_a_job() -> None:
     world = SlowWorld(400, has_timeout=False)
-    world.special[1] = ResponseError(SOME_KEYS)
+    world.special[1] = ReplyError(SOME_KEYS)
     job = [world.submit(i % 2) for i in range(3000)]
     world.run(15)
     assert (find_outcomes(job[::2]), find_outcomes(job[1::2])) == ({"decided"}, {"outage"})

@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from typing import Any
 
 import pytest
-from redis.exceptions import ResponseError
+from hiredis import ReplyError
 from test_middleware import messages, scope_of
 from test_session import SOME_KEYS, World
 from test_timing import LEASED, Scripted, decision, row
@@ -180,7 +180,7 @@ def test_an_outage_is_one_for_the_calls_that_were_waiting(fault: str) -> None:
 
 def test_a_lost_shard_is_an_outage_during_an_overload() -> None:
     world = SlowWorld(400)
-    world.special[1] = ResponseError(SOME_KEYS)
+    world.special[1] = ReplyError(SOME_KEYS)
     lost = world.submit(1)
     world.offer_load(1000, 6)
     assert name_outcome(lost) == "outage"

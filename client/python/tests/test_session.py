@@ -7,7 +7,7 @@ from concurrent.futures import Future
 from typing import Any
 
 import pytest
-from redis.exceptions import ResponseError
+from hiredis import ReplyError
 
 from stint import AuthError, OutOfMemory, Unavailable
 from stint._connection.call import Call
@@ -78,7 +78,7 @@ class World:
         elif state not in ("frozen", "mute"):
             for name in names:
                 replies = {"up": self.special.get(name, name), "fallback": [b"CLUSTERDOWN no leader", "open"]}
-                session.on_reply(link, replies.get(state, ResponseError(state)))
+                session.on_reply(link, replies.get(state, ReplyError(state)))
         return True
 
     def run(self, seconds: float = math.inf, until: Callable[[], bool] = lambda: False) -> float:
@@ -255,7 +255,7 @@ def test_an_outage_is_forgotten_while_the_process_is_suspended() -> None:
 
 def test_a_lost_shard_fails_only_its_keys() -> None:
     world = World("up", "up")
-    world.special[0] = ResponseError(SOME_KEYS)
+    world.special[0] = ReplyError(SOME_KEYS)
     lost = world.call(0)
     for _ in range(9):
         world.run(0.5)
@@ -267,7 +267,7 @@ def test_a_lost_shard_fails_only_its_keys() -> None:
 
 def test_the_long_outage_of_a_shard_is_quick() -> None:
     world = World("up")
-    world.special[0] = ResponseError(SOME_KEYS)
+    world.special[0] = ReplyError(SOME_KEYS)
     assert world.finish(world.call(0))[1] > 5
     for _ in range(20):
         error, took = world.finish(world.call(0))
@@ -280,7 +280,7 @@ def test_the_long_outage_of_a_shard_is_quick() -> None:
 def test_each_failover_of_a_shard_is_waited_for(pause: float) -> None:
     world = World("up")
     for _ in range(3):
-        world.special[0] = ResponseError(SOME_KEYS)
+        world.special[0] = ReplyError(SOME_KEYS)
         if pause:
             world.finish(world.call(0))
             world.run(pause)
@@ -355,7 +355,7 @@ def test_a_call_that_is_on_its_way_at_its_deadline_may_have_been_charged() -> No
 def test_without_a_quorum_every_call_reaches_a_node_and_denials_do_not_restart_the_wait(nodes: int) -> None:
     world = World(*["up"] * nodes)
     denial = [429, [], b"", 1000, [[b"p", 0, 5, 0, 1000, 1000, b"local"], [b"q", 1, 0, 0, 0, 0, b"error"]]]
-    world.special = {0: ResponseError("CLUSTERDOWN no leader")}
+    world.special = {0: ReplyError("CLUSTERDOWN no leader")}
     world.special[b"CHECK"] = denial if nodes == 1 else [b"CLUSTERDOWN no leader", denial]
     fresh, spent = [], []
     for _ in range(200):
@@ -370,7 +370,7 @@ def test_without_a_quorum_every_call_reaches_a_node_and_denials_do_not_restart_t
 @pytest.mark.parametrize("nodes", [["up"], ["fallback"] * 3])
 def test_each_node_gets_a_local_release_once_and_ahead_of_its_checks(nodes: list[str]) -> None:
     world = World(*nodes)
-    world.special[b"RELEASE"] = ResponseError("CLUSTERDOWN no leader")
+    world.special[b"RELEASE"] = ReplyError("CLUSTERDOWN no leader")
     world.finish(world.call())
     world.run(1)
     world.received.clear()
@@ -400,9 +400,9 @@ def test_a_local_release_from_a_finalizer_is_sent_at_the_next_tick_and_never_aga
 @pytest.mark.parametrize("reason", [b"blocked", b"banned", b"exempt", b"closed", "invalid", b"quota"])
 def test_a_reply_that_needs_no_quorum_starts_no_new_pause(reason: bytes | str) -> None:
     world = World("up")
-    world.special[0] = ResponseError("CLUSTERDOWN no leader")
+    world.special[0] = ReplyError("CLUSTERDOWN no leader")
     denial = [429, [], b"", 0, [[b"api", 0, 5, 0, 0, 600, reason]]]
-    world.special[b"CHECK"] = ResponseError("ERR invalid key") if reason == "invalid" else denial
+    world.special[b"CHECK"] = ReplyError("ERR invalid key") if reason == "invalid" else denial
     assert world.finish(world.call())[1] >= 5
     check = Call((b"CHECK",), 0, 5.0)
     future = check.waiter = Future[Any]()

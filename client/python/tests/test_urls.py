@@ -1,6 +1,9 @@
 """URLs, users and TLS."""
 
+import contextlib
+import os
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -49,6 +52,9 @@ def test_spellings(urls: Any, names: list[str]) -> None:
         "redis://a?password=secret",
         "redis://a?ssl_ca_certs=ca.crt",
         "rediss://:secret@a?ssl_ca_certs=/no/such/file",
+        "rediss://:secret@a?ssl_cert_reqs=none",
+        "rediss://:secret@a?ssl_check_hostname=false",
+        f"rediss://:secret@a?ssl_keyfile={os.devnull}",
     ],
 )
 def test_a_wrong_url_is_an_error_without_its_password(url: str) -> None:
@@ -79,6 +85,7 @@ def secured() -> Iterator[dict[str, str]]:
             yield {
                 "socket": f"{name}/sock",
                 "port": str(port),
+                "directory": name,
                 "ca": f"ssl_ca_certs={cert}",
                 "cert": f"ssl_certfile={cert}&ssl_keyfile={key}",
             }
@@ -116,3 +123,49 @@ async def test_the_limiter_category_is_enough(secured: dict[str, str], limiter_c
         async with limiter.reserve([("calendar-window:9:day", "a"), ("concurrency:1:1m", "a")]) as reservation:
             reservation.settle(0, 1)
         assert await limiter.throttle(limiter_class.__name__, 5, "5/d")
+
+
+async def test_a_rotated_certificate_is_read_again(secured: dict[str, str], tmp_path: Path, limiter_class: Any) -> None:
+    authority = tmp_path / "ca.crt"
+    url = "rediss://app:secret@127.0.0.1:{port}?{cert}&ssl_ca_certs=".format(**secured) + str(authority)
+    for valid in False, True, False:
+        authority.write_text(Path(secured["directory"], "tls.crt").read_text() if valid else "no certificate")
+        async with limiter_class(url) as limiter:
+            with contextlib.nullcontext() if valid else pytest.raises(stint.AuthError):
+                await limiter.peek(INLINE, "a")
+
+
+RUNTIMES = {
+    "without redis-py": """
+import sys
+sys.modules["redis"] = None
+import stint
+assert stint.Limiter(sys.argv[1]).peek(sys.argv[2], "a")
+""",
+    "gevent, patched after a call": """
+import sys, warnings, stint
+with stint.Limiter(sys.argv[1]) as limiter:
+    assert limiter.peek(sys.argv[2], "a")
+import gevent.monkey
+warnings.simplefilter("ignore", gevent.monkey.MonkeyPatchWarning)
+gevent.monkey.patch_all()
+with stint.Limiter(sys.argv[1]) as limiter:
+    calls = [gevent.spawn(limiter.peek, sys.argv[2], "a") for _ in range(500)]
+    assert all(call.get() for call in calls)
+""",
+    "uvloop": """
+import asyncio, sys, stint, uvloop
+async def main():
+    async with stint.AsyncLimiter(sys.argv[1]) as limiter:
+        assert all(await asyncio.gather(*(limiter.peek(sys.argv[2], "a") for _ in range(500))))
+uvloop.run(main())
+""",
+}
+
+
+@pytest.mark.parametrize("runtime", RUNTIMES)
+@pytest.mark.parametrize("url", ["unix://:p,w@{socket}", "rediss://app:secret@127.0.0.1:{port}?{ca}&{cert}"])
+def test_runtimes(runtime: str, url: str, secured: dict[str, str]) -> None:
+    command = [sys.executable, "-c", RUNTIMES[runtime], url.format(**secured), INLINE]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (done.returncode, done.stderr) == (0, "")

@@ -36,7 +36,7 @@ class LeaseLost(StintError):
 
 
 class InternalError(StintError):
-    """An unexpected exception in this package or in redis-py. This is not an outage, so middleware fails closed."""
+    """An unexpected exception in this package or in hiredis. This is not an outage, so middleware fails closed."""
 
 
 class Denied(StintError):

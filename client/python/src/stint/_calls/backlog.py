@@ -32,7 +32,7 @@ from .unsettled import Reporter
 from .worker import Worker
 
 BATCH = 128  # max settlements per round of retries
-PIPELINE_SIZE = 32  # max commands per write; a read timeout discards all replies of its pipeline
+PIPELINE_SIZE = 32  # max commands per write, so that a write fits the socket's buffers
 
 # In seconds:
 MIN_PAUSE, MAX_PAUSE = 0.05, 1.0  # backoff after a round of retries that finished no settlement

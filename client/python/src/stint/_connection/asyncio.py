@@ -3,20 +3,15 @@
 import asyncio
 import contextlib
 import contextvars
-import socket
-import threading
-from concurrent.futures import Future
 from typing import Any
-
-import redis.asyncio.connection
-from redis.exceptions import ResponseError
 
 from .._errors import StintError, Unavailable
 from .call import Call
-from .endpoint import Command, check_handshake, set_reset_on_close, start_parser
+from .endpoint import check_handshake
 from .link import Link
 from .runtime import SOCKET_TIMEOUT, Job, Runtime
 from .settings import Settings
+from .stream import StreamConnection
 
 
 class _Event:
@@ -126,100 +121,32 @@ class LoopRuntime(Runtime):
             self.session.on_link_failed(link, Unavailable(f"{link.node.name}: the connection's task was cancelled"))
 
     async def _serve_link(self, link: Link) -> None:
-        node, session, connection, transport = link.node, self.session, None, None
+        node, session, connection = link.node, self.session, None
         try:
-            connection = node.new_connection(redis.asyncio.connection, socket_timeout=None, socket_connect_timeout=None)
-            await _connect(connection)
-            transport = connection._writer.transport
-            set_reset_on_close(transport.get_extra_info("socket"), True)
-            start_parser(connection)
-            await _write_commands(connection, node.handshake)
+            connection = await StreamConnection.open(node, SOCKET_TIMEOUT)
+            await connection.write(node.handshake)
             for command in node.handshake:
-                check_handshake(command, await _read_reply(connection))
+                check_handshake(command, await connection.read_reply())
             session.on_connected(link)
             while not link.closed:
                 commands = session.take_batch(link)
                 if commands:
-                    await _write_commands(connection, commands)
+                    await connection.write(commands)
                     for _ in commands:
-                        session.on_reply(link, await _read_reply(connection))
+                        session.on_reply(link, await connection.read_reply())
                 elif not link.closed:
                     await self._wait_for_calls(link, connection)
         except Exception as error:
             session.on_link_failed(link, node.classify_error(error, link.connected))
         finally:
-            if connection and transport and not self.is_forked_copy() and self._loop.is_running():
-                if not link.batch and not transport.is_closing():
-                    set_reset_on_close(transport.get_extra_info("socket"), False)
-                # close() would first flush writes and shut TLS down, which never finishes if the node is frozen.
-                transport.abort()
-                await connection.disconnect(nowait=True)
+            if connection is not None and not self.is_forked_copy() and self._loop.is_running():
+                connection.close(reset=bool(link.batch))
 
-    async def _wait_for_calls(self, link: Link, connection: Any) -> None:
+    async def _wait_for_calls(self, link: Link, connection: StreamConnection) -> None:
         idle = self._idle[link] = self._loop.create_future()
         await idle
         # A request without an ID cannot be retried, so check that the connection was not closed while it was idle.
         if not self.settings.request_ids:
             await asyncio.sleep(0)  # if the event loop was blocked, let it read the socket first
-            if connection._reader.at_eof() or connection._writer.is_closing():
+            if connection.is_closed_by_peer():
                 raise Unavailable("the connection was closed")
-
-
-async def _connect(connection: Any) -> None:
-    """Replaces redis-py's connect(), which reports any exception as a ConnectionError.
-
-    connect() also calls asyncio.iscoroutinefunction, which warns from Python 3.14 on and is gone in 3.16.
-    """
-    if isinstance(connection, redis.asyncio.connection.UnixDomainSocketConnection):
-        await connection._connect()  # type: ignore[no-untyped-call]
-        return
-    arguments = dict(connection._connection_arguments())
-    host, port = arguments.pop("host"), arguments.pop("port")
-    if "ssl" in arguments:
-        arguments["server_hostname"] = host
-    arguments["sock"] = await _open_socket(host, port)
-    vars(connection)["_connection_arguments"] = lambda: arguments
-    try:
-        await connection._connect()
-    except Exception:
-        if connection._writer is None:  # no transport owns the socket
-            arguments["sock"].close()
-        raise
-
-
-async def _open_socket(host: str, port: int) -> socket.socket:
-    """Dials in a new thread, because asyncio resolves names in the default executor, which handlers can saturate."""
-    opened: Future[socket.socket] = Future()
-    opened.set_running_or_notify_cancel()
-
-    def dial() -> None:
-        try:
-            opened.set_result(socket.create_connection((host, port), SOCKET_TIMEOUT))
-        except Exception as error:
-            opened.set_exception(error)
-
-    def discard(_: object) -> None:
-        if opened.exception() is None:
-            opened.result().close()
-
-    threading.Thread(target=dial, name="stint", daemon=True).start()
-    try:
-        return await asyncio.wrap_future(opened)
-    except asyncio.CancelledError:
-        opened.add_done_callback(discard)
-        raise
-
-
-async def _write_commands(connection: Any, commands: list[Command]) -> None:
-    # A write to a closed transport raises RuntimeError in uvloop, and TypeError in some versions of asyncio.
-    if connection._writer.is_closing():
-        raise Unavailable("the connection was closed")
-    await connection.send_packed_command(b"".join(connection.pack_commands(commands)))
-
-
-async def _read_reply(connection: Any) -> Any:
-    try:
-        # On an error, _serve_link aborts the transport. redis-py's disconnect would shut TLS down gracefully instead.
-        return await connection.read_response(disconnect_on_error=False)
-    except ResponseError as error:
-        return error

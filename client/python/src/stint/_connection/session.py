@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from redis.exceptions import ResponseError
+from hiredis import ReplyError
 
 from .._errors import InternalError, Overloaded, StintError, Unavailable
 from .._log import ErrorLog
@@ -158,10 +158,10 @@ class Session:
         # A failure mode's reply, marked as requested by HELLO FALLBACK.
         if type(reply) is list and len(reply) == 2 and type(reply[0]) is bytes:
             reason, reply = reply
-            if not isinstance(reply, ResponseError):
+            if not isinstance(reply, ReplyError):
                 undecided = decode_fallback(reason)
                 call.fallback = reply
-        if isinstance(reply, ResponseError):
+        if isinstance(reply, ReplyError):
             reply = decode_error(str(reply))
             if type(reply) is Unavailable:
                 undecided = reply

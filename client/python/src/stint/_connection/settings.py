@@ -19,8 +19,6 @@ DEFAULT_TIMEOUT: float = _Default(5.0)
 
 
 class Settings:
-    has_timeout = True  # the default for a limiter pickled by an earlier release
-
     def __init__(
         self,
         urls: str | Iterable[str],

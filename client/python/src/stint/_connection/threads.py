@@ -9,13 +9,12 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import redis.connection
-from redis.exceptions import ResponseError
-
 from .._errors import StintError, Unavailable
+from .blocking import BlockingConnection
 from .call import Call
-from .endpoint import check_handshake, close_connection, set_reset_on_close
+from .endpoint import check_handshake
 from .link import Link
+from .resp import INCOMPLETE
 from .runtime import SOCKET_TIMEOUT, Job, Runtime, run_sync
 from .settings import Settings
 
@@ -146,12 +145,8 @@ class ThreadRuntime(Runtime):
     def _serve_link(self, link: Link) -> None:
         node, session, connection = link.node, self.session, None
         try:
-            connection = node.new_connection(
-                redis.connection, socket_timeout=SOCKET_TIMEOUT, socket_connect_timeout=SOCKET_TIMEOUT
-            )
-            connection.connect()
-            set_reset_on_close(connection._sock, True)
-            connection.send_packed_command(connection.pack_commands(node.handshake))
+            connection = BlockingConnection(node, SOCKET_TIMEOUT)
+            connection.write(node.handshake)
             for command in node.handshake:
                 check_handshake(command, self._poll_for_reply(link, connection))
             with self.lock:
@@ -164,43 +159,33 @@ class ThreadRuntime(Runtime):
                     session.on_link_failed(link, node.classify_error(error, link.connected))
         finally:
             if connection is not None:
-                close_connection(connection, reset=bool(link.batch))
+                connection.close(reset=bool(link.batch))
 
-    def _exchange_batch(self, link: Link, connection: Any) -> bool:
+    def _exchange_batch(self, link: Link, connection: BlockingConnection) -> bool:
         """Writes a batch and reads its replies, or waits for calls. Returns whether the link is still open."""
         with self.lock:
             if link.closed or self.is_forked_copy():
                 return False
             # A request without an ID cannot be retried, so check that the connection was not closed while it was idle.
             # The lock ensures that every call in the batch was submitted before this check.
-            if not self.settings.request_ids and connection.can_read(0):
+            if not self.settings.request_ids and connection.is_closed_by_peer():
                 raise Unavailable("the connection was closed")
             commands = self.session.take_batch(link)
             if not commands:
                 if not link.closed:
                     self._work.wait()
                 return not link.closed
-        connection.send_packed_command([b"".join(connection.pack_commands(commands))])
+        connection.write(commands)
         for _ in commands:
             reply = self._poll_for_reply(link, connection)
             with self.lock:
                 self.session.on_reply(link, reply)
         return True
 
-    def _poll_for_reply(self, link: Link, connection: Any) -> Any:
-        try:
-            ready = False
-            while not ready:
-                ready = connection.can_read(POLL_INTERVAL)
-                if link.closed or self.is_forked_copy():
-                    raise Unavailable("the client closed the connection")
-        except redis.ConnectionError:
-            return _read_reply(connection)  # the server may have sent an error before closing the connection
-        return _read_reply(connection)
-
-
-def _read_reply(connection: Any) -> Any:
-    try:
-        return connection.read_response()
-    except ResponseError as error:
-        return error
+    def _poll_for_reply(self, link: Link, connection: BlockingConnection) -> Any:
+        reply = INCOMPLETE
+        while reply is INCOMPLETE:
+            reply = connection.read_reply(POLL_INTERVAL)
+            if link.closed or self.is_forked_copy():
+                raise Unavailable("the client closed the connection")
+        return reply
