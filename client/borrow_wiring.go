@@ -25,7 +25,7 @@ func (c *Client) tryLimitFromLoan(ctx context.Context, r *Result, policy, key st
 		return false
 	}
 	r.fillFromLoan(&q)
-	c.learner.scheduleFetch(policy)
+	c.watchUsedPolicy(policy)
 	c.cacheBlockState(policy, key, limit.Consume, r)
 	return true
 }
@@ -83,7 +83,7 @@ func (c *Client) tryLimitAllFromLoans(ctx context.Context, requests []Request) (
 		if first >= 0 {
 			r.taken = 0
 		}
-		c.learner.scheduleFetch(all[i].Policy)
+		c.watchUsedPolicy(all[i].Policy)
 		c.cacheBlockState(all[i].Policy, all[i].Key.Key, limit.Consume, r)
 		wait = time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // compared as unsigned, so that Never (−1) is the longest wait
 	}

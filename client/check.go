@@ -75,38 +75,18 @@ func (c *Client) handleCheckReply(q *checkParams, reply any, err error) (Result,
 	return c.counts.countResult(r, err)
 }
 
-// Refund gives units back to a limit, up to its capacity, and returns the limit's state. It does not work on
-// concurrency limits. The key has the same form as in Renew.
-//
-// Pass the option Of with the Result of the request that took the units. Without Of, units that have refilled since
-// are given back a second time. To correct an estimate, Reserve is safer.
-func (c *Client) Refund(ctx context.Context, key string, units int64, options ...Option) (Result, error) {
-	q := checkParams{}
-	q.applyOptions(options)
-	q.cost = units
-	key = c.tiers.stripKnownTier(key)
-	if c.local != nil && c.local.noServer {
-		return c.local.refund(key, &q)
-	}
-	if c.loans != nil && q.origin != nil && q.origin.Local && ctx.Err() == nil {
-		if r, ok := c.tryRefundToLoan(key, &q); ok {
-			return r, nil
-		}
-	}
-	reply, err := c.do(ctx, q.appendCostAndOptions("REFUND", key)...)
-	if err != nil {
-		return Result{}, err
-	}
-	return (&checkParams{}).parseReply(reply, 0)
-}
-
 // Limit checks a key against a policy, which is either the name of a stored policy or an inline limit such as
 // token-bucket:20:100/m. Options: Cost, Peek, ID, TTL, MaxWait, and Force and AtMost where the policy's algorithm
 // has them. With Options.Borrow, a hot key with no option but Cost and TTL is decided in this process.
 //
 // Wherever a check names a policy, policy@tier chooses one of its tiers, as in quota@pro. All tiers share the key's
 // counter, and an unknown tier gets the policy's own limit. Never let the rate-limited caller choose the tier.
-func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (r Result, err error) {
+func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (Result, error) {
+	return c.limit(ctx, policy, key, unset, options)
+}
+
+// limit implements Limit. failMode is as in checkParams.
+func (c *Client) limit(ctx context.Context, policy, key string, failMode Mode, options []Option) (r Result, err error) {
 	if c.loans != nil && c.tryLimitFromLoan(ctx, &r, policy, key, options) {
 		return r, nil
 	}
@@ -121,7 +101,7 @@ func (c *Client) Limit(ctx context.Context, policy, key string, options ...Optio
 			return r, nil
 		}
 	}
-	q := checkParams{policy: policy, key: key}
+	q := checkParams{policy: policy, key: key, failMode: failMode}
 	return c.runCheck(ctx, "LIMIT", &q, options)
 }
 

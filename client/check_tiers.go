@@ -58,5 +58,5 @@ func (t *tieredPolicySet) stripKnownTier(key string) string {
 // recordPolicyUse records that the server has decided a check under a policy, which may have a tier.
 func (c *Client) recordPolicyUse(policyRef string) {
 	c.tiers.add(policyRef)
-	c.learner.scheduleFetch(policyRef)
+	c.watchUsedPolicy(policyRef)
 }

@@ -31,8 +31,8 @@ type Client struct {
 	loans       *borrow.Borrower // nil without Options.Borrow
 
 	minFailureWait   time.Duration  // timeouts shorter than this do not count as server failures
-	learner          *policyLearner // nil unless the mode is Local or Policy
-	closedPolicies   sync.Map       // set of policies that fail closed in mode Policy, keyed by failureModeKey
+	learner          *policyLearner // nil if the mode does not depend on policies
+	closedPolicies   sync.Map       // set of policies that fail closed, keyed by failureModeKey
 	failOpenLoggedAt atomic.Int64   // when logFailOpenError last logged, in ns since Client.epoch
 
 	retry         time.Duration
@@ -51,7 +51,8 @@ type Client struct {
 	denials share.Denials
 	tiers   tieredPolicySet
 
-	middleware atomic.Value // state shared by all middleware of this client; see admit.Shared
+	middleware    atomic.Value // state shared by all middleware of this client; see admit.Shared
+	hasMiddleware atomic.Bool  // a middleware without its own failure mode exists
 
 	failedAt []atomic.Int64 // when failover last saw each node fail, in ns since Client.epoch
 	epoch    time.Time
@@ -93,7 +94,11 @@ func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 		reporter:       unsettledReporter{callback: o.OnUnsettled, maxBacklog: defaultMaxUnsettled + min(o.MaxUnsettled, math.MaxInt32/2)},
 	}
 	c.queue = settlementQueue{client: c, size: o.MaxUnsettled}
+	if o.OnChange == nil {
+		o.OnChange = c.logBreakerChange
+	}
 	c.breaker = breaker{maxFailures: o.Failures, pause: o.Pause, mode: o.Mode, onChange: o.OnChange}
+	c.breaker.failsOpen.Store(o.Mode.failsOpen())
 	if o.Direct != nil {
 		server, ok := o.Direct.Direct().(directServer)
 		if !ok {
@@ -113,11 +118,8 @@ func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 		c.local.noServer = o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0
 		c.local.soleInstance = c.local.noServer && o.Instances <= 1
 		c.worker.Go(func() { c.local.runExpirySweep(ctx) })
-		c.startPolicyLearner(specRefresh, c.learnPolicySpec)
 	}
-	if o.Mode == Policy {
-		c.startPolicyLearner(modeRefresh, c.learnFailureMode)
-	}
+	c.learner = c.newPolicyLearner()
 	c.addNodes(&o, dial)
 	c.failedAt = make([]atomic.Int64, len(c.nodes))
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
@@ -139,6 +141,8 @@ func (c *Client) addNodes(o *Options, dial conn.DialFunc) {
 		Password: o.Password,
 		Timeout:  o.Timeout,
 		Failover: len(o.Addrs) > 1,
+
+		OnConnect: c.learner.noteConnection,
 	})
 	for _, addr := range o.Addrs {
 		c.nodes = append(c.nodes, c.dialer.NewLink(addr))
@@ -181,6 +185,7 @@ func (c *Client) disconnect() error {
 		c.direct.closed.Store(true)
 	}
 	c.stop()
+	c.learner.preventStart()
 	defer c.worker.Wait() // wait last: a worker blocked on a reply returns only once its connection is closed
 	if c.dialer == nil {
 		return nil
@@ -195,5 +200,5 @@ func (c *Client) disconnect() error {
 	return errors.Join(errs...)
 }
 
-// Mode returns the failure mode that was set in Options.Mode.
+// Mode returns the failure mode that was set in Options.Mode, or 0 if none was set.
 func (c *Client) Mode() Mode { return c.mode }

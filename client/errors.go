@@ -12,9 +12,9 @@ import (
 
 // ErrUnavailable means that the server made no decision. The error that wraps it gives the cause.
 //
-// Checks return it in mode Error, and in mode Policy if the server is overloaded. Calls without a failure mode,
-// such as Lease and Usage, return it in every mode. Reservation.Settle and Reservation.Cancel instead queue their
-// costs during an outage, and return nil.
+// Checks return it without a Mode, in mode Error, and in mode Policy if the server is overloaded. Calls without a
+// failure mode, such as Lease and Usage, return it in every mode. Reservation.Settle and Reservation.Cancel instead
+// queue their costs during an outage, and return nil.
 var ErrUnavailable = errors.New("rate limiter unavailable")
 
 // errOverloaded means that a call timed out while the server was still deciding other calls.

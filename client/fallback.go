@@ -1,13 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/stint-dev/stint/client/internal/conn"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // Mode is a failure mode. It applies when the server makes no decision, because it cannot be reached, replies too
@@ -22,13 +22,16 @@ import (
 // A mode does not hide errors that the caller has to know: wrong arguments, a key of another kind, an unknown
 // policy, a missing permission, or a server without memory. Open, Closed and Local do apply when the server rejects
 // the password or is overloaded. Open and Local log that with log/slog, once a minute.
+//
+// The zero Mode is none of the following. Checks then return an error as in mode Error, and the middleware of
+// package httplimit acts as in mode Policy.
 type Mode uint8
 
+const unset Mode = 0
+
 const (
-	// Error returns an error that wraps ErrUnavailable.
-	Error Mode = iota
 	// Open allows, with the reason "open".
-	Open
+	Open Mode = iota + 1
 	// Closed denies, with the reason "closed" and a wait of 1 s.
 	Closed
 	// Local decides in this process, with the reason "local". It enforces a share of each limit: the limit divided
@@ -44,22 +47,26 @@ const (
 	// It is also allowed if the client has not learned the setting yet, or if the call has no policy, as with
 	// Throttle. A rejected password and an overloaded server are returned as errors.
 	//
-	// The client learns a policy's failure mode in Require, after the policy's first check, and every 10 s while
-	// the policy is in use. It uses CHECK for that. If the user lacks permission for that CHECK, the policy fails
-	// closed.
+	// The client learns a policy's failure mode in Require, when a middleware that names the policy is made, or
+	// after the policy's first check. It asks again after connecting and every 10 s, even while it is idle. It uses
+	// CHECK for that. If the user lacks permission for that CHECK, the policy fails closed.
 	Policy
+	// Error returns an error that wraps ErrUnavailable. Middleware responds with 503.
+	Error
 )
 
-// String is the mode's name: error, open, closed, local or policy.
+var modeNames = [...]string{unset: "unset", Open: "open", Closed: "closed", Local: "local", Policy: "policy", Error: "error"}
+
+// String is the mode's name: open, closed, local, policy or error. The zero Mode is "unset".
 func (m Mode) String() string {
-	switch {
-	case m == Policy:
-		return "policy"
-	case m > Policy:
+	if int(m) >= len(modeNames) {
 		return "unknown"
 	}
-	return policy.FailModes[m].String()
+	return modeNames[m]
 }
+
+// modeOf returns the mode that applies to a check, which is never unset.
+func (c *Client) modeOf(q *checkParams) Mode { return cmp.Or(q.failMode, c.mode, Error) }
 
 // failsOpen reports whether the mode can allow a request that the server has not decided.
 func (m Mode) failsOpen() bool { return m == Open || m == Local || m == Policy }
@@ -74,27 +81,28 @@ func (c *Client) applyFailureMode(q *checkParams, err error) (Result, error) {
 	if r, ok := c.findCachedBlock(q); ok {
 		return r, nil
 	}
-	if err := c.errorDespiteFailureMode(err); err != nil {
+	mode := c.modeOf(q)
+	if err := c.errorDespiteFailureMode(mode, err); err != nil {
 		return Result{}, err
 	}
-	if c.mode == Local {
+	if mode == Local {
 		c.tiers.add(q.policy)
 		return c.local.decide(q)
 	}
-	return q.failOpenOrClosed(c.failureModeFor(q.policy)), nil
+	return q.failOpenOrClosed(c.resolveMode(mode, q.policy)), nil
 }
 
 // errorDespiteFailureMode returns nil if the failure mode should decide a check that failed with err. Otherwise it
 // returns the error for the caller.
-func (c *Client) errorDespiteFailureMode(err error) error {
+func (c *Client) errorDespiteFailureMode(mode Mode, err error) error {
 	rejected := conn.IsAuthFailure(err)
 	overloaded := err == errOverloaded
 	switch {
-	case c.mode == Policy && rejected:
+	case mode == Policy && rejected:
 		return asNoPermission(err)
-	case c.mode == Policy && overloaded, c.mode == Error:
+	case mode == Policy && overloaded, mode == Error:
 		return err
-	case c.mode.failsOpen() && (rejected || overloaded):
+	case mode.failsOpen() && (rejected || overloaded):
 		c.logFailOpenError(err)
 	}
 	return nil
@@ -129,10 +137,11 @@ func (c *Client) applyFailureModeToAll(requests []Request, err error) (Result, [
 	if len(requests) == 0 {
 		return Result{}, nil, err
 	}
-	if err := c.errorDespiteFailureMode(err); err != nil {
+	mode := c.modeOf(&requests[0].q)
+	if err := c.errorDespiteFailureMode(mode, err); err != nil {
 		return Result{}, nil, err
 	}
-	if c.mode == Local {
+	if mode == Local {
 		for i := range requests {
 			c.tiers.add(requests[i].q.policy)
 		}
@@ -141,7 +150,7 @@ func (c *Client) applyFailureModeToAll(requests []Request, err error) (Result, [
 	each := make([]Result, len(requests))
 	for i := range each {
 		q := &requests[i].q
-		each[i] = q.failOpenOrClosed(c.failureModeFor(q.policy))
+		each[i] = q.failOpenOrClosed(c.resolveMode(mode, q.policy))
 	}
 	denied := slices.IndexFunc(each, func(r Result) bool { return !r.Allowed })
 	if denied < 0 {

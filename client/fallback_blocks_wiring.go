@@ -76,7 +76,7 @@ func (c *Client) findCachedBlocks(requests []Request) (Result, []Result) {
 		r, ok := c.findCachedBlock(q)
 		if !ok {
 			r = q.failOpenOrClosed(Open)
-			r.Reason = c.failureModeFor(q.policy).String()
+			r.Reason = c.resolveMode(c.modeOf(q), q.policy).String()
 		} else if first < 0 {
 			first = i
 		}

@@ -27,10 +27,10 @@ func failureModeKey(policyRef string) string {
 	return name
 }
 
-// failureModeFor returns the effective failure mode for a policy. The mode Policy is resolved to Open or Closed.
-func (c *Client) failureModeFor(policyRef string) Mode {
-	if c.mode != Policy {
-		return c.mode
+// resolveMode resolves the mode Policy to Open or Closed for a policy, and returns any other mode unchanged.
+func (c *Client) resolveMode(mode Mode, policyRef string) Mode {
+	if mode != Policy {
+		return mode
 	}
 	if _, closed := c.closedPolicies.Load(failureModeKey(policyRef)); closed {
 		return Closed

@@ -36,18 +36,21 @@ func TestPolicyModeLearnsFromUse(t *testing.T) {
 	modes := map[string]any{"open": "open", "error": "error", "closed": "closed", "local": "local", "edited": "open", "lifted": "closed",
 		"forbidden": failure("NOPERM no"), "token-bucket:1:1/s": "closed"}
 	bubbleWithDefaults(t, Options{Mode: Policy}, nil, func(t *testing.T, f *fake, c *Client) {
-		for range 2 {
-			f.set(false, withModes(maps.Clone(modes)))
-			for policy := range modes {
-				_, _ = c.Limit(t.Context(), policy, "k")
-				_, _ = c.Limit(t.Context(), policy, "k")
-			}
-			time.Sleep(modeRefresh + time.Second)
-			if sent := f.took(); len(sent) != 3*len(modes) {
-				t.Errorf("want one probe for each policy: %q", sent)
-			}
-			modes["edited"] = "closed"
-			modes["lifted"] = "error"
+		f.set(false, withModes(maps.Clone(modes)))
+		for policy := range modes {
+			_, _ = c.Limit(t.Context(), policy, "k")
+			_, _ = c.Limit(t.Context(), policy, "k")
+		}
+		time.Sleep(modeRefresh / 2)
+		if sent := f.took(); len(sent) != 3*len(modes) {
+			t.Errorf("want one probe for each policy: %q", sent)
+		}
+		modes["edited"] = "closed"
+		modes["lifted"] = "error"
+		f.set(false, withModes(maps.Clone(modes)))
+		time.Sleep(modeRefresh)
+		if sent := f.took(); len(sent) != len(modes) {
+			t.Errorf("want one probe for each idle policy: %q", sent)
 		}
 		f.set(true, always(hangUp{}))
 		for want, policies := range map[string]string{"open": "open error lifted new", "closed": "closed closed@pro local edited forbidden token-bucket:2:1/s"} {

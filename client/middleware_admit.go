@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/client/internal/admit"
+	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/client/internal/reply"
 	"github.com/stint-dev/stint/engine/slot"
 )
@@ -27,16 +29,28 @@ const checkProbeInterval = 10 * time.Second
 func init() {
 	admit.Func = (*Client).admit
 	admit.Hold = (*Client).holdRequestLease
+	admit.Watch = func(c any, policy string) { c.(*Client).watchForMiddleware(policy) }
 	admit.Shared = func(c any) *atomic.Value { return &c.(*Client).middleware }
 }
 
-// admit checks the limits of an HTTP request for package httplimit. all.Allowed says whether the request may run,
-// even if err is not nil.
+// admit checks the limits of an HTTP request for package httplimit. admit.Func describes its results.
 //
 // If the request may not run, admit cancels any charges made under a request ID. If it may run, the charges stay,
 // so that the limits that could be decided keep counting. If release is not nil, the caller must call it when the
 // handler ends.
 func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
+	if !c.breaker.failsOpen.Load() && c.mayFailOpen(limits[0].Fail) {
+		c.breaker.failsOpen.Store(true)
+	}
+	all, each, release, err = c.admitTogether(ctx, limits)
+	if errors.Is(err, ErrUnknownPolicy) {
+		return c.admitKnownLimits(ctx, limits, err)
+	}
+	return all, each, release, err
+}
+
+// admitTogether is like admit, but denies the request if a policy is unknown.
+func (c *Client) admitTogether(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
 	var sentAt time.Time
 	if c.loans != nil {
 		sentAt = time.Now()
@@ -56,23 +70,43 @@ func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, e
 	return all, each, release, err
 }
 
-// failsOpenOnError reports whether a request may run although its check failed with err. That is the case for an
-// unknown policy or a server without memory, if all limits fail open. An error that a request can provoke, such as
-// an invalid cost, never fails open, because callers could use it to bypass the limit.
-func (c *Client) failsOpenOnError(err error, limits []admit.Limit) bool {
-	if !errors.Is(err, ErrUnknownPolicy) && !errors.Is(err, ErrOOM) {
-		return false
+// middlewareMode returns the mode for the checks of a middleware. If the middleware has its own failure mode, that
+// is Error, so that the middleware can report the error. failsOpenOnError then decides.
+func (c *Client) middlewareMode(fail admit.Fail) Mode {
+	if fail != admit.FailUnset {
+		return Error
 	}
-	return !slices.ContainsFunc(limits, func(l admit.Limit) bool { return !c.failureModeFor(l.Policy).failsOpen() })
+	return cmp.Or(c.mode, Policy)
+}
+
+// mayFailOpen reports whether a middleware can let a request run that the server has not decided.
+func (c *Client) mayFailOpen(fail admit.Fail) bool {
+	return fail == admit.FailOpen || c.middlewareMode(fail).failsOpen()
+}
+
+// limitFailsOpen reports whether l lets a request run that the server has not decided.
+func (c *Client) limitFailsOpen(l *admit.Limit) bool {
+	return l.Fail == admit.FailOpen || c.resolveMode(c.middlewareMode(l.Fail), l.Policy).failsOpen()
+}
+
+// failsOpenOnError reports whether a request may run although its check failed with err. That is the case for a
+// server without memory if all limits fail open, and for an outage or overload under admit.FailOpen. An error that
+// a request can provoke, such as an invalid cost, never fails open, because callers could use it to bypass the limit.
+func (c *Client) failsOpenOnError(err error, limits []admit.Limit) bool {
+	if errors.Is(err, ErrOOM) {
+		return !slices.ContainsFunc(limits, func(l admit.Limit) bool { return !c.limitFailsOpen(&l) })
+	}
+	return limits[0].Fail == admit.FailOpen && errors.Is(err, ErrUnavailable) && !conn.IsAuthFailure(err)
 }
 
 // buildAdmissionRequests converts the middleware's limits to requests, and chooses between LIMIT and LIMITALL. id
 // is the ID generated for their leases, or "" if no limit is marked as a concurrency limit (Running).
-func buildAdmissionRequests(limits []admit.Limit) (command string, requests []Request, id string) {
+func (c *Client) buildAdmissionRequests(limits []admit.Limit) (command string, requests []Request, id string) {
 	command, requests = "LIMIT", make([]Request, len(limits))
 	for i, l := range limits {
 		q := &requests[i].q
 		q.policy, q.key, q.cost, q.address = l.Policy, l.Key, l.Cost, l.Address
+		q.failMode = c.middlewareMode(l.Fail)
 		if l.Running {
 			if id == "" {
 				id = rand.Text()
@@ -93,22 +127,25 @@ func buildAdmissionRequests(limits []admit.Limit) (command string, requests []Re
 func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all Result, each []Result, err error) {
 	switch l := &limits[0]; {
 	case len(limits) > 1 || l.Running:
-		_, requests, _ := buildAdmissionRequests(limits)
+		_, requests, _ := c.buildAdmissionRequests(limits)
 		return c.LimitAll(ctx, requests...)
 	case l.Address != "" && c.direct != nil:
 		all, err = c.limitUnlessBlocked(ctx, l)
 	case l.Cost == 1: // omit the default cost, because Options.Direct is faster without options
-		all, err = c.Limit(ctx, l.Policy, l.Key)
+		all, err = c.limit(ctx, l.Policy, l.Key, c.middlewareMode(l.Fail), nil)
 	default:
-		all, err = c.Limit(ctx, l.Policy, l.Key, Cost(l.Cost))
+		all, err = c.limit(ctx, l.Policy, l.Key, c.middlewareMode(l.Fail), []Option{Cost(l.Cost)})
 	}
-	return all, []Result{all}, err
+	if err != nil {
+		return Result{}, nil, err
+	}
+	return all, []Result{all}, nil
 }
 
 // limitUnlessBlocked is like Limit, but also checks whether the client address is blocked. It skips the fast path
 // of Options.Direct, which does not support addresses.
 func (c *Client) limitUnlessBlocked(ctx context.Context, l *admit.Limit) (Result, error) {
-	q := checkParams{policy: l.Policy, key: l.Key, address: l.Address, cost: l.Cost}
+	q := checkParams{policy: l.Policy, key: l.Key, address: l.Address, cost: l.Cost, failMode: c.middlewareMode(l.Fail)}
 	if c.loans != nil {
 		if _, each := c.tryLimitAllFromLoans(ctx, []Request{{q}}); each != nil {
 			return each[0], nil
@@ -121,20 +158,22 @@ func (c *Client) limitUnlessBlocked(ctx context.Context, l *admit.Limit) (Result
 }
 
 func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
-	command, requests, id := buildAdmissionRequests(limits)
+	command, requests, id := c.buildAdmissionRequests(limits)
 	if c.loans != nil {
 		all, each = c.tryLimitAllFromLoans(ctx, requests)
 	}
 	sentAt, o := time.Now(), outcome{}
 	if each == nil {
-		o = c.sendAdmission(ctx, command, requests, id)
+		o = c.sendAdmission(ctx, command, requests, id, limits[0].Fail)
 		for i := range requests {
 			requests[i].q.byCHECK = o.byCHECK
 		}
 		if o.rows == nil && o.err == nil { // a reply to LIMIT, which has no per-limit rows
 			requests[0].q.sentAt = sentAt
 			all, err = c.handleCheckReply(&requests[0].q, o.reply, nil)
-			each = []Result{all}
+			if err == nil {
+				each = []Result{all}
+			}
 		} else {
 			all, each, err = c.handleLimitAllReply(requests, sentAt, o.reply, o.err)
 		}
@@ -154,7 +193,7 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 
 // sendAdmission sends LIMIT or LIMITALL. After an error that may have left some limits unenforced, it sends the
 // request again as CHECK.
-func (c *Client) sendAdmission(ctx context.Context, command string, requests []Request, id string) (o outcome) {
+func (c *Client) sendAdmission(ctx context.Context, command string, requests []Request, id string, fail admit.Fail) (o outcome) {
 	var ttl time.Duration // stays 0 with Options.Retry, because retries need the default TTL
 	if c.retry == 0 {
 		ttl = truncateToMs(2*c.timeout) + admitMargin
@@ -166,7 +205,7 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 	} else {
 		o = c.sendCheck(ctx, 0, command, requests)
 	}
-	if !c.shouldResendAsCHECK(&o) {
+	if !c.shouldResendAsCHECK(&o, fail) {
 		return o
 	}
 	if o.unknown && slices.ContainsFunc(o.sent, func(r Request) bool { return r.q.id == "" }) {
@@ -199,12 +238,12 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 
 // shouldResendAsCHECK reports whether CHECK could still deny or charge a request after LIMIT or LIMITALL got an
 // error reply.
-func (c *Client) shouldResendAsCHECK(o *outcome) bool {
+func (c *Client) shouldResendAsCHECK(o *outcome, fail admit.Fail) bool {
 	if !reply.IsError(o.err) || o.health == healthUnknown { // with healthUnknown, the open breaker may just be repeating an earlier call's error reply
 		return false
 	}
 	if reply.KindOf(o.err) == reply.Indeterminate {
-		return c.mode.failsOpen()
+		return c.mayFailOpen(fail)
 	}
 	return errors.Is(o.err, ErrOOM) || (reply.IsLostShard(o.err) && spansSlots(o.sent))
 }

@@ -76,7 +76,8 @@ type Options struct {
 	// return the unused tokens. Borrow has no effect if the server cannot lend.
 	Borrow bool
 
-	// Mode is the failure mode, for when the server makes no decision. Policy suits most programs. The zero Mode is Error.
+	// Mode is the failure mode, for when the server makes no decision. Without a Mode, checks return
+	// ErrUnavailable, and the middleware of package httplimit follows each policy's failure mode, as in mode Policy.
 	Mode Mode
 	// Instances is how many processes share the limits. In mode Local, each process allows an equal share of each
 	// limit. The default is 1.
@@ -89,8 +90,8 @@ type Options struct {
 	// Failures is the number of consecutive failures that opens the circuit breaker, 5 by default. Pause is how
 	// long the open breaker waits before it lets one trial call through: by default 1 s, or 250 ms with Retry.
 	//
-	// In the modes Policy, Open and Local, an open breaker still sends all calls while the server replies that it
-	// has no quorum. Such a server can still deny requests by a policy's FAIL option.
+	// If the Mode or a middleware can fail open, an open breaker still sends all calls while the server replies
+	// that it has no quorum. Such a server can still deny requests by a policy's FAIL option.
 	//
 	// A timeout does not count as a failure while the server decides other calls. Nor does a context deadline
 	// shorter than half of Timeout, or shorter than 25 ms if Timeout is not set.
@@ -98,8 +99,8 @@ type Options struct {
 	Pause    time.Duration
 
 	// OnChange is called when the circuit breaker opens and when it closes, one call at a time and in order. It
-	// runs on the goroutine of a call to the client, so it should be quick. If OnChange is nil, mode Policy logs
-	// the changes with log/slog.
+	// runs on the goroutine of a call to the client, so it should be quick. If OnChange is nil, the changes are
+	// logged with log/slog in mode Policy, and without a Mode if middleware follows the policies.
 	OnChange func(Change)
 
 	// MaxUnsettled is how many final costs and cancellations can be queued during an outage. A request takes one
@@ -145,14 +146,11 @@ func (o *Options) validateAndSetDefaults() error {
 		return errors.New("client: Retry must not be negative")
 	case o.MaxUnsettled < 0 || o.FlushTimeout < 0:
 		return fmt.Errorf("client: MaxUnsettled is %d and FlushTimeout is %v: neither may be negative (0 selects the default)", o.MaxUnsettled, o.FlushTimeout)
-	case o.Mode > Policy:
+	case o.Mode > Error:
 		return fmt.Errorf("client: Mode is %d: want Policy, Error, Open, Closed or Local", o.Mode)
 	}
 	if o.Direct == nil {
 		o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
-	}
-	if o.Mode == Policy && o.OnChange == nil {
-		o.OnChange = logBreakerChange
 	}
 	o.Failures = cmp.Or(o.Failures, 5)
 	if o.Retry > 0 { // trial calls take the place of retries, and notice the end of an outage as soon

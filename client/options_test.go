@@ -14,7 +14,7 @@ func TestOptions(t *testing.T) {
 		"cannot be combined":      {Addrs: addrs, Redis: redis.NewClient(&redis.Options{ContextTimeoutEnabled: true})},
 		"ContextTimeoutEnabled":   {Redis: redis.NewClient(&redis.Options{})},
 		"must not be negative":    {Addrs: addrs, Timeout: -1},
-		"want Policy, Error":      {Addrs: addrs, Mode: 5},
+		"want Policy, Error":      {Addrs: addrs, Mode: Error + 1},
 		"invalid rate '5/x'":      {Addrs: addrs, Mode: Local, Policies: map[string]string{"p": "token-bucket 20 5/x"}},
 	} {
 		if c, err := New(o); err == nil || !strings.Contains(err.Error(), want) {

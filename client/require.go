@@ -11,8 +11,9 @@ import (
 )
 
 // Require verifies that the policies exist and that this client may check them. Call it when the application
-// starts. It also fetches the settings that the modes Policy and Local need in an outage. It charges nothing: it
-// checks the key stint-require at a cost of 0. The user needs the ACL permissions +check and +limit.
+// starts. It also fetches the settings that middleware and the modes Policy and Local need in an outage. It charges
+// nothing: it checks the key stint-require at a cost of 0. The user needs the ACL permissions +check and
+// +limit.
 //
 // A missing policy gives ErrUnknownPolicy. A missing permission, or a rejected password or certificate, gives
 // ErrNoPermission. An outage or a server out of memory gives ErrUnavailable, unless another error was found too. So
@@ -47,7 +48,11 @@ func (c *Client) requirePolicy(ctx context.Context, policyRef string) error {
 		_, err := c.local.resolvePolicy(&checkParams{policy: policyRef})
 		return err
 	}
-	if err := c.learnFailureMode(ctx, c.sendForRequire, policyRef); err != nil {
+	err := c.learnFailureMode(ctx, c.sendForRequire, policyRef)
+	if err == nil || errors.Is(err, ErrUnavailable) { // after an outage, the policy is learned when the server is back
+		c.watchUsedPolicy(policyRef)
+	}
+	if err != nil {
 		return err
 	}
 	// Try LIMIT too. Ordinary checks use it, and its ACL permission is separate from CHECK's.

@@ -51,7 +51,7 @@ func TestRequireTriesTheOtherNodes(t *testing.T) {
 				}
 				began := time.Now()
 				err := c.Require(t.Context(), "api", "login")
-				learned := c.failureModeFor("login") == Closed
+				learned := c.resolveMode(Policy, "login") == Closed
 				if !errors.Is(err, want) || learned != (want == nil) || time.Since(began) > time.Duration(failing)*time.Second {
 					t.Errorf("%d nodes are %s: %v after %v", failing, fault, err, time.Since(began))
 				}

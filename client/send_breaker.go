@@ -15,7 +15,7 @@ import (
 // maxFailures consecutive failures, and calls then fail without being sent. After each pause, it lets one trial
 // call through (the half-open state). It closes when the server decides a trial call.
 //
-// If the client's mode fails open, an open breaker still lets all calls through while the server replies
+// If requests can fail open, an open breaker still lets all calls through while the server replies
 // CLUSTERDOWN or INDETERMINATE. Such a server can still deny requests by a policy's failure mode.
 type breaker struct {
 	maxFailures int
@@ -23,7 +23,8 @@ type breaker struct {
 	mode        Mode
 	onChange    func(Change) // may be nil
 
-	failing atomic.Bool // mirrors failures > 0, so that successful calls can skip the lock
+	failing   atomic.Bool // mirrors failures > 0, so that successful calls can skip the lock
+	failsOpen atomic.Bool // the client's mode or a middleware can allow a request that has no decision
 
 	mu            sync.Mutex
 	failures      int       // consecutive failures
@@ -48,7 +49,7 @@ func (b *breaker) allowCall() (trial bool, err error) {
 		return false, nil
 	}
 	if b.trialRunning || time.Now().Before(b.nextTrial) {
-		if b.serverReplies && b.mode.failsOpen() {
+		if b.serverReplies && b.failsOpen.Load() {
 			return false, nil
 		}
 		b.undecided++
@@ -131,9 +132,13 @@ func (b *breaker) isOpen() bool {
 	return b.openErr != nil
 }
 
-// logBreakerChange is the default Options.OnChange in mode Policy. When the breaker closes, the message claims only
-// that the server replies. The server may still be applying its own failure mode.
-func logBreakerChange(change Change) {
+// logBreakerChange is the default Options.OnChange. When the breaker closes, the message claims only that the server
+// replies. The server may still be applying its own failure mode.
+func (c *Client) logBreakerChange(change Change) {
+	followsPolicies := c.mode == Policy || (c.mode == unset && c.hasMiddleware.Load())
+	if !followsPolicies {
+		return
+	}
 	if change.Active {
 		slog.Warn("stint: the circuit breaker has opened, so each limit follows its policy's failure mode", "err", change.Err)
 		return
@@ -152,6 +157,9 @@ type Change struct {
 
 // String describes the change in a sentence, for logging.
 func (c Change) String() string {
+	if c.Active && c.Mode == unset {
+		return fmt.Sprintf("stint is unavailable: %v", c.Err)
+	}
 	if c.Active {
 		return fmt.Sprintf("stint is unavailable, so the failure mode %v applies: %v", c.Mode, c.Err)
 	}

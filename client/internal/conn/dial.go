@@ -43,6 +43,8 @@ type Config struct {
 	// Failover is set if there are several nodes. Dials then time out after minDialTimeout, and nodes are asked to
 	// mark replies that come from a failure mode (see Attempt.Fallback).
 	Failover bool
+
+	OnConnect func() // called after each successful dial; may be nil
 }
 
 // Dialer opens the connections for go-redis. Unlike go-redis's own dialer, it can cancel dials in progress and wait
@@ -122,6 +124,9 @@ func (d *Dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 		return failedConn{wrappedError{err}}, nil
 	}
 	resetOnClose(conn)
+	if d.config.OnConnect != nil {
+		d.config.OnConnect()
+	}
 	if d.config.TLS == nil {
 		return conn, nil
 	}

@@ -93,6 +93,13 @@ func (l *Link) SendInBackground(args ...any) {
 	l.dialer.runInBackground(func(ctx context.Context) { l.Send(ctx, args) })
 }
 
+// SendUnobserved is like Send, but shares no pipeline, and does not affect how the Link treats other calls.
+func (l *Link) SendUnobserved(ctx context.Context, args []any) Attempt {
+	cmd := redis.NewCmd(ctx, args...)
+	err := l.redis.Process(ctx, noRetryCmd{cmd})
+	return AttemptOf(cmd.Val(), err)
+}
+
 // chooseBatcher returns the batcher for a command, or nil if the command must be sent individually. For example,
 // GRANT is not batched, because its wait for the disk would delay the rest of a batch.
 func (l *Link) chooseBatcher(args []any) *batcher {

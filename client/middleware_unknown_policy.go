@@ -1,0 +1,61 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/stint-dev/stint/client/internal/admit"
+)
+
+// admitKnownLimits continues admit after a check has failed with unknownErr, an ErrUnknownPolicy, and so has charged
+// nothing. It checks the limits with known policies again, so that one misspelt policy does not lift them too.
+func (c *Client) admitKnownLimits(ctx context.Context, limits []admit.Limit, unknownErr error) (all Result, each []Result, release func(), err error) {
+	isUnknown := c.findUnknownPolicies(ctx, limits)
+	var known []admit.Limit
+	for i := range limits {
+		switch {
+		case !isUnknown[i]:
+			known = append(known, limits[i])
+		case !c.limitFailsOpen(&limits[i]):
+			return Result{}, nil, nil, unknownErr
+		}
+	}
+	if len(known) == 0 {
+		return Result{Allowed: true}, nil, nil, unknownErr
+	}
+	all, each, release, err = c.admitTogether(ctx, known)
+	for i := 0; each != nil && i < len(limits); i++ {
+		if isUnknown[i] {
+			each = slices.Insert(each, i, Result{Allowed: true, Reason: admit.ReasonUnknownPolicy})
+		}
+	}
+	if len(known) < len(limits) { // otherwise the policy was created in the meantime
+		err = cmp.Or(err, unknownErr)
+	}
+	return all, each, release, err
+}
+
+// findUnknownPolicies reports for each limit whether its policy is unknown. At least one of them was unknown a
+// moment ago. The result is not cached, so that a new policy applies to the next request.
+func (c *Client) findUnknownPolicies(ctx context.Context, limits []admit.Limit) []bool {
+	if len(limits) == 1 {
+		return []bool{true}
+	}
+	isUnknown := make([]bool, len(limits))
+	runConcurrently(len(limits), func(i int) {
+		isUnknown[i] = errors.Is(c.probePolicy(ctx, &limits[i]), ErrUnknownPolicy)
+	})
+	return isUnknown
+}
+
+// probePolicy peeks at a limit at a cost of 0. It uses the request's own key, so that it needs no other shard or
+// key permission than the request itself.
+func (c *Client) probePolicy(ctx context.Context, l *admit.Limit) error {
+	if c.local != nil && c.local.noServer {
+		_, err := c.local.resolvePolicy(&checkParams{policy: l.Policy})
+		return err
+	}
+	return c.doWithRetries(ctx, 0, "LIMIT", l.Policy, l.Key, 0, "PEEK").err
+}
