@@ -4,6 +4,7 @@ import { Backlog, type Unsettled } from "./calls/backlog.js";
 import { cancelCheck, withdrawOnAbort } from "./calls/cancel.js";
 import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./calls/plans.js";
 import { type MakeCheck, PolicyCache } from "./calls/policies.js";
+import { PollBudget } from "./calls/polling.js";
 import { SETTLED_MS } from "./calls/settlement.js";
 import { Waiters } from "./calls/waiters.js";
 import { Call } from "./connection/call.js";
@@ -78,13 +79,13 @@ export interface OpenOptions {
 export interface WaitOptions {
   /** By default 1. */
   cost?: number;
-  /** The max time to wait. An outage can end the wait sooner. By default there is no limit. */
+  /** The max time to wait, also through an outage. By default there is no limit. */
   timeoutMs?: number;
   signal?: AbortSignal;
 }
 
 export interface LeaseOptions {
-  /** The max time to wait for a slot, which may be Infinity. An outage can end the wait sooner. By default the call does not wait. */
+  /** The max time to wait for a slot, also through an outage. It may be Infinity. By default the call does not wait. */
   timeoutMs?: number;
   /** Aborting ends the wait. It does not affect a callback that has started. */
   signal?: AbortSignal;
@@ -126,9 +127,10 @@ export class Limiter {
     const endpoints = parseEndpoints(urls, tls);
     this.#transport = new Transport(endpoints, options.timeoutMs, this.#log);
     this.#grants = new Transport(endpoints, options.timeoutMs, this.#log);
-    this.#waiters = new Waiters(this.#transport);
     this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
-    this.#slotWaiters = new SlotWaiters(this.#transport, this.#backlog);
+    const pollBudget = new PollBudget();
+    this.#waiters = new Waiters(this.#transport, this.#backlog, pollBudget, this.#makeCheck);
+    this.#slotWaiters = new SlotWaiters(this.#transport, this.#backlog, pollBudget);
     this.#accounts = new OpenAccounts(this.#backlog, this.#log);
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
@@ -177,21 +179,15 @@ export class Limiter {
     return parseUsage(await this.#transport.send(new Call("usage", [checkName("policy", policy), checkName("key", key)], Infinity)));
   }
 
-  /** Waits until a request may go, in order of arrival. Throws Denied as soon as it is clear that the timeout is too short. */
+  /**
+   * Waits until a request may go, in order of arrival. Throws Denied as soon as it is clear that the timeout is too short. It waits
+   * through an outage, even under the failure mode `open`, and throws Unavailable if the outage outlasts the timeout.
+   */
   async wait(policy: string, key: string, options: WaitOptions = {}): Promise<Result> {
     checkOptions(options, ["cost", "timeoutMs", "signal"]);
     const { cost = 1, timeoutMs = Infinity, signal } = options;
     checkMs("timeoutMs", timeoutMs, 0, Infinity);
-    const limits = parseLimits(policy, key, cost);
-    // Each tier has a queue of its own, because a denial under one says nothing about another.
-    const result = await this.#waiters.waitUntilAllowed(`${policy}:${key}`, cost, timeoutMs, signal, {
-      make: (leftMs) => {
-        const call = this.#makeCheckCall(limits, this.#optionalId());
-        if (leftMs < Infinity) call.args.push("MAXWAIT", `${Math.floor(Math.min(leftMs, MAX_TIMER_MS))}ms`);
-        return call;
-      },
-      cancel: (call, outcome) => cancelCheck(this.#backlog, call, limits, outcome),
-    });
+    const result = await this.#waiters.waitUntilAllowed(validateLimit({ policy, key, cost }), timeoutMs, signal);
     await sleep(result.delayMs, signal);
     return result;
   }
@@ -258,8 +254,8 @@ export class Limiter {
 
   /**
    * Runs the callback `block` while holding and renewing a lease of a concurrency policy. Throws Denied if no slot is free, or
-   * with `timeoutMs` waits for a slot in order of arrival. If the lease is lost, the callback's signal is aborted, and LeaseLost
-   * is thrown when the callback ends.
+   * with `timeoutMs` waits for a slot in order of arrival, and through an outage as `wait` does. If the lease is lost, the
+   * callback's signal is aborted, and LeaseLost is thrown when the callback ends.
    */
   lease<T>(policy: string, key: string, options: LeaseOptions, block: LeaseBlock<T>): Promise<T>;
   lease<T>(policy: string, key: string, block: LeaseBlock<T>): Promise<T>;
@@ -328,6 +324,9 @@ export class Limiter {
    */
   async close(): Promise<void> {
     this.#closed = true;
+    // A waiter ends when it tries to send its next command.
+    this.#waiters.wakeAll();
+    this.#slotWaiters.wakeAll();
     this.#accounts.settleStreams("the limiter was closed");
     await this.#backlog.flush();
     await Promise.all([this.#transport.close(), this.#grants.close()]);

@@ -145,6 +145,16 @@ export function isFailureModeReason(reason: string): boolean {
   return reason === "open" || reason === "closed" || reason === "local" || reason === "error";
 }
 
+/** Reports whether no limit was applied to a single request. The failure mode `local` does apply one. */
+export function isUndecided({ reason }: Result): boolean {
+  return reason === "open" || reason === "closed";
+}
+
+/** Reports whether a failure mode has denied the request because the node lost its leader's reply. */
+export function isOutcomeUnknown({ status, body }: Result): boolean {
+  return status === 503 && (JSON.parse(body || "{}") as { code?: string }).code === "outcome_unknown";
+}
+
 /** Reports whether a reason comes from an override, which a node knows without a quorum. */
 export function isOverrideReason(reason: string): boolean {
   return reason === "blocked" || reason === "banned" || reason === "exempt";

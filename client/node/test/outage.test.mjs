@@ -348,7 +348,8 @@ for (const [name, reply] of [["silent", () => undefined], ["without a leader", (
     a.reply = () => decision();
     await pass(1500);
     assertOutcome(last, "ok", 2500, 4000);
-    assert.deepEqual(a.commands.map(([name]) => name), ["check", ...(reply() ? [] : ["limit"])]);
+    const costs = a.commands.map(([name, , , cost]) => `${name} ${cost}`);
+    assert.deepEqual(costs.sort(), reply() ? ["check 1"] : ["check 0", "check 1", "limit 0"]);
   });
 }
 

@@ -4,7 +4,7 @@ import net from "node:net";
 import { after, beforeEach, test } from "node:test";
 import { Denied, InvalidRequest, Limiter, Unavailable } from "stint";
 import { listen, newLimiter, startProxy, startServer, until } from "./helpers.mjs";
-import { assertOutcome, countCommands, setUp, startNode, watch } from "./scripted.mjs";
+import { assertOutcome, countCommands, encode, setUp, startNode, watch } from "./scripted.mjs";
 
 const TTL_MS = 600_000;
 const STEP_MS = 10;
@@ -105,9 +105,9 @@ for (const [name, forced, want] of [
   ["a standing block", [0, -1, "blocked"], ["blocked 500", "blocked 500", "blocked 500"]],
   ["a denial without an end", [0, -1, "quota"], ["quota 500", "quota 500", "quota 500"]],
   ["a ban", [0, 10_000, "banned"], ["banned 500", "ok 3000", "banned 500"]],
-  ["the failure mode closed", [0, 1000, "closed"], ["closed 2000", "ok 3000", "closed 2500"]],
+  ["the failure mode closed", [0, 1000, "closed"], ["Unavailable 2000", "ok 3000", "Unavailable 2500"]],
   ["the failure mode local", [0, TTL_MS, "local"], ["local 2000", "ok 3000", "local 2500"]],
-  ["the failure mode open", [1, 0, "open"], ["ok 500", "ok 500", "ok 500"]],
+  ["the failure mode open", [1, 0, "open"], ["Unavailable 2000", "ok 3000", "Unavailable 2500"]],
 ]) {
   test(`waiters follow ${name}`, async (t) => {
     const { key, run, job, busiestSecond } = await setUpKey(t);
@@ -118,7 +118,7 @@ for (const [name, forced, want] of [
     key.forced = undefined;
     key.holders.clear();
     await run(300);
-    assert.deepEqual(jobs.map(({ error, ms }) => `${error?.result.reason ?? "ok"} ${ms - (ms % 250)}`), want);
+    assert.deepEqual(jobs.map(({ error, ms }) => `${error?.result?.reason ?? error?.name ?? "ok"} ${ms - (ms % 250)}`), want);
     assert.ok(busiestSecond() <= 20);
   });
 }
@@ -190,6 +190,60 @@ for (const [name, workers] of [["one worker", 1], ["a queue", 20]]) {
     assert.equal(other.value, "done");
   });
 }
+
+test("a handover under the failure mode open starts no job beyond the slots", async (t) => {
+  const { key, limiter, run } = await setUpKey(t, 2);
+  key.holders.clear();
+  let running = 0;
+  let peak = 0;
+  const work = async () => {
+    peak = Math.max(peak, ++running);
+    await sleep(200);
+    running--;
+  };
+  const jobs = Array.from({ length: 10 }, () => watch(limiter.lease("p", "k", { timeoutMs: 60_000 }, work)));
+  await run(100);
+  key.forced = [1, 0, "open"];
+  await run(500);
+  key.forced = undefined;
+  await run(1500);
+  assert.deepEqual([peak, jobs.every((each) => "value" in each)], [2, true]);
+});
+
+test("a waiter 170 ms away gets a slot that is free for 150 ms at a time", async (t) => {
+  const { key, node, run, job } = await setUpKey(t);
+  const { reply } = node;
+  node.reply = (command, socket) => {
+    const answer = encode(reply(command));
+    setTimeout(() => socket.write(answer), 170);
+  };
+  const began = Date.now();
+  const waiter = job();
+  // A nearby process keeps the key full, and pauses after each streak.
+  await run(8000, () => {
+    const pauses = (Date.now() - began) % 1150 >= 1000;
+    if (pauses) key.holders.delete(0);
+    else if (key.holders.size === 0) key.holders.add(0);
+  });
+  assert.ok(waiter.value < 8000, String(waiter.error));
+  for (const check of node.commands.filter(([name]) => name === "check")) assert.match(check.slice(-2).join(" "), /^MAXWAIT [1-9]/);
+});
+
+test("after a check is allowed, a queue that had lost a slot peeks again", async (t) => {
+  const { key, node, run, job } = await setUpKey(t);
+  const { reply } = node;
+  node.reply = (command) => (command[0] === "limit" ? [1, 1, 1, 0, TTL_MS, "ok", null] : reply(command));
+  job(60_000, 10_000);
+  job();
+  await run(1000);
+  assert.equal(countCommands(node, "limit"), 1);
+  node.reply = reply;
+  key.holders.clear();
+  await run(100);
+  node.commands = [];
+  await run(500);
+  assert.deepEqual(new Set(node.commands.map(([name]) => name)), new Set(["limit"]));
+});
 
 test("wait does not hold up a lease", async (t) => {
   const { key, limiter, run, job } = await setUpKey(t);

@@ -1,6 +1,6 @@
 import type { Call } from "../connection/call.js";
 import { OutOfMemory } from "../errors.js";
-import { isFailureModeReason, type Limit, type LimitResult, type Result } from "../result.js";
+import { isFailureModeReason, isOutcomeUnknown, type Limit, type LimitResult, type Result } from "../result.js";
 import { onAbort } from "../timers.js";
 import type { Backlog } from "./backlog.js";
 import { receiptLifetime, Settlement, type State } from "./settlement.js";
@@ -67,9 +67,4 @@ function stateToCancel(result: Result, row: LimitResult): State | undefined {
   // there is nearly always none, and SETTLE would count that as a lost receipt.
   if (result.allowed || row.reason === "repeat") return "charged";
   return row.lease === undefined ? undefined : "maybe_leased";
-}
-
-/** Reports whether a failure mode has denied the request because the node lost its leader's reply. */
-function isOutcomeUnknown({ status, body }: Result): boolean {
-  return status === 503 && (JSON.parse(body || "{}") as { code?: string }).code === "outcome_unknown";
 }

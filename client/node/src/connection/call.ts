@@ -36,6 +36,8 @@ export class Call {
   expires = Infinity;
   /** The first reply from a server's failure mode, used if the retries fail. */
   fallback?: unknown;
+  /** Returns the min delay before the next retry. */
+  minRetryDelayMs?: () => number;
 
   // Transport manages the remaining fields.
   order = 0;

@@ -337,6 +337,7 @@ export class Transport {
     if (uncertain) call.markUncertain();
     if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, this.#isDown())) return this.#failOrFallBack(call);
     this.#startWatchdog(); // a background call can be retried after `disconnect` has stopped the watchdog
+    if (call.minRetryDelayMs) call.retryAt = Math.max(call.retryAt, this.#now + call.minRetryDelayMs());
     if (call.retryAt > this.#now) this.#parked.push(call);
     else this.#requeue(call);
   }
@@ -489,7 +490,7 @@ export class Transport {
     }
 
     const parked = this.#parked;
-    const isDue = (call: Call) => call.retryAt <= this.#now || this.#hasTimedOut(call) || (!call.hasTimeout && this.#isOverdue(call, false));
+    const isDue = (call: Call) => call.retryAt <= this.#now || call.expires === 0 || this.#hasTimedOut(call) || (!call.hasTimeout && this.#isOverdue(call, false));
     this.#parked = parked.filter((call) => !isDue(call));
     for (const call of parked.filter(isDue)) this.#queue.addCall(call);
     this.#endOverdueCalls();

@@ -1,12 +1,13 @@
 import type { Backlog } from "../calls/backlog.js";
 import { cancelCheck } from "../calls/cancel.js";
+import type { PollBudget } from "../calls/polling.js";
 import { SlotQueue } from "../calls/slots.js";
 import { Streaks } from "../calls/streaks.js";
-import type { Waiter } from "../calls/waiters.js";
+import { type Waiter, WaitQueues } from "../calls/waitqueue.js";
 import { clock } from "../clock.js";
 import type { Call } from "../connection/call.js";
 import type { Transport } from "../connection/transport.js";
-import { type Limit, parseCheck, parsePeek, type Result } from "../result.js";
+import { isUndecided, type Limit, parseCheck, parsePeek, type Result } from "../result.js";
 import { MAX_TIMER_MS } from "../timers.js";
 import { hasOtherAlgorithm, rejectPolicy, TrackedCheck } from "./reservation.js";
 
@@ -30,12 +31,13 @@ interface Slot {
  * `wait`, whose heads sleep until a lease expires, and so would miss a release.
  */
 export class SlotWaiters {
-  readonly #queues = new Map<string, SlotQueue>();
+  readonly #queues: WaitQueues<SlotQueue>;
   readonly #streaks = new Streaks();
   readonly #transport: Transport;
   readonly #backlog: Backlog;
 
-  constructor(transport: Transport, backlog: Backlog) {
+  constructor(transport: Transport, backlog: Backlog, budget: PollBudget) {
+    this.#queues = new WaitQueues(() => new SlotQueue(transport, budget));
     this.#transport = transport;
     this.#backlog = backlog;
   }
@@ -43,67 +45,58 @@ export class SlotWaiters {
   /** Waits for a slot, and then runs `hold`, which must release the slot. */
   async runWithSlot<T>(request: SlotRequest, hold: (slot: Slot) => Promise<T>): Promise<T> {
     const name = queueName(request);
-    const slot = await this.#waitForSlot(name, request);
+    const slot = await this.#queues.runAsHead(name, request.timeoutMs, request.signal, (queue, head) => this.#waitForSlot(queue, head, request));
     try {
       return await hold(slot);
     } finally {
       if (tookLastSlot(slot.result)) this.#streaks.recordLastSlotReleased(name, clock.readMonotonic());
-      this.#queues.get(name)?.pollNow();
+      this.#queues.pollNow(name);
     }
   }
 
-  async #waitForSlot(name: string, request: SlotRequest): Promise<Slot> {
-    const queue = this.#queues.get(name) ?? new SlotQueue(this.#transport);
-    const waiter = queue.join(request.timeoutMs);
-    this.#queues.set(name, queue);
-    try {
-      await queue.awaitTurn(waiter, request.signal);
-      for (;;) {
-        await queue.sleepUntilDue(waiter, () => this.#streaks.pausedUntil(name), request.signal);
-        const slot = await this.#trySlot(queue, waiter, request);
-        if (!slot) continue;
-        const isLast = tookLastSlot(slot.result);
-        queue.recordAllowedCheck(isLast);
-        if (isLast) this.#streaks.recordLastSlotTaken(name, clock.readMonotonic());
-        return slot;
-      }
-    } finally {
-      queue.leave(waiter);
-      if (queue.isEmpty) this.#queues.delete(name);
-    }
+  wakeAll(): void {
+    this.#queues.pollAllNow();
   }
 
-  async #trySlot(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Slot | undefined> {
-    request.signal?.throwIfAborted();
-    try {
-      if (queue.denial && !(await this.#poll(queue, head, request))) return undefined;
-      return await this.#check(queue, head, request);
-    } catch (error) {
-      if (!request.signal?.aborted) queue.denial = undefined; // so that the next waiter meets the error too, instead of timing out
-      throw error;
+  async #waitForSlot(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Slot> {
+    const name = queueName(request);
+    for (;;) {
+      await queue.sleepUntilDue(head, () => this.#streaks.pausedUntil(name));
+      request.signal?.throwIfAborted();
+      const isWorthChecking = !queue.mustPeek || (await this.#peek(queue, head, request));
+      const slot = isWorthChecking && (await this.#check(queue, head, request));
+      if (!slot) continue;
+      const isLast = tookLastSlot(slot.result);
+      queue.recordAllowedCheck(isLast);
+      if (isLast) this.#streaks.recordLastSlotTaken(name, clock.readMonotonic());
+      return slot;
     }
   }
 
   /** Peeks, and reports whether to send a check. */
-  async #poll(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<boolean> {
+  async #peek(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<boolean> {
     const parse = (reply: unknown) => parsePeek(request.limit.policy, reply);
-    const peek = await queue.sendAsHead(head, { call: request.makePeek(), parse }, request.signal);
+    const peek = await queue.sendAsHead(head, { call: request.makePeek(), parse });
     const paused = clock.readMonotonic() < this.#streaks.pausedUntil(queueName(request)); // by a release just before the peek
-    return !paused && !queue.confirmDenial(peek);
+    if (!peek || paused || queue.confirmDenial(peek)) return false;
+    if (peek.allowed) queue.recordFreeSlot();
+    return true;
   }
 
   async #check(queue: SlotQueue, head: Waiter, request: SlotRequest): Promise<Slot | undefined> {
     const call = request.makeCheck();
     // MAXWAIT tells the server that the caller waits, so that a denial does not count towards a ban.
     const leftMs = Math.max(1, Math.floor(head.deadline - clock.readWall()));
-    if (request.timeoutMs > 0) call.args.push("MAXWAIT", `${Math.min(leftMs, MAX_TIMER_MS)}ms`);
+    if (head.waits) call.args.push("MAXWAIT", `${Math.min(leftMs, MAX_TIMER_MS)}ms`);
     const tracked = new TrackedCheck(this.#transport, this.#backlog, call.id!, call, [request.limit]);
     const cancel = (outcome: Result | Error) => {
-      if (outcome instanceof Error || !outcome.allowed) return cancelCheck(this.#backlog, call, [request.limit], outcome);
+      const hasNoSlot = outcome instanceof Error || !outcome.allowed || isUndecided(outcome);
+      if (hasNoSlot) return cancelCheck(this.#backlog, call, [request.limit], outcome);
       tracked.recordResult(outcome); // unlike cancelCheck, `end` also releases a lease of the failure mode `local`
       void tracked.end();
     };
-    const result = await queue.sendAsHead(head, { call, parse: parseCheck, cancel }, request.signal);
+    const result = await queue.sendAsHead(head, { call, parse: parseCheck, cancel });
+    if (!result) return undefined;
     if (!call.ended) call.markUncertain(); // the deadline has chosen a failure mode's reply, but a retry may still get a lease
     if (result.allowed) tracked.recordResult(result);
     if (hasOtherAlgorithm(result)) return rejectPolicy(tracked, result);
