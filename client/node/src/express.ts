@@ -3,12 +3,12 @@ import type { Request, RequestHandler } from "express";
 import "./index.js"; // first load the code that needs Node's built-in modules; see runtime.ts
 import { makeWeakField } from "./weakfield.js";
 import { addRateLimitHeaders } from "./web/fields.js";
+import { intercept } from "./web/intercept.js";
 import { forgetCharges } from "./web/layers.js";
-import { type Exchange, type Framework, MiddlewareLayer, type MiddlewareOptions } from "./web/middleware.js";
-import { ALLOW_METHODS, type HandlerEvidence, hasPreflightFields, intercept } from "./web/outcome.js";
+import { type Framework, MiddlewareLayer, type MiddlewareOptions } from "./web/middleware.js";
 import type { SetupHints } from "./web/warnings.js";
 
-export { header } from "./web/keys.js";
+export { header, plainHeader, secretHeader } from "./web/keys.js";
 export type RateLimitOptions = MiddlewareOptions<Request>;
 
 type PlainHandler = (req: IncomingMessage, res: ServerResponse, next: (error?: unknown) => void) => void;
@@ -21,24 +21,19 @@ interface Router {
 interface ExpressFields {
   /** Express 4 has `_router`, and throws if `router` is read. */
   app?: { settings?: Record<string, unknown>; _router?: unknown; router?: unknown };
-  route?: unknown;
-  params?: unknown;
-  next?: unknown;
 }
 
 const EXPRESS_HINTS: SetupHints = {
   socket: 'call app.set("trust proxy", 1)',
   proxy: 'set "trust proxy" to the addresses or the number of your proxies, as in app.set("trust proxy", 1)',
   cors: "call app.use(cors()) before app.use(rateLimit(...))",
-  hiddenHandler: "a handler in the same route",
 };
 const SET_IP = "set req.ip before the limiter to the address that your own proxy has added to X-Forwarded-For";
-const PLAIN_HINTS: SetupHints = { socket: SET_IP, proxy: SET_IP, cors: "add the CORS headers and respond to OPTIONS before you call the limiter", hiddenHandler: "a handler behind it" };
+const PLAIN_HINTS: SetupHints = { socket: SET_IP, proxy: SET_IP, cors: "add the CORS headers and respond to OPTIONS before you call the limiter" };
 
 const EXPRESS: Framework<Request> = {
   hints: (req) => ((req as ExpressFields).app ? EXPRESS_HINTS : PLAIN_HINTS),
   trustsEveryProxy: (req) => (req as ExpressFields).app?.settings?.["trust proxy"] === true,
-  observePreflight: observeExpressPreflight,
 };
 
 /**
@@ -93,47 +88,6 @@ function forgetChargesOnReentry(router: Router): void {
     routers.length = routers.indexOf(router) + 1; // forget the inner apps, or re-entering them would count as another subrequest
     forgetCharges(res as ServerResponse);
   });
-}
-
-/** Several limiters share one observer of a request. */
-const observed = makeWeakField<Request, HandlerEvidence>();
-
-/**
- * Tracks which layer sets the CORS headers. A matched route does not prove that a handler ran, because `app.options("/", cors())`
- * is also a route.
- */
-function observeExpressPreflight({ request, response }: Exchange<Request>): HandlerEvidence {
-  const known = observed.get(request);
-  if (known) return known;
-  const req = request as ExpressFields;
-  let inheritsCors = hasPreflightFields(response);
-  intercept(response, "setHeader", (name) => {
-    if (String(name).toLowerCase() === ALLOW_METHODS) inheritsCors = false;
-  });
-  // Express assigns `params` whenever it enters a route or a function of `use`.
-  let { params } = req;
-  Object.defineProperty(req, "params", {
-    configurable: true,
-    enumerable: true,
-    get: () => params,
-    set: (assigned: unknown) => {
-      params = assigned;
-      inheritsCors = hasPreflightFields(response);
-    },
-  });
-  const evidence: HandlerEvidence = {
-    ranHandler: () => false,
-    isFrameworkResponse: ({ status, body, ended, hasAllow, repeatsAllow }) => {
-      if (repeatsAllow) return true;
-      // On plain `http`, any router may send a 405, or an empty response with Allow. Express itself sends neither.
-      if (req.app === undefined) return status === 405 || (hasAllow && ended && body === "");
-      // Express removes `next` when its router has finished. A 404 before that, or with a different body, comes from a handler.
-      return status === 404 && req.route === undefined && req.next === undefined && body.includes("Cannot OPTIONS ");
-    },
-    mayBeCorsLayer: () => !inheritsCors,
-  };
-  observed.set(request, evidence);
-  return evidence;
 }
 
 // Supports default imports in code that is compiled to CommonJS.

@@ -4,7 +4,7 @@ import { removeRequireShim } from "./runtime.js";
 export { addressKey } from "./web/address.js";
 export type { Unsettled } from "./calls/backlog.js";
 export { AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable, UnknownPolicy } from "./errors.js";
-export { header } from "./web/keys.js";
+export { header, plainHeader, secretHeader, secretKey } from "./web/keys.js";
 export { type LeaseOptions, Limiter, type LimiterOptions, type OpenOptions, type PeekOptions, type ReserveOptions, type WaitOptions } from "./limiter.js";
 export type { AsyncMeter, BodyMeter, Meter } from "./reservations/meter.js";
 export type { MeterOptions, OpenReservation } from "./reservations/open.js";

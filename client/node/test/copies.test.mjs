@@ -50,9 +50,8 @@ test("middleware rejects the limiter of another copy, whose layers it could not 
 });
 
 test("middleware knows the key functions of another copy", () => {
-  const { hasKeyHeader, isHeaderAddress } = loadCopy()("web/keys.js");
-  const request = { headers: { "x-api-key": "a", "x-real-ip": "192.0.2.1" } };
-  assert.equal(hasKeyHeader(request, stint.header("X-Api-Key")), true);
+  const { isHeaderAddress } = loadCopy()("web/keys.js");
+  const request = { headers: { "x-real-ip": "192.0.2.1" } };
   assert.equal(isHeaderAddress(request, stint.header("X-Real-Ip")(request)), true);
 });
 

@@ -14,7 +14,7 @@ import express from "express";
 import Fastify from "fastify";
 import { rateLimit } from "stint/express";
 import { rateLimit as plugin, rateLimitHook } from "stint/fastify";
-import { captureLog, newLimiter, startProxy, startServer, turn, until } from "./helpers.mjs";
+import { captureLog, newLimiter, startProxy, startServer, until } from "./helpers.mjs";
 import { countCommands, decision, DOWN, setUp, setUpSlowNode, startNode } from "./scripted.mjs";
 
 const KEY = "api:127.0.0.1";
@@ -250,14 +250,23 @@ for (const [when, respondsEarly] of [["after the refund", true], ["while the res
   });
 }
 
-test("a preflight that is charged after its response keeps the cost of a layer without the option", async (t) => {
+test("the function gets the status that an outer layer has put in place of the handler's", async (t) => {
   const limiter = newLimiter(t, server.url);
-  const outer = rateLimit({ limiter, policy: "api", cost: 5, refund: always });
-  const inner = rateLimit({ limiter, policy: "api", cost: 2, key: async () => void (await turn()) });
-  const { send } = await serve(t, http.createServer(express().use(outer, inner, (req, res) => res.sendStatus(500))));
-  await send({ method: "OPTIONS", headers: { origin: "https://page.example", "access-control-request-method": "GET" } });
-  await until(async () => (await server.used(KEY)) === 2);
-  assert.equal(await usedAtLast(limiter), 2);
+  const seen = [];
+  const options = { limiter, policy: "api", refund: (status) => seen.push(status) && isServerError(status) };
+  const rejectPassword = () => Promise.reject(new Error("wrong password"));
+  const withHandler = express().use(express().use(rateLimit(options), rejectPassword), (error, req, res, next) => res.sendStatus(401));
+  const replaceStatus = (req, res, next) => {
+    res.writeHead = res.writeHead.bind(res, 401, "Unauthorized");
+    next();
+  };
+  const withWrapper = express().set("env", "test").use(replaceStatus, rateLimit(options), rejectPassword);
+  const withHook = await buildFastify(options, { onSend: async (_, reply) => void reply.code(401) }, rejectPassword);
+  for (const httpServer of [http.createServer(withHandler), http.createServer(withWrapper), withHook]) {
+    assert.equal(await (await serve(t, httpServer)).send(), 401);
+  }
+  assert.equal(await usedAtLast(limiter), 3);
+  assert.deepEqual(seen, [401, 401, 401]);
 });
 
 test("a layer of another limiter keeps only its own charge", async (t) => {

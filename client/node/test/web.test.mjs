@@ -8,8 +8,8 @@ import { after, beforeEach, test } from "node:test";
 import express from "express";
 import Fastify from "fastify";
 import { header } from "stint";
-import { header as expressHeader, rateLimit } from "stint/express";
-import { header as fastifyHeader, rateLimit as plugin, rateLimitHook } from "stint/fastify";
+import { rateLimit } from "stint/express";
+import { rateLimit as plugin, rateLimitHook } from "stint/fastify";
 import { captureLog, newLimiter, startServer, turn, until } from "./helpers.mjs";
 import { decision, setUp, startNode } from "./scripted.mjs";
 
@@ -17,7 +17,6 @@ const { isNetwork } = await import(new URL("web/address.js", import.meta.resolve
 const { FailureModeCache } = await import(new URL("calls/modes.js", import.meta.resolve("stint")));
 
 const PREFLIGHT = { origin: "https://page.example", "access-control-request-method": "GET" };
-const METHODS = "access-control-allow-methods";
 
 const server = await startServer();
 after(() => server.stop());
@@ -49,8 +48,6 @@ function call(middleware, { peer = "192.0.2.1", ...fields } = {}) {
   });
 }
 
-const callPreflight = (middleware, peer) => call(middleware, { method: "OPTIONS", headers: PREFLIGHT, peer });
-
 /** Returns what a key has used, once the limiter has sent all that it owes. */
 async function usedAtLast(limiter, key = "api:127.0.0.1") {
   await turn();
@@ -68,32 +65,6 @@ test("on plain http, the middleware denies, and counts by the socket's address o
   assert.deepEqual([await server.used("api:127.0.0.1"), await server.used("api:192.0.2.7")], [4, 4]);
   await get("/", { "x-forwarded-for": "203.0.113.7" });
   assert.match(log.join(), /looks like a proxy's.*req\.ip/);
-});
-
-test("header gives the keys of the Go middleware", () => {
-  const utf8 = (value) => Buffer.from(value).toString("latin1");
-  for (const [name, value, want] of [
-    ["X-Api-Key", "ip=203.0.113.7", undefined],
-    ["X-Api-Key", "[2001:db8::1]", undefined],
-    ["X-Api-Key", "203.0.113.7/anything", undefined],
-    ["X-Api-Key", utf8("\u00a0203.0.113.7\u0085"), undefined],
-    ["X-Api-Key", "203.0.113.7:80", "203.0.113.7:80"],
-    ["X-Api-Key", utf8("clé à"), "clé à"],
-    ["X-Api-Key", "bEARER \t t", "Bearer t"],
-    ["X-Api-Key", "token  t", "token  t"],
-    ["Proxy-Authorization", "dpop  t u", "DPoP t u"],
-    ["CF-Connecting-IP", "[2001:db8::7]:443", "2001:db8::/64"],
-    ["X-Real-Ip", "10.0.0.0/8", undefined],
-    ["X-Dest-Ip", "203.0.113.7", undefined],
-    ["X-Zip", "203.0.113.7", undefined],
-  ]) {
-    assert.equal(header(name)({ headers: { [name.toLowerCase()]: value } }), want, `${name}: ${value}`);
-  }
-  const rawHeaders = ["X-Api-Key", "a", "x-api-key", "b"];
-  assert.equal(header("X-Api-Key")({ headers: { "x-api-key": "a, b" }, rawHeaders }), "a");
-  assert.equal(header("X-Api-Key")({ headers: { "x-api-key": "set, later" }, raw: { rawHeaders } }), "set, later");
-  assert.deepEqual([expressHeader, fastifyHeader], [header, header]);
-  for (const name of [undefined, "", "X-Api-Key:"]) assert.throws(() => header(name), TypeError);
 });
 
 test("the package and the server take the same random keys for addresses", async (t) => {
@@ -247,8 +218,7 @@ for (const order of ["before", "after"]) {
     const app = Fastify();
     await app.register(plugin, { limiter, policy: "api", cost: fastifyCost, hook: "preValidation" });
     app.addHook(order === "before" ? "onRequest" : "preHandler", (request, reply, done) => limited(request.raw, reply.raw, done));
-    const { get, preflight } = await serve(t, (await app.get("/", () => "hello").ready()).routing);
-    assert.equal((await preflight()).status, 404); // and free, as Fastify shows
+    const { get } = await serve(t, (await app.get("/", () => "hello").ready()).routing);
     const [first, second] = [await get(), await get()];
     assert.deepEqual([first.status, second.status], [200, 429]);
     assert.match(first.headers.ratelimit, /^"api";r=1;t=\d+$/);
@@ -256,113 +226,12 @@ for (const order of ["before", "after"]) {
   });
 }
 
-const answerCors = (_, res) => res.set(METHODS, "GET").sendStatus(204);
-const addCors = (_, res, next) => next(void res.set(METHODS, "GET"));
-const beSilent = (_, res) => res.sendStatus(204);
-const override = (req, _, next) => next(void (req.method = "DELETE"));
-const [LATE, CHARGED] = [/^stint: a CORS layer runs after.*same route[^\n]*$/, /^stint: preflights are charged[^\n]*$/];
-for (const [name, addRoutes, charged, warning = /^$/] of [
-  ["a route that is a CORS layer", (app, limited) => app.use(limited).options("/", answerCors), 0, LATE],
-  ["such a route after earlier CORS fields", (app, limited) => app.use(addCors, limited).options("/", answerCors), 0],
-  ["a CORS layer for all methods that sends OK", (app, limited) => app.use(limited).all("/", (_, res) => res.set(METHODS, "GET").sendStatus(200)), 0, LATE],
-  ["a CORS layer that leaves the response to Express", (app, limited) => app.use(limited, addCors).get("/", assert.fail), 0, LATE],
-  ["an earlier one that does", (app, limited) => app.use(addCors, limited).get("/", assert.fail), 0],
-  ["a CORS layer that calls writeHead", (app, limited) => app.use(limited, (_, res) => res.writeHead(204, ["Vary", "Origin, Access-Control-Request-Method"]).end()), 0, LATE],
-  ["the automatic response of a router", (app, limited) => app.use(limited, express.Router().get("/", assert.fail).post("/", assert.fail)), 0],
-  ["a route that rejects the method", (app, limited) => app.use(limited).all("/", (_, res) => res.sendStatus(405)), 1],
-  ["a silent route after a CORS layer", (app, limited) => app.use(limited, addCors).all("/", beSilent), 1, CHARGED],
-  ["a silent handler of app.use after a CORS layer", (app, limited) => app.use(limited, addCors, beSilent), 1, CHARGED],
-  ["a handler of app.use that sends OK after earlier CORS fields", (app, limited) => app.use(addCors, limited, (_, res) => res.sendStatus(200)), 1, CHARGED],
-  ["a silent handler in the limiter's route", (app, limited) => app.all("/", addCors, limited, beSilent), 1, CHARGED],
-  ["an override of its method", (app, limited) => app.use(limited, override).delete("/", answerCors), 1, CHARGED],
-  ["a handler with CORS headers and a body", (app, limited) => app.use(limited, addCors, (_, res) => res.send("data")), 1],
-  ["a handler with Allow and a body", (app, limited) => app.use(limited, (_, res) => res.set("Allow", "GET").send("GET it")), 1],
-  ["a silent handler with Allow", (app, limited) => app.use(limited, (_, res) => res.set("Allow", "GET").end()), 1],
-  ["a handler of app.use with 404", (app, limited) => app.use(limited, (_, res) => res.status(404).send("Cannot OPTIONS /")), 1],
-  ["a handler of app.use that fails with 404", (app, limited) => app.use(limited, (_, __, next) => next({ status: 404 })), 1],
-  ["a route that passes it on to Express's 404", (app, limited) => app.use(limited).all("/", (_, __, next) => next()), 1],
-]) {
-  test(`in Express, a preflight that meets ${name} costs ${charged}`, async (t) => {
-    const log = captureLog(t);
-    const limiter = newLimiter(t, server.url);
-    const app = express().set("env", "test");
-    addRoutes(app, rateLimit({ limiter, policy: "api" }));
-    await (await serve(t, app)).preflight();
-    assert.equal(await usedAtLast(limiter), charged);
-    assert.match(log.join("\n"), warning);
-  });
-}
-
-test("a preflight is charged while its handler still streams, and a key function that throws is only logged", async (t) => {
+test("on plain http, a preflight is charged, and the warning says how to answer it first", async (t) => {
   const log = captureLog(t);
-  const limiter = newLimiter(t, server.url);
-  const res = await callPreflight(rateLimit({ limiter, limits: [{ policy: "api" }, { policy: "jobs" }] }));
-  res.write("data");
-  await until(async () => (await server.used("jobs:192.0.2.1")) === 1);
-  res.destroy().emit("close");
-  await until(async () => (await server.used("jobs:192.0.2.1")) === 0);
-  assert.equal(await server.used("api:192.0.2.1"), 1);
-  (await callPreflight(rateLimit({ limiter, policy: "api", key: () => assert.fail("oops") }), "192.0.2.2")).end("data");
-  await until(() => log.length > 0);
-  assert.match(log[0], /cannot charge a preflight.*oops/);
-});
-
-test("a key that browsers send leaves preflights free", async (t) => {
-  const limited = rateLimit({ limiter: newLimiter(t, server.url), policy: "api", key: header("Origin") });
-  const { get, preflight } = await serve(t, express().use(limited).get("/", (_, res) => res.end()));
-  assert.equal((await preflight()).status, 200);
-  assert.match((await get("/", { origin: PREFLIGHT.origin })).headers.ratelimit, /r=3/);
-});
-
-test("a marked address gets a free preflight back, also without request IDs and with a lease", async (t) => {
-  const log = captureLog(t);
-  const limiter = newLimiter(t, server.url, { requestIds: false });
-  const app = express().use(rateLimit({ limiter, limits: [{ policy: "api" }, { policy: "jobs@pro" }] }));
-  const { preflight } = await serve(t, app.get("/", assert.fail).all("/any", (_, res) => res.end()));
-  await preflight("/any");
-  assert.match((await preflight("/")).headers["ratelimit-policy"], /"api"/);
-  await until(async () => (await server.used("jobs:127.0.0.1")) === 0);
-  assert.deepEqual([await usedAtLast(limiter), log], [1, []]);
-});
-
-test("preflights wait in turn for the unchecked one, and are checked first after a second", async (t) => {
-  const node = await startNode(t);
-  const { limiter, pass } = setUp(t, [node]);
-  const limited = rateLimit({ limiter, policy: "api" });
-  const passed = [];
-  for (let i = 0; i < 3; i++) void callPreflight(limited).then((res) => passed.push(res));
-  await pass(500);
-  assert.equal(passed.length, 1);
-  passed[0].writeHead(405);
-  await pass(400);
-  assert.deepEqual([passed.length, node.commands.length], [2, 0]);
-  await pass(200);
-  assert.deepEqual([passed.length, node.commands.length], [3, 1]);
-});
-
-test("marks and unchecked preflights are 16 at most, and the 16th mark stands for every address for an hour", async (t) => {
-  const log = captureLog(t);
-  const node = await startNode(t);
-  const { limiter, pass } = setUp(t, [node]);
-  const limited = rateLimit({ limiter, policy: "api" });
-  const passed = [];
-  const send = (n) => void callPreflight(limited, `192.0.2.${n}`).then((res) => passed.push(res));
-  const count = async () => (await pass(100), [passed.length, node.commands.length]);
-  for (let n = 0; n < 19; n++) send(n);
-  assert.deepEqual(await count(), [16, 0]);
-  passed[0].writeHead(405);
-  assert.deepEqual(await count(), [17, 0]);
-  for (const res of passed.slice(1, 16)) res.writeHead(200);
-  assert.deepEqual([await count(), log], [[17, 15], []]);
-  passed[16].writeHead(200);
-  assert.deepEqual(await count(), [19, 18]);
-  assert.match(log.join(), /preflights are checked first/);
-  t.mock.timers.setTime(Date.now() + 3_599_000);
-  send(99);
-  assert.deepEqual(await count(), [20, 19]);
-  t.mock.timers.setTime(Date.now() + 1000);
-  send(1);
-  assert.deepEqual(await count(), [21, 19]);
+  const limited = rateLimit({ limiter: newLimiter(t, server.url), policy: "api", cost: 4 });
+  const { preflight } = await serve(t, (req, res) => limited(req, res, () => res.writeHead(405).end()));
+  assert.deepEqual([(await preflight()).status, (await preflight()).status], [405, 429]);
+  assert.match(log.join("\n"), /^stint: preflights are charged.*respond to OPTIONS before you call the limiter$/);
 });
 
 for (const [name, addLimit] of Object.entries({
@@ -370,50 +239,21 @@ for (const [name, addLimit] of Object.entries({
   "the plugin as a preHandler": (app, options) => app.register(plugin, { ...options, hook: "preHandler" }),
   "a hook": (app, options) => app.addHook("onRequest", rateLimitHook(options)),
 })) {
-  test(`in Fastify, ${name} checks a preflight before its handler, and leaves the others free`, async (t) => {
+  test(`in Fastify, ${name} charges a preflight with or without a route`, async (t) => {
+    captureLog(t);
     const app = Fastify();
-    addLimit(app, { limiter: newLimiter(t, server.url), policy: "api", cost: 4 });
+    addLimit(app, { limiter: newLimiter(t, server.url), policy: "api", cost: 2 });
     app.options("/any", () => "hello");
-    const preflight = (url) => app.inject({ method: "OPTIONS", url, headers: PREFLIGHT });
-    assert.match((await preflight("/any")).headers.ratelimit, /r=0/);
-    assert.deepEqual([(await preflight("/any")).statusCode, (await preflight("/missing")).statusCode], [429, 404]);
+    const { preflight } = await serve(t, (await app.ready()).routing);
+    assert.deepEqual([(await preflight("/any")).status, (await preflight("/missing")).status, (await preflight("/any")).status], [200, 404, 429]);
   });
 }
 
-test("in Fastify, a preflight that a hook or a handler for unknown routes serves is charged", async (t) => {
-  const app = Fastify().setNotFoundHandler(() => "the single page");
-  await app.register(plugin, { limiter: newLimiter(t, server.url), policy: "api", cost: 2 });
-  app.options("/login", { preValidation: (_, reply) => void reply.code(401).send("wrong key") }, assert.fail);
-  const { preflight } = await serve(t, (await app.ready()).routing);
-  assert.deepEqual([(await preflight("/login")).status, (await preflight("/")).status, (await preflight("/")).status], [401, 200, 429]);
+test("a factory that is mistaken for middleware lets no request pass", async (t) => {
+  const inExpress = express().set("env", "test").use(rateLimit, () => assert.fail("the handler has run"));
+  assert.match((await (await serve(t, inExpress)).get()).body, /TypeError/);
+  for (const preHandler of [rateLimitHook, plugin]) {
+    const inFastify = Fastify().get("/", { preHandler }, () => "hello");
+    assert.equal((await inFastify.inject("/")).statusCode, 500);
+  }
 });
-
-/** What @fastify/cors does to an app before its hook runs. */
-function addCorsRoute(app) {
-  return app.decorateRequest("corsPreflightEnabled", false).options("*", (request, reply) => (request.corsPreflightEnabled ? reply.send() : reply.callNotFound()));
-}
-const passOn = (request, reply, done) => {
-  request.corsPreflightEnabled = true;
-  reply.header(METHODS, "GET");
-  done();
-};
-const sendNothing = (_, reply) => void reply.code(204).send();
-for (const [name, addRoutes, charged, warning = /^$/] of [
-  ["the 404 for a refused origin", (app) => addCorsRoute(app), 0],
-  ["the route of a CORS layer that passes it on", (app) => addCorsRoute(app).addHook("onRequest", passOn), 0, /CORS layer runs after/],
-  ["a handler with 405 for a refused origin", (app) => addCorsRoute(app).all("/", (_, reply) => void reply.code(405).send()), 1],
-  ["a handler with CORS fields for a refused origin", (app) => addCorsRoute(app).all("/", (_, reply) => void reply.header(METHODS, "GET").send()), 1, CHARGED],
-  ["a silent handler after a CORS layer", (app) => addCorsRoute(app).addHook("onRequest", passOn).all("/", sendNothing), 1, CHARGED],
-  ["a hook with 404", (app) => app.addHook("onRequest", (_, reply) => void reply.code(404).send("no such key")), 1],
-  ["a silent hook whose fields come from onSend", (app) => app.addHook("onRequest", sendNothing).addHook("onSend", async (_, reply) => void reply.header(METHODS, "GET")), 1, CHARGED],
-]) {
-  test(`in Fastify, a preflight that meets ${name} costs ${charged}`, async (t) => {
-    const log = captureLog(t);
-    const limiter = newLimiter(t, server.url);
-    const app = Fastify();
-    await app.register(plugin, { limiter, policy: "api" });
-    await (await serve(t, (await addRoutes(app).ready()).routing)).preflight();
-    assert.equal(await usedAtLast(limiter), charged);
-    assert.match(log.join("\n"), warning);
-  });
-}

@@ -11,7 +11,6 @@ import type { Limiter } from "../limiter.js";
 import { stripTier } from "../names.js";
 import { isLocalLease, TrackedCheck } from "../reservations/reservation.js";
 import { type Limits, parseCheck, type Result } from "../result.js";
-import { Preflights } from "./preflight.js";
 import { Warnings } from "./warnings.js";
 
 export interface AdmitOptions {
@@ -19,15 +18,12 @@ export interface AdmitOptions {
   address?: string;
   /** By default, the policies' failure modes decide. */
   fail?: "open" | "closed";
-  refundable: boolean;
 }
 
 export interface Admission {
   outcome: Result | StintError;
   /** The request fails open: it runs despite the error in `outcome`. */
   passes?: boolean;
-  /** Gives the charges of a refundable request back. */
-  refund?: () => void;
   /** Releases any leases that the request holds, and returns the errors. */
   release?: () => Promise<Error[]>;
 }
@@ -44,7 +40,6 @@ export function admitterFor(limiter: Limiter): Admitter {
 /** Sends the checks of a limiter's middleware, and holds the state that all middleware layers share. */
 export class Admitter {
   readonly warnings = new Warnings();
-  readonly preflights = new Preflights();
   readonly refunds: Refunds;
   readonly #policies: PolicyCache;
   readonly #transport: Transport;
@@ -67,7 +62,7 @@ export class Admitter {
   async admit(limits: Limits, options: AdmitOptions): Promise<Admission> {
     let call: Call;
     try {
-      call = this.#makeCheck(limits, options.refundable || this.#policies.needsId(limits));
+      call = this.#makeCheck(limits, this.#policies.needsId(limits));
     } catch (error) {
       if (error instanceof StintError) return { outcome: error };
       throw error;
@@ -89,19 +84,12 @@ export class Admitter {
       cancelCheck(this.#backlog, call, limits, result);
       return { outcome: result };
     }
-    const refund = options.refundable ? () => this.#refund(call, limits, result) : undefined;
     const mayHoldLease = result.limits.some((row) => row.lease || isLocalLease(row) || (row.lease === null && call.uncertain));
-    if (call.id === undefined || !mayHoldLease) return { outcome: result, refund };
+    if (call.id === undefined || !mayHoldLease) return { outcome: result };
     const tracked = new TrackedCheck(this.#transport, this.#backlog, call.id, call, limits);
     tracked.recordResult(result, true);
     const release = async () => [...(await tracked.end()), ...(tracked.signal.aborted ? [tracked.signal.reason as Error] : [])];
-    return { outcome: result, release, refund };
-  }
-
-  /** Refunds a check's charges. Its leases are ended separately, by `release`. */
-  #refund(call: Call, limits: Limits, result: Result): void {
-    const isCharge = (_: unknown, i: number) => result.limits[i]!.lease === undefined;
-    cancelCheck(this.#backlog, call, limits.filter(isCharge), { ...result, limits: result.limits.filter(isCharge) });
+    return { outcome: result, release };
   }
 
   /** Reports whether a request is allowed despite `error`. Bad input or a wrong password must never disable the limit. */
@@ -120,14 +108,12 @@ export class Admitter {
       this.#policies.markLeasePolicy(policy);
       return this.admit(limits, options);
     }
-    const cancel = () => cancelCheck(this.#backlog, call, limits, error);
     if (!passes) {
-      cancel();
+      cancelCheck(this.#backlog, call, limits, error);
       return { outcome: error };
     }
-    const refund = options.refundable ? cancel : undefined;
     const leases = limits.filter(({ policy }) => this.#policies.mayBeLeasePolicy(policy));
-    if (leases.length === 0 || !mayBeCharged(call, limits, error)) return { outcome: error, passes, refund };
+    if (leases.length === 0 || !mayBeCharged(call, limits, error)) return { outcome: error, passes };
     const release = () => {
       const lifetime = receiptLifetime(call, true);
       for (const { policy, key } of leases) {
@@ -136,6 +122,6 @@ export class Admitter {
       }
       return Promise.resolve([]);
     };
-    return { outcome: error, passes, release, refund };
+    return { outcome: error, passes, release };
   }
 }

@@ -25,7 +25,7 @@ export function addRateLimitHeaders(target: Target, { allowed, headers, outdated
 }
 
 /** Returns the members of a header that is a list. */
-export function splitList(value: unknown): string[] {
+function splitList(value: unknown): string[] {
   const lines = [value].flat().filter((line) => typeof line === "string");
   return lines.flatMap((line) => line.split(",")).map((member) => member.trim()).filter(Boolean);
 }

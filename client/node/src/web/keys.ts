@@ -14,43 +14,48 @@ export interface HasHeaders {
   raw?: { rawHeaders?: string[] };
 }
 
+type HeaderKey = (request: HasHeaders) => string | undefined;
+
+/** The server's list. It applies to a name's letters, so X-Api-Key and X_APIKEY both match. */
+const NAMES_CREDENTIAL = /authorization|apikey|token|secret|password|session/;
 const NAMES_ADDRESS = /^ip$|([-_]ip|clientip|-ipv6|remote[-_]addr(ess)?|client-addr(ess)?|forwarded[-_]for|external-address)$/;
 const NAMES_DESTINATION = /(^|[-_.])(destination|dest|dst|target|server|upstream|backend|local)($|[-_.])/;
-/** Headers that a browser adds automatically, even to a preflight. */
-const IN_PREFLIGHTS = /^(host|origin|referer|user-agent|accept(-.*)?|sec-.*)$/;
 /** The spellings are part of stored keys, so the list must not change. */
 const SCHEMES = new Map(["Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth"].map((scheme) => [scheme.toLowerCase(), scheme]));
 
 /** The max UTF-8 bytes per UTF-16 code unit. */
 const MAX_BYTES_PER_CHAR = 3;
 
-const records = {
-  /** The address keys that `header` produced for a request. They are intended, and so cause no warning. */
-  headerAddresses: makeWeakField<object, string[]>(),
-  /** Maps each key function from `header` to its header name, unless a real preflight also has that header. */
-  keyHeaders: new WeakMap<object, string>(),
-};
-// A key function and the middleware may come from different copies of the package, so all copies share the first copy's records.
-const RECORDS = Symbol.for("stint.keys");
-if (!(RECORDS in globalThis)) Reflect.defineProperty(globalThis, RECORDS, { value: records });
-const { headerAddresses, keyHeaders } = (Reflect.get(globalThis, RECORDS) ?? records) as typeof records;
+// A key function and the middleware may come from different copies of the package, so all copies share the first copy's field.
+const HEADER_ADDRESSES = Symbol.for("stint.headerAddresses");
+const ownField = makeWeakField<object, string[]>();
+if (!(HEADER_ADDRESSES in globalThis)) Reflect.defineProperty(globalThis, HEADER_ADDRESSES, { value: ownField });
+/** The address keys that `header` produced for a request. They are intended, and so cause no warning. */
+const headerAddresses = (Reflect.get(globalThis, HEADER_ADDRESSES) ?? ownField) as typeof ownField;
 
 /**
- * Returns a key function that takes the value of a header, such as X-Api-Key. A request is keyed by the client's address if the
+ * Returns a key function that takes the value of a header, such as X-User. A request is keyed by the client's address if the
  * header is missing. The same applies if the value is an address, so that callers cannot use up each other's limits. In a header
  * with a name like X-Real-Ip or CF-Connecting-IP, which your proxy must set, an address is used as the key.
  *
  * A caller who makes up a new value for each request is never denied. So check the value first, or limit addresses too.
  *
- * Do not pass X-Forwarded-For: a caller can prepend to that list, and each spelling of the list would get a new counter. Omit the
- * key instead, so that the middleware counts by the client's address.
+ * The server stores the value, so this throws for the name of a credential, such as X-Api-Key: use `secretHeader` for those.
+ * It also throws for X-Forwarded-For, to which a caller can prepend.
  */
-export function header(name: string): (request: HasHeaders) => string | undefined {
-  if (typeof name !== "string" || !/^[\w!#$%&'*+.^`|~-]+$/.test(name)) throw new TypeError(`want the name of a header, such as "X-Api-Key", not "${String(name)}"`);
-  const lower = name.toLowerCase();
+export function header(name: string): HeaderKey {
+  const readKey = plainHeader(name);
+  if (NAMES_CREDENTIAL.test(name.toLowerCase().replace(/[^a-z]/g, ""))) {
+    throw new TypeError(`the header ${name} holds a credential, which the server would store and show: use secretHeader("${name}") to count by its hash, or plainHeader("${name}") to keep the plain keys`);
+  }
+  return readKey;
+}
+
+/** Like `header`, but also accepts the name of a credential. The server then stores the credential, and shows it to operators. */
+export function plainHeader(name: string): HeaderKey {
+  const lower = parseHeaderName(name);
   const namesAddress = NAMES_ADDRESS.test(lower) && !NAMES_DESTINATION.test(lower);
-  const hasCredentials = lower.endsWith("authorization");
-  const readKey = (request: HasHeaders) => {
+  return (request) => {
     const value = decodeValue(readFirstHeader(request, lower));
     if (namesAddress && parseAddress(value) !== undefined) {
       const key = addressKey(value);
@@ -59,16 +64,55 @@ export function header(name: string): (request: HasHeaders) => string | undefine
     }
     const slash = value.indexOf("/");
     if (value === "" || isNetwork(slash < 0 ? value : value.slice(0, slash))) return undefined;
-    return canonicalizeScheme(value, hasCredentials);
+    return canonicalizeScheme(lower, value);
   };
-  if (!namesAddress && !IN_PREFLIGHTS.test(lower)) keyHeaders.set(readKey, lower);
-  return readKey;
 }
 
-/** Reports whether `key` was created by `header`, and the request has the header that it reads. */
-export function hasKeyHeader({ headers }: HasHeaders, key: object | undefined): boolean {
-  const name = key && keyHeaders.get(key);
-  return name !== undefined && headers[name] !== undefined;
+/** Like `header`, for a credential. The key is that of `secretKey`, so the credential never leaves this process. */
+export function secretHeader(name: string): HeaderKey {
+  const lower = parseHeaderName(name);
+  const prefix = secretKeyPrefix(lower);
+  return (request) => {
+    const received = readFirstHeader(request, lower);
+    const value = decodeValue(received);
+    if (value === "") return undefined;
+    // A rule hashes the bytes that were sent, even if they are not UTF-8.
+    const isUndecoded = value === received && !/[\u0100-\uffff]/.test(value);
+    return prefix + createHash("sha256").update(canonicalizeScheme(lower, value), isUndecoded ? "latin1" : "utf8").digest("hex");
+  };
+}
+
+/**
+ * Returns the key under which `secretHeader` and a rule with `secret:` count a header's value, such as
+ * `header:X-Api-Key(sha256)=` and 64 digits. Pass it to the limiter's calls, for example to block an API key. The key of a blank
+ * value is empty, which the calls reject.
+ */
+export function secretKey(name: string, value: string): string {
+  const lower = parseHeaderName(name);
+  if (typeof value !== "string") throw new TypeError(`the value of the header ${name} must be of type string, not ${typeof value}`);
+  const trimmed = trimSpace(value);
+  return trimmed && secretKeyPrefix(lower) + createHash("sha256").update(canonicalizeScheme(lower, trimmed)).digest("hex");
+}
+
+/** Spells the name as the server does: each word after a hyphen has a capital. */
+function secretKeyPrefix(lower: string): string {
+  return `header:${lower.replace(/(?<=^|-)[a-z]/g, (letter) => letter.toUpperCase())}(sha256)=`;
+}
+
+/** Returns the name in lower case. An invalid name is not quoted, because it may be a value that was passed in its place. */
+function parseHeaderName(name: string): string {
+  if (typeof name !== "string" || !/^[\w!#$%&'*+.^`|~-]+$/.test(name)) throw new TypeError('want the name of a header, such as "X-User"');
+  const lower = name.toLowerCase();
+  if (listsHops(lower)) {
+    throw new TypeError(`callers can put any text before their address in ${name}, and get a new counter for each: leave out the option key to count by address, and have your framework trust your proxies`);
+  }
+  return lower;
+}
+
+/** Reports whether a header is X-Forwarded-For or a copy of it. A platform's own, such as Vercel's, has a single address. */
+function listsHops(lower: string): boolean {
+  if (!lower.endsWith("forwarded-for")) return false;
+  return lower === "x-forwarded-for" || lower.endsWith("original-forwarded-for") || NAMES_DESTINATION.test(lower);
 }
 
 export function isHeaderAddress(request: object, key: string): boolean {
@@ -98,18 +142,23 @@ function decodeValue(value: string): string {
   if (!/[\x80-\xff]/.test(value)) return value.trim();
   const bytes = Buffer.from(value, "latin1");
   const isEncoded = isUtf8(bytes) && bytes.toString("latin1") === value;
-  return isEncoded ? bytes.toString().replace(/^\p{White_Space}+|(?<!\p{White_Space})\p{White_Space}+$/gu, "") : value;
+  return isEncoded ? trimSpace(bytes.toString()) : value;
+}
+
+/** Trims as the server does. `trim` has another set of spaces beyond ASCII. */
+function trimSpace(text: string): string {
+  return text.replace(/^\p{White_Space}+|(?<!\p{White_Space})\p{White_Space}+$/gu, "");
 }
 
 /**
  * Normalizes the authentication scheme, which is case-insensitive and may be followed by any number of spaces (RFC 9110, section
  * 11).
  */
-function canonicalizeScheme(value: string, hasCredentials: boolean): string {
+function canonicalizeScheme(lowerName: string, value: string): string {
   const space = value.search(/[ \t]/);
   if (space < 0) return value;
   const scheme = value.slice(0, space).replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
-  if (!hasCredentials && scheme !== "bearer") return value;
+  if (!lowerName.endsWith("authorization") && scheme !== "bearer") return value;
   const usual = SCHEMES.get(scheme) ?? scheme.replace(/^[a-z]/, (letter) => letter.toUpperCase());
   return `${usual} ${value.slice(space).replace(/^[ \t]+/, "")}`;
 }

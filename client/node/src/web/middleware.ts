@@ -6,20 +6,22 @@ import type { Limit, Limits, Result } from "../result.js";
 import { MAX_TIMER_MS, sleep } from "../timers.js";
 import { keyForParsedAddress, isNetwork, parseAddress } from "./address.js";
 import { type Admission, type Admitter, admitterFor } from "./admission.js";
-import { hasKeyHeader, isHeaderAddress, shortenKey } from "./keys.js";
+import { isHeaderAddress, shortenKey } from "./keys.js";
 import { findLatestLayer, type HeaderItem, recordLayer, subtractCharges } from "./layers.js";
-import { type HandlerEvidence, watchPreflightOutcome } from "./outcome.js";
-import { isPreflight } from "./preflight.js";
+import { checkPolicyText } from "./policytext.js";
 import { type EndCheck, findRefundPlan, RefundPlan } from "./refundplan.js";
 import { waitForHandler, hasLostPeer, onClosed, type Target } from "./response.js";
 import { watchStatus } from "./status.js";
-import type { SetupHints } from "./warnings.js";
+import { isPreflight, type SetupHints } from "./warnings.js";
 
 type FromRequest<Request, T> = (request: Request) => T | PromiseLike<T>;
 
 /** One limit of a request. */
 export interface LimitOptions<Request> {
-  /** The name of a policy, or a function that returns one, such as `api@pro` for the tier of the caller's plan. */
+  /**
+   * The name of a policy, an inline limit such as `sliding-log:3:1m`, or a function that returns either. A name may have a tier,
+   * such as `api@pro` for the caller's plan.
+   */
   policy: string | FromRequest<Request, string>;
   /**
    * Returns the key that identifies the caller. By default, or if the function returns nothing, the key is the client's address.
@@ -77,15 +79,12 @@ export interface Framework<Request> {
   hints(request: Request): SetupHints;
   /** Reports whether the framework is set to trust every X-Forwarded-For. */
   trustsEveryProxy(request: Request): boolean;
-  /** Starts collecting evidence of whether a preflight reaches a handler. */
-  observePreflight(exchange: Exchange<Request>): HandlerEvidence;
 }
 
 /** The result of a layer's check. `outcome` is absent if earlier layers have already charged all limits. */
 type Checked = Partial<Admission> & Pick<Verdict, "outdated">;
 
 const HOLD_MS = 60_000;
-const HANDLER: HandlerEvidence = { ranHandler: () => true, isFrameworkResponse: () => false, mayBeCorsLayer: () => false };
 const PASS: Verdict = { allowed: true, status: 200, headers: {}, body: "" };
 const UNAVAILABLE: Verdict = {
   allowed: false,
@@ -127,55 +126,21 @@ export class MiddlewareLayer<Request extends object> {
     for (const limit of this.#limits) {
       checkOptions(limit, ["policy", "key", "cost"]);
       checkType("policy", limit.policy, "string", "function");
+      if (typeof limit.policy === "string") checkPolicyText(limit.policy);
       checkType("key", limit.key, "function", "undefined");
       checkType("cost", limit.cost, "number", "function", "undefined");
     }
   }
 
-  /**
-   * Decides a request and waits out its delay. It rejects only with an exception of the application's functions.
-   * @param reachesHandler the framework says that a handler will run, so that even a preflight is checked now.
-   */
-  async decide(exchange: Exchange<Request>, reachesHandler = false): Promise<Verdict> {
+  /** Decides a request and waits out its delay. It rejects only with an exception of the application's functions. */
+  async decide(exchange: Exchange<Request>): Promise<Verdict> {
     const { request, incoming } = exchange;
     const { skip, refund } = this.#options;
     if (refund) watchStatus(exchange); // the response can begin before the check ends
     if (skip && (await skip(request))) return PASS;
     // A caller who disconnects immediately has no address. Deny the request, or it would evade the address's limits and blocks.
-    if (exchange.ip === undefined && hasLostPeer(incoming)) return this.#deny(exchange, UNAVAILABLE);
-    // A request with a key header is not a real preflight, because browsers never send one with a preflight.
-    if (isPreflight(incoming) && !this.#limits.some(({ key }) => hasKeyHeader(incoming, key))) {
-      if (!reachesHandler) return this.#decidePreflight(exchange);
-      watchPreflightOutcome(exchange, [HANDLER], (fault) => this.#admitter.warnings.warnOfPreflights(fault, this.#framework.hints(request)));
-    }
-    return this.#applyAdmission(exchange, await this.#checkLimits(exchange, false));
-  }
-
-  /** Checks a preflight that this layer has let pass unchecked, now that the framework is about to run its handler. */
-  async decideBeforeHandler(exchange: Exchange<Request>): Promise<Verdict> {
-    const preflight = this.#admitter.preflights.find(exchange.incoming);
-    preflight?.evidence.push(HANDLER);
-    const unchecked = preflight?.removeLayer(this);
-    return unchecked ? this.#applyAdmission(exchange, await this.#checkLimits(exchange, false)) : PASS;
-  }
-
-  async #decidePreflight(exchange: Exchange<Request>): Promise<Verdict> {
-    const { preflights, warnings } = this.#admitter;
-    const { request, incoming } = exchange;
-    let preflight = preflights.find(incoming);
-    if (!preflight) {
-      const hints = this.#framework.hints(request);
-      preflight = await preflights.begin(exchange, keyForParsedAddress(parseAddress(exchange.ip)), (fault) => warnings.warnOfPreflights(fault, hints));
-    }
-    if (!preflight) return UNAVAILABLE; // the caller has gone
-    preflight.evidence.push(this.#framework.observePreflight(exchange));
-    if (!preflight.isCheckedFirst) {
-      preflight.chargeIfHandled(this, () => this.#chargeHandledPreflight(exchange));
-      return PASS;
-    }
-    const checked = await this.#checkLimits(exchange, true);
-    if (checked.refund) preflight.refundIfFree(this, checked.refund);
-    return this.#applyAdmission(exchange, checked);
+    if (exchange.ip === undefined && hasLostPeer(incoming)) return UNAVAILABLE;
+    return this.#applyAdmission(exchange, await this.#checkLimits(exchange));
   }
 
   #applyAdmission(exchange: Exchange<Request>, { outcome, passes, release, outdated }: Checked): Verdict | Promise<Verdict> {
@@ -184,10 +149,10 @@ export class MiddlewareLayer<Request extends object> {
     if (outcome instanceof StintError) {
       this.#reportError(outcome, request, passes ? "requests pass unlimited" : "requests get 503");
       if (release) void this.#releaseWhenDone(request, waitForHandler(incoming, response, this.#holdMs), release);
-      return passes ? PASS : this.#deny(exchange, UNAVAILABLE);
+      return passes ? PASS : UNAVAILABLE;
     }
     const verdict = outdated ? { ...outcome, outdated } : outcome;
-    if (!verdict.allowed) return this.#deny(exchange, verdict);
+    if (!verdict.allowed) return verdict;
     return !release && outcome.delayMs === 0 ? verdict : this.#delayAndHoldLeases(exchange, verdict, outcome.delayMs, release);
   }
 
@@ -201,30 +166,14 @@ export class MiddlewareLayer<Request extends object> {
     return runs ? verdict : UNAVAILABLE;
   }
 
-  #deny({ incoming }: Exchange<Request>, verdict: Verdict): Verdict {
-    if (incoming.method === "OPTIONS") this.#admitter.preflights.find(incoming)?.noteDenial();
-    return verdict;
-  }
-
-  /** Charges a preflight that has reached a handler. The response is under way, so no verdict or exception can change it. */
-  async #chargeHandledPreflight(exchange: Exchange<Request>): Promise<void> {
-    const { request, incoming, response } = exchange;
-    try {
-      const { outcome, release } = await this.#checkLimits(exchange, false);
-      if (outcome instanceof StintError) this.#reportError(outcome, request, "a preflight that reached a handler may not have been charged");
-      if (release) onClosed(incoming, response, () => void this.#releaseWhenDone(request, true, release));
-    } catch (thrown) {
-      this.#log.error("preflight", `cannot charge a preflight that reached a handler: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
-    }
-  }
-
   /** Resolves the request's limits, and checks those that earlier layers have not fully charged. */
-  async #checkLimits(exchange: Exchange<Request>, refundable: boolean): Promise<Checked> {
+  async #checkLimits(exchange: Exchange<Request>): Promise<Checked> {
     const { request, incoming } = exchange;
     const { warnings } = this.#admitter;
     const address = parseAddress(exchange.ip);
     const fault = warnings.findAddressFault(incoming, address, this.#framework.trustsEveryProxy(request));
     if (fault) warnings.warnOfAddress(fault, address, this.#framework.hints(request));
+    if (isPreflight(incoming)) warnings.warnOfPreflight(this.#framework.hints(request));
 
     const given: Limit[] = [];
     for (const limit of this.#limits) {
@@ -253,12 +202,12 @@ export class MiddlewareLayer<Request extends object> {
 
     const earlier = findLatestLayer(exchange);
     const rest = earlier && subtractCharges(earlier, this.#admitter, limits);
-    const endCheck = earlier || this.#options.refund ? this.#joinRefundPlan(exchange, limits, rest?.due ?? limits, refundable) : undefined;
+    const endCheck = earlier || this.#options.refund ? this.#joinRefundPlan(exchange, limits, rest?.due ?? limits) : undefined;
     if (rest?.due.length === 0) {
       endCheck?.([]);
       return {};
     }
-    const admission = await this.#admitter.admit(rest?.due ?? limits, { address, fail: this.#options.fail, refundable });
+    const admission = await this.#admitter.admit(rest?.due ?? limits, { address, fail: this.#options.fail });
     const { outcome } = admission;
     const isAllowed = !(outcome instanceof StintError) && outcome.allowed;
     if (isAllowed) recordLayer(exchange, this.#admitter, rest?.totals ?? limits, outcome.headers);
@@ -267,7 +216,7 @@ export class MiddlewareLayer<Request extends object> {
   }
 
   /** Returns undefined if neither this layer nor an earlier one has the option `refund`. */
-  #joinRefundPlan(exchange: Exchange<Request>, limits: Limits, due: Limits, mayBeFreePreflight: boolean): EndCheck | undefined {
+  #joinRefundPlan(exchange: Exchange<Request>, limits: Limits, due: Limits): EndCheck | undefined {
     const { refund } = this.#options;
     const plan = findRefundPlan(exchange, this.#admitter) ?? (refund && new RefundPlan(exchange, this.#admitter));
     if (!plan) return undefined;
@@ -275,8 +224,7 @@ export class MiddlewareLayer<Request extends object> {
       selectsStatus: (status: number) => this.#callRefund(refund, status),
       reportFailure: (error: StintError) => this.#reportError(error, exchange.request, "a refund has failed, so the request may stay charged"),
     };
-    const isFree = mayBeFreePreflight ? this.#admitter.preflights.find(exchange.incoming)?.isFree() : undefined;
-    return plan.beginCheck({ limits, due, rule, isFree });
+    return plan.beginCheck({ limits, due, rule });
   }
 
   /** Calls the application's function. The response is under way, so an exception can only be logged. */

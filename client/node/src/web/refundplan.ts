@@ -25,8 +25,6 @@ export interface LayerCheck {
   /** The limits that the layer sends, at the costs that earlier layers have not charged. */
   due: Limits;
   rule: RefundRule | undefined;
-  /** For a preflight that is checked first: whether it turns out to be free, in which case its check is cancelled instead. */
-  isFree: Promise<boolean> | undefined;
 }
 
 /** Gets the decisions of the limits that were due, or undefined if the layer has denied the request or has got an error. */
@@ -77,9 +75,7 @@ export class RefundPlan {
       if (!rows) return this.#dropLayer();
       this.#latest = findOwnLayer(this.#target, this.#owner)!;
       plans.set(this.#latest, this);
-      const choose = () => this.#chooseByStatus(check, rows, startedAt);
-      if (check.isFree) void check.isFree.then((isFree) => (isFree ? this.#dropLayer() : choose()));
-      else choose();
+      this.#chooseByStatus(check, rows, startedAt);
     };
   }
 
@@ -118,7 +114,7 @@ export class RefundPlan {
     const { counter, limit, rule } = charge;
     const units = Math.min(charge.units, limit.cost - (this.#keptCosts.get(counter) ?? 0));
     if (units <= 0) return;
-    // A layer can still follow, as when a preflight is charged after its response. That layer must not rely on these units.
+    // A layer can still follow, as when a timeout has responded before the layer's turn. That layer must not rely on these units.
     deductRefund(this.#latest!, limit, units);
     await this.#owner.refunds.sendRefund(charge, units).catch((error: StintError) => rule.reportFailure(error));
   }

@@ -14,7 +14,7 @@ export interface Target {
 }
 
 /** Reports whether the response has been sent or its caller has gone. */
-export function isClosed({ socket }: IncomingMessage, response: ServerResponse): boolean {
+function isClosed({ socket }: IncomingMessage, response: ServerResponse): boolean {
   return response.writableEnded || response.destroyed || socket.destroyed;
 }
 

@@ -1,7 +1,7 @@
 // Finds the status by which the option `refund` judges a response.
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { makeWeakField } from "../weakfield.js";
-import { intercept } from "./outcome.js";
+import { intercept } from "./intercept.js";
 import type { Target } from "./response.js";
 
 /** Only a request of HTTP/2 has a stream. */

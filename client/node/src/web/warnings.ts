@@ -1,7 +1,6 @@
 import type { IncomingMessage } from "node:http";
 import { Log } from "../log.js";
 import { isInternal, parseAddress } from "./address.js";
-import type { CorsFault } from "./outcome.js";
 
 /** Framework-specific advice for the setup warnings. The texts have no final period. */
 export interface SetupHints {
@@ -11,13 +10,15 @@ export interface SetupHints {
   proxy: string;
   /** How to put a CORS layer before the limiter. */
   cors: string;
-  /** Names, for a warning, the handlers whose responses the limiter cannot distinguish from the CORS layer's. */
-  hiddenHandler: string;
 }
 
 type AddressFault = "no address" | "proxy's address" | "chosen address";
-type PreflightFault = CorsFault | "all marked";
-type Kind = AddressFault | PreflightFault | "address key";
+type Kind = AddressFault | "address key" | "preflight";
+
+/** Reports whether a request has the shape of a browser's CORS preflight. */
+export function isPreflight({ method, headers }: IncomingMessage): boolean {
+  return method === "OPTIONS" && headers.origin !== undefined && headers["access-control-request-method"] !== undefined;
+}
 
 /** Logs each kind of misconfiguration once, without quoting keys or other text from the caller. */
 export class Warnings {
@@ -56,17 +57,11 @@ export class Warnings {
   }
 
   warnOfAddressKey(): void {
-    this.#warnOnce("address key", `a request's key is an address, so it shares that address's limit. To count the client's address, return nothing from the key function. To count by a header, use header("X-Api-Key") of this package`);
+    this.#warnOnce("address key", `a request's key is an address, so it shares that address's limit. To count the client's address, return nothing from the key function. To count by a header, use header("X-User") or secretHeader("X-Api-Key") of this package`);
   }
 
-  warnOfPreflights(fault: PreflightFault, { cors, hiddenHandler }: SetupHints): void {
-    const hint = `Answer preflights in a CORS layer before the limiter: ${cors}`;
-    const messages = {
-      "late CORS": `a CORS layer runs after the limiter, so 429 responses lack CORS headers and browsers hide them from the page. If the layer passes a preflight on, the preflight is not charged when ${hiddenHandler} replies without a body. To fix the order, ${cors}`,
-      "charged CORS": `preflights are charged, because their responses seem to come from a handler instead of a CORS layer. ${hint}`,
-      "all marked": `preflights from many addresses have reached a handler, so for an hour all preflights are checked first, and are denied if the caller has used up its limit. ${hint}`,
-    };
-    this.#warnOnce(fault, messages[fault]);
+  warnOfPreflight(hints: SetupHints): void {
+    this.#warnOnce("preflight", `preflights are charged, because they reach the limiter. To make them free, and to let pages read a denial, answer them in a CORS layer first: ${hints.cors}`);
   }
 
   #warnOnce(kind: Kind, message: string): void {
