@@ -13,7 +13,7 @@ type Option func(*checkParams)
 
 // Cost sets how many units to take, from 0 to 2^53−1. The default is 1. A cost of 0 takes nothing, and returns
 // the limit's state.
-func Cost(units int64) Option { return func(q *checkParams) { q.cost = units } }
+func Cost(units int64) Option { return func(q *checkParams) { q.cost, q.hasCost = units, true } }
 
 // Peek makes a check a dry run, which reports the decision but charges nothing.
 func Peek() Option { return newModeOption(limit.Peek, "PEEK") }

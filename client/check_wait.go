@@ -58,3 +58,18 @@ func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) 
 		}
 	}
 }
+
+// sleep returns nil after d. It returns an error as soon as ctx ends or the client is closed.
+func (c *Client) sleep(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return nil
+	}
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-c.closing:
+		return errClosed
+	}
+}

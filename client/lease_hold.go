@@ -27,8 +27,9 @@ const (
 )
 
 // Hold keeps a lease alive while the work function runs. It renews the lease every third of ttl, and releases it
-// when work returns or panics. The key has the same form as in Renew, and ttl is at least 3 ms. Until a renewal has
-// succeeded, Hold waits at most a second to renew, because the lease may have been granted for less than ttl.
+// when work returns or panics. The renewals go on after ctx has ended, because work may still be running. The key has
+// the same form as in Renew, and ttl is at least 3 ms. Until a renewal has succeeded, Hold waits at most a second to
+// renew, because the lease may have been granted for less than ttl.
 //
 //	result, err := limits.Acquire(ctx, "reports", 3, 30*time.Second)
 //	if err != nil || !result.Allowed {
@@ -46,9 +47,8 @@ const (
 // Hold returns the error of work, joined with ErrLeaseLost if the lease was lost. If the lease ID is empty, as from
 // a check that failed open, Hold just calls work.
 //
-// Under a policy, Lease also takes the lease. For the leases of a reservation, use Reservation.Hold, which leaves
-// their release to Settle.
-func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration, work func(context.Context) error) (err error) {
+// Under a policy, Lease also takes the lease. A reservation renews its leases by itself.
+func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration, work func(context.Context) error) error {
 	if ttl < minHeldTTL {
 		return errors.New("client: the ttl of Hold must be at least 3 ms")
 	}
@@ -57,14 +57,11 @@ func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration,
 	}
 	key = c.tiers.stripKnownTier(key)
 	now := time.Now()
-	keeper := c.newLeaseKeeper(ctx, new(atomic.Bool))
+	keeper := c.newLeaseKeeper(ctx)
 	keeper.startRenewals(newHeldLease(key, lease, ttl, now), now)
 	defer func() {
 		keeper.stopRenewals()
 		if keeper.hasLostLease() {
-			err = errors.Join(err, ErrLeaseLost)
-		}
-		if keeper.lostOwnLease.Load() {
 			return
 		}
 		_, releaseErr := c.Release(context.WithoutCancel(ctx), key, lease)
@@ -72,10 +69,10 @@ func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration,
 			logUnreleasedLease("id", lease, "err", releaseErr)
 		}
 	}()
-	return work(keeper.ctx)
+	return keeper.runWork(ctx, work)
 }
 
-// heldLease is a lease that a leaseKeeper can renew. Concurrent calls of Reservation.Hold share a heldLease.
+// heldLease is a lease that a leaseKeeper can renew.
 type heldLease struct {
 	key, id   string
 	ttl       time.Duration
@@ -107,22 +104,40 @@ func (l *heldLease) timeUntilRetry(since time.Time) time.Duration {
 	return min(l.ttl/renewalRetryDivisor, maxRenewalRetryInterval) - time.Since(since)
 }
 
-// leaseKeeper renews the leases of one call of Hold, and cancels the work's context if a lease is lost.
+// leaseKeeper renews leases until it is stopped, and notices their loss.
 type leaseKeeper struct {
-	client   *Client
-	ctx      context.Context // the work's context; the renewals end with this context
-	cancel   context.CancelCauseFunc
-	released *atomic.Bool // set before the leases' owner releases them, so that a missing lease is not taken for lost
-	loops    sync.WaitGroup
+	client *Client
+	loops  sync.WaitGroup
 
-	lostOwnLease atomic.Bool // false if only an enclosing Hold has lost its lease
-	onLost       func()      // called when lostOwnLease is set; may be nil
+	renewing context.Context // the renewals end with this context
+	stop     context.CancelFunc
+
+	lost    context.Context // ends when the first lease is lost
+	setLost context.CancelFunc
+	onLost  func() // called before that; may be nil
+	once    sync.Once
 }
 
-func (c *Client) newLeaseKeeper(ctx context.Context, released *atomic.Bool) *leaseKeeper {
-	keeper := &leaseKeeper{client: c, released: released}
-	keeper.ctx, keeper.cancel = context.WithCancelCause(ctx)
+// newLeaseKeeper takes only the values of ctx. Work can outlast its context, and must keep its slot until it returns.
+func (c *Client) newLeaseKeeper(ctx context.Context) *leaseKeeper {
+	keeper := &leaseKeeper{client: c}
+	keeper.renewing, keeper.stop = context.WithCancel(context.WithoutCancel(ctx))
+	keeper.lost, keeper.setLost = context.WithCancel(context.Background())
 	return keeper
+}
+
+// runWork calls work with a context that also ends if a lease is lost. It returns the error of work, joined with
+// ErrLeaseLost if this keeper or the keeper of an enclosing call has lost a lease.
+func (k *leaseKeeper) runWork(ctx context.Context, work func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stopWatching := context.AfterFunc(k.lost, func() { cancel(ErrLeaseLost) })
+	defer stopWatching()
+	err := work(ctx)
+	if k.hasLostLease() || errors.Is(context.Cause(ctx), ErrLeaseLost) {
+		return errors.Join(err, ErrLeaseLost)
+	}
+	return err
 }
 
 // startRenewals renews a lease in the background. The first interval begins at since.
@@ -130,13 +145,13 @@ func (k *leaseKeeper) startRenewals(lease *heldLease, since time.Time) {
 	k.loops.Go(func() { k.renewLeaseLoop(lease, since) })
 }
 
-// stopRenewals cancels the work's context, and waits for the renewals to end.
+// stopRenewals ends the renewals, and waits for any that is in flight.
 func (k *leaseKeeper) stopRenewals() {
-	k.cancel(nil)
+	k.stop()
 	k.loops.Wait()
 }
 
-// renewLeaseLoop renews the lease until the work's context ends, or the lease is lost or released.
+// renewLeaseLoop renews the lease until the keeper is stopped or this lease is lost.
 func (k *leaseKeeper) renewLeaseLoop(lease *heldLease, since time.Time) {
 	expired := time.AfterFunc(lease.timeLeft(), k.markLeaseLost) // fires even while a renewal waits for its reply
 	defer expired.Stop()
@@ -144,19 +159,19 @@ func (k *leaseKeeper) renewLeaseLoop(lease *heldLease, since time.Time) {
 	defer due.Stop()
 	for {
 		select {
-		case <-k.ctx.Done():
+		case <-k.renewing.Done():
 			return
 		case <-due.C:
-		}
-		if k.released.Load() {
-			return
 		}
 		if lease.timeLeft() <= 0 { // both timers are due; a renewal now would only delay the return of Hold
 			k.markLeaseLost()
 			return
 		}
 		sentAt := time.Now()
-		err := k.renewLease(lease, !lease.confirmed.Load()) // a loss ends k.ctx
+		held, err := k.renewLease(lease)
+		if !held {
+			return
+		}
 		if errors.Is(err, ErrUnavailable) {
 			due.Reset(lease.timeUntilRetry(sentAt))
 		} else {
@@ -169,38 +184,37 @@ func (k *leaseKeeper) renewLeaseLoop(lease *heldLease, since time.Time) {
 // renewLease renews the lease once, and returns the error of Client.Renew. The lease is lost if the lease no longer
 // exists, if the server rejects the renewal, or if an outage has outlasted the lease.
 //
-// An early renewal is not needed yet if the TTL is as assumed. A missing permission then loses nothing, so that short
+// The first renewal is not needed yet if the TTL is as assumed. A missing permission then loses nothing, so that short
 // work does not need the permission.
-func (k *leaseKeeper) renewLease(lease *heldLease, early bool) error {
+func (k *leaseKeeper) renewLease(lease *heldLease) (held bool, err error) {
 	sentAt := time.Now()
-	renewed, err := k.client.Renew(k.ctx, lease.key, lease.id, truncateToMs(lease.ttl))
+	renewed, err := k.client.Renew(k.renewing, lease.key, lease.id, truncateToMs(lease.ttl))
 	if renewed {
 		lease.extendFrom(sentAt)
 	}
-	excused := early && errors.Is(err, ErrNoPermission)
+	excused := !lease.confirmed.Load() && errors.Is(err, ErrNoPermission)
 	if renewed || excused {
 		lease.confirmed.Store(true)
 	}
 	mayExist := renewed || excused || errors.Is(err, ErrUnavailable)
-	if !mayExist || lease.timeLeft() <= 0 {
+	held = mayExist && lease.timeLeft() > 0
+	if !held {
 		k.markLeaseLost()
 	}
-	return err
+	return held, err
 }
 
-// markLeaseLost has no effect after the work's context has ended, because that also cancels a renewal in flight.
+// markLeaseLost has no effect after the keeper is stopped, because the leases' owner may have released them.
 func (k *leaseKeeper) markLeaseLost() {
-	if k.released.Load() || k.ctx.Err() != nil {
+	if k.renewing.Err() != nil {
 		return
 	}
-	first := !k.lostOwnLease.Swap(true)
-	if first && k.onLost != nil {
-		k.onLost()
+	if k.onLost != nil {
+		k.once.Do(k.onLost)
 	}
-	k.cancel(ErrLeaseLost)
+	k.setLost()
 }
 
-// hasLostLease reports whether this keeper, or the keeper of an enclosing Hold, has lost a lease.
-func (k *leaseKeeper) hasLostLease() bool { return errors.Is(context.Cause(k.ctx), ErrLeaseLost) }
+func (k *leaseKeeper) hasLostLease() bool { return k.lost.Err() != nil }
 
 func truncateToMs(d time.Duration) time.Duration { return d.Truncate(time.Millisecond) }

@@ -216,3 +216,44 @@ func TestHoldLogsAFailedReleaseAndQueuesNothing(t *testing.T) {
 		wantCommands(t, f, "RELEASE secret id")
 	})
 }
+
+func ignoreContextFor(d time.Duration) func(context.Context) error {
+	return func(context.Context) error {
+		time.Sleep(d)
+		return nil
+	}
+}
+
+func TestALeaseIsRenewedUntilTheWorkReturns(t *testing.T) {
+	type workFunc = func(context.Context) error
+	for name, hold := range map[string]func(context.Context, *Client, workFunc) error{
+		"Hold":  func(ctx context.Context, c *Client, work workFunc) error { return c.Hold(ctx, "k", "a", ttl, work) },
+		"Lease": func(ctx context.Context, c *Client, work workFunc) error { return c.Lease(ctx, "p", "k", 0, work) },
+		"Reservation.Hold": func(ctx context.Context, c *Client, work workFunc) error {
+			r, _ := c.Reserve(ctx, []Request{For("p", "k")}, TTL(10*time.Second))
+			return r.Hold(ctx, work)
+		},
+	} {
+		for renewed, want := range map[int]error{1: nil, 0: ErrLeaseLost} {
+			replies := byCommand(map[string]any{"LIMIT": leaseReply, "RENEW": 1, "RELEASE": 1})
+			bubble(t, Options{}, replies, func(t *testing.T, f *fake, c *Client) {
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				err := hold(ctx, c, func(ctx context.Context) error {
+					cancel()
+					time.Sleep(time.Minute + time.Millisecond)
+					f.took()
+					f.set(false, always(renewed))
+					time.Sleep(time.Second)
+					if sent := f.took(); len(sent) != 1 || ctx.Err() == nil {
+						t.Errorf("%s: sent %q in the last second, and the context's error is %v", name, sent, ctx.Err())
+					}
+					return nil
+				})
+				if !errors.Is(err, want) {
+					t.Errorf("%s: got %v, want %v", name, err, want)
+				}
+			})
+		}
+	}
+}

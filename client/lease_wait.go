@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -55,19 +54,14 @@ func (c *Client) Lease(ctx context.Context, policy, key string, wait time.Durati
 	return c.runWithRenewals(ctx, grant, work)
 }
 
-func (c *Client) runWithRenewals(ctx context.Context, grant *slotCheck, work func(context.Context) error) (err error) {
+func (c *Client) runWithRenewals(ctx context.Context, grant *slotCheck, work func(context.Context) error) error {
 	if grant.lease.timeLeft() <= 0 { // the reply took longer than the TTL
 		return ErrLeaseLost
 	}
-	keeper := c.newLeaseKeeper(ctx, new(atomic.Bool))
+	keeper := c.newLeaseKeeper(ctx)
 	keeper.startRenewals(grant.lease, grant.sentAt)
-	defer func() {
-		keeper.stopRenewals()
-		if keeper.hasLostLease() {
-			err = errors.Join(err, ErrLeaseLost)
-		}
-	}()
-	return work(keeper.ctx)
+	defer keeper.stopRenewals()
+	return keeper.runWork(ctx, work)
 }
 
 // slotRequest is one call of Lease.

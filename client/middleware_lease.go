@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/client/internal/admit"
@@ -20,7 +19,7 @@ func (c *Client) holdRequestLease(ctx context.Context, policy, key string, r *Re
 	// ResetAfter is the lease's TTL.
 	now := time.Now()
 	lease := newHeldLease(policy+":"+key, r.Lease, max(r.ResetAfter, minHeldTTL), now)
-	keeper := c.newLeaseKeeper(ctx, new(atomic.Bool))
+	keeper := c.newLeaseKeeper(ctx)
 	keeper.onLost = func() {
 		slog.WarnContext(ctx, "stint: a request has lost its lease, so more requests may run than the limit allows", "policy", policy)
 	}

@@ -32,9 +32,12 @@ type Reservation struct {
 	// ID names the receipts and the leases. With it, another process can call Client.Settle.
 	ID string
 
-	client   *Client
-	leases   []*heldLease // the leases that Hold renews, one for each counter
-	released atomic.Bool  // Settle or Cancel was called; not under mu, which both hold while they wait for the server
+	client      *Client
+	leases      *reservedLeases // nil without a lease
+	localLeases []leaseName     // granted by a node's failure mode local
+	released    atomic.Bool     // Settle or Cancel was called; not under mu, which both hold while they wait for the server
+
+	onCancel []int64 // the costs of Cancel
 
 	mu      sync.Mutex
 	bill    settlementSet
@@ -44,7 +47,7 @@ type Reservation struct {
 
 // Reserve is like LimitAll, but its costs are estimates. Settle corrects them when the work is done, and releases
 // the leases of concurrency policies. An estimate that is neither settled nor cancelled stays charged. The leases
-// expire after their policy's TTL, unless the work runs in Reservation.Hold.
+// are renewed until Settle, Cancel, Client.Close or the end of the reservation's TTL, whatever happens to ctx.
 //
 //	r, err := limits.Reserve(ctx, []client.Request{
 //		client.For("requests", "acme"),
@@ -56,14 +59,14 @@ type Reservation struct {
 //	tokens, err := generate(ctx, prompt) // 0 if it fails
 //	return errors.Join(err, r.Settle(context.WithoutCancel(ctx), 1, tokens))
 //
-// Call Settle even if the work fails, as the example does. Cancel would also refund the "requests" limit, so a
-// caller could retry failing work without limit.
+// Reserve sleeps for a leaky bucket's delay, so Result.Delay is 0. If ctx ends or the client is closed meanwhile, Reserve
+// returns an error.
 //
 // Options: ID, which is random by default; TTL, within which to settle, by default 10 minutes; and MaxWait. A
 // single request may have Force or AtMost. Reserve never uses loans, and is retried under Options.Retry.
 //
 // An error or a denial can leave units charged, after a lost reply or a race between shards. Under a random ID, the
-// client cancels them in the background, as Cancel does. Under an ID that you supplied, the units stay charged, so
+// client cancels them in the background. Under an ID that you supplied, the units stay charged, so
 // that repeating the Reserve can complete the request. To give up instead, call Cancel after a denial, or
 // Client.Settle with costs of 0 after an error.
 func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Option) (*Reservation, error) {
@@ -96,10 +99,17 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 		}
 		s.setState(r.initialSettlementState(i, &o, rows), granted)
 	}
+	r.onCancel = costsOnCancel(requests, r.Allowed)
 	if r.Allowed {
-		r.recordLeases()
+		r.startRenewals(ctx, ttl)
+		err = c.sleep(ctx, r.Delay)
+		clearDelays(&r.Result, r.Each)
 	}
-	if !r.Allowed && given.id == "" {
+	if err != nil {
+		r.endLeases()
+	}
+	abandoned := !r.Allowed || err != nil
+	if abandoned && given.id == "" {
 		c.cancelInBackground(r.bill)
 		r.bill = settlementSet{}
 	}
@@ -107,6 +117,25 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 		return nil, err
 	}
 	return r, nil
+}
+
+// costsOnCancel keeps the charge of each allowed request that has no Cost. Such a limit counts attempts, and a caller
+// could otherwise retry failing work without limit.
+func costsOnCancel(requests []Request, allowed bool) []int64 {
+	costs := make([]int64, len(requests))
+	for i := range requests {
+		if allowed && !requests[i].q.hasCost {
+			costs[i] = 1
+		}
+	}
+	return costs
+}
+
+func clearDelays(all *Result, each []Result) {
+	all.Delay = 0
+	for i := range each {
+		each[i].Delay = 0
+	}
 }
 
 func validateReserveArgs(requests []Request, given *checkParams) error {
@@ -194,7 +223,7 @@ func (b *settlementSet) spansSlots() bool {
 
 // Settle sets the final costs, one for each request, in order. A cost below the estimate refunds the difference,
 // except for units that have already refilled. A higher cost is charged even beyond the limit. A lease is released,
-// whatever its cost. Leases still expire after their policy's TTL, so run longer work in Hold.
+// whatever its cost.
 //
 // Settle makes one attempt within Options.Timeout, even if ctx has ended. If the server is unavailable or out of
 // memory, or the circuit breaker is open, Settle queues the costs and returns nil. The client then resends them
@@ -212,7 +241,7 @@ func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	if r == nil || !r.Allowed {
 		return errNotAllowed
 	}
-	r.released.Store(true)
+	r.endLeases()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.settled = true
@@ -222,19 +251,22 @@ func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	return r.settleLocked(ctx, slices.Clone(costs))
 }
 
-// Cancel settles all requests at a cost of 0. It does nothing on a nil Reservation or after Settle, even a failed
-// Settle, so it can be deferred. It takes no context, because the request's context has often ended by then.
+// Cancel releases the leases, and refunds each request that has the option Cost. A request without Cost stays charged
+// at 1, so that a caller cannot retry failing work without limit. To refund that too, call Settle with costs of 0.
+//
+// Cancel does nothing on a nil Reservation or after Settle, even a failed Settle, so it can be deferred. It takes no
+// context, because the request's context has often ended by then.
 func (r *Reservation) Cancel() error {
 	if r == nil {
 		return nil
 	}
-	r.released.Store(true)
+	r.endLeases()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.settled || len(r.bill.settlements) == 0 {
 		return nil
 	}
-	return r.settleLocked(context.Background(), make([]int64, len(r.bill.settlements)))
+	return r.settleLocked(context.Background(), r.onCancel)
 }
 
 func (r *Reservation) settleLocked(ctx context.Context, costs []int64) error {

@@ -49,10 +49,9 @@ func TestReservationHoldRenewsEachLeaseByItsOwnTTL(t *testing.T) {
 			}
 			return done
 		})
-		time.Sleep(time.Minute)
 		short, long := "RENEW short:k a 3000ms", "RENEW long:k a 6000ms"
 		sent := slices.Sorted(slices.Values(f.took()[1:]))
-		if err != done || !slices.Equal(sent, []string{long, long, short, short, short}) {
+		if err != done || !slices.Equal(sent, []string{long, short, short}) {
 			t.Errorf("Hold = %v, and sent %q", err, sent)
 		}
 	})
@@ -70,7 +69,7 @@ func TestReservationHoldRetriesTheFirstRenewalEverySecond(t *testing.T) {
 		if err := r.Hold(t.Context(), work(5*time.Minute)); err != nil {
 			t.Error(err)
 		}
-		renewals.wantTimes(t, 0, time.Second, 2*time.Second, 202*time.Second)
+		renewals.wantTimes(t, time.Second, 2*time.Second, 202*time.Second)
 	})
 }
 
@@ -162,7 +161,7 @@ func TestASettleThatOvertakesARenewalIsNoLoss(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		wantCommands(t, f, "RENEW jobs:k a 3000ms", "RENEW jobs:k a 3000ms", "SETTLE jobs:k a 1")
+		wantCommands(t, f, "RENEW jobs:k a 3000ms", "SETTLE jobs:k a 1")
 	})
 }
 
@@ -172,17 +171,16 @@ func TestReservationHoldReportsALostLease(t *testing.T) {
 		late         time.Duration // from Reserve to Hold
 		first, later any           // the replies to RENEW before and during the work
 		ran          time.Duration // 0 if work is not called
-		also         error
 	}{
 		"released by another process": {first: 1, later: 0, ran: time.Second},
 		"an outage":                   {first: 1, later: outage, ran: ttl},
 		"a silent server":             {first: 1, later: silence{}, ran: ttl},
-		"late, and renewed once":      {late: 2900 * time.Millisecond, first: 1, later: outage, ran: ttl},
-		"renewed by the caller":       {late: time.Minute, first: 1, later: outage, ran: ttl},
+		"renewed before Hold":         {late: time.Minute + time.Second/2, first: 1, later: outage, ran: ttl - time.Second/2},
 		"late in an outage":           {late: 2 * time.Second, first: outage, later: outage, ran: time.Second},
-		"expired":                     {late: ttl, first: 0},
-		"expired in an outage":        {late: ttl, first: outage, also: ErrUnavailable},
-		"no permission":               {first: failure("NOPERM no renew"), also: ErrNoPermission},
+		"released before Hold":        {late: 2 * time.Second, first: 0},
+		"expired in an outage":        {late: ttl + time.Millisecond, first: outage},
+		"no permission":               {late: ttl, first: failure("NOPERM no renew")},
+		"after the reservation's TTL": {late: reservationTTL + time.Millisecond, first: 1},
 	} {
 		bubble(t, Options{}, nil, func(t *testing.T, f *fake, c *Client) {
 			r := reserveLease(t, f, c, test.first, 1)
@@ -197,26 +195,26 @@ func TestReservationHoldReportsALostLease(t *testing.T) {
 				return nil
 			})
 			took := time.Since(began)
-			explained := test.also == nil || errors.Is(err, test.also)
-			if !errors.Is(err, ErrLeaseLost) || !explained || took != test.ran || called != (test.ran > 0) {
+			if !errors.Is(err, ErrLeaseLost) || took != test.ran || called != (test.ran > 0) {
 				t.Errorf("%s: got %v after %v; work was called: %v", name, err, took, called)
 			}
 		})
 	}
 }
 
-func TestOneLostLeaseDoesNotLookLikeACancellation(t *testing.T) {
+func TestOneLostLeaseDoesNotEndTheOthers(t *testing.T) {
 	row := append([]any{"p"}, leaseReply...)
-	bubble(t, Options{Retry: time.Second}, always([]any{1, -1, 0, []any{row, row}}), func(t *testing.T, f *fake, c *Client) {
-		r, _ := c.Reserve(t.Context(), []Request{For("lost", "k"), For("down", "k")}, ID("a"))
+	bubble(t, Options{}, always([]any{1, -1, 0, []any{row, row}}), func(t *testing.T, f *fake, c *Client) {
+		r, _ := c.Reserve(t.Context(), []Request{For("lost", "k"), For("kept", "k")}, ID("a"))
+		s := &leaseServer{expiry: map[string]time.Time{"a": time.Now().Add(ttl)}}
 		f.set(false, func(args []string) any {
-			if slices.Contains(args, "down:k") {
-				return failure("CLUSTERDOWN no leader")
+			if args[1] == "lost:k" {
+				return 0
 			}
-			return 0
+			return s.answer(args)
 		})
-		if err := r.Hold(t.Context(), forbiddenWork(t)); !errors.Is(err, ErrLeaseLost) || errors.Is(err, context.Canceled) {
-			t.Errorf("got %v", err)
+		if err := r.Hold(t.Context(), ignoreContextFor(time.Minute)); !errors.Is(err, ErrLeaseLost) || !s.holds("a") {
+			t.Errorf("got %v; the other lease is held: %v", err, s.holds("a"))
 		}
 	})
 }
@@ -240,29 +238,56 @@ func TestASecondHoldContinuesFromTheLastRenewal(t *testing.T) {
 	})
 }
 
-func TestReservationHoldStopsAtAPanicOrACancellation(t *testing.T) {
-	bubble(t, Options{}, nil, func(t *testing.T, f *fake, c *Client) {
-		r := reserveLease(t, f, c, 1, 1)
-		func() {
-			defer func() {
-				if p := recover(); p != "work" {
-					t.Errorf("panic %v", p)
-				}
-			}()
-			_ = r.Hold(t.Context(), func(context.Context) error { panic("work") })
-		}()
-		time.Sleep(2 * time.Second)
-		wantCommands(t, f, "RENEW jobs:k a 3000ms")
-
-		ctx, cancel := context.WithCancel(t.Context())
-		err := r.Hold(ctx, func(ctx context.Context) error {
+func TestAReservationKeepsItsLeasesUntilItEnds(t *testing.T) {
+	for name, end := range map[string]func(*Client, *Reservation){
+		"Settle":  func(_ *Client, r *Reservation) { _ = r.Settle(context.Background(), 1) },
+		"Cancel":  func(_ *Client, r *Reservation) { _ = r.Cancel() },
+		"Close":   func(c *Client, _ *Reservation) { _ = c.Close() },
+		"its TTL": func(*Client, *Reservation) { time.Sleep(reservationTTL - time.Minute) },
+		"its TTL after a panic in Hold": func(_ *Client, r *Reservation) {
+			defer func() { _ = recover() }()
+			_ = r.Hold(context.Background(), func(context.Context) error {
+				time.Sleep(reservationTTL)
+				panic("work")
+			})
+		},
+	} {
+		bubble(t, Options{}, always(leaseReply), func(t *testing.T, f *fake, c *Client) {
+			ctx, cancel := context.WithCancel(t.Context())
+			r, _ := c.Reserve(ctx, []Request{For("jobs", "k")}, ID("a"))
 			cancel()
+			s := &leaseServer{expiry: map[string]time.Time{"a": time.Now().Add(ttl)}}
+			f.set(false, s.answer)
 			time.Sleep(time.Minute)
-			return context.Cause(ctx)
+			if !s.holds("a") {
+				t.Errorf("the lease has expired before %s", name)
+			}
+			end(c, r)
+			time.Sleep(ttl + time.Millisecond)
+			if s.holds("a") {
+				t.Errorf("the lease is renewed after %s", name)
+			}
 		})
-		if err != context.Canceled {
-			t.Errorf("got %v", err)
+	}
+}
+
+// The lease's TTL began at the last attempt, and not at the first.
+func TestALeaseThatARetryHasTakenIsNotLost(t *testing.T) {
+	bubble(t, Options{Retry: 5 * time.Second}, always(noQuorum), func(t *testing.T, f *fake, c *Client) {
+		time.AfterFunc(4*time.Second, func() { f.set(false, byCommand(map[string]any{"LIMIT": leaseReply, "RENEW": 1})) })
+		r, err := c.Reserve(t.Context(), []Request{For("jobs", "k")}, ID("a"))
+		if err = errors.Join(err, r.Hold(t.Context(), work(time.Minute))); err != nil {
+			t.Error(err)
 		}
-		wantCommands(t, f, "RENEW jobs:k a 3000ms")
+	})
+}
+
+func TestAReservationReleasesTheLeaseOfANodesFailureMode(t *testing.T) {
+	replies := byCommand(map[string]any{"LIMIT": []any{1, 5, 0, 0, 3000, "local", "a"}, "RELEASE": noQuorum})
+	bubble(t, Options{FlushTimeout: time.Second}, replies, func(t *testing.T, f *fake, c *Client) {
+		r, _ := c.Reserve(t.Context(), []Request{For("jobs", "k")}, ID("a"))
+		if err := r.Cancel(); err != nil || !slices.Contains(f.took(), "RELEASE jobs:k a") {
+			t.Errorf("Cancel = %v, or the slot stays taken during the outage", err)
+		}
 	})
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -115,6 +116,51 @@ func TestSettleSendsEachKeyByItselfAfterAFailure(t *testing.T) {
 		}
 		if err := r.Settle(t.Context(), 1, 2, 3); err != nil || f.took() != nil {
 			t.Errorf("at the same costs: %v, or they were sent again", err)
+		}
+	})
+}
+
+func TestCancelKeepsTheChargeOfALimitWithoutACost(t *testing.T) {
+	row := []any{"p", 1, 9, 8, 0, 600, "ok"}
+	for want, requests := range map[string][]Request{
+		"SETTLE login:k a 1":                 {For("login", "k")},
+		"SETTLE login:k a 0":                 {For("login", "k", Cost(1))},
+		"SETTLE requests:k a 1 tokens:k a 0": {For("requests", "k"), For("tokens", "k", Cost(500))},
+	} {
+		replies := byCommand(map[string]any{"LIMIT": row[1:], "LIMITALL": []any{1, -1, 0, []any{row, row}}, "SETTLE": 1})
+		bubble(t, Options{}, replies, func(t *testing.T, f *fake, c *Client) {
+			r, _ := c.Reserve(t.Context(), requests, ID("a"))
+			if err, sent := r.Cancel(), f.took(); err != nil || sent[1] != want {
+				t.Errorf("Cancel = %v, and sent %q; want %s", err, sent, want)
+			}
+		})
+	}
+}
+
+func TestReserveSleepsForTheDelay(t *testing.T) {
+	rows := []any{[]any{"p", 1, 9, 8, 10_000, 10_000, "ok"}, append([]any{"p"}, leaseReply...)}
+	replies := byCommand(map[string]any{"LIMITALL": []any{1, -1, 10_000, rows}, "RENEW": 1, "SETTLE": 1})
+	requests := []Request{For("paced", "k"), For("jobs", "k")}
+	bubble(t, Options{}, replies, func(t *testing.T, f *fake, c *Client) {
+		began := time.Now()
+		r, err := c.Reserve(t.Context(), requests)
+		if took := time.Since(began); err != nil || took != 10*time.Second || r.Delay != 0 || r.Each[0].Delay != 0 {
+			t.Fatalf("Reserve = %+v, %v after %v", r, err, took)
+		}
+		if err := r.Hold(t.Context(), work(0)); err != nil {
+			t.Errorf("the lease has not outlasted the delay: %v", err)
+		}
+	})
+	bubble(t, Options{}, replies, func(t *testing.T, f *fake, c *Client) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
+		defer cancel()
+		r, err := c.Reserve(ctx, requests)
+		time.Sleep(time.Minute)
+		sent := f.took()
+		id := strings.Fields(sent[0])[5]
+		want := []string{"SETTLE jobs:k " + id + " 0", "SETTLE paced:k " + id + " 0"}
+		if r != nil || err != context.DeadlineExceeded || !slices.Equal(slices.Sorted(slices.Values(sent[1:])), want) {
+			t.Errorf("Reserve = %+v, %v, and sent %q", r, err, sent)
 		}
 	})
 }

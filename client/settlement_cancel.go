@@ -53,7 +53,8 @@ func (c *Client) cancelInBackground(b settlementSet) {
 	for i := range b.settlements {
 		b.settlements[i].cost = 0
 	}
-	for _, s := range b.pendingSettlements() {
+	pending, _ := c.beginSettlement(&b) // mode Local may have no receipt to cancel
+	for _, s := range pending {
 		c.queue.add(s)
 	}
 }

@@ -71,9 +71,8 @@ func TestHoldKeepsTheConcurrencyLimitOfReservations(t *testing.T) {
 					n.Kill()
 				}
 
-				// Programs may rely on the expiry of a lease that nobody holds.
-				allowed := c.offerStreams("lapsed", func(*goclient.Reservation) { time.Sleep(time.Minute) })
-				if allowed != 15 {
+				allowed := c.offerStreams("plain", func(*goclient.Reservation) { time.Sleep(time.Minute) })
+				if allowed != 5 {
 					t.Errorf("without Hold, %d streams ran", allowed)
 				}
 
@@ -115,8 +114,8 @@ func TestHoldOfAReservation(t *testing.T) {
 		n.Must("SETTLE", "budget:shared", "other", "0")
 		holdAndSettle("shared", c.reserve("shared"), 2)
 
-		r = c.reserve("too late")
-		time.Sleep(5 * time.Second)
+		r = c.reserve("too late", goclient.TTL(10*time.Second))
+		time.Sleep(15 * time.Second)
 		c.is(r.Hold(ctx, streamFor(0)), goclient.ErrLeaseLost)
 		c.holds("too late", 500, 0)
 

@@ -22,7 +22,7 @@ import (
 var reservedPolicies = map[string]string{
 	"budget":  "calendar-window 100000 month HISTORY 2",
 	"streams": "concurrency 9 1h",
-	"queue":   "leaky-bucket 9 1/h",
+	"queue":   "leaky-bucket 9 1/10s",
 }
 
 // reserver is a Go client on the machine "app".
@@ -110,6 +110,10 @@ func TestReservations(t *testing.T) {
 				c.is(c.reserve("cancelled").Cancel(), nil)
 				c.holds("cancelled", 0, 0)
 
+				r, _ = c.Reserve(ctx, []goclient.Request{goclient.For("budget", "attempt"), goclient.For("streams", "attempt")})
+				c.is(r.Cancel(), nil)
+				c.holds("attempt", 1, 0)
+
 				c.reserve("named", goclient.ID("job"))
 				r = c.reserve("named", goclient.ID("job"))
 				if r.Reason != "repeat" {
@@ -139,8 +143,8 @@ func TestReservations(t *testing.T) {
 					t.Errorf("after a higher cost: %+v, %v", r, err)
 				}
 
-				for i, wait := range []time.Duration{0, 0, time.Minute, time.Hour} {
-					one, _ := c.Leak(ctx, "queue", 9, "1/h", goclient.MaxWait(wait))
+				for i, wait := range []time.Duration{0, 0, time.Second, 10 * time.Second} {
+					one, _ := c.Leak(ctx, "queue", 9, "1/10s", goclient.MaxWait(wait))
 					all, err := c.Reserve(ctx, append(estimate("waits"), goclient.For("queue", "k")), goclient.MaxWait(wait))
 					if want := i%3 == 0; err != nil || one.Allowed != want || all.Allowed != want {
 						t.Errorf("request %d, which may wait %v: %+v, %+v, %v", i, wait, one, all, err)
