@@ -14,18 +14,17 @@ import (
 type keyInputs struct {
 	proxies       []netip.Prefix // trusted proxies, from the first Address or Network that lists any
 	addressFields []string       // headers used as keys that carry a client address, such as X-Real-Ip
-	keyFields     []string       // canonical names of the other headers used as keys, except those that browsers send in preflights
 }
 
 func (in keyInputs) merge(other keyInputs) keyInputs {
 	if len(in.proxies) == 0 {
 		in.proxies = other.proxies
 	}
-	return keyInputs{in.proxies, slices.Concat(in.addressFields, other.addressFields), slices.Concat(in.keyFields, other.keyFields)}
+	return keyInputs{proxies: in.proxies, addressFields: slices.Concat(in.addressFields, other.addressFields)}
 }
 
-// clientAddress is the origin of a request. It is used for address blocks, preflight tracking and warnings, but
-// never as a rate limit key.
+// clientAddress is the origin of a request. It is used for address blocks and warnings, but never as a rate limit
+// key.
 type clientAddress struct {
 	addr      netip.Addr // the zero Addr if unknown, as on a Unix socket
 	peer      netip.Addr

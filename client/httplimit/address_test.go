@@ -14,14 +14,14 @@ func TestTheClientsAddress(t *testing.T) {
 		key  Key
 		want string
 	}{
-		{Header("X-Api-Key"), "10.0.0.1"},
-		{Header("X-Api-Key").Or(Address(proxies)), "2001:db8::7"},
+		{PlainHeader("X-Api-Key"), "10.0.0.1"},
+		{PlainHeader("X-Api-Key").Or(Address(proxies)), "2001:db8::7"},
 		{Combine(sameKey, Network(24, 48, proxies)), "2001:db8::7"},
 		{Header("X-Real-Ip").Or(Address(proxies)), "2001:db8::7"},
 		{Address().Or(Header("X-Real-Ip")), "198.51.100.1"},
 		{Header("CF-Connecting-IP").Or(Address(proxies)), "2001:db8::7"},
 	} {
-		if got := formatAddress(c.key.unwrap().inputs.resolveClientAddress(r).addr, r); got != c.want {
+		if got := formatAddress(c.key.source().inputs.resolveClientAddress(r).addr, r); got != c.want {
 			t.Errorf("key %d: %s, want %s", i, got, c.want)
 		}
 	}
@@ -31,7 +31,7 @@ func TestAWarningIfTooFewProxiesAreTrusted(t *testing.T) {
 	for hops, want := range map[string]bool{"198.51.100.1, 172.16.0.1": true, "192.168.0.1, 172.16.0.1": false, "172.16.0.1, 198.51.100.1": false} {
 		c := alone(t)
 		New(c, "ten", Address("10.0.0.0/8"))(respond(http.StatusOK)).ServeHTTP(httptest.NewRecorder(), from("10.0.0.1:80", "X-Forwarded-For", hops))
-		if got := sharedStateFor(c).warnings[proxyAddress].Load(); got != want {
+		if got := warningsFor(c)[proxyAddress].Load(); got != want {
 			t.Errorf("%s: warned: %v", hops, got)
 		}
 	}

@@ -2,12 +2,9 @@ package httplimit
 
 import (
 	"context"
-	"log/slog"
 	"net/http"
 	"slices"
 	"time"
-
-	"github.com/felixge/httpsnoop"
 
 	"github.com/stint-dev/stint/client"
 	"github.com/stint-dev/stint/client/internal/admit"
@@ -18,6 +15,7 @@ import (
 type limitCharge struct {
 	*limit
 	layer   *layerContext
+	tiered  string // the policy as sent in the check, including any tier
 	id      string // the rate limit key
 	address string // the client address, or "" if there is none or it equals the key
 	cost    int64
@@ -31,9 +29,6 @@ type limitCharge struct {
 	withdrawn bool  // the layer has asked for a refund or released its lease
 	earlier   *limitCharge
 }
-
-// counterKey returns the key under which the server stores the counter.
-func (p *limitCharge) counterKey() string { return p.base + ":" + p.id }
 
 // requestCheck is the state of one request while one middleware layer checks and serves it.
 type requestCheck struct {
@@ -54,16 +49,13 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		return
 	}
 	p := requestCheck{middleware: m, r: r, from: m.inputs.resolveClientAddress(r), layer: newLayerContext(r, m)}
-	m.shared.warnings.warnIfAddressSuspect(r, p.from)
-	if isPreflight(r, m.inputs.keyFields) {
-		servePreflight(w, p, next)
-		return
-	}
-	p.checkAndRun(w, func() { p.runHandler(w, next) })
+	m.warnings.warnIfAddressSuspect(r, p.from)
+	m.warnings.warnIfPreflight(r)
+	p.checkAndRun(w, next)
 }
 
-// checkAndRun checks the request, and either writes a denial or calls work, after any delay from a leaky bucket.
-func (p *requestCheck) checkAndRun(w http.ResponseWriter, work func()) {
+// checkAndRun checks the request, and either writes a denial or runs the handler, after any delay from a leaky bucket.
+func (p *requestCheck) checkAndRun(w http.ResponseWriter, next http.Handler) {
 	ctx := p.r.Context()
 	defer p.releaseUnrenewedLeases()
 	d := p.check(ctx)
@@ -80,13 +72,13 @@ func (p *requestCheck) checkAndRun(w http.ResponseWriter, work func()) {
 			http.Error(w, "The request ended while it waited for its turn.", http.StatusServiceUnavailable)
 			return
 		}
-		work()
+		p.runHandler(w, next)
 	})
 }
 
 // check charges the part of the request's cost that earlier layers have not charged, and returns the decision.
 func (p *requestCheck) check(ctx context.Context) *Decision {
-	p.charges = p.buildCharges(ctx)
+	p.charges = p.buildCharges()
 	p.layer.deductEarlierCharges(p.charges)
 	all, err := p.sendCharges(ctx)
 	p.delay = all.Delay
@@ -101,7 +93,7 @@ func (p *requestCheck) check(ctx context.Context) *Decision {
 	return &d
 }
 
-func (p *requestCheck) buildCharges(ctx context.Context) []limitCharge {
+func (p *requestCheck) buildCharges() []limitCharge {
 	cost := int64(1)
 	if p.cost != nil {
 		cost = p.cost(p.r)
@@ -113,14 +105,14 @@ func (p *requestCheck) buildCharges(ctx context.Context) []limitCharge {
 	address := formatAddress(p.from.addr, p.r)
 	for i := range p.limits {
 		l := &p.limits[i]
-		s := l.key.keysForRequest(p.r)
-		if s.custom {
-			p.shared.warnings.warnIfKeyIsAddress(p.r, s.key, l.base)
+		key := l.key.readOrPeerAddress(p.r)
+		if key.custom {
+			p.warnings.warnIfKeyIsAddress(p.r, key.text, l.base)
 		}
-		if s.isPeerAddress {
-			p.shared.warnings.warnIfProxyIsKey(p.r, p.from, l.base)
+		if key.isPeerAddress {
+			p.warnings.warnIfProxyIsKey(p.r, p.from, l.base)
 		}
-		added := limitCharge{limit: l, layer: p.layer, id: p.legacy.chooseKey(ctx, l.base, s, p.from.addr), cost: cost}
+		added := limitCharge{limit: l, layer: p.layer, tiered: l.policyFor(p.r), id: hashIfTooLong(l.base, key.text), cost: cost}
 		if added.id != address {
 			added.address = address
 		}
@@ -148,7 +140,7 @@ func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, err 
 	limits := make([]admit.Limit, 0, len(p.charges))
 	for i := range p.charges {
 		if t := &p.charges[i]; t.covered == nil {
-			limits = append(limits, admit.Limit{Policy: t.policy, Key: t.id, Address: t.address, Cost: t.due, Running: t.running, Held: t.running && t.due == 0})
+			limits = append(limits, admit.Limit{Policy: t.tiered, Key: t.id, Address: t.address, Cost: t.due, Running: t.running, Held: t.running && t.due == 0})
 		}
 	}
 	if len(limits) == 0 {
@@ -201,35 +193,27 @@ func sleepContext(ctx context.Context, d time.Duration) bool {
 
 // runHandler runs the handler, and refunds the request if the option Refund selects the response's status.
 func (p *requestCheck) runHandler(w http.ResponseWriter, next http.Handler) {
-	p.layer.serveWithRequestCopy(p.r, p.r.Pattern, func(r *http.Request) {
+	p.layer.serveWithRequestCopy(p.r, func(r *http.Request) {
 		if p.refund == nil {
 			next.ServeHTTP(w, r)
 			return
 		}
-		p.refundByStatus(httpsnoop.CaptureMetrics(next, w, r).Code)
+		serveAndReportStatus(w, r, next, p.refundByStatus)
 	})
 }
 
-// refundByStatus refunds the request's charges if the Refund option selects this HTTP status.
+// refundOrQueue is the unexported method Client.refundOrQueue, obtained through package admit.
+var refundOrQueue = admit.Refund.(func(*client.Client, context.Context, string, string, int64, *client.Result))
+
+// refundByStatus refunds this layer's charges if the option Refund selects the status, except for the units that other
+// layers still charge.
 func (p *requestCheck) refundByStatus(status int) {
-	if p.refund == nil || !p.refund(status) {
+	if !p.refund(status) {
 		return
 	}
-	p.refundCharges(func(r refund, err error) {
-		// The key is not logged, because it may be a secret.
-		slog.ErrorContext(p.r.Context(), "stint: a refund has failed, so the request may stay charged", "policy", r.of.base, "cost", r.units, "err", err)
-	})
-}
-
-// refundCharges refunds this layer's charges, except for the units that other layers still charge.
-func (p *requestCheck) refundCharges(failed func(refund, error)) {
 	for i := range p.charges {
 		for _, r := range p.layer.withdrawCharge(&p.charges[i]) {
-			// Refunds are not retried, because REFUND is not idempotent.
-			_, err := p.client.Refund(context.WithoutCancel(p.r.Context()), r.of.counterKey(), r.units, client.Of(r.of.result))
-			if err != nil && r.of.result.Reason == "ok" { // with any other reason, there was nothing to refund
-				failed(r, err)
-			}
+			refundOrQueue(p.client, p.r.Context(), r.of.base, r.of.id, r.units, &r.of.result)
 		}
 	}
 }

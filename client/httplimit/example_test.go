@@ -42,7 +42,7 @@ func Example() {
 	limits := newClient()
 	defer limits.Close()
 
-	limited := httplimit.New(limits, "api", httplimit.Header("X-Api-Key"))
+	limited := httplimit.New(limits, "api", httplimit.SecretHeader("X-Api-Key"))
 	handler := limited(hello)
 	for range 3 {
 		get(handler, "/")
@@ -58,7 +58,7 @@ func ExampleAddress() {
 	limits := newClient()
 	defer limits.Close()
 
-	key := httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))
+	key := httplimit.SecretHeader("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))
 	get(httplimit.New(limits, "api", key)(hello), "/")
 	// Output: 200 hello
 }
@@ -70,8 +70,8 @@ func ExampleAnd() {
 	defer limits.Close()
 
 	path := func(r *http.Request) string { return r.URL.Path }
-	limited := httplimit.New(limits, "api", httplimit.Header("X-Api-Key"),
-		httplimit.And("daily", httplimit.Combine(httplimit.Header("X-Api-Key"), path)))
+	limited := httplimit.New(limits, "api", httplimit.SecretHeader("X-Api-Key"),
+		httplimit.And("daily", httplimit.Combine(httplimit.SecretHeader("X-Api-Key"), path)))
 	get(limited(hello), "/reports")
 	// Output: 200 hello
 }
@@ -81,7 +81,7 @@ func ExampleNew_concurrency() {
 	limits := newClient()
 	defer limits.Close()
 
-	limited := httplimit.New(limits, "exports", httplimit.Header("X-Api-Key"))
+	limited := httplimit.New(limits, "exports", httplimit.SecretHeader("X-Api-Key"))
 	get(limited(hello), "/export")
 	get(limited(hello), "/export")
 	// Output:
@@ -119,7 +119,7 @@ func ExampleObserve() {
 	limits := newClient()
 	defer limits.Close()
 
-	limited := httplimit.New(limits, "token-bucket:1:1/m", httplimit.Header("X-Api-Key"),
+	limited := httplimit.New(limits, "token-bucket:1:1/m", httplimit.SecretHeader("X-Api-Key"),
 		httplimit.Observe(func(r *http.Request, d *httplimit.Decision, err error) {
 			switch {
 			case err != nil:

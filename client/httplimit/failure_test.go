@@ -80,7 +80,7 @@ func TestARefundThatFailsIsLogged(t *testing.T) {
 			case "LIMIT":
 				return limit
 			case "REFUND":
-				return "-CLUSTERDOWN no leader\r\n"
+				return "-NOPERM no\r\n"
 			}
 			return "-ERR unknown command\r\n"
 		})

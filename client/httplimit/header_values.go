@@ -11,22 +11,6 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 )
 
-// withoutTier strips the tier from a policy reference: "api@pro" becomes "api".
-func withoutTier(policyRef string) string {
-	name, _, _ := policy.CutTier([]byte(policyRef))
-	return string(name)
-}
-
-// parseInline parses an inline limit such as token-bucket:20:100/m. It returns nil for a policy name, and for an
-// invalid limit, whose error is reported when the limit is checked.
-func parseInline(text string) *policy.Policy {
-	p := new(policy.Policy)
-	if !policy.IsInline([]byte(text)) || policy.ParseInline([]byte(text), p) != nil {
-		return nil
-	}
-	return p
-}
-
 // buildDecision converts the client's results into the Decision from which the response headers are written.
 func (m *middleware) buildDecision(ctx context.Context, all *client.Result, charges []limitCharge) Decision {
 	d := Decision{Allowed: all.Allowed, Wait: all.RetryAfter, Limits: make([]answer.Limit, len(charges))}
@@ -39,7 +23,7 @@ func (m *middleware) buildDecision(ctx context.Context, all *client.Result, char
 		}
 		*l = p.toHeaderLimit()
 		if d.Allowed && m.fields&^RetryAfterMs != 0 && p.needsNextUnitLookup(l) {
-			if next, err := m.client.NextUnit(ctx, p.policy, p.id); err == nil { // an error is ignored, because l.Reset is a safe upper bound
+			if next, err := m.client.NextUnit(ctx, p.tiered, p.id); err == nil { // an error is ignored, because l.Reset is a safe upper bound
 				l.Next = min(max(next, time.Millisecond), l.Reset)
 				l.Lifetime = next == client.Never // Never means that the prepaid balance (GrantKept) is spent
 			}

@@ -1,9 +1,10 @@
 package httplimit
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -11,8 +12,10 @@ import (
 	"pgregory.net/rapid"
 )
 
-// of is the key under which a request counts if nothing is stored under its former key.
-func (k Key) of(r *http.Request) string { return k.unwrap().keysForRequest(r).key }
+// of is the key under which a request counts under the policy p.
+func (k Key) of(r *http.Request) string {
+	return hashIfTooLong("p", k.source().readOrPeerAddress(r).text)
+}
 
 // from is a request from an address, with header fields as names and values in turn.
 func from(peer string, fields ...string) *http.Request {
@@ -76,31 +79,46 @@ func TestKeys(t *testing.T) {
 		r    *http.Request
 		want string
 	}{
-		{"a header field", Header("X-Api-Key"), alice, "alice"},
-		{"a cookie", Cookie("sid"), alice, "s1"},
-		{"neither", Header("X-Api-Key"), nobody, "192.0.2.1"},
-		{"no cookie", Cookie("sid"), nobody, "192.0.2.1"},
-		{"another's address", Header("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "198.51.100.1"), "192.0.2.1"},
-		{"another's network", Header("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "2001:db8::/64"), "192.0.2.1"},
-		{"a scheme", Header("Authorization"), from("192.0.2.1:80", "Authorization", "bearer  t1"), "Bearer t1"},
+		{"a header field", PlainHeader("X-Api-Key"), alice, "alice"},
+		{"a cookie", PlainCookie("sid"), alice, "s1"},
+		{"neither", PlainHeader("X-Api-Key"), nobody, "192.0.2.1"},
+		{"no cookie", PlainCookie("sid"), nobody, "192.0.2.1"},
+		{"another's address", PlainHeader("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "198.51.100.1"), "192.0.2.1"},
+		{"another's network", PlainHeader("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "2001:db8::/64"), "192.0.2.1"},
+		{"a scheme", PlainHeader("Authorization"), from("192.0.2.1:80", "Authorization", "bearer  t1"), "Bearer t1"},
 		{"an address in a header", Header("CF-Connecting-IP"), from("192.0.2.1:80", "CF-Connecting-IP", "2001:db8::7"), "2001:db8::/64"},
-		{"a cookie after an invalid one", Cookie("sid"), from("192.0.2.1:80", "Cookie", `sid=\x; sid=s1; sid=s2`), "s1"},
-		{"a JSON cookie", Cookie("sid"), from("192.0.2.1:80", "Cookie", `sid={"id":7}`), `{"id":7}`},
+		{"a cookie after an invalid one", PlainCookie("sid"), from("192.0.2.1:80", "Cookie", `sid=\x; sid=s1; sid=s2`), "s1"},
+		{"a JSON cookie", PlainCookie("sid"), from("192.0.2.1:80", "Cookie", `sid={"id":7}`), `{"id":7}`},
 		{"6to4", Address(), from("[2002:c000:221:7::1]:80"), "192.0.2.33"},
 		{"NAT64", Network(32, 64), from("[64:ff9b::198.51.100.2]:80"), "198.51.100.2"},
+		{"NAT64 without a key", Header("X-User"), from("[64:ff9b::198.51.100.2]:80"), "198.51.100.2"},
+		{"an address with a port", Header("X-Real-Ip"), from("10.0.0.1:80", "X-Real-Ip", "192.0.2.1:99"), "192.0.2.1"},
+		{"the host", Header("host"), nobody, "example.com"},
+		{"a blank secret", SecretHeader("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", " "), "192.0.2.1"},
+		{"no secret cookie", SecretCookie("sid"), nobody, "192.0.2.1"},
+		{"a combined scheme", Combine(Address(), PlainHeader("Authorization")), from("192.0.2.1:80", "Authorization", "BEARER t"), "9=192.0.2.1 8=Bearer t"},
+		{"a secret cookie", SecretCookie("sid"), from("192.0.2.1:80", "Cookie", `sid="%61 b"`), fmt.Sprintf("cookie:sid(sha256)=%x", sha256.Sum256([]byte("a+b")))},
 		{"a prefix", Network(24, 56), nobody, "192.0.2.0/24"},
-		{"the next key", Header("X-User").Or(Cookie("sid")), alice, "s1"},
-		{"the first key", Header("X-Api-Key").Or(Cookie("sid")), alice, "alice"},
-		{"both", Combine(Header("X-Api-Key"), Cookie("sid")), alice, "5=alice 2=s1"},
+		{"the next key", Header("X-User").Or(PlainCookie("sid")), alice, "s1"},
+		{"the first key", PlainHeader("X-Api-Key").Or(PlainCookie("sid")), alice, "alice"},
+		{"both", Combine(PlainHeader("X-Api-Key"), PlainCookie("sid")), alice, "5=alice 2=s1"},
 	} {
 		if got := c.key.of(c.r); got != c.want {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
+		wrapped := Key(func(r *http.Request) string { return c.key(r) })
+		if got := wrapped.of(c.r); got != c.want {
+			t.Errorf("%s, wrapped: %q, want %q", c.what, got, c.want)
+		}
 	}
-	long := Header("X-Api-Key")
-	a, b := long.of(from("192.0.2.1:80", "X-Api-Key", strings.Repeat("x", 10_000))), long.of(from("192.0.2.1:80", "X-Api-Key", strings.Repeat("x", 10_001)))
-	if len(a) > maxKeyLen || a == b {
-		t.Errorf("long keys become %q and %q", a, b)
+}
+
+func TestOnlyAKeyThatTheServerWouldRejectIsHashed(t *testing.T) {
+	longest := strings.Repeat("x", 4096-len("p:"))
+	for value, want := range map[string]string{longest: longest, longest + "x": fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(longest+"x")))} {
+		if got := Header("X-User").of(from("192.0.2.1:80", "X-User", value)); got != want {
+			t.Errorf("%d bytes become %.80q", len(value), got)
+		}
 	}
 }
 
@@ -123,8 +141,13 @@ func TestCombineNeverMixesParts(t *testing.T) {
 }
 
 func TestAHeaderInItsUsualSpellingIsNotCopied(t *testing.T) {
-	key, r, f := Header("Authorization").unwrap().keyFormsFunc, from("10.0.0.1:80", "Authorization", "Bearer t"), new(legacyKeys)
-	if n := testing.AllocsPerRun(100, func() { f.chooseKey(r.Context(), "p", key.keysForRequest(r), netip.Addr{}) }); n > 1 { // that of emptyIfAddress
+	key, r := PlainHeader("Authorization").source(), from("10.0.0.1:80", "Authorization", "Bearer t")
+	if n := testing.AllocsPerRun(100, func() { key.readOrPeerAddress(r) }); n > 1 { // that of emptyIfAddress
 		t.Errorf("%v allocations", n)
 	}
+}
+
+func TestOrCallsTheSecondKeyOnlyIfItIsNeeded(t *testing.T) {
+	key := Header("X-User").Or(func(*http.Request) string { panic("the second key is called") })
+	wantStatus(t, send(New(alone(t), "ten", key)(respond(http.StatusOK)), "/", "X-User", "alice"), http.StatusOK)
 }

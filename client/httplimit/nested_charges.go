@@ -15,8 +15,7 @@ func (p *limitCharge) sharesCharge(other *limitCharge) bool {
 }
 
 // deductEarlierCharges reduces each charge by the units that earlier layers have charged, and marks the charges
-// that need no new check. The earlier layers are normally the enclosing ones. For a preflight that is charged after
-// it ran, they are the inner ones.
+// that need no new check.
 func (v *layerContext) deductEarlierCharges(charges []limitCharge) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -30,7 +29,7 @@ func (v *layerContext) deductEarlierCharges(charges []limitCharge) {
 			p.due = min(p.due, max(p.cost-e.cost, 0))
 			// Reuse a decision only for the same tier and address: another tier has a different limit, and another
 			// address may be blocked.
-			if p.covered == nil && e.policy == p.policy && e.address == p.address {
+			if p.covered == nil && e.tiered == p.tiered && e.address == p.address {
 				p.covered = e.shown
 			}
 		}

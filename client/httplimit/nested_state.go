@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 	"unsafe"
 )
 
@@ -33,9 +32,8 @@ type requestState struct {
 	header http.Header
 	uri    string
 
-	mu        sync.Mutex   // needed because a handler may run inner layers on other goroutines
-	latest    *limitCharge // head of the list of allowed charges, linked by limitCharge.earlier
-	waitUntil time.Time    // for a preflight: the deadline of awaitPermitToRunUnchecked, shared by all layers
+	mu     sync.Mutex   // needed because a handler may run inner layers on other goroutines
+	latest *limitCharge // head of the list of allowed charges, linked by limitCharge.earlier
 }
 
 type layerContextKey struct{}
@@ -95,12 +93,10 @@ func (v *layerContext) isWithin(outer *layerContext) bool {
 	return false
 }
 
-// serveWithRequestCopy calls serve with a copy of r that has v as its context, and the given Pattern. Afterwards it
-// copies any changes back to r, such as the route, path values, forms or a new context, as if the handler had been
-// given r itself.
-func (v *layerContext) serveWithRequestCopy(r *http.Request, pattern string, serve func(*http.Request)) {
+// serveWithRequestCopy calls serve with a copy of r that has v as its context. Afterwards it copies any changes back
+// to r, such as the route, path values, forms or a new context, as if the handler had been given r itself.
+func (v *layerContext) serveWithRequestCopy(r *http.Request, serve func(*http.Request)) {
 	v.passed = *r.WithContext(v)
-	v.passed.Pattern = pattern
 	before := v.passed
 	defer func() {
 		v.ended.Store(true)
@@ -110,9 +106,6 @@ func (v *layerContext) serveWithRequestCopy(r *http.Request, pattern string, ser
 		after := v.passed
 		if after.Context() == v {
 			after = *after.WithContext(r.Context())
-		}
-		if after.Pattern == pattern {
-			after.Pattern = r.Pattern
 		}
 		*r = after
 	}()

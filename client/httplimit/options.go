@@ -1,7 +1,9 @@
 package httplimit
 
 import (
+	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/stint-dev/stint/server/answer"
 )
@@ -24,6 +26,24 @@ func AndRunning(policy string, key Key) Option {
 	return func(m *middleware) { m.addLimit(policy, key, true) }
 }
 
+// Tier sets a function that chooses a tier of New's own policy for each request, such as the plan of the authenticated
+// user. If it returns "", or any text that is not a tier of the policy, the policy's own limit applies. Never let the
+// rate-limited caller choose the tier.
+//
+// New panics if its policy is an inline limit, or already has a tier.
+func Tier(tier func(*http.Request) string) Option {
+	return func(m *middleware) {
+		l := &m.limits[0]
+		if strings.Contains(l.base, ":") {
+			panic(fmt.Sprintf("httplimit: the inline limit %q has no tiers: use Tier with a named policy", l.policy))
+		}
+		if l.policy != l.base {
+			panic(fmt.Sprintf("httplimit: the policy %q already has a tier: with Tier, write %q", l.policy, l.base))
+		}
+		l.tier = tier
+	}
+}
+
 // Cost sets a function that returns how many units a request takes. The default is 1. A policy added with
 // AndRunning is always charged 1.
 func Cost(cost func(*http.Request) int64) Option { return func(m *middleware) { m.cost = cost } }
@@ -31,8 +51,13 @@ func Cost(cost func(*http.Request) int64) Option { return func(m *middleware) { 
 // Skip says which requests are not limited, such as health checks.
 func Skip(skip func(*http.Request) bool) Option { return func(m *middleware) { m.skip = skip } }
 
-// Refund gives a request's units back if the function returns true for the response's status. A refund is sent
-// once, and a failure is logged with log/slog. For costs that you bill, use client.Client.Reserve in the handler.
+// Refund gives a request's units back if the function returns true for the response's status. A panic before
+// the status counts as 500, and goes on. A request stays charged if it has no status, as after a WebSocket's upgrade
+// or a panic with http.ErrAbortHandler.
+//
+// In an outage, a refund is queued for up to 10 minutes, so call client.Client.Close before the process exits. A refund
+// that is given up is logged with log/slog. For costs that you bill, use client.Client.Reserve in the handler.
+//
 // If nested layers share a counter, the highest cost among the layers that do not refund stays charged.
 func Refund(refund func(status int) bool) Option { return func(m *middleware) { m.refund = refund } }
 

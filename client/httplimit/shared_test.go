@@ -19,7 +19,7 @@ func TestAddressesOfTheSharedCases(t *testing.T) {
 		t.Fatalf("%d addresses, error %v", len(shared.Addresses), err)
 	}
 	for _, c := range shared.Addresses {
-		if got := Address().unwrap().keysForRequest(&http.Request{RemoteAddr: net.JoinHostPort(c[0], "4711")}).key; got != c[1] {
+		if got := Address().source().readOrPeerAddress(&http.Request{RemoteAddr: net.JoinHostPort(c[0], "4711")}).text; got != c[1] {
 			t.Errorf("%q counts as %q, want %q", c[0], got, c[1])
 		}
 	}

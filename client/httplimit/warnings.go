@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -20,36 +22,35 @@ const (
 	proxyIsKey
 	chosenAddress
 	keyIsAddress
-	corsInside
 	preflightsCharged
-	allMarked
-	preflightNotRefunded
 )
-
-const corsAdvice = "answer preflights in a CORS layer before the limiter, as in cors(limited(handler))"
 
 var warningTexts = [...]string{
 	noAddress: "stint: a request has no client address, as on a Unix socket, so all such callers share one limit and cannot be blocked: " +
 		`have the proxy send X-Forwarded-For, and give the middleware the key httplimit.Address("127.0.0.1"), alone or in Or`,
 	proxyAddress: "stint: the client address looks like a proxy's, so all callers behind it share one limit and cannot be blocked: " +
-		`name all your proxies in a key of the middleware, as in httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))`,
+		`name all your proxies in a key of the middleware, as in httplimit.SecretHeader("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))`,
 	proxyIsKey: "stint: a request without a key is counted under its peer's address, which looks like a proxy's, so all such callers share one limit: " +
 		`add .Or(httplimit.Address("10.0.0.0/8")) to the key of this policy, with the addresses of your proxies`,
 	chosenAddress: "stint: a public peer has sent the client address in a header, so the address may be chosen by the caller; a block of that address applies only to limits that use the header as their key: " +
 		"use httplimit.Address with the addresses of your proxies. If this peer is your own proxy and nobody else can connect, you can ignore this",
 	keyIsAddress: "stint: a key is an address, so a caller who chooses the key can use up the limit of someone else's IP address: " +
 		`return "" from your key function for the client's address, or use httplimit.Header or httplimit.Address`,
-	corsInside: "stint: a CORS layer runs after the limiter, so 429 responses lack CORS headers and browsers hide them from the page. " +
-		"If the layer passes preflights on, a handler that replies to them without a body may not be charged: " + corsAdvice,
-	preflightsCharged: "stint: preflights are charged, because they reach an application handler, even though that handler only sends CORS headers: " + corsAdvice,
-	allMarked: "stint: preflights from many addresses have reached a handler, so for an hour all preflights are checked first, " +
-		"and are denied if the caller has used up its limit: " + corsAdvice,
-	preflightNotRefunded: "stint: a preflight that reached no handler stays charged, because its refund has failed: " +
-		"allow REFUND for this user in the ACL, or wrap the limiter in the CORS layer",
+	preflightsCharged: "stint: preflights are charged, because they reach the limiter before a CORS layer: " +
+		"wrap the limiter in your CORS layer, as in cors(limited(handler))",
 }
 
 // warnings logs each warning once.
 type warnings [len(warningTexts)]atomic.Bool
+
+// warningsFor returns the warnings that all middleware of one client shares.
+func warningsFor(c *client.Client) *warnings {
+	place := admit.Shared(c)
+	if place.Load() == nil {
+		place.CompareAndSwap(nil, new(warnings))
+	}
+	return place.Load().(*warnings)
+}
 
 func (w *warnings) warnOnce(r *http.Request, kind warning, attrs ...any) {
 	warned := w[kind].Load() || w[kind].Swap(true)
@@ -88,6 +89,13 @@ func (w *warnings) warnIfKeyIsAddress(r *http.Request, key, policyName string) {
 	}
 	if _, ok := policy.ParseNetwork([]byte(key)); ok {
 		w.warnOnce(r, keyIsAddress, "policy", policyName)
+	}
+}
+
+// warnIfPreflight warns if r has the shape of a browser's CORS preflight, which a CORS layer should have answered.
+func (w *warnings) warnIfPreflight(r *http.Request) {
+	if r.Method == http.MethodOptions && r.Header.Get("Origin") != "" && r.Header.Get("Access-Control-Request-Method") != "" {
+		w.warnOnce(r, preflightsCharged)
 	}
 }
 

@@ -21,5 +21,5 @@ func limitRequests(next http.Handler, addr string) http.Handler {
 	if err != nil {
 		log.Fatal(err)
 	}
-	return httplimit.New(limits, "api", httplimit.Header("X-Api-Key"))(next)
+	return httplimit.New(limits, "api", httplimit.PlainHeader("X-Api-Key"))(next)
 }

@@ -111,7 +111,7 @@ func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
 	key := address
 	switch {
 	case l.Header != "":
-		key = httplimit.Header(l.Header)
+		key = httplimit.PlainHeader(l.Header)
 	case l.OwnKey != "":
 		key = func(r *http.Request) string { return r.Header.Values(l.OwnKey)[0] }
 	}

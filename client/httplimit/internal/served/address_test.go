@@ -21,11 +21,11 @@ func from(peer string, fields ...string) *http.Request {
 }
 
 func TestACallerCannotChooseTheKeyOfARequestWithoutOne(t *testing.T) {
-	u := upgrade(t, "")
+	u := newSite(t, "")
 	u.do("OVERRIDE|SET|p|192.168.0.0/16|OPEN")
 	u.do("OVERRIDE|SET|p|198.51.100.9|BLOCK")
 	c := newClient(t, client.Options{Direct: u.server})
-	u.handler = New(c, "p", Header("X-Api-Key"), And("token-bucket:9:1/h", Header("X-Real-Ip")))(respond(http.StatusOK))
+	u.handler = New(c, "p", PlainHeader("X-Api-Key"), And("token-bucket:9:1/h", Header("X-Real-Ip")))(respond(http.StatusOK))
 	for _, peer := range []string{"198.51.100.1:80", "10.0.0.1:80"} {
 		naming := func(address string) *http.Request { return from(peer, "X-Real-Ip", address) }
 		u.want(peer, "ynn", naming("192.0.2.1"), naming("192.0.2.2"), naming("192.168.0.1"))
@@ -35,8 +35,8 @@ func TestACallerCannotChooseTheKeyOfARequestWithoutOne(t *testing.T) {
 }
 
 func TestAWarningIfRequestsWithoutAKeyCountForAProxy(t *testing.T) {
-	u := upgrade(t, "")
-	key, address := Header("X-Api-Key"), Address("10.0.0.0/8")
+	u := newSite(t, "")
+	key, address := PlainHeader("X-Api-Key"), Address("10.0.0.0/8")
 	for i, c := range []struct {
 		key      Key
 		passes   string
@@ -55,7 +55,7 @@ func TestAWarningIfRequestsWithoutAKeyCountForAProxy(t *testing.T) {
 
 func TestWarningsOfAnAddressInAHeader(t *testing.T) {
 	for peer, want := range map[string]int{"192.0.2.1:80": 1, "10.0.0.1:80": 0, "100.64.0.1:80": 0, "@": 0} {
-		u := upgrade(t, "")
+		u := newSite(t, "")
 		c := alone(t)
 		for range 2 {
 			u.handler = New(c, "ten", Header("X-Real-Ip"))(respond(http.StatusOK))

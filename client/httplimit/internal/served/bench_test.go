@@ -26,7 +26,7 @@ func BenchmarkRequest(b *testing.B) {
 	}
 	defer func() { _ = s.Shutdown(context.Background()) }()
 	for way, o := range map[string]client.Options{"direct": {Direct: s}, "connection": {Dial: s.Dial}, "loan": {Dial: s.Dial, Borrow: true}} {
-		for name, key := range map[string]Key{"address": Address(), "header": Header("X-Api-Key")} {
+		for name, key := range map[string]Key{"address": Address(), "header": PlainHeader("X-Api-Key")} {
 			b.Run(way+"/"+name, func(b *testing.B) {
 				if o.Direct == nil {
 					o.Timeout = time.Minute

@@ -17,11 +17,11 @@ func keyed(address, key string) *http.Request { return from(address+":80", "X-Ap
 
 // everyWay runs a test for each way in which a client reaches a server, with the policies p and q. The user of a
 // connection has only the command of the check.
-func everyWay(t *testing.T, borrow bool, test func(*testing.T, *upgraded, *client.Client)) {
+func everyWay(t *testing.T, borrow bool, test func(*testing.T, *site, *client.Client)) {
 	for _, way := range []string{"connection", "retry", "direct", "connection, two limits", "direct, two limits"} {
 		t.Run(way, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				u := upgrade(t, "user one on >s ~p:* +limit +borrow\nuser two on >s ~p:* ~q:* +limitall +borrow")
+				u := newSite(t, "user one on >s ~p:* +limit +borrow\nuser two on >s ~p:* ~q:* +limitall +borrow")
 				u.do("POLICY|SET|p|10000|10000/s")
 				u.do("POLICY|SET|q|10000|10000/s")
 				o := client.Options{Dial: u.server.Dial, Username: "one", Password: "s"}
@@ -37,14 +37,14 @@ func everyWay(t *testing.T, borrow bool, test func(*testing.T, *upgraded, *clien
 				}
 				o.Mode, o.Borrow = client.Open, borrow
 				c := newClient(t, o)
-				u.handler = New(c, "p", Header("X-Api-Key"), options...)(respond(http.StatusOK))
+				u.handler = New(c, "p", PlainHeader("X-Api-Key"), options...)(respond(http.StatusOK))
 				test(t, u, c)
 			})
 		})
 	}
 }
 
-func (u *upgraded) want(when, want string, requests ...*http.Request) {
+func (u *site) want(when, want string, requests ...*http.Request) {
 	u.t.Helper()
 	if got := u.passes(requests...); got != want {
 		u.t.Errorf("%s: passed %s, want %s", when, got, want)
@@ -52,7 +52,7 @@ func (u *upgraded) want(when, want string, requests ...*http.Request) {
 }
 
 func TestABlockIsRememberedForWhomItWasSet(t *testing.T) {
-	everyWay(t, false, func(_ *testing.T, u *upgraded, _ *client.Client) {
+	everyWay(t, false, func(_ *testing.T, u *site, _ *client.Client) {
 		const good, bad, pardoned, brief = "192.0.2.1", "198.51.100.7", "203.0.113.1", "203.0.113.2"
 		u.do("OVERRIDE|SET|p|198.51.100.0/24|BLOCK")
 		u.do("OVERRIDE|SET|p|" + pardoned + "|BLOCK")
@@ -73,7 +73,7 @@ func TestABlockIsRememberedForWhomItWasSet(t *testing.T) {
 }
 
 func TestLoansServeNoBlockedAddress(t *testing.T) {
-	everyWay(t, true, func(t *testing.T, u *upgraded, c *client.Client) {
+	everyWay(t, true, func(t *testing.T, u *site, c *client.Client) {
 		// load sends 200 requests in 1 s, and returns how many have passed and how many of those by a loan.
 		load := func(address func(int) string) (passed, lent int) {
 			before := c.Stats().Loans.Allowed
@@ -109,7 +109,7 @@ func TestLoansServeNoBlockedAddress(t *testing.T) {
 
 func TestARefundGoesBackToTheLoanOfAllAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u := upgrade(t, "user app on >s ~p:* +limit +borrow")
+		u := newSite(t, "user app on >s ~p:* +limit +borrow")
 		u.do("POLICY|SET|p|10000|10000/s")
 		c := newClient(t, client.Options{Dial: u.server.Dial, Username: "app", Password: "s", Borrow: true})
 		refunding := false

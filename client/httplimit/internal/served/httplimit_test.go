@@ -128,7 +128,7 @@ func wantStatus(t *testing.T, w *httptest.ResponseRecorder, want int) {
 
 func TestRefusal(t *testing.T) {
 	everywhere(t, func(t *testing.T, c *client.Client) {
-		h := New(c, "one", Header("X-Api-Key"))(respond(http.StatusNoContent))
+		h := New(c, "one", PlainHeader("X-Api-Key"))(respond(http.StatusNoContent))
 		w := send(h, "/", "X-Api-Key", "alice")
 		wantStatus(t, w, http.StatusNoContent)
 		if got := field(w, "RateLimit"); got != `"one";r=0;t=3600` {
@@ -157,7 +157,7 @@ func TestRefusal(t *testing.T) {
 func TestSeveralPolicies(t *testing.T) {
 	everywhere(t, func(t *testing.T, c *client.Client) {
 		whole := func(*http.Request) string { return "everybody" }
-		h := New(c, "ten", whole, And("one", Header("X-Api-Key")), And("trial", whole))(respond(http.StatusNoContent))
+		h := New(c, "ten", whole, And("one", PlainHeader("X-Api-Key")), And("trial", whole))(respond(http.StatusNoContent))
 		wantStatus(t, send(h, "/", "X-Api-Key", "alice"), http.StatusNoContent)
 		for range 3 {
 			w := send(h, "/", "X-Api-Key", "alice")
@@ -277,7 +277,7 @@ func TestRunning(t *testing.T) {
 	everywhere(t, func(t *testing.T, c *client.Client) {
 		for name, limited := range map[string]func(http.Handler) http.Handler{
 			"by itself": New(c, "running", Address()),
-			"beside":    New(c, "ten", Address(), AndRunning("running", Cookie("sid"))),
+			"beside":    New(c, "ten", Address(), AndRunning("running", PlainCookie("sid"))),
 		} {
 			inner := http.StatusOK
 			var h http.Handler

@@ -195,9 +195,9 @@ func TestFieldsOfLayers(t *testing.T) {
 }
 
 func TestAnInnerLayerThatKnowsTheProxiesAppliesBlocks(t *testing.T) {
-	u := upgrade(t, "")
+	u := newSite(t, "")
 	u.do("OVERRIDE|SET|p|198.51.100.7|BLOCK")
-	c, key := newClient(t, client.Options{Direct: u.server}), Header("X-Api-Key")
+	c, key := newClient(t, client.Options{Direct: u.server}), PlainHeader("X-Api-Key")
 	u.handler = New(c, "p", key)(New(c, "p", key.Or(Address("10.0.0.0/8")))(respond(http.StatusOK)))
 	u.want("behind a proxy", "ny",
 		from("10.0.0.1:80", "X-Api-Key", "a", "X-Forwarded-For", "198.51.100.7"), from("10.0.0.1:80", "X-Api-Key", "b", "X-Forwarded-For", "198.51.100.8"))

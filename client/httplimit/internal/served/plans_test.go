@@ -12,7 +12,7 @@ import (
 
 func TestTiers(t *testing.T) {
 	everywhere(t, func(t *testing.T, c *client.Client) {
-		key := Header("X-Api-Key")
+		key := PlainHeader("X-Api-Key")
 		for i, step := range []struct {
 			word          string
 			status        int
@@ -43,7 +43,7 @@ func TestTiers(t *testing.T) {
 
 func TestPrepaidBalance(t *testing.T) {
 	c := newClient(t, client.Options{Addrs: []string{serve(t)}, Timeout: 30 * time.Second})
-	h := New(c, "prepaid", Header("X-Api-Key"))(respond(http.StatusOK))
+	h := New(c, "prepaid", PlainHeader("X-Api-Key"))(respond(http.StatusOK))
 	wantSpent := func() {
 		t.Helper()
 		w := send(h, "/", "X-Api-Key", "alice")
@@ -67,13 +67,50 @@ func TestPrepaidBalance(t *testing.T) {
 
 func TestEmptyBalance(t *testing.T) {
 	everywhere(t, func(t *testing.T, c *client.Client) {
-		w := send(New(c, "credits", Header("X-Api-Key"))(respond(http.StatusOK)), "/", "X-Api-Key", "alice")
+		w := send(New(c, "credits", PlainHeader("X-Api-Key"))(respond(http.StatusOK)), "/", "X-Api-Key", "alice")
 		wantStatus(t, w, http.StatusTooManyRequests)
 		if field(w, "Retry-After") != "" || field(w, "RateLimit") != `"credits";r=0` || field(w, "RateLimit-Policy") != `"credits";q=0` {
 			t.Errorf("the header is %v", w.Header())
 		}
 		if strings.Contains(w.Body.String(), "costs more") {
 			t.Errorf("the body is %s", w.Body)
+		}
+	})
+}
+
+func byPlanHeader(r *http.Request) string { return r.Header.Get("X-Plan") }
+
+func TestTierChoosesTheLimitOfOneCounter(t *testing.T) {
+	everywhere(t, func(t *testing.T, c *client.Client) {
+		h := New(c, "plans", sameKey, Tier(byPlanHeader))(respond(http.StatusOK))
+		wantStatus(t, send(h, "/"), http.StatusOK)
+		for _, plan := range []string{"", "gold", "@pro", "pro ", "pro@pro", "pro:other", ":1:1/s", "pro\r\n", "zoë", strings.Repeat("x", 2<<20)} {
+			w := send(h, "/", "X-Plan", plan)
+			if w.Code != http.StatusTooManyRequests || !strings.HasPrefix(field(w, "RateLimit-Policy"), `"plans";q=1`) {
+				t.Errorf("the plan %.20q gets status %d, %v", plan, w.Code, w.Header())
+			}
+		}
+		for _, want := range []int{http.StatusOK, http.StatusOK, http.StatusTooManyRequests} {
+			wantStatus(t, send(h, "/", "X-Plan", "pro"), want)
+		}
+	})
+}
+
+func TestTierLeavesOtherPoliciesAlone(t *testing.T) {
+	everywhere(t, func(t *testing.T, c *client.Client) {
+		h := New(c, "ten", sameKey, And("plans", sameKey), Tier(byPlanHeader))(respond(http.StatusOK))
+		wantStatus(t, send(h, "/", "X-Plan", "pro"), http.StatusOK)
+		wantStatus(t, send(h, "/", "X-Plan", "pro"), http.StatusTooManyRequests)
+	})
+}
+
+func TestAnInnerLayerChecksTheTierThatItChooses(t *testing.T) {
+	everywhere(t, func(t *testing.T, c *client.Client) {
+		free := Tier(func(*http.Request) string { return "" })
+		h := New(c, "plans", sameKey, Tier(byPlanHeader))(New(c, "plans", sameKey, free, costing(1))(respond(http.StatusOK)))
+		wantStatus(t, send(h, "/", "X-Plan", "pro"), http.StatusOK)
+		if got := field(send(h, "/", "X-Plan", "pro"), "RateLimit-Policy"); !strings.HasPrefix(got, `"plans";q=1`) {
+			t.Errorf("RateLimit-Policy is %s", got)
 		}
 	})
 }

@@ -93,12 +93,12 @@ func checkReservations(ctx context.Context, c *client.Client) {
 }
 
 func checkMiddleware(ctx context.Context, c *client.Client) {
-	limit := httplimit.New(c, "web@pro", httplimit.Header("X-Api-Key"))
+	limit := httplimit.New(c, "web@pro", httplimit.Header("X-User"))
 	handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	get := func(key string) int {
 		request := httptest.NewRequest(http.MethodGet, "/", nil)
 		request.RemoteAddr = "192.0.2.1:1"
-		request.Header.Set("X-Api-Key", key)
+		request.Header.Set("X-User", key)
 		response := httptest.NewRecorder()
 		handler.ServeHTTP(response, request)
 		return response.Code

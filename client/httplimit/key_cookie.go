@@ -1,0 +1,57 @@
+package httplimit
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/caller"
+)
+
+// Cookie panics, because any cookie may hold a credential.
+//
+// Deprecated: Use [SecretCookie], or [PlainCookie] to keep the keys that Cookie used to give.
+func Cookie(name string) Key {
+	panic(fmt.Sprintf("httplimit: the cookie %s may hold a credential, which the server would store and show: "+
+		"use httplimit.SecretCookie(%[1]q) to count by its hash, or httplimit.PlainCookie(%[1]q) to keep the plain keys", name))
+}
+
+// SecretCookie returns a Key that uses the hash of a cookie's value, such as cookie:sid(sha256)= followed by 64 digits.
+// A gateway's rule with secret:cookie:sid has the same key. If the cookie is repeated, the value is the one that
+// http.Request.Cookie returns. As with [Header], a caller can make up values.
+func SecretCookie(name string) Key {
+	return newKey(keyInputs{}, func(r *http.Request) requestKey {
+		value := readCookie(r, name)
+		if strings.TrimSpace(value) == "" {
+			return requestKey{}
+		}
+		var buf [256]byte
+		return requestKey{text: hashedKey("cookie:", name, caller.AppendCookie(buf[:0], value))}
+	})
+}
+
+// PlainCookie is like [SecretCookie], but uses the value as it is. The server then stores the value, and shows it to
+// operators. A value that looks like an address counts as missing.
+func PlainCookie(name string) Key {
+	return func(r *http.Request) string { return emptyIfAddress(strings.TrimSpace(readCookie(r, name))) }
+}
+
+// readCookie returns the value of a cookie without its quotes, or "".
+func readCookie(r *http.Request, name string) string {
+	value, count := "", 0
+	for got, sent := range caller.Cookies(r.Header["Cookie"]) {
+		if got != name {
+			continue
+		}
+		if count == 0 {
+			value, _ = caller.Unquote(sent)
+		}
+		count++
+	}
+	if count > 1 { // net/http skips an invalid value, so the handler may read a later one
+		if c, err := r.Cookie(name); err == nil {
+			return c.Value
+		}
+	}
+	return value
+}
