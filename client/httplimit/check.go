@@ -68,26 +68,33 @@ func (p *requestCheck) checkAndRun(w http.ResponseWriter, next http.Handler) {
 	}
 	p.holdLeases(p.charges, func() {
 		if !sleepContext(ctx, p.delay) { // the request was cancelled; running it now would let callers skip the queue by hanging up
-			exposeHeadersToCORS(w.Header(), p.r)
-			http.Error(w, "The request ended while it waited for its turn.", http.StatusServiceUnavailable)
+			p.writeUnavailable(w)
 			return
 		}
 		p.runHandler(w, next)
 	})
 }
 
+// writeUnavailable responds as to a request without a decision.
+func (p *requestCheck) writeUnavailable(w http.ResponseWriter) {
+	d := &Decision{Wait: time.Second}
+	p.fields.Set(w.Header(), d, time.Now())
+	exposeHeadersToCORS(w.Header(), p.r)
+	writeDenial(w, p.r, d)
+}
+
 // check charges the part of the request's cost that earlier layers have not charged, and returns the decision.
 func (p *requestCheck) check(ctx context.Context) *Decision {
 	p.charges = p.buildCharges()
 	p.layer.deductEarlierCharges(p.charges)
-	all, err := p.sendCharges(ctx)
-	p.delay = all.Delay
-	d := p.buildDecision(ctx, &all, p.charges)
-	if err != nil {
-		d = Decision{Wait: time.Second, Allowed: all.Allowed}
+	all, decided, err := p.sendCharges(ctx)
+	d := Decision{Allowed: all.Allowed, Wait: time.Second}
+	if decided {
+		p.delay = all.Delay
+		d = p.buildDecision(ctx, &all, p.charges)
 	}
 	p.observe(p.r, &d, err)
-	if d.Allowed && err == nil {
+	if d.Allowed && decided {
 		p.layer.recordCharges(p.charges)
 	}
 	return &d
@@ -134,26 +141,32 @@ var admitRequest = admit.Func.(func(*client.Client, context.Context, []admit.Lim
 // holdLease is the unexported method Client.holdRequestLease, obtained in the same way.
 var holdLease = admit.Hold.(func(*client.Client, context.Context, string, string, *client.Result) func())
 
-// sendCharges checks the charges that no earlier layer covers, and stores the result of each. It returns the
-// combined result, whose Allowed says whether the request may run even if err is not nil.
-func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, err error) {
+// sendCharges checks the charges that no earlier layer covers. It returns the combined result, whose Allowed says
+// whether the request may run even if err is not nil. If decided is true, it has stored the result of each charge.
+func (p *requestCheck) sendCharges(ctx context.Context) (all client.Result, decided bool, err error) {
 	limits := make([]admit.Limit, 0, len(p.charges))
 	for i := range p.charges {
 		if t := &p.charges[i]; t.covered == nil {
-			limits = append(limits, admit.Limit{Policy: t.tiered, Key: t.id, Address: t.address, Cost: t.due, Running: t.running, Held: t.running && t.due == 0})
+			limits = append(limits, admit.Limit{
+				Policy: t.tiered, Key: t.id, Address: t.address, Cost: t.due,
+				Running: t.running, Held: t.running && t.due == 0, Fail: p.fail,
+			})
 		}
 	}
 	if len(limits) == 0 {
-		return client.Result{Allowed: true}, nil
+		return client.Result{Allowed: true}, true, nil
 	}
 	var each []client.Result
 	all, each, p.release, err = admitRequest(p.client, ctx, limits)
+	if each == nil {
+		return all, false, err
+	}
 	for i := range p.charges {
-		if t := &p.charges[i]; t.covered == nil && len(each) > 0 {
+		if t := &p.charges[i]; t.covered == nil {
 			t.result, each = each[0], each[1:]
 		}
 	}
-	return all, err
+	return all, true, err
 }
 
 func (p *requestCheck) releaseUnrenewedLeases() {

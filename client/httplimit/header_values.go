@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/client/internal/admit"
 	algorithm "github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
@@ -35,6 +36,9 @@ func (m *middleware) buildDecision(ctx context.Context, all *client.Result, char
 func (p *limitCharge) toHeaderLimit() answer.Limit {
 	r := &p.result
 	name, _, _ := strings.Cut(p.base, ":") // an inline limit is named after its algorithm
+	if r.Reason == admit.ReasonUnknownPolicy {
+		return answer.Limit{Name: name, Allowed: true, Reason: "open"}
+	}
 	l := answer.Limit{
 		Name: name, Quota: r.Limit, Allowed: r.Allowed, Remaining: r.Remaining,
 		Wait: r.RetryAfter, Reset: r.ResetAfter, Reason: r.Reason, Shadow: r.Reason == "shadow",

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 )
@@ -26,6 +27,7 @@ type middleware struct {
 	cost     func(*http.Request) int64
 	skip     func(*http.Request) bool
 	refund   func(status int) bool
+	fail     admit.Fail
 	fields   answer.Fields
 	deny     func(http.ResponseWriter, *http.Request, *Decision)
 	observe  func(*http.Request, *Decision, error)
@@ -53,6 +55,11 @@ func New(limits *client.Client, policy string, key Key, options ...Option) func(
 	m.addLimit(policy, key, false)
 	for _, o := range options {
 		o(m)
+	}
+	if m.fail == admit.FailUnset {
+		for i := range m.limits {
+			admit.Watch(limits, m.limits[i].base)
+		}
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.serve(w, r, next) })

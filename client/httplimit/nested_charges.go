@@ -3,6 +3,7 @@ package httplimit
 import (
 	"slices"
 
+	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/server/answer"
 )
 
@@ -46,7 +47,8 @@ func (v *layerContext) recordCharges(charges []limitCharge) {
 	defer v.mu.Unlock()
 	for i := range charges {
 		p := &charges[i]
-		if p.covered != nil || (p.result.Allowed && p.result.Reason != "open" && p.result.Reason != "error") {
+		undecided := p.result.Reason == "open" || p.result.Reason == "error" || p.result.Reason == admit.ReasonUnknownPolicy
+		if p.covered != nil || (p.result.Allowed && !undecided) {
 			p.paid, p.earlier, v.latest = p.due, v.latest, p
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/server/answer"
 )
 
@@ -42,6 +44,20 @@ func Tier(tier func(*http.Request) string) Option {
 		}
 		l.tier = tier
 	}
+}
+
+// Fail says what happens to a request that stint cannot decide, because it is unreachable, overloaded or out of memory,
+// or does not know the policy. With client.Open the request passes, and with client.Closed it gets status 503. Fail
+// panics for any other mode.
+//
+// Without Fail, the client's Mode applies, or else the failure mode of each policy. Use Fail(client.Closed) for
+// security limits and billed quotas: it also covers a misspelt policy, and a start during an outage.
+func Fail(mode client.Mode) Option {
+	fail, ok := map[client.Mode]admit.Fail{client.Open: admit.FailOpen, client.Closed: admit.FailClosed}[mode]
+	if !ok {
+		panic(fmt.Sprintf("httplimit: Fail got the mode %v: want client.Open or client.Closed", mode))
+	}
+	return func(m *middleware) { m.fail = fail }
 }
 
 // Cost sets a function that returns how many units a request takes. The default is 1. A policy added with
@@ -82,8 +98,9 @@ func Refuse(refuse func(w http.ResponseWriter, r *http.Request, d *Decision)) Op
 }
 
 // Observe calls a function with each decision, for logs and metrics. err is set if the check failed and no failure
-// mode decided it, and is context.Canceled if the caller has disconnected. Without this option errors are logged by
-// log/slog, once a second at most.
+// mode of a policy or of the client decided it, and is context.Canceled if the caller has disconnected. If err is a
+// client.ErrUnknownPolicy, d may still have the decisions of the other policies. Without this option errors are logged
+// by log/slog, once a second at most.
 func Observe(observe func(r *http.Request, d *Decision, err error)) Option {
 	return func(m *middleware) { m.observe = observe }
 }

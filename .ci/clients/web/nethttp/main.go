@@ -23,16 +23,20 @@ import (
 )
 
 type layer struct {
-	Policy, Header, Skip, Also, Fail string
-	OwnKey                           string `json:"own_key"`
-	Cost                             int64
-	Refund                           []int // statuses
+	Policy, Header, Secret, Skip, Also, Fail string
+	Wrapped                                  bool
+	OwnKey                                   string `json:"own_key"`
+	PolicyFrom                               string `json:"policy_from"`
+	SkipMethod                               string `json:"skip_method"`
+	Cost                                     int64
+	Refund                                   []int // statuses
 }
 
 type app struct {
 	Stint, CORS, Proxy string
 	Backend, Base      int64
 	Timeout            float64 // seconds
+	RequestIDs         bool    `json:"request_ids"`
 	Layers             []layer
 	Reserve            [][]any // policy, key and perhaps cost
 
@@ -74,10 +78,10 @@ func must(err error) {
 }
 
 func (a *app) build() {
-	options := client.Options{Addrs: []string{a.Stint}, Mode: client.Open, Timeout: time.Duration(a.Timeout * float64(time.Second))}
-	options.FlushTimeout = options.Timeout / 10
-	if slices.ContainsFunc(a.Layers, func(l layer) bool { return l.Fail == "closed" }) {
-		options.Mode = client.Closed
+	timeout := time.Duration(a.Timeout * float64(time.Second))
+	options := client.Options{Addrs: []string{a.Stint}, Timeout: timeout, Retry: timeout, FlushTimeout: timeout / 10}
+	if !a.RequestIDs {
+		options.Retry = -1
 	}
 	var err error
 	a.limits, err = client.New(options)
@@ -98,26 +102,54 @@ func (a *app) build() {
 	if a.CORS == "outside" {
 		a.handler = allowOrigins(a.handler)
 	}
-	if a.CORS == "fields" {
-		a.handler = addCORSFields(a.handler)
-	}
 }
 
-func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
-	address := httplimit.Address()
+func (a *app) addressKey() httplimit.Key {
 	if a.Proxy != "" {
-		address = httplimit.Address("127.0.0.1")
+		return httplimit.Address("127.0.0.1")
 	}
-	key := address
+	return httplimit.Address()
+}
+
+func (a *app) newKey(l layer) httplimit.Key {
+	var key httplimit.Key
 	switch {
 	case l.Header != "":
 		key = httplimit.PlainHeader(l.Header)
+	case l.Secret != "":
+		key = httplimit.SecretHeader(l.Secret)
 	case l.OwnKey != "":
 		key = func(r *http.Request) string { return r.Header.Values(l.OwnKey)[0] }
+	default:
+		return a.addressKey()
 	}
-	if a.Proxy != "" && l.Header+l.OwnKey != "" {
-		key = key.Or(address)
+	if helper := key; l.Wrapped {
+		key = func(r *http.Request) string { return helper(r) }
 	}
+	if a.Proxy != "" {
+		key = key.Or(a.addressKey())
+	}
+	return key
+}
+
+func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
+	key, options := a.newKey(l), a.newOptions(l)
+	if l.PolicyFrom == "" {
+		return httplimit.New(a.limits, l.Policy, key, options...)
+	}
+	options = append(options, httplimit.Tier(func(r *http.Request) string {
+		_, tier, _ := strings.Cut(r.Header.Get(l.PolicyFrom), "@")
+		return tier
+	}))
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			name, _, _ := strings.Cut(r.Header.Get(l.PolicyFrom), "@")
+			httplimit.New(a.limits, name, key, options...)(next).ServeHTTP(w, r)
+		})
+	}
+}
+
+func (a *app) newOptions(l layer) []httplimit.Option {
 	var options []httplimit.Option
 	if l.Cost != 0 {
 		options = append(options, httplimit.Cost(func(*http.Request) int64 { return l.Cost }))
@@ -125,23 +157,21 @@ func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
 	if l.Skip != "" {
 		options = append(options, httplimit.Skip(func(r *http.Request) bool { return r.URL.Path == l.Skip }))
 	}
+	if l.SkipMethod != "" {
+		options = append(options, httplimit.Skip(func(r *http.Request) bool { return r.Method == l.SkipMethod }))
+	}
+	if l.Fail != "" {
+		options = append(options, httplimit.Fail(map[string]client.Mode{"open": client.Open, "closed": client.Closed}[l.Fail]))
+	}
 	if l.Refund != nil {
 		options = append(options, httplimit.Refund(func(status int) bool { return slices.Contains(l.Refund, status) }))
 	}
 	if l.Also == "slots" {
-		options = append(options, httplimit.AndRunning(l.Also, address))
+		options = append(options, httplimit.AndRunning(l.Also, a.addressKey()))
 	} else if l.Also != "" {
-		options = append(options, httplimit.And(l.Also, address))
+		options = append(options, httplimit.And(l.Also, a.addressKey()))
 	}
-	return httplimit.New(a.limits, l.Policy, key, options...)
-}
-
-func addCORSFields(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Access-Control-Allow-Origin", "*")
-		w.Header().Set("Access-Control-Allow-Methods", "GET")
-		next.ServeHTTP(w, r)
-	})
+	return options
 }
 
 func allowOrigins(next http.Handler) http.Handler {
@@ -166,7 +196,7 @@ func (a *app) readBackend(ctx context.Context, use func(line string)) {
 	defer context.AfterFunc(ctx, func() { connection.Close() })()
 	for lines := bufio.NewScanner(connection); lines.Scan(); {
 		if lines.Text() == "die" {
-			panic(http.ErrAbortHandler)
+			panic("the handler has failed")
 		}
 		use(lines.Text())
 	}
