@@ -1,5 +1,9 @@
-"""Lets a page in Chromium call the app of each framework from another origin, beyond its limit."""
+"""Lets a page in Chromium call the app of each framework from another origin, beyond its limit.
 
+The CORS layer comes first, so the browser's preflights must cost nothing, and the page must be able to read a denial.
+"""
+
+import hashlib
 import http.server
 import json
 import os
@@ -72,14 +76,15 @@ def run_page(python: Path, stint: Path, scene: Scene) -> None:
     server.call("POLICY", "SET", "api", "calendar-window", "4", "month")
     apps = [App(name, python, scene) for name in FRAMEWORKS]
     for app in apps:
-        app.begin(server.port, backend, {"cors": "outside", "layers": [{"policy": "api", "header": "X-Api-Key"}]})
+        app.begin(server.port, backend, {"cors": "outside", "layers": [{"policy": "api", "secret": "X-Api-Key"}]})
     seen = visit(scene, PAGE.replace("PORTS", json.dumps({app.name: app.port for app in apps})))
     for app in apps:
         log = app.log.read()
         if seen[app.name] != WANT or log:
             raise Failure(f"from {app.name}, the page has the statuses and Retry-After {seen[app.name]}, want {WANT} and an empty log\n{log}")
-    if server.charges() != {f"api:{name}": 4 for name in FRAMEWORKS}:
-        raise Failure(f"the server has charged {server.charges()}, want 4 for each framework's key")
+    hashes = [hashlib.sha256(name.encode()).hexdigest() for name in FRAMEWORKS]
+    if server.charges() != {f"api:header:X-Api-Key(sha256)={digits}": 4 for digits in hashes}:
+        raise Failure(f"the server has charged {server.charges()}, want 4 for the hash of each framework's key, and nothing for preflights")
 
 
 def check(workspace: Workspace, scene: Scene) -> None:
