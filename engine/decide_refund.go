@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -12,11 +13,54 @@ import (
 // Refund returns ErrWrongType for a Redis value, and for leases, which must be released instead. On an Overlay it
 // can also return ErrTooLarge. A refund needs no memory.
 func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, error) {
+	restoreSavedCount(tx, key)
+	return tx.refundUnits(key, units, of)
+}
+
+// RefundOnce is like Refund, but remembers id for ttl ns from its first arrival, at most MaxReceiptTTL. A repeat in
+// that time refunds nothing, and returns the limiter's state. The ID is stored and evicted like a settled receipt.
+// After an error nothing has changed.
+func (tx *Tx) RefundOnce(key []byte, units int64, of limit.Taken, id []byte, ttl int64) (limit.Result, error) {
+	restoreSavedCount(tx, key)
+	one := tx.scratch().one[:]
+	one[0] = Request{Key: key, Cost: units, TTL: ttl, receipt: receipt.RefundOf(key, id)}
+	r, err := tx.refundUnlessRepeated(one, of)
+	one[0] = Request{}
+	if err == nil {
+		tx.evictReceipts(requestBytes)
+	}
+	return r, err
+}
+
+func (tx *Tx) refundUnlessRepeated(one []Request, of limit.Taken) (limit.Result, error) {
+	tx.lockRequests(one)
+	defer tx.unlockTogether()
+	refund := &one[0]
+	if _, repeated := tx.findReceipt(&refund.receipt); repeated {
+		return tx.refundUnits(refund.Key, 0, limit.Taken{})
+	}
+	if err := tx.checkCanStoreReceipt(); err != nil {
+		return limit.Result{}, err
+	}
+	r, err := tx.refundUnits(refund.Key, refund.Cost, of)
+	if err != nil {
+		return r, err
+	}
+	memo := receipt.Cancel(tx.now, tx.now+min(refund.TTL, MaxReceiptTTL), tx.isBilledCounter(refund.Key))
+	tx.putReceipt(&refund.receipt, &memo)
+	return r, nil
+}
+
+func (tx *Tx) isBilledCounter(key []byte) bool {
+	p := tx.policyOfCounter(key)
+	return p != nil && tx.isBilled(p)
+}
+
+func (tx *Tx) refundUnits(key []byte, units int64, of limit.Taken) (limit.Result, error) {
 	var r limit.Result
 	var err error
 	var k quota
 	var refunded usageDelta
-	restoreSavedCount(tx, key)
 	k.loadByKey(tx, key)
 	if k.findCounter(true) {
 		r, refunded.counted, err = k.refund(units, 0, of)

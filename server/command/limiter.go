@@ -44,7 +44,7 @@ var limiterCommands = []Command{
 	{
 		Name: "refund", Group: "limits", Since: "0.1.0", Arity: -3,
 		Flags: Write | Fast, FirstKey: 1, LastKey: 1, Step: 1,
-		Syntax:  "key units [AGE period [OF taken]]",
+		Syntax:  "key units [AGE period [OF taken]] [ID id [TTL period]]",
 		Summary: "Gives back units that were taken and not used",
 		Reply:   decisionReply,
 		Traits:  traits.Set{Access: traits.ReadWrite},
@@ -132,55 +132,6 @@ func (c *Ctx) decideWindow(kind limit.Kind, l limit.WindowLimit, o *check.Option
 		return c.decideInlineLimit(kind, l.Params(), o)
 	}
 	return c.decider.Window(kind, c.Args[1], l, o.Cost, o.Mode())
-}
-
-func runRefund(c *Ctx) {
-	if !c.Key(c.Args[1]) {
-		return
-	}
-	units := c.parseUnitsArg("units", c.Args[2], 0, limit.MaxUnits)
-	if c.takeArgRejected() {
-		return
-	}
-	of, ok := c.parseRefundOptions(units)
-	if !ok {
-		return
-	}
-	r, err := c.Tx.Refund(c.Args[1], units, of)
-	if err == engine.ErrWrongType {
-		c.W.Error(ErrNoRefund)
-		return
-	}
-	if err == nil && r.Limit == 0 { // there is no counter
-		c.reportTierInKey(c.Args[1])
-	}
-	c.writeDecision(r, err)
-}
-
-// parseRefundOptions parses AGE and OF, which describe the request being refunded. On failure it writes the error
-// reply.
-func (c *Ctx) parseRefundOptions(units int64) (of limit.Taken, ok bool) {
-	args := c.Args[3:]
-	if len(args) == 0 {
-		return of, true
-	}
-	if !EqualFold(args[0], "AGE") {
-		c.W.Error(ErrOption(args[0], "AGE"))
-		return of, false
-	}
-	if len(args) > 2 && !EqualFold(args[2], "OF") {
-		c.W.Error(ErrOption(args[2], "OF"))
-		return of, false
-	}
-	if len(args) != 2 && len(args) != 4 {
-		c.W.Error(ErrArity(c.cmd))
-		return of, false
-	}
-	of = limit.Taken{Age: c.parsePeriodArg("age", args[1]), Units: units}
-	if len(args) == 4 {
-		of.Units = c.parseUnitsArg("taken", args[3], 0, limit.MaxUnits)
-	}
-	return of, !c.takeArgRejected()
 }
 
 // maxSeconds is the longest period of CL.THROTTLE, so that its nanoseconds fit into an integer.

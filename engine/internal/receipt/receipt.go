@@ -40,6 +40,13 @@ func MemoOf(key, id []byte) Name {
 	return n
 }
 
+// RefundOf is like MemoOf, but for the record of a refund. A refund may therefore have the ID of a request.
+func RefundOf(key, id []byte) Name {
+	n := NameOf(key, id)
+	n[KeyBytes-1] ^= 2
+	return n
+}
+
 // Key returns the key under which the receipt is stored.
 func (n *Name) Key() []byte { return n[:KeyBytes] }
 
