@@ -29,14 +29,15 @@ const (
 	probeID = "-"
 )
 
-// schedule holds the fields of a loan that only the worker uses.
+// schedule holds the fields of a loan that only the worker writes.
 type schedule struct {
 	warmAt    int64 // when the key last had an open loan, or enough requests to stay in the table
 	seenThen  int64
 	probeAt   int64
 	size      int64 // the loan's latest target size
 	renewAt   int64
-	returning bool // the next command is an early one that only returns tokens
+	ttl       int64 // the TTL of the latest BORROW
+	returning bool  // the next command is an early one that only returns tokens
 }
 
 // pendingBorrow is a BORROW command in flight.
@@ -86,8 +87,14 @@ func (l *loan) planNextCommand(now, rtt int64, closing bool) (o pendingBorrow, a
 		return o, nil, false
 	}
 	l.reported, l.reportedAt = l.used, now
-	o.spent, o.ttl = l.used+l.back, min(3*l.horizon+4*rtt+ms, engine.MaxLoanTTL)/ms*ms
-	args = append(l.borrowArgs(l.id, o.want), "TTL", strconv.FormatInt(o.ttl/ms, 10)+"ms")
+	l.ttl = min(3*l.horizon+4*rtt+ms, engine.MaxLoanTTL) / ms * ms
+	o.spent, o.ttl = l.used+l.back, l.ttl
+	return o, l.reportArgs(o.want), false
+}
+
+// reportArgs returns a BORROW that reports the open loan's totals, and asks to hold want tokens.
+func (l *loan) reportArgs(want int64) []string {
+	args := append(l.borrowArgs(l.id, want), "TTL", strconv.FormatInt(l.ttl/ms, 10)+"ms")
 	for _, total := range [...]struct {
 		word       string
 		n, without int64
@@ -96,7 +103,7 @@ func (l *loan) planNextCommand(now, rtt int64, closing bool) (o pendingBorrow, a
 			args = append(args, total.word, strconv.FormatInt(total.n, 10))
 		}
 	}
-	return o, args, false
+	return args
 }
 
 func (l *loan) borrowArgs(id string, want int64) []string {

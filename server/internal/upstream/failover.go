@@ -39,6 +39,7 @@ func hasFailureModeRow(reply []byte) bool {
 func (s *Store) retryOnNextNode(w *batchScratch, b *store.Batch, n *node) {
 	var again *call
 	var retried []*forwardedRequest
+	var positions []int // of the retried requests' commands in again
 	for i := range w.forwarded {
 		f := &w.forwarded[i]
 		f.call, f.node = w.call, n
@@ -57,8 +58,10 @@ func (s *Store) retryOnNextNode(w *batchScratch, b *store.Batch, n *node) {
 			if again == nil {
 				again = newCall()
 			}
+			s.reportLoansBeforeRefund(again, &b.Requests[f.request])
 			s.encodeRequest(again, &b.Requests[f.request])
 			retried = append(retried, f)
+			positions = append(positions, again.count-1)
 		}
 	}
 	if again == nil {
@@ -66,10 +69,11 @@ func (s *Store) retryOnNextNode(w *batchScratch, b *store.Batch, n *node) {
 	}
 	next := s.sendToCurrentNode(again, b.Requests[0].DB, b.Requests[0].Proto)
 	for i := 0; next != nil && i < len(retried); i++ {
-		if err := errorFromReply(again.reply(i)); isUnavailableError(err) {
+		at := positions[i]
+		if err := errorFromReply(again.reply(at)); isUnavailableError(err) {
 			s.handleNodeUnavailable(next, err)
 		} else {
-			retried[i].call, retried[i].node, retried[i].first, retried[i].last = again, next, i, i
+			retried[i].call, retried[i].node, retried[i].first, retried[i].last = again, next, at, at
 		}
 	}
 }

@@ -42,6 +42,17 @@ func (s *Store) takeFromLoans(w *batchScratch, all []command.Spending) (taken bo
 	return taken
 }
 
+// reportLoansBeforeRefund adds the reports of a key's loans to the call, if r refunds that key. The upstream would
+// otherwise refund nothing for a request that a loan has just allowed.
+func (s *Store) reportLoansBeforeRefund(c *call, r *store.Request) {
+	if r.DB != 0 || s.table.All[r.Cmd].Name != "refund" {
+		return
+	}
+	for _, args := range s.borrower.Reports(unsafeString(r.Args[1])) {
+		addCommand(c, args...)
+	}
+}
+
 // addressCheck identifies a limit with UNLESSBLOCKED that is forwarded because no loan could decide it.
 type addressCheck struct {
 	key            borrow.Key // aliases the request's args

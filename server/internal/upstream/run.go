@@ -91,12 +91,14 @@ func (s *Store) Run(b *store.Batch) bool {
 // decideOrQueueRequest replies to request i locally, or adds it to w.call for forwarding. start is the offset of
 // the batch's replies in b.Out.
 func (s *Store) decideOrQueueRequest(w *batchScratch, b *store.Batch, i, start int) {
-	r, first, addresses := &b.Requests[i], w.call.count, len(w.addresses)
+	r, addresses := &b.Requests[i], len(w.addresses)
 	var answered bool
 	b.Out, answered = w.spend(r, b.Out)
 	if answered {
 		return
 	}
+	s.reportLoansBeforeRefund(w.call, r)
+	first := w.call.count
 	rejection := s.Refusal(s.table.All[r.Cmd], r.Args, false)
 	if rejection == "" {
 		rejection = s.encodeRequest(w.call, r)
