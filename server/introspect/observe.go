@@ -59,7 +59,9 @@ func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 		if reply[0] == '-' && s.countsFailuresFromReply(cmd) {
 			s.usage[cmd].Failed.Add(1)
 		}
-		s.Asker.Errors.Reply(s.Commands.All[cmd], reply, c.Addr)
+		if !checkerr.IsExpected(s.Commands.All[cmd], b.Requests[i].Args, reply) {
+			s.Asker.Errors.Reply(s.Commands.All[cmd], reply, c.Addr)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/redisnames"
@@ -38,6 +39,22 @@ func (e *Errors) Reply(cmd *command.Command, reply []byte, client string) {
 		line, _, _ := bytes.Cut(reply[1:], []byte("\r"))
 		e.recordCommandError(cmd, string(line), client)
 	}
+}
+
+// IsExpected reports whether reply is an error by which a client learns what became of a request that it has given up.
+// The client claims the request's ID with a forced LIMIT of cost 0, which limits nothing. That is an error if the
+// request has arrived, or if its algorithm has no FORCE.
+func IsExpected(cmd *command.Command, args [][]byte, reply []byte) bool {
+	if cmd.Name != "limit" || len(reply) == 0 || reply[0] != '-' || classifyError(string(reply[1:])) != invalid {
+		return false
+	}
+	claim := check.Parse(check.CmdLimit, args)
+	defer claim.Free()
+	if claim.Mode != limit.Force || len(claim.Limits) != 1 {
+		return false
+	}
+	only := &claim.Limits[0]
+	return only.Cost == 0 && claim.IDOf(only) != nil
 }
 
 // Refused records the error of a command that was rejected before it ran.

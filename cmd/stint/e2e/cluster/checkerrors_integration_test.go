@@ -144,6 +144,15 @@ func TestErrorsOfChecksAreCountedAndLogged(t *testing.T) {
 		p.expect("", p.resp("EVALSHA "+strings.Repeat("0", 40)+" 0", "CLIENT NO-SUCH-THING", "POLICY SET api", "INSPECT s3cret",
 			"EVAL return{err='LIMITED'} 0", "SET text x", "GET text", "TTL missing"))
 
+		// A client cancels a waiter by claiming its ID, whatever has become of the check.
+		n.Must("POLICY", "SET", "slots", "concurrency", "1", "1m")
+		n.Must("POLICY", "SET", "paced", "leaky-bucket", "5", "1/s")
+		n.Must("LIMIT", "api", "k", "1", "ID", "arrived", "TTL", "1h")
+		p.expect("", p.resp("LIMIT slots k 0 FORCE ID a TTL 600s", "LIMIT paced k 0 FORCE ID a TTL 600s",
+			"LIMIT api k 0 FORCE ID arrived TTL 600s", "SETTLE api:k gone 0", "LIMIT api k 0 FORCE ID gone TTL 600s"))
+		p.expect("invalid", p.resp("LIMIT slots k 1 FORCE ID a"))
+		p.expect("invalid", p.resp("LIMIT api k 2 ID arrived"))
+
 		for i := range 8 {
 			n.Must("SET", fmt.Sprint("filler", i), strings.Repeat("x", 256<<10))
 		}
