@@ -3,9 +3,12 @@ package operate
 import (
 	"context"
 	"maps"
+	"net/textproto"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
@@ -13,31 +16,72 @@ import (
 // maxInferredForms bounds the work for a policy whose application sends keys that merely resemble those of rules.
 const maxInferredForms = 20
 
-// inferForms takes a policy's forms from its stored keys if the server has no rules for it, because a sidecar can have
-// a rules file of its own. t is a result of resolveName. An address, and a key that is counted as typed, need no scan.
+// inferForms adds the forms that the server's rules do not show: a sidecar can have a rules file of its own, and
+// middleware hashes credentials as a rule does. t is a result of resolveName. An address, and a key that is counted as
+// typed, need no scan.
 func (t *target) inferForms(ctx context.Context, s Server, typed string) error {
 	caller := t.trimPolicy(typed)
 	address, parseErr := parseAddress(caller)
 	isValue := !address.IsValid() && parseErr == nil && !strings.HasPrefix(caller, literalMarker)
-	if t.name == "" || policy.IsRule(t.name) || len(t.forms) > 0 || !isValue {
+	if t.name == "" || policy.IsRule(t.name) || t.forms.hasSecret() || !isValue {
 		return nil
 	}
 	uses, err := readKeyUses(ctx, s, []string{typed})
 	if err != nil || uses[0] == counted {
 		return err
 	}
+	texts, err := t.sampleForms(ctx, s)
+	for _, text := range texts {
+		if form := parseKeyForm(text); len(t.forms) == 0 || form.hasSecret() {
+			t.inferredForms = append(t.inferredForms, form)
+		}
+	}
+	t.forms = append(t.forms, t.inferredForms...)
+	if form := formOfTypedCredential(caller); len(t.forms) == 0 && form != "" && uses[0] == unused {
+		t.inferredForms = keyForms{parseKeyForm(form)}
+		t.forms = t.inferredForms
+	}
+	return err
+}
+
+// sampleForms returns the forms of some of the policy's keys. It includes hashed keys that have only an override,
+// because a blocked key loses its counter.
+func (t *target) sampleForms(ctx context.Context, s Server) ([]string, error) {
 	texts := map[string]bool{}
-	err = t.sampleKeys(ctx, s, "*=*", func(key string) bool {
-		if text := inferForm(key); text != "" {
+	addForm := func(key string) (isLast bool) {
+		if text := inferForm(key); text != "" && len(texts) < maxInferredForms {
 			texts[text] = true
 		}
 		return len(texts) == maxInferredForms
-	})
-	for _, text := range slices.Sorted(maps.Keys(texts)) {
-		t.forms = append(t.forms, parseKeyForm(text))
 	}
-	t.hasInferredForms = len(t.forms) > 0
-	return err
+	if err := t.sampleKeys(ctx, s, "*=*", addForm); err != nil {
+		return nil, err
+	}
+	pattern := t.name + ":*" + rulekey.SecretPart("") + "=*"
+	replies, err := sendBestEffort(ctx, s, []string{"OVERRIDE", "FIND", pattern, "COUNT", strconv.Itoa(maxInferredForms)})
+	if err != nil {
+		return nil, err
+	}
+	for _, override := range parseOverrideList(replies[0], 0) {
+		addForm(t.trimPolicy(Unescape(override.Key)))
+	}
+	return slices.Sorted(maps.Keys(texts)), nil
+}
+
+// formOfTypedCredential returns the hashed form of a caller such as "header:X-Api-Key=k1", which names a credential.
+// It returns "" for any other caller.
+func formOfTypedCredential(typed string) string {
+	head, _, hasValue := strings.Cut(typed, "=")
+	kind, name, _ := strings.Cut(head, ":")
+	switch {
+	case !hasValue || name == "" || strings.ContainsAny(name, " ("):
+		return ""
+	case kind == "header" && caller.NamesCredential(name):
+		return rulekey.SecretPart("header:"+textproto.CanonicalMIMEHeaderKey(name)) + "=*"
+	case kind == "cookie":
+		return rulekey.SecretPart(head) + "=*"
+	}
+	return ""
 }
 
 // inferForm returns the form of a key that has a header, a cookie, a parameter or a hashed descriptor entry. It
@@ -75,7 +119,7 @@ func inferForm(key string) string {
 
 // buildRuleKeys does the work of RULES KEYS for inferred forms. Each caller is a value or a hash.
 func (t *target) buildRuleKeys(callers []string) (keys []string) {
-	for _, f := range t.forms {
+	for _, f := range t.inferredForms {
 		if f.hasMultipleWildcards() {
 			continue
 		}

@@ -234,7 +234,7 @@ func findOverrideSearchTexts(ctx context.Context, s Server, text string) (texts 
 	}
 	if t.name == "" {
 		texts, err = findSecretHashes(ctx, s, part)
-		return append(texts, part), err
+		return distinct(slices.Concat(texts, hashAsHeader(part), []string{part})), err
 	}
 	texts = append(slices.Concat(t.hashes, t.ruleKeys), t.id, part)
 	for _, candidate := range t.candidates {

@@ -123,11 +123,19 @@ func findSecretHashes(ctx context.Context, s Server, value string) (hashes []str
 	return distinct(hashes), ignorePermissionError(err)
 }
 
+// hashAsHeader returns the hashes that middleware gives a value in any header. The server has no rule that shows them.
+func hashAsHeader(value string) []string {
+	return distinct([]string{rulekey.Hash("header:X-Api-Key", value), rulekey.Hash("header:Authorization", value)})
+}
+
 // addKeysOfSecret puts the keys that have a hash of value at the start of f.Keys, because they match exactly.
 func (f *Found) addKeysOfSecret(ctx context.Context, s Server, value string) error {
 	hashes, err := findSecretHashes(ctx, s, value)
 	if err != nil {
 		return err
+	}
+	if len(f.Keys) == 0 { // each hash costs a search
+		hashes = distinct(append(hashes, hashAsHeader(value)...))
 	}
 	for _, hash := range hashes {
 		hashed, err := searchKeys(ctx, s, hash, "")

@@ -25,8 +25,8 @@ type target struct {
 	ruleKeys     []string // the keys that rules build from this caller, excluding composite keys
 	sameNameRule string   // a rule that has the same name, but was not chosen
 
-	scope            string // if forms has only some of the name's forms: the name that selects them again
-	hasInferredForms bool   // forms come from stored keys, because the server has no rules for the policy
+	scope         string   // if forms has only some of the name's forms: the name that selects them again
+	inferredForms keyForms // the part of forms that comes from stored keys instead of rules
 
 	isLiteral  bool     // the caller was typed after literalMarker
 	candidates []string // the spellings of all targets that the typed text can mean, if there are several
@@ -116,8 +116,9 @@ func (t *target) resolveRuleKeys(ctx context.Context, s Server) error {
 
 // listRuleKeys returns the keys that the target's forms give the callers, excluding composite keys.
 func (t *target) listRuleKeys(ctx context.Context, s Server, callers []string) (keys []string, err error) {
-	if t.hasInferredForms {
-		return t.buildRuleKeys(callers), nil
+	keys = t.buildRuleKeys(callers)
+	if len(t.inferredForms) == len(t.forms) {
+		return keys, nil
 	}
 	var commands [][]string
 	for _, caller := range callers {
