@@ -75,7 +75,7 @@ func validTTL(d time.Duration) bool {
 func (q *checkParams) commandArgs(name string) []any {
 	t := q.sharedOptions.withoutUnusedTTL(q.id != "")
 	if name == "LIMIT" {
-		args := append(make([]any, 0, 6+len(q.options)), name, q.policy, q.key)
+		args := append(make([]any, 0, 8+len(q.options)), name, q.policy, q.key)
 		return appendUnlessBlocked(t.appendSharedOptions(q.appendCostAndOptions(args...)), q.address)
 	}
 	return t.appendSharedOptions(q.appendCostAndOptions(name, q.key, q.size, string(q.appendRateOrPeriod(nil))))
@@ -87,7 +87,7 @@ func buildCheckCommand(name string, requests []Request) []any {
 	if name != "LIMITALL" {
 		return requests[0].q.commandArgs(name)
 	}
-	args := make([]any, 1, 3+5*len(requests))
+	args := make([]any, 1, 5+5*len(requests))
 	args[0] = "LIMITALL"
 	hasID := false
 	for i := range requests {
@@ -147,7 +147,10 @@ func (q *checkParams) appendRateOrPeriod(b []byte) []byte {
 
 // formatDuration formats d as a command argument. Commands take whole milliseconds. Any other duration is sent
 // unrounded, so that the server reports the error.
-func formatDuration(d time.Duration) string { return string(appendDuration(nil, d)) }
+func formatDuration(d time.Duration) string {
+	var buf [24]byte
+	return string(appendDuration(buf[:0], d))
+}
 
 func appendDuration(b []byte, d time.Duration) []byte {
 	if d%time.Millisecond != 0 {

@@ -25,11 +25,11 @@ func TestEveryAttemptHasTheAddress(t *testing.T) {
 	}{
 		"one limit":  {0, keyFromAddress, []any{ok[1:]}, []string{"LIMIT key k 1"}},
 		"two limits": {0, twoFromAddress, []any{both}, []string{"LIMITALL ip 192.0.2.1 1 key k 1"}},
-		"with an ID": {time.Second, keyFromAddress, []any{ok[1:]}, []string{"LIMIT key k 1 ID x"}},
+		"with an ID": {time.Second, keyFromAddress, []any{ok[1:]}, []string{"LIMIT key k 1 ID x TTL 3000ms"}},
 		"CHECK":      {0, keyFromAddress, []any{full, checkReply(200, "", ok)}, []string{"LIMIT key k 1", "CHECK key k 1 ID x TTL 5100ms"}},
 		"resent": {
 			time.Second, twoFromAddress, []any{hangUp{}, both},
-			[]string{"LIMITALL ip 192.0.2.1 1 ID x key k 1 ID x", "LIMITALL ip 192.0.2.1 1 ID x key k 1 ID x TTL 600000ms"},
+			[]string{"LIMITALL ip 192.0.2.1 1 ID x key k 1 ID x TTL 3000ms", "LIMITALL ip 192.0.2.1 1 ID x key k 1 ID x TTL 600000ms"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

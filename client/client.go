@@ -35,7 +35,7 @@ type Client struct {
 	closedPolicies   sync.Map       // set of policies that fail closed, keyed by failureModeKey
 	failOpenLoggedAt atomic.Int64   // when logFailOpenError last logged, in ns since Client.epoch
 
-	retry         time.Duration
+	retry         time.Duration // 0 means no retries
 	outage        outageClock
 	shardOutage   outageClock  // for replies that only some keys are affected
 	noCheckUntil  atomic.Int64 // when to try CHECK again after it was not permitted, in ns since Client.epoch
@@ -78,10 +78,16 @@ func New(o Options) (*Client, error) {
 // newClient is like New, but takes the dial function as a parameter.
 func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 	minFailureWait := cmp.Or(o.Timeout/2, defaultMinFailureWait)
-	if err := o.validateAndSetDefaults(); err != nil {
+	if err := o.validate(); err != nil {
 		return nil, err
 	}
+	direct, err := newDirectTransport(o.Direct)
+	if err != nil {
+		return nil, err
+	}
+	o.setDefaults(o.hasServer() && !direct.decidesInMemory())
 	c := &Client{
+		direct:  direct,
 		timeout: o.Timeout,
 		mode:    o.Mode,
 		retry:   o.Retry,
@@ -99,23 +105,15 @@ func newClient(o Options, dial conn.DialFunc) (*Client, error) {
 	}
 	c.breaker = breaker{maxFailures: o.Failures, pause: o.Pause, mode: o.Mode, onChange: o.OnChange}
 	c.breaker.failsOpen.Store(o.Mode.failsOpen())
-	if o.Direct != nil {
-		server, ok := o.Direct.Direct().(directServer)
-		if !ok {
-			return nil, errors.New("client: Direct must be an *embedded.Server")
-		}
-		c.direct = &directTransport{server: server, epoch: time.Now()}
-	}
 	ctx, stop := context.WithCancel(context.Background())
 	c.running, c.stop = ctx, stop
 	if o.Mode == Local {
-		var err error
 		c.local, err = newLocalLimiter(o.Instances, o.Policies)
 		if err != nil {
 			stop()
 			return nil, err
 		}
-		c.local.noServer = o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0
+		c.local.noServer = !o.hasServer()
 		c.local.soleInstance = c.local.noServer && o.Instances <= 1
 		c.worker.Go(func() { c.local.runExpirySweep(ctx) })
 	}

@@ -36,6 +36,28 @@ type directTransport struct {
 	epoch  time.Time
 }
 
+// newDirectTransport returns nil if Options.Direct is not set.
+func newDirectTransport(embedded interface{ Direct() any }) (*directTransport, error) {
+	if embedded == nil {
+		return nil, nil
+	}
+	server, ok := embedded.Direct().(directServer)
+	if !ok {
+		return nil, errors.New("client: Direct must be an *embedded.Server")
+	}
+	return &directTransport{server: server, epoch: time.Now()}, nil
+}
+
+// decidesInMemory reports whether the server decides without Raft or an upstream, and so cannot lose a reply. Only
+// such a server has the fast path. A check of cost 0 stores nothing.
+func (d *directTransport) decidesInMemory() bool {
+	if d == nil {
+		return false
+	}
+	_, ok := d.server.Throttle(d.now(), probeKey, 1, "1", 0)
+	return ok
+}
+
 // now reads the monotonic clock alone, at half the cost of time.Now.
 func (d *directTransport) now() time.Time { return d.epoch.Add(time.Since(d.epoch)) }
 

@@ -1,11 +1,7 @@
 // Package client is the Go client of stint: it checks requests against the rate limits of a server, a cluster or an
 // embedded server. Applications may import it.
 //
-//	limits, err := client.New(client.Options{
-//		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Policy,   // in an outage, each limit follows its policy's failure mode
-//		Retry: 5 * time.Second, // limits hold through a failover or a restart
-//	})
+//	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:6390"}})
 //	if err != nil {
 //		log.Fatal(err)
 //	}
@@ -20,7 +16,7 @@
 //	result, err := limits.Limit(ctx, "api", "alice")
 //	switch {
 //	case err != nil:
-//		return err // the call or the password is wrong, the server is overloaded, or ctx is over
+//		return err // ErrUnavailable after 5 s of an outage, a wrong call, or ctx is over
 //	case !result.Allowed:
 //		return fmt.Errorf("too many requests: try again in %v", result.RetryAfter)
 //	}
@@ -29,10 +25,11 @@
 //
 // The client is a thin layer over go-redis that adds the handling of failures:
 //
-//   - Each check ends within Options.Timeout, or Options.Retry. Concurrent checks share round trips.
+//   - Each check is retried for Options.Retry, so limits hold through a failover or a restart.
+//     Concurrent checks share round trips.
 //   - A command that may have been applied is resent only if it is idempotent, so that it is not counted twice.
-//     Options.Retry makes checks idempotent by giving each an ID, and retries them.
-//   - Without a decision, the failure mode in Options.Mode applies.
+//     Checks are idempotent, because each gets an ID.
+//   - Without a decision, a check returns ErrUnavailable, unless Options.Mode sets a failure mode.
 //   - After some failures in a row a circuit breaker opens, and the failure mode
 //     applies without a request to the server.
 //   - A final cost or a cancellation is queued during an outage, and resent until its receipt expires. Call Close

@@ -214,6 +214,7 @@ func bubble(t *testing.T, o Options, answer func([]string) any, test func(*testi
 
 func bubbleWithDefaults(t *testing.T, o Options, answer func([]string) any, test func(*testing.T, *fake, *Client)) {
 	t.Helper()
+	o.Retry = cmp.Or(o.Retry, -1) // scripted replies are for one attempt without an ID, unless the test sets Retry
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, answer)
 		if o.Addrs == nil {

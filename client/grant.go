@@ -33,9 +33,9 @@ func (c *Client) sendGrant(ctx context.Context, args ...any) (added bool, err er
 	if err := c.checkSendable(ctx); err != nil {
 		return false, err
 	}
-	timeout := c.timeout
-	if timeout > 0 {
-		timeout = max(timeout, grantTimeout)
+	timeout := max(c.timeout, grantTimeout)
+	if c.timeout == 0 { // a direct call, whose wait for the disk has no other bound
+		timeout = paymentWindow
 	}
 	// Like Client.Settle, Grant bypasses the circuit breaker: for a payment, waiting is better than failing fast.
 	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome {

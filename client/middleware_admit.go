@@ -18,7 +18,7 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// admitMargin is the safety margin in the receipt TTL of the middleware's CHECK. Without Options.Retry, that TTL is
+// admitMargin is the safety margin in the receipt TTL of the middleware's CHECK. Without retries, that TTL is
 // twice Options.Timeout plus admitMargin. The margin leaves time for the server's own resends, and for a
 // cancellation.
 const admitMargin = 5 * time.Second
@@ -55,7 +55,7 @@ func (c *Client) admitTogether(ctx context.Context, limits []admit.Limit) (all R
 	if c.loans != nil {
 		sentAt = time.Now()
 	}
-	if c.direct != nil || len(c.nodes) == 0 {
+	if len(c.nodes) == 0 && c.retry == 0 {
 		all, each, err = c.admitInProcess(ctx, limits)
 		release = c.localLeaseReleaser(&outcome{}, limits, each)
 	} else {
@@ -194,11 +194,11 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 // sendAdmission sends LIMIT or LIMITALL. After an error that may have left some limits unenforced, it sends the
 // request again as CHECK.
 func (c *Client) sendAdmission(ctx context.Context, command string, requests []Request, id string, fail admit.Fail) (o outcome) {
-	var ttl time.Duration // stays 0 with Options.Retry, because retries need the default TTL
+	var ttl time.Duration // stays 0 with retries, whose requests have an ID and a TTL already
 	if c.retry == 0 {
 		ttl = truncateToMs(2*c.timeout) + admitMargin
 	}
-	// The first attempt gets request IDs only with Options.Retry. A receipt costs the server several times as much
+	// The first attempt gets request IDs only with retries. A receipt costs the server several times as much
 	// as the check itself, and a sidecar cannot decide a request with an ID from its loans.
 	if c.retry > 0 {
 		o = c.checkWithIDs(ctx, command, requests, id)

@@ -172,7 +172,7 @@ func TestALocalShareIsSpentDespiteTheBreakerAndDeadNodes(t *testing.T) {
 			const share = 20
 			replies := slices.Repeat([]any{noQuorum}, share)
 			f := newFake(t, inTurn(append(replies, []any{0, 0, 600, []any{limitRow(0, "local"), limitRow(1, "error")}})...))
-			c, err := newClient(Options{Addrs: addrs, Mode: Open}, func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := newClient(Options{Addrs: addrs, Mode: Open, Retry: -1}, func(ctx context.Context, network, addr string) (net.Conn, error) {
 				if addr != "up:1" {
 					return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 				}

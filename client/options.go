@@ -31,8 +31,8 @@ type Options struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// Direct is an *embedded.Server to call without a connection, in place of all other ways to reach a server. If
-	// Timeout is 0, calls are then bounded by the server's DecisionTimeout. A single node without strict durability
-	// cannot lose a reply, so it needs no Retry. A timeout always counts as an outage here, never as overload.
+	// Timeout is 0, calls are then bounded by the server's DecisionTimeout. A timeout always counts as an outage
+	// here, never as overload.
 	Direct interface{ Direct() any }
 
 	// Redis is your own go-redis client, for settings that Options lacks. It replaces Addrs, Password, TLS and
@@ -49,15 +49,18 @@ type Options struct {
 	Timeout time.Duration
 
 	// Retry is how long a check is retried after a lost connection, a timeout or an outage, counted from the start
-	// of the call. 5 s is enough for a failover. With 0, checks are not retried. Mode then applies during a
-	// failover, so a key that is over its limit can pass.
+	// of the call. The default is 5 s, which is enough for a failover. Retry is ignored with Direct if the
+	// server is a single node without strict durability, which cannot lose a reply.
 	//
-	// With Retry, each check without an ID gets a random one, so that the server charges it only once. The ID also
-	// names any lease, so a retry does not acquire a second lease. The server keeps a receipt for each such check
-	// that it allows. Checks that are decided from loans need no receipt.
+	// Each check without an ID gets a random one, so that the server charges it only once. The ID also names any
+	// lease, so a retry does not acquire a second lease. The server keeps a receipt for each such check that it
+	// allows, until 2 s after the retries would end. Checks that are decided from loans need no receipt.
+	//
+	// A negative Retry turns off both the retries and the random IDs. That lets a sidecar decide hot keys, and saves
+	// the server's memory. Mode then applies during a failover, so a key that is over its limit can pass.
 	//
 	// Timeout bounds each attempt, and Mode applies after the last. Retries also end at the context's deadline, and
-	// after half of the receipt's TTL (15 s by default). A decision by the server's own failure mode is not
+	// after half of the option TTL, or after 15 s without it. A decision by the server's own failure mode is not
 	// retried. Checks wait only at the start of a long outage: once attempts have failed for Retry, and while the
 	// circuit breaker is open, a call gets one attempt.
 	//
@@ -88,7 +91,7 @@ type Options struct {
 	Policies map[string]string
 
 	// Failures is the number of consecutive failures that opens the circuit breaker, 5 by default. Pause is how
-	// long the open breaker waits before it lets one trial call through: by default 1 s, or 250 ms with Retry.
+	// long the open breaker waits before it lets one trial call through: by default 250 ms, or 1 s without retries.
 	//
 	// If the Mode or a middleware can fail open, an open breaker still sends all calls while the server replies
 	// that it has no quorum. Such a server can still deny requests by a policy's FAIL option.
@@ -122,19 +125,22 @@ type Options struct {
 const (
 	defaultMaxUnsettled = 10_000
 	defaultTimeout      = time.Second
+	defaultRetry        = 5 * time.Second
 
 	// defaultMinFailureWait is the shortest timeout that counts as a server failure if Options.Timeout is not set.
 	// It is far below defaultTimeout, so that calls with short context deadlines can still open the breaker.
 	defaultMinFailureWait = 25 * time.Millisecond
 )
 
-func (o *Options) validateAndSetDefaults() error {
+func (o *Options) hasServer() bool { return o.Redis != nil || o.Direct != nil || len(o.Addrs) > 0 }
+
+func (o *Options) validate() error {
 	switch {
 	case o.Username != "" && o.Password == "": // without a password, go-redis would skip authentication and act as the default user
 		return errors.New("client: Username needs a Password; for a user with nopass, any password works")
 	case o.Direct != nil && (o.Redis != nil || len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
 		return errors.New("client: Options.Direct cannot be combined with Addrs, Password, TLS, Dial or Redis")
-	case o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0 && o.Mode != Local:
+	case !o.hasServer() && o.Mode != Local:
 		return errors.New("client: no server is configured: set Options.Addrs, Dial, Redis or Direct, or set Mode to Local")
 	case o.Redis != nil && (len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
 		return errors.New("client: Options.Redis cannot be combined with Addrs, Password, TLS or Dial")
@@ -142,24 +148,32 @@ func (o *Options) validateAndSetDefaults() error {
 		return errors.New("client: Options.Redis must have ContextTimeoutEnabled set, or Options.Timeout cannot be enforced")
 	case o.Timeout < 0 || o.Pause < 0 || o.Failures < 0 || o.Instances < 0:
 		return errors.New("client: Timeout, Failures, Pause and Instances must not be negative")
-	case o.Retry < 0:
-		return errors.New("client: Retry must not be negative")
 	case o.MaxUnsettled < 0 || o.FlushTimeout < 0:
 		return fmt.Errorf("client: MaxUnsettled is %d and FlushTimeout is %v: neither may be negative (0 selects the default)", o.MaxUnsettled, o.FlushTimeout)
 	case o.Mode > Error:
 		return fmt.Errorf("client: Mode is %d: want Policy, Error, Open, Closed or Local", o.Mode)
 	}
+	return nil
+}
+
+// setDefaults fills in the fields that are not set. Afterwards, a Retry of 0 means no retries.
+func (o *Options) setDefaults(mayLoseReplies bool) {
 	if o.Direct == nil {
 		o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
 	}
 	o.Failures = cmp.Or(o.Failures, 5)
+	switch {
+	case o.Retry < 0 || !mayLoseReplies:
+		o.Retry = 0
+	case o.Retry == 0:
+		o.Retry = defaultRetry
+	}
 	if o.Retry > 0 { // trial calls take the place of retries, and notice the end of an outage as soon
 		o.Pause = cmp.Or(o.Pause, maxBackoff)
 	}
 	o.Pause = cmp.Or(o.Pause, time.Second)
 	o.MaxUnsettled = cmp.Or(o.MaxUnsettled, defaultMaxUnsettled)
 	o.FlushTimeout = cmp.Or(o.FlushTimeout, 10*time.Second)
-	return nil
 }
 
 // honorsDeadlines reports whether a go-redis client respects context deadlines. It returns true for unknown client

@@ -24,7 +24,7 @@ import (
 //		log.Fatal(err)
 //	}
 //
-// If a node is silent, Require tries the others, even without Options.Retry.
+// If a node is silent, Require tries the others, even if Options.Retry is negative.
 func (c *Client) Require(ctx context.Context, policies ...string) error {
 	if len(policies) == 0 {
 		return errors.New("client: Require needs at least one policy")

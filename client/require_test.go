@@ -45,7 +45,7 @@ func TestRequireTriesTheOtherNodes(t *testing.T) {
 	for fault, answer := range map[string]func([]string) any{"frozen": always(silence{}), "closing": always(hangUp{}), "unreachable": nil} {
 		for failing, want := range map[int]error{1: nil, 2: nil, 3: ErrUnavailable} {
 			answers := append(slices.Repeat([]func([]string) any{answer}, failing), up, up)[:3]
-			bubbleWithNodes(t, Options{Mode: Policy}, answers, func(t *testing.T, nodes []*fake, c *Client) {
+			bubbleWithNodes(t, Options{Mode: Policy, Retry: -1}, answers, func(t *testing.T, nodes []*fake, c *Client) {
 				for i := 0; i < failing && answer == nil; i++ {
 					nodes[i].network = dropPackets
 				}

@@ -25,6 +25,10 @@ const (
 	// which the server remembers a SETTLE.
 	paymentWindow = 10 * time.Second
 
+	// receiptMargin is how long the receipt of a check with a random ID outlasts the check's retries. The last
+	// attempt has this long to reach the server.
+	receiptMargin = 2 * time.Second
+
 	// resentTTL is the minimum receipt TTL when a check with a random ID is resent. A frozen node may apply the
 	// first attempt much later, when it resumes. The retry's receipt must still exist then, to prevent a double
 	// charge.
@@ -53,12 +57,8 @@ type outcome struct {
 // ctx ends, the client closes, or the retry window has passed. The first attempt gets the full Options.Timeout,
 // even if the window is shorter.
 func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
-	end := time.Now().Add(window)
-	if window > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, max(window, c.timeout))
-		defer cancel()
-	}
+	began := time.Now()
+	end := began.Add(window)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Before(end) {
 		end = deadline
 	}
@@ -76,6 +76,11 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 		pause := withJitter(backoff)
 		if last.final || !c.isRetryable(o.err) || pause >= time.Until(end) {
 			return o
+		}
+		if backoff == minBackoff { // only now, because most calls need no retry and no second timer
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, began.Add(max(window, c.timeout)))
+			defer cancel()
 		}
 		select {
 		case <-time.After(pause):
@@ -138,7 +143,7 @@ func (c *Client) doWithRetries(ctx context.Context, window time.Duration, args .
 	return c.retryBehindBreaker(ctx, window, func(ctx context.Context) outcome { return c.attempt(ctx, args) })
 }
 
-// doIdempotent sends a command that is safe to resend without a request ID, and retries it if Options.Retry is set.
+// doIdempotent sends a command that is safe to resend without a request ID, and retries it under Options.Retry.
 func (c *Client) doIdempotent(ctx context.Context, args ...any) (o outcome) {
 	if c.retry > 0 {
 		return c.doWithRetries(ctx, c.retry, args...)
@@ -161,8 +166,9 @@ func (c *Client) sendCheck(ctx context.Context, window time.Duration, command st
 	o := c.retryBehindBreaker(ctx, window, func(ctx context.Context) outcome {
 		last := c.attempt(ctx, buildCheckCommand(command, requests))
 		expiry.latest = time.Now().Add(receiptTTL(requests))
-		if last.unknown && window > 0 && command != "ACQUIRE" { // ACQUIRE has no TTL option
-			requests = extendTTLForResend(requests)
+		if last.unknown && window > 0 && mayChooseTTL(requests) {
+			requests = slices.Clone(requests)
+			raiseTTL(requests, resentTTL)
 		}
 		return last
 	})
@@ -181,33 +187,44 @@ func receiptTTL(requests []Request) time.Duration {
 	return cmp.Or(mergeSharedOptions(requests).ttl, time.Duration(engine.DefaultReceiptTTL))
 }
 
-// extendTTLForResend returns requests with a TTL of at least resentTTL. It changes nothing if the caller supplied an ID,
-// because the caller may reuse that ID once its TTL has passed. It also keeps an invalid TTL, so that the caller
-// gets the error.
-func extendTTLForResend(requests []Request) []Request {
-	keepsTTL := func(r Request) bool { return !r.q.randomID || !validTTL(r.q.ttl) }
-	leavesReceipt := func(r Request) bool { return !r.q.isLease } // leases need no TTL option
-	if slices.ContainsFunc(requests, keepsTTL) || !slices.ContainsFunc(requests, leavesReceipt) {
-		return requests
-	}
-	requests = slices.Clone(requests)
+// mayChooseTTL reports whether the client may choose the TTL of a check's receipts. It may not if the caller supplied
+// an ID, because the caller may repeat the check within the TTL, and reuse the ID afterwards. An invalid TTL is kept,
+// so that the caller gets the error. Leases need no TTL option, and ACQUIRE has none.
+func mayChooseTTL(requests []Request) bool {
+	leavesReceipt := false
 	for i := range requests {
-		requests[i].q.ttl = max(requests[i].q.ttl, resentTTL)
+		q := &requests[i].q
+		if !q.randomID || !validTTL(q.ttl) {
+			return false
+		}
+		leavesReceipt = leavesReceipt || !q.isLease
 	}
-	return requests
+	return leavesReceipt
+}
+
+func raiseTTL(requests []Request, ttl time.Duration) {
+	for i := range requests {
+		requests[i].q.ttl = max(requests[i].q.ttl, ttl)
+	}
 }
 
 // checkWithIDs sends a check, and retries it under Options.Retry. Requests that lack an ID get the id argument. If
 // that argument is empty, they get a random ID.
 func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Request, id string) outcome {
-	window := c.retryWindow(mergeSharedOptions(requests).ttl)
+	ttl := mergeSharedOptions(requests).ttl
+	window := c.retryWindow(ttl)
 	if !slices.ContainsFunc(requests, func(r Request) bool { return r.q.id == "" && r.q.mode != limit.Peek }) {
 		return c.sendCheck(ctx, window, command, requests)
 	}
 	if id == "" {
 		id = rand.Text()
 	}
-	return c.sendCheck(ctx, window, command, withID(requests, id))
+	requests = withID(requests, id)
+	if ttl == 0 && mayChooseTTL(requests) {
+		longestCall := min(max(window, c.timeout), resentTTL)
+		raiseTTL(requests, truncateToMs(longestCall)+receiptMargin)
+	}
+	return c.sendCheck(ctx, window, command, requests)
 }
 
 // withID returns a copy of requests in which each request without an ID is given the client-generated id.

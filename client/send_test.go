@@ -21,7 +21,7 @@ func TestRedisOfTheProgramSendsOnce(t *testing.T) {
 					Addr: "127.0.0.1:1", Dialer: f.dial, ContextTimeoutEnabled: true, DisableIdentity: true, ReadTimeout: 10 * time.Millisecond,
 				})
 				defer r.Close()
-				c, err := New(Options{Redis: r})
+				c, err := New(Options{Redis: r, Retry: -1})
 				if err != nil {
 					t.Fatal(err)
 				}

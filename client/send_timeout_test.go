@@ -146,7 +146,7 @@ func TestAnEarlierTimeoutNamesItsOwnTime(t *testing.T) {
 			f := newFake(t, always(silence{}))
 			r := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", Dialer: f.dial, Protocol: 2, DisableIdentity: true, ContextTimeoutEnabled: true, ReadTimeout: 3 * time.Second})
 			defer r.Close()
-			c, err := New(Options{Redis: r, Timeout: long})
+			c, err := New(Options{Redis: r, Timeout: long, Retry: -1})
 			if err != nil {
 				t.Fatal(err)
 			}

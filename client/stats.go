@@ -24,7 +24,7 @@ type Stats struct {
 	// Retried counts the attempts after the first of each call: see Options.Retry, Client.Settle and
 	// Reservation.Settle.
 	Retried int64
-	// WithoutID is always 0, because every check under Options.Retry has an ID.
+	// WithoutID is always 0, because every check that is retried has an ID.
 	WithoutID int64
 	// Stranded counts the final costs and cancellations that the client has given up on: see Options.OnUnsettled.
 	// Leases that could not be released count too.
