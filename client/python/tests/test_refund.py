@@ -19,7 +19,6 @@ from test_open import until
 
 import stint
 from stint import asgi, wsgi
-from stint._calls import refunds
 from stint._calls.refunds import FAILED
 from stint._clock import clock
 from stint._connection.pipeline import Pipeline
@@ -65,7 +64,7 @@ def call(app: Any) -> Any:
 
 
 def failures(caplog: pytest.LogCaptureFixture) -> list[str]:
-    return [message.removeprefix(f"stint: {FAILED}: ") for message in caplog.messages]
+    return [message.removeprefix(f"stint: {FAILED} ") for message in caplog.messages if FAILED in message]
 
 
 @pytest.mark.parametrize(
@@ -86,21 +85,21 @@ def test_a_slow_response_gets_back_only_its_own_units(
 
     now = int(clock())
     monkeypatch.setattr("stint._web.middleware.clock", lambda: now - seconds)
-    monkeypatch.setattr(refunds, "clock", lambda: now)
+    monkeypatch.setattr(limiter._get_backlog(), "clock", lambda: now)
     server.send("POLICY", "SET", "slow", *policy)
     call(wrap(respond(500, pass_time), limiter, policy="slow", cost=4))
     limiter.close()
     assert server.used("slow:192.0.2.1") == 5
 
 
-def test_a_refund_whose_reply_is_lost_is_logged_and_not_resent(
-    limiter: stint.Limiter, server: Server, proxy: Proxy, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("faults", [["close"], ["close"] * 3, ["oom"]])
+def test_a_refund_counts_once(
+    faults: list[str], limiter: stint.Limiter, server: Server, proxy: Proxy, caplog: pytest.LogCaptureFixture
 ) -> None:
-    proxy.word, proxy.faults = b"REFUND", ["close"]
+    proxy.word, proxy.faults = b"REFUND", faults[:]
     call(wrap(respond(500), limiter))
     limiter.close()
-    assert server.used(USED) == 10
-    assert [line.split(":")[0] for line in failures(caplog)] == ["Unavailable"]
+    assert (proxy.faults, server.used(USED), failures(caplog)) == ([], 10, [])
 
 
 def test_a_check_that_was_resent_is_refunded(limiter: stint.Limiter, server: Server, proxy: Proxy) -> None:
@@ -115,11 +114,11 @@ def test_a_refund_is_not_written_to_a_connection_that_closed_while_idle(
 ) -> None:
     app = wrap(respond(500), limiter)
     call(app)
-    asyncio.run(until(lambda: not limiter._get_backlog().refunds._count_unfinished()))
+    asyncio.run(until(lambda: not limiter._get_backlog()._has_work()))
     proxy.disconnect()
     call(app)
     limiter.close()
-    assert (server.used(USED), failures(caplog)) == (10, [])
+    assert (server.used(USED), caplog.messages) == (10, [])
 
 
 def test_a_refund_waits_for_a_connection(
@@ -135,15 +134,7 @@ def test_a_refund_waits_for_a_connection(
     monkeypatch.setattr(Pipeline, "connect", fail_twice)
     call(wrap(respond(500), limiter))
     limiter.close()
-    assert (server.used(USED), caplog.messages) == (10, [])
-
-
-def test_a_refund_without_a_connection_ends_at_the_timeout(
-    server: Server, refusing: str, caplog: pytest.LogCaptureFixture
-) -> None:
-    with stint.Limiter(refusing, timeout=0.05, flush_timeout=60) as limiter:
-        limiter._get_backlog().refunds.add(refunds.Refund(USED.encode(), 1, 1, clock()))
-    assert [line.split(":")[0] for line in failures(caplog)] == ["Refused"]
+    assert (server.used(USED), failures(caplog)) == (10, [])
 
 
 @contextlib.contextmanager
@@ -166,7 +157,7 @@ def test_a_flood_is_bounded_and_delays_no_response(server: Server, caplog: pytes
         assert [call(app) for _ in range(204)] == [[b"body"]] * 204
         assert len(set(threading.enumerate()) - threads) <= 1  # the connection's ticker comes and goes
         assert server.used(USED) == 215
-    assert (server.used(USED), failures(caplog)) == (15, ["Overloaded: the queue is at max_unsettled, 200"])
+    assert (server.used(USED), failures(caplog)) == (15, ["(queue_full): Unavailable: no reply yet"])
 
 
 def test_closing_logs_the_refunds_that_are_left(server: Server, caplog: pytest.LogCaptureFixture) -> None:
@@ -174,7 +165,7 @@ def test_closing_logs_the_refunds_that_are_left(server: Server, caplog: pytest.L
         app = wrap(respond(500), limiter)
         call(app)
         call(app)
-    assert failures(caplog) == ["the limiter was closed, and flush_timeout has passed with 2 unconfirmed"]
+    assert failures(caplog) == ["(closed): Unavailable: no reply yet"]
 
 
 EXIT = """
@@ -218,7 +209,7 @@ def test_a_lease_is_released_and_not_refunded(
     limiter: stint.Limiter, server: Server, caplog: pytest.LogCaptureFixture
 ) -> None:
     body = call(wrap(respond(500), limiter, policy=None, limits=lambda _: [("one", None), ("quota", None)]))
-    list(limiter._get_backlog().refunds.flush(clock() + 60))
+    asyncio.run(until(lambda: not limiter._get_backlog()._has_work()))
     assert (server.used(USED), server.used("one:192.0.2.1")) == (10, 1)
     body.close()
     assert (server.used("one:192.0.2.1"), caplog.messages) == (0, [])

@@ -79,7 +79,9 @@ class Scripted(stint.AsyncLimiter):
         backlog: Any = Backlog(self._settings, self._get_scheduler())
         self._backlogs[os.getpid()] = backlog
         backlog._worker = LoopWorker(backlog.run_step)
-        backlog._pipeline = SimpleNamespace(connect=lambda: None, round_trip=exchange, close=lambda: None)
+        backlog._pipeline = SimpleNamespace(
+            connect=lambda: None, discard_if_closed=lambda: None, round_trip=exchange, close=lambda: None
+        )
         backlog._reporter.wake = lambda: False  # so the callback is called at once
         self.driver = Driver(self._settings, backlog)
         self.driver.grants = Driver(self._settings, backlog)

@@ -1,4 +1,4 @@
-"""The queue of settlements and cancellations that no caller waits for.
+"""The queue of settlements, cancellations and refunds that no caller waits for.
 
 A limiter has one backlog per process. The backlog has its own thread and connection, even under asyncio, because it
 must outlive the event loop that has filled it.
@@ -26,7 +26,7 @@ from .._connection.settings import Settings
 from .._errors import StintError, Unavailable
 from .._log import LOG_INTERVAL, ErrorLog, log
 from .._unsettled import Reason, Unsettled
-from .refunds import RefundQueue
+from .refunds import FAILED, QueuedRefund, Refund
 from .settlement import Settlement
 from .unsettled import Reporter
 from .worker import Worker
@@ -44,6 +44,8 @@ MAX_CLOSE_WAIT = 1.0  # how long a flush waits for closing stream sources, which
 CALLBACK_SHARE = 0.1  # fraction of flush_timeout that is reserved for on_unsettled
 
 QUEUED_WARNING = "final costs are queued until the server is available, and will be lost if the process is killed"
+
+AnySettlement = Settlement | QueuedRefund  # the queue treats a refund as a settlement
 
 _rank = attrgetter("rank")
 
@@ -64,15 +66,14 @@ class Backlog:
         self._worker = Worker(self.run_step)
         self._reporter = Reporter(settings.on_unsettled, self._has_work)
         self.scheduler = scheduler
-        self.refunds = RefundQueue(settings, self._is_exiting)
         self._log = ErrorLog(clock)
 
         # Reentrant, because the garbage collector can end a reservation in a thread that holds the lock.
         self._lock = threading.RLock()
-        self._in_flight: set[Settlement] = set()  # settlements whose callers are making the first attempt
-        self._queue: list[Settlement] = []  # sorted by rank: smallest stake first, then oldest first
+        self._in_flight: set[AnySettlement] = set()  # settlements whose callers are making the first attempt
+        self._queue: list[AnySettlement] = []  # sorted by rank: smallest stake first, then oldest first
         # Queued settlements that have not failed yet, and so are sent without a backoff.
-        self._untried: deque[Settlement] = deque(maxlen=settings.max_unsettled)
+        self._untried: deque[AnySettlement] = deque(maxlen=settings.max_unsettled)
         self._submitted: deque[tuple[list[Settlement], Future[None]]] = deque()  # see settle_in_background
         self._order = itertools.count()
 
@@ -88,13 +89,16 @@ class Backlog:
         """Registers settlements that a caller is sending, so that a flush finds them if the caller never resumes."""
         self._in_flight.update(settlements)
 
-    def add(self, settlements: Iterable[Settlement]) -> None:
+    def add(self, settlements: Iterable[AnySettlement]) -> None:
         """Queues the unfinished settlements. If the process is exiting, reports them as unsettled instead."""
         for settlement in settlements:
             if settlement.outcome is None and self._is_exiting():
                 self._finish(settlement, "closed")
             elif settlement.outcome is None:
                 self._enqueue(settlement)
+
+    def add_refund(self, refund: Refund) -> None:
+        self.add([QueuedRefund(refund, self.clock())])
 
     def settle_in_background(self, settlements: list[Settlement]) -> Future[None]:
         """Has the worker thread make the first attempt, and returns a future that completes after that attempt.
@@ -114,7 +118,7 @@ class Backlog:
     def give_up(self, settlement: Settlement, reason: Reason) -> None:
         self._finish(settlement, reason)
 
-    def apply_reply(self, settlement: Settlement, command: Command, reply: Any, uncertain: bool) -> bool:
+    def apply_reply(self, settlement: AnySettlement, command: Command, reply: Any, uncertain: bool) -> bool:
         """Returns whether the settlement's next command can follow at once."""
         step = settlement.apply_reply(command, reply, uncertain, self.clock())
         if step != "next" and step != "retry":
@@ -124,8 +128,7 @@ class Backlog:
     def flush(self, began: float, skip_drivers: Container[object] = ()) -> Iterator[None]:
         """Empties the queue within flush_timeout. The caller sleeps for POLL_INTERVAL at each yield.
 
-        It first settles the open reservations, except those of the drivers in `skip_drivers`. It also waits for the
-        middleware's refunds.
+        It first settles the open reservations, except those of the drivers in `skip_drivers`.
         """
         if self._is_exiting():
             return
@@ -151,7 +154,6 @@ class Backlog:
         self._linger_until = -math.inf
         if self._worker.running:
             self._worker.wake()
-        yield from self.refunds.flush(give_up)
         while self._reporter.reports and self.clock() < end:
             yield
 
@@ -189,7 +191,7 @@ class Backlog:
             self._submitted.popleft()
             attempted.set_result(None)
 
-    def _enqueue(self, settlement: Settlement) -> None:
+    def _enqueue(self, settlement: AnySettlement) -> None:
         with self._lock:
             if settlement.rank is not None or settlement.outcome is not None:
                 return
@@ -208,7 +210,7 @@ class Backlog:
             self._reporter.wake()
         self._worker.wake()
 
-    def _warn_if_delayed(self, settlement: Settlement) -> None:
+    def _warn_if_delayed(self, settlement: AnySettlement) -> None:
         """Warns that settlements are queued, because a signal can kill the process without a flush or a report."""
         held_up = settlement.outcome is None and settlement.error is not None
         if self._warned or not held_up or not settlement.stake or self.clock() < self._warn_at:
@@ -232,25 +234,28 @@ class Backlog:
             if now < self._flush_until:
                 self._retry_at = min(self._retry_at, now + FLUSH_PAUSE)
         for settlement in self._queue[:]:
-            if now >= settlement.lifetime.latest_end and settlement.error is not None:
+            if now >= settlement.expires_at and settlement.error is not None:
                 self._finish(settlement, "expired")
 
-    def _send_batch(self, batch: list[Settlement]) -> None:
+    def _send_batch(self, batch: list[AnySettlement]) -> None:
         for start in range(0, len(batch), PIPELINE_SIZE):
             self._send_pipeline(batch[start : start + PIPELINE_SIZE])
         for settlement in batch:
             self._warn_if_delayed(settlement)
 
-    def _send_pipeline(self, batch: list[Settlement]) -> None:
+    def _send_pipeline(self, batch: list[AnySettlement]) -> None:
         batch = [settlement for settlement in batch if settlement.outcome is None]
         while batch and os.getpid() == self.pid:
+            self._pipeline.discard_if_closed()
             try:
                 self._pipeline.connect()
             except StintError as error:  # retry after any error: even a wrong password may affect only one node
                 for settlement in batch:
                     settlement.error = error
                 return
-            commands = [settlement.next_command(self.clock()) for settlement in batch]
+            now = self.clock()  # read just before the write, because too low an age would refund refilled units
+            batch = self._drop_late_refunds(batch, now)
+            commands = [settlement.next_command(now) for settlement in batch]
             replies = self._pipeline.round_trip(commands)
             if os.getpid() != self.pid:  # greenlets survive a fork
                 return
@@ -260,7 +265,14 @@ class Backlog:
                 if self.apply_reply(settlement, command, reply, uncertain)
             ]
 
-    def _finish(self, settlement: Settlement, outcome: Literal["done"] | Reason) -> None:
+    def _drop_late_refunds(self, batch: list[AnySettlement], now: float) -> list[AnySettlement]:
+        """A late SETTLE is harmless, but a late REFUND could count twice."""
+        for settlement in batch:
+            if isinstance(settlement, QueuedRefund) and now >= settlement.expires_at:
+                self._finish(settlement, "expired")
+        return [settlement for settlement in batch if settlement.outcome is None]
+
+    def _finish(self, settlement: AnySettlement, outcome: Literal["done"] | Reason) -> None:
         with self._lock:
             if settlement.outcome is not None:
                 return
@@ -272,7 +284,9 @@ class Backlog:
                 self._warned = False
         if outcome == "done":
             return
-        if settlement.lease and not settlement.id_unknown:
+        if isinstance(settlement, QueuedRefund):
+            self._log.write(settlement.error or Unavailable("no reply yet"), f"{FAILED} ({outcome})")
+        elif settlement.lease and not settlement.id_unknown:
             self._log.write(
                 settlement.error or Unavailable(outcome), "a lease could not be released, and is left to expire"
             )

@@ -94,6 +94,10 @@ class Settlement:
         return (self.cost or self.estimate) if self.charged is None else abs(self.cost - self.charged)
 
     @property
+    def expires_at(self) -> float:
+        return self.lifetime.latest_end
+
+    @property
     def changes_bill(self) -> bool:
         return not self.lease and self.charged != self.cost
 

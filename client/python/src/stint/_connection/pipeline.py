@@ -43,7 +43,7 @@ class Pipeline:
         raise type(self._failure)(*self._failure.args)
 
     def discard_if_closed(self) -> None:
-        """Discards an idle connection that the server has closed, before a command that cannot be resent is lost."""
+        """Discards an idle connection that the server has closed, so that the next commands are not left uncertain."""
         if self._connection is not None and self._connection.is_closed_by_peer():
             self.close()
 

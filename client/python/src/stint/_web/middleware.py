@@ -171,7 +171,7 @@ class RequestCheck:
             return
         if selected and not self._driver.is_forked_copy():
             for refund in self._record.withdraw_charges(self._limit_charges):
-                self._driver.backlog.refunds.add(refund)
+                self._driver.backlog.add_refund(refund)
 
     async def end(self, raised: bool = False) -> None:
         """Releases the leases. Idempotent.
