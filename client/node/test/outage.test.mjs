@@ -166,6 +166,35 @@ test("a lost shard has its own clock, and other keys go on", async (t) => {
   assert.equal(a.connections, 1);
 });
 
+const shardError = (why) => new Error(`CLUSTERDOWN no decision can be made: only some keys are affected: ${why}`);
+const LEADER_LOST = new Error("INDETERMINATE outcome unknown: only some keys are affected: the leader was lost before it had answered");
+
+for (const [which, describeLoss] of [["another shard", (n) => `shard 2 is down: node ${"abc"[n % 3]} does not answer`], ["the node's own shard", (n) => `no leader for ${n}s`]]) {
+  test(`the loss of ${which} does not end the retries of a shard that fails over`, async (t) => {
+    let electedAt = 0;
+    let replies = 0;
+    const a = await startNode(t, ([name, , key]) => {
+      if (key.startsWith("lost")) return shardError(describeLoss(replies++));
+      if (Date.now() < electedAt - 1500) return LEADER_LOST;
+      if (Date.now() < electedAt) return shardError("shard 3 is down: it has no leader");
+      return name === "check" ? denial(429, [row("quota", 0)]) : [1, 5, 0, 0, 0, "ok"];
+    });
+    const { limiter, pass } = setUp(t, [a]);
+    const lost = [];
+    let spent;
+    for (let second = 0; second < 12; second++) {
+      lost.push(watch(limiter.limit("api", `lost${second}`)));
+      if (second === 7) {
+        electedAt = Date.now() + 2000;
+        spent = watch(limiter.limit("api", "spent"));
+      }
+      await pass(1000);
+    }
+    assertOutcome(spent, "quota", 2000, 2500);
+    for (const call of lost.slice(6)) assertOutcome(call, Unavailable, 0);
+  });
+}
+
 test("a server that is too old asks for an upgrade", async (t) => {
   const a = await startNode(t);
   const { limiter } = setUp(t, [a]);

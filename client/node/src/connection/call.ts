@@ -49,7 +49,8 @@ export class Call {
   /** When the call first failed, and when its next retry is due, on the watchdog's clock. */
   failedAt = Infinity;
   retryAt = 0;
-  missedShard = false;
+  /** The shard that an attempt has last found down. */
+  missedShard?: string;
   error?: StintError;
   resolve!: (reply: unknown) => void;
   reject!: (error: StintError) => void;

@@ -69,6 +69,14 @@ export function decodeFallback(reply: unknown): { outage: ErrorReply; answer: un
   return outage.kind === "cluster_down" ? { outage, answer: reply[1] } : undefined;
 }
 
+/**
+ * Returns a name for the shard that a reply with `someKeys` is about. A node gives the number of another shard, but not of its own,
+ * which the rest of the text then stands for.
+ */
+export function identifyShard({ message }: ErrorReply): string {
+  return /\bshard \d+/.exec(message)?.[0] ?? message.replace(/\d+/g, "");
+}
+
 /** Reports whether this node cannot decide now, although another node or a later attempt may. */
 export function isOutage({ kind }: ErrorReply): boolean {
   return CLASSES[kind] === Unavailable;

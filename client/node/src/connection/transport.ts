@@ -7,7 +7,8 @@ import { Connection, isConnectionRefused, isErrorReply } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
 import { LoadControl } from "./overload.js";
 import { CallQueue } from "./queue.js";
-import { decodeFallback, decodeErrorReply, type ErrorReply, isOutage, makeError } from "./replies.js";
+import { decodeFallback, decodeErrorReply, type ErrorReply, identifyShard, isOutage, makeError } from "./replies.js";
+import { ShardOutages } from "./shards.js";
 
 export const DEFAULT_TIMEOUT_MS = 5000;
 /**
@@ -95,8 +96,7 @@ export class Transport {
   #lacksQuorum = false;
   /** The last failure. The next decision clears it. */
   #outage?: StintError;
-  /** When calls first found a shard down (`since`, watchdog's clock), and most recently (`seenAt`, wall clock). */
-  #lostShard?: { since: number; seenAt: number };
+  readonly #shardOutages: ShardOutages;
   #closing?: (() => void)[];
 
   constructor(endpoints: Endpoint[], givenTimeoutMs: number | undefined, log: Log) {
@@ -107,6 +107,7 @@ export class Transport {
     this.#maxSilenceMs = Math.min(MAX_SILENCE_MS, timeoutMs / 2);
     this.#tickMs = Math.ceil(this.#maxSilenceMs / 10);
     this.#log = log;
+    this.#shardOutages = new ShardOutages(timeoutMs);
     this.#load = new LoadControl(timeoutMs, this.#maxSilenceMs);
   }
 
@@ -267,7 +268,7 @@ export class Transport {
       if (decided) this.#load.noteProgress(this.#now, call);
       if (decided && this.#load.noteDecision(this.#now, this.#outage !== undefined)) this.#shedRequests();
       this.#markLinkHealthy(link, this.#outage === undefined || (decided && this.#provesQuorum(call, reply)));
-      if (call.missedShard) this.#lostShard = undefined;
+      if (call.missedShard) this.#shardOutages.recordDecision(call.missedShard);
       this.#finish(call, reply, rejection);
     }
     if (link.state === "retired" && link.inFlight.length === 0) {
@@ -314,10 +315,8 @@ export class Transport {
     if (reply.someKeys) {
       this.#load.noteProgress(this.#now, call);
       this.#markLinkHealthy(link);
-      const seenAt = clock.readWall();
-      const since = this.#lostShard && seenAt - this.#lostShard.seenAt < this.#timeoutMs ? this.#lostShard.since : this.#now;
-      this.#lostShard = { since, seenAt };
-      call.missedShard = true;
+      call.missedShard = identifyShard(reply);
+      const since = this.#shardOutages.recordFailure(call.missedShard, this.#now, clock.readWall());
       call.failedAt = Math.min(call.failedAt, since);
       call.retryAt = this.#now + this.#backoffMs(this.#now - since);
     } else if (link.state === "up") {
