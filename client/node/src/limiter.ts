@@ -38,9 +38,9 @@ export interface LimiterOptions {
   tls?: ConnectionOptions;
   /** Gets each settlement or cancellation that is given up. */
   onUnsettled?: (unsettled: Unsettled) => unknown;
-  /** How many settlements and cancellations can wait for the end of an outage. By default 10,000. */
+  /** How many settlements, cancellations and refunds can wait for the end of an outage. By default 10,000. */
   maxUnsettled?: number;
-  /** How long `close` and a graceful exit wait for queued settlements and cancellations. By default 10,000. */
+  /** How long `close` and a graceful exit wait for queued settlements, cancellations and refunds. By default 10,000. */
   flushTimeoutMs?: number;
 }
 
@@ -194,11 +194,12 @@ export class Limiter {
 
   /**
    * Charges an estimate, runs the callback `block`, and then settles the cost that the callback has recorded. If no cost was
-   * recorded, the estimate stays charged when the callback returns or is aborted, and is refunded when it throws. A limit that is
-   * listed in an array without a cost is charged 1 even then. If the request is denied, throws Denied without running the
-   * callback. For work that streams, use `open`.
+   * recorded, the estimate stays charged when the callback returns or is aborted, and is refunded when it throws. A limit without
+   * a cost is charged 1 even then. If the request is denied, throws Denied without running the callback. For work that streams,
+   * use `open`.
    */
-  reserve<T>(policy: string, key: string, cost: number, block: Block<T>): Promise<T>;
+  reserve<T>(policy: string, key: string, block: Block<T>): Promise<T>;
+  reserve<T>(policy: string, key: string, costOrOptions: number | ReserveOptions, block: Block<T>): Promise<T>;
   reserve<T>(policy: string, key: string, cost: number, options: ReserveOptions, block: Block<T>): Promise<T>;
   reserve<T>(limits: readonly Limit[], block: Block<T>): Promise<T>;
   reserve<T>(limits: readonly Limit[], options: ReserveOptions, block: Block<T>): Promise<T>;
@@ -216,10 +217,11 @@ export class Limiter {
    * as needed for a streamed response. End it with `meter`, `settle` or `cancel`.
    */
   open(policy: string, key: string, cost: number, options?: OpenOptions): Promise<OpenReservation>;
+  open(policy: string, key: string, options?: OpenOptions): Promise<OpenReservation>;
   open(limits: readonly Limit[], options?: OpenOptions): Promise<OpenReservation>;
   async open(first: string | readonly Limit[], ...rest: unknown[]): Promise<OpenReservation> {
     if (typeof rest.at(-1) === "function") throw new TypeError("open does not take a callback: use reserve instead");
-    const { limits, onFailure, ttlMs, signal, id } = parseReservation(first, rest);
+    const { limits, onFailure, isMetered, ttlMs, signal, id } = parseReservation(first, rest);
     const { result, tracked } = await this.#sendTrackedCheck(limits, ttlMs, id, signal, false);
     if (!result.allowed) throw new Denied(result);
     try {
@@ -229,7 +231,7 @@ export class Limiter {
       await tracked.end();
       throw error;
     }
-    return new ReservationHandle(this.#accounts, tracked, { ttlMs, onFailure }, result, signal);
+    return new ReservationHandle(this.#accounts, tracked, { ttlMs, onFailure, isMetered }, result, signal);
   }
 
   /**
@@ -455,15 +457,25 @@ function validateLimit({ policy, key, cost = 1 }: { policy: unknown; key: unknow
 
 /** Validates the arguments of `open`, or of `reserve` without its callback. Throws if the signal is already aborted. */
 function parseReservation(first: string | readonly Limit[], rest: unknown[]) {
-  const limits = Array.isArray(first) ? parseLimits(first) : parseLimits(first, rest.shift(), rest.shift());
-  const onFailure = typeof first === "string" ? [0] : first.map(({ cost }) => (cost === undefined ? 1 : 0));
+  const isList = Array.isArray(first);
+  const given = isList ? (first as readonly Limit[]) : [takeSingleLimit(first as string, rest)];
+  const limits = parseLimits(given);
+  const onFailure = given.map(({ cost }) => (cost === undefined ? 1 : 0));
+  const isMetered = given.map(({ cost }) => !isList || cost !== undefined);
   const options = (rest[0] ?? {}) as OpenOptions;
   checkOptions(options, ["ttlMs", "signal", "id"]);
   const { ttlMs = RESERVATION_TTL_MS, signal, id } = options;
   checkMs("ttlMs", ttlMs, 1, MAX_TIMER_MS);
   if (id !== undefined) checkId(id);
   signal?.throwIfAborted();
-  return { limits, onFailure, ttlMs: Math.ceil(ttlMs), signal, id };
+  return { limits, onFailure, isMetered, ttlMs: Math.ceil(ttlMs), signal, id };
+}
+
+/** Removes the key and the cost, if there is one, from the arguments that follow a policy. */
+function takeSingleLimit(policy: string, rest: unknown[]): Limit {
+  const key = rest.shift() as string;
+  const optionsFollow = rest.length === 1 && typeof rest[0] === "object" && rest[0] !== null;
+  return { policy, key, cost: optionsFollow ? undefined : (rest.shift() as number | undefined) };
 }
 
 function checkCallback<F>(block: F): F {

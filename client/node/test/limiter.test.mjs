@@ -66,6 +66,44 @@ test("a hang-up keeps the estimate, whichever error it causes", async (t) => {
   assert.equal(await server.used("tokens:acme"), 507);
 });
 
+const COSTLESS_FORMS = {
+  alone: (policy) => [policy, "acme"],
+  "alone with options": (policy) => [policy, "acme", { ttlMs: 60_000 }],
+  "with an undefined cost": (policy) => [policy, "acme", undefined, { ttlMs: 60_000 }],
+  "in an array": (policy) => [[{ policy, key: "acme" }]],
+};
+
+for (const [form, makeArgs] of Object.entries(COSTLESS_FORMS)) {
+  test(`a limit without a cost stays charged after a failure or a cancellation: ${form}`, async (t) => {
+    await server.send("POLICY SET login calendar-window 5 day");
+    const limiter = newLimiter(t, server.url);
+    const guess = (policy) => limiter.reserve(...makeArgs(policy), () => Promise.reject(new RangeError())).catch((error) => error.name);
+    await limiter.reserve(...makeArgs("login"), (r) => r.settle(0));
+    await (await limiter.open(...makeArgs("login"))).cancel();
+    const errors = [];
+    for (let i = 0; i < 6; i++) errors.push(await guess("login"));
+    assert.deepEqual(errors, [...Array(4).fill("RangeError"), "Denied", "Denied"]);
+
+    assert.equal(await guess("jobs"), "RangeError");
+    await (await limiter.open(...makeArgs("jobs"))).cancel();
+    assert.equal(await server.used("jobs:acme"), 0);
+  });
+
+  test(`a limit without a cost is metered only if it is alone: ${form}`, async (t) => {
+    const r = await newLimiter(t, server.url).open(...makeArgs("tokens"));
+    Array.from(r.meter([3, 4], (cost) => cost));
+    await r.settle({});
+    assert.equal(await server.used("tokens:acme"), form === "in an array" ? 1 : 7);
+  });
+}
+
+test("an explicit cost of 1 is an estimate, which a failure refunds", async (t) => {
+  const limiter = newLimiter(t, server.url);
+  await assert.rejects(limiter.reserve("tokens", "acme", 1, () => Promise.reject(new RangeError())), RangeError);
+  await (await limiter.open("tokens", "acme", 1)).cancel();
+  assert.equal(await server.used("tokens:acme"), 0);
+});
+
 test("a reservation sums equal keys, and releases its leases", async (t) => {
   const limiter = newLimiter(t, server.url, { requestIds: false });
   const limits = [{ policy: "tokens", key: "acme", cost: 5 }, { policy: "jobs", key: "acme" }, { policy: "tokens", key: "acme", cost: 6 }];

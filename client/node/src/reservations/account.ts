@@ -20,8 +20,10 @@ const droppedMeters = Registry && new Registry<ReservationAccount>((account) => 
 /** The parameters with which a reservation was opened. */
 export interface ReservationTerms {
   ttlMs: number;
-  /** Each limit's cost if the work fails. A limit with the value 1 counts attempts instead of chunks. */
+  /** Each limit's cost if the work fails. */
   onFailure: readonly number[];
+  /** Whether each limit counts a stream's chunks. One that does not counts attempts, at its estimate. */
+  isMetered: readonly boolean[];
 }
 
 /** A limiter's accounts that have not ended yet. */
@@ -220,7 +222,7 @@ export class ReservationAccount {
   }
 
   #currentCosts(): number[] {
-    return this.#terms.onFailure.map((attempt, i) => this.#explicitCosts[i] ?? (attempt || this.#sum));
+    return this.#tracked.estimates.map((estimate, i) => this.#explicitCosts[i] ?? (this.#terms.isMetered[i] ? this.#sum : estimate));
   }
 
   async #end(costs: readonly number[]): Promise<void> {

@@ -19,8 +19,9 @@ export interface OpenReservation {
   readonly signal: AbortSignal;
   /**
    * Yields the chunks of a source and sums their costs. The source can be a generator, a Node stream or a web stream, for
-   * example, or a promise of one. When iteration ends for any reason, the source is closed, and each limit that has a cost is
-   * settled at `base` plus the `cost` of each chunk read. An invalid argument throws, and cancels the reservation.
+   * example, or a promise of one. When iteration ends for any reason, the source is closed, and each limit is settled at
+   * `base` plus the `cost` of each chunk read, except one that an array lists without a cost. An invalid argument throws, and
+   * cancels the reservation.
    */
   meter<T>(source: AsyncInput<T>, cost: (chunk: T) => number, options?: MeterOptions): BodyMeter<T>;
   meter<T>(source: Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): Meter<T>;
@@ -34,8 +35,8 @@ export interface OpenReservation {
    */
   settle(costs: Costs): Promise<void>;
   /**
-   * Ends the reservation and its stream at cost 0. A limit that was listed without a cost is still charged 1. The promise behaves
-   * as in `settle`.
+   * Ends the reservation and its stream at cost 0. A limit without a cost is still charged 1. The promise behaves as in
+   * `settle`.
    */
   cancel(): Promise<void>;
 }
