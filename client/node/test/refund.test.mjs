@@ -15,7 +15,7 @@ import Fastify from "fastify";
 import { rateLimit } from "stint/express";
 import { rateLimit as plugin, rateLimitHook } from "stint/fastify";
 import { captureLog, newLimiter, startProxy, startServer, until } from "./helpers.mjs";
-import { countCommands, decision, DOWN, setUp, setUpSlowNode, startNode } from "./scripted.mjs";
+import { countCommands, decision, DOWN, setUp, setUpSlowNode, startNode, watch } from "./scripted.mjs";
 
 const KEY = "api:127.0.0.1";
 const REFUNDED = [1, 20, 20, 0, 0];
@@ -288,19 +288,103 @@ test("a check whose reply was lost is refunded once", async (t) => {
   assert.equal(await usedAtLast(limiter), 5);
 });
 
-test("a refund whose reply was lost is reported, and not resent", async (t) => {
+test("a refund whose reply was lost counts once", async (t) => {
   const log = captureLog(t);
   const proxy = await startProxy(t, server.port);
   const limiter = newLimiter(t, proxy.url);
   await limiter.limit("api", "127.0.0.1", 5);
-  const errors = [];
-  const res = await admit(rateLimit({ limiter, policy: "api", refund: always, onError: (error, req) => errors.push([error.name, req]) }));
+  const res = await admit(rateLimit({ limiter, policy: "api", refund: always }));
   proxy.loseReply("refund");
   res.writeHead(500);
-  assert.equal(await usedAtLast(limiter), 5);
-  assert.deepEqual(errors, [["Unavailable", res.req]]);
-  assert.match(log.join(), /^stint: a refund has failed, so the request may stay charged: Unavailable/);
+  assert.deepEqual([await usedAtLast(limiter), log], [5, []]);
 });
+
+/** Returns a node that replies to each REFUND with `node.refund`, and a function that has a request of cost 3 refunded. */
+async function setUpRefunds(t, refund, options) {
+  const node = await startNode(t, (command, socket) => (command[0] === "refund" ? node.refund(command, socket) : decision()));
+  node.refund = refund;
+  const unsettled = [];
+  const { limiter, pass } = setUp(t, [node], { onUnsettled: (record) => unsettled.push(record), ...options });
+  t.after(() => assert.deepEqual(unsettled, []));
+  const limited = rateLimit({ limiter, policy: "api", cost: 3, fail: "open", refund: always });
+  const fail = async () => (await admit(limited)).writeHead(500);
+  return { node, limiter, pass, fail, log: captureLog(t), sent: () => node.commands.filter(([name]) => name === "refund") };
+}
+
+for (const [outage, reply] of [["no leader", () => DOWN], ["silence", () => undefined], ["lost replies", (_, socket) => void socket.end()]]) {
+  for (const outageMs of [8000, 590_000]) {
+    test(`a refund outlasts ${outageMs} ms of ${outage}, with one ID and a growing age`, async (t) => {
+      const { node, pass, fail, log, sent } = await setUpRefunds(t, reply);
+      await fail();
+      await pass(6000);
+      t.mock.timers.tick(outageMs - 8000);
+      await pass(2000);
+      const applied = [];
+      node.refund = (command) => (applied.push([command, performance.now()]), REFUNDED);
+      await pass(4000);
+      const [[command, at]] = applied;
+      assert.deepEqual(command, ["refund", KEY, "3", "AGE", `${at + 1}ms`, "OF", "3", "ID", sent()[0][8], "TTL", `${630_000 - at}ms`]);
+      assert.deepEqual([applied.length, log], [1, []]);
+      await fail();
+      await pass(0);
+      assert.equal(new Set([...sent().map((each) => each[8]), node.commands[0][5]]).size, 3);
+    });
+  }
+}
+
+test("a refund is given up after 10 minutes, and logged without its key", async (t) => {
+  const { node, pass, fail, log, sent } = await setUpRefunds(t, () => DOWN);
+  await fail();
+  await pass(8000);
+  t.mock.timers.tick(592_000);
+  await pass(0);
+  node.commands = [];
+  node.refund = () => REFUNDED;
+  await pass(3000);
+  assert.deepEqual([sent(), log.length], [[], 1]);
+  assert.match(log[0], /^stint: a refund has failed \(expired\), so the request may stay charged: policy "api", cost 3/);
+});
+
+test("refunds share the bound of the queue, and close flushes them within its timeout", async (t) => {
+  const { node, limiter, pass, fail, log } = await setUpRefunds(t, () => DOWN, { maxUnsettled: 2 });
+  await Promise.all([fail(), fail(), fail()]);
+  await pass(8000);
+  assert.match(log.join(), /a refund has failed \(queue_full\)/);
+  const closed = watch(limiter.close());
+  await pass(3000);
+  let applied = 0;
+  node.refund = () => (applied++, REFUNDED);
+  await pass(1000);
+  assert.deepEqual([applied, closed.ms >= 3000], [2, true]);
+});
+
+test("close gives up a refund at the flush timeout", async (t) => {
+  const { limiter, pass, fail, log } = await setUpRefunds(t, () => DOWN, { flushTimeoutMs: 2000 });
+  await fail();
+  const closed = watch(limiter.close());
+  await pass(2000);
+  assert.ok(closed.ms <= 2000);
+  assert.match(log.join(), /a refund has failed \(closed\)/);
+});
+
+const NO_ID = new Error("ERR wrong number of arguments for 'refund' command: REFUND key units [AGE period [OF taken]]");
+const LOST = new Error("INDETERMINATE leader lost");
+
+for (const [name, replies, wantIds, logged] of [
+  ["is sent without its ID to a server of 0.9", [NO_ID, REFUNDED], [true, false], 0],
+  ["is sent without its ID to a server that has no memory for it", [new Error("OOM full"), REFUNDED], [true, false], 0],
+  ["without an ID is retried if it was not applied", [NO_ID, DOWN, REFUNDED], [true, false, false], 0],
+  ["without an ID is not retried after a lost reply", [NO_ID, LOST], [true, false], 1],
+  ["that may have been applied keeps its ID", [LOST, NO_ID], [true, true], 1],
+  ["that is not permitted is sent once", [new Error("NOPERM no")], [true], 1],
+]) {
+  test(`a refund ${name}`, async (t) => {
+    const { pass, fail, log, sent } = await setUpRefunds(t, () => replies.shift());
+    await fail();
+    await pass(3000);
+    assert.deepEqual([sent().map((command) => command.includes("ID")), log.length], [wantIds, logged]);
+  });
+}
 
 test("a response that begins after close is still refunded", async (t) => {
   const limiter = newLimiter(t, server.url);
@@ -327,7 +411,7 @@ test("a slow response gets one REFUND for all layers, whose age includes its wai
   };
   exchange.res.writeHead(500);
   await pass(4000);
-  assert.deepEqual(applied.command, ["refund", KEY, "4", "AGE", `${applied.at + 1}ms`, "OF", "5"]);
+  assert.deepEqual(applied.command.slice(0, 7), ["refund", KEY, "4", "AGE", `${applied.at + 1}ms`, "OF", "5"]);
 });
 
 test("nothing is sent for a request that was not charged", async (t) => {

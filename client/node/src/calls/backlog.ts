@@ -45,8 +45,8 @@ export interface BacklogOptions {
 }
 
 /**
- * Sends settlements and cancellations, and queues them during an outage. Keeps the process alive only while a caller or a flush
- * is waiting.
+ * Sends settlements, cancellations and refunds, and queues them during an outage. Keeps the process alive only while a caller or
+ * a flush is waiting.
  */
 export class Backlog {
   readonly #transport: Transport;
@@ -224,7 +224,12 @@ export class Backlog {
     if (outcome !== "done") this.#reportUnsettled(settlement, outcome);
   }
 
-  #reportUnsettled({ name: key, id, cost, charged, lifetime, error, lease, idUnknown, changesBill, maybeApplied }: Settlement, reason: UnsettledReason): void {
+  #reportUnsettled(settlement: Settlement, reason: UnsettledReason): void {
+    const { name: key, policy, id, cost, charged, lifetime, error, lease, idUnknown, changesBill, maybeApplied } = settlement;
+    if (settlement.isRefund) {
+      const what = `policy ${JSON.stringify(policy)}, cost ${charged}`; // not the key, which may be a secret
+      return this.#log.error("refund", `a refund has failed (${reason}), so the request may stay charged: ${what}${error ? `: ${String(error)}` : ""}`);
+    }
     if (lease && !idUnknown) this.#log.error("release", `a lease could not be released, and is left to expire: ${error?.message ?? reason}`);
     if (!changesBill) return;
     const reservedAt = new Date(lifetime.reservedAt);

@@ -1,57 +1,97 @@
 // Refunds use REFUND instead of SETTLE, because a receipt expires seconds after its check and a response can take longer.
+import { randomUUID } from "node:crypto";
 import { clock } from "../clock.js";
 import { Call } from "../connection/call.js";
-import type { Transport } from "../connection/transport.js";
+import { errorKind } from "../connection/replies.js";
+import { isTransient, StintError } from "../errors.js";
 import { Log } from "../log.js";
 import type { Backlog } from "./backlog.js";
 import { unwatchExit, watchExit } from "./exit.js";
+import { Settlement, type Step } from "./settlement.js";
+
+/** How long a refund is retried. */
+const RETRY_MS = 600_000;
+/** How long the server remembers a refund's ID after the last attempt, which may be delayed in transit. */
+const ID_MARGIN_MS = 30_000;
 
 /** What one check has taken from one counter. */
 export interface Charge {
-  /** The key on the server. */
-  counter: string;
+  policy: string;
+  key: string;
   units: number;
   /** The monotonic time just before the check was submitted. */
   startedAt: number;
 }
 
-/** A REFUND. It is never resent after a lost reply, because the server would apply both attempts. */
+/** A call whose arguments depend on the time of each attempt. */
 class RefundCall extends Call {
+  constructor(override readonly buildArgs: () => string[], repeatMs: number) {
+    super("refund", [], repeatMs);
+  }
+}
+
+/** Gives back some units of a charge, at most once. */
+class Refund extends Settlement {
+  override readonly isRefund = true;
+
   readonly #charge: Charge;
+  readonly #units: number;
+  #sendsId = true;
+  #mayBeApplied = false;
 
   constructor(charge: Charge, units: number) {
-    super("refund", [charge.counter, String(units)], 0);
+    const end = clock.readMonotonic() + RETRY_MS;
+    const now = clock.readWall();
+    super("charged", charge.policy, charge.key, randomUUID(), { earliestEnd: end, latestEnd: end, resendUntil: now + RETRY_MS, reservedAt: now });
+    this.charged = units;
     this.#charge = charge;
-    // Refunds overtake checks, so a flood of refunded responses slows the checks down instead of growing the queue.
-    this.lane = "urgent";
-    this.hasTimeout = true;
+    this.#units = units;
   }
 
-  /**
-   * Measures the age for each attempt, because a call can be queued for seconds. Too low an age would refund units that have
-   * refilled, or that belong to the next window.
-   */
-  override buildArgs(): string[] {
-    const ageMs = Math.floor(clock.readMonotonic() - this.#charge.startedAt) + 1;
-    return [...this.args, "AGE", `${ageMs}ms`, "OF", String(this.#charge.units)];
+  override nextCommand(): Call {
+    const call = new RefundCall(() => this.#buildArgs(), this.#sendsId ? RETRY_MS : 0);
+    call.expires = this.lifetime.resendUntil;
+    return call;
+  }
+
+  override applyReply(call: Call, reply: unknown): Step {
+    if (!(reply instanceof StintError)) return "done";
+    this.error = reply;
+    this.#mayBeApplied ||= call.uncertain;
+    // A server of 0.9 does not know the option ID, and a full one cannot store the ID.
+    const kind = errorKind(reply);
+    const mayRejectId = kind === "invalid" || kind === "out_of_memory";
+    if (mayRejectId && this.#sendsId && !this.#mayBeApplied) {
+      this.#sendsId = false;
+      return "next";
+    }
+    const isRepeatable = this.#sendsId || !this.#mayBeApplied;
+    return isTransient(reply) && isRepeatable ? "retry" : "rejected";
+  }
+
+  /** Too low an age would refund units that have refilled, or that belong to the next window. */
+  #buildArgs(): string[] {
+    const now = clock.readMonotonic();
+    const ageMs = Math.floor(now - this.#charge.startedAt) + 1;
+    const args = [this.name, String(this.#units), "AGE", `${ageMs}ms`, "OF", String(this.#charge.units)];
+    const ttlMs = Math.max(0, Math.ceil(this.lifetime.latestEnd - now)) + ID_MARGIN_MS;
+    return this.#sendsId ? [...args, "ID", this.id, "TTL", `${ttlMs}ms`] : args;
   }
 }
 
 /** Sends a limiter's refunds, and keeps `close` and the exit of the process from dropping any in silence. */
 export class Refunds {
-  readonly #transport: Transport;
   readonly #backlog: Backlog;
   readonly #log = new Log();
   #pending = 0;
 
-  constructor(transport: Transport, backlog: Backlog) {
-    this.#transport = transport;
+  constructor(backlog: Backlog) {
     this.#backlog = backlog;
   }
 
-  /** Gives back some units of a charge. Rejects with a StintError, at the latest after the limiter's timeout. */
-  sendRefund(charge: Charge, units: number): Promise<unknown> {
-    return this.#transport.send(new RefundCall(charge, units));
+  /** Gives back some units of a charge. The backlog retries through an outage, and logs a refund that it gives up. */
+  sendRefund(charge: Charge, units: number): void {
+    void this.#backlog.settle(new Refund(charge, units));
   }
 
   /** Makes `close` wait for work that may send refunds. The work must not reject. */
@@ -65,7 +105,7 @@ export class Refunds {
     });
   }
 
-  /** Does nothing, because a refund keeps the process alive by itself. */
+  /** Does nothing, because the backlog flushes the refunds that the work has sent. */
   flush(): void {}
 
   abandon(): void {

@@ -15,7 +15,7 @@ export type UnsettledReason = "expired" | "unknown" | "queue_full" | "closed" | 
 export type Outcome = "done" | UnsettledReason;
 
 /** The action after a reply: send the next command now, retry after a backoff, or finish with an outcome. */
-type Step = "next" | "retry" | Outcome;
+export type Step = "next" | "retry" | Outcome;
 
 /** The server-side state of a request under one limit, as far as the client knows. */
 export type State =
@@ -63,6 +63,8 @@ export function receiptLifetime(call: Call, uncertain: boolean): ReceiptLifetime
  * client/testdata/settlement.json, which the Go and Python clients are also tested against.
  */
 export class Settlement {
+  /** A refund has no receipt that SETTLE could correct, so it is not reported to onUnsettled. */
+  readonly isRefund: boolean = false;
   /** The key on the server. */
   readonly name: string;
   cost = 0;

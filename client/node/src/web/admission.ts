@@ -48,7 +48,7 @@ export class Admitter {
 
   constructor(limiter: Limiter) {
     const { policies, transport, backlog, makeCheck } = limiter.parts;
-    this.refunds = new Refunds(transport, backlog);
+    this.refunds = new Refunds(backlog);
     this.#policies = policies;
     this.#transport = transport;
     this.#backlog = backlog;

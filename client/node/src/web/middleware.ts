@@ -42,8 +42,8 @@ export type MiddlewareOptions<Request> = {
   fail?: "open" | "closed";
   /**
    * Gives a request's units back if the function returns true for the response's status. If layers share a counter, the highest
-   * cost among the layers that do not refund stays charged. A WebSocket is never refunded. A refund is sent once, and a failure is
-   * reported like other errors of stint.
+   * cost among the layers that do not refund stays charged. A WebSocket is never refunded. A refund is retried through an outage
+   * for 10 minutes, and logged if it is given up.
    */
   refund?: (status: number) => boolean | PromiseLike<boolean>;
   /** Gets every error of stint, in addition to the log. */
@@ -220,10 +220,7 @@ export class MiddlewareLayer<Request extends object> {
     const { refund } = this.#options;
     const plan = findRefundPlan(exchange, this.#admitter) ?? (refund && new RefundPlan(exchange, this.#admitter));
     if (!plan) return undefined;
-    const rule = refund && {
-      selectsStatus: (status: number) => this.#callRefund(refund, status),
-      reportFailure: (error: StintError) => this.#reportError(error, exchange.request, "a refund has failed, so the request may stay charged"),
-    };
+    const rule = refund && ((status: number) => this.#callRefund(refund, status));
     return plan.beginCheck({ limits, due, rule });
   }
 

@@ -2,7 +2,6 @@
 // charged.
 import type { Charge } from "../calls/refunds.js";
 import { clock } from "../clock.js";
-import type { StintError } from "../errors.js";
 import { counterName } from "../names.js";
 import type { Limit, LimitResult, Limits } from "../result.js";
 import { makeWeakField } from "../weakfield.js";
@@ -11,12 +10,8 @@ import { deductRefund, findOwnLayer, type LayerCharge } from "./layers.js";
 import type { Target } from "./response.js";
 import { watchStatus } from "./status.js";
 
-/** A layer's option `refund`, bound to one request. */
-export interface RefundRule {
-  /** Never rejects. */
-  selectsStatus(status: number): Promise<boolean>;
-  reportFailure(error: StintError): void;
-}
+/** A layer's option `refund`. It never rejects. */
+type RefundRule = (status: number) => Promise<boolean>;
 
 /** One layer's part in a request. */
 export interface LayerCheck {
@@ -34,7 +29,6 @@ export type EndCheck = (rows: readonly LimitResult[] | undefined) => void;
 interface WithdrawnCharge extends Charge {
   /** The layer's limit, whose cost includes the units that earlier layers have charged. */
   limit: Required<Limit>;
-  rule: RefundRule;
 }
 
 const plans = makeWeakField<LayerCharge, RefundPlan>();
@@ -72,27 +66,23 @@ export class RefundPlan {
     const startedAt = clock.readMonotonic();
     this.#undecided++;
     return (rows) => {
-      if (!rows) return this.#dropLayer();
+      if (!rows) return this.#endLayer();
       this.#latest = findOwnLayer(this.#target, this.#owner)!;
       plans.set(this.#latest, this);
       this.#chooseByStatus(check, rows, startedAt);
     };
   }
 
-  #dropLayer(): void {
-    this.#owner.refunds.trackWork(this.#endLayer());
-  }
-
   #chooseByStatus({ limits, due, rule }: LayerCheck, rows: readonly LimitResult[], startedAt: number): void {
     if (!rule) {
       this.#keepCosts(limits);
-      return this.#dropLayer();
+      return this.#endLayer();
     }
     const applyRule = async (status: number) => {
-      const refunds = await rule.selectsStatus(status);
-      if (refunds) this.#withdrawn.push(...listCharges(limits, due, rows).map((charge) => ({ ...charge, startedAt, rule })));
+      const refunds = await rule(status);
+      if (refunds) this.#withdrawn.push(...listCharges(limits, due, rows).map((charge) => ({ ...charge, startedAt })));
       else this.#keepCosts(limits);
-      await this.#endLayer();
+      this.#endLayer();
     };
     watchStatus(this.#target).onStatus((status) => this.#owner.refunds.trackWork(applyRule(status)));
   }
@@ -104,27 +94,28 @@ export class RefundPlan {
     }
   }
 
-  async #endLayer(): Promise<void> {
+  #endLayer(): void {
     this.#undecided--;
     if (this.#undecided > 0) return;
-    await Promise.all(this.#withdrawn.splice(0).map((charge) => this.#refundExcess(charge)));
+    for (const charge of this.#withdrawn.splice(0)) this.#refundExcess(charge);
   }
 
-  async #refundExcess(charge: WithdrawnCharge): Promise<void> {
-    const { counter, limit, rule } = charge;
+  #refundExcess(charge: WithdrawnCharge): void {
+    const { limit } = charge;
+    const counter = counterName(charge.policy, charge.key);
     const units = Math.min(charge.units, limit.cost - (this.#keptCosts.get(counter) ?? 0));
     if (units <= 0) return;
     // A layer can still follow, as when a timeout has responded before the layer's turn. That layer must not rely on these units.
     deductRefund(this.#latest!, limit, units);
-    await this.#owner.refunds.sendRefund(charge, units).catch((error: StintError) => rule.reportFailure(error));
+    this.#owner.refunds.sendRefund(charge, units);
   }
 }
 
-function listCharges(limits: Limits, due: Limits, rows: readonly LimitResult[]): Pick<WithdrawnCharge, "counter" | "units" | "limit">[] {
+function listCharges(limits: Limits, due: Limits, rows: readonly LimitResult[]): Omit<WithdrawnCharge, "startedAt">[] {
   return due.flatMap(({ policy, key, cost }, i) => {
     if (!isRefundable(rows[i]!)) return [];
     const limit = limits.find((other) => other.policy === policy && other.key === key)!;
-    return [{ counter: counterName(policy, key), units: cost, limit }];
+    return [{ policy, key, units: cost, limit }];
   });
 }
 
