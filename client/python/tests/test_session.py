@@ -20,6 +20,10 @@ from stint._nodes import Refused
 SOME_KEYS = "CLUSTERDOWN only some keys are affected: shard 2 is down"
 
 
+def shard_error(code: str, reason: str) -> ReplyError:
+    return ReplyError(f"{code} only some keys are affected: {reason}")
+
+
 class World:
     """Nodes that are "up", "refusing", "frozen", "mute" after the handshake, "closing", "locked", or reply an error."""
 
@@ -274,6 +278,31 @@ def test_the_long_outage_of_a_shard_is_quick() -> None:
         assert isinstance(error, Unavailable) and took == 0
         assert world.finish(world.call(1)) == (1, 0)
         world.run(1)
+
+
+@pytest.mark.parametrize("loss", ["shard 2 is down: node n{} does not answer", "no leader for {}s"])
+def test_a_lost_shard_does_not_end_the_retries_of_another(loss: str) -> None:
+    def pass_seconds(seconds: int) -> list[bool]:
+        """Makes a call for the lost shard each second, and returns which of them failed at once."""
+        quick = []
+        for _ in range(seconds):
+            world.special[0] = shard_error("CLUSTERDOWN", loss.format(int(world.now)))
+            lost = world.call(0)
+            world.exchange()
+            quick.append(lost.done() and isinstance(lost.result(), Unavailable))
+            world.run(1)
+        return quick
+
+    world = World("up")
+    pass_seconds(6)
+    world.special[1] = shard_error("INDETERMINATE", "the leader was lost before it had answered")
+    failing_over = world.call(1)
+    assert all(pass_seconds(1))
+    world.special[1] = shard_error("CLUSTERDOWN", "shard 3 is down: it has no leader")
+    assert all(pass_seconds(2))
+    del world.special[1]
+    assert world.finish(failing_over)[0] == 1
+    assert all(pass_seconds(3))
 
 
 @pytest.mark.parametrize("pause", [0, 6])

@@ -36,7 +36,7 @@ class Call:
     resend_until = math.inf  # clock time from which the call must not be resent
     failed_at: int | None = None  # the tick of the first failure
     undecided = False  # a node has replied that it cannot decide this call
-    missed_shard = False
+    missed_shard: str | None = None  # the shard that an attempt has last found down
     failure_reason = "no node has replied"
     uncertain_hint = "the request may have been charged"  # added to the error message if `uncertain` is set
     deadline = math.inf  # the caller's deadline in clock time, enforced only while the call is stalled

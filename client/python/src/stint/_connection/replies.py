@@ -25,6 +25,8 @@ ErrorKind = Literal[
 # The reply is not passed on, because it can quote keys.
 _UNKNOWN_COMMAND = "the server does not know the command: it is not stint, or is too old and needs an upgrade"
 
+_SOME_KEYS = "only some keys are affected"
+
 # The first pattern that matches the start of the reply counts.
 _KINDS: list[tuple[str, ErrorKind, type[StintError]]] = [
     ("CLUSTERDOWN", "cluster_down", Unavailable),
@@ -65,7 +67,17 @@ def error_kind(reply: object) -> ErrorKind | None:
 
 def affects_some_keys(error: StintError) -> bool:
     """Whether the error means that a shard is down while the node itself works."""
-    return "only some keys are affected" in str(error)
+    return _SOME_KEYS in str(error)
+
+
+def identify_shard(error: StintError) -> str:
+    """Returns a name for the shard of an error that affects some keys.
+
+    A node gives the number of another shard, but not of its own, which the rest of the text then stands for.
+    """
+    reason = str(error).partition(_SOME_KEYS)[2]
+    named = re.search(r"\bshard \d+", reason)
+    return named[0] if named else re.sub(r"\d+", "", reason)
 
 
 def _classify_reply(text: str) -> tuple[ErrorKind, type[StintError]]:

@@ -23,7 +23,8 @@ from .link import Link, Transport
 from .local_releases import LocalRelease, LocalReleases
 from .overload import LoadControl
 from .queue import CallQueue
-from .replies import affects_some_keys, decode_error, decode_fallback, error_kind
+from .replies import affects_some_keys, decode_error, decode_fallback, error_kind, identify_shard
+from .shards import ShardOutages
 
 FRAMING_BYTES = 128  # allowance for a command's bytes beyond Call.size
 
@@ -70,7 +71,7 @@ class Session:
         self._stalled_ticks = 0  # ticks for which calls have waited since the last decision
         self._down = False  # the outage has outlasted the timeout
         self._lacks_quorum = False  # a node has said that it cannot decide, and no connection has broken since
-        self._shard_lost: tuple[int, int] | None = None  # first and last tick at which a call found its shard down
+        self._shard_outages = ShardOutages(self._timeout_ticks)
 
     def submit(self, call: Call) -> None:
         self._used = self._now
@@ -179,8 +180,8 @@ class Session:
             needs_recording = self._load.decided_at < self._now or self._load.decisions_to_recover
             if needs_recording and not is_failure_mode_reply(call, reply):
                 self._load.note_decision(self._now, call)
-            if call.missed_shard:
-                self._shard_lost = None
+            if call.missed_shard is not None:
+                self._shard_outages.record_decision(call.missed_shard)
             if not call.waiter.done():
                 call.waiter.set_result(reply)
         if link.batch:
@@ -260,7 +261,7 @@ class Session:
     def close(self) -> None:
         """Fails all calls and closes all links."""
         self._end_outage()
-        self._shard_lost = None
+        self._shard_outages.clear()
         for link in self._links[:]:
             self._queue.timed.extend(self._close_link(link))
         self._fail_waiting(Unavailable("the limiter was closed"))
@@ -345,7 +346,7 @@ class Session:
             link.has_decided, link.failing = True, False
             self._end_outage()
             self._load.note_decision(self._now, call)
-            self._note_lost_shard(call)
+            self._note_lost_shard(call, identify_shard(error))
             self._parked += self._keep_retryable([call])
             return
         # Keep this link until another connects. During a long outage it delivers the failure modes' replies.
@@ -357,15 +358,13 @@ class Session:
         else:
             link.to_retry += self._keep_retryable([call])
 
-    def _note_lost_shard(self, call: Call) -> None:
+    def _note_lost_shard(self, call: Call, shard: str) -> None:
         """Backdates the call's first failure to when the shard was lost.
 
         Otherwise each call to that shard would wait for a full timeout, tying up all of the application's workers.
         """
-        first, last = self._shard_lost or (self._now, self._now)
-        if self._now - last > self._timeout_ticks:
-            first = self._now
-        self._shard_lost, call.missed_shard = (first, self._now), True
+        call.missed_shard = shard
+        first = self._shard_outages.record_failure(shard, self._now)
         call.failed_at = first if call.failed_at is None else min(call.failed_at, first)
 
     def _record_node_failure(self, link: Link, error: StintError) -> None:
