@@ -19,7 +19,7 @@ def key_of(name: str, value: bytes) -> bytes:
     scope = {"path": "/", "client": ("192.0.2.1", 1), "headers": [(name.lower().encode(), value)]}
     environ = {"REMOTE_ADDR": "192.0.2.1", "HTTP_" + name.upper().replace("-", "_"): value.decode("latin-1")}
     requests = asgi.Request(scope), wsgi.Request(environ)
-    (key,) = {make_key("api", stint.header(name)(request), request, Warnings()) for request in requests}
+    (key,) = {make_key("api", stint.plain_header(name)(request), request, Warnings()) for request in requests}
     return key
 
 

@@ -92,7 +92,7 @@ def site(request: pytest.FixtureRequest, server: Server) -> Any:
 
 
 def api_key(request: stint.Request) -> str | None:
-    return stint.header("X-Api-Key")(request)
+    return stint.plain_header("X-Api-Key")(request)
 
 
 async def test_it_copies_the_response_of_the_server(site: Any) -> None:
@@ -288,6 +288,21 @@ async def test_websocket_handshakes_are_limited(server: Server) -> None:
         start, _ = await messages(limited, scope_of("websocket") | {"extensions": {"websocket.http.response": {}}})
     assert b"ratelimit" in dict(accepted["headers"]) and closed["type"] == "websocket.close"
     assert (start["type"], start["status"]) == ("websocket.http.response.start", 429)
+
+
+@pytest.mark.parametrize(
+    ("root_path", "path", "want"),
+    [
+        ("/api", "/api/login", "/login"),
+        ("/api", "/api", ""),
+        ("/api", "/api/api/login", "/api/login"),
+        ("/api", "/login", "/login"),
+        ("/api", "/apiary", "/apiary"),
+        ("", "/login", "/login"),
+    ],
+)
+def test_the_path_omits_the_root_path(root_path: str, path: str, want: str) -> None:
+    assert asgi.Request(scope_of() | {"root_path": root_path, "path": path}).path == want
 
 
 def test_wrong_options_fail_at_the_start() -> None:

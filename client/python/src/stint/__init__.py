@@ -10,7 +10,7 @@ from ._reservations.open import OpenReservation
 from ._reservations.reservation import Lease, Reservation
 from ._result import LimitResult, Override, Period, Result
 from ._unsettled import Unsettled
-from ._web.keys import header
+from ._web.keys import header, plain_header, secret_header, secret_key
 from ._web.request import Request
 
 __version__ = "0.10.0"
@@ -37,4 +37,7 @@ __all__ = [
     "UnknownPolicy",
     "Unsettled",
     "header",
+    "plain_header",
+    "secret_header",
+    "secret_key",
 ]

@@ -33,7 +33,7 @@ class Request(_Request):
     def __init__(self, scope: Message) -> None:
         self.scope = self._store = scope
         self.method = scope.get("method", "GET")
-        self.path = scope["path"]
+        self.path = _strip_root_path(scope)
         self._client = parse_address((scope.get("client") or ("",))[0] or "")
         self._headers: Headers | None = None
 
@@ -63,6 +63,13 @@ class Request(_Request):
 
     def _is_from_test_client(self) -> bool:
         return (self.scope.get("client") or ("",))[0] == "testclient"  # Starlette's TestClient
+
+
+def _strip_root_path(scope: Message) -> str:
+    """Returns the path that the router matches. Only some servers put the root path into `path`."""
+    path: str = scope["path"]
+    root = scope.get("root_path")
+    return path[len(root) :] if root and (path == root or path.startswith(root + "/")) else path
 
 
 _Function = Callable[[Request], _T | Awaitable[_T]]

@@ -1,4 +1,4 @@
-"""Derives keys from requests. `header` produces the same keys as the Go middleware and the server's rules."""
+"""Derives keys from requests. The header helpers produce the same keys as the Go middleware and the server's rules."""
 
 import hashlib
 import re
@@ -31,42 +31,99 @@ _WITH_PORT = re.compile(r"(?:([^:\[\]]*)|\[(.*:.*)\]):0*([0-9]{1,5})", re.DOTALL
 
 
 class HeaderKey(str):
-    """A key produced by `header`. Bytes that are not UTF-8 are stored as surrogate escapes."""
+    """A key produced by a header helper. Bytes that are not UTF-8 are stored as surrogate escapes."""
 
     __slots__ = ()
 
 
 def header(name: str) -> Callable[[Request], str | None]:
-    """Returns a key function that reads a header, such as X-Api-Key.
+    """Returns a key function that reads a header, such as X-Tenant-Id. For a credential, use secret_header.
 
     A request is keyed by the client's address if the header is missing. The same applies if the value looks like an
-    address, so that a caller cannot use up another address's limit. The authentication scheme, such as Bearer, is
-    case-insensitive. In a header with a name like X-Real-Ip, which your proxy must set, an address is used as the key.
+    address, so that a caller cannot use up another address's limit. In a header with a name like X-Real-Ip, which your
+    proxy must set, an address is used as the key.
 
-    Do not pass X-Forwarded-For: a caller can prepend to that list, and each spelling of the list would get a new
-    counter. Omit the key instead, so that the middleware counts by the client's address.
+    Raises ValueError for the name of a credential, such as X-Api-Key, and for a list of hops, such as X-Forwarded-For.
     """
-    if not isinstance(name, str) or not _FIELD_NAME.fullmatch(name):
-        raise ValueError(f'the name of the header is {name!r}: want one like "X-Api-Key"')
-    name = name.lower()
-    names_address = bool(_ADDRESS_NAME.search(name)) and _DESTINATIONS.isdisjoint(re.split("[-_.]", name))
-    has_scheme = name.endswith("authorization")
+    read_key = plain_header(name)
+    if names_credential(name):
+        raise ValueError(
+            f'the header {name} holds a credential: use secret_header("{name}") to count by its hash, '
+            f'or plain_header("{name}") to store and show it as it is, which keeps existing counters'
+        )
+    return read_key
+
+
+def plain_header(name: str) -> Callable[[Request], str | None]:
+    """Is like `header`, but accepts the name of a credential. The server then stores and shows the credential."""
+    field = _Header(name)
 
     def read_key(request: Request) -> str | None:
-        value = request._get_header(name) or ""
-        if not value.isascii():
-            value = value.encode("latin-1", "replace").decode(errors="surrogateescape")
-        value = value.strip(SPACES)
-        if names_address and (key := _canonicalize_address(value)):
+        value = field.read_value(request)
+        if field.names_address and (key := _canonicalize_address(value)):
             return HeaderKey(key)
         if not value or is_network(value.partition("/")[0].encode(errors="surrogateescape")):
             return None
-        credentials = _CREDENTIALS.fullmatch(value)
-        if credentials and (has_scheme or credentials[1].casefold() == "bearer"):
-            value = f"{_canonicalize_scheme(credentials[1])} {credentials[2]}"
-        return HeaderKey(value)
+        return HeaderKey(field.canonicalize_credentials(value))
 
     return read_key
+
+
+def secret_header(name: str) -> Callable[[Request], str | None]:
+    """Returns a key function that hashes a header, such as X-Api-Key, as a rule with `secret:` does.
+
+    A request is keyed by the client's address if the header is missing. The authentication scheme, such as Bearer, is
+    case-insensitive.
+    """
+    field = _Header(name)
+
+    def read_key(request: Request) -> str | None:
+        value = field.read_value(request)
+        return HeaderKey(field.hash_value(value)) if value else None
+
+    return read_key
+
+
+def secret_key(name: str, value: str) -> str:
+    """Returns the key that secret_header(name) gives a request with this value, for direct calls and lookups."""
+    return _Header(name).hash_value(value.strip(SPACES))
+
+
+class _Header:
+    """A header that is used as a key."""
+
+    def __init__(self, name: str) -> None:
+        # The message omits the name, which may be a credential that was passed in the wrong place.
+        if not isinstance(name, str) or not _FIELD_NAME.fullmatch(name):
+            raise ValueError('the name of the header is invalid: want one like "X-Api-Key"')
+        self._name = lower = name.lower()
+        names_destination = not _DESTINATIONS.isdisjoint(re.split("[-_.]", lower))
+        is_copy = lower.endswith("original-forwarded-for") or (names_destination and lower.endswith("forwarded-for"))
+        if is_copy or lower == "x-forwarded-for":  # as in caller.ListsHops
+            raise ValueError(
+                f"the header {name} lists hops, and a caller can prepend to it to get a new counter: "
+                "omit the key to count by the client's address, and have your server trust your proxies"
+            )
+        self.names_address = bool(_ADDRESS_NAME.search(lower)) and not names_destination
+        self._has_scheme = lower.endswith("authorization")
+        self._hash_prefix = f"header:{'-'.join(word.capitalize() for word in lower.split('-'))}(sha256)="
+
+    def read_value(self, request: Request) -> str:
+        value = request._get_header(self._name) or ""
+        if not value.isascii():
+            value = value.encode("latin-1", "replace").decode(errors="surrogateescape")
+        return value.strip(SPACES)
+
+    def canonicalize_credentials(self, value: str) -> str:
+        credentials = _CREDENTIALS.fullmatch(value)
+        if credentials and (self._has_scheme or credentials[1].casefold() == "bearer"):
+            return f"{_canonicalize_scheme(credentials[1])} {credentials[2]}"
+        return value
+
+    def hash_value(self, value: str) -> str:
+        address = _canonicalize_address(value) if self.names_address else None
+        canonical = address or self.canonicalize_credentials(value)
+        return self._hash_prefix + hashlib.sha256(canonical.encode(errors="surrogateescape")).hexdigest()
 
 
 def names_credential(name: str) -> bool:

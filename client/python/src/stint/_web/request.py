@@ -28,7 +28,7 @@ class Request(ABC):
     """The request that is passed to the middleware's callbacks."""
 
     method: str
-    path: str
+    path: str  # without the prefix under which the application is served: root_path or SCRIPT_NAME
     _client: Address
     _store: MutableMapping[str, Any]  # the ASGI scope or the WSGI environ, shared by all layers
     _hints: ClassVar[SetupHints]
