@@ -1,6 +1,7 @@
 """FastAPI's dependency, where the table of middleware cases does not go."""
 
 import asyncio
+import contextlib
 import json
 import re
 import subprocess
@@ -9,8 +10,9 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import pytest
-from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, HTTPException, Response, WebSocket
+from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, HTTPException, Request, Response, WebSocket
 from harness import Server
+from starlette.middleware.errors import ServerErrorMiddleware
 from test_middleware import messages
 
 import stint
@@ -109,6 +111,127 @@ async def test_refund_gets_the_status_of_a_rejected_request(server: Server) -> N
             pass
 
         assert await get_statuses(app, "/", "/?user=a", "/?user=a&number=1") == seen == [401, 422, 200]
+
+
+class WrongPassword(Exception):
+    pass
+
+
+async def reject_wrong_password(request: Any, call_next: Any) -> Any:
+    try:
+        return await call_next(request)
+    except WrongPassword:
+        return Response(status_code=401)
+
+
+async def rewrite_to_401(request: Any, call_next: Any) -> Any:
+    await call_next(request)
+    return Response(status_code=401)
+
+
+async def respond_with_401(*_: Any) -> Any:
+    return Response(status_code=401)
+
+
+OUTER_LAYERS = {
+    "none": (500, lambda app: None),
+    "middleware": (401, lambda app: app.middleware("http")(reject_wrong_password)),
+    "handler": (401, lambda app: app.add_exception_handler(Exception, lambda *_: Response(status_code=401))),
+    "async handler": (401, lambda app: app.add_exception_handler(500, respond_with_401)),
+}
+
+
+@pytest.mark.parametrize("layer", OUTER_LAYERS)
+async def test_refund_gets_the_status_that_an_exception_becomes(layer: str, server: Server) -> None:
+    (status, add_layer), seen, sent = OUTER_LAYERS[layer], [], []
+
+    async def send(message: Any) -> None:
+        sent.append(message)
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        app = FastAPI()
+
+        @app.get("/", dependencies=[RateLimit(app, limiter=limiter)("one", refund=seen.append)])
+        async def login() -> None:
+            raise WrongPassword
+
+        add_layer(app)
+        with contextlib.suppress(WrongPassword):
+            await app(make_scope("/"), asyncio.Event().wait, send)
+    assert (sent[0]["status"], seen, server.used(LEASE)) == (status, [status], 0)
+    assert isinstance(app.middleware_stack, ServerErrorMiddleware)  # as OpenTelemetry requires
+
+
+async def test_refund_gets_the_status_of_the_application_around_a_mount(server: Server) -> None:
+    seen: list[int] = []
+    async with stint.AsyncLimiter(server.url) as limiter:
+        outer, mounted = FastAPI(), FastAPI()
+        limit = RateLimit(outer, limiter=limiter)
+        limit.init_app(mounted)
+        outer.middleware("http")(rewrite_to_401)
+        outer.mount("/v1", mounted)
+        mounted.get("/", dependencies=[limit("api", refund=seen.append)])(lambda: Response(status_code=502))
+        assert await get_statuses(outer, "/v1/") == seen == [401]
+
+
+async def test_a_subrequest_has_its_own_status(server: Server) -> None:
+    seen: list[int] = []
+    async with stint.AsyncLimiter(server.url) as limiter:
+        app = FastAPI()
+        limit = RateLimit(app, limiter=limiter)
+        app.get("/login", dependencies=[limit("api", refund=seen.append)])(lambda: Response(status_code=401))
+
+        @app.get("/batch")
+        async def batch(request: Request) -> Response:
+            await messages(app, {**request.scope, "path": "/login"})
+            return Response(status_code=500)
+
+        assert (await get_statuses(app, "/batch"), seen) == ([500], [401])
+
+
+@pytest.mark.parametrize(
+    ("option", "value", "statuses"),
+    [("key", "alice", [401, 401, 429]), ("policy", TWO, [422] * 3), ("cost", 1, [422] * 3), ("limits", [], [422] * 3)],
+)
+async def test_a_failed_validation_does_not_lift_the_limit(
+    option: str, value: Any, statuses: list[int], server: Server
+) -> None:
+    def supply(account: int) -> Any:
+        return value
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        app = FastAPI()
+        options = ({} if option == "limits" else {"policy": TWO}) | {option: Depends(supply)}
+        app.get("/", dependencies=[RateLimit(app, limiter=limiter)(**options), Depends(current_user)])(lambda: None)
+        assert await get_statuses(app, "/", "/?account=x", "/") == statuses
+
+
+async def test_a_request_without_its_key_counts_by_address_and_keeps_its_errors(server: Server) -> None:
+    async with stint.AsyncLimiter(server.url) as limiter:
+        app = FastAPI()
+        limit = RateLimit(app, limiter=limiter)
+        app.get("/", dependencies=[limit("api", key=Depends(lambda user: user), cost=Depends(lambda: 3))])(lambda: None)
+        start, body = await messages(app, make_scope("/"))
+    assert (start["status"], json.loads(body["body"])["detail"][0]["loc"]) == (422, ["query", "user"])
+    assert server.used("api:192.0.2.1") == 3
+
+
+async def test_a_websocket_without_its_limits_is_closed(server: Server) -> None:
+    async with stint.AsyncLimiter(server.url) as limiter:
+        app = FastAPI()
+        limit = RateLimit(app, limiter=limiter)(limits=Depends(lambda user: [("api", user)]))
+        app.websocket("/", dependencies=[limit, Depends(lambda: 1 / 0)])(lambda: None)
+        (closed,) = await messages(app, make_scope("/", "websocket"))
+    assert (closed["type"], closed["code"]) == ("websocket.close", 1008)
+
+
+async def test_a_route_takes_skip(server: Server) -> None:
+    async with stint.AsyncLimiter(server.url) as limiter:
+        app = FastAPI()
+        limit = RateLimit(app, limiter=limiter)(TWO, skip=lambda request: request.method != "POST")
+        app.api_route("/", methods=["GET", "POST"], dependencies=[limit])(lambda: None)
+        assert await get_statuses(app, "/", "/", "/") == [200] * 3
+        assert await get_statuses(app, "/", "/", "/", method="POST") == [200, 200, 429]
 
 
 async def test_a_lease_ends_before_the_background_tasks(server: Server) -> None:

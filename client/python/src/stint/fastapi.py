@@ -3,15 +3,17 @@
 # mypy: disable-error-code="import-not-found"
 
 import inspect
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from typing import Annotated, Any, Literal, TypeVar, get_origin
 
 from fastapi import FastAPI, HTTPException, params
+from fastapi.exceptions import RequestValidationError, WebSocketRequestValidationError
 from fastapi.requests import HTTPConnection
 
 from ._errors import StintError
 from ._limiter import AsyncLimiter
 from ._web.asgi_messages import App, Message, Receive, Send, close_socket, run_lifespan, send_denial, wrap_send
+from ._web.fastapi_status import add_status_reporter, defer_refund
 from ._web.keys import RequestKey
 from ._web.middleware import MiddlewareLayer, RequestCheck, RequestLimits
 from .asgi import Request
@@ -52,6 +54,8 @@ class RateLimit:
         app.add_middleware(_ResponseMiddleware, limiter=self._limiter)
         # Make the middleware the innermost, so that all others, such as CORSMiddleware, also process a denial.
         app.user_middleware.append(app.user_middleware.pop(0))
+        build_stack = app.build_middleware_stack  # runs at the first request, once all middleware is known
+        vars(app)["build_middleware_stack"] = lambda: add_status_reporter(build_stack())
 
     def __call__(
         self,
@@ -60,53 +64,97 @@ class RateLimit:
         key: _Option[RequestKey] | None = None,
         cost: int | _Option[int] = 1,
         limits: _Option[RequestLimits] | None = None,
+        skip: Callable[[Request], bool | Awaitable[bool]] | None = None,
         fail: Literal["open", "closed"] | None = None,
         refund: Callable[[int], bool | Awaitable[bool]] | None = None,
     ) -> params.Depends:
         """Returns an item for `dependencies`. The options are those of stint.asgi.RateLimitMiddleware.
 
-        For `policy`, `key`, `cost` and `limits`, Depends(...) can supply the value in place of a function.
+        For `policy`, `key`, `cost` and `limits`, Depends(...) can supply the value in place of a function. If
+        the request fails that dependency's validation, it counts by address in the case of `key`, and is otherwise
+        rejected at once.
         """
         options: dict[str, Any] = {"policy": policy, "key": key, "cost": cost, "limits": limits}
-        parameters = [inspect.Parameter("connection", inspect.Parameter.KEYWORD_ONLY, annotation=HTTPConnection)]
+        suppliers: dict[str, params.Depends] = {}
         for name, option in options.items():
             # Annotated[str, Depends(...)] is callable, and would make each request a key of its own.
             if get_origin(option) is Annotated:
                 raise TypeError(f"{name} is an Annotated type: want Depends(...) itself")
             if isinstance(option, params.Depends):
-                parameters.append(inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=option))
-                options[name] = lambda request, name=name: request._supplied[name]
-        layer = MiddlewareLayer(
-            self._limiter, **options, fail=fail or self._fail, on_error=self._on_error, refund=refund, awaits=True
-        )
+                suppliers[name] = option
+                options[name] = lambda request, name=name: request._supplied.get(name)
+        options |= {"skip": skip, "fail": fail or self._fail, "on_error": self._on_error, "refund": refund}
+        layer = MiddlewareLayer(self._limiter, **options, awaits=True)
+        required = suppliers.keys() - {"key"}
 
-        async def rate_limit(connection: HTTPConnection, **supplied: Any) -> None:
-            await self._check_request(layer, _RouteRequest(connection.scope, supplied))
+        async def rate_limit(connection: HTTPConnection) -> None:
+            supplied = _get_response(connection.scope).supplied.get(layer, {})
+            await self._check_request(layer, _RouteRequest(connection.scope, supplied), required <= supplied.keys())
 
-        vars(rate_limit)["__signature__"] = inspect.Signature(parameters)
-        return params.Depends(rate_limit)
+        # FastAPI skips a dependency if one of its own fails validation, but goes on to the others. So the check does
+        # not depend on the suppliers, and only follows them.
+        collectors = [_collect_value(layer, name, supplier) for name, supplier in suppliers.items()]
+        check = params.Depends(rate_limit)
+        return _join_dependencies([*collectors, check]) if collectors else check
 
-    async def _check_request(self, layer: MiddlewareLayer, request: Request) -> None:
-        response: _Response | None = request.scope.get(_RESPONSE_KEY)
-        if response is None:
-            raise RuntimeError("the limit cannot see the response: pass the application to RateLimit or to init_app")
+    async def _check_request(self, layer: MiddlewareLayer, request: Request, has_options: bool) -> None:
+        response = _get_response(request.scope)
         driver = self._limiter._driver()
         check = await layer.new_check(driver, request)
-        assert check is not None  # a route's limit has no option `skip`
+        if check is None:
+            return
+        if not has_options:
+            raise _make_validation_error(request)
         response.checks.append(check)
         await check.begin()
         if not check.result.allowed:
             response.denied = check
             raise HTTPException(check.result.status)
-        response.send = wrap_send(check, request.scope, response.send)
+        defer_refund(check, request.scope)
+        response.send = wrap_send(check, request.scope, response.send, refunds=False)
         if check.result.delay:
             await driver.sleep(check.result.delay)
 
 
+def _get_response(scope: Message) -> "_Response":
+    response: _Response | None = scope.get(_RESPONSE_KEY)
+    if response is None:
+        raise RuntimeError("the limit cannot see the response: pass the application to RateLimit or to init_app")
+    return response
+
+
+def _collect_value(layer: MiddlewareLayer, name: str, supplier: params.Depends) -> params.Depends:
+    """Returns a dependency that stores the value of the option `name` for the layer's check."""
+
+    async def collect(connection: HTTPConnection, value: Any = supplier) -> None:
+        _get_response(connection.scope).supplied.setdefault(layer, {})[name] = value
+
+    return params.Depends(collect)
+
+
+def _join_dependencies(dependencies: list[params.Depends]) -> params.Depends:
+    """Returns a dependency that runs the given ones in order."""
+
+    async def join(**_: None) -> None:
+        pass
+
+    kind = inspect.Parameter.KEYWORD_ONLY
+    parameters = [inspect.Parameter(f"step{i}", kind, default=each) for i, each in enumerate(dependencies)]
+    vars(join)["__signature__"] = inspect.Signature(parameters)
+    return params.Depends(join)
+
+
+def _make_validation_error(request: Request) -> Exception:
+    """FastAPI shows its own validation errors only after all dependencies have run, so this one has no details."""
+    errors = [{"type": "value_error", "loc": (), "msg": "A parameter is missing or invalid", "input": None}]
+    is_http = request.scope["type"] == "http"
+    return RequestValidationError(errors) if is_http else WebSocketRequestValidationError(errors)
+
+
 class _RouteRequest(Request):
-    def __init__(self, scope: Message, supplied: Mapping[str, Any]) -> None:
+    def __init__(self, scope: Message, supplied: dict[str, Any]) -> None:
         super().__init__(scope)
-        self._supplied = supplied  # the values of the options that are dependencies
+        self._supplied = supplied
 
 
 class _Response:
@@ -115,6 +163,7 @@ class _Response:
     def __init__(self, send: Send) -> None:
         self.send = send  # wrapped by each check that allows the request
         self.checks: list[RequestCheck] = []
+        self.supplied: dict[MiddlewareLayer, dict[str, Any]] = {}  # the values of the options that are dependencies
         self.denied: RequestCheck | None = None
         self._accepted = False  # a dependency may accept a WebSocket, to read credentials from its first message
 
@@ -130,13 +179,13 @@ class _Response:
         else:
             await send_denial(check, scope, receive, self.send)
 
-    async def end_checks(self, scope: Message, raised: bool) -> None:
+    async def end_checks(self) -> None:
         """Ends the checks from the innermost on, and ends all even if the task is cancelled meanwhile."""
         if self.checks:
             try:
-                await self.checks.pop().end(raised and scope["type"] == "http")
+                await self.checks.pop().end()
             finally:
-                await self.end_checks(scope, raised)
+                await self.end_checks()
 
 
 class _ResponseMiddleware:
@@ -149,13 +198,9 @@ class _ResponseMiddleware:
         if scope["type"] == "lifespan":
             return await run_lifespan(self.app, self._limiter, scope, receive, send)
         response = scope[_RESPONSE_KEY] = _Response(send)
-        raised = False
         try:
             await self.app(scope, receive, response.send_unless_denied)
             if response.denied is not None:
                 await response.send_denial(response.denied, scope, receive)
-        except Exception:
-            raised = True
-            raise
         finally:
-            await response.end_checks(scope, raised)
+            await response.end_checks()

@@ -17,14 +17,17 @@ _STARTS = ("http.response.start", "websocket.accept", "websocket.http.response.s
 _LIFESPAN_ENDS = ("lifespan.shutdown.complete", "lifespan.shutdown.failed")
 
 
-def wrap_send(check: RequestCheck, scope: Message, send: Send) -> Send:
-    """Returns the `send` for an allowed request. It adds the headers, applies `refund`, and releases the leases."""
+def wrap_send(check: RequestCheck, scope: Message, send: Send, refunds: bool = True) -> Send:
+    """Returns the `send` for an allowed request. It adds the headers and releases the leases.
+
+    With `refunds`, it also reports the status to the option `refund`.
+    """
 
     async def send_with_fields(message: Message) -> None:
         if message["type"] in _STARTS:
             headers = list(message.get("headers", ()))
             message = {**message, "headers": headers + _response_headers(check, headers)}
-            if check.refund_pending and scope["type"] == "http":
+            if refunds and check.refund_pending and scope["type"] == "http":
                 await check.refund_by_status(message["status"])
         await send(message)
         # Release the leases when the response ends, because the application may go on to run background tasks.
