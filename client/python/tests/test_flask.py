@@ -149,6 +149,7 @@ def test_flask_answers_a_preflight_for_free(app: flask.Flask, limiter: stint.Lim
     app.get("/")(lambda: "")
     RateLimit(app, limiter=limiter, policy="api", key=lambda request: request.headers["absent"])
     CORS(app)
+    app.before_request(lambda: None)
     response = app.test_client().options("/", headers=PREFLIGHT)
     assert (response.status_code, "Access-Control-Allow-Methods" in response.headers) == (200, True)
     assert server.send("DBSIZE") == 0

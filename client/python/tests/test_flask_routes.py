@@ -1,5 +1,6 @@
 """Flask's view decorator, where the table of middleware cases does not go."""
 
+import contextlib
 import functools
 from collections.abc import Iterator
 from typing import Any
@@ -160,6 +161,75 @@ def test_a_function_may_have_another_limit_on_each_route(app: flask.Flask, limit
     app.add_url_rule("/wide", "wide", limit("api")(view))
     app.add_url_rule("/narrow", "narrow", limit(TWO)(view))
     assert get_statuses(app, *["/wide", "/narrow"] * 3) == [200, 200, 200, 200, 200, 429]
+
+
+@pytest.mark.parametrize("knows_app", [False, True])
+def test_a_limit_made_in_a_request_has_its_own_key(
+    knows_app: bool, app: flask.Flask, limiter: stint.Limiter, server: Server
+) -> None:
+    limit = RateLimit(app if knows_app else None, limiter=limiter)
+
+    @app.get("/report")
+    def report() -> str:
+        return ""
+
+    @app.get("/as/<user>")
+    def report_as(user: str) -> str:
+        return limit("api", key=lambda _: user)(report)()
+
+    assert get_statuses(app, "/as/alice", "/as/bob", "/report", "/as/bob") == [200] * 4
+    assert (server.used("api:alice"), server.used("api:bob")) == (1, 2)
+
+
+@pytest.mark.parametrize("on_blueprint", [False, True])
+@pytest.mark.parametrize("in_request", [False, True])
+def test_a_limit_stays_in_its_application(on_blueprint: bool, in_request: bool, limiter: stint.Limiter) -> None:
+    def view() -> str:
+        return ""
+
+    def create_app(policy: str | None) -> flask.Flask:
+        app = flask.Flask(__name__)
+        routes = flask.Blueprint("routes", __name__) if on_blueprint else app
+        routes.get("/")(view)
+        limit = RateLimit(routes, limiter=limiter)
+        if on_blueprint:
+            app.register_blueprint(routes)
+        if policy:
+            limit(policy)(view)
+        return app
+
+    with flask.Flask("other").test_request_context() if in_request else contextlib.nullcontext():
+        apps = [create_app(policy) for policy in (TWO, "api", None)]
+    assert [get_statuses(app, "/", "/", "/")[-1] for app in apps] == [429, 200, 200]
+
+
+def test_the_bare_decorator_is_an_error(app: flask.Flask, limiter: stint.Limiter) -> None:
+    limit = RateLimit(app, limiter=limiter)
+    with pytest.raises(TypeError, match="want parentheses"):
+
+        @limit
+        @app.get("/")
+        def index() -> str:
+            return ""
+
+    @limit
+    @flask.stream_with_context
+    @app.get("/<name>")
+    def page(name: str) -> str:
+        return name
+
+    app.add_url_rule("/chosen/policy", "chosen", limit(lambda request: TWO)(lambda: ""))
+    app.testing = True
+    with pytest.raises(TypeError, match="the view page as its policy"):
+        app.test_client().get("/about")
+    assert get_statuses(app, *["/chosen/policy"] * 3) == [200, 200, 429]
+
+
+def test_a_route_takes_skip(app: flask.Flask, limiter: stint.Limiter) -> None:
+    limited = RateLimit(app, limiter=limiter)(TWO, skip=lambda request: request.method != "POST")(lambda: "")
+    app.add_url_rule("/", "view", limited, methods=["GET", "POST"])
+    assert get_statuses(app, "/", "/", "/") == [200] * 3
+    assert [app.test_client().post("/").status_code for _ in range(3)] == [200, 200, 429]
 
 
 def test_a_registered_method_can_be_limited_afterwards(app: flask.Flask, limiter: stint.Limiter) -> None:

@@ -7,6 +7,7 @@ import inspect
 import threading
 from collections.abc import Callable
 from typing import Any, Literal, TypeVar, cast
+from weakref import WeakSet
 
 import flask
 
@@ -15,7 +16,7 @@ from ._errors import StintError
 from ._limiter import Limiter
 from ._web import middleware as _middleware
 from ._web.environ import EnvironRequest, LeaseHoldingBody, format_status, wait_for_delay
-from ._web.flask_routes import record_limit
+from ._web.flask_routes import RouteLimit, record_limit, reject_bare_decorator
 from ._web.keys import RequestKey, names_credential
 from ._web.options import validate_view
 from ._web.refunding_body import RefundingBody
@@ -78,10 +79,15 @@ class RateLimit:
         options = {"policy": policy, "key": key, "cost": cost, "limits": limits, "skip": skip, "refund": refund}
         given = {name: option for name, option in options.items() if option is not _OMITTED}
         self._layer = self._make_layer(fail, **given) if given else None
+        self._apps: WeakSet[Any] = WeakSet()
         if app is not None:
             self.init_app(app)
 
     def init_app(self, app: "flask.Flask | flask.Blueprint") -> None:
+        if isinstance(app, flask.Blueprint):
+            app.record(lambda state: self._apps.add(state.app))
+        else:
+            self._apps.add(app)
         if self._layer is not None:
             app.before_request(self._check_before_request)
 
@@ -92,6 +98,7 @@ class RateLimit:
         key: Callable[[Request], RequestKey] | None = None,
         cost: int | Callable[[Request], int] = 1,
         limits: Callable[[Request], _middleware.RequestLimits] | None = None,
+        skip: Callable[[Request], bool] | None = None,
         fail: Literal["open", "closed"] | None = None,
         refund: Callable[[int], bool] | None = None,
     ) -> Callable[[_View], _View]:
@@ -99,7 +106,10 @@ class RateLimit:
 
         A denial is raised as an HTTPException, so that a caller cannot take it for the function's result.
         """
-        layer = self._make_layer(fail or self._fail, policy=policy, key=key, cost=cost, limits=limits, refund=refund)
+        if callable(policy):
+            reject_bare_decorator(policy)
+        options = {"policy": policy, "key": key, "cost": cost, "limits": limits, "skip": skip, "refund": refund}
+        layer = self._make_layer(fail or self._fail, **options)
 
         def decorate(view: _View) -> _View:
             validate_view(view, "add the decorator to the attribute `decorators` of the class")
@@ -115,14 +125,14 @@ class RateLimit:
                 return await view(*args, **kwargs) if denial is None else flask.abort(denial)
 
             wrapper = functools.wraps(view)(async_wrapper if inspect.iscoroutinefunction(view) else sync_wrapper)
-            record_limit(decorate, view, wrapper)
+            record_limit(RouteLimit(decorate, self._apps), view, wrapper)
             return cast(_View, wrapper)
 
         return decorate
 
     def _check_before_request(self) -> Any:
         assert self._layer is not None
-        return None if _is_automatic_preflight() else _check_request(self._limiter, self._layer)
+        return None if _is_automatic_options() else _check_request(self._limiter, self._layer)
 
     def _make_layer(self, fail: str | None, **options: Any) -> _middleware.MiddlewareLayer:
         # Unlike an after_request function, a signal gets the final response, whatever the order of the extensions.
@@ -155,18 +165,21 @@ def _get_request() -> Any:
     return proxy._get_current_object()
 
 
-def _is_automatic_preflight() -> bool:
-    """Whether the request is a preflight to which Flask responds by itself, without calling the view.
+def _is_automatic_options() -> bool:
+    """Whether the request is an OPTIONS to which Flask responds by itself, without calling the view.
 
-    A browser's preflight has no credentials. A request with some is checked, because a later before_request function
-    may verify them, and would let a caller guess for free.
+    Another before_request function may verify credentials, and would let a caller guess them for free. So if there is
+    one, only what a browser sends is free: a preflight without credentials.
     """
     request = _get_request()
     if request.method != "OPTIONS" or not getattr(request.url_rule, "provide_automatic_options", False):
         return False
+    functions = flask.current_app.before_request_funcs
+    hooks = [hook for scope in (None, *request.blueprints) for hook in functions.get(scope, ())]
+    has_other_hooks = not all(isinstance(getattr(hook, "__self__", None), RateLimit) for hook in hooks)
     ours = Request(request.environ)
     has_credentials = bool(request.cookies) or any(map(names_credential, ours.headers))
-    return ours._is_preflight() and not has_credentials
+    return not has_other_hooks or (ours._is_preflight() and not has_credentials)
 
 
 def _report_status(check: _middleware.RequestCheck, response: Any) -> None:
