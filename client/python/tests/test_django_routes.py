@@ -4,9 +4,11 @@ import asyncio
 import contextlib
 import gc
 import pickle
+import re
 import threading
 import weakref
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -184,6 +186,64 @@ def test_views_of_rest_framework(limiter: stint.Limiter, server: Server) -> None
         assert client.get("/").status_code == 201
     gc.collect()
     assert (seen, server.used(LEASE), [ref() for ref in responses]) == ([201, 400, 200, 201], 0, [None] * 3)
+
+
+def hide_missing_accounts(error: Exception, context: Any) -> Any:
+    from rest_framework.views import exception_handler
+
+    return HttpResponse(status=401) if isinstance(error, Http404) else exception_handler(error, context)
+
+
+@pytest.mark.parametrize(("error", "status"), [("password", 403), ("account", 401), ("request", 400), ("bug", 500)])
+def test_refund_gets_the_status_that_rest_framework_sends(error: str, status: int, limiter: stint.Limiter) -> None:
+    seen: list[int] = []
+    with serve(respond, limiter):  # the framework reads its settings when it is imported
+        from rest_framework.exceptions import AuthenticationFailed
+        from rest_framework.views import APIView
+
+    class Login(APIView):
+        def get_exception_handler(self) -> Any:
+            return hide_missing_accounts
+
+        @method_decorator([limit("api", refund=seen.append), limit("one", refund=seen.append)])
+        def get(self, request: Any) -> Any:
+            raise {"password": AuthenticationFailed, "account": Http404, "request": BadRequest, "bug": OSError}[error]
+
+    with serve(Login.as_view(), limiter) as client:
+        assert (client.get("/").status_code, seen) == (status, [status] * 2)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_an_operation_of_ninja_needs_decorate_view(is_async: bool, limiter: stint.Limiter, server: Server) -> None:
+    from ninja import NinjaAPI
+    from ninja.decorators import decorate_view
+
+    def make_operation() -> Any:
+        async def async_operation(request: Any) -> Any:
+            return {"hello": "world"}
+
+        return async_operation if is_async else lambda request: {"hello": "world"}
+
+    api = NinjaAPI(urls_namespace=f"async-{is_async}")
+    api.get("/wrong")(limit("one")(make_operation()))
+    api.get("/right")(decorate_view(limit(TWO))(make_operation()))
+    with serve(api.urls, limiter):
+        with pytest.raises(TypeError, match="decorate_view"):
+            Client().get("/wrong")
+        responses = [Client().get("/right") for _ in range(3)]
+    assert [response.status_code for response in responses] == [200, 200, 429]
+    assert (responses[0].json(), "RateLimit" in responses[0], server.used(LEASE)) == ({"hello": "world"}, True, 0)
+
+
+def test_the_readme_counts_logins_but_not_views_of_the_form(limiter: stint.Limiter, server: Server) -> None:
+    server.send("POLICY", "SET", "login", "calendar-window", 2, "month")
+    readme = (Path(__file__).parent.parent / "README.md").read_text()
+    names: dict[str, Any] = {"__name__": "views", "respond": respond}
+    (block,) = re.findall(r'@stint\.django\.limit\("login".*?\): ', readme, re.DOTALL)
+    exec(f"import stint.django\n{block}return respond()", names)
+    with serve(names["login"], limiter) as client:
+        assert [client.get("/").status_code for _ in range(3)] == [200] * 3
+        assert [client.post("/").status_code for _ in range(3)] == [200, 200, 429]
 
 
 @pytest.mark.parametrize("streams", [False, True])

@@ -87,6 +87,7 @@ def limit(
     key: _Function[RequestKey] | None = None,
     cost: int | _Function[int] = 1,
     limits: _Function[RequestLimits] | None = None,
+    skip: _Function[bool] | None = None,
     fail: Literal["open", "closed"] | None = None,
     refund: Callable[[int], bool | Awaitable[bool]] | None = None,
 ) -> Callable[[_View], _View]:
@@ -95,8 +96,9 @@ def limit(
     The options are those of stint.wsgi.RateLimitMiddleware. From the setting STINT, the decorator takes only the
     limiter, `on_error`, and the default for `fail`.
     """
-    validate_options(policy, key, cost, limits, fail=fail, refund=refund)
-    return _ViewLimit({"policy": policy, "key": key, "cost": cost, "limits": limits, "refund": refund}, fail).decorate
+    validate_options(policy, key, cost, limits, skip, fail, refund=refund)
+    options = {"policy": policy, "key": key, "cost": cost, "limits": limits, "skip": skip, "refund": refund}
+    return _ViewLimit(options, fail).decorate
 
 
 class _ViewLimit:

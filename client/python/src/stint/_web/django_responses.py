@@ -2,7 +2,6 @@
 
 # mypy: disable-error-code="import-not-found, import-untyped"
 
-import sys
 import threading
 import weakref
 from collections.abc import AsyncIterator
@@ -11,7 +10,7 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.core.exceptions import BadRequest, PermissionDenied, SuspiciousOperation
 from django.core.signals import got_request_exception, request_finished, request_started
-from django.http import Http404, HttpResponse
+from django.http import Http404, HttpResponse, HttpResponseBase
 from django.http.multipartparser import MultiPartParserError
 
 from .._connection.runtime import run_sync
@@ -30,18 +29,23 @@ _ERROR_STATUSES = {
 }
 
 
-class _OpenChecks(threading.local):
-    """The checks of this thread's request that wait for its response to be rendered or streamed, with any finalizer.
+_OpenCheck = tuple[RequestCheck, "weakref.finalize[Any, Any] | None"]
+
+# By class, because gevent may replace threading.local after this import, as under gunicorn --preload. An instance of
+# the original class would be shared by all requests of a worker.
+_locals: dict[type, threading.local] = {}
+
+
+def _get_open_checks() -> list[_OpenCheck]:
+    """Returns the checks of this thread's request whose response is yet to be rendered or streamed, with any finalizer.
 
     After a disconnect or an error, Django may drop that response. A finalizer is not enough, because REST framework's
     request refers to its response. Under ASGI too, each request has a thread, in which Django sends the signals.
     """
-
-    def __init__(self) -> None:
-        self.checks: list[tuple[RequestCheck, weakref.finalize[Any, Any] | None]] = []
-
-
-_open = _OpenChecks()
+    if threading.local not in _locals:
+        _locals.setdefault(threading.local, threading.local())
+    checks: list[_OpenCheck] = vars(_locals[threading.local]).setdefault("checks", [])
+    return checks
 
 
 class _Denial(HttpResponse):  # type: ignore[misc, unused-ignore]
@@ -68,6 +72,11 @@ def finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
 
     Blocks only if `check.refund_pending` or `check.hold` is set.
     """
+    if not isinstance(response, HttpResponseBase):
+        raise TypeError(
+            f"the limited view has returned a {type(response).__name__}: want an HttpResponse. "
+            "In Django Ninja, write @decorate_view(limit(...))"
+        )
     if not getattr(response, "is_rendered", True):
         return _finish_after_rendering(check, request, response)
     if check.result.allowed:
@@ -80,7 +89,7 @@ def finish_response(check: RequestCheck, request: Any, response: Any) -> Any:
         body_class = _LeaseHoldingAsyncBody if response.is_async else LeaseHoldingBody
         body = body_class(response.streaming_content, check)
         response.streaming_content = body
-        _open.checks.append((check, body.finalizer))
+        _get_open_checks().append((check, body.finalizer))
     elif check.hold is not None:
         run_sync(check.end())
     return response
@@ -93,14 +102,15 @@ def _finish_after_rendering(check: RequestCheck, request: Any, response: Any) ->
     """
     render = response.render
     if check.hold is not None:
-        _open.checks.append((check, None))
+        _get_open_checks().append((check, None))
 
     def render_and_finish() -> Any:
         vars(response).pop("render", None)  # a cache may pickle the response
         try:
             return finish_response(check, request, render())
         except BaseException as error:
-            end_after_error(check, request, error)
+            run_sync(check.end())
+            _report_error(check, request, error)  # REST framework's view has already returned
             raise
 
     response.render = render_and_finish
@@ -118,26 +128,48 @@ def _report_status(check: RequestCheck, request: Any, response: Any) -> None:
 
 
 def end_after_error(check: RequestCheck, request: Any, error: BaseException) -> None:
-    """Releases the leases, and gives the option `refund` the status that `error` becomes.
+    """Releases the leases, and gives the option `refund` the status that `error` becomes."""
+    run_sync(check.end())
+    if not check.refund_pending:
+        return
+    api_view = (getattr(request, "parser_context", None) or {}).get("view")  # set by REST framework
+    if api_view is None:
+        _report_error(check, request, error)
+    else:
+        _report_api_error(check, request, api_view)
+
+
+def _report_error(check: RequestCheck, request: Any, error: BaseException) -> None:
+    """Reports the status of an exception that goes to Django.
 
     Any other exception than a known 4xx counts as 500 only once Django reports it as unhandled. The application may
     still turn that exception into a 401, and a refund would then make wrong passwords free.
     """
-    run_sync(check.end())
-    if not check.refund_pending:
-        return
-    status = _find_error_status(error)
+    status = next((status for kind, status in _ERROR_STATUSES.items() if isinstance(error, kind)), None)
     if status is None:
         request.META.setdefault(_RAISED_KEY, []).append(check)
     else:
         run_sync(check.refund_by_status(status))
 
 
-def _find_error_status(error: BaseException) -> int | None:
-    rest_framework = sys.modules.get("rest_framework.exceptions")
-    if rest_framework is not None and isinstance(error, rest_framework.APIException):
-        return int(error.status_code)
-    return next((status for kind, status in _ERROR_STATUSES.items() if isinstance(error, kind)), None)
+def _report_api_error(check: RequestCheck, request: Any, view: Any) -> None:
+    """Waits for the response that this request's view of REST framework makes of the exception.
+
+    The exception's own status is not final: the view turns 401 into 403 if it has no challenge to send, and the
+    application may have its own exception handler.
+    """
+    handle_exception = view.handle_exception
+
+    def handle_and_report(error: Exception) -> Any:
+        try:
+            response = handle_exception(error)
+        except Exception as unhandled:
+            _report_error(check, request, unhandled)
+            raise
+        run_sync(check.refund_by_status(response.status_code))
+        return response
+
+    view.handle_exception = handle_and_report
 
 
 def _report_unhandled_error(request: Any = None, **_: object) -> None:
@@ -147,12 +179,13 @@ def _report_unhandled_error(request: Any = None, **_: object) -> None:
 
 def _forget_open_checks(**_: object) -> None:
     """A test client can start a request in the thread of a stream that is still open."""
-    _open.checks = []
+    _get_open_checks().clear()
 
 
 def _end_open_checks(**_: object) -> None:
-    checks, _open.checks = _open.checks, []
-    for check, finalizer in checks:
+    checks = _get_open_checks()
+    while checks:
+        check, finalizer = checks.pop()
         if finalizer is not None:
             finalizer.detach()
         run_sync(check.end())
