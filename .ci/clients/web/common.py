@@ -14,7 +14,6 @@ import stint
 
 logging.basicConfig(format="%(levelname)s %(name)s %(message)s")
 METHODS = ["GET", "POST", "OPTIONS"]
-CORS_FIELDS = {"Access-Control-Allow-Origin": "*", "Access-Control-Allow-Methods": "GET"}
 REQUESTS = queue.Queue()  # a task for each request, so that a case ends after them
 
 
@@ -24,11 +23,19 @@ def options(layer, limiter):
     if "policy_from" in layer:
         chosen["policy"] = lambda request: request.headers[layer["policy_from"]]
     if "header" in layer:
-        chosen["key"] = stint.header(layer["header"])
+        chosen["key"] = stint.plain_header(layer["header"])
+    if "secret" in layer:
+        chosen["key"] = stint.secret_header(layer["secret"])
+    if layer.get("wrapped"):
+        helper = chosen["key"]
+        chosen["key"] = lambda request: helper(request)
     if "own_key" in layer:
         chosen["key"] = lambda request: request.headers[layer["own_key"]]
     if "skip" in layer:
-        chosen["skip"] = lambda request: request.path.endswith(layer["skip"])
+        paths = layer["skip"], "/v1" + layer["skip"]  # under ASGI, Django mounts with include, whose prefix is part of the path
+        chosen["skip"] = lambda request: request.path in paths
+    if "skip_method" in layer:
+        chosen["skip"] = lambda request: request.method == layer["skip_method"]
     if "refund" in layer:
         chosen["refund"] = lambda status: status in layer["refund"]
     if "also" in layer:
@@ -43,14 +50,14 @@ def middleware_layers(spec):
     return spec["layers"][:1] if spec["mount"] and len(spec["layers"]) > 1 else []
 
 
-def route_limits(spec, limit, path):
+def route_limits(spec, limit):
     """The decorators or dependencies of a route, outermost first."""
-    layers = [layer for layer in spec["layers"][len(middleware_layers(spec)):] if layer.get("skip") != path]
-    return [limit(**{name: value for name, value in options(layer, None).items() if name not in ("limiter", "skip")}) for layer in layers]
+    layers = spec["layers"][len(middleware_layers(spec)):]
+    return [limit(**{name: value for name, value in options(layer, None).items() if name != "limiter"}) for layer in layers]
 
 
-def decorate(spec, limit, path):
-    decorators = route_limits(spec, limit, path)
+def decorate(spec, limit):
+    decorators = route_limits(spec, limit)
     return lambda view: functools.reduce(lambda inner, decorator: decorator(inner), reversed(decorators), view)
 
 
@@ -127,7 +134,7 @@ def serve_wsgi(build):
 
     def begin(spec):
         nonlocal app, limiter
-        limiter = stint.Limiter(spec["stint"], spec["timeout"], flush_timeout=spec["timeout"] / 10)
+        limiter = stint.Limiter(spec["stint"], spec["timeout"], flush_timeout=spec["timeout"] / 10, request_ids=spec["request_ids"])
         app = build(spec, limiter)
         if spec["mount"]:
             app = DispatcherMiddleware(None, {spec["mount"]: app})
@@ -155,7 +162,7 @@ def serve_asgi(build):
 
     def begin(spec):
         nonlocal app, limiter
-        limiter = stint.AsyncLimiter(spec["stint"], spec["timeout"], flush_timeout=spec["timeout"] / 10)
+        limiter = stint.AsyncLimiter(spec["stint"], spec["timeout"], flush_timeout=spec["timeout"] / 10, request_ids=spec["request_ids"])
         app = build(spec, limiter)
         config.root_path = "/api" if spec["mount"] else ""  # as --root-path does; each connection reads the value
         if spec["proxy"]:  # as --forwarded-allow-ips does, which cannot name the peer of a Unix socket

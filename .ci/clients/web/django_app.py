@@ -8,7 +8,6 @@ import stint.asgi
 import stint.django
 import stint.wsgi
 from common import (
-    CORS_FIELDS,
     async_model,
     call_model,
     count_tokens,
@@ -27,7 +26,6 @@ from django.core.handlers.wsgi import WSGIHandler
 from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
 from django.urls import clear_url_caches, include, path
 from django.utils.decorators import method_decorator
-from django.utils.deprecation import MiddlewareMixin
 from django.views import View
 
 ASGI = __name__ == "__main__"
@@ -40,13 +38,6 @@ logging.getLogger("django.request").setLevel(logging.ERROR)  # it warns of each 
 def handle(request):
     body, status = work(settings.SPEC)
     return HttpResponse(body, status=status)
-
-
-class CorsFields(MiddlewareMixin):
-    def process_response(self, request, response):
-        for name, value in CORS_FIELDS.items():
-            response[name] = value
-        return response
 
 
 def reject(error):
@@ -96,15 +87,15 @@ urlpatterns = []
 
 
 def set_routes(spec):
-    @method_decorator(decorate(spec, stint.django.limit, "/"), name="dispatch")
+    @method_decorator(decorate(spec, stint.django.limit), name="dispatch")
     class Index(View):
         def get(self, request):
             return handle(request)
 
     routes = [
         path("", Index.as_view()),
-        path("any", decorate(spec, stint.django.limit, "/any")(handle)),
-        path("stream", decorate(spec, stint.django.limit, "/stream")(async_stream if ASGI else stream)),
+        path("any", decorate(spec, stint.django.limit)(handle)),
+        path("stream", decorate(spec, stint.django.limit)(async_stream if ASGI else stream)),
         path("settle", async_settle if ASGI else settle),
     ]
     is_included = ASGI and spec["mount"]  # under WSGI, serve_wsgi mounts the application
@@ -120,9 +111,7 @@ def build(spec, limiter):
     layers = middleware_layers(spec)
     if layers:
         settings.MIDDLEWARE, settings.STINT = ["stint.django.RateLimitMiddleware"], options(layers[-1], limiter)
-    if spec["cors"] == "fields":
-        settings.MIDDLEWARE.append(f"{__name__}.CorsFields")
-    elif spec["cors"]:
+    if spec["cors"]:
         settings.MIDDLEWARE.insert(0 if spec["cors"] == "outside" else 1, "corsheaders.middleware.CorsMiddleware")
     app = ASGIHandler() if ASGI else WSGIHandler()
     for layer in reversed(layers[:-1]):

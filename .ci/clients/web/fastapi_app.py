@@ -2,7 +2,6 @@ import contextlib
 
 import stint
 from common import (
-    CORS_FIELDS,
     METHODS,
     async_model,
     call_model,
@@ -22,20 +21,12 @@ from stint.asgi import RateLimitMiddleware
 from stint.fastapi import RateLimit
 
 
-async def add_cors_fields(request, call_next):
-    response = await call_next(request)
-    response.headers.update(CORS_FIELDS)
-    return response
-
-
 def build(spec, limiter):
     outer = app = FastAPI()
     cors = {"allow_origins": ["*"], "allow_headers": ["X-Api-Key"], "expose_headers": ["X-Trace"]}
     # What is added last runs first.
     if spec["cors"] == "inside":
         app.add_middleware(CORSMiddleware, **cors)
-    if spec["cors"] == "fields":
-        app.middleware("http")(add_cors_fields)
     for layer in reversed(middleware_layers(spec)):
         app.add_middleware(RateLimitMiddleware, **options(layer, limiter))
     if spec["cors"] == "outside":
@@ -45,12 +36,12 @@ def build(spec, limiter):
         app = FastAPI()
         outer.mount(spec["mount"], app)
 
-    @app.get("/", dependencies=route_limits(spec, limit, "/"))
-    @app.api_route("/any", methods=METHODS, dependencies=route_limits(spec, limit, "/any"))
+    @app.get("/", dependencies=route_limits(spec, limit))
+    @app.api_route("/any", methods=METHODS, dependencies=route_limits(spec, limit))
     def handle():
         return Response(*work(spec))
 
-    @app.get("/stream", dependencies=route_limits(spec, limit, "/stream"))
+    @app.get("/stream", dependencies=route_limits(spec, limit))
     async def stream(id: str | None = None, unread: str = "", sync: bool = False, awaited: bool = False):
         r = await limiter.open(*reserved(spec), id=id)
         source = call_model if awaited else async_model

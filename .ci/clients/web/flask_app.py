@@ -1,6 +1,5 @@
 import stint
 from common import (
-    CORS_FIELDS,
     METHODS,
     count_tokens,
     decorate,
@@ -17,11 +16,6 @@ from stint.flask import RateLimit
 from stint.wsgi import RateLimitMiddleware
 
 
-def add_cors_fields(response):
-    response.headers.update(CORS_FIELDS)
-    return response
-
-
 def build(spec, limiter):
     app, routes = Flask(__name__), Blueprint("routes", __name__)
     if spec["cors"] == "outside":
@@ -34,23 +28,21 @@ def build(spec, limiter):
             RateLimit(routes if i else app, **options(layer, limiter))
     if spec["cors"] == "inside":
         CORS(app, expose_headers=["X-Trace"])
-    if spec["cors"] == "fields":
-        app.after_request(add_cors_fields)
 
     limit = RateLimit(app, limiter=limiter)
 
     @routes.get("/")
-    @decorate(spec, limit, "/")
+    @decorate(spec, limit)
     def index():
         return work(spec)
 
     @routes.route("/any", methods=METHODS)
-    @decorate(spec, limit, "/any")
+    @decorate(spec, limit)
     def handle():
         return work(spec)
 
     @routes.get("/stream")
-    @decorate(spec, limit, "/stream")
+    @decorate(spec, limit)
     def stream():
         r = limiter.open(*reserved(spec), id=request.args.get("id"))
         chunks = r.meter(model(spec, r), cost=count_tokens, base=spec["base"])
