@@ -69,8 +69,8 @@ type Options struct {
 	// at least 10 minutes, because a frozen node applies the lost attempt whenever it resumes. A check with your
 	// own ID keeps its TTL.
 	//
-	// Renew, Release, Usage, Peek and the calls for overrides are retried too. Refund is never retried, nor is an
-	// Override with a raise such as x10.
+	// Renew, Release, Refund, Usage, Peek and the calls for overrides are retried too, except for an Override with
+	// a raise such as x10.
 	Retry time.Duration
 
 	// Borrow lets Limit and LimitAll decide hot keys of token buckets in this process, from tokens that the server

@@ -24,7 +24,7 @@ func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
 	o := c.attempt(ctx, args)
 	v = o.health
 	if v == healthFailed && c.retry > 0 && !trial {
-		// Do not let a few refunds open the breaker at the start of a failover, which would end the retries of checks.
+		// Do not let a few peeks for a slot open the breaker at the start of a failover, which would end the retries of checks.
 		v = healthUnknown
 	}
 	return o.reply, o.err

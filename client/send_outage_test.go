@@ -161,7 +161,7 @@ func TestChecksAreDecidedSoonAfterAnOutageAndRetriedInTheNext(t *testing.T) {
 func TestRefundsAndReleasesDoNotEndTheRetriesOfAFailover(t *testing.T) {
 	bubbleWithDefaults(t, printed, always(noQuorum), func(t *testing.T, f *fake, c *Client) {
 		for range 10 {
-			_, _ = c.Refund(t.Context(), "p:k", 1)
+			c.refundOrQueue(t.Context(), "p", "k", 1, &Result{taken: 1})
 			c.holdRequestLease(t.Context(), "p", "k", &Result{Lease: "id", ResetAfter: time.Minute})()
 		}
 		time.AfterFunc(3*time.Second, func() { f.set(false, always(limitRow(0, "quota")[1:])) })

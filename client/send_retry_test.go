@@ -109,9 +109,6 @@ func TestRetriesEnd(t *testing.T) {
 
 func TestWhatIsRetried(t *testing.T) {
 	bubble(t, Options{Retry: time.Second}, always(hangUp{}), func(t *testing.T, f *fake, c *Client) {
-		if _, err := c.Refund(t.Context(), "k", 1); !errors.Is(err, ErrUnavailable) || len(f.took()) != 1 {
-			t.Errorf("Refund: %v, or it was sent again", err)
-		}
 		for _, text := range []string{"WRONGPASS no", "OOM full", "ERR invalid option 'MAXWAIT': want PEEK, FORCE, ATMOST, ID or TTL"} {
 			f.set(false, always(failure(text)))
 			if _, err := throttle(t, c); err == nil || len(f.took()) != 1 {
